@@ -1,14 +1,13 @@
-/* Chromium for the tests of the dashboard and for its picture, and the command line beside it. */
+/* Starts a browser for the tests and the picture of the dashboard, and runs CLI commands and API calls. */
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
-import { chromium } from 'playwright-core';
+import { chromium, firefox } from 'playwright-core';
 
 const run = promisify(execFile);
 
-function browserPath() {
-  const names = ['chromium', 'chromium-browser', 'google-chrome'];
+function browserPath(names) {
   const folders = (process.env.PATH ?? '').split(delimiter);
   const found = names.flatMap((name) => folders.map((folder) => join(folder, name))).find((path) => existsSync(path));
   if (!found) throw new Error(`none of these is installed: ${names.join(', ')}`);
@@ -17,12 +16,22 @@ function browserPath() {
 
 /* It knows no host but this one. Chromium refuses to start as root with its sandbox, and in CI the tests are root:
  * only then it is off. */
-export const openBrowser = () =>
+const openChromium = () =>
   chromium.launch({
-    executablePath: browserPath(),
+    executablePath: browserPath(['chromium', 'chromium-browser', 'google-chrome']),
     chromiumSandbox: process.getuid() !== 0,
     args: ['--host-resolver-rules=MAP chronos.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'],
   });
+
+/* This channel drives an unmodified Firefox. The preference keeps it from looking up other hosts. */
+const openFirefox = () =>
+  firefox.launch({
+    channel: 'moz-firefox',
+    executablePath: browserPath(['firefox-esr', 'firefox']),
+    firefoxUserPrefs: { 'network.dns.disabled': true },
+  });
+
+export const openBrowser = process.env.DASHBOARD_BROWSER === 'firefox' ? openFirefox : openChromium;
 
 /* `chronos ARGUMENTS` against CHRONOS_ADDRESS; what it prints. */
 export async function chronos(...args) {

@@ -42,13 +42,17 @@ async function brokenFirst() {
   await first.getByRole('link', { name: 'last run of backup' }).click();
   await see(output.getByText('the disk is full'));
   await see(page.getByText('exit code 3'));
+  assert.equal((await page.locator('main').innerText()).match(/code 3/g).length, 1, 'the exit code is stated once');
   const why = page.getByRole('region', { name: 'Explanation' });
-  assert.match(await why.locator('strong').innerText(), /^j\w+ failed: its command returned exit code 3$/);
-  await see(why.getByRole('listitem').getByText('It is a run of schedule backup'));
-  assert.match(await why.locator('code').innerText(), /^chronos job logs j\w+$/);
   await page.getByRole('navigation', { name: 'Breadcrumb' }).getByRole('link', { name: 'backup' }).click();
-  await see(why.getByText(/backup is failing.* UTC\+5:30/));
-  await see(why.getByText('Last line of output: the disk is full'));
+  await see(why.getByRole('region', { name: 'End of the output' }).getByText('begin'));
+  assert.match(await why.innerText(), /^The last run failed: exit code 3\s+begin\nthe disk is full\s/);
+  assert.doesNotMatch(await why.textContent(), /chronos /);
+  await why.getByText('Details').click();
+  await see(why.getByText(/It runs next at .* UTC\+5:30/));
+  await why.getByRole('link', { name: 'Show output' }).click();
+  await see(output.getByText('the disk is full'));
+  await page.goBack();
   await page.goBack();
   await see(output.getByText('the disk is full'));
 }
@@ -154,7 +158,7 @@ async function createSchedule() {
 }
 
 async function editSchedule() {
-  await see(page.getByRole('table', { name: 'Recent changes' }).getByText('CreateSchedule'));
+  await see(page.getByRole('table', { name: 'Recent changes' }).getByText('Create schedule'));
   await link('Edit').click();
   await field('Timeout').fill('2h');
   const worker = (await api('GetClusterStatus')).workers[0];
@@ -547,8 +551,8 @@ async function administration() {
   await field('Object name or id').fill('deploy');
   await button('Filter').click();
   await page.locator('tbody tr').nth(2).waitFor({ state: 'detached' });
-  await see(text('RevokeToken'));
-  assert.match(await page.locator('tbody').innerText(), /RevokeToken[^]*CreateToken/);
+  await see(page.locator('tbody').getByText('Revoke token'));
+  assert.match(await page.locator('tbody').innerText(), /Revoke token[^]*Create token/);
   await accessible('the audit trail');
 }
 

@@ -52,6 +52,7 @@ async function inspect(name, withAxe = true) {
   }
   await page.setViewportSize({ width: 390, height: 800 });
   await page.waitForFunction(() => document.documentElement.scrollWidth === 390);
+  await page.waitForFunction(() => [...document.querySelectorAll('.canvas')].every((e) => e.scrollWidth <= e.clientWidth));
   await shot('narrow');
   await page.setViewportSize({ width: 1440, height: 900 });
 }
@@ -74,6 +75,7 @@ async function watch() {
   await dialog.getByLabel('Parameters').fill('DAY=monday');
   await confirm('Run');
   await see(heading('Run of nightly'));
+  await button('Reveal values: Parameters').click();
   await see(text('DAY=monday'));
   await seeStates({ dump: 'Running', verify: 'Waiting' });
   await node('dump').click();
@@ -83,7 +85,7 @@ async function watch() {
   touch('dump');
   await seeStates({ dump: 'Completed \\d', verify: 'Failed', index: 'Completed', upload: 'Skipped', alert: 'Not needed', cleanup: 'Completed' });
   await see(panel.getByRole('region', { name: 'Result' }).getByText('"rows": 42'));
-  await see(text('Failed, exit code 3 in step verify'));
+  await see(text('Failed in step verify'));
 }
 
 async function keyboard() {
@@ -111,6 +113,7 @@ async function findFailure() {
   await inspect('overview', false);
   await link('last run of nightly').click();
   await see(output.getByText('bad checksum'));
+  assert.equal((await page.locator('main').innerText()).match(/code 3/g).length, 1, 'the exit code is stated once');
   await inspect('failed');
   await panel.getByRole('link', { name: /^Job/ }).click();
   await see(heading('nightly / verify'));
@@ -126,6 +129,12 @@ async function findFailure() {
   await open('schedules/nightly');
   await see(node('verify', 'Failed'));
   assert.doesNotMatch(await page.locator('main').innerText(), /noop/);
+  const why = page.getByRole('region', { name: 'Explanation' });
+  await see(why.getByText('The last run failed: exit code 3 in step verify'));
+  await see(why.getByRole('region', { name: 'End of the output' }).getByText('bad checksum'));
+  await why.getByRole('button', { name: 'Rerun' }).click();
+  await see(dialog.getByLabel('Rerun from step verify'));
+  await confirm('Go back');
   await inspect('schedule');
   await page.getByRole('row', { name: 'exit code 3 in step verify' }).getByRole('link', { name: run.id }).click();
   await see(heading('Run of nightly'));
@@ -139,6 +148,7 @@ async function rerun() {
   await inspect('dialog');
   await confirm('Rerun');
   await seeStates({ dump: 'Reused', index: 'Reused', verify: 'Completed', upload: 'Completed', cleanup: 'Completed' });
+  await button('Reveal values: Parameters').click();
   await see(text('DAY=monday'));
   await node('upload').click();
   await see(output.getByText('old upload'));
@@ -157,6 +167,22 @@ async function rerun() {
   await seeStates({ verify: 'Reused', upload: 'Completed' });
   await node('upload').click();
   await see(output.getByText('new upload'));
+}
+
+/* Needs the three runs of the previous steps. */
+async function grid() {
+  const first = (await api('ListRuns', { schedule: 'nightly' })).runs.at(-1);
+  const table = page.getByRole('table', { name: 'Recent runs' });
+  const states = (name) => table.getByRole('link', { name: new RegExp(`^${name} in run`) }).evaluateAll((all) => all.map((a) => /: ([^,]+)/.exec(a.title)[1]));
+  await update('nightly', (spec) => spec.steps.splice(4, 1, { name: 'added', job: noop }));
+  await open('schedules/nightly');
+  await see(table);
+  assert.deepEqual(await table.getByRole('rowheader').allTextContents(), ['dump', 'verify', 'index', 'upload', 'added', 'cleanup', 'alert']);
+  assert.deepEqual(await states('verify'), ['Failed', 'Completed', 'Reused']);
+  assert.deepEqual(await states('upload'), ['Skipped', 'Completed', 'Completed']);
+  assert.deepEqual(await states('added'), []);
+  await table.getByRole('link', { name: `verify in run ${first.id}: Failed, exit code 3` }).click();
+  await see(output.getByText('bad checksum'));
 }
 
 async function cancel() {
@@ -328,6 +354,7 @@ async function textStaysText() {
     { name: 'task', job: { task: { name: 'raise' } } },
   ]);
   await trigger('markup', { P: markup });
+  await button('Reveal values: Parameters').click();
   await see(text(`P=${markup}`));
   const { cursor, assignments } = await take();
   await api('ReportTasks', { cursor, reports: [{ attempt: assignments[0].attempt, outcome: 'ATTEMPT_OUTCOME_FAILED', message: hostile[2] }] });
@@ -388,6 +415,7 @@ await runSteps(async () => {
   await step('the graph is used by keyboard', keyboard);
   await step('lists name the failed step and lead to its run', findFailure);
   await step('a run is rerun with the original and the current definition', rerun);
+  await step('a grid shows the steps of the recent runs', grid);
   await step('a run is cancelled', cancel);
   await step('a chain of 100 and a fan-out of 50 show their failed step', largeGraphs);
   await step('a schedule becomes a workflow, and its old run can be opened', formerJob);

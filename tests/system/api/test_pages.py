@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """The dashboard as people use it: web/test/test_pages.js in a browser, against a real node.
 
-web/test/test_workflows.js does the same for workflows, on a node of its own.
+The other scripts in web/test cover workflows, the presentation of problems, and Firefox, each on a node of its own.
 
 The test is skipped without a browser, or without the npm packages of web/package.json.
 """
@@ -18,12 +18,12 @@ import processes  # noqa: E402
 from cluster import BIN, ROOT, Cluster  # noqa: E402
 
 
-def run_script(c, name):
+def run_script(c, name, browser="chromium"):
     world = Cluster(1, flags=["--notify.allow_addresses", "127.0.0.1", "--worker.http_allow", "127.0.0.1"], start=False)
     world.start()
     status, out, err = processes.run(
         ["node", str(ROOT / "web/test" / name)], seconds=400,
-        env={**os.environ, "CHRONOS_BIN": BIN, "CHRONOS_ADDRESS": world.addresses})
+        env={**os.environ, "CHRONOS_BIN": BIN, "CHRONOS_ADDRESS": world.addresses, "DASHBOARD_BROWSER": browser})
     print(out, err)
     if status != 0:
         world.print_logs()
@@ -38,13 +38,23 @@ def test_workflows(c):
     run_script(c, "test_workflows.js")
 
 
+def test_diagnosis(c):
+    run_script(c, "test_diagnosis.js")
+
+
+def test_firefox(c):
+    if not any(map(shutil.which, ("firefox-esr", "firefox"))):
+        raise checks.Skip("Firefox is not installed")
+    run_script(c, "test_firefox.js", "firefox")
+
+
 def main():
     there = subprocess.run([str(ROOT / "web/packages.sh"), "all"], check=False)
     if there.returncode != 0:
         checks.skip_script("the npm packages of web could not be installed")
     if not any(map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))):
         checks.skip_script("Chromium is not installed")
-    checks.run(test_pages, test_workflows)
+    checks.run(test_pages, test_workflows, test_diagnosis, test_firefox)
 
 
 if __name__ == "__main__":
