@@ -1,38 +1,45 @@
-# CMake does the work; each preset builds in build/PRESET. Every target except `make`, `make sim`,
-# `make format` and `make install` first installs the missing packages that it needs.
-#
+# `make help` prints the comment lines below this one, up to the first empty line.
+# Everyday targets:
 #   make            the release build: build/release/chronos
 #   make run        a local cluster with a guided tour (ONCE=1: stop after the tour)
-#   make test       the tests in tests/quick.txt, within 10 minutes (ONLY='unit.wal tokens')
-#   make test-all   adds sanitizers, the other system tests, the browser and the model (ONLY=asan)
-#   make release-check  the slow stages that CI omits: other dates, chaos, coverage and the upgrade
-#   make lint       clang-format, clang-tidy, cppcheck, flake8, mypy and shellcheck (ONLY=tidy)
 #   make check      the tests that a change can affect, 300 seeds, and lint of the changed files
 #                   (compared with main, or with SINCE=COMMIT)
-#   make sim        the simulator: build/release/chronos-sim
+#   make test       the tests in tests/quick.txt, within 10 minutes (ONLY='unit.wal tokens')
+#   make test-all   adds sanitizers, the other system tests, the browser and the model (ONLY=asan)
+#   make lint       clang-format, clang-tidy, cppcheck, flake8, mypy and shellcheck (ONLY=tidy)
+#   make deb        the Debian package: build/chronos_VERSION_ARCH.deb
+#
+# Editing and installing:
+#   make format     rewrites the C files with clang-format
+#   make docs       regenerates the generated pages in docs/reference
+#   make packages   installs all packages of packages.txt (ONLY=build: only that group)
+#   make install    honours DESTDIR and PREFIX
+#   make image      the container image chronos:VERSION, without a registry (ENGINE=docker)
+#
+# Before a release:
+#   make release-check  the slow stages that CI omits: other dates, chaos, coverage and the upgrade
+#   make test-upgrade  a rolling upgrade under load from the previous release (OLD=path/to/chronos)
+#   make test-package  tests that package, and the manual's procedures, on booted Debian 12 hosts
+#   make test-image runs that image with Podman, alone and with the Compose file
+#   make test-portable builds and tests on Debian 13, and for arm64 under emulation (ONLY=arm64)
 #   make bench      the benchmark (ARGS='--quick'; ARGS=steady: a lasting load; ARGS=release: compare
 #                   with the previous release; PEERS=1: compare with other systems)
-#   make mutants    plants known bugs one at a time; each must be caught (ONLY=17, ONLY=M12, ONLY=lease)
+#
+# Finding rare faults:
+#   make sim        the simulator: build/release/chronos-sim
 #   make soak       the simulator with fresh seeds, until it is stopped or for SECONDS=600
 #                   (PART=schedules: schedules on real processes while leaders are killed)
-#   make chaos      real processes under network, disk and clock faults (FULL=1: hours; ONLY=NAME)
 #   make races      the system tests with delayed connections and disks (ROUNDS=1; ONLY=tokens)
+#   make chaos      real processes under network, disk and clock faults (FULL=1: hours; ONLY=NAME)
 #   make fuzz       coverage-guided fuzzing of each target for SECONDS=60 (TARGET=wal)
+#   make mutants    plants known bugs one at a time; each must be caught (ONLY=17, ONLY=M12, ONLY=lease)
 #   make coverage   line and branch coverage of raft, storage, fsm, scheduler and cron
 #   make model      checks the protocol model with spin (FULL=1: larger bounds)
 #   make valgrind   the unit tests of the deterministic code under memcheck
 #   make limits     the tests of job resource limits, in a virtual machine with cgroup v2
-#   make deb        the Debian package: build/chronos_VERSION_ARCH.deb
-#   make test-package  tests that package, and the manual's procedures, on booted Debian 12 hosts
-#   make test-upgrade  a rolling upgrade under load from the previous release (OLD=path/to/chronos)
-#   make test-portable builds and tests on Debian 13, and for arm64 under emulation (ONLY=arm64)
-#   make image      the container image chronos:VERSION, without a registry (ENGINE=docker)
-#   make test-image runs that image with Podman, alone and with the Compose file
-#   make docs       regenerates the generated pages in docs/reference
-#   make format     rewrites the C files with clang-format
-#   make packages   installs all packages of packages.txt (ONLY=build: only that group)
-#   make install    honours DESTDIR and PREFIX
 #
+# CMake does the work; each preset builds in build/PRESET. Every target except `make`, `make sim`,
+# `make format` and `make install` first installs the missing packages that it needs.
 # Compiler warnings are errors in `make check` and `make test-all`, or if the first make has WERROR=ON.
 
 PREFIX ?= /usr/local
@@ -57,10 +64,13 @@ CONFIGURE_STRICT = cmake --preset release >/dev/null
 INSTALL = tools/packages.sh build
 TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package test-upgrade test-portable image test-image docs format lint install clean
+.PHONY: all help release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package test-upgrade test-portable image test-image docs format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
+
+help:
+	@sed -e 1d -e '/^$$/,$$d' -e 's/^#//' Makefile
 
 # Builds only the program. The test runner builds the tests that it runs.
 release:

@@ -13,7 +13,7 @@ import check  # noqa: E402
 
 # A changed file, tests that contain it, tests that do not.
 CASES = (
-    ("src/core/fsm/jobs/jobs.c", ("unit.fsm", "unit.fsm_model"), ("unit.spawn", "unit.wal")),
+    ("src/core/fsm/jobs/jobs.c", ("unit.fsm", "unit.fsm_ticks"), ("unit.spawn", "unit.wal")),
     ("src/core/fsm/fsm.h", ("unit.fsm", "unit.fsm_ticks"), ("unit.spawn", "unit.wal")),
     ("tests/sim/fakes/sim_disk.c", ("unit.wal", "golden.storage.0.1.0"), ("unit.fsm", "unit.spawn")),
     ("tests/unit/core/fsm/fsm_fixture.h", ("unit.fsm",), ("unit.wal",)),

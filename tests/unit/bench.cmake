@@ -1,1 +1,0 @@
-chronos_unit_test(bench_parts DEPS bench os base proto)

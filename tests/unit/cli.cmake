@@ -1,7 +1,0 @@
-chronos_unit_test(units DEPS base)
-chronos_unit_test(args DEPS cli base)
-chronos_unit_test(config DEPS cli base)
-chronos_unit_test(cli_text DEPS json cli sched os base proto)
-chronos_unit_test(client DEPS cli os base proto)
-chronos_unit_test(backup_dir DEPS cli sched storage base proto)
-chronos_unit_test(backup_file DEPS cli storage base proto)

@@ -1,5 +1,0 @@
-chronos_unit_test(civil DEPS sched)
-chronos_unit_test(tz DEPS sched)
-chronos_unit_test(cron DEPS sched)
-chronos_unit_test(preview DEPS sched)
-chronos_unit_test(timetable_count DEPS sched base)

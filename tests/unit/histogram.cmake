@@ -1,1 +1,0 @@
-chronos_unit_test(histogram DEPS base)
