@@ -8,7 +8,7 @@
 #include "unit/core/node/node_world.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
-#include "core/controllers/worker_session.h"
+#include "core/controllers/workers/worker_session.h"
 #include "lib/domain/job_id.h"
 
 #include <stdio.h>

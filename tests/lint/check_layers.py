@@ -40,6 +40,8 @@ WRAPPERS = {
     "rocksdb/": "platform/rocks", "openssl/": "platform/crypto", "nghttp2/": "net/rpc", "llhttp.h": "net/rpc",
     "zlib.h": "net/rpc", "curl/": "net/outbound", "yaml.h": "lib/yaml", "security/": "platform/pam",
 }
+# A workflow is a schedule whose runs consist of jobs, so its code may include the private headers of both.
+EXTENDED_BY = {"core/fsm/jobs": "core/fsm/workflows", "core/fsm/schedules": "core/fsm/workflows"}
 PURE = ("core", "lib/cron", "lib/domain")
 FILES_PER_FOLDER_MAX = 55
 
@@ -93,7 +95,8 @@ def include_problem(name, layer, bracket, header):
     if header in GENERATED or header.startswith(("chronos/", "grpc/")):
         return None
     private = re.fullmatch(r"(core/fsm/\w+)/\w+_internal\.h", header)
-    if private and layer != "sim" and os.path.dirname(name) not in (private[1], "core/fsm"):
+    owners = private and (private[1], "core/fsm", EXTENDED_BY.get(private[1]))
+    if owners and layer != "sim" and os.path.dirname(name) not in owners:
         return "%s is private to %s; use that folder's shared header" % (header, private[1])
     if not any(inside(header, folder) for folder in ("base", layer) + USES[layer]):
         return "%s may not include %s" % (layer, header)

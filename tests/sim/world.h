@@ -9,7 +9,7 @@
 #include "base/map.h"
 #include "base/rand.h"
 #include "core/node/replica.h"
-#include "core/controllers/worker_session.h"
+#include "core/controllers/workers/worker_session.h"
 #include "sim/faults/damage.h"
 #include "sim/fakes/sim_disk.h"
 

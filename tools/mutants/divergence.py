@@ -25,7 +25,7 @@ MUTANTS = [
     ("divergence-quarantined-node-applies", "src/core/node/apply.c",
      " || replica_is_quarantined(r);", ";",
      {"says": "quarantined node . applies entries", "sim": SCENARIO}),
-    ("divergence-quarantined-node-serves-workers", "src/core/controllers/worker_session.c",
+    ("divergence-quarantined-node-serves-workers", "src/core/controllers/workers/worker_session.c",
      "s && replica_is_quarantined(r);", "s && false;",
      {"says": "quarantined node . serves worker", "sim": SCENARIO}),
     ("divergence-quarantined-node-serves-reads", "src/core/node/reads.c",

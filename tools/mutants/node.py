@@ -99,7 +99,7 @@ MUTANTS = [
      "p->state == PROPOSAL_APPENDED && p->term <= term && p->index > index)",
      {"says": "was answered job"}),
     # The check for leftover leader state detects the old leases before they can do harm.
-    ("node-new-leader-keeps-old-leases", "src/core/controllers/leases.c",
+    ("node-new-leader-keeps-old-leases", "src/core/controllers/workers/leases.c",
      "                                         .led = leases_reset,\n", "",
      {"says": "liveness: not settled|has not reset the field at offset [0-9]+ of the controller"}),
     ("node-read-index-of-the-first", "src/core/node/reads.c",

@@ -9,7 +9,7 @@ WORKER_TEST = {"by": ["test_worker_reconnect"], "says": "test_worker_reconnect: 
 MUTANTS = [
     ("reset-scheduler-keeps-log-position", CONTROLLERS + "scheduler.c",
      "    scheduler_of(r)->seen_index = scheduler_of(r)->unoffered_index = 0;\n", "", NODE_TEST),
-    ("reset-leases-are-kept", CONTROLLERS + "leases.c",
+    ("reset-leases-are-kept", CONTROLLERS + "workers/leases.c",
      "    leases_free(r);\n    ls->before_over", "    ls->before_over", NODE_TEST),
     ("reset-no-worker-alarm-is-kept", CONTROLLERS + "unmatched.c", ".led = forget,", "", NODE_TEST),
     ("reset-retention-keeps-its-ranges", CONTROLLERS + "retention.c", ".led = led,", "", NODE_TEST),
@@ -24,7 +24,7 @@ MUTANTS = [
      "    if (raft_role(r->raft) != RAFT_LEADER)\n        r->figures.count = 0;", "", NODE_TEST),
     ("reset-forward-is-not-repeated", "src/core/node/proposals.c",
      "if (p->state == PROPOSAL_FORWARDED && p->flags & REPLICA_RETRY_SAFE) {", "if (false) {", NODE_TEST),
-    ("reset-new-process-inherits-trouble", CONTROLLERS + "leases.c",
+    ("reset-new-process-inherits-trouble", CONTROLLERS + "workers/leases.c",
      "        free(l->trouble);\n        l->trouble = NULL;\n", "", NODE_TEST),
 
     ("reconnect-drain-counts-as-known", SESSION, "    s->drain_known = false;\n", "", WORKER_TEST),

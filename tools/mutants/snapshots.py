@@ -60,7 +60,7 @@ MUTANTS = [
      "        to = MIN(to, transfers_hold(r));", "        to = MIN(to, to);",
      {"by": ["test_node_transfers"]}),
     ("snap-events-not-begun-anew", "src/core/node/snapshots.c", "    events_reset(r);\n", ""),
-    ("snap-sessions-not-begun-anew", "src/core/controllers/worker_session.c", "                                           .jumped = sessions_jumped,\n", ""),
+    ("snap-sessions-not-begun-anew", "src/core/controllers/workers/worker_session.c", "                                           .jumped = sessions_jumped,\n", ""),
     # Such a call ends at its deadline, as one that nobody knows the outcome of.
     ("snap-calls-not-told", "src/core/node/snapshots.c", "    proposals_skipped(r, s->install.index, s->install.term);\n", "",
      {"by": ["test_node_snapshots"]}),

@@ -1,7 +1,7 @@
 """Bugs in the matching of tasks, in polls, and in the reports of application workers."""
 
 NEEDS = "src/core/fsm/workers/needs.c"
-CURSOR = "src/core/controllers/poll_cursor.c"
+CURSOR = "src/core/controllers/workers/poll_cursor.c"
 RETRIES = "src/core/fsm/jobs/retries.c"
 
 # The model disagrees about a result or a transition.
@@ -16,7 +16,7 @@ MUTANTS = [
     ("tasks-worker-gets-unknown-task", NEEDS,
      "words_have(w->tasks, ' ', word + TASK_LEN, needs.len - TASK_LEN);", "true;", caught(MODEL)),
     ("tasks-worker-gets-other-queue", NEEDS, "if (w->queues && j->lane &&", "if (false && j->lane &&", caught(MODEL)),
-    ("tasks-cursor-repeats-assignment", "src/core/controllers/poll_response.c",
+    ("tasks-cursor-repeats-assignment", "src/core/controllers/workers/poll_response.c",
      "next.token = applied + 1;", "next.token = applied;", caught("a second time")),
     ("tasks-cursor-skips-assignment", CURSOR,
      "j->fencing_token == c->token && j->seq >= c->seq", "false", caught("has not received")),

@@ -4,7 +4,7 @@ from mutants.workflows import AFTER, MODEL, caught
 
 SCHEDULES = "src/core/fsm/schedules/"
 BACKSTOP = SCHEDULES + "schedule_backstop.c"
-FAILURES = "src/core/controllers/upstream_failures.c"
+FAILURES = "src/core/controllers/workers/upstream_failures.c"
 TICKS = "ticks without a success"
 
 MUTANTS = [
@@ -40,15 +40,15 @@ MUTANTS = [
     ("whole-backstop-outlasts-success", BACKSTOP, "    f->work->rec.unsuccessful_ticks = 0;\n", "", caught(TICKS)),
     ("whole-breaker-excuses-its-cause", "src/core/fsm/jobs/retries.c",
      "return rec->excused_failures == 0;", "return true;", caught(MODEL)),
-    ("whole-inputs-include-result-after-assignment", "src/core/controllers/inputs.c",
+    ("whole-inputs-include-result-after-assignment", "src/core/controllers/workers/inputs.c",
      "rec.updated_index <= index;", "index > 0;", {"says": "receives the wrong inputs"}),
-    ("whole-poll-misses-cancellation-after-cursor", "src/core/controllers/poll_response.c",
+    ("whole-poll-misses-cancellation-after-cursor", "src/core/controllers/workers/poll_response.c",
      "rec.updated_index >= p->cursor.token", "rec.updated_index > p->cursor.token",
      {"says": "has not received its cancellation"}),
     ("whole-status-202-keeps-failures", "src/core/fsm/jobs/retries.c",
      "rec->failures = rec->excused_failures = 0;", "rec->excused_failures = 0;",
      caught("instants or failures|" + MODEL)),
-    ("whole-unusable-response-is-omitted", "src/core/controllers/inputs.c",
+    ("whole-unusable-response-is-omitted", "src/core/controllers/workers/inputs.c",
      "b.unusable.s[0] != '\\0' && takes_results(rec)", "b.unusable.s[0] == '?' && takes_results(rec)",
      caught("receives the wrong inputs")),
 ]

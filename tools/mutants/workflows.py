@@ -2,7 +2,7 @@
 
 AFTER = "src/core/fsm/jobs/after.c"
 RETENTION = "src/core/fsm/jobs/retention.c"
-RERUN = "src/core/fsm/schedules/workflow_rerun.c"
+RERUN = "src/core/fsm/workflows/workflow_rerun.c"
 
 # The model disagrees about a result, a transition or the number of jobs.
 MODEL = "tells [0-9]+ transitions|goes from|was answered code|does not wait as it must|counts [0-9]+ jobs in state"
@@ -21,7 +21,7 @@ MUTANTS = [
      "RULE(ANY_FAILED) && !x->upstream_not_needed)", "RULE(ANY_FAILED))", caught(MODEL)),
     ("workflows-step-skipped-before-upstream-finishes", AFTER,
      "if (r < 0 || x->open > 0)", "if (r < 0 || (x->open > 0 && x->upstream_failed == 0))", caught(MODEL)),
-    ("workflows-skipped-step-cancels-run", "src/core/fsm/jobs/steps.c",
+    ("workflows-skipped-step-cancels-run", "src/core/fsm/workflows/steps.c",
      "S_CANCELLED && !rec->skipped &&", "S_CANCELLED &&", caught("the summary of the run")),
     ("workflows-skipped-step-counts-for-health", "src/core/fsm/schedules/schedule_each.c",
      "S_COMPLETED && !rec->skipped;", "S_COMPLETED;",
@@ -38,7 +38,7 @@ MUTANTS = [
      "r == 0 && seq < end; seq++", "r == 0 && seq + 1 < end; seq++", caught(MODEL)),
     ("workflows-input-of-running-job-removed", AFTER,
      "(f->feature_level >= FSM_WORKFLOW_LEVEL && u64map_get(&f->after.inputs, seq))", "false", caught(MODEL)),
-    ("workflows-inputs-include-failed-job", "src/core/controllers/inputs.c",
+    ("workflows-inputs-include-failed-job", "src/core/controllers/workers/inputs.c",
      "rec.state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED &&",
      "rec.state >= CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED &&",
      caught("receives the wrong inputs")),

@@ -12,7 +12,7 @@
 #include "core/controllers/scheduler.h"
 
 #include "core/controllers/duties.h"
-#include "core/controllers/leases.h"
+#include "core/controllers/workers/leases.h"
 #include "core/fsm/command.h"
 #include "core/fsm/record.h"
 

@@ -1,7 +1,7 @@
 /* See checker_divergence.h. Thread: one. */
 #include "sim/checkers/checker_divergence.h"
 
-#include "core/controllers/session_internal.h"
+#include "core/controllers/workers/session_internal.h"
 #include "core/node/replica_internal.h"
 #include "sim/faults/divergence.h"
 #include "sim/sim_internal.h"

@@ -5,7 +5,7 @@
  * freezes, crashes, leaves, and changes its tasks and slots. Single-threaded. */
 #pragma once
 
-#include "core/controllers/polls.h"
+#include "core/controllers/workers/polls.h"
 
 #define SIM_POLLERS 2
 #define SIM_POLLER_ATTEMPTS_MAX 64

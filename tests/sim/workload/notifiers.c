@@ -2,7 +2,7 @@
 #include "sim/models/job_model.h"
 #include "sim/sim_internal.h"
 
-#include "core/controllers/sealing.h"
+#include "core/controllers/secrets/sealing.h"
 
 #include "chronos/v1/notify_service.pb-c.h"
 

@@ -2,7 +2,7 @@
 #include "sim/models/job_model.h"
 #include "sim/sim_internal.h"
 
-#include "core/controllers/sealing.h"
+#include "core/controllers/secrets/sealing.h"
 
 static void add_key(struct sim_node *n, uint32_t action) {
     Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;

@@ -10,7 +10,7 @@
 
 #include "server/api/jobs/convert.h"
 
-#include "core/controllers/progress.h"
+#include "core/controllers/workers/progress.h"
 #include "chronos/v1/job_service.pb-c.h"
 #include "lib/domain/job_id.h"
 

@@ -7,7 +7,7 @@
  * state. Thread: the loop. */
 #include "base/map.h"
 #include "core/controllers/duties.h"
-#include "core/controllers/leases.h"
+#include "core/controllers/workers/leases.h"
 #include "core/fsm/command.h"
 #include "lib/cron/civil.h"
 

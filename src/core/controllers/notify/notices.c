@@ -8,7 +8,7 @@
  * test, while its cluster is still running, would send false notifications. Thread: the loop. */
 #include "core/controllers/duties.h"
 #include "core/controllers/notify/notice_text.h"
-#include "core/controllers/sealing.h"
+#include "core/controllers/secrets/sealing.h"
 
 #include "core/fsm/command.h"
 

@@ -9,6 +9,7 @@
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_shared.h"
+#include "core/fsm/workflows/workflows_shared.h"
 #include "base/array.h"
 
 #include <errno.h>

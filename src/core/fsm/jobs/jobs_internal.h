@@ -187,5 +187,3 @@ static inline bool retention_allows(const struct fsm_removable *due, struct fsm_
 /* Like jobs_cancel_because(), and stores the StepSkip @skip in the record. */
 int jobs_skip(struct fsm *f, struct apply *a, struct fsm_job *j, int32_t skip,
               const char *why) _must_check_;
-/* Stores the summary of the run of the @count jobs from @first on, if they have all finished. */
-int steps_job_ended(struct fsm *f, struct apply *a, uint64_t first, uint32_t count) _must_check_;

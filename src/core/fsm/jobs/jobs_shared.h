@@ -69,22 +69,10 @@ struct admission {
 int admission_create(struct fsm *f, struct apply *a, const struct admission *x,
                      struct fsm_result *res) _must_check_;
 
-/* ---- steps.c: the runs of workflows -------------------- */
+/* ---- the steps of workflows -------------------- */
 
-/* Creates the job of one step, like admission_create(). Each of the @count @upstream jobs must be
- * unfinished or completed. If none is unfinished, call jobs_skip_if_not_needed() once the run is
- * registered with its schedule. */
-int steps_admit(struct fsm *f, struct apply *a, const struct admission *x, const uint64_t *upstream,
-                size_t count, int32_t when, struct fsm_result *res) _must_check_;
 /* Skips the step @seq if it waits for a failure and all its upstream jobs have completed. */
 int jobs_skip_if_not_needed(struct fsm *f, struct apply *a, uint64_t seq) _must_check_;
-/* Returns true if one of the @count jobs from @first on is unfinished, or has dependents that have
- * not been processed yet. */
-bool steps_are_open(const struct fsm *f, uint64_t first, uint32_t count);
-/* Reads the summary from the record of a run's first job. Returns false if the run is open. */
-bool steps_summary(const struct record_job *first, struct record_run_summary *ret) _must_check_;
-/* Records in the finished run @first that the run @rerun repeats it. */
-int steps_link_rerun(struct fsm *f, struct apply *a, uint64_t first, uint64_t rerun) _must_check_;
 
 /* ---- due.c -------------------- */
 

@@ -15,6 +15,7 @@
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/store.h"
+#include "core/fsm/workflows/workflows_shared.h"
 
 #define NOW INT64_MIN
 #define NEVER INT64_MAX

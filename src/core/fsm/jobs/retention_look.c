@@ -4,6 +4,7 @@
  * too young for every rule, then so are all later jobs, and the scan stops. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/store.h"
+#include "core/fsm/workflows/workflows_shared.h"
 
 #define LOOK_BYTES_MAX (1024UL * 1024) /* record bytes per call; the last record may exceed it */
 

@@ -7,7 +7,7 @@
  * ScheduleHandover says which of them come to nothing, recorded as well, and puts the watermark
  * before those that are still to come ("drops no pending next run"). */
 #include "core/fsm/schedules/schedule_internal.h"
-#include "core/fsm/schedules/workflow_internal.h"
+#include "core/fsm/workflows/workflows_shared.h"
 
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/store.h"

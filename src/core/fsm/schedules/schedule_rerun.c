@@ -7,6 +7,7 @@
 
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/store.h"
+#include "core/fsm/workflows/workflows_shared.h"
 
 #include <errno.h>
 

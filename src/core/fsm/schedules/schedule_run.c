@@ -4,7 +4,7 @@
  * "The schedule pauses itself after a run has failed with all its attempts".
  * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
-#include "core/fsm/schedules/workflow_internal.h"
+#include "core/fsm/workflows/workflows_shared.h"
 
 #include "core/fsm/jobs/jobs_shared.h"
 

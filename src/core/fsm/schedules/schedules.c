@@ -3,7 +3,7 @@
  * A million idle schedules must fit beside everything else, so neither name nor definition is kept
  * here. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
-#include "core/fsm/schedules/workflow_internal.h"
+#include "core/fsm/workflows/workflows_shared.h"
 
 #include "core/fsm/secrets/secrets_shared.h"
 #include "core/fsm/store.h"

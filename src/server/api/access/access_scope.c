@@ -15,7 +15,7 @@
 
 #include "server/api/api_impl.h"
 #include "server/api/jobs/convert.h"
-#include "server/api/schedules/run_view.h"
+#include "server/api/workflows/run_view.h"
 #include "server/api/validate/validate_schedule.h"
 #include "lib/domain/masked.h"
 #include "lib/domain/secret_uses.h"

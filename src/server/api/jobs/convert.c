@@ -3,7 +3,7 @@
 #include "server/api/access/redact.h"
 #include "server/api/api_impl.h"
 #include "base/units.h"
-#include "core/controllers/progress.h"
+#include "core/controllers/workers/progress.h"
 #include "lib/codec/wire_field.h"
 
 #include "chronos/generated/field_numbers.h"

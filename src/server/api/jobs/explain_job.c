@@ -1,7 +1,7 @@
 /* Explains a job: why it is waiting, where it is running, or how it finished. See explain.h. */
 #include "server/api/jobs/explain.h"
 
-#include "core/controllers/leases.h"
+#include "core/controllers/workers/leases.h"
 #include "server/api/jobs/convert.h"
 
 #define REASON(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x

@@ -3,7 +3,7 @@
  * explain.h. */
 #include "server/api/jobs/explain.h"
 
-#include "core/controllers/leases.h"
+#include "core/controllers/workers/leases.h"
 #include "lib/domain/masked.h"
 
 #include <inttypes.h>

@@ -13,7 +13,7 @@
 
 #include "server/api/jobs/convert.h"
 #include "base/chain.h"
-#include "core/controllers/logs.h"
+#include "core/controllers/workers/logs.h"
 #include "lib/domain/job_id.h"
 
 #include <inttypes.h>

@@ -4,7 +4,7 @@
 #include "server/api/api_impl.h"
 #include "core/controllers/backups.h"
 #include "core/controllers/figures.h"
-#include "core/controllers/leases.h"
+#include "core/controllers/workers/leases.h"
 #include "core/node/duty.h"
 #include "core/node/figures.h"
 

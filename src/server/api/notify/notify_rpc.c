@@ -5,7 +5,7 @@
  * Responses contain only the origin of a URL, and a secret only when it is set.
  *
  * Thread: the event loop. */
-#include "core/controllers/sealing.h"
+#include "core/controllers/secrets/sealing.h"
 #include "server/api/api_impl.h"
 
 #include "server/api/notify/notify_rule.h"

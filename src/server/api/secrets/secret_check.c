@@ -1,7 +1,7 @@
 #include "server/api/secrets/secret_check.h"
 
 #include "base/utf8.h"
-#include "core/controllers/sealing.h"
+#include "core/controllers/secrets/sealing.h"
 #include "lib/domain/http_job.h"
 #include "lib/domain/secret_uses.h"
 #include "platform/crypto/sender_sign.h"

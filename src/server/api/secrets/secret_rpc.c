@@ -7,7 +7,7 @@
 #include "server/api/secrets/secret_key.h"
 
 #include "base/words.h"
-#include "core/controllers/sealing.h"
+#include "core/controllers/secrets/sealing.h"
 #include "server/api/access/access.h"
 #include "server/api/api_impl.h"
 #include "server/api/secrets/secret_check.h"

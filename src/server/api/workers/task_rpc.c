@@ -1,8 +1,8 @@
-/* PollTasks and ReportTasks. The protocol itself is in core/controllers/polls.h. Thread: the
+/* PollTasks and ReportTasks. The protocol itself is in core/controllers/workers/polls.h. Thread: the
  * loop. */
 #include "server/api/api_impl.h"
 
-#include "core/controllers/polls.h"
+#include "core/controllers/workers/polls.h"
 #include "server/api/access/access.h"
 #include "server/api/http/web.h"
 

@@ -1,11 +1,11 @@
 /* WorkerService.Session: the bytes between a worker's stream and duties/worker_session.
- * What it is not: the protocol; that is the node's half in core/controllers/worker_session.h.
+ * What it is not: the protocol; that is the node's half in core/controllers/workers/worker_session.h.
  * Thread: the loop's. */
 #include "server/api/api_impl.h"
 
 #include "base/chain.h"
-#include "core/controllers/polls.h"
-#include "core/controllers/worker_session.h"
+#include "core/controllers/workers/polls.h"
+#include "core/controllers/workers/worker_session.h"
 #include "server/api/access/access.h"
 #include "platform/crypto/cert.h"
 

@@ -1,7 +1,7 @@
 /* A worker's end of its stream to a real replica, for the tests of duties/. */
 #pragma once
 
-#include "core/controllers/worker_session.h"
+#include "core/controllers/workers/worker_session.h"
 
 #include "chronos/v1/worker_service.pb-c.h"
 

@@ -7,7 +7,7 @@
 #include "unit/core/node/node_stream.h"
 #include "unit/core/node/node_world.h"
 
-#include "core/controllers/leases.h"
+#include "core/controllers/workers/leases.h"
 #include "core/node/replica_internal.h"
 
 #include "chronos/generated/field_numbers.h"

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "core/controllers/leases.h"
+#include "core/controllers/workers/leases.h"
 #include "core/controllers/scheduler.h"
 #include "core/node/new_cluster.h"
 #include "core/node/replica_internal.h"

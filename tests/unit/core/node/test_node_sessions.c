@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "core/controllers/duties.h"
-#include "core/controllers/logs.h"
+#include "core/controllers/workers/logs.h"
 #include "core/node/replica_internal.h"
 
 #include "unit/core/fsm/log_commands.h"

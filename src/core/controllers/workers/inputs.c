@@ -1,0 +1,229 @@
+#include "core/controllers/workers/inputs.h"
+
+#include "core/controllers/workers/upstream_failures.h"
+#include "lib/codec/json_valid.h"
+#include "lib/codec/json_write.h"
+#include "lib/domain/http_job.h"
+#include "lib/domain/job_id.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define RECORD_ARENA_BYTES_MAX ((size_t) 16 * 1024 * 1024)
+
+struct upstream {
+    char id[JOB_ID_BYTES_MAX];
+    struct slice name; /* the step name, or else the job's name */
+    bool completed;
+    struct slice result;
+};
+
+struct builder {
+    struct upstream all[FSM_AFTER_MAX];
+    size_t count;
+    size_t results_bytes;
+    const struct upstream *largest;
+    struct errtext unusable; /* why the response of an upstream HTTP job cannot be passed on */
+    struct arena copies;     /* the names, and the results up to INPUTS_BYTES_MAX */
+    struct arena record;     /* one record at a time, because each may exceed 1 MiB */
+    struct buf json;
+};
+
+static void builder_done(struct builder *b) {
+    arena_done(&b->copies);
+    arena_done(&b->record);
+    buf_done(&b->json);
+}
+
+static int copy(struct builder *b, struct slice *s) {
+    if (s->len > 0)
+        s->data = arena_memdup(&b->copies, s->data, s->len);
+    return s->len > 0 && !s->data ? -ENOMEM : 0;
+}
+
+/* Returns true if the job @spec is an HTTP job, and then decodes its request into *ret. */
+static bool read_http(const struct record_job_spec *spec, struct record_http *ret) {
+    size_t at;
+
+    return spec->http.data && record_decode(&record_shape_http, spec->http, ret, &at) == 0;
+}
+
+/* Returns true if the results of its upstream jobs reach the job @rec. */
+static bool takes_results(const struct record_job *rec) {
+    struct record_job_spec spec;
+    struct record_http http;
+    size_t at;
+
+    return record_decode(&record_shape_job_spec, rec->spec, &spec, &at) < 0 ||
+           !read_http(&spec, &http) || http.send_inputs;
+}
+
+/* Sets u->result from the response of the completed HTTP job @rec, or leaves the job out if the
+ * response is unusable. Workers of release 0.4.0 do not report that. Returns 0 or -ENOMEM. */
+static int take_response(struct builder *b, const struct record_job *rec, struct upstream *u) {
+    struct errtext why;
+    struct slice text;
+    enum http_body kind = HTTP_BODY_UNUSABLE;
+    int r = 0;
+
+    if (rec->result_error.len > 0)
+        errtext_set(&why, "%.*s", (int) rec->result_error.len, rec->result_error.data);
+    else if (rec->result.len == 0)
+        kind = http_job_read_body(rec->output_tail, rec->output_bytes, &text, &why);
+    else
+        return 0;
+    /* A job from below FSM_HTTP_LEVEL could not opt out of results, so it keeps passing null. */
+    if (kind == HTTP_BODY_UNUSABLE && !rec->unique_id && rec->result_error.len == 0)
+        return 0;
+    if (kind == HTTP_BODY_UNUSABLE) {
+        errtext_set(&b->unusable, "the result of the dependency %s is unusable: %.200s; %s%s%.*s",
+                    u->id, why.s, HTTP_JOB_RESULT_REMEDY,
+                    rec->step.len > 0 ? ", and then rerun with --current --from " : "",
+                    (int) rec->step.len, rec->step.len > 0 ? (const char *) rec->step.data : "");
+        u->completed = false;
+        u->result.len = 0;
+    } else if (kind != HTTP_BODY_EMPTY) {
+        r = kind == HTTP_BODY_TEXT ? json_write_string(&b->json, text)
+                                   : buf_append(&b->json, text.data, text.len);
+        if (r == 0)
+            u->result = slice_of(b->json.data,
+                                 json_compact(slice_of(b->json.data, b->json.len), b->json.data));
+    }
+    return r;
+}
+
+/* Adds the job @id, as it was at the log index @index. Returns 0 or a negative error. */
+static int read_upstream(struct builder *b, struct fsm *f, struct slice id, uint64_t index) {
+    struct upstream *u = &b->all[b->count];
+    struct record_job_spec spec;
+    struct record_http http;
+    struct record_job rec;
+    uint64_t seq;
+    size_t at;
+    int r;
+
+    if (b->count == FSM_AFTER_MAX || id.len == 0 || id.len >= sizeof(u->id))
+        return ERR_CORRUPT;
+    *(char *) mempcpy(u->id, id.data, id.len) = '\0';
+    if (job_id_parse(u->id, &seq) != 0)
+        return ERR_CORRUPT;
+    arena_clear(&b->record);
+    r = fsm_read_job_flat(f, seq, &b->record, &rec);
+    if (r != 0) /* Below feature level 4, retention may have removed it. It had no result then. */
+        return r == FSM_READ_NOT_FOUND ? 0 : r;
+    if (record_decode(&record_shape_job_spec, rec.spec, &spec, &at) < 0)
+        spec = (struct record_job_spec){0};
+    b->count++;
+    u->name = rec.step.len > 0 ? rec.step : spec.name;
+    u->completed =
+        rec.state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && rec.updated_index <= index;
+    if (u->completed)
+        u->result = rec.result.len > 0 ? rec.result : slice_of_text("null");
+    buf_clear(&b->json);
+    if (u->completed && read_http(&spec, &http)) {
+        if (http.no_result)
+            u->result = slice_of_text("null");
+        else if ((r = take_response(b, &rec, u)) < 0)
+            return r;
+    }
+    b->results_bytes += u->result.len;
+    if (!b->largest || u->result.len > b->largest->result.len)
+        b->largest = u;
+    r = copy(b, &u->name);
+    return r == 0 && b->results_bytes <= INPUTS_BYTES_MAX ? copy(b, &u->result) : r;
+}
+
+/* Returns the name of @u, or its id if the name is empty or could be the key of another job. */
+static struct slice key_of(const struct builder *b, const struct upstream *u) {
+    bool usable = u->name.len > 0;
+
+    for (const struct upstream *o = b->all; usable && o < b->all + b->count; o++)
+        usable = o == u || !(slice_equal(o->name, u->name) || slice_is(u->name, o->id));
+    return usable ? u->name : slice_of_text(u->id);
+}
+
+/* Writes the object and a NUL. Returns 0, -ENOMEM or ERR_LIMIT. */
+static int write_object(struct builder *b) {
+    int r = buf_append_str(&b->json, "{");
+
+    for (const struct upstream *u = b->all; r == 0 && u < b->all + b->count; u++) {
+        if (!u->completed)
+            continue;
+        if (b->json.len > 1)
+            r = buf_append_str(&b->json, ",");
+        if (r == 0)
+            r = json_write_string(&b->json, key_of(b, u));
+        if (r == 0)
+            r = buf_append_str(&b->json, ":");
+        if (r == 0)
+            r = buf_append(&b->json, u->result.data, u->result.len);
+    }
+    return r != 0 ? r : buf_append(&b->json, "}", 2);
+}
+
+static int build(struct fsm *f, const struct record_job *rec, struct arena *arena,
+                 struct inputs *ret) {
+    _cleanup_(builder_done) struct builder b = {.count = 0};
+    struct wire_reader ids = wire_reader_of(rec->after);
+    struct wire_field id;
+    int r;
+
+    arena_init(&b.copies, 4 * INPUTS_BYTES_MAX);
+    arena_init(&b.record, RECORD_ARENA_BYTES_MAX);
+    buf_init(&b.json, 2 * INPUTS_BYTES_MAX);
+    while ((r = wire_next(&ids, &id)) == 0)
+        if ((r = read_upstream(&b, f, id.bytes, rec->fencing_token)) < 0)
+            return r;
+    if (r < 0)
+        return ERR_CORRUPT;
+    /* Under the other rules, a job must run even if an input is missing. */
+    if (b.unusable.s[0] != '\0' && takes_results(rec) &&
+        rec->after_when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS) {
+        ret->error = arena_strdup(arena, b.unusable.s);
+        return ret->error ? 0 : -ENOMEM;
+    }
+    buf_clear(&b.json);
+    r = b.results_bytes <= INPUTS_BYTES_MAX ? write_object(&b) : 0;
+    if (r < 0)
+        return r;
+    if (b.results_bytes <= INPUTS_BYTES_MAX && b.json.len - 1 <= INPUTS_BYTES_MAX)
+        ret->json = arena_memdup(arena, b.json.data, b.json.len);
+    else if (takes_results(rec))
+        ret->error = arena_printf(
+            arena,
+            "the job's inputs exceed the limit of 1 MiB: the results of its dependencies have %zu "
+            "bytes, of which job %s has %zu; store large data elsewhere and return references to "
+            "it",
+            b.results_bytes, b.largest->id, b.largest->result.len);
+    return ret->json && ret->error ? 0 : -ENOMEM;
+}
+
+int inputs_build(struct fsm *f, const struct record_job *rec, struct arena *arena,
+                 struct inputs *ret) {
+    int r;
+
+    ret->json = ret->failures = ret->error = (char *) (uintptr_t) protobuf_c_empty_string;
+    if (rec->after.len == 0)
+        return 0;
+    r = build(f, rec, arena, ret);
+    return r == 0 && rec->after_when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS
+               ? upstream_failures_build(f, rec, arena, &ret->failures)
+               : r;
+}
+
+int inputs_are_awaited(struct fsm *f, uint64_t seq) {
+    struct record_job rec;
+    struct arena arena;
+    uint64_t dependent;
+    size_t pos = 0;
+    int r = 0;
+
+    arena_init(&arena, RECORD_ARENA_BYTES_MAX);
+    while (r == 0 && (dependent = fsm_after_next_dependent(f, seq, &pos)) != 0) {
+        arena_clear(&arena);
+        r = fsm_read_job_flat(f, dependent, &arena, &rec);
+        r = r == 0 ? takes_results(&rec) : r < 0 ? r : ERR_CORRUPT;
+    }
+    arena_done(&arena);
+    return r;
+}

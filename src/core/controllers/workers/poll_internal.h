@@ -1,0 +1,92 @@
+/* Declarations that are private to polls.c and poll_*.c. See polls.h. Thread: the loop. */
+#pragma once
+
+#include "base/order.h"
+#include "core/controllers/duties.h"
+#include "core/controllers/workers/polls.h"
+
+#include "chronos/internal/v1/command.pb-c.h"
+
+#define POLL_CURSOR_BYTES_MAX 160
+
+/* The text form is WORKER_ID:INCARNATION:CLUSTER:TOKEN:SEQ, with hexadecimal numbers. */
+struct poll_cursor {
+    char worker_id[FSM_WORKER_ID_BYTES_MAX + 1];
+    uint64_t incarnation; /* random, and never shown to other clients */
+    /* The position: the fencing token and job number of the first possible assignment that the
+     * worker has not received. */
+    uint64_t token, seq;
+};
+
+/* An attempt that the worker has listed as running. */
+struct poll_attempt {
+    uint64_t seq;
+    Chronos__V1__AttemptRef ref;
+};
+
+struct poll {
+    struct order_node node; /* in polls.by_time */
+    struct replica *replica;
+    struct poller *poller; /* NULL unless this is the current poll of its worker */
+    struct arena arena;
+    struct poll_options o; /* o.done is NULL once the poll has ended; o.scope is not kept */
+    struct poll_cursor cursor;
+    Chronos__Internal__V1__RegisterWorkerItem registration;
+    struct poll_attempt *running;
+    size_t running_count;
+    Chronos__V1__PollTasksResponse response;
+    size_t proposals; /* in flight; the poll is freed only after the last one */
+    enum replica_status failure;
+    const char *why; /* with REPLICA_REFUSED */
+    bool is_first;   /* the request had no cursor */
+    bool draining, leaving, left;
+    bool collected;      /* the response is complete once the proposals have been applied */
+    bool renewed;        /* the leader has confirmed the worker's lease */
+    bool due;            /* something has changed, so the next turn must examine the poll */
+    uint64_t first_beat; /* the sequence number of its first heartbeat, or 0 */
+    struct mono started;
+    struct mono beat_at;    /* when to send the next heartbeat, unless it is renewed */
+    struct mono wait_until; /* when to respond without assignments */
+    struct mono give_up_at; /* when to fail, unless it is renewed */
+    struct mono look_at;    /* when to examine it at the latest */
+};
+
+/* ---- poll_cursor.c ---- */
+
+/* Creates the identity of a new worker process. */
+void poll_cursor_new(struct replica *r, const char *name, struct poll_cursor *ret);
+/* Returns false if @text is malformed. The position of another cluster's cursor is ignored. */
+bool poll_cursor_parse(const struct replica *r, const char *text, struct poll_cursor *ret);
+void poll_cursor_format(const struct replica *r, const struct poll_cursor *c,
+                        char out[POLL_CURSOR_BYTES_MAX]);
+/* Returns true if the running job @j is at or after the position of @c. */
+bool poll_cursor_misses(const struct poll_cursor *c, const struct fsm_job *j);
+
+/* ---- poll_response.c ---- */
+
+/* Returns how old the confirmation of a lease may be. Within this time, a busy worker's polls need
+ * no round trip to the leader of their own. Responses subtract it from the lease. */
+uint64_t poll_slack_ns(const struct replica *r);
+/* Adds the assignments and kills of @w since the cursor to the response. If there are any, it
+ * advances the cursor and sets p->collected. It may propose a command. Returns 0 or a negative
+ * error. */
+int poll_collect(struct poll *p, const struct fsm_worker *w) _must_check_;
+
+/* ---- poll_request.c ---- */
+
+/* Validates @m, and copies what the poll needs later. Results are those of poll_start(). */
+int poll_read(struct poll *p, const Chronos__V1__PollTasksRequest *m, const char *scope,
+              struct errtext *reterr) _must_check_;
+/* Each of these returns 0 or a negative error. It sets p->failure if the replica rejects the
+ * proposal, and otherwise calls poll_proposal_done() later. */
+int poll_propose_reports(struct poll *p, const Chronos__V1__PollTasksRequest *m) _must_check_;
+int poll_propose_registration(struct poll *p) _must_check_;
+int poll_propose_leave(struct poll *p) _must_check_;
+/* Reports, on the worker's behalf, that @attempt could not start because of @why. */
+int poll_propose_not_started(struct poll *p, Chronos__V1__AttemptRef *attempt,
+                             char *why) _must_check_;
+
+/* ---- polls.c ---- */
+
+/* Notes the outcome of a proposal. It may free @p. */
+void poll_proposal_done(struct poll *p, enum replica_status status);

@@ -1,0 +1,299 @@
+/* Reads a poll's request, and proposes the commands that it causes. See polls.h. Thread: the
+ * loop. */
+#include "core/controllers/workers/poll_internal.h"
+
+#include "core/controllers/workers/progress.h"
+#include "core/controllers/workers/reports.h"
+#include "core/fsm/command.h"
+#include "lib/domain/job_id.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
+/* ---- the worker's description ---------------------------------------------------------------- */
+
+static uint64_t hash_text(const char *text, uint64_t seed) {
+    return XXH3_64bits_withSeed(text, strlen(text), seed);
+}
+
+static int describe(struct poll *p, const Chronos__V1__PollTasksRequest *m, const char *scope,
+                    struct errtext *reterr) {
+    Chronos__Internal__V1__RegisterWorkerItem *item = &p->registration;
+    struct worker_work work;
+    uint64_t labels_hash = 0;
+    int r = worker_work_of(m->tasks, m->n_tasks, m->queues, m->n_queues, scope, &p->arena, &work,
+                           reterr);
+
+    if (r != 0)
+        return r;
+    chronos__internal__v1__register_worker_item__init(item);
+    item->worker_id = p->cursor.worker_id;
+    item->incarnation = item->directory = p->cursor.incarnation;
+    item->tells_gone = true; /* so that each attempt has its own lost-worker timeout */
+    item->slots = MAX(m->slots, 1U);
+    item->tasks = work.tasks;
+    item->queues = work.queues;
+    item->version = arena_strdup(&p->arena, m->version);
+    item->labels = arena_alloc(&p->arena, (m->n_labels + 1) * sizeof(*item->labels));
+    if (!item->version || !item->labels)
+        return -ENOMEM;
+    for (size_t i = 0; i < m->n_labels; i++) {
+        Chronos__Internal__V1__RegisterWorkerItem__LabelsEntry *e =
+            arena_alloc(&p->arena, sizeof(*e));
+
+        if (!e)
+            return -ENOMEM;
+        chronos__internal__v1__register_worker_item__labels_entry__init(e);
+        e->key = arena_strdup(&p->arena, m->labels[i]->key);
+        e->value = arena_strdup(&p->arena, m->labels[i]->value);
+        if (!e->key || !e->value)
+            return -ENOMEM;
+        item->labels[item->n_labels++] = e;
+        labels_hash += hash_text(e->value, hash_text(e->key, 0)); /* a map has no order */
+    }
+    item->poll_hash =
+        hash_text(item->tasks, hash_text(item->queues, labels_hash + item->slots)) | 1;
+    return 0;
+}
+
+static int copy_ref(struct poll *p, const Chronos__V1__AttemptRef *from,
+                    Chronos__V1__AttemptRef *ret) {
+    chronos__v1__attempt_ref__init(ret);
+    ret->job_id = arena_strdup(&p->arena, from->job_id);
+    ret->attempt = from->attempt;
+    ret->fencing_token = from->fencing_token;
+    return ret->job_id ? 0 : -ENOMEM;
+}
+
+static int copy_running(struct poll *p, const Chronos__V1__PollTasksRequest *m,
+                        struct errtext *reterr) {
+    p->running = arena_alloc(&p->arena, (m->n_running + 1) * sizeof(*p->running));
+    if (!p->running)
+        return -ENOMEM;
+    for (size_t i = 0; i < m->n_running; i++) {
+        const Chronos__V1__AttemptRef *ref = m->running[i]->attempt;
+
+        if (!ref || job_id_parse(ref->job_id, &p->running[i].seq) != 0) {
+            errtext_set(reterr, "running[%zu].attempt: must be the attempt of the assignment", i);
+            return WORKER_WORK_INVALID;
+        }
+        if (copy_ref(p, ref, &p->running[i].ref) < 0)
+            return -ENOMEM;
+    }
+    p->running_count = m->n_running;
+    return 0;
+}
+
+static int check_reports(const Chronos__V1__PollTasksRequest *m, struct errtext *reterr) {
+    for (size_t i = 0; i < m->n_reports; i++) {
+        const Chronos__V1__AttemptReport *r = m->reports[i];
+        const char *problem = report_problem(r);
+
+        if (!problem && r->outcome > CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED)
+            problem = "outcome: is unknown";
+        if (!problem && r->reason > CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY &&
+            r->reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR)
+            problem = "reason: cannot be reported by a worker; use FAILURE_REASON_ERROR";
+        if (!problem)
+            continue;
+        errtext_set(reterr, "reports[%zu].%s", i, problem);
+        return WORKER_WORK_INVALID;
+    }
+    return 0;
+}
+
+/* Returns true if another process has the id in the cursor. Ids are visible to every viewer, so a
+ * made-up cursor must not disturb that worker's polls or report its progress. */
+static bool is_forged(const struct poll *p) {
+    const struct fsm_worker *w = fsm_worker_find(replica_fsm(p->replica), p->cursor.worker_id);
+
+    return w && (w->poll_hash == 0 || w->incarnation != p->cursor.incarnation);
+}
+
+int poll_read(struct poll *p, const Chronos__V1__PollTasksRequest *m, const char *scope,
+              struct errtext *reterr) {
+    int r = check_reports(m, reterr);
+
+    if (r != 0)
+        return r;
+    p->is_first = m->cursor[0] == '\0' && m->n_reports == 0;
+    if (p->is_first) {
+        poll_cursor_new(p->replica, m->name[0] != '\0' ? m->name : "app", &p->cursor);
+    } else if (!poll_cursor_parse(p->replica, m->cursor, &p->cursor) || is_forged(p)) {
+        errtext_set(reterr, "cursor: must be the cursor of the last response, unchanged");
+        return WORKER_WORK_INVALID;
+    }
+    if (p->o.reports_only)
+        return 0;
+    p->draining = m->draining;
+    p->leaving = m->leaving;
+    r = describe(p, m, scope, reterr);
+    if (r == 0)
+        r = copy_running(p, m, reterr);
+    if (r == 0)
+        progress_report(p->replica, p->cursor.worker_id, m->running, m->n_running);
+    return r;
+}
+
+/* ---- proposals ------------------------------------------------------------------------------- */
+
+/* Proposes @command, whose encoding has returned @rc. Returns 0 or a negative error. */
+static int propose(struct poll *p, int rc, struct bytes *command, replica_propose_fn done,
+                   void *arg) {
+    if (rc == 0)
+        rc = replica_propose(p->replica, command, REPLICA_INTERNAL | REPLICA_RETRY_SAFE,
+                             p->o.deadline, done, arg);
+    if (rc == 0)
+        p->proposals++;
+    else if (rc > 0)
+        p->failure = (enum replica_status) rc;
+    return MIN(rc, 0);
+}
+
+static struct reporter reporter_of(const struct poll *p) {
+    return (struct reporter){.level = fsm_feature_level(replica_fsm(p->replica)),
+                             .incarnation = p->cursor.incarnation,
+                             .runs_tasks = true};
+}
+
+/* The reports of one log entry. */
+struct batch {
+    struct poll *poll;
+    Chronos__V1__ReportResult **results;
+};
+
+static void reported(void *arg, const struct replica_proposed *res) {
+    const struct batch *b = arg;
+
+    for (size_t i = 0; res->status == REPLICA_OK && i < res->output->results_count; i++)
+        b->results[i]->stale = res->output->results[i].code != FSM_OK;
+    poll_proposal_done(b->poll, res->status);
+}
+
+/* Proposes as many of the reports that have no result yet as fit in one entry. */
+static int propose_batch(struct poll *p, const Chronos__V1__PollTasksRequest *m) {
+    const struct reporter from = reporter_of(p);
+    Chronos__Internal__V1__UpdateJobStatus *items[REPORT_BATCH_ITEMS];
+    Chronos__V1__PollTasksResponse *out = &p->response;
+    struct batch *b = arena_alloc(&p->arena, sizeof(*b));
+    struct bytes *command = NULL;
+    size_t count = 0, bytes = 0;
+    int rc;
+
+    if (!b)
+        return -ENOMEM;
+    *b = (struct batch){.poll = p, .results = out->results + out->n_results};
+    while (out->n_results < m->n_reports && count < REPORT_BATCH_ITEMS &&
+           bytes < REPORT_BATCH_BYTES) {
+        const Chronos__V1__AttemptReport *r = m->reports[out->n_results];
+        struct {
+            Chronos__Internal__V1__UpdateJobStatus item;
+            Chronos__V1__ReportResult result;
+            Chronos__V1__AttemptRef ref;
+        } *x = arena_alloc(&p->arena, sizeof(*x));
+
+        if (!x || report_convert(r, &from, &p->arena, &x->item) < 0 ||
+            copy_ref(p, r->attempt, &x->ref) < 0)
+            return -ENOMEM;
+        chronos__v1__report_result__init(&x->result);
+        x->result.attempt = &x->ref;
+        out->results[out->n_results++] = &x->result;
+        items[count++] = &x->item;
+        bytes += report_bytes(r);
+    }
+    rc = reports_encode(items, count, &command);
+    return propose(p, rc, command, reported, b);
+}
+
+int poll_propose_reports(struct poll *p, const Chronos__V1__PollTasksRequest *m) {
+    int r = 0;
+
+    p->response.results = arena_alloc(&p->arena, (m->n_reports + 1) * sizeof(*p->response.results));
+    if (!p->response.results)
+        return -ENOMEM;
+    while (r == 0 && p->failure == REPLICA_OK && p->response.n_results < m->n_reports)
+        r = propose_batch(p, m);
+    return r;
+}
+
+static void applied(void *arg, const struct replica_proposed *res) {
+    poll_proposal_done(arg, res->status);
+}
+
+int poll_propose_not_started(struct poll *p, Chronos__V1__AttemptRef *attempt, char *why) {
+    const struct reporter from = reporter_of(p);
+    Chronos__V1__AttemptReport report = CHRONOS__V1__ATTEMPT_REPORT__INIT;
+    Chronos__Internal__V1__UpdateJobStatus item, *items[] = {&item};
+    struct bytes *command = NULL;
+    int rc;
+
+    report.attempt = attempt;
+    report.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED;
+    report.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+    report.message = why;
+    rc = report_convert(&report, &from, &p->arena, &item);
+    if (rc == 0)
+        rc = reports_encode(items, 1, &command);
+    return propose(p, rc, command, applied, p);
+}
+
+static void registered(void *arg, const struct replica_proposed *res) {
+    const struct fsm_result *result = res->status == REPLICA_OK ? &res->output->results[0] : NULL;
+    struct poll *p = arg;
+
+    /* After FSM_STALE, this node has caught up, and the poll registers again if it must. */
+    if (!result || result->code != FSM_REFUSED) {
+        poll_proposal_done(p, res->status);
+        return;
+    }
+    p->why = result->reason ? arena_strdup(&p->arena, result->reason) : NULL;
+    if (!p->why)
+        p->why = "the cluster has reached its limit of 10,000 workers";
+    poll_proposal_done(p, REPLICA_REFUSED);
+}
+
+int poll_propose_registration(struct poll *p) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__RegisterWorker body = CHRONOS__INTERNAL__V1__REGISTER_WORKER__INIT;
+    Chronos__Internal__V1__RegisterWorkerItem *items[] = {&p->registration};
+    struct bytes *command = NULL;
+    int rc;
+
+    p->registration.applied_index = MAX(fsm_applied_index(replica_fsm(p->replica)), 1);
+    body.items = items;
+    body.n_items = 1;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REGISTER_WORKER;
+    cmd.register_worker = &body;
+    rc = command_encode(&cmd, &command);
+    return propose(p, rc, command, registered, p);
+}
+
+static void left(void *arg, const struct replica_proposed *res) {
+    struct poll *p = arg;
+
+    p->left = true;
+    poll_proposal_done(p, res->status);
+}
+
+int poll_propose_leave(struct poll *p) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__LoseWorker body = CHRONOS__INTERNAL__V1__LOSE_WORKER__INIT;
+    Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
+    Chronos__Internal__V1__LoseWorkerItem *items[] = {&item};
+    struct bytes *command = NULL;
+    int rc;
+
+    item.worker_id = p->cursor.worker_id;
+    item.incarnation = p->cursor.incarnation;
+    item.unseen_token = p->cursor.token;
+    item.unseen_seq = p->cursor.seq;
+    body.items = items;
+    body.n_items = 1;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_LOSE_WORKER;
+    cmd.lose_worker = &body;
+    rc = command_encode(&cmd, &command);
+    return propose(p, rc, command, left, p);
+}

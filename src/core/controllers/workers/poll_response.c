@@ -1,0 +1,232 @@
+/* Collects the assignments and kills for a poll's response. See polls.h. Thread: the loop. */
+#include "core/controllers/workers/poll_internal.h"
+
+#include "core/controllers/workers/inputs.h"
+#include "core/fsm/record.h"
+#include "lib/domain/job_id.h"
+
+#include "chronos/generated/schema_limits.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* A response ends with the assignment that reaches either limit. */
+#define ASSIGNMENTS_MAX 1000
+#define INPUT_BYTES_MAX (1UL << 20)
+#define SLACK_NS_MAX (250 * NS_PER_MS)
+
+uint64_t poll_slack_ns(const struct replica *r) {
+    return MIN(replica_settings(r)->worker_heartbeat_ns / 4, SLACK_NS_MAX);
+}
+
+/* Returns @s as a string in @arena, or NULL if out of memory. */
+static char *text_of(struct arena *arena, struct slice s) {
+    char *text;
+
+    if (s.len == 0)
+        return (char *) (uintptr_t) protobuf_c_empty_string;
+    text = arena_alloc(arena, s.len + 1);
+    if (text)
+        *(char *) mempcpy(text, s.data, s.len) = '\0';
+    return text;
+}
+
+static Chronos__V1__AttemptRef *ref_of(struct arena *arena, const struct fsm_job *j) {
+    Chronos__V1__AttemptRef *ref = arena_alloc(arena, sizeof(*ref) + JOB_ID_BYTES_MAX);
+
+    if (!ref)
+        return NULL;
+    chronos__v1__attempt_ref__init(ref);
+    ref->job_id = (char *) (ref + 1);
+    job_id_format(j->seq, ref->job_id);
+    ref->attempt = j->attempt;
+    ref->fencing_token = j->fencing_token;
+    return ref;
+}
+
+/* Adds the step, run and parameters of the workflow step @rec. Returns 0 or -ENOMEM. */
+static int add_step(const struct record_job *rec, struct arena *arena,
+                    Chronos__V1__TaskAssignment *a) {
+    struct wire_reader entries = wire_reader_of(rec->params);
+    struct wire_field entry;
+    size_t count = 0;
+
+    while (wire_next(&entries, &entry) == 0)
+        count++;
+    a->step = text_of(arena, rec->step);
+    a->run_id = arena_alloc(arena, JOB_ID_BYTES_MAX);
+    a->params = arena_alloc(arena, (count + 1) * sizeof(*a->params));
+    if (!a->step || !a->run_id || !a->params)
+        return -ENOMEM;
+    job_id_format(rec->run_first, a->run_id);
+    for (entries = wire_reader_of(rec->params); wire_next(&entries, &entry) == 0;) {
+        ProtobufCMessage *m =
+            protobuf_c_message_unpack(&chronos__v1__task_assignment__params_entry__descriptor,
+                                      arena_pb(arena), entry.bytes.len, entry.bytes.data);
+
+        if (!m)
+            return -ENOMEM;
+        a->params[a->n_params++] = (Chronos__V1__TaskAssignment__ParamsEntry *) m;
+    }
+    return 0;
+}
+
+/* Adds the assignment of @j, and the size of its data to *@bytes. If its inputs are too large, it
+ * proposes the attempt's failure instead, and sets *@bytes so that the response ends there. */
+static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes) {
+    int64_t lost_after_ms = fsm_job_lost_after_ms(j);
+    struct arena *arena = &p->arena;
+    Chronos__V1__TaskAssignment *a = arena_alloc(arena, sizeof(*a));
+    struct record_job_spec spec;
+    struct record_task task;
+    struct record_job rec;
+    struct inputs inputs;
+    size_t at;
+    int r = a ? fsm_read_job_flat(replica_fsm(p->replica), j->seq, arena, &rec) : -ENOMEM;
+
+    if (r != 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    if (record_decode(&record_shape_job_spec, rec.spec, &spec, &at) < 0 ||
+        record_decode(&record_shape_task, spec.task, &task, &at) < 0)
+        return ERR_CORRUPT;
+    chronos__v1__task_assignment__init(a);
+    a->attempt = ref_of(arena, j);
+    r = a->attempt ? inputs_build(replica_fsm(p->replica), &rec, arena, &inputs) : -ENOMEM;
+    if (r < 0)
+        return r;
+    if (inputs.error[0] != '\0') {
+        *bytes = INPUT_BYTES_MAX;
+        return poll_propose_not_started(p, a->attempt, inputs.error);
+    }
+    a->inputs = inputs.json;
+    a->upstream_failures = inputs.failures;
+    a->task = text_of(arena, task.name);
+    a->input = text_of(arena, task.input);
+    a->queue = text_of(arena, rec.queue);
+    a->run_timeout_ms =
+        spec.run_timeout_ms != 0 ? spec.run_timeout_ms : SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT;
+    a->kill_grace_ms =
+        spec.kill_grace_ms != 0 ? spec.kill_grace_ms : SCHEMA_JOB_SPEC_KILL_GRACE_MS_DEFAULT;
+    a->lost_after_ms =
+        lost_after_ms > 0
+            ? MAX(lost_after_ms - (int64_t) (poll_slack_ns(p->replica) / NS_PER_MS), 1)
+            : lost_after_ms;
+    a->failures = rec.failures;
+    a->schedule = text_of(arena, rec.schedule);
+    a->tick_ms = rec.tick_s * 1000;
+    a->traceparent = text_of(arena, rec.traceparent);
+    a->tracestate = text_of(arena, rec.tracestate);
+    if (!a->task || !a->input || !a->queue || !a->schedule || !a->traceparent || !a->tracestate ||
+        (rec.step.len > 0 && add_step(&rec, arena, a) < 0))
+        return -ENOMEM;
+    p->response.assignments[p->response.n_assignments++] = a;
+    *bytes += task.input.len + strlen(inputs.json) + strlen(inputs.failures) + rec.params.len;
+    return 0;
+}
+
+static int compare_positions(const void *a, const void *b) {
+    const struct fsm_job *x = *(const struct fsm_job *const *) a;
+    const struct fsm_job *y = *(const struct fsm_job *const *) b;
+
+    if (x->fencing_token != y->fencing_token)
+        return x->fencing_token < y->fencing_token ? -1 : 1;
+    return x->seq < y->seq ? -1 : x->seq > y->seq;
+}
+
+/* Adds the @count assignments that the worker has not received, as far as they fit. If some do not,
+ * moves @next back to the first of those. */
+static int add_assignments(struct poll *p, const struct fsm_worker *w, size_t count,
+                           struct poll_cursor *next) {
+    const struct fsm_job **jobs = arena_alloc(&p->arena, count * sizeof(*jobs));
+    size_t n = 0, bytes = 0;
+    int r = 0;
+
+    p->response.assignments = arena_alloc(&p->arena, count * sizeof(*p->response.assignments));
+    if (!jobs || !p->response.assignments)
+        return -ENOMEM;
+    for (const struct fsm_job *j = w->first_job; j; j = j->worker_next)
+        if (poll_cursor_misses(&p->cursor, j))
+            jobs[n++] = j;
+    qsort(jobs, count, sizeof(*jobs), compare_positions);
+    for (n = 0; r == 0 && n < count && n < ASSIGNMENTS_MAX && bytes < INPUT_BYTES_MAX; n++)
+        r = add_assignment(p, jobs[n], &bytes);
+    if (n < count) {
+        next->token = jobs[n]->fencing_token;
+        next->seq = jobs[n]->seq;
+    }
+    return r;
+}
+
+static int add_kill(struct poll *p, Chronos__V1__AttemptRef *ref, bool cancelled, bool now) {
+    Chronos__V1__NodeKill *kill = arena_alloc(&p->arena, sizeof(*kill));
+
+    if (!kill || !ref)
+        return -ENOMEM;
+    chronos__v1__node_kill__init(kill);
+    kill->attempt = ref;
+    kill->cancelled = cancelled;
+    kill->now = now;
+    p->response.kill[p->response.n_kill++] = kill;
+    return 0;
+}
+
+/* Adds the attempts that were asked to stop since the cursor, and that the worker has received by
+ * the position @next. */
+static int add_cancelled(struct poll *p, const struct fsm_worker *w,
+                         const struct poll_cursor *next) {
+    int r = 0;
+
+    for (const struct fsm_job *j = w->first_job; j && r == 0; j = j->worker_next) {
+        struct record_job rec;
+
+        if (!j->cancel_requested || poll_cursor_misses(next, j))
+            continue;
+        r = fsm_read_job_flat(replica_fsm(p->replica), j->seq, &p->arena, &rec);
+        if (r == 0 && rec.updated_index >= p->cursor.token)
+            r = add_kill(p, ref_of(&p->arena, j), /* cancelled= */ true, j->kill);
+    }
+    return r > 0 ? ERR_CORRUPT : r;
+}
+
+/* Returns true if the listed attempt @a has ended. A node that has not applied its assignment yet
+ * cannot tell. */
+static bool is_stale(const struct poll *p, const struct fsm_worker *w,
+                     const struct poll_attempt *a) {
+    const struct fsm *f = replica_fsm(p->replica);
+    const struct fsm_job *j = fsm_job_find(f, a->seq);
+
+    return a->ref.fencing_token <= fsm_applied_index(f) &&
+           (!j || j->worker != w || j->fencing_token != a->ref.fencing_token);
+}
+
+int poll_collect(struct poll *p, const struct fsm_worker *w) {
+    uint64_t applied = fsm_applied_index(replica_fsm(p->replica));
+    size_t missed = 0, kills = 0;
+    struct poll_cursor next = p->cursor;
+    int r = 0;
+
+    if (applied >= next.token) { /* otherwise this node lags behind the worker */
+        next.token = applied + 1;
+        next.seq = 0;
+    }
+    for (const struct fsm_job *j = w->first_job; j; j = j->worker_next) {
+        missed += poll_cursor_misses(&p->cursor, j);
+        kills += j->cancel_requested;
+    }
+    for (size_t i = 0; i < p->running_count; i++)
+        kills += is_stale(p, w, &p->running[i]);
+    if (missed > 0)
+        r = add_assignments(p, w, missed, &next);
+    if (r == 0 && kills > 0) {
+        p->response.kill = arena_alloc(&p->arena, kills * sizeof(*p->response.kill));
+        r = p->response.kill ? add_cancelled(p, w, &next) : -ENOMEM;
+    }
+    for (size_t i = 0; r == 0 && kills > 0 && i < p->running_count; i++)
+        if (is_stale(p, w, &p->running[i]))
+            r = add_kill(p, &p->running[i].ref, /* cancelled= */ false, /* now= */ true);
+    p->collected = missed + p->response.n_kill > 0;
+    if (p->collected)
+        p->cursor = next;
+    return r;
+}

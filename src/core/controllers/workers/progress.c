@@ -1,0 +1,104 @@
+/* The progress of running attempts. See progress.h. Thread: the loop. */
+#include "core/controllers/workers/progress.h"
+
+#include "base/map.h"
+#include "core/controllers/duties.h"
+#include "base/utf8.h"
+#include "core/fsm/command.h"
+#include "lib/domain/job_id.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+struct progress {
+    struct u64map by_job; /* seq -> struct job_progress, owned; only running jobs */
+};
+
+static struct u64map *all_of(const struct replica *r) {
+    return &((struct progress *) replica_duty_state(r, &progress_duty))->by_job;
+}
+
+const struct job_progress *progress_find(const struct replica *r, uint64_t seq) {
+    return u64map_get(all_of(r), seq);
+}
+
+/* Stores @m if its attempt is running, and, unless @worker_id is NULL, on that worker. Returns true
+ * if it did. Progress is optional, so it is dropped if memory is exhausted. */
+static bool store(struct replica *r, const Chronos__Internal__V1__JobProgress *m,
+                  const char *worker_id) {
+    const struct fsm_job *j = fsm_job_find(replica_fsm(r), m->job_seq);
+    struct job_progress *p;
+    size_t len;
+
+    if (!j || !j->worker || j->fencing_token != m->fencing_token ||
+        (worker_id && strcmp(j->worker->id, worker_id) != 0))
+        return false;
+    p = u64map_get(all_of(r), j->seq);
+    if (!p) {
+        p = malloc(sizeof(*p));
+        if (!p || u64map_put(all_of(r), j->seq, p) < 0) {
+            free(p);
+            return false;
+        }
+    }
+    *p = (struct job_progress){.fencing_token = m->fencing_token,
+                               .done_milli = MIN(m->done_milli, SCHEMA_PROGRESS_DONE_MILLI_MAX)};
+    len = utf8_cut(slice_of_text(m->text), sizeof(p->text) - 1);
+    for (size_t i = 0; i < len; i++)
+        p->text[i] = (uint8_t) m->text[i] < ' ' || m->text[i] == 0x7f ? ' ' : m->text[i];
+    return true;
+}
+
+void progress_report(struct replica *r, const char *worker_id,
+                     Chronos__V1__RunningAttempt *const *attempts, size_t count) {
+    const struct raft_config *config = raft_config_latest(replica_raft(r));
+
+    for (size_t i = 0; i < count; i++) {
+        Chronos__Internal__V1__JobProgress m = CHRONOS__INTERNAL__V1__JOB_PROGRESS__INIT;
+        const Chronos__V1__RunningAttempt *a = attempts[i];
+
+        if (!a->progress || !a->attempt || job_id_parse(a->attempt->job_id, &m.job_seq) != 0)
+            continue;
+        m.fencing_token = a->attempt->fencing_token;
+        m.done_milli = a->progress->done_milli;
+        m.text = a->progress->text;
+        if (!store(r, &m, worker_id))
+            continue;
+        m.text = ((struct job_progress *) u64map_get(all_of(r), m.job_seq))->text;
+        for (size_t k = 0; k < config->count; k++)
+            if (config->members[k].id != replica_settings(r)->id)
+                replica_tell_peer(r, config->members[k].id, FIELD_PEER_MESSAGE_PROGRESS, &m.base);
+    }
+}
+
+static void on_message(struct replica *r, uint64_t from,
+                       const Chronos__Internal__V1__PeerMessage *m) {
+    (void) from;
+    for (size_t i = 0; i < m->n_progress; i++)
+        (void) store(r, m->progress[i], NULL);
+}
+
+static void on_applied(struct replica *r, const struct fsm_output *out) {
+    struct u64map *all = all_of(r);
+
+    for (size_t i = 0; i < out->events_count && all->count > 0; i++)
+        if (out->events[i].to != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING)
+            free(u64map_del(all, out->events[i].job_seq));
+}
+
+static void forget_all(struct replica *r) {
+    struct u64map_slot *x;
+    size_t pos = 0;
+
+    while ((x = u64map_next(all_of(r), &pos)))
+        free(x->value);
+    u64map_done(all_of(r));
+    u64map_init(all_of(r));
+}
+
+const struct replica_duty progress_duty = {.state_bytes = sizeof(struct progress),
+                                           .kept_bytes = sizeof(struct progress),
+                                           .free = forget_all,
+                                           .applied = on_applied,
+                                           .jumped = forget_all,
+                                           .message = on_message};

@@ -1,0 +1,118 @@
+/* Converts workers' reports to log commands. See reports.h. Pure. */
+#include "core/controllers/workers/reports.h"
+
+#include "base/utf8.h"
+#include "core/fsm/command.h"
+#include "core/fsm/fsm.h"
+#include "lib/codec/json_valid.h"
+#include "lib/domain/job_id.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define OUTCOME(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
+#define REASON(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
+
+const char *report_problem(const Chronos__V1__AttemptReport *r) {
+    uint64_t seq;
+
+    if (!r->attempt || job_id_parse(r->attempt->job_id, &seq) != 0)
+        return "attempt: must be the attempt of the assignment";
+    if (r->outcome == OUTCOME(UNSPECIFIED))
+        return "outcome: is required, such as ATTEMPT_OUTCOME_COMPLETED";
+    if (r->output_tail.len > FSM_OUTPUT_TAIL_BYTES_MAX)
+        return "output_tail: must be at most 64 KiB";
+    return NULL;
+}
+
+size_t report_bytes(const Chronos__V1__AttemptReport *r) {
+    return 256 + r->output_tail.len + strnlen(r->message, FSM_MESSAGE_BYTES_MAX) +
+           strnlen(r->result, FSM_RESULT_BYTES_MAX) +
+           strnlen(r->result_error, FSM_MESSAGE_BYTES_MAX);
+}
+
+/* Stores the result of a completed attempt in @u. If it cannot be stored, the job fails, because
+ * another attempt would repeat the job's effects and most likely return the same value. */
+static void take_result(const char *result, struct arena *arena,
+                        Chronos__Internal__V1__UpdateJobStatus *u) {
+    struct slice text = slice_of_text(result);
+    size_t at = 0;
+
+    if (text.len > FSM_RESULT_BYTES_MAX) {
+        u->message = arena_printf(arena,
+                                  "the result has %zu bytes, but the limit is %d; store large "
+                                  "data elsewhere and return a reference to it",
+                                  text.len, FSM_RESULT_BYTES_MAX);
+    } else if (!json_is_valid(text, &at)) {
+        u->message = arena_printf(arena, "the result is not valid JSON at byte %zu", at);
+    } else {
+        u->result = arena_strdup(arena, result);
+        if (u->result)
+            u->result[json_compact(text, u->result)] = '\0';
+        return;
+    }
+    u->outcome = OUTCOME(FAILED);
+    u->reason = REASON(ERROR);
+    u->final = true;
+}
+
+int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *from,
+                   struct arena *arena, Chronos__Internal__V1__UpdateJobStatus *ret) {
+    int message_len = (int) utf8_cut(slice_of_text(r->message), FSM_MESSAGE_BYTES_MAX);
+    int rc;
+
+    chronos__internal__v1__update_job_status__init(ret);
+    rc = job_id_parse(r->attempt->job_id, &ret->job_seq);
+    ASSERT(rc == 0);
+    ret->fencing_token = r->attempt->fencing_token;
+    ret->outcome = r->outcome;
+    ret->reason = r->reason;
+    if (message_len > 0)
+        ret->message = arena_printf(arena, "%.*s", message_len, r->message);
+    ret->exit_code = r->exit_code;
+    ret->term_signal = r->term_signal;
+    ret->output_tail.data = arena_memdup(arena, r->output_tail.data, r->output_tail.len);
+    ret->output_tail.len = r->output_tail.len;
+    ret->output_bytes = r->output_bytes;
+    ret->output_truncated = r->output_truncated;
+    ret->started = r->started;
+    if (from->runs_tasks) {
+        ret->output_bytes = MAX(r->output_bytes, r->output_tail.len);
+        if (r->outcome == OUTCOME(FAILED) && r->reason == REASON(UNSPECIFIED))
+            ret->reason = REASON(ERROR);
+    }
+    if (from->level >= FSM_TASKS_LEVEL) {
+        ret->incarnation = from->incarnation;
+        ret->retry_after_ms = r->retry_after_ms;
+        ret->final = r->final;
+        /* A command has exited with 0, and its worker has rejected its result. */
+        if (r->reason == REASON(EXIT_CODE) && r->exit_code == 0 && r->final)
+            ret->reason = REASON(ERROR);
+        if (r->outcome == OUTCOME(COMPLETED) && r->result[0] != '\0')
+            take_result(r->result, arena, ret);
+    }
+    if (from->level >= FSM_HTTP_LEVEL && !from->runs_tasks && r->result_error[0] != '\0')
+        ret->result_error = arena_printf(
+            arena, "%.*s", (int) utf8_cut(slice_of_text(r->result_error), FSM_MESSAGE_BYTES_MAX),
+            r->result_error);
+    return ret->message && ret->result && ret->result_error && ret->output_tail.data ? 0 : -ENOMEM;
+}
+
+int reports_encode(Chronos__Internal__V1__UpdateJobStatus **items, size_t count,
+                   struct bytes **ret) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__BatchUpdateJobStatus body =
+        CHRONOS__INTERNAL__V1__BATCH_UPDATE_JOB_STATUS__INIT;
+
+    ASSERT(count > 0 && count <= REPORT_BATCH_ITEMS);
+    if (count == 1) {
+        cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_UPDATE_JOB_STATUS;
+        cmd.update_job_status = items[0];
+    } else {
+        body.items = items;
+        body.n_items = count;
+        cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_BATCH_UPDATE_JOB_STATUS;
+        cmd.batch_update_job_status = &body;
+    }
+    return command_encode(&cmd, ret);
+}

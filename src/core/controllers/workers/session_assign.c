@@ -1,0 +1,226 @@
+/* What a worker is owed: assignments, and kills behind them. See worker_session.h.
+ *
+ * Invariant: s->assign holds, in order, what was assigned and not yet sent; it waits there while
+ * the stream is full. Thread: the loop. */
+#include "core/controllers/workers/session_internal.h"
+
+#include "core/controllers/workers/inputs.h"
+#include "core/controllers/secrets/sealing.h"
+#include "lib/domain/field_rules.h"
+#include "lib/domain/job_id.h"
+#include "core/fsm/record.h"
+#include "base/array.h"
+#include "base/codec.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* A message ends with the assignment that reaches this size. An assignment has at most 1 MiB of
+ * spec, 1.5 MiB of inputs and failures, and 512 KiB of secrets, so a message stays below a worker's
+ * limit of 4 MiB.
+ */
+#define ASSIGN_BYTES ((size_t) 1024 * 1024)
+
+void worker_session_assign(struct worker_session *s, uint64_t seq) {
+    if (ARRAY_RESERVE(s->assign, s->assign_cap, s->assign_count + 1) < 0) {
+        /* The worker reconnects and receives all its assignments again. */
+        worker_session_end(s, CODE_INTERNAL, "out of memory");
+        return;
+    }
+    s->assign[s->assign_count++] = seq;
+    worker_session_make_due(s);
+    replica_want_turn(s->replica);
+}
+
+static void send_kill(struct worker_session *s, const struct fsm_job *j) {
+    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
+    Chronos__V1__NodeKill kill = CHRONOS__V1__NODE_KILL__INIT;
+    Chronos__V1__AttemptRef ref = CHRONOS__V1__ATTEMPT_REF__INIT;
+    char id[JOB_ID_BYTES_MAX];
+
+    job_id_format(j->seq, id);
+    ref.job_id = id;
+    ref.attempt = j->attempt;
+    ref.fencing_token = j->fencing_token;
+    kill.attempt = &ref;
+    kill.cancelled = true;
+    kill.now = j->kill;
+    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_KILL;
+    m.kill = &kill;
+    worker_session_send(s, &m.base);
+}
+
+bool worker_session_owes(const struct worker_session *s, uint64_t seq) {
+    for (size_t i = 0; i < s->assign_count; i++)
+        if (s->assign[i] == seq)
+            return true;
+    return false;
+}
+
+/* The worker must know the attempt before it can kill it: one not yet delivered is killed when it
+ * is. */
+void worker_session_kill(struct worker_session *s, const struct fsm_job *j) {
+    if (worker_session_owes(s, j->seq))
+        worker_session_flush(s);
+    else
+        send_kill(s, j);
+}
+
+/* Is it the worker's still? It may be over before it could be delivered. */
+static bool is_assigned_here(const struct worker_session *s, const struct fsm_job *j) {
+    return j && j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING && j->worker &&
+           strcmp(j->worker->id, s->worker_id) == 0;
+}
+
+static ProtobufCBinaryData binary_of(struct slice s) {
+    /* The cast is safe because serializing the message does not modify the data. */
+    return (ProtobufCBinaryData){.data = (uint8_t *) (uintptr_t) s.data, .len = s.len};
+}
+
+/* A worker would run a job without the fields that its program does not know: as another user, or
+ * without its limits. So it gets a job with a name and nothing to run. It refuses to start that,
+ * and another worker has its turn. */
+static ProtobufCBinaryData spec_for(const struct worker_session *s, struct slice spec) {
+    static const uint8_t nothing[] = {12 << 3 | WIRE_LEN, 1, '-'};
+
+    if (field_rules_encoded_job_is_newer(spec, s->level))
+        spec = slice_of(nothing, sizeof(nothing));
+    return binary_of(spec);
+}
+
+/* Adds the step, run and parameters of the workflow step @rec. Returns 0 or -ENOMEM. */
+static int add_step(const struct record_job *rec, struct arena *arena,
+                    Chronos__Internal__V1__AssignmentBytes *a) {
+    struct wire_reader entries = wire_reader_of(rec->params);
+    struct wire_field entry;
+    size_t count = 0;
+
+    while (wire_next(&entries, &entry) == 0)
+        count++;
+    a->run_id = arena_alloc(arena, JOB_ID_BYTES_MAX);
+    a->params = arena_alloc(arena, (count + 1) * sizeof(*a->params));
+    if (!a->run_id || !a->params)
+        return -ENOMEM;
+    a->step = binary_of(rec->step);
+    job_id_format(rec->run_first, a->run_id);
+    for (entries = wire_reader_of(rec->params); wire_next(&entries, &entry) == 0;)
+        a->params[a->n_params++] = binary_of(entry.bytes);
+    return 0;
+}
+
+/* Adds the fields that only the HTTP job @rec needs. Returns 0 or a negative error.
+ *
+ * Clusters with the same name and members share an id, so the webhook-id also has the job's time of
+ * creation. A job from before a restore keeps its id, because its receiver may have seen it. */
+static int add_http(struct worker_session *s, const struct fsm_job *j, const struct record_job *rec,
+                    Chronos__Internal__V1__AssignmentBytes *a) {
+    struct fsm *f = replica_fsm(s->replica);
+    const uint64_t cluster = rec->created_index <= fsm_begun_index(f)
+                                 ? fsm_earlier_cluster(f)
+                                 : get_be64(replica_cluster_id(s->replica));
+    uint8_t *state = arena_alloc(&s->arena, rec->tracestate.len + 1);
+    int r = rec->unique_id ? inputs_are_awaited(f, j->seq) : 0;
+
+    if (r < 0)
+        return r;
+    a->result_needed = r;
+    if (rec->unique_id)
+        a->webhook_id = arena_printf(&s->arena, "msg_%s_%" PRId64 "_%016" PRIx64,
+                                     a->attempt->job_id, rec->created_at_ms, cluster);
+    if (!state || !a->webhook_id)
+        return -ENOMEM;
+    /* A worker of release 0.4.0 rejects a tab, which is equivalent to a space in this header. */
+    for (size_t i = 0; i < rec->tracestate.len; i++)
+        state[i] = rec->tracestate.data[i] == '\t' ? ' ' : rec->tracestate.data[i];
+    a->tracestate.data = state;
+    return 0;
+}
+
+/* NULL: the record could not be read. */
+static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_session *s,
+                                                             const struct fsm_job *j) {
+    Chronos__Internal__V1__AssignmentBytes *a = arena_alloc(&s->arena, sizeof(*a));
+    Chronos__Internal__V1__AssignmentBytes__Ref *ref = arena_alloc(&s->arena, sizeof(*ref));
+    struct record_job rec;
+    struct inputs inputs;
+    char *id = arena_alloc(&s->arena, JOB_ID_BYTES_MAX);
+
+    if (!a || !ref || !id ||
+        fsm_read_job_flat(replica_fsm(s->replica), j->seq, &s->arena, &rec) != 0)
+        return NULL;
+    chronos__internal__v1__assignment_bytes__init(a);
+    chronos__internal__v1__assignment_bytes__ref__init(ref);
+    job_id_format(j->seq, id);
+    ref->job_id = id;
+    ref->attempt = j->attempt;
+    ref->fencing_token = j->fencing_token;
+    a->attempt = ref;
+    a->spec = spec_for(s, rec.spec);
+    if (rec.schedule.len > 0)
+        a->schedule_id = arena_printf(&s->arena, "%.*s", (int) rec.schedule.len,
+                                      (const char *) rec.schedule.data);
+    a->traceparent = binary_of(rec.traceparent);
+    a->tracestate = binary_of(rec.tracestate);
+    a->tick_ms = rec.tick_s * 1000;
+    a->schedule_generation = rec.schedule_generation;
+    a->lost_after_ms = fsm_job_lost_after_ms(j);
+    if (sealing_fill_assignment(s->replica, rec.queue, &s->arena, a) < 0 ||
+        inputs_build(replica_fsm(s->replica), &rec, &s->arena, &inputs) < 0 ||
+        (rec.step.len > 0 && add_step(&rec, &s->arena, a) < 0) ||
+        (fsm_job_is_http(j) && add_http(s, j, &rec, a) < 0))
+        return NULL;
+    a->inputs = binary_of(slice_of_text(inputs.json));
+    a->upstream_failures = binary_of(slice_of_text(inputs.failures));
+    a->inputs_error = inputs.error;
+    return a->schedule_id ? a : NULL;
+}
+
+/* One message from the front of the list, from *at on; *at is where the next one begins. */
+static void flush_some(struct worker_session *s, size_t *at) {
+    Chronos__Internal__V1__NodeMessageAssign m = CHRONOS__INTERNAL__V1__NODE_MESSAGE_ASSIGN__INIT;
+    Chronos__Internal__V1__NodeAssignBytes list = CHRONOS__INTERNAL__V1__NODE_ASSIGN_BYTES__INIT;
+    size_t begin = *at, bytes = 0;
+
+    arena_clear(&s->arena);
+    list.assignments =
+        arena_alloc(&s->arena, (s->assign_count - begin) * sizeof(*list.assignments));
+    for (; *at < s->assign_count && bytes < ASSIGN_BYTES; (*at)++) {
+        const struct fsm_job *j = fsm_job_find(replica_fsm(s->replica), s->assign[*at]);
+        Chronos__Internal__V1__AssignmentBytes *a;
+
+        if (!is_assigned_here(s, j))
+            continue;
+        a = list.assignments ? assignment_of(s, j) : NULL;
+        if (!a) {
+            worker_session_end(s, CODE_INTERNAL, "cannot read an assignment");
+            return;
+        }
+        bytes += chronos__internal__v1__assignment_bytes__get_packed_size(a);
+        list.assignments[list.n_assignments++] = a;
+    }
+    if (list.n_assignments == 0)
+        return;
+    m.assign = &list;
+    worker_session_send(s, &m.base);
+    for (size_t i = begin; i < *at && s->state == SESSION_ACTIVE; i++) {
+        const struct fsm_job *j = fsm_job_find(replica_fsm(s->replica), s->assign[i]);
+
+        if (is_assigned_here(s, j) && j->cancel_requested)
+            send_kill(s, j); /* it was asked for while this waited */
+    }
+}
+
+/* In messages of about ASSIGN_BYTES, as long as the stream takes them: a worker with many slots and
+ * large jobs is owed more than one message, or one stream's queue, may hold. */
+void worker_session_flush(struct worker_session *s) {
+    size_t at = 0;
+
+    while (s->state == SESSION_ACTIVE && !s->blocked && at < s->assign_count)
+        flush_some(s, &at);
+    if (at == 0)
+        return;
+    s->assign_count -= at;
+    memmove(s->assign, s->assign + at, s->assign_count * sizeof(*s->assign));
+}

@@ -1,0 +1,396 @@
+/* Handles the hello message with which a worker opens a session. The node commits the worker's
+ * registration to the log, and then sends the worker a welcome message, its assignments, and the
+ * list of attempts that it must kill. Thread: the loop. */
+#include "core/controllers/workers/session_internal.h"
+
+#include "core/controllers/workers/leases.h"
+#include "core/controllers/workers/worker_work.h"
+#include "core/fsm/command.h"
+#include "lib/domain/job_id.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+static bool worker_id_ok(const char *id) {
+    size_t len = strlen(id);
+
+    if (len == 0 || len > 64)
+        return false;
+    return strspn(id, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-") == len;
+}
+
+static void send_assignments_held(struct worker_session *s);
+
+/* Sends the welcome message. It lists the attempts that the worker must kill, because they are no
+ * longer assigned to it. */
+static void send_welcome(struct worker_session *s) {
+    struct replica *r = s->replica;
+    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
+    Chronos__V1__NodeWelcome w = CHRONOS__V1__NODE_WELCOME__INIT;
+    char *addresses[RAFT_NODES_MAX];
+    const struct raft_config *config = raft_config_latest(replica_raft(r));
+
+    w.node_id = replica_settings(r)->id;
+    w.heartbeat_interval_ms = (uint32_t) (replica_settings(r)->worker_heartbeat_ns / NS_PER_MS);
+    w.lease_ms = (uint32_t) (replica_settings(r)->worker_lease_ns / NS_PER_MS);
+    for (size_t i = 0; i < config->count; i++) {
+        const char *a = replica_client_address(r, config->members[i].id);
+
+        if (a && a[0])
+            /* The cast is safe because serializing the message does not modify the string. */
+            addresses[w.n_node_addresses++] = (char *) (uintptr_t) a;
+    }
+    w.node_addresses = addresses;
+    w.level = fsm_feature_level(replica_fsm(r));
+    w.kill = s->hello_kill;
+    w.n_kill = s->hello_kill_count;
+    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_WELCOME;
+    m.welcome = &w;
+    worker_session_send(s, &m.base);
+}
+
+static void collect_stale(struct worker_session *s) {
+    s->hello_kill_count = 0;
+    for (size_t i = 0; i < s->hello_held_count; i++) {
+        Chronos__V1__AttemptRef *ref = s->hello_held[i];
+        uint64_t seq = 0;
+        const struct fsm_job *j = job_id_parse(ref->job_id, &seq) == 0
+                                      ? fsm_job_find(replica_fsm(s->replica), seq)
+                                      : NULL;
+
+        if (!j || !j->worker || j->fencing_token != ref->fencing_token ||
+            strcmp(j->worker->id, s->worker_id) != 0)
+            s->hello_kill[s->hello_kill_count++] = ref;
+    }
+}
+
+static void hello_done(void *arg, const struct replica_proposed *res) {
+    struct worker_session *s = arg;
+    const struct fsm_worker *w;
+
+    s->proposals_in_flight--;
+    if (s->detached || s->state != SESSION_REGISTERING) {
+        worker_session_unref(s);
+        return;
+    }
+    if (res->status != REPLICA_OK) {
+        worker_session_end(s, CODE_UNAVAILABLE, "the registration was not committed; try again");
+        return;
+    }
+    if (res->output->results[0].code == FSM_STALE) {
+        worker_session_end(
+            s, CODE_UNAVAILABLE,
+            "a newer registration of this worker was committed first; register again");
+        return;
+    }
+    if (res->output->results[0].code == FSM_REFUSED && res->output->results[0].reason) {
+        worker_session_end(s, CODE_ALREADY_EXISTS, res->output->results[0].reason);
+        return;
+    }
+    w = fsm_worker_find(replica_fsm(s->replica), s->worker_id);
+    if (!w || w->incarnation != s->incarnation || w->node_id != replica_settings(s->replica)->id ||
+        w->lost) {
+        worker_session_end_moved(s, w);
+        return;
+    }
+    ASSERT(!sessions_find(s->replica, s->worker_id)); /* see end_other_sessions() */
+    if (bytesmap_put(&sessions_of(s->replica)->active, slice_of_text(s->worker_id), s) < 0) {
+        worker_session_end(s, CODE_INTERNAL, "out of memory");
+        return;
+    }
+    worker_session_set_state(s, SESSION_ACTIVE);
+    worker_session_make_due(s);
+    /* Record that the worker is stopping. On a follower this call does nothing, and the leader
+     * learns it from the worker's first heartbeat. */
+    if (s->draining)
+        (void) leases_beat(s->replica, s->worker_id, s->incarnation, true, "");
+    log_info(replica_env(s->replica)->log, "worker connected", "worker=%s slots=%u held=%zu",
+             s->worker_id, w->slots, s->hello_held_count);
+    collect_stale(s);
+    send_welcome(s);
+    session_drain_tell(s);
+    send_assignments_held(s);
+    arena_clear(&s->arena);
+    s->early_hello = NULL;
+    s->hello_held = s->hello_kill = NULL;
+    s->hello_held_count = s->hello_kill_count = 0;
+}
+
+/* Sends all of the worker's current assignments. The worker ignores those that it already has. */
+static void send_assignments_held(struct worker_session *s) {
+    const struct fsm_worker *w = fsm_worker_find(replica_fsm(s->replica), s->worker_id);
+
+    s->assign_count = 0;
+    for (const struct fsm_job *j = w->first_job; j; j = j->worker_next) {
+        worker_session_assign(s, j->seq);
+        if (j->cancel_requested)
+            worker_session_kill(s, j);
+    }
+}
+
+/* Returns true if another process with the same worker id is connected. The connected process keeps
+ * the id, because otherwise the two would evict each other indefinitely. A dead process does not
+ * block the id for long: its stream is already closed, or is closed when its lease expires. */
+static bool id_in_use(const struct worker_session *s) {
+    const struct worker_session *o = sessions_find(s->replica, s->worker_id);
+
+    return o && o->incarnation != s->incarnation;
+}
+
+/* Ends the worker's older sessions on this node. A process that reconnects can briefly have two. */
+static void end_other_sessions(struct worker_session *s) {
+    for (struct worker_session *o = sessions_of(s->replica)->first; o; o = o->next)
+        if (o != s && o->worker_id && strcmp(o->worker_id, s->worker_id) == 0)
+            worker_session_end(o, CODE_ABORTED, "the worker opened another session");
+}
+
+/* Copies the attempts listed in @h into the session's arena, because they must outlive the message.
+ * Returns false if out of memory. */
+static bool copy_held(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
+    size_t n = h->n_running + h->n_finished;
+
+    s->hello_held = arena_alloc(&s->arena, (n + 1) * sizeof(*s->hello_held));
+    s->hello_kill = arena_alloc(&s->arena, (n + 1) * sizeof(*s->hello_kill));
+    if (!s->hello_held || !s->hello_kill)
+        return false;
+    for (size_t i = 0; i < n; i++) {
+        const Chronos__V1__AttemptRef *from =
+            i < h->n_running ? h->running[i] : h->finished[i - h->n_running];
+        Chronos__V1__AttemptRef *ref = arena_alloc(&s->arena, sizeof(*ref));
+
+        if (!ref)
+            return false;
+        chronos__v1__attempt_ref__init(ref);
+        ref->job_id = arena_strdup(&s->arena, from->job_id);
+        if (!ref->job_id)
+            return false;
+        ref->attempt = from->attempt;
+        ref->fencing_token = from->fencing_token;
+        s->hello_held[s->hello_held_count++] = ref;
+    }
+    return true;
+}
+
+/* Converts @refs to the log's format, omitting invalid job ids. Returns false if out of memory. */
+static bool name_attempts(struct arena *a, Chronos__V1__AttemptRef *const *refs, size_t n,
+                          Chronos__Internal__V1__HeldAttempt ***ret, size_t *ret_count) {
+    Chronos__Internal__V1__HeldAttempt *named = arena_alloc(a, (n + 1) * sizeof(*named));
+    Chronos__Internal__V1__HeldAttempt **list = arena_alloc(a, (n + 1) * sizeof(*list));
+    size_t count = 0;
+
+    if (!named || !list)
+        return false;
+    for (size_t i = 0; i < n; i++) {
+        uint64_t seq = 0;
+
+        if (job_id_parse(refs[i]->job_id, &seq) != 0)
+            continue;
+        chronos__internal__v1__held_attempt__init(&named[count]);
+        named[count].job_seq = seq;
+        named[count].fencing_token = refs[i]->fencing_token;
+        list[count] = &named[count];
+        count++;
+    }
+    *ret = list;
+    *ret_count = count;
+    return true;
+}
+
+static bool copy_labels(struct arena *a, const Chronos__V1__WorkerHello *h,
+                        Chronos__Internal__V1__RegisterWorkerItem *item) {
+    item->labels = arena_alloc(a, (h->n_labels + 1) * sizeof(*item->labels));
+    for (size_t i = 0; item->labels && i < h->n_labels; i++) {
+        Chronos__Internal__V1__RegisterWorkerItem__LabelsEntry *e = arena_alloc(a, sizeof(*e));
+
+        if (!e)
+            return false;
+        chronos__internal__v1__register_worker_item__labels_entry__init(e);
+        e->key = h->labels[i]->key;
+        e->value = h->labels[i]->value;
+        item->labels[item->n_labels++] = e;
+    }
+    return item->labels;
+}
+
+static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHello *h,
+                           const struct worker_work *work, struct bytes **ret) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__RegisterWorker body = CHRONOS__INTERNAL__V1__REGISTER_WORKER__INIT;
+    Chronos__Internal__V1__RegisterWorkerItem item =
+        CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT;
+    Chronos__Internal__V1__RegisterWorkerItem *items[] = {&item};
+
+    if (!name_attempts(&s->arena, s->hello_held, s->hello_held_count, &item.held, &item.n_held) ||
+        !copy_labels(&s->arena, h, &item))
+        return -ENOMEM;
+    item.worker_id = s->worker_id;
+    item.incarnation = s->incarnation;
+    item.slots = h->slots;
+    item.node_id = replica_settings(s->replica)->id;
+    item.version = h->version;
+    item.hello = h->hello;
+    item.tasks = work->tasks;
+    item.queues = work->queues;
+    if (fsm_feature_level(replica_fsm(s->replica)) >= 2) {
+        item.directory = h->directory;
+        item.start = h->start;
+        item.tells_gone = h->tells_gone;
+        item.others_gone = h->others_gone;
+        item.abilities = h->abilities;
+        if (!name_attempts(&s->arena, h->gone, h->n_gone, &item.gone, &item.n_gone))
+            return -ENOMEM;
+    }
+    if (fsm_feature_level(replica_fsm(s->replica)) >= FSM_CRON_LEVEL) {
+        item.boot_id = h->boot_id;
+        item.uptime_ms = h->uptime_ms;
+    }
+    /* An applied_index of 0 marks an entry from an older release, so use at least 1. For a node
+     * that has applied nothing, 1 is as good as 0, because log entry 1 is the initial Raft
+     * configuration and never a registration. */
+    item.applied_index = MAX(fsm_applied_index(replica_fsm(s->replica)), 1);
+    body.items = items;
+    body.n_items = 1;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REGISTER_WORKER;
+    cmd.register_worker = &body;
+    return command_encode(&cmd, ret);
+}
+
+/* Returns the id under which the worker registers, which is normally the id that it asks for. If
+ * another host has taken over that id while this worker still has attempts, returns the id of this
+ * worker's superseded record instead. The worker can then finish those attempts, but gets no new
+ * jobs. */
+static const char *name_of(const struct fsm *f, const Chronos__V1__WorkerHello *h) {
+    const struct fsm_worker *w = fsm_worker_find(f, h->worker_id), *apart;
+
+    if (!w || w->lost || w->directory == h->directory)
+        return h->worker_id;
+    apart = fsm_worker_apart(f, h->worker_id, h->directory);
+    return apart ? apart->id : h->worker_id;
+}
+
+/* Reads the tasks and queues of @h. Ends the session and returns false if they are not allowed. */
+static bool read_work(struct worker_session *s, const Chronos__V1__WorkerHello *h,
+                      struct worker_work *ret) {
+    const struct fsm *f = replica_fsm(s->replica);
+    const struct fsm_worker *w = fsm_worker_find(f, s->worker_id);
+    const char *scope = s->scope ? s->scope : "";
+    struct errtext why;
+    int r =
+        worker_work_of(h->tasks, h->n_tasks, h->queues, h->n_queues, scope, &s->arena, ret, &why);
+
+    if (r < 0)
+        worker_session_end(s, CODE_INTERNAL, "out of memory");
+    else if (r > 0)
+        worker_session_end(
+            s, r == WORKER_WORK_DENIED ? CODE_PERMISSION_DENIED : CODE_INVALID_ARGUMENT, why.s);
+    else if ((ret->tasks[0] || ret->queues[0]) && fsm_feature_level(f) < FSM_TASKS_LEVEL)
+        worker_session_end(s, CODE_FAILED_PRECONDITION,
+                           "hello: tasks and queues require feature level 4; upgrade all nodes");
+    /* The registration would evict that worker, or adopt its attempts. A process in the same data
+     * directory is its successor. */
+    else if (w && (!w->lost || w->running > 0) && !worker_work_in_scope(w->queues, scope) &&
+             (w->directory == 0 || w->directory != h->directory))
+        worker_session_end(s, CODE_ALREADY_EXISTS, SESSION_ID_TAKEN);
+    return s->state != SESSION_ENDED;
+}
+
+static void propose_registration(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
+    struct worker_work work;
+    struct bytes *command = NULL;
+    int rc;
+
+    if (id_in_use(s)) {
+        log_warn(replica_env(s->replica)->log, "rejected a worker with a duplicate id", "worker=%s",
+                 s->worker_id);
+        worker_session_end(s, CODE_ALREADY_EXISTS, SESSION_ID_TAKEN);
+        return;
+    }
+    if (!read_work(s, h, &work))
+        return;
+    s->runs_tasks = h->n_tasks > 0;
+    if (s->runs_tasks)
+        s->level = MAX(s->level, (uint32_t) FSM_TASKS_LEVEL);
+    end_other_sessions(s);
+    rc = register_encode(s, h, &work, &command);
+    if (rc == 0) {
+        s->proposals_in_flight++;
+        /* If the registration were applied twice, its list of held attempts would lack the jobs
+         * assigned in between, and they would be reassigned while they run. The proposal is
+         * therefore retried automatically only if the worker numbers its hello messages, which lets
+         * the state machine detect the duplicate. */
+        rc = replica_propose(s->replica, command,
+                             REPLICA_INTERNAL | (h->hello != 0 ? REPLICA_RETRY_SAFE : 0),
+                             MONO_NEVER, hello_done, s);
+        if (rc != 0)
+            s->proposals_in_flight--;
+    }
+    if (rc != 0)
+        worker_session_end(s, CODE_UNAVAILABLE, "cannot propose the registration; try again");
+}
+
+static void formed(void *arg, enum replica_status status, uint64_t index) {
+    struct worker_session *s = arg;
+
+    (void) index;
+    s->proposals_in_flight--;
+    if (s->detached || s->state != SESSION_REGISTERING)
+        worker_session_unref(s);
+    else if (status == REPLICA_OK)
+        propose_registration(s, s->early_hello);
+    else
+        worker_session_end(s, CODE_UNAVAILABLE, "the cluster has not formed yet; try again");
+}
+
+/* Keeps a copy of @h until the new cluster has raised its feature level. At level 1, the
+ * registration would omit the worker's capabilities, and its first jobs would get weaker rules. */
+static void await_formation(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
+    uint8_t *packed = arena_alloc(&s->arena, chronos__v1__worker_hello__get_packed_size(h));
+
+    if (packed)
+        s->early_hello = chronos__v1__worker_hello__unpack(
+            arena_pb(&s->arena), chronos__v1__worker_hello__pack(h, packed), packed);
+    if (s->early_hello && replica_read(s->replica, MONO_NEVER, formed, s) == 0)
+        s->proposals_in_flight++;
+    else
+        worker_session_end(s, CODE_UNAVAILABLE, "cannot propose the registration; try again");
+}
+
+void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
+    if (s->state != SESSION_NEW) {
+        worker_session_end(s, CODE_FAILED_PRECONDITION,
+                           "hello must be the first message and must be sent only once");
+        return;
+    }
+    if (!worker_id_ok(h->worker_id)) {
+        worker_session_end(s, CODE_INVALID_ARGUMENT,
+                           "hello.worker_id: must be 1 to 64 characters of A-Z a-z 0-9 . _ -");
+        return;
+    }
+    if (h->slots == 0 || h->slots > SESSION_SLOTS_MAX || h->incarnation == 0 ||
+        h->n_labels > SESSION_LABELS_MAX || h->n_running + h->n_finished > SESSION_HELD_MAX ||
+        h->n_gone > SESSION_HELD_MAX || strlen(h->abilities) > SESSION_ABILITIES_BYTES_MAX) {
+        worker_session_end(s, CODE_INVALID_ARGUMENT,
+                           "hello: slots must be 1 to 10000 and incarnation positive, with at most "
+                           "32 labels, 20000 attempts and 8 KiB of abilities");
+        return;
+    }
+    s->worker_id = strdup(name_of(replica_fsm(s->replica), h));
+    s->incarnation = h->incarnation;
+    s->hello = h->hello;
+    s->directory = h->directory;
+    s->start = h->start;
+    s->tells_gone = h->tells_gone;
+    s->draining = h->draining;
+    s->level = h->level;
+    s->abilities = strdup(h->abilities);
+    if (!s->worker_id || !s->abilities || !copy_held(s, h)) {
+        worker_session_end(s, CODE_INTERNAL, "out of memory");
+        return;
+    }
+    worker_session_set_state(s, SESSION_REGISTERING);
+    if (replica_is_forming(s->replica))
+        await_formation(s, h);
+    else
+        propose_registration(s, h);
+}

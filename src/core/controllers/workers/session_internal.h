@@ -1,0 +1,121 @@
+/* A worker's session, for worker_session.c and the session_*.c only.
+ *
+ *   NEW --hello--> REGISTERING --committed--> ACTIVE
+ *    |                  |                        |
+ *    +--bad message-----+--not committed---------+--lost, moved, stream gone--> ENDED
+ */
+#pragma once
+
+#include "base/arena.h"
+#include "core/controllers/duties.h"
+#include "core/controllers/workers/worker_session.h"
+
+#include "chronos/internal/v1/command.pb-c.h"
+#include "chronos/v1/worker_service.pb-c.h"
+#include "base/map.h"
+
+#include "chronos/generated/schema_limits.h"
+
+#define SESSION_ARENA_BYTES_MAX (64UL * 1024 * 1024)
+#define SESSION_SLOTS_MAX SCHEMA_WORKER_HELLO_SLOTS_MAX
+#define SESSION_LABELS_MAX SCHEMA_WORKER_HELLO_LABELS_ITEMS_MAX
+#define SESSION_ABILITIES_BYTES_MAX SCHEMA_WORKER_HELLO_ABILITIES_BYTES_MAX
+#define SESSION_HELD_MAX 20000
+#define SESSION_REPORTS_MAX 20000 /* waiting for their entry to commit */
+
+/* Canonical gRPC codes that a session ends with. */
+#define CODE_INVALID_ARGUMENT 3
+#define CODE_ALREADY_EXISTS 6
+#define CODE_PERMISSION_DENIED 7
+#define CODE_FAILED_PRECONDITION 9
+#define CODE_ABORTED 10
+#define CODE_UNAVAILABLE 14
+#define CODE_INTERNAL 13
+
+#define SESSION_ID_TAKEN "another worker is connected with this id; worker ids must be unique"
+
+enum session_state { SESSION_NEW, SESSION_REGISTERING, SESSION_ACTIVE, SESSION_ENDED };
+
+/* Reports of one proposal, or of one not yet proposed. */
+struct report_batch {
+    struct report_batch *next;
+    struct worker_session *session;
+    struct arena arena;
+    struct report *reports; /* in the arena */
+    size_t count;
+    bool proposed;
+};
+
+struct worker_session {
+    struct worker_session *prev, *next;
+    struct worker_session *next_due;
+    bool due; /* it is in sessions.due */
+    struct replica *replica;
+    const struct worker_session_ops *ops;
+    void *arg;
+    enum session_state state;
+    bool detached;              /* worker_session_free was called */
+    size_t proposals_in_flight; /* that name this session */
+    char *worker_id;            /* owned; NULL before hello */
+    uint64_t incarnation;
+    uint64_t hello, directory, start; /* said in hello; 0: not told */
+    bool directory_told;              /* to the state machine, or on the way there */
+    bool tells_gone;                  /* said in hello */
+    bool forgotten;                   /* the state has no such worker any more */
+    bool draining;                    /* said in hello */
+    uint32_t level;                   /* said in hello: which fields of jobs it honours */
+    char *abilities;                  /* owned: said in hello */
+    char *scope;                      /* owned: the queues of its token; NULL if all are allowed */
+    bool runs_tasks;                  /* it is an application worker */
+    bool told_drain;                  /* what the worker was last told of an operator's drain */
+    int64_t told_drain_until_ms;
+    struct arena arena;                    /* hello until welcome, then one flush of assignments */
+    Chronos__V1__WorkerHello *early_hello; /* in the arena, while the cluster is forming */
+    Chronos__V1__AttemptRef **hello_held, **hello_kill;
+    size_t hello_held_count, hello_kill_count;
+    uint64_t *assign; /* owned: job numbers to deliver at the end of the turn */
+    size_t assign_count, assign_cap;
+    bool blocked; /* the stream is full: assignments wait for worker_session_writable */
+    struct report_batch *batches;
+    size_t reports_waiting;
+};
+
+struct sessions {
+    struct worker_session *first; /* all */
+    struct worker_session *due;   /* those that may have something to send or propose */
+    struct bytesmap active;       /* worker id -> its active session */
+};
+
+struct sessions *sessions_of(const struct replica *r);
+void worker_session_send(struct worker_session *s, const ProtobufCMessage *message);
+void worker_session_end(struct worker_session *s, int code, const char *message);
+/* The log says that the worker is not this session's. @w may be NULL. */
+void worker_session_end_moved(struct worker_session *s, const struct fsm_worker *w);
+/* The one setter of a session's state. */
+void worker_session_set_state(struct worker_session *s, enum session_state to);
+/* Makes the next turn flush the assignments, reports and directory of @s. */
+void worker_session_make_due(struct worker_session *s);
+void worker_session_unref(struct worker_session *s);
+
+/* session_hello.c */
+void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h);
+
+/* session_assign.c */
+void worker_session_assign(struct worker_session *s, uint64_t seq);
+void worker_session_flush(struct worker_session *s);
+void worker_session_kill(struct worker_session *s, const struct fsm_job *j);
+/* It was assigned this job and not yet told. */
+bool worker_session_owes(const struct worker_session *s, uint64_t seq);
+
+/* session_drain.c */
+/* Tell the worker of an operator's drain when what it was told is not how it is. */
+void session_drain_tell(struct worker_session *s);
+
+/* session_directory.c */
+void session_directory_flush(struct worker_session *s);
+
+/* session_reports.c */
+int session_reports_add(struct worker_session *s,
+                        const Chronos__V1__WorkerReports *reports) _must_check_;
+void session_reports_flush(struct worker_session *s);
+void session_reports_free(struct worker_session *s);

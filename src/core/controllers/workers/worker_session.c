@@ -1,0 +1,354 @@
+/* The node's half of the worker protocol. See worker_session.h.
+ * Thread: the loop. */
+#include "core/controllers/workers/session_internal.h"
+
+#include "base/chain.h"
+#include "core/controllers/workers/beats.h"
+#include "core/controllers/workers/leases.h"
+#include "core/controllers/workers/logs.h"
+#include "core/controllers/workers/polls.h"
+#include "core/controllers/workers/progress.h"
+#include "core/fsm/command.h"
+#include "lib/domain/job_id.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+static const char *const state_names[] = {
+    [SESSION_NEW] = "new",
+    [SESSION_REGISTERING] = "registering",
+    [SESSION_ACTIVE] = "active",
+    [SESSION_ENDED] = "ended",
+};
+
+struct sessions *sessions_of(const struct replica *r) {
+    return replica_duty_state(r, &sessions_duty);
+}
+
+void worker_session_set_state(struct worker_session *s, enum session_state to) {
+    static const bool allowed[4][4] = {
+        [SESSION_NEW] = {[SESSION_REGISTERING] = true, [SESSION_ENDED] = true},
+        [SESSION_REGISTERING] = {[SESSION_ACTIVE] = true, [SESSION_ENDED] = true},
+        [SESSION_ACTIVE] = {[SESSION_ENDED] = true},
+    };
+
+    ASSERT(allowed[s->state][to]);
+    log_debug(replica_env(s->replica)->log, "worker session", "worker=%s from=%s to=%s",
+              s->worker_id ? s->worker_id : "", state_names[s->state], state_names[to]);
+    if (s->state == SESSION_ACTIVE)
+        (void) bytesmap_del(&sessions_of(s->replica)->active, slice_of_text(s->worker_id));
+    s->state = to;
+}
+
+void worker_session_make_due(struct worker_session *s) {
+    struct sessions *all = sessions_of(s->replica);
+
+    if (s->due || s->detached)
+        return;
+    s->due = true;
+    s->next_due = all->due;
+    all->due = s;
+}
+
+void worker_session_end(struct worker_session *s, int code, const char *message) {
+    if (s->state == SESSION_ENDED)
+        return;
+    worker_session_set_state(s, SESSION_ENDED);
+    logs_session_gone(s->replica, s);
+    s->ops->end(s->arg, code, message);
+}
+
+void worker_session_end_moved(struct worker_session *s, const struct fsm_worker *w) {
+    if (w && !w->lost && w->incarnation != s->incarnation)
+        worker_session_end(s, CODE_ALREADY_EXISTS, SESSION_ID_TAKEN);
+    else
+        worker_session_end(
+            s, CODE_FAILED_PRECONDITION,
+            "this worker was declared lost or has registered elsewhere; register again");
+}
+
+void worker_session_send(struct worker_session *s, const ProtobufCMessage *message) {
+    struct bytes *b = bytes_new(protobuf_c_message_get_packed_size(message));
+
+    if (!b) {
+        worker_session_end(s, CODE_INTERNAL, "out of memory");
+        return;
+    }
+    (void) protobuf_c_message_pack(message, b->data);
+    s->blocked = s->ops->send(s->arg, b) == 1;
+}
+
+int worker_session_new(struct replica *r, const struct worker_session_ops *ops, void *arg,
+                       struct worker_session **ret) {
+    struct worker_session *s = calloc(1, sizeof(*s));
+
+    if (!s)
+        return -ENOMEM;
+    *s = (struct worker_session){.replica = r, .ops = ops, .arg = arg, .state = SESSION_NEW};
+    arena_init(&s->arena, SESSION_ARENA_BYTES_MAX);
+    CHAIN_PUSH(sessions_of(r)->first, s);
+    *ret = s;
+    return 0;
+}
+
+int worker_session_limit(struct worker_session *s, const char *queues) {
+    ASSERT(s->state == SESSION_NEW && !s->scope);
+    s->scope = strdup(queues);
+    return s->scope ? 0 : -ENOMEM;
+}
+
+/* Frees the session once it is detached and no proposal in flight refers to it. */
+void worker_session_unref(struct worker_session *s) {
+    if (s->proposals_in_flight > 0 || !s->detached)
+        return;
+    session_reports_free(s);
+    arena_done(&s->arena);
+    free(s->assign);
+    free(s->worker_id);
+    free(s->abilities);
+    free(s->scope);
+    free(s);
+}
+
+struct worker_session *worker_session_free(struct worker_session *s) {
+    if (!s)
+        return NULL;
+    if (s->state != SESSION_ENDED) {
+        worker_session_set_state(s, SESSION_ENDED);
+        logs_session_gone(s->replica, s);
+    }
+    CHAIN_REMOVE(sessions_of(s->replica)->first, s);
+    for (struct worker_session **at = &sessions_of(s->replica)->due; s->due;
+         at = &(*at)->next_due) {
+        if (*at == s) {
+            *at = s->next_due;
+            break;
+        }
+    }
+    s->detached = true;
+    worker_session_unref(s);
+    return NULL;
+}
+
+struct worker_session *sessions_find(struct replica *r, const char *worker_id) {
+    return bytesmap_get(&sessions_of(r)->active, slice_of_text(worker_id));
+}
+
+/* ---- heartbeats ------------------------------------------------------------------------------ */
+
+static void send_heartbeat_ack(struct worker_session *s, uint64_t sequence) {
+    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
+    Chronos__V1__NodeHeartbeatAck ack = CHRONOS__V1__NODE_HEARTBEAT_ACK__INIT;
+
+    ack.index = fsm_applied_index(replica_fsm(s->replica));
+    ack.sequence = sequence;
+    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_HEARTBEAT_ACK;
+    m.heartbeat_ack = &ack;
+    worker_session_send(s, &m.base);
+}
+
+static void on_heartbeat(struct worker_session *s, const Chronos__V1__WorkerHeartbeat *h) {
+    if (s->state != SESSION_ACTIVE)
+        return;
+    beats_forward(s->replica, s->worker_id, s->incarnation, h);
+    progress_report(s->replica, s->worker_id, h->progress, h->n_progress);
+}
+
+void worker_session_beaten(struct replica *r, const char *worker_id, uint64_t incarnation,
+                           uint64_t sequence) {
+    struct worker_session *s = sessions_find(r, worker_id);
+
+    if (s && s->incarnation == incarnation)
+        send_heartbeat_ack(s, sequence);
+    else
+        polls_beaten(r, worker_id, sequence);
+}
+
+/* Passes the leader's acknowledgments of forwarded heartbeats to the workers. */
+static void sessions_message(struct replica *r, uint64_t from,
+                             const Chronos__Internal__V1__PeerMessage *m) {
+    (void) from;
+    for (size_t i = 0; i < m->n_worker_beat_acks; i++) {
+        const Chronos__Internal__V1__WorkerBeat *b = m->worker_beat_acks[i];
+
+        worker_session_beaten(r, b->worker_id, b->incarnation, b->sequence);
+    }
+}
+
+/* ---- assignments and kills ------------------------------------------------------------------- */
+
+static void on_event(struct replica *r, const struct fsm_event *e) {
+    const struct fsm_job *j;
+    struct worker_session *s;
+
+    if (e->to != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING || !sessions_of(r)->first)
+        return;
+    s = sessions_find(r, e->worker_id);
+    if (!s)
+        return;
+    if (e->from == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING) {
+        worker_session_assign(s, e->job_seq);
+    } else if (e->cancel_requested) {
+        j = fsm_job_find(replica_fsm(r), e->job_seq);
+        if (j)
+            worker_session_kill(s, j);
+    }
+}
+
+/* Ends the sessions of workers that were declared lost or have registered elsewhere. */
+static void workers_changed(struct replica *r) {
+    for (struct worker_session *s = sessions_of(r)->first; s; s = s->next) {
+        const struct fsm_worker *w;
+
+        if (s->state != SESSION_ACTIVE)
+            continue;
+        w = fsm_worker_find(replica_fsm(r), s->worker_id);
+        /* A worker whose id was taken over by another host is removed when its last attempt
+         * finishes. The session must still acknowledge the worker's report of that attempt, so it
+         * is ended later, in sessions_turn(). */
+        if (!w) {
+            s->forgotten = true;
+            worker_session_make_due(s);
+            replica_want_turn(r);
+        } else if (w->lost || w->incarnation != s->incarnation ||
+                   w->node_id != replica_settings(r)->id) {
+            worker_session_end_moved(s, w);
+        }
+    }
+}
+
+static void sessions_applied(struct replica *r, const struct fsm_output *out) {
+    for (size_t i = 0; i < out->events_count; i++)
+        on_event(r, &out->events[i]);
+    if (out->workers_changed)
+        workers_changed(r);
+    if (!out->workers_changed && !out->nodes_changed)
+        return;
+    for (struct worker_session *s = sessions_of(r)->first; s; s = s->next)
+        session_drain_tell(s);
+    replica_want_turn(r);
+}
+
+/* Ends all sessions after a snapshot has replaced the state. The workers register again and receive
+ * their current assignments. */
+static void sessions_jumped(struct replica *r) {
+    for (struct worker_session *s = sessions_of(r)->first; s; s = s->next)
+        if (s->state == SESSION_REGISTERING || s->state == SESSION_ACTIVE)
+            worker_session_end(s, CODE_UNAVAILABLE,
+                               "this node installed a snapshot; register again");
+}
+
+static void sessions_turn(struct replica *r) {
+    struct worker_session *next = TAKE_PTR(sessions_of(r)->due);
+
+    for (struct worker_session *s = sessions_of(r)->first; s && replica_is_quarantined(r);
+         s = s->next)
+        worker_session_end(s, CODE_UNAVAILABLE,
+                           "this node's state has diverged; connect to another node");
+    while (next) {
+        struct worker_session *s = next;
+
+        next = s->next_due;
+        s->due = false;
+        worker_session_flush(s);
+        session_reports_flush(s);
+        session_directory_flush(s);
+        if (s->forgotten && s->state == SESSION_ACTIVE)
+            worker_session_end_moved(s, NULL);
+        if (s->state == SESSION_ACTIVE &&
+            (s->assign_count > 0 || s->batches ||
+             (!s->directory_told && s->directory != 0 && s->hello != 0)))
+            worker_session_make_due(s);
+    }
+}
+
+/* ---- log requests ---------------------------------------------------------------------------- */
+
+int worker_session_log_request(struct worker_session *s, uint64_t request_id, uint64_t job_seq,
+                               uint32_t attempt, uint64_t fencing_token, uint64_t offset,
+                               bool follow, bool cancel) {
+    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
+    Chronos__V1__NodeLogRequest q = CHRONOS__V1__NODE_LOG_REQUEST__INIT;
+    Chronos__V1__AttemptRef ref = CHRONOS__V1__ATTEMPT_REF__INIT;
+    char id[JOB_ID_BYTES_MAX];
+
+    if (s->state != SESSION_ACTIVE)
+        return REPLICA_REFUSED;
+    worker_session_flush(s); /* the assignment must reach the worker before the log request */
+    if (worker_session_owes(s, job_seq))
+        return REPLICA_REFUSED;
+    job_id_format(job_seq, id);
+    ref.job_id = id;
+    ref.attempt = attempt;
+    ref.fencing_token = fencing_token;
+    q.request_id = request_id;
+    q.attempt = &ref;
+    q.offset = offset;
+    q.follow = follow;
+    q.cancel = cancel;
+    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_LOG_REQUEST;
+    m.log_request = &q;
+    worker_session_send(s, &m.base);
+    return 0;
+}
+
+/* ---- dispatch -------------------------------------------------------------------------------- */
+
+void worker_session_message(struct worker_session *s, struct slice message) {
+    Chronos__V1__WorkerMessage *m;
+    struct arena arena;
+
+    if (s->state == SESSION_ENDED || replica_failed(s->replica, NULL) != 0)
+        return;
+    replica_wake(s->replica);
+    arena_init(&arena, SESSION_ARENA_BYTES_MAX);
+    m = chronos__v1__worker_message__unpack(arena_pb(&arena), message.len, message.data);
+    if (!m) {
+        worker_session_end(s, CODE_INVALID_ARGUMENT, "malformed WorkerMessage");
+        arena_done(&arena);
+        return;
+    }
+    switch (m->body_case) {
+    case CHRONOS__V1__WORKER_MESSAGE__BODY_HELLO:
+        session_hello(s, m->hello);
+        break;
+    case CHRONOS__V1__WORKER_MESSAGE__BODY_HEARTBEAT:
+        on_heartbeat(s, m->heartbeat);
+        break;
+    case CHRONOS__V1__WORKER_MESSAGE__BODY_REPORTS:
+        worker_session_make_due(s);
+        if (session_reports_add(s, m->reports) < 0)
+            worker_session_end(s, CODE_INVALID_ARGUMENT,
+                               "reports: are malformed, or too many are unacknowledged");
+        break;
+    case CHRONOS__V1__WORKER_MESSAGE__BODY_LOG_DATA:
+        logs_on_data(s->replica, s, m->log_data);
+        break;
+    case CHRONOS__V1__WORKER_MESSAGE__BODY__NOT_SET:
+    case _CHRONOS__V1__WORKER_MESSAGE__BODY__CASE_IS_INT_SIZE:
+        break; /* ignore an unknown message type from a newer worker */
+    }
+    arena_done(&arena);
+}
+
+/* Resumes sending after the send buffer of the worker's stream has drained. This does not affect
+ * job output, whose flow is controlled by the client that reads it. */
+void worker_session_writable(struct worker_session *s) {
+    s->blocked = false;
+    replica_want_turn(s->replica);
+}
+
+/* The owner of each session must free it before the replica is closed. */
+static void sessions_free(struct replica *r) {
+    ASSERT(!sessions_of(r)->first);
+    bytesmap_done(&sessions_of(r)->active);
+}
+
+const struct replica_duty sessions_duty = {.state_bytes = sizeof(struct sessions),
+                                           .kept_bytes = sizeof(struct sessions),
+                                           .free = sessions_free,
+                                           .turn = sessions_turn,
+                                           .applied = sessions_applied,
+                                           .jumped = sessions_jumped,
+                                           .message = sessions_message};

@@ -1,0 +1,83 @@
+/* Validates the task names and queues that a worker asks for. Pure. */
+#include "core/controllers/workers/worker_work.h"
+
+#include "base/words.h"
+
+#include "chronos/generated/schema_limits.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define QUEUE_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
+#define NAME_BYTES_MAX SCHEMA_TASK_NAME_BYTES_MAX
+STATIC_ASSERT(SCHEMA_JOB_SPEC_QUEUE_BYTES_MAX == NAME_BYTES_MAX, "one limit for both");
+
+/* Returns the size of the joined names with their NUL, or 0 if a name is invalid. */
+static size_t measure(char *const *names, size_t count, const char *chars) {
+    size_t bytes = 1;
+
+    for (size_t i = 0; i < count; i++) {
+        size_t len = strspn(names[i], chars);
+
+        if (len == 0 || len > NAME_BYTES_MAX || names[i][len] != '\0')
+            return 0;
+        bytes += len + (i > 0);
+    }
+    return bytes;
+}
+
+static char *join(char *const *names, size_t count, size_t bytes, struct arena *arena) {
+    char *text = arena_alloc(arena, bytes), *p = text;
+
+    if (!text)
+        return NULL;
+    *p = '\0';
+    for (size_t i = 0; i < count; i++)
+        p = stpcpy(i > 0 ? stpcpy(p, " ") : p, names[i]);
+    return text;
+}
+
+bool worker_work_in_scope(const char *queues, const char *scope) {
+    if (scope[0] == '\0' || !queues)
+        return scope[0] == '\0';
+    while (*queues) {
+        size_t n = strcspn(queues, " ");
+
+        if (!words_have(scope, ' ', queues, n))
+            return false;
+        queues += n + (queues[n] == ' ');
+    }
+    return true;
+}
+
+int worker_work_of(char *const *tasks, size_t tasks_count, char *const *queues, size_t queues_count,
+                   const char *scope, struct arena *arena, struct worker_work *ret,
+                   struct errtext *reterr) {
+    size_t tasks_bytes = measure(tasks, tasks_count, QUEUE_CHARS ":/");
+    size_t queues_bytes = measure(queues, queues_count, QUEUE_CHARS);
+
+    if (tasks_bytes == 0 || tasks_bytes > WORKER_TASKS_BYTES_MAX + 1 ||
+        tasks_count > SCHEMA_WORKER_HELLO_TASKS_ITEMS_MAX) {
+        errtext_set(reterr,
+                    "tasks: must be at most 1,000 names that total at most 32 KiB, each of "
+                    "1 to 128 characters of A-Z a-z 0-9 . _ : / -");
+        return WORKER_WORK_INVALID;
+    }
+    if (queues_bytes == 0 || queues_count > SCHEMA_WORKER_HELLO_QUEUES_ITEMS_MAX) {
+        errtext_set(reterr,
+                    "queues: must be at most 100 names, each of 1 to 128 characters of "
+                    "A-Z a-z 0-9 . _ -");
+        return WORKER_WORK_INVALID;
+    }
+    for (size_t i = 0; i < queues_count; i++) {
+        if (worker_work_in_scope(queues[i], scope))
+            continue;
+        errtext_set(reterr, "queues: the worker's token does not allow the queue %s, only: %.200s",
+                    queues[i], scope);
+        return WORKER_WORK_DENIED;
+    }
+    ret->tasks = join(tasks, tasks_count, tasks_bytes, arena);
+    ret->queues = queues_count > 0 ? join(queues, queues_count, queues_bytes, arena)
+                                   : arena_strdup(arena, scope);
+    return ret->tasks && ret->queues ? 0 : -ENOMEM;
+}

@@ -1,0 +1,74 @@
+/* The feature levels, limits and memory bounds of the state machine. */
+#pragma once
+
+#define FSM_COMMAND_VERSION 1
+#define FSM_FEATURE_LEVEL_MAX 5 /* newest level this program knows (SetFeatureLevel) */
+#define FSM_ADMISSION_LEVEL 4   /* retries obey all rules, and keys can be scoped */
+#define FSM_REOPEN_LEVEL 4      /* apply decides the same whether or not the node was restarted */
+#define FSM_WORDING_LEVEL 4     /* stored messages use their current wording */
+#define FSM_STALL_LEVEL 4       /* schedules whose due runs do not happen are failing */
+#define FSM_CRON_LEVEL 4        /* @reboot, the output event, and renaming schedules */
+#define FSM_ISOLATION_LEVEL 4   /* one worker or schedule cannot stop the others (ADR-0058) */
+#define FSM_TASKS_LEVEL 4       /* tasks, application workers and results (ADR-0066) */
+#define FSM_FOUNDING_LEVEL 5    /* a new cluster need not wait for all members (ADR-0080) */
+#define FSM_WHOLE_RUN_LEVEL 5   /* runs of workflows are treated as a whole (ADR-0081) */
+#define FSM_BACKSTOP_LEVEL 5    /* no feature excuses failures indefinitely (ADR-0082) */
+#define FSM_KEYS_LEVEL 5        /* automatic keys have their own table (ADR-0076) */
+#define FSM_INPUTS_LEVEL 5      /* a large input has a record of its own */
+#define FSM_HTTP_LEVEL 5        /* HTTP jobs have unique ids and report their results (ADR-0085) */
+#define FSM_WORKFLOW_LEVEL 4 /* from this feature level on, schedules can have steps */
+#define FSM_TRACE_LEVEL 4 /* from this feature level on, jobs keep their trace context */
+
+#define FSM_LOCAL_KEY 'l'       /* first byte of keys that stay on this node (LocalRecord) */
+#define FSM_ITEMS_MAX 1000      /* items in one command */
+#define FSM_OUTPUT_TAIL_BYTES_MAX (64 * 1024)
+#define FSM_RESULT_BYTES_MAX (64 * 1024)
+#define FSM_PARAMS_BYTES_MAX (32UL * 1024) /* the encoded parameters of a run */
+#define FSM_RETRY_AFTER_MS_MAX (365LL * 24 * 3600 * 1000)
+#define FSM_TASK_MARGIN_MS 5000LL /* time for the report of a task that has reached its limit */
+#define FSM_IDEMPOTENCY_KEEP_MS (24LL * 3600 * 1000)
+#define FSM_AUTOMATIC_KEEP_MS (15LL * 60 * 1000)
+#define FSM_AUTOMATIC_NEWEST 10000 /* automatic keys that last as long as a user's key */
+#define FSM_IDEMPOTENCY_KEY_BYTES_MAX 128
+#define FSM_WORKER_ID_BYTES_MAX 64
+#define FSM_WORKER_NAME_BYTES_MAX (FSM_WORKER_ID_BYTES_MAX + 21) /* with "~" and a number */
+#define FSM_WORKER_SLOTS_MAX 10000
+#define FSM_WORKER_FACTS_BYTES_MAX (64 * 1024) /* version and labels of one worker, encoded */
+#define FSM_WORKERS_MAX 10000 /* remembered; the longest lost one makes room for a new one */
+#define FSM_SPEC_BYTES_MAX (1024 * 1024)
+#define FSM_MESSAGE_BYTES_MAX 1024  /* of a report; the excess is cut off */
+#define FSM_MAX_ATTEMPTS_DEFAULT 3  /* for a submit that carries 0 */
+#define FSM_LIMIT_MARGIN_MS 30000LL /* see patience.c */
+#define FSM_ADDRESS_BYTES_MAX 127   /* of a node, as text */
+#define FSM_EARLIER_MAX 16          /* attempts that did not end their job, kept in its record */
+#define FSM_EARLIER_MESSAGE_BYTES_MAX 200
+#define FSM_REFUSALS_MAX 8 /* workers that try in vain to start a job before it fails */
+#define FSM_DUE_MAX 256   /* jobs that one DueJobs goes on with; what is left comes with the next */
+#define FSM_AFTER_MAX 100 /* jobs that one job follows */
+#define FSM_FOLLOWERS_MAX 1000 /* jobs that wait for one; and told by one command that it ended */
+#define FSM_EACH_MAX 1000      /* workers that one job can be for */
+#define FSM_PINNED_MAX 1000    /* jobs that one command fails because their worker is gone */
+#define FSM_REQUIRE_BYTES_MAX 1200 /* what a job asks of labels, with its host */
+#define FSM_DRAIN_TIMEOUT_MS_MAX (7LL * 24 * 3600 * 1000)
+
+/* Memory, an upper bound; a test measures it:
+ *   BASE + OVERLAY(overlay_bytes_max) + JOB per job that has not ended + KEY per remembered
+ *   idempotency key + WORKER per registered worker + NODE per node that ever was a member +
+ *   SCHEDULE per schedule + REFUSED per job that has not ended and that a worker could not start +
+ *   DUE per job that something is to happen to by time alone + LANE per limit key and queue of such
+ *   jobs, per requirement in such a lane, and per unique key + REQUIREMENT per distinct
+ * requirement. A job that has ended costs nothing. OVERLAY holds what is not yet written back; the
+ * last command before a write-back (4 MiB at most) comes on top of it, with what it changed. The
+ * base is tables and scratch that grow with the largest command and the largest write-back so far.
+ */
+#define FSM_MEMORY_BASE_BYTES (6UL * 1024 * 1024)
+#define FSM_MEMORY_OVERLAY_BYTES(overlay_bytes_max) ((overlay_bytes_max) + (overlay_bytes_max) / 2)
+#define FSM_MEMORY_JOB_BYTES 160UL
+#define FSM_MEMORY_LANE_BYTES 464UL        /* with the longest key; a circuit adds 144 */
+#define FSM_MEMORY_REQUIREMENT_BYTES 640UL /* plus its text */
+#define FSM_MEMORY_DUE_BYTES 32UL
+#define FSM_MEMORY_KEY_BYTES 176UL /* at the longest keys */
+#define FSM_MEMORY_WORKER_BYTES 416UL
+#define FSM_MEMORY_NODE_BYTES 384UL
+#define FSM_MEMORY_SCHEDULE_BYTES 144UL
+#define FSM_MEMORY_REFUSED_BYTES 96UL

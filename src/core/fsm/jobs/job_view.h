@@ -1,0 +1,78 @@
+/* Unfinished jobs and their dependencies. Pointers are borrowed until the next apply. */
+#pragma once
+
+#include "base/order.h"
+#include "base/slice.h"
+#include "core/fsm/fsm_limits.h"
+
+struct fsm;
+
+/* Workers that could not start a job, by the hashes of their ids. */
+struct fsm_refusals {
+    size_t count;
+    uint64_t who[FSM_REFUSALS_MAX];
+};
+
+/* What a PENDING job waits for before any worker may have it. With one of these it is held: in no
+ * line. */
+enum {
+    FSM_HOLD_TIME = 1,    /* an instant */
+    FSM_HOLD_AFTER = 2,   /* other jobs */
+    FSM_HOLD_OVERLAP = 4, /* other open runs of its schedule */
+};
+
+/* A job that has not ended. Ended jobs exist only as records. */
+struct fsm_job {
+    union {
+        struct order_node line; /* ready: in its line, or where `place` says. The tie is `seq` */
+        struct {
+            int64_t lost_not_before_ms; /* RUNNING only, when `line` has no links: see patience.c */
+            uint8_t rest_of_line[offsetof(struct order_node, tie) - sizeof(int64_t)];
+            uint64_t seq;
+        };
+    };
+    uint64_t fencing_token;
+    uint64_t schedule_seq;     /* the schedule whose run it is or retries; 0 if there is none */
+    struct fsm_worker *worker; /* RUNNING only */
+    uint32_t attempt;
+    uint32_t due_pos; /* 1-based place in the heap of due.c; 0 = nothing happens by time alone */
+    uint8_t state;    /* Chronos__V1__JobState: PENDING or RUNNING */
+    bool cancel_requested;
+    bool kill;     /* with cancel_requested: at once, no grace (terminate_other) */
+    bool calendar; /* with due_pos: an instant that stays when the clock is set */
+    uint8_t holds; /* PENDING: FSM_HOLD_..., as the record says; 0 = ready */
+    uint8_t place; /* enum fsm_place */
+    union {
+        int64_t lost_after_ms; /* RUNNING: see patience.c */
+        int64_t ready_ms;      /* ready: since when, less the sum of clock steps */
+    };
+    struct fsm_refusals *refusals; /* owned; NULL: there are none */
+    const char *wants;       /* borrowed from its requirement; NULL: any host will do (wants.c) */
+    struct fsm_lane *lane;   /* of its queue and key */
+    struct fsm_group *group; /* in that lane */
+    /* RUNNING: the worker's list. Ready: that of tally.h. */
+    struct fsm_job *worker_prev, *worker_next;
+};
+STATIC_ASSERT(sizeof(struct fsm_job) <= 136, "a backlog needs this for each job: see sizing.md");
+
+const struct fsm_job *fsm_job_find(const struct fsm *f, uint64_t seq); /* NULL: ended or unknown */
+
+/* Returns the number of unfinished jobs that @seq waits for, and stores the first in *ret_first.
+ * Indirect upstream steps count only when the direct ones have finished. */
+size_t fsm_after_open(const struct fsm *f, uint64_t seq, uint64_t *ret_first);
+/* Returns the next direct dependent that waits for the job @seq and can start after its success, or
+ * 0 if there are no more. A job that waits for a whole run is omitted, because it must not affect
+ * that run. *@pos must initially be 0. */
+uint64_t fsm_after_next_dependent(const struct fsm *f, uint64_t seq, size_t *pos);
+/* The jobs of all steps of a workflow's run, including the reused ones, in dependency order. */
+struct fsm_run_jobs {
+    uint64_t seqs[FSM_AFTER_MAX];
+    size_t count; /* 0 if the job is not a step */
+    uint64_t rerun_as;
+};
+/* Reads the run that created the job @seq. Returns 0, FSM_READ_NOT_FOUND or a negative error. */
+int fsm_read_run_jobs(struct fsm *f, uint64_t seq, struct fsm_run_jobs *ret) _must_check_;
+/* Returns true if the job specification @spec has a unique key. */
+bool fsm_spec_is_unique(struct slice spec);
+/* Returns true if a waiting job depends on @seq or, from feature level 4 on, any unfinished job. */
+bool fsm_after_needs(const struct fsm *f, uint64_t seq);

@@ -1,0 +1,121 @@
+/* The jobs of a workflow's run.
+ *
+ * Steps are ordinary jobs with dependencies (after.c). This file adds the facts that concern the
+ * run as a whole. They are stored in the run's first job and not in the schedule, because a run
+ * outlives the deletion of its schedule. Thread: the loop. */
+#include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/store.h"
+#include "core/fsm/workflows/workflows_shared.h"
+
+#define SUMMARY_BYTES_MAX 64
+
+int steps_admit(struct fsm *f, struct apply *a, const struct admission *x, const uint64_t *upstream,
+                size_t count, int32_t when, struct fsm_result *res) {
+    struct after_wants after = {.count = count, .followers = 1, .when = when};
+    struct admission step = *x;
+
+    ASSERT(count <= FSM_AFTER_MAX);
+    for (size_t i = 0; i < count; i++) {
+        after.leaders[i] = upstream[i];
+        after.open += seqmap_get(&f->jobs, upstream[i]) != NULL;
+    }
+    for (size_t i = 0; i < x->job.after_indirect.len; i++)
+        after.open +=
+            seqmap_get(&f->jobs, x->job.run_first + x->job.after_indirect.data[i]) != NULL;
+    step.after = &after;
+    return admission_create(f, a, &step, res);
+}
+
+static int read_job(struct fsm *f, uint64_t seq, struct record_job *ret) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    struct slice value;
+    size_t at;
+    int r = store_read(f, record_job_key(seq, key), &value);
+
+    if (r != 0)
+        return r < 0 ? r : FSM_READ_NOT_FOUND;
+    return record_decode(&record_shape_job, value, ret, &at) < 0 ? ERR_CORRUPT : 0;
+}
+
+int fsm_read_run_jobs(struct fsm *f, uint64_t seq, struct fsm_run_jobs *ret) {
+    struct record_run_step step;
+    struct wire_reader steps;
+    struct wire_field field;
+    struct record_job rec;
+    size_t at;
+    int r = read_job(f, seq, &rec);
+
+    if (r == 0 && rec.run_first > 0 && rec.run_first != seq)
+        r = read_job(f, rec.run_first, &rec);
+    if (r != 0)
+        return r;
+    *ret = (struct fsm_run_jobs){.rerun_as = rec.rerun_as};
+    for (steps = wire_reader_of(rec.run_steps); wire_next(&steps, &field) == 0;) {
+        if (ret->count == FSM_AFTER_MAX ||
+            record_decode(&record_shape_run_step, field.bytes, &step, &at) < 0)
+            return ERR_CORRUPT;
+        ret->seqs[ret->count++] = step.job_seq;
+    }
+    return 0;
+}
+
+static bool has_unfinished_job(const struct fsm *f, uint64_t first, uint32_t count) {
+    for (uint64_t seq = first + count; seq > first; seq--)
+        if (seqmap_get(&f->jobs, seq - 1))
+            return true;
+    return false;
+}
+
+bool steps_are_open(const struct fsm *f, uint64_t first, uint32_t count) {
+    for (uint64_t seq = first; seq < first + count; seq++)
+        if (after_is_untold(f, seq))
+            return true;
+    return has_unfinished_job(f, first, count);
+}
+
+static void add_to_summary(struct record_run_summary *s, const struct record_job *rec) {
+    if (rec->state == (int32_t) S_FAILED)
+        s->state = S_FAILED;
+    else if (rec->state == (int32_t) S_CANCELLED && !rec->skipped && s->state != (int32_t) S_FAILED)
+        s->state = S_CANCELLED;
+    s->bytes += rec->bytes;
+    s->run_bytes = MAX(s->run_bytes, rec->run_bytes);
+}
+
+int steps_job_ended(struct fsm *f, struct apply *a, uint64_t first, uint32_t count) {
+    struct record_run_summary s = {.state = S_COMPLETED, .ended_ms = a->now_ms - f->clock_steps_ms};
+    uint8_t packed[SUMMARY_BYTES_MAX], *end;
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r;
+
+    if (has_unfinished_job(f, first, count))
+        return 0;
+    for (uint64_t seq = first; seq < first + count; seq++) {
+        r = jobs_read_ended(f, a, seq, &rec);
+        if (r != 0)
+            return r < 0 ? r : ERR_CORRUPT;
+        add_to_summary(&s, &rec);
+    }
+    r = jobs_open_ended(f, a, first, &rec, &e);
+    end = wire_encode(record_shape_run_summary.table, record_shape_run_summary.len, &s, packed);
+    rec.run_summary = slice_of(packed, (size_t) (end - packed));
+    return r < 0 ? r : jobs_put_ended(f, &rec, e);
+}
+
+bool steps_summary(const struct record_job *first, struct record_run_summary *ret) {
+    size_t at;
+
+    return first->run_summary.len > 0 &&
+           record_decode(&record_shape_run_summary, first->run_summary, ret, &at) == 0;
+}
+
+int steps_link_rerun(struct fsm *f, struct apply *a, uint64_t first, uint64_t rerun) {
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r = jobs_open_ended(f, a, first, &rec, &e);
+
+    rec.rerun_as = rerun;
+    return r < 0 ? r : jobs_put_ended(f, &rec, e);
+}

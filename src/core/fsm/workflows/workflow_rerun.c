@@ -1,0 +1,225 @@
+/* RerunWorkflow: starts a new run that repeats part of a finished run.
+ *
+ * A step is stale if it failed or was cancelled, is new, is named in the request, or has a stale
+ * upstream step. A completed step that is not stale is reused: the new run refers to its job. Every
+ * other step gets a new job. That includes a step that was not needed, but such a step does not
+ * make its downstream steps stale.
+ *
+ * The old run is kept as long as the new one, because it has the reused jobs (retention.c). Thread:
+ * the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+#include "core/fsm/workflows/workflows_shared.h"
+#include "core/fsm/store.h"
+
+#include <errno.h>
+
+/* The run to repeat. Its slices are in the arena. */
+struct old_run {
+    struct workflow workflow; /* `reused` is set for each completed step */
+    bool failed[STEP_GRAPH_MAX];
+    struct slice params;
+    int64_t tick_s;
+    uint64_t trigger;
+};
+
+/* Copies @s into the arena, because the next read of the store overwrites it. */
+static int detach(struct fsm *f, struct slice *s) {
+    if (s->len == 0)
+        return 0;
+    s->data = arena_memdup(&f->arena, s->data, s->len);
+    return s->data ? 0 : -ENOMEM;
+}
+
+static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struct old_run *old) {
+    struct workflow *w = &old->workflow;
+    size_t i = w->graph.count, at;
+    struct record_run_step step;
+    struct record_job rec;
+    int r;
+
+    if (record_decode(&record_shape_run_step, encoded, &step, &at) < 0 ||
+        !step_graph_add(&w->graph, step.name))
+        return ERR_CORRUPT;
+    for (size_t k = 0; k < step.after.len; k++) {
+        if (step.after.data[k] >= i)
+            return ERR_CORRUPT;
+        w->graph.after[i][step.after.data[k]] = true;
+    }
+    r = jobs_read_ended(f, a, step.job_seq, &rec);
+    if (r != 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    w->order[i] = (uint8_t) i;
+    w->steps[i] =
+        (struct workflow_step){.job = rec.spec,
+                               .when = step.when,
+                               .run_if_cancelled = step.run_if_cancelled,
+                               .reused = rec.state == (int32_t) S_COMPLETED ? step.job_seq : 0};
+    old->failed[i] = rec.state != (int32_t) S_COMPLETED && rec.skipped != STEP_SKIP(NOT_NEEDED);
+    return rec.input_bytes > 0 ? large_input_read(f, step.job_seq, &f->arena, &w->steps[i].job)
+                               : detach(f, &w->steps[i].job);
+}
+
+static int read_run(struct fsm *f, struct apply *a, const struct record_job *first,
+                    struct old_run *ret) {
+    struct slice steps = first->run_steps;
+    struct wire_reader fields;
+    struct wire_field field;
+    int r = detach(f, &steps);
+
+    *ret = (struct old_run){
+        .params = first->params, .tick_s = first->tick_s, .trigger = first->trigger};
+    if (r == 0)
+        r = detach(f, &ret->params);
+    fields = wire_reader_of(steps);
+    while (r == 0 && (r = wire_next(&fields, &field)) == 0)
+        r = read_step(f, a, field.bytes, ret);
+    return MIN(r, 0);
+}
+
+/* Marks the steps that are named in @from. Returns 0 or -ENOMEM. */
+static int mark_requested(struct fsm *f, const struct step_graph *g, struct slice from, bool *stale,
+                          struct fsm_result *res) {
+    while (from.len > 0) {
+        struct slice name = text_take_word(&from);
+        size_t i = step_graph_find(g, name);
+        const char *why;
+
+        if (i < g->count) {
+            stale[i] = true;
+            continue;
+        }
+        name = text_cut(name, SCHEMA_STEP_NAME_BYTES_MAX);
+        why = arena_printf(&f->arena, "from: the workflow has no step named %.*s", (int) name.len,
+                           (const char *) name.data);
+        if (!why)
+            return -ENOMEM;
+        refuse(res, why);
+        break;
+    }
+    return 0;
+}
+
+/* Decides which steps of @w are reused. Returns true if any step is stale. */
+static bool choose_steps(const struct old_run *old, struct workflow *w, bool *stale) {
+    bool any = false;
+
+    for (size_t n = 0; n < w->graph.count; n++) {
+        size_t i = w->order[n], was = step_graph_find(&old->workflow.graph, w->graph.names[i]);
+
+        stale[i] = stale[i] || was == old->workflow.graph.count || old->failed[was];
+        for (size_t k = 0; k < w->graph.count; k++)
+            stale[i] = stale[i] || (w->graph.after[i][k] && stale[k]);
+        w->steps[i].reused = stale[i] ? 0 : old->workflow.steps[was].reused;
+        any = any || stale[i];
+    }
+    return any;
+}
+
+/* Stores the steps of the new run in @ret, or a refusal in @res. */
+static int plan(struct fsm *f, const struct item_rerun_workflow *s, const struct old_run *old,
+                struct workflow *ret, struct fsm_result *res) {
+    const struct schedule_work *w = f->work;
+    bool stale[STEP_GRAPH_MAX] = {0};
+    int r;
+
+    if (!s->current_definition)
+        *ret = old->workflow;
+    else if (!workflow_read(w->rec.spec, ret))
+        return ERR_CORRUPT;
+    ret->rerun_of = s->run;
+    r = mark_requested(f, &ret->graph, s->from, stale, res);
+    if (r < 0 || res->code != FSM_OK)
+        return r;
+    if (!choose_steps(old, ret, stale))
+        refuse(res,
+               "no step has failed or was cancelled; to run a completed step again, name it "
+               "in `from` (--from STEP)");
+    else if (w->open_count > 0 && !s->ignore_overlap && w->rec.overlap != (int32_t) OVERLAP(ALLOW))
+        refuse(res,
+               "another run of the workflow is in progress; try again when it has finished, "
+               "or set ignore_overlap to run both at once");
+    else if (w->open_count + workflow_new_jobs(ret) > FSM_SCHEDULE_OPEN_MAX)
+        refuse(res, "the workflow has too many unfinished jobs; wait until some have finished");
+    return res->code == FSM_OK ? workflow_check_secrets(f, ret, res) : 0;
+}
+
+static int start(struct fsm *f, struct apply *a, const struct old_run *old,
+                 const struct workflow *steps, struct fsm_result *res) {
+    struct schedule_work *w = f->work;
+    int r;
+
+    res->job_seq = f->next_seq;
+    res->first_ordinal = w->rec.next_ordinal;
+    res->ordinals = 1;
+    w->rerun = true;
+    w->rerun_steps = steps;
+    w->params = old->params;
+    r = schedule_decide(f, a, old->tick_s, old->trigger, REASON(RERUN), /* ignore_overlap= */ true);
+    w->rerun = false;
+    w->rerun_steps = NULL;
+    w->params = (struct slice){0};
+    if (r == 0)
+        r = schedule_store(f, a, FSM_SCHEDULE_STATE);
+    if (r == 0)
+        r = steps_link_rerun(f, a, steps->rerun_of, res->job_seq);
+    for (uint64_t seq = res->job_seq, end = f->next_seq; r == 0 && seq < end; seq++)
+        r = jobs_skip_if_not_needed(f, a, seq);
+    return r;
+}
+
+static int rerun(struct fsm *f, struct apply *a, const struct item_rerun_workflow *s,
+                 const struct record_job *first, struct fsm_schedule *view,
+                 struct fsm_result *res) {
+    const struct record_schedule *rec = &f->work->rec;
+    struct workflow steps;
+    struct old_run old;
+    int r = read_run(f, a, first, &old);
+
+    if (r == 0)
+        r = schedule_load(f, a, view);
+    if (r < 0)
+        return r;
+    res->version = rec->version;
+    if (s->version != 0 && s->version != rec->version)
+        res->code = FSM_VERSION_MISMATCH;
+    else if (!rec->workflow)
+        refuse(res, "the run's schedule no longer has steps");
+    else
+        r = plan(f, s, &old, &steps, res);
+    if (r == 0 && res->code == FSM_OK)
+        return start(f, a, &old, &steps, res);
+    f->work->view = NULL;
+    return r;
+}
+
+int apply_rerun_workflow(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                         struct fsm_result *res) {
+    static const char unfinished[] = "the run has not finished; wait for it, or cancel it first";
+    const struct item_rerun_workflow *s = item;
+    struct fsm_schedule *view;
+    struct record_job first;
+    int r;
+
+    (void) raw;
+    res->job_seq = s->run;
+    if (seqmap_get(&f->jobs, s->run)) {
+        refuse(res, unfinished);
+        return 0;
+    }
+    r = jobs_read_ended(f, a, s->run, &first);
+    if (r != 0 || first.run_first != s->run) {
+        res->code = FSM_NOT_FOUND;
+        return MIN(r, 0);
+    }
+    res->schedule_seq = first.schedule_seq;
+    view = u64map_get(&f->schedules, first.schedule_seq);
+    if (first.rerun_as > 0) {
+        res->code = FSM_EXISTING;
+        res->job_seq = first.rerun_as;
+    } else if (steps_are_open(f, s->run, first.run_jobs)) {
+        refuse(res, unfinished);
+    } else if (!view) {
+        refuse(res, "the run's workflow has been deleted");
+    }
+    return res->code == FSM_OK ? rerun(f, a, s, &first, view, res) : 0;
+}

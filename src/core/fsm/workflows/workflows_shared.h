@@ -1,0 +1,57 @@
+/* Workflows: schedules whose runs have one job for each step (ADR-0074). */
+#pragma once
+
+#include "core/fsm/fsm_state.h"
+#include "lib/domain/step_graph.h"
+
+struct admission;
+
+struct workflow_step {
+    struct slice job; /* the encoded JobSpec */
+    int32_t when;     /* Chronos__V1__DependencyRule */
+    bool run_if_cancelled;
+    uint64_t reused; /* the completed job of an earlier run, or 0 if the step gets a new job */
+};
+
+/* The steps of a run that is about to be created. All slices are borrowed. */
+struct workflow {
+    struct step_graph graph;
+    struct workflow_step steps[STEP_GRAPH_MAX]; /* by position in the graph */
+    uint8_t order[STEP_GRAPH_MAX];              /* the positions in dependency order */
+    uint64_t rerun_of;
+};
+
+/* Reads the steps of the encoded ScheduleSpec @spec. Returns false if it has none, or if they are
+ * malformed or do not form a valid graph. */
+bool workflow_read(struct slice spec, struct workflow *ret) _must_check_;
+/* Sets a refusal in @res if the definition @s is invalid as a workflow, or if its job or one of its
+ * steps names an unavailable secret. Returns 0 or -ENOMEM. */
+int workflow_check_definition(struct fsm *f, const struct item_put_schedule *s,
+                              struct fsm_result *res) _must_check_;
+/* Sets a refusal in @res if a step that needs a new job names an unavailable secret. Returns 0 or
+ * -ENOMEM. */
+int workflow_check_secrets(struct fsm *f, const struct workflow *w,
+                           struct fsm_result *res) _must_check_;
+/* Returns the number of jobs that a run of @w creates. */
+size_t workflow_new_jobs(const struct workflow *w);
+/* Like admission_create(), for a run of the workflow in f->work. @x describes the run; its job
+ * specification is ignored. */
+int workflow_create_run(struct fsm *f, struct apply *a, const struct admission *x,
+                        struct fsm_result *res) _must_check_;
+/* Returns the cost of one run of @rec, in the unit of apply.created_bytes. */
+size_t workflow_run_bytes(const struct record_schedule *rec);
+
+/* Returns true if one of the @count jobs from @first on is unfinished, or has dependents that have
+ * not been processed yet. */
+bool steps_are_open(const struct fsm *f, uint64_t first, uint32_t count);
+/* Reads the summary from the record of a run's first job. Returns false if the run is open. */
+bool steps_summary(const struct record_job *first, struct record_run_summary *ret) _must_check_;
+/* Records in the finished run @first that the run @rerun repeats it. */
+int steps_link_rerun(struct fsm *f, struct apply *a, uint64_t first, uint64_t rerun) _must_check_;
+/* Stores the summary of the run of the @count jobs from @first on, if they have all finished. */
+int steps_job_ended(struct fsm *f, struct apply *a, uint64_t first, uint32_t count) _must_check_;
+/* Creates the job of one step, like admission_create(). Each of the @count @upstream jobs must be
+ * unfinished or completed. If none is unfinished, call jobs_skip_if_not_needed() once the run is
+ * registered with its schedule. */
+int steps_admit(struct fsm *f, struct apply *a, const struct admission *x, const uint64_t *upstream,
+                size_t count, int32_t when, struct fsm_result *res) _must_check_;

@@ -1,0 +1,303 @@
+/* GetRun, RerunWorkflow and CancelRun: the runs of workflows.
+ *
+ * Each handler first builds the run's message, which also checks that every step is in the caller's
+ * scope. Thread: the event loop. */
+#include "server/api/schedules/schedule_rpc.h"
+
+#include "lib/domain/step_graph.h"
+#include "server/api/access/access.h"
+#include "server/api/jobs/convert.h"
+#include "server/api/workflows/run_view.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define LINEARIZABLE CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE
+#define RERUN_TRIES_MAX 16 /* limits retries if the schedule keeps changing */
+
+/* Stores the job that @id names in call->seq. Returns false if the call has failed. */
+static bool take_id(struct api_call *call, const char *id) {
+    if (strlen(id) < JOB_ID_BYTES_MAX && job_id_parse(id, &call->seq) == 0)
+        return true;
+    api_fail(call, RPC_INVALID_ARGUMENT, "id: is not the id of a run or a job, such as j11");
+    return false;
+}
+
+/* Returns the run that created the job call->seq, or NULL if the call has failed. */
+static Chronos__V1__Run *read_run(struct api_call *call, struct run_record *ret) {
+    Chronos__V1__Run *run = NULL;
+    int r = run_view_read(call->api, call->seq, ret);
+
+    if (r == 0)
+        r = run_view_build(call, ret, /* with_results= */ true, &run);
+    if (r != 0)
+        run_view_fail(call, call->seq, r);
+    return run;
+}
+
+/* Responds with the run that created the job call->seq. */
+static void respond(struct api_call *call, uint64_t index, bool existing) {
+    Chronos__V1__RunResponse resp = CHRONOS__V1__RUN_RESPONSE__INIT;
+    struct run_record run;
+
+    resp.run = read_run(call, &run);
+    resp.index = index;
+    resp.existing = existing;
+    if (resp.run)
+        api_answer(call, &resp.base);
+}
+
+/* ---- GetRun ---------------------------------------------------------------------------------- */
+
+/* Stores a job of the newest run of the workflow @name in call->seq. Returns false if the call has
+ * failed. */
+static bool find_newest(struct api_call *call, const char *name) {
+    struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    const struct fsm_schedule *s;
+    struct run_record run;
+    int r = FSM_READ_NOT_FOUND;
+
+    if (schedule_rpc_find(call, name, &s, &rec) != 0)
+        return false;
+    call->seq = rec->n_open_runs > 0 ? rec->open_runs[rec->n_open_runs - 1] : 0;
+    for (size_t i = fsm_schedule_runs(rec, runs); i > 0; i--)
+        call->seq = MAX(call->seq, runs[i - 1].first_job);
+    if (call->seq > 0)
+        r = run_view_read(call->api, call->seq, &run);
+    if (r < 0)
+        api_fail_read(call, "the newest run", r);
+    else if (r > 0 && !rec->workflow)
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "schedule: %s is not a workflow, because it has no steps; see \"chronos schedule "
+                 "history %s\"",
+                 name, name);
+    else if (r > 0)
+        api_fail(call, RPC_NOT_FOUND,
+                 "schedule: the workflow %s has no %s; start one with \"chronos schedule trigger "
+                 "%s\"",
+                 name, r == FSM_READ_NOT_FOUND && call->seq > 0 ? "retained run" : "run yet", name);
+    return r == 0;
+}
+
+static void get(struct api_call *call, void *request) {
+    const Chronos__V1__GetRunRequest *req = request;
+
+    if (req->id[0] != '\0' || find_newest(call, req->schedule))
+        respond(call, call->index, /* existing= */ false);
+}
+
+void handle_get_run(struct api_call *call, void *request) {
+    const Chronos__V1__GetRunRequest *req = request;
+
+    if ((req->id[0] != '\0') == (req->schedule[0] != '\0'))
+        api_fail(call, RPC_INVALID_ARGUMENT, "id: set exactly one of id and schedule");
+    else if (req->id[0] == '\0' || take_id(call, req->id))
+        api_read(call, req->consistency, request, get);
+}
+
+/* ---- RerunWorkflow --------------------------------------------------------------------------- */
+
+/* Returns true if the workflow @rec has a step whose encoded job is @job. */
+static bool defines(const Chronos__Internal__V1__ScheduleRecord *rec, struct slice job) {
+    struct wire_reader fields = wire_reader_of(slice_of(rec->spec.data, rec->spec.len));
+    struct record_step step;
+
+    while (record_next_step(&fields, &step, NULL) == 0)
+        if (slice_equal(step.job, job))
+            return true;
+    return false;
+}
+
+/* Checks the caller's rights for each step of @run as it was originally defined. Returns false if
+ * the call has failed. */
+static bool may_run_original(struct api_call *call, const struct run_record *run,
+                             const Chronos__Internal__V1__ScheduleRecord *rec) {
+    struct arena own;
+    bool ok = true;
+
+    arena_init(&own, 2 * SCHEDULES_JOB_ARENA_BYTES);
+    for (size_t i = 0; ok && i < run->count; i++) {
+        const Chronos__V1__JobSpec *spec = NULL;
+        struct record_job job;
+        int r;
+
+        arena_clear(&own);
+        r = fsm_read_job_flat(replica_fsm(call->api->replica), run->steps[i]->job_seq, &own, &job);
+        if (r == 0)
+            spec = chronos__v1__job_spec__unpack(arena_pb(&own), job.spec.len, job.spec.data);
+        if (!spec)
+            run_view_fail(call, call->seq, r != 0 ? r : -ENOMEM);
+        ok = spec && access_may_rerun(call, run->steps[i]->name, spec,
+                                      run->job.params.len == 0 && defines(rec, job.spec));
+    }
+    arena_done(&own);
+    return ok;
+}
+
+/* Does the same for the current steps of the workflow @rec. */
+static bool may_run_current(struct api_call *call, const struct run_record *run,
+                            const Chronos__Internal__V1__ScheduleRecord *rec) {
+    const Chronos__V1__ScheduleSpec *spec =
+        validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
+                                 slice_of(rec->job.data, rec->job.len), &call->api->scratch);
+
+    if (!spec) {
+        api_fail_memory(call);
+        return false;
+    }
+    for (size_t i = 0; i < spec->n_steps; i++)
+        if (!access_may_rerun(call, spec->steps[i]->name, spec->steps[i]->job,
+                              run->job.params.len == 0))
+            return false;
+    return true;
+}
+
+/* Checks that the caller may rerun @run. Stores the version of the workflow that was checked in
+ * *ret_version, or 0 if the caller is unrestricted. Returns false if the call has failed. */
+static bool may_rerun(struct api_call *call, const struct run_record *run, bool current_definition,
+                      uint64_t *ret_version) {
+    const struct fsm_token *t = access_token(call);
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    int r;
+
+    *ret_version = 0;
+    if (!t)
+        return true;
+    r = fsm_read_schedule(replica_fsm(call->api->replica), run->job.schedule_seq,
+                          &call->api->scratch, &rec);
+    if (r == FSM_READ_NOT_FOUND)
+        return true; /* apply rejects the rerun, because the number of a schedule is never reused */
+    if (r < 0) {
+        api_fail_read(call, "the workflow", r);
+        return false;
+    }
+    if (!access_sees_schedule(t, rec)) {
+        api_fail(call, RPC_PERMISSION_DENIED,
+                 "id: the run's workflow is now outside the scope of the token %s; use a token "
+                 "that covers all its steps",
+                 t->name);
+        return false;
+    }
+    *ret_version = rec->version;
+    return current_definition ? may_run_current(call, run, rec) : may_run_original(call, run, rec);
+}
+
+static api_handler rerun;
+
+static void on_rerun(struct api_call *call, const struct replica_proposed *res) {
+    const struct fsm_result *result = api_result(call, res);
+
+    if (!result)
+        return;
+    if (result->code == FSM_OK || result->code == FSM_EXISTING) {
+        call->seq = result->job_seq;
+        respond(call, res->index, result->code == FSM_EXISTING);
+    } else if (result->code == FSM_VERSION_MISMATCH && call->tries < RERUN_TRIES_MAX) {
+        call->tries++;
+        api_read(call, LINEARIZABLE, NULL, rerun);
+    } else if (result->code == FSM_NOT_FOUND) {
+        run_view_fail(call, call->seq, FSM_READ_NOT_FOUND);
+    } else {
+        (void) !schedule_rpc_result(call, res, "id");
+    }
+}
+
+static void rerun(struct api_call *call, void *request) {
+    const Chronos__V1__RerunWorkflowRequest *req = request;
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__RerunWorkflow body = CHRONOS__INTERNAL__V1__RERUN_WORKFLOW__INIT;
+    char from[SCHEMA_RERUN_WORKFLOW_REQUEST_FROM_ITEMS_MAX * (SCHEMA_STEP_NAME_BYTES_MAX + 1) + 1];
+    struct run_record run;
+    char *end = from;
+
+    if (!read_run(call, &run) || !may_rerun(call, &run, req->current_definition, &body.version))
+        return;
+    *end = '\0';
+    for (size_t i = 0; i < req->n_from; i++)
+        end = stpcpy(stpcpy(end, req->from[i]), " ");
+    body.run = run.first;
+    body.current_definition = req->current_definition;
+    body.from = from;
+    body.ignore_overlap = req->ignore_overlap;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_RERUN_WORKFLOW;
+    cmd.rerun_workflow = &body;
+    api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_rerun); /* a run can be rerun only once */
+}
+
+void handle_rerun_workflow(struct api_call *call, void *request) {
+    const Chronos__V1__RerunWorkflowRequest *req = request;
+
+    if (take_id(call, req->id))
+        api_read(call, LINEARIZABLE, request, rerun);
+}
+
+/* ---- CancelRun ------------------------------------------------------------------------------- */
+
+static bool was_cancelled(const Chronos__V1__Run *run) {
+    for (size_t i = 0; i < run->n_steps; i++)
+        if (run->steps[i]->state == CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED &&
+            run->steps[i]->skipped == 0)
+            return true;
+    return false;
+}
+
+/* Responds with the run, unless it finished before any of its steps was cancelled. A client can
+ * therefore repeat the call. */
+static void finish_cancel(struct api_call *call, Chronos__V1__Run *run, uint64_t index) {
+    Chronos__V1__RunResponse resp = CHRONOS__V1__RUN_RESPONSE__INIT;
+
+    resp.run = run;
+    resp.index = index;
+    if (convert_is_terminal(run->state) && !was_cancelled(run))
+        api_fail(call, RPC_FAILED_PRECONDITION, "id: the run has already finished in state %s",
+                 convert_state_name(run->state));
+    else
+        api_answer(call, &resp.base);
+}
+
+static void on_cancelled(struct api_call *call, const struct replica_proposed *res) {
+    struct run_record record;
+    Chronos__V1__Run *run = read_run(call, &record);
+
+    if (run)
+        finish_cancel(call, run, res->index);
+}
+
+/* One command cancels all steps, so none of them can start in between. Downstream steps come first,
+ * so that they are cancelled and not skipped. */
+static void cancel(struct api_call *call, void *request) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
+    Chronos__Internal__V1__CancelJobItem items[STEP_GRAPH_MAX], *pointers[STEP_GRAPH_MAX];
+    struct run_record record;
+    Chronos__V1__Run *run = read_run(call, &record);
+
+    (void) request;
+    if (!run)
+        return;
+    for (size_t i = record.count; i > 0; i--) {
+        Chronos__Internal__V1__CancelJobItem *item = &items[body.n_items];
+
+        if (convert_is_terminal(run->steps[i - 1]->state) || run->steps[i - 1]->run_if_cancelled)
+            continue;
+        chronos__internal__v1__cancel_job_item__init(item);
+        item->job_seq = record.steps[i - 1]->job_seq;
+        pointers[body.n_items++] = item;
+    }
+    if (body.n_items == 0) {
+        finish_cancel(call, run, call->index);
+        return;
+    }
+    body.items = pointers;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_CANCEL_JOB;
+    cmd.cancel_job = &body;
+    api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_cancelled);
+}
+
+void handle_cancel_run(struct api_call *call, void *request) {
+    const Chronos__V1__CancelRunRequest *req = request;
+
+    if (take_id(call, req->id))
+        api_read(call, LINEARIZABLE, NULL, cancel);
+}
