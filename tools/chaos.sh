@@ -9,4 +9,4 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [[ $# -gt 0 ]] || { sed -n '2,9p' "$0"; exit 2; }
-exec /usr/bin/python3 tests/chaos/chaos.py "$@"
+exec tools/python tests/chaos/chaos.py "$@"

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Two builds of Chronos side by side: is this one faster or slower than that one?
 
     tools/compare.py BINARY OTHER_BINARY [--rounds 9] [--dir DIR]
@@ -21,10 +21,8 @@ import statistics
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "tests/system/lib"))
-
-import certificates  # noqa: E402
-from cluster import BIN, Cluster  # noqa: E402
+from tests.system.lib import certificates
+from tests.system.lib.cluster import BIN, Cluster
 
 # As long as without --quick: the rate of a shorter run differs too much from one run to the next.
 SUBMIT = ("submit", "--concurrency", "256", "--duration", "4500ms")

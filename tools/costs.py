@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """What one job costs each process, counted by callgrind.
 
     tools/costs.py BINARY [submit | e2e_noop] [--concurrency 256] [--keep DIR]
@@ -14,11 +14,9 @@ import shutil
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "tests/system/lib"))
-
-import processes  # noqa: E402
-from checks import wait_for  # noqa: E402
-from cluster import BIN, Cluster  # noqa: E402
+from tests.system.lib import processes
+from tests.system.lib.checks import wait_for
+from tests.system.lib.cluster import BIN, Cluster
 
 START_S = 120
 CALLS = {"allocations": r"(malloc|calloc|realloc)\b", "copies": r"__mem(cpy|move)_(?!chk)",

@@ -28,7 +28,7 @@ mkdir -p build/races
 one() { # name seed
     local log=build/races/$1.$2.log
     if LD_PRELOAD=$directory/lag.so LAG_SEED=$2 timeout -k 10 900 \
-        /usr/bin/python3 tests/system/*/"test_$1.py" "$chronos" >"$log" 2>&1 </dev/null; then
+        tools/python tests/system/*/"test_$1.py" "$chronos" >"$log" 2>&1 </dev/null; then
         echo "ok      $1, seed $2"
         rm "$log"
     else

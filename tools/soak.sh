@@ -108,10 +108,10 @@ schedules() {
     while time_is_left; do
         keep_log failover env CHRONOS_SCHEDULES=1000 CHRONOS_EVERY_S=10 CHRONOS_KILL_S=7 "CHRONOS_SEED=$(date +%s)" \
             "CHRONOS_FAILOVER_S=${CHRONOS_FAILOVER_S:-600}" \
-            /usr/bin/python3 tests/system/schedules/test_schedule_failover.py "$chronos"
+            tools/python tests/system/schedules/test_schedule_failover.py "$chronos"
         time_is_left || break
         keep_log load env CHRONOS_STRICT=1 "CHRONOS_LOAD_S=${CHRONOS_LOAD_S:-180}" \
-            /usr/bin/python3 tests/system/schedules/test_schedule_load.py "$chronos"
+            tools/python tests/system/schedules/test_schedule_load.py "$chronos"
     done
 }
 

@@ -16,7 +16,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[1]
 RELEASE = ROOT / "build/release"
 CHRONOS = str(RELEASE / "chronos")
 SIM = str(RELEASE / "chronos-sim")
-PYTHON = "/usr/bin/python3"  # Debian's interpreter has the packages of packages.txt.
+PYTHON = str(ROOT / "tools/python")
 EXIT_SKIPPED = 77
 
 # Unit tests in these folders use no real clock, thread or socket.

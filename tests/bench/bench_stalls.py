@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Measures how long the most expensive requests of each API method block the event loop.
 
 Usage: bench_stalls.py CHRONOS [--only REGEX] [--runs N] [--all]
@@ -24,14 +24,11 @@ import subprocess
 import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system/lib"))
+import grpc
+from google.protobuf import json_format, symbol_database
 
-import grpc  # noqa: E402
-from google.protobuf import json_format, symbol_database  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 
 TARGET_MS = 20
 FILL_BYTES = 4_000_000

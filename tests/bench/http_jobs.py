@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Compares HTTP jobs with shell jobs that run curl, and measures the memory of slow requests.
 
     tests/bench/http_jobs.py CHRONOS
@@ -13,16 +13,10 @@ import resource
 import socket
 import ssl
 import statistics
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system/lib"))
-
-import certificates  # noqa: E402
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import certificates, checks, processes, rpc
+from tests.system.lib.cluster import Cluster
 
 ROUNDS, ROUND_S, SLOTS, SLOW = 3, 3, 32, 1000
 HELD = multiprocessing.Value("i", 0)

@@ -1,11 +1,10 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Measures what idle workers add to the CPU time of a job: idle_workers.py CHRONOS [WORKERS].
 
 Two nodes run side by side, and only one has the idle workers. Tasks go to each in turn, one at a time. The CPU time of
 the idle workers' own polls and heartbeats is measured separately and subtracted."""
 import http.client
 import json
-import pathlib
 import selectors
 import statistics
 import sys
@@ -13,10 +12,8 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system/lib"))
-
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import rpc
+from tests.system.lib.cluster import Cluster
 
 ROUNDS, JOBS = 9, 300
 

@@ -1,21 +1,16 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Measures how placement copes with pinned jobs and with a backlog that no worker can run.
 
     tests/bench/placement.py CHRONOS
 
 Two single-node clusters have 40 workers each. The second one also holds 1,000,000 jobs for absent hosts and
 labels. In each round, 20,000 no-op jobs run on each cluster in turn. The ratios are medians over the rounds."""
-import pathlib
 import statistics
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system/lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, Cluster, temporary_directory  # noqa: E402
-from rpc import noop  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN, Cluster, temporary_directory
+from tests.system.lib.rpc import noop
 
 HOSTS, JOBS_PER_HOST, BACKLOG, ROUNDS = 40, 500, 1_000_000, 9
 

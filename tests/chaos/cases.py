@@ -2,14 +2,13 @@
 import os
 import pathlib
 import shutil
-import sys
 import time
 
 import disks
-import mounts
+from tests.system.lib import mounts
 import nemesis as n
 import nodes
-from checks import wait_for
+from tests.system.lib.checks import wait_for
 from world import HEAL_S, World
 
 ALL = []

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Real processes on a real kernel under every fault of the menu, judged by what clients saw.
 
 Goal: nothing acknowledged is lost or doubled, reads are linearizable, attempts are exclusive, ticks
@@ -12,7 +12,6 @@ Usage: chaos.py BINARY [--full] [--only NAME[,NAME]] [--seed N] [--seconds N] [-
 """
 import argparse
 import json
-import os
 import pathlib
 import random
 import signal
@@ -22,7 +21,6 @@ import tempfile
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE))
 
 import namespaces  # noqa: E402
 

@@ -2,15 +2,13 @@
 import os
 import pathlib
 import subprocess
-import sys
 
 import grpc
 
-import mounts
-from checks import Abort, wait_for
+from tests.system.lib import mounts
+from tests.system.lib.checks import Abort, wait_for
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system/storage"))
-from test_slow_disk import build_shim  # noqa: E402  pylint: disable=wrong-import-position
+from tests.system.storage.test_slow_disk import build_shim
 
 
 def slow(cluster):

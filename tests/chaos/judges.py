@@ -6,7 +6,7 @@ Each function returns a list of sentences, one for each thing that must not be; 
 import bisect
 import collections
 
-import rpc
+from tests.system.lib import rpc
 
 SHOWN = 5
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """One client process: its threads call the cluster and write down each call.
 
 Usage: load.py NAME SEED HISTORY-FILE MARKS-FILE OPTIONS-JSON ADDRESS... A line on standard input
@@ -12,17 +12,14 @@ CLOCK_MONOTONIC. Each client (a thread) has one call open at a time. `node` is t
 asked, from 1. Lines of watches: [client, "event", "ok", at, at, node, {event}].
 """
 import json
-import pathlib
 import random
 import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system/lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import rpc  # noqa: E402
+from tests.system.lib import rpc
 
 # Begin, some signs of life, end; each with the machine's uptime, which no faked clock changes.
 LINE = ('m() { read u x </proc/uptime; echo "$1 $CHRONOS_JOB_ID $CHRONOS_ATTEMPT '

@@ -5,8 +5,8 @@ import time
 
 import network
 import nodes
-import processes
-from checks import wait_for
+from tests.system.lib import processes
+from tests.system.lib.checks import wait_for
 from world import HEAL_S, PROGRESS_S
 
 

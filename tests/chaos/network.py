@@ -12,7 +12,7 @@ import pathlib
 import subprocess
 import sys
 
-import processes
+from tests.system.lib import processes
 from namespaces import command
 
 CLIENT_PORT, PEER_PORT = 7400, 7402

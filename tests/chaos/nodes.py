@@ -4,11 +4,11 @@ import pathlib
 import shutil
 import sys
 
-import cluster as lib
+from tests.system.lib import cluster as lib
 import namespaces
 import network
-import processes
-from checks import Abort, wait_for
+from tests.system.lib import processes
+from tests.system.lib.checks import Abort, wait_for
 
 LIBRARIES = sorted(pathlib.Path("/usr/lib").glob("*/faketime/libfaketime.so.1"))
 FLAGS = ("--wal.segment_bytes", "4MiB", "--worker.drain_timeout", "3s", "--worker.lease", "2s",

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """One run of one case, inside of its own namespaces (namespaces.py); chaos.py starts it.
 
 Usage: run.py RESULT-FILE KEPT-DIRECTORY BINARY CASE SEED SECONDS, or run.py --list
@@ -11,15 +11,13 @@ import time
 import traceback
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE))
-sys.path.insert(0, str(HERE.parents[0] / "system/lib"))
 if len(sys.argv) > 3:
     os.environ["CHRONOS_BIN"] = sys.argv[3]
 
 import cases  # noqa: E402
 import namespaces  # noqa: E402
 import selftest  # noqa: E402
-from checks import Abort  # noqa: E402
+from tests.system.lib.checks import Abort  # noqa: E402
 from world import TooSlow  # noqa: E402
 
 

@@ -13,11 +13,9 @@ import grpc
 import history
 import judges
 import network
-import processes
-import rpc
-import schedules
+from tests.system.lib import processes, rpc, schedules
 import wgl
-from checks import Abort, wait_for
+from tests.system.lib.checks import Abort, wait_for
 
 # The fault menu's limits.
 PROGRESS_S = 5.0    # the majority's side acknowledges again
@@ -284,7 +282,7 @@ class World:
 
     def _second_judge(self):
         """chronos-sim --check-history, when that is built beside the binary."""
-        import cluster as lib  # pylint: disable=import-outside-toplevel
+        from tests.system.lib import cluster as lib  # pylint: disable=import-outside-toplevel
         sim = pathlib.Path(lib.BIN).with_name("chronos-sim")
         if not sim.exists():
             return ""

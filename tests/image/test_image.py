@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The container image that `make image` has built.
 
 Goal: the commands of docs/operations/containers.md work, for one container and for the Compose file.
@@ -10,11 +10,8 @@ import os
 import pathlib
 import re
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system/lib"))
-
-import checks  # noqa: E402
+from tests.system.lib import checks
 
 if os.geteuid() != 0:
     checks.skip_script("only root can run Podman in a private network namespace")
@@ -22,8 +19,8 @@ if "CHRONOS_TEST_IMAGE" not in os.environ:
     os.environ["CHRONOS_TEST_IMAGE"] = "yes"
     checks.restart_in_namespaces("--net")
 
-import processes  # noqa: E402
-from cluster import ROOT, temporary_directory  # noqa: E402
+from tests.system.lib import processes  # noqa: E402
+from tests.system.lib.cluster import ROOT, temporary_directory  # noqa: E402
 
 VERSION = re.search(r"project\(chronos VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text(encoding="utf-8"))[1]
 IMAGE = f"chronos:{VERSION}"

@@ -9,14 +9,12 @@ cache=$(mktemp -d)
 trap 'rm -rf "$cache"' EXIT
 off=(union-attr var-annotated index arg-type operator misc call-overload assignment return-value
     import func-returns-value list-item dict-item type-var override has-type)
-check() { # folder, where its imports are
-    (cd "$1" && MYPYPATH=$2 mypy --check-untyped-defs --ignore-missing-imports --no-error-summary \
-        --cache-dir="$cache" "${off[@]/#/--disable-error-code=}" ./*.py)
+check() {
+    mypy --check-untyped-defs --ignore-missing-imports --no-error-summary --explicit-package-bases \
+        --cache-dir="$cache" "${off[@]/#/--disable-error-code=}" "$@"
 }
-for folder in tests/system/*/; do
-    [[ $folder == */lib/ ]] || check "$folder" ../lib
+check tests/system/*/*.py
+for folder in tests/chaos tests/lint tools; do
+    MYPYPATH=$folder check "$folder"/*.py
 done
-check tests/chaos .:../system/lib
-check tests/lint .
-check tools .
 echo "0 problems"

@@ -68,11 +68,11 @@ class RunnerTest(unittest.TestCase):
 
     def test_system_test_skips(self):
         (self.directory / "t.py").write_text(
-            "import sys, checks\n"
+            "import sys\nfrom tests.system.lib import checks\n"
             "def skips(c): raise checks.Skip('no browser')\n"
             "def passes(c): c.check('passes', True)\n"
             "checks.run(*(globals()[name] for name in sys.argv[1:]))\n")
-        script = f"PYTHONPATH='{ROOT}/tests/system/lib' {sys.executable} t.py"
+        script = f"'{ROOT}/tools/python' t.py"
         some, every = self.run_tasks(self.task("a", f"{script} skips passes"), self.task("b", f"{script} skips"))
         self.assertEqual((some.status, some.skips), (PASSED, ["skips: no browser"]))
         self.assertEqual(every.status, SKIPPED)

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The procedures in docs/operations work as they are written, with the real package, apt and systemd.
 
 The steps and checks are those of tests/system/cluster/test_operations.py, but every command runs unchanged on a
@@ -7,16 +7,13 @@ booted Debian 12. tools/test_package.sh prepares the hosts' network with tools/h
 import os
 import pathlib
 import re
-import sys
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
-sys.path[:0] = [str(TESTS / "system/lib"), str(TESTS / "system/cluster")]
 os.environ["CHRONOS_TEST_HOSTS"] = "yes"  # This script is already on the hosts' network.
 
-import checks  # noqa: E402
-import processes  # noqa: E402
-import test_operations as operations  # noqa: E402
-from services import Servers  # noqa: E402
+from tests.system.lib import checks, processes  # noqa: E402
+from tests.system.cluster import test_operations as operations  # noqa: E402
+from tests.system.lib.services import Servers  # noqa: E402
 
 TOOL = str(TESTS.parent / "tools/hosts.sh")
 STATE = pathlib.Path(os.environ["CHRONOS_HOSTS"])
@@ -73,7 +70,7 @@ class Machines(Servers):
         return result
 
 
-class World(operations.World, Machines):
+class World(operations.Runbooks, Machines):
     pass
 
 

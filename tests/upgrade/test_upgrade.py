@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A rolling upgrade from the previous release, under load.
 
 Goal: the procedure of docs/operations/upgrade.md loses no job or tick and runs none twice, the previous release's CLI
@@ -18,18 +18,15 @@ import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system/lib"))
 
 if len(sys.argv) != 3 or not os.path.isfile(sys.argv[2]):
     sys.exit("The program of the previous release is missing. Run: make test-upgrade OLD=path/to/chronos")
 
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from checks import wait_for  # noqa: E402
-from cluster import BIN as NEW, Cluster, cli  # noqa: E402
-from receiver import Receiver  # noqa: E402
-from task_worker import TaskWorker, post  # noqa: E402
+from tests.system.lib import checks, processes, rpc  # noqa: E402
+from tests.system.lib.checks import wait_for  # noqa: E402
+from tests.system.lib.cluster import BIN as NEW, Cluster, cli  # noqa: E402
+from tests.system.lib.receiver import Receiver  # noqa: E402
+from tests.system.lib.task_worker import TaskWorker, post  # noqa: E402
 
 OLD = os.path.abspath(sys.argv[2])
 OLD_LEVEL, NEW_LEVEL = 4, 5

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The client port as strangers see it: HTTP/1.1, HTTP/2 frame by frame, and what guards it.
 
 Goal: probes get their answers over both; each rule of RFC 9113 that a client can break costs it the
@@ -8,19 +8,13 @@ must be served.
 """
 import gzip
 import http.client
-import pathlib
 import socket
 import struct
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from hpack import Decoder, Encoder
 
-from hpack import Decoder, Encoder  # noqa: E402
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import Cluster
 
 DATA, HEADERS, PRIORITY, RST, SETTINGS, PUSH, PING, GOAWAY, WINDOW, CONTINUATION = range(10)
 END_STREAM, ACK, END_HEADERS, PADDED = 1, 1, 4, 8

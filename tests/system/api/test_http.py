@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The HTTP API as people use it: with curl, and with the client of Python's library.
 
 Goal: jobs, schedules, errors and events over HTTP/1.1 and HTTP/2 do what they do over gRPC; who reads
@@ -9,15 +9,10 @@ import contextlib
 import gzip
 import http.client
 import json
-import pathlib
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import Cluster
 
 # After this an answer is missing, not late: nothing here is about speed.
 HANGS_S = 60

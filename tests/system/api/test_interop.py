@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The public interoperability cases of gRPC with the Python package as the client.
 
 Goal: unary and streaming calls, metadata, statuses, cancelling and deadlines are as every client of
@@ -10,16 +10,12 @@ import pathlib
 import shutil
 import struct
 import subprocess
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN, temporary_directory
 
 SERVER = pathlib.Path(BIN).parent / "tests" / "interop_server"
 SPECIAL = "\t\ntest with whitespace\r\nand Unicode BMP \u263a and non-BMP \U0001f608\t\n"

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Every bound of a node is met: with words, without spinning, and it is over when the cause is.
 
 Goal: too few open files, too many connections, streams, lists and workers, requests and lists that
@@ -10,17 +10,12 @@ import pathlib
 import resource
 import signal
 import socket
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster, cli, free_base_port, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import BIN, Cluster, cli, free_base_port, temporary_directory
 
 CODE = grpc.StatusCode
 
@@ -96,7 +91,7 @@ def submits(node, key):
 def cpu_over(pid, seconds):
     """Processor time that it uses meanwhile."""
     begun = processes.cpu_seconds(pid)
-    checks.wait_for(lambda: False, seconds)
+    time.sleep(seconds)  # The length of a measurement.
     return processes.cpu_seconds(pid) - begun
 
 
@@ -237,7 +232,7 @@ def test_streams(c):
         lambda: "at most 1 workers" in log.read_text(encoding="utf-8"), 10),
         log.read_text(encoding="utf-8")[-500:])
     begun = processes.cpu_seconds(other.pid)
-    checks.wait_for(lambda: False, 2)
+    time.sleep(2)  # The length of a measurement.
     c.check("it tries again without spinning", other.poll() is None and
             processes.cpu_seconds(other.pid) - begun < 0.4)
     other.terminate()

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Malformed bytes at each port change nothing.
 
 Goal: random bytes, truncated and oversized frames, HTTP/2 garbage, garbage after a valid beginning,
@@ -12,17 +12,13 @@ import pathlib
 import random
 import socket
 import struct
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, free_base_port, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import free_base_port, temporary_directory
+from tests.system.lib.fixture import Fixture
 
 STREAMS = 600  # per port and kind of node
 GROWTH_KIB = 16 * 1024
@@ -175,9 +171,9 @@ def send(port, data, read=True, seconds=0.02):
     return b""
 
 
-class World:
+class Target(Fixture):
     def __init__(self):
-        self.cluster = Cluster(3)
+        super().__init__(3)
         self.leader = self.cluster.leader()
         self.follower = next(n for n in self.cluster.nodes if n is not self.leader)
         for n in self.cluster.nodes:
@@ -335,8 +331,7 @@ def test_foreign_node(c, w):
             pathlib.Path(log_path).read_text(encoding="utf-8")[-500:])
     # Several of its election timeouts.
     client = rpc.Client(f"127.0.0.1:{base}")
-    begun = time.monotonic()
-    checks.wait_for(lambda: time.monotonic() - begun > 2, 3)
+    time.sleep(2)
     view = client.status(local=True)
     c.check("a foreign node finds no leader", view.leader_id == 0 and view.commit_index == 0,
             view)
@@ -348,7 +343,7 @@ def test_foreign_node(c, w):
 
 if __name__ == "__main__":
     print(f"#       seed {SEED}")
-    world = World()
+    world = Target()
     checks.run(*checks.bind(world, test_grpc_port, test_grpc_bodies, test_peer_port,
                             test_held_connections, test_foreign_node),
                on_failure=world.cluster.print_logs)

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """What nodes tell Prometheus at /metrics.
 
 Goal: Prometheus takes each page; the counters of all nodes together say what was done, also when the
@@ -9,17 +9,12 @@ tokens only. Method: three real nodes; jobs and runs of schedules of known numbe
 import json
 import pathlib
 import re
-import sys
 import time
 import urllib.error
 import urllib.request
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, ROOT  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import Cluster, ROOT
 
 SECRET = "do-not-show-1f0c"
 LINE = re.compile(r'^([a-z_:]+)(?:\{(.*)\})? (\S+)$')

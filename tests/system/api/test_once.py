@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A write is done once, whatever becomes of the connection.
 
 Goal: for every command of the command line and every method of the API that changes something: when
@@ -16,27 +16,25 @@ import socket
 import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "tools/generate"))
 
 import grpc  # noqa: E402
 
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, cli  # noqa: E402
-from cutter import STAGES, Cutter  # noqa: E402
-from ghost import Ghost  # noqa: E402
+from tests.system.lib import checks, rpc  # noqa: E402
+from tests.system.lib.cluster import cli  # noqa: E402
+from tests.system.lib.fixture import Fixture  # noqa: E402
+from tests.system.lib.cutter import STAGES, Cutter  # noqa: E402
+from tests.system.lib.ghost import Ghost  # noqa: E402
 from schema import Schema  # noqa: E402
 
 UNCLEAR = 5
 NOWHERE = "http://127.0.0.1:1/"
 
 
-class World:
+class CutCluster(Fixture):
     def __init__(self):
-        self.cluster = Cluster(3, workers=False, flags=(
+        super().__init__(3, workers=False, flags=(
             "--worker.lease", "1s", "--worker.heartbeat_interval", "200ms"))
-        self.client = self.cluster.nodes[0].client
         self.cutter = Cutter(self.cluster.nodes[0].port)
         self.count = 0
         self.member = 20
@@ -46,16 +44,10 @@ class World:
         self.count += 1
         return f"{what}-{self.count}"
 
-    def direct(self, *args):
-        code, out, err = self.cluster.cli(*args)
-        if code != 0:
-            raise checks.Abort(f"{args}: {code} {err}")
-        return out
-
     def schedule(self, *options):
         """A new one that has ticks in the past and never runs by itself meanwhile."""
         name = self.name("s")
-        self.direct("schedule", "create", name, "--cron", "0 0 * * *", "--overlap", "allow",
+        self.cli("schedule", "create", name, "--cron", "0 0 * * *", "--overlap", "allow",
                     *options, "--", "true")
         return name
 
@@ -90,7 +82,7 @@ class World:
     def new_member(self):
         """A learner that will never be heard of."""
         number = self.next_member()
-        self.direct("cluster", "add", number, self.nowhere(), "--learner")
+        self.cli("cluster", "add", number, self.nowhere(), "--learner")
         return number
 
     def next_member(self):
@@ -143,7 +135,7 @@ def crontab(w):
 def voter(w, wanted):
     """Node 3 as a voter or a learner."""
     if w.membership(3) != wanted:
-        w.direct("cluster", "promote" if wanted == "voter" else "demote", "3")
+        w.cli("cluster", "promote" if wanted == "voter" else "demote", "3")
     if not checks.wait_for(lambda: w.membership(3) == wanted, 20):
         raise checks.Abort(f"node 3 is no {wanted}")
 
@@ -160,16 +152,16 @@ def transfers(w, x):
 
 
 def drained(w, on):
-    w.direct("cluster", "drain" if on else "undrain", "2")
+    w.cli("cluster", "drain" if on else "undrain", "2")
 
 
 def work_paused(w, on):
-    w.direct("cluster", "pause" if on else "resume")
+    w.cli("cluster", "pause" if on else "resume")
 
 
 def paused_queue(w):
     name = w.name("q")
-    w.direct("queue", "pause", name)
+    w.cli("queue", "pause", name)
     return name
 
 
@@ -203,13 +195,13 @@ def state_of(w, worker_id):
 
 def new_token(w):
     name = w.name("t")
-    w.direct("token", "create", name, "--role", "viewer")
+    w.cli("token", "create", name, "--role", "viewer")
     return name
 
 
 def token_named(w, name):
     """The one of this name, which is there once."""
-    found = [t for t in json.loads(w.direct("token", "list", "-o", "json"))["tokens"]
+    found = [t for t in json.loads(w.cli("token", "list", "-o", "json"))["tokens"]
              if t["name"] == name]
     return found[0] if len(found) == 1 else None
 
@@ -217,7 +209,7 @@ def token_named(w, name):
 def new_notifier(w):
     """It is told of nothing, and nothing is connected to: this address is not allowed."""
     name = w.name("n")
-    w.direct("notify", "create", name, "--webhook", NOWHERE)
+    w.cli("notify", "create", name, "--webhook", NOWHERE)
     return name
 
 
@@ -228,16 +220,16 @@ def new_secret(w):
 
 
 def secret_queues(w, name):
-    return [s["queues"] for s in json.loads(w.direct("secret", "list", "-o", "json"))["secrets"] if s["name"] == name]
+    return [s["queues"] for s in json.loads(w.cli("secret", "list", "-o", "json"))["secrets"] if s["name"] == name]
 
 
 def notifiers(w, name):
-    return [n for n in json.loads(w.direct("notify", "list", "-o", "json"))["notifiers"]
+    return [n for n in json.loads(w.cli("notify", "list", "-o", "json"))["notifiers"]
             if n["name"] == name]
 
 
 def rule_after(w):
-    return json.loads(w.direct("notify", "list", "-o", "json"))["rule"]["after"]
+    return json.loads(w.cli("notify", "list", "-o", "json"))["rule"]["after"]
 
 
 def is_whole(path):
@@ -437,7 +429,7 @@ def test_another_of_the_name(c, w):
     made = []
 
     def make_anew():
-        made.append(w.direct("schedule", "create", row_name[0], "--cron", "@yearly", "--", "true"))
+        made.append(w.cli("schedule", "create", row_name[0], "--cron", "@yearly", "--", "true"))
 
     row_name = [w.schedule()]
     again = Row(row.command, row.method, lambda w: row_name[0], row.argv, row.done)
@@ -482,7 +474,7 @@ def test_backfill_key(c, w):
     now = int(time.time()) * 1000
     fields = dict(name=name, from_ms=now - 3 * 86400000, until_ms=now)
     first = w.client.schedule("BackfillSchedule", idempotency_key="once", **fields)
-    w.direct("schedule", "update", name, "--cron", "@yearly")
+    w.cli("schedule", "update", name, "--cron", "@yearly")
     second = w.client.schedule("BackfillSchedule", idempotency_key="once", **fields)
     c.check("backfill: the same key gives the first answer", first.ticks == second.ticks == 3 and
             list(first.outcomes) == list(second.outcomes) and w.ticks(name) == 3, second)
@@ -504,7 +496,7 @@ def test_backfill_key(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = CutCluster()
     checks.run(test_table_is_whole, *checks.bind(
         world, test_cut_once, test_cut_always, test_not_sent_twice, test_secret,
         test_another_of_the_name, test_refusals_are_no_success, test_batch, test_backfill_key))

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The dashboard as people use it: web/test/test_pages.js in a browser, against a real node.
 
 The other scripts in web/test cover workflows, the presentation of problems, and Firefox, each on a node of its own.
@@ -6,16 +6,11 @@ The other scripts in web/test cover workflows, the presentation of problems, and
 The test is skipped without a browser, or without the npm packages of web/package.json.
 """
 import os
-import pathlib
 import shutil
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, ROOT, Cluster  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN, ROOT, Cluster
 
 
 def run_script(c, name, browser="chromium"):

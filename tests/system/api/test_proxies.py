@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Browsers reach a cluster through reverse proxies, and directly with a company certificate.
 
 Method: three nodes with automatic certificates and authentication. Real nginx and Caddy run the configurations of the
@@ -13,15 +13,10 @@ import signal
 import socket
 import ssl
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import manual  # noqa: E402
-import processes  # noqa: E402
-from certificates import DIR, authority, certificate, path  # noqa: E402
-from cluster import BIN, ROOT, Cluster, free_base_port  # noqa: E402
+from tests.system.lib import checks, manual, processes
+from tests.system.lib.certificates import DIR, authority, certificate, path
+from tests.system.lib.cluster import BIN, ROOT, Cluster, free_base_port
 
 PAGE = "docs/operations/reverse-proxy.md"
 NAME = "chronos.test"
@@ -29,7 +24,7 @@ CLIENT = "127.0.0.9"
 PASSWORD, PASSWORD_HASH = "secret", "$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW"
 
 
-class World(Cluster):
+class ProxiedCluster(Cluster):
     def __init__(self):
         authority("cluster")
         authority("company")
@@ -241,7 +236,7 @@ def test_proxies(c, w):
 
 
 def main():
-    world = World()
+    world = ProxiedCluster()
     checks.run(*checks.bind(world, test_company_certificate, test_tokens_instead_of_client_certificates, test_sessions,
                             test_client_addresses, test_proxies), on_failure=world.print_logs)
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Conventional command names, and the released names that they replace.
 
 Goal: the new names work and appear in help, completion and man pages; every command, option and
@@ -8,12 +8,9 @@ tests/golden/cli, which were taken from that release.
 import json
 import pathlib
 import re
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-from cluster import ROOT, Cluster, temporary_directory  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
 
 RELEASED = ROOT / "tests/golden/cli"
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The command line against a cluster that `chronos dev` runs.
 
 Goal: dev gets ready and leaves nothing behind; exit codes, streams and JSON shapes of
@@ -9,17 +9,12 @@ in tests/lint/check_cli.sh.
 import base64
 import json
 import os
-import pathlib
 import signal
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, cli, free_base_port, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN, cli, free_base_port, temporary_directory
 
 
 class Dev:

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Empty input, "." and ".." never select everything and never change existing data.
 
 Method: the test discovers every command from --help, every method from the schemas and every route
@@ -11,16 +11,13 @@ import json
 import pathlib
 import posixpath
 import re
-import sys
 
 import grpc
 from google.protobuf import symbol_database
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, temporary_directory  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import temporary_directory
+from tests.system.lib.fixture import Fixture
 
 BLANKS = ("", ".", "..")
 # Options for which an empty value is meaningful: free text, or "none".
@@ -43,12 +40,11 @@ COMPLETE_METHODS = {"PauseSchedule", "ResumeSchedule", "SetWorkPause", "SetNotif
 ENDLESS_METHODS = {"WatchJobs", "Watch", "Session"}
 
 
-class World:
+class Inventory(Fixture):
     """One node without a worker, with at least one object of each kind."""
 
     def __init__(self):
-        self.cluster = Cluster(1, workers=False)
-        self.node = self.cluster.nodes[0]
+        super().__init__(1, workers=False)
         self.home = pathlib.Path(temporary_directory())
         self.cwd = self.home / "work"
         self.cwd.mkdir()
@@ -329,6 +325,6 @@ def test_empty_files(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_empty_options, test_arguments, test_worker_directory,
+    checks.run(*checks.bind(Inventory(), test_empty_options, test_arguments, test_worker_directory,
                             test_methods, test_routes, test_repeated_filters, test_explicit_all,
                             test_empty_files))

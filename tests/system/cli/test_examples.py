@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The `console` examples of the README and the manual work and print the output that they show.
 
 Each page runs in order against its own cluster. The test replaces addresses, paths, process ids and
@@ -11,15 +11,10 @@ import pathlib
 import re
 import shlex
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import manual  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, ROOT, Cluster, free_base_port, temporary_directory  # noqa: E402
-from receiver import Receiver  # noqa: E402
+from tests.system.lib import checks, manual, processes
+from tests.system.lib.cluster import BIN, ROOT, Cluster, free_base_port, temporary_directory
+from tests.system.lib.receiver import Receiver
 
 JOB_ID = r"\bj[1-2][0-9a-z]{1,2}\b"
 VARIABLE = [

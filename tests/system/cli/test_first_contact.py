@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The commands that a new user tries first, on a cluster that has only just started.
 
 A cluster whose third member has not started stays at feature level 1 for two seconds. A job that is submitted then
@@ -8,13 +8,9 @@ must get the rules of the newest level. The other parts test `schedule trigger -
 import http.client
 import json
 import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, FEATURE_LEVEL, Cluster, cli  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN, FEATURE_LEVEL, Cluster, cli
 
 TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 

@@ -1,18 +1,14 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The output and the errors of the commands use the terms that the user typed.
 
 Method: the test runs the `get` commands, `status` and common mistakes against one node, and reads their text.
 """
 import http.server
-import pathlib
 import re
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.cluster import Cluster
 
 API_TERMS = re.compile(r"spec\.|_ms\b|_bytes\b|\b[A-Z]{3,}_[A-Z_]+\b|\b[A-Z][a-z]+[A-Z][a-z]+ requires")
 SCRIPT = "echo one\nprintf '\\033[32mgreen\\033[0m\\r\\n'\nexit 3\n"
@@ -28,52 +24,46 @@ class Page(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def must(w, *words):
-    code, out, err = w.cli(*words)
-    assert code == 0, (words, code, err)
-    return out
-
-
 def test_status(c, w):
-    out = must(w, "status")
+    out = w.must("status")
     c.check("a healthy cluster says so first", out.startswith("Health            OK\n"), out)
     c.check("Raft details are hidden", not re.search("term|DIGEST|APPLIED|committed", out), out)
-    out = must(w, "status", "--verbose")
+    out = w.must("status", "--verbose")
     c.check("--verbose shows them", all(word in out for word in ("term", "DIGEST", "APPLIED", "committed")), out)
-    must(w, "schedule", "create", "nightly", "--cron", "@daily", "--max-attempts", "2", "--queue-timeout", "1h",
+    w.must("schedule", "create", "nightly", "--cron", "@daily", "--max-attempts", "2", "--queue-timeout", "1h",
          "--retry-final", "3", "--pause-on-failure", "--notify-after", "2", "--shell", SCRIPT)
-    w.job = must(w, "schedule", "trigger", "nightly").strip()
+    w.job = w.must("schedule", "trigger", "nightly").strip()
     c.require("a failing schedule needs attention", checks.wait_for(lambda: re.match(
-        "Health +needs attention\nFailing +schedule nightly: .*exit code 3\n", must(w, "status")), 20),
-        must(w, "status"))
-    must(w, "cluster", "pause", "--reason", "storage")
-    out = must(w, "status")
+        "Health +needs attention\nFailing +schedule nightly: .*exit code 3\n", w.must("status")), 20),
+        w.must("status"))
+    w.must("cluster", "pause", "--reason", "storage")
+    out = w.must("status")
     c.check("so does a pause", re.match("Health +needs attention\nPaused +since .*\nReason +storage\n", out), out)
-    must(w, "cluster", "resume")
+    w.must("cluster", "resume")
 
 
 def test_get(c, w):
-    must(w, "queue", "set", "mail", "--per-key", "2", "--keep-size-max", "1G", "--notify-when", "failed")
-    must(w, "notify", "create", "ops", "--email", "ops@example.com", "--only-named")
+    w.must("queue", "set", "mail", "--per-key", "2", "--keep-size-max", "1G", "--notify-when", "failed")
+    w.must("notify", "create", "ops", "--email", "ops@example.com", "--only-named")
     for command in (f"job get {w.job}", "schedule get nightly", "queue get mail", "notify get ops", "notify rule"):
-        out = must(w, *command.split())
+        out = w.must(*command.split())
         odd = [line for line in out.split("\n\n")[0].splitlines()
                if not re.match(r"([A-Z][A-Za-z -]{15}| {16})  \S", line)]
         c.check(f"{command} has one style of label", not odd and "\\x" not in out, odd or out)
     c.check("a script keeps its lines", re.search(r"\nCommand +echo one\n +printf .*\n +exit 3\n",
-                                                  must(w, "job", "get", w.job)))
-    out = must(w, "schedule", "list")
+                                                  w.must("job", "get", w.job)))
+    out = w.must("schedule", "list")
     c.check("a list shows it on one line, without colours", "exit code 3: green " in out and "one ↵ printf" in out, out)
-    c.check("an unpaused queue is active", re.search(r"\nmail +active ", must(w, "queue", "list")))
+    c.check("an unpaused queue is active", re.search(r"\nmail +active ", w.must("queue", "list")))
 
 
 def test_http_summary(c, w):
     server = http.server.HTTPServer(("127.0.0.1", 0), Page)
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    must(w, "schedule", "create", "page", "--cron", "@manual", "--http", f"http://127.0.0.1:{server.server_port}/")
-    c.require("the response is the output", "</html>" in must(w, "schedule", "trigger", "page", "--follow"))
+    w.must("schedule", "create", "page", "--cron", "@manual", "--http", f"http://127.0.0.1:{server.server_port}/")
+    c.require("the response is the output", "</html>" in w.must("schedule", "trigger", "page", "--follow"))
     for command in ("schedule list", "schedule get page", "schedule history page", "why page"):
-        out = must(w, *command.split())
+        out = w.must(*command.split())
         c.check(f"{command} does not quote a closing tag", "</html>" not in out, out)
     server.shutdown()
 
@@ -113,8 +103,8 @@ def test_errors(c, w):
 
 
 def test_permission(c, w):
-    viewer = must(w, "token", "create", "reader", "--role", "viewer").strip()
-    must(w, "auth", "enable")
+    viewer = w.must("token", "create", "reader", "--role", "viewer").strip()
+    w.must("auth", "enable")
     code, _, err = w.cli("schedule", "pause", "nightly", env={"CHRONOS_TOKEN": viewer})
     c.check("a missing role names no method", code == 1 and "nightly: this command requires the" in err, err)
 

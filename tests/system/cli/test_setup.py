@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """From the package to a cluster of three servers, by the README alone.
 
 The commands of the README create three nodes with workers, and a job runs there as the default job
@@ -9,20 +9,15 @@ import contextlib
 import http.client
 import json
 import os
-import pathlib
 import re
 import shlex
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import hosts  # noqa: E402
+from tests.system.lib import hosts
 
 hosts.own_namespace()
 
-import checks  # noqa: E402
-import manual  # noqa: E402
-from services import Servers  # noqa: E402
+from tests.system.lib import checks, manual  # noqa: E402
+from tests.system.lib.services import Servers  # noqa: E402
 
 
 def is_whole(w):

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Tasks as users see them: the command line, schedule files, filters, metrics, notifications, token
 kinds and trace context.
 
@@ -11,16 +11,13 @@ import concurrent.futures
 import json
 import pathlib
 import re
-import sys
 import urllib.request
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-from checks import wait_for  # noqa: E402
-from cluster import Cluster  # noqa: E402
-from receiver import Receiver  # noqa: E402
-from task_worker import TaskWorker, post  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.checks import wait_for
+from tests.system.lib.cluster import Cluster
+from tests.system.lib.receiver import Receiver
+from tests.system.lib.task_worker import TaskWorker, post
 
 PARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 TRACEBACK = 'Traceback (most recent call last):\n  File "app.py", line 3\nKeyError: 7\n'

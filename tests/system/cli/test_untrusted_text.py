@@ -1,22 +1,17 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Text from jobs and schedules cannot control a terminal or a shell, and does not make a response invalid.
 
 Method: the test stores control characters in every field that accepts them, and a job writes them with invalid UTF-8.
 Each command that shows jobs or schedules then runs on a pseudo-terminal.
 """
 import os
-import pathlib
 import pty
 import re
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import grpc  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster  # noqa: E402
+from tests.system.lib import checks
+import grpc
+from tests.system.lib import processes, rpc
+from tests.system.lib.cluster import BIN, Cluster
 
 TEXT = "\x1b[2J\x9b2J\u202e\x7f"
 CONTROLS = re.compile("[\x1b\x7f-\x9f\u202e]")

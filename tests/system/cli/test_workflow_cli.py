@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Workflows on the command line: schedule files, `chronos workflow`, and the views of steps.
 
 Goal: a definition survives export and apply unchanged, errors name their line, and a run can be read,
@@ -14,15 +14,11 @@ import re
 import select
 import struct
 import subprocess
-import sys
 import termios
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from checks import wait_for  # noqa: E402
-from cluster import BIN, Cluster  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.checks import wait_for
+from tests.system.lib.cluster import BIN, Cluster
 
 NIGHTLY = """\
 schedules:
@@ -34,13 +30,6 @@ schedules:
       - {name: cleanup, after: [verify], when: all_done, run_if_cancelled: true, job: {shell: ./cleanup}}
 """
 UNCHANGED = "0 to create, 0 to change, 0 to delete"
-
-
-def must(w, *args, **options):
-    code, out, err = w.cli(*args, **options)
-    if code != 0:
-        raise checks.Abort(f"{args}: {err}")
-    return out
 
 
 def apply(w, text, **options):
@@ -65,7 +54,7 @@ def gate(w, name):
 
 
 def get(w, run):
-    return json.loads(must(w, "workflow", "get", run, "-o", "json"))
+    return json.loads(w.must("workflow", "get", run, "-o", "json"))
 
 
 def changes(text):
@@ -118,11 +107,11 @@ def test_files(c, w):
            {"name": "b", "after": "a", "job": {"task": "add", "input": {"n": 1}}},
            {"name": "c", "after": ["b", "a"], "when": "any_failed", "job": {"http": "http://127.0.0.1/x"}},
            labels={"team": "db"})
-    exported = must(w, "schedule", "export")
+    exported = w.must("schedule", "export")
     c.check("an export has no placeholder, default or inherited label",
             "noop" not in exported and "run_timeout" not in exported and exported.count("team") == 1, exported)
     for name, text in (("original", NIGHTLY), ("export", exported),
-                       ("JSON", must(w, "schedule", "export", "-o", "json"))):
+                       ("JSON", w.must("schedule", "export", "-o", "json"))):
         c.check(f"applying the {name} changes nothing", UNCHANGED in apply(w, text)[1], apply(w, text))
     for name, old, new, words in (
             ("a cycle", "name: dump,", "name: dump, after: cleanup,",
@@ -137,29 +126,29 @@ def test_files(c, w):
         code, _, err = apply(w, NIGHTLY.replace(old, new))
         c.check(f"{name} is reported with its line", code == 2 and words in err and "\x1b" not in err, err)
     c.check("a crontab export explains the omission",
-            "left out: nightly: it is a workflow" in must(w, "schedule", "export", "--crontab"))
+            "left out: nightly: it is a workflow" in w.must("schedule", "export", "--crontab"))
     for args in (("--queue", "x"), ("--no-timeout",), ("--env", "A=1"), ("--unset", "queue"), ("--", "true")):
         code, _, err = w.cli("schedule", "update", "mixed", *args)
         c.check(f"update {args[0]} is rejected", code == 2 and "chronos schedule export mixed" in err, err)
     c.equal("other options change only their field",
-            must(w, "schedule", "update", "mixed", "-l", "team=ops").splitlines()[1:],
+            w.must("schedule", "update", "mixed", "-l", "team=ops").splitlines()[1:],
             ["    labels.team: db -> ops"])
-    c.equal("and keep the steps", must(w, "schedule", "export"), exported.replace("team: db", "team: ops"))
-    c.check("list names the steps", "3 steps: dump, verify, cleanup" in must(w, "schedule", "list"))
+    c.equal("and keep the steps", w.must("schedule", "export"), exported.replace("team: db", "team: ops"))
+    c.check("list names the steps", "3 steps: dump, verify, cleanup" in w.must("schedule", "list"))
     for option, value, want in (("--host", w.nodes[0].worker_id, "mixed"), ("--search", "./verify", "nightly")):
         c.equal(f"list {option} looks at the steps",
-                must(w, "schedule", "list", option, value).splitlines()[1].split()[0], want)
-    out = must(w, "schedule", "get", "nightly")
+                w.must("schedule", "list", option, value).splitlines()[1].split()[0], want)
+    out = w.must("schedule", "get", "nightly")
     c.check("get shows the steps",
             "cleanup (after verify; all_done, even if cancelled): ./cleanup" in out and "noop" not in out, out)
     c.check("a change of run_if_cancelled is shown",
             "run_if_cancelled" in apply(w, NIGHTLY.replace("run_if_cancelled: true, ", ""))[1])
-    c.check("the agenda names the steps", "3 steps" in must(w, "schedule", "preview", "nightly", "--day"))
+    c.check("the agenda names the steps", "3 steps" in w.must("schedule", "preview", "nightly", "--day"))
     crontab = pathlib.Path(w.directory, "crontab")
     crontab.write_text("# chronos: nightly\n0 2 * * * true\n")
     code, _, err = w.cli("schedule", "import", str(crontab))
     c.check("an import does not replace a workflow", code == 2 and "is a workflow" in err, err)
-    must(w, "schedule", "delete", "nightly")
+    w.must("schedule", "delete", "nightly")
 
 
 def test_failure_and_rerun(c, w):
@@ -174,7 +163,7 @@ def test_failure_and_rerun(c, w):
         "dump": "Completed", "index": "Completed", "verify": "Failed", "publish": "Skipped", "cleanup": "Completed"}))
     run = get(w, "diamond")
     first, verify = run["id"], run["steps"][2]["job_id"]
-    views = {"follow": out, **{" ".join(args): must(w, *args) for args in (
+    views = {"follow": out, **{" ".join(args): w.must(*args) for args in (
         ("workflow", "get", verify), ("schedule", "get", "diamond"), ("schedule", "history", "diamond"),
         ("schedule", "list"), ("job", "get", verify), ("job", "list"))}}
     for (name, text), *patterns in zip(views.items(), (
@@ -183,13 +172,13 @@ def test_failure_and_rerun(c, w):
             "exit code 3 in step verify", f"exit code 3 in step verify.*run {first}", "exit code 3 in step verify",
             rf"Step +verify\nRun +{first}\n", f"skipped +{first}/publish: true")):
         c.check(f"{name} shows the step, without escapes", re.search(patterns[0], text) and "\x1b" not in text, text)
-    c.equal("logs --step", must(w, "job", "logs", first, "--step", "dump"), "dumped main\n")
-    c.check("logs chooses the failed step", must(w, "job", "logs", "diamond").startswith("bad"))
+    c.equal("logs --step", w.must("job", "logs", first, "--step", "dump"), "dumped main\n")
+    c.check("logs chooses the failed step", w.must("job", "logs", "diamond").startswith("bad"))
     c.equal("logs of an unknown step", w.cli("job", "logs", "diamond", "--step", "nope")[0], 3)
     for args, want in (((verify,), 1), (("--failed",), 0)):
         code, _, err = w.cli("job", "retry", *args)
         c.check(f"job retry {args[0]} points to rerun", code == want and "chronos workflow rerun" in err, err)
-    words = must(w, "completion", "words", "--", "workflow", "get", "").split()
+    words = w.must("completion", "words", "--", "workflow", "get", "").split()
     c.check("completion offers workflows and runs", "diamond" in words and first in words and verify not in words,
             words)
 
@@ -200,30 +189,30 @@ def test_failure_and_rerun(c, w):
     second = get(w, "diamond")["id"]
     code, out, err = w.cli("workflow", "rerun", first)
     c.check("repeating a rerun starts nothing", (code, out) == (0, second + "\n") and "already rerun" in err, err)
-    c.check("the old run points to the new one", f"workflow get {second}" in must(w, "workflow", "get", first))
+    c.check("the old run points to the new one", f"workflow get {second}" in w.must("workflow", "get", first))
     c.check("a completed run has nothing to rerun", w.cli("workflow", "rerun", second)[0] != 0)
     define(w, "diamond", *steps, step("extra", "true"))
-    run = json.loads(must(w, "workflow", "rerun", second, "--current", "--from", "publish", "--follow", "-o", "json"))
+    run = json.loads(w.must("workflow", "rerun", second, "--current", "--from", "publish", "--follow", "-o", "json"))
     c.equal("--current and --from", [s["name"] for s in run["steps"] if not s.get("reused")],
             ["publish", "cleanup", "extra"])
 
 
 def test_cancel(c, w):
     define(w, "j1z", step("wait", gate(w, "never")[1]), step("cleanup", "true", "wait", when="all_done"))
-    run = must(w, "schedule", "trigger", "j1z").strip()
+    run = w.must("schedule", "trigger", "j1z").strip()
     follower = Follower(run, w.addresses)
     c.check("the step runs", wait_for(lambda: ("wait", "Running") in changes(follower.read()), 10), follower.read())
-    c.check("cancel names the run", must(w, "workflow", "cancel", run).startswith(run))
+    c.check("cancel names the run", w.must("workflow", "cancel", run).startswith(run))
     c.equal("follow fails, and no cleanup runs", (follower.finish(), sorted(changes(follower.read())[1:])),
             (1, [("cleanup", "Cancelled"), ("wait", "Cancelled")]))
-    out = must(w, "schedule", "history", "j1z")
+    out = w.must("schedule", "history", "j1z")
     c.check("the history names no step that the run had not reached", "cancelled" in out and "cleanup" not in out, out)
-    c.equal("a name may look like an id", must(w, "workflow", "cancel", "j1z"),
+    c.equal("a name may look like an id", w.must("workflow", "cancel", "j1z"),
             f"{run}  Cancelled (had already finished)\n")
-    other = must(w, "schedule", "trigger", "j1z").strip()
+    other = w.must("schedule", "trigger", "j1z").strip()
     c.equal("an open run prevents a rerun", w.cli("workflow", "rerun", run)[0], 1)
-    for name in (must(w, "workflow", "rerun", run, "--ignore-overlap").strip(), other):
-        must(w, "workflow", "cancel", name)
+    for name in (w.must("workflow", "rerun", run, "--ignore-overlap").strip(), other):
+        w.must("workflow", "cancel", name)
 
 
 def test_no_success(c, w):
@@ -245,15 +234,15 @@ def test_no_success(c, w):
 def test_list_and_results(c, w):
     define(w, "results", step("small", 'echo \'{"rows": 3}\' > "$CHRONOS_RESULT"'),
            step("large", 'printf \'"%0500d"\' 0 > "$CHRONOS_RESULT"'))
-    must(w, "schedule", "trigger", "results", "--follow")
-    run, out = get(w, "results"), must(w, "workflow", "get", "results")
+    w.must("schedule", "trigger", "results", "--follow")
+    run, out = get(w, "results"), w.must("workflow", "get", "results")
     c.check("a run shows its results, and abbreviates a long one", 'Result of small: {"rows":3}\n' in out
             and re.search(rf"Result of large: \"0+\S* \(see chronos job get {run['steps'][1]['job_id']}", out), out)
     c.equal("as JSON", run["steps"][0]["result"], {"rows": 3})
     code, out, err = w.cli("workflow", "list", "-n", "1")
     c.check("list shows the newest run", code == 0 and "More runs match" in err
             and re.fullmatch(rf"RUN .*\n{run['id']} +results +Completed .* 2 completed\n", out), out + err)
-    failed = json.loads(must(w, "workflow", "list", "diamond", "--state", "failed", "-o", "json"))["runs"]
+    failed = json.loads(w.must("workflow", "list", "diamond", "--state", "failed", "-o", "json"))["runs"]
     c.equal("list filters by workflow and state", [(r["schedule"], r["state"]) for r in failed],
             [("diamond", "JOB_STATE_FAILED")])
 
@@ -266,29 +255,29 @@ def test_error_message(c, w):
 
 def test_waiting_run(c, w):
     define(w, "held", step("first", "true"), step("second", "true", "first", queue="held"))
-    must(w, "queue", "pause", "held")
-    run = must(w, "schedule", "trigger", "held").strip()
+    w.must("queue", "pause", "held")
+    run = w.must("schedule", "trigger", "held").strip()
     c.check("a step in a paused queue is waiting, not unreachable",
-            wait_for(lambda: "waiting in step second" in must(w, "schedule", "history", "held"), 10),
-            must(w, "schedule", "history", "held"))
+            wait_for(lambda: "waiting in step second" in w.must("schedule", "history", "held"), 10),
+            w.must("schedule", "history", "held"))
     code, _, err = w.cli("job", "submit", "--after", run, "--", "true")
     c.check("--after with the id of a run warns", code == 0 and "only for the step first" in err, err)
     code, _, err = w.cli("job", "submit", "--after", get(w, run)["steps"][1]["job_id"], "--", "true")
     c.equal("--after with another step does not", (code, err), (0, ""))
-    job = must(w, "job", "submit", "--after-run", run, "--", "true").strip()
+    job = w.must("job", "submit", "--after-run", run, "--", "true").strip()
     second = get(w, run)["steps"][1]["job_id"]
-    c.check("--after-run waits for the later step", second in must(w, "why", job), must(w, "why", job))
+    c.check("--after-run waits for the later step", second in w.must("why", job), w.must("why", job))
     for value, want, words in (("held", 2, "workflow list"), (job, 1, "not a step"), ("j3999", 3, "j3999")):
         code, _, err = w.cli("job", "submit", "--after-run", value, "--", "true")
         c.check(f"--after-run {value} is rejected", code == want and words in err, (code, err))
-    must(w, "queue", "resume", "held")
-    c.check("the job runs after the whole run", wait_for(lambda: "Completed" in must(w, "job", "get", job), 20))
+    w.must("queue", "resume", "held")
+    c.check("the job runs after the whole run", wait_for(lambda: "Completed" in w.must("job", "get", job), 20))
 
 
 def test_terminal(c, w):
     path, wait = gate(w, "terminal")
     define(w, "long", *(step(f"s{i}", wait if i == 50 else None, *([f"s{i - 1}"] if i else [])) for i in range(100)))
-    follower = Follower(must(w, "schedule", "trigger", "long").strip(), w.addresses, rows=20)
+    follower = Follower(w.must("schedule", "trigger", "long").strip(), w.addresses, rows=20)
 
     def took():
         return next((m[1] for line in follower.screen() if (m := re.search(r"s50 +Running +(\d\S+)", line))), None)
@@ -301,7 +290,7 @@ def test_terminal(c, w):
     path.touch()
     c.equal("the run completes", follower.finish(), 0)
     c.equal("only the whole tree remains", [line.split()[:4] for line in follower.screen()[:1] + follower.screen()[2:]],
-            [line.split()[:4] for i, line in enumerate(must(w, "workflow", "get", "long").splitlines()) if i != 1])
+            [line.split()[:4] for i, line in enumerate(w.must("workflow", "get", "long").splitlines()) if i != 1])
 
 
 def test_failover(c, w):
@@ -310,7 +299,7 @@ def test_failover(c, w):
     others = [n for n in w.nodes if n is not leader]
     host = others[0].worker_id
     define(w, "failover", step("a", wait, host=host), step("b", "false", "a", host=host, retry=1, retry_delay="10ms"))
-    follower = Follower(must(w, "schedule", "trigger", "failover").strip(),
+    follower = Follower(w.must("schedule", "trigger", "failover").strip(),
                         ",".join(n.address for n in (leader, *others)))
     c.require("the first step runs", wait_for(lambda: changes(follower.read()), 10), follower.read())
     leader.kill()
@@ -321,20 +310,20 @@ def test_failover(c, w):
 
 def test_tokens(c, w):
     define(w, "masked", step("a", "true", env={"KEY": "one"}), step("b", "true", env={"KEY": "two"}))
-    admin = {"CHRONOS_TOKEN": must(w, "auth", "enable").strip()}
-    viewer = {"CHRONOS_TOKEN": must(w, "token", "create", "v", "--role", "viewer", env=admin).strip()}
-    complete = must(w, "schedule", "export", "masked", env=admin)
+    admin = {"CHRONOS_TOKEN": w.must("auth", "enable").strip()}
+    viewer = {"CHRONOS_TOKEN": w.must("token", "create", "v", "--role", "viewer", env=admin).strip()}
+    complete = w.must("schedule", "export", "masked", env=admin)
     _, masked, err = w.cli("schedule", "export", "masked", env=viewer)
     c.check("an export warns about masked values", masked.count("(hidden)") == 2 and "(hidden)" in err, masked + err)
     c.check("they are not a change", UNCHANGED in apply(w, masked, env=admin)[1])
     apply(w, masked.replace('"true"', "ls"), env=admin)
-    c.equal("each step keeps its value", must(w, "schedule", "export", "masked", env=admin),
+    c.equal("each step keeps its value", w.must("schedule", "export", "masked", env=admin),
             complete.replace('"true"', "ls"))
     code, _, err = apply(w, masked.replace("name: b", "name: new"), env=admin)
     c.check("a new step has no value to keep", code == 2 and "input:10: masked: step new: job.env[KEY]" in err, err)
     # Without a host, the step could be assigned to the worker of the node that test_failover killed.
     define(w, "nightly", step("a", "sleep 0.3", host=w.live()[0].worker_id), env=admin)
-    scoped = {"CHRONOS_TOKEN": must(w, "token", "create", "s", "--role", "submitter", "--schedules", "nightly",
+    scoped = {"CHRONOS_TOKEN": w.must("token", "create", "s", "--role", "submitter", "--schedules", "nightly",
                                     env=admin).strip()}
     code, out, err = w.cli("schedule", "trigger", "nightly", "--follow", env=scoped)
     c.check("a token for one schedule can follow its run", code == 0, out + err)

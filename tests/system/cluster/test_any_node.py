@@ -1,23 +1,18 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Any node takes any call.
 
 Goal: submits, reads, lists, cancels, watches, logs and the cluster's status work the same through
 the leader and through followers; a linearizable read through any node sees every write acknowledged
 before it began. Method: three nodes, one connection to each, every call through each.
 """
-import pathlib
 import random
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 
 WRITES = 200
 

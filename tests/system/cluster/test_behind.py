@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A node that is behind the leader refuses nothing because of that.
 
 Goal: what was acknowledged before a call counts for it on every node, be it a notifier or a feature
@@ -9,13 +9,9 @@ import contextlib
 import http.client
 import json
 import os
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-from cluster import Cluster, cli, silent_address  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.cluster import Cluster, cli, silent_address
 
 JOB = {"shell": "true"}
 NEWER_JOB = {"shell": "true", "queue_timeout_ms": 60000}

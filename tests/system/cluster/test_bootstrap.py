@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A cluster begins once, on an operator's word, and never by accident.
 
 Goal: an empty directory without --bootstrap or --join is refused with both commands; two clusters
@@ -6,18 +6,12 @@ never become one; a disk that was lost is refused by name and comes back by `clu
 Method: real processes; directories are emptied while their node is stopped.
 """
 import os
-import pathlib
 import shutil
 import signal
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster, cli, free_base_port, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import BIN, Cluster, cli, free_base_port, temporary_directory
 
 REFUSED = 78
 

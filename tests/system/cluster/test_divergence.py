@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A cluster that diverged under release 0.3.0 is upgraded, detects the divergence and is repaired.
 
 Goal: a diverged node serves nothing, is reported, keeps its old state and gets the majority's;
@@ -13,7 +13,6 @@ import json
 import os
 import pathlib
 import signal
-import sys
 import tarfile
 import time
 import urllib.error
@@ -21,13 +20,8 @@ import urllib.request
 
 import grpc
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import clocks  # noqa: E402
-import golden  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, cli, reserve_ports, temporary_directory  # noqa: E402
+from tests.system.lib import checks, clocks, golden, rpc
+from tests.system.lib.cluster import Cluster, cli, reserve_ports, temporary_directory
 
 GOLDEN = pathlib.Path(__file__).resolve().parents[2] / "golden/diverged"
 # The stored configuration contains the nodes' addresses, so every run must use the same ones.

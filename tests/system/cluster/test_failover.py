@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Losing the leader loses nothing.
 
 Goal: every acknowledged job reaches a terminal state exactly once and none is missing, although the
@@ -11,17 +11,13 @@ story.
 """
 import os
 import pathlib
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.fixture import Fixture
 
 JOBS = 500
 CLIENTS = 6
@@ -104,9 +100,9 @@ class Watcher(threading.Thread):
             time.sleep(0.02)
 
 
-class World:
+class Submissions(Fixture):
     def __init__(self):
-        self.cluster = Cluster(3)
+        super().__init__(3)
         self.lines_path = os.path.join(self.cluster.directory, "lines")
         self.lock = threading.Lock()
         self.acked = {}  # number -> id
@@ -185,7 +181,7 @@ def check_lines(c, w, jobs):
 
 
 def test_kill_leader(c):
-    w = World()
+    w = Submissions()
     watcher = Watcher(w, w.cluster.nodes[0].client.status().applied_index)
     watcher.start()
     threads = [Submitter(w, range(k, JOBS, CLIENTS)) for k in range(CLIENTS)]

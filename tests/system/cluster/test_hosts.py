@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Nodes on hosts of their own: what each tells the others must lead to it.
 
 Goal: the commands that the manual shows for a cluster on a trusted network work as they are
@@ -10,19 +10,13 @@ import os
 import pathlib
 import shlex
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import hosts  # noqa: E402
+from tests.system.lib import hosts
 
 hosts.own_namespace()
 
-import checks  # noqa: E402
-import manual  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, cli, temporary_directory  # noqa: E402
+from tests.system.lib import checks, manual, processes, rpc  # noqa: E402
+from tests.system.lib.cluster import BIN, cli, temporary_directory  # noqa: E402
 
 REFUSED = 78
 USAGE = 2

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A join that was interrupted goes on at the next start, wherever it was stopped.
 
 Goal: a new node is killed at each point between its first start and its first word from a leader;
@@ -8,15 +8,11 @@ Method: real processes. Each point is held open by what the node waits for at it
 majority, another change, a port that is taken, a leader that is away - so nothing depends on time.
 """
 import os
-import pathlib
 import signal
 import socket
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-from cluster import Cluster, silent_address  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.cluster import Cluster, silent_address
 
 REFUSED = 78
 

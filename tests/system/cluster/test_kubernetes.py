@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The pods of packaging/kubernetes, without Kubernetes.
 
 Goal: the manifests form a cluster with TLS and tokens, which recovers when all nodes restart at once
@@ -16,22 +16,18 @@ import socket
 import ssl
 import struct
 import subprocess
-import sys
 import threading
 import time
 import urllib.request
 
 import yaml
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import hosts  # noqa: E402
+from tests.system.lib import hosts
 
 hosts.own_namespace()
 
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, ROOT, cli, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes  # noqa: E402
+from tests.system.lib.cluster import BIN, ROOT, cli, temporary_directory  # noqa: E402
 
 NAMESPACE = "batch"
 ZONE = f"{NAMESPACE}.svc.cluster.local"
@@ -138,7 +134,7 @@ class Pod:
         return (self.root / "log").read_text(encoding="utf-8")
 
 
-class World:
+class Pods:
     def __init__(self):
         self.directory = temporary_directory()
         hosts.Hosts(self.directory, 4)
@@ -302,7 +298,7 @@ def test_new_ca(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = Pods()
     checks.run(*checks.bind(world, test_first_start, test_restart_with_exchanged_addresses,
                             test_restart_with_new_addresses, test_lost_queries, test_lost_volume, test_new_ca),
                on_failure=world.show_logs)

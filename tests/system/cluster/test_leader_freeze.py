@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A leader that stops for two seconds and wakes up believing that it still leads.
 
 Goal: another node leads meanwhile, nothing acknowledged is lost, the old leader steps down when it
@@ -6,18 +6,13 @@ wakes and answers no read from its past. Method: SIGSTOP and SIGCONT of the lead
 stream of submits; a write through the new leader while the old one sleeps, and linearizable reads
 of it from the old one in the moment it wakes, several times.
 """
-import pathlib
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 
 ROUNDS = 3
 FREEZE_S = 2
@@ -82,7 +77,7 @@ def freeze_once(c, cluster, number):
     written = new.client.submit(rpc.noop(name="while asleep"))
     results = []
     threads = reads_when_waking(old, written.job_id, results)
-    checks.wait_for(lambda: time.monotonic() - frozen_at >= FREEZE_S, FREEZE_S + 1)
+    time.sleep(max(0, frozen_at + FREEZE_S - time.monotonic()))
     old.thaw()
     woke_at = time.monotonic()
 
@@ -138,7 +133,7 @@ def test_freeze_follower(c):
     answers = [leader.client.submit(rpc.noop()).job_id for _ in range(100)]
     c.check("follower asleep: submits go on", len(set(answers)) == 100 and
             time.monotonic() - begun < 3 * checks.patience(), f"{time.monotonic() - begun:.2f} s")
-    checks.wait_for(lambda: time.monotonic() - begun >= FREEZE_S, FREEZE_S + 1)
+    time.sleep(max(0, begun + FREEZE_S - time.monotonic()))
     follower.thaw()
     same, text = cluster.digests_equal()
     c.check("follower asleep: it catches up", same, text)

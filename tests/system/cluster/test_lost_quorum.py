@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Without a majority: the two errors, within their times, and a return without help.
 
 Goal: a submit gets DEADLINE_EXCEEDED after 5 s and its text says whether the job may exist; when
@@ -7,17 +7,12 @@ when to retry; with the majority back everything continues by itself, and an unk
 1 job, never 2. Method: SIGSTOP (and SIGKILL) of two nodes of three; limits by flags and the default
 ones.
 """
-import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 
 COMMIT_S = 5
 SLACK_S = 0.7

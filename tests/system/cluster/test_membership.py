@@ -1,23 +1,18 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The cluster changes its shape while it works.
 
 Goal: growing 1 -> 3 -> 5 -> 3 -> 1 under load loses no acknowledged job and leaves equal digests; a
 removed node stops with exit code 78 and says why; nodes come back at new addresses without anybody
 editing a file; wrong input to each command is refused with words and changes nothing.
 """
-import pathlib
 import signal
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, free_base_port  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster, free_base_port
 
 REFUSED = 78
 

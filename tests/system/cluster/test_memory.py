@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A node needs the memory that docs/operations/sizing.md states, not more.
 
 Goal: resident memory of a real server stays below the stated sum at 0, 10,000 and 100,000 pending
@@ -11,14 +11,9 @@ own.
 import pathlib
 import re
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import ROOT, Cluster  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import ROOT, Cluster
 
 MIB = 1 << 20
 FEW, MANY, KEYED = 10000, 100000, 50000

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The procedures in docs/operations work as they are written.
 
 Their `sh` blocks run on hosts in network namespaces, and lib/services.py stands in for apt and systemd.
@@ -6,29 +6,23 @@ Where a procedure shows `chronos status`, the test waits until all nodes are liv
 procedure it checks the members, the cluster id, and that no acknowledged job is missing.
 """
 import json
-import pathlib
 import re
 import shutil
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import hosts  # noqa: E402
+from tests.system.lib import hosts
 
 hosts.own_namespace()
 
-import checks  # noqa: E402
-import manual  # noqa: E402
-import rpc  # noqa: E402
-from cluster import ROOT  # noqa: E402
-from services import Servers  # noqa: E402
+from tests.system.lib import checks, manual, rpc  # noqa: E402
+from tests.system.lib.cluster import ROOT  # noqa: E402
+from tests.system.lib.services import Servers  # noqa: E402
 
 INSTALL, MEMBERSHIP, UPGRADE, BACKUP, TLS = (f"docs/operations/{name}.md" for name in (
     "install", "membership", "upgrade", "backup-and-restore", "tls"))
 ADMIN = ("ca.crt", "admin.crt", "admin.key")
 
 
-class World(Servers):
+class Runbooks(Servers):
     def __init__(self):
         super().__init__(7)
         self.jobs = set()
@@ -232,5 +226,5 @@ def test_coverage(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_install_and_resize, test_maintenance, test_restore,
+    checks.run(*checks.bind(Runbooks(), test_install_and_resize, test_maintenance, test_restore,
                             test_new_machine, test_same_address, test_failures, test_encryption, test_coverage))

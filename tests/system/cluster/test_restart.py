@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A restart of all nodes keeps everything.
 
 Goal: after SIGTERM to all nodes, and after SIGKILL of all servers and workers at once, every job is
@@ -6,20 +6,14 @@ there as it was, digests are equal, keys are still known and new jobs run. Metho
 acknowledged, end all, start with the same command lines, compare. The SIGKILL comes in the middle
 of a stream of submits: what was acknowledged by then is the set that must be back.
 """
-import pathlib
 import signal
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import Cluster
 
 
 def summary(job):

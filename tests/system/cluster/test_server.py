@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Starting, refusing, reloading and stopping one node.
 
 Goal: each wrong flag and each wrong line of a configuration file is refused with exit code 2 and a
@@ -13,15 +13,10 @@ import re
 import shutil
 import signal
 import stat
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster, free_base_port, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import BIN, Cluster, free_base_port, temporary_directory
 
 TWO = ("--member", "1=127.0.0.1:7402,127.0.0.1:7400", "--member",
        "2=127.0.0.1:7412,127.0.0.1:7410")

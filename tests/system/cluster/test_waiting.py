@@ -1,18 +1,14 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A node that waits says why.
 
 Goal: every few seconds a node that takes no part in its cluster yet says what it waits for, with
 the peers that do not answer and the last error of each; one that serves says nothing. Method: real
 processes whose peers are killed, or that nobody has added.
 """
-import pathlib
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-from cluster import Cluster, silent_address  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.cluster import Cluster, silent_address
 
 
 def says(node, before, *words):

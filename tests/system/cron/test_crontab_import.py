@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Imported entries are safe to import again, are recognizable, and run as under cron.
 
 Method: the CLI imports crontabs into a real node with a separate worker, which the test stops,
@@ -6,36 +6,28 @@ restarts and "reboots". test_real_cron.py compares the entries with the real cro
 """
 import json
 import os
-import pathlib
 import signal
 import socket
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, Cluster, temporary_directory  # noqa: E402
-from receiver import Receiver  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.receiver import Receiver
 
 ROOT = os.geteuid() == 0
 NEVER = "0 0 1 1 *"
 
 
-class World:
+class Imports(Fixture):
     def __init__(self):
-        self.cluster = Cluster(1, workers=False, flags=(
+        super().__init__(1, workers=False, flags=(
             "--worker.lease", "3s", "--worker.heartbeat_interval", "500ms", "--notify.allow_addresses", "127.0.0.1"))
-        self.dir = pathlib.Path(temporary_directory())
         self.tab = self.dir / "tab"
         self.worker = None
         self.start_worker()
 
     def start_worker(self, *prefix):
-        with open(f"{self.cluster.directory}/worker.log", "ab") as log:
-            self.worker = processes.start([*prefix, BIN, "worker", "--node", self.cluster.addresses, "--id", "w7",
-                                           "--data-dir", f"{self.cluster.directory}/worker", "--drain", "1s",
-                                           *(("--users", "root,daemon") if ROOT else ())], stdout=log, stderr=log)
+        users = ("--users", "root,daemon") if ROOT else ()
+        self.worker = self.cluster.start_worker("w7", "--drain", "1s", *users, prefix=prefix)
         if not checks.wait_for(lambda: self.worker_state() == "live", 20):
             raise checks.Abort("the worker did not connect")
 
@@ -51,13 +43,7 @@ class World:
         return self.cluster.cli(*args, **options)
 
     def ok(self, *args, **options):
-        code, out, err = self.cli(*args, **options)
-        if code != 0:
-            raise checks.Abort(f"{args}: {code} {out} {err}")
-        return out
-
-    def json(self, *args):
-        return json.loads(self.ok(*args, "-o", "json"))
+        return self.cluster.must(*args, **options)
 
     def imports(self, text, *options):
         self.tab.write_text(text, encoding="utf-8")
@@ -277,7 +263,7 @@ def test_export(c, w):
 
 
 def main():
-    w = World()
+    w = Imports()
     checks.run(*checks.bind(w, test_standard_input, test_users, test_overrides, test_odd_entries, test_many_recipients,
                             test_earlier_release, test_rename, test_hosts, test_missed, test_background, test_reboot,
                             test_output_event, test_environment, test_export), on_failure=w.cluster.print_logs)

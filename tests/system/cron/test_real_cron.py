@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Crontabs behave under Chronos as under Debian's cron, and migrate-cron hands them over exactly.
 
 Method: in private namespaces with a copy of /etc, the real cron runs a set of crontabs for one
@@ -14,16 +14,11 @@ import resource
 import shutil
 import socket
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import clocks  # noqa: E402
-import processes  # noqa: E402
-from cluster import Cluster, temporary_directory  # noqa: E402
-from receiver import MailServer  # noqa: E402
+from tests.system.lib import checks, clocks, processes
+from tests.system.lib.cluster import Cluster, temporary_directory
+from tests.system.lib.receiver import MailServer
 
 CRON = shutil.which("chronos-test-cron")
 SPOOL = "/var/spool/cron/crontabs"
@@ -162,7 +157,7 @@ def crontabs():
     return {str(p): (p.read_bytes(), p.stat().st_mode, p.stat().st_uid, p.is_symlink()) for p in files}
 
 
-class World:
+class CronHost:
     def __init__(self):
         work = temporary_directory()
         os.chmod(work, 0o755)
@@ -293,7 +288,7 @@ def main():
     if not os.environ.get("CHRONOS_TEST_HOST"):
         os.environ["CHRONOS_TEST_HOST"] = "yes"
         checks.restart_in_namespaces("--mount", "--uts")
-    w = World()
+    w = CronHost()
     checks.run(*checks.bind(w, test_checks, test_cron, test_chronos, test_undo),
                on_failure=lambda: w.cluster.print_logs())
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Jobs that follow others.
 
 Goal: a job starts when those that it names have ended as it asks, and is cancelled, with the reason,
@@ -8,13 +8,9 @@ Method: three real nodes, the command line and gRPC, a leader that is killed whi
 import json
 import pathlib
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 
 
 def job(w, job_id):

@@ -1,18 +1,14 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A dead receiver holds back only its own jobs, uses up no retries and causes one notification, across a failover.
 
 Method: three nodes call two receivers in this process, one of which fails until the test repairs it. The receivers
 count the requests."""
 import json
 import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
-from receiver import Receiver  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
+from tests.system.lib.receiver import Receiver
 
 JOBS, THRESHOLD = 20, 3
 

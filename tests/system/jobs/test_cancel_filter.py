@@ -1,23 +1,18 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """`job cancel` by filter, and the method CancelJobs.
 
 Goal: exactly the matching jobs are cancelled, whatever their dependencies, their number, the
 caller's token or the fate of a node. Method: three real nodes; paused queues keep jobs pending.
 """
 import json
-import pathlib
-import sys
 import urllib.error
 import urllib.request
 
 import grpc
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from checks import wait_for  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.checks import wait_for
+from tests.system.lib.cluster import Cluster
 
 PAGE = 500
 

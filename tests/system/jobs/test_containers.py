@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Container jobs, with real Podman.
 
 Goal: a job with an image behaves like a command, and leaves no container or process behind,
@@ -18,17 +18,12 @@ import shlex
 import shutil
 import signal
 import subprocess
-import sys
 import tarfile
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import manual  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster, temporary_directory  # noqa: E402
+from tests.system.lib import checks, manual, processes, rpc
+from tests.system.lib.cluster import BIN
+from tests.system.lib.fixture import Fixture
 
 BUSYBOX = "/bin/busybox"
 USER, UID = "chronos-test-box", 61234
@@ -93,11 +88,12 @@ class Registry(http.server.BaseHTTPRequestHandler):
         pass
 
 
-class World:
+class Containers(Fixture):
     def __init__(self):
-        self.dir = pathlib.Path(temporary_directory())
-        self.dir.chmod(0o755)
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        super().__init__(1, workers=False, start=False,
+                         flags=("--worker.lease", "4s", "--worker.heartbeat_interval", "300ms"))
+        self.dir.chmod(0o755)
         for path in filter(os.path.isdir, ("/run", "/dev/shm", "/var/lib/containers")):
             subprocess.run(["mount", "-t", "tmpfs", "tmpfs", path], check=True)
         Registry.manifest, Registry.blobs = make_image()
@@ -117,9 +113,7 @@ class World:
             checks.skip_script(f"Podman cannot run a container here: {err.strip()[-200:]}")
         for name in ("data/inner", "shared/inner", "shared-other"):
             (self.dir / name).mkdir(parents=True)
-        self.cluster = Cluster(1, workers=False, flags=(
-            "--worker.lease", "4s", "--worker.heartbeat_interval", "300ms"))
-        self.client = self.cluster.nodes[0].client
+        self.cluster.start()
         self.workers = {}
 
     def write(self, name, text):
@@ -562,7 +556,7 @@ def main():
     if not os.environ.get("CHRONOS_TEST_UNSHARED"):
         os.environ["CHRONOS_TEST_UNSHARED"] = "1"
         checks.restart_in_namespaces("--mount", "--net")
-    world = World()
+    world = Containers()
     checks.run(*checks.bind(world, test_placement, test_results, test_variables, test_allow_lists, test_pull_failures,
                             test_termination, test_limits, test_worker_restart, test_kills, test_rootless,
                             test_inputs_and_results, test_submounts, test_digests, test_leftover_files,

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Planned work disturbs nobody.
 
 Goal: a drained node or worker gets no new work, its attempts finish within the drain's time and are
@@ -9,20 +9,15 @@ the median pause of 50 leadership transfers under load is under 100 ms.
 import contextlib
 import http.client
 import json
-import pathlib
 import signal
 import statistics
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 
 
 def worker_of(w, name):

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """HTTP jobs send the request that was asked for, and its response decides their outcome.
 
 Method: real nodes and workers call receivers that run in this process on the loopback interface. Signatures are tested
@@ -13,19 +13,14 @@ import pathlib
 import signal
 import ssl
 import subprocess
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import certificates  # noqa: E402
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster, silent_address, temporary_directory  # noqa: E402
+from tests.system.lib import certificates, checks, processes, rpc
+from tests.system.lib.cluster import BIN, Cluster, silent_address, temporary_directory
+from tests.system.lib.fixture import Fixture
 
 PB = rpc.job_pb
 QUICK = {"times": 2, "delay_ms": 10}
@@ -103,28 +98,20 @@ def serve(tls=None):
     return server
 
 
-class World:
+class HttpJobs(Fixture):
     def __init__(self):
         certificates.authority("ca")
         certificates.authority("other")
         certificates.certificate("good")
         certificates.certificate("foreign", by="other")
         self.server = serve()
-        self.cluster = Cluster(1, flags=("--worker.slots", "20", "--worker.http_allow", "127.0.0.1",
-                                         "--worker.http_ca", certificates.path("ca.pem")))
-        self.node = self.cluster.nodes[0]
+        super().__init__(1, flags=("--worker.slots", "20", "--worker.http_allow", "127.0.0.1",
+                                   "--worker.http_ca", certificates.path("ca.pem")))
 
     def submit(self, path, *script, http_fields=None, **fields):
         self.server.scripts[path] = list(script) or [200]
         url = self.server.url + path if path.startswith("/") else path
         return self.node.client.submit(PB.JobSpec(http={"url": url, **(http_fields or {})}, **fields)).job_id
-
-    def wait(self, job_id):
-        checks.wait_for(lambda: self.node.client.get(job_id).state in rpc.TERMINAL, 15)
-        return self.node.client.get(job_id)
-
-    def run(self, *args, **fields):
-        return self.wait(self.submit(*args, **fields))
 
     def of(self, path):
         return [r for r in self.server.requests if r["path"] == path]
@@ -524,6 +511,6 @@ def test_lease(c):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_request, test_statuses, test_one_request, test_trace_context, test_dependents,
+    checks.run(*checks.bind(HttpJobs(), test_request, test_statuses, test_one_request, test_trace_context, test_dependents,
                             test_waiting, test_limits, test_tls, test_bad_input, test_schedules, test_helper),
                test_guard, test_ids, test_lease)

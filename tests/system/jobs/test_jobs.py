@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """What jobs may count on, end to end.
 
 Goal: output, environment, working directory, limits, timeouts, cancel, logs and placement as the
@@ -8,17 +8,13 @@ up in /proc, not believed.
 import collections
 import pathlib
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster, cli  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import BIN, cli
+from tests.system.lib.fixture import Fixture
 
 SLOTS = 4
 REASON = rpc.job_pb
@@ -29,20 +25,9 @@ def command(*argv, **fields):
     return rpc.job_pb.JobSpec(command=rpc.job_pb.Command(argv=argv), **fields)
 
 
-class World:
+class Jobs(Fixture):
     def __init__(self):
-        self.cluster = Cluster(3, flags=("--worker.slots", str(SLOTS)))
-        self.client = self.cluster.nodes[0].client
-
-    def submit(self, spec):
-        return self.client.submit(spec).job_id
-
-    def wait(self, job_id, seconds=15, states=rpc.TERMINAL):
-        return checks.wait_for(lambda: (lambda j: j if j.state in states else None)(
-            self.client.get(job_id)), seconds, 0.01) or self.client.get(job_id)
-
-    def run(self, spec, seconds=15):
-        return self.wait(self.submit(spec), seconds)
+        super().__init__(3, flags=("--worker.slots", str(SLOTS)))
 
     def idle(self):
         def none():
@@ -193,7 +178,7 @@ def test_cancel(c, w):
 def test_logs(c, w):
     """Follow from every node, one of which is the worker's own, while the job writes."""
     job_id = w.submit(rpc.shell("for i in 1 2 3 4 5; do echo line $i; sleep 0.2; done"))
-    w.wait(job_id, states=(rpc.RUNNING,))
+    w.wait(job_id, rpc.RUNNING)
     want = b"".join(b"line %d\n" % i for i in range(1, 6))
     p = [processes.start(
         [BIN, "job", "logs", "-f", "-a", n.address, job_id], stdout=subprocess.PIPE)
@@ -277,6 +262,6 @@ def test_many(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_output, test_large_output, test_environment,
+    checks.run(*checks.bind(Jobs(), test_output, test_large_output, test_environment,
                             test_timeout, test_cancel, test_logs, test_placement, test_fields,
                             test_many))

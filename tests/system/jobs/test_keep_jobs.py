@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Restarts that keep jobs.
 
 Goal: with worker.keep_jobs a restart of a node interrupts no job: the same attempt goes on, with its
@@ -8,13 +8,9 @@ turn; SIGTERM to its node, and a new start.
 """
 import pathlib
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 
 FLAGS = ("--worker.lease", "4s", "--worker.heartbeat_interval", "300ms", "--worker.drain_timeout", "1s")
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The output of jobs, of each attempt, whatever has become of its worker.
 
 Goal: whoever is told the end of an output finds the job ended; a disk that took nothing, or a part,
@@ -12,37 +12,29 @@ import pathlib
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import mounts  # noqa: E402
+from tests.system.lib import mounts
 
 mounts.own_namespace()
 
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster  # noqa: E402
+from tests.system.lib import checks, processes, rpc  # noqa: E402
+from tests.system.lib.cluster import BIN  # noqa: E402
+from tests.system.lib.fixture import Fixture  # noqa: E402
 
 TAIL = 65536
 END = rpc.job_pb
 
 
-class World:
+class Logs(Fixture):
     def __init__(self):
-        self.cluster = Cluster(3, workers=False)
-        self.client = self.cluster.nodes[0].client
+        super().__init__(3, workers=False)
         self.directory = self.cluster.directory
         self.workers = []
         checks.wait_for(lambda: self.client.status().feature_level >= 2, 10)
 
     def worker(self, name, slots=4, before=None):
         """A worker by itself; before: a shell line that changes what its host looks like."""
-        argv = [BIN, "worker", "--node", self.cluster.addresses, "--id", name, "--slots", str(slots),
-                "--data-dir", f"{self.directory}/{name}"]
-        if before:
-            argv = ["unshare", "--mount", "sh", "-ec", before + '; exec "$@"', "sh", *argv]
-        with open(f"{self.directory}/{name}.log", "ab") as log:
-            process = processes.start(argv, stdout=log, stderr=log)
+        prefix = ["unshare", "--mount", "sh", "-ec", before + '; exec "$@"', "sh"] if before else []
+        process = self.cluster.start_worker(name, "--slots", str(slots), prefix=prefix)
         if not checks.wait_for(lambda: any(x.id == name and x.is_alive
                                            for x in self.client.status().workers), 10):
             raise checks.Abort(f"worker {name} does not come")
@@ -55,14 +47,6 @@ class World:
         for p in self.workers:
             p.wait()
         self.workers = []
-
-    def submit(self, spec):
-        return self.client.submit(spec).job_id
-
-    def wait(self, job_id, *states):
-        states = states or rpc.TERMINAL
-        checks.wait_for(lambda: self.client.get(job_id).state in states, 20)
-        return self.client.get(job_id)
 
 
 def test_end(c, w):
@@ -197,7 +181,7 @@ def test_unlike_hosts(c, w):
 
 
 def main():
-    world = World()
+    world = Logs()
     world.worker("first")
     return checks.run(*checks.bind(world, test_end, test_earlier_attempts, test_not_the_end,
                                    test_unlike_hosts, test_full_disk),

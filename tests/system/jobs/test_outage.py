@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Jobs whose worker nobody hears of.
 
 Goal: when all nodes are away for longer than any silence is borne, a job that may begin only once goes
@@ -9,17 +9,12 @@ workers that are only a stream; a lease of 1 s and a patience of 3 s.
 """
 import json
 import os
-import pathlib
 import signal
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
-from ghost import Ghost  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
+from tests.system.lib.ghost import Ghost
 
 LOST_AFTER_S = 3
 FLAGS = ("--worker.lease", "1s", "--worker.heartbeat_interval", "200ms",

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Jobs that ask for a place.
 
 Goal: a job runs only on workers with the labels that it asks for, rather on those that it prefers,
@@ -6,22 +6,9 @@ and waits while there is none, saying what is missing. Method: a node and worker
 their own, started and stopped.
 """
 import json
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, Cluster  # noqa: E402
-
-
-def start_worker(w, name, *flags):
-    argv = [BIN, "worker", "--node", w.addresses, "--id", name, "--data-dir",
-            str(pathlib.Path(w.directory) / name), *flags]
-    with open(f"{w.directory}/{name}.log", "ab") as log:
-        return processes.start(argv, stdout=log, stderr=log)
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 
 
 def submit(w, *args):
@@ -46,9 +33,9 @@ def wait_runs(w, schedule, count):
 
 def test_places(c):
     w = Cluster(1, workers=False)
-    start_worker(w, "plain")
-    east = start_worker(w, "east", "--label", "gpu=true", "--label", "zone=a")
-    start_worker(w, "west", "--label", "gpu=true", "--label", "zone=b")
+    w.start_worker("plain")
+    east = w.start_worker("east", "--label", "gpu=true", "--label", "zone=a")
+    w.start_worker("west", "--label", "gpu=true", "--label", "zone=b")
     c.require("three workers", checks.wait_for(
         lambda: len(w.nodes[0].client.status().workers) == 3, 20))
     for args, wanted in ((("--require", "gpu=true, zone in (b,c)"), {"west"}),
@@ -82,7 +69,7 @@ def test_places(c):
     c.equal("and holds up nobody", places(w, [submit(w)]) <= {"plain", "east", "west"}, True)
     east.terminate()
     east.wait(30)
-    start_worker(w, "south", "--label", "zone=c", "--label", "gpu=true")
+    w.start_worker("south", "--label", "zone=c", "--label", "gpu=true")
     c.equal("until there is one", places(w, [waits]), {"south"})
     late = submit(w, "--prefer", "zone=a")
     c.check("a wish is no condition", places(w, [late]) <= {"plain", "west", "south"})

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Limits of queues hold, whatever happens to leaders.
 
 Goal: with a limit of 10 never 11 jobs of a queue run, neither by the cluster's records nor as
@@ -8,16 +8,12 @@ writes a line when it begins and when it ends; the records have the same as stam
 """
 import json
 import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 
 JOBS = 400
 LIMIT = 10

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Results and inputs.
 
 Goal: the result of a job reaches its dependents unchanged, whatever their kinds, and a result or inputs
@@ -9,19 +9,13 @@ other users need root. test_containers.py covers containers.
 import http.server
 import json
 import os
-import pathlib
 import signal
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster, temporary_directory  # noqa: E402
-from ghost import Ghost  # noqa: E402
-from task_worker import TaskWorker, post  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.ghost import Ghost
+from tests.system.lib.task_worker import TaskWorker, post
 
 COPY = 'cat "$CHRONOS_INPUTS" > "$CHRONOS_RESULT"'
 LIMIT = 64 << 10
@@ -42,12 +36,10 @@ class Echo(http.server.BaseHTTPRequestHandler):
         pass
 
 
-class World:
+class Results(Fixture):
     def __init__(self):
-        self.dir = pathlib.Path(temporary_directory())
+        super().__init__(3, workers=False, flags=("--worker.heartbeat_interval", "300ms"))
         self.dir.chmod(0o755)
-        self.cluster = Cluster(3, workers=False, flags=("--worker.heartbeat_interval", "300ms"))
-        self.node = self.cluster.nodes[0]
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Echo)
         threading.Thread(target=server.serve_forever, daemon=True).start()
         self.url = f"http://127.0.0.1:{server.server_port}/"
@@ -56,10 +48,8 @@ class World:
 
     def start_worker(self):
         users = ["--users", "daemon"] if os.geteuid() == 0 else []
-        with open(self.dir / "log", "ab") as log:
-            self.worker = processes.start(
-                [BIN, "worker", "--node", self.cluster.addresses, "--id", "w", "--data-dir", self.dir / "w", "--slots",
-                 "20", "--keep-jobs", "--http-allow", "127.0.0.1", *users], stdout=log, stderr=log)
+        self.worker = self.cluster.start_worker("w", "--slots", "20", "--keep-jobs", "--http-allow", "127.0.0.1",
+                                                *users)
 
     def call(self, method, **request):
         status, response = post(self.node.address, method, request)
@@ -68,13 +58,6 @@ class World:
 
     def submit(self, line=None, **spec):
         return self.call("SubmitJob", spec={**({"shell": line} if line else {}), **spec})["job_id"]
-
-    def end(self, job_id):
-        checks.wait_for(lambda: self.node.client.get(job_id).state in rpc.TERMINAL, 20)
-        return self.node.client.get(job_id)
-
-    def run(self, line=None, **spec):
-        return self.end(self.submit(line, **spec))
 
     def file(self, name, content):
         (self.dir / name).write_bytes(content)
@@ -196,11 +179,11 @@ def test_large_inputs(c, w):
         checks.wait_for(lambda: worker.poll(no_wait=True) or w.node.client.get(tasks[4]).state == rpc.FAILED, 20)
     c.equal("tasks receive 1 MiB of inputs", [(a["attempt"]["job_id"], len(a["inputs"])) for a in received],
             [(tasks[i], 16) for i in (0, 2, 5)])
-    c.equal("many commands receive 1 MiB at once", {(j.attempt, j.output_tail) for j in map(w.end, commands)},
+    c.equal("many commands receive 1 MiB at once", {(j.attempt, j.output_tail) for j in map(w.wait, commands)},
             {(1, b"1048577\n")})
     others = [w.submit(after=exceeds, **spec) for spec in (
         {"shell": "true"}, {"noop": {}}, {"http": {"url": w.url, "send_inputs": True}})]
-    for job in map(w.end, [tasks[1], tasks[3], tasks[4], *others]):
+    for job in map(w.wait, [tasks[1], tasks[3], tasks[4], *others]):
         c.check(f"one more byte fails a job of the kind {job.spec.WhichOneof('payload')}",
                 job.state == rpc.FAILED and "limit of 1 MiB" in job.failure_message, job.failure_message)
 
@@ -215,7 +198,7 @@ def test_chain(c, w):
             task = worker.finish("COMPLETED", result={"n": 2})
         c.equal(f"{name}: the task's assignment", [task[field] for field in ("inputs", "params", "step", "run_id")],
                 [{"a": first_result}, params, run_id and "b", run_id])
-        c.equal(f"{name}: the last command's inputs", json.loads(w.end(last).result or "0"), {"c": {
+        c.equal(f"{name}: the last command's inputs", json.loads(w.wait(last).result or "0"), {"c": {
             "body": {"inputs": {"b": {"n": 2}}, "params": params},
             "headers": ["application/json", "c" if run_id else None, run_id or None]}})
 
@@ -245,7 +228,7 @@ def test_upstream_failures(c, w):
     run_id = w.call("TriggerSchedule", name="handled")["outcome"]["run_id"]
     with TaskWorker(w.node.address, ["t"]) as worker:
         task = worker.finish("COMPLETED")
-    command, request = (json.loads(w.end(s["job_id"]).result or "0")
+    command, request = (json.loads(w.wait(s["job_id"]).result or "0")
                         for s in w.call("GetRun", id=run_id)["run"]["steps"][2:4])
     expected = [{"name": "dump", "job_id": run_id, "state": "JOB_STATE_FAILED", "exit_code": 3, "term_signal": 0,
                  "failure_reason": "FAILURE_REASON_EXIT_CODE", "failure_message": "", "last_line": 'disk "a" is full'}]
@@ -282,9 +265,9 @@ def test_worker_restart(c, w):
     (w.dir / "during").touch()
     checks.wait_for((w.dir / "during.done").exists, 20)
     w.start_worker()
-    first = w.end(jobs["during"])
+    first = w.wait(jobs["during"])
     (w.dir / "after").touch()
-    c.equal("results survive a restart of the worker", [(j.attempt, j.result) for j in (first, w.end(jobs["after"]))],
+    c.equal("results survive a restart of the worker", [(j.attempt, j.result) for j in (first, w.wait(jobs["after"]))],
             [(1, '{"up":1}')] * 2)
 
     job_id = w.submit(f'{w.gate("journal")}; echo \'"in-the-journal"\' > "$CHRONOS_RESULT"')
@@ -299,7 +282,7 @@ def test_worker_restart(c, w):
         node.kill()
     w.cluster.start()
     w.start_worker()
-    job = w.end(job_id)
+    job = w.wait(job_id)
     c.equal("an unacknowledged result is sent again", (journaled, job.attempt, job.result),
             (True, 1, '"in-the-journal"'))
 
@@ -315,7 +298,7 @@ def test_failover(c, w):
              retry={"times": 1, "delay_ms": 1})
     first = worker.take()
     (w.dir / "late").touch()
-    c.equal("the other job completes", w.end(late).state, rpc.COMPLETED)
+    c.equal("the other job completes", w.wait(late).state, rpc.COMPLETED)
     leader.kill()
     c.require("there is a new leader", w.cluster.leader(20, other_than=leader))
     worker.address, worker.request["cursor"] = w.node.address, cursor
@@ -330,11 +313,11 @@ def test_cleanup(c, w):
 
 
 def main():
-    world = World()
+    world = Results()
     checks.run(*checks.bind(world, test_valid_results, test_invalid_results, test_keys, test_other_user,
                             test_large_inputs, test_chain, test_upstream_failures, test_older_worker,
                             test_worker_restart, test_failover, test_cleanup),
-               on_failure=lambda: print((world.dir / "log").read_text()[-2000:]))
+               on_failure=lambda: print((world.dir / "w.log").read_text()[-2000:]))
 
 
 if __name__ == "__main__":

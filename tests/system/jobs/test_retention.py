@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Ended jobs go, and what must stay does.
 
 Goal: by the rules that an operator sets, the cluster removes ended jobs by itself, whoever leads; what
@@ -6,25 +6,21 @@ a key names, the last runs of a schedule and jobs that have not ended stay; whoe
 job hears so; lists, watches and histories go on; a lost worker can be forgotten, and not before it has
 nothing. Method: three nodes, ages of a second; the leader is killed in between.
 """
-import pathlib
 import random
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, cli  # noqa: E402
-from ghost import Ghost  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster, cli
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.ghost import Ghost
 
 DAY_MS = 24 * 3600 * 1000
 
 
-class World:
+class Retention(Fixture):
     def __init__(self):
-        self.cluster = Cluster(3, flags=("--worker.lease", "2s", "--worker.heartbeat_interval", "300ms"))
+        super().__init__(3, flags=("--worker.lease", "2s", "--worker.heartbeat_interval", "300ms"))
 
     @property
     def client(self):
@@ -188,6 +184,6 @@ def test_space(c):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = Retention()
     checks.run(*checks.bind(world, test_default, test_jobs, test_keys, test_failover, test_runs, test_queue,
                             test_worker), test_space)

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Jobs that are tried again, start later, have an end, and are run again by hand.
 
 Goal: what docs/guide/jobs.md says of them, as a user sees it at the command line. Method: real jobs on
@@ -6,24 +6,19 @@ a cluster of three nodes; those that fail leave a mark in a file, so that they k
 """
 import json
 import os
-import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, temporary_directory  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import temporary_directory
+from tests.system.lib.fixture import Fixture
 
 REASON = rpc.job_pb
 RETRY = rpc.job_pb.Retry
 
 
-class World:
+class Retries(Fixture):
     def __init__(self):
-        self.cluster = Cluster(3)
-        self.client = self.cluster.nodes[0].client
+        super().__init__(3)
         self.directory = temporary_directory()
         os.chmod(self.directory, 0o777)
 
@@ -151,5 +146,5 @@ def test_schedule(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_tried_again, test_between_tries, test_not_again, test_later,
+    checks.run(*checks.bind(Retries(), test_tried_again, test_between_tries, test_not_again, test_later,
                             test_ends, test_by_hand, test_schedule))

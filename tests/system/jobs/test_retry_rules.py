@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Manual retries through a lagging follower, and into a full queue through the command line.
 
 Goal: a follower decides about a retry on current state, and `chronos job retry` reports each job
@@ -10,13 +10,9 @@ import http.client
 import json
 import os
 import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, cli  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster, cli
 
 PERMISSION_DENIED = 7
 

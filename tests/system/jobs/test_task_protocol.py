@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The protocol of application workers, without an SDK.
 
 Goal: polls, reports and the gRPC stream behave as docs/reference/worker-protocol.md describes, and
@@ -9,18 +9,12 @@ import http.client
 import itertools
 import json
 import os
-import pathlib
 import queue
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import grpc  # noqa: E402
-import manual  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster, cli, temporary_directory  # noqa: E402
+from tests.system.lib import checks
+import grpc
+from tests.system.lib import manual, processes, rpc
+from tests.system.lib.cluster import BIN, Cluster, cli, temporary_directory
 
 FLAGS = ("--worker.lease", "3s", "--worker.heartbeat_interval", "500ms")
 PATIENCE_S = 60

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Jobs get what they ask of a host, where it is, and passwords stay there.
 
 Goal: a job of a user runs at the one worker of several that allows it, and waits for it while it is
@@ -10,23 +10,16 @@ import base64
 import os
 import pathlib
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster, free_base_port, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import BIN, Cluster, free_base_port, temporary_directory
 
 ROOT = os.geteuid() == 0
 PASSWORD = "c4nary-3c1f\u00e4 %&"
 
 
 def start_worker(world, name, directory, *flags):
-    with open(f"{world.directory}/{name}.log", "ab") as log:
-        return processes.start([BIN, "worker", "--node", world.addresses, "--id", name,
-                                "--data-dir", directory, *flags], stdout=log, stderr=log)
+    return world.start_worker(name, *flags, data_dir=directory)
 
 
 def submit(world, *args):

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Workers that die or freeze in the middle of a job.
 
 Goal: a killed worker interrupts no job. When its host is lost, or it is silent for too long, the
@@ -10,24 +10,20 @@ id in a file; SIGKILL and SIGSTOP to workers and all that is theirs; a short lea
 import os
 import pathlib
 import signal
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import BIN
+from tests.system.lib.fixture import Fixture
 
 LEASE_S = 2
 FLAGS = ("--worker.lease", f"{LEASE_S}s", "--worker.heartbeat_interval", "300ms")
 NOTE = 'echo "$CHRONOS_ATTEMPT $CHRONOS_FENCING_TOKEN $$" >> '
 
 
-class World:
+class WorkerLoss(Fixture):
     def __init__(self, *flags):
-        self.cluster = Cluster(3, flags=FLAGS + flags)
+        super().__init__(3, flags=FLAGS + flags)
         self.count = 0
 
     def file(self):
@@ -94,7 +90,7 @@ def check_retried(c, what, first, job, path):
 
 def test_worker_killed(c):
     """SIGKILL: its server starts it again, and the new process goes on with the job."""
-    w = World()
+    w = WorkerLoss()
     go = w.file()
 
     def submit():
@@ -136,7 +132,7 @@ def is_a_lease(seconds):
 
 def test_host_lost(c):
     """All processes die together, as when a machine is lost: the silence decides."""
-    w = World()
+    w = WorkerLoss()
 
     def submit():
         path = w.file()
@@ -165,7 +161,7 @@ def test_host_lost(c):
 def test_worker_frozen(c):
     """SIGSTOP for longer than the lease: one job whose child runs on, one whose child ends
     meanwhile and would be reported as a success of an attempt that is no longer the worker's."""
-    w = World()
+    w = WorkerLoss()
 
     def submit_long():
         path = w.file()
@@ -224,7 +220,7 @@ def test_worker_frozen(c):
 
 def test_at_most_once(c):
     """max_attempts 1: no second attempt. A host that comes back without the job ends it."""
-    w = World()
+    w = WorkerLoss()
 
     def submit():
         path = w.file()
@@ -247,7 +243,7 @@ def test_at_most_once(c):
 
 def test_at_most_once_released(c):
     """max_attempts 1: an attempt that its stopping worker gave back had been started, so it counts."""
-    w = World()
+    w = WorkerLoss()
     path = w.file()
     job_id = w.cluster.nodes[0].client.submit(
         rpc.shell(f"{NOTE}{path}; sleep 300", max_attempts=1)).job_id
@@ -271,7 +267,7 @@ def worker_status(w, worker_id):
 def test_drain(c):
     """SIGTERM to a worker: it gets no more work while what it runs may go on, loses nothing, and
     is live again once its server has started it again."""
-    w = World("--worker.drain_timeout", "2m")  # it must outlast 30 other jobs
+    w = WorkerLoss("--worker.drain_timeout", "2m")  # it must outlast 30 other jobs
     w.file()
     go = w.file()
 
@@ -305,7 +301,7 @@ def test_drain(c):
 
 def test_two_with_one_id(c):
     """A second worker with a live worker's id is refused and says so; the first goes on."""
-    w = World()
+    w = WorkerLoss()
 
     def submit():
         path = w.file()
@@ -340,7 +336,7 @@ def test_two_with_one_id(c):
 
 def test_server_of_worker_lost(c):
     """Only the server dies: its worker goes on with another node and loses nothing."""
-    w = World()
+    w = WorkerLoss()
 
     def submit():
         path = w.file()

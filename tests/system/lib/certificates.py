@@ -5,7 +5,7 @@ import re
 import ssl
 import subprocess
 
-from cluster import temporary_directory
+from tests.system.lib.cluster import temporary_directory
 
 DIR = temporary_directory()
 EC = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256")

@@ -7,9 +7,8 @@ import os
 import pathlib
 import struct
 import subprocess
-import time
 
-from checks import Abort
+from tests.system.lib.checks import Abort
 
 SOURCE = pathlib.Path(__file__).with_name("other_clock.c")
 FILE = "CLOCK_OFFSET_FILE"

@@ -18,8 +18,8 @@ import tempfile
 
 import grpc
 
-import processes
-from checks import HOST_UID, Abort, wait_for
+from tests.system.lib import processes
+from tests.system.lib.checks import HOST_UID, Abort, wait_for
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 BIN = os.environ.get("CHRONOS_BIN") or (
@@ -148,7 +148,7 @@ class Node:
     def client(self):
         if not self._client:
             # Not at the top: scripts that only use the command line need no compiled messages.
-            from rpc import Client  # pylint: disable=import-outside-toplevel
+            from tests.system.lib.rpc import Client  # pylint: disable=import-outside-toplevel
             self._client = Client(self.address, token=self.cluster.token)
         return self._client
 
@@ -312,6 +312,20 @@ class Cluster:
 
     def cli(self, *args, **options):
         return cli(*args, address=self.addresses, **options)
+
+    def must(self, *args, **options):
+        """Runs a command that has to succeed, with the cluster's token if it has one. Returns its output."""
+        options.setdefault("env", {"CHRONOS_TOKEN": self.token} if self.token else {})
+        code, out, err = self.cli(*args, **options)
+        if code != 0:
+            raise Abort(f"{args}: {code} {out} {err}")
+        return out
+
+    def start_worker(self, name, *flags, prefix=(), data_dir=None):
+        """Starts a worker that belongs to no node, and returns its process. It logs to NAME.log."""
+        with open(f"{self.directory}/{name}.log", "ab") as log:
+            return processes.start([*prefix, BIN, "worker", "--node", self.addresses, "--id", name, "--data-dir",
+                                    data_dir or f"{self.directory}/{name}", *flags], stdout=log, stderr=log)
 
     def live(self):
         return [n for n in self.nodes if n.running()]

@@ -12,13 +12,10 @@ import signal
 import subprocess
 import time
 
-import certificates
-import checks
-import processes
-import rpc
-from checks import Abort, wait_for
-from cluster import Cluster, silent_address, temporary_directory
-from http_proxy import HttpProxy
+from tests.system.lib import certificates, checks, processes, rpc
+from tests.system.lib.checks import Abort, wait_for
+from tests.system.lib.cluster import Cluster, silent_address, temporary_directory
+from tests.system.lib.http_proxy import HttpProxy
 
 # A busy machine needs a longer lease, or it would lose healthy workers.
 LEASE_S = round(min(1 + checks.patience(), 6))
@@ -32,7 +29,7 @@ class Rejected(Exception):
     """The fixture's client reported an error. The arguments are its code and its message."""
 
 
-class World:
+class SdkCluster:
     """The cluster, with authentication on, and the fixture's command."""
 
     def __init__(self, command, env):
@@ -569,7 +566,7 @@ SCENARIOS = (basics, bulk, failures, invalid_data, cancel_and_progress, time_lim
 
 def main(command, env):
     """Runs the suite with a fixture's command line and environment, and exits."""
-    world = World(command, env)
+    world = SdkCluster(command, env)
 
     def part(function):
         def run(c):

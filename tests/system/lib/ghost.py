@@ -2,7 +2,7 @@
 import queue
 import random
 
-import rpc
+from tests.system.lib import rpc
 
 
 class Ghost:

@@ -6,7 +6,7 @@ own_namespace() first of all: everything ends with the script.
 import os
 import subprocess
 
-import checks
+from tests.system.lib import checks
 
 _MARK = "CHRONOS_TEST_HOSTS"
 TEST_ADDRESS = "10.0.0.254"

@@ -2,7 +2,7 @@
 import re
 import textwrap
 
-from cluster import ROOT
+from tests.system.lib.cluster import ROOT
 
 
 def section(page, heading):

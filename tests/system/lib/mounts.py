@@ -7,7 +7,7 @@ import fcntl
 import os
 import subprocess
 
-import checks
+from tests.system.lib import checks
 
 _MARK = "CHRONOS_TEST_MOUNTS"
 _FICLONE = 0x40049409  # of linux/fs.h

@@ -4,8 +4,8 @@ import pathlib
 import shutil
 import subprocess
 
-import checks
-from cluster import ROOT, temporary_directory
+from tests.system.lib import checks
+from tests.system.lib.cluster import ROOT, temporary_directory
 
 SDK = ROOT / "sdk/typescript"
 

@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 
-from checks import patience
+from tests.system.lib.checks import patience
 
 PR_SET_CHILD_SUBREAPER = 36
 

@@ -7,8 +7,8 @@ import time
 
 import grpc
 
-import rpc
-from checks import Abort, wait_for
+from tests.system.lib import rpc
+from tests.system.lib.checks import Abort, wait_for
 
 S = rpc.schedule_pb
 CALLS = 192  # under way at a time; a node lets 256 wait

@@ -10,10 +10,8 @@ import shlex
 import shutil
 import socket
 
-import checks
-import hosts
-import processes
-from cluster import BIN, ROOT, temporary_directory
+from tests.system.lib import checks, hosts, processes
+from tests.system.lib.cluster import BIN, ROOT, temporary_directory
 
 SMALL = ["--wal.segment_bytes", "1MiB", "--worker.heartbeat_interval", "500ms", "--worker.lease", "4s"]
 

@@ -3,7 +3,7 @@ import json
 import urllib.error
 import urllib.request
 
-import checks
+from tests.system.lib import checks
 
 
 def post(address, path, body, token="", headers=None):

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Recovering from a backlog: reruns, buffered ticks and missed ticks.
 
 Goal: no tick is lost or misreported when failed runs are retried or a backfill is stopped.
@@ -7,14 +7,9 @@ Method: one node with two workers, driven through the CLI. A paused queue keeps 
 import datetime
 import json
 import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import BIN, Cluster
 
 DAILY = "0 0 0 * * * 2020,2099"  # It has past ticks, and none while the test runs.
 FOUR_DAYS = "--from 2020-07-01 --until 2020-07-05"

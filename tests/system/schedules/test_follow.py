@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Schedules that follow schedules.
 
 Goal: the next run begins when the one before it has ended, once for each tick, whoever leads; what
@@ -9,12 +9,9 @@ while they do.
 import json
 import pathlib
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.cluster import Cluster
 
 PIPELINE = """schedules:
   - name: a-report

@@ -1,22 +1,17 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A schedule whose runs do not happen is failing in every view, and is notified once.
 
 Method: three real nodes and a webhook receiver. A schedule needs a worker that is absent, and another depends on
 it. The leader is killed while they are failing, and then the worker starts.
 """
 import json
-import pathlib
 import re
 import signal
-import sys
 import urllib.request
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, Cluster  # noqa: E402
-from receiver import Receiver  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN, Cluster
+from tests.system.lib.receiver import Receiver
 
 
 def get(w, name):

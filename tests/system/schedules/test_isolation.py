@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """One host or schedule must not stop the others.
 
 Goal: an --on each schedule continues while one host hangs or is dead, and reports that host. Jobs
@@ -6,45 +6,25 @@ for a host that is declared lost fail. A hanging schedule leaves a slot to other
 node and two workers. All runs are triggered manually, and a job hangs until a file is deleted.
 """
 import json
-import pathlib
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.fixture import Fixture
 
 FLAGS = ("--worker.lease", "4s", "--worker.heartbeat_interval", "300ms")
 RECENT_RUNS = 20  # the runs whose outcomes a schedule stores
 PINNED_MAX = 1000  # the jobs that one log entry fails
 
 
-class World:
+class Isolation(Fixture):
     def __init__(self):
-        self.cluster = Cluster(1, workers=False, flags=FLAGS)
-        self.client = self.cluster.nodes[0].client
-        self.directory = pathlib.Path(self.cluster.directory)
-        self.workers = {name: self.start_worker(name) for name in ("web1", "web2")}
+        super().__init__(1, workers=False, flags=FLAGS)
+        self.workers = {name: self.cluster.start_worker(name, "--slots", "4") for name in ("web1", "web2")}
         checks.wait_for(lambda: len(self.client.status().workers) == 2, 20)
-
-    def start_worker(self, name):
-        argv = [BIN, "worker", "--node", self.cluster.addresses, "--id", name, "--slots", "4",
-                "--data-dir", str(self.directory / name)]
-        with open(self.directory / f"{name}.log", "ab") as log:
-            return processes.start(argv, stdout=log, stderr=log)
-
-    def cli(self, *args):
-        code, out, err = self.cluster.cli(*args)
-        if code != 0:
-            raise checks.Abort(f"{args}: {err}")
-        return out
 
     def hang(self, name):
         """Creates a file, and returns it with a shell command that waits until it is deleted."""
-        path = self.directory / name
+        path = self.dir / name
         path.touch()
         return path, f"while [ -e {path} ]; do sleep 0.2; done"
 
@@ -126,6 +106,6 @@ def test_dead_host(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = Isolation()
     checks.run(*checks.bind(world, test_hanging_host, test_slot_limit, test_dead_host),
                on_failure=world.cluster.print_logs)

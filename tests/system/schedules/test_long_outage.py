@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """All nodes were off for 60 days while hundreds of millions of ticks were due.
 
 Goal: after the start there is one leader and it stays; schedules can be paused and deleted at once;
@@ -9,17 +9,10 @@ among them. How often leaders changed is read from the term: a machine with othe
 leadership from a node once or twice, deciding the backlog must not.
 """
 import os
-import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import clocks  # noqa: E402
-import rpc  # noqa: E402
-import schedules  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, clocks, rpc, schedules
+from tests.system.lib.fixture import Fixture
 
 S = rpc.schedule_pb
 DAY_S = 86400
@@ -31,10 +24,10 @@ LATE = (S.TICK_REASON_WINDOW, S.TICK_REASON_MISSED)
 POLICIES = (S.MISSED_POLICY_SKIP, S.MISSED_POLICY_ONCE)
 
 
-class World:
+class Outage(Fixture):
     def __init__(self):
         # Nothing needs to run here, and what is shown a clock of the past works hard.
-        self.cluster = Cluster(3, start=False, workers=False)
+        super().__init__(3, start=False, workers=False)
         self.calls = schedules.Calls(self.cluster)
         self.names = [f"s{i}" for i in range(COUNT)]
 
@@ -100,6 +93,6 @@ def test_record(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = Outage()
     checks.run(*checks.bind(world, test_before, test_after, test_record),
                on_failure=world.cluster.print_logs)

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Messages to the world outside: who hears of what, how often, and what the receiver may do.
 
 Goal: what breaks is told once, after the last retry, and once more when it is well again; signed, in
@@ -12,31 +12,21 @@ import hashlib
 import hmac
 import json
 import pathlib
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
-from receiver import MailServer, Receiver  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.receiver import MailServer, Receiver
 
 
-class World:
+class Messages(Fixture):
     def __init__(self):
         self.receiver = Receiver()
         self.mails = MailServer()
-        self.cluster = Cluster(3, flags=[
+        super().__init__(3, flags=[
             "--notify.allow_addresses", "127.0.0.1", "--notify.heartbeat", self.receiver.url + "/beat",
             "--notify.smtp", self.mails.url, "--notify.mail_from", "chronos@example.com"])
         self.secret = ""
-
-    def cli(self, *args):
-        code, out, err = self.cluster.cli(*args)
-        if code != 0:
-            raise checks.Abort(f"{args}: {code} {out} {err}")
-        return out
 
     def create(self, name, *args):
         out = self.cli("notify", "create", name, *args, "-o", "json")
@@ -250,7 +240,7 @@ def test_leader_killed(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = Messages()
     checks.run(*checks.bind(world, test_heartbeat, test_broken_and_fixed, test_schedule, test_answers,
                             test_own_result, test_mail, test_crontab, test_refused, test_secrets, test_leader_killed),
                on_failure=world.cluster.print_logs)

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """What a node tells the service manager (Type=notify).
 
 Goal: READY=1 when clients are served and not before, the node's part in the cluster as status, signs
@@ -9,14 +9,10 @@ import os
 import pathlib
 import signal
 import socket
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, cli, free_base_port, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN, cli, free_base_port, temporary_directory
 
 WATCHDOG_S = 0.3
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Notifications during a storm, their content, and cluster alarms.
 
 Goal: a storm of failures is grouped and loses nothing, a notification identifies its origin, a
@@ -6,33 +6,22 @@ rejected one blocks no other, and the loss of the leader is reported once. Metho
 and a webhook receiver on loopback.
 """
 import json
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
-from receiver import Receiver  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.receiver import Receiver
 
 STORM = 250  # more than a queue can hold without grouping
 
 
-class World:
+class Storm(Fixture):
     def __init__(self):
         self.receiver = Receiver()
-        self.cluster = Cluster(3, name="prod", flags=[
+        super().__init__(3, name="prod", flags=[
             "--notify.allow_addresses", "127.0.0.1", "--notify.alarm_delay", "2s",
             "--notify.public_url", "https://chronos.example.com/"])
         self.cli("notify", "create", "ops", "--webhook", self.receiver.url + "/ops")
         self.cli("notify", "rule", "--when", "failed")  # a busy machine may cause alarms
-
-    def cli(self, *args):
-        code, out, err = self.cluster.cli(*args)
-        if code != 0:
-            raise checks.Abort(f"{args}: {code} {out} {err}")
-        return out
 
     def notifier(self):
         return json.loads(self.cli("notify", "get", "ops", "-o", "json"))["notifier"]
@@ -109,6 +98,6 @@ def test_leader_lost(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = Storm()
     checks.run(*checks.bind(world, test_content, test_storm, test_rejected, test_leader_lost),
                on_failure=world.cluster.print_logs)

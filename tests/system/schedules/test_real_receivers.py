@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Delivery of notifications through a real mail server and a real proxy.
 
 Goal: mail reaches an Exim with a self-signed certificate; a password is sent only over verified TLS;
@@ -10,15 +10,10 @@ import pathlib
 import shutil
 import signal
 import socket
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import certificates  # noqa: E402
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, Cluster, cli, free_base_port, temporary_directory  # noqa: E402
-from receiver import Receiver  # noqa: E402
+from tests.system.lib import certificates, checks, processes
+from tests.system.lib.cluster import BIN, Cluster, cli, free_base_port, temporary_directory
+from tests.system.lib.receiver import Receiver
 
 NOBODY = 65534
 PASSWORD = "correct-horse"

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Did last night's jobs run?
 
 Goal: a schedule whose runs fail is shown as broken in every view, until one completes; what was
@@ -9,12 +9,9 @@ between a failure and its end.
 import json
 import pathlib
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.cluster import Cluster
 
 
 def get(w, name):

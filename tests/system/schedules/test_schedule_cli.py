@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Schedules at the command line.
 
 Goal: previews and descriptions without a cluster are right to the second (the vectors of clock
@@ -16,13 +16,10 @@ import os
 import pathlib
 import pty
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-from cluster import BIN, Cluster, cli, temporary_directory  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.cluster import BIN, Cluster, cli, temporary_directory
 
 
 def preview(*args):

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Clocks are wrong while hundreds of ticks are under way, and right again.
 
 Goal: a leader whose clock is three days ahead changes nothing, is named with the amount and gives
@@ -10,15 +10,10 @@ clock of its own that a file sets; the monotonic clock is left alone, as it is w
 import json
 import os
 import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-import schedules  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc, schedules
+from tests.system.lib.fixture import Fixture
 
 LIBRARIES = sorted(pathlib.Path("/usr/lib").glob("*/faketime/libfaketime.so.1"))
 COUNT, EVERY_S = 60, 4
@@ -26,9 +21,9 @@ DAYS_S = 3 * 86400
 SOON_S = EVERY_S + 10  # until every schedule has fired again, on a busy machine
 
 
-class World:
+class Clocks(Fixture):
     def __init__(self):
-        self.cluster = Cluster(3, flags=("--worker.slots", "64"), start=False)
+        super().__init__(3, flags=("--worker.slots", "64"), start=False)
         self.book = schedules.Book(self.cluster, COUNT, EVERY_S)
 
     def clock_file(self, node):
@@ -57,11 +52,6 @@ class World:
             s = next((n for n in self.cluster.live()), None).status(local=False)
             return [a for a in s.alarms if "clock_suspect" in a] if s else []
         return checks.wait_for(find, seconds, 0.1)
-
-
-def sleep(seconds):
-    until = time.monotonic() + seconds
-    checks.wait_for(lambda: time.monotonic() >= until, seconds + 1, 0.05)
 
 
 def test_start(c, w):
@@ -100,7 +90,7 @@ def test_leader(c, w):
     b = w.book
     b.open(c, 90)
     w.cluster.live()[0].client.submit(rpc.noop(name="keyed"), key="of before")
-    sleep(b.start_s - time.time() + 1)
+    time.sleep(b.start_s - time.time() + 1)
     leader = w.cluster.leader()
     w.set_clock(leader, DAYS_S)
     alarms = w.alarms()
@@ -115,7 +105,7 @@ def test_leader(c, w):
 def test_all(c, w):
     client = w.cluster.live()[0].client
     set_all(w, DAYS_S)
-    sleep(1.5)
+    time.sleep(1.5)
     c.check("a key is not older by it",
             client.submit(rpc.noop(name="keyed"), key="of before").existing)
     w.cluster.cli("schedule", "create", "fresh", "--cron", "@every 2s", "--overlap", "allow", "--",
@@ -130,7 +120,7 @@ def test_all(c, w):
             w.cluster.cli("why", "fresh"))
     # What ran meanwhile does not run again: the next one is that far away.
     set_all(w, 2 * EVERY_S)
-    sleep(EVERY_S)
+    time.sleep(EVERY_S)
     set_all(w, 0)
     goes_on(c, w, "all clocks were a little ahead", 3 * EVERY_S)
 
@@ -149,6 +139,6 @@ def test_books(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = Clocks()
     checks.run(*checks.bind(world, test_start, test_leader, test_all, test_books),
                on_failure=world.cluster.print_logs)

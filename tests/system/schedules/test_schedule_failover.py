@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Schedules while the leader is killed again and again: no tick without an outcome, none twice.
 
 Goal: of hundreds of schedules each nominal tick has exactly one outcome, whatever happens to the
@@ -10,18 +10,11 @@ CHRONOS_SCHEDULES, CHRONOS_EVERY_S, CHRONOS_KILL_S, CHRONOS_FAILOVER_S, CHRONOS_
 tools/soak.sh for the long run.
 """
 import os
-import pathlib
 import random
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-import schedules  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, processes, rpc, schedules
+from tests.system.lib.fixture import Fixture
 
 S = rpc.schedule_pb
 COUNT = int(os.environ.get("CHRONOS_SCHEDULES", "200"))
@@ -33,9 +26,9 @@ AWAY_S = 2  # from the kill to the next start
 SLACK_MS = 1000  # of a tick behind its time, or behind the election
 
 
-class World:
+class Failovers(Fixture):
     def __init__(self):
-        self.cluster = Cluster(3, flags=("--worker.slots", "16"))
+        super().__init__(3, flags=("--worker.slots", "16"))
         self.kills = []  # (killed, a leader seen) in ms of the wall clock
         self.blackout = (0, 0)
         self.book = schedules.Book(self.cluster, COUNT, EVERY_S)
@@ -137,6 +130,6 @@ def test_state(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = Failovers()
     checks.run(*checks.bind(world, test_kill_leaders, test_books, test_lateness,
                             test_state), on_failure=world.cluster.print_logs)

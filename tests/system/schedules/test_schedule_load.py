@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Many schedules at once on three nodes: how late they fire, and what it costs.
 
 Goal: a quiet cluster fires within milliseconds; 5,000 schedules due in one second all fire, soon,
@@ -13,17 +13,10 @@ CHRONOS_LOAD_S: of the steady load; see tools/soak.sh for the long run.
 """
 import json
 import os
-import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-import schedules  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, processes, rpc, schedules
+from tests.system.lib.fixture import Fixture
 
 S = rpc.schedule_pb
 SECONDS = float(os.environ.get("CHRONOS_LOAD_S", "20"))
@@ -33,9 +26,9 @@ STEADY_EVERY_S = 5
 QUIET_P99_MS, BURST_P99_MS, STEADY_P99_MS = 20, 500, 250
 
 
-class World:
+class LoadedCluster(Fixture):
     def __init__(self):
-        self.cluster = Cluster(3, flags=("--worker.slots", "512"))
+        super().__init__(3, flags=("--worker.slots", "512"))
         self.calls = schedules.Calls(self.cluster)
         self.leader = self.cluster.leader()
 
@@ -51,11 +44,6 @@ class World:
 
     def rss_mib(self):
         return [processes.rss_kib(n.pid) / 1024 for n in self.cluster.nodes]
-
-
-def sleep(seconds):
-    until = time.monotonic() + seconds
-    checks.wait_for(lambda: time.monotonic() >= until, seconds + 1, 0.05)
 
 
 def goal(c, what, reached, detail):
@@ -83,7 +71,7 @@ def test_quiet(c, w):
     begun = w.term()
     names = [f"quiet-{i}" for i in range(QUIET)]
     w.calls.create([spec(n, "@every 1s", end_ms=int(time.time() + 12) * 1000) for n in names])
-    sleep(13)
+    time.sleep(13)
     late = show(w, "quiet")
     c.check("the histogram tells the causes apart", bool(late) and
             set(late) <= {"on time", "failover", "catch-up", "limit"}, late)
@@ -101,7 +89,7 @@ def test_burst(c, w):
     at = time.strftime("@at %Y-%m-%dT%H:%M:%SZ", time.gmtime(at_s))
     w.calls.create([spec(n, at) for n in names])
     c.require("they are created in time", time.time() < at_s - 1, time.time() - at_s)
-    sleep(at_s - time.time() + 1)
+    time.sleep(at_s - time.time() + 1)
     c.check("all fired", checks.wait_for(
         lambda: all(s.fired == 1 for s in w.calls.get(names).values()), 60, 0.5))
     ticks = w.calls.ticks(names)
@@ -125,9 +113,9 @@ def test_steady(c, w):
     w.calls.create([spec(n, f"@every {STEADY_EVERY_S}s", start_ms=start_s * 1000,
                          end_ms=end_s * 1000) for n in names])
     c.require("they are created in time", time.time() < start_s, time.time() - start_s)
-    sleep(start_s - time.time() + SECONDS / 3)
+    time.sleep(start_s - time.time() + SECONDS / 3)
     early = w.rss_mib()
-    sleep(end_s - time.time() + 1)
+    time.sleep(end_s - time.time() + 1)
     last = {n: range(start_s + -start_s % STEADY_EVERY_S, end_s, STEADY_EVERY_S)[-1] * 1000
             for n in names}
     c.check("all ticks are decided", checks.wait_for(lambda: all(
@@ -155,6 +143,6 @@ def test_steady(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = LoadedCluster()
     checks.run(*checks.bind(world, test_quiet, test_burst, test_steady),
                on_failure=world.cluster.print_logs)

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The schedule service, spoken to by a client that is not ours.
 
 Goal: every method of ScheduleService does what its .proto says, from any node; bad input is refused
@@ -11,18 +11,13 @@ import calendar
 import os
 import pathlib
 import shutil
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import cluster  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, cluster, rpc
+from tests.system.lib.cluster import Cluster
 
 S = rpc.schedule_pb
 YEARLY = "0 0 1 1 *"  # does not come to pass while the test runs, most of the time

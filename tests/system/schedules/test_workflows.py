@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Workflows run their steps as one run, which can be read, explained, cancelled and rerun.
 
 Goal: the API's side of workflows on real nodes: definitions, dependency rules, parameters, reruns,
@@ -8,19 +8,14 @@ fail without marker files that the test creates.
 """
 import email
 import json
-import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
-from receiver import MailServer, Receiver  # noqa: E402
-from rpc import CANCELLED, COMPLETED, FAILED, PENDING, RUNNING  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.receiver import MailServer, Receiver
+from tests.system.lib.rpc import CANCELLED, COMPLETED, FAILED, PENDING, RUNNING
 
 J, S = rpc.job_pb, rpc.schedule_pb
 ALL_DONE, ANY_FAILED = J.DEPENDENCY_RULE_ALL_DONE, J.DEPENDENCY_RULE_ANY_FAILED
@@ -61,27 +56,14 @@ def named(run, name):
     return next(s for s in run.steps if s.name == name)
 
 
-class World:
+class Workflows(Fixture):
     def __init__(self):
         self.receiver, self.mails = Receiver(), MailServer()
-        self.cluster = Cluster(3, flags=["--notify.allow_addresses", "127.0.0.1", "--notify.smtp", self.mails.url,
-                                         "--notify.mail_from", "chronos@example.com"])
-        self.dir = pathlib.Path(self.cluster.directory)
-
-    @property
-    def client(self):
-        return self.cluster.nodes[0].client
+        super().__init__(3, flags=["--notify.allow_addresses", "127.0.0.1", "--notify.smtp", self.mails.url,
+                                   "--notify.mail_from", "chronos@example.com"])
 
     def __call__(self, method, /, **fields):
         return call(self.client, method, **fields)
-
-    def cli(self, *args, **options):
-        code, out, err = self.cluster.cli(*args,
-                                          env={"CHRONOS_TOKEN": self.cluster.token} if self.cluster.token else {},
-                                          **options)
-        if code != 0:
-            raise checks.Abort(f"{args}: {code} {out} {err}")
-        return out
 
     def job(self, line="true", **fields):
         """Returns a job that logs its step's name before it runs @line."""
@@ -601,7 +583,7 @@ def check_retry_after_move(c, w, token):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = Workflows()
     checks.run(*checks.bind(world, test_bad_definitions, test_definition, test_bad_requests, test_nightly, test_rules,
                             test_waiting, test_cancel, test_cleanup, test_queues_of_steps, test_list, test_overlap,
                             test_parameters, test_rerun_definitions, test_large, test_failover, test_retention,

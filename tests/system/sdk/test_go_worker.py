@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The Go worker in examples/tasks/go builds from the generated gRPC code, runs tasks, and leaves on SIGTERM.
 
 It is built with Debian's Go packages, and runs against a real node that requires a token.
@@ -8,14 +8,9 @@ import os
 import pathlib
 import shutil
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import ROOT, Cluster, silent_address, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import ROOT, Cluster, silent_address, temporary_directory
 
 GOPATH = pathlib.Path("/usr/share/gocode")
 # The second path exists from version 1.4 on. With version 1.3, gRPC cannot decode the generated messages.

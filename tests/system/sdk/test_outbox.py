@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """examples/tasks/outbox.py submits a job exactly if its transaction commits, also if the relay crashes.
 
 The test runs a PostgreSQL server on a socket in its own directory, and a Chronos node.
@@ -6,16 +6,12 @@ The test runs a PostgreSQL server on a socket in its own directory, and a Chrono
 import glob
 import importlib.util
 import os
-import pathlib
 import signal
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from checks import wait_for  # noqa: E402
-from cluster import ROOT, Cluster, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.checks import wait_for
+from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
 
 SERVERS = [path for root in ("/usr/local/lib/chronos-test-postgresql", "")
            for path in glob.glob(f"{root}/usr/lib/postgresql/*/bin/postgres")]

@@ -1,12 +1,9 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The Python SDK passes the conformance suite with async handlers and the asyncio client."""
-import pathlib
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import conformance  # noqa: E402
-from cluster import ROOT  # noqa: E402
+from tests.system.lib import conformance
+from tests.system.lib.cluster import ROOT
 
 conformance.main([sys.executable, str(ROOT / "tests/system/sdk/fixture.py")],
                  env={"PYTHONPATH": str(ROOT / "sdk/python"), "FIXTURE_ASYNC": "1"})

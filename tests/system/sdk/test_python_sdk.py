@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The Python SDK's wheel, its documentation, and the behavior that the conformance suite does not cover.
 
 The test builds the wheel offline and installs it in a virtual environment outside the checkout. Workers
@@ -15,14 +15,10 @@ import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import manual  # noqa: E402
-import processes  # noqa: E402
-from checks import wait_for  # noqa: E402
-from cluster import ROOT, Cluster, cli, silent_address, temporary_directory  # noqa: E402
-from receiver import Receiver  # noqa: E402
+from tests.system.lib import checks, manual, processes
+from tests.system.lib.checks import wait_for
+from tests.system.lib.cluster import ROOT, Cluster, cli, silent_address, temporary_directory
+from tests.system.lib.receiver import Receiver
 
 sys.path.insert(0, str(ROOT / "sdk/python"))
 
@@ -35,7 +31,7 @@ TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 WAIT_S = 120
 
 
-class World:
+class PythonProject:
     def __init__(self):
         self.cluster = Cluster(1, flags=("--worker.heartbeat_interval", "250ms", "--worker.http_allow", "127.0.0.1"))
         self.directory = pathlib.Path(temporary_directory())
@@ -308,7 +304,7 @@ def test_proxy_responses(c):
             "proxy/path: status 200 is not from the Chronos API: <a> <b>")
 
 
-world = World()
+world = PythonProject()
 checks.run(*checks.bind(world, test_wheel, test_manual, test_example, test_processes, test_awkward_values,
                         test_worker_errors, test_client, test_mistakes, test_two_tokens), test_proxy_responses,
            on_failure=lambda: world.log.exists() and print(world.log.read_text(errors="replace")[-3000:]))

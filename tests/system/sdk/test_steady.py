@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The guarantees hold under a lasting SDK load, while the bounded tables are full.
 
 This is the short version of `make bench ARGS=steady`, with small limits and without its measurements. The load program
@@ -6,17 +6,11 @@ also checks that a user's idempotency key outlives the load.
 """
 import json
 import os
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import grpc  # noqa: E402
-import node_sdk  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import ROOT, Cluster  # noqa: E402
+from tests.system.lib import checks
+import grpc
+from tests.system.lib import node_sdk, processes, rpc
+from tests.system.lib.cluster import ROOT, Cluster
 
 KEYS = JOBS = 1000
 PERIODS, PERIOD_S = 2, 2

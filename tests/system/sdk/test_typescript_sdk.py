@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The TypeScript SDK works when it is installed from its tarball outside the checkout.
 
 The test runs the cases in typescript/cases.mjs, the example worker and the package's README against a real node. It
@@ -6,18 +6,11 @@ also compiles the code of the guide in strict mode, and runs it.
 """
 import json
 import os
-import pathlib
 import re
 import shutil
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import manual  # noqa: E402
-import node_sdk  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, ROOT, Cluster  # noqa: E402
+from tests.system.lib import checks, manual, node_sdk, processes
+from tests.system.lib.cluster import BIN, ROOT, Cluster
 
 PAGES = ("docs/guide/typescript.md", "docs/guide/migrating-from-celery-or-bullmq.md")
 # This CommonJS file compiles only if inputs, results and options are typed.
@@ -38,7 +31,7 @@ export const text: Promise<string> = length.submit('a').then((job) => job.result
 """
 
 
-class World:
+class NodeProject:
     def __init__(self):
         self.project = node_sdk.install()
         self.cluster = Cluster(1, flags=("--worker.heartbeat_interval", "250ms", "--worker.http_allow", "127.0.0.1"))
@@ -105,4 +98,4 @@ def test_guide(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_cases, test_example, test_readme, test_guide))
+    checks.run(*checks.bind(NodeProject(), test_cases, test_example, test_readme, test_guide))

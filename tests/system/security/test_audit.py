@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The audit trail says who changed what, and says it once.
 
 Goal: changes that were made through any node, before and after the leader's death, are told by every node
@@ -11,15 +11,14 @@ import pathlib
 import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from tests.system.lib import checks
+from tests.system.lib.cluster import Cluster, cli
+from tests.system.lib.fixture import Fixture
 
-import checks  # noqa: E402
-from cluster import Cluster, cli  # noqa: E402
 
-
-class World:
+class Audit(Fixture):
     def __init__(self):
-        self.cluster = Cluster(3, workers=False)
+        super().__init__(3, workers=False)
         self.expected = []  # call, kind, object, detail, whether it was refused
 
     def change(self, c, node, words, row, code=0):
@@ -167,6 +166,6 @@ def test_closed(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = Audit()
     checks.run(*checks.bind(world, test_every_node, test_choices, test_names, test_restored,
                             test_closed))

@@ -1,20 +1,17 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Nobody gets in with a bad certificate, at the port for clients or at the one for nodes.
 
 Goal: each kind of bad certificate is refused at both ports, and the log names the reason; the good
 one gets in before and after. Method: one node with tls.peers=required, a handshake for each kind.
 """
-import pathlib
 import socket
 import ssl
 import sys
 import warnings
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-from certificates import authority, certificate, damage, path  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.certificates import authority, certificate, damage, path
+from tests.system.lib.cluster import Cluster
 
 # What there is, how it is made, what the log says of it.
 KINDS = (

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A CA and tokens from files, and settings from environment variables.
 
 Goal: `chronos credentials` never replaces a file, a CA made by openssl works, and an unusable file or
@@ -6,13 +6,9 @@ variable stops the node with a message that names it. Method: real processes on 
 """
 import pathlib
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, cli, free_base_port, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN, cli, free_base_port, temporary_directory
 
 USAGE, REFUSED = 2, 78
 TOP = pathlib.Path(temporary_directory())

@@ -1,19 +1,14 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Values that were masked for a viewer never replace the real values.
 
 Method: a viewer reads schedules in every format, and an admin writes the result back.
 """
 import json
-import pathlib
-import sys
 
 import grpc
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.fixture import Fixture
 
 # Both entries use one assignment in the viewer's crontab, although their real values differ.
 CRONTAB = b"""DB=first
@@ -28,9 +23,9 @@ IMPORT = ("schedule", "import", "-", "--user", "ann", "--without-users", "--anyw
 APPLY = ("schedule", "apply", "--prune", "-f", "-")
 
 
-class World:
+class MaskedValues(Fixture):
     def __init__(self):
-        self.cluster = Cluster(1, workers=False)
+        super().__init__(1, workers=False)
         address = self.cluster.addresses
         self.admin_token = self.cluster.cli("cluster", "close")[1].strip()
         self.viewer_token = self.cli("token", "create", "v", "--role", "viewer")[1].strip()
@@ -117,4 +112,4 @@ def test_headers(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_files, test_update, test_api, test_headers))
+    checks.run(*checks.bind(MaskedValues(), test_files, test_update, test_api, test_headers))

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """From nothing to a safe cluster: certificates that it makes itself, machines that join by a token.
 
 Goal: the commands of the manual, as written, make three nodes and a worker on hosts of their
@@ -12,21 +12,15 @@ import os
 import pathlib
 import shlex
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import hosts  # noqa: E402
+from tests.system.lib import hosts
 
 hosts.own_namespace()
 
 import grpc  # noqa: E402
 
-import checks  # noqa: E402
-import clocks  # noqa: E402
-import manual  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, temporary_directory  # noqa: E402
+from tests.system.lib import checks, clocks, manual, processes  # noqa: E402
+from tests.system.lib.cluster import BIN, temporary_directory  # noqa: E402
 
 DAY = 86400
 REFUSED = 78
@@ -35,7 +29,7 @@ WORKER = 4  # its host
 STRANGER = 5
 
 
-class World:
+class PkiHosts:
     """Hosts on which commands are typed in /var/lib/chronos, which is empty at first."""
 
     def __init__(self):
@@ -312,7 +306,7 @@ def test_removed(c, w):
 
 
 if __name__ == "__main__":
-    WORLD = World()
+    WORLD = PkiHosts()
     checks.run(*checks.bind(WORLD, test_written, test_strangers, test_bad_tokens, test_guessing,
                             test_interrupted, test_login, test_keys_stay, test_restored,
                             test_renewal, test_long_away, test_removed, test_formed_ahead))

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The key file protects secrets and notifiers, keys can be rotated, and backups restore as documented.
 
 Method: real nodes follow the procedures in docs/guide/secrets.md. A job and a receiver on loopback verify the values
@@ -12,13 +12,11 @@ import os
 import pathlib
 import random
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-from cluster import Cluster, cli, temporary_directory  # noqa: E402
-from receiver import Receiver  # noqa: E402
+from tests.system.lib import checks
+from tests.system.lib.cluster import Cluster, cli, temporary_directory
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.receiver import Receiver
 
 VALUE = "canary-of-the-secret"
 PATH = "/canary-of-the-url"
@@ -27,11 +25,11 @@ RNG = random.Random(checks.SEED)
 FIRST, SECOND, OTHER = (base64.b64encode(RNG.randbytes(32)).decode() for _ in range(3))
 
 
-class World:
+class SecretKeys(Fixture):
     def __init__(self):
         self.directory = temporary_directory()
         self.receiver = Receiver()
-        self.cluster = Cluster(3, flags=FLAGS)
+        super().__init__(3, flags=FLAGS)
         self.signing = ""
 
     def key_file(self, name, *keys):
@@ -64,15 +62,8 @@ class World:
         return cluster
 
 
-def must(cluster, *args, **options):
-    code, out, err = cluster.cli(*args, **options)
-    if code != 0:
-        raise checks.Abort(f"{args}: {code} {out} {err}")
-    return out
-
-
 def listing(cluster):
-    return json.loads(must(cluster, "secret", "list", "-o", "json"))
+    return json.loads(cluster.must("secret", "list", "-o", "json"))
 
 
 def data_key(cluster):
@@ -111,15 +102,15 @@ def test_invalid_files(c, w):
 
 
 def test_without_key_file(c, w):
-    must(w.cluster, "secret", "set", "db", stdin=VALUE.encode())
+    w.cluster.must("secret", "set", "db", stdin=VALUE.encode())
     for i in range(6):  # more than the leader reseals with one command
-        must(w.cluster, "secret", "set", f"big{i}", stdin=b"x" * 65536)
-    w.signing = json.loads(must(w.cluster, "notify", "create", "ops", "--webhook", w.receiver.url + PATH,
+        w.cluster.must("secret", "set", f"big{i}", stdin=b"x" * 65536)
+    w.signing = json.loads(w.cluster.must("notify", "create", "ops", "--webhook", w.receiver.url + PATH,
                                 "-o", "json"))["secret"]
-    must(w.cluster, "notify", "rotate-secret", "ops")  # the first secret must survive as the old one
-    must(w.cluster, "notify", "rule", "--when", "none")
+    w.cluster.must("notify", "rotate-secret", "ops")  # the first secret must survive as the old one
+    w.cluster.must("notify", "rule", "--when", "none")
     c.check("the list warns", "No key file protects" in w.cluster.cli("secret", "list")[2])
-    must(w.cluster, "backup", "create", f"{w.directory}/plain")
+    w.cluster.must("backup", "create", f"{w.directory}/plain")
     restored = w.restore(c, "plain", [])
     c.equal("the backup alone restores the secret and the notifier",
             (problem(restored), w.delivers(restored)), ("", True))
@@ -133,7 +124,7 @@ def test_adding_key_file(c, w):
         restart(c, w.cluster, node, flags)
     c.check("an alarm asks for the rotation",
             checks.wait_for(lambda: any("rotate-key" in a for a in key_alarms(w.cluster)), 10), key_alarms(w.cluster))
-    must(w.cluster, "cluster", "transfer-leader", "--to", "1")
+    w.cluster.must("cluster", "transfer-leader", "--to", "1")
     before = listing(w.cluster)
     c.equal("the rotation succeeds", cli("secret", "rotate-key", address=one.address)[0], 0)
     after = listing(w.cluster)
@@ -158,17 +149,17 @@ def test_adding_key_file(c, w):
 def test_changing_key_file(c, w):
     old = data_key(w.cluster)["key_file_fingerprint"]
     w.key_file("keys", SECOND, FIRST)
-    must(w.cluster, "secret", "rotate-key")
+    w.cluster.must("secret", "rotate-key")
     w.key_file("keys", SECOND)
     c.check("the new key is used without a restart", data_key(w.cluster)["key_file_fingerprint"] != old)
     c.equal("the old key is not needed",
             ([problem(w.cluster, n.worker_id) for n in w.cluster.nodes], w.delivers(w.cluster)),
             ([""] * 3, True))
-    entries = map(json.loads, must(w.cluster, "audit", "-o", "json").splitlines())
+    entries = map(json.loads, w.cluster.must("audit", "-o", "json").splitlines())
     c.equal("rotations are audited",
             [e["detail"] for e in entries if e["method"] == "RotateSecretKey"], ["with key file"] * 2)
     c.check("all nodes agree", *w.cluster.digests_equal())
-    must(w.cluster, "backup", "create", f"{w.directory}/protected")
+    w.cluster.must("backup", "create", f"{w.directory}/protected")
     data = pathlib.Path(w.directory, "protected").read_bytes()
     c.equal("the backup contains no value and no key",
             [x for x in (VALUE.encode(), PATH.encode(), w.signing.encode(), SECOND.encode(), base64.b64decode(SECOND))
@@ -179,7 +170,7 @@ def test_changing_key_file(c, w):
 def test_restore_with_key_file(c, w):
     restored = w.restore(c, "protected", w.key_file("restored", SECOND))
     c.equal("everything works", (problem(restored), w.delivers(restored)), ("", True))
-    must(restored, "secret", "rotate-key", "--without-key-file")
+    restored.must("secret", "rotate-key", "--without-key-file")
     os.remove(f"{w.directory}/restored")
     c.equal("the protection can be removed", (problem(restored), w.delivers(restored)), ("", True))
     restored.nodes[0].lose_host()
@@ -201,11 +192,11 @@ def test_lost_key(c, w):
     c.check("another key does not help", "not in this node's secrets.key_file" in problem(restored))
     code, _, err = restored.cli("secret", "rotate-key")
     c.check("the rotation reports the old values", code == 1 and "set the secrets again" in err, err)
-    must(restored, "secret", "set", "db", stdin=VALUE.encode())
+    restored.must("secret", "set", "db", stdin=VALUE.encode())
     for i in range(6):
-        must(restored, "secret", "delete", f"big{i}")
+        restored.must("secret", "delete", f"big{i}")
     c.equal("the notifier still holds the old key", len(listing(restored)["keys"]), 2)
-    must(restored, "notify", "delete", "ops")
+    restored.must("notify", "delete", "ops")
     c.equal("the secret works again", problem(restored), "")
     c.check("the old key and the alarm disappear",
             checks.wait_for(lambda: len(listing(restored)["keys"]) == 1 and not key_alarms(restored), 10))
@@ -213,7 +204,7 @@ def test_lost_key(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = SecretKeys()
     checks.run(*checks.bind(world, test_invalid_files, test_without_key_file, test_adding_key_file,
                             test_changing_key_file, test_restore_with_key_file, test_restore_without_key_file,
                             test_lost_key),

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Secrets reach their jobs and nothing else.
 
 Method: three real nodes and a receiver on loopback. All values contain a canary, and one part searches for it in
@@ -14,17 +14,14 @@ import pty
 import select
 import signal
 import subprocess
-import sys
 import threading
 import urllib.error
 import urllib.request
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-from cluster import BIN, Cluster  # noqa: E402
-from receiver import Receiver  # noqa: E402
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.receiver import Receiver
 
 CANARY = "c4n4ry" + str(os.getpid())  # differs between runs, because the test searches all processes
 PASSWORD = f"pw-{CANARY} $x'\"".encode()
@@ -38,11 +35,11 @@ def digest(value):
     return hashlib.sha256(value).hexdigest()
 
 
-class World:
+class Secrets(Fixture):
     def __init__(self):
         self.receiver = Receiver()
-        self.cluster = Cluster(3, flags=["--notify.allow_addresses", "127.0.0.1", "--log.level", "debug",
-                                         "--worker.http_allow", "127.0.0.1"])
+        super().__init__(3, flags=["--notify.allow_addresses", "127.0.0.1", "--log.level", "debug",
+                                   "--worker.http_allow", "127.0.0.1"])
         self.token = ""
         self.printed = ""  # the output of all commands
 
@@ -444,7 +441,7 @@ def test_canary(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = Secrets()
     checks.run(*checks.bind(world, test_delivery, test_masking, test_http_jobs, test_changes, test_schedules,
                             test_bad_input, test_prompt, test_interruptions, test_failover, test_scopes, test_canary),
                on_failure=world.cluster.print_logs)

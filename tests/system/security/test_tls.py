@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """TLS at the client port: gRPC, HTTP, the command line and workers through it, and who is refused.
 
 Goal: with tls.* everything works as without, strangers are refused with a reason in the log, and new
@@ -17,15 +17,11 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from certificates import authority, certificate, path, read  # noqa: E402
-from cluster import BIN, Cluster, cli, free_base_port  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.certificates import authority, certificate, path, read
+from tests.system.lib.cluster import BIN, Cluster, cli, free_base_port
 
 USER = 65534
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Nobody gets into a closed cluster without a token, and its work goes on.
 
 Goal: a cluster that is formed closed refuses every call without a token from the first moment, on
@@ -15,19 +15,14 @@ import os
 import pathlib
 import signal
 import stat
-import sys
 import time
 import urllib.error
 import urllib.request
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import BIN, Cluster, cli, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import BIN, Cluster, cli, temporary_directory
 
 DENIED = grpc.StatusCode.UNAUTHENTICATED
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """A backup is whole or it is refused, and what is restored from it is what was there.
 
 Goal: a backup from any node of a loaded cluster verifies; a flipped byte anywhere and a missing end
@@ -13,15 +13,11 @@ import random
 import re
 import signal
 import stat
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, cli  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster, cli
 
 SEED = checks.SEED
 

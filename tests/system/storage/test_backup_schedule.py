@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The cluster writes its backups by itself, and says so when it cannot.
 
 Goal: one backup an interval, whoever leads, verified and rotated, in a folder of each node and in one
@@ -10,28 +10,25 @@ hours pass in a moment.
 import json
 import os
 import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import mounts  # noqa: E402
+from tests.system.lib import mounts
 
 mounts.own_namespace()
 
-import checks  # noqa: E402
-import clocks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, cli  # noqa: E402
+from tests.system.lib import checks, clocks, rpc  # noqa: E402
+from tests.system.lib.cluster import Cluster, cli  # noqa: E402
+from tests.system.lib.fixture import Fixture  # noqa: E402
 
 HOUR = 3600
 SOON = 40  # two backups are at least 10 s apart
 
 
-class World:
+class Backups(Fixture):
     def __init__(self, shared):
-        self.cluster = w = Cluster(3, flags=("--backup.schedule", "@every 6h", "--backup.keep", "2"),
-                                   start=False, workers=False)
+        super().__init__(3, flags=("--backup.schedule", "@every 6h", "--backup.keep", "2"),
+                             start=False, workers=False)
+        w = self.cluster
         self.clock = clocks.Clock(w.directory)
         self.hours = 0
         os.environ.update(self.clock.environment)
@@ -201,7 +198,7 @@ def test_refused(c):
 
 
 def run_world(c, shared):
-    w = World(shared)
+    w = Backups(shared)
     try:
         test_first(c, w)
         test_clock(c, w)

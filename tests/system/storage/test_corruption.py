@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Damaged files of a stopped node.
 
 Goal: damage to acknowledged data is never cut off or ignored: the node refuses to start with exit
@@ -12,26 +12,21 @@ import re
 import shutil
 import signal
 import struct
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.fixture import Fixture
 
 REFUSED = 78  # EX_CONFIG of sysexits.h: starting again will not help
 META_SLOT = 4096
 SEED = checks.SEED
 
 
-class World:
+class StoppedFollower(Fixture):
     """Three nodes with some log; one follower's files are kept as they were when it was stopped.
     @behind: it was away, and has been sent that log in one piece just before it was stopped."""
 
     def __init__(self, number, behind=False):
-        self.cluster = Cluster(3, workers=False)
+        super().__init__(3, workers=False)
         self.ids = []
         # Any node but the leader, so that stopping it is no election.
         self.leader = self.cluster.leader()
@@ -111,13 +106,13 @@ def check_refused(c, what, code, log, name):
 
 
 def test_middle_of_log(c):
-    refuse_damage(c, World(signal.SIGTERM))
+    refuse_damage(c, StoppedFollower(signal.SIGTERM))
 
 
 def test_one_batch(c):
     """The same when all came in one batch, to which no later record bears witness: an orderly stop
     leaves one that does."""
-    refuse_damage(c, World(signal.SIGTERM, behind=True))
+    refuse_damage(c, StoppedFollower(signal.SIGTERM, behind=True))
 
 
 def refuse_damage(c, w):
@@ -166,7 +161,7 @@ def check_accepted(c, w, what):
 
 def test_torn_tail(c):
     """What a power cut leaves behind the last acknowledged record."""
-    w = World(signal.SIGKILL)
+    w = StoppedFollower(signal.SIGKILL)
     rng = random.Random(SEED + 1)
     segment = w.segments()[-1]
     used = used_bytes(segment)
@@ -205,7 +200,7 @@ def place(w):
 def test_newest_segment(c):
     """The newest segment gone, or as it was some seconds before: nothing in the log itself says so,
     and the state of this node is older. It must not come back without what it acknowledged."""
-    w = World(signal.SIGKILL)
+    w = StoppedFollower(signal.SIGKILL)
     c.require("the node starts", w.start_works())
     w.submit(30)
     name = w.segments()[-1].name
@@ -229,7 +224,7 @@ def test_newest_segment(c):
 
 
 def test_meta(c):
-    w = World(signal.SIGTERM)
+    w = StoppedFollower(signal.SIGTERM)
     meta = w.path("meta")
     c.require("meta has two slots", meta.stat().st_size == 2 * META_SLOT, meta.stat().st_size)
     generations = [struct.unpack_from("<Q", meta.read_bytes(), s * META_SLOT + 16)[0]
@@ -270,7 +265,7 @@ def test_meta(c):
 
 def test_foreign(c):
     """Another node's directory, and another cluster's."""
-    w = World(signal.SIGTERM)
+    w = StoppedFollower(signal.SIGTERM)
     other = next(n for n in w.cluster.nodes if n is not w.node and n is not w.leader)
     argv = w.node.argv()
     argv[argv.index("--node.data_dir") + 1] = w.saved
@@ -285,7 +280,7 @@ def test_foreign(c):
             err[-400:])
     # The log of another cluster beside this one's vote: the files say whose they are. (A whole
     # directory of another cluster is a node of that one: its peers here refuse it, test_bootstrap.)
-    elsewhere = World(signal.SIGTERM)
+    elsewhere = StoppedFollower(signal.SIGTERM)
     for segment in w.segments():
         segment.unlink()
     for segment in elsewhere.segments():

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Disks that fill up.
 
 Goal: one node with a full disk fails nobody's submit: it does not lead, and passes jobs on; when all
@@ -13,22 +13,18 @@ import os
 import pathlib
 import random
 import subprocess
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import mounts  # noqa: E402
+from tests.system.lib import mounts
 
 mounts.own_namespace()
 
 import grpc  # noqa: E402
 
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, processes, rpc  # noqa: E402
+from tests.system.lib.cluster import Cluster  # noqa: E402
+from tests.system.lib.fixture import Fixture  # noqa: E402
 
 DISK_MIB = 64
 RESERVE_MIB = 8
@@ -42,11 +38,11 @@ SNAPSHOTS = ["--cluster.raft.snapshot_interval", "1s", "--cluster.raft.snapshot_
 SEED = checks.SEED
 
 
-class World:
+class SmallDisks(Fixture):
     """A cluster on small disks, a load, and a service manager."""
 
     def __init__(self, flags):
-        self.cluster = Cluster(3, flags=COMMON + flags, start=False)
+        super().__init__(3, flags=COMMON + flags, start=False)
         for n in self.cluster.nodes:
             mounts.tmpfs(n.data_dir, DISK_MIB)
         self.cluster.start()
@@ -230,7 +226,7 @@ def one_case(c, w, mode, who, leave_mib):
 
 
 def run_world(c, mode, flags):
-    w = World(flags)
+    w = SmallDisks(flags)
     cluster = w.cluster
     try:
         c.require(f"{mode}: under load", checks.wait_for(lambda: len(w.acknowledged) > 50, 10))
@@ -303,7 +299,7 @@ def test_no_room_for_a_snapshot(c):
 
 def test_no_room_for_the_log(c):
     """The others go on for so long that a full follower cannot even write the log any more."""
-    w = World(SNAPSHOTS)
+    w = SmallDisks(SNAPSHOTS)
     cluster = w.cluster
     try:
         leader = cluster.leader()

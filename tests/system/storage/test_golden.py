@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """What a release left on disk is opened by this program, and holds what it held.
 
 Goal: data directories and a backup of each release - one stopped in order, one killed while it worked
@@ -13,16 +13,10 @@ import lzma
 import os
 import pathlib
 import signal
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import clocks  # noqa: E402
-import golden  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, cli, temporary_directory  # noqa: E402
+from tests.system.lib import checks, clocks, golden, rpc
+from tests.system.lib.cluster import Cluster, cli, temporary_directory
 
 GOLDEN = pathlib.Path(__file__).resolve().parents[2] / "golden/node"
 # The lease keeps the golden worker from being declared lost, which would change its record.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """`chronos inspect` shows what is there and leaves it so.
 
 Goal: meta, log and state of a stopped node are shown and agree with what the node said while it ran;
@@ -10,13 +10,9 @@ import os
 import pathlib
 import shutil
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, cli, temporary_directory  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster, cli, temporary_directory
 
 
 def look(what, directory, *more):

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The power of a whole cluster is cut, again and again.
 
 Goal: whatever instant it is, the three disks as they were then hold every job acknowledged before,
@@ -11,22 +11,18 @@ import os
 import pathlib
 import random
 import signal
-import sys
 import threading
 import time
 import types
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import mounts  # noqa: E402
+from tests.system.lib import mounts
 
 mounts.own_namespace()
 
 import grpc  # noqa: E402
 
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, temporary_directory  # noqa: E402
+from tests.system.lib import checks, rpc  # noqa: E402
+from tests.system.lib.cluster import Cluster, temporary_directory  # noqa: E402
 
 CUTS = 8
 FLAGS = ["--wal.segment_bytes", "1MiB", "--cluster.raft.snapshot_interval", "1s",

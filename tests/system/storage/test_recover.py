@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The last resort: a new cluster from one node of a lost one.
 
 Goal: with two of three disks gone for good, the third becomes a cluster of its own with everything
@@ -9,13 +9,9 @@ import os
 import pathlib
 import shutil
 import signal
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, cli  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster, cli
 
 
 def tree(directory):

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Damage in the files of nodes that run.
 
 Goal: a byte that changed in a log segment or in the state store of a running node is found within a
@@ -13,15 +13,11 @@ import random
 import shutil
 import signal
 import struct
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 
 FLAGS = ["--wal.segment_bytes", "1MiB", "--cluster.raft.snapshot_interval", "1s",
          "--cluster.raft.snapshot_threshold", "16"]

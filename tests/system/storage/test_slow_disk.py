@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """Disks that neither work nor fail.
 
 Goal: a leader whose own fdatasync hangs hands over within about a second, and jobs are acknowledged
@@ -10,18 +10,14 @@ import os
 import pathlib
 import statistics
 import subprocess
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import processes  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster, temporary_directory  # noqa: E402
+from tests.system.lib import checks, processes, rpc
+from tests.system.lib.cluster import temporary_directory
+from tests.system.lib.fixture import Fixture
 
 SHIM = r"""
 #define _GNU_SOURCE
@@ -69,10 +65,10 @@ def build_shim(directory):
     return library
 
 
-class World:
+class SlowDisks(Fixture):
     def __init__(self):
         self.directory = temporary_directory()
-        self.cluster = Cluster(3, start=False, workers=False)
+        super().__init__(3, start=False, workers=False)
         library = build_shim(self.directory)
         for n in self.cluster.nodes:
             self.set(n, 0)
@@ -129,8 +125,7 @@ class Load:
 
 def throughput(node, seconds=LOAD_S):
     load = Load(node)
-    stop = time.monotonic() + seconds
-    checks.wait_for(lambda: time.monotonic() >= stop, seconds + 1)
+    time.sleep(seconds)
     load.end()
     took = [end - begun for _, begun, end in load.acknowledged]
     return len(took) / seconds, statistics.median(took), load.errors
@@ -232,6 +227,6 @@ def test_slow_follower(c, w):
 
 
 if __name__ == "__main__":
-    world = World()
+    world = SlowDisks()
     checks.run(*checks.bind(world, test_the_shim_delays, test_hanging_leader, test_small_delays,
                             test_slow_follower))

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env tools/python
 """The log stays small, and a node behind it gets the state.
 
 Goal: under load the log on disk stays near its limit while everything acknowledged survives; a
@@ -6,20 +6,15 @@ follower that was away for longer than the log reaches is put right by a snapsho
 when it or the leader is killed in the middle; a whole cluster killed at once comes back.
 Method: snapshots every second, 1 MiB kept behind them, jobs of 20 kB; digests are compared.
 """
-import pathlib
 import random
 import signal
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import grpc
 
-import grpc  # noqa: E402
-
-import checks  # noqa: E402
-import rpc  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 
 FLAGS = ["--cluster.raft.snapshot_interval", "1s", "--cluster.raft.snapshot_threshold", "100",
          "--cluster.raft.log_bytes_kept", "1MiB", "--cluster.raft.log_bytes_max", "32MiB"]

@@ -1,0 +1,1 @@
+"""The tests. Scripts that import this package run under tools/python."""
