@@ -16,11 +16,11 @@
 #define FSM_KEYS_LEVEL 5        /* automatic keys have their own table (ADR-0076) */
 #define FSM_INPUTS_LEVEL 5      /* a large input has a record of its own */
 #define FSM_HTTP_LEVEL 5        /* HTTP jobs have unique ids and report their results (ADR-0085) */
-#define FSM_WORKFLOW_LEVEL 4 /* from this feature level on, schedules can have steps */
-#define FSM_TRACE_LEVEL 4 /* from this feature level on, jobs keep their trace context */
+#define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
+#define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 
-#define FSM_LOCAL_KEY 'l'       /* first byte of keys that stay on this node (LocalRecord) */
-#define FSM_ITEMS_MAX 1000      /* items in one command */
+#define FSM_LOCAL_KEY 'l'  /* first byte of keys that stay on this node (LocalRecord) */
+#define FSM_ITEMS_MAX 1000 /* items in one command */
 #define FSM_OUTPUT_TAIL_BYTES_MAX (64 * 1024)
 #define FSM_RESULT_BYTES_MAX (64 * 1024)
 #define FSM_PARAMS_BYTES_MAX (32UL * 1024) /* the encoded parameters of a run */

@@ -1,7 +1,7 @@
 /* The results and events of applying one log entry. */
 #pragma once
 
-#include "base/slice.h"
+#include "base/bytes.h"
 #include "chronos/internal/v1/command.pb-c.h"
 
 enum fsm_code {

@@ -1,7 +1,7 @@
 /* The nodes and the state of the cluster. Pointers are borrowed until the next apply. */
 #pragma once
 
-#include "base/slice.h"
+#include "base/bytes.h"
 
 struct fsm;
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "base/order.h"
-#include "base/slice.h"
+#include "base/bytes.h"
 #include "core/fsm/fsm_limits.h"
 
 struct fsm;

@@ -1,5 +1,5 @@
-/* PollTasks and ReportTasks. The protocol itself is in core/controllers/workers/polls.h. Thread: the
- * loop. */
+/* PollTasks and ReportTasks. The protocol itself is in core/controllers/workers/polls.h. Thread:
+ * the loop. */
 #include "server/api/api_impl.h"
 
 #include "core/controllers/workers/polls.h"
