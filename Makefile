@@ -10,7 +10,7 @@
 #   make deb        the Debian package: build/chronos_VERSION_ARCH.deb
 #
 # Editing and installing:
-#   make format     rewrites the C files with clang-format
+#   make format     rewrites the C files with clang-format and the dashboard with Prettier
 #   make docs       regenerates the generated pages in docs/reference
 #   make packages   installs all packages of packages.txt (ONLY=build: only that group)
 #   make install    honours DESTDIR and PREFIX
@@ -189,6 +189,7 @@ docs:
 
 format:
 	@tools/lint.sh format
+	@web/packages.sh all && npm --prefix web run --silent format
 
 lint:
 	@$(INSTALL) test lint

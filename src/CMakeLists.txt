@@ -65,8 +65,8 @@ set_source_files_properties(core/node/replica.c worker/worker_session.c cli/help
 # The dashboard is made by node, while the compiler works; without node or its packages its files are empty.
 set(dashboard ${CMAKE_BINARY_DIR}/dashboard)
 set(dashboard_files ${dashboard}/index.html.gz ${dashboard}/app.js.gz ${dashboard}/app.css.gz ${dashboard}/icon.svg.gz)
-file(GLOB dashboard_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/web/src/* ${CMAKE_SOURCE_DIR}/web/*.js
-  ${CMAKE_SOURCE_DIR}/web/*.sh ${CMAKE_SOURCE_DIR}/web/package-lock.json
+file(GLOB dashboard_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/web/src/*.* ${CMAKE_SOURCE_DIR}/web/src/*/*
+  ${CMAKE_SOURCE_DIR}/web/*.js ${CMAKE_SOURCE_DIR}/web/*.sh ${CMAKE_SOURCE_DIR}/web/package-lock.json
   ${CMAKE_SOURCE_DIR}/proto/chronos/v1/*.proto)
 add_custom_command(OUTPUT ${dashboard_files} COMMAND ${CMAKE_SOURCE_DIR}/web/build.sh ${dashboard}
   DEPENDS ${dashboard_sources} COMMENT "Making the dashboard" VERBATIM)

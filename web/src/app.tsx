@@ -1,21 +1,21 @@
 /* The frame around all pages, and which page an address is. */
 import { render } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
-import { ApiError, caller, learnCaller, logout, needsLogin } from './api';
-import { Banner } from './alarms';
-import { Cluster } from './cluster';
-import { EditSchedule, SubmitJob } from './editor';
-import { JobPage } from './job';
-import { Jobs } from './jobs';
-import { Login } from './login';
-import { route } from './route';
-import { RunPage } from './run';
-import { SchedulePage } from './schedule';
-import { Schedules } from './schedules';
-import { useStatusUpdates } from './status';
-import { Timeline } from './timeline';
-import { Empty, Heading, Notes, Questions, tell } from './ui';
-import { browserZone, keep, theme, zone } from './words';
+import { ApiError, caller, learnCaller, logout, needsLogin } from './api/api';
+import { Banner } from './diagnosis/alarms';
+import { Cluster } from './admin/cluster';
+import { EditSchedule, SubmitJob } from './editor/editor';
+import { JobPage } from './jobs/job';
+import { Jobs } from './jobs/jobs';
+import { Login } from './admin/login';
+import { route } from './ui/route';
+import { RunPage } from './workflows/run';
+import { SchedulePage } from './schedules/schedule';
+import { Schedules } from './schedules/schedules';
+import { useStatusUpdates } from './ui/status';
+import { Timeline } from './schedules/timeline';
+import { Empty, Heading, Notes, Questions, tell } from './ui/ui';
+import { browserZone, keep, theme, zone } from './ui/words';
 
 const pages: [string, string, string][] = [
   ['', 'Schedules', 'schedules'],

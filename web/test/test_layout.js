@@ -1,11 +1,11 @@
-/* Tests src/layout.ts on seeded random graphs and on extreme shapes, in both orientations.
+/* Tests src/workflows/layout.ts on seeded random graphs and on extreme shapes, in both orientations.
  *
  * Goal: boxes do not overlap, no edge passes through a box, and the edges are exactly the dependencies. */
 import assert from 'node:assert/strict';
 import { fileURLToPath } from 'node:url';
 import { buildSync } from 'esbuild';
 
-const bundle = buildSync({ entryPoints: [fileURLToPath(new URL('../src/layout.ts', import.meta.url))], format: 'esm', write: false });
+const bundle = buildSync({ entryPoints: [fileURLToPath(new URL('../src/workflows/layout.ts', import.meta.url))], format: 'esm', write: false });
 const { layOut, BOX_HEIGHT } = await import(`data:text/javascript,${encodeURIComponent(bundle.outputFiles[0].text)}`);
 const WIDTH = 160;
 

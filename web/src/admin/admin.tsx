@@ -1,0 +1,324 @@
+/* The administration pages: queues, notifiers, tokens and the audit trail. */
+import { useEffect, useState } from 'preact/hooks';
+import { methodLabels, notifierFields, queueFields, tokenFields } from '../../generated/forms';
+import { testNotifier } from '../ui/acts';
+import { call, caller, may, messageOf } from '../api/api';
+import { type Field, textsOf } from '../forms/fields';
+import { MessageDialog } from '../forms/form';
+import { Pager, periods, Select, usePages } from '../ui/list';
+import { useLoad } from '../api/load';
+import { changeQuery, param } from '../ui/route';
+import type { AuditEntry, Methods, Queue, Token } from '../api/types';
+import { Act, ask, Command, Dialog, Empty, Shown, State, Table, tell, Time } from '../ui/ui';
+import { elapsedText, now, plain, type Tone } from '../ui/words';
+
+const REFRESH_MS = 3000;
+const ROWS = 100;
+const AUDIT_ROWS = 500;
+
+const lower = (name: string): string => name.replace(/^(NOTIFIER_FORMAT|EXTRA_RIGHT|JOB_KIND|ROLE)_/, '').toLowerCase();
+
+function Secret({ title, secret, onClose }: { title: string; secret: string; onClose: () => void }) {
+  return (
+    <Dialog title={title} onClose={onClose}>
+      <p>Copy it now. It cannot be shown again.</p>
+      <Command text={secret} />
+      <div class="acts"><button type="button" onClick={onClose}>Close</button></div>
+    </Dialog>
+  );
+}
+
+/* ---- queues ------------------------------------------------------------------------------------- */
+
+function limitsOf({ settings: s }: Queue): string {
+  const limits = [
+    s.max_running > 0 && `${String(s.max_running)} running`,
+    s.max_running_per_key > 0 && `${String(s.max_running_per_key)} running per key`,
+    s.fair && 'round-robin by key',
+    s.rate && `${String(s.rate.starts)} starts per ${elapsedText(s.rate.period_ms)}`,
+    s.max_pending > 0 && `${String(s.max_pending)} pending`,
+    s.breaker && `breaker after ${String(s.breaker.failures)} failed`,
+  ];
+  return limits.filter(Boolean).join(', ') || 'none';
+}
+
+function Circuits({ queue: { circuits, open_circuits } }: { queue: Queue }) {
+  return (
+    <>
+      {circuits.map((c) => (
+        <div key={c.limit_key} class="quiet words">
+          {plain(c.limit_key) || 'Jobs without a key'}: open since <Time ms={c.opened_at_ms} />, {c.pending} waiting, <a href={`#/jobs/${c.last_job_id}`}>last failure</a>
+        </div>
+      ))}
+      {open_circuits > circuits.length && <div class="quiet">and {open_circuits - circuits.length} more</div>}
+    </>
+  );
+}
+
+const limitFields = queueFields.filter((f) => f.path[0] !== 'notify');
+const queueName: Field = { key: 'name', path: ['name'], kind: 'TEXT', help: 'The name of the queue.', limits: '', default: '', choices: {}, submitOnly: false, payload: '', notFor: [] };
+
+function QueueDialog({ queue, onClose }: { queue?: Queue; onClose: () => void }) {
+  const [initial] = useState(queue ? textsOf(limitFields, queue.settings) : {});
+  const save = async (message: object): Promise<void> => {
+    const { name = queue?.name, ...settings } = message as { name?: string };
+    const texts = textsOf(limitFields, settings);
+    // Sending only the changed fields preserves concurrent changes to the others. An empty list would replace all of them.
+    const fields = [...new Set(limitFields.filter((f) => texts[f.key] !== initial[f.key]).map((f) => f.path[0] ?? ''))];
+    if (fields.length > 0) await call('SetQueue', { name, settings, fields });
+    tell(fields.length > 0 ? `Queue ${name ?? ''} was saved.` : 'Nothing has changed.');
+  };
+  return <MessageDialog title={queue ? `Limits of ${queue.name}` : 'Set the limits of a queue'} label="Save" fields={queue ? limitFields : [queueName, ...limitFields]} initial={initial} save={save} onClose={onClose} />;
+}
+
+export function Queues() {
+  const pages = usePages();
+  const loaded = useLoad(pages.token, () => call('ListQueues', { page_size: ROWS, page_token: pages.token }), REFRESH_MS);
+  const [edited, edit] = useState<{ queue?: Queue }>();
+  // A suggestion to raise a limit links here with the name of the queue.
+  const requested = param('edit');
+  useEffect(() => {
+    if (!requested) return;
+    changeQuery({ edit: '' });
+    call('GetQueue', { name: requested }).then(edit, (e: unknown) => { tell(messageOf(e), { isError: true }); });
+  }, [requested]);
+  const toggle = async ({ name, paused, pending }: Queue): Promise<void> => {
+    if (!paused) await call('PauseQueue', { name, reason: 'paused from the dashboard' });
+    else if (pending === 0 || (await ask({ title: `Resume ${name}?`, text: `Its pending jobs (${String(pending)}) start as its limits allow.`, label: 'Resume' }))) await call('ResumeQueue', { name });
+    loaded.reload();
+  };
+  const jobs = (q: Queue, state: string, n: number) => <a href={`#/jobs?queue=${q.name}&state=JOB_STATE_${state}`} aria-label={`${String(n)} ${state.toLowerCase()} in ${q.name}`}>{n}</a>;
+  return (
+    <>
+      <Shown of={loaded}>
+        {({ queues, next_page_token }) => (
+          <>
+            {queues.length === 0 ? (
+              <Empty title="No queues to show">A queue is listed while it has settings or unfinished jobs.</Empty>
+            ) : (
+              <Table
+                title="Queues"
+                columns={['Queue', 'State', 'Running', 'Pending', 'Limits', '']}
+                rows={queues.map((q) => [
+                  q.name,
+                  q.name,
+                  <>
+                    <State state={q.paused ? ['paused', 'warn'] : q.open_circuits > 0 ? ['circuit open', 'warn'] : ['active', 'ok']} />
+                    {q.paused && <span class="quiet words">{plain(q.pause_reason)}</span>}
+                    <Circuits queue={q} />
+                  </>,
+                  jobs(q, 'RUNNING', q.running),
+                  jobs(q, 'PENDING', q.pending),
+                  limitsOf(q),
+                  may('SetQueue') && (
+                    <>
+                      <button type="button" aria-label={`Edit: ${q.name}`} onClick={() => { edit({ queue: q }); }}>Edit</button>
+                      <Act label={q.paused ? 'Resume' : 'Pause'} about={q.name} act={() => toggle(q)} />
+                      {!q.paused && q.open_circuits > 0 && <Act label="Close circuits" about={q.name} act={() => toggle({ ...q, paused: true })} />}
+                    </>
+                  ),
+                ])}
+              />
+            )}
+            <Pager pages={pages} next={next_page_token} />
+          </>
+        )}
+      </Shown>
+      {may('SetQueue') && <button type="button" class="main" onClick={() => { edit({}); }}>New queue</button>}
+      {edited && <QueueDialog queue={edited.queue} onClose={() => { edit(undefined); loaded.reload(); }} />}
+    </>
+  );
+}
+
+/* ---- notifiers ---------------------------------------------------------------------------------- */
+
+export function Notifiers() {
+  const loaded = useLoad('', () => call('ListNotifiers', {}), REFRESH_MS);
+  const [isAdding, setAdding] = useState(false);
+  const [secret, setSecret] = useState('');
+  const remove = async (name: string): Promise<void> => {
+    if (!(await ask({ title: `Delete notifier ${name}?`, text: 'Its undelivered notifications are discarded.', label: 'Delete notifier', isDanger: true }))) return;
+    await call('DeleteNotifier', { name });
+    loaded.reload();
+  };
+  return (
+    <>
+      <Shown of={loaded}>
+        {({ notifiers }) =>
+          notifiers.length === 0 ? (
+            <Empty title="No notifiers">Failures are not reported by email, Slack or webhook until a notifier exists.</Empty>
+          ) : (
+            <Table
+              title="Notifiers"
+              columns={['Notifier', 'State', 'Format', 'Address', 'Waiting', 'Delivered', 'Lost', 'Last delivery', '']}
+              rows={notifiers.map((n) => [
+                n.name,
+                n.name,
+                <>
+                  <State state={n.switched_off ? ['disabled', 'bad'] : n.error ? ['failing', 'bad'] : ['active', 'ok']} />
+                  {n.error && <p class="cause">{plain(n.error)}</p>}
+                </>,
+                lower(n.format),
+                n.address,
+                n.waiting,
+                n.delivered,
+                n.lost,
+                <Time ms={n.delivered_at_ms} />,
+                may('TestNotifier') && (
+                  <>
+                    <Act label="Test" about={n.name} act={() => testNotifier(n).finally(loaded.reload)} />
+                    <Act label="Delete" about={n.name} act={() => remove(n.name)} />
+                  </>
+                ),
+              ])}
+            />
+          )
+        }
+      </Shown>
+      {may('CreateNotifier') && <button type="button" class="main" onClick={() => { setAdding(true); }}>New notifier</button>}
+      {isAdding && (
+        <MessageDialog
+          title="New notifier"
+          label="Create"
+          fields={notifierFields}
+          initial={{ format: 'webhook' }}
+          save={async (request) => { setSecret((await call('CreateNotifier', request)).secret); }}
+          onClose={() => { setAdding(false); loaded.reload(); }}
+        />
+      )}
+      {secret && !isAdding && <Secret title="Signing secret of the webhook" secret={secret} onClose={() => { setSecret(''); }} />}
+    </>
+  );
+}
+
+/* ---- tokens ------------------------------------------------------------------------------------- */
+
+function tokenState(t: Token): [string, Tone] {
+  if (t.revoked_at_ms > 0) return ['revoked', 'off'];
+  return t.expires_at_ms > 0 && t.expires_at_ms <= now.value ? ['expired', 'off'] : ['valid', 'ok'];
+}
+
+export function Tokens() {
+  const loaded = useLoad('', () => call('ListTokens', {}), 0);
+  const [isAdding, setAdding] = useState(false);
+  const [secret, setSecret] = useState('');
+  const revoke = async (t: Token): Promise<void> => {
+    const text = t.id === caller.value?.token?.id ? 'This is your own token, so you will be logged out.' : 'Its users lose access at once. This cannot be undone.';
+    if (!(await ask({ title: `Revoke token ${t.name}?`, text, label: 'Revoke token', isDanger: true }))) return;
+    await call('RevokeToken', { token: t.id });
+    loaded.reload();
+  };
+  return (
+    <>
+      <Shown of={loaded}>
+        {({ tokens, closed }) => (
+          <>
+            {!closed && <p class="why warn">Authentication is off, so tokens are not checked. To turn it on, run: <Command text="chronos auth enable" /></p>}
+            {tokens.length > 0 && (
+              <Table
+                title="Tokens"
+                columns={['Token', 'State', 'Role', 'Scope', 'Created', 'Expires', '']}
+                rows={tokens.map((t) => [
+                  t.id,
+                  t.name,
+                  <State state={tokenState(t)} />,
+                  [t.role, ...t.rights].map(lower).join(' + '),
+                  [...t.queues.map((q) => `queue ${q}`), ...t.schedules.map((s) => `schedule ${s}`), ...t.kinds.map((k) => `${lower(k)} jobs`)].join(', ') || 'everything',
+                  <><Time ms={t.created_at_ms} />{t.created_by && ` by ${t.created_by}`}</>,
+                  t.expires_at_ms > 0 ? <Time ms={t.expires_at_ms} exact /> : 'never',
+                  tokenState(t)[1] === 'ok' && <Act label="Revoke" about={t.name} act={() => revoke(t)} />,
+                ])}
+              />
+            )}
+          </>
+        )}
+      </Shown>
+      {may('CreateToken') && <button type="button" class="main" onClick={() => { setAdding(true); }}>New token</button>}
+      {isAdding && (
+        <MessageDialog
+          title="New token"
+          label="Create"
+          fields={tokenFields}
+          initial={{ role: 'viewer' }}
+          save={async (request) => { setSecret((await call('CreateToken', request)).token); }}
+          onClose={() => { setAdding(false); loaded.reload(); }}
+        />
+      )}
+      {secret && !isAdding && <Secret title="The new token" secret={secret} onClose={() => { setSecret(''); }} />}
+    </>
+  );
+}
+
+/* ---- audit trail -------------------------------------------------------------------------------- */
+
+/* Returns the newest @rows matching entries, newest first. The API lists the oldest first, so all pages must be read. */
+export async function readAudit(filter: Methods['ListAudit'][0], rows: number, kind = ''): Promise<AuditEntry[]> {
+  let entries: AuditEntry[] = [];
+  let page_token = '';
+  do {
+    const page = await call('ListAudit', { ...filter, page_size: 1000, page_token });
+    entries = [...entries, ...page.entries.filter((e) => !kind || e.kind === kind)].slice(-rows);
+    page_token = page.next_page_token;
+  } while (page_token);
+  return entries.reverse();
+}
+
+/* Describes the method of an entry. The label of a method that turns something on or off replaces that detail. */
+function actionText({ method, detail }: AuditEntry): string {
+  const [label = method, whenOff = label] = methodLabels[method] ?? [];
+  if (detail === 'on' || detail === 'off') return detail === 'on' ? label : whenOff;
+  return detail ? `${label} (${detail})` : label;
+}
+
+export function AuditTable({ title, entries }: { title: string; entries: AuditEntry[] }) {
+  return (
+    <Table
+      title={title}
+      columns={['Time', 'Caller', 'Action', 'Object', 'Result']}
+      rows={entries.map((e) => [
+        String(e.index),
+        <Time ms={e.at_ms} exact />,
+        e.name ? `${e.name} (${e.address})` : e.address,
+        <span title={e.method}>{plain(actionText(e))}</span>,
+        `${e.kind} ${e.object}${e.more > 0 ? ` and ${String(e.more)} more` : ''}`,
+        e.refused ? <span class="wrong">rejected: {plain(e.refused)}</span> : 'done',
+      ])}
+    />
+  );
+}
+
+export function Audit() {
+  const [name, object, time] = [param('caller'), param('object'), param('time') || '7d'];
+  const period = periods[time];
+  const loaded = useLoad(JSON.stringify([name, object, time]), () => readAudit({ name, object, since_ms: period ? Date.now() - period : 0 }, AUDIT_ROWS), 0);
+  const input = (key: string, label: string) => (
+    <input key={param(key)} type="search" name={key} aria-label={label} placeholder={label} defaultValue={param(key)} />
+  );
+  return (
+    <>
+      <form
+        class="filter"
+        role="search"
+        onSubmit={(event) => {
+          event.preventDefault();
+          changeQuery(Object.fromEntries(new FormData(event.currentTarget)) as Record<string, string>);
+          loaded.reload();
+        }}
+      >
+        {input('caller', 'Caller')}
+        {input('object', 'Object name or id')}
+        <Select label="Time" value={time} options={[['1h', 'Last hour'], ['1d', 'Last 24 hours'], ['7d', 'Last 7 days'], ['all', 'Any time']]} set={(t) => { changeQuery({ time: t }); }} />
+        <button type="submit">Filter</button>
+      </form>
+      <Shown of={loaded}>
+        {(entries) =>
+          entries.length === 0 ? (
+            <Empty title="No changes match the filter">Submitted jobs are not part of the audit trail.</Empty>
+          ) : (
+            <AuditTable title={entries.length < AUDIT_ROWS ? 'Changes' : `The newest ${String(AUDIT_ROWS)} changes`} entries={entries} />
+          )
+        }
+      </Shown>
+    </>
+  );
+}

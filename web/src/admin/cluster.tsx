@@ -1,0 +1,172 @@
+/* Nodes, workers, queues, and what is wrong with them. */
+import { Audit, Notifiers, Queues, Tokens } from './admin';
+import { Alarms } from '../diagnosis/alarms';
+import { call, may } from '../api/api';
+import { useLoad } from '../api/load';
+import { Secrets } from './secrets';
+import { loadStatus } from '../ui/status';
+import { suggestion, Suggestions } from '../diagnosis/suggestions';
+import type { ActionKind, ClusterStatus, NodeStatus, WorkerStatus } from '../api/types';
+import { Act, ask, Command, Empty, Facts, Gauge, Heading, Shown, State, Table, tell, Time } from '../ui/ui';
+import { bytesText, elapsedText, plain, type Tone } from '../ui/words';
+
+const REFRESH_MS = 3000;
+
+function nodeState(n: NodeStatus): [string, Tone] {
+  if (!n.is_alive) return ['unreachable', 'bad'];
+  if (n.draining) return ['draining', 'warn'];
+  return n.role === 'leader' ? ['leader', 'ok'] : [n.role || 'unknown', 'ok'];
+}
+
+function Drain(props: { name: string; target: { node_id: number } | { worker_id: string }; isDraining: boolean; reload: () => void }) {
+  const { name, isDraining } = props;
+  const text = 'It receives no new jobs. Jobs that still run after the drain timeout are stopped and requeued.';
+  const act = async (): Promise<void> => {
+    if (!isDraining && !(await ask({ title: `Drain ${name}?`, text, label: 'Drain', isDanger: true }))) return;
+    await call('SetDrain', { ...props.target, on: !isDraining });
+    tell(`The drain of ${name} has ${isDraining ? 'ended' : 'started'}.`);
+    props.reload();
+  };
+  return may('SetDrain') ? <Act label={isDraining ? 'Undrain' : 'Drain'} about={name} act={act} /> : null;
+}
+
+/* A node does not report its host name, so the table shows those of the workers that are connected to it. */
+function Nodes({ s, reload }: { s: ClusterStatus; reload: () => void }) {
+  return (
+    <Table
+      title="Nodes"
+      columns={['Node', 'State', 'Worker hosts', 'Membership', 'Client address', 'Applied index', 'Disk free', 'Version', '']}
+      rows={s.nodes.map((n) => [
+        String(n.id),
+        String(n.id),
+        <State state={nodeState(n)} />,
+        [...new Set(s.workers.filter((w) => w.node_id === n.id && w.host).map((w) => w.host))].join(', ') || '-',
+        n.membership,
+        n.client_address || '-',
+        n.applied_index,
+        n.disk_free_bytes > 0 ? bytesText(n.disk_free_bytes) : '-',
+        n.version || '-',
+        <Drain name={`node ${String(n.id)}`} target={{ node_id: n.id }} isDraining={n.draining} reload={reload} />,
+      ])}
+    />
+  );
+}
+
+const workerTones: Record<string, Tone> = {
+  live: 'ok',
+  draining: 'warn',
+  held_off: 'bad',
+  unreachable: 'bad',
+  lost: 'bad',
+  awaited: 'quiet',
+};
+
+function WorkerRemedy({ worker: { id, state }, reload }: { worker: WorkerStatus; reload: () => void }) {
+  const kinds: Record<string, ActionKind | undefined> = { lost: 'ACTION_KIND_FORGET_WORKER', unreachable: 'ACTION_KIND_DECLARE_WORKER_LOST' };
+  const kind = kinds[state];
+  return kind ? <Suggestions actions={[suggestion(kind, { kind: 'worker', id })]} reload={reload} /> : null;
+}
+
+const NAMES_SHOWN = 10;
+
+function TaskLinks({ tasks }: { tasks: string[] }) {
+  const links = tasks.slice(0, NAMES_SHOWN).map((task, i) => <>{i > 0 && ', '}<a href={`#/jobs?task=${encodeURIComponent(task)}`}>{task}</a></>);
+  return <span>{links}{tasks.length > NAMES_SHOWN && ` and ${String(tasks.length - NAMES_SHOWN)} more`}</span>;
+}
+
+/* Lists either the workers that run commands or the application workers. */
+function WorkerTable({ workers, isApplication, reload }: { workers: WorkerStatus[]; isApplication: boolean; reload: () => void }) {
+  const own = workers.filter((w) => w.tasks.length > 0 === isApplication);
+  if (own.length === 0) return null;
+  return (
+    <Table
+      title={isApplication ? 'Application workers' : 'Workers'}
+      columns={['Worker', 'State', isApplication ? 'Tasks' : 'Host', 'Running', 'Heartbeat', 'Queues', isApplication ? 'Version' : 'Users', 'Labels', '']}
+      rows={own.map((w) => [
+        w.id,
+        <a href={`#/jobs?host=${encodeURIComponent(w.id)}`}>{plain(w.id)}</a>,
+        <>
+          <State state={[w.state.replace('_', ' '), workerTones[w.state] ?? 'quiet']} />
+          {w.trouble && <p class="cause">{plain(w.trouble)}</p>}
+          {!isApplication && <WorkerRemedy worker={w} reload={reload} />}
+        </>,
+        isApplication ? <TaskLinks tasks={w.tasks} /> : w.host || '-',
+        <><Gauge part={w.running} of={w.slots} />{w.running} of {w.slots}</>,
+        w.last_heartbeat_ms < 0 ? 'never' : `${elapsedText(w.last_heartbeat_ms)} ago`,
+        w.queues.join(', ') || 'all',
+        (isApplication ? w.version : w.users.join(', ')) || '-',
+        Object.entries(w.labels).map(([k, v]) => `${k}=${v}`).join(', ') || '-',
+        <Drain name={`worker ${w.id}`} target={{ worker_id: w.id }} isDraining={w.state === 'draining'} reload={reload} />,
+      ])}
+    />
+  );
+}
+
+function Workers(props: { workers: WorkerStatus[]; reload: () => void }) {
+  if (props.workers.length === 0)
+    return (
+      <section>
+        <h2>Workers</h2>
+        <p>
+          No worker has registered, so no jobs can run. <Command text="chronos worker --help" />
+        </p>
+      </section>
+    );
+  return <><WorkerTable {...props} isApplication={false} /><WorkerTable {...props} isApplication /></>;
+}
+
+function Overview() {
+  const loaded = useLoad('', loadStatus, REFRESH_MS);
+  return (
+    <>
+      <Shown of={loaded}>
+        {(s) => (
+          <>
+            <Alarms s={s} reload={loaded.reload} />
+            <Nodes s={s} reload={loaded.reload} />
+            <Workers workers={s.workers} reload={loaded.reload} />
+            <h2>Summary</h2>
+            <Facts
+              isWide
+              rows={[
+                ['Pending jobs', String(s.jobs_pending)],
+                ['Running jobs', String(s.jobs_running)],
+                ['Completed jobs', String(s.jobs_completed)],
+                ['Failed jobs', String(s.jobs_failed)],
+                ['Cancelled jobs', String(s.jobs_cancelled)],
+                ['Schedules', String(s.schedules)],
+                ['Paused since', s.work_paused && <Time ms={s.work_paused_ms} exact />],
+                ['Cluster ID', <code>{s.cluster_id}</code>],
+                ['Reported by', `node ${String(s.answered_by)}, version ${s.version}`],
+              ]}
+            />
+          </>
+        )}
+      </Shown>
+    </>
+  );
+}
+
+const tabs = [
+  ['', 'Status', Overview, 'GetClusterStatus'],
+  ['queues', 'Queues', Queues, 'ListQueues'],
+  ['secrets', 'Secrets', Secrets, 'ListSecrets'],
+  ['notifiers', 'Notifiers', Notifiers, 'ListNotifiers'],
+  ['tokens', 'Tokens', Tokens, 'ListTokens'],
+  ['audit', 'Audit', Audit, 'ListAudit'],
+] as const;
+
+export function Cluster({ tab }: { tab: string }) {
+  const Tab = tabs.find(([path]) => path === tab)?.[2];
+  return (
+    <>
+      <Heading title="Cluster" />
+      <nav class="tabs" aria-label="Cluster pages">
+        {tabs.filter(([, , , method]) => may(method)).map(([path, title]) => (
+          <a key={path} href={`#/cluster/${path}`} aria-current={path === tab ? 'page' : undefined}>{title}</a>
+        ))}
+      </nav>
+      {Tab ? <Tab /> : <Empty title="There is no page at this address">Choose one of the pages above.</Empty>}
+    </>
+  );
+}

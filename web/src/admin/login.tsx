@@ -1,0 +1,59 @@
+/* The login page. It sends the token once, in exchange for a session cookie. */
+import { useState } from 'preact/hooks';
+import { login } from '../api/api';
+import { Command, Heading } from '../ui/ui';
+import { plain } from '../ui/words';
+
+export function Login() {
+  const [token, setToken] = useState('');
+  const [error, setError] = useState('');
+  const [isBusy, setBusy] = useState(false);
+  const submit = async (): Promise<void> => {
+    setBusy(true);
+    setError('');
+    try {
+      await login(token.trim());
+    } catch (e) {
+      setError(e instanceof Error ? e.message : String(e));
+      setBusy(false);
+    }
+  };
+  return (
+    <div class="login">
+      <Heading title="Log in" />
+      <p>This cluster requires authentication. Enter your access token.</p>
+      <form
+        onSubmit={(event) => {
+          event.preventDefault();
+          if (!isBusy) void submit();
+        }}
+      >
+        <label>
+          Token
+          <input
+            type="password"
+            name="token"
+            autocomplete="current-password"
+            required
+            spellcheck={false}
+            placeholder="chr_..."
+            value={token}
+            aria-invalid={error !== ''}
+            aria-describedby={error ? 'login-error' : undefined}
+            onInput={(event) => { setToken(event.currentTarget.value); }}
+          />
+        </label>
+        {error && (
+          <p class="wrong" id="login-error" role="alert">
+            {plain(error)}
+          </p>
+        )}
+        <button type="submit" class="main" aria-disabled={isBusy}>
+          Log in
+        </button>
+      </form>
+      <p class="quiet">An administrator can create a read-only token with:</p>
+      <Command text="chronos token create NAME --role viewer" />
+    </div>
+  );
+}

@@ -1,0 +1,181 @@
+/* Calls the JSON API of the node that served the page. If authentication is on, a session cookie that scripts cannot read
+ * identifies the user. All URLs are relative to the page, so that a proxy can serve it under any path. */
+import { signal } from '@preact/signals';
+import { access } from '../../generated/forms';
+import { parseResponse } from './json';
+import type { Caller, LogPart, Methods } from './types';
+
+export class ApiError extends Error {
+  constructor(
+    readonly status: number,
+    message: string,
+    readonly field = '', // the invalid field of the request, such as "spec.cron[0]"
+  ) {
+    super(message);
+  }
+}
+
+/* Who looks; undefined until it is known. */
+export const caller = signal<Caller | undefined>(undefined);
+export const needsLogin = signal(false);
+
+async function answer(response: Response): Promise<unknown> {
+  const text = await response.text();
+  let body: unknown;
+  try {
+    body = text === '' && response.status < 502 ? {} : parseResponse(text);
+  } catch {
+    if (response.status >= 502) throw new ApiError(response.status, `The proxy cannot reach a node (HTTP status ${String(response.status)}).`);
+    throw new ApiError(response.status, `The node returned an invalid response: ${text.slice(0, 200)}`);
+  }
+  if (response.ok) return body;
+  const problem = body as { detail?: string; code?: string; field?: string };
+  // Behind a proxy with Basic authentication, the status is 403 instead of 401.
+  const status = problem.code === 'UNAUTHENTICATED' ? 401 : response.status;
+  if (status === 401) needsLogin.value = true;
+  throw new ApiError(status, problem.detail ?? `The node returned HTTP status ${String(response.status)}.`, problem.field);
+}
+
+export const messageOf = (e: unknown): string => (e instanceof Error ? e.message : String(e));
+
+/* The directory of the page, without the user name and password that its URL may contain, which fetch() rejects. */
+const base = new URL('.', location.origin + location.pathname);
+
+const SILENCE_MS = 3000;
+let respondedAt = Date.now();
+let responses = 0;
+/* If the node has stopped responding, this is the time of its last response. Otherwise it is 0. */
+export const silentSince = signal(0);
+
+async function post(path: string, body: object): Promise<unknown> {
+  const before = responses;
+  // One slow call is not silence if the node responds to others in the meantime.
+  const reportSilence = (): void => { if (responses === before) silentSince.value = respondedAt; };
+  const timer = setTimeout(reportSilence, SILENCE_MS);
+  let response;
+  try {
+    response = await fetch(new URL(path, base), {
+      method: 'POST',
+      // The second header proves that the request comes from this page, and sets the path of the session cookie.
+      headers: { 'content-type': 'application/json', 'x-chronos-base': base.pathname },
+      body: JSON.stringify(body),
+      signal: AbortSignal.timeout(15000),
+    });
+  } catch {
+    reportSilence();
+    throw new ApiError(0, 'The node is not responding.');
+  } finally {
+    clearTimeout(timer);
+  }
+  responses++;
+  respondedAt = Date.now();
+  silentSince.value = 0;
+  return answer(response);
+}
+
+export async function call<M extends keyof Methods>(method: M, request: Methods[M][0]): Promise<Methods[M][1]> {
+  return (await post(`v1/${method}`, request)) as Methods[M][1];
+}
+
+/* What is done once, whatever becomes of the connection. */
+export const freshKey = (): string =>
+  `~auto:${Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, '0')).join('')}`;
+
+export async function login(token: string): Promise<void> {
+  await post('v1/login', { token });
+  await learnCaller();
+}
+
+export async function logout(): Promise<void> {
+  await post('v1/logout', {});
+  caller.value = undefined;
+  needsLogin.value = true;
+}
+
+export async function learnCaller(): Promise<void> {
+  caller.value = await call('GetCaller', {});
+  needsLogin.value = false;
+}
+
+/* Applies @each to all items, at most four at a time, which leaves connections free for the rest of the page. */
+export async function mapLimited<T, R>(items: T[], each: (item: T) => Promise<R>): Promise<R[]> {
+  const results: R[] = [];
+  const queue = items.entries();
+  const work = async (): Promise<void> => {
+    for (const [i, item] of queue) results[i] = await each(item);
+  };
+  await Promise.all([work(), work(), work(), work()]);
+  return results;
+}
+
+/* ---- permissions: docs/operations/security.md ------------------------------------------------- */
+
+const ranks = ['ROLE_VIEWER', 'ROLE_SUBMITTER', 'ROLE_OPERATOR', 'ROLE_ADMIN'];
+
+/* Returns true if the user's token is limited to some queues or schedules. */
+export function isScoped(): boolean {
+  const token = caller.value?.token;
+  return token !== undefined && token.queues.length + token.schedules.length > 0;
+}
+
+/* Returns true if the user's token allows a method. This only hides buttons: the node checks every call. */
+export function may(method: keyof Methods): boolean {
+  const c = caller.value;
+  if (!c?.token) return c?.closed === false;
+  const [role, scope] = access[method] ?? ['admin', 'cluster'];
+  if (scope === 'cluster' && isScoped()) return false;
+  return ranks.indexOf(c.token.role) >= ranks.indexOf(`ROLE_${role.toUpperCase()}`);
+}
+
+export function mayUseShell(): boolean {
+  const token = caller.value?.token;
+  return !token || token.role === 'ROLE_ADMIN' || token.rights.includes('EXTRA_RIGHT_SHELL');
+}
+
+/* ---- output ----------------------------------------------------------------------------------- */
+
+export const logsUrl = (jobId: string, attempt: number): string =>
+  new URL(`v1/jobs/${encodeURIComponent(jobId)}/logs?attempt=${String(attempt)}`, base).href;
+
+const RETRY_MS_MIN = 500;
+const RETRY_MS_MAX = 10000;
+
+/* Streams the output of an attempt from @offset until the attempt finishes. Returns a function that stops the stream.
+ * EventSource gives up after an error status such as 503, so this function reconnects by itself after every failure. */
+export function followLogs(
+  jobId: string,
+  attempt: number,
+  offset: number,
+  onPart: (part: LogPart, bytes: Uint8Array) => void,
+  onBreak: (isBroken: boolean) => void,
+): () => void {
+  let position = String(offset);
+  let delayMs = RETRY_MS_MIN;
+  let timer = 0;
+  let source: EventSource;
+  const connect = (): void => {
+    const query = new URLSearchParams({ job_id: jobId, attempt: String(attempt), offset: position, follow: 'true' });
+    source = new EventSource(new URL(`v1/GetJobLogs?${query.toString()}`, base));
+    source.onopen = () => {
+      onBreak(false);
+    };
+    source.onerror = () => {
+      source.close();
+      onBreak(true);
+      timer = window.setTimeout(connect, delayMs);
+      delayMs = Math.min(2 * delayMs, RETRY_MS_MAX);
+    };
+    source.onmessage = (event: MessageEvent<string>) => {
+      const part = JSON.parse(event.data) as LogPart;
+      position = event.lastEventId;
+      delayMs = RETRY_MS_MIN;
+      if (part.end) source.close();
+      onPart(part, Uint8Array.from(atob(part.data), (c) => c.charCodeAt(0)));
+    };
+  };
+  connect();
+  return () => {
+    clearTimeout(timer);
+    source.close();
+  };
+}

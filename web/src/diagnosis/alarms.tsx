@@ -1,0 +1,106 @@
+/* The alarms of the cluster: a banner above every page, and the full list on the Cluster page. */
+import type { ComponentChildren } from 'preact';
+import { silentSince } from '../api/api';
+import { severityStyle } from './explanation';
+import { route } from '../ui/route';
+import { status, statusError } from '../ui/status';
+import { Related, suggestion, Suggestions } from './suggestions';
+import type { Alarm, ClusterStatus } from '../api/types';
+import { Command, State } from '../ui/ui';
+import { capitalized, plain, timeText, withLocalTimes } from '../ui/words';
+
+/* Returns the alarms, the critical ones first. A node before release 0.5.0 sends only texts, which are shown as they are. */
+function alarmsOf({ active_alarms, alarms = [] }: Partial<ClusterStatus>): Alarm[] {
+  const rank = (alarm: Alarm): number => Number(alarm.severity !== 'SEVERITY_CRITICAL');
+  if (active_alarms?.length) return [...active_alarms].sort((a, b) => rank(a) - rank(b));
+  const subject = { kind: '', id: '', attempt: 0 };
+  return alarms.map((cause) => ({ name: '', severity: 'SEVERITY_WARNING', subject, node_id: 0, cause, related: [], actions: [] }));
+}
+
+function alarmText({ subject, cause }: Alarm): string {
+  if (!subject.kind) return cause;
+  return withLocalTimes(capitalized(subject.id ? `${subject.kind} ${subject.id}: ${cause}` : cause));
+}
+
+/* Links to the current page on the other nodes, at the addresses that the last status reported. */
+function OtherNodes() {
+  const s = status.value;
+  const others = s?.nodes.filter((n) => n.id !== s.answered_by && /^([\w.-]+|\[[\da-f:.]+\]):\d+$/i.test(n.client_address)) ?? [];
+  const links = others.map((n, i) => (
+    <>{i > 0 && ' or '}<a href={`${location.protocol}//${n.client_address}/${location.hash}`}>node {n.id}</a></>
+  ));
+  return others.length > 0 ? <>Open this page on {links}.</> : null;
+}
+
+/* Reports a node that does not respond, or else the most important alarm. The page that lists all alarms needs no summary. */
+export function Banner() {
+  const s = status.value;
+  if (silentSince.value > 0)
+    return (
+      <p class="banner bad" role="status">
+        <strong>This node is not responding.</strong> The page may not show changes after {timeText(silentSince.value)}. <OtherNodes />
+      </p>
+    );
+  if (statusError.value)
+    return (
+      <p class="banner bad" role="status">
+        <strong>The cluster status is unavailable.</strong> {plain(statusError.value)} <OtherNodes />
+      </p>
+    );
+  if (!s || route.value.path.join('/') === 'cluster') return null;
+  const [first, ...more] = [
+    s.leader_id === 0 && ['The cluster has no quorum.', 'bad'],
+    s.work_paused && [`All work is paused. ${s.work_pause_reason}`, 'bad'],
+    ...alarmsOf(s).map((alarm) => [alarmText(alarm), severityStyle(alarm.severity)]),
+  ].filter((item) => item !== false);
+  if (!first) return null;
+  const [text = '', style = ''] = first;
+  return (
+    <p class={`banner ${style}`} role="status">
+      <strong>Cluster alarm:</strong> {plain(text)} <a href="#/cluster">{more.length > 0 ? `Show all ${String(more.length + 1)}` : 'Details'}</a>
+    </p>
+  );
+}
+
+function Item(props: { text: string; style: string; name?: string; children?: ComponentChildren }) {
+  return (
+    <li class={`why ${props.style}`}>
+      <p class="bar">
+        <strong>{plain(props.text)}</strong>
+        {props.name && <span>{props.style === 'bad' ? 'Critical' : 'Warning'}: <code>{plain(props.name)}</code></span>}
+      </p>
+      {props.children}
+    </li>
+  );
+}
+
+export function Alarms({ s, reload }: { s: ClusterStatus; reload: () => void }) {
+  const alarms = alarmsOf(s);
+  if (alarms.length === 0 && !s.work_paused && s.leader_id > 0 && !s.open_change)
+    return <p class="well"><State state={['Healthy', 'ok']} /></p>;
+  return (
+    <section aria-labelledby="alarms-title">
+      <h2 id="alarms-title">Alarms</h2>
+      <ul class="alarms">
+        {s.leader_id === 0 && (
+          <Item text="The cluster has no quorum" style="bad">
+            <p>Start the nodes that are down. To see the state of one node: <Command text="chronos status --local" /></p>
+          </Item>
+        )}
+        {s.work_paused && (
+          <Item text="All work is paused" style="bad">
+            <p>No jobs start and no schedules fire.{s.work_pause_reason && ` Reason: ${plain(s.work_pause_reason)}`}</p>
+            <Suggestions actions={[suggestion('ACTION_KIND_RESUME_WORK')]} reload={reload} />
+          </Item>
+        )}
+        {alarms.map((alarm, i) => (
+          <Item key={i} text={alarmText(alarm)} style={severityStyle(alarm.severity)} name={alarm.name}>
+            <Related objects={alarm.related.filter((object) => object.kind !== 'node')} />
+            <Suggestions actions={alarm.actions} reload={reload} />
+          </Item>
+        ))}
+        {s.open_change && <Item text={`Membership change in progress: ${s.open_change}`} style="" />}
+      </ul>
+    </section>
+  );
+}

@@ -1,0 +1,147 @@
+/* Shows the suggested actions of an alarm or explanation as links and buttons. An action is omitted if the user's token does not
+ * allow it. If the dashboard cannot perform an action, its command is shown instead. */
+import { useState } from 'preact/hooks';
+import { actionKindLabels } from '../../generated/labels';
+import { cancel, resume, runAgain, testNotifier } from '../ui/acts';
+import { call, isScoped, may } from '../api/api';
+import { RerunDialog, runToRerun } from '../forms/rerun';
+import { link } from '../ui/route';
+import type { ActionKind, Methods, ObjectRef, Run, SuggestedAction } from '../api/types';
+import { Act, ask, Command, tell } from '../ui/ui';
+import { plain } from '../ui/words';
+
+/* Returns the page of an object, or '' if it has none. */
+export function objectLink({ kind, id, attempt }: ObjectRef): string {
+  if (kind === 'job') return link('jobs', id) + (attempt > 0 ? `?attempt=${String(attempt)}` : '');
+  if (kind === 'run' || kind === 'schedule') return link(`${kind}s`, id);
+  if (kind === 'queue' || kind === 'notifier') return link('cluster', `${kind}s`);
+  return kind === 'node' || kind === 'worker' ? link('cluster') : '';
+}
+
+interface Handler {
+  method: keyof Methods; // the token must allow this method
+  isGlobal?: boolean; // true if a token with a scope is rejected, although it may call the method
+  href?: (target: ObjectRef) => string;
+  act?: (id: string, showRerun: (run?: Run) => void) => Promise<unknown>;
+  effect?: string; // if set, the user must confirm this effect
+  isDanger?: boolean;
+}
+
+const jobOf = async (job_id: string) => (await call('GetJob', { job_id })).job;
+const showJob: Handler = { method: 'GetJob', href: objectLink };
+const showSchedule: Handler = { method: 'GetSchedule', href: objectLink };
+const editQueue: Handler = { method: 'SetQueue', href: ({ id }) => `#/cluster/queues?edit=${encodeURIComponent(id)}` };
+
+const handlers: Partial<Record<ActionKind, Handler>> = {
+  ACTION_KIND_EXPLAIN_JOB: showJob,
+  ACTION_KIND_SHOW_JOB: showJob,
+  ACTION_KIND_SHOW_OUTPUT: showJob,
+  ACTION_KIND_FOLLOW_OUTPUT: showJob,
+  ACTION_KIND_RETRY_JOB: {
+    method: 'RetryJobs',
+    act: async (id) => {
+      const page = await runAgain(await jobOf(id));
+      if (page) location.hash = page;
+    },
+  },
+  ACTION_KIND_CANCEL_JOB: { method: 'CancelJob', act: async (id) => cancel(await jobOf(id)) },
+  ACTION_KIND_LIST_RUNNING_JOBS: { method: 'ListJobs', href: () => '#/jobs?state=JOB_STATE_RUNNING' },
+  ACTION_KIND_SHOW_RUN: { method: 'GetRun', href: objectLink },
+  ACTION_KIND_RERUN_WORKFLOW: { method: 'RerunWorkflow', act: async (id, showRerun) => { showRerun(await runToRerun(id)); } },
+  ACTION_KIND_SHOW_SCHEDULE: showSchedule,
+  ACTION_KIND_SHOW_HISTORY: showSchedule,
+  ACTION_KIND_RESUME_SCHEDULE: { method: 'ResumeSchedule', act: (name) => resume(name, () => undefined) },
+  ACTION_KIND_RESUME_ALL_SCHEDULES: {
+    method: 'ResumeSchedule',
+    isGlobal: true,
+    effect: 'Schedules run again from their next tick, except those that were paused individually.',
+    act: () => call('ResumeSchedule', {}),
+  },
+  ACTION_KIND_RAISE_WORKER_LIMIT: { method: 'UpdateSchedule', href: ({ id }) => link('schedules', id, 'edit') },
+  ACTION_KIND_RESUME_WORK: { method: 'SetWorkPause', effect: 'Pending jobs start, and schedules fire again.', act: () => call('SetWorkPause', { on: false }) },
+  ACTION_KIND_RESUME_QUEUE: {
+    method: 'ResumeQueue',
+    effect: 'Its circuits close, and its pending jobs start as its limits allow.',
+    act: (name) => call('ResumeQueue', { name }),
+  },
+  ACTION_KIND_RAISE_QUEUE_LIMIT: editQueue,
+  ACTION_KIND_RAISE_KEY_LIMIT: editQueue,
+  ACTION_KIND_RAISE_RATE_LIMIT: editQueue,
+  ACTION_KIND_LIST_WORKERS: { method: 'GetClusterStatus', href: () => link('cluster') },
+  ACTION_KIND_DECLARE_WORKER_LOST: {
+    method: 'DeclareWorkerLost',
+    isDanger: true,
+    effect: 'Its jobs restart elsewhere or fail. Continue only if its host is down, because a job could otherwise run twice at the same time.',
+    act: (worker_id) => call('DeclareWorkerLost', { worker_id }),
+  },
+  ACTION_KIND_FORGET_WORKER: {
+    method: 'ForgetWorker',
+    isDanger: true,
+    effect: 'The worker is removed from the list, and pending jobs that may run only on it fail. Continue only if it will not return.',
+    act: (worker_id) => call('ForgetWorker', { worker_id }),
+  },
+  ACTION_KIND_TEST_NOTIFIER: { method: 'TestNotifier', act: async (name) => testNotifier((await call('GetNotifier', { name })).notifier) },
+  ACTION_KIND_ROTATE_DATA_KEY: {
+    method: 'RotateSecretKey',
+    effect: 'All secrets are encrypted again with a new data key. If you use a key file, every node must have it first.',
+    act: () => call('RotateSecretKey', {}),
+  },
+};
+
+/* Returns an action that the dashboard itself suggests. */
+export const suggestion = (kind: ActionKind, target?: { kind: string; id: string }): SuggestedAction =>
+  ({ kind, text: '', command: '', ...(target && { target: { ...target, attempt: 0 } }) });
+
+const noTarget: ObjectRef = { kind: '', id: '', attempt: 0 };
+
+function Control({ action, reload }: { action: SuggestedAction; reload: () => void }) {
+  const [rerun, showRerun] = useState<Run>();
+  const { href, act, effect, isDanger = false } = handlers[action.kind] ?? {};
+  const target = action.target ?? noTarget;
+  const label = actionKindLabels[action.kind];
+  if (href) return <a class="button" href={href(target)} title={plain(action.text)}>{label}</a>;
+  const perform = async (): Promise<void> => {
+    const title = `${label} ${target.id}`.trim();
+    if (effect && !(await ask({ title: `${title}?`, text: effect, label, isDanger }))) return;
+    await act?.(target.id, showRerun);
+    if (effect) tell(`${title}: done.`);
+    reload();
+  };
+  const step = rerun?.steps.find((s) => s.state === 'JOB_STATE_FAILED') ?? rerun?.steps[0];
+  return (
+    <>
+      <Act label={label} about={plain(target.id)} kind={isDanger ? 'danger' : undefined} act={perform} />
+      {rerun && step && <RerunDialog run={rerun} step={step.name} onClose={() => { showRerun(undefined); }} />}
+    </>
+  );
+}
+
+/* Links to the page @here are omitted. */
+export function Suggestions({ actions, here = '', reload }: { actions: SuggestedAction[]; here?: string; reload: () => void }) {
+  const links = new Set([here]);
+  const controls = actions.filter((action) => {
+    const handler = handlers[action.kind];
+    if (!handler || !may(handler.method) || (handler.isGlobal && isScoped())) return false;
+    const href = handler.href?.(action.target ?? noTarget);
+    return href === undefined || (!links.has(href) && Boolean(links.add(href)));
+  });
+  return (
+    <>
+      {actions.filter((action) => !handlers[action.kind]).map(({ text, command }) => (
+        <p key={text}>{plain(text)}{command ? <>: <Command text={command} /></> : '.'}</p>
+      ))}
+      {controls.length > 0 && (
+        <div class="acts">
+          {controls.map((action) => <Control key={`${action.kind} ${action.target?.id ?? ''}`} action={action} reload={reload} />)}
+        </div>
+      )}
+    </>
+  );
+}
+
+export function Related({ objects }: { objects: ObjectRef[] }) {
+  const links = objects.filter(objectLink).map((object, i) => (
+    <>{i > 0 && ', '}<a href={objectLink(object)}>{plain(`${object.kind} ${object.id}`)}</a></>
+  ));
+  return links.length > 0 ? <p>Related: {links}</p> : null;
+}

@@ -1,0 +1,279 @@
+/* Converts between API messages and the text that a user types. The fields are generated from the schemas, and the text has the
+ * syntax of schedule files (docs/reference/schedule-file.md). The conversion loses nothing, so a form holds only text. */
+import { jobFields, payloads, scheduleFields } from '../../generated/forms';
+import { ApiError, messageOf } from '../api/api';
+import { jsonText, parseExact } from '../api/json';
+import { workerId } from '../ui/status';
+import { capitalized, joinWords, parseTime, timeText, zone } from '../ui/words';
+
+export interface Field {
+  key: string; // in a schedule file
+  path: string[]; // in the API message
+  kind: string; // enum schedule_kind of src/cli/specfile/schedule_text.h, PAYLOAD or JSON
+  help: string;
+  limits: string;
+  default: string;
+  choices: Record<string, string>; // maps the user's word to the API's
+  submitOnly: boolean;
+  payload: string; // if set, the field applies only to this kind of job
+  notFor: string[]; // the field does not apply to these kinds of job
+  label?: string; // overrides the label that labelOf derives
+}
+
+/* Maps the id of a field to its text or to its error. An absent field has its default, and the error '' belongs to no field. */
+export type Texts = Record<string, string>;
+type Message = Record<string, unknown>;
+
+export const idOf = (f: Field): string => (f.path[0] === 'job' ? `job.${f.key}` : f.key);
+
+const base = { limits: '', default: '', choices: {}, submitOnly: false, payload: '', notFor: [] };
+const name: Field = { ...base, key: 'name', path: ['name'], kind: 'TEXT', help: 'A unique name of letters, digits, ".", "_" and "-".' };
+const payload: Field = { ...base, key: 'payload', path: ['job'], kind: 'PAYLOAD', help: '', choices: Object.fromEntries(Object.keys(payloads).map((p) => [p, p])) };
+
+export const ofJob = [payload, ...jobFields];
+/* The fields of the job of a schedule or step. */
+export const ofOwnJob = ofJob.filter((f) => !f.submitOnly);
+export const ofWorkflow = [name, ...scheduleFields.filter((f) => f.key !== 'name')];
+export const ofSchedule = [...ofWorkflow, ...ofOwnJob];
+/* The field "after" of a step is not a text. See definition.ts. */
+export const ofStep: Field[] = [
+  { ...name, label: 'Step name' },
+  ...scheduleFields.filter((f) => f.key === 'when').map((f) => ({ ...f, label: 'Run when', help: 'Required result of the upstream steps. If it can no longer be met, the step is skipped.' })),
+  { ...base, key: 'run_if_cancelled', path: ['run_if_cancelled'], kind: 'BOOL', help: 'The step also runs after the run was cancelled. It requires the rule all_done or any_failed.' },
+  ...ofOwnJob,
+];
+export const stepAfter: Field = { ...base, key: 'after', path: ['after'], kind: 'TEXTS', help: '', label: 'After steps' };
+
+const events = { failed: 'broken', recovered: 'fixed', missed: 'missed', late: 'late', long: 'long', finished: 'finished', output: 'output', none: 'none' };
+export const choicesOf = (f: Field): Record<string, string> => (f.key === 'notify_when' ? events : f.choices);
+
+const labels: Texts = {
+  cron: 'Cron expression',
+  after: 'Run after',
+  when: 'Upstream result',
+  dst: 'Daylight saving time',
+  missed: 'Missed ticks',
+  overlap: 'Overlap policy',
+  ttl: 'Expires after',
+  'job.payload': 'Job type',
+  'job.shell': 'Shell command',
+  'job.task': 'Task name',
+  'job.input': 'Input (JSON)',
+  'job.tasks': 'Processes and threads',
+  'job.http': 'URL',
+  'job.http_method': 'Method',
+  'job.http_headers': 'Headers',
+  'job.http_secret_headers': 'Secret headers',
+  'job.http_body': 'Body',
+  'job.http_ok_status': 'Successful statuses',
+  'job.http_sign_with': 'Signing secret',
+  'job.http_poll': 'Poll interval',
+  'job.http_send_inputs': 'Send inputs',
+  'job.http_no_result': 'No result',
+  'job.name': 'Job name',
+  'job.labels': 'Job labels',
+  'job.env': 'Environment',
+  'job.env_file': 'Environment file',
+  'job.working_dir': 'Directory',
+  'job.run_timeout': 'Timeout',
+  'job.retry': 'Retries',
+  'job.cpus': 'CPUs',
+  'job.after': 'Run after jobs',
+  'job.after_run': 'Run after runs',
+  'job.when': 'Upstream result',
+};
+
+export const labelOf = (f: Field): string => f.label ?? labels[idOf(f)] ?? capitalized(f.key.replaceAll('_', ' '));
+
+/* A field that this kind of job cannot have stays in the form while it has a value, so that the node's error can appear at it. */
+export function applies(f: Field, texts: Texts): boolean {
+  if (f.payload) return f.payload === texts['job.payload'];
+  return Boolean(texts[idOf(f)]) || !f.notFor.includes(texts['job.payload'] ?? '');
+}
+
+/* Returns true for a text of a payload that may have several lines, and whose white space matters. */
+export const isVerbatim = (f: Field): boolean => (f.payload === 'http' ? f.key === 'http_body' : f.payload !== '' && f.key !== 'task');
+export const isList = (f: Field): boolean => f.kind === 'TEXTS' || f.kind === 'NUMBERS';
+
+/* ---- single values ------------------------------------------------------------------------------ */
+
+type Units = [string, number][];
+const durations: Units = [['d', 86400000], ['h', 3600000], ['m', 60000], ['s', 1000], ['ms', 1]];
+const sizes: Units = [['TiB', 2 ** 40], ['GiB', 2 ** 30], ['MiB', 2 ** 20], ['KiB', 2 ** 10], ['', 1]];
+
+function withUnit(n: number, units: Units): string {
+  const [unit, factor] = units.find(([, f]) => n % f === 0) ?? ['', 1];
+  return `${String(n / factor)}${unit}`;
+}
+
+function parseDuration(text: string): number {
+  if (text === '0') return 0;
+  if (!/^-?(\d+(\.\d+)?(ms|[dhms]) ?)+$/.test(text)) throw new Error('Enter a duration such as 30s, 5m, 1h30m or 7d.');
+  const parts = [...text.matchAll(/([\d.]+)(ms|[dhms])/g)].map(([, n, unit]) => Number(n) * (durations.find(([u]) => u === unit)?.[1] ?? 0));
+  return Math.round(parts.reduce((a, b) => a + b)) * (text.startsWith('-') ? -1 : 1);
+}
+
+function parseNumber(text: string, pattern: RegExp, example: string): number {
+  if (!pattern.test(text)) throw new Error(`Enter ${example}.`);
+  return parseFloat(text);
+}
+
+const parseWhole = (text: string): number => parseNumber(text, /^\d+$/, 'a whole number');
+
+/* Splits a command line into arguments, with the quoting rules of a shell but without its expansions and operators. */
+export function splitWords(text: string): string[] {
+  const words: string[] = [];
+  let word: string | undefined;
+  for (const [all, single, double, escaped, space] of text.matchAll(/'([^']*)'|"((?:[^"\\]|\\[^])*)"|\\([^])|(\s+)|[^]/g)) {
+    if (space) {
+      if (word !== undefined) words.push(word);
+      word = undefined;
+    } else if (/^['"\\]$/.test(all)) throw new Error(`The ${all === '\\' ? 'backslash' : 'quote'} ${all} is not closed.`);
+    else if (/^[|&;<>$`]$/.test(all)) throw new Error(`"${all}" needs a shell. Choose the job type "shell", or put it in single quotes.`);
+    else word = (word ?? '') + (single ?? double?.replace(/\\(["\\$`])/g, '$1') ?? escaped ?? all);
+  }
+  return word === undefined ? words : [...words, word];
+}
+
+/* A list or map has one element on each line. An element that a plain line cannot hold is written as a JSON string. */
+const quote = (s: string): string => (/^["\s]|\s$|[\u0000-\u001f]/.test(s) ? JSON.stringify(s) : s);
+
+function unquote(s: string): string {
+  try {
+    return s.startsWith('"') ? (JSON.parse(s) as string) : s;
+  } catch {
+    return s; // The quotes are part of the value.
+  }
+}
+
+const linesOf = (text: string): string[] => text.split('\n').map((line) => line.trim()).filter(Boolean);
+
+export const listText = (f: Field, items: string[]): string => (f.key === 'command' ? joinWords(items) : items.map(quote).join('\n'));
+export const listOf = (f: Field, text: string): string[] => (f.key === 'command' ? splitWords(text) : linesOf(text).map(unquote));
+
+export const mapText = (map: Texts): string =>
+  Object.entries(map).map(([k, v]) => `${k.includes('=') ? JSON.stringify(k) : quote(k)}=${quote(v)}`).sort().join('\n');
+
+export function mapOf(text: string): Texts {
+  const map = new Map<string, string>();
+  for (const line of linesOf(text)) {
+    const [, key, value = ''] = /^("(?:[^"\\]|\\.)*"|[^=]+)=([^]*)$/.exec(line) ?? [];
+    if (!key) throw new Error(`"${line}" must have the form NAME=VALUE.`);
+    if (map.has(unquote(key.trim()))) throw new Error(`${key} is given twice.`);
+    map.set(unquote(key.trim()), unquote(value));
+  }
+  return Object.fromEntries(map);
+}
+
+function format(f: Field, value: unknown): string {
+  const word = (v: string | number): string => Object.entries(choicesOf(f)).find(([, api]) => api === v)?.[0] ?? String(v);
+  if (f.kind === 'JSON') return jsonText(value, 2);
+  if (!value) return '';
+  if (f.kind === 'PAYLOAD') return Object.keys(payloads).find((p) => p in (value as Message)) ?? '';
+  if (f.kind === 'MAP') return mapText(value as Texts);
+  if (isList(f)) return listText(f, (value as string[]).map(word));
+  if (typeof value !== 'number') return value === true ? 'true' : word(value as string);
+  if (f.kind === 'TIME') return new Date(value).toISOString().replace('.000', '');
+  if (f.kind === 'SIZE') return withUnit(value, sizes);
+  if (f.kind === 'MILLI') return String(value / 1000);
+  if (f.kind === 'LIMIT' && value < 0) return 'none';
+  if (f.kind === 'LENGTH' && value < 0) return `${String(-value / 1000)}x`;
+  return f.kind.startsWith('UINT') ? String(value) : withUnit(value, durations);
+}
+
+function choose(f: Field, word: string): string {
+  const choices = Object.entries(choicesOf(f));
+  const found = choices.find((pair) => pair.includes(word));
+  if (choices.length > 0 && !found) throw new Error(`Choose one of: ${choices.map(([w]) => w).join(', ')}.`);
+  return found?.[1] ?? word;
+}
+
+function parse(f: Field, raw: string, timeZone: string): unknown {
+  const text = raw.trim();
+  switch (f.kind) {
+    case 'JSON':
+      try {
+        return parseExact(text);
+      } catch {
+        throw new Error('Enter a JSON value, such as {"to": "ann"}. Keys and strings need double quotes.');
+      }
+    case 'TEXT': return isVerbatim(f) || f.key === 'description' ? raw : f.key === 'host' ? workerId(text) : text;
+    case 'PAYLOAD': return f.choices[text] && jobFields.some((x) => x.payload === text) ? {} : { [choose(f, text)]: {} };
+    case 'TEXTS': return listOf(f, raw).map((word) => choose(f, word));
+    case 'NUMBERS': return text.split(/[\s,]+/).map(parseWhole);
+    case 'MAP': return mapOf(text);
+    case 'CHOICE': return choose(f, text);
+    case 'BOOL':
+      if (text !== 'true' && text !== 'false') throw new Error('Enter true or false.');
+      return text === 'true';
+    case 'TIME': return parseTime(text, timeZone);
+    case 'UINT32':
+    case 'UINT64': return parseWhole(text);
+    case 'MILLI': return Math.round(1000 * parseNumber(text, /^\d+(\.\d{1,3})?$/, 'a number such as 1.5'));
+    case 'SIZE': {
+      const n = parseNumber(text, /^\d+(\.\d+)? ?([KMGT](iB)?|B)?$/i, 'a size such as 512MiB');
+      return Math.round(n * 1024 ** ' KMGT'.indexOf(/[KMGT]/.exec(text.toUpperCase())?.[0] ?? ' '));
+    }
+    default: {
+      if (f.kind === 'LIMIT' && text === 'none') return -1;
+      if (f.kind === 'LENGTH' && text.endsWith('x')) return -Math.round(1000 * parseNumber(text, /^\d+(\.\d+)?x$/, 'a multiple such as 3x'));
+      if (f.kind !== 'SHIFT' && text.startsWith('-')) throw new Error('The duration must not be negative.');
+      return parseDuration(text);
+    }
+  }
+}
+
+/* ---- messages ----------------------------------------------------------------------------------- */
+
+/* Returns the texts of the fields that differ from their defaults. */
+export function textsOf(fields: Field[], message: object): Texts {
+  const texts: Texts = {};
+  for (const f of fields) {
+    const value = f.path.reduce<unknown>((m, key) => (m as Message | undefined)?.[key], message);
+    // A retry policy without a number retries twice, whereas an empty text means that there is no policy.
+    const text = f.key === 'retry' && value === 0 ? '2' : format(f, value);
+    // The node fills in the defaults of a job, but not those of its parts, so a default in a part was written by the user.
+    if (text && (text !== f.default || f.path.length > 2)) texts[idOf(f)] = text;
+  }
+  return texts;
+}
+
+export function messageFrom(fields: Field[], texts: Texts): { message: Message; errors: Texts } {
+  const message: Message = {};
+  const errors: Texts = {};
+  let noRetry = false;
+  const timeZone = fields.some((f) => f.key === 'time_zone') ? (texts['time_zone'] ?? '').trim() || 'UTC' : zone.value;
+  for (const f of fields) {
+    const text = texts[idOf(f)] ?? '';
+    if (!text.trim() || !applies(f, texts)) continue;
+    try {
+      const value = parse(f, text, timeZone);
+      if (value === 0 && f.default) throw new Error(`0 is not allowed. Leave the field empty for the default, ${f.default}.`);
+      // In a policy, 0 retries would select the default. The number precedes the policy's other fields.
+      noRetry ||= f.key === 'retry' && value === 0;
+      if ((!value && f.kind !== 'JSON') || (noRetry && f.path.includes('retry'))) continue;
+      const holder = f.path.slice(0, -1).reduce((m, key) => (m[key] ??= {}) as Message, message);
+      holder[f.path.at(-1) ?? ''] = value;
+    } catch (e) {
+      errors[idOf(f)] = messageOf(e);
+    }
+  }
+  return { message, errors };
+}
+
+/* Assigns an error of the node to the field that it names. @rename converts a path in the request to a path in the form. */
+export function errorsOf(fields: Field[], e: unknown, rename = (path: string) => path.replace(/^(spec|settings)\./, '')): Texts {
+  const where = e instanceof ApiError ? e.field : '';
+  const path = rename(where.replace(/\[[^]*/, ''));
+  const field = fields.find((f) => f.path.join('.') === path) ?? fields.find((f) => f.path.join('.').startsWith(`${path}.`));
+  if (!field) return { '': messageOf(e) };
+  const element = /\["[^]*/.exec(where)?.[0].slice(1, -1);
+  const text = messageOf(e).replace(`${where}: `, () => (element ? `${element}: ` : ''));
+  return { [idOf(field)]: capitalized(text) };
+}
+
+/* Returns a field's value for display. */
+export function shownText(f: Field, texts: Texts): string {
+  const text = texts[idOf(f)] ?? f.default;
+  return f.kind === 'TIME' && text ? timeText(Date.parse(text)) : text;
+}

@@ -1,0 +1,314 @@
+/* One job: what it writes, why it is where it is, its attempts; cancel it, run it again. */
+import { useState } from 'preact/hooks';
+import { attemptEndLabels } from '../../generated/labels';
+import { cancel, runAgain, runNow, submit, type OtherValues } from '../ui/acts';
+import { call, may } from '../api/api';
+import { Explanation, situationOf } from '../diagnosis/explanation';
+import { jsonText } from '../api/json';
+import { useLoad } from '../api/load';
+import { OtherValuesDialog } from '../schedules/other_values';
+import { Output } from './output';
+import { RerunDialog, runToRerun } from '../forms/rerun';
+import { changeQuery, link, param, stepLink } from '../ui/route';
+import { hostName, status } from '../ui/status';
+import type { ExplainResponse, Job, Run } from '../api/types';
+import { Act, Facts, Gauge, Heading, Shown, State, Time } from '../ui/ui';
+import { Variables } from '../ui/variables';
+import { commandText, elapsedText, errorText, hasEnded, jobState, labelOf, liveState, now, oneLine, plain, progressText, resultText } from '../ui/words';
+
+const REFRESH_MS = 2000;
+
+export const titleOf = (job: Job): string =>
+  (job.step ? `${job.schedule} / ${job.step}` : job.schedule) || job.spec.name || (job.spec.task?.name ?? oneLine(commandText(job.spec)).slice(0, 80));
+
+interface Attempt {
+  attempt: number;
+  worker: string;
+  began: number;
+  ended: number;
+  how: string;
+}
+
+function attemptsOf(job: Job): Attempt[] {
+  const earlier = job.earlier_attempts.map((x) => {
+    const signal = x.term_signal !== 0 ? `, signal ${String(x.term_signal)}` : '';
+    const code = !signal && x.exit_code !== 0 ? `, exit code ${String(x.exit_code)}` : '';
+    const said = x.message ? ` (${x.message})` : '';
+    return {
+      attempt: x.attempt,
+      worker: x.worker_id,
+      began: x.started_at_ms,
+      ended: x.finished_at_ms,
+      how: `${labelOf(attemptEndLabels, x.end, 'finished')}${signal}${code}${said}`,
+    };
+  });
+  // The current one is already among them while the job waits for its next try.
+  if (job.attempt === 0 || earlier.some((x) => x.attempt === job.attempt)) return earlier;
+  const [state] = jobState(job.state);
+  const how = job.state === 'JOB_STATE_FAILED' ? `failed, ${resultText(job)}` : state.toLowerCase();
+  return [
+    ...earlier,
+    { attempt: job.attempt, worker: job.worker_id, began: job.started_at_ms, ended: job.finished_at_ms, how },
+  ];
+}
+
+function Attempts(props: { job: Job; shown: number; show: (attempt: number) => void }) {
+  const attempts = attemptsOf(props.job);
+  if (props.job.earlier_attempts.length === 0) return null;
+  return (
+    <section>
+      <table class="list small">
+        <caption><h2>Attempts</h2></caption>
+        <thead>
+          <tr>
+            <th scope="col">Attempt</th>
+            <th scope="col">Worker</th>
+            <th scope="col" class="number">
+              Duration
+            </th>
+            <th scope="col">Result</th>
+          </tr>
+        </thead>
+        <tbody>
+          {attempts.map((x) => (
+            <tr key={x.attempt}>
+              <th scope="row">
+                <button
+                  type="button"
+                  class="plain"
+                  aria-pressed={x.attempt === props.shown}
+                  aria-label={`Output of attempt ${String(x.attempt)}`}
+                  onClick={() => { props.show(x.attempt); }}
+                >
+                  {x.attempt}
+                </button>
+              </th>
+              <td>{plain(x.worker)}</td>
+              <td class="number">{elapsedText((x.ended || now.value) - x.began)}</td>
+              <td>{plain(x.how)}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </section>
+  );
+}
+
+const jobLink = (id: string) => id && <a href={link('jobs', id)}>{id}</a>;
+
+function Details({ job }: { job: Job }) {
+  const { run_timeout_ms: limit, task, env } = job.spec;
+  const headers = job.spec.http?.headers ?? {};
+  return (
+    <Facts
+      rows={[
+        ['Job', job.id],
+        ['Schedule', job.schedule && <a href={link('schedules', job.schedule)}>{job.schedule}</a>],
+        ['Run', job.run_id && <a href={stepLink(job.run_id, job.step)}>{job.run_id}</a>],
+        ['Step', job.step],
+        ['Tick', job.tick_ms > 0 && <Time ms={job.tick_ms} exact />],
+        ['Name', job.spec.name],
+        task ? ['Task', <a href={`#/jobs?task=${encodeURIComponent(task.name)}`}>{task.name}</a>] : ['Command', <code class="lines">{plain(commandText(job.spec), false)}</code>],
+        ['Mounts', job.spec.container?.mounts.join(', ')],
+        ['Network', job.spec.container?.no_network && 'none'],
+        ['Headers', Object.keys(headers).length > 0 && <Variables of={headers} label="Headers" separator=": " />],
+        ['Body', job.spec.http?.body && <code>{plain(job.spec.http.body.slice(0, 2000))}</code>],
+        ['Queue', job.spec.queue],
+        ['User', job.spec.user],
+        ['Directory', job.spec.working_dir],
+        ['Environment', Object.keys(env).length > 0 && <Variables of={env} label="Environment" />],
+        ['Secrets', Object.entries({ ...job.spec.secrets, ...job.spec.secret_files }).map(([k, v]) => `${k}=${v}`).join(', ')],
+        ['Time limit', limit > 0 ? elapsedText(limit) : limit < 0 ? 'none' : ''],
+        ['Labels', Object.entries(job.spec.labels).map(([k, v]) => `${k}=${v}`).join(', ')],
+        ['Created', <Time ms={job.created_at_ms} exact />],
+        ['Created by', job.submitted_by],
+        ['Host', !task && hostName(job.worker_id)],
+        ['Worker', job.worker_id],
+        ['Started', job.started_at_ms > 0 && <Time ms={job.started_at_ms} exact />],
+        ['Finished', job.finished_at_ms > 0 && <Time ms={job.finished_at_ms} exact />],
+        ['Cancelled', job.cancelled_by && `by ${job.cancelled_by}`],
+        ['Retry of', jobLink(job.retry_of)],
+        ['Retried as', jobLink(job.retried_as)],
+        ['Trace', job.traceparent && <code>{job.traceparent.split('-')[1]}</code>],
+      ]}
+    />
+  );
+}
+
+/* Shows the input or result of a job, if it has one. */
+function Value({ title, text }: { title: string; text: string }) {
+  if (!text) return null;
+  return (
+    <section class="output">
+      <h2>{title}</h2>
+      <pre tabIndex={0} role="region" aria-label={title}>{plain(text, false)}</pre>
+    </section>
+  );
+}
+
+/* Shows the result and input of a job, and the output of one attempt. */
+export function JobOutput({ job, attempt, choose, reload }: { job: Job; attempt: number; choose: (attempt: number) => void; reload: () => void }) {
+  return (
+    <>
+      <Value title="Result" text={jsonText(job.result, 2)} />
+      <Value title="No usable result" text={job.result_error} />
+      <Value title="Input" text={jsonText(job.spec.task?.input, 2)} />
+      {job.spec.task && !job.output_tail && job.earlier_attempts.length === 0 ? null : attempt > 0 ? (
+        <Output
+          attempts={attemptsOf(job).map((x) => x.attempt)}
+          choose={choose}
+          jobId={job.id}
+          attempt={attempt}
+          bytes={job.earlier_attempts.find((x) => x.attempt === attempt)?.output_bytes ?? job.output_bytes}
+          isOpen={!hasEnded(job.state) && attempt === job.attempt}
+          onEnd={reload}
+        />
+      ) : (
+        <section class="output">
+          <h2>Output</h2>
+          <p class="quiet nothing">{hasEnded(job.state) ? 'The job did not run.' : 'The job has not started.'}</p>
+        </section>
+      )}
+    </>
+  );
+}
+
+/* The words of a job's state that a screen reader hears when they change. */
+export function StateLine({ job }: { job: Job }) {
+  const took = job.started_at_ms > 0 ? (job.finished_at_ms || now.value) - job.started_at_ms : -1;
+  const result = resultText(job);
+  return (
+    <p class="state-line">
+      <span role="status">
+        <State state={liveState(job)} />
+        {job.cancel_requested && !hasEnded(job.state) && ' (being cancelled)'}
+        {job.state === 'JOB_STATE_FAILED' && result && `, ${result}`}
+      </span>
+      {job.progress && (
+        <span>
+          {job.progress.done_milli > 0 && <Gauge part={job.progress.done_milli} of={1000} />}
+          {plain(progressText(job))}
+        </span>
+      )}
+      {job.starts_at_ms > 0 && <span class="quiet">starts <Time ms={job.starts_at_ms} /></span>}
+      {took >= 0 && job.state !== 'JOB_STATE_PENDING' && (
+        <span class="quiet">
+          {hasEnded(job.state) ? `took ${elapsedText(took)}` : `for ${elapsedText(took - (took % 1000))}`}
+        </span>
+      )}
+      {job.finished_at_ms > 0 && (
+        <span class="quiet">
+          finished <Time ms={job.finished_at_ms} />
+        </span>
+      )}
+    </p>
+  );
+}
+
+function Buttons({ job, reload }: { job: Job; reload: () => void }) {
+  const [isAsking, setAsking] = useState(false);
+  const [rerun, setRerun] = useState<Run>();
+  if (!may('SubmitJob')) return null;
+  const show = (page: string): void => { if (page) location.hash = page; };
+  const askToRerun = async (): Promise<void> => {
+    setRerun(await runToRerun(job.run_id, job.step));
+  };
+  const runOther = async (values: OtherValues): Promise<void> => {
+    if (job.schedule) {
+      show(await runNow(job.schedule, values));
+      return;
+    }
+    const command = job.spec.command && { argv: [...job.spec.command.argv, ...values.args] };
+    const spec = { ...job.spec, env: { ...job.spec.env, ...values.env } };
+    show(await submit(command ? { ...spec, command } : spec));
+  };
+  return (
+    <div class="acts">
+      {hasEnded(job.state) ? (
+        job.step ? <Act label="Rerun" kind="main" act={askToRerun} /> : <Act label="Run again" kind="main" act={async () => { show(await runAgain(job)); }} />
+      ) : (
+        <Act
+          label="Cancel"
+          kind="danger"
+          act={async () => {
+            await cancel(job);
+            reload();
+          }}
+        />
+      )}
+      {!job.step && !job.spec.task && !job.spec.http && <button type="button" onClick={() => { setAsking(true); }}>Run with parameters</button>}
+      <a class="button" href={`${link('submit')}?copy=${encodeURIComponent(job.id)}`}>Copy</a>
+      {rerun && <RerunDialog run={rerun} step={job.step} onClose={() => { setRerun(undefined); }} />}
+      {isAsking && (
+        <OtherValuesDialog
+          title={`Run ${titleOf(job)} with parameters`}
+          spec={job.spec}
+          hasOverlap={job.schedule !== ''}
+          run={runOther}
+          onClose={() => { setAsking(false); }}
+        />
+      )}
+    </div>
+  );
+}
+
+/* Shows the node's explanation, unless the state line and the details of the job already contain its facts. */
+function Why({ job, why, reload }: { job: Job; why: ExplainResponse; reload: () => void }) {
+  const situation = situationOf(why);
+  if (situation === 'SITUATION_FAILED')
+    return errorText(job) ? <section class="why bad lines" aria-label="Explanation">{plain(errorText(job), false)}</section> : null;
+  const isDraining = status.value?.workers.some((w) => w.id === job.worker_id && w.state === 'draining');
+  if (situation === 'SITUATION_COMPLETED' || (situation === 'SITUATION_RUNNING' && !job.cancel_requested && !isDraining)) return null;
+  return <Explanation of={why} reload={reload} />;
+}
+
+export function JobPage({ id }: { id: string }) {
+  const [isOver, setOver] = useState(false);
+  const chosen = Number(param('attempt'));
+  const choose = (attempt: number): void => { changeQuery({ attempt: String(attempt) }); };
+  const loaded = useLoad(
+    id,
+    async () => {
+      const [{ job }, why] = await Promise.all([call('GetJob', { job_id: id }), call('Explain', { job_id: id })]);
+      setOver(hasEnded(job.state));
+      return { job, why };
+    },
+    isOver ? 0 : REFRESH_MS,
+  );
+  const title = loaded.data ? titleOf(loaded.data.job) : `Job ${id}`;
+  return (
+    <>
+      <nav class="path" aria-label="Breadcrumb">
+        {loaded.data?.job.schedule ? (
+          <a href={link('schedules', loaded.data.job.schedule)}>{loaded.data.job.schedule}</a>
+        ) : (
+          <a href="#/jobs">Jobs</a>
+        )}
+        <span aria-hidden="true"> / </span>
+        {loaded.data?.job.run_id && <><a href={stepLink(loaded.data.job.run_id, loaded.data.job.step)}>Run {loaded.data.job.run_id}</a><span aria-hidden="true"> / </span></>}
+        {plain(id)}
+      </nav>
+      <Heading title={title}>{loaded.data && <Buttons job={loaded.data.job} reload={loaded.reload} />}</Heading>
+      <Shown of={loaded}>
+        {({ job, why }) => {
+          const attempt = attemptsOf(job).some((x) => x.attempt === chosen) ? chosen : job.attempt;
+          return (
+            <>
+              <StateLine job={job} />
+              <Why job={job} why={why} reload={loaded.reload} />
+              <div class="beside">
+                <div>
+                  <JobOutput job={job} attempt={attempt} choose={choose} reload={loaded.reload} />
+                </div>
+                <aside aria-label="Details">
+                  <Attempts job={job} shown={attempt} show={choose} />
+                  <Details job={job} />
+                </aside>
+              </div>
+            </>
+          );
+        }}
+      </Shown>
+    </>
+  );
+}

@@ -1,0 +1,213 @@
+/* Jobs, newest first, by state and by what stands in their command or name. */
+import { useMemo, useRef } from 'preact/hooks';
+import { ApiError, call, mapLimited, may } from '../api/api';
+import { type BulkAction, BulkBar, Check, type Selection, useSelection } from '../ui/bulk';
+import { titleOf } from './job';
+import { jsonText } from '../api/json';
+import { currentFilter, type Filter, FilterForm, type Found, labelsOf, Pager, periods, scan, usePages } from '../ui/list';
+import { useLoad } from '../api/load';
+import { link, param } from '../ui/route';
+import { hostName, workersOf } from '../ui/status';
+import type { Job, JobState } from '../api/types';
+import { Command, Empty, Heading, Shown, State, Time } from '../ui/ui';
+import { commandText, elapsedText, hasEnded, jobState, liveState, now, oneLine, plain, shorten, summaryText } from '../ui/words';
+
+const ROWS = 50;
+const REFRESH_MS = 5000;
+const states: JobState[] = [
+  'JOB_STATE_PENDING',
+  'JOB_STATE_RUNNING',
+  'JOB_STATE_COMPLETED',
+  'JOB_STATE_FAILED',
+  'JOB_STATE_CANCELLED',
+];
+
+const times: [string, string][] = [['1h', 'Last hour'], ['1d', 'Last 24 hours'], ['7d', 'Last 7 days'], ['range', 'Time range']];
+
+function instantOf(text: string): number {
+  if (text && !(Date.parse(text) > 0)) throw new Error(`The time filter "${text}" is invalid.`);
+  return text ? Date.parse(text) : 0;
+}
+
+/* Returns the next jobs that match a filter. @at is the end of a relative period, and must be the same for all pages. */
+async function findJobs(f: Filter, at: number, rows: number, token: string): Promise<Found<Job>> {
+  const workers = await workersOf(f.host);
+  const period = periods[f.time];
+  const request = {
+    command_contains: f.find,
+    states: states.filter((s) => s === f.state),
+    worker_id: workers.length === 1 ? workers[0] : '',
+    queue: f.queue,
+    task: f.task,
+    schedule: f.schedule,
+    labels: labelsOf(f),
+    created_after_ms: period ? at - period : instantOf(f.from),
+    created_before_ms: instantOf(f.until),
+  };
+  return scan(async (page_token, missing) => {
+    const page = await call('ListJobs', { ...request, page_token, page_size: workers.length > 1 ? rows : missing });
+    return { items: page.jobs.filter((job) => !f.host || workers.includes(job.worker_id)), next: page.next_page_token };
+  }, rows, token);
+}
+
+/* A schedule is frequent if it has more than FREQUENT_ROWS jobs on the first page. Only its newest KEPT_ROWS jobs are listed. */
+const FREQUENT_ROWS = 15;
+const KEPT_ROWS = 3;
+const ROUNDS_MAX = 3;
+
+type Folded = Found<Job> & { frequent: string[] };
+
+async function listWithout(frequent: string[], page_token = ''): Promise<Folded> {
+  const page = await call('ListJobs', { page_size: ROWS, page_token, ...(frequent.length > 0 && { exclude_schedules: frequent }) });
+  return { items: page.jobs, next: page.next_page_token, frequent };
+}
+
+/* Returns the first page of all jobs, without the older jobs of frequent schedules. */
+async function firstPage(): Promise<Folded> {
+  let page = await listWithout([]);
+  for (let round = 0; round < ROUNDS_MAX && page.next; round++) {
+    const names = page.items.map((job) => job.schedule).filter(Boolean);
+    const found = [...new Set(names)].filter((name) => names.filter((other) => other === name).length > FREQUENT_ROWS);
+    if (found.length === 0) break;
+    try {
+      page = await listWithout([...page.frequent, ...found]);
+    } catch (e) {
+      if (e instanceof ApiError && e.status === 400) break; // A node before release 0.5.0 rejects the filter.
+      throw e;
+    }
+  }
+  const kept = await mapLimited(page.frequent, async (schedule) => (await call('ListJobs', { schedule, page_size: KEPT_ROWS })).jobs);
+  return { ...page, items: [...page.items, ...kept.flat()].sort((a, b) => (a.id < b.id ? 1 : -1)) };
+}
+
+function Frequent({ names }: { names: string[] }) {
+  const links = names.map((name, i) => <>{i > 0 && ', '}<a href={`#/jobs?schedule=${encodeURIComponent(name)}`}>{name}</a></>);
+  return <p class="quiet">Only the newest {KEPT_ROWS} jobs of these frequent schedules are listed: {links}. <a href="#/jobs?all=1">List every job</a></p>;
+}
+
+const bulkActions: BulkAction<Job>[] = [
+  {
+    verb: 'Retry',
+    done: 'retried',
+    effect: 'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried are included. Steps of workflows are not: rerun their run instead.',
+    applies: (job) => (job.state === 'JOB_STATE_FAILED' || job.state === 'JOB_STATE_CANCELLED') && !job.retried_as && !job.step,
+    batch: 500,
+    run: async (job_ids) => (await call('RetryJobs', { job_ids })).results.flatMap((r, i) => (r.code ? [`${job_ids[i] ?? ''}: ${r.message}`] : [])),
+  },
+  {
+    verb: 'Cancel',
+    done: 'cancelled',
+    effect: 'Pending jobs do not start, and running jobs are stopped.',
+    isDanger: true,
+    applies: (job) => !hasEnded(job.state) && !job.cancel_requested,
+    batch: 1,
+    run: ([job_id]) => call('CancelJob', { job_id }).then(() => []),
+  },
+];
+
+function Row({ job, selection }: { job: Job; selection: Selection<Job> }) {
+  const title = titleOf(job);
+  const command = job.spec.task?.name === title ? jsonText(job.spec.task.input) : oneLine(commandText(job.spec));
+  const summary = summaryText(job);
+  const took = job.started_at_ms > 0 ? (job.finished_at_ms || now.value) - job.started_at_ms : -1;
+  return (
+    <tr>
+      <th scope="row" class="name">
+        {may('CancelJob') && <Check of={selection} items={[job]} label={`Select ${job.id}`} />}
+        <a href={link('jobs', job.id)}>{plain(title)}</a>
+        <span class="quiet words">
+          {job.id}
+          {command && command !== title && <code>{plain(command.slice(0, 120))}</code>}
+        </span>
+      </th>
+      <td class="two">
+        <State state={liveState(job)} />
+        {summary && <span class="quiet">{plain(shorten(summary, 40))}</span>}
+      </td>
+      <td class="at-worker">{plain(hostName(job.worker_id || job.spec.host))}</td>
+      <td class="at-queue">{job.spec.queue}</td>
+      <td class="at-created">
+        <Time ms={job.created_at_ms} />
+      </td>
+      <td class="number">{took >= 0 && elapsedText(took)}</td>
+    </tr>
+  );
+}
+
+export function Jobs() {
+  const filter = currentFilter();
+  const { isSet } = filter;
+  const isFolded = !isSet && !param('all');
+  const key = `${filter.key} ${String(isFolded)}`;
+  const pages = usePages(key);
+  const selection = useSelection<Job>(key, (job) => job.id);
+  const at = useMemo(Date.now, [key]);
+  // A page token is valid only with the exclusions of the first page.
+  const excluded = useRef<string[]>([]);
+  const load = async (): Promise<Folded> => {
+    if (!isFolded) return { ...(await findJobs(filter, at, ROWS, pages.token)), frequent: [] };
+    return pages.token ? listWithout(excluded.current, pages.token) : firstPage();
+  };
+  const loaded = useLoad(`${key}\n${pages.token}`, load, REFRESH_MS);
+  if (loaded.data) excluded.current = loaded.data.frequent;
+  return (
+    <>
+      <Heading title="Jobs">{may('SubmitJob') && <a class="button main" href="#/submit">Submit a job</a>}</Heading>
+      <FilterForm search="Command or name" isForJobs states={states.map((s) => [s, jobState(s)[0]])} times={times} />
+      <Shown of={loaded}>
+        {({ items: jobs, next, frequent }) => (
+          <>
+            {frequent.length > 0 && <Frequent names={frequent} />}
+            <BulkBar
+              noun="job"
+              selection={selection}
+              shown={jobs}
+              isFiltered={isSet}
+              search={(rows, token) => findJobs(filter, at, rows, token)}
+              actions={may('CancelJob') ? bulkActions : []}
+              reload={loaded.reload}
+            />
+            {jobs.length > 0 ? (
+              <table class="list jobs">
+                <caption class="unseen">Jobs, newest first</caption>
+                <thead>
+                  <tr>
+                    <th scope="col" class="name">
+                      {may('CancelJob') && <Check of={selection} items={jobs} label="Select all on this page" />}
+                      Job
+                    </th>
+                    <th scope="col">State</th>
+                    <th scope="col">Host</th>
+                    <th scope="col">Queue</th>
+                    <th scope="col">Created</th>
+                    <th scope="col" class="number">
+                      Duration
+                    </th>
+                  </tr>
+                </thead>
+                <tbody>
+                  {jobs.map((job) => (
+                    <Row key={job.id} job={job} selection={selection} />
+                  ))}
+                </tbody>
+              </table>
+            ) : (
+              <Empty title={!isSet ? 'No jobs yet' : 'No jobs on this page match the filter'}>
+                {!isSet ? (
+                  <>
+                    To submit a job, run: <Command text="chronos job submit --follow -- echo hello" />
+                  </>
+                ) : (
+                  <a href="#/jobs">Show all</a>
+                )}
+              </Empty>
+            )}
+            <div class="below">
+              <Pager pages={pages} next={next} toTop />
+            </div>
+          </>
+        )}
+      </Shown>
+    </>
+  );
+}

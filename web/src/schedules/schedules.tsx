@@ -1,0 +1,320 @@
+/* All schedules: those that need attention first, then the others by name, as many as fit on a page. */
+import { useMemo } from 'preact/hooks';
+import { askToTrigger, pause, resume, runNow } from '../ui/acts';
+import { withoutColours } from '../ui/ansi';
+import { call, may } from '../api/api';
+import { Bars, Legend, recentBars, runLink, summary } from '../ui/bars';
+import { type BulkAction, BulkBar, Check, type Selection, useSelection } from '../ui/bulk';
+import { currentFilter, type Filter, FilterForm, type Found, isLabel, labelsOf, Pager, periods, scan, usePages } from '../ui/list';
+import { useLoad } from '../api/load';
+import { link } from '../ui/route';
+import { placesText, status, workersOf } from '../ui/status';
+import type { Schedule } from '../api/types';
+import { Act, Command, Empty, Heading, Shown, State, Time } from '../ui/ui';
+import { countText, elapsedText, isStalled, isUnwell, isWorkflow, jobsOf, jobState, now, oneLine, plain, problemOf, scheduleState, unwellText, workText } from '../ui/words';
+
+const ROWS = 50;
+const UNWELL_ROWS = 20;
+const COUNTED = 200;
+const SCANNED_PER_CALL = 250;
+const REFRESH_MS = 5000;
+
+export const scheduleStates: [string, string][] = [
+  ['unwell', 'Needs attention'],
+  ['broken', 'Failing'],
+  ['waiting', 'Waiting'],
+  ['late', 'Late'],
+  ['paused', 'Paused'],
+  ['alarm', 'Alarm'],
+];
+
+/* Returns the next schedules that match a filter. The node cannot filter by host, queue or kind of problem, so this function
+ * does. @at is the time to which "next run within" refers, and must be the same for all pages. */
+export async function findSchedules(f: Filter, at: number, rows: number, token: string): Promise<Found<Schedule>> {
+  const workers = await workersOf(f.host);
+  const problem = ['broken', 'waiting', 'late'].find((kind) => kind === f.state);
+  const period = periods[f.time];
+  const isFilteredHere = f.host !== '' || f.queue !== '' || problem !== undefined;
+  const request = {
+    labels: labelsOf(f, true),
+    search: (isLabel(f.find) ? '' : f.find) || (workers.length === 1 ? workers[0] : ''),
+    only_paused: f.state === 'paused',
+    only_alarmed: f.state === 'alarm',
+    only_unwell: f.state === 'unwell' || problem !== undefined,
+    next_before_ms: period ? at + period : 0,
+    with_recent: true,
+  };
+  const matches = (s: Schedule): boolean =>
+    jobsOf(s.spec).some((job) => (!f.host || workers.includes(job.host)) && (!f.queue || job.queue === f.queue)) && (!problem || problem === problemOf(s));
+  return scan(async (page_token, missing) => {
+    const page = await call('ListSchedules', { ...request, page_token, page_size: isFilteredHere ? SCANNED_PER_CALL : missing });
+    return { items: page.schedules.filter(matches), next: page.next_page_token };
+  }, rows, token);
+}
+
+/* The totals for the whole cluster, regardless of the filter. */
+function Overview() {
+  const { data } = useLoad('', () => scan(async (page_token, page_size) => {
+    const page = await call('ListSchedules', { only_unwell: true, page_size, page_token });
+    return { items: page.schedules, next: page.next_page_token };
+  }, COUNTED), REFRESH_MS);
+  const s = status.value;
+  const tile = (href: string, label: string, n: number | undefined, tone = '', suffix = '') => (
+    <a href={href} class={n ? tone : ''}>
+      <strong>{n === undefined ? '-' : n.toLocaleString('en') + suffix}</strong> {label}
+    </a>
+  );
+  const problem = (state: string, label: string) =>
+    tile(`#/?state=${state}`, label, data?.items.filter((x) => problemOf(x) === state).length, 'bad', data?.next ? '+' : '');
+  return (
+    <nav class="tiles" aria-label="Overview">
+      {problem('broken', 'failing')}
+      {problem('waiting', 'waiting')}
+      {problem('late', 'late')}
+      {tile('#/', 'schedules', s?.schedules)}
+      {tile('#/jobs?state=JOB_STATE_RUNNING', 'jobs running', s?.jobs_running)}
+      {tile('#/jobs?state=JOB_STATE_PENDING', 'jobs pending', s?.jobs_pending)}
+    </nav>
+  );
+}
+
+const bulkActions: BulkAction<Schedule>[] = [
+  {
+    verb: 'Pause',
+    done: 'paused',
+    effect: 'Their ticks are skipped until you resume them. Active runs continue.',
+    applies: (s) => !s.paused && !s.finished,
+    batch: 1,
+    run: ([name]) => call('PauseSchedule', { name, reason: 'paused from the dashboard' }).then(() => []),
+  },
+  {
+    verb: 'Resume',
+    done: 'resumed',
+    effect: 'They run again from their next tick.',
+    applies: (s) => s.paused,
+    batch: 1,
+    run: ([name]) => call('ResumeSchedule', { name }).then(() => []),
+  },
+];
+
+function LastRun({ s }: { s: Schedule }) {
+  const run = s.last_run;
+  if (s.open_job_ids.length > 0) {
+    const [id = ''] = s.open_job_ids;
+    return (
+      <>
+        <a href={runLink(s, id)}>
+          <State state={s.running_jobs > 0 ? ['Running', 'run'] : ['Waiting', 'warn']} />
+        </a>
+        <span class="quiet">
+          {s.running_jobs === 0 && !isStalled(s)
+            ? plain(s.waiting_reason)
+            : isWorkflow(s.spec)
+              ? countText(s.open_job_ids.length, 'unfinished step')
+              : s.open_job_ids.length > 1
+                ? `${String(s.open_job_ids.length)} active runs`
+                : id}
+        </span>
+      </>
+    );
+  }
+  if (!run) return <span class="quiet">none yet</span>;
+  return (
+    <>
+      <a href={runLink(s, run.job_id)} aria-label={`${jobState(run.state)[0]}: last run of ${s.spec.name}`}>
+        <State state={jobState(run.state)} />
+      </a>
+      <span class="quiet">
+        <Time ms={run.ended_at_ms} />
+        {run.duration_ms > 0 && `, took ${elapsedText(run.duration_ms)}`}
+      </span>
+    </>
+  );
+}
+
+function NextRun({ s }: { s: Schedule }) {
+  if (s.finished) return <span class="quiet">none (finished)</span>;
+  if (s.paused)
+    return (
+      <span class="quiet">
+        paused{s.paused_until_ms > 0 && <>, resumes <Time ms={s.paused_until_ms} /></>}
+      </span>
+    );
+  if (s.spec.after.length > 0) return <span class="quiet">after {s.spec.after.join(', ')}</span>;
+  // Due, and not yet in what was read last.
+  return s.next_run_ms > 0 && s.next_run_ms <= now.value ? <>now</> : <Time ms={s.next_run_ms} />;
+}
+
+export function LastSuccess({ s }: { s: Schedule }) {
+  return <span class="quiet">{s.last_success_ms > 0 ? <>last success <Time ms={s.last_success_ms} /></> : 'no success yet'}</span>;
+}
+
+/* States the problem of a schedule, and the last line of output of its failed run. */
+function Why({ s }: { s: Schedule }) {
+  const line = s.consecutive_failures > 0 && s.last_run?.last_line;
+  if (!isUnwell(s)) return null;
+  return (
+    <p class="cause">
+      <span>{plain(unwellText(s))}</span>
+      {line && <code>{plain(withoutColours(line))}</code>}
+    </p>
+  );
+}
+
+function Row({ s, reload, selection }: { s: Schedule; reload: () => void; selection: Selection<Schedule> }) {
+  const bars = recentBars(s);
+  const name = s.spec.name;
+  const command = workText(s.spec).slice(0, 500);
+  return (
+    <tr>
+      <th scope="row" class="name">
+        {may('PauseSchedule') && <Check of={selection} items={[s]} label={`Select ${name}`} />}
+        <a href={link('schedules', name)}>{name}</a>
+        <span class="quiet words">{plain(s.in_words)}</span>
+      </th>
+      <td class="at-command" title={plain(command, false)}><code>{plain(oneLine(command))}</code></td>
+      <td class="at-host">{plain(placesText(s.spec))}</td>
+      <td class="at-state">
+        <State state={scheduleState(s)} />
+      </td>
+      <td class="at-bars">
+        <Bars bars={bars} width={160} height={26} slots={20} label={summary(bars)} />
+      </td>
+      <td class="at-last two">
+        <LastRun s={s} />
+        {(s.last_run ? s.last_run.state !== 'JOB_STATE_COMPLETED' || s.open_job_ids.length > 0 : isUnwell(s)) && <LastSuccess s={s} />}
+      </td>
+      <td class="at-next" data-label="next run">
+        <NextRun s={s} />
+      </td>
+      <td class="at-cause"><Why s={s} /></td>
+      {may('TriggerSchedule') && (
+        <td class="at-acts">
+          <div class="acts">
+            <Act
+              label="Run now"
+              about={name}
+              act={async () => {
+                if (await askToTrigger(`Run ${name} now?`, s.spec)) await runNow(name);
+                reload();
+              }}
+            />
+            {may('PauseSchedule') && !s.finished && (
+              <Act
+                label={s.paused ? 'Resume' : 'Pause'}
+                about={name}
+                act={() => (s.paused ? resume(name, reload) : pause(name, reload))}
+              />
+            )}
+          </div>
+        </td>
+      )}
+    </tr>
+  );
+}
+
+function Table(props: { title: string; schedules: Schedule[]; reload: () => void; selection: Selection<Schedule> }) {
+  return (
+    <table class={may('TriggerSchedule') ? 'list schedules with-acts' : 'list schedules'}>
+      <caption><h2>{props.title}</h2></caption>
+      <thead>
+        <tr>
+          <th scope="col" class="name">
+            {may('PauseSchedule') && <Check of={props.selection} items={props.schedules} label={`Select all: ${props.title}`} />}
+            Schedule
+          </th>
+          <th scope="col" class="at-command">Command</th>
+          <th scope="col" class="at-host">Host</th>
+          <th scope="col" class="at-state">State</th>
+          <th scope="col" class="at-bars">Last 20 runs</th>
+          <th scope="col" class="at-last">Last run</th>
+          <th scope="col" class="at-next">Next run</th>
+          <th scope="col" class="unseen">Problem</th>
+          {may('TriggerSchedule') && (
+            <th scope="col" class="at-acts">
+              <span class="unseen">Actions</span>
+            </th>
+          )}
+        </tr>
+      </thead>
+      <tbody>
+        {props.schedules.map((s) => (
+          <Row key={s.spec.name} s={s} reload={props.reload} selection={props.selection} />
+        ))}
+      </tbody>
+    </table>
+  );
+}
+
+const times: [string, string][] = [['1h', 'Due within 1 hour'], ['6h', 'Due within 6 hours'], ['1d', 'Due within 1 day'], ['7d', 'Due within 7 days']];
+
+export function Schedules() {
+  const filter = currentFilter();
+  const { state, key, isSet } = filter;
+  const pages = usePages(key);
+  const selection = useSelection<Schedule>(key, (s) => s.spec.name);
+  const at = useMemo(Date.now, [key]);
+  const loaded = useLoad(
+    `${key}\n${pages.token}`,
+    async () => {
+      const [unwell, page] = await Promise.all([
+        pages.index === 0 && state === '' ? findSchedules({ ...filter, state: 'unwell' }, at, UNWELL_ROWS, '') : undefined,
+        findSchedules(filter, at, ROWS, pages.token),
+      ]);
+      return { first: unwell?.items ?? [], hasMoreUnwell: Boolean(unwell?.next), page };
+    },
+    REFRESH_MS,
+  );
+  const table = (title: string, schedules: Schedule[]) =>
+    schedules.length > 0 && <Table title={title} schedules={schedules} reload={loaded.reload} selection={selection} />;
+
+  return (
+    <>
+      <Heading title="Schedules">{may('CreateSchedule') && <a class="button main" href="#/new">New schedule</a>}</Heading>
+      <Overview />
+      <FilterForm search="Name, host or command" states={scheduleStates} times={times} />
+      <Shown of={loaded}>
+        {({ first, hasMoreUnwell, page }) => {
+          const others = state === '' ? page.items.filter((s) => !isUnwell(s)) : page.items;
+          const shown = [...first, ...others];
+          return (
+            <>
+              <BulkBar
+                noun="schedule"
+                selection={selection}
+                shown={shown}
+                isFiltered={isSet}
+                search={(rows, token) => findSchedules(filter, at, rows, token)}
+                actions={may('PauseSchedule') ? bulkActions : []}
+                reload={loaded.reload}
+              />
+              {table('Needs attention', first)}
+              {hasMoreUnwell && (
+                <p>
+                  <a href="#/?state=unwell">Show all schedules that need attention</a>
+                </p>
+              )}
+              {table(first.length > 0 ? 'Other schedules' : isSet ? 'Matching schedules' : 'All schedules', others)}
+              {shown.length === 0 && page.next && <Empty title="No matches so far">Select Next to search the remaining schedules.</Empty>}
+              {shown.length === 0 && pages.index === 0 && !page.next && (
+                <Empty title={isSet ? 'No schedules match the filter' : 'No schedules yet'}>
+                  {isSet ? (
+                    <a href="#/">Show all</a>
+                  ) : (
+                    <>
+                      To move the crontabs of a host here, run: <Command text="chronos migrate-cron" />
+                    </>
+                  )}
+                </Empty>
+              )}
+              <div class="below">
+                {shown.length > 0 && <Legend />}
+                <Pager pages={pages} next={page.next} toTop />
+              </div>
+            </>
+          );
+        }}
+      </Shown>
+    </>
+  );
+}

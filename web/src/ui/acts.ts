@@ -1,0 +1,116 @@
+/* What people do with schedules and jobs. Each throws what went wrong; the button tells it. */
+import { call, freshKey } from '../api/api';
+import { tickLink } from './bars';
+import { link } from './route';
+import { placesText, placeText } from './status';
+import type { Job, JobSpec, Notifier, ScheduleSpec, TickOutcome } from '../api/types';
+import { ask, tell } from './ui';
+import { commandText, hasEnded, isWorkflow, reasonText } from './words';
+
+function tellOutcome(name: string, o: TickOutcome): void {
+  const noun = o.run_id ? 'run' : 'job';
+  if (o.fired && !o.waiting)
+    tell(`${name} started as ${noun} ${o.job_id}.`, { link: { href: tickLink(o), text: `View ${noun}` } });
+  else if (o.waiting) tell(`${name} will run when job ${o.job_id} has finished.`);
+  else
+    tell(`${name} was not run: ${reasonText(o)}.`, {
+      isError: true,
+      link: o.job_id ? { href: link('jobs', o.job_id), text: `Job ${o.job_id}` } : undefined,
+    });
+}
+
+export interface OtherValues {
+  env: Record<string, string>;
+  args: string[];
+  ignoreOverlap: boolean;
+}
+
+/* Asks before a job starts, and shows its command and host. */
+export const askToRun = (title: string, spec: JobSpec): Promise<boolean> =>
+  ask({ title, text: `This ${spec.task ? 'task' : spec.http ? 'request' : 'command'} will run on ${placeText(spec)}:`, code: commandText(spec), label: 'Run' });
+
+export function askToTrigger(title: string, spec: ScheduleSpec): Promise<boolean> {
+  if (spec.job && !isWorkflow(spec)) return askToRun(title, spec.job);
+  const code = spec.steps.map((step) => `${step.name}: ${commandText(step.job)}`).join('\n');
+  return ask({ title, text: `These steps will run on ${placesText(spec)}:`, code, label: 'Run' });
+}
+
+/* Triggers a schedule. Returns the page of the new run, or '' if none was created. */
+export async function runNow(name: string, other?: OtherValues): Promise<string> {
+  const { outcome } = await call('TriggerSchedule', {
+    name,
+    idempotency_key: freshKey(),
+    ignore_overlap: other?.ignoreOverlap ?? false,
+    env: other?.env ?? {},
+    args: other?.args ?? [],
+  });
+  tellOutcome(name, outcome);
+  return outcome.fired && !outcome.waiting ? tickLink(outcome) : '';
+}
+
+export async function pause(name: string, after: () => void): Promise<void> {
+  await call('PauseSchedule', { name, reason: 'paused from the dashboard' });
+  tell(`${name} is paused. Its ticks will be skipped.`, { undo: () => void resume(name, after) });
+  after();
+}
+
+export async function resume(name: string, after: () => void): Promise<void> {
+  await call('ResumeSchedule', { name });
+  tell(`${name} was resumed.`);
+  after();
+}
+
+export async function cancel(job: Job): Promise<void> {
+  const text = 'If the job is running, its processes are terminated.';
+  if (!(await ask({ title: `Cancel job ${job.id}?`, text, code: commandText(job.spec), label: 'Cancel job', isDanger: true }))) return;
+  const answer = await call('CancelJob', { job_id: job.id });
+  tell(hasEnded(answer.job.state) ? `Job ${job.id} was cancelled.` : `Job ${job.id} is being cancelled.`);
+}
+
+const TEST_WAIT_MS = 20000;
+
+/* Sends a test notification, and reports the result of its delivery. */
+export async function testNotifier(before: Notifier): Promise<void> {
+  const { name } = before;
+  const { number } = await call('TestNotifier', { name });
+  tell(`Sending a test notification to ${name}...`);
+  const deadline = Date.now() + TEST_WAIT_MS;
+  let n = before;
+  while (n.settled < number && Date.now() < deadline) {
+    await new Promise((resolve) => setTimeout(resolve, 300));
+    n = (await call('GetNotifier', { name })).notifier;
+    if (n.error && n.next_try_at_ms > 0 && n.next_try_at_ms !== before.next_try_at_ms) break;
+  }
+  if (n.error) throw new Error(`The test notification to ${name} failed: ${n.error}`);
+  tell(n.settled >= number ? `${name} received the test notification.` : `The test notification to ${name} is still queued.`);
+}
+
+/* Reports a new job, and returns its page. */
+function created(id: string): string {
+  tell(`Created job ${id}.`);
+  return link('jobs', id);
+}
+
+/* Submits a job without its start time and dependencies, and returns its page. */
+export async function submit(spec: JobSpec): Promise<string> {
+  const now = { ...spec, run_at_ms: 0, delay_ms: 0, after: [], after_run: [], when: 'DEPENDENCY_RULE_ALL_SUCCESS' as const };
+  const { job_id } = await call('SubmitJob', { spec: now, idempotency_key: freshKey() });
+  return created(job_id);
+}
+
+/* Retries a failed or cancelled job, or starts a completed one again. Returns the page of the new job or run, or ''. */
+export async function runAgain(job: Job): Promise<string> {
+  const isNewRun = job.state === 'JOB_STATE_COMPLETED';
+  const title = `Run ${job.schedule || job.id} again?`;
+  if (isNewRun && job.schedule) {
+    // A new run uses the schedule's current definition, which may differ from that of this job.
+    const { schedule } = await call('GetSchedule', { name: job.schedule });
+    return (await askToTrigger(title, schedule.spec)) ? runNow(job.schedule) : '';
+  }
+  if (!(await askToRun(title, job.spec))) return '';
+  if (isNewRun) return submit(job.spec);
+  const { results } = await call('RetryJobs', { job_ids: [job.id] });
+  const result = results[0];
+  if (result?.code !== 0) throw new Error(result?.message ?? 'The node returned no result for this job.');
+  return created(result.job_id);
+}

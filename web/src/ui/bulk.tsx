@@ -1,0 +1,122 @@
+/* Actions on the selected rows of a list, or on everything that matches its filter. */
+import { useState } from 'preact/hooks';
+import { mapLimited, messageOf } from '../api/api';
+import type { Found } from './list';
+import { Act, ask, tell } from './ui';
+import { countText } from './words';
+
+const ITEMS_MAX = 10000;
+const NAMES_SHOWN = 50;
+
+export interface Selection<T> {
+  chosen: Map<string, T>;
+  idOf: (item: T) => string;
+  set: (items: T[], isChosen: boolean) => void;
+  clear: () => void;
+}
+
+/* The selection survives paging. A new @key clears it. */
+export function useSelection<T>(key: string, idOf: (item: T) => string): Selection<T> {
+  const [state, setState] = useState({ key, chosen: new Map<string, T>() });
+  const chosen = state.key === key ? state.chosen : new Map<string, T>();
+  return {
+    chosen,
+    idOf,
+    set: (items, isChosen) => {
+      const next = new Map(chosen);
+      for (const item of items) {
+        if (isChosen) next.set(idOf(item), item);
+        else next.delete(idOf(item));
+      }
+      setState({ key, chosen: next });
+    },
+    clear: () => { setState({ key, chosen: new Map() }); },
+  };
+}
+
+export function Check<T>({ of, items, label }: { of: Selection<T>; items: T[]; label: string }) {
+  return (
+    <input
+      type="checkbox"
+      class="select"
+      aria-label={label}
+      checked={items.every((item) => of.chosen.has(of.idOf(item)))}
+      onChange={(event) => { of.set(items, event.currentTarget.checked); }}
+    />
+  );
+}
+
+export interface BulkAction<T> {
+  verb: string;
+  done: string;
+  effect: string;
+  isDanger?: boolean;
+  applies: (item: T) => boolean;
+  batch: number; // the number of items in one call of run
+  run: (ids: string[]) => Promise<string[]>; // returns a message for each item that failed
+}
+
+/* Asks, and then applies the action to exactly the items that the question counted. Returns false if nothing was attempted. */
+async function perform<T>(action: BulkAction<T>, ids: string[], noun: string): Promise<boolean> {
+  if (ids.length === 0) {
+    tell(`None of these ${noun}s can be ${action.done}.`, { isError: true });
+    return false;
+  }
+  const label = `${action.verb} ${countText(ids.length, noun)}`;
+  const code = ids.slice(0, NAMES_SHOWN).join(', ') + (ids.length > NAMES_SHOWN ? ', ...' : '');
+  if (!(await ask({ title: `${label}?`, text: action.effect, code, label, isDanger: action.isDanger }))) return false;
+  const batches = Array.from({ length: Math.ceil(ids.length / action.batch) }, (_, i) => ids.slice(i * action.batch, (i + 1) * action.batch));
+  const failures: string[] = [];
+  let finished = 0;
+  await mapLimited(batches, async (batch) => {
+    failures.push(...(await action.run(batch).catch((e: unknown) => batch.map((id) => `${id}: ${messageOf(e)}`))));
+    finished += batch.length;
+    if (finished % 100 === 0) tell(`${String(finished)} of ${String(ids.length)} done. Keep this page open.`);
+  });
+  const problem = failures.length > 0 ? ` ${String(failures.length)} failed, such as ${failures[0] ?? ''}` : '';
+  tell(`${countText(ids.length - failures.length, noun)} ${action.done}.${problem}`, { isError: problem !== '' });
+  return true;
+}
+
+export function BulkBar<T>(props: {
+  noun: string;
+  selection: Selection<T>;
+  shown: T[];
+  isFiltered: boolean;
+  search: (rows: number, token: string) => Promise<Found<T>>;
+  actions: BulkAction<T>[];
+  reload: () => void;
+}) {
+  const { chosen, idOf } = props.selection;
+  if (props.actions.length === 0 || (chosen.size === 0 && !(props.isFiltered && props.shown.length > 0))) return null;
+  const targets = async (action: BulkAction<T>): Promise<string[]> => {
+    // A row may have changed its state since it was selected.
+    if (chosen.size > 0) return [...chosen].map(([id, old]) => props.shown.find((x) => idOf(x) === id) ?? old).filter(action.applies).map(idOf);
+    const ids: string[] = [];
+    let token = '';
+    do {
+      const found = await props.search(1000, token);
+      ids.push(...found.items.filter(action.applies).map(idOf));
+      token = found.next;
+      if (ids.length > ITEMS_MAX) throw new Error(`More than ${countText(ITEMS_MAX, props.noun)} match. Narrow the filter, or use the command line.`);
+    } while (token);
+    return ids;
+  };
+  return (
+    <div class={chosen.size > 0 ? 'bulk floating' : 'bulk'} role="group" aria-label="Bulk actions">
+      <span>{chosen.size > 0 ? `${String(chosen.size)} selected` : `All ${props.noun}s that match the filter:`}</span>
+      {props.actions.map((action) => (
+        <Act
+          key={action.verb}
+          label={action.verb}
+          act={async () => {
+            if (!(await perform(action, (await targets(action)).sort(), props.noun))) return;
+            props.selection.clear();
+            props.reload();
+          }}
+        />
+      ))}
+      {chosen.size > 0 && <button type="button" class="plain" onClick={props.selection.clear}>Clear selection</button>}
+    </div>
+  );
+}

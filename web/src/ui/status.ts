@@ -1,0 +1,58 @@
+/* The cluster status, which every page needs for the alarm banner and for host names. */
+import { signal } from '@preact/signals';
+import { useEffect } from 'preact/hooks';
+import { call, needsLogin } from '../api/api';
+import { useLoad } from '../api/load';
+import type { ClusterStatus, JobSpec, ScheduleSpec } from '../api/types';
+import { jobsOf } from './words';
+
+const REFRESH_MS = 10000;
+
+export const status = signal<ClusterStatus | undefined>(undefined);
+export const statusError = signal('');
+
+export const loadStatus = async (): Promise<ClusterStatus> => (status.value = await call('GetClusterStatus', {}));
+
+export function useStatusUpdates(): void {
+  const isOut = needsLogin.value;
+  const { error } = useLoad(String(isOut), async () => (isOut ? (status.value = undefined) : loadStatus()), REFRESH_MS);
+  useEffect(() => { statusError.value = error?.message ?? ''; }, [error]);
+}
+
+/* Returns the host name of a worker, or its id if the worker has not reported one. */
+export function hostName(workerId: string): string {
+  const host = status.value?.workers.find((w) => w.id === workerId)?.host ?? '';
+  return host || workerId;
+}
+
+export const hostNames = (): string[] => [...new Set(status.value?.workers.map((w) => w.host || w.id))].sort();
+
+export const taskNames = (): string[] => [...new Set(status.value?.workers.flatMap((w) => w.tasks))].sort();
+
+/* Returns the ids of the workers that a host name or worker id denotes. An unknown name is taken as an id. */
+export async function workersOf(host: string): Promise<string[]> {
+  if (!host) return [];
+  const ids = (status.value ?? (await loadStatus())).workers.filter((w) => w.host === host || w.id === host).map((w) => w.id);
+  return ids.length > 0 ? ids : [host];
+}
+
+/* Returns the id of the worker with this id or host name. An unknown name is taken as the id of a future worker. */
+export function workerId(name: string): string {
+  const workers = status.value?.workers.filter((w) => !w.id.includes('~')) ?? [];
+  const ids = workers.some((w) => w.id === name) ? [] : workers.filter((w) => w.host === name).map((w) => w.id);
+  if (ids.length > 1) throw new Error(`Several workers run on this host. Choose one of: ${ids.join(', ')}.`);
+  return ids[0] ?? name;
+}
+
+/* Describes where a job may run. */
+export function placeText(job: JobSpec): string {
+  if (job.host) return hostName(job.host);
+  if (job.task) return `an application worker${job.require ? ` with ${job.require}` : ''}`;
+  return `${job.run_on === 'RUN_ON_EACH' ? 'each' : 'any'} host${job.require ? ` with ${job.require}` : ''}`;
+}
+
+/* Describes where the job or the steps of a schedule may run. */
+export function placesText(spec: ScheduleSpec): string {
+  const places = [...new Set(jobsOf(spec).map(placeText))];
+  return places.length > 3 ? 'several hosts' : places.sort().join(', ');
+}

@@ -1,0 +1,288 @@
+/* The words of the command line (src/cli), so that a page and `chronos` say the same. */
+import { signal } from '@preact/signals';
+import { failureReasonLabels, healthReasonLabels, jobStateLabels, tickReasonLabels } from '../../generated/labels';
+import { jsonText } from '../api/json';
+import type { HealthReason, Job, JobSpec, JobState, RunOutcome, Schedule, ScheduleSpec, Step, TickOutcome } from '../api/types';
+
+/* ---- time ------------------------------------------------------------------------------------ */
+
+function stored(key: string): string | null {
+  try {
+    return localStorage.getItem(key);
+  } catch {
+    return null; // the browser keeps nothing for us
+  }
+}
+
+export function keep(key: string, value: string): void {
+  try {
+    localStorage.setItem(key, value);
+  } catch {
+    // It then holds until the page is left.
+  }
+}
+
+export const browserZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+/* The time zone in which the pages show and read times. */
+export const zone = signal(stored('chronos-time') === 'utc' ? 'UTC' : browserZone);
+export const theme = signal(stored('chronos-theme') ?? 'auto');
+
+/* Moves once a second, so that "in 5s" stays true. */
+export const now = signal(Date.now());
+setInterval(() => {
+  if (!document.hidden) now.value = Date.now();
+}, 1000);
+document.addEventListener('visibilitychange', () => (now.value = Date.now()));
+
+const two = (n: number): string => String(n).padStart(2, '0');
+
+/* Returns the offset in milliseconds of the first "+02:00" in a text, or 0 if there is none. */
+export function parseOffset(text: string): number {
+  const [, sign, hours, minutes] = /([+-])(\d\d):(\d\d)/.exec(text) ?? [];
+  return sign ? (sign === '-' ? -60000 : 60000) * (Number(hours) * 60 + Number(minutes)) : 0;
+}
+
+/* Returns the UTC offset of a zone at an instant, in milliseconds. Throws if the browser does not know the zone. */
+export function offsetAt(ms: number, timeZone = zone.value): number {
+  if (timeZone === 'UTC') return 0;
+  if (timeZone === browserZone) return -new Date(ms).getTimezoneOffset() * 60000;
+  return parseOffset(new Intl.DateTimeFormat('en', { timeZone, timeZoneName: 'longOffset' }).format(ms));
+}
+
+/* Formats an instant as "2026-07-01 12:34:56 UTC+2", or 0 as "-". */
+export function timeText(ms: number, offset = offsetAt(ms)): string {
+  if (ms <= 0) return '-';
+  const minutes = Math.abs(offset) / 60000;
+  const suffix = `${offset < 0 ? '-' : '+'}${String(Math.floor(minutes / 60))}${minutes % 60 ? `:${two(minutes % 60)}` : ''}`;
+  return `${new Date(ms + offset).toISOString().slice(0, 19).replace('T', ' ')} UTC${offset ? suffix : ''}`;
+}
+
+/* Converts the UTC times in a message of the node to the format and zone of the page. Any other text is left as it is. */
+export const withLocalTimes = (text: string): string =>
+  text.replace(/(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:Z| UTC(?![+-]))/g, (all, day: string, time: string) => {
+    const ms = Date.parse(`${day}T${time}Z`);
+    return ms > 0 ? timeText(ms) : all;
+  });
+
+/* Parses a date with an optional time and offset. Without an offset, the time is in @timeZone. */
+export function parseTime(text: string, timeZone = zone.value): number {
+  const [, day = '', time = '00:00', offset] = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC|[+-]\d\d:\d\d)?)?$/.exec(text) ?? [];
+  const wall = Date.parse(`${day}T${time}Z`);
+  if (!(wall > 0) || !new Date(wall).toISOString().startsWith(day)) throw new Error('Enter a time such as 2026-07-01 or 2026-07-01 14:30.');
+  return wall - (offset ? parseOffset(offset) : offsetAt(wall - offsetAt(wall, timeZone), timeZone));
+}
+
+/* Returns the value of a datetime-local input for an instant. */
+export const inputTime = (ms: number): string => timeText(ms).slice(0, 16).replace(' ', 'T');
+
+export const capitalized = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+export const countText = (n: number, noun: string): string => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`;
+
+/* "850ms", "12.3s", "4m05s", "3h20m", "5d 3h". */
+export function elapsedText(ms: number): string {
+  if (ms < 0) return '-';
+  const s = Math.floor(ms / 1000);
+  if (ms < 1000) return `${String(Math.floor(ms))}ms`;
+  if (s < 60) return `${String(s)}.${String(Math.floor((ms % 1000) / 100))}s`;
+  if (s < 3600) return `${String(Math.floor(s / 60))}m${two(s % 60)}s`;
+  if (s < 48 * 3600) return `${String(Math.floor(s / 3600))}h${two(Math.floor((s % 3600) / 60))}m`;
+  return `${String(Math.floor(s / 86400))}d ${String(Math.floor((s % 86400) / 3600))}h`;
+}
+
+/* "12 min ago", "in 3 h"; whole units, because it is read at a glance. */
+export function relativeText(ms: number): string {
+  const s = Math.round(Math.abs(ms - now.value) / 1000);
+  const units: [number, string][] = [
+    [86400 * 2, 'd'],
+    [3600 * 2, 'h'],
+    [60 * 2, 'min'],
+    [1, 's'],
+  ];
+  const seconds: Record<string, number> = { d: 86400, h: 3600, min: 60, s: 1 };
+  const unit = units.find(([least]) => s >= least)?.[1] ?? 's';
+  const text = `${String(Math.round(s / (seconds[unit] ?? 1)))} ${unit}`;
+  if (s < 1) return 'now';
+  return ms > now.value ? `in ${text}` : `${text} ago`;
+}
+
+export function bytesText(n: number): string {
+  const units = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB'];
+  let unit = 0;
+  while (n >= 1024 && unit < units.length - 1) {
+    n /= 1024;
+    unit++;
+  }
+  return `${unit === 0 || n >= 100 ? n.toFixed(0) : n.toFixed(1)} ${units[unit] ?? ''}`;
+}
+
+/* ---- jobs ------------------------------------------------------------------------------------ */
+
+export type Tone = 'ok' | 'bad' | 'warn' | 'run' | 'off' | 'quiet';
+
+const jobTones: Record<JobState, Tone> = {
+  JOB_STATE_UNSPECIFIED: 'quiet',
+  JOB_STATE_PENDING: 'warn',
+  JOB_STATE_RUNNING: 'run',
+  JOB_STATE_COMPLETED: 'ok',
+  JOB_STATE_FAILED: 'bad',
+  JOB_STATE_CANCELLED: 'off',
+};
+
+/* Returns the label of an enum value, or @otherwise for a value that a newer node has sent. */
+export const labelOf = <Value extends string>(labels: Partial<Record<Value, string>>, value: Value, otherwise: string): string => labels[value] ?? otherwise;
+
+export const jobState = (s: JobState): [string, Tone] => [jobStateLabels[s], jobTones[s]];
+/* A job on an unreachable worker is not known to be running. */
+export const liveState = (j: Job): [string, Tone] =>
+  j.unreachable_since_ms > 0 ? ['Unreachable', 'bad'] : isSnoozed(j) ? ['Snoozed', 'quiet'] : j.skipped ? ['Skipped', 'quiet'] : jobState(j.state);
+const isSnoozed = (j: Job): boolean => j.starts_at_ms > 0 && j.earlier_attempts.at(-1)?.end === 'ATTEMPT_END_SNOOZED';
+export const runState = (r: RunOutcome): [string, Tone] => (r.waiting_reason ? ['Waiting', 'warn'] : jobState(r.state));
+export const hasEnded = (s: JobState): boolean =>
+  s === 'JOB_STATE_COMPLETED' || s === 'JOB_STATE_FAILED' || s === 'JOB_STATE_CANCELLED';
+
+const plainWord = /^[A-Za-z0-9_@%+=:,./-]+$/;
+
+/* Joins arguments so that a shell would split them again. */
+export const joinWords = (argv: string[]): string => argv.map((w) => (plainWord.test(w) ? w : `'${w.replaceAll("'", "'\\''")}'`)).join(' ');
+
+export function commandText(spec: JobSpec): string {
+  if (spec.container) return `[${spec.container.image}] ${spec.shell ?? joinWords(spec.command?.argv ?? [])}`.trimEnd();
+  if (spec.shell !== undefined) return spec.shell;
+  if (spec.task) return `task ${spec.task.name} ${jsonText(spec.task.input)}`.trim();
+  if (spec.http) return `${spec.http.method || (spec.http.body || spec.http.send_inputs ? 'POST' : 'GET')} ${spec.http.url}`;
+  return spec.command ? joinWords(spec.command.argv) : '(noop)';
+}
+
+export function resultText(j: Pick<Job | RunOutcome, 'state' | 'failure_reason' | 'exit_code' | 'term_signal'>): string {
+  if (j.state === 'JOB_STATE_COMPLETED') return 'exit code 0';
+  if (j.state !== 'JOB_STATE_FAILED') return '';
+  return labelOf(failureReasonLabels, j.failure_reason, 'failed').replace('{}', String(j.failure_reason === 'FAILURE_REASON_SIGNAL' ? j.term_signal : j.exit_code));
+}
+
+/* Returns the message of a failed job, unless it only repeats the exit code. */
+export const errorText = (j: Job): string =>
+  j.state !== 'JOB_STATE_FAILED' || j.failure_reason === 'FAILURE_REASON_EXIT_CODE' ? '' : j.failure_message;
+
+export function progressText({ progress: p }: Job): string {
+  return p ? [(p.done_milli > 0 || !p.text) && `${String(Math.floor(p.done_milli / 10))}%`, p.text].filter(Boolean).join(': ') : '';
+}
+
+/* Returns the error, progress or result of a job, for a list. */
+export function summaryText(j: Job): string {
+  if (j.state !== 'JOB_STATE_FAILED') return progressText(j) || jsonText(j.result);
+  return (j.failure_reason === 'FAILURE_REASON_ERROR' && j.failure_message) || resultText(j);
+}
+
+/* Joins the lines of a script for a title or a list. */
+export const oneLine = (text: string): string => text.trim().replace(/[ \t]*\n\s*/g, ' ↵ ');
+
+export const shorten = (text: string, length: number): string => (text.length > length ? `${text.slice(0, length - 3)}...` : text);
+
+/* Describes the result of a run. For a failed run of several jobs, the text names the step or the worker. */
+export const runResultText = (r: RunOutcome): string => resultText(r) + (r.step ? ` in step ${r.step}` : r.worker_id ? ` on ${r.worker_id}` : '');
+
+/* ---- schedules ------------------------------------------------------------------------------- */
+
+/* Behind a load balancer during an upgrade, a definition may come from a node that predates steps. */
+export const stepsOf = (spec: Partial<ScheduleSpec>): Step[] => spec.steps ?? [];
+export const isWorkflow = (spec: ScheduleSpec): boolean => stepsOf(spec).length > 0;
+/* Returns the jobs of a run. Use this instead of spec.job, which is a placeholder in a workflow. */
+export const jobsOf = (spec: ScheduleSpec): JobSpec[] => (isWorkflow(spec) ? spec.steps.map((step) => step.job) : spec.job ? [spec.job] : []);
+/* Returns the command of a schedule, or the names of its steps. */
+export const workText = (spec: ScheduleSpec): string =>
+  isWorkflow(spec) ? `${countText(spec.steps.length, 'step')}: ${spec.steps.map((step) => step.name).join(', ')}` : jobsOf(spec).map(commandText).join();
+/* Returns the label of a dependency rule, which may be spelled as in the API or in a file. The default rule has none. */
+export const ruleText = (when: string): string => /all_done|any_failed/.exec(when.toLowerCase())?.[0].replace('_', ' ') ?? '';
+
+const healthReason = (s: Schedule): HealthReason => s.health?.reason ?? 'HEALTH_REASON_NONE';
+
+/* A problem takes precedence over the states "finished" and "paused". */
+export function scheduleState(s: Schedule): [string, Tone] {
+  if (healthReason(s) !== 'HEALTH_REASON_NONE') return [labelOf(healthReasonLabels, healthReason(s), 'failing'), 'bad'];
+  if (s.finished) return ['finished', 'quiet'];
+  return s.paused ? ['paused', 'warn'] : ['active', 'quiet'];
+}
+
+export const isUnwell = (s: Schedule): boolean => scheduleState(s)[1] === 'bad';
+
+const problemKinds: Record<HealthReason, 'broken' | 'waiting' | 'late' | ''> = {
+  HEALTH_REASON_NONE: '',
+  HEALTH_REASON_FAILED: 'broken',
+  HEALTH_REASON_WAITING: 'waiting',
+  HEALTH_REASON_UNREACHABLE: 'broken',
+  HEALTH_REASON_RETRYING: 'broken',
+  HEALTH_REASON_NO_PROGRESS: 'broken',
+  HEALTH_REASON_NOT_RUN: 'broken',
+  HEALTH_REASON_UPSTREAM: 'broken',
+  HEALTH_REASON_NO_SHARED_TICK: 'broken',
+  HEALTH_REASON_CANNOT_FIRE: 'broken',
+  HEALTH_REASON_LATE: 'late',
+  HEALTH_REASON_LONG: 'late',
+  HEALTH_REASON_MISSED: 'late',
+  HEALTH_REASON_NO_SUCCESS: 'late',
+};
+
+/* Returns the state filter that matches the schedule's problem, or '' if it has none. */
+export const problemOf = (s: Schedule): string => labelOf(problemKinds, healthReason(s), 'broken');
+
+/* Returns true if the schedule is failing because due runs do not happen. */
+export const isStalled = (s: Schedule): boolean =>
+  ['broken', 'waiting'].includes(problemOf(s)) && !['HEALTH_REASON_FAILED', 'HEALTH_REASON_CANNOT_FIRE'].includes(healthReason(s));
+
+/* Why it is unwell. */
+export function unwellText(s: Schedule): string {
+  const n = s.consecutive_failures;
+  const late = s.late_runs[0];
+  if (s.alarm) return s.alarm;
+  if (s.health && isStalled(s))
+    return `Failing since ${timeText(s.health.failing_since_ms)}: ${withLocalTimes(s.health.message)}${s.waiting_reason && `; ${s.waiting_reason}`}`;
+  if (n > 0)
+    return `${n === 1 ? 'The last run failed' : `${String(n)} runs in a row failed`}${s.last_run?.state === 'JOB_STATE_FAILED' ? `: ${runResultText(s.last_run)}` : ''}`;
+  if (s.health?.reason === 'HEALTH_REASON_NO_SUCCESS') return `${capitalized(s.health.message)}${s.waiting_reason && `; ${s.waiting_reason}`}`;
+  if (late) return `The run of ${timeText(late.tick_ms)} ${lateText(late)}`;
+  if (s.missed > 0) return `${String(s.missed)} ${s.missed === 1 ? 'tick' : 'ticks'} missed since the last successful run`;
+  return '';
+}
+
+function lateText({ promises: p, state }: RunOutcome): string {
+  if (p?.finish === 'PROMISE_OUTCOME_BROKEN') return 'missed its finish deadline';
+  if (p?.length === 'PROMISE_OUTCOME_BROKEN') return 'is taking longer than expected';
+  return state === 'JOB_STATE_RUNNING' ? 'started late' : 'missed its start deadline';
+}
+
+const ON_TIME_MS = 2000;
+
+function tickReasonText(t: TickOutcome): string {
+  const reason = labelOf(tickReasonLabels, t.reason, 'unknown');
+  if (t.run?.waiting_reason) return t.run.waiting_reason;
+  if (t.run && t.reason === 'TICK_REASON_ON_TIME') {
+    const waited = t.run.started_at_ms - t.decided_at_ms;
+    if (t.run.started_at_ms === 0) return 'not started';
+    return waited > ON_TIME_MS ? `waited ${elapsedText(waited)} to start` : 'on time';
+  }
+  if (!t.after) return reason;
+  if (t.reason !== 'TICK_REASON_NOT_FOLLOWED') return `${reason}, while waiting for ${t.after}`;
+  return `upstream ${t.after} ${t.job_id ? 'did not have the required result' : 'did not run'}`;
+}
+
+export function reasonText(t: TickOutcome): string {
+  if (t.skipped_workers === 0) return tickReasonText(t);
+  const more = t.skipped_workers - t.skipped_worker_ids.length;
+  const workers = t.skipped_worker_ids.join(', ') + (more > 0 ? ` and ${String(more)} more` : '');
+  return `${tickReasonText(t)}, skipped on ${workers} (previous job unfinished)`;
+}
+
+export const outcomeText = (t: TickOutcome): string => (t.waiting ? 'waiting' : t.fired ? 'fired' : 'not run');
+
+/* ---- untrusted text --------------------------------------------------------------------------- */
+
+/* Control characters and marks that reorder text as \xNN, as the command line writes them. Markup needs nothing:
+ * text is only ever put into text nodes. */
+export function plain(s: string, isOneLine = true): string {
+  const special = isOneLine
+    ? /[\u0000-\u001f\u007f-\u009f\u200e\u200f\u2028-\u202e\u2066-\u2069]/g
+    : /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
+  return s.replace(special, (c) =>
+    Array.from(new TextEncoder().encode(c), (b) => `\\x${b.toString(16).padStart(2, '0')}`).join(''),
+  );
+}
