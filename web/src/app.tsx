@@ -94,7 +94,9 @@ function Settings() {
             type="button"
             class="plain"
             onClick={() => {
-              logout().catch((e: unknown) => { tell(String(e), { isError: true }); });
+              logout().catch((e: unknown) => {
+                tell(String(e), { isError: true });
+              });
             }}
           >
             Log out
@@ -134,7 +136,15 @@ function App() {
         {!needsLogin.value && (
           <nav aria-label="Pages">
             {pages.map(([path, title, also]) => (
-              <a key={path} href={`#/${path}`} aria-current={kind === path || (kind !== '' && kind === also) || ((kind === 'new' || kind === 'runs') && path === '') ? 'page' : undefined}>
+              <a
+                key={path}
+                href={`#/${path}`}
+                aria-current={
+                  kind === path || (kind !== '' && kind === also) || ((kind === 'new' || kind === 'runs') && path === '')
+                    ? 'page'
+                    : undefined
+                }
+              >
                 {title}
               </a>
             ))}

@@ -19,7 +19,14 @@ function writeScript(name, error) {
 
 /* Each entry has a name, an expression, the length of its history, options, and the error and number of its last failures. */
 const schedules = [
-  ['backup-photos', '15 3 * * *', '17d', '--host node1 -l crontab.host=files1 -l crontab.file=/etc/crontab', 'rsync: connection unexpectedly closed [sender]', 3],
+  [
+    'backup-photos',
+    '15 3 * * *',
+    '17d',
+    '--host node1 -l crontab.host=files1 -l crontab.file=/etc/crontab',
+    'rsync: connection unexpectedly closed [sender]',
+    3,
+  ],
   ['billing-report', '30 2 * * *', '20d', '--tz Europe/Berlin -q billing -l team=billing --timeout 2h --retry 2'],
   ['cleanup-sessions', '@hourly', '20h', '-l team=web'],
   ['database-vacuum', '0 */6 * * *', '5d', '--host node2'],
@@ -44,7 +51,11 @@ async function make([name, cron, since, options, error, failures = 0]) {
 }
 
 await Promise.all(schedules.map(make));
-for (const [name, upstream] of [['billing-upload', 'billing-report'], ['mail-accounting', 'billing-upload'], ['update-charts', 'billing-upload']]) {
+for (const [name, upstream] of [
+  ['billing-upload', 'billing-report'],
+  ['mail-accounting', 'billing-upload'],
+  ['update-charts', 'billing-upload'],
+]) {
   writeScript(name);
   await chronos('schedule', 'create', name, '--after', upstream, '-l', 'team=billing', '--', `${bin}/${name}`);
 }

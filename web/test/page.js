@@ -24,7 +24,8 @@ page.on('console', (message) => {
   const isEmptyLog = /status of 404/.test(message.text()) && message.location().url.includes('/GetJobLogs?');
   // A workflow that has not run has no newest run.
   const isNoRun = /status of 404/.test(message.text()) && message.location().url.endsWith('/GetRun');
-  if (message.type() === 'error' && !isRefusal && !isEmptyLog && !isNoRun) complaints.push(`console: ${message.text()} ${message.location().url}`);
+  if (message.type() === 'error' && !isRefusal && !isEmptyLog && !isNoRun)
+    complaints.push(`console: ${message.text()} ${message.location().url}`);
 });
 await page.exposeFunction('pwned', () => complaints.push('a hostile text ran'));
 
@@ -37,14 +38,21 @@ export const dialog = page.getByRole('dialog');
 export const field = (name) => page.getByLabel(name, { exact: true });
 export const text = (words) => page.getByText(words);
 export const specOf = async (name) => (await api('GetSchedule', { name })).schedule.spec;
-export const create = (name, more = {}) => api('CreateSchedule', { spec: { name, cron: ['0 0 1 1 *'], job: { noop: {} }, ...more } });
+export const create = (name, more = {}) =>
+  api('CreateSchedule', { spec: { name, cron: ['0 0 1 1 *'], job: { noop: {} }, ...more } });
 
 export async function confirm(name) {
   await dialog.getByRole('button', { name, exact: true }).click();
 }
 
 /* Waits until the description of a field contains an error. */
-export const seeError = (name, message) => see(page.locator('.field', { has: field(name) }).locator('.wrong').getByText(message));
+export const seeError = (name, message) =>
+  see(
+    page
+      .locator('.field', { has: field(name) })
+      .locator('.wrong')
+      .getByText(message),
+  );
 
 export async function accessible(where) {
   assert.deepEqual(await findings(where), []);

@@ -6,7 +6,23 @@
 import assert from 'node:assert/strict';
 import { api, chronos } from './browser.js';
 import { hostile } from './hostile.js';
-import { accessible, button, confirm, create, dialog, field, heading, link, open, output, page, runSteps, see, step, text } from './page.js';
+import {
+  accessible,
+  button,
+  confirm,
+  create,
+  dialog,
+  field,
+  heading,
+  link,
+  open,
+  output,
+  page,
+  runSteps,
+  see,
+  step,
+  text,
+} from './page.js';
 
 const why = page.getByRole('region', { name: 'Explanation' });
 const submit = async (spec) => (await api('SubmitJob', { spec })).job_id;
@@ -48,27 +64,44 @@ async function waitingJob() {
 async function alarms() {
   const job = { kind: 'job', id: await submit({ noop: {}, require: 'missing' }), attempt: 0 };
   const action = (kind, words, more) => ({ kind: `ACTION_KIND_${kind}`, text: words, command: '', ...more });
-  const alarm = (name, severity, kind, id, cause, more) => ({ name, severity, subject: { kind, id }, cause, related: [], actions: [], ...more });
+  const alarm = (name, severity, kind, id, cause, more) => ({
+    name,
+    severity,
+    subject: { kind, id },
+    cause,
+    related: [],
+    actions: [],
+    ...more,
+  });
   const active_alarms = [
     alarm('no_worker', 'SEVERITY_WARNING', 'cluster', '', hostile[1], {
       related: [job],
-      actions: [action('UNSPECIFIED', 'Start a worker'), action('CANCEL_JOB', 'Instead', { target: job, command: 'hidden command' })],
+      actions: [
+        action('UNSPECIFIED', 'Start a worker'),
+        action('CANCEL_JOB', 'Instead', { target: job, command: 'hidden command' }),
+      ],
     }),
-    alarm('disk_full', 'SEVERITY_CRITICAL', 'node', '1', 'no space', { actions: [action('OF_A_NEWER_NODE', 'To fix it', { command: 'chronos fix' })] }),
+    alarm('disk_full', 'SEVERITY_CRITICAL', 'node', '1', 'no space', {
+      actions: [action('OF_A_NEWER_NODE', 'To fix it', { command: 'chronos fix' })],
+    }),
   ];
   await open('jobs');
-  await withEdited('GetClusterStatus', (s) => Object.assign(s, { active_alarms }), async () => {
-    await text('Cluster alarm: Node 1: no space').getByRole('link', { name: 'Show all 2' }).click();
-    await see(text('To fix it: chronos fix'));
-    await see(text(hostile[1]));
-    await see(text('Start a worker.'));
-    await see(link(`job ${job.id}`));
-    assert.equal(await text('hidden command').count(), 0);
-    await accessible('alarms');
-    await button(`Cancel job: ${job.id}`).click();
-    await confirm('Cancel job');
-    await see(text(`Job ${job.id} was cancelled`));
-  });
+  await withEdited(
+    'GetClusterStatus',
+    (s) => Object.assign(s, { active_alarms }),
+    async () => {
+      await text('Cluster alarm: Node 1: no space').getByRole('link', { name: 'Show all 2' }).click();
+      await see(text('To fix it: chronos fix'));
+      await see(text(hostile[1]));
+      await see(text('Start a worker.'));
+      await see(link(`job ${job.id}`));
+      assert.equal(await text('hidden command').count(), 0);
+      await accessible('alarms');
+      await button(`Cancel job: ${job.id}`).click();
+      await confirm('Cancel job');
+      await see(text(`Job ${job.id} was cancelled`));
+    },
+  );
   await api('SetWorkPause', { on: true });
   await page.reload();
   await button('Resume all work').click();
@@ -82,18 +115,26 @@ async function alarms() {
 async function olderNode() {
   const line = 'node 1: no_worker: job j1 waits: "chronos why j1"';
   await open('cluster');
-  await withEdited('GetClusterStatus', (s) => Object.assign(s, { active_alarms: undefined, alarms: [line] }), async () => {
-    await see(text(line));
-    assert.equal(await page.locator('.alarms').innerText(), line);
-  });
+  await withEdited(
+    'GetClusterStatus',
+    (s) => Object.assign(s, { active_alarms: undefined, alarms: [line] }),
+    async () => {
+      await see(text(line));
+      assert.equal(await page.locator('.alarms').innerText(), line);
+    },
+  );
   await create('broken', { job: { shell: 'echo "$0"\nexit 2', env: { PASSWORD: 'hunter2' } } });
   await chronos('job', 'logs', '--follow', (await api('TriggerSchedule', { name: 'broken' })).outcome.job_id);
   await open('schedules/broken');
   const added = ['situation', 'severity', 'subject', 'cause', 'related', 'actions'];
-  await withEdited('Explain', (response) => added.forEach((name) => delete response[name]), async () => {
-    await see(why.getByText(/^broken is failing.*chronos job logs/));
-    assert.equal(await why.locator('*').count(), 0);
-  });
+  await withEdited(
+    'Explain',
+    (response) => added.forEach((name) => delete response[name]),
+    async () => {
+      await see(why.getByText(/^broken is failing.*chronos job logs/));
+      assert.equal(await why.locator('*').count(), 0);
+    },
+  );
 }
 
 async function variables() {
@@ -142,7 +183,12 @@ async function frequentSchedule() {
   await api('SubmitJobs', { jobs: Array.from({ length: 55 }, (_, i) => ({ spec: { noop: {}, name: `single-${i}` } })) });
   await create('ping', { cron: ['* * * * *'] });
   await api('PauseSchedule', { name: 'ping' });
-  await api('BackfillSchedule', { name: 'ping', from_ms: Date.UTC(2024, 0, 1), until_ms: Date.UTC(2024, 0, 1, 1), ignore_overlap: true });
+  await api('BackfillSchedule', {
+    name: 'ping',
+    from_ms: Date.UTC(2024, 0, 1),
+    until_ms: Date.UTC(2024, 0, 1, 1),
+    ignore_overlap: true,
+  });
   const rows = page.locator('tbody').getByRole('link', { name: 'ping' });
   await open('jobs');
   await see(link('single-54'));

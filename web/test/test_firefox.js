@@ -8,7 +8,23 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { chronos } from './browser.js';
 import { hostile } from './hostile.js';
-import { button, confirm, create, directory, field, heading, link, open, output, page, runSteps, see, seeError, step, text } from './page.js';
+import {
+  button,
+  confirm,
+  create,
+  directory,
+  field,
+  heading,
+  link,
+  open,
+  output,
+  page,
+  runSteps,
+  see,
+  seeError,
+  step,
+  text,
+} from './page.js';
 
 const gate = join(directory, 'go');
 
@@ -52,7 +68,10 @@ async function findFailure() {
 }
 
 async function workflow() {
-  const steps = [{ name: 'fetch', job: { noop: {} } }, { name: 'load', after: ['fetch'], job: { shell: 'echo no rows; exit 1' } }];
+  const steps = [
+    { name: 'fetch', job: { noop: {} } },
+    { name: 'load', after: ['fetch'], job: { shell: 'echo no rows; exit 1' } },
+  ];
   await create('etl', { cron: ['@manual'], job: undefined, steps });
   await open('schedules/etl');
   await button('Run now').click();
@@ -66,7 +85,14 @@ async function workflow() {
 
 async function everyPage() {
   await page.setViewportSize({ width: 390, height: 800 });
-  const pages = { '': 'Schedules', 'schedules/etl': 'etl', jobs: 'Jobs', timeline: 'Timeline', cluster: 'Cluster', submit: 'Submit a job' };
+  const pages = {
+    '': 'Schedules',
+    'schedules/etl': 'etl',
+    jobs: 'Jobs',
+    timeline: 'Timeline',
+    cluster: 'Cluster',
+    submit: 'Submit a job',
+  };
   for (const [path, title] of Object.entries(pages)) {
     await open(path);
     await see(heading(title));

@@ -13,8 +13,27 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { api, chronos } from './browser.js';
 import { hostile } from './hostile.js';
 import {
-  accessible, base, browser, button, confirm, create, dialog, directory, field, findings, heading, link, open, output, page, runSteps, see,
-  seeError, specOf, step, text,
+  accessible,
+  base,
+  browser,
+  button,
+  confirm,
+  create,
+  dialog,
+  directory,
+  field,
+  findings,
+  heading,
+  link,
+  open,
+  output,
+  page,
+  runSteps,
+  see,
+  seeError,
+  specOf,
+  step,
+  text,
 } from './page.js';
 
 const gate = join(directory, 'go');
@@ -154,7 +173,10 @@ async function createSchedule() {
   await confirm('Create');
   await see(heading('nightly'));
   const { cron, time_zone, job } = await specOf('nightly');
-  assert.deepEqual([cron, time_zone, job.run_timeout_ms, job.retry.times, job.env], [['30 2 * * *'], 'Asia/Tokyo', 5400000, 1, { A: '007' }]);
+  assert.deepEqual(
+    [cron, time_zone, job.run_timeout_ms, job.retry.times, job.env],
+    [['30 2 * * *'], 'Asia/Tokyo', 5400000, 1, { A: '007' }],
+  );
 }
 
 async function editSchedule() {
@@ -186,12 +208,24 @@ async function editSchedule() {
 async function copyLosesNothing() {
   const manual = readFileSync(new URL('../../docs/reference/schedule-file.md', import.meta.url), 'utf8');
   const file = join(directory, 'schedules.yaml');
-  writeFileSync(file, /```yaml\n([^]*?)```/.exec(manual)[1].replaceAll('[ops]', '[none]').replace(/end: .*/, 'end: 2199-01-01').replace('paused: false', 'paused: true'));
-  for (const name of ['books-db', 'books-key', 'report-token', 'report-key']) await api('SetSecret', { name, value: `whsec_${btoa('k'.repeat(32))}`, queues: ['*'] });
+  writeFileSync(
+    file,
+    /```yaml\n([^]*?)```/
+      .exec(manual)[1]
+      .replaceAll('[ops]', '[none]')
+      .replace(/end: .*/, 'end: 2199-01-01')
+      .replace('paused: false', 'paused: true'),
+  );
+  for (const name of ['books-db', 'books-key', 'report-token', 'report-key'])
+    await api('SetSecret', { name, value: `whsec_${btoa('k'.repeat(32))}`, queues: ['*'] });
   await chronos('schedule', 'apply', '-f', file);
   const values = [...hostile, '', ' a ', '"b"', 'c\nd', 'null', '~', "it's", 'e=f'];
   const env = Object.fromEntries(values.map((value, i) => [`V${i}`, value]));
-  await create('awkward', { description: `${hostile[1]}\n`, labels: { [hostile[2]]: hostile[1] }, job: { command: { argv: ['echo', ...values] }, env, name: hostile[0] } });
+  await create('awkward', {
+    description: `${hostile[1]}\n`,
+    labels: { [hostile[2]]: hostile[1] },
+    job: { command: { argv: ['echo', ...values] }, env, name: hostile[0] },
+  });
   for (const name of ['nightly', 'awkward']) {
     await open(`schedules/${name}`);
     await link('Copy').click();
@@ -219,7 +253,10 @@ async function schedulePage() {
   await open('schedules/nightly');
   const definition = page.getByRole('region', { name: 'Definition' });
   await see(definition.getByText('/opt/books --all'));
-  assert.match(await definition.innerText(), /Host[^]*User\s+backup[^]*Notify when[^]*Timeout\s+5m[^]*Created\s+[\d-]+ [\d:]+ UTC\+5:30/);
+  assert.match(
+    await definition.innerText(),
+    /Host[^]*User\s+backup[^]*Notify when[^]*Timeout\s+5m[^]*Created\s+[\d-]+ [\d:]+ UTC\+5:30/,
+  );
   await button('Time zone').click();
   await see(definition.getByText(/:\d\d UTC by/));
   await button('Time zone').click();
@@ -240,7 +277,10 @@ async function runAndBackfill() {
   await dialog.getByLabel('Until').fill('2024-03-04T17:30');
   await confirm('Run 3 ticks');
   await see(text('3 runs started'));
-  assert.deepEqual((await runs()).map((job) => job.tick_ms).sort(), [1, 2, 3].map((day) => Date.UTC(2024, 2, day, 12)));
+  assert.deepEqual(
+    (await runs()).map((job) => job.tick_ms).sort(),
+    [1, 2, 3].map((day) => Date.UTC(2024, 2, day, 12)),
+  );
   await button('Run now').click();
   await confirm('Run');
   await see(text('invoices started as job'));
@@ -270,7 +310,9 @@ async function submitAndReadLogs() {
   await open('jobs');
   await link('Submit a job').click();
   // The first sequence is split between two writes. The hyperlink and the command to clear the screen must be dropped.
-  await field('Shell command').fill(String.raw`printf '\033[3'; sleep 0.1; printf '2mgreen\033[0m and \033[38;2;255;0;0m<b>red</b>\033[m\033[2J\033]8;;javascript:pwned()\007 green\r\n'; echo "try $CHRONOS_ATTEMPT"; exit 1`);
+  await field('Shell command').fill(
+    String.raw`printf '\033[3'; sleep 0.1; printf '2mgreen\033[0m and \033[38;2;255;0;0m<b>red</b>\033[m\033[2J\033]8;;javascript:pwned()\007 green\r\n'; echo "try $CHRONOS_ATTEMPT"; exit 1`,
+  );
   await page.locator('summary', { hasText: 'Retries' }).click();
   await field('Retries').fill('1');
   await field('Retry delay').fill('1ms');
@@ -286,7 +328,10 @@ async function submitAndReadLogs() {
   await field('Attempt').selectOption('1');
   await see(output.getByText('try 1'));
   assert.equal(await output.textContent(), 'green and <b>red</b> green\ntry 1\n');
-  assert.deepEqual(await output.locator('*').evaluateAll((all) => all.map((e) => `${e.className} ${e.textContent}`)), ['fg2 green', 'fg1 <b>red</b>']);
+  assert.deepEqual(await output.locator('*').evaluateAll((all) => all.map((e) => `${e.className} ${e.textContent}`)), [
+    'fg2 green',
+    'fg1 <b>red</b>',
+  ]);
   await field('Search the output').fill('GREEN');
   await see(text('1 of 2'));
   await button('Next match').click();
@@ -362,7 +407,8 @@ async function draftsSurvive() {
 }
 
 async function bulk() {
-  const submit = async (queue) => (await api('SubmitJob', { spec: { noop: {}, queue, delay_ms: 3600000, labels: { batch: hostile[1] } } })).job_id;
+  const submit = async (queue) =>
+    (await api('SubmitJob', { spec: { noop: {}, queue, delay_ms: 3600000, labels: { batch: hostile[1] } } })).job_id;
   const ids = [await submit('bulk'), await submit('bulk'), await submit('bulk'), await submit('other')];
   const jobs = () => Promise.all(ids.map(async (job_id) => (await api('GetJob', { job_id })).job));
   const bar = page.getByRole('group', { name: 'Bulk actions' });
@@ -382,7 +428,10 @@ async function bulk() {
   await bar.getByRole('button', { name: 'Retry' }).click();
   await confirm('Retry 3 jobs');
   await see(text('3 jobs retried'));
-  assert.deepEqual((await jobs()).map((job) => [job.state, job.retried_as !== '']), [...Array(3).fill(['JOB_STATE_CANCELLED', true]), ['JOB_STATE_PENDING', false]]);
+  assert.deepEqual(
+    (await jobs()).map((job) => [job.state, job.retried_as !== '']),
+    [...Array(3).fill(['JOB_STATE_CANCELLED', true]), ['JOB_STATE_PENDING', false]],
+  );
 
   await field('Time').selectOption('range');
   await page.getByLabel('Until').fill('2024-03-01T17:30');
@@ -422,7 +471,8 @@ async function overviewAndBanner() {
 
 async function timeline() {
   // In the browser's zone, these run in every hour except the one that starts at 04:00.
-  for (const name of ['load-1', 'load-2']) await create(name, { cron: ['10 0-3,5-23 * * *'], time_zone: 'Asia/Kolkata', job: { noop: {}, require: name } });
+  for (const name of ['load-1', 'load-2'])
+    await create(name, { cron: ['10 0-3,5-23 * * *'], time_zone: 'Asia/Kolkata', job: { noop: {}, require: name } });
   await open('timeline?find=load-');
   await field('Zoom').selectOption('7d');
   await see(text(/quietest upcoming hour starts at .* 04:00:00 UTC\+5:30 \(0 runs\), and the busiest .*\(2 runs\)/));
@@ -464,7 +514,11 @@ async function administration() {
   await see(text('breaker after 1 failed'));
 
   const calls = [];
-  const hook = createServer((request, response) => request.resume().on('end', () => response.writeHead(calls.push(`${request.method} ${request.headers['x-team']}`) > 1 ? 200 : 503).end()));
+  const hook = createServer((request, response) =>
+    request
+      .resume()
+      .on('end', () => response.writeHead(calls.push(`${request.method} ${request.headers['x-team']}`) > 1 ? 200 : 503).end()),
+  );
   await new Promise((resolve) => hook.listen(0, '127.0.0.1', resolve).unref());
   const url = `http://127.0.0.1:${hook.address().port}/hook`;
   await open('submit');
@@ -494,7 +548,9 @@ async function administration() {
   await open('cluster/queues');
 
   let status = 200;
-  const receiver = createServer((request, response) => request.resume().on('end', () => response.writeHead(status).end(hostile[1])));
+  const receiver = createServer((request, response) =>
+    request.resume().on('end', () => response.writeHead(status).end(hostile[1])),
+  );
   await new Promise((resolve) => receiver.listen(0, '127.0.0.1', resolve).unref());
   await link('Notifiers').click();
   await button('New notifier').click();
@@ -527,7 +583,10 @@ async function administration() {
   await confirm('Save');
   await see(text('default, reports'));
   await accessible('secrets');
-  assert.match(await chronos('job', 'submit', '--follow', '-q', 'reports', '--secret', 'V=db', '--shell', 'echo "$V, ${#V}"'), /\*\*\*, 11/);
+  assert.match(
+    await chronos('job', 'submit', '--follow', '-q', 'reports', '--secret', 'V=db', '--shell', 'echo "$V, ${#V}"'),
+    /\*\*\*, 11/,
+  );
   await button('Delete: db').click();
   await confirm('Delete secret');
   await button('Delete: db').waitFor({ state: 'detached' });
@@ -560,7 +619,17 @@ async function administration() {
 async function everyoneCanRead() {
   const { jobs } = JSON.parse(await chronos('job', 'list', '--schedule', 'backup', '-o', 'json'));
   const found = [];
-  for (const path of ['', 'schedules/backup', `jobs/${jobs[0].id}`, 'jobs', 'timeline', 'cluster', 'cluster/queues', 'cluster/tokens', 'submit']) {
+  for (const path of [
+    '',
+    'schedules/backup',
+    `jobs/${jobs[0].id}`,
+    'jobs',
+    'timeline',
+    'cluster',
+    'cluster/queues',
+    'cluster/tokens',
+    'submit',
+  ]) {
     await open(path);
     await page.locator('main :is(table, pre, .timeline, .editor)').first().waitFor();
     await page.setViewportSize({ width: 390, height: 800 });
@@ -584,7 +653,7 @@ async function tasks() {
   const assignments = [];
   const pause = () => sleep(100);
   const polling = (async () => {
-    for (let isLast = false; !isLast && browser.isConnected(); ) {
+    for (let isLast = false; !isLast && browser.isConnected();) {
       isLast = worker.leaving;
       const response = await api('PollTasks', worker);
       worker.cursor = response.cursor;
@@ -596,7 +665,8 @@ async function tasks() {
     for (const until = Date.now() + 15000; assignments.length === 0; await pause()) assert.ok(Date.now() < until);
     return assignments.shift().attempt;
   };
-  const report = (attempt, outcome, more) => api('ReportTasks', { cursor: worker.cursor, reports: [{ attempt, outcome: `ATTEMPT_OUTCOME_${outcome}`, ...more }] });
+  const report = (attempt, outcome, more) =>
+    api('ReportTasks', { cursor: worker.cursor, reports: [{ attempt, outcome: `ATTEMPT_OUTCOME_${outcome}`, ...more }] });
   const big = '18446744073709551617';
 
   await open('submit');
@@ -619,7 +689,10 @@ async function tasks() {
   await shot('running');
   await accessible('a running task');
   worker.running = [];
-  await report(attempt, 'FAILED', { message: 'KeyError: 7', output_tail: btoa('Traceback (most recent call last):\n  File "app.py", line 3\nKeyError: 7\n') });
+  await report(attempt, 'FAILED', {
+    message: 'KeyError: 7',
+    output_tail: btoa('Traceback (most recent call last):\n  File "app.py", line 3\nKeyError: 7\n'),
+  });
   await see(region('Explanation').getByText('KeyError: 7'));
   await see(output.getByText('Traceback'));
   await shot('failed');
@@ -669,18 +742,34 @@ async function textStaysText() {
   await open('jobs');
   await see(link(hostile[0]));
   const names = await page.locator('tbody th a').allTextContents();
-  assert.deepEqual(hostile.slice(1).filter((text) => !names.includes(text)), []);
+  assert.deepEqual(
+    hostile.slice(1).filter((text) => !names.includes(text)),
+    [],
+  );
   await open(`jobs/${id}`);
   await see(output.getByText(hostile[49]));
   assert.equal(await output.textContent(), hostile.map((text) => `${text}\n`).join(''));
   const details = await page.getByRole('complementary').textContent();
-  assert.deepEqual(Object.values(labels).filter((text) => !details.includes(text)), []);
+  assert.deepEqual(
+    Object.values(labels).filter((text) => !details.includes(text)),
+    [],
+  );
 }
 
 /* Fills every text input of each form with markup, and submits it. The test fails if the markup becomes an element. */
 async function hostileInputs() {
   const markup = hostile[30];
-  const forms = [['new'], ['submit'], [''], ['jobs'], ['timeline'], ['cluster/audit'], ['cluster/queues', 'New queue'], ['cluster/notifiers', 'New notifier'], ['cluster/tokens', 'New token']];
+  const forms = [
+    ['new'],
+    ['submit'],
+    [''],
+    ['jobs'],
+    ['timeline'],
+    ['cluster/audit'],
+    ['cluster/queues', 'New queue'],
+    ['cluster/notifiers', 'New notifier'],
+    ['cluster/tokens', 'New token'],
+  ];
   for (const [path, opener] of forms) {
     await open('nowhere');
     await see(heading('Page not found'));
@@ -748,7 +837,12 @@ async function onlyLooks() {
   assert.equal(await page.getByRole('link', { name: /Edit|Copy/ }).count(), 0);
   await open('cluster');
   await see(page.getByRole('table', { name: 'Workers' }));
-  assert.deepEqual(await page.getByRole('navigation', { name: 'Cluster pages' }).getByRole('link').allTextContents(), ['Status', 'Queues', 'Secrets', 'Notifiers']);
+  assert.deepEqual(await page.getByRole('navigation', { name: 'Cluster pages' }).getByRole('link').allTextContents(), [
+    'Status',
+    'Queues',
+    'Secrets',
+    'Notifiers',
+  ]);
   assert.equal(await button('Drain').count(), 0);
   await open('schedules/backup');
   await button('Log out').click();
@@ -770,11 +864,12 @@ async function sessionEnds() {
   await field('Token').fill(other);
   await page.keyboard.press('Enter');
   assert.equal(await field('Description').inputValue(), '', 'another user does not see the draft');
-  const bottom = (locator) => locator.evaluate((element) => {
-    const range = element.ownerDocument.createRange();
-    range.selectNodeContents(element);
-    return Math.round(range.getBoundingClientRect().bottom);
-  });
+  const bottom = (locator) =>
+    locator.evaluate((element) => {
+      const range = element.ownerDocument.createRange();
+      range.selectNodeContents(element);
+      return Math.round(range.getBoundingClientRect().bottom);
+    });
   assert.equal(await bottom(text('sam, submitter')), await bottom(button('Log out')), 'the footer is aligned');
 }
 

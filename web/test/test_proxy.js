@@ -42,7 +42,8 @@ async function use(page, url) {
   await page.getByRole('button', { name: 'Cancel' }).click();
   await page.getByRole('button', { name: 'Cancel job' }).click();
   await page.getByRole('status').getByText('cancelled').first().waitFor();
-  if (isFaulty) { // A proxy that takes 3 s to fail must not delay the next try by 30 s.
+  if (isFaulty) {
+    // A proxy that takes 3 s to fail must not delay the next try by 30 s.
     const failSlowly = (route) => sleep(3000).then(() => route.fulfill({ status: 502, body: '' }));
     await page.goto('about:blank');
     await page.route('**/v1/GetJob', failSlowly, { times: 1 });

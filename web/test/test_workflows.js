@@ -9,7 +9,26 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { api, chronos } from './browser.js';
 import { hostile } from './hostile.js';
-import { button, confirm, create, dialog, directory, field, findings, heading, link, open, output, page, runSteps, see, seeError, specOf, step, text } from './page.js';
+import {
+  button,
+  confirm,
+  create,
+  dialog,
+  directory,
+  field,
+  findings,
+  heading,
+  link,
+  open,
+  output,
+  page,
+  runSteps,
+  see,
+  seeError,
+  specOf,
+  step,
+  text,
+} from './page.js';
 
 const graph = page.getByRole('group', { name: 'Steps', exact: true });
 const panel = page.getByRole('region', { name: 'Selected step' });
@@ -44,10 +63,12 @@ async function save(label = 'Save') {
 
 /* Checks the page with axe in both themes, and checks that it fits a phone. */
 async function inspect(name, withAxe = true) {
-  const shot = (kind) => process.env.SCREENSHOTS && page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}-${kind}.png`), fullPage: true });
+  const shot = (kind) =>
+    process.env.SCREENSHOTS && page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}-${kind}.png`), fullPage: true });
   for (const colorScheme of ['dark', 'light']) {
     await page.emulateMedia({ colorScheme });
-    if (withAxe) assert.deepEqual(await findings(`${name}, ${colorScheme}`, colorScheme === 'dark' ? ['color-contrast'] : undefined), []);
+    if (withAxe)
+      assert.deepEqual(await findings(`${name}, ${colorScheme}`, colorScheme === 'dark' ? ['color-contrast'] : undefined), []);
     await shot(colorScheme);
   }
   await page.setViewportSize({ width: 390, height: 800 });
@@ -60,7 +81,11 @@ async function inspect(name, withAxe = true) {
 async function watch() {
   await workflow('nightly', [
     { name: 'dump', job: { shell: `echo "dumping $DAY"; ${waitFor('dump')}; echo '{"rows": 42}' >"$CHRONOS_RESULT"` } },
-    { name: 'verify', after: ['dump'], job: { shell: `cat "$CHRONOS_INPUTS"; echo; [ -e ${join(directory, 'fixed')} ] || { echo bad checksum; exit 3; }` } },
+    {
+      name: 'verify',
+      after: ['dump'],
+      job: { shell: `cat "$CHRONOS_INPUTS"; echo; [ -e ${join(directory, 'fixed')} ] || { echo bad checksum; exit 3; }` },
+    },
     { name: 'index', after: ['dump'], job: { command: { argv: ['true'] }, queue: 'search' } },
     { name: 'upload', after: ['verify', 'index'], job: { shell: 'echo old upload' } },
     { name: 'alert', after: ['dump'], when: 'DEPENDENCY_RULE_ANY_FAILED', job: { shell: 'echo alert' } },
@@ -83,7 +108,14 @@ async function watch() {
   await see(panel.getByText('live'));
   await inspect('running', false);
   touch('dump');
-  await seeStates({ dump: 'Completed \\d', verify: 'Failed', index: 'Completed', upload: 'Skipped', alert: 'Not needed', cleanup: 'Completed' });
+  await seeStates({
+    dump: 'Completed \\d',
+    verify: 'Failed',
+    index: 'Completed',
+    upload: 'Skipped',
+    alert: 'Not needed',
+    cleanup: 'Completed',
+  });
   await see(panel.getByRole('region', { name: 'Result' }).getByText('"rows": 42'));
   await see(text('Failed in step verify'));
 }
@@ -120,7 +152,10 @@ async function findFailure() {
   await button(/^Rerun$/).click();
   await confirm('Go back');
   assert.equal(await button(/Run again|Run with/).count(), 0);
-  await page.getByRole('navigation', { name: 'Breadcrumb' }).getByRole('link', { name: `Run ${run.id}` }).click();
+  await page
+    .getByRole('navigation', { name: 'Breadcrumb' })
+    .getByRole('link', { name: `Run ${run.id}` })
+    .click();
   await see(node('verify', 'Failed'));
   await open(`jobs/${run.steps[0].job_id}`);
   await see(page.getByRole('region', { name: 'Result' }).getByText('"rows": 42'));
@@ -173,11 +208,22 @@ async function rerun() {
 async function grid() {
   const first = (await api('ListRuns', { schedule: 'nightly' })).runs.at(-1);
   const table = page.getByRole('table', { name: 'Recent runs' });
-  const states = (name) => table.getByRole('link', { name: new RegExp(`^${name} in run`) }).evaluateAll((all) => all.map((a) => /: ([^,]+)/.exec(a.title)[1]));
+  const states = (name) =>
+    table
+      .getByRole('link', { name: new RegExp(`^${name} in run`) })
+      .evaluateAll((all) => all.map((a) => /: ([^,]+)/.exec(a.title)[1]));
   await update('nightly', (spec) => spec.steps.splice(4, 1, { name: 'added', job: noop }));
   await open('schedules/nightly');
   await see(table);
-  assert.deepEqual(await table.getByRole('rowheader').allTextContents(), ['dump', 'verify', 'index', 'upload', 'added', 'cleanup', 'alert']);
+  assert.deepEqual(await table.getByRole('rowheader').allTextContents(), [
+    'dump',
+    'verify',
+    'index',
+    'upload',
+    'added',
+    'cleanup',
+    'alert',
+  ]);
   assert.deepEqual(await states('verify'), ['Failed', 'Completed', 'Reused']);
   assert.deepEqual(await states('upload'), ['Skipped', 'Completed', 'Completed']);
   assert.deepEqual(await states('added'), []);
@@ -186,8 +232,11 @@ async function grid() {
 }
 
 async function cancel() {
-  await workflow('slow', [{ name: 'work', job: { shell: waitFor('never') } }, { name: 'tidy', after: ['work'], when: 'DEPENDENCY_RULE_ALL_DONE', job: noop },
-    { name: 'unlock', after: ['tidy'], when: 'DEPENDENCY_RULE_ALL_DONE', run_if_cancelled: true, job: noop }]);
+  await workflow('slow', [
+    { name: 'work', job: { shell: waitFor('never') } },
+    { name: 'tidy', after: ['work'], when: 'DEPENDENCY_RULE_ALL_DONE', job: noop },
+    { name: 'unlock', after: ['tidy'], when: 'DEPENDENCY_RULE_ALL_DONE', run_if_cancelled: true, job: noop },
+  ]);
   await open('schedules/slow');
   await see(text('no success yet'));
   await button('Run now').click();
@@ -211,9 +260,15 @@ async function cancel() {
 async function largeGraphs() {
   const fails = { shell: 'exit 1' };
   const parts = Array.from({ length: 50 }, (_, i) => ({ name: `part${i}`, after: ['split'], job: i === 40 ? fails : noop }));
-  await workflow('chain', Array.from({ length: 100 }, (_, i) => ({ name: `s${i}`, after: i ? [`s${i - 1}`] : [], job: i === 70 ? fails : noop })));
+  await workflow(
+    'chain',
+    Array.from({ length: 100 }, (_, i) => ({ name: `s${i}`, after: i ? [`s${i - 1}`] : [], job: i === 70 ? fails : noop })),
+  );
   await workflow('fan', [{ name: 'split', job: noop }, ...parts, { name: 'join', after: parts.map((p) => p.name), job: noop }]);
-  for (const [name, failed, last] of [['chain', 's70', 's99'], ['fan', 'part40', 'join']]) {
+  for (const [name, failed, last] of [
+    ['chain', 's70', 's99'],
+    ['fan', 'part40', 'join'],
+  ]) {
     await trigger(name);
     await seeStates({ [failed]: 'Failed', [last]: 'Skipped' });
     const [view, box] = [await graph.boundingBox(), await node(failed).boundingBox()];
@@ -274,11 +329,14 @@ async function createInForm() {
   await confirm('Create');
   await see(heading('etl'));
   const { steps } = await specOf('etl');
-  assert.deepEqual(steps.map((s) => [s.name, s.after, s.when]), [
-    ['extract', [], 'DEPENDENCY_RULE_ALL_SUCCESS'],
-    ['extract2', ['extract'], 'DEPENDENCY_RULE_ALL_SUCCESS'],
-    ['load', ['extract2'], 'DEPENDENCY_RULE_ALL_DONE'],
-  ]);
+  assert.deepEqual(
+    steps.map((s) => [s.name, s.after, s.when]),
+    [
+      ['extract', [], 'DEPENDENCY_RULE_ALL_SUCCESS'],
+      ['extract2', ['extract'], 'DEPENDENCY_RULE_ALL_SUCCESS'],
+      ['load', ['extract2'], 'DEPENDENCY_RULE_ALL_DONE'],
+    ],
+  );
   assert.deepEqual([steps[0].job.shell, steps[1].job.task.name, steps[2].job.http.send_inputs], ['./extract', 'transform', true]);
   await see(page.getByRole('region', { name: 'Definition' }).getByText('POST http://127.0.0.1/load'));
 }
@@ -298,7 +356,14 @@ async function editConcurrently() {
   await confirm('Save');
   await see(heading('etl'));
   const { steps } = await specOf('etl');
-  assert.deepEqual(steps.map((s) => [s.name, s.after]), [['fetch', []], ['load', ['fetch']], ['report', ['fetch']]]);
+  assert.deepEqual(
+    steps.map((s) => [s.name, s.after]),
+    [
+      ['fetch', []],
+      ['load', ['fetch']],
+      ['report', ['fetch']],
+    ],
+  );
   assert.equal(steps[0].job.shell, './extract --all');
 
   await link('Edit').click();
@@ -313,14 +378,33 @@ async function editConcurrently() {
 async function yamlLosesNothing() {
   const values = [...hostile, '', ' a ', '"b"', 'c\nd', 'null', '~'];
   await api('SetSecret', { name: 'key', value: `whsec_${btoa('k'.repeat(32))}`, queues: ['*'] });
-  await workflow('awkward', [
-    { name: '007', after: ['null'], when: 'DEPENDENCY_RULE_ANY_FAILED', run_if_cancelled: true, job: { command: { argv: ['echo', ...values] }, env: { A: 'c\nd' }, secrets: { K: 'key' }, retry: { times: 3 }, labels: { team: 'b' } } },
-    { name: 'null', job: { task: { name: 'a', input: { zip: '007', list: [1, null, '$&'] } }, queue: 'tasks', run_timeout_ms: -1 } },
-    { name: 'true', after: ['007', 'null'], job: { task: { name: 'b', input: 'text' } } },
-    { name: 'a.b', job: { http: { url: 'https://example.com/', headers: { A: 'b' }, send_inputs: true, sign_with: 'key' } } },
-    { name: 'image', job: { container: { image: 'example.com/a:1', mounts: ['/a:/b'] } } },
-    { name: 'nothing', job: noop },
-  ], { labels: { team: 'a' }, description: 'first\ninput: JSON\n' });
+  await workflow(
+    'awkward',
+    [
+      {
+        name: '007',
+        after: ['null'],
+        when: 'DEPENDENCY_RULE_ANY_FAILED',
+        run_if_cancelled: true,
+        job: {
+          command: { argv: ['echo', ...values] },
+          env: { A: 'c\nd' },
+          secrets: { K: 'key' },
+          retry: { times: 3 },
+          labels: { team: 'b' },
+        },
+      },
+      {
+        name: 'null',
+        job: { task: { name: 'a', input: { zip: '007', list: [1, null, '$&'] } }, queue: 'tasks', run_timeout_ms: -1 },
+      },
+      { name: 'true', after: ['007', 'null'], job: { task: { name: 'b', input: 'text' } } },
+      { name: 'a.b', job: { http: { url: 'https://example.com/', headers: { A: 'b' }, send_inputs: true, sign_with: 'key' } } },
+      { name: 'image', job: { container: { image: 'example.com/a:1', mounts: ['/a:/b'] } } },
+      { name: 'nothing', job: noop },
+    ],
+    { labels: { team: 'a' }, description: 'first\ninput: JSON\n' },
+  );
   await open('schedules/awkward/copy');
   await button('YAML').click();
   const editor = field('Definition in YAML');
@@ -349,7 +433,10 @@ async function take() {
 async function textStaysText() {
   const markup = hostile[1];
   await workflow('markup', [
-    { name: 'print', job: { command: { argv: ['sh', '-c', 'printf "%s\\n" "$@"; printf \'"%s"\' "$P" >"$CHRONOS_RESULT"', 'sh', ...hostile] } } },
+    {
+      name: 'print',
+      job: { command: { argv: ['sh', '-c', 'printf "%s\\n" "$@"; printf \'"%s"\' "$P" >"$CHRONOS_RESULT"', 'sh', ...hostile] } },
+    },
     { name: 'start', job: { command: { argv: [`/${markup}`] } } },
     { name: 'task', job: { task: { name: 'raise' } } },
   ]);
@@ -357,7 +444,10 @@ async function textStaysText() {
   await button('Reveal values: Parameters').click();
   await see(text(`P=${markup}`));
   const { cursor, assignments } = await take();
-  await api('ReportTasks', { cursor, reports: [{ attempt: assignments[0].attempt, outcome: 'ATTEMPT_OUTCOME_FAILED', message: hostile[2] }] });
+  await api('ReportTasks', {
+    cursor,
+    reports: [{ attempt: assignments[0].attempt, outcome: 'ATTEMPT_OUTCOME_FAILED', message: hostile[2] }],
+  });
   await node('task', 'Failed').click();
   await see(panel.getByText(hostile[2], { exact: true }));
   await node('start', 'Failed').click();
@@ -376,7 +466,10 @@ async function textStaysText() {
 }
 
 async function roles() {
-  await workflow('private', [{ name: 'one', job: { shell: waitFor('private'), env: { PASSWORD: 'hunter2' } } }, { name: 'two', after: ['one'], job: { shell: 'exit 1' } }]);
+  await workflow('private', [
+    { name: 'one', job: { shell: waitFor('private'), env: { PASSWORD: 'hunter2' } } },
+    { name: 'two', after: ['one'], job: { shell: 'exit 1' } },
+  ]);
   process.env.CHRONOS_TOKEN = (await chronos('auth', 'enable')).trim();
   const logIn = async (...options) => {
     await field('Token').fill((await chronos('token', 'create', ...options)).trim());
@@ -407,7 +500,13 @@ async function roles() {
   await field('Shell command').fill('exit 0');
   await save();
   await see(text('private was saved'));
-  assert.deepEqual((await specOf('private')).steps.map((s) => [s.job.env, s.job.shell]), [[{ PASSWORD: 'hunter2' }, waitFor('private')], [{}, 'exit 0']]);
+  assert.deepEqual(
+    (await specOf('private')).steps.map((s) => [s.job.env, s.job.shell]),
+    [
+      [{ PASSWORD: 'hunter2' }, waitFor('private')],
+      [{}, 'exit 0'],
+    ],
+  );
 }
 
 await runSteps(async () => {

@@ -23,7 +23,11 @@ function Secret({ title, secret, onClose }: { title: string; secret: string; onC
     <Dialog title={title} onClose={onClose}>
       <p>Copy it now. It cannot be shown again.</p>
       <Command text={secret} />
-      <div class="acts"><button type="button" onClick={onClose}>Close</button></div>
+      <div class="acts">
+        <button type="button" onClick={onClose}>
+          Close
+        </button>
+      </div>
     </Dialog>
   );
 }
@@ -47,7 +51,8 @@ function Circuits({ queue: { circuits, open_circuits } }: { queue: Queue }) {
     <>
       {circuits.map((c) => (
         <div key={c.limit_key} class="quiet words">
-          {plain(c.limit_key) || 'Jobs without a key'}: open since <Time ms={c.opened_at_ms} />, {c.pending} waiting, <a href={`#/jobs/${c.last_job_id}`}>last failure</a>
+          {plain(c.limit_key) || 'Jobs without a key'}: open since <Time ms={c.opened_at_ms} />, {c.pending} waiting,{' '}
+          <a href={`#/jobs/${c.last_job_id}`}>last failure</a>
         </div>
       ))}
       {open_circuits > circuits.length && <div class="quiet">and {open_circuits - circuits.length} more</div>}
@@ -56,7 +61,18 @@ function Circuits({ queue: { circuits, open_circuits } }: { queue: Queue }) {
 }
 
 const limitFields = queueFields.filter((f) => f.path[0] !== 'notify');
-const queueName: Field = { key: 'name', path: ['name'], kind: 'TEXT', help: 'The name of the queue.', limits: '', default: '', choices: {}, submitOnly: false, payload: '', notFor: [] };
+const queueName: Field = {
+  key: 'name',
+  path: ['name'],
+  kind: 'TEXT',
+  help: 'The name of the queue.',
+  limits: '',
+  default: '',
+  choices: {},
+  submitOnly: false,
+  payload: '',
+  notFor: [],
+};
 
 function QueueDialog({ queue, onClose }: { queue?: Queue; onClose: () => void }) {
   const [initial] = useState(queue ? textsOf(limitFields, queue.settings) : {});
@@ -68,7 +84,16 @@ function QueueDialog({ queue, onClose }: { queue?: Queue; onClose: () => void })
     if (fields.length > 0) await call('SetQueue', { name, settings, fields });
     tell(fields.length > 0 ? `Queue ${name ?? ''} was saved.` : 'Nothing has changed.');
   };
-  return <MessageDialog title={queue ? `Limits of ${queue.name}` : 'Set the limits of a queue'} label="Save" fields={queue ? limitFields : [queueName, ...limitFields]} initial={initial} save={save} onClose={onClose} />;
+  return (
+    <MessageDialog
+      title={queue ? `Limits of ${queue.name}` : 'Set the limits of a queue'}
+      label="Save"
+      fields={queue ? limitFields : [queueName, ...limitFields]}
+      initial={initial}
+      save={save}
+      onClose={onClose}
+    />
+  );
 }
 
 export function Queues() {
@@ -80,14 +105,28 @@ export function Queues() {
   useEffect(() => {
     if (!requested) return;
     changeQuery({ edit: '' });
-    call('GetQueue', { name: requested }).then(edit, (e: unknown) => { tell(messageOf(e), { isError: true }); });
+    call('GetQueue', { name: requested }).then(edit, (e: unknown) => {
+      tell(messageOf(e), { isError: true });
+    });
   }, [requested]);
   const toggle = async ({ name, paused, pending }: Queue): Promise<void> => {
     if (!paused) await call('PauseQueue', { name, reason: 'paused from the dashboard' });
-    else if (pending === 0 || (await ask({ title: `Resume ${name}?`, text: `Its pending jobs (${String(pending)}) start as its limits allow.`, label: 'Resume' }))) await call('ResumeQueue', { name });
+    else if (
+      pending === 0 ||
+      (await ask({
+        title: `Resume ${name}?`,
+        text: `Its pending jobs (${String(pending)}) start as its limits allow.`,
+        label: 'Resume',
+      }))
+    )
+      await call('ResumeQueue', { name });
     loaded.reload();
   };
-  const jobs = (q: Queue, state: string, n: number) => <a href={`#/jobs?queue=${q.name}&state=JOB_STATE_${state}`} aria-label={`${String(n)} ${state.toLowerCase()} in ${q.name}`}>{n}</a>;
+  const jobs = (q: Queue, state: string, n: number) => (
+    <a href={`#/jobs?queue=${q.name}&state=JOB_STATE_${state}`} aria-label={`${String(n)} ${state.toLowerCase()} in ${q.name}`}>
+      {n}
+    </a>
+  );
   return (
     <>
       <Shown of={loaded}>
@@ -103,7 +142,9 @@ export function Queues() {
                   q.name,
                   q.name,
                   <>
-                    <State state={q.paused ? ['paused', 'warn'] : q.open_circuits > 0 ? ['circuit open', 'warn'] : ['active', 'ok']} />
+                    <State
+                      state={q.paused ? ['paused', 'warn'] : q.open_circuits > 0 ? ['circuit open', 'warn'] : ['active', 'ok']}
+                    />
                     {q.paused && <span class="quiet words">{plain(q.pause_reason)}</span>}
                     <Circuits queue={q} />
                   </>,
@@ -112,9 +153,19 @@ export function Queues() {
                   limitsOf(q),
                   may('SetQueue') && (
                     <>
-                      <button type="button" aria-label={`Edit: ${q.name}`} onClick={() => { edit({ queue: q }); }}>Edit</button>
+                      <button
+                        type="button"
+                        aria-label={`Edit: ${q.name}`}
+                        onClick={() => {
+                          edit({ queue: q });
+                        }}
+                      >
+                        Edit
+                      </button>
                       <Act label={q.paused ? 'Resume' : 'Pause'} about={q.name} act={() => toggle(q)} />
-                      {!q.paused && q.open_circuits > 0 && <Act label="Close circuits" about={q.name} act={() => toggle({ ...q, paused: true })} />}
+                      {!q.paused && q.open_circuits > 0 && (
+                        <Act label="Close circuits" about={q.name} act={() => toggle({ ...q, paused: true })} />
+                      )}
                     </>
                   ),
                 ])}
@@ -124,8 +175,26 @@ export function Queues() {
           </>
         )}
       </Shown>
-      {may('SetQueue') && <button type="button" class="main" onClick={() => { edit({}); }}>New queue</button>}
-      {edited && <QueueDialog queue={edited.queue} onClose={() => { edit(undefined); loaded.reload(); }} />}
+      {may('SetQueue') && (
+        <button
+          type="button"
+          class="main"
+          onClick={() => {
+            edit({});
+          }}
+        >
+          New queue
+        </button>
+      )}
+      {edited && (
+        <QueueDialog
+          queue={edited.queue}
+          onClose={() => {
+            edit(undefined);
+            loaded.reload();
+          }}
+        />
+      )}
     </>
   );
 }
@@ -137,7 +206,15 @@ export function Notifiers() {
   const [isAdding, setAdding] = useState(false);
   const [secret, setSecret] = useState('');
   const remove = async (name: string): Promise<void> => {
-    if (!(await ask({ title: `Delete notifier ${name}?`, text: 'Its undelivered notifications are discarded.', label: 'Delete notifier', isDanger: true }))) return;
+    if (
+      !(await ask({
+        title: `Delete notifier ${name}?`,
+        text: 'Its undelivered notifications are discarded.',
+        label: 'Delete notifier',
+        isDanger: true,
+      }))
+    )
+      return;
     await call('DeleteNotifier', { name });
     loaded.reload();
   };
@@ -175,18 +252,41 @@ export function Notifiers() {
           )
         }
       </Shown>
-      {may('CreateNotifier') && <button type="button" class="main" onClick={() => { setAdding(true); }}>New notifier</button>}
+      {may('CreateNotifier') && (
+        <button
+          type="button"
+          class="main"
+          onClick={() => {
+            setAdding(true);
+          }}
+        >
+          New notifier
+        </button>
+      )}
       {isAdding && (
         <MessageDialog
           title="New notifier"
           label="Create"
           fields={notifierFields}
           initial={{ format: 'webhook' }}
-          save={async (request) => { setSecret((await call('CreateNotifier', request)).secret); }}
-          onClose={() => { setAdding(false); loaded.reload(); }}
+          save={async (request) => {
+            setSecret((await call('CreateNotifier', request)).secret);
+          }}
+          onClose={() => {
+            setAdding(false);
+            loaded.reload();
+          }}
         />
       )}
-      {secret && !isAdding && <Secret title="Signing secret of the webhook" secret={secret} onClose={() => { setSecret(''); }} />}
+      {secret && !isAdding && (
+        <Secret
+          title="Signing secret of the webhook"
+          secret={secret}
+          onClose={() => {
+            setSecret('');
+          }}
+        />
+      )}
     </>
   );
 }
@@ -203,7 +303,10 @@ export function Tokens() {
   const [isAdding, setAdding] = useState(false);
   const [secret, setSecret] = useState('');
   const revoke = async (t: Token): Promise<void> => {
-    const text = t.id === caller.value?.token?.id ? 'This is your own token, so you will be logged out.' : 'Its users lose access at once. This cannot be undone.';
+    const text =
+      t.id === caller.value?.token?.id
+        ? 'This is your own token, so you will be logged out.'
+        : 'Its users lose access at once. This cannot be undone.';
     if (!(await ask({ title: `Revoke token ${t.name}?`, text, label: 'Revoke token', isDanger: true }))) return;
     await call('RevokeToken', { token: t.id });
     loaded.reload();
@@ -213,7 +316,11 @@ export function Tokens() {
       <Shown of={loaded}>
         {({ tokens, closed }) => (
           <>
-            {!closed && <p class="why warn">Authentication is off, so tokens are not checked. To turn it on, run: <Command text="chronos auth enable" /></p>}
+            {!closed && (
+              <p class="why warn">
+                Authentication is off, so tokens are not checked. To turn it on, run: <Command text="chronos auth enable" />
+              </p>
+            )}
             {tokens.length > 0 && (
               <Table
                 title="Tokens"
@@ -223,8 +330,15 @@ export function Tokens() {
                   t.name,
                   <State state={tokenState(t)} />,
                   [t.role, ...t.rights].map(lower).join(' + '),
-                  [...t.queues.map((q) => `queue ${q}`), ...t.schedules.map((s) => `schedule ${s}`), ...t.kinds.map((k) => `${lower(k)} jobs`)].join(', ') || 'everything',
-                  <><Time ms={t.created_at_ms} />{t.created_by && ` by ${t.created_by}`}</>,
+                  [
+                    ...t.queues.map((q) => `queue ${q}`),
+                    ...t.schedules.map((s) => `schedule ${s}`),
+                    ...t.kinds.map((k) => `${lower(k)} jobs`),
+                  ].join(', ') || 'everything',
+                  <>
+                    <Time ms={t.created_at_ms} />
+                    {t.created_by && ` by ${t.created_by}`}
+                  </>,
                   t.expires_at_ms > 0 ? <Time ms={t.expires_at_ms} exact /> : 'never',
                   tokenState(t)[1] === 'ok' && <Act label="Revoke" about={t.name} act={() => revoke(t)} />,
                 ])}
@@ -233,18 +347,41 @@ export function Tokens() {
           </>
         )}
       </Shown>
-      {may('CreateToken') && <button type="button" class="main" onClick={() => { setAdding(true); }}>New token</button>}
+      {may('CreateToken') && (
+        <button
+          type="button"
+          class="main"
+          onClick={() => {
+            setAdding(true);
+          }}
+        >
+          New token
+        </button>
+      )}
       {isAdding && (
         <MessageDialog
           title="New token"
           label="Create"
           fields={tokenFields}
           initial={{ role: 'viewer' }}
-          save={async (request) => { setSecret((await call('CreateToken', request)).token); }}
-          onClose={() => { setAdding(false); loaded.reload(); }}
+          save={async (request) => {
+            setSecret((await call('CreateToken', request)).token);
+          }}
+          onClose={() => {
+            setAdding(false);
+            loaded.reload();
+          }}
         />
       )}
-      {secret && !isAdding && <Secret title="The new token" secret={secret} onClose={() => { setSecret(''); }} />}
+      {secret && !isAdding && (
+        <Secret
+          title="The new token"
+          secret={secret}
+          onClose={() => {
+            setSecret('');
+          }}
+        />
+      )}
     </>
   );
 }
@@ -290,7 +427,11 @@ export function AuditTable({ title, entries }: { title: string; entries: AuditEn
 export function Audit() {
   const [name, object, time] = [param('caller'), param('object'), param('time') || '7d'];
   const period = periods[time];
-  const loaded = useLoad(JSON.stringify([name, object, time]), () => readAudit({ name, object, since_ms: period ? Date.now() - period : 0 }, AUDIT_ROWS), 0);
+  const loaded = useLoad(
+    JSON.stringify([name, object, time]),
+    () => readAudit({ name, object, since_ms: period ? Date.now() - period : 0 }, AUDIT_ROWS),
+    0,
+  );
   const input = (key: string, label: string) => (
     <input key={param(key)} type="search" name={key} aria-label={label} placeholder={label} defaultValue={param(key)} />
   );
@@ -307,7 +448,19 @@ export function Audit() {
       >
         {input('caller', 'Caller')}
         {input('object', 'Object name or id')}
-        <Select label="Time" value={time} options={[['1h', 'Last hour'], ['1d', 'Last 24 hours'], ['7d', 'Last 7 days'], ['all', 'Any time']]} set={(t) => { changeQuery({ time: t }); }} />
+        <Select
+          label="Time"
+          value={time}
+          options={[
+            ['1h', 'Last hour'],
+            ['1d', 'Last 24 hours'],
+            ['7d', 'Last 7 days'],
+            ['all', 'Any time'],
+          ]}
+          set={(t) => {
+            changeQuery({ time: t });
+          }}
+        />
         <button type="submit">Filter</button>
       </form>
       <Shown of={loaded}>
@@ -315,7 +468,10 @@ export function Audit() {
           entries.length === 0 ? (
             <Empty title="No changes match the filter">Submitted jobs are not part of the audit trail.</Empty>
           ) : (
-            <AuditTable title={entries.length < AUDIT_ROWS ? 'Changes' : `The newest ${String(AUDIT_ROWS)} changes`} entries={entries} />
+            <AuditTable
+              title={entries.length < AUDIT_ROWS ? 'Changes' : `The newest ${String(AUDIT_ROWS)} changes`}
+              entries={entries}
+            />
           )
         }
       </Shown>

@@ -18,7 +18,12 @@ function nodeState(n: NodeStatus): [string, Tone] {
   return n.role === 'leader' ? ['leader', 'ok'] : [n.role || 'unknown', 'ok'];
 }
 
-function Drain(props: { name: string; target: { node_id: number } | { worker_id: string }; isDraining: boolean; reload: () => void }) {
+function Drain(props: {
+  name: string;
+  target: { node_id: number } | { worker_id: string };
+  isDraining: boolean;
+  reload: () => void;
+}) {
   const { name, isDraining } = props;
   const text = 'It receives no new jobs. Jobs that still run after the drain timeout are stopped and requeued.';
   const act = async (): Promise<void> => {
@@ -62,7 +67,10 @@ const workerTones: Record<string, Tone> = {
 };
 
 function WorkerRemedy({ worker: { id, state }, reload }: { worker: WorkerStatus; reload: () => void }) {
-  const kinds: Record<string, ActionKind | undefined> = { lost: 'ACTION_KIND_FORGET_WORKER', unreachable: 'ACTION_KIND_DECLARE_WORKER_LOST' };
+  const kinds: Record<string, ActionKind | undefined> = {
+    lost: 'ACTION_KIND_FORGET_WORKER',
+    unreachable: 'ACTION_KIND_DECLARE_WORKER_LOST',
+  };
   const kind = kinds[state];
   return kind ? <Suggestions actions={[suggestion(kind, { kind: 'worker', id })]} reload={reload} /> : null;
 }
@@ -70,8 +78,18 @@ function WorkerRemedy({ worker: { id, state }, reload }: { worker: WorkerStatus;
 const NAMES_SHOWN = 10;
 
 function TaskLinks({ tasks }: { tasks: string[] }) {
-  const links = tasks.slice(0, NAMES_SHOWN).map((task, i) => <>{i > 0 && ', '}<a href={`#/jobs?task=${encodeURIComponent(task)}`}>{task}</a></>);
-  return <span>{links}{tasks.length > NAMES_SHOWN && ` and ${String(tasks.length - NAMES_SHOWN)} more`}</span>;
+  const links = tasks.slice(0, NAMES_SHOWN).map((task, i) => (
+    <>
+      {i > 0 && ', '}
+      <a href={`#/jobs?task=${encodeURIComponent(task)}`}>{task}</a>
+    </>
+  ));
+  return (
+    <span>
+      {links}
+      {tasks.length > NAMES_SHOWN && ` and ${String(tasks.length - NAMES_SHOWN)} more`}
+    </span>
+  );
 }
 
 /* Lists either the workers that run commands or the application workers. */
@@ -81,7 +99,17 @@ function WorkerTable({ workers, isApplication, reload }: { workers: WorkerStatus
   return (
     <Table
       title={isApplication ? 'Application workers' : 'Workers'}
-      columns={['Worker', 'State', isApplication ? 'Tasks' : 'Host', 'Running', 'Heartbeat', 'Queues', isApplication ? 'Version' : 'Users', 'Labels', '']}
+      columns={[
+        'Worker',
+        'State',
+        isApplication ? 'Tasks' : 'Host',
+        'Running',
+        'Heartbeat',
+        'Queues',
+        isApplication ? 'Version' : 'Users',
+        'Labels',
+        '',
+      ]}
       rows={own.map((w) => [
         w.id,
         <a href={`#/jobs?host=${encodeURIComponent(w.id)}`}>{plain(w.id)}</a>,
@@ -91,11 +119,16 @@ function WorkerTable({ workers, isApplication, reload }: { workers: WorkerStatus
           {!isApplication && <WorkerRemedy worker={w} reload={reload} />}
         </>,
         isApplication ? <TaskLinks tasks={w.tasks} /> : w.host || '-',
-        <><Gauge part={w.running} of={w.slots} />{w.running} of {w.slots}</>,
+        <>
+          <Gauge part={w.running} of={w.slots} />
+          {w.running} of {w.slots}
+        </>,
         w.last_heartbeat_ms < 0 ? 'never' : `${elapsedText(w.last_heartbeat_ms)} ago`,
         w.queues.join(', ') || 'all',
         (isApplication ? w.version : w.users.join(', ')) || '-',
-        Object.entries(w.labels).map(([k, v]) => `${k}=${v}`).join(', ') || '-',
+        Object.entries(w.labels)
+          .map(([k, v]) => `${k}=${v}`)
+          .join(', ') || '-',
         <Drain name={`worker ${w.id}`} target={{ worker_id: w.id }} isDraining={w.state === 'draining'} reload={reload} />,
       ])}
     />
@@ -112,7 +145,12 @@ function Workers(props: { workers: WorkerStatus[]; reload: () => void }) {
         </p>
       </section>
     );
-  return <><WorkerTable {...props} isApplication={false} /><WorkerTable {...props} isApplication /></>;
+  return (
+    <>
+      <WorkerTable {...props} isApplication={false} />
+      <WorkerTable {...props} isApplication />
+    </>
+  );
 }
 
 function Overview() {
@@ -162,9 +200,13 @@ export function Cluster({ tab }: { tab: string }) {
     <>
       <Heading title="Cluster" />
       <nav class="tabs" aria-label="Cluster pages">
-        {tabs.filter(([, , , method]) => may(method)).map(([path, title]) => (
-          <a key={path} href={`#/cluster/${path}`} aria-current={path === tab ? 'page' : undefined}>{title}</a>
-        ))}
+        {tabs
+          .filter(([, , , method]) => may(method))
+          .map(([path, title]) => (
+            <a key={path} href={`#/cluster/${path}`} aria-current={path === tab ? 'page' : undefined}>
+              {title}
+            </a>
+          ))}
       </nav>
       {Tab ? <Tab /> : <Empty title="There is no page at this address">Choose one of the pages above.</Empty>}
     </>

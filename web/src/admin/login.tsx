@@ -40,7 +40,9 @@ export function Login() {
             value={token}
             aria-invalid={error !== ''}
             aria-describedby={error ? 'login-error' : undefined}
-            onInput={(event) => { setToken(event.currentTarget.value); }}
+            onInput={(event) => {
+              setToken(event.currentTarget.value);
+            }}
           />
         </label>
         {error && (

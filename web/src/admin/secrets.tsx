@@ -32,18 +32,43 @@ function SecretDialog({ secret, taken, onClose }: { secret?: Secret; taken: stri
       {!secret && (
         <label>
           Name
-          <input required value={name} spellcheck={false} onInput={(e) => { setName(e.currentTarget.value); }} />
+          <input
+            required
+            value={name}
+            spellcheck={false}
+            onInput={(e) => {
+              setName(e.currentTarget.value);
+            }}
+          />
         </label>
       )}
       <label>
         {secret ? 'New value, or empty to keep it' : 'Value'}
-        <textarea rows={4} required={!secret} value={value} spellcheck={false} autocomplete="off" onInput={(e) => { setValue(e.currentTarget.value); }} />
+        <textarea
+          rows={4}
+          required={!secret}
+          value={value}
+          spellcheck={false}
+          autocomplete="off"
+          onInput={(e) => {
+            setValue(e.currentTarget.value);
+          }}
+        />
       </label>
       <label>
         Queues, or * for all
-        <input required value={queues} spellcheck={false} onInput={(e) => { setQueues(e.currentTarget.value); }} />
+        <input
+          required
+          value={queues}
+          spellcheck={false}
+          onInput={(e) => {
+            setQueues(e.currentTarget.value);
+          }}
+        />
       </label>
-      <p class="quiet">The value cannot be shown again. Anyone who may submit jobs to one of these queues can run a job that reveals it.</p>
+      <p class="quiet">
+        The value cannot be shown again. Anyone who may submit jobs to one of these queues can run a job that reveals it.
+      </p>
     </FormDialog>
   );
 }
@@ -52,11 +77,24 @@ function Keys({ keys }: { keys: SecretKey[] }) {
   const [current] = keys;
   return (
     <>
-      {keys.filter((k) => k.error).map((k) => <p key={k.id} class="why bad">This node cannot decrypt some values: {plain(k.error)}</p>)}
+      {keys
+        .filter((k) => k.error)
+        .map((k) => (
+          <p key={k.id} class="why bad">
+            This node cannot decrypt some values: {plain(k.error)}
+          </p>
+        ))}
       {current && (
         <p class="quiet">
-          {current.key_file_fingerprint ? `The key ${current.key_file_fingerprint} in secrets.key_file protects the secrets.` : 'No key file is in use, so backups reveal the secrets.'}
-          {may('RotateSecretKey') && <> To rotate the data key, run: <Command text="chronos secret rotate-key" /></>}
+          {current.key_file_fingerprint
+            ? `The key ${current.key_file_fingerprint} in secrets.key_file protects the secrets.`
+            : 'No key file is in use, so backups reveal the secrets.'}
+          {may('RotateSecretKey') && (
+            <>
+              {' '}
+              To rotate the data key, run: <Command text="chronos secret rotate-key" />
+            </>
+          )}
         </p>
       )}
     </>
@@ -67,7 +105,15 @@ export function Secrets() {
   const loaded = useLoad('', () => call('ListSecrets', {}), REFRESH_MS);
   const [edited, edit] = useState<{ secret?: Secret; taken: string[] }>();
   const remove = async (name: string): Promise<void> => {
-    if (!(await ask({ title: `Delete secret ${name}?`, text: 'Pending jobs that use it will fail. This cannot be undone.', label: 'Delete secret', isDanger: true }))) return;
+    if (
+      !(await ask({
+        title: `Delete secret ${name}?`,
+        text: 'Pending jobs that use it will fail. This cannot be undone.',
+        label: 'Delete secret',
+        isDanger: true,
+      }))
+    )
+      return;
     await call('DeleteSecret', { name });
     loaded.reload();
   };
@@ -87,10 +133,21 @@ export function Secrets() {
                   s.name,
                   <State state={s.unreadable ? ['unreadable', 'bad'] : ['available', 'ok']} />,
                   s.queues.join(', '),
-                  <><Time ms={s.updated_at_ms} />{s.updated_by && ` by ${s.updated_by}`}</>,
+                  <>
+                    <Time ms={s.updated_at_ms} />
+                    {s.updated_by && ` by ${s.updated_by}`}
+                  </>,
                   may('SetSecret') && (
                     <>
-                      <button type="button" aria-label={`Edit: ${s.name}`} onClick={() => { edit({ secret: s, taken: [] }); }}>Edit</button>
+                      <button
+                        type="button"
+                        aria-label={`Edit: ${s.name}`}
+                        onClick={() => {
+                          edit({ secret: s, taken: [] });
+                        }}
+                      >
+                        Edit
+                      </button>
                       <Act label="Delete" about={s.name} act={() => remove(s.name)} />
                     </>
                   ),
@@ -98,11 +155,29 @@ export function Secrets() {
               />
             )}
             <Keys keys={keys} />
-            {may('SetSecret') && <button type="button" class="main" onClick={() => { edit({ taken: secrets.map((s) => s.name) }); }}>New secret</button>}
+            {may('SetSecret') && (
+              <button
+                type="button"
+                class="main"
+                onClick={() => {
+                  edit({ taken: secrets.map((s) => s.name) });
+                }}
+              >
+                New secret
+              </button>
+            )}
           </>
         )}
       </Shown>
-      {edited && <SecretDialog {...edited} onClose={() => { edit(undefined); loaded.reload(); }} />}
+      {edited && (
+        <SecretDialog
+          {...edited}
+          onClose={() => {
+            edit(undefined);
+            loaded.reload();
+          }}
+        />
+      )}
     </>
   );
 }

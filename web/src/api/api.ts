@@ -25,7 +25,8 @@ async function answer(response: Response): Promise<unknown> {
   try {
     body = text === '' && response.status < 502 ? {} : parseResponse(text);
   } catch {
-    if (response.status >= 502) throw new ApiError(response.status, `The proxy cannot reach a node (HTTP status ${String(response.status)}).`);
+    if (response.status >= 502)
+      throw new ApiError(response.status, `The proxy cannot reach a node (HTTP status ${String(response.status)}).`);
     throw new ApiError(response.status, `The node returned an invalid response: ${text.slice(0, 200)}`);
   }
   if (response.ok) return body;
@@ -50,7 +51,9 @@ export const silentSince = signal(0);
 async function post(path: string, body: object): Promise<unknown> {
   const before = responses;
   // One slow call is not silence if the node responds to others in the meantime.
-  const reportSilence = (): void => { if (responses === before) silentSince.value = respondedAt; };
+  const reportSilence = (): void => {
+    if (responses === before) silentSince.value = respondedAt;
+  };
   const timer = setTimeout(reportSilence, SILENCE_MS);
   let response;
   try {
@@ -170,7 +173,10 @@ export function followLogs(
       position = event.lastEventId;
       delayMs = RETRY_MS_MIN;
       if (part.end) source.close();
-      onPart(part, Uint8Array.from(atob(part.data), (c) => c.charCodeAt(0)));
+      onPart(
+        part,
+        Uint8Array.from(atob(part.data), (c) => c.charCodeAt(0)),
+      );
     };
   };
   connect();

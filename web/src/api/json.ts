@@ -4,7 +4,8 @@ const { rawJSON } = JSON as { rawJSON?: (text: string) => object };
 
 export const parseExact = (text: string): unknown =>
   JSON.parse(text, (_, value: unknown, context?: { source: string }) =>
-    rawJSON && context && typeof value === 'number' && context.source !== String(value) ? rawJSON(context.source) : value);
+    rawJSON && context && typeof value === 'number' && context.source !== String(value) ? rawJSON(context.source) : value,
+  );
 
 function copyUserValues(to: unknown, from: unknown): void {
   if (typeof to !== 'object' || !to) return;
@@ -23,4 +24,5 @@ export function parseResponse(text: string): unknown {
 }
 
 /* Returns '' for null and for an absent value. */
-export const jsonText = (value: unknown, indent = 0): string => (value === null || value === undefined ? '' : JSON.stringify(value, null, indent));
+export const jsonText = (value: unknown, indent = 0): string =>
+  value === null || value === undefined ? '' : JSON.stringify(value, null, indent);

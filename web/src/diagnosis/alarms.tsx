@@ -27,7 +27,10 @@ function OtherNodes() {
   const s = status.value;
   const others = s?.nodes.filter((n) => n.id !== s.answered_by && /^([\w.-]+|\[[\da-f:.]+\]):\d+$/i.test(n.client_address)) ?? [];
   const links = others.map((n, i) => (
-    <>{i > 0 && ' or '}<a href={`${location.protocol}//${n.client_address}/${location.hash}`}>node {n.id}</a></>
+    <>
+      {i > 0 && ' or '}
+      <a href={`${location.protocol}//${n.client_address}/${location.hash}`}>node {n.id}</a>
+    </>
   ));
   return others.length > 0 ? <>Open this page on {links}.</> : null;
 }
@@ -38,7 +41,8 @@ export function Banner() {
   if (silentSince.value > 0)
     return (
       <p class="banner bad" role="status">
-        <strong>This node is not responding.</strong> The page may not show changes after {timeText(silentSince.value)}. <OtherNodes />
+        <strong>This node is not responding.</strong> The page may not show changes after {timeText(silentSince.value)}.{' '}
+        <OtherNodes />
       </p>
     );
   if (statusError.value)
@@ -57,7 +61,8 @@ export function Banner() {
   const [text = '', style = ''] = first;
   return (
     <p class={`banner ${style}`} role="status">
-      <strong>Cluster alarm:</strong> {plain(text)} <a href="#/cluster">{more.length > 0 ? `Show all ${String(more.length + 1)}` : 'Details'}</a>
+      <strong>Cluster alarm:</strong> {plain(text)}{' '}
+      <a href="#/cluster">{more.length > 0 ? `Show all ${String(more.length + 1)}` : 'Details'}</a>
     </p>
   );
 }
@@ -67,7 +72,11 @@ function Item(props: { text: string; style: string; name?: string; children?: Co
     <li class={`why ${props.style}`}>
       <p class="bar">
         <strong>{plain(props.text)}</strong>
-        {props.name && <span>{props.style === 'bad' ? 'Critical' : 'Warning'}: <code>{plain(props.name)}</code></span>}
+        {props.name && (
+          <span>
+            {props.style === 'bad' ? 'Critical' : 'Warning'}: <code>{plain(props.name)}</code>
+          </span>
+        )}
       </p>
       {props.children}
     </li>
@@ -77,14 +86,20 @@ function Item(props: { text: string; style: string; name?: string; children?: Co
 export function Alarms({ s, reload }: { s: ClusterStatus; reload: () => void }) {
   const alarms = alarmsOf(s);
   if (alarms.length === 0 && !s.work_paused && s.leader_id > 0 && !s.open_change)
-    return <p class="well"><State state={['Healthy', 'ok']} /></p>;
+    return (
+      <p class="well">
+        <State state={['Healthy', 'ok']} />
+      </p>
+    );
   return (
     <section aria-labelledby="alarms-title">
       <h2 id="alarms-title">Alarms</h2>
       <ul class="alarms">
         {s.leader_id === 0 && (
           <Item text="The cluster has no quorum" style="bad">
-            <p>Start the nodes that are down. To see the state of one node: <Command text="chronos status --local" /></p>
+            <p>
+              Start the nodes that are down. To see the state of one node: <Command text="chronos status --local" />
+            </p>
           </Item>
         )}
         {s.work_paused && (

@@ -4,7 +4,8 @@ import { objectLink, Related, Suggestions } from './suggestions';
 import type { ExplainResponse, Severity, Situation } from '../api/types';
 import { plain, withLocalTimes } from '../ui/words';
 
-export const severityStyle = (severity: Severity): string => (severity === 'SEVERITY_CRITICAL' ? 'bad' : severity === 'SEVERITY_WARNING' ? 'warn' : '');
+export const severityStyle = (severity: Severity): string =>
+  severity === 'SEVERITY_CRITICAL' ? 'bad' : severity === 'SEVERITY_WARNING' ? 'warn' : '';
 
 /* Behind a load balancer during an upgrade, a response may come from a node before release 0.5.0, which omits the situation. */
 export const situationOf = (why: Partial<ExplainResponse>): Situation => why.situation ?? 'SITUATION_UNSPECIFIED';
@@ -19,21 +20,38 @@ interface Props {
 
 export function Explanation({ of, lead, children, isFolded = false, reload }: Props) {
   if (situationOf(of) === 'SITUATION_UNSPECIFIED')
-    return <section class="why" aria-label="Explanation">{plain(of.text)}</section>;
+    return (
+      <section class="why" aria-label="Explanation">
+        {plain(of.text)}
+      </section>
+    );
   const lines = lead ? [of.headline, ...of.details] : of.details;
   const details = (
     <>
-      {lines.length > 0 && <ul>{lines.map((line) => <li key={line}>{plain(withLocalTimes(line))}</li>)}</ul>}
+      {lines.length > 0 && (
+        <ul>
+          {lines.map((line) => (
+            <li key={line}>{plain(withLocalTimes(line))}</li>
+          ))}
+        </ul>
+      )}
       <Related objects={of.related} />
     </>
   );
   return (
     <section class={`why ${severityStyle(of.severity)}`} aria-label="Explanation">
-      <p><strong>{lead ?? plain(withLocalTimes(of.headline))}</strong></p>
+      <p>
+        <strong>{lead ?? plain(withLocalTimes(of.headline))}</strong>
+      </p>
       {children}
       {!isFolded && details}
       <Suggestions actions={of.actions} here={of.subject && objectLink(of.subject)} reload={reload} />
-      {isFolded && <details><summary>Details</summary>{details}</details>}
+      {isFolded && (
+        <details>
+          <summary>Details</summary>
+          {details}
+        </details>
+      )}
     </section>
   );
 }

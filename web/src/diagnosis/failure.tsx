@@ -18,7 +18,11 @@ function Evidence({ run }: { run: RunOutcome }) {
   return (
     <>
       {error && <p class="lines">{plain(error, false)}</p>}
-      {tail && <pre tabIndex={0} role="region" aria-label="End of the output">{plain(tail, false)}</pre>}
+      {tail && (
+        <pre tabIndex={0} role="region" aria-label="End of the output">
+          {plain(tail, false)}
+        </pre>
+      )}
     </>
   );
 }
@@ -36,7 +40,12 @@ export function ScheduleProblem({ s, why, reload }: { s: Schedule; why: ExplainR
       <Evidence run={run} />
       <p>
         Run <a href={runLink(s, run.job_id)}>{run.job_id}</a> failed <Time ms={run.ended_at_ms} />.
-        {s.consecutive_failures > 1 && <> {s.consecutive_failures} runs in a row have failed since <Time ms={s.broken_since_ms} exact />.</>}
+        {s.consecutive_failures > 1 && (
+          <>
+            {' '}
+            {s.consecutive_failures} runs in a row have failed since <Time ms={s.broken_since_ms} exact />.
+          </>
+        )}
       </p>
     </Explanation>
   );

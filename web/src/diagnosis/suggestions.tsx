@@ -47,7 +47,12 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
   ACTION_KIND_CANCEL_JOB: { method: 'CancelJob', act: async (id) => cancel(await jobOf(id)) },
   ACTION_KIND_LIST_RUNNING_JOBS: { method: 'ListJobs', href: () => '#/jobs?state=JOB_STATE_RUNNING' },
   ACTION_KIND_SHOW_RUN: { method: 'GetRun', href: objectLink },
-  ACTION_KIND_RERUN_WORKFLOW: { method: 'RerunWorkflow', act: async (id, showRerun) => { showRerun(await runToRerun(id)); } },
+  ACTION_KIND_RERUN_WORKFLOW: {
+    method: 'RerunWorkflow',
+    act: async (id, showRerun) => {
+      showRerun(await runToRerun(id));
+    },
+  },
   ACTION_KIND_SHOW_SCHEDULE: showSchedule,
   ACTION_KIND_SHOW_HISTORY: showSchedule,
   ACTION_KIND_RESUME_SCHEDULE: { method: 'ResumeSchedule', act: (name) => resume(name, () => undefined) },
@@ -58,7 +63,11 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
     act: () => call('ResumeSchedule', {}),
   },
   ACTION_KIND_RAISE_WORKER_LIMIT: { method: 'UpdateSchedule', href: ({ id }) => link('schedules', id, 'edit') },
-  ACTION_KIND_RESUME_WORK: { method: 'SetWorkPause', effect: 'Pending jobs start, and schedules fire again.', act: () => call('SetWorkPause', { on: false }) },
+  ACTION_KIND_RESUME_WORK: {
+    method: 'SetWorkPause',
+    effect: 'Pending jobs start, and schedules fire again.',
+    act: () => call('SetWorkPause', { on: false }),
+  },
   ACTION_KIND_RESUME_QUEUE: {
     method: 'ResumeQueue',
     effect: 'Its circuits close, and its pending jobs start as its limits allow.',
@@ -71,16 +80,21 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
   ACTION_KIND_DECLARE_WORKER_LOST: {
     method: 'DeclareWorkerLost',
     isDanger: true,
-    effect: 'Its jobs restart elsewhere or fail. Continue only if its host is down, because a job could otherwise run twice at the same time.',
+    effect:
+      'Its jobs restart elsewhere or fail. Continue only if its host is down, because a job could otherwise run twice at the same time.',
     act: (worker_id) => call('DeclareWorkerLost', { worker_id }),
   },
   ACTION_KIND_FORGET_WORKER: {
     method: 'ForgetWorker',
     isDanger: true,
-    effect: 'The worker is removed from the list, and pending jobs that may run only on it fail. Continue only if it will not return.',
+    effect:
+      'The worker is removed from the list, and pending jobs that may run only on it fail. Continue only if it will not return.',
     act: (worker_id) => call('ForgetWorker', { worker_id }),
   },
-  ACTION_KIND_TEST_NOTIFIER: { method: 'TestNotifier', act: async (name) => testNotifier((await call('GetNotifier', { name })).notifier) },
+  ACTION_KIND_TEST_NOTIFIER: {
+    method: 'TestNotifier',
+    act: async (name) => testNotifier((await call('GetNotifier', { name })).notifier),
+  },
   ACTION_KIND_ROTATE_DATA_KEY: {
     method: 'RotateSecretKey',
     effect: 'All secrets are encrypted again with a new data key. If you use a key file, every node must have it first.',
@@ -89,8 +103,12 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
 };
 
 /* Returns an action that the dashboard itself suggests. */
-export const suggestion = (kind: ActionKind, target?: { kind: string; id: string }): SuggestedAction =>
-  ({ kind, text: '', command: '', ...(target && { target: { ...target, attempt: 0 } }) });
+export const suggestion = (kind: ActionKind, target?: { kind: string; id: string }): SuggestedAction => ({
+  kind,
+  text: '',
+  command: '',
+  ...(target && { target: { ...target, attempt: 0 } }),
+});
 
 const noTarget: ObjectRef = { kind: '', id: '', attempt: 0 };
 
@@ -99,7 +117,12 @@ function Control({ action, reload }: { action: SuggestedAction; reload: () => vo
   const { href, act, effect, isDanger = false } = handlers[action.kind] ?? {};
   const target = action.target ?? noTarget;
   const label = actionKindLabels[action.kind];
-  if (href) return <a class="button" href={href(target)} title={plain(action.text)}>{label}</a>;
+  if (href)
+    return (
+      <a class="button" href={href(target)} title={plain(action.text)}>
+        {label}
+      </a>
+    );
   const perform = async (): Promise<void> => {
     const title = `${label} ${target.id}`.trim();
     if (effect && !(await ask({ title: `${title}?`, text: effect, label, isDanger }))) return;
@@ -111,7 +134,15 @@ function Control({ action, reload }: { action: SuggestedAction; reload: () => vo
   return (
     <>
       <Act label={label} about={plain(target.id)} kind={isDanger ? 'danger' : undefined} act={perform} />
-      {rerun && step && <RerunDialog run={rerun} step={step.name} onClose={() => { showRerun(undefined); }} />}
+      {rerun && step && (
+        <RerunDialog
+          run={rerun}
+          step={step.name}
+          onClose={() => {
+            showRerun(undefined);
+          }}
+        />
+      )}
     </>
   );
 }
@@ -127,12 +158,25 @@ export function Suggestions({ actions, here = '', reload }: { actions: Suggested
   });
   return (
     <>
-      {actions.filter((action) => !handlers[action.kind]).map(({ text, command }) => (
-        <p key={text}>{plain(text)}{command ? <>: <Command text={command} /></> : '.'}</p>
-      ))}
+      {actions
+        .filter((action) => !handlers[action.kind])
+        .map(({ text, command }) => (
+          <p key={text}>
+            {plain(text)}
+            {command ? (
+              <>
+                : <Command text={command} />
+              </>
+            ) : (
+              '.'
+            )}
+          </p>
+        ))}
       {controls.length > 0 && (
         <div class="acts">
-          {controls.map((action) => <Control key={`${action.kind} ${action.target?.id ?? ''}`} action={action} reload={reload} />)}
+          {controls.map((action) => (
+            <Control key={`${action.kind} ${action.target?.id ?? ''}`} action={action} reload={reload} />
+          ))}
         </div>
       )}
     </>
@@ -141,7 +185,10 @@ export function Suggestions({ actions, here = '', reload }: { actions: Suggested
 
 export function Related({ objects }: { objects: ObjectRef[] }) {
   const links = objects.filter(objectLink).map((object, i) => (
-    <>{i > 0 && ', '}<a href={objectLink(object)}>{plain(`${object.kind} ${object.id}`)}</a></>
+    <>
+      {i > 0 && ', '}
+      <a href={objectLink(object)}>{plain(`${object.kind} ${object.id}`)}</a>
+    </>
   ));
   return links.length > 0 ? <p>Related: {links}</p> : null;
 }

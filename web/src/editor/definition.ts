@@ -4,7 +4,21 @@
  * An id is derived from the name that the step had when it was read, and does not change when the user renames the step. Thus
  * dependencies follow a rename, even if the name is temporarily empty or equal to another. */
 import { ApiError } from '../api/api';
-import { errorsOf, type Field, idOf, labelOf, messageFrom, ofOwnJob, ofSchedule, ofStep, ofWorkflow, shownText, stepAfter, type Texts, textsOf } from '../forms/fields';
+import {
+  errorsOf,
+  type Field,
+  idOf,
+  labelOf,
+  messageFrom,
+  ofOwnJob,
+  ofSchedule,
+  ofStep,
+  ofWorkflow,
+  shownText,
+  stepAfter,
+  type Texts,
+  textsOf,
+} from '../forms/fields';
 import type { ScheduleSpec } from '../api/types';
 import { stepsOf } from '../ui/words';
 
@@ -13,12 +27,19 @@ export const stepIds = (texts: Texts): string[] => idsIn(texts['steps']);
 
 /* Returns the texts or errors of one step, without its id. */
 export const partOf = (texts: Texts, id: string): Texts =>
-  Object.fromEntries(Object.entries(texts).filter(([key]) => key.startsWith(`${id}/`)).map(([key, text]) => [key.slice(id.length + 1), text]));
-const prefixed = (id: string, part: Texts): Texts => Object.fromEntries(Object.entries(part).map(([key, text]) => [`${id}/${key}`, text]));
-const only = (texts: Texts, fields: Field[]): Texts => Object.fromEntries(Object.entries(texts).filter(([key]) => fields.some((f) => idOf(f) === key)));
+  Object.fromEntries(
+    Object.entries(texts)
+      .filter(([key]) => key.startsWith(`${id}/`))
+      .map(([key, text]) => [key.slice(id.length + 1), text]),
+  );
+const prefixed = (id: string, part: Texts): Texts =>
+  Object.fromEntries(Object.entries(part).map(([key, text]) => [`${id}/${key}`, text]));
+const only = (texts: Texts, fields: Field[]): Texts =>
+  Object.fromEntries(Object.entries(texts).filter(([key]) => fields.some((f) => idOf(f) === key)));
 
 /* A dependency on a step that does not exist keeps its name, so that the node can report it. */
-export const nameOf = (texts: Texts, id: string): string => (stepIds(texts).includes(id) ? (texts[`${id}/name`] ?? '').trim() : decodeURIComponent(id));
+export const nameOf = (texts: Texts, id: string): string =>
+  stepIds(texts).includes(id) ? (texts[`${id}/name`] ?? '').trim() : decodeURIComponent(id);
 export const afterOf = (texts: Texts, id: string): string[] => idsIn(texts[`${id}/after`]).map((other) => nameOf(texts, other));
 
 /* Returns the texts of steps whose dependencies are given by name. If @known is given, the steps get those ids. */
@@ -52,23 +73,32 @@ export function specFrom(texts: Texts): { spec: ScheduleSpec; errors: Texts } {
 
 /* Returns an error for each of the fields @ids, and for the job's payload, that is empty. An image has its own command. */
 export function missing(fields: Field[], texts: Texts, ids: string[]): Texts {
-  const required = fields.filter((f) => ids.includes(idOf(f)) || (f.payload === f.key && f.payload === texts['job.payload'] && !texts['job.image']?.trim()));
+  const required = fields.filter(
+    (f) => ids.includes(idOf(f)) || (f.payload === f.key && f.payload === texts['job.payload'] && !texts['job.image']?.trim()),
+  );
   return Object.fromEntries(required.filter((f) => !texts[idOf(f)]?.trim()).map((f) => [idOf(f), 'This field is required.']));
 }
 
 export const missingInSpec = (texts: Texts, ids: string[]): Texts =>
-  stepIds(texts).reduce((all, id) => ({ ...all, ...prefixed(id, missing(ofStep, partOf(texts, id), ['name'])) }), missing(texts['steps'] ? ofWorkflow : ofSchedule, texts, ids));
+  stepIds(texts).reduce(
+    (all, id) => ({ ...all, ...prefixed(id, missing(ofStep, partOf(texts, id), ['name'])) }),
+    missing(texts['steps'] ? ofWorkflow : ofSchedule, texts, ids),
+  );
 
 /* Assigns an error of the node, such as "spec.steps[2].after: ...", to its field. */
 export function errorsOfSpec(texts: Texts, e: unknown): Texts {
   const [prefix = '', index] = /^spec\.steps\[(\d+)\]\./.exec(e instanceof ApiError ? e.field : '') ?? [];
   const id = stepIds(texts)[Number(index)];
   if (id === undefined || !(e instanceof ApiError)) return errorsOf(texts['steps'] ? ofWorkflow : ofSchedule, e);
-  return prefixed(id, errorsOf([...ofStep, stepAfter], new ApiError(e.status, e.message.replace(prefix, ''), e.field.slice(prefix.length))));
+  return prefixed(
+    id,
+    errorsOf([...ofStep, stepAfter], new ApiError(e.status, e.message.replace(prefix, ''), e.field.slice(prefix.length))),
+  );
 }
 
 /* Converts the id of a field to its path in a schedule file. */
-export const pathOf = (texts: Texts, key: string): string => key.replace(/^([^/]*)\//, (_, id: string) => `steps[${String(stepIds(texts).indexOf(id))}].`).replace(/\.$/, '');
+export const pathOf = (texts: Texts, key: string): string =>
+  key.replace(/^([^/]*)\//, (_, id: string) => `steps[${String(stepIds(texts).indexOf(id))}].`).replace(/\.$/, '');
 
 /* ---- editing ------------------------------------------------------------------------------------ */
 
@@ -86,14 +116,19 @@ export function removeStep(texts: Texts, id: string): Texts {
   const ids = stepIds(texts).filter((other) => other !== id);
   const rest = Object.fromEntries(Object.entries(texts).filter(([key]) => !key.startsWith(`${id}/`)));
   for (const other of ids) {
-    const after = idsIn(texts[`${other}/after`]).flatMap((x) => (x === id ? idsIn(texts[`${id}/after`]).filter((y) => y !== id && y !== other) : [x]));
+    const after = idsIn(texts[`${other}/after`]).flatMap((x) =>
+      x === id ? idsIn(texts[`${id}/after`]).filter((y) => y !== id && y !== other) : [x],
+    );
     rest[`${other}/after`] = [...new Set(after)].join(' ');
   }
   return { ...rest, steps: ids.join(' ') };
 }
 
 export const toWorkflow = (texts: Texts): Texts => addStep(only(texts, ofWorkflow), only(texts, ofOwnJob), '');
-export const toSingleJob = (texts: Texts, id: string): Texts => ({ ...only(texts, ofWorkflow), ...only(partOf(texts, id), ofOwnJob) });
+export const toSingleJob = (texts: Texts, id: string): Texts => ({
+  ...only(texts, ofWorkflow),
+  ...only(partOf(texts, id), ofOwnJob),
+});
 
 /* ---- changes ------------------------------------------------------------------------------------ */
 
@@ -107,17 +142,26 @@ export interface Change {
 /* A removed step appears only in the change of "steps". */
 export function changesOf(a: Texts, b: Texts): Change[] {
   const ofFields = (fields: Field[], x: Texts, y: Texts): Change[] =>
-    fields.filter((f) => x[idOf(f)] !== y[idOf(f)]).map((f) => ({ key: idOf(f), label: labelOf(f), from: shownText(f, x), to: shownText(f, y) }));
+    fields
+      .filter((f) => x[idOf(f)] !== y[idOf(f)])
+      .map((f) => ({ key: idOf(f), label: labelOf(f), from: shownText(f, x), to: shownText(f, y) }));
   const ofIds = (key: string, label: string): Change[] => {
-    const [from = '', to = ''] = [a, b].map((texts) => idsIn(texts[key]).map((id) => nameOf(texts, id)).join(', '));
+    const [from = '', to = ''] = [a, b].map((texts) =>
+      idsIn(texts[key])
+        .map((id) => nameOf(texts, id))
+        .join(', '),
+    );
     return (a[key] ?? '') === (b[key] ?? '') ? [] : [{ key, label, from, to }];
   };
   return [
     ...ofFields(ofSchedule, a, b),
     ...ofIds('steps', 'Steps'),
     ...stepIds(b).flatMap((id) =>
-      [...ofFields(ofStep, partOf(a, id), partOf(b, id)).map((c) => ({ ...c, key: `${id}/${c.key}` })), ...ofIds(`${id}/after`, labelOf(stepAfter))]
-        .map((c) => ({ ...c, label: `${nameOf(b, id)}: ${c.label}` }))),
+      [
+        ...ofFields(ofStep, partOf(a, id), partOf(b, id)).map((c) => ({ ...c, key: `${id}/${c.key}` })),
+        ...ofIds(`${id}/after`, labelOf(stepAfter)),
+      ].map((c) => ({ ...c, label: `${nameOf(b, id)}: ${c.label}` })),
+    ),
   ];
 }
 
@@ -127,7 +171,9 @@ export function merged(base: Texts, mine: Texts, theirs: Texts): Texts {
   const isNew = (id: string): boolean => !stepIds(base).includes(id);
   const kept = stepIds(mine).filter((id) => stepIds(theirs).includes(id) || keys.some((key) => key.startsWith(`${id}/`)));
   const onlyMine = kept.filter((id) => !stepIds(theirs).includes(id));
-  const order = keys.includes('steps') ? [...kept, ...(mine['steps'] ? stepIds(theirs).filter(isNew) : [])] : [...stepIds(theirs), ...onlyMine];
+  const order = keys.includes('steps')
+    ? [...kept, ...(mine['steps'] ? stepIds(theirs).filter(isNew) : [])]
+    : [...stepIds(theirs), ...onlyMine];
   return {
     ...theirs,
     ...onlyMine.reduce<Texts>((all, id) => ({ ...all, ...prefixed(id, partOf(mine, id)) }), {}),

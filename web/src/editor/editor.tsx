@@ -32,8 +32,16 @@ function Changes({ before, after }: { before: Texts; after: Texts }) {
         <div key={key}>
           <dt>{plain(label)}</dt>
           <dd>
-            {!isEmpty(before) && <del><span class="unseen">from </span>{plain(from || '(not set)', false)}</del>}
-            <ins><span class="unseen">to </span>{plain(to || '(not set)', false)}</ins>
+            {!isEmpty(before) && (
+              <del>
+                <span class="unseen">from </span>
+                {plain(from || '(not set)', false)}
+              </del>
+            )}
+            <ins>
+              <span class="unseen">to </span>
+              {plain(to || '(not set)', false)}
+            </ins>
           </dd>
         </div>
       ))}
@@ -83,7 +91,13 @@ function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }
 
   useEffect(() => {
     let isStale = false;
-    const timer = setTimeout(() => void check(texts).then((c) => { if (!isStale) setChecked(c); }), PREVIEW_DELAY_MS);
+    const timer = setTimeout(
+      () =>
+        void check(texts).then((c) => {
+          if (!isStale) setChecked(c);
+        }),
+      PREVIEW_DELAY_MS,
+    );
     return () => {
       isStale = true;
       clearTimeout(timer);
@@ -161,7 +175,11 @@ function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }
   };
   const inWords = checked?.preview ? `Runs ${checked.preview.description}` : '';
   const noPreview = isEmpty(errors) ? 'Enter a cron expression to see the next runs.' : 'Correct the errors to see the next runs.';
-  const yamlErrors = sourceError || Object.entries(errors).map(([id, text]) => (id ? `${pathOf(texts, id)}: ${text}` : text)).join('\n');
+  const yamlErrors =
+    sourceError ||
+    Object.entries(errors)
+      .map(([id, text]) => (id ? `${pathOf(texts, id)}: ${text}` : text))
+      .join('\n');
 
   return (
     <>
@@ -176,11 +194,32 @@ function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }
       >
         <div>
           <div class="tabs" role="group" aria-label="View">
-            <button type="button" aria-pressed={source === undefined} onClick={() => { if (sourceError) focusError(); else setSource(undefined); }}>Form</button>
-            <button type="button" aria-pressed={source !== undefined} onClick={showYaml}>YAML</button>
+            <button
+              type="button"
+              aria-pressed={source === undefined}
+              onClick={() => {
+                if (sourceError) focusError();
+                else setSource(undefined);
+              }}
+            >
+              Form
+            </button>
+            <button type="button" aria-pressed={source !== undefined} onClick={showYaml}>
+              YAML
+            </button>
           </div>
           {source === undefined ? (
-            <Sections fields={texts['steps'] ? ofWorkflow : ofSchedule} form={{ texts, errors, hints: { cron: inWords }, set: (id, text) => { edit((old) => ({ ...old, [id]: text })); } }}>
+            <Sections
+              fields={texts['steps'] ? ofWorkflow : ofSchedule}
+              form={{
+                texts,
+                errors,
+                hints: { cron: inWords },
+                set: (id, text) => {
+                  edit((old) => ({ ...old, [id]: text }));
+                },
+              }}
+            >
               <StepEditor texts={texts} errors={errors} rejected={rejected} edit={edit} />
             </Sections>
           ) : (
@@ -191,25 +230,45 @@ function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }
               rows={Math.max(14, source.split('\n').length + 1)}
               spellcheck={false}
               value={source}
-              onInput={(event) => { editYaml(event.currentTarget.value); }}
+              onInput={(event) => {
+                editYaml(event.currentTarget.value);
+              }}
             />
           )}
           <Problem text={source === undefined ? errors[''] : yamlErrors} />
         </div>
         <aside aria-label="Preview">
-          <p class="why" role="status">{checked ? plain(inWords) || noPreview : 'Checking...'}</p>
-          {checked?.preview && checked.preview.instants.length > 0 && <Instants title="Next runs" instants={checked.preview.instants} timeZone={after['time_zone'] ?? 'UTC'} />}
+          <p class="why" role="status">
+            {checked ? plain(inWords) || noPreview : 'Checking...'}
+          </p>
+          {checked?.preview && checked.preview.instants.length > 0 && (
+            <Instants title="Next runs" instants={checked.preview.instants} timeZone={after['time_zone'] ?? 'UTC'} />
+          )}
           <div class="acts">
-            <button type="submit" class="main">Review and save</button>
-            <a class="button" href={base ? link('schedules', base.spec.name) : '#/'} onClick={draft.drop}>Discard</a>
+            <button type="submit" class="main">
+              Review and save
+            </button>
+            <a class="button" href={base ? link('schedules', base.spec.name) : '#/'} onClick={draft.drop}>
+              Discard
+            </a>
           </div>
         </aside>
       </form>
       {isReviewing && (
-        <FormDialog title={base ? `Save changes to ${base.spec.name}?` : `Create ${spec.name}?`} label={base ? 'Save' : 'Create'} submit={save} onClose={() => { setReviewing(false); }}>
+        <FormDialog
+          title={base ? `Save changes to ${base.spec.name}?` : `Create ${spec.name}?`}
+          label={base ? 'Save' : 'Create'}
+          submit={save}
+          onClose={() => {
+            setReviewing(false);
+          }}
+        >
           {conflict && base && (
             <div class="why warn" role="alert">
-              <p>Nothing was saved, because {plain(base.updated_by || 'another user')} changed this schedule at {timeText(base.updated_at_ms)}:</p>
+              <p>
+                Nothing was saved, because {plain(base.updated_by || 'another user')} changed this schedule at{' '}
+                {timeText(base.updated_at_ms)}:
+              </p>
               <Changes before={conflict} after={before} />
               <p>If you save now, the following changes are applied to that version.</p>
             </div>
@@ -240,7 +299,10 @@ export function EditSchedule({ name, isCopy }: { name: string; isCopy: boolean }
       </nav>
       <Heading title={name ? `${isCopy ? 'Copy' : 'Edit'} ${name}` : 'New schedule'} />
       <Shown of={loaded}>
-        {(s) => caller.value && (may('CreateSchedule') ? <ScheduleForm initial={initial} stored={s && !isCopy ? s : undefined} /> : <Denied />)}
+        {(s) =>
+          caller.value &&
+          (may('CreateSchedule') ? <ScheduleForm initial={initial} stored={s && !isCopy ? s : undefined} /> : <Denied />)
+        }
       </Shown>
     </>
   );
@@ -264,7 +326,13 @@ function JobForm({ initial }: { initial: Texts }) {
     const { job_id, job_ids, existing } = await call('SubmitJob', { spec, idempotency_key: key });
     draft.drop();
     location.hash = link('jobs', job_id);
-    tell(existing ? `Job ${job_id} already exists.` : job_ids.length > 1 ? `Created jobs ${job_ids.join(', ')}.` : `Created job ${job_id}.`);
+    tell(
+      existing
+        ? `Job ${job_id} already exists.`
+        : job_ids.length > 1
+          ? `Created jobs ${job_ids.join(', ')}.`
+          : `Created job ${job_id}.`,
+    );
     return {};
   };
   return (
@@ -272,15 +340,32 @@ function JobForm({ initial }: { initial: Texts }) {
       class="editor narrow"
       onSubmit={(event) => {
         event.preventDefault();
-        void submit().catch((e: unknown) => errorsOf(ofJob, e, (path) => path.replace(/^spec/, 'job'))).then(setErrors).then(focusError);
+        void submit()
+          .catch((e: unknown) => errorsOf(ofJob, e, (path) => path.replace(/^spec/, 'job')))
+          .then(setErrors)
+          .then(focusError);
       }}
     >
       {draft.restored && <Restored />}
-      <Sections fields={ofJob} form={{ texts, errors, set: (id, text) => { setTexts((old) => ({ ...old, [id]: text })); setErrors({}); } }} />
+      <Sections
+        fields={ofJob}
+        form={{
+          texts,
+          errors,
+          set: (id, text) => {
+            setTexts((old) => ({ ...old, [id]: text }));
+            setErrors({});
+          },
+        }}
+      />
       <Problem text={errors['']} />
       <div class="acts">
-        <button type="submit" class="main">Submit</button>
-        <a class="button" href="#/jobs" onClick={draft.drop}>Discard</a>
+        <button type="submit" class="main">
+          Submit
+        </button>
+        <a class="button" href="#/jobs" onClick={draft.drop}>
+          Discard
+        </a>
       </div>
     </form>
   );
@@ -291,10 +376,15 @@ export function SubmitJob() {
   const loaded = useLoad(job_id, async () => (job_id ? (await call('GetJob', { job_id })).job : null), 0);
   return (
     <>
-      <nav class="path" aria-label="Breadcrumb"><a href="#/jobs">Jobs</a></nav>
+      <nav class="path" aria-label="Breadcrumb">
+        <a href="#/jobs">Jobs</a>
+      </nav>
       <Heading title="Submit a job" />
       <Shown of={loaded}>
-        {(job) => caller.value && (may('SubmitJob') ? <JobForm initial={job ? textsOf(ofOwnJob, { job: job.spec }) : newJob()} /> : <Denied />)}
+        {(job) =>
+          caller.value &&
+          (may('SubmitJob') ? <JobForm initial={job ? textsOf(ofOwnJob, { job: job.spec }) : newJob()} /> : <Denied />)
+        }
       </Shown>
     </>
   );

@@ -18,21 +18,34 @@ function After({ texts, id, form }: { texts: Texts; id: string; form: FormState 
   const chosen = idsIn(form.texts['after']);
   const choices = [...new Set([...stepIds(texts).filter((other) => other !== id), ...chosen])];
   const error = form.errors['after'];
-  const toggle = (other: string): void => { form.set('after', (chosen.includes(other) ? chosen.filter((x) => x !== other) : [...chosen, other]).join(' ')); };
+  const toggle = (other: string): void => {
+    form.set('after', (chosen.includes(other) ? chosen.filter((x) => x !== other) : [...chosen, other]).join(' '));
+  };
   return (
     <fieldset class="field choices" aria-describedby="after-notes">
       <legend>After steps</legend>
       <div>
         {choices.map((other) => (
           <label key={other} class="check">
-            <input type="checkbox" checked={chosen.includes(other)} aria-invalid={error !== undefined && chosen.includes(other)} onChange={() => { toggle(other); }} />
+            <input
+              type="checkbox"
+              checked={chosen.includes(other)}
+              aria-invalid={error !== undefined && chosen.includes(other)}
+              onChange={() => {
+                toggle(other);
+              }}
+            />
             {plain(nameOf(texts, other) || '(no name)')}
           </label>
         ))}
       </div>
       <div id="after-notes" class="help">
         {error && <p class="wrong">{plain(error)}</p>}
-        <p>{choices.length > 0 ? 'The step starts when these steps have finished, and receives their results.' : 'There are no other steps yet.'}</p>
+        <p>
+          {choices.length > 0
+            ? 'The step starts when these steps have finished, and receives their results.'
+            : 'There are no other steps yet.'}
+        </p>
       </div>
     </fieldset>
   );
@@ -51,17 +64,40 @@ export function StepEditor({ texts, errors, rejected, edit }: Props) {
 
   const makeSingle = async (kept: string): Promise<void> => {
     const text = `The schedule keeps the job of step ${nameOf(texts, kept)}, and loses ${countText(ids.length - 1, 'other step')}.`;
-    if (ids.length === 1 || (await ask({ title: 'Switch to one job?', text, label: 'Remove steps', isDanger: true }))) edit((old) => toSingleJob(old, kept));
+    if (ids.length === 1 || (await ask({ title: 'Switch to one job?', text, label: 'Remove steps', isDanger: true })))
+      edit((old) => toSingleJob(old, kept));
   };
   const mode = (
     <div class="tabs" role="group" aria-label="Each run consists of">
-      <button type="button" aria-pressed={!id} onClick={() => { if (id) void makeSingle(id); }}>One job</button>
-      <button type="button" aria-pressed={Boolean(id)} onClick={() => { if (!id) edit(toWorkflow); }}>Steps</button>
+      <button
+        type="button"
+        aria-pressed={!id}
+        onClick={() => {
+          if (id) void makeSingle(id);
+        }}
+      >
+        One job
+      </button>
+      <button
+        type="button"
+        aria-pressed={Boolean(id)}
+        onClick={() => {
+          if (!id) edit(toWorkflow);
+        }}
+      >
+        Steps
+      </button>
     </div>
   );
   if (!id) return <>{mode}</>;
 
-  const form: FormState = { texts: partOf(texts, id), errors: partOf(errors, id), set: (key, text) => { edit((old) => ({ ...old, [`${id}/${key}`]: text })); } };
+  const form: FormState = {
+    texts: partOf(texts, id),
+    errors: partOf(errors, id),
+    set: (key, text) => {
+      edit((old) => ({ ...old, [`${id}/${key}`]: text }));
+    },
+  };
   const nodes = ids.map((x) => {
     const payload = texts[`${x}/job.payload`] ?? '';
     const hasError = faulty(errors).includes(x);
@@ -71,7 +107,11 @@ export function StepEditor({ texts, errors, rejected, edit }: Props) {
       after: idsIn(texts[`${x}/after`]),
       rule: ruleText(texts[`${x}/when`] ?? ''),
       style: hasError ? 'bad' : '',
-      detail: hasError ? <State state={['Has an error', 'bad']} /> : plain((texts[`${x}/job.${payload}`] ?? texts[`${x}/job.image`] ?? payload).slice(0, 80)),
+      detail: hasError ? (
+        <State state={['Has an error', 'bad']} />
+      ) : (
+        plain((texts[`${x}/job.${payload}`] ?? texts[`${x}/job.image`] ?? payload).slice(0, 80))
+      ),
     };
   });
   const add = (): void => {
@@ -81,13 +121,30 @@ export function StepEditor({ texts, errors, rejected, edit }: Props) {
   return (
     <>
       {mode}
-      <StepGraph nodes={nodes} selected={id} select={(x) => { setPosition(ids.indexOf(x)); }} />
+      <StepGraph
+        nodes={nodes}
+        selected={id}
+        select={(x) => {
+          setPosition(ids.indexOf(x));
+        }}
+      />
       <section class="definition" aria-label="Selected step">
         <div class="bar">
           <h2>Step {plain(nameOf(texts, id))}</h2>
           <div class="acts">
-            <button type="button" onClick={add}>Add step</button>
-            <button type="button" class="danger" disabled={ids.length === 1} onClick={() => { edit((old) => removeStep(old, id)); }}>Remove step</button>
+            <button type="button" onClick={add}>
+              Add step
+            </button>
+            <button
+              type="button"
+              class="danger"
+              disabled={ids.length === 1}
+              onClick={() => {
+                edit((old) => removeStep(old, id));
+              }}
+            >
+              Remove step
+            </button>
           </div>
         </div>
         <Problem text={form.errors['']} />

@@ -3,7 +3,21 @@ import * as yaml from 'js-yaml';
 import { payloads } from '../../generated/forms';
 import { freshKey, messageOf } from '../api/api';
 import { afterOf, partOf, stepIds, stepTexts } from './definition';
-import { applies, type Field, idOf, isList, listOf, listText, mapOf, mapText, ofOwnJob, ofStep, ofWorkflow, stepAfter, type Texts } from '../forms/fields';
+import {
+  applies,
+  type Field,
+  idOf,
+  isList,
+  listOf,
+  listText,
+  mapOf,
+  mapText,
+  ofOwnJob,
+  ofStep,
+  ofWorkflow,
+  stepAfter,
+  type Texts,
+} from '../forms/fields';
 import { jsonText, parseExact } from '../api/json';
 
 type Mapping = Record<string, unknown>;
@@ -11,7 +25,11 @@ type Mapping = Record<string, unknown>;
 /* Every scalar stays a string, because its field determines its type. */
 const schema = yaml.FAILSAFE_SCHEMA.extend({
   implicit: [
-    new yaml.Type('tag:yaml.org,2002:null', { kind: 'scalar', resolve: (s: string) => /^(~|null|Null|NULL)$/.test(s), construct: () => null }),
+    new yaml.Type('tag:yaml.org,2002:null', {
+      kind: 'scalar',
+      resolve: (s: string) => /^(~|null|Null|NULL)$/.test(s),
+      construct: () => null,
+    }),
     new yaml.Type('tag:yaml.org,2002:merge', { kind: 'scalar', resolve: (s: string) => s === '<<' }),
   ],
 });
@@ -39,18 +57,23 @@ export function toYaml(texts: Texts): string {
       if (!text || !applies(f, from)) continue;
       const list = isList(f) ? listOf(f, text) : undefined;
       if (f.kind === 'PAYLOAD') keys[text] = ofOwnJob.some((x) => x.payload === text) ? '' : 'true';
-      else if (f.kind === 'JSON') keys[f.key] = marker + String(inputs.push(jsonText(parseExact(text), 1).replace(/\n */g, ' ') || 'null') - 1);
+      else if (f.kind === 'JSON')
+        keys[f.key] = marker + String(inputs.push(jsonText(parseExact(text), 1).replace(/\n */g, ' ') || 'null') - 1);
       else keys[f.key] = f.kind === 'MAP' ? mapOf(text) : f.key === 'cron' && list?.length === 1 ? list[0] : (list ?? text);
     }
     return keys;
   };
   const steps = stepIds(texts).map((id) => {
     const [part, after] = [partOf(texts, id), afterOf(texts, id)];
-    const own = keysOf(ofStep.filter((f) => !ofOwnJob.includes(f)), part);
+    const own = keysOf(
+      ofStep.filter((f) => !ofOwnJob.includes(f)),
+      part,
+    );
     return { name: part['name'], after: after.length > 0 ? after : undefined, ...own, job: keysOf(ofOwnJob, part) };
   });
   const schedule = { ...keysOf(ofWorkflow, texts), ...(steps.length > 0 ? { steps } : { job: keysOf(ofOwnJob, texts) }) };
-  return yaml.dump({ schedules: [schedule] }, { schema, lineWidth: -1, quotingType: '"', noCompatMode: true })
+  return yaml
+    .dump({ schedules: [schedule] }, { schema, lineWidth: -1, quotingType: '"', noCompatMode: true })
     .replace(new RegExp(`${marker}(\\d+)`, 'g'), (_, i: string) => inputs[Number(i)] ?? '');
 }
 
@@ -74,7 +97,8 @@ function loadSchedule(source: string, types: yaml.Schema): Mapping {
   const top = mapping(yaml.load(source, { schema: types }), 'The definition');
   if (!('schedules' in top)) return top;
   const list = top['schedules'];
-  if (!Array.isArray(list) || list.length !== 1) throw new Error('schedules: expected one schedule. To apply several, run "chronos schedule apply".');
+  if (!Array.isArray(list) || list.length !== 1)
+    throw new Error('schedules: expected one schedule. To apply several, run "chronos schedule apply".');
   return mapping(list[0], 'A schedule');
 }
 
@@ -96,7 +120,9 @@ function textsOfJob(job: unknown, typed: unknown): Texts {
   if ('input' in keys) keys['input'] = jsonText(mapping(typed, 'job')['input'], 2);
   else if (input_json !== undefined) keys['input'] = input_json;
   if ('input' in keys && !('task' in keys)) throw new Error('job.input: requires the key task.');
-  const kinds = Object.keys(payloads).filter((p) => keys[p] !== undefined && keys[p] !== null && (p !== 'noop' || keys[p] === 'true'));
+  const kinds = Object.keys(payloads).filter(
+    (p) => keys[p] !== undefined && keys[p] !== null && (p !== 'noop' || keys[p] === 'true'),
+  );
   if (kinds.length === 0 && keys['image']) kinds.push('command'); // The image has its own command.
   if (kinds.length !== 1) throw new Error(`job: exactly one of these keys is required: ${Object.keys(payloads).join(', ')}.`);
   return { 'job.payload': kinds[0] ?? '', ...textsOfKeys(ofOwnJob, keys, 'job.') };
@@ -104,16 +130,18 @@ function textsOfJob(job: unknown, typed: unknown): Texts {
 
 function textsOfSteps(steps: unknown, typed: unknown): Texts {
   if (!Array.isArray(steps) || steps.length === 0) throw new Error('steps: expected a list with at least one step.');
-  return stepTexts(steps.map((step, i) => {
-    const where = `steps[${String(i)}]`;
-    const { job, after, ...own } = mapping(step, where);
-    try {
-      const texts = { ...textsOfKeys(ofStep, own), ...textsOfJob(job, (typed as Mapping[])[i]?.['job']) };
-      return { texts, after: listOf(stepAfter, textOf(stepAfter, after ?? null)) };
-    } catch (e) {
-      throw new Error(`${where}.${messageOf(e)}`);
-    }
-  }));
+  return stepTexts(
+    steps.map((step, i) => {
+      const where = `steps[${String(i)}]`;
+      const { job, after, ...own } = mapping(step, where);
+      try {
+        const texts = { ...textsOfKeys(ofStep, own), ...textsOfJob(job, (typed as Mapping[])[i]?.['job']) };
+        return { texts, after: listOf(stepAfter, textOf(stepAfter, after ?? null)) };
+      } catch (e) {
+        throw new Error(`${where}.${messageOf(e)}`);
+      }
+    }),
+  );
 }
 
 /* Accepts a file with one schedule, or the mapping of that schedule alone. Throws an error that names the line or the key. */
@@ -122,5 +150,8 @@ export function fromYaml(source: string): Texts {
   const typed = loadSchedule(source, inputSchema);
   if ('paused' in own) throw new Error('paused: remove this key, and use the Pause button instead.');
   if ((job === null) === (steps === null)) throw new Error('Exactly one of the keys job and steps is required.');
-  return { ...textsOfKeys(ofWorkflow, own), ...(job === null ? textsOfSteps(steps, typed['steps']) : textsOfJob(job, typed['job'])) };
+  return {
+    ...textsOfKeys(ofWorkflow, own),
+    ...(job === null ? textsOfSteps(steps, typed['steps']) : textsOfJob(job, typed['job'])),
+  };
 }

@@ -18,7 +18,9 @@ export function useDraft<T>(): Draft<T> {
     let isDropped = false;
     return {
       restored: drafts.get(id) as T | undefined,
-      keep: (contents) => { if (!isDropped) drafts.set(id, contents); },
+      keep: (contents) => {
+        if (!isDropped) drafts.set(id, contents);
+      },
       drop: () => {
         isDropped = true;
         drafts.delete(id);
@@ -26,9 +28,13 @@ export function useDraft<T>(): Draft<T> {
     };
   });
   useEffect(() => {
-    const warn = (event: Event): void => { if (drafts.has(id)) event.preventDefault(); };
+    const warn = (event: Event): void => {
+      if (drafts.has(id)) event.preventDefault();
+    };
     addEventListener('beforeunload', warn);
-    return () => { removeEventListener('beforeunload', warn); };
+    return () => {
+      removeEventListener('beforeunload', warn);
+    };
   }, []);
   return draft;
 }

@@ -27,8 +27,21 @@ type Message = Record<string, unknown>;
 export const idOf = (f: Field): string => (f.path[0] === 'job' ? `job.${f.key}` : f.key);
 
 const base = { limits: '', default: '', choices: {}, submitOnly: false, payload: '', notFor: [] };
-const name: Field = { ...base, key: 'name', path: ['name'], kind: 'TEXT', help: 'A unique name of letters, digits, ".", "_" and "-".' };
-const payload: Field = { ...base, key: 'payload', path: ['job'], kind: 'PAYLOAD', help: '', choices: Object.fromEntries(Object.keys(payloads).map((p) => [p, p])) };
+const name: Field = {
+  ...base,
+  key: 'name',
+  path: ['name'],
+  kind: 'TEXT',
+  help: 'A unique name of letters, digits, ".", "_" and "-".',
+};
+const payload: Field = {
+  ...base,
+  key: 'payload',
+  path: ['job'],
+  kind: 'PAYLOAD',
+  help: '',
+  choices: Object.fromEntries(Object.keys(payloads).map((p) => [p, p])),
+};
 
 export const ofJob = [payload, ...jobFields];
 /* The fields of the job of a schedule or step. */
@@ -38,13 +51,34 @@ export const ofSchedule = [...ofWorkflow, ...ofOwnJob];
 /* The field "after" of a step is not a text. See definition.ts. */
 export const ofStep: Field[] = [
   { ...name, label: 'Step name' },
-  ...scheduleFields.filter((f) => f.key === 'when').map((f) => ({ ...f, label: 'Run when', help: 'Required result of the upstream steps. If it can no longer be met, the step is skipped.' })),
-  { ...base, key: 'run_if_cancelled', path: ['run_if_cancelled'], kind: 'BOOL', help: 'The step also runs after the run was cancelled. It requires the rule all_done or any_failed.' },
+  ...scheduleFields
+    .filter((f) => f.key === 'when')
+    .map((f) => ({
+      ...f,
+      label: 'Run when',
+      help: 'Required result of the upstream steps. If it can no longer be met, the step is skipped.',
+    })),
+  {
+    ...base,
+    key: 'run_if_cancelled',
+    path: ['run_if_cancelled'],
+    kind: 'BOOL',
+    help: 'The step also runs after the run was cancelled. It requires the rule all_done or any_failed.',
+  },
   ...ofOwnJob,
 ];
 export const stepAfter: Field = { ...base, key: 'after', path: ['after'], kind: 'TEXTS', help: '', label: 'After steps' };
 
-const events = { failed: 'broken', recovered: 'fixed', missed: 'missed', late: 'late', long: 'long', finished: 'finished', output: 'output', none: 'none' };
+const events = {
+  failed: 'broken',
+  recovered: 'fixed',
+  missed: 'missed',
+  late: 'late',
+  long: 'long',
+  finished: 'finished',
+  output: 'output',
+  none: 'none',
+};
 export const choicesOf = (f: Field): Record<string, string> => (f.key === 'notify_when' ? events : f.choices);
 
 const labels: Texts = {
@@ -92,14 +126,27 @@ export function applies(f: Field, texts: Texts): boolean {
 }
 
 /* Returns true for a text of a payload that may have several lines, and whose white space matters. */
-export const isVerbatim = (f: Field): boolean => (f.payload === 'http' ? f.key === 'http_body' : f.payload !== '' && f.key !== 'task');
+export const isVerbatim = (f: Field): boolean =>
+  f.payload === 'http' ? f.key === 'http_body' : f.payload !== '' && f.key !== 'task';
 export const isList = (f: Field): boolean => f.kind === 'TEXTS' || f.kind === 'NUMBERS';
 
 /* ---- single values ------------------------------------------------------------------------------ */
 
 type Units = [string, number][];
-const durations: Units = [['d', 86400000], ['h', 3600000], ['m', 60000], ['s', 1000], ['ms', 1]];
-const sizes: Units = [['TiB', 2 ** 40], ['GiB', 2 ** 30], ['MiB', 2 ** 20], ['KiB', 2 ** 10], ['', 1]];
+const durations: Units = [
+  ['d', 86400000],
+  ['h', 3600000],
+  ['m', 60000],
+  ['s', 1000],
+  ['ms', 1],
+];
+const sizes: Units = [
+  ['TiB', 2 ** 40],
+  ['GiB', 2 ** 30],
+  ['MiB', 2 ** 20],
+  ['KiB', 2 ** 10],
+  ['', 1],
+];
 
 function withUnit(n: number, units: Units): string {
   const [unit, factor] = units.find(([, f]) => n % f === 0) ?? ['', 1];
@@ -109,7 +156,9 @@ function withUnit(n: number, units: Units): string {
 function parseDuration(text: string): number {
   if (text === '0') return 0;
   if (!/^-?(\d+(\.\d+)?(ms|[dhms]) ?)+$/.test(text)) throw new Error('Enter a duration such as 30s, 5m, 1h30m or 7d.');
-  const parts = [...text.matchAll(/([\d.]+)(ms|[dhms])/g)].map(([, n, unit]) => Number(n) * (durations.find(([u]) => u === unit)?.[1] ?? 0));
+  const parts = [...text.matchAll(/([\d.]+)(ms|[dhms])/g)].map(
+    ([, n, unit]) => Number(n) * (durations.find(([u]) => u === unit)?.[1] ?? 0),
+  );
   return Math.round(parts.reduce((a, b) => a + b)) * (text.startsWith('-') ? -1 : 1);
 }
 
@@ -129,7 +178,8 @@ export function splitWords(text: string): string[] {
       if (word !== undefined) words.push(word);
       word = undefined;
     } else if (/^['"\\]$/.test(all)) throw new Error(`The ${all === '\\' ? 'backslash' : 'quote'} ${all} is not closed.`);
-    else if (/^[|&;<>$`]$/.test(all)) throw new Error(`"${all}" needs a shell. Choose the job type "shell", or put it in single quotes.`);
+    else if (/^[|&;<>$`]$/.test(all))
+      throw new Error(`"${all}" needs a shell. Choose the job type "shell", or put it in single quotes.`);
     else word = (word ?? '') + (single ?? double?.replace(/\\(["\\$`])/g, '$1') ?? escaped ?? all);
   }
   return word === undefined ? words : [...words, word];
@@ -146,13 +196,21 @@ function unquote(s: string): string {
   }
 }
 
-const linesOf = (text: string): string[] => text.split('\n').map((line) => line.trim()).filter(Boolean);
+const linesOf = (text: string): string[] =>
+  text
+    .split('\n')
+    .map((line) => line.trim())
+    .filter(Boolean);
 
-export const listText = (f: Field, items: string[]): string => (f.key === 'command' ? joinWords(items) : items.map(quote).join('\n'));
+export const listText = (f: Field, items: string[]): string =>
+  f.key === 'command' ? joinWords(items) : items.map(quote).join('\n');
 export const listOf = (f: Field, text: string): string[] => (f.key === 'command' ? splitWords(text) : linesOf(text).map(unquote));
 
 export const mapText = (map: Texts): string =>
-  Object.entries(map).map(([k, v]) => `${k.includes('=') ? JSON.stringify(k) : quote(k)}=${quote(v)}`).sort().join('\n');
+  Object.entries(map)
+    .map(([k, v]) => `${k.includes('=') ? JSON.stringify(k) : quote(k)}=${quote(v)}`)
+    .sort()
+    .join('\n');
 
 export function mapOf(text: string): Texts {
   const map = new Map<string, string>();
@@ -197,26 +255,36 @@ function parse(f: Field, raw: string, timeZone: string): unknown {
       } catch {
         throw new Error('Enter a JSON value, such as {"to": "ann"}. Keys and strings need double quotes.');
       }
-    case 'TEXT': return isVerbatim(f) || f.key === 'description' ? raw : f.key === 'host' ? workerId(text) : text;
-    case 'PAYLOAD': return f.choices[text] && jobFields.some((x) => x.payload === text) ? {} : { [choose(f, text)]: {} };
-    case 'TEXTS': return listOf(f, raw).map((word) => choose(f, word));
-    case 'NUMBERS': return text.split(/[\s,]+/).map(parseWhole);
-    case 'MAP': return mapOf(text);
-    case 'CHOICE': return choose(f, text);
+    case 'TEXT':
+      return isVerbatim(f) || f.key === 'description' ? raw : f.key === 'host' ? workerId(text) : text;
+    case 'PAYLOAD':
+      return f.choices[text] && jobFields.some((x) => x.payload === text) ? {} : { [choose(f, text)]: {} };
+    case 'TEXTS':
+      return listOf(f, raw).map((word) => choose(f, word));
+    case 'NUMBERS':
+      return text.split(/[\s,]+/).map(parseWhole);
+    case 'MAP':
+      return mapOf(text);
+    case 'CHOICE':
+      return choose(f, text);
     case 'BOOL':
       if (text !== 'true' && text !== 'false') throw new Error('Enter true or false.');
       return text === 'true';
-    case 'TIME': return parseTime(text, timeZone);
+    case 'TIME':
+      return parseTime(text, timeZone);
     case 'UINT32':
-    case 'UINT64': return parseWhole(text);
-    case 'MILLI': return Math.round(1000 * parseNumber(text, /^\d+(\.\d{1,3})?$/, 'a number such as 1.5'));
+    case 'UINT64':
+      return parseWhole(text);
+    case 'MILLI':
+      return Math.round(1000 * parseNumber(text, /^\d+(\.\d{1,3})?$/, 'a number such as 1.5'));
     case 'SIZE': {
       const n = parseNumber(text, /^\d+(\.\d+)? ?([KMGT](iB)?|B)?$/i, 'a size such as 512MiB');
       return Math.round(n * 1024 ** ' KMGT'.indexOf(/[KMGT]/.exec(text.toUpperCase())?.[0] ?? ' '));
     }
     default: {
       if (f.kind === 'LIMIT' && text === 'none') return -1;
-      if (f.kind === 'LENGTH' && text.endsWith('x')) return -Math.round(1000 * parseNumber(text, /^\d+(\.\d+)?x$/, 'a multiple such as 3x'));
+      if (f.kind === 'LENGTH' && text.endsWith('x'))
+        return -Math.round(1000 * parseNumber(text, /^\d+(\.\d+)?x$/, 'a multiple such as 3x'));
       if (f.kind !== 'SHIFT' && text.startsWith('-')) throw new Error('The duration must not be negative.');
       return parseDuration(text);
     }

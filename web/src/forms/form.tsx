@@ -23,8 +23,19 @@ function suggestions(id: string): [string, string][] {
   return [];
 }
 
-const examples: Texts = { cron: '30 2 * * *', 'job.shell': 'pg_dump shop | gzip > /backup/shop.gz', 'job.command': '/opt/report --all', 'job.http': 'https://example.com/hook', 'job.input': '{"to": "ann@example.com"}' };
-const syntax: Texts = { MAP: 'One NAME=VALUE per line.', TEXTS: 'One per line.', NUMBERS: 'One per line.', TIME: 'A date alone is also accepted.' };
+const examples: Texts = {
+  cron: '30 2 * * *',
+  'job.shell': 'pg_dump shop | gzip > /backup/shop.gz',
+  'job.command': '/opt/report --all',
+  'job.http': 'https://example.com/hook',
+  'job.input': '{"to": "ann@example.com"}',
+};
+const syntax: Texts = {
+  MAP: 'One NAME=VALUE per line.',
+  TEXTS: 'One per line.',
+  NUMBERS: 'One per line.',
+  TIME: 'A date alone is also accepted.',
+};
 
 function Input({ f, form }: { f: Field; form: FormState }) {
   const id = useId();
@@ -32,7 +43,14 @@ function Input({ f, form }: { f: Field; form: FormState }) {
   const text = form.texts[name] ?? '';
   const error = form.errors[name];
   const choices = Object.keys(choicesOf(f));
-  const help = f.kind === 'PAYLOAD' ? (payloads[text] ?? '').replaceAll('`', '"') : f.key === 'command' ? 'The program and its arguments. Quote arguments that contain spaces.' : f.key === f.payload ? '' : f.help;
+  const help =
+    f.kind === 'PAYLOAD'
+      ? (payloads[text] ?? '').replaceAll('`', '"')
+      : f.key === 'command'
+        ? 'The program and its arguments. Quote arguments that contain spaces.'
+        : f.key === f.payload
+          ? ''
+          : f.help;
   const notes = (
     <div id={`${id}-notes`} class="help">
       {error && <p class="wrong">{plain(error)}</p>}
@@ -44,12 +62,28 @@ function Input({ f, form }: { f: Field; form: FormState }) {
     </div>
   );
   const common = { id, 'aria-describedby': `${id}-notes`, 'aria-invalid': error !== undefined };
-  const typed = { ...common, value: text, placeholder: examples[name] ?? f.default, spellcheck: false, autocapitalize: 'off' as const, onInput: (e: { currentTarget: { value: string } }) => { form.set(name, e.currentTarget.value); } };
+  const typed = {
+    ...common,
+    value: text,
+    placeholder: examples[name] ?? f.default,
+    spellcheck: false,
+    autocapitalize: 'off' as const,
+    onInput: (e: { currentTarget: { value: string } }) => {
+      form.set(name, e.currentTarget.value);
+    },
+  };
   if (f.kind === 'BOOL')
     return (
       <div class="field">
         <label class="check">
-          <input type="checkbox" {...common} checked={text === 'true'} onChange={(e) => { form.set(name, e.currentTarget.checked ? 'true' : ''); }} />
+          <input
+            type="checkbox"
+            {...common}
+            checked={text === 'true'}
+            onChange={(e) => {
+              form.set(name, e.currentTarget.checked ? 'true' : '');
+            }}
+          />
           {labelOf(f)}
         </label>
         {notes}
@@ -57,13 +91,21 @@ function Input({ f, form }: { f: Field; form: FormState }) {
     );
   if (isList(f) && choices.length > 0) {
     const chosen = text.split('\n');
-    const toggle = (word: string): void => { form.set(name, choices.filter((c) => chosen.includes(c) !== (c === word)).join('\n')); };
+    const toggle = (word: string): void => {
+      form.set(name, choices.filter((c) => chosen.includes(c) !== (c === word)).join('\n'));
+    };
     return (
       <fieldset class="field" aria-describedby={`${id}-notes`}>
         <legend>{labelOf(f)}</legend>
         {choices.map((word) => (
           <label key={word} class="check">
-            <input type="checkbox" checked={chosen.includes(word)} onChange={() => { toggle(word); }} />
+            <input
+              type="checkbox"
+              checked={chosen.includes(word)}
+              onChange={() => {
+                toggle(word);
+              }}
+            />
             {word}
           </label>
         ))}
@@ -77,21 +119,41 @@ function Input({ f, form }: { f: Field; form: FormState }) {
       <label for={id}>{labelOf(f)}</label>
       {choices.length > 0 ? (
         <select {...common} value={text || f.default} onChange={typed.onInput}>
-          {choices.map((word) => <option key={word} value={word}>{word.replaceAll('_', ' ')}</option>)}
+          {choices.map((word) => (
+            <option key={word} value={word}>
+              {word.replaceAll('_', ' ')}
+            </option>
+          ))}
         </select>
       ) : isList(f) || f.kind === 'MAP' || isVerbatim(f) || f.key === 'description' ? (
         <textarea {...typed} rows={Math.min(12, Math.max(isVerbatim(f) ? 2 : 1, text.split('\n').length))} />
       ) : (
         <input {...typed} autocomplete="off" list={suggested.length > 0 ? `${id}-list` : undefined} />
       )}
-      {suggested.length > 0 && <datalist id={`${id}-list`}>{suggested.map(([value, about]) => <option key={value} value={value}>{about}</option>)}</datalist>}
+      {suggested.length > 0 && (
+        <datalist id={`${id}-list`}>
+          {suggested.map(([value, about]) => (
+            <option key={value} value={value}>
+              {about}
+            </option>
+          ))}
+        </datalist>
+      )}
       {notes}
     </div>
   );
 }
 
 export function Inputs({ fields, form }: { fields: Field[]; form: FormState }) {
-  return fields.length === 0 ? null : <div class="fields">{fields.filter((f) => applies(f, form.texts)).map((f) => <Input key={idOf(f)} f={f} form={form} />)}</div>;
+  return fields.length === 0 ? null : (
+    <div class="fields">
+      {fields
+        .filter((f) => applies(f, form.texts))
+        .map((f) => (
+          <Input key={idOf(f)} f={f} form={form} />
+        ))}
+    </div>
+  );
 }
 
 const commonFields = ['name', 'description', 'cron', 'time_zone', 'job.payload', 'job.host', 'job.user', 'job.run_timeout'];
@@ -113,11 +175,20 @@ const sections: [string, RegExp][] = [
 function Section({ title, fields, form }: { title: string; fields: Field[]; form: FormState }) {
   const [isOpen, setOpen] = useState(false);
   const hasError = fields.some((f) => form.errors[idOf(f)]);
-  useEffect(() => { if (hasError) setOpen(true); }, [hasError]);
+  useEffect(() => {
+    if (hasError) setOpen(true);
+  }, [hasError]);
   const set = fields.filter((f) => form.texts[idOf(f)]).map(labelOf);
   return (
-    <details open={isOpen || hasError} onToggle={(event) => { setOpen(event.currentTarget.open); }}>
-      <summary>{title} <span class="quiet">{set.join(', ')}</span></summary>
+    <details
+      open={isOpen || hasError}
+      onToggle={(event) => {
+        setOpen(event.currentTarget.open);
+      }}
+    >
+      <summary>
+        {title} <span class="quiet">{set.join(', ')}</span>
+      </summary>
       <Inputs fields={fields} form={form} />
     </details>
   );
@@ -148,14 +219,24 @@ export function newJob(): Texts {
 export function Checkbox({ label, value, set }: { label: string; value: boolean; set: (value: boolean) => void }) {
   return (
     <label class="check">
-      <input type="checkbox" checked={value} onChange={(event) => { set(event.currentTarget.checked); }} />
+      <input
+        type="checkbox"
+        checked={value}
+        onChange={(event) => {
+          set(event.currentTarget.checked);
+        }}
+      />
       {label}
     </label>
   );
 }
 
 export function Problem({ text }: { text: string | undefined }) {
-  return text ? <p class="wrong problem" role="alert">{plain(text, false)}</p> : null;
+  return text ? (
+    <p class="wrong problem" role="alert">
+      {plain(text, false)}
+    </p>
+  ) : null;
 }
 
 /* Moves the focus to the first invalid input, after the next render. */
@@ -164,7 +245,14 @@ export function focusError(): void {
 }
 
 /* A dialog that stays open until @submit succeeds, and shows its error otherwise. */
-export function FormDialog(props: { title: string; label: string; isDanger?: boolean; submit: () => Promise<unknown>; onClose: () => void; children: ComponentChildren }) {
+export function FormDialog(props: {
+  title: string;
+  label: string;
+  isDanger?: boolean;
+  submit: () => Promise<unknown>;
+  onClose: () => void;
+  children: ComponentChildren;
+}) {
   const [error, setError] = useState('');
   const [isBusy, setBusy] = useState(false);
   const submit = async (): Promise<void> => {
@@ -188,8 +276,12 @@ export function FormDialog(props: { title: string; label: string; isDanger?: boo
         {props.children}
         <Problem text={error} />
         <div class="acts">
-          <button type="submit" class={props.isDanger ? 'danger' : 'main'} aria-disabled={isBusy}>{props.label}</button>
-          <button type="button" autofocus={props.isDanger} onClick={props.onClose}>Go back</button>
+          <button type="submit" class={props.isDanger ? 'danger' : 'main'} aria-disabled={isBusy}>
+            {props.label}
+          </button>
+          <button type="button" autofocus={props.isDanger} onClick={props.onClose}>
+            Go back
+          </button>
         </div>
       </form>
     </Dialog>
@@ -197,20 +289,40 @@ export function FormDialog(props: { title: string; label: string; isDanger?: boo
 }
 
 /* A dialog that edits one API message. */
-export function MessageDialog(props: { title: string; label: string; fields: Field[]; initial: Texts; save: (message: object) => Promise<void>; onClose: () => void }) {
+export function MessageDialog(props: {
+  title: string;
+  label: string;
+  fields: Field[];
+  initial: Texts;
+  save: (message: object) => Promise<void>;
+  onClose: () => void;
+}) {
   const [texts, setTexts] = useState(props.initial);
   const [errors, setErrors] = useState<Texts>({});
   const submit = async (): Promise<void> => {
     const parsed = messageFrom(props.fields, texts);
     let found = parsed.errors;
-    if (Object.keys(found).length === 0) found = await props.save(parsed.message).then(() => ({}), (e: unknown) => errorsOf(props.fields, e));
+    if (Object.keys(found).length === 0)
+      found = await props.save(parsed.message).then(
+        () => ({}),
+        (e: unknown) => errorsOf(props.fields, e),
+      );
     if (Object.keys(found).length === 0) props.onClose();
     setErrors(found);
     focusError();
   };
   return (
     <FormDialog title={props.title} label={props.label} submit={submit} onClose={props.onClose}>
-      <Inputs fields={props.fields} form={{ texts, errors, set: (id, text) => { setTexts((old) => ({ ...old, [id]: text })); } }} />
+      <Inputs
+        fields={props.fields}
+        form={{
+          texts,
+          errors,
+          set: (id, text) => {
+            setTexts((old) => ({ ...old, [id]: text }));
+          },
+        }}
+      />
       <Problem text={errors['']} />
     </FormDialog>
   );

@@ -10,8 +10,14 @@ import { hasEnded } from '../ui/words';
 /* Returns a run if it can be rerun. Otherwise notifies the user, with a link that selects @step. */
 export async function runToRerun(id: string, step = ''): Promise<Run | undefined> {
   const { run } = await call('GetRun', { id });
-  if (run.rerun_as) tell(`Run ${run.id} has already been rerun as ${run.rerun_as}.`, { link: { href: stepLink(run.rerun_as, step), text: 'View rerun' } });
-  else if (!hasEnded(run.state)) tell(`Run ${run.id} has not finished. Wait for it or cancel it first.`, { link: { href: stepLink(run.id, step), text: 'View run' } });
+  if (run.rerun_as)
+    tell(`Run ${run.id} has already been rerun as ${run.rerun_as}.`, {
+      link: { href: stepLink(run.rerun_as, step), text: 'View rerun' },
+    });
+  else if (!hasEnded(run.state))
+    tell(`Run ${run.id} has not finished. Wait for it or cancel it first.`, {
+      link: { href: stepLink(run.id, step), text: 'View run' },
+    });
   else return run;
   return undefined;
 }
@@ -23,21 +29,35 @@ export function RerunDialog({ run, step, onClose }: { run: Run; step: string; on
   const [isFromStep, setFromStep] = useState(hasCompleted);
   const [ignore_overlap, setIgnoreOverlap] = useState(false);
   const submit = async (): Promise<void> => {
-    const response = await call('RerunWorkflow', { id: run.id, current_definition, from: isFromStep ? [step] : [], ignore_overlap });
+    const response = await call('RerunWorkflow', {
+      id: run.id,
+      current_definition,
+      from: isFromStep ? [step] : [],
+      ignore_overlap,
+    });
     location.hash = link('runs', response.run.id);
     tell(response.existing ? `Run ${run.id} had already been rerun as ${response.run.id}.` : `Created run ${response.run.id}.`);
   };
   const choice = (value: boolean, label: string) => (
     <label class="check">
-      <input type="radio" name="definition" checked={current_definition === value} onChange={() => { setCurrent(value); }} />
+      <input
+        type="radio"
+        name="definition"
+        checked={current_definition === value}
+        onChange={() => {
+          setCurrent(value);
+        }}
+      />
       {label}
     </label>
   );
   return (
     <FormDialog title={`Rerun ${run.schedule}?`} label="Rerun" submit={submit} onClose={onClose}>
       <p>
-        {hasCompleted ? 'No step has failed, so only the selected step and new steps run,' : 'The failed and cancelled steps run again,'} followed
-        by all steps downstream of them. The other completed steps keep their results, and the parameters stay the same.
+        {hasCompleted
+          ? 'No step has failed, so only the selected step and new steps run,'
+          : 'The failed and cancelled steps run again,'}{' '}
+        followed by all steps downstream of them. The other completed steps keep their results, and the parameters stay the same.
       </p>
       <fieldset class="field">
         <legend class="unseen">Definition</legend>

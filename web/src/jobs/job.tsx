@@ -14,12 +14,27 @@ import { hostName, status } from '../ui/status';
 import type { ExplainResponse, Job, Run } from '../api/types';
 import { Act, Facts, Gauge, Heading, Shown, State, Time } from '../ui/ui';
 import { Variables } from '../ui/variables';
-import { commandText, elapsedText, errorText, hasEnded, jobState, labelOf, liveState, now, oneLine, plain, progressText, resultText } from '../ui/words';
+import {
+  commandText,
+  elapsedText,
+  errorText,
+  hasEnded,
+  jobState,
+  labelOf,
+  liveState,
+  now,
+  oneLine,
+  plain,
+  progressText,
+  resultText,
+} from '../ui/words';
 
 const REFRESH_MS = 2000;
 
 export const titleOf = (job: Job): string =>
-  (job.step ? `${job.schedule} / ${job.step}` : job.schedule) || job.spec.name || (job.spec.task?.name ?? oneLine(commandText(job.spec)).slice(0, 80));
+  (job.step ? `${job.schedule} / ${job.step}` : job.schedule) ||
+  job.spec.name ||
+  (job.spec.task?.name ?? oneLine(commandText(job.spec)).slice(0, 80));
 
 interface Attempt {
   attempt: number;
@@ -46,10 +61,7 @@ function attemptsOf(job: Job): Attempt[] {
   if (job.attempt === 0 || earlier.some((x) => x.attempt === job.attempt)) return earlier;
   const [state] = jobState(job.state);
   const how = job.state === 'JOB_STATE_FAILED' ? `failed, ${resultText(job)}` : state.toLowerCase();
-  return [
-    ...earlier,
-    { attempt: job.attempt, worker: job.worker_id, began: job.started_at_ms, ended: job.finished_at_ms, how },
-  ];
+  return [...earlier, { attempt: job.attempt, worker: job.worker_id, began: job.started_at_ms, ended: job.finished_at_ms, how }];
 }
 
 function Attempts(props: { job: Job; shown: number; show: (attempt: number) => void }) {
@@ -58,7 +70,9 @@ function Attempts(props: { job: Job; shown: number; show: (attempt: number) => v
   return (
     <section>
       <table class="list small">
-        <caption><h2>Attempts</h2></caption>
+        <caption>
+          <h2>Attempts</h2>
+        </caption>
         <thead>
           <tr>
             <th scope="col">Attempt</th>
@@ -78,7 +92,9 @@ function Attempts(props: { job: Job; shown: number; show: (attempt: number) => v
                   class="plain"
                   aria-pressed={x.attempt === props.shown}
                   aria-label={`Output of attempt ${String(x.attempt)}`}
-                  onClick={() => { props.show(x.attempt); }}
+                  onClick={() => {
+                    props.show(x.attempt);
+                  }}
                 >
                   {x.attempt}
                 </button>
@@ -108,7 +124,9 @@ function Details({ job }: { job: Job }) {
         ['Step', job.step],
         ['Tick', job.tick_ms > 0 && <Time ms={job.tick_ms} exact />],
         ['Name', job.spec.name],
-        task ? ['Task', <a href={`#/jobs?task=${encodeURIComponent(task.name)}`}>{task.name}</a>] : ['Command', <code class="lines">{plain(commandText(job.spec), false)}</code>],
+        task
+          ? ['Task', <a href={`#/jobs?task=${encodeURIComponent(task.name)}`}>{task.name}</a>]
+          : ['Command', <code class="lines">{plain(commandText(job.spec), false)}</code>],
         ['Mounts', job.spec.container?.mounts.join(', ')],
         ['Network', job.spec.container?.no_network && 'none'],
         ['Headers', Object.keys(headers).length > 0 && <Variables of={headers} label="Headers" separator=": " />],
@@ -117,9 +135,19 @@ function Details({ job }: { job: Job }) {
         ['User', job.spec.user],
         ['Directory', job.spec.working_dir],
         ['Environment', Object.keys(env).length > 0 && <Variables of={env} label="Environment" />],
-        ['Secrets', Object.entries({ ...job.spec.secrets, ...job.spec.secret_files }).map(([k, v]) => `${k}=${v}`).join(', ')],
+        [
+          'Secrets',
+          Object.entries({ ...job.spec.secrets, ...job.spec.secret_files })
+            .map(([k, v]) => `${k}=${v}`)
+            .join(', '),
+        ],
         ['Time limit', limit > 0 ? elapsedText(limit) : limit < 0 ? 'none' : ''],
-        ['Labels', Object.entries(job.spec.labels).map(([k, v]) => `${k}=${v}`).join(', ')],
+        [
+          'Labels',
+          Object.entries(job.spec.labels)
+            .map(([k, v]) => `${k}=${v}`)
+            .join(', '),
+        ],
         ['Created', <Time ms={job.created_at_ms} exact />],
         ['Created by', job.submitted_by],
         ['Host', !task && hostName(job.worker_id)],
@@ -141,13 +169,25 @@ function Value({ title, text }: { title: string; text: string }) {
   return (
     <section class="output">
       <h2>{title}</h2>
-      <pre tabIndex={0} role="region" aria-label={title}>{plain(text, false)}</pre>
+      <pre tabIndex={0} role="region" aria-label={title}>
+        {plain(text, false)}
+      </pre>
     </section>
   );
 }
 
 /* Shows the result and input of a job, and the output of one attempt. */
-export function JobOutput({ job, attempt, choose, reload }: { job: Job; attempt: number; choose: (attempt: number) => void; reload: () => void }) {
+export function JobOutput({
+  job,
+  attempt,
+  choose,
+  reload,
+}: {
+  job: Job;
+  attempt: number;
+  choose: (attempt: number) => void;
+  reload: () => void;
+}) {
   return (
     <>
       <Value title="Result" text={jsonText(job.result, 2)} />
@@ -190,11 +230,13 @@ export function StateLine({ job }: { job: Job }) {
           {plain(progressText(job))}
         </span>
       )}
-      {job.starts_at_ms > 0 && <span class="quiet">starts <Time ms={job.starts_at_ms} /></span>}
-      {took >= 0 && job.state !== 'JOB_STATE_PENDING' && (
+      {job.starts_at_ms > 0 && (
         <span class="quiet">
-          {hasEnded(job.state) ? `took ${elapsedText(took)}` : `for ${elapsedText(took - (took % 1000))}`}
+          starts <Time ms={job.starts_at_ms} />
         </span>
+      )}
+      {took >= 0 && job.state !== 'JOB_STATE_PENDING' && (
+        <span class="quiet">{hasEnded(job.state) ? `took ${elapsedText(took)}` : `for ${elapsedText(took - (took % 1000))}`}</span>
       )}
       {job.finished_at_ms > 0 && (
         <span class="quiet">
@@ -209,7 +251,9 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
   const [isAsking, setAsking] = useState(false);
   const [rerun, setRerun] = useState<Run>();
   if (!may('SubmitJob')) return null;
-  const show = (page: string): void => { if (page) location.hash = page; };
+  const show = (page: string): void => {
+    if (page) location.hash = page;
+  };
   const askToRerun = async (): Promise<void> => {
     setRerun(await runToRerun(job.run_id, job.step));
   };
@@ -225,7 +269,17 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
   return (
     <div class="acts">
       {hasEnded(job.state) ? (
-        job.step ? <Act label="Rerun" kind="main" act={askToRerun} /> : <Act label="Run again" kind="main" act={async () => { show(await runAgain(job)); }} />
+        job.step ? (
+          <Act label="Rerun" kind="main" act={askToRerun} />
+        ) : (
+          <Act
+            label="Run again"
+            kind="main"
+            act={async () => {
+              show(await runAgain(job));
+            }}
+          />
+        )
       ) : (
         <Act
           label="Cancel"
@@ -236,16 +290,37 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
           }}
         />
       )}
-      {!job.step && !job.spec.task && !job.spec.http && <button type="button" onClick={() => { setAsking(true); }}>Run with parameters</button>}
-      <a class="button" href={`${link('submit')}?copy=${encodeURIComponent(job.id)}`}>Copy</a>
-      {rerun && <RerunDialog run={rerun} step={job.step} onClose={() => { setRerun(undefined); }} />}
+      {!job.step && !job.spec.task && !job.spec.http && (
+        <button
+          type="button"
+          onClick={() => {
+            setAsking(true);
+          }}
+        >
+          Run with parameters
+        </button>
+      )}
+      <a class="button" href={`${link('submit')}?copy=${encodeURIComponent(job.id)}`}>
+        Copy
+      </a>
+      {rerun && (
+        <RerunDialog
+          run={rerun}
+          step={job.step}
+          onClose={() => {
+            setRerun(undefined);
+          }}
+        />
+      )}
       {isAsking && (
         <OtherValuesDialog
           title={`Run ${titleOf(job)} with parameters`}
           spec={job.spec}
           hasOverlap={job.schedule !== ''}
           run={runOther}
-          onClose={() => { setAsking(false); }}
+          onClose={() => {
+            setAsking(false);
+          }}
         />
       )}
     </div>
@@ -256,16 +331,23 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
 function Why({ job, why, reload }: { job: Job; why: ExplainResponse; reload: () => void }) {
   const situation = situationOf(why);
   if (situation === 'SITUATION_FAILED')
-    return errorText(job) ? <section class="why bad lines" aria-label="Explanation">{plain(errorText(job), false)}</section> : null;
+    return errorText(job) ? (
+      <section class="why bad lines" aria-label="Explanation">
+        {plain(errorText(job), false)}
+      </section>
+    ) : null;
   const isDraining = status.value?.workers.some((w) => w.id === job.worker_id && w.state === 'draining');
-  if (situation === 'SITUATION_COMPLETED' || (situation === 'SITUATION_RUNNING' && !job.cancel_requested && !isDraining)) return null;
+  if (situation === 'SITUATION_COMPLETED' || (situation === 'SITUATION_RUNNING' && !job.cancel_requested && !isDraining))
+    return null;
   return <Explanation of={why} reload={reload} />;
 }
 
 export function JobPage({ id }: { id: string }) {
   const [isOver, setOver] = useState(false);
   const chosen = Number(param('attempt'));
-  const choose = (attempt: number): void => { changeQuery({ attempt: String(attempt) }); };
+  const choose = (attempt: number): void => {
+    changeQuery({ attempt: String(attempt) });
+  };
   const loaded = useLoad(
     id,
     async () => {
@@ -285,7 +367,12 @@ export function JobPage({ id }: { id: string }) {
           <a href="#/jobs">Jobs</a>
         )}
         <span aria-hidden="true"> / </span>
-        {loaded.data?.job.run_id && <><a href={stepLink(loaded.data.job.run_id, loaded.data.job.step)}>Run {loaded.data.job.run_id}</a><span aria-hidden="true"> / </span></>}
+        {loaded.data?.job.run_id && (
+          <>
+            <a href={stepLink(loaded.data.job.run_id, loaded.data.job.step)}>Run {loaded.data.job.run_id}</a>
+            <span aria-hidden="true"> / </span>
+          </>
+        )}
         {plain(id)}
       </nav>
       <Heading title={title}>{loaded.data && <Buttons job={loaded.data.job} reload={loaded.reload} />}</Heading>

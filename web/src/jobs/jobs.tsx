@@ -22,7 +22,12 @@ const states: JobState[] = [
   'JOB_STATE_CANCELLED',
 ];
 
-const times: [string, string][] = [['1h', 'Last hour'], ['1d', 'Last 24 hours'], ['7d', 'Last 7 days'], ['range', 'Time range']];
+const times: [string, string][] = [
+  ['1h', 'Last hour'],
+  ['1d', 'Last 24 hours'],
+  ['7d', 'Last 7 days'],
+  ['range', 'Time range'],
+];
 
 function instantOf(text: string): number {
   if (text && !(Date.parse(text) > 0)) throw new Error(`The time filter "${text}" is invalid.`);
@@ -44,10 +49,14 @@ async function findJobs(f: Filter, at: number, rows: number, token: string): Pro
     created_after_ms: period ? at - period : instantOf(f.from),
     created_before_ms: instantOf(f.until),
   };
-  return scan(async (page_token, missing) => {
-    const page = await call('ListJobs', { ...request, page_token, page_size: workers.length > 1 ? rows : missing });
-    return { items: page.jobs.filter((job) => !f.host || workers.includes(job.worker_id)), next: page.next_page_token };
-  }, rows, token);
+  return scan(
+    async (page_token, missing) => {
+      const page = await call('ListJobs', { ...request, page_token, page_size: workers.length > 1 ? rows : missing });
+      return { items: page.jobs.filter((job) => !f.host || workers.includes(job.worker_id)), next: page.next_page_token };
+    },
+    rows,
+    token,
+  );
 }
 
 /* A schedule is frequent if it has more than FREQUENT_ROWS jobs on the first page. Only its newest KEPT_ROWS jobs are listed. */
@@ -76,23 +85,37 @@ async function firstPage(): Promise<Folded> {
       throw e;
     }
   }
-  const kept = await mapLimited(page.frequent, async (schedule) => (await call('ListJobs', { schedule, page_size: KEPT_ROWS })).jobs);
+  const kept = await mapLimited(
+    page.frequent,
+    async (schedule) => (await call('ListJobs', { schedule, page_size: KEPT_ROWS })).jobs,
+  );
   return { ...page, items: [...page.items, ...kept.flat()].sort((a, b) => (a.id < b.id ? 1 : -1)) };
 }
 
 function Frequent({ names }: { names: string[] }) {
-  const links = names.map((name, i) => <>{i > 0 && ', '}<a href={`#/jobs?schedule=${encodeURIComponent(name)}`}>{name}</a></>);
-  return <p class="quiet">Only the newest {KEPT_ROWS} jobs of these frequent schedules are listed: {links}. <a href="#/jobs?all=1">List every job</a></p>;
+  const links = names.map((name, i) => (
+    <>
+      {i > 0 && ', '}
+      <a href={`#/jobs?schedule=${encodeURIComponent(name)}`}>{name}</a>
+    </>
+  ));
+  return (
+    <p class="quiet">
+      Only the newest {KEPT_ROWS} jobs of these frequent schedules are listed: {links}. <a href="#/jobs?all=1">List every job</a>
+    </p>
+  );
 }
 
 const bulkActions: BulkAction<Job>[] = [
   {
     verb: 'Retry',
     done: 'retried',
-    effect: 'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried are included. Steps of workflows are not: rerun their run instead.',
+    effect:
+      'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried are included. Steps of workflows are not: rerun their run instead.',
     applies: (job) => (job.state === 'JOB_STATE_FAILED' || job.state === 'JOB_STATE_CANCELLED') && !job.retried_as && !job.step,
     batch: 500,
-    run: async (job_ids) => (await call('RetryJobs', { job_ids })).results.flatMap((r, i) => (r.code ? [`${job_ids[i] ?? ''}: ${r.message}`] : [])),
+    run: async (job_ids) =>
+      (await call('RetryJobs', { job_ids })).results.flatMap((r, i) => (r.code ? [`${job_ids[i] ?? ''}: ${r.message}`] : [])),
   },
   {
     verb: 'Cancel',
@@ -152,7 +175,13 @@ export function Jobs() {
   if (loaded.data) excluded.current = loaded.data.frequent;
   return (
     <>
-      <Heading title="Jobs">{may('SubmitJob') && <a class="button main" href="#/submit">Submit a job</a>}</Heading>
+      <Heading title="Jobs">
+        {may('SubmitJob') && (
+          <a class="button main" href="#/submit">
+            Submit a job
+          </a>
+        )}
+      </Heading>
       <FilterForm search="Command or name" isForJobs states={states.map((s) => [s, jobState(s)[0]])} times={times} />
       <Shown of={loaded}>
         {({ items: jobs, next, frequent }) => (

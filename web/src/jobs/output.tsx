@@ -39,7 +39,10 @@ function findRanges(pre: HTMLElement, query: string): Range[] {
     while (offset > start + (nodes[i]?.length ?? Infinity)) start += nodes[i++]?.length ?? 0;
     return [nodes[i] ?? pre, offset - start];
   };
-  for (const match of nodes.map((node) => node.data).join('').matchAll(new RegExp(query.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'gi'))) {
+  for (const match of nodes
+    .map((node) => node.data)
+    .join('')
+    .matchAll(new RegExp(query.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'gi'))) {
     const range = new Range();
     range.setStart(...position(match.index));
     range.setEnd(...position(match.index + match[0].length));
@@ -96,7 +99,13 @@ export function Output({ jobId, attempt, attempts, choose, bytes, isOpen, onEnd 
         total += data.length;
         while (pre.firstChild && (lines > SHOWN_LINES || ((characters > SHOWN_CHARACTERS || nodes > SHOWN_RUNS) && nodes > 1))) {
           const text = pre.firstChild.textContent ?? '';
-          const kept = lines > SHOWN_LINES ? text.split('\n').slice(lines - SHOWN_LINES).join('\n') : '';
+          const kept =
+            lines > SHOWN_LINES
+              ? text
+                  .split('\n')
+                  .slice(lines - SHOWN_LINES)
+                  .join('\n')
+              : '';
           characters -= text.length - kept.length;
           lines -= countLines(text) - countLines(kept);
           isCut = true;
@@ -130,7 +139,9 @@ export function Output({ jobId, attempt, attempts, choose, bytes, isOpen, onEnd 
     // Firefox before version 140 cannot highlight ranges. It still scrolls to each match.
     if (!current || !('highlights' in CSS)) return undefined;
     CSS.highlights.set('match', new Highlight(...matches.ranges)).set('current', new Highlight(current));
-    return () => { CSS.highlights.clear(); };
+    return () => {
+      CSS.highlights.clear();
+    };
   }, [matches, current]);
   useEffect(() => {
     const pre = box.current;
@@ -155,20 +166,63 @@ export function Output({ jobId, attempt, attempts, choose, bytes, isOpen, onEnd 
           aria-label="Search the output"
           placeholder="Search"
           value={query}
-          onInput={(event) => { setQuery(event.currentTarget.value); setStep(0); }}
-          onKeyDown={(event) => { if (event.key === 'Enter') setStep(step + (event.shiftKey ? -1 : 1)); }}
+          onInput={(event) => {
+            setQuery(event.currentTarget.value);
+            setStep(0);
+          }}
+          onKeyDown={(event) => {
+            if (event.key === 'Enter') setStep(step + (event.shiftKey ? -1 : 1));
+          }}
         />
         <span class="quiet" aria-live="polite">
-          {matches.query && (count === 0 ? 'No matches' : `${String(index + 1)} of ${String(count)}${count === MATCHES_MAX ? '+' : ''}`)}
+          {matches.query &&
+            (count === 0 ? 'No matches' : `${String(index + 1)} of ${String(count)}${count === MATCHES_MAX ? '+' : ''}`)}
         </span>
-        {count > 1 && <button type="button" aria-label="Previous match" onClick={() => { setStep(step - 1); }}>↑</button>}
-        {count > 1 && <button type="button" aria-label="Next match" onClick={() => { setStep(step + 1); }}>↓</button>}
-        {attempts.length > 1 && <Select label="Attempt" value={String(attempt)} options={attempts.map((n) => [String(n), `Attempt ${String(n)}`])} set={(n) => { choose(Number(n)); }} />}
+        {count > 1 && (
+          <button
+            type="button"
+            aria-label="Previous match"
+            onClick={() => {
+              setStep(step - 1);
+            }}
+          >
+            ↑
+          </button>
+        )}
+        {count > 1 && (
+          <button
+            type="button"
+            aria-label="Next match"
+            onClick={() => {
+              setStep(step + 1);
+            }}
+          >
+            ↓
+          </button>
+        )}
+        {attempts.length > 1 && (
+          <Select
+            label="Attempt"
+            value={String(attempt)}
+            options={attempts.map((n) => [String(n), `Attempt ${String(n)}`])}
+            set={(n) => {
+              choose(Number(n));
+            }}
+          />
+        )}
         <label class="check">
-          <input type="checkbox" checked={isWrapped} onChange={() => { setWrapped(!isWrapped); }} />
+          <input
+            type="checkbox"
+            checked={isWrapped}
+            onChange={() => {
+              setWrapped(!isWrapped);
+            }}
+          />
           Wrap lines
         </label>
-        <a href={logsUrl(jobId, attempt)} download={`${jobId}-${String(attempt)}.log`}>Download</a>
+        <a href={logsUrl(jobId, attempt)} download={`${jobId}-${String(attempt)}.log`}>
+          Download
+        </a>
       </div>
       {seen.isCut && <p class="quiet cut">Only the end of the output is shown and searched. The download contains all of it.</p>}
       {seen.isTail && <p class="quiet cut">The worker is unreachable, so only the tail that is stored with the result is shown.</p>}

@@ -38,7 +38,17 @@ export function Dependencies({ s }: { s: Schedule }) {
   const [limit, setLimit] = useState(SCANNED);
   const dependents = useLoad(String(limit), () => findDependents(name, limit), 0);
   // An upstream schedule can be outside the scope of the user's token. It is then shown without a state.
-  const upstream = useLoad(after.join(), () => mapLimited(after, (n) => call('GetSchedule', { name: n }).then((r) => r.schedule, () => undefined)), REFRESH_MS);
+  const upstream = useLoad(
+    after.join(),
+    () =>
+      mapLimited(after, (n) =>
+        call('GetSchedule', { name: n }).then(
+          (r) => r.schedule,
+          () => undefined,
+        ),
+      ),
+    REFRESH_MS,
+  );
   const found = dependents.data?.found ?? [];
   return (
     <>
@@ -46,11 +56,23 @@ export function Dependencies({ s }: { s: Schedule }) {
         <section aria-labelledby="graph-title">
           <h2 id="graph-title">Dependencies</h2>
           <div class="graph">
-            {after.length > 0 && <ul class="upstream" aria-label="Upstream schedules">{after.map((n, i) => <Node key={n} name={n} s={upstream.data?.[i]} />)}</ul>}
+            {after.length > 0 && (
+              <ul class="upstream" aria-label="Upstream schedules">
+                {after.map((n, i) => (
+                  <Node key={n} name={n} s={upstream.data?.[i]} />
+                ))}
+              </ul>
+            )}
             {after.length > 0 && <span class="arrow" aria-hidden="true" />}
             <strong>{name}</strong>
             {found.length > 0 && <span class="arrow" aria-hidden="true" />}
-            {found.length > 0 && <ul class="dependents" aria-label="Dependent schedules">{found.map((x) => <Node key={x.spec.name} name={x.spec.name} s={x} />)}</ul>}
+            {found.length > 0 && (
+              <ul class="dependents" aria-label="Dependent schedules">
+                {found.map((x) => (
+                  <Node key={x.spec.name} name={x.spec.name} s={x} />
+                ))}
+              </ul>
+            )}
           </div>
         </section>
       )}
@@ -59,7 +81,15 @@ export function Dependencies({ s }: { s: Schedule }) {
       {dependents.data?.isComplete === false && (
         <p class="quiet">
           Only the first {SCANNED.toLocaleString('en')} schedules were searched for dependents.{' '}
-          <button type="button" class="plain" onClick={() => { setLimit(Infinity); }}>Search all</button>
+          <button
+            type="button"
+            class="plain"
+            onClick={() => {
+              setLimit(Infinity);
+            }}
+          >
+            Search all
+          </button>
         </p>
       )}
     </>

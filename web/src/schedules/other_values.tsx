@@ -23,19 +23,42 @@ export function OtherValuesDialog(props: {
   };
   return (
     <FormDialog title={props.title} label="Run" submit={submit} onClose={props.onClose}>
-      <p class="quiet">These values apply to this run only. {props.spec ? 'The command is:' : 'Every step receives them, and commands get them as environment variables.'}</p>
-      {props.spec && <code class="block" tabIndex={0}>{plain(commandText(props.spec))}</code>}
+      <p class="quiet">
+        These values apply to this run only.{' '}
+        {props.spec ? 'The command is:' : 'Every step receives them, and commands get them as environment variables.'}
+      </p>
+      {props.spec && (
+        <code class="block" tabIndex={0}>
+          {plain(commandText(props.spec))}
+        </code>
+      )}
       {takesArgs && (
         <label>
           Additional arguments, one per line
-          <textarea rows={2} value={args} spellcheck={false} onInput={(e) => { setArgs(e.currentTarget.value); }} />
+          <textarea
+            rows={2}
+            value={args}
+            spellcheck={false}
+            onInput={(e) => {
+              setArgs(e.currentTarget.value);
+            }}
+          />
         </label>
       )}
       <label>
         {props.spec ? 'Environment variables' : 'Parameters'}, one NAME=VALUE per line
-        <textarea rows={3} value={env} spellcheck={false} onInput={(e) => { setEnv(e.currentTarget.value); }} />
+        <textarea
+          rows={3}
+          value={env}
+          spellcheck={false}
+          onInput={(e) => {
+            setEnv(e.currentTarget.value);
+          }}
+        />
       </label>
-      {props.hasOverlap && <Checkbox label="Run even if another run is still active" value={ignoreOverlap} set={setIgnoreOverlap} />}
+      {props.hasOverlap && (
+        <Checkbox label="Run even if another run is still active" value={ignoreOverlap} set={setIgnoreOverlap} />
+      )}
     </FormDialog>
   );
 }

@@ -55,11 +55,13 @@ export function Managed({ spec: { labels } }: { spec: ScheduleSpec }) {
   if (crontab)
     return (
       <p class="why warn">
-        This schedule was imported from {plain(crontab)} on {plain(labels['crontab.host'] ?? 'an unknown host')}. Importing that crontab
-        again overwrites its times, time zone, command, environment, user and directory, and keeps the other settings.
+        This schedule was imported from {plain(crontab)} on {plain(labels['crontab.host'] ?? 'an unknown host')}. Importing that
+        crontab again overwrites its times, time zone, command, environment, user and directory, and keeps the other settings.
       </p>
     );
-  return file ? <p class="why warn">This schedule is managed by {plain(file)}. Applying that file again overwrites changes made here.</p> : null;
+  return file ? (
+    <p class="why warn">This schedule is managed by {plain(file)}. Applying that file again overwrites changes made here.</p>
+  ) : null;
 }
 
 const rangeLabels: Record<string, string> = { from_ms: 'From', until_ms: 'Until' };
@@ -74,27 +76,60 @@ function Backfill({ spec: { name, overlap }, onClose }: { spec: ScheduleSpec; on
   const request = () => ({ name, from_ms: parseTime(from), until_ms: parseTime(until), only_missed, ignore_overlap });
   const count = useLoad(key, async () => (await call('BackfillSchedule', { ...request(), dry_run: true })).ticks, 0);
   // All ticks of a backfill are due at once, so they overlap each other.
-  const losesTicks = (count.data ?? 0) > 1 && !ignore_overlap && overlap !== 'OVERLAP_POLICY_ALLOW' && overlap !== 'OVERLAP_POLICY_BUFFER_ALL';
+  const losesTicks =
+    (count.data ?? 0) > 1 && !ignore_overlap && overlap !== 'OVERLAP_POLICY_ALLOW' && overlap !== 'OVERLAP_POLICY_BUFFER_ALL';
   const submit = async (): Promise<void> => {
     if (!count.data) throw new Error('Choose a range that has ticks to run.');
     const { outcomes } = await call('BackfillSchedule', { ...request(), idempotency_key });
     const skipped = outcomes.filter((o) => !o.fired);
-    tell(`${countText(outcomes.length - skipped.length, 'run')} started or queued.${skipped[0] ? ` ${String(skipped.length)} skipped: ${reasonText(skipped[0])}.` : ''}`, { isError: skipped.length > 0 });
+    tell(
+      `${countText(outcomes.length - skipped.length, 'run')} started or queued.${skipped[0] ? ` ${String(skipped.length)} skipped: ${reasonText(skipped[0])}.` : ''}`,
+      { isError: skipped.length > 0 },
+    );
     onClose();
   };
   return (
-    <FormDialog title={`Backfill ${name}`} label={losesTicks ? 'Run anyway' : count.data ? `Run ${countText(count.data, 'tick')}` : 'Run'} submit={submit} onClose={onClose}>
-      <label>From ({zone.value})<input type="datetime-local" required value={from} onInput={(e) => { setFrom(e.currentTarget.value); }} /></label>
-      <label>Until ({zone.value})<input type="datetime-local" required value={until} onInput={(e) => { setUntil(e.currentTarget.value); }} /></label>
+    <FormDialog
+      title={`Backfill ${name}`}
+      label={losesTicks ? 'Run anyway' : count.data ? `Run ${countText(count.data, 'tick')}` : 'Run'}
+      submit={submit}
+      onClose={onClose}
+    >
+      <label>
+        From ({zone.value})
+        <input
+          type="datetime-local"
+          required
+          value={from}
+          onInput={(e) => {
+            setFrom(e.currentTarget.value);
+          }}
+        />
+      </label>
+      <label>
+        Until ({zone.value})
+        <input
+          type="datetime-local"
+          required
+          value={until}
+          onInput={(e) => {
+            setUntil(e.currentTarget.value);
+          }}
+        />
+      </label>
       <Checkbox label="Only ticks that did not run" value={only_missed} set={setOnlyMissed} />
       <Checkbox label="Run concurrently, regardless of the overlap policy" value={ignore_overlap} set={setIgnoreOverlap} />
       <p class={count.error ? 'why bad' : 'why'} role="status">
-        {count.error ? plain(count.error.message.replace(count.error.field, rangeLabels[count.error.field] ?? count.error.field)) : count.data === undefined ? 'Counting...' : `This range has ${countText(count.data, 'tick')} to run.`}
+        {count.error
+          ? plain(count.error.message.replace(count.error.field, rangeLabels[count.error.field] ?? count.error.field))
+          : count.data === undefined
+            ? 'Counting...'
+            : `This range has ${countText(count.data, 'tick')} to run.`}
       </p>
       {losesTicks && (
         <p class="why warn" role="alert">
-          The schedule's overlap policy skips or cancels overlapping runs, so as few as one of these ticks will complete. To run all of
-          them, select "Run concurrently". To run them one at a time, first change the overlap policy to "buffer all".
+          The schedule's overlap policy skips or cancels overlapping runs, so as few as one of these ticks will complete. To run all
+          of them, select "Run concurrently". To run them one at a time, first change the overlap policy to "buffer all".
         </p>
       )}
     </FormDialog>
@@ -114,7 +149,13 @@ function Delete({ s, onClose }: { s: Schedule; onClose: () => void }) {
     <FormDialog title={`Delete ${name}?`} label="Delete schedule" isDanger submit={submit} onClose={onClose}>
       <p>The schedule and its history of ticks are removed. This cannot be undone.</p>
       <Managed spec={s.spec} />
-      {s.open_job_ids.length > 0 && <Checkbox label={`Also cancel ${countText(s.open_job_ids.length, 'active job')}`} value={cancel_open_runs} set={setCancel} />}
+      {s.open_job_ids.length > 0 && (
+        <Checkbox
+          label={`Also cancel ${countText(s.open_job_ids.length, 'active job')}`}
+          value={cancel_open_runs}
+          set={setCancel}
+        />
+      )}
     </FormDialog>
   );
 }
@@ -142,13 +183,52 @@ function Buttons({ s, reload }: { s: Schedule; reload: () => void }) {
       {may('PauseSchedule') && !s.finished && (
         <Act label={s.paused ? 'Resume' : 'Pause'} act={() => (s.paused ? resume(name, reload) : pause(name, reload))} />
       )}
-      <button type="button" class="phone" aria-expanded={isExpanded} onClick={() => { setExpanded(!isExpanded); }}>More</button>
+      <button
+        type="button"
+        class="phone"
+        aria-expanded={isExpanded}
+        onClick={() => {
+          setExpanded(!isExpanded);
+        }}
+      >
+        More
+      </button>
       <div class={isExpanded ? 'secondary open' : 'secondary'}>
-        {!job?.task && !job?.http && <button type="button" onClick={() => { open('run'); }}>Run with parameters</button>}
-        {s.spec.cron.length > 0 && <button type="button" onClick={() => { open('backfill'); }}>Backfill</button>}
-        <a class="button" href={link('schedules', name, 'edit')}>Edit</a>
-        <a class="button" href={link('schedules', name, 'copy')}>Copy</a>
-        <button type="button" class="danger" onClick={() => { open('delete'); }}>Delete</button>
+        {!job?.task && !job?.http && (
+          <button
+            type="button"
+            onClick={() => {
+              open('run');
+            }}
+          >
+            Run with parameters
+          </button>
+        )}
+        {s.spec.cron.length > 0 && (
+          <button
+            type="button"
+            onClick={() => {
+              open('backfill');
+            }}
+          >
+            Backfill
+          </button>
+        )}
+        <a class="button" href={link('schedules', name, 'edit')}>
+          Edit
+        </a>
+        <a class="button" href={link('schedules', name, 'copy')}>
+          Copy
+        </a>
+        <button
+          type="button"
+          class="danger"
+          onClick={() => {
+            open('delete');
+          }}
+        >
+          Delete
+        </button>
       </div>
       {dialog === 'backfill' && <Backfill spec={s.spec} onClose={close} />}
       {dialog === 'delete' && <Delete s={s} onClose={close} />}
@@ -222,7 +302,9 @@ function TickRow({ t }: { t: TickOutcome }) {
       </td>
       <td>{id && <a href={tickLink(t)}>{id}</a>}</td>
       <td class="number">{t.run && t.run.duration_ms > 0 && elapsedText(t.run.duration_ms)}</td>
-      <td class="number quiet" data-label="delay">{t.fired && !t.waiting && !isByHand && late >= 0 && elapsedText(late)}</td>
+      <td class="number quiet" data-label="delay">
+        {t.fired && !t.waiting && !isByHand && late >= 0 && elapsedText(late)}
+      </td>
     </tr>
   );
 }
@@ -242,7 +324,9 @@ function Ticks({ name, first }: { name: string; first: { ticks: TickOutcome[]; n
         <Empty title="No runs yet">Each tick will be listed here with its outcome.</Empty>
       ) : (
         <table class="list ticks">
-          <caption><h2>Ticks</h2></caption>
+          <caption>
+            <h2>Ticks</h2>
+          </caption>
           <thead>
             <tr>
               <th scope="col">Tick</th>
@@ -273,7 +357,9 @@ function Ticks({ name, first }: { name: string; first: { ticks: TickOutcome[]; n
 export function Instants({ title, instants, timeZone }: { title: string; instants: PreviewInstant[]; timeZone: string }) {
   return (
     <table class="list small next">
-      <caption><h2>{title}</h2></caption>
+      <caption>
+        <h2>{title}</h2>
+      </caption>
       <thead>
         <tr>
           <th scope="col">Time in {plain(timeZone)}</th>
@@ -298,7 +384,18 @@ export function Instants({ title, instants, timeZone }: { title: string; instant
 
 const concealed = ['job.env', 'job.http_headers'];
 const alwaysShown = ['time_zone', 'job.run_timeout', 'job.queue', 'overlap', 'missed'];
-const shownElsewhere = ['name', 'description', 'job.payload', 'job.shell', 'job.command', 'job.task', 'job.input', 'job.host', 'job.user', 'notify_to'];
+const shownElsewhere = [
+  'name',
+  'description',
+  'job.payload',
+  'job.shell',
+  'job.command',
+  'job.task',
+  'job.input',
+  'job.host',
+  'job.user',
+  'notify_to',
+];
 
 /* Returns rows for the main settings among @fields, and for every other field that differs from its default. */
 function settingRows(fields: Field[], message: object): [string, JSX.Element][] {
@@ -306,7 +403,11 @@ function settingRows(fields: Field[], message: object): [string, JSX.Element][] 
   const shown = fields.filter((f) => !shownElsewhere.includes(idOf(f)) && (idOf(f) in texts || alwaysShown.includes(idOf(f))));
   return shown.map((f) => [
     labelOf(f),
-    concealed.includes(idOf(f)) ? <Variables of={mapOf(shownText(f, texts))} label={labelOf(f)} /> : <span class="lines">{plain(shownText(f, texts), false)}</span>,
+    concealed.includes(idOf(f)) ? (
+      <Variables of={mapOf(shownText(f, texts))} label={labelOf(f)} />
+    ) : (
+      <span class="lines">{plain(shownText(f, texts), false)}</span>
+    ),
   ]);
 }
 
@@ -315,7 +416,11 @@ const placeRows = (job: JobSpec): [string, string | false][] => [
   ['User', !job.task && (job.user || "the worker's default")],
 ];
 
-const commandBlock = (job: JobSpec) => <code class="block" tabIndex={0}>{plain(commandText(job), false)}</code>;
+const commandBlock = (job: JobSpec) => (
+  <code class="block" tabIndex={0}>
+    {plain(commandText(job), false)}
+  </code>
+);
 
 function showStep(name: string): void {
   const details = document.getElementById(`step-${name}`);
@@ -329,13 +434,26 @@ function Definition({ s }: { s: Schedule }) {
   return (
     <section class="definition" aria-labelledby="definition-title">
       <h2 id="definition-title">Definition</h2>
-      {job ? commandBlock(job) : (
+      {job ? (
+        commandBlock(job)
+      ) : (
         <div class="defined">
           {stepsOf(s.spec).map((step) => (
             <details key={step.name} id={`step-${step.name}`}>
-              <summary class="runs">{step.name} <code class="quiet">{plain(oneLine(commandText(step.job)).slice(0, 200))}</code></summary>
+              <summary class="runs">
+                {step.name} <code class="quiet">{plain(oneLine(commandText(step.job)).slice(0, 200))}</code>
+              </summary>
               {commandBlock(step.job)}
-              <Facts isWide rows={[['After steps', step.after.join(', ')], ['Run when', ruleText(step.when)], ['Run if cancelled', step.run_if_cancelled && 'yes'], ...placeRows(step.job), ...settingRows(ofOwnJob, step)]} />
+              <Facts
+                isWide
+                rows={[
+                  ['After steps', step.after.join(', ')],
+                  ['Run when', ruleText(step.when)],
+                  ['Run if cancelled', step.run_if_cancelled && 'yes'],
+                  ...placeRows(step.job),
+                  ...settingRows(ofOwnJob, step),
+                ]}
+              />
             </details>
           ))}
         </div>
@@ -362,13 +480,18 @@ function LastError({ s, ticks }: { s: Schedule; ticks: TickOutcome[] }) {
   const run = ticks.find((t) => t.run?.job_id === recent.job_id)?.run ?? recent;
   return (
     <p class="why">
-      Last error: {plain(runResultText(run))} (job <a href={runLink(s, run.job_id)}>{run.job_id}</a>) at <Time ms={run.ended_at_ms} exact />
+      Last error: {plain(runResultText(run))} (job <a href={runLink(s, run.job_id)}>{run.job_id}</a>) at{' '}
+      <Time ms={run.ended_at_ms} exact />
     </p>
   );
 }
 
 function Changes({ s }: { s: Schedule }) {
-  const loaded = useLoad(`${String(s.version)} ${String(s.paused)}`, () => readAudit({ object: s.spec.name }, CHANGES, 'schedule'), 0);
+  const loaded = useLoad(
+    `${String(s.version)} ${String(s.paused)}`,
+    () => readAudit({ object: s.spec.name }, CHANGES, 'schedule'),
+    0,
+  );
   return <Shown of={loaded}>{(entries) => entries.length > 0 && <AuditTable title="Recent changes" entries={entries} />}</Shown>;
 }
 
@@ -377,7 +500,11 @@ function ScheduleState({ s }: { s: Schedule }) {
     <p class="state-line">
       <State state={scheduleState(s)} />
       <span>{plain(s.in_words)}</span>
-      {!s.paused && s.next_run_ms > 0 && <span class="quiet">next run <Time ms={s.next_run_ms} /></span>}
+      {!s.paused && s.next_run_ms > 0 && (
+        <span class="quiet">
+          next run <Time ms={s.next_run_ms} />
+        </span>
+      )}
       <LastSuccess s={s} />
       {s.paused && s.pause_reason && <span class="quiet">{plain(s.pause_reason)}</span>}
     </p>
@@ -404,7 +531,14 @@ export function SchedulePage({ name }: { name: string }) {
       <nav class="path" aria-label="Breadcrumb">
         <a href="#/">Schedules</a>
       </nav>
-      <Heading title={name}>{loaded.data && <><ScheduleState s={loaded.data.s} /><Buttons s={loaded.data.s} reload={loaded.reload} /></>}</Heading>
+      <Heading title={name}>
+        {loaded.data && (
+          <>
+            <ScheduleState s={loaded.data.s} />
+            <Buttons s={loaded.data.s} reload={loaded.reload} />
+          </>
+        )}
+      </Heading>
       <Shown of={loaded}>
         {({ s, why, ticks, instants }) => (
           <>
@@ -425,7 +559,9 @@ export function SchedulePage({ name }: { name: string }) {
                 {instants.length > 0 ? (
                   <Instants title="Next ticks" instants={instants} timeZone={s.spec.time_zone} />
                 ) : (
-                  <Empty title="No upcoming ticks">{s.finished ? 'The schedule has finished.' : `Runs ${plain(s.in_words)}.`}</Empty>
+                  <Empty title="No upcoming ticks">
+                    {s.finished ? 'The schedule has finished.' : `Runs ${plain(s.in_words)}.`}
+                  </Empty>
                 )}
               </aside>
             </div>

@@ -11,7 +11,22 @@ import { link } from '../ui/route';
 import { placesText, status, workersOf } from '../ui/status';
 import type { Schedule } from '../api/types';
 import { Act, Command, Empty, Heading, Shown, State, Time } from '../ui/ui';
-import { countText, elapsedText, isStalled, isUnwell, isWorkflow, jobsOf, jobState, now, oneLine, plain, problemOf, scheduleState, unwellText, workText } from '../ui/words';
+import {
+  countText,
+  elapsedText,
+  isStalled,
+  isUnwell,
+  isWorkflow,
+  jobsOf,
+  jobState,
+  now,
+  oneLine,
+  plain,
+  problemOf,
+  scheduleState,
+  unwellText,
+  workText,
+} from '../ui/words';
 
 const ROWS = 50;
 const UNWELL_ROWS = 20;
@@ -45,19 +60,29 @@ export async function findSchedules(f: Filter, at: number, rows: number, token: 
     with_recent: true,
   };
   const matches = (s: Schedule): boolean =>
-    jobsOf(s.spec).some((job) => (!f.host || workers.includes(job.host)) && (!f.queue || job.queue === f.queue)) && (!problem || problem === problemOf(s));
-  return scan(async (page_token, missing) => {
-    const page = await call('ListSchedules', { ...request, page_token, page_size: isFilteredHere ? SCANNED_PER_CALL : missing });
-    return { items: page.schedules.filter(matches), next: page.next_page_token };
-  }, rows, token);
+    jobsOf(s.spec).some((job) => (!f.host || workers.includes(job.host)) && (!f.queue || job.queue === f.queue)) &&
+    (!problem || problem === problemOf(s));
+  return scan(
+    async (page_token, missing) => {
+      const page = await call('ListSchedules', { ...request, page_token, page_size: isFilteredHere ? SCANNED_PER_CALL : missing });
+      return { items: page.schedules.filter(matches), next: page.next_page_token };
+    },
+    rows,
+    token,
+  );
 }
 
 /* The totals for the whole cluster, regardless of the filter. */
 function Overview() {
-  const { data } = useLoad('', () => scan(async (page_token, page_size) => {
-    const page = await call('ListSchedules', { only_unwell: true, page_size, page_token });
-    return { items: page.schedules, next: page.next_page_token };
-  }, COUNTED), REFRESH_MS);
+  const { data } = useLoad(
+    '',
+    () =>
+      scan(async (page_token, page_size) => {
+        const page = await call('ListSchedules', { only_unwell: true, page_size, page_token });
+        return { items: page.schedules, next: page.next_page_token };
+      }, COUNTED),
+    REFRESH_MS,
+  );
   const s = status.value;
   const tile = (href: string, label: string, n: number | undefined, tone = '', suffix = '') => (
     <a href={href} class={n ? tone : ''}>
@@ -137,7 +162,12 @@ function NextRun({ s }: { s: Schedule }) {
   if (s.paused)
     return (
       <span class="quiet">
-        paused{s.paused_until_ms > 0 && <>, resumes <Time ms={s.paused_until_ms} /></>}
+        paused
+        {s.paused_until_ms > 0 && (
+          <>
+            , resumes <Time ms={s.paused_until_ms} />
+          </>
+        )}
       </span>
     );
   if (s.spec.after.length > 0) return <span class="quiet">after {s.spec.after.join(', ')}</span>;
@@ -146,7 +176,17 @@ function NextRun({ s }: { s: Schedule }) {
 }
 
 export function LastSuccess({ s }: { s: Schedule }) {
-  return <span class="quiet">{s.last_success_ms > 0 ? <>last success <Time ms={s.last_success_ms} /></> : 'no success yet'}</span>;
+  return (
+    <span class="quiet">
+      {s.last_success_ms > 0 ? (
+        <>
+          last success <Time ms={s.last_success_ms} />
+        </>
+      ) : (
+        'no success yet'
+      )}
+    </span>
+  );
 }
 
 /* States the problem of a schedule, and the last line of output of its failed run. */
@@ -172,7 +212,9 @@ function Row({ s, reload, selection }: { s: Schedule; reload: () => void; select
         <a href={link('schedules', name)}>{name}</a>
         <span class="quiet words">{plain(s.in_words)}</span>
       </th>
-      <td class="at-command" title={plain(command, false)}><code>{plain(oneLine(command))}</code></td>
+      <td class="at-command" title={plain(command, false)}>
+        <code>{plain(oneLine(command))}</code>
+      </td>
       <td class="at-host">{plain(placesText(s.spec))}</td>
       <td class="at-state">
         <State state={scheduleState(s)} />
@@ -182,12 +224,16 @@ function Row({ s, reload, selection }: { s: Schedule; reload: () => void; select
       </td>
       <td class="at-last two">
         <LastRun s={s} />
-        {(s.last_run ? s.last_run.state !== 'JOB_STATE_COMPLETED' || s.open_job_ids.length > 0 : isUnwell(s)) && <LastSuccess s={s} />}
+        {(s.last_run ? s.last_run.state !== 'JOB_STATE_COMPLETED' || s.open_job_ids.length > 0 : isUnwell(s)) && (
+          <LastSuccess s={s} />
+        )}
       </td>
       <td class="at-next" data-label="next run">
         <NextRun s={s} />
       </td>
-      <td class="at-cause"><Why s={s} /></td>
+      <td class="at-cause">
+        <Why s={s} />
+      </td>
       {may('TriggerSchedule') && (
         <td class="at-acts">
           <div class="acts">
@@ -216,20 +262,36 @@ function Row({ s, reload, selection }: { s: Schedule; reload: () => void; select
 function Table(props: { title: string; schedules: Schedule[]; reload: () => void; selection: Selection<Schedule> }) {
   return (
     <table class={may('TriggerSchedule') ? 'list schedules with-acts' : 'list schedules'}>
-      <caption><h2>{props.title}</h2></caption>
+      <caption>
+        <h2>{props.title}</h2>
+      </caption>
       <thead>
         <tr>
           <th scope="col" class="name">
             {may('PauseSchedule') && <Check of={props.selection} items={props.schedules} label={`Select all: ${props.title}`} />}
             Schedule
           </th>
-          <th scope="col" class="at-command">Command</th>
-          <th scope="col" class="at-host">Host</th>
-          <th scope="col" class="at-state">State</th>
-          <th scope="col" class="at-bars">Last 20 runs</th>
-          <th scope="col" class="at-last">Last run</th>
-          <th scope="col" class="at-next">Next run</th>
-          <th scope="col" class="unseen">Problem</th>
+          <th scope="col" class="at-command">
+            Command
+          </th>
+          <th scope="col" class="at-host">
+            Host
+          </th>
+          <th scope="col" class="at-state">
+            State
+          </th>
+          <th scope="col" class="at-bars">
+            Last 20 runs
+          </th>
+          <th scope="col" class="at-last">
+            Last run
+          </th>
+          <th scope="col" class="at-next">
+            Next run
+          </th>
+          <th scope="col" class="unseen">
+            Problem
+          </th>
           {may('TriggerSchedule') && (
             <th scope="col" class="at-acts">
               <span class="unseen">Actions</span>
@@ -246,7 +308,12 @@ function Table(props: { title: string; schedules: Schedule[]; reload: () => void
   );
 }
 
-const times: [string, string][] = [['1h', 'Due within 1 hour'], ['6h', 'Due within 6 hours'], ['1d', 'Due within 1 day'], ['7d', 'Due within 7 days']];
+const times: [string, string][] = [
+  ['1h', 'Due within 1 hour'],
+  ['6h', 'Due within 6 hours'],
+  ['1d', 'Due within 1 day'],
+  ['7d', 'Due within 7 days'],
+];
 
 export function Schedules() {
   const filter = currentFilter();
@@ -270,7 +337,13 @@ export function Schedules() {
 
   return (
     <>
-      <Heading title="Schedules">{may('CreateSchedule') && <a class="button main" href="#/new">New schedule</a>}</Heading>
+      <Heading title="Schedules">
+        {may('CreateSchedule') && (
+          <a class="button main" href="#/new">
+            New schedule
+          </a>
+        )}
+      </Heading>
       <Overview />
       <FilterForm search="Name, host or command" states={scheduleStates} times={times} />
       <Shown of={loaded}>
@@ -295,7 +368,9 @@ export function Schedules() {
                 </p>
               )}
               {table(first.length > 0 ? 'Other schedules' : isSet ? 'Matching schedules' : 'All schedules', others)}
-              {shown.length === 0 && page.next && <Empty title="No matches so far">Select Next to search the remaining schedules.</Empty>}
+              {shown.length === 0 && page.next && (
+                <Empty title="No matches so far">Select Next to search the remaining schedules.</Empty>
+              )}
               {shown.length === 0 && pages.index === 0 && !page.next && (
                 <Empty title={isSet ? 'No schedules match the filter' : 'No schedules yet'}>
                   {isSet ? (

@@ -20,7 +20,13 @@ const WIDTH = 960;
 const HEIGHT = 22;
 const LOAD_HEIGHT = 56;
 
-const spans: [string, string][] = [['1h', '1 hour'], ['6h', '6 hours'], ['1d', '1 day'], ['2d', '2 days'], ['7d', '1 week']];
+const spans: [string, string][] = [
+  ['1h', '1 hour'],
+  ['6h', '6 hours'],
+  ['1d', '1 day'],
+  ['2d', '2 days'],
+  ['7d', '1 week'],
+];
 const legend = [
   ['ok', 'completed'],
   ['bad', 'failed (taller mark)'],
@@ -44,8 +50,13 @@ interface Mark {
   runs: number; // 1 for a run, 0 for a tick that did not run, or the estimated number in a band
 }
 
-const band = (at: number, end: number, interval: number): Mark =>
-  ({ at, took: end - at, kind: 'band', text: `About one run every ${elapsedText(interval)}`, runs: (end - at) / Math.max(interval, 1000) });
+const band = (at: number, end: number, interval: number): Mark => ({
+  at,
+  took: end - at,
+  kind: 'band',
+  text: `About one run every ${elapsedText(interval)}`,
+  runs: (end - at) / Math.max(interval, 1000),
+});
 
 async function pastOf(s: Schedule, v: View): Promise<Mark[]> {
   if (v.from >= v.now || !s.last_tick) return [];
@@ -58,7 +69,12 @@ async function pastOf(s: Schedule, v: View): Promise<Mark[]> {
     found = ticks.map((t) => {
       const started = t.run?.started_at_ms ?? 0;
       const bar = barOfTick(t);
-      return { ...bar, at: started || t.tick_ms, took: bar.kind === 'run' && started ? v.now - started : bar.took, runs: Number(t.fired) };
+      return {
+        ...bar,
+        at: started || t.tick_ms,
+        took: bar.kind === 'run' && started ? v.now - started : bar.took,
+        runs: Number(t.fired),
+      };
     });
     if (!next_page_token || (found.at(-1)?.at ?? 0) < v.from) return found;
   }
@@ -86,7 +102,15 @@ async function futureOf(s: Schedule, v: View, previews: Map<string, Promise<numb
   previews.set(key, preview);
   const starts = await preview;
   const took = s.usual_duration_ms;
-  const marks = starts.filter((at) => at < v.to).map((at) => ({ at, took, kind: 'next', runs: 1, text: timeText(at) + (took > 0 ? `, usually takes ${elapsedText(took)}` : '') }));
+  const marks = starts
+    .filter((at) => at < v.to)
+    .map((at) => ({
+      at,
+      took,
+      kind: 'next',
+      runs: 1,
+      text: timeText(at) + (took > 0 ? `, usually takes ${elapsedText(took)}` : ''),
+    }));
   const [first = 0, last = 0] = [starts[0], starts.at(-1)];
   const interval = (last - first) / (starts.length - 1);
   return marks.length === READS.at(-1) ? [...marks, band(Math.min(last + interval, v.to), v.to, interval)] : marks;
@@ -116,7 +140,11 @@ function Quietest({ marks, view }: { marks: Mark[]; view: View }) {
   if (hours < 2) return null;
   const load = loadOf(marks, from, HOUR_MS, hours);
   const hour = (n: number): string => `${timeText(from + load.indexOf(n) * HOUR_MS)} (${countText(n, 'run')})`;
-  return <p>The quietest upcoming hour starts at <strong>{hour(Math.min(...load))}</strong>, and the busiest at {hour(Math.max(...load))}.</p>;
+  return (
+    <p>
+      The quietest upcoming hour starts at <strong>{hour(Math.min(...load))}</strong>, and the busiest at {hour(Math.max(...load))}.
+    </p>
+  );
 }
 
 function Load({ title, marks, view }: { title: string; marks: Mark[]; view: View }) {
@@ -126,14 +154,31 @@ function Load({ title, marks, view }: { title: string; marks: Mark[]; view: View
   const label = `at most ${countText(peak, 'run')} in ${elapsedText(size)}`;
   return (
     <li class="load">
-      <span><strong>{plain(title)}</strong> <span class="quiet words">{label}</span></span>
-      <svg class="bars line" role="img" aria-label={`${title}: ${label}`} viewBox={`0 0 ${String(WIDTH)} ${String(LOAD_HEIGHT)}`} preserveAspectRatio="none">
+      <span>
+        <strong>{plain(title)}</strong> <span class="quiet words">{label}</span>
+      </span>
+      <svg
+        class="bars line"
+        role="img"
+        aria-label={`${title}: ${label}`}
+        viewBox={`0 0 ${String(WIDTH)} ${String(LOAD_HEIGHT)}`}
+        preserveAspectRatio="none"
+      >
         {load.map((n, i) => {
           const height = Math.max(2, (n / peak) * LOAD_HEIGHT);
-          return n > 0 && (
-            <rect key={i} class="run" x={(i * WIDTH) / BUCKETS} y={LOAD_HEIGHT - height} width={WIDTH / BUCKETS - 1.5} height={height}>
-              <title>{`${timeText(view.from + i * size)}: ${countText(n, 'run')}`}</title>
-            </rect>
+          return (
+            n > 0 && (
+              <rect
+                key={i}
+                class="run"
+                x={(i * WIDTH) / BUCKETS}
+                y={LOAD_HEIGHT - height}
+                width={WIDTH / BUCKETS - 1.5}
+                height={height}
+              >
+                <title>{`${timeText(view.from + i * size)}: ${countText(n, 'run')}`}</title>
+              </rect>
+            )
           );
         })}
       </svg>
@@ -146,16 +191,26 @@ function Axis({ view }: { view: View }) {
   const step = ([1 / 6, 1, 3, 6].find((hours) => span <= 8 * hours * HOUR_MS) ?? 24) * HOUR_MS;
   const first = roundUp(view.from, step);
   // Each mark is rounded again, because the offset of the zone can change within the window.
-  const marks = Array.from({ length: 9 }, (_, i) => roundUp(first + (i - 0.5) * step, step)).filter((ms) => ms >= view.from && share(ms, view) < 0.95);
+  const marks = Array.from({ length: 9 }, (_, i) => roundUp(first + (i - 0.5) * step, step)).filter(
+    (ms) => ms >= view.from && share(ms, view) < 0.95,
+  );
   const left = (ms: number) => ({ left: `${String(share(ms, view) * 100)}%` });
   const isNear = (ms: number): boolean => Math.abs(ms - view.now) / span < (innerWidth < 860 ? 0.14 : 0.04);
   return (
     <div class="axis" aria-hidden="true">
       {marks.map((ms) => {
         const text = timeText(ms);
-        return <span key={ms} style={left(ms)}>{!isNear(ms) && (text.includes(' 00:00') ? text.slice(5, 10) : text.slice(11, 16))}</span>;
+        return (
+          <span key={ms} style={left(ms)}>
+            {!isNear(ms) && (text.includes(' 00:00') ? text.slice(5, 10) : text.slice(11, 16))}
+          </span>
+        );
       })}
-      {view.now > view.from && view.now < view.to && <span class="now" style={left(view.now)}>now</span>}
+      {view.now > view.from && view.now < view.to && (
+        <span class="now" style={left(view.now)}>
+          now
+        </span>
+      )}
     </div>
   );
 }
@@ -167,13 +222,20 @@ function Line({ marks, view }: { marks: Mark[]; view: View }) {
     const x = Math.max(0, share(m.at, view) * WIDTH);
     const end = Math.min(WIDTH, Math.max(x + (innerWidth < 860 ? 6 : 2), share(m.at + m.took, view) * WIDTH));
     const last = shapes.at(-1);
-    if (last?.kind === m.kind && x < last.end + 0.5) Object.assign(last, { end: Math.max(end, last.end), text: `from ${last.text.replace(/^from /, '')}` });
+    if (last?.kind === m.kind && x < last.end + 0.5)
+      Object.assign(last, { end: Math.max(end, last.end), text: `from ${last.text.replace(/^from /, '')}` });
     else shapes.push({ x, end, kind: m.kind, text: m.text });
   }
   const count = (...kinds: string[]): string => String(marks.filter((m) => kinds.includes(m.kind)).length);
   const label = `${count('ok')} completed, ${count('bad')} failed, ${count('next')} upcoming${count('band') === '0' ? '' : ', and more'}`;
   return (
-    <svg class="bars line" role="img" aria-label={label} viewBox={`0 0 ${String(WIDTH)} ${String(HEIGHT)}`} preserveAspectRatio="none">
+    <svg
+      class="bars line"
+      role="img"
+      aria-label={label}
+      viewBox={`0 0 ${String(WIDTH)} ${String(HEIGHT)}`}
+      preserveAspectRatio="none"
+    >
       {shapes.map((m, i) => (
         <rect key={i} class={m.kind} x={m.x} y={m.kind === 'bad' ? 1 : 5} width={m.end - m.x} height={m.kind === 'bad' ? 20 : 12}>
           <title>{plain(m.text)}</title>
@@ -196,7 +258,9 @@ function Chart({ rows, view, isGrouped }: { rows: Row[]; view: View; isGrouped: 
       <Quietest marks={all} view={view} />
       <div class="timeline">
         <Axis view={view} />
-        <ul><Load title="Total load" marks={all} view={view} /></ul>
+        <ul>
+          <Load title="Total load" marks={all} view={view} />
+        </ul>
         {[...new Set(rows.map(groupOf))].sort().map((group) => {
           const members = rows.filter((row) => groupOf(row) === group);
           return (
@@ -241,20 +305,56 @@ export function Timeline() {
   );
   const { data } = loaded;
   const chart = useMemo(() => data && <Chart rows={data.rows} view={data.view} isGrouped={isGrouped} />, [data, isGrouped]);
-  const move = (by: number): void => { changeQuery({ at: new Date((centre || Date.now()) + (by * span) / 2).toISOString() }); };
+  const move = (by: number): void => {
+    changeQuery({ at: new Date((centre || Date.now()) + (by * span) / 2).toISOString() });
+  };
   return (
     <>
       <Heading title="Timeline">
         <div class="tools">
           <label class="check">
-            <input type="checkbox" checked={isGrouped} onChange={() => { changeQuery({ group: isGrouped ? '' : 'host' }); }} />
+            <input
+              type="checkbox"
+              checked={isGrouped}
+              onChange={() => {
+                changeQuery({ group: isGrouped ? '' : 'host' });
+              }}
+            />
             Group by host
           </label>
-          <Select label="Zoom" value={zoom} options={spans} set={(value) => { changeQuery({ zoom: value }); }} />
+          <Select
+            label="Zoom"
+            value={zoom}
+            options={spans}
+            set={(value) => {
+              changeQuery({ zoom: value });
+            }}
+          />
           <div class="acts">
-            <button type="button" onClick={() => { move(-1); }}>Earlier</button>
-            <button type="button" onClick={() => { changeQuery({ at: '' }); }}>Now</button>
-            <button type="button" onClick={() => { move(1); }}>Later</button>
+            <button
+              type="button"
+              onClick={() => {
+                move(-1);
+              }}
+            >
+              Earlier
+            </button>
+            <button
+              type="button"
+              onClick={() => {
+                changeQuery({ at: '' });
+              }}
+            >
+              Now
+            </button>
+            <button
+              type="button"
+              onClick={() => {
+                move(1);
+              }}
+            >
+              Later
+            </button>
           </div>
         </div>
       </Heading>
@@ -262,9 +362,22 @@ export function Timeline() {
       <Shown of={loaded}>
         {({ view, rows, next }) => (
           <>
-            <p class="quiet">{timeText(view.from)} to {timeText(view.to)}{zone.value !== 'UTC' && ` (${zone.value})`}</p>
-            {(next || pages.index > 0) && <p class="why warn">The load includes only the {countText(rows.length, 'schedule')} on this page. Use the filter to narrow the list.</p>}
-            {rows.length > 0 ? chart : <Empty title="No schedules to show">Change the filter, or see <a href="#/">Schedules</a> to create one.</Empty>}
+            <p class="quiet">
+              {timeText(view.from)} to {timeText(view.to)}
+              {zone.value !== 'UTC' && ` (${zone.value})`}
+            </p>
+            {(next || pages.index > 0) && (
+              <p class="why warn">
+                The load includes only the {countText(rows.length, 'schedule')} on this page. Use the filter to narrow the list.
+              </p>
+            )}
+            {rows.length > 0 ? (
+              chart
+            ) : (
+              <Empty title="No schedules to show">
+                Change the filter, or see <a href="#/">Schedules</a> to create one.
+              </Empty>
+            )}
             <div class="below">
               <p class="legend">
                 {legend.map(([kind, word]) => (

@@ -9,8 +9,7 @@ import { commandText, hasEnded, isWorkflow, reasonText } from './words';
 
 function tellOutcome(name: string, o: TickOutcome): void {
   const noun = o.run_id ? 'run' : 'job';
-  if (o.fired && !o.waiting)
-    tell(`${name} started as ${noun} ${o.job_id}.`, { link: { href: tickLink(o), text: `View ${noun}` } });
+  if (o.fired && !o.waiting) tell(`${name} started as ${noun} ${o.job_id}.`, { link: { href: tickLink(o), text: `View ${noun}` } });
   else if (o.waiting) tell(`${name} will run when job ${o.job_id} has finished.`);
   else
     tell(`${name} was not run: ${reasonText(o)}.`, {
@@ -27,7 +26,12 @@ export interface OtherValues {
 
 /* Asks before a job starts, and shows its command and host. */
 export const askToRun = (title: string, spec: JobSpec): Promise<boolean> =>
-  ask({ title, text: `This ${spec.task ? 'task' : spec.http ? 'request' : 'command'} will run on ${placeText(spec)}:`, code: commandText(spec), label: 'Run' });
+  ask({
+    title,
+    text: `This ${spec.task ? 'task' : spec.http ? 'request' : 'command'} will run on ${placeText(spec)}:`,
+    code: commandText(spec),
+    label: 'Run',
+  });
 
 export function askToTrigger(title: string, spec: ScheduleSpec): Promise<boolean> {
   if (spec.job && !isWorkflow(spec)) return askToRun(title, spec.job);
@@ -62,7 +66,8 @@ export async function resume(name: string, after: () => void): Promise<void> {
 
 export async function cancel(job: Job): Promise<void> {
   const text = 'If the job is running, its processes are terminated.';
-  if (!(await ask({ title: `Cancel job ${job.id}?`, text, code: commandText(job.spec), label: 'Cancel job', isDanger: true }))) return;
+  if (!(await ask({ title: `Cancel job ${job.id}?`, text, code: commandText(job.spec), label: 'Cancel job', isDanger: true })))
+    return;
   const answer = await call('CancelJob', { job_id: job.id });
   tell(hasEnded(answer.job.state) ? `Job ${job.id} was cancelled.` : `Job ${job.id} is being cancelled.`);
 }

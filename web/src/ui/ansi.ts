@@ -26,7 +26,12 @@ function extendedColour(codes: number[]): number {
 }
 
 const switches: Record<number, [string, boolean] | undefined> = {
-  1: ['bold', true], 3: ['italic', true], 4: ['underline', true], 22: ['bold', false], 23: ['italic', false], 24: ['underline', false],
+  1: ['bold', true],
+  3: ['italic', true],
+  4: ['underline', true],
+  22: ['bold', false],
+  23: ['italic', false],
+  24: ['underline', false],
 };
 
 /* Returns a function that decodes consecutive chunks. An escape sequence may be split between chunks. */
@@ -70,5 +75,9 @@ export const withoutColours = (text: string): string => text.replace(sequence, '
 /* Returns the last @count lines of base64-encoded output, without escape sequences. */
 export function outputTail(encoded: string, count: number): string {
   const text = new TextDecoder().decode(Uint8Array.from(atob(encoded), (c) => c.charCodeAt(0)));
-  return withoutColours(text).trimEnd().split(/\r\n?|\n/).slice(-count).join('\n');
+  return withoutColours(text)
+    .trimEnd()
+    .split(/\r\n?|\n/)
+    .slice(-count)
+    .join('\n');
 }

@@ -49,7 +49,9 @@ export function barOfTick(t: TickOutcome): Bar {
 
 /* The newest 20 of what ran and what did not, oldest first. */
 export function recentBars(s: Schedule): Bar[] {
-  return [...s.recent_runs.map((r) => barOfRun(r, runLink(s, r.job_id))), ...s.recent_not_run.map(barOfTick)].sort((a, b) => a.at - b.at).slice(-20);
+  return [...s.recent_runs.map((r) => barOfRun(r, runLink(s, r.job_id))), ...s.recent_not_run.map(barOfTick)]
+    .sort((a, b) => a.at - b.at)
+    .slice(-20);
 }
 
 export function summary(bars: Bar[]): string {
@@ -69,8 +71,7 @@ export function summary(bars: Bar[]): string {
 function shape(b: Bar, x: number, width: number, height: number, most: number): JSX.Element {
   const h = b.kind === 'none' ? 10 : Math.max(3, Math.round((height * b.took) / Math.max(most, 1)));
   const y = height - h;
-  if (b.kind === 'none')
-    return <rect class="none" x={x + 0.5} y={y + 0.5} width={width - 1} height={h - 1} rx={1} />;
+  if (b.kind === 'none') return <rect class="none" x={x + 0.5} y={y + 0.5} width={width - 1} height={h - 1} rx={1} />;
   return (
     <>
       <rect class={b.kind} x={x} y={y} width={width} height={h} rx={1} />

@@ -30,7 +30,9 @@ export function useSelection<T>(key: string, idOf: (item: T) => string): Selecti
       }
       setState({ key, chosen: next });
     },
-    clear: () => { setState({ key, chosen: new Map() }); },
+    clear: () => {
+      setState({ key, chosen: new Map() });
+    },
   };
 }
 
@@ -41,7 +43,9 @@ export function Check<T>({ of, items, label }: { of: Selection<T>; items: T[]; l
       class="select"
       aria-label={label}
       checked={items.every((item) => of.chosen.has(of.idOf(item)))}
-      onChange={(event) => { of.set(items, event.currentTarget.checked); }}
+      onChange={(event) => {
+        of.set(items, event.currentTarget.checked);
+      }}
     />
   );
 }
@@ -65,7 +69,9 @@ async function perform<T>(action: BulkAction<T>, ids: string[], noun: string): P
   const label = `${action.verb} ${countText(ids.length, noun)}`;
   const code = ids.slice(0, NAMES_SHOWN).join(', ') + (ids.length > NAMES_SHOWN ? ', ...' : '');
   if (!(await ask({ title: `${label}?`, text: action.effect, code, label, isDanger: action.isDanger }))) return false;
-  const batches = Array.from({ length: Math.ceil(ids.length / action.batch) }, (_, i) => ids.slice(i * action.batch, (i + 1) * action.batch));
+  const batches = Array.from({ length: Math.ceil(ids.length / action.batch) }, (_, i) =>
+    ids.slice(i * action.batch, (i + 1) * action.batch),
+  );
   const failures: string[] = [];
   let finished = 0;
   await mapLimited(batches, async (batch) => {
@@ -91,14 +97,19 @@ export function BulkBar<T>(props: {
   if (props.actions.length === 0 || (chosen.size === 0 && !(props.isFiltered && props.shown.length > 0))) return null;
   const targets = async (action: BulkAction<T>): Promise<string[]> => {
     // A row may have changed its state since it was selected.
-    if (chosen.size > 0) return [...chosen].map(([id, old]) => props.shown.find((x) => idOf(x) === id) ?? old).filter(action.applies).map(idOf);
+    if (chosen.size > 0)
+      return [...chosen]
+        .map(([id, old]) => props.shown.find((x) => idOf(x) === id) ?? old)
+        .filter(action.applies)
+        .map(idOf);
     const ids: string[] = [];
     let token = '';
     do {
       const found = await props.search(1000, token);
       ids.push(...found.items.filter(action.applies).map(idOf));
       token = found.next;
-      if (ids.length > ITEMS_MAX) throw new Error(`More than ${countText(ITEMS_MAX, props.noun)} match. Narrow the filter, or use the command line.`);
+      if (ids.length > ITEMS_MAX)
+        throw new Error(`More than ${countText(ITEMS_MAX, props.noun)} match. Narrow the filter, or use the command line.`);
     } while (token);
     return ids;
   };
@@ -116,7 +127,11 @@ export function BulkBar<T>(props: {
           }}
         />
       ))}
-      {chosen.size > 0 && <button type="button" class="plain" onClick={props.selection.clear}>Clear selection</button>}
+      {chosen.size > 0 && (
+        <button type="button" class="plain" onClick={props.selection.clear}>
+          Clear selection
+        </button>
+      )}
     </div>
   );
 }

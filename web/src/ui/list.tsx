@@ -17,7 +17,9 @@ export function usePages(key = ''): Pages {
   return {
     token: tokens.at(-1) ?? '',
     index: tokens.length - 1,
-    go: (token) => { setVisited({ key, tokens: token ? [...tokens, token] : tokens.slice(0, -1) }); },
+    go: (token) => {
+      setVisited({ key, tokens: token ? [...tokens, token] : tokens.slice(0, -1) });
+    },
   };
 }
 
@@ -30,11 +32,23 @@ export function Pager({ pages, next, toTop = false }: { pages: Pages; next: stri
   };
   return (
     <nav class="pager" aria-label="Pagination">
-      <button type="button" disabled={pages.index === 0} onClick={() => { go(); }}>
+      <button
+        type="button"
+        disabled={pages.index === 0}
+        onClick={() => {
+          go();
+        }}
+      >
         Previous
       </button>
       <span>Page {pages.index + 1}</span>
-      <button type="button" disabled={!next} onClick={() => { go(next); }}>
+      <button
+        type="button"
+        disabled={!next}
+        onClick={() => {
+          go(next);
+        }}
+      >
         Next
       </button>
     </nav>
@@ -50,7 +64,11 @@ export interface Found<T> {
 
 /* Reads pages from @token until it has at least @rows items. The number of calls is bounded, so a search with few matches can
  * return fewer items and a token. */
-export async function scan<T>(read: (token: string, missing: number) => Promise<Found<T>>, rows: number, token = ''): Promise<Found<T>> {
+export async function scan<T>(
+  read: (token: string, missing: number) => Promise<Found<T>>,
+  rows: number,
+  token = '',
+): Promise<Found<T>> {
   const items: T[] = [];
   let next = token;
   for (let i = 0; i < CALLS_MAX && items.length < rows; i++) {
@@ -69,32 +87,52 @@ export type Filter = Inputs & { key: string; isSet: boolean };
 /* Returns the filter in the URL. `key` changes whenever the filter does. */
 export function currentFilter(): Filter {
   const values = names.map(param);
-  return { ...(Object.fromEntries(names.map((n) => [n, param(n)])) as Inputs), key: JSON.stringify(values), isSet: values.some(Boolean) };
+  return {
+    ...(Object.fromEntries(names.map((n) => [n, param(n)])) as Inputs),
+    key: JSON.stringify(values),
+    isSet: values.some(Boolean),
+  };
 }
 
 /* Returns the labels that a filter requires. The search field also accepts them if @fromSearch is true. */
 export function labelsOf(filter: Filter, fromSearch = false): Record<string, string> {
   const pairs = filter.label.split(/,\s*(?=[^,=]+=)/).filter(Boolean);
   if (fromSearch && isLabel(filter.find)) pairs.push(filter.find);
-  return Object.fromEntries(pairs.map((pair) => {
-    const at = pair.indexOf('=');
-    if (at < 1) throw new Error(`The label filter "${pair}" must have the form key=value.`);
-    return [pair.slice(0, at), pair.slice(at + 1)];
-  }));
+  return Object.fromEntries(
+    pairs.map((pair) => {
+      const at = pair.indexOf('=');
+      if (at < 1) throw new Error(`The label filter "${pair}" must have the form key=value.`);
+      return [pair.slice(0, at), pair.slice(at + 1)];
+    }),
+  );
 }
 
 export const isLabel = (text: string): boolean => /^[a-z][\w./-]*=\S*$/.test(text);
 
 export const HOUR_MS = 3600000;
-export const periods: Record<string, number> = { '1h': HOUR_MS, '6h': 6 * HOUR_MS, '1d': 24 * HOUR_MS, '2d': 48 * HOUR_MS, '7d': 168 * HOUR_MS };
+export const periods: Record<string, number> = {
+  '1h': HOUR_MS,
+  '6h': 6 * HOUR_MS,
+  '1d': 24 * HOUR_MS,
+  '2d': 48 * HOUR_MS,
+  '7d': 168 * HOUR_MS,
+};
 
 type Options = [string, string][]; // pairs of a value and its label
 
 export function Select(props: { label: string; value: string; options: Options; set: (value: string) => void }) {
   return (
-    <select aria-label={props.label} value={props.value} onChange={(event) => { props.set(event.currentTarget.value); }}>
+    <select
+      aria-label={props.label}
+      value={props.value}
+      onChange={(event) => {
+        props.set(event.currentTarget.value);
+      }}
+    >
       {props.options.map(([value, label]) => (
-        <option key={value} value={value}>{label}</option>
+        <option key={value} value={value}>
+          {label}
+        </option>
       ))}
     </select>
   );
@@ -108,7 +146,9 @@ export function FilterForm(props: { search: string; states: Options; times?: Opt
   const initial = { ...filter, from: local(filter.from), until: local(filter.until) };
   const [typed, setTyped] = useState<Inputs>(initial);
   const [isOpen, setOpen] = useState(false);
-  useLayoutEffect(() => { setTyped(initial); }, [filter.key, zone.value]);
+  useLayoutEffect(() => {
+    setTyped(initial);
+  }, [filter.key, zone.value]);
   const apply = (changes: Partial<Inputs> = {}): void => {
     const values = { ...typed, from: utc(typed.from), until: utc(typed.until), ...changes };
     changeQuery(Object.fromEntries(names.map((n) => [n, values[n].trim()])));
@@ -121,13 +161,22 @@ export function FilterForm(props: { search: string; states: Options; times?: Opt
       placeholder={label}
       list={list}
       value={typed[name]}
-      onInput={(event) => { setTyped({ ...typed, [name]: event.currentTarget.value }); }}
+      onInput={(event) => {
+        setTyped({ ...typed, [name]: event.currentTarget.value });
+      }}
     />
   );
   const time = (name: 'from' | 'until', label: string) => (
     <label>
       {label} ({zone.value})
-      <input type="datetime-local" min="2000-01-01T00:00" value={typed[name]} onInput={(event) => { setTyped({ ...typed, [name]: event.currentTarget.value }); }} />
+      <input
+        type="datetime-local"
+        min="2000-01-01T00:00"
+        value={typed[name]}
+        onInput={(event) => {
+          setTyped({ ...typed, [name]: event.currentTarget.value });
+        }}
+      />
     </label>
   );
   const hasMore = isOpen || names.slice(2).some((n) => filter[n]);
@@ -141,21 +190,58 @@ export function FilterForm(props: { search: string; states: Options; times?: Opt
       }}
     >
       {input('find', props.search)}
-      <Select label="State" value={filter.state} options={[['', 'Any state'], ...props.states]} set={(state) => { apply({ state }); }} />
+      <Select
+        label="State"
+        value={filter.state}
+        options={[['', 'Any state'], ...props.states]}
+        set={(state) => {
+          apply({ state });
+        }}
+      />
       <div class="more">
         {input('host', 'Host', 'hosts')}
-        <datalist id="hosts">{hostNames().map((host) => <option key={host} value={host} />)}</datalist>
+        <datalist id="hosts">
+          {hostNames().map((host) => (
+            <option key={host} value={host} />
+          ))}
+        </datalist>
         {input('queue', 'Queue')}
         {props.isForJobs && input('schedule', 'Schedule')}
         {props.isForJobs && input('task', 'Task', 'tasks')}
-        <datalist id="tasks">{taskNames().map((task) => <option key={task} value={task} />)}</datalist>
+        <datalist id="tasks">
+          {taskNames().map((task) => (
+            <option key={task} value={task} />
+          ))}
+        </datalist>
         {input('label', 'Label (key=value)')}
         {props.times && (
-          <Select label="Time" value={filter.time} options={[['', 'Any time'], ...props.times]} set={(t) => { apply({ time: t, from: '', until: '' }); }} />
+          <Select
+            label="Time"
+            value={filter.time}
+            options={[['', 'Any time'], ...props.times]}
+            set={(t) => {
+              apply({ time: t, from: '', until: '' });
+            }}
+          />
         )}
-        {filter.time === 'range' && <>{time('from', 'From')}{time('until', 'Until')}</>}
+        {filter.time === 'range' && (
+          <>
+            {time('from', 'From')}
+            {time('until', 'Until')}
+          </>
+        )}
       </div>
-      {!hasMore && <button type="button" class="phone" onClick={() => { setOpen(true); }}>More</button>}
+      {!hasMore && (
+        <button
+          type="button"
+          class="phone"
+          onClick={() => {
+            setOpen(true);
+          }}
+        >
+          More
+        </button>
+      )}
       <button type="submit">Filter</button>
     </form>
   );

@@ -16,7 +16,9 @@ export const loadStatus = async (): Promise<ClusterStatus> => (status.value = aw
 export function useStatusUpdates(): void {
   const isOut = needsLogin.value;
   const { error } = useLoad(String(isOut), async () => (isOut ? (status.value = undefined) : loadStatus()), REFRESH_MS);
-  useEffect(() => { statusError.value = error?.message ?? ''; }, [error]);
+  useEffect(() => {
+    statusError.value = error?.message ?? '';
+  }, [error]);
 }
 
 /* Returns the host name of a worker, or its id if the worker has not reported one. */

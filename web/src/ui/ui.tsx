@@ -17,7 +17,11 @@ const shapes: Record<Tone, JSX.Element> = {
   quiet: <circle cx="8" cy="8" r="2" />,
 };
 
-export const Shape = ({ tone }: { tone: Tone }) => <svg viewBox="0 0 16 16" aria-hidden="true">{shapes[tone]}</svg>;
+export const Shape = ({ tone }: { tone: Tone }) => (
+  <svg viewBox="0 0 16 16" aria-hidden="true">
+    {shapes[tone]}
+  </svg>
+);
 
 export function State({ state }: { state: [string, Tone] }) {
   const [word, tone] = state;
@@ -81,12 +85,7 @@ export function Notes() {
 }
 
 /* A button that does something on the node: it waits for the answer and tells what went wrong. */
-export function Act(props: {
-  label: string;
-  about?: string;
-  kind?: 'main' | 'danger' | undefined;
-  act: () => Promise<void>;
-}) {
+export function Act(props: { label: string; about?: string; kind?: 'main' | 'danger' | undefined; act: () => Promise<void> }) {
   const [isBusy, setBusy] = useState(false);
   const click = async (): Promise<void> => {
     setBusy(true);
@@ -259,13 +258,38 @@ export function Questions() {
   const q = question.value;
   if (!q) return null;
   return (
-    <Dialog title={q.title} onClose={() => { q.answer(false); }}>
+    <Dialog
+      title={q.title}
+      onClose={() => {
+        q.answer(false);
+      }}
+    >
       <p>{plain(q.text)}</p>
-      {q.code && <code class="block" tabIndex={0}>{plain(q.code, false)}</code>}
+      {q.code && (
+        <code class="block" tabIndex={0}>
+          {plain(q.code, false)}
+        </code>
+      )}
       <div class="acts">
-        <button type="button" class={q.isDanger ? 'danger' : 'main'} onClick={() => { q.answer(true); }}>{q.label}</button>
+        <button
+          type="button"
+          class={q.isDanger ? 'danger' : 'main'}
+          onClick={() => {
+            q.answer(true);
+          }}
+        >
+          {q.label}
+        </button>
         {/* This button has the focus, so that a repeated key press does not confirm. */}
-        <button type="button" autofocus onClick={() => { q.answer(false); }}>Go back</button>
+        <button
+          type="button"
+          autofocus
+          onClick={() => {
+            q.answer(false);
+          }}
+        >
+          Go back
+        </button>
       </div>
     </Dialog>
   );
@@ -284,11 +308,15 @@ export function Gauge({ part, of }: { part: number; of: number }) {
 export function Table(props: { title: string; columns: string[]; rows: [string, ...ComponentChildren[]][] }) {
   return (
     <table class="list cards">
-      <caption><h2>{props.title}</h2></caption>
+      <caption>
+        <h2>{props.title}</h2>
+      </caption>
       <thead>
         <tr>
           {props.columns.map((name) => (
-            <th key={name} scope="col">{name || <span class="unseen">Actions</span>}</th>
+            <th key={name} scope="col">
+              {name || <span class="unseen">Actions</span>}
+            </th>
           ))}
         </tr>
       </thead>

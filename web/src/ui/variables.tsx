@@ -14,7 +14,16 @@ export function Variables({ of, label, separator = '=' }: { of: Record<string, s
     <>
       <code class="variables">{lines.join('\n')}</code>
       {entries.some(([, value]) => value !== MASKED) && (
-        <button type="button" class="plain" aria-label={`${verb}: ${label}`} onClick={() => { setRevealed(!isRevealed); }}>{verb}</button>
+        <button
+          type="button"
+          class="plain"
+          aria-label={`${verb}: ${label}`}
+          onClick={() => {
+            setRevealed(!isRevealed);
+          }}
+        >
+          {verb}
+        </button>
       )}
     </>
   );

@@ -66,9 +66,11 @@ export const withLocalTimes = (text: string): string =>
 
 /* Parses a date with an optional time and offset. Without an offset, the time is in @timeZone. */
 export function parseTime(text: string, timeZone = zone.value): number {
-  const [, day = '', time = '00:00', offset] = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC|[+-]\d\d:\d\d)?)?$/.exec(text) ?? [];
+  const [, day = '', time = '00:00', offset] =
+    /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC|[+-]\d\d:\d\d)?)?$/.exec(text) ?? [];
   const wall = Date.parse(`${day}T${time}Z`);
-  if (!(wall > 0) || !new Date(wall).toISOString().startsWith(day)) throw new Error('Enter a time such as 2026-07-01 or 2026-07-01 14:30.');
+  if (!(wall > 0) || !new Date(wall).toISOString().startsWith(day))
+    throw new Error('Enter a time such as 2026-07-01 or 2026-07-01 14:30.');
   return wall - (offset ? parseOffset(offset) : offsetAt(wall - offsetAt(wall, timeZone), timeZone));
 }
 
@@ -129,12 +131,19 @@ const jobTones: Record<JobState, Tone> = {
 };
 
 /* Returns the label of an enum value, or @otherwise for a value that a newer node has sent. */
-export const labelOf = <Value extends string>(labels: Partial<Record<Value, string>>, value: Value, otherwise: string): string => labels[value] ?? otherwise;
+export const labelOf = <Value extends string>(labels: Partial<Record<Value, string>>, value: Value, otherwise: string): string =>
+  labels[value] ?? otherwise;
 
 export const jobState = (s: JobState): [string, Tone] => [jobStateLabels[s], jobTones[s]];
 /* A job on an unreachable worker is not known to be running. */
 export const liveState = (j: Job): [string, Tone] =>
-  j.unreachable_since_ms > 0 ? ['Unreachable', 'bad'] : isSnoozed(j) ? ['Snoozed', 'quiet'] : j.skipped ? ['Skipped', 'quiet'] : jobState(j.state);
+  j.unreachable_since_ms > 0
+    ? ['Unreachable', 'bad']
+    : isSnoozed(j)
+      ? ['Snoozed', 'quiet']
+      : j.skipped
+        ? ['Skipped', 'quiet']
+        : jobState(j.state);
 const isSnoozed = (j: Job): boolean => j.starts_at_ms > 0 && j.earlier_attempts.at(-1)?.end === 'ATTEMPT_END_SNOOZED';
 export const runState = (r: RunOutcome): [string, Tone] => (r.waiting_reason ? ['Waiting', 'warn'] : jobState(r.state));
 export const hasEnded = (s: JobState): boolean =>
@@ -143,7 +152,8 @@ export const hasEnded = (s: JobState): boolean =>
 const plainWord = /^[A-Za-z0-9_@%+=:,./-]+$/;
 
 /* Joins arguments so that a shell would split them again. */
-export const joinWords = (argv: string[]): string => argv.map((w) => (plainWord.test(w) ? w : `'${w.replaceAll("'", "'\\''")}'`)).join(' ');
+export const joinWords = (argv: string[]): string =>
+  argv.map((w) => (plainWord.test(w) ? w : `'${w.replaceAll("'", "'\\''")}'`)).join(' ');
 
 export function commandText(spec: JobSpec): string {
   if (spec.container) return `[${spec.container.image}] ${spec.shell ?? joinWords(spec.command?.argv ?? [])}`.trimEnd();
@@ -156,7 +166,10 @@ export function commandText(spec: JobSpec): string {
 export function resultText(j: Pick<Job | RunOutcome, 'state' | 'failure_reason' | 'exit_code' | 'term_signal'>): string {
   if (j.state === 'JOB_STATE_COMPLETED') return 'exit code 0';
   if (j.state !== 'JOB_STATE_FAILED') return '';
-  return labelOf(failureReasonLabels, j.failure_reason, 'failed').replace('{}', String(j.failure_reason === 'FAILURE_REASON_SIGNAL' ? j.term_signal : j.exit_code));
+  return labelOf(failureReasonLabels, j.failure_reason, 'failed').replace(
+    '{}',
+    String(j.failure_reason === 'FAILURE_REASON_SIGNAL' ? j.term_signal : j.exit_code),
+  );
 }
 
 /* Returns the message of a failed job, unless it only repeats the exit code. */
@@ -179,7 +192,8 @@ export const oneLine = (text: string): string => text.trim().replace(/[ \t]*\n\s
 export const shorten = (text: string, length: number): string => (text.length > length ? `${text.slice(0, length - 3)}...` : text);
 
 /* Describes the result of a run. For a failed run of several jobs, the text names the step or the worker. */
-export const runResultText = (r: RunOutcome): string => resultText(r) + (r.step ? ` in step ${r.step}` : r.worker_id ? ` on ${r.worker_id}` : '');
+export const runResultText = (r: RunOutcome): string =>
+  resultText(r) + (r.step ? ` in step ${r.step}` : r.worker_id ? ` on ${r.worker_id}` : '');
 
 /* ---- schedules ------------------------------------------------------------------------------- */
 
@@ -187,10 +201,13 @@ export const runResultText = (r: RunOutcome): string => resultText(r) + (r.step 
 export const stepsOf = (spec: Partial<ScheduleSpec>): Step[] => spec.steps ?? [];
 export const isWorkflow = (spec: ScheduleSpec): boolean => stepsOf(spec).length > 0;
 /* Returns the jobs of a run. Use this instead of spec.job, which is a placeholder in a workflow. */
-export const jobsOf = (spec: ScheduleSpec): JobSpec[] => (isWorkflow(spec) ? spec.steps.map((step) => step.job) : spec.job ? [spec.job] : []);
+export const jobsOf = (spec: ScheduleSpec): JobSpec[] =>
+  isWorkflow(spec) ? spec.steps.map((step) => step.job) : spec.job ? [spec.job] : [];
 /* Returns the command of a schedule, or the names of its steps. */
 export const workText = (spec: ScheduleSpec): string =>
-  isWorkflow(spec) ? `${countText(spec.steps.length, 'step')}: ${spec.steps.map((step) => step.name).join(', ')}` : jobsOf(spec).map(commandText).join();
+  isWorkflow(spec)
+    ? `${countText(spec.steps.length, 'step')}: ${spec.steps.map((step) => step.name).join(', ')}`
+    : jobsOf(spec).map(commandText).join();
 /* Returns the label of a dependency rule, which may be spelled as in the API or in a file. The default rule has none. */
 export const ruleText = (when: string): string => /all_done|any_failed/.exec(when.toLowerCase())?.[0].replace('_', ' ') ?? '';
 
@@ -238,7 +255,8 @@ export function unwellText(s: Schedule): string {
     return `Failing since ${timeText(s.health.failing_since_ms)}: ${withLocalTimes(s.health.message)}${s.waiting_reason && `; ${s.waiting_reason}`}`;
   if (n > 0)
     return `${n === 1 ? 'The last run failed' : `${String(n)} runs in a row failed`}${s.last_run?.state === 'JOB_STATE_FAILED' ? `: ${runResultText(s.last_run)}` : ''}`;
-  if (s.health?.reason === 'HEALTH_REASON_NO_SUCCESS') return `${capitalized(s.health.message)}${s.waiting_reason && `; ${s.waiting_reason}`}`;
+  if (s.health?.reason === 'HEALTH_REASON_NO_SUCCESS')
+    return `${capitalized(s.health.message)}${s.waiting_reason && `; ${s.waiting_reason}`}`;
   if (late) return `The run of ${timeText(late.tick_ms)} ${lateText(late)}`;
   if (s.missed > 0) return `${String(s.missed)} ${s.missed === 1 ? 'tick' : 'ticks'} missed since the last successful run`;
   return '';

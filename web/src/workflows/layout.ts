@@ -104,13 +104,19 @@ export function layOut(vertices: Vertex[], boxWidth: number, isVertical: boolean
     const labelSpace = layer.some((item) => item.rule && !item.isLane) ? (isVertical ? 26 : 76) : 0;
     const start = channels.length > 0 ? end + (channels.length + (isVertical ? 2 : 3)) * CHANNEL + labelSpace : end;
     for (const item of layer) {
-      if (!item.isLane) boxes.push({ id: item.id, ...point(start, item.at - breadth / 2), entry: item.sources.length > 0 ? point(start, item.at) : undefined });
+      if (!item.isLane)
+        boxes.push({
+          id: item.id,
+          ...point(start, item.at - breadth / 2),
+          entry: item.sources.length > 0 ? point(start, item.at) : undefined,
+        });
       for (const source of item.sources) {
         const turn = end + (channels.findIndex((c) => c.includes(source)) + (isVertical ? 1.2 : 1.8)) * CHANNEL;
         const r = Math.sign(source.at - item.at) * Math.min(RADIUS, Math.abs(source.at - item.at) / 2);
         // The path starts at the target, so that the dashes of edges with the same target coincide.
-        const path = `M${xy(item.isLane ? start + length : start, item.at)}L${xy(turn + RADIUS, item.at)}Q${xy(turn, item.at)} ${xy(turn, item.at + r)}`
-          + `L${xy(turn, source.at - r)}Q${xy(turn, source.at)} ${xy(turn - RADIUS, source.at)}L${xy(end, source.at)}`;
+        const path =
+          `M${xy(item.isLane ? start + length : start, item.at)}L${xy(turn + RADIUS, item.at)}Q${xy(turn, item.at)} ${xy(turn, item.at + r)}` +
+          `L${xy(turn, source.at - r)}Q${xy(turn, source.at)} ${xy(turn - RADIUS, source.at)}L${xy(end, source.at)}`;
         segments.push({ from: source.id, to: item.to, rule: item.rule, path });
       }
     }

@@ -10,7 +10,20 @@ import { type Node, StepGraph } from './step_graph';
 import type { Run, RunStep, Schedule } from '../api/types';
 import { Act, ask, Facts, Heading, Shown, State, tell, Time } from '../ui/ui';
 import { Variables } from '../ui/variables';
-import { capitalized, commandText, countText, elapsedText, errorText, hasEnded, jobState, oneLine, plain, ruleText, type Tone, withLocalTimes } from '../ui/words';
+import {
+  capitalized,
+  commandText,
+  countText,
+  elapsedText,
+  errorText,
+  hasEnded,
+  jobState,
+  oneLine,
+  plain,
+  ruleText,
+  type Tone,
+  withLocalTimes,
+} from '../ui/words';
 
 const REFRESH_MS = 1000;
 const IDLE_REFRESH_MS = 10000;
@@ -38,7 +51,11 @@ function nodesOf(run: Run): Node[] {
       after: step.after,
       rule: ruleText(step.when),
       style: step.reused ? 'reused' : step.skipped === 'STEP_SKIP_NONE' ? state[1] : 'skipped',
-      detail: <><State state={state} /> {step.started_at_ms > 0 && elapsedText(step.duration_ms)}</>,
+      detail: (
+        <>
+          <State state={state} /> {step.started_at_ms > 0 && elapsedText(step.duration_ms)}
+        </>
+      ),
     };
   });
 }
@@ -52,9 +69,19 @@ function RunState({ run }: { run: Run }) {
         {failed && (run.state === 'JOB_STATE_FAILED' ? ` in step ${failed.name}` : `, but step ${failed.name} failed`)}
         {more.length > 0 && `, and ${countText(more.length, 'other step')} failed`}
       </span>
-      <span class="quiet">{run.steps.filter((s) => s.state === 'JOB_STATE_COMPLETED').length} of {countText(run.steps.length, 'step')} completed</span>
-      {run.started_at_ms > 0 && <span class="quiet">{hasEnded(run.state) ? 'took' : 'for'} {elapsedText(run.duration_ms)}</span>}
-      {run.ended_at_ms > 0 && <span class="quiet">finished <Time ms={run.ended_at_ms} /></span>}
+      <span class="quiet">
+        {run.steps.filter((s) => s.state === 'JOB_STATE_COMPLETED').length} of {countText(run.steps.length, 'step')} completed
+      </span>
+      {run.started_at_ms > 0 && (
+        <span class="quiet">
+          {hasEnded(run.state) ? 'took' : 'for'} {elapsedText(run.duration_ms)}
+        </span>
+      )}
+      {run.ended_at_ms > 0 && (
+        <span class="quiet">
+          finished <Time ms={run.ended_at_ms} />
+        </span>
+      )}
     </p>
   );
 }
@@ -62,24 +89,54 @@ function RunState({ run }: { run: Run }) {
 /* Shows the newest run of a workflow, or its definition if it has no run. */
 export function NewestRun({ s, showStep }: { s: Schedule; showStep: (name: string) => void }) {
   const [isOpen, setOpen] = useState(false);
-  const loaded = useLoad(s.spec.name, async () => {
-    const run = await call('GetRun', { schedule: s.spec.name }).then((r) => r.run, (e: unknown) => {
-      if (e instanceof ApiError && e.status === 404) return null;
-      throw e;
-    });
-    setOpen(run !== null && !hasEnded(run.state));
-    return run;
-  }, isOpen ? REFRESH_MS : IDLE_REFRESH_MS);
+  const loaded = useLoad(
+    s.spec.name,
+    async () => {
+      const run = await call('GetRun', { schedule: s.spec.name }).then(
+        (r) => r.run,
+        (e: unknown) => {
+          if (e instanceof ApiError && e.status === 404) return null;
+          throw e;
+        },
+      );
+      setOpen(run !== null && !hasEnded(run.state));
+      return run;
+    },
+    isOpen ? REFRESH_MS : IDLE_REFRESH_MS,
+  );
   useEffect(loaded.reload, [s.last_tick?.ordinal]);
-  const defined = s.spec.steps.map(({ name, after, when, job }) => ({ id: name, name, after, rule: ruleText(when), detail: plain(oneLine(commandText(job)).slice(0, 80)) }));
+  const defined = s.spec.steps.map(({ name, after, when, job }) => ({
+    id: name,
+    name,
+    after,
+    rule: ruleText(when),
+    detail: plain(oneLine(commandText(job)).slice(0, 80)),
+  }));
   return (
     <section class="newest" aria-labelledby="newest-title">
       <Shown of={loaded}>
         {(run) => (
           <>
-            <h2 id="newest-title">{run ? <>Newest run: <a href={link('runs', run.id)}>{run.id}</a></> : 'Steps'}</h2>
+            <h2 id="newest-title">
+              {run ? (
+                <>
+                  Newest run: <a href={link('runs', run.id)}>{run.id}</a>
+                </>
+              ) : (
+                'Steps'
+              )}
+            </h2>
             {run && <RunState run={run} />}
-            <StepGraph nodes={run ? nodesOf(run) : defined} select={run ? (name) => { location.hash = stepLink(run.id, name); } : showStep} />
+            <StepGraph
+              nodes={run ? nodesOf(run) : defined}
+              select={
+                run
+                  ? (name) => {
+                      location.hash = stepLink(run.id, name);
+                    }
+                  : showStep
+              }
+            />
           </>
         )}
       </Shown>
@@ -89,7 +146,11 @@ export function NewestRun({ s, showStep }: { s: Schedule; showStep: (name: strin
 
 function StepPanel({ step }: { step: RunStep }) {
   const [chosen, choose] = useState(0);
-  const loaded = useLoad(step.job_id, async () => (await call('GetJob', { job_id: step.job_id })).job, hasEnded(step.state) ? 0 : REFRESH_MS);
+  const loaded = useLoad(
+    step.job_id,
+    async () => (await call('GetJob', { job_id: step.job_id })).job,
+    hasEnded(step.state) ? 0 : REFRESH_MS,
+  );
   const rule = ruleText(step.when);
   return (
     <>
@@ -97,15 +158,29 @@ function StepPanel({ step }: { step: RunStep }) {
         <h2>Step {step.name}</h2>
         <a href={link('jobs', step.job_id)}>Job {step.job_id}</a>
       </div>
-      {step.after.length > 0 && <p class="quiet after">After {step.after.join(', ')}{rule && ` (${rule}${step.run_if_cancelled ? ', even if cancelled' : ''})`}</p>}
+      {step.after.length > 0 && (
+        <p class="quiet after">
+          After {step.after.join(', ')}
+          {rule && ` (${rule}${step.run_if_cancelled ? ', even if cancelled' : ''})`}
+        </p>
+      )}
       <Shown of={loaded}>
         {(job) => (
           <>
             <StateLine job={job} />
-            {step.reused && <p class="why">This step did not run again. Its result is reused from run <a href={stepLink(job.run_id, step.name)}>{job.run_id}</a>.</p>}
-            {step.message && job.state !== 'JOB_STATE_FAILED' && <p class="why lines">{plain(capitalized(withLocalTimes(step.message)), false)}</p>}
+            {step.reused && (
+              <p class="why">
+                This step did not run again. Its result is reused from run{' '}
+                <a href={stepLink(job.run_id, step.name)}>{job.run_id}</a>.
+              </p>
+            )}
+            {step.message && job.state !== 'JOB_STATE_FAILED' && (
+              <p class="why lines">{plain(capitalized(withLocalTimes(step.message)), false)}</p>
+            )}
             {errorText(job) && <p class="why bad lines">{plain(errorText(job), false)}</p>}
-            <code class="block" tabIndex={0}>{plain(commandText(job.spec), false)}</code>
+            <code class="block" tabIndex={0}>
+              {plain(commandText(job.spec), false)}
+            </code>
             {!job.skipped && <JobOutput job={job} attempt={chosen || job.attempt} choose={choose} reload={loaded.reload} />}
           </>
         )}
@@ -118,28 +193,56 @@ function Buttons({ run, step, reload }: { run: Run; step: string; reload: () => 
   const [rerunFrom, setRerunFrom] = useState('');
   const cancel = async (): Promise<void> => {
     const spared = run.steps.filter((s) => s.run_if_cancelled && !hasEnded(s.state)).map((s) => s.name);
-    const text = spared.length > 0
-      ? `All steps are cancelled, except those that also run after a cancellation: ${spared.join(', ')}.`
-      : 'Running steps are terminated. No other step starts, not even one that would run after a failure.';
+    const text =
+      spared.length > 0
+        ? `All steps are cancelled, except those that also run after a cancellation: ${spared.join(', ')}.`
+        : 'Running steps are terminated. No other step starts, not even one that would run after a failure.';
     if (!(await ask({ title: `Cancel run ${run.id}?`, text, label: 'Cancel run', isDanger: true }))) return;
     const { state } = (await call('CancelRun', { id: run.id })).run;
-    tell(`Run ${run.id} ${state === 'JOB_STATE_CANCELLED' ? 'was cancelled' : hasEnded(state) ? 'has finished' : 'is being cancelled'}.`);
+    tell(
+      `Run ${run.id} ${state === 'JOB_STATE_CANCELLED' ? 'was cancelled' : hasEnded(state) ? 'has finished' : 'is being cancelled'}.`,
+    );
     reload();
   };
   return (
     <div class="acts">
       {!hasEnded(run.state) && may('CancelRun') && <Act label="Cancel run" kind="danger" act={cancel} />}
-      {hasEnded(run.state) && !run.rerun_as && may('RerunWorkflow') && <button type="button" class="main" onClick={() => { setRerunFrom(step); }}>Rerun</button>}
-      {rerunFrom && <RerunDialog run={run} step={rerunFrom} onClose={() => { setRerunFrom(''); }} />}
+      {hasEnded(run.state) && !run.rerun_as && may('RerunWorkflow') && (
+        <button
+          type="button"
+          class="main"
+          onClick={() => {
+            setRerunFrom(step);
+          }}
+        >
+          Rerun
+        </button>
+      )}
+      {rerunFrom && (
+        <RerunDialog
+          run={run}
+          step={rerunFrom}
+          onClose={() => {
+            setRerunFrom('');
+          }}
+        />
+      )}
     </div>
   );
 }
 
 /* Returns the step in the URL. Until the user selects one, returns the step that is most likely to be of interest. */
 function selectedStep({ steps }: Run): RunStep | undefined {
-  const first = (state: RunStep['state']): RunStep | undefined => steps.find((s) => s.state === state && s.skipped === 'STEP_SKIP_NONE');
-  return steps.find((s) => s.name === param('step')) ?? first('JOB_STATE_FAILED') ?? first('JOB_STATE_RUNNING') ?? first('JOB_STATE_PENDING')
-    ?? first('JOB_STATE_CANCELLED') ?? steps.filter((s) => s.state === 'JOB_STATE_COMPLETED').at(-1);
+  const first = (state: RunStep['state']): RunStep | undefined =>
+    steps.find((s) => s.state === state && s.skipped === 'STEP_SKIP_NONE');
+  return (
+    steps.find((s) => s.name === param('step')) ??
+    first('JOB_STATE_FAILED') ??
+    first('JOB_STATE_RUNNING') ??
+    first('JOB_STATE_PENDING') ??
+    first('JOB_STATE_CANCELLED') ??
+    steps.filter((s) => s.state === 'JOB_STATE_COMPLETED').at(-1)
+  );
 }
 
 async function loadRun(id: string): Promise<Run> {
@@ -147,7 +250,8 @@ async function loadRun(id: string): Promise<Run> {
     return (await call('GetRun', { id })).run;
   } catch (e) {
     // A workflow's recent runs can date from the time when it had a single job.
-    if (e instanceof ApiError && e.status === 409 && !(await call('GetJob', { job_id: id })).job.step) location.replace(link('jobs', id));
+    if (e instanceof ApiError && e.status === 409 && !(await call('GetJob', { job_id: id })).job.step)
+      location.replace(link('jobs', id));
     throw e;
   }
 }
@@ -156,11 +260,15 @@ async function loadRun(id: string): Promise<Run> {
 export function RunPage({ id }: { id: string }) {
   const [isOver, setOver] = useState(false);
   const panel = useRef<HTMLElement>(null);
-  const loaded = useLoad(id, async () => {
-    const found = await loadRun(id);
-    setOver(hasEnded(found.state));
-    return found;
-  }, isOver ? IDLE_REFRESH_MS : REFRESH_MS);
+  const loaded = useLoad(
+    id,
+    async () => {
+      const found = await loadRun(id);
+      setOver(hasEnded(found.state));
+      return found;
+    },
+    isOver ? IDLE_REFRESH_MS : REFRESH_MS,
+  );
   const step = loaded.data && selectedStep(loaded.data);
   const select = (name: string): void => {
     changeQuery({ step: name });
@@ -176,13 +284,23 @@ export function RunPage({ id }: { id: string }) {
         <span aria-hidden="true"> / </span>
         {plain(loaded.data?.id ?? id)}
       </nav>
-      <Heading title={schedule ? `Run of ${schedule}` : `Run ${id}`}>{loaded.data && step && <Buttons run={loaded.data} step={step.name} reload={loaded.reload} />}</Heading>
+      <Heading title={schedule ? `Run of ${schedule}` : `Run ${id}`}>
+        {loaded.data && step && <Buttons run={loaded.data} step={step.name} reload={loaded.reload} />}
+      </Heading>
       <Shown of={loaded}>
         {(run) => (
           <>
             <RunState run={run} />
-            {run.rerun_of && <p class="why">This is a rerun of <a href={link('runs', run.rerun_of)}>{run.rerun_of}</a>.</p>}
-            {run.rerun_as && <p class="why">This run was rerun as <a href={link('runs', run.rerun_as)}>{run.rerun_as}</a>.</p>}
+            {run.rerun_of && (
+              <p class="why">
+                This is a rerun of <a href={link('runs', run.rerun_of)}>{run.rerun_of}</a>.
+              </p>
+            )}
+            {run.rerun_as && (
+              <p class="why">
+                This run was rerun as <a href={link('runs', run.rerun_as)}>{run.rerun_as}</a>.
+              </p>
+            )}
             <Facts
               isWide
               rows={[
@@ -193,7 +311,9 @@ export function RunPage({ id }: { id: string }) {
               ]}
             />
             <StepGraph nodes={nodesOf(run)} selected={step?.name} select={select}>
-              <section class="panel" ref={panel} aria-label="Selected step">{step && <StepPanel key={step.job_id} step={step} />}</section>
+              <section class="panel" ref={panel} aria-label="Selected step">
+                {step && <StepPanel key={step.job_id} step={step} />}
+              </section>
             </StepGraph>
           </>
         )}

@@ -17,11 +17,21 @@ function Cell({ run, name }: { run: Run; name: string }) {
   const step = run.steps.find((s) => s.name === name);
   if (!step) return <td />;
   const [word, tone] = stepState(step, run);
-  const facts = [word, step.state === 'JOB_STATE_FAILED' && resultText(step), step.started_at_ms > 0 && elapsedText(step.duration_ms)];
+  const facts = [
+    word,
+    step.state === 'JOB_STATE_FAILED' && resultText(step),
+    step.started_at_ms > 0 && elapsedText(step.duration_ms),
+  ];
   const label = `${name} in run ${run.id}: ${facts.filter(Boolean).join(', ')}`;
   return (
     <td>
-      <a class={`cell ${tone} ${step.reused ? 'reused' : ''}`} href={stepLink(run.id, name)} tabIndex={-1} title={label} aria-label={label}>
+      <a
+        class={`cell ${tone} ${step.reused ? 'reused' : ''}`}
+        href={stepLink(run.id, name)}
+        tabIndex={-1}
+        title={label}
+        aria-label={label}
+      >
         <Shape tone={tone} />
       </a>
     </td>
@@ -46,26 +56,38 @@ function Grid({ s, runs }: { s: Schedule; runs: Run[] }) {
   const view = useRef<HTMLDivElement>(null);
   const names = new Set([...s.spec.steps, ...runs.flatMap((run) => run.steps)].map((step) => step.name));
   const longestMs = Math.max(1, ...runs.map((run) => run.duration_ms));
-  useLayoutEffect(() => { view.current?.scrollTo(view.current.scrollWidth, 0); }, []);
+  useLayoutEffect(() => {
+    view.current?.scrollTo(view.current.scrollWidth, 0);
+  }, []);
   return (
     <section class="history" aria-labelledby="history-title">
       <div class="bar">
         <h2 id="history-title">Recent runs</h2>
-        <span class="quiet">oldest <Time ms={runs[0]?.created_at_ms ?? 0} />, longest {elapsedText(longestMs)}</span>
+        <span class="quiet">
+          oldest <Time ms={runs[0]?.created_at_ms ?? 0} />, longest {elapsedText(longestMs)}
+        </span>
       </div>
       <div class="grid" ref={view}>
         <table aria-labelledby="history-title">
           <thead>
             <tr>
-              <th scope="col" class="quiet">Duration</th>
-              {runs.map((run) => <Column key={run.id} run={run} longestMs={longestMs} />)}
+              <th scope="col" class="quiet">
+                Duration
+              </th>
+              {runs.map((run) => (
+                <Column key={run.id} run={run} longestMs={longestMs} />
+              ))}
             </tr>
           </thead>
           <tbody>
             {[...names].map((name) => (
               <tr key={name}>
-                <th scope="row" title={name}>{name}</th>
-                {runs.map((run) => <Cell key={run.id} run={run} name={name} />)}
+                <th scope="row" title={name}>
+                  {name}
+                </th>
+                {runs.map((run) => (
+                  <Cell key={run.id} run={run} name={name} />
+                ))}
               </tr>
             ))}
           </tbody>
@@ -73,7 +95,9 @@ function Grid({ s, runs }: { s: Schedule; runs: Run[] }) {
       </div>
       <p class="legend">
         <span>The newest run is on the right.</span>
-        {(['JOB_STATE_COMPLETED', 'JOB_STATE_FAILED', 'JOB_STATE_RUNNING', 'JOB_STATE_CANCELLED'] as const).map((state) => <State key={state} state={jobState(state)} />)}
+        {(['JOB_STATE_COMPLETED', 'JOB_STATE_FAILED', 'JOB_STATE_RUNNING', 'JOB_STATE_CANCELLED'] as const).map((state) => (
+          <State key={state} state={jobState(state)} />
+        ))}
         <State state={['Skipped or waiting', 'quiet']} />
       </p>
     </section>

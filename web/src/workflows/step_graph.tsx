@@ -13,7 +13,12 @@ export interface Node extends Vertex {
 const PHONE_WIDTH = 600;
 const FRAME_WIDTH = 18; // the borders and the scroll bar
 
-const directions: Record<string, [number, number] | undefined> = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
+const directions: Record<string, [number, number] | undefined> = {
+  ArrowLeft: [-1, 0],
+  ArrowRight: [1, 0],
+  ArrowUp: [0, -1],
+  ArrowDown: [0, 1],
+};
 
 /* @children appear next to the graph if there is enough space, and otherwise below it. */
 export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id: string) => void; children?: ComponentChildren }) {
@@ -28,7 +33,12 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
   // Vertical scrolling is the more convenient kind, so a graph that is too wide takes the narrower orientation.
   // If that does not fit a phone either, the steps are listed with the names of their upstream steps instead of edges.
   const { width, height, boxes, segments, boxWidth, isVertical, isList } = useMemo(() => {
-    const oriented = (vertical: boolean) => ({ ...layOut(nodes, nameWidth, vertical), boxWidth: nameWidth, isVertical: vertical, isList: false });
+    const oriented = (vertical: boolean) => ({
+      ...layOut(nodes, nameWidth, vertical),
+      boxWidth: nameWidth,
+      isVertical: vertical,
+      isList: false,
+    });
     const wide = oriented(false);
     const tall = wide.width > available && oriented(true);
     const best = tall && tall.width < wide.width ? tall : wide;
@@ -37,10 +47,14 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
   }, [JSON.stringify(nodes.map((n) => [n.id, n.after, n.rule])), nameWidth, available]);
 
   useLayoutEffect(() => {
-    const measure = (): void => { setAvailable(frame.current?.clientWidth ?? 0); };
+    const measure = (): void => {
+      setAvailable(frame.current?.clientWidth ?? 0);
+    };
     measure();
     addEventListener('resize', measure);
-    return () => { removeEventListener('resize', measure); };
+    return () => {
+      removeEventListener('resize', measure);
+    };
   }, []);
 
   // Scrolls the graph, but not the page, to the selected step or else to the first that has failed or is running.
@@ -62,14 +76,16 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
       return along <= 0 ? Infinity : isAcrossLayers ? along * 1e6 + across : across * 1e6 + along;
     });
     const nearest = Math.min(...distances);
-    const index = event.key === 'Home' ? 0 : event.key === 'End' ? boxes.length - 1 : nearest < Infinity ? distances.indexOf(nearest) : -1;
+    const index =
+      event.key === 'Home' ? 0 : event.key === 'End' ? boxes.length - 1 : nearest < Infinity ? distances.indexOf(nearest) : -1;
     if (index < 0 || event.altKey || event.metaKey) return;
     event.preventDefault();
     view.current?.querySelectorAll('button')[index]?.focus();
   };
   // The graph is one tab stop.
   const stop = [focused, shown?.id, boxes[0]?.id].find((id) => id !== undefined && byId.has(id));
-  const isMarked = (s: (typeof segments)[number]): boolean => selected !== undefined && (s.from === selected || s.to.includes(selected));
+  const isMarked = (s: (typeof segments)[number]): boolean =>
+    selected !== undefined && (s.from === selected || s.to.includes(selected));
 
   return (
     <div class="steps" ref={frame}>
@@ -77,19 +93,49 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
         <div style={{ width: `${String(width)}px`, height: `${String(height)}px` }}>
           <svg class="edges" width={width} height={height} aria-hidden="true">
             {/* Where edges share a line, marked ones are drawn over the others, and solid ones over dashed ones. */}
-            {[false, true].map((marked) => [...new Set(segments.map((s) => s.rule))].sort().reverse().map((rule) => {
-              const d = segments.filter((s) => s.rule === rule && isMarked(s) === marked).map((s) => s.path).join('');
-              return d && <path key={`${rule} ${String(marked)}`} class={`${rule.replace(' ', '_')} ${marked ? 'marked' : ''}`} d={d} />;
-            }))}
-            <path class="heads" d={boxes.map(({ entry }) => (entry ? `M${String(entry.x)} ${String(entry.y)}${isVertical ? 'l-4-7h8z' : 'l-7-4v8z'}` : '')).join('')} />
+            {[false, true].map((marked) =>
+              [...new Set(segments.map((s) => s.rule))]
+                .sort()
+                .reverse()
+                .map((rule) => {
+                  const d = segments
+                    .filter((s) => s.rule === rule && isMarked(s) === marked)
+                    .map((s) => s.path)
+                    .join('');
+                  return (
+                    d && (
+                      <path key={`${rule} ${String(marked)}`} class={`${rule.replace(' ', '_')} ${marked ? 'marked' : ''}`} d={d} />
+                    )
+                  );
+                }),
+            )}
+            <path
+              class="heads"
+              d={boxes
+                .map(({ entry }) => (entry ? `M${String(entry.x)} ${String(entry.y)}${isVertical ? 'l-4-7h8z' : 'l-7-4v8z'}` : ''))
+                .join('')}
+            />
           </svg>
           {boxes.map((box, i) => {
             const node = byId.get(box.id);
             if (!node) return null;
             const after = node.after.map((id) => byId.get(id)?.name ?? id).join(', ');
             return (
-              <div key={node.id} class="step" style={{ left: `${String(box.x)}px`, top: `${String(box.y)}px`, width: `${String(boxWidth)}px`, height: `${String(BOX_HEIGHT)}px` }}>
-                {box.entry && node.rule && <span class="rule" aria-hidden="true">{node.rule}</span>}
+              <div
+                key={node.id}
+                class="step"
+                style={{
+                  left: `${String(box.x)}px`,
+                  top: `${String(box.y)}px`,
+                  width: `${String(boxWidth)}px`,
+                  height: `${String(BOX_HEIGHT)}px`,
+                }}
+              >
+                {box.entry && node.rule && (
+                  <span class="rule" aria-hidden="true">
+                    {node.rule}
+                  </span>
+                )}
                 <button
                   type="button"
                   class={node.style}
@@ -97,13 +143,27 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
                   tabIndex={node.id === stop ? 0 : -1}
                   aria-pressed={selected === undefined ? undefined : node.id === selected}
                   aria-describedby={`${prefix}-${String(i)}`}
-                  onClick={() => { props.select(node.id); }}
-                  onFocus={() => { setFocused(node.id); }}
-                  onKeyDown={(event) => { move(event, box); }}
+                  onClick={() => {
+                    props.select(node.id);
+                  }}
+                  onFocus={() => {
+                    setFocused(node.id);
+                  }}
+                  onKeyDown={(event) => {
+                    move(event, box);
+                  }}
                 >
-                  <strong>{plain(node.name)}</strong> <span>{node.detail}{isList && after && <span aria-hidden="true">{plain(` · after ${after}${node.rule && ` (${node.rule})`}`)}</span>}</span>
+                  <strong>{plain(node.name)}</strong>{' '}
+                  <span>
+                    {node.detail}
+                    {isList && after && (
+                      <span aria-hidden="true">{plain(` · after ${after}${node.rule && ` (${node.rule})`}`)}</span>
+                    )}
+                  </span>
                 </button>
-                <span id={`${prefix}-${String(i)}`} hidden>{after ? plain(`After ${after}${node.rule && ` (${node.rule})`}`) : 'No upstream steps'}</span>
+                <span id={`${prefix}-${String(i)}`} hidden>
+                  {after ? plain(`After ${after}${node.rule && ` (${node.rule})`}`) : 'No upstream steps'}
+                </span>
               </div>
             );
           })}
