@@ -33,8 +33,6 @@ static const struct arg_command completion_command = {
         "  source <(chronos completion bash)\n"
         "  source <(chronos completion zsh)\n"
         "  chronos completion fish | source",
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_completion,
 };
 
@@ -44,8 +42,6 @@ static const struct arg_command manual_command = {
     .positional = "DIR",
     .details = "The pages contain the --help texts. The package and \"make install\" install them.",
     .examples = "  chronos manual /usr/local/share/man/man1",
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_manual,
 };
 
@@ -141,17 +137,15 @@ static int dispatch(int argc, char **argv) {
 }
 
 /* Both are reached only with words that describe() does not take. */
-static int run_completion(void *values, char **rest, size_t rest_count) {
+static int run_completion(void *values, char **rest, _unused_ size_t rest_count) {
     (void) values;
-    ASSERT(rest_count == 1);
     fprintf(stderr, "chronos completion: unsupported shell \"%.32s\"; use bash, zsh or fish\n",
             rest[0]);
     return EXIT_CODE_USAGE;
 }
 
-static int run_manual(void *values, char **rest, size_t rest_count) {
+static int run_manual(void *values, char **rest, _unused_ size_t rest_count) {
     (void) values;
-    ASSERT(rest_count == 1);
     fprintf(stderr, "chronos manual: invalid directory name; use \"chronos manual ./%.128s\"\n",
             rest[0]);
     return EXIT_CODE_USAGE;

@@ -301,7 +301,7 @@ static int run(struct main_loop *m, struct worker_options *o, struct errtext *e)
     return EXIT_CODE_OK;
 }
 
-static int run_worker(void *values, char **rest, size_t rest_count) {
+static int run_worker(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     struct worker_values *v = values;
     _cleanup_(config_done) struct config file;
     struct main_options o;
@@ -321,8 +321,6 @@ static int run_worker(void *values, char **rest, size_t rest_count) {
     if (r == 0)
         r = add_file_labels(&o, &file, &e);
     notify_open(&m.notify);
-    (void) rest;
-    ASSERT(rest_count == 0);
     if (r == 0) {
         log_sink_init(&sink, STDERR_FILENO, (enum log_format) v->log_format,
                       (enum log_level) v->log_level, &log);

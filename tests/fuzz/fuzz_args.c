@@ -106,7 +106,7 @@ static void parse(const struct arg_command *c, int argc, char **argv) {
     if (rc == 1)
         help(c);
     if (rc == 0) {
-        ASSERT(rest_count >= c->rest_min && rest_count <= c->rest_max);
+        ASSERT(rest_count <= (c->rest_max ? c->rest_max : (size_t) argc));
         check_values(c, values);
     }
     free(rest);

@@ -8,7 +8,7 @@ FAILURES = "src/core/controllers/workers/upstream_failures.c"
 TICKS = "ticks without a success"
 
 MUTANTS = [
-    ("whole-step-ignores-indirect-upstream", SCHEDULES + "workflow.c",
+    ("whole-step-ignores-indirect-upstream", "src/core/fsm/workflows/workflow.c",
      "ret[count++] = (uint8_t) (seqs[k] - first);", "ret[count] = (uint8_t) (seqs[k] - first);",
      caught(MODEL + "|starts before its upstream step")),
     ("whole-indirect-failure-skips-step", AFTER, "if (!is_direct(x, leader))", "if (!is_direct(x, leader) && false)",

@@ -2,14 +2,11 @@
 #include "cli/access/cmd_audit.h"
 #include "cli/commands.h"
 #include "cli/call/common.h"
-#include "cli/must.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 #include <time.h>
 
 #define PAGE_SIZE 1000
@@ -130,13 +127,11 @@ static int show_changes(struct client *c, const struct audit_values *v) {
     return r;
 }
 
-static int run(void *values, char **rest, size_t rest_count) {
+static int run(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct audit_values *v = values;
     _cleanup_(client_freep) struct client *c = NULL;
     int r;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     if (v->refused && (v->since || v->by || v->object || v->after > 0 || v->follow))
         return cli_usage("--refused cannot be combined with filters or --follow");
     r = cli_connect(&v->common, &c);

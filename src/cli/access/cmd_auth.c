@@ -7,14 +7,12 @@
 
 #include "chronos/v1/access_service.pb-c.h"
 
-static int run_enable(void *values, char **rest, size_t rest_count) {
+static int run_enable(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const Chronos__V1__CloseClusterRequest req = CHRONOS__V1__CLOSE_CLUSTER_REQUEST__INIT;
     const struct cli_common *common = values;
     _cleanup_(cli_reply_freep) Chronos__V1__CloseClusterResponse *res = NULL;
     int r;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     r = cli_request(common, "auth enable", &req.base, &res);
     if (r != 0)
         return r;
@@ -34,14 +32,12 @@ static int run_enable(void *values, char **rest, size_t rest_count) {
     return r;
 }
 
-static int run_disable(void *values, char **rest, size_t rest_count) {
+static int run_disable(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const Chronos__V1__OpenClusterRequest req = CHRONOS__V1__OPEN_CLUSTER_REQUEST__INIT;
     const struct cli_common *common = values;
     _cleanup_(cli_reply_freep) Chronos__V1__OpenClusterResponse *res = NULL;
     int r;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     r = cli_request(common, "auth disable", &req.base, &res);
     if (r == 0 && common->output == CLI_TABLE)
         puts(res->changed
@@ -80,11 +76,9 @@ static void print_status(const void *m) {
         printf("You are authenticated as %s.\n", res->token->name);
 }
 
-static int run_status(void *values, char **rest, size_t rest_count) {
+static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const Chronos__V1__GetCallerRequest req = CHRONOS__V1__GET_CALLER_REQUEST__INIT;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     return cli_query(values, "auth status", &req.base, print_status);
 }
 

@@ -3,7 +3,6 @@
 #include "cli/commands.h"
 #include "cli/call/common.h"
 
-#include "platform/crypto/cert.h"
 #include "platform/crypto/pki_dir.h"
 #include "platform/crypto/token.h"
 #include "platform/os/clock.h"
@@ -62,12 +61,11 @@ static int ensure_token(const char *path) {
     return 0;
 }
 
-static int run(void *values, char **rest, size_t rest_count) {
+static int run(void *values, char **rest, _unused_ size_t rest_count) {
     char path[PATH_MAX];
     int r;
 
     (void) values;
-    ASSERT(rest_count == 1);
     r = ensure_ca(rest[0]);
     for (size_t i = 0; r == 0 && i < ARRAY_LEN(token_files); i++)
         r = ensure_token(path_of(rest[0], token_files[i], path));
@@ -87,7 +85,5 @@ const struct arg_command cmd_credentials = {
     .examples =
         "  chronos credentials ./credentials\n"
         "  kubectl create secret generic chronos-credentials --from-file=./credentials",
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run,
 };

@@ -201,19 +201,16 @@ const struct arg_command cmd_login = {
         "  chronos login 10.0.0.1:7400\n"
         "  chronos login --token-file /var/lib/chronos/admin-token",
     ARG_OPTIONS(login_options, struct login_values),
-    .rest_max = 1,
     .run = run_login,
 };
 
 /* ---- logout ---------------------------------------------------------------------------------- */
 
-static int run_logout(void *values, char **rest, size_t rest_count) {
+static int run_logout(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     char path[PATH_MAX], ca[PATH_MAX];
     int r = login_path(path);
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     if (r == 0 && unlink(path) < 0)
         r = -errno;
     if (r < 0 && r != -ENOENT)

@@ -182,7 +182,6 @@ static const struct arg_command cmd_secret_set = {
         "  chronos secret set deploy-key --queue deploy < id_ed25519\n"
         "  chronos secret set db-password --keep-value --queue billing --queue reports",
     ARG_OPTIONS(set_options, struct set_values),
-    .rest_min = 1,
     .rest_max = 2, /* so that a value in the arguments is rejected without being repeated */
     .run = run_set,
 };
@@ -234,11 +233,9 @@ static void print_secrets(const void *m) {
             (void) cli_error("the node cannot decrypt the secret %s", res->secrets[i]->name);
 }
 
-static int run_list(void *values, char **rest, size_t rest_count) {
+static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const Chronos__V1__ListSecretsRequest req = CHRONOS__V1__LIST_SECRETS_REQUEST__INIT;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     return cli_query(values, "secret list", &req.base, print_secrets);
 }
 
@@ -252,7 +249,7 @@ static const struct arg_command cmd_secret_list = {
 
 /* ---- delete ---------------------------------------------------------------------------------- */
 
-static int run_delete(void *values, char **rest, size_t rest_count) {
+static int run_delete(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     const Chronos__V1__DeleteSecretResponse done = CHRONOS__V1__DELETE_SECRET_RESPONSE__INIT;
     Chronos__V1__DeleteSecretRequest req = CHRONOS__V1__DELETE_SECRET_REQUEST__INIT;
@@ -261,7 +258,6 @@ static int run_delete(void *values, char **rest, size_t rest_count) {
     struct client_error e;
     int r = cli_connect(common, &c);
 
-    ASSERT(rest_count == 1);
     if (r != 0)
         return r;
     req.name = rest[0];
@@ -281,8 +277,6 @@ static const struct arg_command cmd_secret_delete = {
     .details = "Running attempts keep the value. Pending jobs that use it fail when they start.",
     .examples = "  chronos secret delete db-password",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_delete,
 };
 
@@ -318,15 +312,13 @@ static int await_rotation(struct client *c) {
         "keep the old key in secrets.key_file, and see \"chronos cluster status\"");
 }
 
-static int run_rotate(void *values, char **rest, size_t rest_count) {
+static int run_rotate(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct rotate_values *v = values;
     Chronos__V1__RotateSecretKeyRequest req = CHRONOS__V1__ROTATE_SECRET_KEY_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__RotateSecretKeyResponse *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
     int r = cli_connect(&v->common, &c);
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     req.without_key_file = v->without_key_file;
     if (r == 0)
         r = cli_call(c, "secret rotate-key", &req.base, &res);

@@ -101,14 +101,13 @@ static int create_login(const struct create_values *v, const Chronos__V1__Create
     return r;
 }
 
-static int run_create(void *values, char **rest, size_t rest_count) {
+static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     const struct create_values *v = values;
     Chronos__V1__CreateTokenRequest req = CHRONOS__V1__CREATE_TOKEN_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CreateTokenResponse *res = NULL;
     _cleanup_(arena_done) struct arena arena;
     int r;
 
-    ASSERT(rest_count == 1);
     arena_init(&arena, SIZE_MAX);
     req.name = rest[0];
     r = field_options_set(&token_table, &v->fields, &req.base, &arena);
@@ -157,8 +156,6 @@ static const struct arg_command cmd_token_create = {
         "  chronos token create host7 --role worker > worker-token",
     ARG_OPTIONS(create_options, struct create_values),
     TABLE_OPTIONS("Settings", token_table),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_create,
 };
 
@@ -243,11 +240,9 @@ static void print_tokens(const void *m) {
             stderr);
 }
 
-static int run_list(void *values, char **rest, size_t rest_count) {
+static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const Chronos__V1__ListTokensRequest req = CHRONOS__V1__LIST_TOKENS_REQUEST__INIT;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     return cli_query(values, "token list", &req.base, print_tokens);
 }
 
@@ -261,13 +256,12 @@ static const struct arg_command cmd_token_list = {
 
 /* ---- revoke ---------------------------------------------------------------------------------- */
 
-static int run_revoke(void *values, char **rest, size_t rest_count) {
+static int run_revoke(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     Chronos__V1__RevokeTokenRequest req = CHRONOS__V1__REVOKE_TOKEN_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__RevokeTokenResponse *res = NULL;
     int r;
 
-    ASSERT(rest_count == 1);
     req.token = rest[0];
     r = cli_request(common, "token revoke", &req.base, &res);
     if (r == 0 && common->output == CLI_TABLE)
@@ -281,8 +275,6 @@ static const struct arg_command cmd_token_revoke = {
     .positional = "NAME|ID",
     .examples = "  chronos token revoke ci",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_revoke,
 };
 

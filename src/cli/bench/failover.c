@@ -3,7 +3,6 @@
 #include "base/rand.h"
 #include "cli/bench/requests.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #define CALL_MS 6000U   /* longer than the server's own answer */

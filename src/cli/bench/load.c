@@ -8,9 +8,7 @@
 #include "lib/codec/wire.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #define CALL_MS 6000U /* longer than the server's own answer, "outcome unknown" */
 #define RETRY_MS 2U

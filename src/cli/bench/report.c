@@ -3,7 +3,6 @@
 #include "cli/bench/floor.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 #define CELL_BYTES 24
 

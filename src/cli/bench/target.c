@@ -5,7 +5,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 #include <unistd.h>
 
 #define MESSAGE_BYTES_MAX ((size_t) 16 * 1024 * 1024)

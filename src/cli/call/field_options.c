@@ -8,7 +8,6 @@
 #include "cli/specfile/schedule_day.h"
 #include "cli/specfile/task_input.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #define VALUE_BYTES_MAX ((size_t) 16 * 1024 * 1024)

@@ -238,7 +238,7 @@ static void print_health(const Chronos__V1__GetClusterStatusResponse *s,
         putchar('\n');
 }
 
-static int run_status(void *values, char **rest, size_t rest_count) {
+static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct status_values *v = values;
     Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
     Chronos__V1__ListSchedulesRequest list = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
@@ -248,8 +248,6 @@ static int run_status(void *values, char **rest, size_t rest_count) {
     struct client_error ignored;
     int r = cli_connect(&v->common, &c);
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     req.local_only = v->local;
     if (r == 0)
         r = cli_call(c, "cluster status", &req.base, &s);
@@ -336,12 +334,10 @@ static void print_entries(const void *m) {
     table_done(&t);
 }
 
-static int run_log(void *values, char **rest, size_t rest_count) {
+static int run_log(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct log_values *v = values;
     Chronos__V1__ListLogEntriesRequest req = CHRONOS__V1__LIST_LOG_ENTRIES_REQUEST__INIT;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     req.first_index = v->first;
     req.limit = (uint32_t) v->limit;
     return cli_query(&v->common, "cluster log", &req.base, print_entries);

@@ -54,12 +54,11 @@ static int change(const struct cli_common *common, const char *what,
 
 /* ---- add ----------------------------------------------------------------------------------- */
 
-static int run_add(void *values, char **rest, size_t rest_count) {
+static int run_add(void *values, char **rest, _unused_ size_t rest_count) {
     const struct change_values *v = values;
     Chronos__V1__AddNodeRequest req = CHRONOS__V1__ADD_NODE_REQUEST__INIT;
     int r = cluster_parse_node(rest[0], &req.id);
 
-    ASSERT(rest_count == 2);
     if (r == EXIT_CODE_OK)
         r = check_address("PEER_ADDRESS", rest[1]);
     if (r == EXIT_CODE_OK && v->client)
@@ -98,19 +97,16 @@ const struct arg_command cmd_cluster_add = {
         "  chronos cluster add 4 10.0.0.4:7402\n"
         "  chronos cluster add 5 10.0.0.5:7402 --client 10.0.0.5:7400 --learner",
     ARG_OPTIONS(add_options, struct change_values),
-    .rest_min = 2,
-    .rest_max = 2,
     .run = run_add,
 };
 
 /* ---- remove, promote, demote --------------------------------------------------------------- */
 
-static int run_remove(void *values, char **rest, size_t rest_count) {
+static int run_remove(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     Chronos__V1__RemoveNodeRequest req = CHRONOS__V1__REMOVE_NODE_REQUEST__INIT;
     int r = cluster_parse_node(rest[0], &req.id);
 
-    ASSERT(rest_count == 1);
     return r != EXIT_CODE_OK ? r
                              : change(common, "cluster remove", &req.base, req.id,
                                       "was removed and will shut down", "was already removed");
@@ -127,17 +123,14 @@ const struct arg_command cmd_cluster_remove = {
         "Until then, jobs that may run only on that worker keep waiting.",
     .examples = "  chronos cluster remove 3",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_remove,
 };
 
-static int run_promote(void *values, char **rest, size_t rest_count) {
+static int run_promote(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     Chronos__V1__PromoteNodeRequest req = CHRONOS__V1__PROMOTE_NODE_REQUEST__INIT;
     int r = cluster_parse_node(rest[0], &req.id);
 
-    ASSERT(rest_count == 1);
     return r != EXIT_CODE_OK
                ? r
                : change(common, "cluster promote", &req.base, req.id,
@@ -150,17 +143,14 @@ const struct arg_command cmd_cluster_promote = {
     .positional = "ID",
     .examples = "  chronos cluster promote 4",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_promote,
 };
 
-static int run_demote(void *values, char **rest, size_t rest_count) {
+static int run_demote(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     Chronos__V1__DemoteNodeRequest req = CHRONOS__V1__DEMOTE_NODE_REQUEST__INIT;
     int r = cluster_parse_node(rest[0], &req.id);
 
-    ASSERT(rest_count == 1);
     return r != EXIT_CODE_OK ? r
                              : change(common, "cluster demote", &req.base, req.id,
                                       "is now a learner", "is already a learner");
@@ -172,19 +162,16 @@ const struct arg_command cmd_cluster_demote = {
     .positional = "ID",
     .examples = "  chronos cluster demote 3",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_demote,
 };
 
 /* ---- replace ------------------------------------------------------------------------------- */
 
-static int run_replace(void *values, char **rest, size_t rest_count) {
+static int run_replace(void *values, char **rest, _unused_ size_t rest_count) {
     const struct change_values *v = values;
     Chronos__V1__ReplaceNodeRequest req = CHRONOS__V1__REPLACE_NODE_REQUEST__INIT;
     int r = cluster_parse_node(rest[0], &req.old_id);
 
-    ASSERT(rest_count == 3);
     if (r == EXIT_CODE_OK)
         r = cluster_parse_node(rest[1], &req.new_id);
     if (r == EXIT_CODE_OK)
@@ -226,21 +213,17 @@ const struct arg_command cmd_cluster_replace = {
         "  chronos cluster replace 2 4 10.0.0.2:7402\n"
         "  chronos server --node.id 4 --node.data_dir /var/lib/chronos --join 10.0.0.1:7400",
     ARG_OPTIONS(replace_options, struct change_values),
-    .rest_min = 3,
-    .rest_max = 3,
     .run = run_replace,
 };
 
 /* ---- transfer-leader ----------------------------------------------------------------------- */
 
-static int run_transfer(void *values, char **rest, size_t rest_count) {
+static int run_transfer(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct transfer_values *v = values;
     Chronos__V1__TransferLeaderRequest req = CHRONOS__V1__TRANSFER_LEADER_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__TransferLeaderResponse *res = NULL;
     int r;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     req.to = v->to;
     r = cli_request(&v->common, "cluster transfer-leader", &req.base, &res);
     if (r == 0 && v->common.output == CLI_TABLE)

@@ -7,7 +7,6 @@
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 #include <time.h>
@@ -202,14 +201,12 @@ static int run_undrain(void *values, char **rest, size_t rest_count) {
     return r == EXIT_CODE_OK ? set_drain(v, &req) : r;
 }
 
-static int run_worker_drain(void *values, char **rest, size_t rest_count) {
-    ASSERT(rest_count == 1);
+static int run_worker_drain(void *values, char **rest, _unused_ size_t rest_count) {
     ((struct drain_values *) values)->worker = rest[0];
     return run_drain(values, NULL, 0);
 }
 
-static int run_worker_undrain(void *values, char **rest, size_t rest_count) {
-    ASSERT(rest_count == 1);
+static int run_worker_undrain(void *values, char **rest, _unused_ size_t rest_count) {
     ((struct drain_values *) values)->worker = rest[0];
     return run_undrain(values, NULL, 0);
 }
@@ -250,7 +247,6 @@ const struct arg_command cmd_cluster_drain = {
         "  chronos cluster drain 2 --wait\n"
         "  chronos cluster drain 2 --timeout 5m",
     ARG_OPTIONS(drain_options, struct drain_values),
-    .rest_max = 1,
     .selectors = selectors,
     .run = run_drain,
 };
@@ -263,7 +259,6 @@ const struct arg_command cmd_cluster_undrain = {
     .positional = "[NODE]",
     .examples = "  chronos cluster undrain 2",
     ARG_OPTIONS(undrain_options, struct drain_values),
-    .rest_max = 1,
     .selectors = selectors,
     .run = run_undrain,
 };
@@ -277,8 +272,6 @@ const struct arg_command cmd_worker_drain = {
     .options = drain_options + 1, /* without --worker */
     .options_count = ARRAY_LEN(drain_options) - 1,
     .values_bytes = sizeof(struct drain_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_worker_drain,
 };
 
@@ -288,7 +281,5 @@ const struct arg_command cmd_worker_undrain = {
     .positional = "WORKER",
     .examples = "  chronos worker undrain gpu-7",
     ARG_OPTIONS(cli_common_options, struct drain_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_worker_undrain,
 };

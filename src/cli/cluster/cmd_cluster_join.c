@@ -91,7 +91,7 @@ static int check_replace(struct client *c, uint64_t id) {
     return 0;
 }
 
-static int run_join_token(void *values, char **rest, size_t rest_count) {
+static int run_join_token(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct join_values *v = values;
     Chronos__V1__CreateJoinTokenRequest req = CHRONOS__V1__CREATE_JOIN_TOKEN_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CreateJoinTokenResponse *res = NULL;
@@ -101,8 +101,6 @@ static int run_join_token(void *values, char **rest, size_t rest_count) {
     uint8_t hash[32];
     int r;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     if (v->replace > 0 && (v->kind != 0 || v->uses != 1))
         return cli_usage(
             "--replace admits one node; it cannot be combined with --uses or --for worker");

@@ -20,12 +20,10 @@ static int set(const struct cli_common *common, const char *what,
     return r;
 }
 
-static int run_pause(void *values, char **rest, size_t rest_count) {
+static int run_pause(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct pause_values *v = values;
     Chronos__V1__SetWorkPauseRequest req = CHRONOS__V1__SET_WORK_PAUSE_REQUEST__INIT;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     req.on = true;
     /* The cast is safe because serializing the request does not modify the string. */
     req.reason = (char *) (uintptr_t) v->reason;
@@ -34,12 +32,10 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
                "All work was already paused.");
 }
 
-static int run_resume(void *values, char **rest, size_t rest_count) {
+static int run_resume(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     const Chronos__V1__SetWorkPauseRequest req = CHRONOS__V1__SET_WORK_PAUSE_REQUEST__INIT;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     return set(common, "cluster resume", &req, "Work has resumed.", "Work was not paused.");
 }
 

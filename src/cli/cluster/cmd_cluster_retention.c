@@ -46,15 +46,13 @@ static int show(const struct cli_common *common) {
     return cli_query(common, "cluster retention", &req.base, print_status);
 }
 
-static int run_retention(void *values, char **rest, size_t rest_count) {
+static int run_retention(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct table_options *o = values;
     Chronos__V1__SetRetentionRequest req = CHRONOS__V1__SET_RETENTION_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__SetRetentionResponse *res = NULL;
     _cleanup_(arena_done) struct arena arena;
     int r;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     arena_init(&arena, SIZE_MAX);
     r = field_options_set(&retention_table, o, &req.base, &arena);
     if (r != 0)

@@ -1,7 +1,6 @@
 /* The subcommands of `chronos worker`. The worker process itself is in worker/worker_main.c. */
 #include "cli/cluster/cmd_cluster.h"
 #include "cli/commands.h"
-#include "cli/must.h"
 
 #include "cli/call/common.h"
 
@@ -15,13 +14,12 @@ static void print_pinned(uint64_t jobs) {
                jobs == 1 ? "" : "s");
 }
 
-static int run_lost(void *values, char **rest, size_t rest_count) {
+static int run_lost(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     Chronos__V1__DeclareWorkerLostRequest req = CHRONOS__V1__DECLARE_WORKER_LOST_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__DeclareWorkerLostResponse *res = NULL;
     int r;
 
-    ASSERT(rest_count == 1);
     req.worker_id = rest[0];
     r = cli_request(common, "worker declare-lost", &req.base, &res);
     if (r != 0 || common->output != CLI_TABLE)
@@ -45,12 +43,10 @@ const struct arg_command cmd_worker_declare_lost = {
         "limit expires, or indefinitely if it has none.",
     .examples = "  chronos worker declare-lost web1",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_lost,
 };
 
-static int run_forget(void *values, char **rest, size_t rest_count) {
+static int run_forget(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     Chronos__V1__ForgetWorkerRequest req = CHRONOS__V1__FORGET_WORKER_REQUEST__INIT;
     Chronos__V1__ForgetWorkerResponse done = CHRONOS__V1__FORGET_WORKER_RESPONSE__INIT;
@@ -59,7 +55,6 @@ static int run_forget(void *values, char **rest, size_t rest_count) {
     struct client_error e;
     int r = cli_connect(common, &c);
 
-    ASSERT(rest_count == 1);
     if (r != 0)
         return r;
     req.worker_id = rest[0];
@@ -86,12 +81,10 @@ const struct arg_command cmd_worker_forget = {
         "registers as a new worker.",
     .examples = "  chronos worker forget web1",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_forget,
 };
 
-static int run_list(void *values, char **rest, size_t rest_count) {
+static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
@@ -99,8 +92,6 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     _cleanup_(buf_done) struct buf workers = {0};
     int r = cli_connect(common, &c);
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     if (r == 0)
         r = cli_call(c, "worker list", &req.base, &res);
     if (r != 0)

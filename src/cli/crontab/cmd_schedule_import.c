@@ -1,7 +1,6 @@
 /* `chronos schedule import`. */
 #include "cli/crontab/crontab_import.h"
 #include "cli/crontab/crontab_mail.h"
-#include "cli/must.h"
 #include "cli/specfile/crontab.h"
 
 #include <string.h>
@@ -163,7 +162,6 @@ const struct arg_command cmd_schedule_import = {
         "  chronos schedule import /etc/crontab /etc/cron.d --paused\n"
         "  crontab -u deploy -l | chronos schedule import - --user deploy",
     ARG_OPTIONS(import_options, struct import_values),
-    .rest_min = 1,
     .rest_max = PATHS_MAX,
     .run = run_import,
 };

@@ -3,11 +3,9 @@
 
 static const struct arg_option options[] = {CLI_OUTPUT_OPTION};
 
-static int run(void *values, char **rest, size_t rest_count) {
+static int run(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     if (common->output == CLI_JSON)
         cli_print_object(AS_STRING("version", CHRONOS_VERSION));
     else

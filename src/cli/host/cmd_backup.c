@@ -14,7 +14,6 @@
 #include <inttypes.h>
 #include <libgen.h>
 #include <limits.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -152,11 +151,10 @@ static int create_into(const struct create_values *v, const char *partial, const
     return r;
 }
 
-static int run_create(void *values, char **rest, size_t rest_count) {
+static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     const struct create_values *v = values;
     char partial[PATH_MAX];
 
-    ASSERT(rest_count == 1);
     if ((size_t) snprintf(partial, sizeof(partial), "%s.partial", rest[0]) >= sizeof(partial))
         return cli_usage("FILE: the path is too long");
     if (!v->force && access(rest[0], F_OK) == 0)
@@ -183,8 +181,6 @@ static const struct arg_command cmd_create = {
         "that is stored only on workers is not included.",
     .examples = "  chronos backup create /backups/chronos-$(date +%F).backup",
     ARG_OPTIONS(create_options, struct create_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_create,
 };
 
@@ -215,13 +211,11 @@ static int show_file(const struct cli_common *common, const char *path, bool det
     return code;
 }
 
-static int run_verify(void *values, char **rest, size_t rest_count) {
-    ASSERT(rest_count == 1);
+static int run_verify(void *values, char **rest, _unused_ size_t rest_count) {
     return show_file(values, rest[0], /* details= */ false);
 }
 
-static int run_inspect(void *values, char **rest, size_t rest_count) {
-    ASSERT(rest_count == 1);
+static int run_inspect(void *values, char **rest, _unused_ size_t rest_count) {
     return show_file(values, rest[0], /* details= */ true);
 }
 
@@ -235,8 +229,6 @@ static const struct arg_command cmd_verify = {
         "Exits with 0 if the file is intact. Otherwise, prints the bad offset and exits with 1.",
     .examples = "  chronos backup verify /backups/chronos.backup",
     ARG_OPTIONS(file_options, struct cli_common),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_verify,
 };
 
@@ -246,8 +238,6 @@ static const struct arg_command cmd_inspect_backup = {
     .positional = "FILE",
     .examples = "  chronos backup inspect /backups/chronos.backup -o json",
     ARG_OPTIONS(file_options, struct cli_common),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_inspect,
 };
 

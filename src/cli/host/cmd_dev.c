@@ -38,7 +38,7 @@ static int make_data_dir(const char *wanted, char out[PATH_MAX]) {
     return realpath(wanted, out) ? 0 : -errno;
 }
 
-static int run(void *values, char **rest, size_t rest_count) {
+static int run(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct dev_values *v = values;
     char data[PATH_MAX];
     struct dev_options o = {.nodes = (size_t) v->nodes,
@@ -50,8 +50,6 @@ static int run(void *values, char **rest, size_t rest_count) {
                             .ready_ms = READY_MS};
     int r;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     r = make_data_dir(v->data, data);
     if (r < 0) {
         fprintf(stderr, "chronos dev: %s: %s\n",

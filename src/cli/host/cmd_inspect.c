@@ -89,7 +89,7 @@ static void show_meta(const struct inspect_values *v, const struct meta_inspect_
         slot_text(&slots[i], i, words[i]);
 }
 
-static int run_meta(void *values, char **rest, size_t rest_count) {
+static int run_meta(void *values, char **rest, _unused_ size_t rest_count) {
     const struct inspect_values *v = values;
     struct meta_inspect_slot slots[2];
     struct disk_posix *d = NULL;
@@ -97,7 +97,6 @@ static int run_meta(void *values, char **rest, size_t rest_count) {
     struct disk disk;
     int rc, code = inspect_open(rest[0], &d, &disk);
 
-    ASSERT(rest_count == 1);
     if (code != EXIT_CODE_OK)
         return code;
     rc = meta_inspect(&disk, slots, &why);
@@ -125,8 +124,6 @@ static const struct arg_command cmd_meta = {
     .positional = "DIR",
     .examples = "  chronos inspect meta /var/lib/chronos",
     ARG_OPTIONS(meta_options, struct inspect_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_meta,
 };
 

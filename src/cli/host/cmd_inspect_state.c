@@ -2,7 +2,6 @@
 #include "common/backup/backup_file.h"
 #include "cli/host/cmd_backup.h"
 #include "cli/host/cmd_inspect.h"
-#include "cli/must.h"
 
 #include "platform/rocks/kv_rocks.h"
 #include "core/node/local_record.h"
@@ -167,13 +166,12 @@ static void print_text(const struct state_view *s) {
                s->local.repair.source_id);
 }
 
-static int run_state(void *values, char **rest, size_t rest_count) {
+static int run_state(void *values, char **rest, _unused_ size_t rest_count) {
     const struct state_values *v = values;
     struct state_view s = {0};
     struct errtext why = {""};
     int rc, code = EXIT_CODE_OK;
 
-    ASSERT(rest_count == 1);
     rc = look(rest[0], v->diverged, &s, &why);
     if (rc < 0)
         code = inspect_fail(rest[0], rc, &why);
@@ -204,7 +202,5 @@ const struct arg_command cmd_inspect_state = {
         "digest.",
     .examples = "  chronos inspect state /var/lib/chronos -o json",
     ARG_OPTIONS(state_options, struct state_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_state,
 };

@@ -188,7 +188,7 @@ static int inspect(struct wal_view *w, const char *dir, const struct disk *disk)
     return w->damaged > 0 ? EXIT_CODE_FAILED : EXIT_CODE_OK;
 }
 
-static int run_wal(void *values, char **rest, size_t rest_count) {
+static int run_wal(void *values, char **rest, _unused_ size_t rest_count) {
     static const struct table_column columns[] = {
         {"SEGMENT", TABLE_LEFT, false}, {"BYTES", TABLE_RIGHT, false}, {"FROM", TABLE_RIGHT, false},
         {"NODE", TABLE_RIGHT, false},   {"CLUSTER", TABLE_LEFT, true},
@@ -198,7 +198,6 @@ static int run_wal(void *values, char **rest, size_t rest_count) {
     struct disk disk;
     int code = inspect_open(rest[0], &d, &disk);
 
-    ASSERT(rest_count == 1);
     if (code != EXIT_CODE_OK)
         return code;
     table_init(&w.segments, columns, ARRAY_LEN(columns));
@@ -232,7 +231,5 @@ const struct arg_command cmd_inspect_wal = {
         "  chronos inspect wal /var/lib/chronos\n"
         "  chronos inspect wal /var/lib/chronos --first 1000 --limit 20 -o json",
     ARG_OPTIONS(wal_options, struct inspect_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_wal,
 };

@@ -361,13 +361,11 @@ static void tell(const struct recovery *r) {
            MAX(r->last_index, r->applied), r->n.index);
 }
 
-static int run_recover(void *values, char **rest, size_t rest_count) {
+static int run_recover(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct recover_values *v = values;
     struct recovery r = {.v = v};
     int rc, code = EXIT_CODE_OK;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     if (!v->force)
         return cli_usage(
             "recover requires --force-new-cluster, which abandons the old cluster and makes this "

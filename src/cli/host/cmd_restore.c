@@ -226,8 +226,7 @@ int restore_backup(const struct restore_values *v, const char *path) {
     return code;
 }
 
-static int run_restore(void *values, char **rest, size_t rest_count) {
-    ASSERT(rest_count == 1);
+static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     return restore_backup(values, rest[0]);
 }
 
@@ -269,7 +268,5 @@ const struct arg_command cmd_restore = {
         "  chronos restore chronos.backup --data-dir /var/lib/chronos --node-id 1 \\\n"
         "      --peer-address 10.0.0.1:7402",
     ARG_OPTIONS(restore_options, struct restore_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_restore,
 };

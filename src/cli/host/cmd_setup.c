@@ -317,14 +317,12 @@ static void say_join(const struct setup_values *v) {
             "  chronos cluster join-token --uses 2\n");
 }
 
-static int run_first(void *values, char **rest, size_t rest_count) {
+static int run_first(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct setup_values *v = values;
     struct setup_file files[3];
     char host[HOST_BYTES], listen[ADDRESS_BYTES];
     int r = check(v, NULL, NULL);
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     if (r == 0)
         r = find_host(v, "first", host);
     if (r != 0)
@@ -361,7 +359,7 @@ static const char *joined_address(const struct config *c, const struct join_toke
     return out;
 }
 
-static int run_node(void *values, char **rest, size_t rest_count) {
+static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     struct setup_values *v = values;
     _cleanup_(config_done) struct config c;
     struct setup_file files[3];
@@ -369,7 +367,6 @@ static int run_node(void *values, char **rest, size_t rest_count) {
     struct join_token t = {0};
     int r = read_settings(v, &c);
 
-    ASSERT(rest_count == 1);
     v->can_reset = true;
     if (r == 0)
         r = check(v, rest[0], &t);
@@ -407,7 +404,7 @@ static int run_node(void *values, char **rest, size_t rest_count) {
     return 0;
 }
 
-static int run_worker(void *values, char **rest, size_t rest_count) {
+static int run_worker(void *values, char **rest, _unused_ size_t rest_count) {
     struct setup_values *v = values;
     _cleanup_(config_done) struct config c;
     struct setup_file files[2];
@@ -415,7 +412,6 @@ static int run_worker(void *values, char **rest, size_t rest_count) {
     struct join_token t = {0};
     int r = read_settings(v, &c);
 
-    ASSERT(rest_count == 1);
     v->can_reset = true;
     if (r == 0)
         r = check(v, rest[0], &t);
@@ -488,7 +484,7 @@ static int place_restored(const struct setup_values *v, struct config *c, char h
     return 0;
 }
 
-static int run_restore(void *values, char **rest, size_t rest_count) {
+static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     struct setup_values *v = values;
     _cleanup_(config_done) struct config c;
     struct restoring x = {.v = v};
@@ -501,7 +497,6 @@ static int run_restore(void *values, char **rest, size_t rest_count) {
     char host[HOST_BYTES];
     int r = read_settings(v, &c);
 
-    ASSERT(rest_count == 1);
     v->can_reset = true;
     if (r == 0)
         r = check(v, NULL, NULL);
@@ -591,8 +586,6 @@ static const struct arg_command node = {
     .details = "To get TOKEN, run \"chronos cluster join-token\" on any node.",
     .examples = "  chronos setup node TOKEN",
     ARG_OPTIONS(other_options, struct setup_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_node,
 };
 static const struct arg_command worker = {
@@ -602,8 +595,6 @@ static const struct arg_command worker = {
     .details = "To get TOKEN, run \"chronos cluster join-token --for worker\" on any node.",
     .examples = "  chronos setup worker TOKEN --users '*'",
     ARG_OPTIONS(other_options, struct setup_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_worker,
 };
 static const struct arg_command restore = {
@@ -618,8 +609,6 @@ static const struct arg_command restore = {
         "  chronos setup restore chronos.backup            # on a new machine\n"
         "  chronos setup restore chronos.backup --reset    # on a node of the old cluster",
     ARG_OPTIONS(restore_options, struct setup_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_restore,
 };
 static const struct arg_command *const children[] = {&first, &node, &worker, &restore, NULL};

@@ -28,13 +28,12 @@ int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse 
     return cli_job_fail(id, &e);
 }
 
-static int run_get(void *values, char **rest, size_t rest_count) {
+static int run_get(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
     int r = cli_connect(common, &c);
 
-    ASSERT(rest_count == 1);
     if (r == 0)
         r = cli_job_fetch(c, rest[0], &reply);
     if (r != 0)
@@ -50,8 +49,6 @@ const struct arg_command cmd_job_get = {
         "  chronos job get j21a\n"
         "  chronos job get -o json j21a | jq .state",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_get,
 };
 

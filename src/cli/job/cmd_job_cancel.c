@@ -2,7 +2,6 @@
 #include "cli/call/field_options.h"
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
-#include "cli/must.h"
 #include "cli/call/schedule_calls.h"
 
 #include <inttypes.h>

@@ -1,7 +1,6 @@
 /* `chronos job list`: pages until the limit, as one table or one JSON document. */
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
-#include "cli/must.h"
 
 #include <stdlib.h>
 
@@ -117,13 +116,11 @@ static int fill(struct listing *l) {
     return job_filter_fill(&v->filter, &l->req, &l->texts);
 }
 
-static int run(void *values, char **rest, size_t rest_count) {
+static int run(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     struct listing l = {.v = values, .now_ms = cli_now_ms()};
     _cleanup_(client_freep) struct client *c = NULL;
     int r;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     chronos__v1__list_jobs_request__init(&l.req);
     table_init(&l.table, columns, ARRAY_LEN(columns));
     l.table.spare = "ATTEMPT,QUEUE,WORKER,TOOK";

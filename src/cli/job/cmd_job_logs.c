@@ -249,7 +249,7 @@ static int find_run(struct client *c, const char *name, char id[JOB_ID_BYTES_MAX
     return run[0] == '\0' ? EXIT_CODE_NOT_FOUND : 0;
 }
 
-static int run(void *values, char **rest, size_t rest_count) {
+static int run(void *values, char **rest, _unused_ size_t rest_count) {
     const struct logs_values *v = values;
     _cleanup_(client_freep) struct client *c = NULL;
     const char *job = rest[0];
@@ -257,7 +257,6 @@ static int run(void *values, char **rest, size_t rest_count) {
     uint64_t seq, lines = ALL_LINES;
     int r;
 
-    ASSERT(rest_count == 1);
     if (v->tail && (units_parse_uint(v->tail, &lines, NULL) != 0 || lines > TAIL_LINES_MAX))
         return cli_usage("--tail %.64s: must be a number of lines from 0 to %d", v->tail,
                          TAIL_LINES_MAX);
@@ -300,7 +299,5 @@ const struct arg_command cmd_job_logs = {
         "  chronos job logs nightly --step verify\n"
         "  chronos job logs --attempt 1 j21a > first-attempt.txt",
     ARG_OPTIONS(options, struct logs_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run,
 };

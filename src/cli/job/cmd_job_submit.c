@@ -3,7 +3,6 @@
 #include "cli/call/field_options.h"
 #include "cli/call/job_host.h"
 #include "cli/call/job_level.h"
-#include "cli/must.h"
 #include "cli/workflow/cli_workflow.h"
 
 #include <stdlib.h>

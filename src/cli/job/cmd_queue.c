@@ -7,7 +7,6 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "chronos/generated/schema_limits.h"
 #include "chronos/v1/queue_service.pb-c.h"
@@ -140,7 +139,7 @@ static int change_with_rule(struct client *c, const struct table_options *o,
     return r;
 }
 
-static int run_set(void *values, char **rest, size_t rest_count) {
+static int run_set(void *values, char **rest, _unused_ size_t rest_count) {
     const struct table_options *o = values;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(arena_done) struct arena arena;
@@ -150,7 +149,6 @@ static int run_set(void *values, char **rest, size_t rest_count) {
     bool has_rule = false;
     int r;
 
-    ASSERT(rest_count == 1);
     arena_init(&arena, SIZE_MAX);
     for (size_t i = 0; i < queue_table.count && !has_rule; i++) { /* the rule's rows come last */
         const struct schedule_field *f = &queue_table.rows[i];
@@ -194,8 +192,6 @@ static const struct arg_command cmd_queue_set = {
         "  chronos queue set scratch --remove-after 1h --keep-jobs-max 10000",
     ARG_OPTIONS(cli_common_options, struct table_options),
     TABLE_OPTIONS("Settings", queue_table),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_set,
 };
 
@@ -272,7 +268,6 @@ static const struct arg_command cmd_queue_pause = {
     .details = "Jobs can still be submitted, and wait. Running jobs continue.",
     .examples = "  chronos queue pause ceph --until 2h --reason 'disks are rebalanced'",
     ARG_OPTIONS(pause_options, struct pause_values),
-    .rest_min = 1,
     .rest_max = NAMES_MAX,
     .run = run_pause,
 };
@@ -283,7 +278,6 @@ static const struct arg_command cmd_queue_resume = {
     .positional = "NAME...",
     .examples = "  chronos queue resume ceph",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
     .rest_max = NAMES_MAX,
     .run = run_resume,
 };
@@ -294,10 +288,9 @@ static void print_got(const void *m) {
     print_queue(((const Chronos__V1__GetQueueResponse *) m)->queue);
 }
 
-static int run_get(void *values, char **rest, size_t rest_count) {
+static int run_get(void *values, char **rest, _unused_ size_t rest_count) {
     Chronos__V1__GetQueueRequest req = CHRONOS__V1__GET_QUEUE_REQUEST__INIT;
 
-    ASSERT(rest_count == 1);
     req.name = rest[0];
     return cli_query(values, rest[0], &req.base, print_got);
 }
@@ -308,8 +301,6 @@ static const struct arg_command cmd_queue_get = {
     .positional = "NAME",
     .examples = "  chronos queue get ceph",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_get,
 };
 
@@ -362,15 +353,13 @@ static int list_page(struct client *c, const struct cli_common *common, struct t
     return 0;
 }
 
-static int run_list(void *values, char **rest, size_t rest_count) {
+static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
     struct table t;
     char *token = NULL;
     int r = cli_connect(common, &c);
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     if (r != 0)
         return r;
     table_init(&t, columns, ARRAY_LEN(columns));

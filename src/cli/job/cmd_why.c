@@ -52,7 +52,7 @@ static bool names_nothing(const struct client_error *e) {
     return e->code == RPC_NOT_FOUND || e->code == RPC_INVALID_ARGUMENT;
 }
 
-static int run(void *values, char **rest, size_t rest_count) {
+static int run(void *values, char **rest, _unused_ size_t rest_count) {
     const struct why_values *v = values;
     _cleanup_(client_freep) struct client *c = NULL;
     Chronos__V1__ExplainResponse *res = NULL;
@@ -60,7 +60,6 @@ static int run(void *values, char **rest, size_t rest_count) {
     uint64_t seq;
     int r;
 
-    ASSERT(rest_count == 1);
     if (v->job && v->schedule)
         return cli_usage("--job and --schedule cannot be used together");
     r = cli_connect(&v->common, &c);
@@ -102,7 +101,5 @@ const struct arg_command cmd_why = {
         "  chronos why j21a\n"
         "  chronos why report",
     ARG_OPTIONS(options, struct why_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run,
 };

@@ -7,7 +7,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "chronos/generated/schema_limits.h"
@@ -97,7 +96,7 @@ static void print_created(const char *name, const char *secret, bool only_named)
             secret);
 }
 
-static int run_create(void *values, char **rest, size_t rest_count) {
+static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     const struct create_values *v = values;
     Chronos__V1__CreateNotifierRequest req = CHRONOS__V1__CREATE_NOTIFIER_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CreateNotifierResponse *res = NULL;
@@ -105,7 +104,6 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     char address[LINE_BYTES_MAX], secret[LINE_BYTES_MAX] = "";
     int r = take_address(v, &req, address);
 
-    ASSERT(rest_count == 1);
     arena_init(&arena, SIZE_MAX);
     if (r == 0 && (req.format == FORMAT(WEBHOOK) || v->secret_file))
         r = take_secret(v->secret_file, secret);
@@ -156,8 +154,6 @@ static const struct arg_command cmd_notify_create = {
         "  chronos notify create night --email oncall@example.com",
     ARG_OPTIONS(create_options, struct create_values),
     TABLE_OPTIONS("Settings", notifier_table),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_create,
 };
 
@@ -195,10 +191,9 @@ static void print_notifier(const void *m) {
     text_field("Created by", n->created_by);
 }
 
-static int run_get(void *values, char **rest, size_t rest_count) {
+static int run_get(void *values, char **rest, _unused_ size_t rest_count) {
     Chronos__V1__GetNotifierRequest req = CHRONOS__V1__GET_NOTIFIER_REQUEST__INIT;
 
-    ASSERT(rest_count == 1);
     req.name = rest[0];
     return cli_query(values, rest[0], &req.base, print_notifier);
 }
@@ -209,8 +204,6 @@ static const struct arg_command cmd_notify_get = {
     .positional = "NAME",
     .examples = "  chronos notify get ops",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_get,
 };
 
@@ -245,11 +238,9 @@ static void print_list(const void *m) {
     table_done(&t);
 }
 
-static int run_list(void *values, char **rest, size_t rest_count) {
+static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const Chronos__V1__ListNotifiersRequest req = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     return cli_query(values, "notify list", &req.base, print_list);
 }
 
@@ -302,19 +293,17 @@ static const struct arg_command cmd_notify_delete = {
         "been deleted, the remaining notifiers are used instead.",
     .examples = "  chronos notify delete ops",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
     .rest_max = 100,
     .run = run_delete,
 };
 
 /* ---- test ------------------------------------------------------------------------------------ */
 
-static int run_test(void *values, char **rest, size_t rest_count) {
+static int run_test(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
     int r = cli_connect(common, &c);
 
-    ASSERT(rest_count == 1);
     if (r == 0)
         r = notify_test(c, rest[0]);
     if (common->output == CLI_JSON && (r == EXIT_CODE_OK || r == EXIT_CODE_FAILED))
@@ -333,8 +322,6 @@ static const struct arg_command cmd_notify_test = {
         "notifier that its receiver had disabled.",
     .examples = "  chronos notify test ops",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_test,
 };
 
@@ -345,7 +332,7 @@ struct secret_values {
     const char *secret_file;
 };
 
-static int run_secret(void *values, char **rest, size_t rest_count) {
+static int run_secret(void *values, char **rest, _unused_ size_t rest_count) {
     const struct secret_values *v = values;
     Chronos__V1__ChangeNotifierSecretRequest req =
         CHRONOS__V1__CHANGE_NOTIFIER_SECRET_REQUEST__INIT;
@@ -353,7 +340,6 @@ static int run_secret(void *values, char **rest, size_t rest_count) {
     char secret[LINE_BYTES_MAX];
     int r = take_secret(v->secret_file, secret);
 
-    ASSERT(rest_count == 1);
     req.name = rest[0];
     req.secret = secret;
     if (r == 0)
@@ -383,8 +369,6 @@ static const struct arg_command cmd_notify_secret = {
         "receiver.",
     .examples = "  chronos notify rotate-secret ops",
     ARG_OPTIONS(secret_options, struct secret_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_secret,
 };
 
@@ -422,14 +406,12 @@ static int set_rule(const struct table_options *o, const ProtobufCMessage *list)
     return r == 0 ? cli_call(c, "notify rule", &req.base, &res) : r;
 }
 
-static int run_rule(void *values, char **rest, size_t rest_count) {
+static int run_rule(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct table_options *o = values;
     const Chronos__V1__ListNotifiersRequest req = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
     bool given = false;
     int r;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     for (size_t i = 0; i < notify_rule_table.count; i++)
         given = given || field_options_given(&notify_rule_table.rows[i], &o->given[i]);
     r = given ? set_rule(o, &req.base) : 0;

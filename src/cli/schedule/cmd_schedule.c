@@ -17,14 +17,13 @@
 /* ---- get --------------------------------------------------------------------------------------
  */
 
-static int run_get(void *values, char **rest, size_t rest_count) {
+static int run_get(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
     int r = cli_connect(common, &c);
 
-    ASSERT(rest_count == 1);
     if (r != 0)
         return r;
     if (schedule_try_get(c, rest[0], &res, &e) != 0)
@@ -40,8 +39,6 @@ const struct arg_command cmd_schedule_get = {
         "  chronos schedule get report\n"
         "  chronos schedule get report -o json | jq .next_run_ms",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_get,
 };
 
@@ -297,7 +294,6 @@ static int run_trigger(void *values, char **rest, size_t rest_count) {
     struct arena arena;
     int r = 0;
 
-    ASSERT(rest_count >= 1);
     if (v->follow && v->common.output == CLI_JSON)
         return cli_usage("--follow cannot be combined with --output json");
     req.name = rest[0];
@@ -342,8 +338,6 @@ const struct arg_command cmd_schedule_trigger = {
         "  chronos schedule trigger report --follow\n"
         "  chronos schedule trigger report -e MONTH=2026-11 -- --verbose",
     ARG_OPTIONS(trigger_options, struct trigger_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .rest_dashed_max = TRIGGER_ARGS_MAX,
     .rest_has_command = true,
     .run = run_trigger,

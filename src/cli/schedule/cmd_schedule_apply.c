@@ -3,10 +3,8 @@
 
 #include "cli/call/field_options.h"
 #include "cli/specfile/crontab.h"
-#include "cli/must.h"
 #include "lib/domain/masked.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -40,7 +38,7 @@ static int read_yaml(const char *path, struct arena *arena, struct schedule_list
     return 0;
 }
 
-static int run_apply(void *values, char **rest, size_t rest_count) {
+static int run_apply(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct apply_values *v = values;
     const struct schedule_plan_options o = {
         .common = &v->common, .dry_run = v->dry_run, .prune = v->prune, .labels = &v->labels};
@@ -49,8 +47,6 @@ static int run_apply(void *values, char **rest, size_t rest_count) {
     struct arena arena;
     int r;
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     if (v->files.count == 0)
         return cli_usage("a file is required: chronos schedule apply -f FILE.yaml");
     if (v->labels.count > 0 && !v->prune)

@@ -9,7 +9,6 @@
 
 #include "base/map.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 #include "chronos/generated/schema_limits.h"
@@ -187,7 +186,7 @@ static int parse_state(const char *text, uint32_t *ret) {
     return 0;
 }
 
-static int run_list(void *values, char **rest, size_t rest_count) {
+static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     struct listing l = {.v = values};
     struct schedule_filter f = {.labels = &l.v->labels,
                                 .prefix = l.v->prefix,
@@ -197,8 +196,6 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     _cleanup_(client_freep) struct client *c = NULL;
     int r = parse_state(l.v->state, &l.state);
 
-    (void) rest;
-    ASSERT(rest_count == 0);
     f.only_paused = l.state == PAUSED;
     f.only_alarmed = l.state == ALARM;
     if (r == 0 && l.v->next_before)

@@ -357,7 +357,6 @@ const struct arg_command cmd_schedule_preview = {
         "  chronos schedule preview --cron '30 2 * * *' --tz America/New_York -n 3 -o json\n"
         "  chronos schedule preview --cron @hourly --tz Europe/Dublin --from 2026-03-29T00:00:00Z",
     ARG_OPTIONS(preview_options, struct preview_values),
-    .rest_max = 1,
     .run = run_preview,
 };
 
@@ -421,7 +420,6 @@ const struct arg_command cmd_schedule_describe = {
     .details = "Quote each expression, so that it is a single argument.",
     .examples = "  chronos schedule describe '*/15 9-17 * * mon-fri'",
     ARG_OPTIONS(describe_options, struct describe_values),
-    .rest_min = 1,
     .rest_max = DESCRIBE_MAX,
     .run = run_describe,
 };

@@ -97,7 +97,6 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     struct put p = {.v = values};
     int r;
 
-    ASSERT(rest_count >= 1);
     arena_init(&p.arena, SCHEDULE_ARENA_BYTES);
     new_spec(&p, rest[0]);
     r = set_fields(&p, rest + 1, rest_count - 1);
@@ -210,7 +209,6 @@ static int run_update(void *values, char **rest, size_t rest_count) {
     struct put p = {.v = values};
     int r;
 
-    ASSERT(rest_count >= 1);
     arena_init(&p.arena, SCHEDULE_ARENA_BYTES);
     r = update(&p, rest, rest_count);
     arena_done(&p.arena);
@@ -257,7 +255,6 @@ const struct arg_command cmd_schedule_create = {
         "  chronos schedule create night --cron '30 2 * * *' --exclude '* * 24-26 12 *' -- night",
     ARG_OPTIONS(create_options, struct put_values),
     .groups = groups,
-    .rest_min = 1,
     .rest_max = SIZE_MAX,
     .rest_has_command = true,
     .run = run_create,
@@ -278,7 +275,6 @@ const struct arg_command cmd_schedule_update = {
         "  chronos schedule update report -- /opt/report --all",
     ARG_OPTIONS(update_options, struct put_values),
     .groups = groups,
-    .rest_min = 1,
     .rest_max = SIZE_MAX,
     .rest_has_command = true,
     .run = run_update,

@@ -35,7 +35,7 @@ int schedule_try_rename(struct client *c, const char *name, const char *new_name
     return r;
 }
 
-static int run_rename(void *values, char **rest, size_t rest_count) {
+static int run_rename(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
@@ -43,7 +43,6 @@ static int run_rename(void *values, char **rest, size_t rest_count) {
     struct client_error e;
     int r = cli_connect(common, &c);
 
-    ASSERT(rest_count == 2);
     if (r != 0)
         return r;
     if (schedule_try_rename(c, rest[0], rest[1], &res, &e) != 0)
@@ -65,7 +64,5 @@ const struct arg_command cmd_schedule_rename = {
         "--spread and --jitter derive their times from the name, so those times change.",
     .examples = "  chronos schedule rename web1-run-report daily-report",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 2,
-    .rest_max = 2,
     .run = run_rename,
 };

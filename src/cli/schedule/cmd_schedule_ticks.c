@@ -84,13 +84,11 @@ static int list_ticks(const struct ticks_values *v, char *name, bool only_missed
     return r;
 }
 
-static int run_history(void *values, char **rest, size_t rest_count) {
-    ASSERT(rest_count == 1);
+static int run_history(void *values, char **rest, _unused_ size_t rest_count) {
     return list_ticks(values, rest[0], /* only_missed= */ false);
 }
 
-static int run_missed(void *values, char **rest, size_t rest_count) {
-    ASSERT(rest_count == 1);
+static int run_missed(void *values, char **rest, _unused_ size_t rest_count) {
     return list_ticks(values, rest[0], /* only_missed= */ true);
 }
 
@@ -110,8 +108,6 @@ const struct arg_command cmd_schedule_history = {
     .details = "One row may cover several ticks that were skipped for the same reason.",
     .examples = "  chronos schedule history report -n 10",
     ARG_OPTIONS(ticks_options, struct ticks_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_history,
 };
 
@@ -121,8 +117,6 @@ const struct arg_command cmd_schedule_missed = {
     .positional = "NAME",
     .examples = "  chronos schedule missed report",
     ARG_OPTIONS(ticks_options, struct ticks_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_missed,
 };
 
@@ -202,7 +196,7 @@ static int fail_backfill(const Chronos__V1__BackfillScheduleRequest *req,
     return r;
 }
 
-static int run_backfill(void *values, char **rest, size_t rest_count) {
+static int run_backfill(void *values, char **rest, _unused_ size_t rest_count) {
     const struct backfill_values *v = values;
     Chronos__V1__BackfillScheduleRequest req = CHRONOS__V1__BACKFILL_SCHEDULE_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
@@ -213,7 +207,6 @@ static int run_backfill(void *values, char **rest, size_t rest_count) {
     uint32_t level;
     int r = parse_bound("from", v->from, &req.from_ms);
 
-    ASSERT(rest_count == 1);
     if (r == 0)
         r = parse_bound("until", v->until, &req.until_ms);
     if (r == 0)
@@ -273,7 +266,5 @@ const struct arg_command cmd_schedule_backfill = {
         "  chronos schedule backfill report --from 2026-07-01 --until 2026-07-04 --dry-run\n"
         "  chronos schedule backfill report --from 6h --until 1h --only-missed",
     ARG_OPTIONS(backfill_options, struct backfill_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_backfill,
 };

@@ -11,7 +11,6 @@
 #include "lib/yaml/yaml_escape.h"
 
 #include <ctype.h>
-#include <errno.h>
 #include <string.h>
 #include <strings.h>
 

@@ -5,7 +5,6 @@
 #include "cli/view/job_view.h"
 
 #include <stdarg.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 

@@ -8,7 +8,6 @@
 #include "lib/cron/cron.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 #define ON_TIME_MS 2000
 

@@ -6,7 +6,6 @@
 #include "lib/domain/health.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 #define STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 

@@ -102,13 +102,12 @@ void workflow_warn_if_run(struct client *c, const char *id) {
 
 /* ---- get and follow -------------------------------------------------------------------------- */
 
-static int run_get(void *values, char **rest, size_t rest_count) {
+static int run_get(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__RunResponse *res = NULL;
     int r = cli_connect(common, &c);
 
-    ASSERT(rest_count == 1);
     if (r == 0)
         r = workflow_fetch(c, rest[0], &res);
     if (r != 0)
@@ -130,17 +129,14 @@ static const struct arg_command cmd_get = {
         "  chronos workflow get nightly\n"
         "  chronos workflow get j21a -o json | jq -r '.steps[].job_id'",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_get,
 };
 
-static int run_follow(void *values, char **rest, size_t rest_count) {
+static int run_follow(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
     int r = cli_connect(common, &c);
 
-    ASSERT(rest_count == 1);
     return r == 0 ? workflow_follow(c, rest[0], common->output) : r;
 }
 
@@ -155,8 +151,6 @@ static const struct arg_command cmd_follow = {
         "The exit code is 0 if the run completed, and 1 if it failed or was cancelled.",
     .examples = "  chronos workflow follow nightly",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_follow,
 };
 
@@ -168,7 +162,7 @@ struct rerun_values {
     bool current, ignore_overlap, follow;
 };
 
-static int run_rerun(void *values, char **rest, size_t rest_count) {
+static int run_rerun(void *values, char **rest, _unused_ size_t rest_count) {
     const struct rerun_values *v = values;
     Chronos__V1__RerunWorkflowRequest req = CHRONOS__V1__RERUN_WORKFLOW_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
@@ -176,7 +170,6 @@ static int run_rerun(void *values, char **rest, size_t rest_count) {
     struct client_error e;
     int r = cli_connect(&v->common, &c);
 
-    ASSERT(rest_count == 1);
     if (r == 0)
         r = workflow_fetch(c, rest[0], &old);
     if (r != 0)
@@ -228,14 +221,12 @@ static const struct arg_command cmd_rerun = {
         "  chronos workflow rerun nightly --follow\n"
         "  chronos workflow rerun j21a --current --from dump",
     ARG_OPTIONS(rerun_options, struct rerun_values),
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_rerun,
 };
 
 /* ---- cancel ---------------------------------------------------------------------------------- */
 
-static int run_cancel(void *values, char **rest, size_t rest_count) {
+static int run_cancel(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     Chronos__V1__CancelRunRequest req = CHRONOS__V1__CANCEL_RUN_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
@@ -243,7 +234,6 @@ static int run_cancel(void *values, char **rest, size_t rest_count) {
     struct client_error e;
     int r = cli_connect(common, &c);
 
-    ASSERT(rest_count == 1);
     if (r == 0)
         r = workflow_fetch(c, rest[0], &old);
     if (r != 0)
@@ -274,8 +264,6 @@ static const struct arg_command cmd_cancel = {
         "command does not wait for running steps to exit; \"chronos workflow follow\" does.",
     .examples = "  chronos workflow cancel nightly",
     CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
     .run = run_cancel,
 };
 

@@ -2,7 +2,6 @@
 #include "cli/workflow/cli_workflow.h"
 
 #include "cli/view/job_view.h"
-#include "cli/must.h"
 #include "cli/view/run_view.h"
 
 #include "chronos/generated/schema_limits.h"
@@ -114,6 +113,5 @@ const struct arg_command cmd_workflow_list = {
         "  chronos workflow list\n"
         "  chronos workflow list nightly --state failed",
     ARG_OPTIONS(options, struct list_values),
-    .rest_max = 1,
     .run = run,
 };

@@ -25,8 +25,8 @@ static void done(void *arg, const struct replica_proposed *res) {
 }
 
 static int propose(struct replica *r) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__DueJobs body = CHRONOS__INTERNAL__V1__DUE_JOBS__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(DUE_JOBS, due_jobs, &body);
     struct bytes *command = NULL;
     struct mono settled = mono_add_ns(due_of(r)->led_at, replica_settings(r)->worker_lease_ns);
     int rc;
@@ -35,8 +35,6 @@ static int propose(struct replica *r) {
     if (fsm_feature_level(replica_fsm(r)) >= FSM_TASKS_LEVEL &&
         !mono_reached(replica_turn_at(r), settled))
         body.task_wait_ms = (int64_t) (mono_diff_ns(settled, replica_turn_at(r)) / NS_PER_MS) + 1;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_DUE_JOBS;
-    cmd.due_jobs = &body;
     rc = command_encode(&cmd, &command);
     if (rc == 0)
         rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, done, r);

@@ -7,9 +7,6 @@
 
 #include "core/fsm/command.h"
 
-#include <stdio.h>
-#include <string.h>
-
 #define EACH_MS 60000
 #define AGAIN_MS 5000 /* retry delay if the commit fails or the request cannot start */
 
@@ -48,13 +45,11 @@ static void committed(void *arg, const struct replica_proposed *res) {
 }
 
 static int propose(struct replica *r) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__DueJobs body = CHRONOS__INTERNAL__V1__DUE_JOBS__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(DUE_JOBS, due_jobs, &body);
     struct bytes *command = NULL;
     int rc;
 
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_DUE_JOBS;
-    cmd.due_jobs = &body;
     rc = command_encode(&cmd, &command);
     return rc != 0 ? rc
                    : replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER,

@@ -4,7 +4,6 @@
 #include "core/controllers/duties.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 
 #define LOOK_EACH_MS 1000
 

@@ -13,7 +13,6 @@
 #include "core/fsm/command.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #define RANGES_MAX 4096

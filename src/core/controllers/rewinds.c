@@ -62,8 +62,8 @@ static void done(void *arg, const struct replica_proposed *res) {
 }
 
 static int propose(struct replica *r, const uint64_t *seqs, size_t count, uint64_t plan) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__RewindSchedules body = CHRONOS__INTERNAL__V1__REWIND_SCHEDULES__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(REWIND_SCHEDULES, rewind_schedules, &body);
     Chronos__Internal__V1__RewindSchedulesItem items[ITEMS_MAX], *pointers[ITEMS_MAX];
     struct rewind_arg *a = malloc(sizeof(*a));
     struct bytes *command = NULL;
@@ -79,8 +79,6 @@ static int propose(struct replica *r, const uint64_t *seqs, size_t count, uint64
     }
     body.n_items = count;
     body.items = pointers;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REWIND_SCHEDULES;
-    cmd.rewind_schedules = &body;
     if (rc == 0)
         rc = command_encode(&cmd, &command);
     if (rc == 0)

@@ -102,8 +102,8 @@ static void say_patience(const struct replica *r, Chronos__Internal__V1__AssignJ
 
 static int plan_propose(struct replica *r, Chronos__Internal__V1__AssignJobItem *items, size_t n,
                         uint64_t plan) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__AssignJob body = CHRONOS__INTERNAL__V1__ASSIGN_JOB__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(ASSIGN_JOB, assign_job, &body);
     Chronos__Internal__V1__AssignJobItem *pointers[PLAN_ITEMS_MAX];
     struct plan_arg *a = malloc(sizeof(*a));
     struct bytes *command = NULL;
@@ -118,8 +118,6 @@ static int plan_propose(struct replica *r, Chronos__Internal__V1__AssignJobItem 
     }
     body.items = pointers;
     body.n_items = n;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_ASSIGN_JOB;
-    cmd.assign_job = &body;
     rc = command_encode(&cmd, &command);
     if (rc == 0) {
         scheduler_of(r)->plans_in_flight++;

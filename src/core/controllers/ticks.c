@@ -241,8 +241,8 @@ static int propose(struct replica *r, const Chronos__Internal__V1__LogCommand *c
 
 /* 0 with *ret_more: there may be more to plan. Negative. */
 static int plan(struct replica *r, bool *ret_more) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__ProcessTicks body = CHRONOS__INTERNAL__V1__PROCESS_TICKS__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(PROCESS_TICKS, process_ticks, &body);
     struct ticks *t = ticks_of(r);
     uint64_t id = 0;
     int rc;
@@ -252,8 +252,6 @@ static int plan(struct replica *r, bool *ret_more) {
     *ret_more = rc == 0 && body.n_items > 0 && ticker_next_due_ms(t->ticker) <= t->wall.ms;
     if (rc < 0 || body.n_items == 0)
         return rc;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PROCESS_TICKS;
-    cmd.process_ticks = &body;
     rc = propose(r, &cmd, plan_done, id);
     arena_clear(&t->arena);
     if (rc == 0)

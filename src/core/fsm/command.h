@@ -17,6 +17,13 @@
 
 #define COMMAND_STAMP_BYTES 10 /* the tag of field 100 and its 8 bytes */
 
+/* Initializes a LogCommand with a body, as in LOG_COMMAND(SUBMIT, submit, &body). */
+#define LOG_COMMAND(CASE, field, body)                                                             \
+    {                                                                                              \
+        PROTOBUF_C_MESSAGE_INIT(&chronos__internal__v1__log_command__descriptor),                  \
+            .body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##CASE, .field = (body)          \
+    }
+
 /* Encode @cmd with the current version and a placeholder for the time, whatever these two fields
  * say. One reference for the caller. 0; ERR_LIMIT past 4 GiB; -ENOMEM. */
 int command_encode(const Chronos__Internal__V1__LogCommand *cmd, struct bytes **ret) _must_check_;

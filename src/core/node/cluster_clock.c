@@ -252,13 +252,11 @@ void cluster_clock_led(struct replica *r) {
 /* Encodes a StepClock entry with the new time @now as its timestamp. No caller waits for its
  * result, so it is not registered as a proposal. Returns NULL on failure. */
 static struct bytes *encode_step(int64_t by_ms, struct wall now) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__StepClock body = CHRONOS__INTERNAL__V1__STEP_CLOCK__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(STEP_CLOCK, step_clock, &body);
     struct bytes *command = NULL, *data;
 
     body.by_ms = by_ms;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK;
-    cmd.step_clock = &body;
     if (command_encode(&cmd, &command) < 0)
         return NULL;
     data = proposals_wrap(command, 0);

@@ -201,8 +201,8 @@ static void set_node_done(void *arg, const struct replica_proposed *res) {
 
 int identity_propose(struct replica *r, uint64_t id, const uint8_t *disk, const char *peer_address,
                      const char *client_address, uint32_t feature_max) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SetNode body = CHRONOS__INTERNAL__V1__SET_NODE__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_NODE, set_node, &body);
     const struct fsm_node *rec = fsm_node_find(r->fsm, id);
     struct set_node_arg *a = calloc(1, sizeof(*a));
     struct bytes *command = NULL;
@@ -226,8 +226,6 @@ int identity_propose(struct replica *r, uint64_t id, const uint8_t *disk, const 
     body.peer_address = (char *) (uintptr_t) peer_address; /* packing reads only */
     body.client_address = (char *) (uintptr_t) client_address;
     body.feature_max = feature_max ? feature_max : rec ? rec->feature_max : 0;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_NODE;
-    cmd.set_node = &body;
     rc = command_encode(&cmd, &command);
     if (rc == 0)
         rc = replica_propose(r, command, REPLICA_INTERNAL, MONO_NEVER, set_node_done, a);

@@ -5,8 +5,6 @@
 
 #include "chronos/generated/field_numbers.h"
 
-#include <string.h>
-
 #define HEAD_BYTES_MAX (FIELD_RAFT_MESSAGE_ENTRIES * 11) /* one tag and one varint per field */
 #define F(s, m, k) WIRE_FIELD(s, m, WIRE_KIND_##k)
 

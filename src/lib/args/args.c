@@ -379,16 +379,29 @@ static int parse_one(struct parse *p) {
     return PARSE_OK;
 }
 
+/* Counts the arguments that the synopsis @s names before "--". A bracketed group counts as one. */
+static size_t count_named(const char *s, bool with_optional) {
+    size_t count = 0;
+
+    for (int depth = 0, first = 1; *s && strncmp(s + (*s == '['), "--", 2) != 0; s++) {
+        count += first && (*s != '[' || with_optional);
+        depth += (*s == '[') - (*s == ']');
+        first = *s == ' ' && depth == 0;
+    }
+    return count;
+}
+
 static int check_rest(const struct parse *p) {
     const char *positional = p->cmd->positional ? p->cmd->positional : "";
+    size_t max = p->cmd->rest_max ? p->cmd->rest_max : count_named(positional, true);
 
-    if (p->rest_count < p->cmd->rest_min) {
+    if (p->rest_count < count_named(positional, false)) {
         errtext_set(p->reterr, "missing argument: %s", positional);
         return PARSE_REFUSED;
     }
-    if (p->rest_count > p->cmd->rest_max + p->cmd->rest_dashed_max ||
-        (p->cmd->rest_dashed_max > 0 && p->plain_count > p->cmd->rest_max)) {
-        errtext_set(p->reterr, "unexpected argument \"%.64s\"", p->rest[p->cmd->rest_max]);
+    if (p->rest_count > max + p->cmd->rest_dashed_max ||
+        (p->cmd->rest_dashed_max > 0 && p->plain_count > max)) {
+        errtext_set(p->reterr, "unexpected argument \"%.64s\"", p->rest[max]);
         return PARSE_REFUSED;
     }
     for (size_t i = 0; i < p->rest_count; i++) {

@@ -65,15 +65,14 @@ struct arg_alias {
 struct arg_command {
     const char *name;
     const char *summary;    /* one line for the parent's list */
-    const char *positional; /* "[ID...]" or NULL */
+    const char *positional; /* "ID [NAME...]" or NULL; words without brackets are required */
     const char *details;    /* paragraphs for --help, or NULL */
     const char *examples;   /* lines for --help, or NULL */
     const struct arg_option *options;
     size_t options_count;
     const struct arg_group *const *groups; /* more options; NULL-terminated, or NULL */
     size_t values_bytes;
-    size_t rest_min;
-    size_t rest_max;
+    size_t rest_max;        /* for a list, such as "ID..."; if 0, `positional` gives the number */
     size_t rest_dashed_max; /* more positionals, only behind "--" */
     bool rest_after_first;  /* the first positional ends the options, as in `job submit echo -n` */
     bool rest_has_command;  /* positionals after the first may be empty: a job's arguments */

@@ -39,15 +39,16 @@ static inline struct json_member json_member_string(const char *key, const char 
 }
 
 /* clang-format off */
+#define AS_MEMBER(k, kind, ...) ((struct json_member){.key = (k), .as = (kind), __VA_ARGS__})
 #define AS_STRING(k, s) json_member_string(k, s) /* NULL is written as null */
-#define AS_SLICE(k, s) ((struct json_member){.key = (k), .as = JSON_AS_STRING, .text = (s)})
-#define AS_NUMBER(k, n) ((struct json_member){.key = (k), .as = JSON_AS_NUMBER, .number = (int64_t) (n)})
+#define AS_SLICE(k, s) AS_MEMBER(k, JSON_AS_STRING, .text = (s))
+#define AS_NUMBER(k, n) AS_MEMBER(k, JSON_AS_NUMBER, .number = (int64_t) (n))
 #define AS_BOOL(k, b) AS_TEXT(k, (b) ? "true" : "false")
-#define AS_MESSAGE(k, m) ((struct json_member){.key = (k), .as = JSON_AS_MESSAGE, .message = (m)})
+#define AS_MESSAGE(k, m) AS_MEMBER(k, JSON_AS_MESSAGE, .message = (m))
 /* @s is JSON text. It may be only an opening bracket, which the caller closes later. */
-#define AS_TEXT(k, s) ((struct json_member){.key = (k), .as = JSON_AS_TEXT, .text = slice_of_text(s)})
+#define AS_TEXT(k, s) AS_MEMBER(k, JSON_AS_TEXT, .text = slice_of_text(s))
 /* The struct buf @b contains the elements of an array. */
-#define AS_LIST(k, b) ((struct json_member){.key = (k), .as = JSON_AS_LIST, .text = slice_of((b)->data, (b)->len)})
+#define AS_LIST(k, b) AS_MEMBER(k, JSON_AS_LIST, .text = slice_of((b)->data, (b)->len))
 #define ONLY_IF(condition, member) ((condition) ? (member) : (struct json_member){0})
 /* Expands to the last two arguments of the functions below. */
 #define JSON_MEMBERS(...) (const struct json_member[]){__VA_ARGS__}, \

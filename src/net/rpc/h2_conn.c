@@ -2,8 +2,6 @@
  * individual frames. */
 #include "net/rpc/h2.h"
 
-#include "net/rpc/rpc_wire.h"
-
 #include <arpa/inet.h>
 #include <ctype.h>
 #include <errno.h>

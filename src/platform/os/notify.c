@@ -1,6 +1,5 @@
 #include "platform/os/notify.h"
 
-#include "base/time.h"
 #include "base/units.h"
 
 #include <stdarg.h>

@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <grp.h>
 #include <security/pam_appl.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>

@@ -44,7 +44,7 @@ static int run_leaf(void *values, char **rest, size_t rest_count) {
 static const struct arg_command leaf = {
     .name = "submit",
     .summary = "submit a thing",
-    .positional = "CMD...",
+    .positional = "[CMD...]",
     .options = options,
     .options_count = ARRAY_LEN(options),
     .values_bytes = sizeof(struct values),
@@ -218,7 +218,7 @@ static void test_positionals(void **state) {
     struct parsed p;
 
     (void) state;
-    strict.rest_min = 1;
+    strict.positional = "CMD...";
     strict.rest_after_first = true;
     parse(&strict, ((char *[]){(char *) "submit", NULL}), &p);
     assert_int_equal(p.r, 2);

@@ -11,7 +11,6 @@
 #include "core/fsm/command.h"
 #include "lib/cron/civil.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -221,8 +220,8 @@ static void proposed(void *arg, const struct replica_proposed *res) {
 }
 
 static void propose_changes(struct look *k) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SetAlarms body = CHRONOS__INTERNAL__V1__SET_ALARMS__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_ALARMS, set_alarms, &body);
     Chronos__Internal__V1__SetAlarmsItem items[CHANGES_MAX], *pointers[CHANGES_MAX];
     bool wanted = fsm_alarms_wanted(replica_fsm(k->replica));
     const struct bytesmap_slot *slot;
@@ -243,8 +242,6 @@ static void propose_changes(struct look *k) {
             item->text = (char *) (uintptr_t) x->text; /* packing does not modify it */
         pointers[body.n_items++] = item;
     }
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_ALARMS;
-    cmd.set_alarms = &body;
     if (body.n_items > 0 && command_encode(&cmd, &command) == 0)
         k->all->proposing =
             replica_propose(k->replica, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER,

@@ -13,7 +13,6 @@
 #include "core/fsm/command.h"
 
 #include <stdio.h>
-#include <string.h>
 
 #define LANES 32
 #define AGAIN_MS 1000 /* retry delay after a local failure */
@@ -61,8 +60,8 @@ static int settle(struct lane *l) {
                                        [ENV_SENT_FAILED] = FSM_NOTICE_FAILED,
                                        [ENV_SENT_REFUSED] = FSM_NOTICE_REFUSED,
                                        [ENV_SENT_GONE] = FSM_NOTICE_GONE};
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SettleNotices body = CHRONOS__INTERNAL__V1__SETTLE_NOTICES__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SETTLE_NOTICES, settle_notices, &body);
     Chronos__Internal__V1__SettleNoticesItem item =
         CHRONOS__INTERNAL__V1__SETTLE_NOTICES_ITEM__INIT;
     Chronos__Internal__V1__SettleNoticesItem *items = &item;
@@ -76,8 +75,6 @@ static int settle(struct lane *l) {
     item.retry_after_ms = l->sent.retry_after_ms;
     body.n_items = 1;
     body.items = &items;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SETTLE_NOTICES;
-    cmd.settle_notices = &body;
     rc = command_encode(&cmd, &command);
     return rc != 0 ? rc
                    : replica_propose(l->replica, command, REPLICA_INTERNAL | REPLICA_OWN_TERM,

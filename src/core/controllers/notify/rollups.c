@@ -28,8 +28,8 @@ static void proposed(void *arg, const struct replica_proposed *res) {
 }
 
 static int propose_close(struct replica *r, size_t slot, int64_t since_ms) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SettleNotices body = CHRONOS__INTERNAL__V1__SETTLE_NOTICES__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SETTLE_NOTICES, settle_notices, &body);
     Chronos__Internal__V1__SettleNoticesItem item =
         CHRONOS__INTERNAL__V1__SETTLE_NOTICES_ITEM__INIT;
     Chronos__Internal__V1__SettleNoticesItem *items = &item;
@@ -40,8 +40,6 @@ static int propose_close(struct replica *r, size_t slot, int64_t since_ms) {
     item.rollup_since_ms = since_ms;
     body.n_items = 1;
     body.items = &items;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SETTLE_NOTICES;
-    cmd.settle_notices = &body;
     rc = command_encode(&cmd, &command);
     return rc != 0 ? rc
                    : replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER,

@@ -11,10 +11,6 @@
 
 #include "chronos/v1/notify_service.pb-c.h"
 
-#include <errno.h>
-#include <stdio.h>
-#include <string.h>
-
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
 #define CHECK_MS 5000
 #define BATCH_ITEMS 64

@@ -294,8 +294,8 @@ static int64_t silent_ms(const struct replica *r, const struct lease *l) {
 }
 
 static int lose_propose(struct replica *r, const struct lease *l) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__LoseWorker body = CHRONOS__INTERNAL__V1__LOSE_WORKER__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(LOSE_WORKER, lose_worker, &body);
     Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
     Chronos__Internal__V1__LoseWorkerItem *items[] = {&item};
     struct lose_arg *a = malloc(sizeof(*a) + strlen(l->worker_id) + 1);
@@ -312,8 +312,6 @@ static int lose_propose(struct replica *r, const struct lease *l) {
         item.silent_ms = silent_ms(r, l);
     body.items = items;
     body.n_items = 1;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_LOSE_WORKER;
-    cmd.lose_worker = &body;
     rc = command_encode(&cmd, &command);
     if (rc == 0)
         rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, lose_done,

@@ -256,8 +256,8 @@ static void registered(void *arg, const struct replica_proposed *res) {
 }
 
 int poll_propose_registration(struct poll *p) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__RegisterWorker body = CHRONOS__INTERNAL__V1__REGISTER_WORKER__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(REGISTER_WORKER, register_worker, &body);
     Chronos__Internal__V1__RegisterWorkerItem *items[] = {&p->registration};
     struct bytes *command = NULL;
     int rc;
@@ -265,8 +265,6 @@ int poll_propose_registration(struct poll *p) {
     p->registration.applied_index = MAX(fsm_applied_index(replica_fsm(p->replica)), 1);
     body.items = items;
     body.n_items = 1;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REGISTER_WORKER;
-    cmd.register_worker = &body;
     rc = command_encode(&cmd, &command);
     return propose(p, rc, command, registered, p);
 }
@@ -279,8 +277,8 @@ static void left(void *arg, const struct replica_proposed *res) {
 }
 
 int poll_propose_leave(struct poll *p) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__LoseWorker body = CHRONOS__INTERNAL__V1__LOSE_WORKER__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(LOSE_WORKER, lose_worker, &body);
     Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
     Chronos__Internal__V1__LoseWorkerItem *items[] = {&item};
     struct bytes *command = NULL;
@@ -292,8 +290,6 @@ int poll_propose_leave(struct poll *p) {
     item.unseen_seq = p->cursor.seq;
     body.items = items;
     body.n_items = 1;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_LOSE_WORKER;
-    cmd.lose_worker = &body;
     rc = command_encode(&cmd, &command);
     return propose(p, rc, command, left, p);
 }

@@ -20,8 +20,8 @@ static void told(void *arg, const struct replica_proposed *res) {
 }
 
 static int tell(struct worker_session *s, const struct fsm_worker *w) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__RegisterWorker body = CHRONOS__INTERNAL__V1__REGISTER_WORKER__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(REGISTER_WORKER, register_worker, &body);
     Chronos__Internal__V1__RegisterWorkerItem item =
         CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT;
     Chronos__Internal__V1__RegisterWorkerItem *items[] = {&item};
@@ -40,8 +40,6 @@ static int tell(struct worker_session *s, const struct fsm_worker *w) {
     item.abilities = s->abilities;
     body.items = items;
     body.n_items = 1;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REGISTER_WORKER;
-    cmd.register_worker = &body;
     rc = command_encode(&cmd, &command);
     if (rc < 0)
         return rc;

@@ -9,7 +9,6 @@
 #include "lib/domain/job_id.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
 static bool worker_id_ok(const char *id) {
@@ -215,8 +214,8 @@ static bool copy_labels(struct arena *a, const Chronos__V1__WorkerHello *h,
 
 static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHello *h,
                            const struct worker_work *work, struct bytes **ret) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__RegisterWorker body = CHRONOS__INTERNAL__V1__REGISTER_WORKER__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(REGISTER_WORKER, register_worker, &body);
     Chronos__Internal__V1__RegisterWorkerItem item =
         CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT;
     Chronos__Internal__V1__RegisterWorkerItem *items[] = {&item};
@@ -251,8 +250,6 @@ static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHe
     item.applied_index = MAX(fsm_applied_index(replica_fsm(s->replica)), 1);
     body.items = items;
     body.n_items = 1;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REGISTER_WORKER;
-    cmd.register_worker = &body;
     return command_encode(&cmd, ret);
 }
 

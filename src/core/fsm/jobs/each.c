@@ -10,7 +10,6 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #define ADDED_BYTES_MAX (FSM_WORKER_NAME_BYTES_MAX + 8)
 

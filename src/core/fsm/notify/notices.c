@@ -4,7 +4,6 @@
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
-#include "core/fsm/store.h"
 
 #include <errno.h>
 

@@ -26,7 +26,6 @@
 #include "base/array.h"
 
 #include <errno.h>
-#include <stdlib.h>
 
 #define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
 #define NUMBERS 6 /* varints per open tick in the record */

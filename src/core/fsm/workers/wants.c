@@ -15,7 +15,6 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #define USER "user:"
 #define USER_BYTES_MAX 64 /* the same limit as in the API */

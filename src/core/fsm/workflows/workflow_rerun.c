@@ -9,7 +9,6 @@
  * the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 #include "core/fsm/workflows/workflows_shared.h"
-#include "core/fsm/store.h"
 
 #include <errno.h>
 

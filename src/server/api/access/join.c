@@ -73,8 +73,8 @@ static void on_created(struct api_call *call, const struct replica_proposed *res
 
 void handle_create_join_token(struct api_call *call, void *request) {
     const Chronos__V1__CreateJoinTokenRequest *req = request;
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__PutJoinToken body = CHRONOS__INTERNAL__V1__PUT_JOIN_TOKEN__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(PUT_JOIN_TOKEN, put_join_token, &body);
 
     if (!signs(call))
         return;
@@ -86,8 +86,6 @@ void handle_create_join_token(struct api_call *call, void *request) {
     body.kind = (uint32_t) req->kind;
     body.ttl_ms = req->ttl_ms;
     body.uses = req->uses;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PUT_JOIN_TOKEN;
-    cmd.put_join_token = &body;
     api_propose(call, &cmd, 0, on_created);
 }
 
@@ -211,8 +209,8 @@ static bool may_join(struct api_call *call, const struct fsm_join *j) {
  * log. */
 static void on_look(struct api_call *call, void *request) {
     const Chronos__V1__JoinRequest *req = request;
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__UseJoinToken body = CHRONOS__INTERNAL__V1__USE_JOIN_TOKEN__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(USE_JOIN_TOKEN, use_join_token, &body);
     uint8_t hash[FSM_JOIN_HASH_BYTES], key[CERT_HASH_BYTES];
     struct fsm_join j = {.hash = hash, .kind = (enum fsm_join_kind) req->kind};
     struct errtext why;
@@ -239,8 +237,6 @@ static void on_look(struct api_call *call, void *request) {
     body.kind = (uint32_t) req->kind;
     body.key = (ProtobufCBinaryData){.len = FSM_JOIN_KEY_BYTES, .data = key};
     body.node_id = req->node_id;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_USE_JOIN_TOKEN;
-    cmd.use_join_token = &body;
     api_propose(call, &cmd, 0, on_used);
 }
 

@@ -185,8 +185,8 @@ static void on_drained(struct api_call *call, const struct replica_proposed *res
 
 void handle_set_drain(struct api_call *call, void *request) {
     const Chronos__V1__SetDrainRequest *req = request;
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__Drain body = CHRONOS__INTERNAL__V1__DRAIN__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(DRAIN, drain, &body);
 
     if ((req->node_id == 0) == (req->worker_id[0] == '\0')) {
         api_fail(call, RPC_INVALID_ARGUMENT,
@@ -199,8 +199,6 @@ void handle_set_drain(struct api_call *call, void *request) {
     if (req->on)
         body.timeout_ms =
             req->timeout_ms > 0 ? req->timeout_ms : drain_timeout_ms(call->api->replica);
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_DRAIN;
-    cmd.drain = &body;
     /* Not proposed twice: the second would undo what was told to somebody else in between. */
     api_propose(call, &cmd, 0, on_drained);
 }

@@ -3,8 +3,6 @@
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
-#include <string.h>
-
 static void on_set(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__SetWorkPauseResponse resp = CHRONOS__V1__SET_WORK_PAUSE_RESPONSE__INIT;
 
@@ -15,8 +13,8 @@ static void on_set(struct api_call *call, const struct replica_proposed *res) {
 
 void handle_set_work_pause(struct api_call *call, void *request) {
     const Chronos__V1__SetWorkPauseRequest *req = request;
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__PauseWork body = CHRONOS__INTERNAL__V1__PAUSE_WORK__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(PAUSE_WORK, pause_work, &body);
 
     if (!req->on && req->reason[0]) {
         api_fail(call, RPC_INVALID_ARGUMENT,
@@ -25,8 +23,6 @@ void handle_set_work_pause(struct api_call *call, void *request) {
     }
     body.on = req->on;
     body.reason = req->reason;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PAUSE_WORK;
-    cmd.pause_work = &body;
     /* The proposal is not retried, because a duplicate could undo another client's later change. */
     api_propose(call, &cmd, 0, on_set);
 }

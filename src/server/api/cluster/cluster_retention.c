@@ -31,8 +31,8 @@ static void on_set(struct api_call *call, const struct replica_proposed *res) {
 
 void handle_set_retention(struct api_call *call, void *request) {
     const Chronos__V1__SetRetentionRequest *req = request;
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SetRetention body = CHRONOS__INTERNAL__V1__SET_RETENTION__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_RETENTION, set_retention, &body);
     const Chronos__V1__Retention *t = req->retention;
 
     body.ended_ms = t->ended_ms;
@@ -42,8 +42,6 @@ void handle_set_retention(struct api_call *call, void *request) {
     body.max_jobs = t->max_jobs;
     body.max_bytes = t->max_bytes;
     body.max_keys = t->max_keys;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_RETENTION;
-    cmd.set_retention = &body;
     /* The proposal is not retried, because a duplicate could undo another client's later change. */
     api_propose(call, &cmd, 0, on_set);
 }

@@ -79,8 +79,8 @@ static void on_declared(struct api_call *call, const struct replica_proposed *re
 
 static void propose_declare(struct api_call *call) {
     struct removal *x = call->data;
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__LoseWorker body = CHRONOS__INTERNAL__V1__LOSE_WORKER__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(LOSE_WORKER, lose_worker, &body);
     Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
     Chronos__Internal__V1__LoseWorkerItem *items[] = {&item};
 
@@ -88,8 +88,6 @@ static void propose_declare(struct api_call *call) {
     item.declared = true;
     body.items = items;
     body.n_items = 1;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_LOSE_WORKER;
-    cmd.lose_worker = &body;
     /* The proposal is not retried, because the worker may have reconnected in the meantime. */
     api_propose(call, &cmd, 0, on_declared);
 }
@@ -113,8 +111,8 @@ static void on_forgotten(struct api_call *call, const struct replica_proposed *r
 
 static void propose_forget(struct api_call *call) {
     struct removal *x = call->data;
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__ForgetWorkers body = CHRONOS__INTERNAL__V1__FORGET_WORKERS__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(FORGET_WORKERS, forget_workers, &body);
     Chronos__Internal__V1__ForgetWorkersItem item =
         CHRONOS__INTERNAL__V1__FORGET_WORKERS_ITEM__INIT;
     Chronos__Internal__V1__ForgetWorkersItem *items[] = {&item};
@@ -122,8 +120,6 @@ static void propose_forget(struct api_call *call) {
     item.worker_id = x->worker_id;
     body.items = items;
     body.n_items = 1;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_FORGET_WORKERS;
-    cmd.forget_workers = &body;
     /* The proposal is not retried, because the worker may have reconnected and been lost again in
      * the meantime. */
     api_propose(call, &cmd, 0, on_forgotten);

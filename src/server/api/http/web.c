@@ -4,7 +4,6 @@
 #include "server/api/http/pages.h"
 #include "base/chain.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 

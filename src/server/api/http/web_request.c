@@ -13,7 +13,6 @@
 #include "chronos/v1/job_service.pb-c.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

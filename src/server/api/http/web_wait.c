@@ -17,7 +17,6 @@
 #include "server/api/http/web.h"
 
 #include <stdio.h>
-#include <string.h>
 
 static void go(struct web_call *w, enum web_next next) {
     w->next = next;

@@ -57,8 +57,8 @@ static void on_done(struct api_call *call, const struct replica_proposed *res) {
 
 void handle_cancel_job(struct api_call *call, void *request) {
     const Chronos__V1__CancelJobRequest *req = request;
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(CANCEL_JOB, cancel_job, &body);
     Chronos__Internal__V1__CancelJobItem item = CHRONOS__INTERNAL__V1__CANCEL_JOB_ITEM__INIT;
     Chronos__Internal__V1__CancelJobItem *items[] = {&item};
 
@@ -67,7 +67,5 @@ void handle_cancel_job(struct api_call *call, void *request) {
     item.job_seq = call->seq;
     body.n_items = 1;
     body.items = items;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_CANCEL_JOB;
-    cmd.cancel_job = &body;
     api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_done);
 }

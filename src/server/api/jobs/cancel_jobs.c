@@ -102,8 +102,8 @@ static void drop_changed(struct cancel_page *p) {
 }
 
 static void propose(struct cancel_page *p) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(CANCEL_JOB, cancel_job, &body);
     Chronos__Internal__V1__CancelJobItem items[PAGE_JOBS_MAX], *pointers[PAGE_JOBS_MAX];
 
     for (size_t i = 0; i < p->count; i++) {
@@ -113,8 +113,6 @@ static void propose(struct cancel_page *p) {
     }
     body.n_items = p->count;
     body.items = pointers;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_CANCEL_JOB;
-    cmd.cancel_job = &body;
     api_propose(p->jobs.base.call, &cmd, REPLICA_RETRY_SAFE, on_cancelled);
 }
 
@@ -193,19 +191,14 @@ void handle_cancel_jobs(struct api_call *call, void *request) {
                  invalid);
         return;
     }
-    if (!listing_allowed(call))
+    p = job_listing_new(call, &cancel_kind, sizeof(*p));
+    if (!p)
         return;
-    p = calloc(1, sizeof(*p));
-    if (!p) {
-        api_fail_memory(call);
-        return;
-    }
     if (list.n_states == 0) {
         list.states = unfinished;
         list.n_states = ARRAY_LEN(unfinished);
     }
     list.page_token = req->page_token;
-    listing_init(&p->jobs.base, &cancel_kind, call);
     p->jobs.add = add_job;
     p->dry_run = req->dry_run;
     job_listing_start(&p->jobs, &list);

@@ -16,7 +16,7 @@ void job_listing_free(struct listing *base) {
     free(l);
 }
 
-void job_listing_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_BYTES]) {
+static void job_listing_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_BYTES]) {
     const struct job_listing *l = CONTAINER_OF(base, const struct job_listing, base);
 
     if (l->next_seq > 0)
@@ -122,6 +122,26 @@ static int take_request(struct job_listing *l, const Chronos__V1__ListJobsReques
     l->next_seq = token.next_seq;
     l->base.index = MAX(token.first_index, 1UL);
     return 0;
+}
+
+const struct listing_kind job_listing_kind = {.begin = job_listing_begin,
+                                              .scan = job_listing_scan,
+                                              .fail = job_listing_fail,
+                                              .token = job_listing_token,
+                                              .free = job_listing_free,
+                                              .clock_every = JOB_LISTING_CLOCK_EVERY};
+
+void *job_listing_new(struct api_call *call, const struct listing_kind *kind, size_t bytes) {
+    struct job_listing *l;
+
+    if (!listing_allowed(call))
+        return NULL;
+    l = calloc(1, bytes);
+    if (l)
+        listing_init(&l->base, kind, call);
+    else
+        api_fail_memory(call);
+    return l;
 }
 
 void job_listing_start(struct job_listing *l, const Chronos__V1__ListJobsRequest *req) {

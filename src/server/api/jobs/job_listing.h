@@ -19,13 +19,17 @@ struct job_listing {
     int (*add)(struct job_listing *l, uint64_t seq, const struct record_job *rec);
 };
 
+/* The kind of a listing that answers with the page. */
+extern const struct listing_kind job_listing_kind;
+
+/* Returns a method's state of @bytes, or NULL after failing the call. */
+void *job_listing_new(struct api_call *call, const struct listing_kind *kind, size_t bytes);
 /* Takes the filter, order and page token from @req and starts the scan. If the request is invalid,
- * fails the call and frees @l. listing_init() must have been called. */
+ * fails the call and frees @l. */
 void job_listing_start(struct job_listing *l, const Chronos__V1__ListJobsRequest *req);
 
 /* The functions of a struct listing_kind. */
 void job_listing_begin(struct listing *base);
 int job_listing_scan(struct listing *base) _must_check_;
 void job_listing_fail(struct listing *base, int r);
-void job_listing_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_BYTES]);
 void job_listing_free(struct listing *base);

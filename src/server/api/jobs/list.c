@@ -27,25 +27,13 @@ static int add_job(struct job_listing *jobs, uint64_t seq, const struct record_j
     return r < 0 ? r : listing_add(&jobs->base, job);
 }
 
-static const struct listing_kind list_kind = {.begin = job_listing_begin,
-                                              .scan = job_listing_scan,
-                                              .fail = job_listing_fail,
-                                              .token = job_listing_token,
-                                              .free = job_listing_free,
-                                              .clock_every = JOB_LISTING_CLOCK_EVERY};
-
 void handle_list_jobs(struct api_call *call, void *request) {
     const Chronos__V1__ListJobsRequest *req = request;
     struct api_list *l;
 
-    if (!listing_allowed(call))
+    l = job_listing_new(call, &job_listing_kind, sizeof(*l));
+    if (!l)
         return;
-    l = calloc(1, sizeof(*l));
-    if (!l) {
-        api_fail_memory(call);
-        return;
-    }
-    listing_init(&l->jobs.base, &list_kind, call);
     l->jobs.base.page_size = req->page_size;
     l->jobs.add = add_job;
     l->with_output = req->with_output;

@@ -11,7 +11,6 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
 #define RECORD_BYTES_MAX (32UL * 1024 * 1024) /* enough to decode a job and its schedule */
 #define TEXTS_BYTES_MAX (1024UL * 1024)
@@ -187,8 +186,8 @@ static int check_all(struct api_call *call, struct retries *x, bool *ret_may_be_
 }
 
 static void propose(struct api_call *call, const Chronos__V1__RetryJobsRequest *req) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SUBMIT_JOB, submit_job, &body);
     const struct retries *x = call->data;
     Chronos__Internal__V1__SubmitJobItem *item =
         arena_alloc(&call->api->scratch, x->count * sizeof(*item));
@@ -207,8 +206,6 @@ static void propose(struct api_call *call, const Chronos__V1__RetryJobsRequest *
         item->skip_dependents = req->skip_dependents;
         body.items[body.n_items++] = item++;
     }
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
-    cmd.submit_job = &body;
     if (body.n_items > 0)
         api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_done);
     else

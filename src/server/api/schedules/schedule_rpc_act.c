@@ -21,14 +21,12 @@ static void on_deleted(struct api_call *call, const struct replica_proposed *res
 
 void handle_delete_schedule(struct api_call *call, void *request) {
     const Chronos__V1__DeleteScheduleRequest *req = request;
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__DeleteSchedule body = CHRONOS__INTERNAL__V1__DELETE_SCHEDULE__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(DELETE_SCHEDULE, delete_schedule, &body);
 
     body.name = req->name;
     body.version = req->version;
     body.cancel_open_runs = req->cancel_open_runs;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_DELETE_SCHEDULE;
-    cmd.delete_schedule = &body;
     /* Not proposed twice: the second would find nothing, or another schedule of the same name. */
     api_propose(call, &cmd, 0, on_deleted);
 }

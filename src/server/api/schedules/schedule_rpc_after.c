@@ -4,7 +4,6 @@
 #include "lib/args/args.h"
 #include "server/api/access/access.h"
 
-#include <errno.h>
 #include <string.h>
 
 #define NAMES_MAX 1000 /* candidates examined for a "did you mean" suggestion */

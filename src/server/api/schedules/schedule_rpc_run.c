@@ -6,7 +6,6 @@
 #include "base/codec.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 

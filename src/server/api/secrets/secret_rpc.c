@@ -14,7 +14,6 @@
 
 #include "chronos/v1/secret_service.pb-c.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

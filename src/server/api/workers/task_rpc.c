@@ -6,8 +6,6 @@
 #include "server/api/access/access.h"
 #include "server/api/http/web.h"
 
-#include <errno.h>
-
 /* Fails the call and returns false if it cannot get its response. */
 static bool may_respond(struct api_call *call, enum replica_status status, const char *why) {
     call->data = NULL;

@@ -5,8 +5,6 @@
 
 #include "chronos/v1/schedule_service.pb-c.h"
 
-#include <stdlib.h>
-
 struct run_list {
     struct job_listing jobs; /* first */
     Chronos__V1__JobState state;
@@ -28,26 +26,14 @@ static int add_run(struct job_listing *jobs, uint64_t seq, const struct record_j
     return listing_add_message(&jobs->base, &run->base);
 }
 
-static const struct listing_kind list_kind = {.begin = job_listing_begin,
-                                              .scan = job_listing_scan,
-                                              .fail = job_listing_fail,
-                                              .token = job_listing_token,
-                                              .free = job_listing_free,
-                                              .clock_every = JOB_LISTING_CLOCK_EVERY};
-
 void handle_list_runs(struct api_call *call, void *request) {
     const Chronos__V1__ListRunsRequest *req = request;
     Chronos__V1__ListJobsRequest jobs = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
     struct run_list *l;
 
-    if (!listing_allowed(call))
+    l = job_listing_new(call, &job_listing_kind, sizeof(*l));
+    if (!l)
         return;
-    l = calloc(1, sizeof(*l));
-    if (!l) {
-        api_fail_memory(call);
-        return;
-    }
-    listing_init(&l->jobs.base, &list_kind, call);
     l->jobs.base.page_size = req->page_size;
     l->jobs.add = add_run;
     l->state = req->state;

@@ -205,8 +205,8 @@ static void on_rerun(struct api_call *call, const struct replica_proposed *res) 
 
 static void rerun(struct api_call *call, void *request) {
     const Chronos__V1__RerunWorkflowRequest *req = request;
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__RerunWorkflow body = CHRONOS__INTERNAL__V1__RERUN_WORKFLOW__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(RERUN_WORKFLOW, rerun_workflow, &body);
     char from[SCHEMA_RERUN_WORKFLOW_REQUEST_FROM_ITEMS_MAX * (SCHEMA_STEP_NAME_BYTES_MAX + 1) + 1];
     struct run_record run;
     char *end = from;
@@ -220,8 +220,6 @@ static void rerun(struct api_call *call, void *request) {
     body.current_definition = req->current_definition;
     body.from = from;
     body.ignore_overlap = req->ignore_overlap;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_RERUN_WORKFLOW;
-    cmd.rerun_workflow = &body;
     api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_rerun); /* a run can be rerun only once */
 }
 
@@ -267,8 +265,8 @@ static void on_cancelled(struct api_call *call, const struct replica_proposed *r
 /* One command cancels all steps, so none of them can start in between. Downstream steps come first,
  * so that they are cancelled and not skipped. */
 static void cancel(struct api_call *call, void *request) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(CANCEL_JOB, cancel_job, &body);
     Chronos__Internal__V1__CancelJobItem items[STEP_GRAPH_MAX], *pointers[STEP_GRAPH_MAX];
     struct run_record record;
     Chronos__V1__Run *run = read_run(call, &record);
@@ -290,8 +288,6 @@ static void cancel(struct api_call *call, void *request) {
         return;
     }
     body.items = pointers;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_CANCEL_JOB;
-    cmd.cancel_job = &body;
     api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_cancelled);
 }
 
