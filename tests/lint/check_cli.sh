@@ -40,8 +40,8 @@ expect 2 err 'must be pending' job list -s bogus
 expect 2 err 'is not a time' job list --since never
 expect 2 err '1 to 7 is allowed' dev --nodes 9
 expect 2 err 'unexpected argument' version now
-expect 4 err 'UNAVAILABLE' job list -a 127.0.0.1:1 --timeout 300ms
-expect 4 err 'UNAVAILABLE' job submit -a 127.0.0.1:1,127.0.0.1:2 --call-timeout 300ms -- true
+expect 4 err '(UNAVAILABLE)' job list -a 127.0.0.1:1 --timeout 300ms -o json
+expect 4 err 'cannot connect to 127.0.0.1' job submit -a 127.0.0.1:1,127.0.0.1:2 --call-timeout 300ms -- true
 expect 0 out 'Examples:' schedule --help
 expect 0 out '--dst once|literal|skip_repeat' schedule create --help
 expect 0 out 'every 15 minutes' schedule describe '*/15 9-17 * * mon-fri'
@@ -50,7 +50,7 @@ expect 0 out '"utc": "2026-03-08T07:00:00Z"' schedule preview --cron '30 2 * * *
 expect 2 err 'column 1' schedule preview --cron '61 * * * *'
 expect 2 err 'time zone Mars/Base' schedule preview --cron '@daily' --tz Mars/Base
 expect 2 err 'did you mean "chronos schedule preview"' schedule previw
-expect 4 err 'UNAVAILABLE' why x -a 127.0.0.1:1 --timeout 300ms
+expect 4 err 'cannot connect to 127.0.0.1' why x -a 127.0.0.1:1 --timeout 300ms
 expect 2 out 'CHRONOS CRITICAL: cluster: ' check -a 127.0.0.1:1 --timeout 300ms
 expect 3 err 'did you mean --timeout' check --timout 1s
 

@@ -143,22 +143,19 @@ static int run(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
 #define AT(field) offsetof(struct audit_values, field)
 
 static const struct arg_option options[] = {
-    {"since", 0, ARG_STRING, "TIME",
-     "only changes since this time, such as 1d (ago) or 2026-07-01T12:00:00Z", NULL, NULL,
-     AT(since), 0, 0},
-    {"by", 0, ARG_STRING, "NAME",
-     "only changes made with this token or certificate, or anonymously from this host", NULL, NULL,
-     AT(by), 0, 0},
-    {"object", 0, ARG_STRING, "NAME",
-     "only changes to this object, such as a schedule, queue, job or worker", NULL, NULL,
-     AT(object), 0, 0},
+    STRING_OPTION("since", 0, "TIME", AT(since),
+                  "only changes since this time, such as 1d (ago) or 2026-07-01T12:00:00Z"),
+    STRING_OPTION(
+        "by", 0, "NAME", AT(by),
+        "only changes made with this token or certificate, or anonymously from this host"),
+    STRING_OPTION("object", 0, "NAME", AT(object),
+                  "only changes to this object, such as a schedule, queue, job or worker"),
     {"after", 0, ARG_UINT, "INDEX",
      "only changes after this log index (the \"index\" field in JSON)", NULL, NULL, AT(after), 0,
      INT64_MAX},
-    {"follow", 'f', ARG_FLAG, NULL, "keep running and print new changes", NULL, NULL, AT(follow), 0,
-     0},
-    {"refused", 0, ARG_FLAG, NULL, "show the requests that nodes rejected, instead of changes",
-     NULL, NULL, AT(refused), 0, 0},
+    FLAG_OPTION("follow", 'f', AT(follow), "keep running and print new changes"),
+    FLAG_OPTION("refused", 0, AT(refused),
+                "show the requests that nodes rejected, instead of changes"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -3,6 +3,7 @@
 #include "cli/commands.h"
 #include "cli/call/common.h"
 
+#include "platform/crypto/cert.h"
 #include "platform/crypto/pki_dir.h"
 #include "platform/crypto/token.h"
 #include "platform/os/clock.h"

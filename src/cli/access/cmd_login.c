@@ -178,9 +178,8 @@ static int run_login(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option login_options[] = {
-    {"token-file", 0, ARG_STRING, "FILE",
-     "read the token or login string from this file (default: prompt for it)", NULL, NULL,
-     offsetof(struct login_values, token_file), 0, 0},
+    STRING_OPTION("token-file", 0, "FILE", offsetof(struct login_values, token_file),
+                  "read the token or login string from this file (default: prompt for it)"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -158,14 +158,14 @@ static int run_set(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option set_options[] = {
-    {"queue", 'q', ARG_LIST, "NAME",
-     "queue whose jobs may use the secret, or '*' for all (default: unchanged, or the queue "
-     "default for a new secret)",
-     NULL, NULL, offsetof(struct set_values, queues), 0, 0},
-    {"raw", 0, ARG_FLAG, NULL, "keep the byte order mark and line break of a one-line value", NULL,
-     NULL, offsetof(struct set_values, raw), 0, 0},
-    {"keep-value", 0, ARG_FLAG, NULL, "change only the queues, and do not read a value", NULL, NULL,
-     offsetof(struct set_values, keep_value), 0, 0},
+    LIST_OPTION(
+        "queue", 'q', "NAME", offsetof(struct set_values, queues),
+        "queue whose jobs may use the secret, or '*' for all (default: unchanged, or the queue "
+        "default for a new secret)"),
+    FLAG_OPTION("raw", 0, offsetof(struct set_values, raw),
+                "keep the byte order mark and line break of a one-line value"),
+    FLAG_OPTION("keep-value", 0, offsetof(struct set_values, keep_value),
+                "change only the queues, and do not read a value"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -335,9 +335,8 @@ static int run_rotate(void *values, _unused_ char **rest, _unused_ size_t rest_c
 }
 
 static const struct arg_option rotate_options[] = {
-    {"without-key-file", 0, ARG_FLAG, NULL,
-     "store the new key unprotected, in order to stop using secrets.key_file", NULL, NULL,
-     offsetof(struct rotate_values, without_key_file), 0, 0},
+    FLAG_OPTION("without-key-file", 0, offsetof(struct rotate_values, without_key_file),
+                "store the new key unprotected, in order to stop using secrets.key_file"),
     CLI_COMMON_OPTIONS,
 };
 

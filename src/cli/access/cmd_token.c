@@ -130,9 +130,8 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
 }
 
 static const struct arg_option create_options[] = {
-    {"login", 0, ARG_FLAG, NULL,
-     "print a string for \"chronos login\" that also contains the addresses and the CA", NULL, NULL,
-     offsetof(struct create_values, login), 0, 0},
+    FLAG_OPTION("login", 0, offsetof(struct create_values, login),
+                "print a string for \"chronos login\" that also contains the addresses and the CA"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -4,6 +4,8 @@
 
 #include <glob.h>
 #include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define LIBRARY "/usr/lib/*/faketime/libfaketimeMT.so.1"

@@ -27,6 +27,7 @@
 #define PATH_BYTES 128
 
 const char *const cli_output_names[] = {"table", "json", NULL};
+bool cli_output_is_json;
 const struct arg_option cli_common_options[] = {CLI_COMMON_OPTIONS};
 
 int cli_connect(const struct cli_common *common, struct client **ret) {
@@ -35,6 +36,7 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
     struct login kept;
     int r;
 
+    cli_output_is_json = common->output == CLI_JSON;
     if (common->local && common->utc)
         return cli_usage("--local cannot be combined with --utc");
     if ((common->local || common->utc) &&

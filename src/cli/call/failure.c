@@ -276,6 +276,8 @@ static int fail(const char *what, const struct client_error *e, bool in_file) {
         fprintf(stderr, "chronos: %s: %s", what, message);
     if (list)
         fprintf(stderr, "; see \"chronos %s list\"", list);
+    if (cli_output_is_json) /* for programs */
+        fprintf(stderr, " (%s)", rpc_code_name(e->code));
     fprintf(stderr, "\n%s", advice(e));
     if (e->is_unclear)
         fprintf(stderr,

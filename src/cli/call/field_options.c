@@ -56,15 +56,14 @@ static bool option_of(const struct field_table *t, size_t offset, bool in_schedu
 /* @in_schedule is NULL for a single job. */
 static bool job_option(const void *in_schedule, size_t i, struct arg_option *ret) {
     static const struct arg_option others[] = {
-        {"shell", 's', ARG_STRING, "LINE", "run this line with /bin/sh -c instead of COMMAND", NULL,
-         NULL, offsetof(struct field_options, shell), 0, 0},
-        {"task", 0, ARG_STRING, "NAME", "run this task in an application worker instead of COMMAND",
-         NULL, NULL, offsetof(struct field_options, task), 0, 0},
-        {"input", 0, ARG_STRING, "JSON",
-         "input of the task; @FILE reads it from a file, and - from standard input", NULL, NULL,
-         offsetof(struct field_options, input), 0, 0},
-        {"no-timeout", 0, ARG_FLAG, NULL, "run without a time limit", NULL, NULL,
-         offsetof(struct field_options, no_timeout), 0, 0},
+        STRING_OPTION("shell", 's', "LINE", offsetof(struct field_options, shell),
+                      "run this line with /bin/sh -c instead of COMMAND"),
+        STRING_OPTION("task", 0, "NAME", offsetof(struct field_options, task),
+                      "run this task in an application worker instead of COMMAND"),
+        STRING_OPTION("input", 0, "JSON", offsetof(struct field_options, input),
+                      "input of the task; @FILE reads it from a file, and - from standard input"),
+        FLAG_OPTION("no-timeout", 0, offsetof(struct field_options, no_timeout),
+                    "run without a time limit"),
     };
 
     if (i >= ARRAY_LEN(others))

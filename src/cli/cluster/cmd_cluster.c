@@ -279,11 +279,10 @@ static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_c
 }
 
 static const struct arg_option status_options[] = {
-    {"local", 0, ARG_FLAG, NULL, "show the contacted node's own view, without asking the leader",
-     NULL, NULL, offsetof(struct status_values, local), 0, 0},
-    {"verbose", 'v', ARG_FLAG, NULL,
-     "also show the Raft term, log indexes, digests and peer addresses", NULL, NULL,
-     offsetof(struct status_values, verbose), 0, 0},
+    FLAG_OPTION("local", 0, offsetof(struct status_values, local),
+                "show the contacted node's own view, without asking the leader"),
+    FLAG_OPTION("verbose", 'v', offsetof(struct status_values, verbose),
+                "also show the Raft term, log indexes, digests and peer addresses"),
     CLI_CALL_OPTIONS("timeout", "10s"),
     CLI_UTC_OPTION,
 };

@@ -77,12 +77,10 @@ static int run_add(void *values, char **rest, _unused_ size_t rest_count) {
 }
 
 static const struct arg_option add_options[] = {
-    {"client", 0, ARG_STRING, "HOST:PORT",
-     "client address of the new node (default: the address that it advertises)", NULL, NULL,
-     offsetof(struct change_values, client), 0, 0},
-    {"learner", 0, ARG_FLAG, NULL,
-     "keep the node a learner, which replicates the state but does not vote", NULL, NULL,
-     offsetof(struct change_values, learner), 0, 0},
+    STRING_OPTION("client", 0, "HOST:PORT", offsetof(struct change_values, client),
+                  "client address of the new node (default: the address that it advertises)"),
+    FLAG_OPTION("learner", 0, offsetof(struct change_values, learner),
+                "keep the node a learner, which replicates the state but does not vote"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -193,9 +191,8 @@ static int run_replace(void *values, char **rest, _unused_ size_t rest_count) {
 }
 
 static const struct arg_option replace_options[] = {
-    {"client", 0, ARG_STRING, "HOST:PORT",
-     "client address of the new node (default: the address that it advertises)", NULL, NULL,
-     offsetof(struct change_values, client), 0, 0},
+    STRING_OPTION("client", 0, "HOST:PORT", offsetof(struct change_values, client),
+                  "client address of the new node (default: the address that it advertises)"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -226,8 +226,7 @@ static const struct arg_option drain_options[] = {
     {"timeout", 0, ARG_DURATION, "TIME",
      "how long running attempts may continue before they are stopped", "30s", NULL,
      offsetof(struct drain_values, drain_ms), 1, 24ULL * 3600 * 1000},
-    {"wait", 0, ARG_FLAG, NULL, "wait until the drain is complete", NULL, NULL,
-     offsetof(struct drain_values, wait), 0, 0},
+    FLAG_OPTION("wait", 0, offsetof(struct drain_values, wait), "wait until the drain is complete"),
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 

@@ -272,22 +272,16 @@ static int run_migrate(void *values, char **rest, size_t rest_count) {
 #define AT(field) offsetof(struct migrate_values, field)
 
 static const struct arg_option options[] = {
-    {"dry-run", 0, ARG_FLAG, NULL, "run the checks and show the plan without applying it", NULL,
-     NULL, AT(dry_run), 0, 0},
-    {"yes", 0, ARG_FLAG, NULL, "do not ask for confirmation", NULL, NULL, AT(yes), 0, 0},
-    {"prune", 0, ARG_FLAG, NULL, "delete the schedules of entries that no longer exist", NULL, NULL,
-     AT(prune), 0, 0},
-    {"undo", 0, ARG_FLAG, NULL, "give the entries back to cron, and pause their schedules", NULL,
-     NULL, AT(undo), 0, 0},
-    {"force", 0, ARG_FLAG, NULL, "with --undo, do not contact the cluster", NULL, NULL, AT(force),
-     0, 0},
-    {"without-mail", 0, ARG_FLAG, NULL, "do not mail the output of the entries", NULL, NULL,
-     AT(without_mail), 0, 0},
+    FLAG_OPTION("dry-run", 0, AT(dry_run), "run the checks and show the plan without applying it"),
+    FLAG_OPTION("yes", 0, AT(yes), "do not ask for confirmation"),
+    FLAG_OPTION("prune", 0, AT(prune), "delete the schedules of entries that no longer exist"),
+    FLAG_OPTION("undo", 0, AT(undo), "give the entries back to cron, and pause their schedules"),
+    FLAG_OPTION("force", 0, AT(force), "with --undo, do not contact the cluster"),
+    FLAG_OPTION("without-mail", 0, AT(without_mail), "do not mail the output of the entries"),
     IMPORT_MAIL_DOMAIN_OPTION(AT(o.mail_domain)),
-    {"worker", 0, ARG_STRING, "ID", "run the entries on this worker (default: this host's)", NULL,
-     NULL, AT(o.worker), 0, 0},
-    {"host", 0, ARG_STRING, "NAME", "name of this host in schedule names and labels", NULL, NULL,
-     AT(o.host), 0, 0},
+    STRING_OPTION("worker", 0, "ID", AT(o.worker),
+                  "run the entries on this worker (default: this host's)"),
+    STRING_OPTION("host", 0, "NAME", AT(o.host), "name of this host in schedule names and labels"),
     CLI_COMMON_OPTIONS,
 };
 

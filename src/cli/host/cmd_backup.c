@@ -164,8 +164,7 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
 }
 
 static const struct arg_option create_options[] = {
-    {"force", 0, ARG_FLAG, NULL, "replace FILE if it exists", NULL, NULL,
-     offsetof(struct create_values, force), 0, 0},
+    FLAG_OPTION("force", 0, offsetof(struct create_values, force), "replace FILE if it exists"),
     CLI_COMMON_OPTIONS,
 };
 

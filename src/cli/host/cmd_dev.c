@@ -70,9 +70,8 @@ static int run(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
 static const struct arg_option options[] = {
     {"nodes", 'n', ARG_UINT, "N", "number of nodes: 1, 3, 5 or 7", "3", NULL, AT(nodes), 1,
      DEV_NODES_MAX},
-    {"data", 'd', ARG_STRING, "DIR",
-     "keep the data in this directory (default: a temporary directory)", NULL, NULL, AT(data), 0,
-     0},
+    STRING_OPTION("data", 'd', "DIR", AT(data),
+                  "keep the data in this directory (default: a temporary directory)"),
     {"base-port", 'p', ARG_UINT, "PORT",
      "client port of the first node; each further node adds 10, and peer ports add 2", "7400", NULL,
      AT(base_port), 1024, UINT16_MAX - LAST_PORT_OFFSET},

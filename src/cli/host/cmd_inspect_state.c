@@ -187,8 +187,8 @@ static int run_state(void *values, char **rest, _unused_ size_t rest_count) {
 }
 
 static const struct arg_option state_options[] = {
-    {"diverged", 0, ARG_FLAG, NULL, "show the diverged state that was saved before a repair", NULL,
-     NULL, offsetof(struct state_values, diverged), 0, 0},
+    FLAG_OPTION("diverged", 0, offsetof(struct state_values, diverged),
+                "show the diverged state that was saved before a repair"),
     INSPECT_OUTPUT_OPTION,
 };
 

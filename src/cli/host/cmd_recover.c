@@ -393,18 +393,16 @@ static int run_recover(void *values, _unused_ char **rest, _unused_ size_t rest_
 }
 
 static const struct arg_option recover_options[] = {
-    {"force-new-cluster", 0, ARG_FLAG, NULL, "make this node the only member of a new cluster",
-     NULL, NULL, offsetof(struct recover_values, force), 0, 0},
-    {"data-dir", 0, ARG_STRING, "DIR", "data directory of the stopped node", NULL, NULL,
-     offsetof(struct recover_values, data_dir), 0, 0},
-    {"peer-address", 0, ARG_STRING, "HOST:PORT",
-     "address at which other nodes will reach this node (default: its previous address)", NULL,
-     NULL, offsetof(struct recover_values, peer_address), 0, 0},
-    {"clock-is-right", 0, ARG_FLAG, NULL,
-     "trust this machine's clock even though the node has recorded a later time", NULL, NULL,
-     offsetof(struct recover_values, clock_is_right), 0, 0},
-    {"yes", 0, ARG_FLAG, NULL, "do not ask for confirmation", NULL, NULL,
-     offsetof(struct recover_values, yes), 0, 0},
+    FLAG_OPTION("force-new-cluster", 0, offsetof(struct recover_values, force),
+                "make this node the only member of a new cluster"),
+    STRING_OPTION("data-dir", 0, "DIR", offsetof(struct recover_values, data_dir),
+                  "data directory of the stopped node"),
+    STRING_OPTION(
+        "peer-address", 0, "HOST:PORT", offsetof(struct recover_values, peer_address),
+        "address at which other nodes will reach this node (default: its previous address)"),
+    FLAG_OPTION("clock-is-right", 0, offsetof(struct recover_values, clock_is_right),
+                "trust this machine's clock even though the node has recorded a later time"),
+    FLAG_OPTION("yes", 0, offsetof(struct recover_values, yes), "do not ask for confirmation"),
     CLI_OUTPUT_OPTION,
 };
 

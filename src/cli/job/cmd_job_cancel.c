@@ -235,8 +235,8 @@ static int run(void *values, char **rest, size_t rest_count) {
 static const struct arg_group *const groups[] = {&job_filter_all_options, NULL};
 
 static const struct arg_option options[] = {
-    {"dry-run", 0, ARG_FLAG, NULL, "list the matching jobs without cancelling them", NULL, NULL,
-     offsetof(struct cancel_values, dry_run), 0, 0},
+    FLAG_OPTION("dry-run", 0, offsetof(struct cancel_values, dry_run),
+                "list the matching jobs without cancelling them"),
     CLI_COMMON_OPTIONS,
 };
 

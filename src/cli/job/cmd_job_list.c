@@ -151,12 +151,10 @@ static const struct arg_group *const groups[] = {&job_filter_all_options, NULL};
 static const struct arg_option options[] = {
     {"limit", 'n', ARG_UINT, "N", "maximum number of jobs to show", "50", NULL, AT(limit), 1,
      1000000},
-    {"all", 0, ARG_FLAG, NULL, "show all matching jobs", NULL, NULL, AT(all), 0, 0},
-    {"oldest-first", 0, ARG_FLAG, NULL, "list the oldest jobs first", NULL, NULL, AT(oldest_first),
-     0, 0},
-    {"stale", 0, ARG_FLAG, NULL,
-     "read from the contacted node without asking the leader; may be out of date", NULL, NULL,
-     AT(stale), 0, 0},
+    FLAG_OPTION("all", 0, AT(all), "show all matching jobs"),
+    FLAG_OPTION("oldest-first", 0, AT(oldest_first), "list the oldest jobs first"),
+    FLAG_OPTION("stale", 0, AT(stale),
+                "read from the contacted node without asking the leader; may be out of date"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -273,12 +273,12 @@ static int run(void *values, char **rest, _unused_ size_t rest_count) {
 
 static const struct arg_option options[] = {
     CLI_COMMON_OPTIONS,
-    {"follow", 'f', ARG_FLAG, NULL, "keep printing output until the attempt finishes", NULL, NULL,
-     offsetof(struct logs_values, follow), 0, 0},
-    {"tail", 'n', ARG_STRING, "N", "start with the last N lines (default: all)", NULL, NULL,
-     offsetof(struct logs_values, tail), 0, 0},
-    {"step", 0, ARG_STRING, "NAME", "print the output of this step of a run or workflow", NULL,
-     NULL, offsetof(struct logs_values, step), 0, 0},
+    FLAG_OPTION("follow", 'f', offsetof(struct logs_values, follow),
+                "keep printing output until the attempt finishes"),
+    STRING_OPTION("tail", 'n', "N", offsetof(struct logs_values, tail),
+                  "start with the last N lines (default: all)"),
+    STRING_OPTION("step", 0, "NAME", offsetof(struct logs_values, step),
+                  "print the output of this step of a run or workflow"),
     {"attempt", 0, ARG_UINT, "N", "attempt whose output is printed (default: the latest)", NULL,
      NULL, offsetof(struct logs_values, attempt), 0, UINT32_MAX},
 };

@@ -228,15 +228,12 @@ static int run(void *values, char **rest, size_t rest_count) {
 static const struct arg_group *const groups[] = {&job_filter_options, NULL};
 
 static const struct arg_option options[] = {
-    {"failed", 'f', ARG_FLAG, NULL, "retry all failed jobs that match the filters", NULL, NULL,
-     AT(failed), 0, 0},
-    {"dry-run", 0, ARG_FLAG, NULL, "list the matching jobs without retrying them", NULL, NULL,
-     AT(dry_run), 0, 0},
-    {"ignore-overlap", 0, ARG_FLAG, NULL, "do not wait for unfinished runs of the job's schedule",
-     NULL, NULL, AT(ignore_overlap), 0, 0},
-    {"skip-dependents", 0, ARG_FLAG, NULL,
-     "do not run the dependent schedules that were skipped because of the failure", NULL, NULL,
-     AT(skip_dependents), 0, 0},
+    FLAG_OPTION("failed", 'f', AT(failed), "retry all failed jobs that match the filters"),
+    FLAG_OPTION("dry-run", 0, AT(dry_run), "list the matching jobs without retrying them"),
+    FLAG_OPTION("ignore-overlap", 0, AT(ignore_overlap),
+                "do not wait for unfinished runs of the job's schedule"),
+    FLAG_OPTION("skip-dependents", 0, AT(skip_dependents),
+                "do not run the dependent schedules that were skipped because of the failure"),
     CLI_COMMON_OPTIONS,
 };
 

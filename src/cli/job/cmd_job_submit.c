@@ -194,13 +194,12 @@ static int run(void *values, char **rest, size_t rest_count) {
 static const struct arg_group *const groups[] = {&field_options_job, NULL};
 
 static const struct arg_option options[] = {
-    {"wait", 'w', ARG_FLAG, NULL, "wait until the job finishes; exit with 0 only if it completed",
-     NULL, NULL, offsetof(struct submit_values, wait), 0, 0},
-    {"follow", 'f', ARG_FLAG, NULL, "print the job's output while it runs; implies --wait", NULL,
-     NULL, offsetof(struct submit_values, follow), 0, 0},
-    {"idempotency-key", 0, ARG_STRING, "KEY",
-     "submitting again with the same key returns the same job (default: random)", NULL, NULL,
-     offsetof(struct submit_values, key), 0, 0},
+    FLAG_OPTION("wait", 'w', offsetof(struct submit_values, wait),
+                "wait until the job finishes; exit with 0 only if it completed"),
+    FLAG_OPTION("follow", 'f', offsetof(struct submit_values, follow),
+                "print the job's output while it runs; implies --wait"),
+    STRING_OPTION("idempotency-key", 0, "KEY", offsetof(struct submit_values, key),
+                  "submitting again with the same key returns the same job (default: random)"),
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 

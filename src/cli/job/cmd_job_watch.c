@@ -168,12 +168,12 @@ static int run(void *values, char **rest, size_t rest_count) {
 static const struct arg_option options[] = {
     {"after", 0, ARG_UINT, "INDEX", "start after this log index (default: start now)", NULL, NULL,
      offsetof(struct watch_values, after), 0, INT64_MAX},
-    {"queue", 'q', ARG_LIST, "NAME", "only jobs in this queue", NULL, NULL,
-     offsetof(struct watch_values, queues), 0, 0},
-    {"follow", 'f', ARG_FLAG, NULL, "keep running after all named jobs have finished", NULL, NULL,
-     offsetof(struct watch_values, follow), 0, 0},
-    {"from-start", 0, ARG_FLAG, NULL, "start with the oldest event that the node retains", NULL,
-     NULL, offsetof(struct watch_values, from_start), 0, 0},
+    LIST_OPTION("queue", 'q', "NAME", offsetof(struct watch_values, queues),
+                "only jobs in this queue"),
+    FLAG_OPTION("follow", 'f', offsetof(struct watch_values, follow),
+                "keep running after all named jobs have finished"),
+    FLAG_OPTION("from-start", 0, offsetof(struct watch_values, from_start),
+                "start with the oldest event that the node retains"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -253,9 +253,9 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option pause_options[] = {
-    {"until", 0, ARG_STRING, "TIME",
-     "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z", NULL, NULL,
-     offsetof(struct pause_values, until), 0, 0},
+    STRING_OPTION(
+        "until", 0, "TIME", offsetof(struct pause_values, until),
+        "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z"),
     {"reason", 0, ARG_TEXT, "TEXT", "reason shown to other users", "", NULL,
      offsetof(struct pause_values, reason), 0, 0},
     CLI_COMMON_OPTIONS,

@@ -83,10 +83,9 @@ static int run(void *values, char **rest, _unused_ size_t rest_count) {
 }
 
 static const struct arg_option options[] = {
-    {"job", 0, ARG_FLAG, NULL, "treat the argument as a job id", NULL, NULL,
-     offsetof(struct why_values, job), 0, 0},
-    {"schedule", 0, ARG_FLAG, NULL, "treat the argument as a schedule name", NULL, NULL,
-     offsetof(struct why_values, schedule), 0, 0},
+    FLAG_OPTION("job", 0, offsetof(struct why_values, job), "treat the argument as a job id"),
+    FLAG_OPTION("schedule", 0, offsetof(struct why_values, schedule),
+                "treat the argument as a schedule name"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -11,24 +11,20 @@
 #define AT(field) offsetof(struct job_filter, field)
 
 static const struct arg_option options[] = {
-    {"state", 's', ARG_LIST, "STATE",
-     "only jobs in this state: pending, running, completed, failed or cancelled", NULL, NULL,
-     AT(states), 0, 0},
-    {"worker", 0, ARG_STRING, "ID", "only jobs whose current or last attempt is on this worker",
-     NULL, NULL, AT(worker), 0, 0},
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "only jobs with this label", NULL, NULL, AT(labels), 0,
-     0},
-    {"queue", 'q', ARG_STRING, "NAME", "only jobs in this queue", NULL, NULL, AT(queue), 0, 0},
-    {"task", 0, ARG_STRING, "NAME", "only tasks with this name", NULL, NULL, AT(task), 0, 0},
-    {"schedule", 0, ARG_STRING, "NAME", "only runs of this schedule", NULL, NULL, AT(schedule), 0,
-     0},
-    {"contains", 0, ARG_STRING, "TEXT", "only jobs with this text in the command, task or name",
-     NULL, NULL, AT(contains), 0, 0},
-    {"since", 0, ARG_STRING, "TIME",
-     "only jobs created at or after this time, such as 15m (ago), 03:00 or 2026-07-01", NULL, NULL,
-     AT(since), 0, 0},
-    {"until", 0, ARG_STRING, "TIME", "only jobs created before this time", NULL, NULL, AT(until), 0,
-     0},
+    LIST_OPTION("state", 's', "STATE", AT(states),
+                "only jobs in this state: pending, running, completed, failed or cancelled"),
+    STRING_OPTION("worker", 0, "ID", AT(worker),
+                  "only jobs whose current or last attempt is on this worker"),
+    LIST_OPTION("label", 'l', "KEY=VALUE", AT(labels), "only jobs with this label"),
+    STRING_OPTION("queue", 'q', "NAME", AT(queue), "only jobs in this queue"),
+    STRING_OPTION("task", 0, "NAME", AT(task), "only tasks with this name"),
+    STRING_OPTION("schedule", 0, "NAME", AT(schedule), "only runs of this schedule"),
+    STRING_OPTION("contains", 0, "TEXT", AT(contains),
+                  "only jobs with this text in the command, task or name"),
+    STRING_OPTION(
+        "since", 0, "TIME", AT(since),
+        "only jobs created at or after this time, such as 15m (ago), 03:00 or 2026-07-01"),
+    STRING_OPTION("until", 0, "TIME", AT(until), "only jobs created before this time"),
 };
 
 /* Lists the options from the row @first on. */

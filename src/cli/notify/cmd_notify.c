@@ -125,18 +125,15 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
 #define AT(field) offsetof(struct create_values, field)
 
 static const struct arg_option create_options[] = {
-    {"webhook", 0, ARG_STRING, "URL",
-     "post signed JSON to this URL; - reads the URL from standard input", NULL, NULL, AT(webhook),
-     0, 0},
-    {"slack", 0, ARG_STRING, "URL",
-     "post to this Slack-compatible webhook (Slack, Mattermost, Discord); - reads standard input",
-     NULL, NULL, AT(slack), 0, 0},
-    {"email", 0, ARG_STRING, "ADDRESS",
-     "send email to this address; requires the server setting notify.smtp", NULL, NULL, AT(email),
-     0, 0},
-    {"secret-file", 0, ARG_STRING, "FILE",
-     "read the webhook secret (whsec_...) from this file (default: generate one)", NULL, NULL,
-     AT(secret_file), 0, 0},
+    STRING_OPTION("webhook", 0, "URL", AT(webhook),
+                  "post signed JSON to this URL; - reads the URL from standard input"),
+    STRING_OPTION("slack", 0, "URL", AT(slack),
+                  "post to this Slack-compatible webhook (Slack, Mattermost, Discord); - reads "
+                  "standard input"),
+    STRING_OPTION("email", 0, "ADDRESS", AT(email),
+                  "send email to this address; requires the server setting notify.smtp"),
+    STRING_OPTION("secret-file", 0, "FILE", AT(secret_file),
+                  "read the webhook secret (whsec_...) from this file (default: generate one)"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -354,9 +351,8 @@ static int run_secret(void *values, char **rest, _unused_ size_t rest_count) {
 }
 
 static const struct arg_option secret_options[] = {
-    {"secret-file", 0, ARG_STRING, "FILE",
-     "read the new secret (whsec_...) from this file (default: generate one)", NULL, NULL,
-     offsetof(struct secret_values, secret_file), 0, 0},
+    STRING_OPTION("secret-file", 0, "FILE", offsetof(struct secret_values, secret_file),
+                  "read the new secret (whsec_...) from this file (default: generate one)"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -150,25 +150,23 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
 #define PAUSE_AT(field) offsetof(struct pause_values, field)
 
 static const struct arg_option pause_options[] = {
-    {"until", 0, ARG_STRING, "TIME",
-     "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z", NULL, NULL,
-     PAUSE_AT(until), 0, 0},
+    STRING_OPTION(
+        "until", 0, "TIME", PAUSE_AT(until),
+        "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z"),
     {"reason", 0, ARG_TEXT, "TEXT", "reason shown to other users", NULL, NULL, PAUSE_AT(reason), 0,
      0},
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "select all schedules with this label", NULL, NULL,
-     PAUSE_AT(labels), 0, 0},
-    {"drop-buffered", 0, ARG_FLAG, NULL,
-     "also drop the ticks that are waiting for an open run, which stops a backfill", NULL, NULL,
-     PAUSE_AT(drop_buffered), 0, 0},
-    {"all", 0, ARG_FLAG, NULL, "pause all schedules of the cluster (the global pause)", NULL, NULL,
-     PAUSE_AT(all), 0, 0},
+    LIST_OPTION("label", 'l', "KEY=VALUE", PAUSE_AT(labels),
+                "select all schedules with this label"),
+    FLAG_OPTION("drop-buffered", 0, PAUSE_AT(drop_buffered),
+                "also drop the ticks that are waiting for an open run, which stops a backfill"),
+    FLAG_OPTION("all", 0, PAUSE_AT(all), "pause all schedules of the cluster (the global pause)"),
     CLI_COMMON_OPTIONS,
 };
 
 static const struct arg_option resume_options[] = {
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "select all schedules with this label", NULL, NULL,
-     PAUSE_AT(labels), 0, 0},
-    {"all", 0, ARG_FLAG, NULL, "end the global pause", NULL, NULL, PAUSE_AT(all), 0, 0},
+    LIST_OPTION("label", 'l', "KEY=VALUE", PAUSE_AT(labels),
+                "select all schedules with this label"),
+    FLAG_OPTION("all", 0, PAUSE_AT(all), "end the global pause"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -311,17 +309,14 @@ static int run_trigger(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option trigger_options[] = {
-    {"env", 'e', ARG_LIST, "NAME=VALUE", "set an environment variable for this run only", NULL,
-     NULL, offsetof(struct trigger_values, env), 0, 0},
-    {"follow", 'f', ARG_FLAG, NULL,
-     "print the run's output until it finishes; exit with 0 only if it completed", NULL, NULL,
-     offsetof(struct trigger_values, follow), 0, 0},
-    {"ignore-overlap", 0, ARG_FLAG, NULL,
-     "ignore the overlap policy and run even if another run is unfinished", NULL, NULL,
-     offsetof(struct trigger_values, ignore_overlap), 0, 0},
-    {"idempotency-key", 0, ARG_STRING, "KEY",
-     "triggering again with the same key has no further effect (default: random)", NULL, NULL,
-     offsetof(struct trigger_values, key), 0, 0},
+    LIST_OPTION("env", 'e', "NAME=VALUE", offsetof(struct trigger_values, env),
+                "set an environment variable for this run only"),
+    FLAG_OPTION("follow", 'f', offsetof(struct trigger_values, follow),
+                "print the run's output until it finishes; exit with 0 only if it completed"),
+    FLAG_OPTION("ignore-overlap", 0, offsetof(struct trigger_values, ignore_overlap),
+                "ignore the overlap policy and run even if another run is unfinished"),
+    STRING_OPTION("idempotency-key", 0, "KEY", offsetof(struct trigger_values, key),
+                  "triggering again with the same key has no further effect (default: random)"),
     CLI_COMMON_OPTIONS,
 };
 

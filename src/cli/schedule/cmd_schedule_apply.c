@@ -64,14 +64,14 @@ static int run_apply(void *values, _unused_ char **rest, _unused_ size_t rest_co
 }
 
 static const struct arg_option apply_options[] = {
-    {"file", 'f', ARG_LIST, "FILE", "YAML file of schedules; - reads standard input", NULL, NULL,
-     offsetof(struct apply_values, files), 0, 0},
-    {"dry-run", 0, ARG_FLAG, NULL, "show the plan without applying it", NULL, NULL,
-     offsetof(struct apply_values, dry_run), 0, 0},
-    {"prune", 0, ARG_FLAG, NULL, "delete the schedules that are not in the files", NULL, NULL,
-     offsetof(struct apply_values, prune), 0, 0},
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "with --prune, delete only schedules with this label",
-     NULL, NULL, offsetof(struct apply_values, labels), 0, 0},
+    LIST_OPTION("file", 'f', "FILE", offsetof(struct apply_values, files),
+                "YAML file of schedules; - reads standard input"),
+    FLAG_OPTION("dry-run", 0, offsetof(struct apply_values, dry_run),
+                "show the plan without applying it"),
+    FLAG_OPTION("prune", 0, offsetof(struct apply_values, prune),
+                "delete the schedules that are not in the files"),
+    LIST_OPTION("label", 'l', "KEY=VALUE", offsetof(struct apply_values, labels),
+                "with --prune, delete only schedules with this label"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -198,14 +198,14 @@ static int run_export(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option export_options[] = {
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "only schedules with this label", NULL, NULL,
-     offsetof(struct export_values, labels), 0, 0},
-    {"crontab", 0, ARG_FLAG, NULL, "write a crontab instead of YAML", NULL, NULL,
-     offsetof(struct export_values, crontab), 0, 0},
-    {"user-column", 0, ARG_FLAG, NULL, "with --crontab, include a user column as in /etc/crontab",
-     NULL, NULL, offsetof(struct export_values, user_column), 0, 0},
-    {"default-user", 0, ARG_STRING, "NAME", "with --user-column, the user of jobs that name none",
-     NULL, NULL, offsetof(struct export_values, default_user), 0, 0},
+    LIST_OPTION("label", 'l', "KEY=VALUE", offsetof(struct export_values, labels),
+                "only schedules with this label"),
+    FLAG_OPTION("crontab", 0, offsetof(struct export_values, crontab),
+                "write a crontab instead of YAML"),
+    FLAG_OPTION("user-column", 0, offsetof(struct export_values, user_column),
+                "with --crontab, include a user column as in /etc/crontab"),
+    STRING_OPTION("default-user", 0, "NAME", offsetof(struct export_values, default_user),
+                  "with --user-column, the user of jobs that name none"),
     CLI_COMMON_OPTIONS,
 };
 

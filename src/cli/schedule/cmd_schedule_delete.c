@@ -153,14 +153,11 @@ static int run_delete(void *values, char **rest, size_t rest_count) {
 #define AT(field) offsetof(struct delete_values, field)
 
 static const struct arg_option delete_options[] = {
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "select all schedules with this label", NULL, NULL,
-     AT(labels), 0, 0},
-    {"yes", 0, ARG_FLAG, NULL, "with --label, do not ask for confirmation", NULL, NULL, AT(yes), 0,
-     0},
+    LIST_OPTION("label", 'l', "KEY=VALUE", AT(labels), "select all schedules with this label"),
+    FLAG_OPTION("yes", 0, AT(yes), "with --label, do not ask for confirmation"),
     {"version", 0, ARG_UINT, "N", "delete the schedule only if it has this version", NULL, NULL,
      AT(version), 1, 0},
-    {"cancel-open-runs", 0, ARG_FLAG, NULL, "also cancel its unfinished runs", NULL, NULL,
-     AT(cancel), 0, 0},
+    FLAG_OPTION("cancel-open-runs", 0, AT(cancel), "also cancel its unfinished runs"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -222,11 +222,9 @@ static const struct arg_group *const groups[] = {&field_options_schedule, &field
                                                  NULL};
 
 static const struct arg_option create_options[] = {
-    {"paused", 0, ARG_FLAG, NULL, "create the schedule paused", NULL, NULL,
-     offsetof(struct put_values, paused), 0, 0},
-    {"idempotency-key", 0, ARG_STRING, "KEY",
-     "creating again with the same key has no further effect (default: random)", NULL, NULL,
-     offsetof(struct put_values, key), 0, 0},
+    FLAG_OPTION("paused", 0, offsetof(struct put_values, paused), "create the schedule paused"),
+    STRING_OPTION("idempotency-key", 0, "KEY", offsetof(struct put_values, key),
+                  "creating again with the same key has no further effect (default: random)"),
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 
@@ -234,8 +232,8 @@ static const struct arg_option update_options[] = {
     {"version", 0, ARG_UINT, "N",
      "update the schedule only if it has this version (default: the current one)", NULL, NULL,
      offsetof(struct put_values, version), 1, 0},
-    {"unset", 0, ARG_LIST, "OPTION", "reset this option to its default", NULL, NULL,
-     offsetof(struct put_values, unset), 0, 0},
+    LIST_OPTION("unset", 0, "OPTION", offsetof(struct put_values, unset),
+                "reset this option to its default"),
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 

@@ -95,9 +95,8 @@ static int run_missed(void *values, char **rest, _unused_ size_t rest_count) {
 static const struct arg_option ticks_options[] = {
     {"limit", 'n', ARG_UINT, "N", "maximum number of rows to show", "100", NULL,
      offsetof(struct ticks_values, limit), 1, 100000},
-    {"stale", 0, ARG_FLAG, NULL,
-     "read from the contacted node without asking the leader; may be out of date", NULL, NULL,
-     offsetof(struct ticks_values, stale), 0, 0},
+    FLAG_OPTION("stale", 0, offsetof(struct ticks_values, stale),
+                "read from the contacted node without asking the leader; may be out of date"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -238,20 +237,18 @@ static int run_backfill(void *values, char **rest, _unused_ size_t rest_count) {
 }
 
 static const struct arg_option backfill_options[] = {
-    {"from", 0, ARG_STRING, "TIME", "start of the range, such as 2026-07-01T00:00:00Z or 6h (ago)",
-     NULL, NULL, offsetof(struct backfill_values, from), 0, 0},
-    {"until", 0, ARG_STRING, "TIME", "end of the range (exclusive)", NULL, NULL,
-     offsetof(struct backfill_values, until), 0, 0},
-    {"ignore-overlap", 0, ARG_FLAG, NULL,
-     "ignore the overlap policy and run the ticks concurrently", NULL, NULL,
-     offsetof(struct backfill_values, ignore_overlap), 0, 0},
-    {"only-missed", 0, ARG_FLAG, NULL, "run only the ticks that the history shows as not run", NULL,
-     NULL, offsetof(struct backfill_values, only_missed), 0, 0},
-    {"dry-run", 0, ARG_FLAG, NULL, "count the ticks without running them", NULL, NULL,
-     offsetof(struct backfill_values, dry_run), 0, 0},
-    {"idempotency-key", 0, ARG_STRING, "KEY",
-     "repeating with the same key and range has no further effect (default: random)", NULL, NULL,
-     offsetof(struct backfill_values, key), 0, 0},
+    STRING_OPTION("from", 0, "TIME", offsetof(struct backfill_values, from),
+                  "start of the range, such as 2026-07-01T00:00:00Z or 6h (ago)"),
+    STRING_OPTION("until", 0, "TIME", offsetof(struct backfill_values, until),
+                  "end of the range (exclusive)"),
+    FLAG_OPTION("ignore-overlap", 0, offsetof(struct backfill_values, ignore_overlap),
+                "ignore the overlap policy and run the ticks concurrently"),
+    FLAG_OPTION("only-missed", 0, offsetof(struct backfill_values, only_missed),
+                "run only the ticks that the history shows as not run"),
+    FLAG_OPTION("dry-run", 0, offsetof(struct backfill_values, dry_run),
+                "count the ticks without running them"),
+    STRING_OPTION("idempotency-key", 0, "KEY", offsetof(struct backfill_values, key),
+                  "repeating with the same key and range has no further effect (default: random)"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -195,16 +195,12 @@ static int run_rerun(void *values, char **rest, _unused_ size_t rest_count) {
 #define AT(field) offsetof(struct rerun_values, field)
 
 static const struct arg_option rerun_options[] = {
-    {"current", 0, ARG_FLAG, NULL,
-     "use the current definition of the workflow instead of the original one", NULL, NULL,
-     AT(current), 0, 0},
-    {"from", 0, ARG_LIST, "STEP", "also run this step and its downstream steps again", NULL, NULL,
-     AT(from), 0, 0},
-    {"ignore-overlap", 0, ARG_FLAG, NULL, "start even if another run is unfinished", NULL, NULL,
-     AT(ignore_overlap), 0, 0},
-    {"follow", 'f', ARG_FLAG, NULL,
-     "show the new run until it finishes; exit with 0 only if it completed", NULL, NULL, AT(follow),
-     0, 0},
+    FLAG_OPTION("current", 0, AT(current),
+                "use the current definition of the workflow instead of the original one"),
+    LIST_OPTION("from", 0, "STEP", AT(from), "also run this step and its downstream steps again"),
+    FLAG_OPTION("ignore-overlap", 0, AT(ignore_overlap), "start even if another run is unfinished"),
+    FLAG_OPTION("follow", 'f', AT(follow),
+                "show the new run until it finishes; exit with 0 only if it completed"),
     CLI_COMMON_OPTIONS,
 };
 

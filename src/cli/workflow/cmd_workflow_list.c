@@ -100,7 +100,7 @@ static const struct arg_option options[] = {
     {"state", 's', ARG_CHOICE, NULL, "list only runs in this state", "any", state_names, AT(state),
      0, 0},
     {"limit", 'n', ARG_UINT, "N", "list at most N runs", "20", NULL, AT(limit), 1, 1000000},
-    {"all", 0, ARG_FLAG, NULL, "list all retained runs", NULL, NULL, AT(all), 0, 0},
+    FLAG_OPTION("all", 0, AT(all), "list all retained runs"),
     CLI_COMMON_OPTIONS,
 };
 

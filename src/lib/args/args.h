@@ -48,6 +48,13 @@ struct arg_option {
     uint64_t max; /* 0 = no upper bound */
 };
 
+/* Rows for options without a default. */
+#define PLAIN_OPTION(kind, name, alias, value_name, offset, help)                                  \
+    { name, alias, kind, value_name, help, NULL, NULL, offset, 0, 0 }
+#define FLAG_OPTION(name, alias, ...) PLAIN_OPTION(ARG_FLAG, name, alias, NULL, __VA_ARGS__)
+#define STRING_OPTION(...) PLAIN_OPTION(ARG_STRING, __VA_ARGS__)
+#define LIST_OPTION(...) PLAIN_OPTION(ARG_LIST, __VA_ARGS__)
+
 /* Options that are made of another table, such as that of a job's fields. */
 struct arg_group {
     const char *title; /* above them in --help */

@@ -46,7 +46,3 @@ void zones_release(struct zones *z, struct zone *zone); /* NULL allowed */
 int zones_refresh(struct zones *z) _must_check_;
 
 const char *zones_version(const struct zones *z);
-
-/* TZif bytes of a zone that follows one POSIX rule for ever ("CET-1CEST,M3.5.0,M10.5.0/3"), for
- * tests and the simulator: what env_zones.load may give. NULL: no memory. */
-struct bytes *zones_synthetic(const char *rule) _must_check_;

@@ -241,7 +241,7 @@ bool alarms_add_workers(Chronos__V1__GetClusterStatusResponse *s, struct arena *
         char since[CIVIL_TEXT_BYTES];
         struct alarm x;
 
-        if (w->trouble[0])
+        if (w->trouble[0] && w->n_tasks == 0) /* application workers stop in every deployment */
             alarm_set(&x, ALARM_WORKER, w->id, "cannot start jobs: %s", w->trouble);
         else if (strcmp(w->state, "unreachable") == 0)
             alarm_set(&x, ALARM_WORKER_LOST, w->id,

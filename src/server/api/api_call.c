@@ -6,7 +6,6 @@
 #include "server/api/http/web.h"
 #include "server/api/validate/validate_job.h"
 #include "base/chain.h"
-#include "core/fsm/command.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -14,6 +14,7 @@
 
 #include "server/api/api_methods.h"
 #include "core/fsm/access/tokens.h"
+#include "core/fsm/command.h"
 #include "net/rpc/rpc_reason.h"
 
 #include "chronos/v1/job.pb-c.h"

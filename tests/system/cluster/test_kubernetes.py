@@ -204,9 +204,9 @@ def test_first_start(c, w):
     for node in w.nodes[1:]:
         node.start()
     c.require("three voters are ready", w.is_ready())
-    c.check("a call without a token is rejected", "UNAUTHENTICATED" in w.cli("job", "list", token="")[2])
+    c.check("a call without a token is rejected", "UNAUTHENTICATED" in w.cli("job", "list", "-o", "json", token="")[2])
     c.check("the worker token cannot list jobs",
-            "PERMISSION_DENIED" in w.cli("job", "list", token=w.read("worker-token"))[2])
+            "PERMISSION_DENIED" in w.cli("job", "list", "-o", "json", token=w.read("worker-token"))[2])
     code, out, err = w.cli("job", "submit", "--follow", "--", "env")
     c.check("a job runs, without the worker's variables",
             code == 0 and "CHRONOS_JOB_ID" in out and "CHRONOS_WORKER_" not in out, out + err)
@@ -256,7 +256,7 @@ def test_restart_with_new_addresses(c, w):
     w.publish()
     c.check("the worker reconnects and runs a job", w.runs_job())
     c.check("the revoked token stays revoked",
-            "UNAUTHENTICATED" in w.cli("job", "list", token=w.read("admin-token"))[2])
+            "UNAUTHENTICATED" in w.cli("job", "list", "-o", "json", token=w.read("admin-token"))[2])
 
 
 def test_lost_queries(c, w):

@@ -16,7 +16,7 @@ void job_listing_free(struct listing *base) {
     free(l);
 }
 
-static void job_listing_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_BYTES]) {
+void job_listing_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_BYTES]) {
     const struct job_listing *l = CONTAINER_OF(base, const struct job_listing, base);
 
     if (l->next_seq > 0)

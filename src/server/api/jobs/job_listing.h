@@ -32,4 +32,5 @@ void job_listing_start(struct job_listing *l, const Chronos__V1__ListJobsRequest
 void job_listing_begin(struct listing *base);
 int job_listing_scan(struct listing *base) _must_check_;
 void job_listing_fail(struct listing *base, int r);
+void job_listing_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_BYTES]);
 void job_listing_free(struct listing *base);
