@@ -5,7 +5,7 @@
 
 #include "lib/cron/cron.h"
 #include "lib/cron/zones.h"
-#include "unit/lib/cron/synthetic_zone.h"
+#include "sim/fakes/synthetic_zone.h"
 
 #include <string.h>
 

@@ -241,6 +241,15 @@ def check_rejected(c, w):
                     code != 0 and "upgrade" in err, (code, out, err))
 
 
+def check_forwarded_alarms(c, w, follower, stopped):
+    """An old node cannot redact structured alarms for a scoped token, so the new leader must not send them."""
+    stopped.kill(signal.SIGTERM)
+    c.require("an old follower reports the alarm", wait_for(lambda: follower.status(local=False).alarms, 30, 0.1))
+    c.equal("only as text", list(follower.status(local=False).active_alarms), [])
+    stopped.start()
+    c.require("the node returns", w.cluster.wait_ready(20))
+
+
 def upgrade_nodes(c, w):
     """Upgrades the leader last, but also lets a new node lead old ones, and downgrades a node once."""
     last = w.cluster.leader()
@@ -248,6 +257,7 @@ def upgrade_nodes(c, w):
     w.restart(c, first, NEW)
     check_rejected(c, w)
     w.lead(c, first)
+    check_forwarded_alarms(c, w, last, second)
     w.work(c)
     w.restart(c, first, OLD)
     w.restart(c, first, NEW)

@@ -136,7 +136,7 @@ def row(spec: str, x: SpecField) -> str:
         payload=str(x.parent.number) if x.parent and x.parent.oneof else "",
         **{"def": x.limits.stores_default and c.string(x.default)}, unset=c.string(unset),
         needs_value="reject_empty_option" in field.tags, rejects_zero="reject_zero_option" in field.tags,
-        is_signed=field.type == "int64" and x.kind in ("UINT64", "SIZE"), submit_only=x.submit_only, flag=flag,
+        is_signed=bool(x.limits.allow) and x.kind in ("UINT64", "SIZE"), submit_only=x.submit_only, flag=flag,
         schedule_flag=c.string(field.tag("schedule_option").removeprefix("--")))
 
 

@@ -27,7 +27,6 @@
 #define PATH_BYTES 128
 
 const char *const cli_output_names[] = {"table", "json", NULL};
-bool cli_output_is_json;
 const struct arg_option cli_common_options[] = {CLI_COMMON_OPTIONS};
 
 int cli_connect(const struct cli_common *common, struct client **ret) {
@@ -36,7 +35,6 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
     struct login kept;
     int r;
 
-    cli_output_is_json = common->output == CLI_JSON;
     if (common->local && common->utc)
         return cli_usage("--local cannot be combined with --utc");
     if ((common->local || common->utc) &&
@@ -53,6 +51,7 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
         return cli_usage("%s: %s", from, why.s);
     if (r < 0)
         return cli_error("%s", why.s[0] ? why.s : err_name(r));
+    client_show_codes(*ret, common->output == CLI_JSON);
     return EXIT_CODE_OK;
 }
 

@@ -20,7 +20,6 @@ struct cli_common {
 };
 
 extern const char *const cli_output_names[];
-extern bool cli_output_is_json; /* set by cli_connect() */
 
 /* clang-format off */
 #define CLI_OUTPUT_OPTION_AT(offset)                                                               \

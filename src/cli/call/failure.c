@@ -122,8 +122,10 @@ static bool put_mention(const struct origin *o, const char *path, struct slice w
 }
 
 /* Appends the problem @p with the field @path. Replaces the names of fields, and numbers that come
- * with their meaning, as in "1,000 (1 second)". Quoted text comes from the user, and is kept. */
+ * with their meaning, as in "1,000 (1 second)". Quoted text comes from the user, and is kept.
+ * Only the statement of a rule names fields; other problems can repeat the user's value. */
 static void put_problem(const struct origin *o, const char *path, const char *p, struct buf *out) {
+    const bool is_rule = words_have("must cannot requires is", ' ', p, strcspn(p, " "));
     bool expects_field = false;
 
     while (*p != '\0') {
@@ -147,7 +149,7 @@ static void put_problem(const struct origin *o, const char *path, const char *p,
                 must_do(buf_append(out, meaning, len));
             p = meaning + len + 1;
         } else {
-            if (!(memchr(p, '_', name) || (expects_field && name > 0)) || *p == '_' ||
+            if (!is_rule || !(memchr(p, '_', name) || (expects_field && name > 0)) || *p == '_' ||
                 !put_mention(o, path, slice_of(p, name), out))
                 must_do(buf_append(out, p, len));
             if (*p != ' ')
@@ -276,7 +278,7 @@ static int fail(const char *what, const struct client_error *e, bool in_file) {
         fprintf(stderr, "chronos: %s: %s", what, message);
     if (list)
         fprintf(stderr, "; see \"chronos %s list\"", list);
-    if (cli_output_is_json) /* for programs */
+    if (e->shows_code)
         fprintf(stderr, " (%s)", rpc_code_name(e->code));
     fprintf(stderr, "\n%s", advice(e));
     if (e->is_unclear)

@@ -212,7 +212,8 @@ static void print_health(const Chronos__V1__GetClusterStatusResponse *s,
     for (size_t i = 0; i < s->n_workers; i++)
         workers += s->workers[i]->is_alive || !is_leaders;
     ok = s->leader_id > 0 && !s->work_paused && s->n_alarms == 0 && nodes == s->n_nodes &&
-         workers > 0 && (!unhealthy || unhealthy->n_schedules == 0);
+         workers > 0 &&
+         (!unhealthy || (unhealthy->n_schedules == 0 && !unhealthy->next_page_token[0]));
     text_field_coloured("Health", ok ? "32" : "31", ok ? "OK" : "needs attention",
                         unhealthy ? "" : " (schedules not checked)");
     if (s->leader_id == 0)

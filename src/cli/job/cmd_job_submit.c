@@ -32,7 +32,7 @@ static void tell_end(const Chronos__V1__Job *j) {
     char text[JOB_TEXT_MAX];
     const char *result = failed ? cli_job_result_text(j, text, sizeof(text)) : "";
 
-    if (strncmp(why, result, strlen(result)) == 0)
+    if (why[0] && j->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START)
         result = "";
     fprintf(stderr, "%s %s%s%s%s%s\n", j->id, job_state_label(j->state), result[0] ? ": " : "",
             result, why[0] ? ": " : "", why);

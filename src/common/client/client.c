@@ -38,7 +38,8 @@ struct client {
     struct retry retry;        /* of the call */
     struct retry stream_retry; /* of the stream: calls come in between */
     struct mono started;
-    bool maybe_done;        /* by a try of the call before its last */
+    bool maybe_done; /* by a try of the call before its last */
+    bool shows_codes;
     bool noticed;           /* "waiting" was printed */
     uint32_t feature_level; /* 0 = not asked yet */
 };
@@ -144,6 +145,10 @@ struct client *client_free(struct client *c) {
     }
     free(c);
     return NULL;
+}
+
+void client_show_codes(struct client *c, bool on) {
+    c->shows_codes = on;
 }
 
 /* ---- one try ------------------------------------------------------------------------------- */
@@ -333,6 +338,7 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
     start(c, &c->retry);
     try_all(c, rule, b, repeatable, &o);
     reterr->request = request->descriptor;
+    reterr->shows_code = c->shows_codes;
     if (reterr->code != RPC_OK)
         return (int) reterr->code;
     c->retry.attempts++;
@@ -446,6 +452,7 @@ int client_stream(struct client *c, const char *path, const ProtobufCMessage *re
         (void) uv_run(&c->loop, UV_RUN_ONCE);
     (void) uv_timer_stop(&c->timer);
     reterr->request = request->descriptor;
+    reterr->shows_code = c->shows_codes;
     if (st.stopped)
         return 0;
     if (st.malformed)

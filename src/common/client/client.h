@@ -24,6 +24,7 @@ struct client_error {
     enum rpc_code code;
     char message[1024];
     enum rpc_reason reason;
+    bool shows_code;  /* see client_show_codes() */
     bool has_hint;    /* the node said how long to wait */
     bool is_unclear;  /* the call changes something, and may have done so */
     const char *look; /* is_unclear: the command that shows it; static */
@@ -37,6 +38,8 @@ int client_new(const char *addresses, uint64_t timeout_ms, struct client **ret,
                struct errtext *reterr) _must_check_;
 struct client *client_free(struct client *c); /* NULL allowed; returns NULL */
 DEFINE_CLEANUP(struct client *, client_free);
+/* Marks the errors of @c as being for a program, which needs their status code. */
+void client_show_codes(struct client *c, bool on);
 
 /* One unary call with repetitions.
  *

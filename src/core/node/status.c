@@ -210,8 +210,9 @@ static void fill_pause(const struct replica *r, Chronos__V1__GetClusterStatusRes
     s->work_pause_reason = unconst(pause.reason);
 }
 
-/* This node's view, packed. NULL when memory is out. */
-static struct bytes *status_pack(struct replica *r) {
+/* Returns this node's view, packed, or NULL if out of memory. An older peer would pass on
+ * active_alarms without redacting them, so they are omitted if @for_older. */
+static struct bytes *status_pack(struct replica *r, bool for_older) {
     Chronos__V1__GetClusterStatusResponse s = CHRONOS__V1__GET_CLUSTER_STATUS_RESPONSE__INIT;
     struct bytes *packed = NULL;
     char open_change[300];
@@ -247,8 +248,10 @@ static struct bytes *status_pack(struct replica *r) {
     s.jobs_failed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED);
     s.jobs_cancelled = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
     if (s.cluster_id && s.digest && replica_status_nodes(r, &a, &s) && duties_status(r, &a, &s) &&
-        fill_alarms(r, &a, &s))
+        fill_alarms(r, &a, &s)) {
+        s.n_active_alarms = for_older ? 0 : s.n_active_alarms;
         packed = bytes_new(chronos__v1__get_cluster_status_response__get_packed_size(&s));
+    }
     if (packed)
         (void) chronos__v1__get_cluster_status_response__pack(&s, packed->data);
     arena_done(&a);
@@ -264,7 +267,7 @@ struct status_query {
 };
 
 static void answer_locally(struct replica *r, replica_bytes_fn done, void *arg) {
-    struct bytes *packed = status_pack(r);
+    struct bytes *packed = status_pack(r, /* for_older= */ false);
 
     done(arg, packed ? REPLICA_OK : REPLICA_REFUSED, bytes_slice(packed));
     bytes_unref(packed);
@@ -282,7 +285,7 @@ static void status_reply(void *arg, uint32_t code, struct slice body, bool more)
 }
 
 void status_serve(struct replica *r, uint64_t from, uint64_t call_id) {
-    struct bytes *packed = status_pack(r);
+    struct bytes *packed = status_pack(r, fsm_feature_level(r->fsm) < 5);
 
     peer_calls_reply(r, from, call_id, packed ? 0 : 13, "", bytes_slice(packed), false);
     bytes_unref(packed);

@@ -71,7 +71,7 @@ static const struct alarm_type {
                                     {ACTION(CANCEL_JOB), "To cancel the job instead"}}},
     [ALARM_KEYS_FULL] = {"keys_full", "cluster",
                          .advice = {{ACTION(RAISE_MAX_KEYS), "To raise the limit"},
-                                    MANUAL("A batch needs only one key")}},
+                                    MANUAL("Give each batch one key instead of one per job")}},
     [ALARM_KEYS_SHARED] =
         {"keys_full", "cluster",
          .advice = {MANUAL("Finish the upgrade, after which automatic keys have their own limit")}},

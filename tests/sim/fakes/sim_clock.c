@@ -7,7 +7,7 @@
 #include "sim/sim_internal.h"
 
 #include "lib/cron/zones.h"
-#include "unit/lib/cron/synthetic_zone.h"
+#include "sim/fakes/synthetic_zone.h"
 
 #include <errno.h>
 #include <string.h>

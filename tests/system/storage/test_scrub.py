@@ -65,7 +65,7 @@ def records(path):
 def alarms(cluster):
     """As an operator sees them."""
     code, out, _ = cluster.cli("cluster", "status")
-    return [line for line in out.splitlines() if line.startswith("ALARM")] if code == 0 else []
+    return [line for line in out.splitlines() if line.startswith("Alarm")] if code == 0 else []
 
 
 def check_same(c, what, node, jobs):

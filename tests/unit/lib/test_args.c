@@ -285,7 +285,7 @@ static void test_help(void **state) {
     args_help(&leaf, "prog job submit", f);
     args_help(&root, "prog", f);
     assert_int_equal(fclose(f), 0);
-    expect_in(text, "prog job submit [options] CMD...");
+    expect_in(text, "prog job submit [options] [CMD...]");
     expect_in(text, "-n, --name NAME");
     expect_in(text, "red|green");
     expect_in(text, "(default 10s)");

@@ -14,6 +14,7 @@ interface Pages {
 export function usePages(key = ''): Pages {
   const [visited, setVisited] = useState({ key, tokens: [''] });
   const tokens = visited.key === key ? visited.tokens : [''];
+  if (visited.key !== key) setVisited({ key, tokens }); // A return to an earlier filter starts at its first page.
   return {
     token: tokens.at(-1) ?? '',
     index: tokens.length - 1,

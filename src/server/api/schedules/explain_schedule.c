@@ -33,7 +33,7 @@ static void state_pause(struct explanation *x, const struct fsm_schedule *s,
     else
         explain_state(x, SITUATION(PAUSED), "is paused");
     if (pause->reason[0] != '\0')
-        explain_detail(x, "Reason: %s", pause->reason);
+        explain_cause(x, "Reason: %s", pause->reason);
     fsm_work_pause(replica_fsm(r), &work);
     if (work.paused)
         explain_suggest(x, "To resume all work", ACTION(RESUME_WORK), "");

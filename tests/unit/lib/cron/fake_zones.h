@@ -3,7 +3,7 @@
 
 #include "base/defs.h"
 #include "lib/cron/zones.h"
-#include "unit/lib/cron/synthetic_zone.h"
+#include "sim/fakes/synthetic_zone.h"
 
 #include <errno.h>
 #include <string.h>
