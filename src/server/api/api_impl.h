@@ -70,8 +70,9 @@ struct api {
     size_t logs_count;
     struct api_backup *backups;
     size_t backups_count;
-    struct api_scan *scans; /* the head is next */
-    size_t lists_count;     /* from arrival, waiting for the read barrier included */
+    struct api_scan *scans;  /* the head is next */
+    size_t lists_count;      /* from arrival, waiting for the read barrier included */
+    size_t lists_held_bytes; /* in the pages of the listings that wait for a slice */
     struct api_health_watch *health_watches;
     size_t health_watches_count;
     struct api_session *sessions;

@@ -7,6 +7,9 @@
 
 #define PAGE_BYTES_MAX (3UL * 1024 * 1024) /* below the 4 MiB that clients accept by default */
 #define BUF_BYTES_MAX (PAGE_BYTES_MAX + 2UL * 1024 * 1024) /* one more record of any size */
+/* The limit on the incomplete pages of all listings that wait for their next slice. A listing that
+ * would exceed it responds with a short page. */
+#define HELD_BYTES_MAX (32UL * 1024 * 1024)
 #define SLICE_NS (4 * NS_PER_MS)
 
 void listing_free(struct listing *l) {
@@ -77,6 +80,7 @@ static void slice(struct api_scan *scan) {
     uint64_t now = uv_hrtime(), ns_max = l->api->o.listing_ms_max * NS_PER_MS;
     int r;
 
+    l->api->lists_held_bytes -= l->page.len;
     if (api_reject_if_quarantined(l->call)) { /* the listing started before the quarantine */
         listing_free(l);
         return;
@@ -92,7 +96,10 @@ static void slice(struct api_scan *scan) {
         return;
     }
     if (l->outcome == LISTING_MORE &&
-        (l->cursor_is_hidden || mono_diff_ns((struct mono){now}, l->begun) < ns_max)) {
+        (l->cursor_is_hidden ||
+         (mono_diff_ns((struct mono){now}, l->begun) < ns_max &&
+          (l->page.len == 0 || l->api->lists_held_bytes + l->page.len <= HELD_BYTES_MAX)))) {
+        l->api->lists_held_bytes += l->page.len;
         scan_queue(l->api, &l->scan);
         return;
     }
@@ -120,8 +127,10 @@ static void on_gone(struct api_call *call) {
 
     if (!l)
         return;
-    if (l->scan.queued)
+    if (l->scan.queued) {
+        l->api->lists_held_bytes -= l->page.len;
         scan_remove(l->api, &l->scan);
+    }
     listing_free(l);
 }
 
