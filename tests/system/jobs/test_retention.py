@@ -92,7 +92,7 @@ def test_jobs(c, w):
 def test_keys(c, w):
     c.equal("the limit of keys has a default", w.client.status().retention.max_keys, 1000000)
     code, _, err = w.command("cluster", "retention", "--max-keys", "10")
-    c.check("a limit that is too low is rejected", code == 2 and "from 1000" in err, (code, err))
+    c.check("a limit that is too low is rejected", code == 2 and "--max-keys: must be 1,000 to 100,000,000" in err, (code, err))
     code, out, err = w.command("cluster", "retention", "--max-keys", "1000")
     c.require("the limit is set", code == 0 and "1000" in out.replace(",", ""), out + err)
     first = w.client.submit_many([rpc.noop()] * 1000, key="import-1").results

@@ -172,7 +172,7 @@ def test_drill(c):
     for what in (job, "often"):
         out = w.cli("why", what)[1]
         c.check(f"and why {what}", "all work is paused" in out and
-                out.endswith("\n  chronos cluster resume\n"), out)
+                out.partition(":\n  chronos ")[2].startswith("cluster resume\n"), out)
     c.check("and the list of schedules", "paused" in w.cli("schedule", "list")[1])
     code, out, err = w.cli("cluster", "resume")
     c.check("resume", code == 0 and "has resumed" in out, out + err)
