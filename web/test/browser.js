@@ -23,7 +23,8 @@ const openChromium = () =>
     args: ['--host-resolver-rules=MAP chronos.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'],
   });
 
-/* This channel drives an unmodified Firefox. The preference keeps it from looking up other hosts. */
+/* This channel drives an unmodified Firefox. The preference keeps it from looking up other hosts. Playwright 1.65 and later
+ * send the command emulation.setMediaFeaturesOverride, which Firefox ESR does not have. */
 const openFirefox = () =>
   firefox.launch({
     channel: 'moz-firefox',

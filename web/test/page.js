@@ -13,9 +13,7 @@ const complaints = [];
 let ran = 0;
 
 export const browser = await openBrowser();
-// Firefox cannot emulate media features.
-const media = process.env.DASHBOARD_BROWSER ? { colorScheme: null, reducedMotion: null, forcedColors: null, contrast: null } : {};
-export const page = await browser.newPage({ viewport: { width: 1440, height: 900 }, timezoneId: 'Asia/Kolkata', ...media });
+export const page = await browser.newPage({ viewport: { width: 1440, height: 900 }, timezoneId: 'Asia/Kolkata' });
 page.setDefaultTimeout(15000);
 page.on('pageerror', (error) => complaints.push(`error: ${error}`));
 page.on('dialog', (dialog) => complaints.push(`dialog: ${dialog.message()}`));
