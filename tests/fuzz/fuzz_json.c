@@ -10,6 +10,7 @@
 #include "lib/codec/json_read.h"
 #include "lib/codec/json_valid.h"
 #include "lib/codec/json_write.h"
+#include "unit/lib/json_message.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 #include "chronos/v1/job_service.pb-c.h"

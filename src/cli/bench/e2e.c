@@ -47,7 +47,6 @@ struct e2e {
     struct rpc_stream *watch;
     bool watching; /* its first message has come */
     bool watch_ended;
-    uint64_t watched_index;
     uv_timer_t retry_timer;
     struct bytesmap jobs; /* id -> owned record */
     struct record *idle;  /* owned */
@@ -291,9 +290,7 @@ static void on_watch_message(void *arg, struct rpc_stream *s, struct slice messa
     (void) s;
     e->watching = true;
     while (wire_next(&w, &f) == 0) {
-        if (f.number == 1)
-            e->watched_index = f.value;
-        else if (f.number == 2 && f.type == WIRE_LEN)
+        if (f.number == 2 && f.type == WIRE_LEN)
             read_event(e, f.bytes, now);
     }
     fill_window(e);

@@ -6,7 +6,9 @@
 
 #define CELL_BYTES 24
 
-uint64_t report_floor_p50(const struct floor_figures *f) {
+/* The median of both measurements pooled: the disk's speed drifts while minutes pass. 0 = not
+ * measured. */
+static uint64_t report_floor_p50(const struct floor_figures *f) {
     struct histogram both = f->before;
 
     histogram_merge(&both, &f->after);

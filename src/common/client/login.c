@@ -41,7 +41,9 @@ static bool take(const char *line, const char *key, char *out, size_t out_bytes)
     return true;
 }
 
-int login_read(struct login *ret) {
+/* Reads the login file. Returns 0, -ENOENT if the user is not logged in, another -errno, or
+ * ERR_PROTO if the file is malformed. */
+static int login_read(struct login *ret) {
     char path[PATH_MAX], line[PATH_MAX + 32];
     struct token t;
     int r = login_path(path);

@@ -22,9 +22,6 @@ struct login {
 /* Formats the path of the login file, which need not exist: $XDG_CONFIG_HOME/chronos/login or
  * ~/.config/chronos/login. Returns 0, -ENOENT if there is no home directory, or -ENAMETOOLONG. */
 int login_path(char out[PATH_MAX]) _must_check_;
-/* Reads the login file. Returns 0, -ENOENT if the user is not logged in, another -errno, or
- * ERR_PROTO if the file is malformed. */
-int login_read(struct login *ret) _must_check_;
 /* Writes the login file and creates its directories. Returns 0 or -errno. */
 int login_write(const struct login *l) _must_check_;
 

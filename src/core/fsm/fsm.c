@@ -171,7 +171,9 @@ void fsm_installed(const struct fsm *f, uint64_t *ret_index, uint64_t *ret_term)
     *ret_term = f->installed_term;
 }
 
-bool schedules_ever(const struct fsm *f) {
+/* Returns true if a schedule or a global pause has ever existed. Until then neither is part of the
+ * digest, so a state without schedules keeps the digest that it had in the first release. */
+static bool schedules_ever(const struct fsm *f) {
     return f->last_schedule_seq > 0 || f->schedules_pause.paused ||
            f->schedules_pause.resumed_ms > 0;
 }

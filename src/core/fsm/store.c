@@ -257,7 +257,8 @@ static uint64_t first_active_seq(struct fsm *f) {
     return f->oldest_seq;
 }
 
-int store_encode_meta(struct fsm *f, struct buf *b) {
+/* Encodes the current StateMeta into @b. */
+static int store_encode_meta(struct fsm *f, struct buf *b) {
     Chronos__Internal__V1__StateMeta m = CHRONOS__INTERNAL__V1__STATE_META__INIT;
     Chronos__Internal__V1__RetentionState retention;
     char reason[sizeof(f->schedules_pause.reason)];

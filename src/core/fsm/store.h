@@ -37,5 +37,3 @@ int store_read_record(struct fsm *f, struct slice key, const ProtobufCMessageDes
                       struct arena *arena, ProtobufCMessage **ret) _must_check_;
 /* Ensures that f->ops can hold @n operations. */
 int store_reserve_ops(struct fsm *f, size_t n) _must_check_;
-/* Encodes the current StateMeta into @b. */
-int store_encode_meta(struct fsm *f, struct buf *b) _must_check_;

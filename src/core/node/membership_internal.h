@@ -77,7 +77,6 @@ struct membership {
     bool facts_changed;      /* look whether the state machine's facts are right */
     bool feature_in_flight;  /* SetFeatureLevel proposed */
     struct mono found_at;    /* a new cluster stops waiting for its missing members then */
-    struct mono peers_at;    /* a peer that is no member is dropped then */
     struct mono leader_at;   /* when a leader was last known, or this node opened */
 };
 

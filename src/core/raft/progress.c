@@ -5,7 +5,7 @@
  * without end. */
 #include "core/raft/raft_internal.h"
 
-void raft_progress_reset(struct raft *r, struct raft_peer *p, uint64_t id, uint64_t next) {
+static void raft_progress_reset(struct raft *r, struct raft_peer *p, uint64_t id, uint64_t next) {
     struct raft_inflight *ring = p->inflight;
 
     ASSERT(next > 0);

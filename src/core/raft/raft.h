@@ -397,7 +397,6 @@ struct mono raft_deadline(const struct raft *r);
 
 enum raft_role raft_role(const struct raft *r);
 const char *raft_role_to_string(enum raft_role role);
-const char *raft_message_type_to_string(enum raft_message_type type);
 uint64_t raft_term(const struct raft *r);
 uint64_t raft_vote(const struct raft *r);
 uint64_t raft_leader(const struct raft *r); /* 0 = unknown */

@@ -145,7 +145,6 @@ struct raft {
 
     /* Candidates: parallel to the members of the configuration in force. */
     enum raft_ballot ballots[RAFT_NODES_MAX];
-    bool campaign_transfer; /* the VOTE_REQs carry context 1 */
 
     /* Leaders: parallel to the members of the configuration in force; peers_count 0 otherwise. */
     struct raft_peer peers[RAFT_NODES_MAX];
@@ -232,7 +231,6 @@ static inline bool raft_config_flags_valid(uint32_t flags) {
 
 /* ---- progress.c ----------------------------------------------------------------------------- */
 
-void raft_progress_reset(struct raft *r, struct raft_peer *p, uint64_t id, uint64_t next);
 /* Nothing that the peer has said is believed any more: a new session, match 0, probed where it was
  * known to be. When it was last heard of stays. */
 void raft_progress_renew(struct raft *r, struct raft_peer *p);
@@ -278,14 +276,12 @@ void raft_replication_append(struct raft *r, struct raft_entry e);
 void raft_replication_propose(struct raft *r, const struct raft_entry *entries, size_t count);
 void raft_replication_maybe_commit(struct raft *r);
 void raft_replication_set_commit(struct raft *r, uint64_t commit);
-void raft_replication_check_quorum(struct raft *r);
 void raft_replication_timeout(struct raft *r);
 void raft_replication_loaded(struct raft *r, const struct raft_event *ev);
 void raft_replication_unreachable(struct raft *r, uint64_t id);
 void raft_replication_reachable(struct raft *r, uint64_t id);
 /* End of a leader's step: what each peer gets now. */
 void raft_replication_flush(struct raft *r);
-uint64_t raft_replication_uncommitted(const struct raft *r);
 /* After the match of @p has grown by an answer of the peer. */
 void raft_replication_advanced(struct raft *r, struct raft_peer *p);
 

@@ -6,7 +6,7 @@
 
 #include <errno.h>
 
-uint64_t raft_replication_uncommitted(const struct raft *r) {
+static uint64_t raft_replication_uncommitted(const struct raft *r) {
     ASSERT(raft_log_last_index(&r->log) >= r->commit);
     return raft_log_last_index(&r->log) - r->commit;
 }
@@ -190,7 +190,7 @@ void raft_replication_advanced(struct raft *r, struct raft_peer *p) {
 
 /* Dissertation 6.2: "a leader steps down if an election timeout elapses without a successful round
  * of heartbeats to a majority of its cluster". */
-void raft_replication_check_quorum(struct raft *r) {
+static void raft_replication_check_quorum(struct raft *r) {
     const struct raft_config *c = raft_config_current(r);
     uint64_t contacts[RAFT_NODES_MAX];
     struct mono limit;

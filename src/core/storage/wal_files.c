@@ -150,7 +150,9 @@ int wal_files_build_spare(struct wal *w, uint32_t *budget, uint64_t *ret_id,
     return spare_publish(w, ret_id, reterr);
 }
 
-int wal_files_make_spare(struct wal *w, uint32_t bytes, uint64_t *ret_id, struct errtext *reterr) {
+/* Make one zero-filled, synced spare of @bytes; *ret_id names it. Not added to w->spares. */
+static int wal_files_make_spare(struct wal *w, uint32_t bytes, uint64_t *ret_id,
+                                struct errtext *reterr) {
     uint32_t budget = bytes;
     int r;
 

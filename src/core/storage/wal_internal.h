@@ -130,9 +130,6 @@ void wal_files_spare_name(char out[WAL_NAME_BYTES], uint64_t id);
 int wal_files_parse_segment(const char *name, uint64_t *ret_seq);
 int wal_files_parse_spare(const char *name, uint64_t *ret_id);
 #define WAL_TEMP_NAME "wal-prepare.tmp"
-/* Make one zero-filled, synced spare of @bytes; *ret_id names it. Not added to w->spares. */
-int wal_files_make_spare(struct wal *w, uint32_t bytes, uint64_t *ret_id,
-                         struct errtext *reterr) _must_check_;
 /* Write and sync up to *budget bytes of the next ordinary spare and lower *budget by them. 0 with
  * *ret_id once a spare is complete; 1 when the budget ran out first; errors as make_spare. */
 int wal_files_build_spare(struct wal *w, uint32_t *budget, uint64_t *ret_id,

@@ -401,14 +401,3 @@ int json_to_message(const struct json_node *root, const ProtobufCMessageDescript
 
     return message(&r, root, d);
 }
-
-int json_read_message(struct slice text, const ProtobufCMessageDescriptor *d, struct buf *out,
-                      struct errtext *reterr) {
-    _cleanup_(arena_done) struct arena arena = {0};
-    struct json_node *root = NULL;
-    int e;
-
-    arena_init(&arena, SIZE_MAX / 2);
-    e = json_tree_parse(text, d, /* as_protobuf= */ false, &arena, &root, reterr);
-    return e == 0 ? json_to_message(root, d, out, reterr) : e;
-}

@@ -13,7 +13,3 @@
  * ERR_PROTO with a message such as "spec.env: must be an object" in *reterr. */
 int json_to_message(const struct json_node *root, const ProtobufCMessageDescriptor *d,
                     struct buf *out, struct errtext *reterr) _must_check_;
-
-/* Calls json_tree_parse() and json_to_message(), and returns their errors. */
-int json_read_message(struct slice text, const ProtobufCMessageDescriptor *d, struct buf *out,
-                      struct errtext *reterr) _must_check_;

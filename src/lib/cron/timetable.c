@@ -217,20 +217,6 @@ struct timetable_instant timetable_next(const struct timetable *t, int64_t after
     return timetable_search(t, after_s, io_steps);
 }
 
-int64_t timetable_next_tick(const struct timetable *t, int64_t after_s, int64_t until_s) {
-    uint32_t steps = 0;
-
-    for (;;) {
-        struct timetable_instant i = timetable_next(t, after_s, &steps);
-
-        if (i.at_s > until_s)
-            return CRON_NEVER;
-        if (i.is_tick)
-            return i.at_s;
-        after_s = i.at_s;
-    }
-}
-
 /* Whether any expression fires at @at, whatever the others do there. */
 static bool fires_at(const struct timetable *t, const struct tz *tz, int64_t at) {
     for (size_t i = 0; i < t->times_count; i++) {

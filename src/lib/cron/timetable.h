@@ -42,8 +42,6 @@ struct timetable_instant {
  * of a microsecond each. */
 struct timetable_instant timetable_next(const struct timetable *t, int64_t after_s,
                                         uint32_t *io_steps);
-/* The same, going on until it is a tick, CRON_NEVER, or later than @until_s (then CRON_NEVER). */
-int64_t timetable_next_tick(const struct timetable *t, int64_t after_s, int64_t until_s);
 
 /* Ticks that follow each other. */
 struct timetable_run {

@@ -278,7 +278,9 @@ int peer_conn_start(struct peer_conn *c) {
     return uv_read_start((uv_stream_t *) &c->tcp, on_alloc, on_read);
 }
 
-int peer_conn_write_frame(struct peer_conn *c, enum peer_frame_type type, struct slice payload) {
+/* Write a small frame at once (the socket buffer of a fresh connection is empty). */
+static int peer_conn_write_frame(struct peer_conn *c, enum peer_frame_type type,
+                                 struct slice payload) {
     uint8_t frame[PEER_FRAME_HEADER_BYTES + PEER_FRAME_HANDSHAKE_BYTES_MAX];
     uv_buf_t buf;
     int r;

@@ -149,7 +149,6 @@ struct peer_net_status {
     uint64_t rejects;  /* REJECT answers received */
     uint64_t dropped;  /* messages not sent */
     uint64_t sent;     /* messages handed to the kernel */
-    uint64_t sent_bytes;
     bool bulk_connected;
     size_t bulk_queued_bytes;
     uint64_t bulk_sent_bytes; /* of all bulk connections so far */

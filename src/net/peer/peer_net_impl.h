@@ -91,9 +91,6 @@ int peer_conn_new(struct peer_net *n, struct peer_link *link, struct peer_conn *
 int peer_conn_start(struct peer_conn *c) _must_check_;
 /* Read again after a pause. */
 void peer_conn_resume(struct peer_conn *c);
-/* Write a small frame at once (the socket buffer of a fresh connection is empty). */
-int peer_conn_write_frame(struct peer_conn *c, enum peer_frame_type type,
-                          struct slice payload) _must_check_;
 int peer_conn_write_hello(struct peer_conn *c, enum peer_frame_type type, uint64_t to,
                           uint16_t protocol_min, uint16_t protocol_max) _must_check_;
 int peer_conn_write_reject(struct peer_conn *c, bool final, const char *reason) _must_check_;

@@ -146,7 +146,6 @@ static void consume(struct peer_link *l, size_t bytes) {
         }
         bytes -= rest;
         l->status.sent++;
-        l->status.sent_bytes += send_bytes(l->head);
         if (l->main)
             l->main->status.bulk_sent_bytes += send_bytes(l->head);
         pop_send(l);

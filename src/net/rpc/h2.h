@@ -214,6 +214,7 @@ bool h1_conn_is_done(const struct h2_conn *c);
 
 /* --- a stream (h2_stream.c) --- */
 
+nghttp2_nv h2_field(const char *name, const char *value, uint8_t flags);
 /* Initializes @s. @in_bytes_max limits its unread input. */
 void h2_stream_init(struct h2_stream *s, size_t in_bytes_max);
 /* Attaches @s to @c as stream @id. The caller sets @s as nghttp2's stream user data. */

@@ -291,3 +291,11 @@ void h2_stream_tidy(struct h2_stream *s, struct h2_hub *h) {
     if (s->in.len == 0 && s->in.cap > IN_KEPT_BYTES)
         in_drop(s, h);
 }
+
+nghttp2_nv h2_field(const char *name, const char *value, uint8_t flags) {
+    return (nghttp2_nv){.name = (uint8_t *) (uintptr_t) name,
+                        .value = (uint8_t *) (uintptr_t) value,
+                        .namelen = strlen(name),
+                        .valuelen = strlen(value),
+                        .flags = flags};
+}

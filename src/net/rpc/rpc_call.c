@@ -40,23 +40,15 @@ void rpc_call_set_state(struct rpc_call *c, enum rpc_call_state to) {
 
 /* --- the answer --- */
 
-nghttp2_nv rpc_call_field(const char *name, const char *value, uint8_t flags) {
-    return (nghttp2_nv){.name = (uint8_t *) (uintptr_t) name,
-                        .value = (uint8_t *) (uintptr_t) value,
-                        .namelen = strlen(name),
-                        .valuelen = strlen(value),
-                        .flags = flags};
-}
-
 static const uint8_t is_static = NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE;
 
 static size_t put_head(const struct rpc_call *c, nghttp2_nv *out) {
     size_t n = 0;
 
-    out[n++] = rpc_call_field(":status", "200", is_static);
-    out[n++] = rpc_call_field("content-type", "application/grpc", is_static);
+    out[n++] = h2_field(":status", "200", is_static);
+    out[n++] = h2_field("content-type", "application/grpc", is_static);
     if (c->stream.raw)
-        out[n++] = rpc_call_field("grpc-encoding", "gzip", is_static);
+        out[n++] = h2_field("grpc-encoding", "gzip", is_static);
     return n;
 }
 
@@ -65,9 +57,9 @@ static size_t put_tail(const struct rpc_call *c, nghttp2_nv *out, size_t n) {
     size_t pos = 0;
 
     if (c->tail.len == 0)
-        out[n++] = rpc_call_field("grpc-status", "0", is_static);
+        out[n++] = h2_field("grpc-status", "0", is_static);
     while (n < CALL_FIELDS_MAX && rpc_wire_next_pair(&c->tail, &pos, &md))
-        out[n++] = rpc_call_field(md.key, md.value, NGHTTP2_NV_FLAG_NONE);
+        out[n++] = h2_field(md.key, md.value, NGHTTP2_NV_FLAG_NONE);
     return n;
 }
 

@@ -74,7 +74,6 @@ void rpc_call_on_event(struct h2_stream *st);
 void rpc_call_free(struct rpc_call *c);
 
 /* What the two kinds of calls share (rpc_call.c). */
-nghttp2_nv rpc_call_field(const char *name, const char *value, uint8_t flags);
 void rpc_call_set_state(struct rpc_call *c, enum rpc_call_state to);
 /* From OPEN. */
 void rpc_call_leave_open(struct rpc_call *c, enum rpc_call_state to);

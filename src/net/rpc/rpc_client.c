@@ -310,35 +310,27 @@ static const struct h2_role client_role = {
 
 /* --- the request --- */
 
-static nghttp2_nv field(const char *name, const char *value, uint8_t flags) {
-    return (nghttp2_nv){.name = (uint8_t *) (uintptr_t) name,
-                        .value = (uint8_t *) (uintptr_t) value,
-                        .namelen = strlen(name),
-                        .valuelen = strlen(value),
-                        .flags = flags};
-}
-
 static size_t put_fields(const struct rpc_stream *s, char timeout[RPC_WIRE_TIMEOUT_CHARS_MAX],
                          nghttp2_nv *out) {
     static const uint8_t fixed = NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE;
     struct rpc_metadata md;
     size_t n = 0, pos = 0;
 
-    out[n++] = field(":method", "POST", fixed);
-    out[n++] = field(":scheme", s->channel->client->tls ? "https" : "http", fixed);
-    out[n++] = field(":path", (const char *) s->text.data, NGHTTP2_NV_FLAG_NO_COPY_NAME);
-    out[n++] = field(":authority", s->channel->authority, NGHTTP2_NV_FLAG_NO_COPY_NAME);
-    out[n++] = field("te", "trailers", fixed);
-    out[n++] = field("content-type", "application/grpc", fixed);
-    out[n++] = field("user-agent", "chronos", fixed);
+    out[n++] = h2_field(":method", "POST", fixed);
+    out[n++] = h2_field(":scheme", s->channel->client->tls ? "https" : "http", fixed);
+    out[n++] = h2_field(":path", (const char *) s->text.data, NGHTTP2_NV_FLAG_NO_COPY_NAME);
+    out[n++] = h2_field(":authority", s->channel->authority, NGHTTP2_NV_FLAG_NO_COPY_NAME);
+    out[n++] = h2_field("te", "trailers", fixed);
+    out[n++] = h2_field("content-type", "application/grpc", fixed);
+    out[n++] = h2_field("user-agent", "chronos", fixed);
     if (s->deadline.ns != MONO_NEVER.ns) {
         uint64_t left = mono_diff_ns(s->deadline, (struct mono){.ns = uv_hrtime()});
 
         rpc_wire_print_timeout(left / NS_PER_MS + 1, timeout);
-        out[n++] = field("grpc-timeout", timeout, NGHTTP2_NV_FLAG_NO_COPY_NAME);
+        out[n++] = h2_field("grpc-timeout", timeout, NGHTTP2_NV_FLAG_NO_COPY_NAME);
     }
     while (rpc_wire_next_pair(&s->channel->metadata, &pos, &md))
-        out[n++] = field(md.key, md.value, NGHTTP2_NV_FLAG_NONE);
+        out[n++] = h2_field(md.key, md.value, NGHTTP2_NV_FLAG_NONE);
     ASSERT(n <= CLIENT_FIELDS_MAX);
     return n;
 }

@@ -58,13 +58,13 @@ static int submit_h2(struct rpc_call *c, const struct http_answer *a, bool whole
 
     (void) snprintf(status, sizeof(status), "%u", a->status);
     (void) snprintf(length, sizeof(length), "%u", a->body ? a->body->len : 0);
-    nv[n++] = rpc_call_field(":status", status, NGHTTP2_NV_FLAG_NO_COPY_NAME);
+    nv[n++] = h2_field(":status", status, NGHTTP2_NV_FLAG_NO_COPY_NAME);
     if (http_answer_has_content(a))
-        nv[n++] = rpc_call_field("content-type", a->type, is_static);
+        nv[n++] = h2_field("content-type", a->type, is_static);
     if (http_answer_has_content(a) && whole)
-        nv[n++] = rpc_call_field("content-length", length, NGHTTP2_NV_FLAG_NO_COPY_NAME);
+        nv[n++] = h2_field("content-length", length, NGHTTP2_NV_FLAG_NO_COPY_NAME);
     while (rpc_wire_next_pair(&a->headers, &pos, &md))
-        nv[n++] = rpc_call_field(md.key, md.value, NGHTTP2_NV_FLAG_NONE);
+        nv[n++] = h2_field(md.key, md.value, NGHTTP2_NV_FLAG_NONE);
     return nghttp2_submit_response(c->stream.conn->session, c->stream.id, nv, n,
                                    has_body ? &source : NULL);
 }

@@ -7,6 +7,7 @@
 #include "sim/checkers/conformance.h"
 
 #include "sim/sim_internal.h"
+#include "sim/checkers/raft_names.h"
 
 #include <stdlib.h>
 

@@ -2,6 +2,7 @@
  * with its place. Method: texts and what becomes of them; what is read is printed again. */
 #include "lib/codec/json_read.h"
 #include "lib/codec/json_write.h"
+#include "unit/lib/json_message.h"
 
 #include "chronos/v1/access_service.pb-c.h"
 #include "chronos/v1/cluster_service.pb-c.h"

@@ -147,7 +147,9 @@ static void set_holds(const struct fsm *f, const struct apply *a, struct fsm_job
     j->ready_ms = tally_ready_ms(rec);
 }
 
-const char *jobs_name(struct fsm *f, struct slice s) {
+/* Returns @s, such as a worker id, as a string that is valid until the next apply. Returns NULL if
+ * out of memory. */
+static const char *jobs_name(struct fsm *f, struct slice s) {
     char *p;
 
     ASSERT(f);

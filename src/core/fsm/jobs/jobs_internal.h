@@ -37,9 +37,6 @@ int jobs_note_key(struct fsm *f, struct apply *a, struct fsm_job *j) _must_check
 void jobs_began(const struct fsm *f, struct record_job *rec);
 /* Undoes jobs_began() for an attempt that never started a process. */
 void jobs_began_not(const struct fsm *f, struct record_job *rec);
-/* Returns @s, such as a worker id, as a string that is valid until the next apply. Returns NULL if
- * out of memory. */
-const char *jobs_name(struct fsm *f, struct slice s) _must_check_;
 /* Opens the record of a finished job, to be changed and written with jobs_put_ended(). Returns 0 or
  * a negative error. */
 int jobs_open_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_job *ret,

@@ -110,9 +110,6 @@ int schedules_init(struct fsm *f) _must_check_;
 void schedules_free_all(struct fsm *f);
 void schedule_work_done(struct schedule_work *w);
 void promises_free(struct fsm *f);
-/* Returns true if a schedule or a global pause has ever existed. Until then neither is part of the
- * digest, so a state without schedules keeps the digest that it had in the first release. */
-bool schedules_ever(const struct fsm *f);
 /* Appends a schedule to the list without writing a record. @seq must be the highest so far. Returns
  * NULL if out of memory. */
 struct fsm_schedule *schedules_new(struct fsm *f, uint64_t seq) _must_check_;

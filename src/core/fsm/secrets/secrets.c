@@ -23,7 +23,8 @@ const struct fsm_secret *fsm_secret_find(const struct fsm *f, struct slice name)
     return bytesmap_get(&f->secrets.by_name, name);
 }
 
-bool fsm_secret_allows(const struct fsm_secret *s, struct slice queue) {
+/* Returns true if the jobs of @queue may use @s. */
+static bool fsm_secret_allows(const struct fsm_secret *s, struct slice queue) {
     return strcmp(s->queues, "*") == 0 ||
            (queue.len > 0 && words_have(s->queues, ' ', (const char *) queue.data, queue.len));
 }

@@ -46,8 +46,6 @@ static inline uint64_t fsm_sealed_key_id(struct slice sealed) {
 
 const struct fsm_secret *fsm_secret_first(const struct fsm *f); /* iterate with ->next */
 const struct fsm_secret *fsm_secret_find(const struct fsm *f, struct slice name);
-/* Returns true if the jobs of @queue may use @s. */
-bool fsm_secret_allows(const struct fsm_secret *s, struct slice queue);
 /* Copies the sealed value of @s into @arena. Returns 0 or a negative error. */
 int fsm_read_secret(struct fsm *f, const struct fsm_secret *s, struct arena *arena,
                     struct slice *ret_sealed) _must_check_;

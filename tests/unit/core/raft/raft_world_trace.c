@@ -1,5 +1,6 @@
 /* The trace of a world: one line for each thing that happens, for golden scripts. */
 #include "unit/core/raft/raft_world_internal.h"
+#include "sim/checkers/raft_names.h"
 
 #include <inttypes.h>
 #include <setjmp.h>

@@ -5,6 +5,7 @@
 #include "base/rand.h"
 #include "core/scheduler/ticker.h"
 #include "unit/seed.h"
+#include "unit/lib/cron/next_tick.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,7 @@
 /* The ticker against an oracle that finds the ticks one by one. */
 #include "unit/core/scheduler/ticker_world.h"
 #include "unit/seed.h"
+#include "unit/lib/cron/next_tick.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -2,6 +2,7 @@
 #include "base/rand.h"
 #include "unit/lib/cron/fake_zones.h"
 #include "lib/cron/timetable.h"
+#include "unit/lib/cron/next_tick.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
