@@ -46,9 +46,9 @@ static int init(struct replica *r) {
     return 0;
 }
 
-/* Sets the alarm, such as "job j2x8 and 3 more need a worker with 'gpu=true': ...". */
+/* Sets the alarm, such as "job j2x8 needs a worker with 'gpu=true': ...". */
 static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job *j) {
-    char id[JOB_ID_BYTES_MAX], text[FSM_REQUIRE_BYTES_MAX], near[256] = "", more[32] = "";
+    char id[JOB_ID_BYTES_MAX], text[FSM_REQUIRE_BYTES_MAX], near[256] = "", more[64] = "";
     char asked[SHOWN_BYTES_MAX], needed[2 * SHOWN_BYTES_MAX] = "a worker", missing[SHOWN_BYTES_MAX];
     const char *all = fsm_requires(j, text);
 
@@ -56,13 +56,13 @@ static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job 
         return;
     job_id_format(j->seq, id);
     if (u->count > 1)
-        (void) snprintf(more, sizeof(more), " and %" PRIu64 " more", u->count - 1);
+        (void) snprintf(more, sizeof(more), "; %" PRIu64 " other job%s no worker", u->count - 1,
+                        u->count == 2 ? " also has" : "s also have");
     if (!all || fsm_job_needs(j).len > 0)
         (void) fsm_needed_worker(j, needed, sizeof(needed));
-    alarm_set(&u->alarm, ALARM_NO_WORKER, id, "job %s%s need%s %s%s%s%s: %s", id, more,
-              u->count > 1 ? "" : "s", needed, all ? " with '" : "",
-              words_plain(all ? all : "", asked, sizeof(asked)), all ? "'" : "",
-              words_plain(near, missing, sizeof(missing)));
+    alarm_set(&u->alarm, ALARM_NO_WORKER, id, "job %s needs %s%s%s%s: %s%s", id, needed,
+              all ? " with '" : "", words_plain(all ? all : "", asked, sizeof(asked)),
+              all ? "'" : "", words_plain(near, missing, sizeof(missing)), more);
 }
 
 static void end_round(struct unmatched *u, struct replica *r) {

@@ -52,8 +52,8 @@ static void test_comes_and_goes(void **state) {
             assert_string_equal(alarm_at(&w, lead), "");
     }
     assert_string_equal(alarm_at(&w, lead),
-                        "job j11 and 1 more need a worker with "
-                        "'gpu': the only connected worker does not match");
+                        "job j11 needs a worker with 'gpu': the only connected worker does not "
+                        "match; 1 other job also has no worker");
     assert_string_equal(alarm_at(&w, (lead + 1) % 3), "");
     for (uint64_t seq = 1; seq <= 2; seq++) {
         Chronos__Internal__V1__CancelJobItem item = CHRONOS__INTERNAL__V1__CANCEL_JOB_ITEM__INIT;
