@@ -80,7 +80,8 @@ static size_t total_width(const struct table *t, const size_t *widths, size_t fl
 static size_t leave_out(const struct table *t, size_t columns, size_t *widths) {
     size_t at = 0;
 
-    while (t->spare && t->spare[at] && total_width(t, widths, TABLE_FLEXIBLE_GOOD) > columns) {
+    while (t->spare && t->spare[at] &&
+           total_width(t, widths, MAX(t->flexible_min, (size_t) TABLE_FLEXIBLE_GOOD)) > columns) {
         const char *title = t->spare + at + (at > 0);
         size_t len = strcspn(title, ",");
 

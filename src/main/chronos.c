@@ -67,6 +67,20 @@ static const struct arg_command *worker_group(struct arg_command *out) {
     "Exit codes:\n"                                                                                \
     "  0 success, 1 failure, 2 usage error, 3 not found, 4 unavailable, 5 outcome unknown"
 
+/* The commands of similar tools, for which the most similar spelling would be a wrong guess. */
+static const char *const synonyms[][2] = {
+    {"log,logs", "job logs"},
+    {"get,describe", "job get"},
+    {"workflow run,workflow trigger", "schedule trigger"},
+    {"run", "submit"},
+    {"run", "trigger"},
+    {"unpause", "resume"},
+    {"delete,remove,rm", "revoke"},
+    {"remove,rm", "delete"},
+    {"ls,get", "list"},
+    {NULL, NULL},
+};
+
 /* What describes the very tree it stands in cannot go through a constant of it. */
 static bool describe(const struct arg_command *root, int argc, char **argv, int *ret_code) {
     const char *const *words = (const char *const *) (uintptr_t) argv + 4;
@@ -127,6 +141,7 @@ static int dispatch(int argc, char **argv) {
             "  chronos job submit --wait -- echo hello\n"
             "  chronos status",
         .children = children,
+        .synonyms = synonyms,
     };
 
     if (argc >= 3 && describe(&root, argc, argv, &code))

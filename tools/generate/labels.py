@@ -7,6 +7,7 @@ from schema import NOTICE, PUBLIC, Enum, Schema, snake_case
 
 TEXTS = ("label", "because", "command", "target")
 SEVERITIES = ["warning", "critical"]
+METHOD_SIGNATURE = "const char *method_label(const char *name, int is_off)"
 
 
 def annotated(schema: Schema, tags: tuple[str, ...]) -> Iterator[tuple[Enum, str]]:
@@ -30,10 +31,24 @@ def signature(enum: Enum, tag: str) -> str:
     return f"{result}{snake_case(enum.name)}_{tag}({c_text.struct_type(PUBLIC + enum.name)} value)"
 
 
+def of_methods(schema: Schema) -> dict[str, list[str]]:
+    """Returns the label of each method that writes. A method that turns something on or off has two."""
+    return {method.name: method.tag("label", snake_case(method.name).replace("_", " ").capitalize()).split(" | ")
+            for method in schema.methods if "write" in method.tags}
+
+
+def method_function(schema: Schema) -> str:
+    cases = "".join(f'    if (strcmp(name, "{name}") == 0) return {json.dumps(both[0])};\n' if len(both) == 1 else
+                    f'    if (strcmp(name, "{name}") == 0) return is_off ? {json.dumps(both[1])} : {json.dumps(both[0])};\n'
+                    for name, both in of_methods(schema).items())
+    return f'#include <string.h>\n\n{METHOD_SIGNATURE} {{\n{cases}    return "";\n}}\n'
+
+
 def declarations(schema: Schema) -> str:
     found = list(annotated(schema, (*TEXTS, "severity")))
     files = {enum.where.removeprefix("proto/").partition(":")[0] for enum, _ in found}
-    return c_text.header(c_text.includes(files), "".join(f"{signature(enum, tag)};\n" for enum, tag in found))
+    return c_text.header(c_text.includes(files), "".join(f"{signature(enum, tag)};\n" for enum, tag in found),
+                         f"{METHOD_SIGNATURE};\n")
 
 
 def function(enum: Enum, tag: str, results: dict[int, str]) -> str:
@@ -49,6 +64,7 @@ def severities(enum: Enum) -> dict[int, str]:
 
 def functions(schema: Schema) -> str:
     return c_text.header(
+        method_function(schema),
         *(function(enum, tag, {number: json.dumps(text) for number, text in texts(enum, tag).items()})
           for enum, tag in annotated(schema, TEXTS)),
         *(function(enum, tag, severities(enum)) for enum, tag in annotated(schema, ("severity",))))

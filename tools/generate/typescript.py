@@ -3,7 +3,8 @@ import json
 import re
 
 from limits import Limits
-from schema import NOTICE, PUBLIC, Field, Message, Schema, snake_case
+from labels import of_methods
+from schema import NOTICE, PUBLIC, Field, Message, Schema
 from spec_options import SpecField, has_options, spec_fields
 
 SCALARS = {"bool": "boolean", "string": "string", "bytes": "string"}
@@ -92,11 +93,9 @@ def forms(schema: Schema) -> str:
         tables[table] = [form_field(x, [], options) for x in leaves(schema, schema.messages[PUBLIC + name])]
     access = {method.name: [method.tag("role"), method.tag("scope")] for method in schema.methods
               if "http" in method.tags and not method.server_streaming}
-    labels = {method.name: method.tag("label", snake_case(method.name).replace("_", " ").capitalize()).split(" | ")
-              for method in schema.methods if "write" in method.tags}
-    return "\n".join([f"/* {NOTICE} */", "import type { Field } from '../src/fields';",
+    return "\n".join([f"/* {NOTICE} */", "import type { Field } from '../src/forms/fields';",
                       *(f"export const {name}: Field[] = {json.dumps(rows, indent=1)};"
                         for name, rows in tables.items()),
                       f"export const payloads: Record<string, string> = {json.dumps(payloads, indent=1)};",
-                      f"export const methodLabels: Record<string, string[]> = {json.dumps(labels)};",
+                      f"export const methodLabels: Record<string, string[]> = {json.dumps(of_methods(schema))};",
                       f"export const access: Record<string, [string, string]> = {json.dumps(access)};\n"])

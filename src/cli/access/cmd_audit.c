@@ -2,11 +2,14 @@
 #include "cli/access/cmd_audit.h"
 #include "cli/commands.h"
 #include "cli/call/common.h"
+#include "base/words.h"
+#include "lib/domain/labels.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #define PAGE_SIZE 1000
@@ -27,44 +30,40 @@ static const struct table_column columns[] = {
     {"METHOD", TABLE_LEFT, false}, {"OBJECT", TABLE_LEFT, true}, {"RESULT", TABLE_LEFT, true},
 };
 
-static const char *object_text(const Chronos__V1__AuditEntry *e, char *out, size_t bytes) {
-    char more[48] = "";
+/* On a terminal, the method is described in words. Programs that read a pipe get its name. */
+static void add_method(struct table *t, const Chronos__V1__AuditEntry *e) {
+    const char *label = text_terminal_columns(stdout) > 0
+                            ? method_label(e->method, strcmp(e->detail, "off") == 0)
+                            : "";
 
-    if (e->more > 0)
-        (void) snprintf(more, sizeof(more), " and %" PRIu64 " more", e->more);
-    (void) snprintf(out, bytes, "%s%s%s%s", e->kind, e->object[0] ? " " : "", e->object, more);
-    return out;
-}
-
-static const char *result_text(const Chronos__V1__AuditEntry *e, char *out, size_t bytes) {
-    if (!e->refused[0])
-        return "done";
-    (void) snprintf(out, bytes, "rejected: %s", e->refused);
-    return out;
+    if (!label[0])
+        table_add(t, NULL, "%s%s%s", e->method, e->detail[0] ? " " : "", e->detail);
+    else if (!e->detail[0] || words_have("on off", ' ', e->detail, strlen(e->detail)))
+        table_add(t, NULL, "%s", label);
+    else
+        table_add(t, NULL, "%s (%s)", label, e->detail);
 }
 
 static void add_row(struct table *t, const Chronos__V1__AuditEntry *e) {
-    char when[32], object[512], result[512];
+    char when[32], more[48] = "";
 
+    if (e->more > 0)
+        (void) snprintf(more, sizeof(more), " and %" PRIu64 " more", e->more);
     table_add(t, NULL, "%s", text_time(e->at_ms, when));
     table_add(t, NULL, "%s", e->name[0] ? e->name : "-");
     table_add(t, NULL, "%s", e->address[0] ? e->address : "-");
-    table_add(t, NULL, "%s%s%s", e->method, e->detail[0] ? " " : "", e->detail);
-    table_add(t, NULL, "%s", object_text(e, object, sizeof(object)));
-    table_add(t, e->refused[0] ? "33" : NULL, "%s", result_text(e, result, sizeof(result)));
+    add_method(t, e);
+    table_add(t, NULL, "%s%s%s%s", e->kind, e->object[0] ? " " : "", e->object, more);
+    table_add(t, e->refused[0] ? "33" : NULL, "%s%s", e->refused[0] ? "rejected: " : "done",
+              e->refused);
 }
 
 /* Prints one entry for --follow, which cannot align columns because later rows are unknown. */
-static void print_line(const Chronos__V1__AuditEntry *e) {
-    char when[32], object[512], result[512], text[2048];
-    _cleanup_(freep) char *line = NULL;
-
-    (void) snprintf(text, sizeof(text), "%s  %s  %s  %s%s%s  %s  %s", text_time(e->at_ms, when),
-                    e->name[0] ? e->name : "-", e->address[0] ? e->address : "-", e->method,
-                    e->detail[0] ? " " : "", e->detail, object_text(e, object, sizeof(object)),
-                    result_text(e, result, sizeof(result)));
-    line = text_line(text);
-    puts(line);
+static void print_line(struct table *t, const Chronos__V1__AuditEntry *e) {
+    add_row(t, e);
+    for (size_t i = 0; i < t->cells_count; i++)
+        printf("%s%s", t->cells[i], i + 1 < t->cells_count ? "  " : "\n");
+    table_done(t);
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -72,36 +71,28 @@ static void print_line(const Chronos__V1__AuditEntry *e) {
 /* Shows all entries after req->after_index and advances that index. Returns 0 or the exit code. */
 static int show_all(struct client *c, const struct audit_values *v,
                     Chronos__V1__ListAuditRequest *req, struct table *t) {
-    char *token = NULL;
-    int r = 0;
+    _cleanup_(cli_pages_done) struct cli_pages pages = {
+        .client = c, .what = "audit", .request = &req->base};
+    const Chronos__V1__ListAuditResponse *res;
 
-    do {
-        _cleanup_(cli_reply_freep) Chronos__V1__ListAuditResponse *res = NULL;
-        struct client_error e;
-
-        req->page_token = token ? token : (char *) (uintptr_t) "";
-        r = cli_try(c, &req->base, &res, &e);
-        free(token);
-        if (r != 0)
-            return cli_fail("audit", &e);
+    while ((res = cli_next_page(&pages))) {
         for (size_t i = 0; i < res->n_entries; i++) {
             if (v->common.output == CLI_JSON)
                 (void) !cli_print_message_line(&res->entries[i]->base); /* main() reports errors */
             else if (v->follow)
-                print_line(res->entries[i]);
+                print_line(t, res->entries[i]);
             else
                 add_row(t, res->entries[i]);
         }
-        token = cli_page_token(res->next_page_token);
-        if (!token)
+        if (!res->next_page_token[0])
             req->after_index = MAX(req->after_index, res->index);
-    } while (token);
-    return 0;
+    }
+    return pages.exit_code;
 }
 
 static int show_changes(struct client *c, const struct audit_values *v) {
     Chronos__V1__ListAuditRequest req = CHRONOS__V1__LIST_AUDIT_REQUEST__INIT;
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
     int r = 0;
 
     if (v->since)
@@ -123,7 +114,6 @@ static int show_changes(struct client *c, const struct audit_values *v) {
     }
     if (r == 0 && !v->follow && v->common.output != CLI_JSON)
         table_print(&t, stdout);
-    table_done(&t);
     return r;
 }
 

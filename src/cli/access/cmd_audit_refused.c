@@ -6,13 +6,11 @@
 #include "lib/codec/json_valid.h"
 #include "base/array.h"
 
+#include "chronos/internal/v1/audit.pb-c.h"
 #include "chronos/v1/cluster_service.pb-c.h"
-#include "chronos/v1/job.pb-c.h"
 
 #include <inttypes.h>
-#include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 #include <string.h>
 
 struct refused {
@@ -45,11 +43,12 @@ static int compare(const void *a, const void *b) {
 
 /* Returns the string or number in the member @key of @c, or "-". */
 static const char *text_of(struct refused *all, const struct call *c, const char *key) {
-    for (const struct json_node *n = c->fields->first; n; n = n->next)
-        if (slice_is(n->key, key) && n->text.len > 0)
-            return must_have(
-                arena_printf(&all->arena, "%.*s", (int) n->text.len, (const char *) n->text.data));
-    return "-";
+    const struct json_node *n = json_tree_get(c->fields, key);
+
+    if (!n || n->text.len == 0)
+        return "-";
+    return must_have(
+        arena_printf(&all->arena, "%.*s", (int) n->text.len, (const char *) n->text.data));
 }
 
 static void add(struct refused *all, const char *line, uint64_t node_id) {
@@ -61,8 +60,7 @@ static void add(struct refused *all, const char *line, uint64_t node_id) {
         return;
     c.line = must_have(
         arena_printf(&all->arena, "%.*s,\"node\":%" PRIu64 "}", (int) (end - line), line, node_id));
-    /* Noop has no fields, so the parser keeps every member under its key. */
-    if (json_tree_parse(slice_of_text(c.line), &chronos__v1__noop__descriptor,
+    if (json_tree_parse(slice_of_text(c.line), &chronos__internal__v1__refused_call__descriptor,
                         /* as_protobuf= */ false, &all->arena, &c.fields, &ignored) != 0)
         return;
     c.at_ms = strtoll(text_of(all, &c, "at_ms"), NULL, 10);
@@ -77,7 +75,6 @@ static int ask(struct refused *all, const char *address) {
     Chronos__V1__ListAuditRequest req = CHRONOS__V1__LIST_AUDIT_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__ListAuditResponse *res = NULL;
-    struct client_error e;
     int r;
 
     common.address = address;
@@ -85,11 +82,10 @@ static int ask(struct refused *all, const char *address) {
     if (r != 0)
         return r;
     req.refused = true;
-    if (cli_try(c, &req.base, &res, &e) != 0)
-        return cli_fail(address, &e);
-    for (size_t i = 0; i < res->n_refused_calls; i++)
+    r = cli_call(c, address, &req.base, &res);
+    for (size_t i = 0; r == 0 && i < res->n_refused_calls; i++)
         add(all, res->refused_calls[i], res->node_id);
-    return 0;
+    return r;
 }
 
 static void add_row(struct refused *all, struct table *t, const struct call *c) {
@@ -108,7 +104,7 @@ static void add_row(struct refused *all, struct table *t, const struct call *c) 
 }
 
 static void print(struct refused *all) {
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
 
     if (all->count > 0)
         qsort(all->calls, all->count, sizeof(*all->calls), compare);
@@ -122,7 +118,6 @@ static void print(struct refused *all) {
     }
     if (all->common->output != CLI_JSON)
         table_print(&t, stdout);
-    table_done(&t);
 }
 
 int audit_show_refused(struct client *c, const struct cli_common *common) {

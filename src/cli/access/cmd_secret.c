@@ -207,7 +207,7 @@ static void print_key(const Chronos__V1__SecretKey *k, FILE *out) {
 static void print_secrets(const void *m) {
     const Chronos__V1__ListSecretsResponse *res = m;
     char queues[LIST_BYTES], when[32];
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
 
     table_init(&t, columns, ARRAY_LEN(columns));
     t.spare = "UPDATED BY";
@@ -220,7 +220,6 @@ static void print_secrets(const void *m) {
         table_add(&t, NULL, "%s", s->updated_by[0] ? s->updated_by : "-");
     }
     table_print(&t, stdout);
-    table_done(&t);
     (void) fflush(stdout);
     if (res->n_keys > 0)
         print_key(res->keys[0], stderr);

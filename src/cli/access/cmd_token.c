@@ -215,7 +215,7 @@ static const char *good_text(const Chronos__V1__Token *t, char out[64]) {
 static void print_tokens(const void *m) {
     const Chronos__V1__ListTokensResponse *res = m;
     char text[LIST_BYTES], when[64];
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
 
     table_init(&t, columns, ARRAY_LEN(columns));
     t.spare = "CREATED BY,CREATED,ID";
@@ -232,7 +232,6 @@ static void print_tokens(const void *m) {
         table_add(&t, x->revoked_at_ms ? "2" : NULL, "%s", good_text(x, when));
     }
     table_print(&t, stdout);
-    table_done(&t);
     if (!res->closed)
         fputs(
             "Authentication is disabled, so tokens are not checked. See \"chronos auth enable\".\n",
@@ -262,7 +261,7 @@ static int run_revoke(void *values, char **rest, _unused_ size_t rest_count) {
     int r;
 
     req.token = rest[0];
-    r = cli_request(common, "token revoke", &req.base, &res);
+    r = cli_request(common, rest[0], &req.base, &res);
     if (r == 0 && common->output == CLI_TABLE)
         printf("%s %s\n", rest[0], res->changed ? "is revoked" : "was already revoked");
     return r;

@@ -10,14 +10,6 @@
 
 #define RANDOM_PAYLOAD_BYTES_MIN 1024U
 
-struct bytes *request_pack(const ProtobufCMessage *m) {
-    struct bytes *b = bytes_new(protobuf_c_message_get_packed_size(m));
-
-    if (b)
-        (void) protobuf_c_message_pack(m, b->data);
-    return b;
-}
-
 /* One job of a request: the parts that its messages point to. */
 struct one_job {
     Chronos__V1__JobSpec spec;
@@ -80,7 +72,7 @@ static struct bytes *build(enum request_payload what, size_t payload_bytes, uint
     }
     many.n_jobs = jobs;
     many.jobs = list;
-    return request_pack(jobs > 0 ? &many.base : &list[0]->base);
+    return client_pack(jobs > 0 ? &many.base : &list[0]->base);
 }
 
 struct bytes *request_submit(enum request_payload what, size_t payload_bytes) {
@@ -96,13 +88,13 @@ struct bytes *request_watch(uint64_t after_index) {
     Chronos__V1__WatchJobsRequest m = CHRONOS__V1__WATCH_JOBS_REQUEST__INIT;
 
     m.after_index = after_index;
-    return request_pack(&m.base);
+    return client_pack(&m.base);
 }
 
 struct bytes *request_status(void) {
     Chronos__V1__GetClusterStatusRequest m = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
 
-    return request_pack(&m.base);
+    return client_pack(&m.base);
 }
 
 struct bytes *request_get_job(struct slice id) {
@@ -113,14 +105,14 @@ struct bytes *request_get_job(struct slice id) {
     memcpy(text, id.data, id.len);
     text[id.len] = '\0';
     m.job_id = text;
-    return request_pack(&m.base);
+    return client_pack(&m.base);
 }
 
 struct bytes *request_transfer(uint64_t to) {
     Chronos__V1__TransferLeaderRequest m = CHRONOS__V1__TRANSFER_LEADER_REQUEST__INIT;
 
     m.to = to;
-    return request_pack(&m.base);
+    return client_pack(&m.base);
 }
 
 struct bytes *request_replace(uint64_t old_id, uint64_t new_id, const char *peer_address,
@@ -131,5 +123,5 @@ struct bytes *request_replace(uint64_t old_id, uint64_t new_id, const char *peer
     m.new_id = new_id;
     m.peer_address = (char *) (uintptr_t) peer_address; /* packing reads only */
     m.client_address = (char *) (uintptr_t) client_address;
-    return request_pack(&m.base);
+    return client_pack(&m.base);
 }

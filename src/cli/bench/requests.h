@@ -2,6 +2,7 @@
 #pragma once
 
 #include "base/bytes.h"
+#include "common/client/client.h"
 
 #include <protobuf-c/protobuf-c.h>
 
@@ -17,8 +18,6 @@
 
 enum request_payload { REQUEST_NOOP, REQUEST_TRUE /* /bin/true */ };
 
-/* Encodes @m. Returns NULL if memory is exhausted. */
-struct bytes *request_pack(const ProtobufCMessage *m) _must_check_;
 /* NULL when memory is out. @payload_bytes: of an environment variable, to give the job a size. From
  * 1 KiB on it is random text, another in each job: what a store would compress to nothing is no
  * state worth measuring. */

@@ -132,7 +132,7 @@ static int create_chain(struct comparison *c) {
     spec.steps = list;
     spec.n_steps = STEPS;
     m.spec = &spec;
-    request = request_pack(&m.base);
+    request = client_pack(&m.base);
     return call(c, PATH_CREATE, request, &reply);
 }
 
@@ -218,7 +218,7 @@ int workflow_bench_run(struct target *t, uint64_t measure_ms, struct bench_resul
     c->t = t;
     (void) snprintf(c->name, sizeof(c->name), "chain");
     trigger.name = c->name;
-    c->trigger = request_pack(&trigger.base);
+    c->trigger = client_pack(&trigger.base);
     c->submit = request_submit(REQUEST_NOOP, /* payload_bytes= */ 0);
     r = create_chain(c);
     if (r == BENCH_OK)

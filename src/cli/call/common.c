@@ -87,6 +87,14 @@ int cli_fail_errno(int err) {
     return cli_error("%s%s", err == -EIO ? "standard output: " : "", err_name(err));
 }
 
+bool cli_suggest(const char *typed, const char *const *names, size_t count) {
+    const char *near = args_suggest(typed, names, count);
+
+    if (near)
+        fprintf(stderr, "Did you mean %s?\n", near);
+    return near != NULL;
+}
+
 void cli_print_buf(struct buf *b) {
     must_do(fwrite(b->data, 1, b->len, stdout) == b->len && fflush(stdout) == 0 ? 0 : -EIO);
     buf_done(b);
@@ -179,19 +187,43 @@ const char *cli_key(const char *given, char out[CLI_KEY_BYTES]) {
     return out;
 }
 
-char *cli_page_token(const char *next) {
-    return next[0] ? must_have(strdup(next)) : NULL;
+static const char **string_field(ProtobufCMessage *m, const char *name) {
+    return (void *) ((char *) m +
+                     protobuf_c_message_descriptor_get_field_by_name(m->descriptor, name)->offset);
 }
 
-/* "03:00" in UTC: the last one, or with @ahead the next. */
+const char *cli_pages_token(const struct cli_pages *p) {
+    return p->page ? *string_field(p->page, "next_page_token") : "";
+}
+
+const void *cli_next_page(struct cli_pages *p) {
+    const char **token = string_field(p->request, "page_token");
+    ProtobufCMessage *next = NULL;
+
+    if (p->exit_code != 0 || (p->page && !cli_pages_token(p)[0]))
+        return NULL;
+    *token = cli_pages_token(p);
+    p->exit_code = cli_call(p->client, p->what, p->request, &next);
+    *token = "";
+    cli_pages_done(p);
+    return p->page = next;
+}
+
+void cli_pages_done(struct cli_pages *p) {
+    protobuf_c_message_free_unpacked(TAKE_PTR(p->page), NULL);
+}
+
+/* "03:00" or "03:00:15" in UTC: the last one, or with @ahead the next. */
 static bool parse_time_of_day(const char *s, int64_t now_ms, bool ahead, int64_t *ret_ms) {
     const int64_t day_ms = 24 * 3600 * 1000LL;
     struct tm tm = {0};
     const char *end = strptime(s, "%H:%M", &tm);
 
+    if (end && *end == ':')
+        end = strptime(end, ":%S", &tm);
     if (!end || *end != '\0')
         return false;
-    *ret_ms = now_ms - now_ms % day_ms + (tm.tm_hour * 60 + tm.tm_min) * 60 * 1000LL;
+    *ret_ms = now_ms - now_ms % day_ms + ((tm.tm_hour * 60 + tm.tm_min) * 60 + tm.tm_sec) * 1000LL;
     if (*ret_ms > now_ms)
         *ret_ms -= day_ms;
     if (ahead)

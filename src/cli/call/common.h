@@ -70,6 +70,9 @@ int cli_error(const char *fmt, ...) _printf_(1, 2);
 /* Out of memory or a full disk behind standard output; returns EXIT_CODE_FAILED. */
 int cli_fail_errno(int err) _must_check_;
 
+/* If one of @names is similar to @typed, suggests it on standard error and returns true. */
+bool cli_suggest(const char *typed, const char *const *names, size_t count);
+
 /* Asks the user to type "yes". Without a terminal, it advises the option @flag instead. Returns
  * false after printing that @command changed nothing. */
 bool cli_confirm(const char *command, const char *flag);
@@ -107,8 +110,21 @@ const char *cli_key(const char *given, char out[CLI_KEY_BYTES]);
 /* Returns how long the cluster remembers @key, such as "24 hours". */
 const char *cli_key_lifetime(const char *key);
 
-/* The token of a list's next page, owned by the caller (free); NULL = there is none. */
-char *cli_page_token(const char *next);
+/* Reads the pages of a list. The caller sets the first three members. */
+struct cli_pages {
+    struct client *client;
+    const char *what;          /* the subject of an error message */
+    ProtobufCMessage *request; /* has the field page_token */
+    ProtobufCMessage *page;    /* owned; has the field next_page_token */
+    int exit_code;
+};
+
+/* Returns the next page, which is valid until the next call. Returns NULL after the last page, or
+ * after printing an error and setting exit_code. */
+const void *cli_next_page(struct cli_pages *p);
+/* Returns the token of the page after the current one, or "" if there is none. */
+const char *cli_pages_token(const struct cli_pages *p);
+void cli_pages_done(struct cli_pages *p);
 
 /* Time given by people: "2026-07-01T12:34:56Z" with any offset, "2026-07-01 12:34:56" or
  * "2026-07-01" in UTC, a duration such as "1h" before @now_ms, or "03:00", the last one in UTC;

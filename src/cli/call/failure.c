@@ -51,6 +51,15 @@ static const struct {
     {"after_index", "--after", NULL},
 };
 
+/* Phrases that are written for callers of the API, and their replacements. */
+static const char *const api_phrases[][2] = {
+    {", set CHRONOS_TOKEN, or send it in the header Authorization or X-Chronos-Token",
+     " or set CHRONOS_TOKEN"},
+    {", or a reference such as \"#0\" for the first job of the same call", ""},
+    {"found 1 field; use", "found 1 field; put the whole expression in quotes, and use"},
+    {"(max_pending)", "(see \"chronos queue list\")"},
+};
+
 /* If *io starts with @prefix, skips it and returns true. */
 static bool skip(const char **io, const char *prefix) {
     if (strncmp(*io, prefix, strlen(prefix)) != 0)
@@ -231,6 +240,19 @@ static void put_message(const struct client_error *e, bool in_file, struct buf *
         must_print(out, "%s", end + 2);
 }
 
+/* Replaces the api_phrases in the string in @b. */
+static void replace_api_phrases(struct buf *b) {
+    for (size_t i = 0; i < ARRAY_LEN(api_phrases); i++) {
+        const char *at = strstr((const char *) b->data, api_phrases[i][0]);
+        _cleanup_(freep) char *rest = at ? must_have(strdup(at + strlen(api_phrases[i][0]))) : NULL;
+
+        if (rest) {
+            b->len = (size_t) (at - (const char *) b->data);
+            must_print(b, "%s%s%c", api_phrases[i][1], rest, '\0');
+        }
+    }
+}
+
 /* Returns a line that suggests the next step, or "". */
 static const char *advice(const struct client_error *e) {
     if (client_is_too_large(e))
@@ -269,6 +291,7 @@ static int fail(const char *what, const struct client_error *e, bool in_file) {
         must_print(&b, "outcome unknown: ");
     put_message(e, in_file, &b);
     must_do(buf_append(&b, "", 1));
+    replace_api_phrases(&b);
     message = text_line((const char *) b.data); /* it may repeat what another user wrote */
     last_word = strrchr(message, ' ');
     list = list_command(message);

@@ -58,7 +58,7 @@ int schedule_try_create(struct client *c, Chronos__V1__ScheduleSpec *spec, bool 
 static bool is_updated(struct client *c, const Chronos__V1__ScheduleSpec *spec, uint64_t version,
                        Chronos__V1__ScheduleResponse **ret) {
     struct client_error ignored;
-    struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {0};
     struct buf differences;
     bool same;
 
@@ -69,7 +69,6 @@ static bool is_updated(struct client *c, const Chronos__V1__ScheduleSpec *spec, 
     schedule_spec_differences((*ret)->schedule->spec, spec, &arena, &differences);
     same = (*ret)->schedule->version == version + 1 && differences.len == 0;
     buf_done(&differences);
-    arena_done(&arena);
     if (same)
         return true;
     chronos__v1__schedule_response__free_unpacked(*ret, NULL);
@@ -159,29 +158,13 @@ static const struct schedule_field filter_labels = {
     .entry = &chronos__v1__list_schedules_request__labels_entry__descriptor,
 };
 
-static int each_page(struct client *c, Chronos__V1__ListSchedulesRequest *req,
-                     int (*each)(void *arg, const Chronos__V1__Schedule *s), void *arg,
-                     char **ret_token) {
-    _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
-    int r = cli_call(c, "list", &req->base, &res);
-
-    *ret_token = NULL;
-    if (r != 0)
-        return r;
-    for (size_t i = 0; r == 0 && i < res->n_schedules; i++) {
-        if (res->schedules[i]->spec)
-            r = each(arg, res->schedules[i]);
-    }
-    if (r == 0)
-        *ret_token = cli_page_token(res->next_page_token);
-    return r;
-}
-
 int schedule_each(struct client *c, const struct schedule_filter *f,
                   int (*each)(void *arg, const Chronos__V1__Schedule *s), void *arg) {
     Chronos__V1__ListSchedulesRequest req = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
-    char *token = NULL, *next;
-    struct arena arena;
+    _cleanup_(cli_pages_done) struct cli_pages pages = {
+        .client = c, .what = "list", .request = &req.base};
+    const Chronos__V1__ListSchedulesResponse *res;
+    _cleanup_(arena_done) struct arena arena = {0};
     int r = 0;
 
     arena_init(&arena, SCHEDULE_ARENA_BYTES);
@@ -196,17 +179,10 @@ int schedule_each(struct client *c, const struct schedule_filter *f,
     req.next_before_ms = f->next_before_ms;
     req.consistency = f->stale ? CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE
                                : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
-    while (r == 0) {
-        req.page_token = token ? token : (char *) (uintptr_t) "";
-        r = each_page(c, &req, each, arg, &next);
-        free(token);
-        token = next;
-        if (!token)
-            break;
-    }
-    free(token);
-    arena_done(&arena);
-    return r;
+    while (r == 0 && (res = cli_next_page(&pages)))
+        for (size_t i = 0; r == 0 && i < res->n_schedules; i++)
+            r = res->schedules[i]->spec ? each(arg, res->schedules[i]) : 0;
+    return r != 0 ? r : pages.exit_code;
 }
 
 /* ---- small things -----------------------------------------------------------------------------

@@ -87,7 +87,8 @@ static void add_failure(struct check *c, const char *about, const struct client_
     bool refused = e->code == RPC_UNAUTHENTICATED || e->code == RPC_PERMISSION_DENIED ||
                    e->code == RPC_INVALID_ARGUMENT || e->code == RPC_UNIMPLEMENTED;
 
-    add(c, refused ? UNKNOWN : CRITICAL, about, "%s (%s)", e->message, rpc_code_name(e->code));
+    add(c, refused ? UNKNOWN : CRITICAL, about, e->shows_code ? "%s (%s)" : "%s", e->message,
+        rpc_code_name(e->code));
 }
 
 /* ---- schedules ------------------------------------------------------------------------------- */
@@ -99,8 +100,9 @@ static enum status status_of(Chronos__V1__HealthReason reason) {
 }
 
 static void look_at_runs(struct check *c, const Chronos__V1__Schedule *s, const char *about) {
-    char result[SCHEDULE_RUN_TEXT_BYTES], failures[SCHEDULE_FAILURES_BYTES], late[256], when[32];
+    char failures[SCHEDULE_FAILURES_BYTES], late[256], when[32];
     const char *success = schedule_last_success_text(s, when);
+    const char *output = schedule_run_output(s->last_run);
 
     c->last_success_ms = schedule_last_success_ms(s);
     (void) snprintf(c->last_success, sizeof(c->last_success), "; last success: %s", success);
@@ -111,11 +113,8 @@ static void look_at_runs(struct check *c, const Chronos__V1__Schedule *s, const 
             s->waiting_reason, c->last_success);
     } else if (schedule_is_broken(s)) {
         c->broken++;
-        add(c, status_of(HEALTH_REASON(FAILED)), about, "%s%s%s%s%s%s",
-            schedule_failures_text(s, failures), s->last_run ? ": " : "",
-            s->last_run ? schedule_run_text(s->last_run, result, sizeof(result)) : "",
-            s->last_run && s->last_run->last_line[0] ? ": " : "",
-            s->last_run ? s->last_run->last_line : "", c->last_success);
+        add(c, status_of(HEALTH_REASON(FAILED)), about, "%s%s%s%s",
+            schedule_failures_text(s, failures), output[0] ? ": " : "", output, c->last_success);
     } else if (schedule_health(s) == HEALTH_REASON(NO_SUCCESS)) {
         add(c, status_of(HEALTH_REASON(NO_SUCCESS)), about, "%s%s%s%s", s->health->message,
             s->waiting_reason[0] ? "; " : "", s->waiting_reason, c->last_success);
@@ -200,7 +199,7 @@ static void look_at_workers(struct check *c, const Chronos__V1__GetClusterStatus
 
 static void look_at_alarms(struct check *c, const Chronos__V1__GetClusterStatusResponse *received) {
     Chronos__V1__GetClusterStatusResponse s = *received;
-    struct arena a;
+    _cleanup_(arena_done) struct arena a = {0};
 
     arena_init(&a, SIZE_MAX);
     must_do(alarms_upgrade(&s, &a) ? 0 : -ENOMEM);
@@ -209,7 +208,6 @@ static void look_at_alarms(struct check *c, const Chronos__V1__GetClusterStatusR
             i < s.n_active_alarms && s.active_alarms[i]->severity == SEVERITY(CRITICAL) ? CRITICAL
                                                                                         : WARNING,
             "cluster", "%s", s.alarms[i]);
-    arena_done(&a);
 }
 
 static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatusResponse *s) {

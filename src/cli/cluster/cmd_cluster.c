@@ -64,14 +64,13 @@ static void print_nodes(const Chronos__V1__GetClusterStatusResponse *s, bool ver
         {"APPLIED", TABLE_RIGHT, false}, {"DIGEST", TABLE_LEFT, false},
         {"PEERS", TABLE_LEFT, false},
     };
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
 
     table_init(&t, columns, ARRAY_LEN(columns) - (verbose ? 0 : RAFT_COLUMNS));
     t.spare = verbose ? "PEERS,MATCH,DIGEST,VERSION,CONTACT" : "VERSION,CONTACT";
     for (size_t i = 0; i < s->n_nodes; i++)
         node_row(&t, s->nodes[i], s->nodes[i]->id == s->leader_id, verbose);
     table_print(&t, stdout);
-    table_done(&t);
 }
 
 /* Adds a cell with the comma-separated @names, or with @if_none. */
@@ -113,7 +112,7 @@ void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
         {"TASKS", TABLE_LEFT, true},
     };
     bool any_limited = false; /* the last two columns appear only if a worker uses them */
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
 
     if (s->n_workers == 0) {
         printf("No worker has registered.\n");
@@ -133,7 +132,6 @@ void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
         }
     }
     table_print(&t, stdout);
-    table_done(&t);
 }
 
 static void print_raft(const Chronos__V1__GetClusterStatusResponse *s) {
@@ -181,17 +179,14 @@ static void print_maintenance(const Chronos__V1__GetClusterStatusResponse *s) {
 static void print_unhealthy(const Chronos__V1__ListSchedulesResponse *list) {
     for (size_t i = 0; i < list->n_schedules; i++) {
         const Chronos__V1__Schedule *s = list->schedules[i];
-        char failures[SCHEDULE_FAILURES_BYTES], result[SCHEDULE_RUN_TEXT_BYTES];
+        char failures[SCHEDULE_FAILURES_BYTES];
         const char *name = s->spec ? s->spec->name : "";
 
         if (!schedule_is_broken(s))
             text_fieldf("Warning", "schedule %s: %s", name,
                         s->health ? s->health->message : "is unhealthy");
-        else if (schedule_is_stalled(s) || !s->last_run)
-            text_fieldf("Failing", "schedule %s: %s", name, schedule_failures_text(s, failures));
         else
-            text_fieldf("Failing", "schedule %s: %s: %s", name, schedule_failures_text(s, failures),
-                        schedule_run_text(s->last_run, result, sizeof(result)));
+            text_fieldf("Failing", "schedule %s: %s", name, schedule_failures_text(s, failures));
     }
     if (list->next_page_token[0])
         text_field("", "more schedules are unhealthy; to list them: chronos check");
@@ -324,14 +319,13 @@ static void print_entries(const void *m) {
         {"INDEX", TABLE_RIGHT, false}, {"TERM", TABLE_RIGHT, false},  {"TIME", TABLE_LEFT, false},
         {"TYPE", TABLE_LEFT, false},   {"BYTES", TABLE_RIGHT, false}, {"SUMMARY", TABLE_LEFT, true},
     };
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
 
     table_init(&t, columns, ARRAY_LEN(columns));
     t.spare = "BYTES,TERM";
     for (size_t i = 0; i < res->n_entries; i++)
         entry_row(&t, res->entries[i]);
     table_print(&t, stdout);
-    table_done(&t);
 }
 
 static int run_log(void *values, _unused_ char **rest, _unused_ size_t rest_count) {

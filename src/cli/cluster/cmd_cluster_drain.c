@@ -34,17 +34,23 @@ static int target(const struct drain_values *v, char **rest, size_t rest_count,
     return cluster_parse_node(rest[0], &req->node_id);
 }
 
+/* Returns the worker id or node id of @req, as the user typed it. */
+static const char *target_text(const Chronos__V1__SetDrainRequest *req, char out[32]) {
+    (void) snprintf(out, 32, "%" PRIu64, req->node_id);
+    return req->node_id > 0 ? out : req->worker_id;
+}
+
 static void print_target(const Chronos__V1__SetDrainRequest *req) {
-    if (req->node_id > 0)
-        printf("Node %" PRIu64, req->node_id);
-    else
-        printf("Worker %s", req->worker_id);
+    char id[32];
+
+    printf("%s %s", req->node_id > 0 ? "Node" : "Worker", target_text(req, id));
 }
 
 /* Starts or ends a drain without waiting for it. */
 static int set_drain(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req) {
     _cleanup_(cli_reply_freep) Chronos__V1__SetDrainResponse *res = NULL;
-    int r = cli_request(&v->common, req->on ? "drain" : "undrain", &req->base, &res);
+    char id[32];
+    int r = cli_request(&v->common, target_text(req, id), &req->base, &res);
 
     if (r == 0 && v->common.output == CLI_TABLE) {
         print_target(req);
@@ -157,13 +163,14 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
     _cleanup_(cli_reply_freep) Chronos__V1__SetDrainResponse *res = NULL;
     struct drain_jobs jobs = {0};
     bool alone = true;
+    char id[32];
     int r = cli_connect(&v->common, &c);
 
     jobs.client = c;
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
     if (r == EXIT_CODE_OK)
-        r = cli_call(c, "drain", &req->base, &res);
+        r = cli_call(c, target_text(req, id), &req->base, &res);
     jobs.until_ms = cli_now_ms() + req->timeout_ms;
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);

@@ -21,7 +21,7 @@ static int run_lost(void *values, char **rest, _unused_ size_t rest_count) {
     int r;
 
     req.worker_id = rest[0];
-    r = cli_request(common, "worker declare-lost", &req.base, &res);
+    r = cli_request(common, rest[0], &req.base, &res);
     if (r != 0 || common->output != CLI_TABLE)
         return r;
     printf("Worker %s was declared lost, with %" PRIu64 " job%s.\n", req.worker_id, res->jobs,
@@ -61,7 +61,7 @@ static int run_forget(void *values, char **rest, _unused_ size_t rest_count) {
     r = cli_try(c, &req.base, &res, &e);
     /* NOT_FOUND is a success if an earlier try, whose response was lost, may have removed it. */
     if (r != 0 && !(r == RPC_NOT_FOUND && client_maybe_done(c)))
-        return cli_fail("worker forget", &e);
+        return cli_fail(rest[0], &e);
     r = EXIT_CODE_OK;
     if (common->output == CLI_JSON)
         r = cli_print_message(res ? res : &done.base);

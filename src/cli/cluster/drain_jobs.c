@@ -65,31 +65,19 @@ static void note(struct drain_jobs *d, const Chronos__V1__Job *job) {
 static int look_at_worker(struct drain_jobs *d, const char *worker) {
     Chronos__V1__JobState running = CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING;
     Chronos__V1__ListJobsRequest req = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
-    char *token = NULL;
-    int r = 0;
+    _cleanup_(cli_pages_done) struct cli_pages pages = {
+        .client = d->client, .what = "drain", .request = &req.base};
+    const Chronos__V1__ListJobsResponse *res;
 
     req.page_size = PAGE_SIZE;
     req.states = &running;
     req.n_states = 1;
     req.worker_id = (char *) (uintptr_t) worker;
     req.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
-    do {
-        _cleanup_(cli_reply_freep) Chronos__V1__ListJobsResponse *res = NULL;
-        struct client_error e;
-
-        if (token)
-            req.page_token = token;
-        if (cli_try(d->client, &req.base, &res, &e) != 0) {
-            r = cli_fail("drain", &e);
-            break;
-        }
+    while ((res = cli_next_page(&pages)))
         for (size_t i = 0; i < res->n_jobs; i++)
             note(d, res->jobs[i]);
-        free(token);
-        token = cli_page_token(res->next_page_token);
-    } while (token);
-    free(token);
-    return r;
+    return pages.exit_code;
 }
 
 int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *req) {
@@ -119,7 +107,7 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
                                                   {"IF STOPPED", TABLE_LEFT, false},
                                                   {"COMMAND", TABLE_LEFT, true}};
     char left[32];
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
     size_t n = 0;
 
     table_init(&t, columns, ARRAY_LEN(columns));
@@ -140,7 +128,6 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
         table_print(&t, stderr);
         (void) fflush(stderr);
     }
-    table_done(&t);
 }
 
 /* ---- outcomes ------------------------------------------------------------------------------- */
@@ -150,7 +137,7 @@ static void judge(struct drain_job *j, const Chronos__V1__Job *now) {
     bool same = now->fencing_token == j->token;
     bool lost = now->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
 
-    j->alone = same && cli_job_state_is_terminal(now->state) && !lost;
+    j->alone = same && job_state_is_terminal(now->state) && !lost;
     (void) cli_job_result_text(now, result, sizeof(result));
     if (j->alone)
         (void) snprintf(j->outcome, sizeof(j->outcome), "%s%s%s", job_state_label(now->state),

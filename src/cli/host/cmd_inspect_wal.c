@@ -143,7 +143,7 @@ static void print_records(const struct wal_view *w) {
         {"KIND", TABLE_LEFT, false},    {"BYTES", TABLE_RIGHT, false},
         {"SUMMARY", TABLE_LEFT, true},
     };
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
 
     table_init(&t, columns, ARRAY_LEN(columns));
     t.spare = "BYTES,TERM";
@@ -159,7 +159,6 @@ static void print_records(const struct wal_view *w) {
         table_add(&t, NULL, "%s", s->summary);
     }
     table_print(&t, stdout);
-    table_done(&t);
 }
 
 static void print_text(const struct wal_view *w) {

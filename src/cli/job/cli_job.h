@@ -18,6 +18,9 @@ int cli_job_fail(const char *id, const struct client_error *e) _must_check_;
 /* Fetch one job. Returns 0 and an owned reply, or the exit code after printing why. */
 int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse **ret) _must_check_;
 
+/* Returns the escaped headline of `why` for a pending job, or else "". The caller frees it. */
+char *cli_job_why_pending(struct client *c, const Chronos__V1__Job *j);
+
 /* Wait until @id has ended, or has begun an attempt after @after_attempt (UINT32_MAX: only its
  * end counts). With @progress a line on standard error is redrawn meanwhile.
  * Returns 0 and the owned reply, or the exit code after printing why. */

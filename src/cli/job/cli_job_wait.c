@@ -5,6 +5,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#define EXPLAIN_AFTER_MS 5000
+
 struct waiter {
     const char *id;
     uint32_t after_attempt;
@@ -12,6 +14,7 @@ struct waiter {
     uint64_t index; /* resume the watch after it */
     bool moved;     /* messages came on this stream */
     bool reached;
+    bool must_explain, explained; /* a job that stays pending is explained once */
     int64_t started_ms;
     Chronos__V1__JobState state;
     uint32_t attempt;
@@ -19,14 +22,16 @@ struct waiter {
 };
 
 static bool is_reached(const struct waiter *w, Chronos__V1__JobState state, uint32_t attempt) {
-    return cli_job_state_is_terminal(state) || attempt > w->after_attempt;
+    return job_state_is_terminal(state) || attempt > w->after_attempt;
 }
 
-static void draw(void *arg) {
+static void refresh(void *arg) {
     struct waiter *w = arg;
     const char *colour = cli_job_state_colour(w->state);
     char elapsed[32];
 
+    w->must_explain = !w->explained && w->state == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING &&
+                      cli_now_ms() - w->started_ms >= EXPLAIN_AFTER_MS;
     if (!w->progress)
         return;
     if (!text_colour_wanted(stderr))
@@ -51,7 +56,7 @@ static int on_events(void *arg, const ProtobufCMessage *message) {
         w->attempt = m->events[i]->attempt;
         w->reached = w->reached || is_reached(w, w->state, w->attempt);
     }
-    draw(w);
+    refresh(w);
     return w->reached ? 1 : 0;
 }
 
@@ -59,7 +64,7 @@ static int on_events(void *arg, const ProtobufCMessage *message) {
 static int watch_once(struct client *c, struct waiter *w) {
     Chronos__V1__WatchJobsRequest req = CHRONOS__V1__WATCH_JOBS_REQUEST__INIT;
     const struct client_stream_handler h = {
-        .on_message = on_events, .on_tick = w->progress ? draw : NULL, .arg = w};
+        .on_message = on_events, .on_tick = refresh, .arg = w, .stop = &w->must_explain};
     char *ids[] = {(char *) (uintptr_t) w->id};
     struct client_error e = {.code = RPC_OK};
     int r;
@@ -70,7 +75,7 @@ static int watch_once(struct client *c, struct waiter *w) {
     req.n_job_ids = ARRAY_LEN(ids);
     r = client_stream(c, "/chronos.v1.JobService/WatchJobs", &req.base,
                       &chronos__v1__watch_jobs_response__descriptor, &h, &e);
-    if (w->reached || r == RPC_OUT_OF_RANGE)
+    if (w->reached || (r == 0 && w->must_explain) || r == RPC_OUT_OF_RANGE)
         return 0; /* forgotten by the node: the job itself says where it stands */
     if (r == 0)
         e = (struct client_error){.code = RPC_UNAVAILABLE,
@@ -80,6 +85,14 @@ static int watch_once(struct client *c, struct waiter *w) {
     if (w->progress)
         fputs("\r\x1b[K", stderr);
     return cli_job_fail(w->id, &e);
+}
+
+static void explain(struct client *c, struct waiter *w, const Chronos__V1__Job *j) {
+    _cleanup_(freep) char *why = cli_job_why_pending(c, j);
+
+    if (why[0])
+        fprintf(stderr, "%s%s\n", w->progress ? "\r\x1b[K" : "", why);
+    w->explained = true;
 }
 
 int cli_job_wait(struct client *c, const char *id, uint32_t after_attempt, bool progress,
@@ -101,11 +114,13 @@ int cli_job_wait(struct client *c, const char *id, uint32_t after_attempt, bool 
             return EXIT_CODE_OK;
         }
         if (r == 0) {
+            if (w.must_explain)
+                explain(c, &w, reply->job);
             w.state = reply->job->state;
             w.attempt = reply->job->attempt;
             w.index = reply->index;
             w.reached = false;
-            draw(&w);
+            refresh(&w);
             chronos__v1__get_job_response__free_unpacked(reply, NULL);
             r = watch_once(c, &w);
         }

@@ -3,6 +3,8 @@
 
 #include "cli/commands.h"
 
+#include "chronos/v1/schedule_service.pb-c.h"
+
 #include <string.h>
 
 int cli_job_fail(const char *id, const struct client_error *e) {
@@ -28,17 +30,33 @@ int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse 
     return cli_job_fail(id, &e);
 }
 
+char *cli_job_why_pending(struct client *c, const Chronos__V1__Job *j) {
+    Chronos__V1__ExplainRequest req = CHRONOS__V1__EXPLAIN_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__ExplainResponse *res = NULL;
+    struct client_error ignored;
+
+    req.job_id = j->id;
+    if (j->state != CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING ||
+        cli_try(c, &req.base, &res, &ignored) != 0)
+        return text_line("");
+    return text_line(res->headline);
+}
+
 static int run_get(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
+    _cleanup_(freep) char *waiting = NULL;
     int r = cli_connect(common, &c);
 
     if (r == 0)
         r = cli_job_fetch(c, rest[0], &reply);
     if (r != 0)
         return r;
-    return cli_job_print(reply->job, common->output);
+    if (common->output == CLI_JSON)
+        return cli_print_message(&reply->job->base);
+    waiting = cli_job_why_pending(c, reply->job);
+    return cli_job_print(reply->job, waiting, common->output);
 }
 
 const struct arg_command cmd_job_get = {

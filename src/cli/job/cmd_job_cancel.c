@@ -2,10 +2,12 @@
 #include "cli/call/field_options.h"
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
+#include "cli/must.h"
 #include "cli/call/schedule_calls.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #define CANCEL_IDS_MAX 10000
@@ -21,9 +23,9 @@ struct cancel_values {
 
 static int print_cancelled(const Chronos__V1__Job *j, uint32_t output) {
     if (output == CLI_JSON)
-        return cli_job_print(j, output);
+        return cli_job_print(j, "", output);
     printf("%s  %s%s\n", j->id, job_state_label(j->state),
-           cli_job_state_is_terminal(j->state) ? "" : " (being cancelled)");
+           job_state_is_terminal(j->state) ? "" : " (being cancelled)");
     return EXIT_CODE_OK;
 }
 
@@ -136,8 +138,8 @@ static int cancel_pages(struct client *c, Chronos__V1__CancelJobsRequest req, st
             return r;
         add_page(t, page);
         free(token);
-        req.page_token = token = cli_page_token(page->next_page_token);
-    } while (token);
+        req.page_token = token = must_have(strdup(page->next_page_token));
+    } while (token[0]);
     return 0;
 }
 
@@ -194,7 +196,7 @@ static void warn_about_buffered_ticks(struct client *c, const char *schedule) {
 static int cancel_by_filter(const struct cancel_values *v) {
     Chronos__V1__ListJobsRequest list = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
-    struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {0};
     int r;
 
     arena_init(&arena, LABELS_BYTES_MAX);
@@ -202,7 +204,7 @@ static int cancel_by_filter(const struct cancel_values *v) {
     if (r == 0)
         r = job_filter_fill(&v->filter, &list, &arena);
     for (size_t i = 0; r == 0 && i < list.n_states; i++)
-        if (cli_job_state_is_terminal(list.states[i]))
+        if (job_state_is_terminal(list.states[i]))
             r = cli_usage("--state %s: only pending and running jobs can be cancelled",
                           v->filter.states.items[i]);
     if (r == 0)
@@ -211,7 +213,6 @@ static int cancel_by_filter(const struct cancel_values *v) {
         r = cancel_matching(c, v, &list);
     if (r == 0 && list.schedule[0])
         warn_about_buffered_ticks(c, list.schedule);
-    arena_done(&arena);
     return r;
 }
 

@@ -25,7 +25,6 @@ struct listing {
     struct buf jobs; /* owned; only for JSON output */
     uint64_t count;
     uint64_t index;
-    char *token; /* owned: the next page, NULL = done */
     int64_t now_ms;
 };
 
@@ -75,35 +74,37 @@ static void add_job(struct listing *l, const Chronos__V1__Job *j) {
         add_row(l, j);
 }
 
-/* 0, or the exit code after printing why. */
-static int fetch_page(struct client *c, struct listing *l) {
-    uint64_t left = l->v->all ? PAGE_SIZE_MAX : l->v->limit - l->count;
-    _cleanup_(cli_reply_freep) Chronos__V1__ListJobsResponse *res = NULL;
-    struct client_error e;
-
-    l->req.page_size = (uint32_t) MIN(left, (uint64_t) PAGE_SIZE_MAX);
-    l->req.page_token = l->token ? l->token : (char *) (uintptr_t) "";
-    if (cli_try(c, &l->req.base, &res, &e) != 0)
-        return cli_fail("list", &e);
-    l->index = res->index;
-    for (size_t i = 0; i < res->n_jobs; i++)
-        add_job(l, res->jobs[i]);
-    free(l->token);
-    l->token = cli_page_token(res->next_page_token);
-    return 0;
-}
-
-static void print_listing(struct listing *l) {
+static void print_listing(struct listing *l, const char *token) {
     if (l->v->filter.common.output == CLI_JSON) {
-        cli_print_object(AS_LIST("jobs", &l->jobs),
-                         AS_STRING("next_page_token", l->token ? l->token : ""),
+        cli_print_object(AS_LIST("jobs", &l->jobs), AS_STRING("next_page_token", token),
                          AS_NUMBER("index", l->index));
         return;
     }
     table_print(&l->table, stdout);
     (void) fflush(stdout); /* the note comes after the table, whatever stdout is */
-    if (l->token)
+    if (token[0])
         fprintf(stderr, "More jobs match; use --limit N or --all to see them.\n");
+}
+
+/* Reads and prints the jobs. Returns the exit code. */
+static int list(struct client *c, struct listing *l) {
+    _cleanup_(cli_pages_done) struct cli_pages pages = {
+        .client = c, .what = "list", .request = &l->req.base};
+    const uint64_t limit = l->v->all ? UINT64_MAX : l->v->limit;
+    const Chronos__V1__ListJobsResponse *res;
+
+    while (l->count < limit) {
+        l->req.page_size = (uint32_t) MIN(limit - l->count, (uint64_t) PAGE_SIZE_MAX);
+        res = cli_next_page(&pages);
+        if (!res)
+            break;
+        l->index = res->index;
+        for (size_t i = 0; i < res->n_jobs; i++)
+            add_job(l, res->jobs[i]);
+    }
+    if (pages.exit_code == 0)
+        print_listing(l, cli_pages_token(&pages));
+    return pages.exit_code;
 }
 
 /* The filters into the request. 0 or the exit code. */
@@ -130,15 +131,9 @@ static int run(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
         r = cli_connect(&l.v->filter.common, &c);
     if (r == 0)
         r = job_filter_check(c, &l.req);
-    if (r == 0) {
-        do
-            r = fetch_page(c, &l);
-        while (r == 0 && l.token && (l.v->all || l.count < l.v->limit));
-    }
     if (r == 0)
-        print_listing(&l);
+        r = list(c, &l);
     buf_done(&l.jobs);
-    free(l.token);
     arena_done(&l.texts);
     table_done(&l.table);
     return r;

@@ -213,7 +213,7 @@ static int tell_rest(struct client *c, const char *id) {
 
     if (r != 0)
         return r;
-    if (!cli_job_state_is_terminal(reply->job->state))
+    if (!job_state_is_terminal(reply->job->state))
         fprintf(stderr,
                 "chronos: this attempt has finished, but the job has not; to follow the next "
                 "attempt, run \"chronos job logs -f %s\"\n",

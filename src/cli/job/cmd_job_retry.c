@@ -42,21 +42,16 @@ static void ids_add(struct ids *l, const char *id) {
 /* ---- selection ------------------------------------------------------------------------------ */
 
 static void tell_plan(const Chronos__V1__Job *j) {
-    char command[256], result[128];
+    char command[256], text[128];
+    _cleanup_(freep) char *result = text_line(cli_job_summary_text(j, text, sizeof(text)));
     _cleanup_(freep) char *line =
         text_line(cli_job_command_text(j->spec, command, sizeof(command)));
 
-    printf("%s  %s  %s\n", j->id, cli_job_result_text(j, result, sizeof(result)), line);
+    printf("%s  %s  %s\n", j->id, result, line);
 }
 
-static int fetch_page(struct client *c, const struct retry_values *v,
-                      Chronos__V1__ListJobsRequest *req, struct ids *ids, char **token) {
-    _cleanup_(cli_reply_freep) Chronos__V1__ListJobsResponse *res = NULL;
-    struct client_error e;
-
-    req->page_token = *token ? *token : (char *) (uintptr_t) "";
-    if (cli_try(c, &req->base, &res, &e) != 0)
-        return cli_fail("retry", &e);
+static void add_page(const struct retry_values *v, const Chronos__V1__ListJobsResponse *res,
+                     struct ids *ids) {
     for (size_t i = 0; i < res->n_jobs; i++) {
         if (res->jobs[i]->retried_as[0])
             continue; /* already retried */
@@ -68,9 +63,6 @@ static int fetch_page(struct client *c, const struct retry_values *v,
         if (v->dry_run && v->filter.common.output == CLI_TABLE)
             tell_plan(res->jobs[i]);
     }
-    free(*token);
-    *token = cli_page_token(res->next_page_token);
-    return 0;
 }
 
 /* Collects the ids of all matching jobs, oldest first. All pages are read before any job is
@@ -78,8 +70,10 @@ static int fetch_page(struct client *c, const struct retry_values *v,
 static int find(struct client *c, const struct retry_values *v, struct ids *ids) {
     Chronos__V1__JobState failed[] = {CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED};
     Chronos__V1__ListJobsRequest req = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
-    struct arena texts;
-    char *token = NULL;
+    _cleanup_(cli_pages_done) struct cli_pages pages = {
+        .client = c, .what = "retry", .request = &req.base};
+    const Chronos__V1__ListJobsResponse *res;
+    _cleanup_(arena_done) struct arena texts = {0};
     int r;
 
     req.states = failed;
@@ -90,14 +84,9 @@ static int find(struct client *c, const struct retry_values *v, struct ids *ids)
     r = job_filter_fill(&v->filter, &req, &texts);
     if (r == 0)
         r = job_filter_check(c, &req);
-    while (r == 0) {
-        r = fetch_page(c, v, &req, ids, &token);
-        if (!token)
-            break;
-    }
-    arena_done(&texts);
-    free(token);
-    return r;
+    while (r == 0 && (res = cli_next_page(&pages)))
+        add_page(v, res, ids);
+    return r != 0 ? r : pages.exit_code;
 }
 
 /* ---- retrying ------------------------------------------------------------------------------- */
@@ -187,7 +176,7 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
         cli_print_list(&o.jobs); /* even after a failure, report the retries that succeeded */
     else if (v->dry_run)
         fprintf(stderr, "%zu failed job%s\n%s", count, count == 1 ? " matches." : "s match.",
-                count > 0 ? "A dry run does not check unique keys, max_pending, dependencies or "
+                count > 0 ? "A dry run does not check unique keys, queue limits, dependencies or "
                             "permissions, which can prevent a retry.\n"
                           : "");
     else if (count == 0)

@@ -32,7 +32,7 @@ static void tell_end(const Chronos__V1__Job *j) {
     char text[JOB_TEXT_MAX];
     const char *result = failed ? cli_job_result_text(j, text, sizeof(text)) : "";
 
-    if (why[0] && j->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START)
+    if (why[0] && failure_needs_message(j->failure_reason))
         result = "";
     fprintf(stderr, "%s %s%s%s%s%s\n", j->id, job_state_label(j->state), result[0] ? ": " : "",
             result, why[0] ? ": " : "", why);
@@ -69,7 +69,7 @@ int cli_job_follow(struct client *c, const char *id) {
         if (r != 0)
             return r;
         attempt = reply->job->attempt;
-        ended = cli_job_state_is_terminal(reply->job->state);
+        ended = job_state_is_terminal(reply->job->state);
         r = exit_of(reply->job);
         if (ended && attempt <= seen) {
             tell_end(reply->job);
@@ -91,7 +91,7 @@ static int wait_end(struct client *c, const char *id, uint32_t output) {
         return r;
     printed = output == CLI_TABLE && cli_job_is_task(reply->job->spec)
                   ? print_task_end(reply->job)
-                  : cli_job_print(reply->job, output);
+                  : cli_job_print(reply->job, "", output);
     r = exit_of(reply->job);
     return printed != 0 ? printed : r;
 }
@@ -167,7 +167,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
     const struct submit_values *v = values;
     char key[CLI_KEY_BYTES];
-    struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {0};
     int r;
 
     if (v->follow && v->fields.common.output == CLI_JSON)
@@ -187,7 +187,6 @@ static int run(void *values, char **rest, size_t rest_count) {
         req.idempotency_key = (char *) (uintptr_t) cli_key(v->key, key);
         r = submit(v, &req, &arena);
     }
-    arena_done(&arena);
     return r;
 }
 

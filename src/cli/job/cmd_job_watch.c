@@ -41,7 +41,7 @@ static bool all_shown(const struct watcher *w) {
 
 static void note_end(struct watcher *w, const Chronos__V1__JobEvent *ev) {
     for (size_t i = 0; i < w->ids_count; i++)
-        if (cli_job_state_is_terminal(ev->to) && strcmp(w->ids[i], ev->job_id) == 0)
+        if (job_state_is_terminal(ev->to) && strcmp(w->ids[i], ev->job_id) == 0)
             w->watched[i] = WATCHED_SHOWN;
 }
 
@@ -55,7 +55,7 @@ static int look_first(struct client *c, struct watcher *w, const struct watch_va
 
         if (r != 0)
             return r;
-        if (cli_job_state_is_terminal(reply->job->state))
+        if (job_state_is_terminal(reply->job->state))
             w->watched[i] = WATCHED_ENDED_BEFORE;
         w->until = MAX(w->until, reply->index);
         if (i == 0 && v->after == 0 && !v->from_start)
@@ -91,7 +91,7 @@ static void print_event(const Chronos__V1__JobEvent *ev) {
         printf("  attempt %u on %s", ev->attempt, ev->worker_id);
     if (cli_job_result_text(&j, result, sizeof(result))[0])
         printf("  %s", result);
-    if (ev->cancel_requested && !cli_job_state_is_terminal(ev->to))
+    if (ev->cancel_requested && !job_state_is_terminal(ev->to))
         printf("  (being cancelled)");
     putchar('\n');
 }

@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "chronos/generated/schema_limits.h"
 #include "chronos/v1/queue_service.pb-c.h"
@@ -100,18 +101,46 @@ static void print_queue(const Chronos__V1__Queue *q) {
 
 /* ---- calls ----------------------------------------------------------------------------------- */
 
+/* Every name denotes a queue, so a misspelled name is not an error. Prints a note if @q is unused,
+ * and suggests a similar name from the first page of the list. */
+static void note_if_unused(struct client *c, const Chronos__V1__Queue *q) {
+    Chronos__V1__ListQueuesRequest req = CHRONOS__V1__LIST_QUEUES_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListQueuesResponse *res = NULL;
+    const char *names[PAGE_SIZE];
+    struct client_error ignored;
+    size_t count = 0;
+
+    if (!q || !q->settings || q->running + q->pending > 0 ||
+        protobuf_c_message_get_packed_size(&q->settings->base) > 0)
+        return;
+    (void) fflush(stdout);
+    fprintf(stderr, "Note: queue %s has no unfinished jobs and no settings.\n", q->name);
+    req.page_size = PAGE_SIZE;
+    if (cli_try(c, &req.base, &res, &ignored) != 0)
+        return;
+    for (size_t i = 0; i < MIN(res->n_queues, ARRAY_LEN(names)); i++)
+        if (strcmp(res->queues[i]->name, q->name) != 0)
+            names[count++] = res->queues[i]->name;
+    cli_suggest(q->name, names, count);
+}
+
+/* Prints @q, which is part of @response. Returns the exit code. */
+static int show(struct client *c, const ProtobufCMessage *response, const Chronos__V1__Queue *q,
+                uint32_t output) {
+    if (output == CLI_JSON)
+        return cli_print_message(response);
+    print_queue(q);
+    note_if_unused(c, q);
+    return EXIT_CODE_OK;
+}
+
 /* Sends a request that changes one queue, and prints the new state. Returns the exit code. */
 static int change(struct client *c, const char *name, const ProtobufCMessage *req,
                   uint32_t output) {
     _cleanup_(cli_reply_freep) Chronos__V1__SetQueueResponse *res = NULL;
     int r = cli_call(c, name, req, &res);
 
-    if (r != EXIT_CODE_OK)
-        return r;
-    if (output == CLI_JSON)
-        return cli_print_message(&res->base);
-    print_queue(res->queue);
-    return EXIT_CODE_OK;
+    return r == EXIT_CODE_OK ? show(c, &res->base, res->queue, output) : r;
 }
 
 /* ---- set ------------------------------------------------------------------------------------- */
@@ -202,54 +231,37 @@ struct pause_values {
     const char *until, *reason;
 };
 
-/* Parses a duration from now, such as "2h", or an absolute time. Returns 0 or the exit code. */
-static int parse_until(const char *text, int64_t *ret_ms) {
-    struct errtext why = {""};
-    uint64_t ms = 0;
+/* Sends @req for each of @names, which it stores in the request's field *name. Returns the exit
+ * code of the first failure, or 0. */
+static int change_each(const struct cli_common *common, const ProtobufCMessage *req, char **name,
+                       char **names, size_t count) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    int worst = cli_connect(common, &c);
 
-    if (units_parse_duration(text, &ms, &why) == 0 && ms <= INT64_MAX / 2) {
-        *ret_ms = cli_now_ms() + (int64_t) ms;
-        return 0;
+    for (size_t i = 0; c && i < count; i++) {
+        int r;
+
+        *name = names[i];
+        r = change(c, names[i], req, common->output);
+        worst = worst == EXIT_CODE_OK ? r : worst;
     }
-    if (schedule_parse_instant(text, ret_ms, &why) != 0)
-        return cli_usage("--until: %s, or a duration from now, such as 2h", why.s);
-    return 0;
+    return worst;
 }
 
 static int run_pause(void *values, char **rest, size_t rest_count) {
     const struct pause_values *v = values;
-    _cleanup_(client_freep) struct client *c = NULL;
     Chronos__V1__PauseQueueRequest req = CHRONOS__V1__PAUSE_QUEUE_REQUEST__INIT;
-    int worst = v->until ? parse_until(v->until, &req.until_ms) : 0;
+    int r = v->until ? cli_time("until", v->until, /* ahead= */ true, &req.until_ms) : 0;
 
-    if (worst == 0)
-        worst = cli_connect(&v->common, &c);
     /* The cast is safe because serializing the request does not modify the string. */
     req.reason = (char *) (uintptr_t) v->reason;
-    for (size_t i = 0; c && i < rest_count; i++) {
-        int r;
-
-        req.name = rest[i];
-        r = change(c, rest[i], &req.base, v->common.output);
-        worst = worst == EXIT_CODE_OK ? r : worst;
-    }
-    return worst;
+    return r == 0 ? change_each(&v->common, &req.base, &req.name, rest, rest_count) : r;
 }
 
 static int run_resume(void *values, char **rest, size_t rest_count) {
-    const struct cli_common *common = values;
-    _cleanup_(client_freep) struct client *c = NULL;
     Chronos__V1__ResumeQueueRequest req = CHRONOS__V1__RESUME_QUEUE_REQUEST__INIT;
-    int worst = cli_connect(common, &c);
 
-    for (size_t i = 0; c && i < rest_count; i++) {
-        int r;
-
-        req.name = rest[i];
-        r = change(c, rest[i], &req.base, common->output);
-        worst = worst == EXIT_CODE_OK ? r : worst;
-    }
-    return worst;
+    return change_each(values, &req.base, &req.name, rest, rest_count);
 }
 
 static const struct arg_option pause_options[] = {
@@ -284,15 +296,17 @@ static const struct arg_command cmd_queue_resume = {
 
 /* ---- get ------------------------------------------------------------------------------------- */
 
-static void print_got(const void *m) {
-    print_queue(((const Chronos__V1__GetQueueResponse *) m)->queue);
-}
-
 static int run_get(void *values, char **rest, _unused_ size_t rest_count) {
+    const struct cli_common *common = values;
     Chronos__V1__GetQueueRequest req = CHRONOS__V1__GET_QUEUE_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetQueueResponse *res = NULL;
+    _cleanup_(client_freep) struct client *c = NULL;
+    int r = cli_connect(common, &c);
 
     req.name = rest[0];
-    return cli_query(values, rest[0], &req.base, print_got);
+    if (r == 0)
+        r = cli_call(c, rest[0], &req.base, &res);
+    return r == 0 ? show(c, &res->base, res->queue, common->output) : r;
 }
 
 static const struct arg_command cmd_queue_get = {
@@ -308,8 +322,8 @@ static const struct arg_command cmd_queue_get = {
 
 static const struct table_column columns[] = {
     {"QUEUE", TABLE_LEFT, true},     {"STATE", TABLE_LEFT, false},
-    {"RUNNING", TABLE_RIGHT, false}, {"LIMIT", TABLE_RIGHT, false},
-    {"WAITING", TABLE_RIGHT, false}, {"LIMIT", TABLE_RIGHT, false},
+    {"RUNNING", TABLE_RIGHT, false}, {"MAX RUNNING", TABLE_RIGHT, false},
+    {"WAITING", TABLE_RIGHT, false}, {"MAX WAITING", TABLE_RIGHT, false},
     {"PER KEY", TABLE_RIGHT, false}, {"RATE", TABLE_RIGHT, false},
     {"FAIR", TABLE_LEFT, false},
 };
@@ -329,48 +343,29 @@ static void add_row(struct table *t, const Chronos__V1__Queue *q) {
     table_add(t, NULL, "%s", s->fair ? "yes" : "-");
 }
 
-/* Adds one page to @t, or prints it as JSON. Replaces the owned *token with that of the next page,
- * or with NULL after the last page. Returns 0 or the exit code. */
-static int list_page(struct client *c, const struct cli_common *common, struct table *t,
-                     char **token) {
-    Chronos__V1__ListQueuesRequest req = CHRONOS__V1__LIST_QUEUES_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) Chronos__V1__ListQueuesResponse *res = NULL;
-    int r;
-
-    req.page_size = PAGE_SIZE;
-    req.page_token = *token ? *token : req.page_token;
-    r = cli_call(c, "queue list", &req.base, &res);
-    free(*token);
-    *token = NULL;
-    if (r != EXIT_CODE_OK)
-        return r;
-    if (common->output == CLI_JSON)
-        cli_print_message(&res->base);
-    for (size_t i = 0; common->output != CLI_JSON && i < res->n_queues; i++)
-        if (res->queues[i]->settings)
-            add_row(t, res->queues[i]);
-    *token = cli_page_token(res->next_page_token);
-    return 0;
-}
-
 static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
+    Chronos__V1__ListQueuesRequest req = CHRONOS__V1__LIST_QUEUES_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
-    struct table t;
-    char *token = NULL;
-    int r = cli_connect(common, &c);
+    _cleanup_(cli_pages_done) struct cli_pages pages = {.what = "queue list", .request = &req.base};
+    _cleanup_(table_done) struct table t = {0};
+    const Chronos__V1__ListQueuesResponse *res;
 
-    if (r != 0)
-        return r;
+    pages.exit_code = cli_connect(common, &c);
+    pages.client = c;
+    req.page_size = PAGE_SIZE;
     table_init(&t, columns, ARRAY_LEN(columns));
     t.spare = "FAIR,PER KEY,RATE";
-    do
-        r = list_page(c, common, &t, &token);
-    while (r == 0 && token);
-    if (r == 0 && common->output != CLI_JSON)
+    while ((res = cli_next_page(&pages))) {
+        if (common->output == CLI_JSON)
+            cli_print_message(&res->base);
+        for (size_t i = 0; common->output != CLI_JSON && i < res->n_queues; i++)
+            if (res->queues[i]->settings)
+                add_row(&t, res->queues[i]);
+    }
+    if (pages.exit_code == 0 && common->output != CLI_JSON)
         table_print(&t, stdout);
-    table_done(&t);
-    return r;
+    return pages.exit_code;
 }
 
 static const struct arg_command cmd_queue_list = {

@@ -215,7 +215,7 @@ static const struct table_column columns[] = {
 
 static void print_list(const void *m) {
     const Chronos__V1__ListNotifiersResponse *res = m;
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
 
     table_init(&t, columns, ARRAY_LEN(columns));
     t.spare = "FORMAT,DELIVERED";
@@ -232,7 +232,6 @@ static void print_list(const void *m) {
         table_add(&t, NULL, "%s", n->error[0] ? n->error : "-");
     }
     table_print(&t, stdout);
-    table_done(&t);
 }
 
 static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_count) {

@@ -17,18 +17,27 @@
 /* ---- get --------------------------------------------------------------------------------------
  */
 
+/* Suggests @s and ends the search if its name is similar to the name @typed. */
+static int suggest_name(void *typed, const Chronos__V1__Schedule *s) {
+    return cli_suggest(typed, (const char *[]){s->spec->name}, 1);
+}
+
 static int run_get(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
+    const char first[] = {rest[0][0], '\0'};
     struct client_error e;
     int r = cli_connect(common, &c);
 
     if (r != 0)
         return r;
-    if (schedule_try_get(c, rest[0], &res, &e) != 0)
-        return cli_fail(rest[0], &e);
-    return schedule_print(res->schedule, common->output);
+    if (schedule_try_get(c, rest[0], &res, &e) == 0)
+        return schedule_print(res->schedule, common->output);
+    r = cli_fail(rest[0], &e);
+    if (e.code == RPC_NOT_FOUND) /* the first letter keeps the search short */
+        (void) !schedule_each(c, &(struct schedule_filter){.prefix = first}, suggest_name, rest[0]);
+    return r;
 }
 
 const struct arg_command cmd_schedule_get = {
@@ -289,7 +298,7 @@ static int run_trigger(void *values, char **rest, size_t rest_count) {
     const struct trigger_values *v = values;
     Chronos__V1__TriggerScheduleRequest req = CHRONOS__V1__TRIGGER_SCHEDULE_REQUEST__INIT;
     char key[CLI_KEY_BYTES];
-    struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {0};
     int r = 0;
 
     if (v->follow && v->common.output == CLI_JSON)
@@ -304,7 +313,6 @@ static int run_trigger(void *values, char **rest, size_t rest_count) {
         r = field_options_pair("env", &trigger_env, &req.base, v->env.items[i], &arena);
     if (r == 0)
         r = send_trigger(v, &req);
-    arena_done(&arena);
     return r;
 }
 

@@ -1,11 +1,10 @@
 /* `chronos schedule list`. */
 #include "cli/schedule/cli_schedule.h"
 
-#include "base/words.h"
 #include "cli/call/job_host.h"
 #include "cli/call/job_level.h"
 #include "cli/must.h"
-#include "lib/domain/health.h"
+#include "cli/view/job_view.h"
 
 #include "base/map.h"
 
@@ -14,6 +13,9 @@
 #include "chronos/generated/schema_limits.h"
 
 #define COMMAND_TEXT_BYTES 512
+#define NEAR_MS (48 * 3600 * 1000L)
+#define NARROW_COLUMNS 100
+#define NARROW_RESULT_COLUMNS 30
 
 enum { ANY, ACTIVE, PAUSED, ALARM, FINISHED, BROKEN };
 static const char *const state_names[] = {"any",      "active",  "paused", "alarm",
@@ -41,7 +43,7 @@ struct listing {
     int64_t now_ms;
     uint64_t count;
     bool begins; /* these are being listed */
-    bool more;
+    bool more, is_narrow;
 };
 
 static const struct table_column list_columns[] = {
@@ -64,7 +66,7 @@ static void add_age(const struct listing *l, struct table *t, int64_t at_ms) {
 /* The last run: when it ended, how long it took, what came of it and what it said last. */
 static void add_run(const struct listing *l, struct table *t, const Chronos__V1__Schedule *s) {
     const Chronos__V1__RunOutcome *r = s->last_run;
-    const char *line = r ? words_summary(r->last_line) : "";
+    const char *line = schedule_run_output(r);
     char took[32], result[SCHEDULE_RUN_TEXT_BYTES], job[40] = "";
 
     add_age(l, t, r ? r->ended_at_ms : 0);
@@ -75,7 +77,7 @@ static void add_run(const struct listing *l, struct table *t, const Chronos__V1_
     if (schedule_is_stalled(s))
         table_add(t, "31", "%s", s->waiting_reason[0] ? s->waiting_reason : s->health->message);
     else if (r)
-        table_add(t, schedule_run_colour(r), "%s%s%s%s",
+        table_add(t, cli_job_state_colour(r->state), "%s%s%s%s",
                   schedule_run_text(r, result, sizeof(result)), job, line[0] ? ": " : "", line);
     else
         table_add(t, NULL, "%s", s->last_tick ? schedule_outcome_text(s->last_tick) : "-");
@@ -100,27 +102,27 @@ static const char *host_text(const Chronos__V1__ScheduleSpec *spec) {
     return job && job->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH ? "(each)" : "-";
 }
 
+/* Adds the time of the next run. On a narrow terminal, a time in the near future is relative. */
+static void add_next(const struct listing *l, struct table *t, const Chronos__V1__Schedule *s) {
+    char next[SCHEDULE_AFTER_BYTES], *seconds;
+
+    (void) schedule_next_text(s, next, sizeof(next));
+    seconds = s->spec->n_after == 0 ? strrchr(next, ':') : NULL;
+    if (seconds && l->is_narrow && s->next_run_ms - l->now_ms < NEAR_MS)
+        table_add(t, NULL, "in %s", text_elapsed(MAX(s->next_run_ms - l->now_ms, 0L), next));
+    else if (seconds && strncmp(seconds, ":00", 3) == 0) /* omit the seconds to save space */
+        table_add(t, NULL, "%.*s%s", (int) (seconds - next), next, seconds + 3);
+    else
+        table_add(t, NULL, "%s", next);
+}
+
 static void add_row(const struct listing *l, struct table *t, const Chronos__V1__Schedule *s) {
-    bool active = strcmp(schedule_state(s), state_names[ACTIVE]) == 0;
-    char next[SCHEDULE_AFTER_BYTES], command[COMMAND_TEXT_BYTES], *seconds;
+    const char *colour, *state = schedule_state(s, &colour);
+    char command[COMMAND_TEXT_BYTES];
 
     table_add(t, NULL, "%s", s->spec->name);
-    if (active && schedule_is_broken(s))
-        table_add(t, "31", "failing");
-    else if (active && s->n_late_runs > 0)
-        table_add(t, "31", "late");
-    else if (active && schedule_health(s) == HEALTH_REASON(NO_SUCCESS))
-        table_add(t, "33", "warning");
-    else if (active && s->waiting_reason[0] != '\0' && s->running_jobs == 0)
-        table_add(t, "33", "waiting");
-    else
-        table_add(t, schedule_state_colour(s), "%s", schedule_state(s));
-    (void) schedule_next_text(s, next, sizeof(next));
-    seconds = strrchr(next, ':');
-    if (s->spec->n_after == 0 && seconds && strncmp(seconds, ":00", 3) == 0)
-        memmove(seconds, seconds + 3,
-                strlen(seconds + 3) + 1); /* as most are: there is more to see */
-    table_add(t, NULL, "%s", next);
+    table_add(t, colour, "%s", state);
+    add_next(l, t, s);
     add_run(l, t, s);
     table_add(t, NULL, "%s", host_text(s->spec));
     table_add(t, NULL, "%s", schedule_command_text(s->spec, command, sizeof(command)));
@@ -144,7 +146,7 @@ static bool is_wanted(const struct listing *l, const Chronos__V1__Schedule *s) {
         return false;
     if (l->state == ANY || l->state == BROKEN)
         return true;
-    return strcmp(schedule_state(s), state_names[l->state]) == 0;
+    return strcmp(schedule_mode(s), state_names[l->state]) == 0;
 }
 
 /* Positive: enough. */
@@ -209,6 +211,9 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
         return r;
     table_init(&l.table, list_columns, ARRAY_LEN(list_columns));
     l.table.spare = "TOOK,LAST RUN,COMMAND,HOST,LAST SUCCESS";
+    l.is_narrow =
+        text_terminal_columns(stdout) > 0 && text_terminal_columns(stdout) < NARROW_COLUMNS;
+    l.table.flexible_min = l.is_narrow ? NARROW_RESULT_COLUMNS : 0;
     arena_init(&l.names, SCHEDULE_ARENA_BYTES);
     l.now_ms = cli_now_ms();
     l.begins = true;

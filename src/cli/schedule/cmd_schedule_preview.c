@@ -106,31 +106,24 @@ static void table_row(struct table *t, const struct row *row, bool delays) {
 }
 
 static void print_table(const struct rows *rows) {
-    static const struct table_column delayed[] = {
+    struct table_column columns[] = {
         {"UTC", TABLE_LEFT, false},
         {"LOCAL", TABLE_LEFT, false},
         {"STARTS", TABLE_RIGHT, false},
         {"NOTE", TABLE_LEFT, false},
     };
-    static const struct table_column at_once[] = {
-        {"UTC", TABLE_LEFT, false},
-        {"LOCAL", TABLE_LEFT, false},
-        {"NOTE", TABLE_LEFT, false},
-    };
     bool delays = false;
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
 
     for (size_t i = 0; i < rows->count; i++)
         delays = delays || rows->items[i].start_ms != rows->items[i].tick_ms;
-    if (delays)
-        table_init(&t, delayed, ARRAY_LEN(delayed));
-    else
-        table_init(&t, at_once, ARRAY_LEN(at_once));
+    if (!delays)
+        columns[2] = columns[3];
+    table_init(&t, columns, delays ? 4 : 3);
     t.spare = "UTC";
     for (size_t i = 0; i < rows->count; i++)
         table_row(&t, &rows->items[i], delays);
     table_print(&t, stdout);
-    table_done(&t);
 }
 
 static void print_rows(const struct rows *rows, uint32_t output) {
@@ -226,8 +219,13 @@ static int offline(const struct preview_values *v, const char *name, int64_t fro
         return cli_usage("--tz: %s", why.s);
     if (r == 0)
         r = timetable_new(&spec, zones, &t, &why);
-    if (r == ERR_CONFIG)
-        return cli_usage("%s", why.s);
+    if (r == ERR_CONFIG) {
+        struct client_error e = {.code = RPC_INVALID_ARGUMENT,
+                                 .request = &chronos__v1__preview_schedule_request__descriptor};
+
+        (void) snprintf(e.message, sizeof(e.message), "spec.%.480s", why.s);
+        return cli_fail("preview", &e);
+    }
     if (r == 0 && !name[0] && goes_by_name(&spec))
         fprintf(stderr,
                 "The value of H depends on the schedule's name. Specify NAME to see the actual "
@@ -240,7 +238,7 @@ static int preview_expression(const struct preview_values *v, const char *name, 
     _cleanup_(zones_freep) struct zones *zones = NULL;
     struct tzdir dir;
     struct env_zones env;
-    struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {0};
     struct rows rows = {0};
     struct errtext why = {""};
     int r = tzdir_init(&dir, /* path= */ NULL, &why);
@@ -257,7 +255,6 @@ static int preview_expression(const struct preview_values *v, const char *name, 
     if (r == 0)
         print_rows(&rows, v->common.output);
     free(rows.items);
-    arena_done(&arena);
     return r;
 }
 

@@ -177,6 +177,7 @@ static int update(struct put *p, char **rest, size_t rest_count) {
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
     const Chronos__V1__ScheduleSpec *before;
+    const char *done;
     struct errtext why;
     uint64_t version = 0;
     int r = cli_connect(&p->v->fields.common, &c);
@@ -191,6 +192,7 @@ static int update(struct put *p, char **rest, size_t rest_count) {
         r = job_host_resolve(c, &p->arena, &p->spec->job->host);
     if (r != 0)
         return r;
+    done = schedule_spec_changes(before, p->spec, &p->arena) ? "updated" : "unchanged";
     if (masked_restore(p->spec->job, before->job, &why) != 0) /* older nodes do not check */
         return cli_usage("%s: job.%s", rest[0], why.s);
     if (p->spec->n_steps > 0)
@@ -199,7 +201,7 @@ static int update(struct put *p, char **rest, size_t rest_count) {
         version = p->v->version;
     if (schedule_try_update(c, p->spec, version, &res, &e) != 0)
         return cli_fail(rest[0], &e);
-    r = report(res->schedule, "updated", p->v->fields.common.output);
+    r = report(res->schedule, done, p->v->fields.common.output);
     if (p->v->fields.common.output == CLI_TABLE)
         schedule_print_changes(schedule_spec_changes(before, res->schedule->spec, &p->arena));
     return r;

@@ -1,6 +1,8 @@
 /* `chronos schedule rename`. */
 #include "cli/schedule/cli_schedule.h"
 
+#include <string.h>
+
 /* Returns true, and the schedule in *ret, if @before now has the name @name. */
 static bool is_renamed(struct client *c, const Chronos__V1__Schedule *before, const char *name,
                        Chronos__V1__ScheduleResponse **ret) {
@@ -46,7 +48,10 @@ static int run_rename(void *values, char **rest, _unused_ size_t rest_count) {
     if (r != 0)
         return r;
     if (schedule_try_rename(c, rest[0], rest[1], &res, &e) != 0)
-        return cli_fail(rest[0], &e);
+        return cli_fail(e.code == RPC_ALREADY_EXISTS || strncmp(e.message, "new_name", 8) == 0
+                            ? rest[1]
+                            : rest[0],
+                        &e);
     if (common->output == CLI_JSON)
         return cli_print_message(&res->schedule->base);
     printf("%s renamed to %s; next run %s\n", rest[0], rest[1],

@@ -7,7 +7,6 @@
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 
 #define PAGE_SIZE_MAX 1000
 
@@ -20,68 +19,38 @@ struct ticks_values {
     bool stale;
 };
 
-struct ticks {
-    const struct ticks_values *v;
-    struct table table;
-    struct buf ticks; /* owned; only for JSON output */
-    uint64_t count;
-    char *token; /* owned; NULL = done */
-};
-
-static void add_tick(struct ticks *t, const Chronos__V1__TickOutcome *o) {
-    t->count++;
-    if (t->v->common.output == CLI_JSON)
-        cli_json_put(&t->ticks, AS_MESSAGE(NULL, &o->base));
-    else
-        schedule_tick_row(&t->table, o);
-}
-
-static int fetch_ticks(struct client *c, struct ticks *t, Chronos__V1__ListTicksRequest *req) {
-    _cleanup_(cli_reply_freep) Chronos__V1__ListTicksResponse *res = NULL;
-    int r;
-
-    req->page_size = (uint32_t) MIN(t->v->limit - t->count, (uint64_t) PAGE_SIZE_MAX);
-    req->page_token = t->token ? t->token : (char *) (uintptr_t) "";
-    r = cli_call(c, req->name, &req->base, &res);
-    if (r != 0)
-        return r;
-    for (size_t i = 0; i < res->n_ticks; i++)
-        add_tick(t, res->ticks[i]);
-    free(t->token);
-    t->token = cli_page_token(res->next_page_token);
-    return 0;
-}
-
-static void print_ticks(const struct ticks *t) {
-    if (t->v->common.output == CLI_JSON)
-        cli_print_object(AS_LIST("ticks", &t->ticks), AS_BOOL("more", t->token));
-    else
-        table_print(&t->table, stdout);
-}
-
 static int list_ticks(const struct ticks_values *v, char *name, bool only_missed) {
     Chronos__V1__ListTicksRequest req = CHRONOS__V1__LIST_TICKS_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
-    struct ticks t = {.v = v};
-    int r = cli_connect(&v->common, &c);
+    _cleanup_(cli_pages_done) struct cli_pages pages = {.what = name, .request = &req.base};
+    _cleanup_(buf_done) struct buf json = {0};
+    _cleanup_(table_done) struct table t = {0};
+    const Chronos__V1__ListTicksResponse *res;
 
-    if (r != 0)
-        return r;
+    pages.exit_code = cli_connect(&v->common, &c);
+    pages.client = c;
     req.name = name;
     req.only_missed = only_missed;
     req.consistency = v->stale ? CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE
                                : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
-    table_init(&t.table, schedule_tick_columns, SCHEDULE_TICK_COLUMNS);
-    t.table.spare = "LATE,TOOK";
-    do
-        r = fetch_ticks(c, &t, &req);
-    while (r == 0 && t.token && t.count < v->limit);
-    if (r == 0)
-        print_ticks(&t);
-    free(t.token);
-    buf_done(&t.ticks);
-    table_done(&t.table);
-    return r;
+    table_init(&t, schedule_tick_columns, SCHEDULE_TICK_COLUMNS);
+    t.spare = "LATE,TOOK";
+    for (uint64_t count = 0; count < v->limit; count += res->n_ticks) {
+        req.page_size = (uint32_t) MIN(v->limit - count, (uint64_t) PAGE_SIZE_MAX);
+        res = cli_next_page(&pages);
+        if (!res)
+            break;
+        for (size_t i = 0; i < res->n_ticks; i++)
+            if (v->common.output == CLI_JSON)
+                cli_json_put(&json, AS_MESSAGE(NULL, &res->ticks[i]->base));
+            else
+                schedule_tick_row(&t, res->ticks[i]);
+    }
+    if (pages.exit_code == 0 && v->common.output == CLI_JSON)
+        cli_print_object(AS_LIST("ticks", &json), AS_BOOL("more", cli_pages_token(&pages)[0]));
+    else if (pages.exit_code == 0)
+        table_print(&t, stdout);
+    return pages.exit_code;
 }
 
 static int run_history(void *values, char **rest, _unused_ size_t rest_count) {
@@ -143,7 +112,7 @@ static int parse_bound(const char *option, const char *text, int64_t *ret_ms) {
 
 static void report_backfill(const struct backfill_values *v,
                             const Chronos__V1__BackfillScheduleResponse *res) {
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
 
     if (v->common.output == CLI_JSON) {
         cli_print_message(&res->base);
@@ -158,12 +127,26 @@ static void report_backfill(const struct backfill_values *v,
     for (size_t i = 0; i < res->n_outcomes; i++)
         schedule_tick_row(&t, res->outcomes[i]);
     table_print(&t, stdout);
-    table_done(&t);
     if (res->n_outcomes < res->ticks)
         fprintf(stderr,
                 "this key already backfilled %" PRIu64
                 " ticks; the earliest are no longer in the history\n",
                 res->ticks);
+}
+
+/* Warns if the overlap policy would prevent some of the @ticks, which are all due at once. */
+static void warn_of_overlap(struct client *c, const char *name, uint64_t ticks) {
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
+    struct client_error ignored;
+
+    (void) fflush(stdout);
+    if (ticks > 1 && schedule_try_get(c, name, &res, &ignored) == 0 &&
+        res->schedule->spec->overlap != CHRONOS__V1__OVERLAP_POLICY__OVERLAP_POLICY_ALLOW &&
+        res->schedule->spec->overlap != CHRONOS__V1__OVERLAP_POLICY__OVERLAP_POLICY_BUFFER_ALL)
+        fprintf(stderr,
+                "The overlap policy would skip or cancel up to %" PRIu64
+                " of them. To run all, use --ignore-overlap.\n",
+                ticks - 1);
 }
 
 /* Whether every node that may take the call honours the key. Otherwise the request goes without
@@ -233,6 +216,8 @@ static int run_backfill(void *values, char **rest, _unused_ size_t rest_count) {
     if (cli_try(c, &req.base, &reply, &e) != 0)
         return fail_backfill(&req, &e);
     report_backfill(v, reply);
+    if (v->dry_run && !v->ignore_overlap && v->common.output == CLI_TABLE)
+        warn_of_overlap(c, rest[0], reply->ticks);
     return EXIT_CODE_OK;
 }
 

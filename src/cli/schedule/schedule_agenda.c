@@ -104,7 +104,7 @@ static void print_table(const struct run *runs, size_t count) {
         {"STATE", TABLE_LEFT, false},
         {"COMMAND", TABLE_LEFT, true},
     };
-    struct table t;
+    _cleanup_(table_done) struct table t = {0};
     char when[32];
 
     table_init(&t, columns, ARRAY_LEN(columns));
@@ -115,7 +115,6 @@ static void print_table(const struct run *runs, size_t count) {
         table_add(&t, NULL, "%s", runs[i].command);
     }
     table_print(&t, stdout);
-    table_done(&t);
 }
 
 int schedule_print_agenda(const struct cli_common *common, const char *name,

@@ -24,12 +24,6 @@ bool cli_job_state_from_name(const char *s, Chronos__V1__JobState *ret) {
     return false;
 }
 
-bool cli_job_state_is_terminal(Chronos__V1__JobState s) {
-    return s == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ||
-           s == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED ||
-           s == CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED;
-}
-
 /* Append @s as far as there is room. */
 static size_t append_text(char *out, size_t bytes, size_t used, const char *s) {
     size_t len = MIN(strlen(s), bytes - 1 - used);
@@ -165,12 +159,17 @@ static const char *progress_text(const Chronos__V1__Job *j, char out[PROGRESS_TE
     return out;
 }
 
+/* Returns true if @j has failed with the error of a task or HTTP job. */
+static bool has_error(const Chronos__V1__Job *j) {
+    return j->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR &&
+           j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED && j->failure_message[0];
+}
+
 const char *cli_job_summary_text(const Chronos__V1__Job *j, char *out, size_t bytes) {
     char progress[PROGRESS_TEXT_BYTES];
     const char *detail = j->result;
 
-    if (j->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR &&
-        j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED)
+    if (has_error(j))
         detail = j->failure_message;
     else if (j->progress && j->unreachable_since_ms == 0)
         detail = progress_text(j, progress);
@@ -214,10 +213,11 @@ static void print_run(const Chronos__V1__Job *j) {
     if (!j->result[0] && j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && j->spec &&
         j->spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP)
         text_field("Result", "no result");
-    else
+    else if (j->result[0] || !has_error(j))
         text_field_short("Result",
                          j->result[0] ? j->result : cli_job_result_text(j, text, sizeof(text)));
-    text_field("Reason", j->result_error[0] ? j->result_error : j->failure_message);
+    text_field(has_error(j) ? "Error" : "Reason",
+               j->result_error[0] ? j->result_error : j->failure_message);
     text_field("Cancelled", j->cancelled_by);
     text_field("Retry of", j->retry_of);
     text_field("Retried as", j->retried_as);
@@ -253,7 +253,7 @@ static void print_earlier(const Chronos__V1__Job *j) {
     }
 }
 
-int cli_job_print(const Chronos__V1__Job *j, uint32_t output) {
+int cli_job_print(const Chronos__V1__Job *j, const char *waiting, uint32_t output) {
     char when[32], limit[UNITS_TEXT_BYTES_MAX];
 
     if (output == CLI_JSON)
@@ -261,7 +261,8 @@ int cli_job_print(const Chronos__V1__Job *j, uint32_t output) {
     text_field("Job", j->id);
     text_field_coloured(
         "State", cli_job_state_colour(j->state), job_state_label(j->state),
-        j->cancel_requested && !cli_job_state_is_terminal(j->state) ? " (being cancelled)" : "");
+        j->cancel_requested && !job_state_is_terminal(j->state) ? " (being cancelled)" : "");
+    text_field("Waiting", waiting);
     if (j->unreachable_since_ms > 0)
         text_fieldf("Worker", "unreachable since %s; see \"chronos why %s\"",
                     text_time(j->unreachable_since_ms, when), j->id);

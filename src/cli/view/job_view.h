@@ -3,6 +3,7 @@
 
 #include "cli/call/common.h"
 #include "lib/domain/labels.h"
+#include "core/fsm/jobs/job_state.h"
 
 #include "chronos/v1/job_service.pb-c.h"
 
@@ -10,7 +11,6 @@
 const char *cli_job_state_colour(Chronos__V1__JobState s);
 /* Case-insensitive. False when it is no state. */
 bool cli_job_state_from_name(const char *s, Chronos__V1__JobState *ret);
-bool cli_job_state_is_terminal(Chronos__V1__JobState s);
 
 /* What was to be run, as one line of at most @bytes: the argv quoted for a shell, the shell line,
  * "task NAME INPUT" or "(noop)". Not escaped for a terminal. */
@@ -25,5 +25,5 @@ const char *cli_job_result_text(const Chronos__V1__Job *j, char *out, size_t byt
 /* Like cli_job_result_text(), but prefers the start of the job's result, error or progress. */
 const char *cli_job_summary_text(const Chronos__V1__Job *j, char *out, size_t bytes);
 
-/* Print one job with all its fields, in the form asked for. Returns the exit code. */
-int cli_job_print(const Chronos__V1__Job *j, uint32_t output) _must_check_;
+/* Prints all fields of a job. @waiting is the reason why it waits, or "". Returns the exit code. */
+int cli_job_print(const Chronos__V1__Job *j, const char *waiting, uint32_t output) _must_check_;

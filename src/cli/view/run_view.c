@@ -67,26 +67,29 @@ static const char *state_text(const Chronos__V1__RunStep *s) {
 static const char *took_text(const Chronos__V1__RunStep *s, int64_t age_ms, char out[32]) {
     if (s->started_at_ms == 0)
         return "-";
-    return text_elapsed(s->duration_ms + (cli_job_state_is_terminal(s->state) ? 0 : age_ms), out);
+    return text_elapsed(s->duration_ms + (job_state_is_terminal(s->state) ? 0 : age_ms), out);
 }
 
-/* Returns the cause of a failure. For an exit code, a signal or the error of a task, the message
- * adds nothing to the reason and the last line. */
+/* Returns the cause of a failure. For an exit code or a signal, the message adds nothing to the
+ * reason. For the error of a task or HTTP job, the last line is the start of the message. */
 static const char *failure_text(const Chronos__V1__RunStep *s, char *out, size_t bytes) {
+    if (s->failure_reason == REASON(ERROR) && s->last_line[0])
+        return s->last_line;
     if (s->message[0] && s->failure_reason != REASON(EXIT_CODE) &&
-        s->failure_reason != REASON(SIGNAL) && s->failure_reason != REASON(ERROR))
+        s->failure_reason != REASON(SIGNAL))
         return s->message;
     return failure_label(s->failure_reason, s->exit_code, s->term_signal, out, bytes);
 }
 
 static const char *details_text(const Chronos__V1__RunStep *s, char out[DETAILS_BYTES]) {
+    const char *line = s->failure_reason == REASON(ERROR) ? "" : s->last_line;
     char failure[64], attempt[32] = "";
 
     if (s->attempt > 1)
         (void) snprintf(attempt, sizeof(attempt), "attempt %u ", s->attempt);
     if (s->state == STATE(FAILED))
         (void) snprintf(out, DETAILS_BYTES, "%s%s%s", failure_text(s, failure, sizeof(failure)),
-                        s->last_line[0] ? ": " : "", s->last_line);
+                        line[0] ? ": " : "", line);
     else if (s->state == STATE(RUNNING) && !s->message[0])
         (void) snprintf(out, DETAILS_BYTES, "%son %s", attempt, s->worker_id);
     else if (is_skipped(s) && strncmp(s->message, "skipped ", strlen("skipped ")) == 0)
@@ -100,7 +103,7 @@ void run_view_print_change(const Chronos__V1__Run *run, const Chronos__V1__RunSt
                            int64_t at_ms, FILE *out) {
     char when[32], took[32], text[DETAILS_BYTES];
     const char *details = details_text(step, text);
-    bool timed = step->started_at_ms > 0 && cli_job_state_is_terminal(step->state) && !step->reused;
+    bool timed = step->started_at_ms > 0 && job_state_is_terminal(step->state) && !step->reused;
     size_t width = 0;
 
     for (size_t i = 0; i < run->n_steps; i++)
@@ -184,13 +187,12 @@ static void print_tree(const struct tree *t, size_t first, size_t count, int64_t
         {"STEP", TABLE_LEFT, true}, {"STATE", TABLE_LEFT, false},  {"TOOK", TABLE_RIGHT, false},
         {"JOB", TABLE_LEFT, false}, {"DETAILS", TABLE_LEFT, true},
     };
-    struct table table;
+    _cleanup_(table_done) struct table table = {0};
 
     table_init(&table, titles, ARRAY_LEN(titles));
     for (size_t row = first; row < first + count; row++)
         add_row(t, t->rows[row], age_ms, &table);
     table_print_within(&table, columns, out);
-    table_done(&table);
 }
 
 /* ---- the run --------------------------------------------------------------------------------- */
@@ -215,7 +217,7 @@ const char *run_counts_text(const Chronos__V1__Run *run, char counts[RUN_COUNTS_
 
 /* Prints a line such as "Run j11 of nightly: Failed after 2.1s (1 completed, 1 failed)". */
 static void print_summary(const Chronos__V1__Run *run, int64_t age_ms, FILE *out) {
-    bool finished = cli_job_state_is_terminal(run->state);
+    bool finished = job_state_is_terminal(run->state);
     char counts[RUN_COUNTS_BYTES], took[32] = "";
 
     if (run->started_at_ms > 0)
@@ -233,14 +235,12 @@ static void print_failures(const Chronos__V1__Run *run, FILE *out) {
 
     for (size_t i = 0; i < run->n_steps; i++) {
         const Chronos__V1__RunStep *s = run->steps[i];
-        bool is_error = s->failure_reason == REASON(ERROR) && s->last_line[0];
         char failure[64];
 
         if (s->state != STATE(FAILED) || ++count > FAILURES_SHOWN)
             continue;
-        print_line(out, "Step %s failed: %s", s->name,
-                   is_error ? s->last_line : failure_text(s, failure, sizeof(failure)));
-        if (s->last_line[0] && !is_error)
+        print_line(out, "Step %s failed: %s", s->name, failure_text(s, failure, sizeof(failure)));
+        if (s->last_line[0] && s->failure_reason != REASON(ERROR))
             print_line(out, "  %s", s->last_line);
         if (s->attempt > 0)
             print_line(out, "To see its output: chronos job logs %s", s->job_id);
@@ -279,7 +279,7 @@ static void print_results(const Chronos__V1__Run *run, FILE *out) {
 static void print_advice(const Chronos__V1__Run *run, FILE *out) {
     if (run->rerun_as[0])
         print_line(out, "To see the rerun of this run: chronos workflow get %s", run->rerun_as);
-    else if (!cli_job_state_is_terminal(run->state))
+    else if (!job_state_is_terminal(run->state))
         print_line(out, "To follow the run: chronos workflow follow %s", run->id);
     else if (run->state != STATE(COMPLETED))
         print_line(out, "To rerun the steps that did not complete: chronos workflow rerun %s",

@@ -6,12 +6,13 @@
 
 #include "base/words.h"
 #include "lib/cron/cron.h"
+#include "lib/domain/health.h"
 
 #include <inttypes.h>
 
 #define ON_TIME_MS 2000
 
-const char *schedule_state(const Chronos__V1__Schedule *s) {
+const char *schedule_mode(const Chronos__V1__Schedule *s) {
     if (s->finished)
         return "finished";
     if (s->alarm[0])
@@ -19,12 +20,21 @@ const char *schedule_state(const Chronos__V1__Schedule *s) {
     return s->paused ? "paused" : "active";
 }
 
-const char *schedule_state_colour(const Chronos__V1__Schedule *s) {
-    if (s->finished)
-        return NULL;
-    if (s->alarm[0])
-        return "31";
-    return s->paused ? "33" : "32";
+const char *schedule_state(const Chronos__V1__Schedule *s, const char **ret_colour) {
+    const Chronos__V1__HealthReason reason = schedule_health(s);
+    const bool waits = s->waiting_reason[0] && s->running_jobs == 0;
+
+    if (s->finished || s->alarm[0] || s->paused) {
+        *ret_colour = s->finished ? NULL : s->alarm[0] ? "31" : "33";
+        return schedule_mode(s);
+    }
+    if (reason == HEALTH_REASON(NONE)) {
+        *ret_colour = waits ? "33" : "32";
+        return waits ? "waiting" : "active";
+    }
+    *ret_colour =
+        health_status(reason) == CHRONOS__V1__HEALTH_STATUS__HEALTH_STATUS_WARNING ? "33" : "31";
+    return health_reason_label(reason)[0] ? health_reason_label(reason) : "failing";
 }
 
 const char *schedule_expressions(const Chronos__V1__ScheduleSpec *spec, char *out, size_t bytes) {
@@ -155,11 +165,15 @@ void schedule_tick_row(struct table *t, const Chronos__V1__TickOutcome *o) {
     char first[32], late[32], took[32], result[SCHEDULE_RUN_TEXT_BYTES];
 
     table_add(t, NULL, "%s", text_time(o->tick_ms, first));
-    if (o->run)
-        table_add(t, schedule_run_colour(o->run), "%s",
-                  schedule_run_text(o->run, result, sizeof(result)));
-    else
+    if (o->run) {
+        Chronos__V1__RunOutcome brief = *o->run;
+
+        brief.last_line = (char *) (uintptr_t) ""; /* it is shown under DETAILS */
+        table_add(t, cli_job_state_colour(brief.state), "%s",
+                  schedule_run_text(&brief, result, sizeof(result)));
+    } else {
         table_add(t, o->waiting ? "33" : (o->fired ? "32" : "35"), "%s", schedule_outcome_text(o));
+    }
     table_add(t, NULL, "%s", schedule_took_text(o->run, took));
     table_add(t, NULL, "%s", o->run ? o->run->job_id : o->job_id[0] ? o->job_id : "-");
     table_add(t, NULL, "%s", lateness(o, late));
@@ -198,15 +212,17 @@ static void print_steps(const Chronos__V1__ScheduleSpec *spec) {
 }
 
 static void print_state(const Chronos__V1__Schedule *s) {
+    const char *colour, *state = schedule_state(s, &colour);
     char when[32];
 
-    text_field_coloured("State", schedule_state_colour(s), schedule_state(s), "");
+    text_field_coloured("State", colour, state, "");
     if (s->paused) {
         text_field("Reason", s->pause_reason);
         if (s->paused_until_ms > 0)
             text_field("Until", text_time(s->paused_until_ms, when));
     }
     text_field("Alarm", s->alarm);
+    schedule_print_problems(s);
 }
 
 /* When, and who, if that is known. */

@@ -13,16 +13,15 @@ bool schedule_is_broken(const Chronos__V1__Schedule *s);
 bool schedule_is_stalled(const Chronos__V1__Schedule *s);
 /* Returns true if an open run has missed only its longer_than deadline. */
 bool schedule_run_is_only_long(const Chronos__V1__RunOutcome *r);
-/* Describes the failures of a failing schedule: "3 runs failed in a row since ...". Returns @out.
- */
-#define SCHEDULE_FAILURES_BYTES 256
+/* Returns @out, which receives a text such as "3 runs failed in a row since ...: exit code 3". */
+#define SCHEDULE_FAILURES_BYTES 640
 const char *schedule_failures_text(const Chronos__V1__Schedule *s,
                                    char out[SCHEDULE_FAILURES_BYTES]);
-#define SCHEDULE_RUN_TEXT_BYTES 160
-/* "ok", "exit code 3", "exit code 3 on web2", "exit code 3 in step dump", "running". Returns @out.
- */
+#define SCHEDULE_RUN_TEXT_BYTES 512
+/* "ok", "exit code 3", "exit code 3 on web2", "HTTP 502 in step dump", "running". Returns @out. */
 const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes);
-const char *schedule_run_colour(const Chronos__V1__RunOutcome *r);
+/* Returns the last line of output, or "" if there is none or @r is NULL. */
+const char *schedule_run_output(const Chronos__V1__RunOutcome *r);
 /* How long it took; "-" for NULL and what never began or goes on. */
 const char *schedule_took_text(const Chronos__V1__RunOutcome *r, char out[32]);
 /* Of an open one that has broken a promise: "the run of ..., job j12 has not ended in time".
@@ -34,12 +33,15 @@ const char *schedule_broken_text(const Chronos__V1__Promises *p, char out[64]);
 int64_t schedule_last_success_ms(const Chronos__V1__Schedule *s);
 /* Returns that time as text, or "none". */
 const char *schedule_last_success_text(const Chronos__V1__Schedule *s, char out[32]);
-/* What `get` says of its runs. */
+/* Print the fields of `get` that describe the problems of @s, and its runs. */
+void schedule_print_problems(const Chronos__V1__Schedule *s);
 void schedule_print_runs(const Chronos__V1__Schedule *s);
 
-/* "active", "paused", "alarm" or "finished"; never NULL. */
-const char *schedule_state(const Chronos__V1__Schedule *s);
-const char *schedule_state_colour(const Chronos__V1__Schedule *s);
+/* Returns "active", "paused", "alarm" or "finished", regardless of the health of the runs. */
+const char *schedule_mode(const Chronos__V1__Schedule *s);
+/* Returns the state to show, and its colour. It is the mode, or for an active schedule the label of
+ * its problem, or "waiting". scheduleState() of the dashboard follows the same rules. */
+const char *schedule_state(const Chronos__V1__Schedule *s, const char **ret_colour);
 /* The expressions, with "; " between them, cut to @bytes. Returns @out. */
 const char *schedule_expressions(const Chronos__V1__ScheduleSpec *spec, char *out, size_t bytes);
 /* Returns the command of the schedule, or a text such as "2 steps: dump, verify", cut to @bytes. */

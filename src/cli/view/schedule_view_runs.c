@@ -45,6 +45,9 @@ const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_
     if (r->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT &&
         r->started_at_ms == 0)
         text = "missed (queue timeout)";
+    else if (r->state == STATE(FAILED) && failure_needs_message(r->failure_reason) &&
+             r->last_line[0])
+        text = r->last_line;
     else if (r->state == STATE(FAILED))
         text = failure_label(r->failure_reason, r->exit_code, r->term_signal, failure,
                              sizeof(failure));
@@ -61,8 +64,8 @@ const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_
     return out;
 }
 
-const char *schedule_run_colour(const Chronos__V1__RunOutcome *r) {
-    return cli_job_state_colour(r->state);
+const char *schedule_run_output(const Chronos__V1__RunOutcome *r) {
+    return r && !failure_needs_message(r->failure_reason) ? words_summary(r->last_line) : "";
 }
 
 const char *schedule_took_text(const Chronos__V1__RunOutcome *r, char out[32]) {
@@ -73,17 +76,21 @@ const char *schedule_took_text(const Chronos__V1__RunOutcome *r, char out[32]) {
 
 const char *schedule_failures_text(const Chronos__V1__Schedule *s,
                                    char out[SCHEDULE_FAILURES_BYTES]) {
-    char when[32];
+    char when[32], result[SCHEDULE_RUN_TEXT_BYTES] = "";
 
     (void) text_time(s->broken_since_ms, when);
+    if (s->last_run)
+        (void) schedule_run_text(s->last_run, result, sizeof(result));
     if (schedule_is_stalled(s))
         (void) snprintf(out, SCHEDULE_FAILURES_BYTES, "%s; failing since %s", s->health->message,
                         text_time(s->health->failing_since_ms, when));
     else if (s->consecutive_failures == 1)
-        (void) snprintf(out, SCHEDULE_FAILURES_BYTES, "the last run failed at %s", when);
+        (void) snprintf(out, SCHEDULE_FAILURES_BYTES, "the last run failed at %s%s%s", when,
+                        result[0] ? ": " : "", result);
     else
-        (void) snprintf(out, SCHEDULE_FAILURES_BYTES, "%" PRIu64 " runs failed in a row since %s",
-                        s->consecutive_failures, when);
+        (void) snprintf(out, SCHEDULE_FAILURES_BYTES,
+                        "%" PRIu64 " runs failed in a row since %s%s%s", s->consecutive_failures,
+                        when, result[0] ? ": " : "", result);
     return out;
 }
 
@@ -140,9 +147,8 @@ const char *schedule_last_success_text(const Chronos__V1__Schedule *s, char out[
     return schedule_last_success_ms(s) != 0 ? text_time(schedule_last_success_ms(s), out) : "none";
 }
 
-void schedule_print_runs(const Chronos__V1__Schedule *s) {
-    char text[320], result[SCHEDULE_RUN_TEXT_BYTES], when[32], took[32];
-    const Chronos__V1__RunOutcome *r = s->last_run;
+void schedule_print_problems(const Chronos__V1__Schedule *s) {
+    char text[SCHEDULE_FAILURES_BYTES];
 
     if (schedule_is_broken(s))
         text_field("Failing", schedule_failures_text(s, text));
@@ -154,6 +160,12 @@ void schedule_print_runs(const Chronos__V1__Schedule *s) {
                     s->missed == 1 ? "" : "s");
     for (size_t i = 0; i < s->n_late_runs; i++)
         text_field(i == 0 ? "Late" : "", schedule_late_text(s->late_runs[i], text, sizeof(text)));
+}
+
+void schedule_print_runs(const Chronos__V1__Schedule *s) {
+    char result[SCHEDULE_RUN_TEXT_BYTES], when[32], took[32];
+    const Chronos__V1__RunOutcome *r = s->last_run;
+
     text_field("Last success", schedule_last_success_text(s, when));
     if (!r)
         return;
@@ -162,9 +174,6 @@ void schedule_print_runs(const Chronos__V1__Schedule *s) {
                 r->started_at_ms > 0 ? schedule_took_text(r, took) : "", r->job_id);
     if (r->jobs > 1 && s->spec->n_steps == 0)
         text_fieldf("Jobs in run", "%u of %u completed", r->jobs - r->jobs_not_completed, r->jobs);
-    text_field(r->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR
-                   ? "Last error"
-                   : "Last output",
-               words_summary(r->last_line));
+    text_field("Last output", schedule_run_output(r));
     print_recent(s);
 }

@@ -240,12 +240,12 @@ static int run_cancel(void *values, char **rest, _unused_ size_t rest_count) {
     if (common->output == CLI_JSON)
         return cli_print_message(&res->base);
     printf("%s  %s%s\n", req.id, job_state_label(res->run->state),
-           cli_job_state_is_terminal(old->run->state)   ? " (had already finished)"
-           : cli_job_state_is_terminal(res->run->state) ? ""
-                                                        : " (being cancelled)");
+           job_state_is_terminal(old->run->state)   ? " (had already finished)"
+           : job_state_is_terminal(res->run->state) ? ""
+                                                    : " (being cancelled)");
     for (size_t i = 0; i < res->run->n_steps; i++)
         if (res->run->steps[i]->run_if_cancelled &&
-            !cli_job_state_is_terminal(res->run->steps[i]->state))
+            !job_state_is_terminal(res->run->steps[i]->state))
             cli_error("step %s still runs; to stop it too: chronos job cancel %s",
                       res->run->steps[i]->name, res->run->steps[i]->job_id);
     return EXIT_CODE_OK;

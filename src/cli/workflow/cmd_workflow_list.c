@@ -6,22 +6,11 @@
 
 #include "chronos/generated/schema_limits.h"
 
-#include <stdlib.h>
-
 struct list_values {
     struct cli_common common;
     uint32_t state; /* a JobState */
     uint64_t limit;
     bool all;
-};
-
-struct listing {
-    Chronos__V1__ListRunsRequest req;
-    struct table table;
-    bool json;
-    struct buf runs; /* owned; only for JSON output */
-    uint64_t count;
-    char *token; /* owned; NULL after the last page */
 };
 
 static const struct table_column columns[] = {
@@ -43,52 +32,42 @@ static void add_row(struct table *t, const Chronos__V1__Run *run) {
     table_add(t, NULL, "%s", run_counts_text(run, text));
 }
 
-static int fetch_page(struct client *c, struct listing *l, uint64_t wanted) {
-    _cleanup_(cli_reply_freep) Chronos__V1__ListRunsResponse *res = NULL;
-    struct client_error e;
-
-    l->req.page_size = (uint32_t) MIN(wanted, (uint64_t) SCHEMA_LIST_RUNS_REQUEST_PAGE_SIZE_MAX);
-    l->req.page_token = l->token ? l->token : (char *) (uintptr_t) "";
-    if (cli_try(c, &l->req.base, &res, &e) != 0)
-        return cli_fail("list", &e);
-    for (size_t i = 0; i < res->n_runs; i++)
-        if (l->json)
-            cli_json_put(&l->runs, AS_MESSAGE(NULL, &res->runs[i]->base));
-        else
-            add_row(&l->table, res->runs[i]);
-    l->count += res->n_runs;
-    free(l->token);
-    l->token = cli_page_token(res->next_page_token);
-    return 0;
-}
-
 static int run(void *values, char **rest, size_t rest_count) {
     const struct list_values *v = values;
     const uint64_t limit = v->all ? UINT64_MAX : v->limit;
-    struct listing l = {.req = CHRONOS__V1__LIST_RUNS_REQUEST__INIT};
+    Chronos__V1__ListRunsRequest req = CHRONOS__V1__LIST_RUNS_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
-    int r = cli_connect(&v->common, &c);
+    _cleanup_(cli_pages_done) struct cli_pages pages = {.what = "list", .request = &req.base};
+    _cleanup_(buf_done) struct buf json = {0};
+    _cleanup_(table_done) struct table t = {0};
+    const Chronos__V1__ListRunsResponse *res;
 
-    if (r != 0)
-        return r;
-    l.req.schedule = rest_count > 0 ? rest[0] : l.req.schedule;
-    l.req.state = (Chronos__V1__JobState) v->state;
-    l.json = v->common.output == CLI_JSON;
-    table_init(&l.table, columns, ARRAY_LEN(columns));
-    do
-        r = fetch_page(c, &l, limit - l.count);
-    while (r == 0 && l.token && l.count < limit);
-    if (r == 0 && l.json)
-        r = cli_print_object(AS_LIST("runs", &l.runs));
-    else if (r == 0)
-        table_print(&l.table, stdout);
+    pages.exit_code = cli_connect(&v->common, &c);
+    pages.client = c;
+    req.schedule = rest_count > 0 ? rest[0] : req.schedule;
+    req.state = (Chronos__V1__JobState) v->state;
+    table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "CAUSE,TOOK";
+    for (uint64_t count = 0; count < limit; count += res->n_runs) {
+        req.page_size =
+            (uint32_t) MIN(limit - count, (uint64_t) SCHEMA_LIST_RUNS_REQUEST_PAGE_SIZE_MAX);
+        res = cli_next_page(&pages);
+        if (!res)
+            break;
+        for (size_t i = 0; i < res->n_runs; i++)
+            if (v->common.output == CLI_JSON)
+                cli_json_put(&json, AS_MESSAGE(NULL, &res->runs[i]->base));
+            else
+                add_row(&t, res->runs[i]);
+    }
+    if (pages.exit_code == 0 && v->common.output == CLI_JSON)
+        pages.exit_code = cli_print_object(AS_LIST("runs", &json));
+    else if (pages.exit_code == 0)
+        table_print(&t, stdout);
     (void) fflush(stdout);
-    if (r == 0 && l.token)
+    if (cli_pages_token(&pages)[0])
         fprintf(stderr, "More runs match; use --limit N or --all to see them.\n");
-    buf_done(&l.runs);
-    table_done(&l.table);
-    free(l.token);
-    return r;
+    return pages.exit_code;
 }
 
 #define AT(field) offsetof(struct list_values, field)

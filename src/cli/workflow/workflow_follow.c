@@ -85,7 +85,7 @@ static void print_states(struct follower *f) {
 
         if (f->reported[i] || s->state == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING)
             continue;
-        f->reported[i] = cli_job_state_is_terminal(s->state);
+        f->reported[i] = job_state_is_terminal(s->state);
         run_view_print_change(run, s, f->reported[i] ? s->ended_at_ms : s->started_at_ms, stdout);
     }
 }
@@ -105,7 +105,7 @@ static void print_changes(struct follower *f) {
         then.worker_id = c->worker_id;
         if (c->state == now->state && c->attempt == now->attempt)
             then.message = now->message;
-        f->reported[c->step] = cli_job_state_is_terminal(c->state);
+        f->reported[c->step] = job_state_is_terminal(c->state);
         run_view_print_change(run, f->reported[c->step] ? now : &then, c->at_ms, stdout);
     }
     f->changes_count = 0;
@@ -164,7 +164,7 @@ static bool is_done(const struct follower *f) {
     for (size_t i = 0; f->view == VIEW_LINES && i < f->res->run->n_steps; i++)
         if (!f->reported[i])
             return false;
-    return cli_job_state_is_terminal(f->res->run->state);
+    return job_state_is_terminal(f->res->run->state);
 }
 
 /* Reads the run and shows the changes. If @restart, the watch continues from that state. */

@@ -163,7 +163,11 @@ static int take_blocks(struct backup_reader *r, struct slice in, size_t *ret_use
             return rc;
         }
         if (rc == ERR_CORRUPT)
-            return corrupt(r, why.s, reterr);
+            return corrupt(r,
+                           r->offset > 0
+                               ? why.s
+                               : "the file is not a Chronos backup, or its header is corrupt",
+                           reterr);
         if (rc == 0)
             rc = take_block(r, &b, reterr);
         if (rc < 0)

@@ -200,7 +200,7 @@ static void on_unary(void *arg, const struct rpc_result *res) {
                                           .message = "cannot decode the node's response"};
 }
 
-static struct bytes *pack(const ProtobufCMessage *m) {
+struct bytes *client_pack(const ProtobufCMessage *m) {
     struct bytes *b = bytes_new(protobuf_c_message_get_packed_size(m));
 
     if (b)
@@ -332,7 +332,7 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
                 struct client_error *reterr) {
     const struct call_rule *rule = call_rule_of(path);
     bool repeatable = call_rule_repeatable(rule, request);
-    _cleanup_(bytes_unrefp) struct bytes *b = pack(request);
+    _cleanup_(bytes_unrefp) struct bytes *b = client_pack(request);
     struct outcome o = {.descriptor = reply, .error = reterr};
 
     start(c, &c->retry);
@@ -432,7 +432,7 @@ int client_stream(struct client *c, const char *path, const ProtobufCMessage *re
                   struct client_error *reterr) {
     static const struct rpc_stream_callbacks callbacks = {.on_message = on_stream_message,
                                                           .on_end = on_stream_end};
-    _cleanup_(bytes_unrefp) struct bytes *b = pack(request);
+    _cleanup_(bytes_unrefp) struct bytes *b = client_pack(request);
     struct stream st = {.handler = h};
     struct rpc_stream *s = NULL;
 
@@ -448,8 +448,14 @@ int client_stream(struct client *c, const char *path, const ProtobufCMessage *re
         c->timer.data = (void *) (uintptr_t) h;
         (void) uv_timer_start(&c->timer, on_tick, CLIENT_TICK_MS, CLIENT_TICK_MS);
     }
-    while (!st.outcome.done)
-        (void) uv_run(&c->loop, UV_RUN_ONCE);
+    while (!st.outcome.done) {
+        if (h->stop && *h->stop && !st.stopped) {
+            st.stopped = true;
+            rpc_stream_cancel(s);
+        } else {
+            (void) uv_run(&c->loop, UV_RUN_ONCE);
+        }
+    }
     (void) uv_timer_stop(&c->timer);
     reterr->request = request->descriptor;
     reterr->shows_code = c->shows_codes;

@@ -59,11 +59,15 @@ uint32_t client_attempts(const struct client *c);
  */
 bool client_maybe_done(const struct client *c);
 
+/* Returns the encoding of @m, or NULL if out of memory. */
+struct bytes *client_pack(const ProtobufCMessage *m) _must_check_;
+
 struct client_stream_handler {
     /* 0 = go on; else stop: the stream is cancelled and client_stream returns 0. */
     int (*on_message)(void *arg, const ProtobufCMessage *message);
     void (*on_tick)(void *arg); /* every 100 ms while waiting; may be NULL */
     void *arg;
+    const bool *stop; /* if on_tick sets it, the stream is cancelled as above; may be NULL */
 };
 
 /* One server stream on the current node, until it ends. No repetition: only the caller knows where

@@ -1,6 +1,7 @@
 #include "lib/args/args.h"
 
 #include "base/units.h"
+#include "base/words.h"
 #include "lib/args/args_env.h"
 
 #include <errno.h>
@@ -456,17 +457,30 @@ const struct arg_command *args_child(const struct arg_command *cmd, const char *
     return NULL;
 }
 
-static int refuse_child(const struct arg_command *cmd, const char *path, const char *word) {
-    const char *names[64];
-    const char *near;
+static int refuse_child(const struct arg_command *root, const struct arg_command *cmd,
+                        const char *path, const char *word) {
+    const char *names[64], *near, *group = path;
+    char typed[PATH_BYTES_MAX];
     size_t n = 0;
 
     for (; n < ARRAY_LEN(names) && cmd->children[n]; n++)
         names[n] = cmd->children[n]->name;
     near = args_suggest(word, names, n);
+    (void) snprintf(typed, sizeof(typed), "%s %s", path + strlen(root->name), word);
+    for (size_t i = 0; root->synonyms && root->synonyms[i][0]; i++) {
+        const char *const *s = root->synonyms[i];
+        const bool is_path = strchr(s[1], ' ') != NULL;
+        const char *key = is_path ? typed + 1 : word;
+
+        if (words_have(s[0], ',', key, strlen(key)) && (is_path || args_child(cmd, s[1]))) {
+            group = is_path ? root->name : path;
+            near = s[1];
+            break;
+        }
+    }
     if (near)
         fprintf(stderr, "%s: unknown command \"%.64s\"; did you mean \"%s %s\"?\n", path, word,
-                path, near);
+                group, near);
     else
         fprintf(stderr, "%s: unknown command \"%.64s\"; see \"%s --help\"\n", path, word, path);
     return EXIT_CODE_USAGE;
@@ -539,7 +553,7 @@ int args_dispatch(const struct arg_command *root, int argc, char **argv) {
             return help_of_descendant(cmd, path, sizeof(path), argv + 2, (size_t) argc - 2);
         child = args_child(cmd, word);
         if (!child)
-            return refuse_child(cmd, path, word);
+            return refuse_child(root, cmd, path, word);
         used += (size_t) snprintf(path + used, sizeof(path) - used, " %s", word);
         ASSERT(used < sizeof(path));
         cmd = child;

@@ -94,6 +94,9 @@ struct arg_command {
     const char *env_prefix; /* if set, options can also come from variables; see args_env.h */
     const struct arg_command *const *children; /* NULL-terminated, or NULL */
     const struct arg_alias *aliases; /* more children; ends with a NULL name, or is NULL */
+    /* For the root: pairs of unknown commands, separated by commas, and the command to suggest for
+     * them. A suggestion of one word applies in each group that has it. Ends with NULL. */
+    const char *const (*synonyms)[2];
     /* A command has children, run or main. If it has both children and run, run is called when no
      * subcommand is given. */
     int (*run)(void *values, char **rest, size_t rest_count);

@@ -316,11 +316,11 @@ int cron_parse_fields(struct text *t, struct cron *c) {
     size_t n = count_fields(t);
 
     if (n < 5 || n > 7) {
-        errtext_set(t->reterr,
-                    "column %zu: found %zu fields; use 5 (minute hour day month weekday), 6 "
-                    "(second first) or 7 (second first, year last), or @hourly, @daily, @weekly, "
-                    "@monthly, @yearly, @every, @at, @manual, @reboot",
-                    t->at + 1, n);
+        errtext_set(
+            t->reterr,
+            "column %zu: found %zu field%s; use minute, hour, day, month and weekday, optionally "
+            "with the second first and the year last, or a shorthand such as @daily",
+            t->at + 1, n, n == 1 ? "" : "s");
         return ERR_CONFIG;
     }
     c->times.kind = CRON_CALENDAR;

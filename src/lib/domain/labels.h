@@ -6,10 +6,17 @@
 
 #include "chronos/generated/label_names.h"
 
+#include <stdbool.h>
 #include <stddef.h>
 
 /* Copies @text to @out, with @value in place of "{}". Returns @out. */
 const char *labels_fill(const char *text, const char *value, char *out, size_t bytes);
+
+/* Returns true if the label of @reason is too general, and the job's message states the cause. */
+static inline bool failure_needs_message(Chronos__V1__FailureReason reason) {
+    return reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR ||
+           reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+}
 
 #define FAILURE_TEXT_BYTES 64
 

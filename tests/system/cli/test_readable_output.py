@@ -3,12 +3,18 @@
 
 Method: the test runs the `get` commands, `status` and common mistakes against one node, and reads their text.
 """
+import fcntl
 import http.server
+import os
+import pty
 import re
+import struct
+import subprocess
+import termios
 import threading
 
 from tests.system.lib import checks
-from tests.system.lib.cluster import Cluster
+from tests.system.lib.cluster import BIN, Cluster
 
 API_TERMS = re.compile(r"spec\.|_ms\b|_bytes\b|\b[A-Z]{3,}_[A-Z_]+\b|\b[A-Z][a-z]+[A-Z][a-z]+ requires")
 SCRIPT = "echo one\nprintf '\\033[32mgreen\\033[0m\\r\\n'\nexit 3\n"
@@ -16,12 +22,28 @@ SCRIPT = "echo one\nprintf '\\033[32mgreen\\033[0m\\r\\n'\nexit 3\n"
 
 class Page(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        self.send_response(200)
+        self.send_response(502 if self.path == "/bad" else 200)
         self.end_headers()
         self.wfile.write(b"<html>\n<body>ok</body>\n</html>\n")
 
     def log_message(self, *_):
         pass
+
+
+def on_terminal(w, *args):
+    """Returns the output of a command on a terminal of 80 columns."""
+    ours, theirs = pty.openpty()
+    fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 80, 0, 0))
+    out = b""
+    with subprocess.Popen([BIN, *args, "-a", f"127.0.0.1:{w.nodes[0].port}"], stdout=theirs, env={"NO_COLOR": "1"}):
+        os.close(theirs)
+        try:
+            while chunk := os.read(ours, 4096):
+                out += chunk
+        except OSError:  # The command has closed the terminal.
+            pass
+    os.close(ours)
+    return out.decode().replace("\r\n", "\n")
 
 
 def test_status(c, w):
@@ -65,12 +87,93 @@ def test_http_summary(c, w):
     for command in ("schedule list", "schedule get page", "schedule history page", "why page"):
         out = w.must(*command.split())
         c.check(f"{command} does not quote a closing tag", "</html>" not in out, out)
+    w.must("schedule", "create", "bad", "--cron", "@manual", "--http", f"http://127.0.0.1:{server.server_port}/bad")
+    job = re.search(r"job (\w+)", w.cli("schedule", "trigger", "bad", "--follow")[2])[1]
+    for command in ("status", "check bad", "schedule list", "schedule get bad", f"job get {job}"):
+        out = w.cli(*command.split())[1]
+        c.check(f"{command} gives the message as the cause", "HTTP 502" in out and not re.search(r"\berror\b", out), out)
     server.shutdown()
+
+
+def test_start_failure(c, w):
+    w.must("schedule", "create", "typo", "--cron", "@daily", "--", "echo hi")
+    w.cli("schedule", "trigger", "typo", "--follow")
+    for command in ("why typo", "schedule get typo", "schedule history typo", "schedule list", "check typo"):
+        out = w.cli(*command.split())[1]
+        c.check(f"{command} shows the message", "No such file" in out and "job logs" not in out, out)
+    out = w.must("schedule", "get", "typo")
+    c.check("get starts with the state of the list, and the cause",
+            re.match("Schedule +typo\nState +failing\nFailing .*could not start", out)
+            and re.search(r"\ntypo +failing ", w.must("schedule", "list")), out)
+    out = on_terminal(w, "schedule", "list")
+    c.check("a narrow list has space for the result", re.search(r"\ntypo +failing +in .* could not start echo hi", out), out)
+
+
+def test_waiting(c, w):
+    w.must("queue", "pause", "mail")
+    with subprocess.Popen([BIN, "job", "submit", "-a", f"127.0.0.1:{w.nodes[0].port}", "-w", "-q", "mail", "--", "true"],
+                          stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as waiting:
+        timer = threading.Timer(30, waiting.kill)
+        timer.start()
+        line = waiting.stderr.readline()
+        c.check("--wait reports why the job waits", "is waiting because queue mail is paused" in line, line)
+        out = w.cli("job", "get", line.partition(" ")[0])[1]
+        c.check("so does get", re.search("\nWaiting +.* queue mail is paused", out), out)
+        c.equal("a queue in use gets no note", w.cli("queue", "resume", "mail")[2], "")
+        c.equal("the wait continues until the job has finished", waiting.wait(), 0)
+        timer.cancel()
+
+
+def test_notes(c, w):
+    w.must("schedule", "create", "hourly", "--cron", "@hourly", "--", "true")
+    backfill = "schedule backfill hourly --from 2020-01-01 --until 2020-01-01T05:00:00Z --dry-run"
+    for command, text in (
+            *((f"queue {verb} mial", "mial has no unfinished jobs and no settings.\nDid you mean mail?")
+              for verb in ("get", "pause", "resume")),
+            (backfill, "up to 4 of them. To run all, use --ignore-overlap"),
+            ("schedule update hourly", "hourly unchanged"),
+            ("schedule pause hourly --until 03:44:52", "hourly paused"),
+            ("queue list", "MAX RUNNING")):
+        code, out, err = w.cli(*command.split())
+        c.check(command, code == 0 and text in out + err, (code, out, err))
+    c.equal("--ignore-overlap needs no note", w.cli(*backfill.split(), "--ignore-overlap")[2], "")
+    w.must("schedule", "resume", "hourly")
+    w.must("schedule", "pause", "hourly", "--until", "2h")
+    out = w.must("schedule", "preview", "hourly")
+    c.check("a preview marks the ticks within a pause", out.count("will not run") == 2, out)
+    c.check("a pipe gets the methods of the audit trail", "SetWorkPause on" in w.must("audit"))
+    out = on_terminal(w, "audit")
+    c.check("a terminal gets their labels", "Pause all work" in out and "SetWorkPause" not in out, out)
+    file = "schedules: [{name: a-workflow-with-a-long-name, cron: '@manual', steps: [{name: a, job: {shell: 'true'}}]}]"
+    w.cli("schedule", "apply", "-f", "-", stdin=file.encode())
+    w.must("schedule", "trigger", "a-workflow-with-a-long-name", "--follow")
+    out = on_terminal(w, "workflow", "list")
+    c.check("a list of runs does not wrap times", re.search(r"-\d\d \d\d:\d\d:\d\d UTC", out), out)
+
+
+def test_synonyms(c, w):
+    for typed, meant in (("cluster unpause", "cluster resume"), ("secret get", "secret list"), ("logs", "job logs"),
+                         ("get", "job get"), ("workflow run", "schedule trigger"), ("job run", "job submit"),
+                         ("schedule run", "schedule trigger"), ("queue ls", "queue list"), ("job lsit", "job list"),
+                         ("token delete", "token revoke"), ("notify remove", "notify delete")):
+        code, _, err = w.cli(*typed.split())
+        c.check(typed, code == 2 and f'did you mean "chronos {meant}"?' in err, err)
 
 
 def test_errors(c, w):
     for command, want, text in (
             ("schedule get nope", 3, 'chronos: there is no schedule nope; see "chronos schedule list"\n'),
+            ("schedule get nihgtly", 3, "Did you mean nightly?"),
+            ("schedule rename page nightly", 1, "chronos: nightly: a schedule with this name already exists"),
+            ("schedule preview --cron every", 2, "preview: --cron: column 1"),
+            ("schedule create x --cron 0 9 * * * -- true", 2, "in quotes"),
+            ("job submit --after j9999 -- true", 2, "--after: must be a job id such as j1h\n"),
+            ("job get j9999", 3, "chronos: j9999: "),
+            (f"job cancel {w.job}", 1, "has already finished (Failed)"),
+            *((f"worker {verb} web9", 3, "chronos: web9: ") for verb in ("drain", "undrain", "forget", "declare-lost")),
+            ("cluster drain 9", 3, "chronos: 9: "),
+            ("token revoke nope", 3, "chronos: nope: "),
+            (f"backup verify {__file__}", 1, "is not a Chronos backup"),
             ("workflow get nope", 3, "chronos: there is no schedule nope;"),
             ("schedule create x -c @daily -c 61 -- true", 2, "x: --cron (value 2): column 1"),
             ("schedule create x -c @daily --job-label =1 -- true", 2, "--job-label"),
@@ -107,9 +210,14 @@ def test_permission(c, w):
     w.must("auth", "enable")
     code, _, err = w.cli("schedule", "pause", "nightly", env={"CHRONOS_TOKEN": viewer})
     c.check("a missing role names no method", code == 1 and "nightly: this command requires the" in err, err)
+    err = w.cli("job", "list")[2]
+    c.check("a missing token names no header", '"chronos login" or set CHRONOS_TOKEN\n' in err, err)
+    out = w.cli("check")[1]
+    c.check("check names no status code", "requires a token" in out and "UNAUTHENTICATED" not in out, out)
 
 
 if __name__ == "__main__":
     world = Cluster(1, flags=("--worker.http_allow", "127.0.0.1"))
-    checks.run(*checks.bind(world, test_status, test_get, test_http_summary, test_errors, test_permission),
+    checks.run(*checks.bind(world, test_status, test_get, test_http_summary, test_start_failure, test_waiting,
+                            test_notes, test_synonyms, test_errors, test_permission),
                on_failure=world.print_logs)

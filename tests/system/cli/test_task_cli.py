@@ -95,7 +95,7 @@ def test_wait(c, w):
         done = background.submit(cli, w, "job", "submit", "--task", "echo", "--wait")
         job = app.finish("FAILED", **FAILURE)["attempt"]["job_id"]
         c.equal("a failure prints the traceback and the message", done.result(),
-                (1, "", f"{TRACEBACK}{job} Failed: error: KeyError: 7\n"))
+                (1, "", f"{TRACEBACK}{job} Failed: KeyError: 7\n"))
         c.equal("job logs prints the traceback", cli(w, "job", "logs", job), (0, TRACEBACK, ""))
         c.equal("--tail selects its end", must(w, "job", "logs", "--tail", "1", job), "KeyError: 7")
         c.check("job list shows the error", "KeyError: 7" in must(w, "job", "list", "--task", "echo", "-n", "1"))

@@ -61,6 +61,8 @@ def test_absent_worker(c):
     check_warnings(c, w)
     c.require("the dependent schedule is notified", checks.wait_for(lambda: events(receiver, "upload"), 90))
     c.equal("its reason", get(w, "upload")["health"]["reason"], "HEALTH_REASON_UPSTREAM")
+    out = w.cli("why", "upload")[1]
+    c.check("its explanation names the upstream schedule", "the upstream schedule backup is failing" in out, out)
     check_failing(c, w)
 
     leader = w.leader()

@@ -159,6 +159,10 @@ def test_closed(c, w):
             [("ann", "SetWorkPause"), ("", "PauseQueue"), ("ann", "ListAudit")])
     c.check("with all that is known", all(e["address"].startswith("127.0.0.1:") and e["reason"] and
                                           e["node"] == 1 for e in calls), out + err)
+    rows = run(admin, "audit", "--refused")[1].splitlines()[1:]
+    c.check("the table has the same values", len(rows) == len(calls) and all(
+        row.split()[2:6] == ["1", e["name"] or "-", e["address"], e["method"]] and e["reason"][:20] in row
+        for row, e in zip(rows, calls)), rows)
     kept = pathlib.Path(node.data_dir, "refused.log").read_text(encoding="utf-8")
     c.equal("and in the node's file", [json.loads(x)["method"] for x in kept.splitlines()],
             [e["method"] for e in calls])

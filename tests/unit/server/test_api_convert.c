@@ -239,17 +239,11 @@ static void test_event(void **state) {
     chronos__v1__job_event__free_unpacked(out, NULL);
 }
 
-/* Goal: exactly the three ended states are terminal, and each state has its name. */
+/* Goal: exactly the three ended states are terminal. */
 static void test_states(void **state) {
     (void) state;
     for (int s = 0; s <= CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED; s++) {
-        const ProtobufCEnumValue *v =
-            protobuf_c_enum_descriptor_get_value(&chronos__v1__job_state__descriptor, s);
-
-        assert_non_null(v);
-        assert_string_equal(v->name + strlen("JOB_STATE_"),
-                            convert_state_name((Chronos__V1__JobState) s));
-        assert_int_equal(convert_is_terminal((Chronos__V1__JobState) s),
+        assert_int_equal(job_state_is_terminal((Chronos__V1__JobState) s),
                          s >= CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED);
     }
 }

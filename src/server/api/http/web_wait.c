@@ -38,7 +38,7 @@ bool web_wait_takes_reply(struct web_call *w, const ProtobufCMessage *m) {
     if (m->descriptor == &chronos__v1__get_job_response__descriptor) {
         const Chronos__V1__GetJobResponse *g = (const void *) m;
 
-        if (!g->job || convert_is_terminal(g->job->state) || time_is_over(w))
+        if (!g->job || job_state_is_terminal(g->job->state) || time_is_over(w))
             return false;
         (void) snprintf(w->job_id, sizeof(w->job_id), "%s", g->job->id);
         w->index = g->index;
@@ -54,7 +54,7 @@ bool web_wait_takes_message(struct web_call *w, const ProtobufCMessage *m) {
     if (!w->watches)
         return false;
     for (size_t i = 0; i < s->n_events && w->next == WEB_NOTHING; i++) {
-        if (convert_is_terminal(s->events[i]->to))
+        if (job_state_is_terminal(s->events[i]->to))
             go(w, WEB_LOOK_LOCALLY);
     }
     return true;

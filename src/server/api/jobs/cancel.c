@@ -4,6 +4,7 @@
  * Thread: the loop's. */
 #include "server/api/api_impl.h"
 
+#include "lib/domain/labels.h"
 #include "server/api/jobs/convert.h"
 #include "lib/domain/job_id.h"
 
@@ -15,8 +16,8 @@ static void answer(struct api_call *call, uint64_t index, bool was_terminal) {
     if (r != 0)
         convert_fail_read(call, call->seq, r);
     else if (was_terminal && rec.state != CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED)
-        api_fail(call, RPC_FAILED_PRECONDITION, "job_id: the job has already finished in state %s",
-                 convert_state_name((Chronos__V1__JobState) rec.state));
+        api_fail(call, RPC_FAILED_PRECONDITION, "job_id: the job has already finished (%s)",
+                 job_state_label((Chronos__V1__JobState) rec.state));
     else
         convert_reply_job(call, &rec, index);
 }

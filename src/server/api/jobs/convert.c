@@ -210,31 +210,6 @@ struct slice convert_event(uint64_t index, int64_t at_ms, const struct fsm_event
     return slice_of(out, (size_t) (end - out));
 }
 
-const char *convert_state_name(Chronos__V1__JobState state) {
-    switch (state) {
-    case CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING:
-        return "PENDING";
-    case CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING:
-        return "RUNNING";
-    case CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED:
-        return "COMPLETED";
-    case CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED:
-        return "FAILED";
-    case CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED:
-        return "CANCELLED";
-    case CHRONOS__V1__JOB_STATE__JOB_STATE_UNSPECIFIED:
-    case _CHRONOS__V1__JOB_STATE_IS_INT_SIZE:
-        break;
-    }
-    return "UNSPECIFIED";
-}
-
-bool convert_is_terminal(Chronos__V1__JobState state) {
-    return state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ||
-           state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED ||
-           state == CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED;
-}
-
 static const char *stay_text(int64_t ms, char out[UNITS_TEXT_BYTES_MAX]) {
     const int64_t day_ms = 24LL * 3600 * 1000;
 

@@ -8,6 +8,7 @@
 #include "lib/domain/job_id.h"
 #include "core/fsm/record.h"
 #include "net/rpc/rpc_server.h"
+#include "core/fsm/jobs/job_state.h"
 
 #include "chronos/v1/job.pb-c.h"
 
@@ -37,10 +38,6 @@ void convert_reply_job(struct api_call *call, struct record_job *rec, uint64_t i
 #define CONVERT_EVENT_BYTES_MAX 384
 struct slice convert_event(uint64_t index, int64_t at_ms, const struct fsm_event *event,
                            uint8_t out[CONVERT_EVENT_BYTES_MAX]);
-
-/* "PENDING", ...; never NULL. */
-const char *convert_state_name(Chronos__V1__JobState state);
-bool convert_is_terminal(Chronos__V1__JobState state);
 
 /* Whether job @seq, which cannot be read, was there once. Then @ret says how long jobs stay: by
  * which rule it went is not kept. */

@@ -91,7 +91,7 @@ const char *explain_predicate(const struct explanation *x);
 const char *explain_step(struct explanation *x, uint64_t seq);
 /* Returns the job that holds up the run @first, or 0 if the run has finished. */
 uint64_t explain_run_holder(struct explanation *x, uint64_t first);
-/* Adds the reason why the step @seq has not finished, and the command that goes with it. */
+/* Adds the reason why the job @seq has not finished, and the command that goes with it. */
 void explain_held_by(struct explanation *x, uint64_t seq);
 /* Suggests a rerun of the finished run @first, or a look at its rerun if it has one. */
 void explain_suggest_rerun(struct explanation *x, uint64_t first);

@@ -134,7 +134,7 @@ static const Chronos__Internal__V1__JobRecord *read_record(struct api_logs *l) {
 }
 
 static bool is_result_of(const struct api_logs *l, const Chronos__Internal__V1__JobRecord *rec) {
-    return convert_is_terminal(rec->state) && rec->attempt == l->attempt;
+    return job_state_is_terminal(rec->state) && rec->attempt == l->attempt;
 }
 
 /* So much of the output its worker keeps when its disk takes it. */
@@ -212,7 +212,7 @@ static void conclude(struct api_logs *l) {
         return;
     if (!l->is_task && is_result_of(l, rec) && l->offset < bytes_to_keep(l, rec)) {
         send_tail(l, rec);
-    } else if (l->latest && l->follow && !l->sent && !convert_is_terminal(rec->state)) {
+    } else if (l->latest && l->follow && !l->sent && !job_state_is_terminal(rec->state)) {
         l->attempt = 0; /* it was given back before it wrote anything: the next one is wanted */
         resolve(l);
     } else {
@@ -377,7 +377,7 @@ static void no_such_attempt(struct api_logs *l, const Chronos__Internal__V1__Job
 
 /* The job has not begun the attempt that is wanted. */
 static void not_begun(struct api_logs *l, const Chronos__Internal__V1__JobRecord *rec) {
-    if (convert_is_terminal(rec->state)) {
+    if (job_state_is_terminal(rec->state)) {
         if (l->attempt > 0)
             no_such_attempt(l, rec);
         else

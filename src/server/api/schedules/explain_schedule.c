@@ -5,6 +5,7 @@
 #include "base/words.h"
 #include "core/fsm/record.h"
 #include "lib/domain/health.h"
+#include "server/api/access/access.h"
 #include "server/api/access/redact.h"
 #include "server/api/message_check.h"
 #include "server/api/schedules/schedule_rpc.h"
@@ -43,6 +44,27 @@ static void state_pause(struct explanation *x, const struct fsm_schedule *s,
         explain_suggest(x, "To resume all schedules", ACTION(RESUME_ALL_SCHEDULES), "");
 }
 
+/* Returns why the schedule is stalled. If the cause is a failing upstream schedule that the caller
+ * may see, names it and suggests looking at it. */
+static const char *stall_cause(struct explanation *x,
+                               const Chronos__Internal__V1__ScheduleRecord *rec) {
+    struct fsm *f = replica_fsm(x->call->api->replica);
+
+    for (size_t i = 0; rec->stall == HEALTH_REASON(UPSTREAM) && i < rec->n_follows; i++) {
+        const struct fsm_schedule *s = fsm_schedule_by_seq(f, rec->follows[i]);
+        Chronos__Internal__V1__ScheduleRecord *upstream;
+
+        if (s && (s->broken || s->stalled) &&
+            fsm_read_schedule(f, s->seq, &x->call->api->scratch, &upstream) == 0 &&
+            access_sees_schedule(access_token(x->call), upstream)) {
+            explain_suggest(x, "To see the upstream schedule", ACTION(SHOW_SCHEDULE),
+                            upstream->name);
+            return explain_text(x, "the upstream schedule %s is failing", upstream->name);
+        }
+    }
+    return health_reason_because(rec->stall);
+}
+
 static void state_problems(struct explanation *x, const struct fsm_schedule *s,
                            const Chronos__Internal__V1__ScheduleRecord *rec) {
     const Chronos__V1__HealthReason reason = (Chronos__V1__HealthReason) s->health;
@@ -50,7 +72,7 @@ static void state_problems(struct explanation *x, const struct fsm_schedule *s,
     const char *warning = schedule_rpc_dependency_warning(a, rec, &a->scratch);
 
     if (s->stalled) {
-        explain_state(x, SITUATION(FAILING), "is failing: %s", health_reason_because(rec->stall));
+        explain_state(x, SITUATION(FAILING), "is failing: %s", stall_cause(x, rec));
         explain_detail(x, "This was detected at %s", explain_time(x, rec->stalled_since_ms));
     } else if (reason != HEALTH_REASON(NONE) && !s->broken && !s->alarmed) {
         explain_state(
@@ -140,7 +162,7 @@ static bool state_open_workflow(struct explanation *x,
 static void add_open_runs(struct explanation *x, const Chronos__Internal__V1__ScheduleRecord *rec) {
     struct api *a = x->call->api;
     Chronos__Internal__V1__JobRecord *job;
-    char *waiting = NULL;
+    const struct fsm_job *j;
 
     if (rec->n_open_runs == 0)
         return;
@@ -149,8 +171,9 @@ static void add_open_runs(struct explanation *x, const Chronos__Internal__V1__Sc
                        explain_id(x, rec->open_runs[0]), explain_time(x, job->created_at_ms),
                        job->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING ? "running"
                                                                                : "pending");
-    if (schedule_rpc_waiting_reason(x->call, rec->open_runs[0], &waiting) == 0 && waiting)
-        explain_detail(x, "Job %s", waiting);
+    j = fsm_job_find(replica_fsm(a->replica), rec->open_runs[0]);
+    if (j && !explain_is_running(j))
+        explain_held_by(x, j->seq);
     if (rec->n_open_runs > 1)
         explain_detail(x, "In total, %zu %s are unfinished", rec->n_open_runs,
                        rec->on_each ? "jobs" : "runs");
@@ -195,7 +218,7 @@ static void add_last_run(struct explanation *x, const Chronos__Internal__V1__Sch
     const struct fsm_run *run;
     const char *id, *at;
     char *line;
-    struct record_job job;
+    struct record_job job = {0};
 
     if (n == 0)
         return;
@@ -214,18 +237,24 @@ static void add_last_run(struct explanation *x, const Chronos__Internal__V1__Sch
     if (run->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED) {
         explain_cause(x, "The last run, %s, failed at %s: %s", id, at,
                       explain_failure(x, run->reason, run->exit_code, run->term_signal));
-        explain_suggest(x, "To see the output of the last run", ACTION(SHOW_OUTPUT),
-                        explain_id(x, run->job_seq));
+        if (job.output_bytes > 0)
+            explain_suggest(x, "To see the output of the last run", ACTION(SHOW_OUTPUT),
+                            explain_id(x, run->job_seq));
+        else if (job.spec.len > 0) /* the job has not been removed */
+            explain_suggest(x, "To see its job", ACTION(SHOW_JOB), explain_id(x, run->job_seq));
     } else {
         explain_detail(x, "The last run, %s, %s at %s", id,
                        run->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ? "completed"
                                                                                  : "was cancelled",
                        at);
     }
-    line = message_text(slice_of(rec->last_line.data, rec->last_line.len), &x->call->api->scratch);
+    line = message_text(run->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START
+                            ? job.failure_message
+                            : slice_of(rec->last_line.data, rec->last_line.len),
+                        &x->call->api->scratch);
     if (!line || words_summary(words_without_colours(line))[0] == '\0')
         return;
-    if (run->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR)
+    if (failure_needs_message(run->reason))
         explain_cause(x, "Error: %s", line);
     else if (run->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED)
         explain_cause(x, "Last line of output: %s", line);

@@ -47,7 +47,6 @@ int schedule_rpc_definition(struct api_call *call, const Chronos__Internal__V1__
 
 struct schedule_rpc_next {
     int64_t tick_s;      /* CRON_NEVER = none */
-    int64_t tick_run_ms; /* when that one is due to start */
     int64_t run_ms;      /* of the first one that is not paused; 0 = none */
     int64_t run_tick_s;  /* its tick; CRON_NEVER = none */
     enum cron_note note; /* of run_tick_s */
@@ -122,6 +121,8 @@ char *schedule_rpc_in_words(const Chronos__V1__ScheduleSpec *s, struct arena *ar
 /* Answer with a ScheduleResponse of the schedule @seq. */
 void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index);
 /* Fail with what a read of the state returned. @what: "the schedule nightly". */
+/* Returns the end of the pause at @at_ms, or 0 if there is none or it lasts until resumed. */
+int64_t schedule_rpc_pause_end_ms(const struct fsm *f, const struct fsm_schedule *s, int64_t at_ms);
 /* "after backup and sync, on failure"; NULL: memory is out. */
 char *schedule_rpc_after_text(const Chronos__V1__ScheduleSpec *spec, struct arena *arena);
 /* A definition names a schedule that is not there. */

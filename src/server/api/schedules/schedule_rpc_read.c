@@ -185,7 +185,7 @@ char *schedule_rpc_in_words(const Chronos__V1__ScheduleSpec *s, struct arena *ar
     return text ? arena_printf(arena, "%s (%s)", text, s->time_zone) : NULL;
 }
 
-static int preview_add(struct api *a, const struct preview_instant *i,
+static int preview_add(struct api *a, const struct preview_instant *i, int64_t paused_until_ms,
                        Chronos__V1__PreviewScheduleResponse *resp) {
     Chronos__V1__PreviewInstant *p = arena_alloc(&a->scratch, sizeof(*p));
 
@@ -195,7 +195,10 @@ static int preview_add(struct api *a, const struct preview_instant *i,
     p->tick_ms = i->tick_s * 1000;
     p->start_ms = i->start_ms;
     p->local = arena_strdup(&a->scratch, i->local);
-    p->note = arena_strdup(&a->scratch, i->note);
+    if (i->fires && p->tick_ms >= replica_wall(a->replica).ms && p->tick_ms < paused_until_ms)
+        p->note = arena_strdup(&a->scratch, "will not run: the schedule is paused");
+    else
+        p->note = arena_strdup(&a->scratch, i->note);
     p->fires = i->fires;
     resp->instants[resp->n_instants++] = p;
     return p->local && p->note ? 0 : -ENOMEM;
@@ -206,6 +209,7 @@ struct previewing {
     struct timetable *timetable; /* counted */
     struct preview preview;
     uint32_t steps, ticks_wanted;
+    int64_t paused_until_ms; /* the end of a timed pause, or 0 */
     Chronos__V1__PreviewScheduleResponse resp;
 };
 
@@ -223,7 +227,8 @@ static void preview_continue(struct api_call *call, void *request) {
     while (p->ticks_wanted > 0 && p->resp.n_instants < PREVIEW_ENTRIES_MAX &&
            p->steps < SCHEDULES_STEPS_MAX && preview_next(&p->preview, &p->steps, &i)) {
         p->ticks_wanted -= i.fires;
-        if ((i.fires || i.note[0] != '\0') && preview_add(call->api, &i, &p->resp) < 0) {
+        if ((i.fires || i.note[0] != '\0') &&
+            preview_add(call->api, &i, p->paused_until_ms, &p->resp) < 0) {
             api_fail_memory(call);
             return;
         }
@@ -236,7 +241,8 @@ static void preview_continue(struct api_call *call, void *request) {
 }
 
 static void preview_answer(struct api_call *call, const Chronos__V1__PreviewScheduleRequest *req,
-                           const Chronos__V1__ScheduleSpec *spec, struct timetable *t) {
+                           const Chronos__V1__ScheduleSpec *spec, struct timetable *t,
+                           int64_t paused_until_ms) {
     struct api *a = call->api;
     int64_t from_ms = req->from_ms > 0 ? req->from_ms : replica_wall(a->replica).ms;
     struct previewing *p;
@@ -253,6 +259,7 @@ static void preview_answer(struct api_call *call, const Chronos__V1__PreviewSche
     }
     *p = (struct previewing){.timetable = timetable_ref(t),
                              .ticks_wanted = req->count,
+                             .paused_until_ms = paused_until_ms,
                              .resp = CHRONOS__V1__PREVIEW_SCHEDULE_RESPONSE__INIT};
     call->data = p;
     call->data_free = previewing_free;
@@ -277,7 +284,9 @@ static void preview_stored(struct api_call *call, void *request) {
         schedule_rpc_definition(call, rec, &spec, &t, &e) != 0)
         return;
     if (t)
-        preview_answer(call, req, spec, t);
+        preview_answer(call, req, spec, t,
+                       schedule_rpc_pause_end_ms(replica_fsm(call->api->replica), s,
+                                                 replica_wall(call->api->replica).ms));
     else
         api_fail(call, RPC_FAILED_PRECONDITION, "this node cannot compute the schedule's ticks: %s",
                  e.s);
@@ -301,7 +310,7 @@ static void preview_whole(struct api_call *call, const Chronos__V1__PreviewSched
         schedule_rpc_fail_read(call, "the schedule", r);
     else if (schedule_rpc_take_spec(call, req->spec, r == FSM_READ_NOT_FOUND, &t, &packed) == 0 &&
              (r != FSM_READ_NOT_FOUND || schedule_rpc_unmask(call, req->spec, NULL) == 0))
-        preview_answer(call, req, req->spec, t);
+        preview_answer(call, req, req->spec, t, /* paused_until_ms= */ 0);
 }
 
 /* When a timetable fires; there need not be a name. */
@@ -318,7 +327,7 @@ static void preview_spec(struct api_call *call, const Chronos__V1__PreviewSchedu
     else if (r < 0)
         api_fail_memory(call);
     else
-        preview_answer(call, req, req->spec, t);
+        preview_answer(call, req, req->spec, t, /* paused_until_ms= */ 0);
 }
 
 void handle_preview_schedule(struct api_call *call, void *request) {

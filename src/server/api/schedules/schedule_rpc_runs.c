@@ -3,12 +3,12 @@
 
 #include "core/fsm/record.h"
 #include "server/api/message_check.h"
-#include "lib/domain/job_id.h"
 
 #include <errno.h>
 #include <string.h>
 
 #define LATE_RUNS_MAX 100
+#define FAILURE(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
 #define STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 
 int schedule_rpc_promises(unsigned promises, struct arena *arena, Chronos__V1__Promises **ret) {
@@ -25,18 +25,24 @@ int schedule_rpc_promises(unsigned promises, struct arena *arena, Chronos__V1__P
     return 0;
 }
 
+/* Returns the last line of a job's output, or its error. A job that could not start has no output,
+ * so its message is treated like the error of a task. */
+static struct slice line_of(const Chronos__Internal__V1__JobRecord *rec) {
+    const bool is_start = rec->failure_reason == FAILURE(START);
+
+    return fsm_run_line((int32_t) (is_start ? FAILURE(ERROR) : rec->failure_reason),
+                        slice_of_text(rec->failure_message),
+                        slice_of(rec->output_tail.data, rec->output_tail.len));
+}
+
 static Chronos__V1__RunOutcome *new_outcome(uint64_t job_seq, struct slice last_line,
                                             struct arena *arena) {
     Chronos__V1__RunOutcome *o = arena_alloc(arena, sizeof(*o));
-    char *id = arena_alloc(arena, JOB_ID_BYTES_MAX), *line = message_text(last_line, arena);
+    char *id = schedule_rpc_job_id(job_seq, arena), *line = message_text(last_line, arena);
 
     if (!o || !id || !line)
         return NULL;
     chronos__v1__run_outcome__init(o);
-    if (job_seq > 0)
-        job_id_format(job_seq, id);
-    else
-        id[0] = '\0';
     o->job_id = id;
     o->last_line = line;
     return o;
@@ -94,17 +100,19 @@ static int set_place(const Chronos__Internal__V1__JobRecord *job, bool on_each, 
     return o->step ? 0 : -ENOMEM;
 }
 
-/* Calls set_place() with the record of the job @seq, unless that job has been removed. */
-static int read_place(struct api *a, uint64_t seq, bool on_each, struct arena *arena,
-                      Chronos__V1__RunOutcome *o) {
+/* Completes @o from the record of the job @seq, unless that job has been removed. */
+static int read_details(struct api *a, uint64_t seq, bool on_each, struct arena *arena,
+                        Chronos__V1__RunOutcome *o) {
     Chronos__Internal__V1__JobRecord *job;
     struct arena own;
     int r;
 
     arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
     r = fsm_read_job(replica_fsm(a->replica), seq, &own, &job);
+    if (r == 0 && o->failure_reason == FAILURE(START))
+        o->last_line = message_text(line_of(job), arena);
     if (r == 0)
-        r = set_place(job, on_each, arena, o);
+        r = o->last_line ? set_place(job, on_each, arena, o) : -ENOMEM;
     arena_done(&own);
     return MIN(r, 0);
 }
@@ -162,14 +170,10 @@ int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleR
         out->recent_runs[out->n_recent_runs] = o;
     }
     if (needs_worker(out->last_run, rec->on_each) ||
+        out->last_run->failure_reason == FAILURE(START) ||
         (rec->workflow && out->last_run->state != STATE(COMPLETED)))
-        return read_place(a, runs[n - 1].job_seq, rec->on_each, arena, out->last_run);
+        return read_details(a, runs[n - 1].job_seq, rec->on_each, arena, out->last_run);
     return 0;
-}
-
-static struct slice line_of(const Chronos__Internal__V1__JobRecord *rec) {
-    return fsm_run_line((int32_t) rec->failure_reason, slice_of_text(rec->failure_message),
-                        slice_of(rec->output_tail.data, rec->output_tail.len));
 }
 
 static int64_t first_start_ms(const Chronos__Internal__V1__JobRecord *rec) {

@@ -28,8 +28,8 @@ static bool runs_at(const struct fsm *f, const struct fsm_schedule *s, int64_t t
     return !fsm_schedule_paused(f, s, tick_s * 1000);
 }
 
-/* When the pause that holds at @at_ms ends; 0 = until resumed. */
-static int64_t pause_end_ms(const struct fsm *f, const struct fsm_schedule *s, int64_t at_ms) {
+int64_t schedule_rpc_pause_end_ms(const struct fsm *f, const struct fsm_schedule *s,
+                                  int64_t at_ms) {
     struct fsm_schedules_pause all;
     struct fsm_work_pause work;
     int64_t end = 0;
@@ -78,17 +78,15 @@ void schedule_rpc_next(struct api *a, const struct fsm_schedule *s,
         start_ms = at * 1000 + timetable_delay_ms(t, hash, at);
         if (!i.is_tick || start_ms + ON_TIME_MS < now_ms)
             continue;
-        if (ret->tick_s == CRON_NEVER) {
+        if (ret->tick_s == CRON_NEVER)
             ret->tick_s = at;
-            ret->tick_run_ms = start_ms;
-        }
         if (runs_at(f, s, at)) {
             ret->run_tick_s = at;
             ret->run_ms = start_ms;
             ret->note = i.note;
             return;
         }
-        end_ms = pause_end_ms(f, s, at * 1000);
+        end_ms = schedule_rpc_pause_end_ms(f, s, at * 1000);
         if (end_ms == 0)
             return; /* until somebody resumes it */
         at = MAX(at, end_ms / 1000 - 1);
@@ -114,10 +112,10 @@ int schedule_rpc_pause_of(struct api *a, const struct fsm_schedule *s,
         ret->reason =
             arena_printf(arena, "all work is paused%s%s", work.reason[0] ? ": " : "", work.reason);
     } else if (s->paused && (s->paused_until_ms == 0 || s->paused_until_ms > now_ms)) {
-        ret->until_ms = pause_end_ms(f, s, now_ms);
+        ret->until_ms = schedule_rpc_pause_end_ms(f, s, now_ms);
         ret->reason = arena_strdup(arena, rec->pause_reason);
     } else {
-        ret->until_ms = pause_end_ms(f, s, now_ms);
+        ret->until_ms = schedule_rpc_pause_end_ms(f, s, now_ms);
         ret->reason = arena_printf(arena, "all schedules are paused%s%s", all.reason[0] ? ": " : "",
                                    all.reason);
     }

@@ -83,10 +83,12 @@ void explain_held_by(struct explanation *x, uint64_t seq) {
         return;
     own.subject = explain_id(x, seq);
     explain_unfinished(&own, j, rec);
-    explain_detail(x, "Step %s %s", rec->step, explain_predicate(&own));
+    explain_detail(x, "%s %s %s", rec->step[0] ? "Step" : "Job",
+                   rec->step[0] ? rec->step : own.subject, explain_predicate(&own));
     if (own.response.n_actions > 0)
         explain_add_action(x, own.actions[0]);
-    explain_suggest(x, "To check that step", ACTION(EXPLAIN_JOB), own.subject);
+    explain_suggest(x, rec->step[0] ? "To check that step" : "To check the unfinished run",
+                    ACTION(EXPLAIN_JOB), own.subject);
     x->out_of_memory = x->out_of_memory || own.out_of_memory;
 }
 

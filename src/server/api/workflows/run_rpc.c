@@ -6,6 +6,7 @@
 
 #include "lib/domain/step_graph.h"
 #include "server/api/access/access.h"
+#include "lib/domain/labels.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/workflows/run_view.h"
 
@@ -247,9 +248,9 @@ static void finish_cancel(struct api_call *call, Chronos__V1__Run *run, uint64_t
 
     resp.run = run;
     resp.index = index;
-    if (convert_is_terminal(run->state) && !was_cancelled(run))
-        api_fail(call, RPC_FAILED_PRECONDITION, "id: the run has already finished in state %s",
-                 convert_state_name(run->state));
+    if (job_state_is_terminal(run->state) && !was_cancelled(run))
+        api_fail(call, RPC_FAILED_PRECONDITION, "id: the run has already finished (%s)",
+                 job_state_label(run->state));
     else
         api_answer(call, &resp.base);
 }
@@ -277,7 +278,7 @@ static void cancel(struct api_call *call, void *request) {
     for (size_t i = record.count; i > 0; i--) {
         Chronos__Internal__V1__CancelJobItem *item = &items[body.n_items];
 
-        if (convert_is_terminal(run->steps[i - 1]->state) || run->steps[i - 1]->run_if_cancelled)
+        if (job_state_is_terminal(run->steps[i - 1]->state) || run->steps[i - 1]->run_if_cancelled)
             continue;
         chronos__internal__v1__cancel_job_item__init(item);
         item->job_seq = record.steps[i - 1]->job_seq;

@@ -237,7 +237,7 @@ static void summarize(const struct building *b, Chronos__V1__Run *out) {
 
         if (s->reused)
             continue;
-        open = open || !convert_is_terminal(s->state);
+        open = open || !job_state_is_terminal(s->state);
         failed = failed || s->state == STATE(FAILED);
         cancelled = cancelled || (s->state == STATE(CANCELLED) && s->skipped == 0);
         ended_ms = MAX(ended_ms, s->ended_at_ms);
