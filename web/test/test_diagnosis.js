@@ -164,6 +164,87 @@ async function layout() {
   await page.setViewportSize({ width: 1440, height: 900 });
 }
 
+const fitsWindow = async () => assert.ok(await page.evaluate('document.documentElement.scrollWidth <= window.innerWidth'));
+
+async function failedRequest() {
+  const id = await submit({ name: 'webhook', shell: 'exit 1' });
+  await chronos('job', 'logs', '--follow', id);
+  const failure = {
+    state: 'JOB_STATE_FAILED',
+    failure_reason: 'FAILURE_REASON_ERROR',
+    failure_message: 'HTTP 502: Bad_Gateway_from_the_upstream_server',
+  };
+  await page.setViewportSize({ width: 390, height: 800 });
+  await open('jobs');
+  await withEdited(
+    'ListJobs',
+    ({ jobs }) => jobs.forEach((job) => Object.assign(job, failure)),
+    async () => {
+      const row = page.getByRole('row', { name: 'webhook' });
+      await see(row.getByText('HTTP 502'));
+      const [name, reason] = [await row.locator('.name').boundingBox(), await row.getByText('HTTP 502').boundingBox()];
+      assert.ok(name.width > 150 && reason.y >= name.y + name.height, JSON.stringify([name, reason]));
+    },
+  );
+  await open(`jobs/${id}`);
+  await withEdited(
+    'GetJob',
+    ({ job }) => Object.assign(job, failure),
+    async () => {
+      await see(page.locator('.state-line').getByText(', HTTP 502'));
+      await fitsWindow();
+    },
+  );
+  await page.setViewportSize({ width: 1440, height: 900 });
+}
+
+async function failedWorkflow() {
+  const name = 'extract_customer_transactions_from_the_warehouse_partition_b';
+  const steps = [
+    { name: 'first', job: { noop: {} } },
+    { name, after: ['first'], job: { shell: 'exit 1' } },
+  ];
+  await create('export', { job: undefined, steps });
+  const { run_id } = (await api('TriggerSchedule', { name: 'export' })).outcome;
+  await open('schedules/export');
+  await see(why.getByText(`Run ${run_id} failed`));
+  assert.equal(await why.getByRole('link', { name: 'Show output' }).count(), 0);
+  assert.ok(await page.getByRole('rowheader', { name }).evaluate((th) => th.scrollWidth <= th.clientWidth));
+  await see(page.locator('.history .legend').getByText('Reused'));
+  await page.setViewportSize({ width: 390, height: 800 });
+  await see(page.locator('.state-line').getByText(`in step ${name}`));
+  await fitsWindow();
+  await page.setViewportSize({ width: 1440, height: 900 });
+}
+
+async function heldSchedule() {
+  await api('PauseQueue', { name: 'stopped' });
+  await create('held', { job: { noop: {}, queue: 'stopped' } });
+  const { job_id } = (await api('TriggerSchedule', { name: 'held' })).outcome;
+  await open('schedules/held');
+  await see(page.locator('.state-line').getByText('waiting'));
+  await see(why.getByText(new RegExp(`^Job ${job_id} is waiting`)));
+  await why.getByRole('button', { name: 'Resume queue' }).click();
+  await confirm('Resume queue');
+  await see(page.locator('.state-line').getByText('active'));
+}
+
+async function errors() {
+  await open('jobs/nope');
+  await see(text(/^This is not a job id/));
+  const problem = (detail) => (route) => route.fulfill({ status: 400, json: { detail } });
+  for (const [detail, shown] of [
+    ['name: there is no schedule nope', /^There is no schedule nope$/],
+    ['GetSchedule requires the admin role', /^This action requires the admin role$/],
+  ]) {
+    await page.route('**/v1/GetSchedule', problem(detail));
+    await open('schedules/broken');
+    await page.reload();
+    await see(text(shown));
+  }
+  await page.unrouteAll({ behavior: 'ignoreErrors' });
+}
+
 async function silentNode() {
   await open('jobs');
   const other = (s) => s.nodes.push({ ...s.nodes[0], id: 2, client_address: 'chronos.test:7400' });
@@ -239,6 +320,10 @@ await runSteps(async () => {
   await step('the texts of an older node are shown as they are', olderNode);
   await step('variables are revealed on request', variables);
   await step('a cause spans its row, and a phone shows the state first', layout);
+  await step('the error of a request is the cause, and has its own row on a phone', failedRequest);
+  await step('a failed workflow names its run, and long step names fit', failedWorkflow);
+  await step('a schedule in a paused queue offers to resume it', heldSchedule);
+  await step('errors name no methods or fields', errors);
   await step('a silent node is reported with links to the others', silentNode);
   await step('a frequent schedule does not fill the list of jobs', frequentSchedule);
   await step('the timeline counts each run once', timelineLoad);

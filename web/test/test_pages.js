@@ -456,7 +456,7 @@ async function bulk() {
 async function overviewAndBanner() {
   await create('stuck', { cron: ['@every 2s'], start_within_ms: 1000, job: { noop: {}, require: 'missing=true' } });
   await open('?state=late');
-  await see(link('1 late').or(link('1 waiting')));
+  await see(link('1 late').or(link('2 failing')));
   await api('DeleteSchedule', { name: 'stuck', cancel_open_runs: true });
   await open('');
   await link('1 failing').click();

@@ -252,7 +252,7 @@ async function cancel() {
     await api('TriggerSchedule', { name: 'slow', ignore_overlap: true });
     await api('CancelRun', { id: (await newest('slow')).id });
   }
-  await open('?state=late');
+  await open('?state=warning');
   await see(text(/^No run has succeeded for several ticks/));
   await see(text('no success yet'));
 }

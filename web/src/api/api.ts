@@ -37,7 +37,20 @@ async function answer(response: Response): Promise<unknown> {
   throw new ApiError(status, problem.detail ?? `The node returned HTTP status ${String(response.status)}.`, problem.field);
 }
 
-export const messageOf = (e: unknown): string => (e instanceof Error ? e.message : String(e));
+/* Removes the name of the method, or of a top-level field of the request, from the start of a node's message. */
+function withoutApiNames(message: string): string {
+  const [method = ''] = message.split(' ', 1);
+  if (Object.hasOwn(access, method)) return `This action${message.slice(method.length)}`;
+  const [, field, problem] = /^([a-z_]+): (.*)/s.exec(message) ?? [];
+  if (!field || !problem) return message;
+  if (!/^(is|are|must|has|was|cannot) /.test(problem))
+    return problem.replace(/^(there|the|a) /, (word) => word.charAt(0).toUpperCase() + word.slice(1));
+  return /(^|_)id$/.test(field) ? `This ${problem}` : `The ${field.replace(/_ms$/, '').replaceAll('_', ' ')} ${problem}`;
+}
+
+/* Returns the message of an error, in the terms of the dashboard. */
+export const messageOf = (e: unknown): string =>
+  e instanceof ApiError ? withoutApiNames(e.message) : e instanceof Error ? e.message : String(e);
 
 /* The directory of the page, without the user name and password that its URL may contain, which fetch() rejects. */
 const base = new URL('.', location.origin + location.pathname);

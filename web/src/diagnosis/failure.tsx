@@ -6,15 +6,17 @@ import { Explanation } from './explanation';
 import { useLoad } from '../api/load';
 import type { ExplainResponse, RunOutcome, Schedule } from '../api/types';
 import { Time } from '../ui/ui';
-import { capitalized, errorText, plain, runResultText, withLocalTimes } from '../ui/words';
+import { errorText, plain, resultText, runResultText, withLocalTimes } from '../ui/words';
 
 const TAIL_LINES = 10;
 
-/* Shows the error and the end of the output of a failed run. If its job has been removed, only the last line remains. */
-function Evidence({ run }: { run: RunOutcome }) {
+/* Shows the error, the end of the output and the id of a failed run. If its job has been removed, only the last line remains. */
+function Evidence({ s, run }: { s: Schedule; run: RunOutcome }) {
   const { data: job } = useLoad(run.job_id, async () => (await call('GetJob', { job_id: run.job_id })).job, 0);
-  const error = job ? errorText(job) : '';
+  const error = job && errorText(job) !== resultText(run) ? errorText(job) : '';
   const tail = job ? outputTail(job.output_tail, TAIL_LINES) : run.last_line;
+  // In a workflow, job_id is the failed step.
+  const id = job && job.run_id !== '' ? job.run_id : run.job_id;
   return (
     <>
       {error && <p class="lines">{plain(error, false)}</p>}
@@ -23,6 +25,22 @@ function Evidence({ run }: { run: RunOutcome }) {
           {plain(tail, false)}
         </pre>
       )}
+      <p>
+        {job ? (
+          <>
+            Run <a href={runLink(s, id)}>{id}</a>
+          </>
+        ) : (
+          'It'
+        )}{' '}
+        failed <Time ms={run.ended_at_ms} />.
+        {s.consecutive_failures > 1 && (
+          <>
+            {' '}
+            {s.consecutive_failures} runs in a row have failed since <Time ms={s.broken_since_ms} exact />.
+          </>
+        )}
+      </p>
     </>
   );
 }
@@ -32,21 +50,12 @@ export function ScheduleProblem({ s, why, reload }: { s: Schedule; why: ExplainR
   if (s.health?.reason !== 'HEALTH_REASON_FAILED' || run?.state !== 'JOB_STATE_FAILED')
     return (
       <Explanation of={why} isFolded reload={reload}>
-        {s.waiting_reason && <p>{plain(capitalized(withLocalTimes(s.waiting_reason)))}</p>}
+        {s.waiting_reason && <p>{plain(`Job ${withLocalTimes(s.waiting_reason)}`)}</p>}
       </Explanation>
     );
   return (
     <Explanation of={why} lead={plain(`The last run failed: ${runResultText(run)}`)} isFolded reload={reload}>
-      <Evidence run={run} />
-      <p>
-        Run <a href={runLink(s, run.job_id)}>{run.job_id}</a> failed <Time ms={run.ended_at_ms} />.
-        {s.consecutive_failures > 1 && (
-          <>
-            {' '}
-            {s.consecutive_failures} runs in a row have failed since <Time ms={s.broken_since_ms} exact />.
-          </>
-        )}
-      </p>
+      <Evidence s={s} run={run} />
     </Explanation>
   );
 }

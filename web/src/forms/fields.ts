@@ -334,9 +334,9 @@ export function errorsOf(fields: Field[], e: unknown, rename = (path: string) =>
   const where = e instanceof ApiError ? e.field : '';
   const path = rename(where.replace(/\[[^]*/, ''));
   const field = fields.find((f) => f.path.join('.') === path) ?? fields.find((f) => f.path.join('.').startsWith(`${path}.`));
-  if (!field) return { '': messageOf(e) };
+  if (!field || !(e instanceof ApiError)) return { '': messageOf(e) };
   const element = /\["[^]*/.exec(where)?.[0].slice(1, -1);
-  const text = messageOf(e).replace(`${where}: `, () => (element ? `${element}: ` : ''));
+  const text = e.message.replace(`${where}: `, () => (element ? `${element}: ` : ''));
   return { [idOf(field)]: capitalized(text) };
 }
 

@@ -178,7 +178,10 @@ function Section({ title, fields, form }: { title: string; fields: Field[]; form
   useEffect(() => {
     if (hasError) setOpen(true);
   }, [hasError]);
-  const set = fields.filter((f) => form.texts[idOf(f)]).map(labelOf);
+  const set = fields
+    .filter((f) => form.texts[idOf(f)])
+    .map(labelOf)
+    .map((label) => (label === title ? '(set)' : label));
   return (
     <details
       open={isOpen || hasError}

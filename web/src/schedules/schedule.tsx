@@ -521,7 +521,8 @@ export function SchedulePage({ name }: { name: string }) {
       ]);
       const hasTicks = schedule.spec.cron.length > 0 && !schedule.finished;
       const next = hasTicks ? await call('PreviewSchedule', { name, count: NEXT }) : undefined;
-      const why = schedule.paused || isUnwell(schedule) ? await call('Explain', { schedule: name }) : undefined;
+      const needsExplanation = isUnwell(schedule) || scheduleState(schedule)[1] === 'warn';
+      const why = needsExplanation ? await call('Explain', { schedule: name }) : undefined;
       return { s: schedule, why, ticks, instants: next?.instants ?? [] };
     },
     REFRESH_MS,

@@ -14,6 +14,7 @@ import { Act, Command, Empty, Heading, Shown, State, Time } from '../ui/ui';
 import {
   countText,
   elapsedText,
+  errorLine,
   isStalled,
   isUnwell,
   isWorkflow,
@@ -37,8 +38,8 @@ const REFRESH_MS = 5000;
 export const scheduleStates: [string, string][] = [
   ['unwell', 'Needs attention'],
   ['broken', 'Failing'],
-  ['waiting', 'Waiting'],
   ['late', 'Late'],
+  ['warning', 'Warning'],
   ['paused', 'Paused'],
   ['alarm', 'Alarm'],
 ];
@@ -47,7 +48,7 @@ export const scheduleStates: [string, string][] = [
  * does. @at is the time to which "next run within" refers, and must be the same for all pages. */
 export async function findSchedules(f: Filter, at: number, rows: number, token: string): Promise<Found<Schedule>> {
   const workers = await workersOf(f.host);
-  const problem = ['broken', 'waiting', 'late'].find((kind) => kind === f.state);
+  const problem = ['broken', 'late', 'warning'].find((kind) => kind === f.state);
   const period = periods[f.time];
   const isFilteredHere = f.host !== '' || f.queue !== '' || problem !== undefined;
   const request = {
@@ -94,8 +95,8 @@ function Overview() {
   return (
     <nav class="tiles" aria-label="Overview">
       {problem('broken', 'failing')}
-      {problem('waiting', 'waiting')}
       {problem('late', 'late')}
+      {problem('warning', 'with a warning')}
       {tile('#/', 'schedules', s?.schedules)}
       {tile('#/jobs?state=JOB_STATE_RUNNING', 'jobs running', s?.jobs_running)}
       {tile('#/jobs?state=JOB_STATE_PENDING', 'jobs pending', s?.jobs_pending)}
@@ -191,7 +192,7 @@ export function LastSuccess({ s }: { s: Schedule }) {
 
 /* States the problem of a schedule, and the last line of output of its failed run. */
 function Why({ s }: { s: Schedule }) {
-  const line = s.consecutive_failures > 0 && s.last_run?.last_line;
+  const line = s.consecutive_failures > 0 && s.last_run && !errorLine(s.last_run) && s.last_run.last_line;
   if (!isUnwell(s)) return null;
   return (
     <p class="cause">

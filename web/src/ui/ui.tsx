@@ -147,7 +147,7 @@ export function Trouble({ error, retry }: { error: ApiError; retry: () => void }
   return (
     <div class="trouble" role="alert">
       <strong>{title}</strong>
-      <p>{plain(error.message)}</p>
+      <p>{plain(messageOf(error))}</p>
       <button type="button" onClick={retry}>
         Try again
       </button>

@@ -77,7 +77,8 @@ export function parseTime(text: string, timeZone = zone.value): number {
 /* Returns the value of a datetime-local input for an instant. */
 export const inputTime = (ms: number): string => timeText(ms).slice(0, 16).replace(' ', 'T');
 
-export const capitalized = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+/* Capitalizes the first word, unless it is a job id. */
+export const capitalized = (text: string): string => (/^j\d/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1));
 export const countText = (n: number, noun: string): string => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`;
 
 /* "850ms", "12.3s", "4m05s", "3h20m", "5d 3h". */
@@ -163,9 +164,19 @@ export function commandText(spec: JobSpec): string {
   return spec.command ? joinWords(spec.command.argv) : '(noop)';
 }
 
-export function resultText(j: Pick<Job | RunOutcome, 'state' | 'failure_reason' | 'exit_code' | 'term_signal'>): string {
+type Outcome = Pick<Job, 'state' | 'failure_reason' | 'exit_code' | 'term_signal'> & {
+  failure_message?: string;
+  last_line?: string;
+};
+
+/* Returns the first line of the error of a failed task or HTTP job, or ''. */
+export const errorLine = (j: Outcome): string =>
+  j.failure_reason === 'FAILURE_REASON_ERROR' ? plain((j.failure_message ?? j.last_line ?? '').split('\n', 1).join()) : '';
+
+export function resultText(j: Outcome): string {
   if (j.state === 'JOB_STATE_COMPLETED') return 'exit code 0';
   if (j.state !== 'JOB_STATE_FAILED') return '';
+  if (errorLine(j)) return shorten(errorLine(j), 160);
   return labelOf(failureReasonLabels, j.failure_reason, 'failed').replace(
     '{}',
     String(j.failure_reason === 'FAILURE_REASON_SIGNAL' ? j.term_signal : j.exit_code),
@@ -182,8 +193,7 @@ export function progressText({ progress: p }: Job): string {
 
 /* Returns the error, progress or result of a job, for a list. */
 export function summaryText(j: Job): string {
-  if (j.state !== 'JOB_STATE_FAILED') return progressText(j) || jsonText(j.result);
-  return (j.failure_reason === 'FAILURE_REASON_ERROR' && j.failure_message) || resultText(j);
+  return j.state === 'JOB_STATE_FAILED' ? resultText(j) : progressText(j) || jsonText(j.result);
 }
 
 /* Joins the lines of a script for a title or a list. */
@@ -213,38 +223,24 @@ export const ruleText = (when: string): string => /all_done|any_failed/.exec(whe
 
 const healthReason = (s: Schedule): HealthReason => s.health?.reason ?? 'HEALTH_REASON_NONE';
 
-/* A problem takes precedence over the states "finished" and "paused". */
+const healthLabel = (s: Schedule): string => labelOf(healthReasonLabels, healthReason(s), 'failing');
+
+export const isUnwell = (s: Schedule): boolean => healthReason(s) !== 'HEALTH_REASON_NONE';
+
+/* Follows the same rules as schedule_state() of the command line. */
 export function scheduleState(s: Schedule): [string, Tone] {
-  if (healthReason(s) !== 'HEALTH_REASON_NONE') return [labelOf(healthReasonLabels, healthReason(s), 'failing'), 'bad'];
   if (s.finished) return ['finished', 'quiet'];
-  return s.paused ? ['paused', 'warn'] : ['active', 'quiet'];
+  if (s.paused && !s.alarm) return ['paused', 'warn'];
+  if (isUnwell(s)) return [healthLabel(s), s.health?.status === 'HEALTH_STATUS_WARNING' ? 'warn' : 'bad'];
+  return s.waiting_reason && s.running_jobs === 0 ? ['waiting', 'warn'] : ['active', 'quiet'];
 }
 
-export const isUnwell = (s: Schedule): boolean => scheduleState(s)[1] === 'bad';
-
-const problemKinds: Record<HealthReason, 'broken' | 'waiting' | 'late' | ''> = {
-  HEALTH_REASON_NONE: '',
-  HEALTH_REASON_FAILED: 'broken',
-  HEALTH_REASON_WAITING: 'waiting',
-  HEALTH_REASON_UNREACHABLE: 'broken',
-  HEALTH_REASON_RETRYING: 'broken',
-  HEALTH_REASON_NO_PROGRESS: 'broken',
-  HEALTH_REASON_NOT_RUN: 'broken',
-  HEALTH_REASON_UPSTREAM: 'broken',
-  HEALTH_REASON_NO_SHARED_TICK: 'broken',
-  HEALTH_REASON_CANNOT_FIRE: 'broken',
-  HEALTH_REASON_LATE: 'late',
-  HEALTH_REASON_LONG: 'late',
-  HEALTH_REASON_MISSED: 'late',
-  HEALTH_REASON_NO_SUCCESS: 'late',
-};
-
 /* Returns the state filter that matches the schedule's problem, or '' if it has none. */
-export const problemOf = (s: Schedule): string => labelOf(problemKinds, healthReason(s), 'broken');
+export const problemOf = (s: Schedule): string => (['failing', 'alarm'].includes(healthLabel(s)) ? 'broken' : healthLabel(s));
 
 /* Returns true if the schedule is failing because due runs do not happen. */
 export const isStalled = (s: Schedule): boolean =>
-  ['broken', 'waiting'].includes(problemOf(s)) && !['HEALTH_REASON_FAILED', 'HEALTH_REASON_CANNOT_FIRE'].includes(healthReason(s));
+  problemOf(s) === 'broken' && !['HEALTH_REASON_FAILED', 'HEALTH_REASON_CANNOT_FIRE'].includes(healthReason(s));
 
 /* Why it is unwell. */
 export function unwellText(s: Schedule): string {

@@ -99,6 +99,12 @@ function Grid({ s, runs }: { s: Schedule; runs: Run[] }) {
           <State key={state} state={jobState(state)} />
         ))}
         <State state={['Skipped or waiting', 'quiet']} />
+        <span>
+          <span class="cell reused">
+            <Shape tone="ok" />
+          </span>
+          Reused
+        </span>
       </p>
     </section>
   );
