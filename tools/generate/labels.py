@@ -38,9 +38,9 @@ def of_methods(schema: Schema) -> dict[str, list[str]]:
 
 
 def method_function(schema: Schema) -> str:
-    cases = "".join(f'    if (strcmp(name, "{name}") == 0) return {json.dumps(both[0])};\n' if len(both) == 1 else
-                    f'    if (strcmp(name, "{name}") == 0) return is_off ? {json.dumps(both[1])} : {json.dumps(both[0])};\n'
-                    for name, both in of_methods(schema).items())
+    results = {name: f"is_off ? {json.dumps(both[-1])} : {json.dumps(both[0])}" if len(both) > 1
+               else json.dumps(both[0]) for name, both in of_methods(schema).items()}
+    cases = "".join(f'    if (strcmp(name, "{name}") == 0) return {result};\n' for name, result in results.items())
     return f'#include <string.h>\n\n{METHOD_SIGNATURE} {{\n{cases}    return "";\n}}\n'
 
 
@@ -53,7 +53,8 @@ def declarations(schema: Schema) -> str:
 
 def function(enum: Enum, tag: str, results: dict[int, str]) -> str:
     cases = "".join(f"    case {number}: return {result};\n" for number, result in results.items() if number != 0)
-    return f"{signature(enum, tag)} {{\n    switch ((int) value) {{\n{cases}    default: return {results[0]};\n    }}\n}}\n"
+    cases += f"    default: return {results[0]};\n"
+    return f"{signature(enum, tag)} {{\n    switch ((int) value) {{\n{cases}    }}\n}}\n"
 
 
 def severities(enum: Enum) -> dict[int, str]:

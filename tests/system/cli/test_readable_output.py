@@ -35,7 +35,7 @@ def on_terminal(w, *args):
     ours, theirs = pty.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 80, 0, 0))
     out = b""
-    with subprocess.Popen([BIN, *args, "-a", f"127.0.0.1:{w.nodes[0].port}"], stdout=theirs, env={"NO_COLOR": "1"}):
+    with subprocess.Popen([BIN, *args, "-a", w.addresses], stdout=theirs, env={"NO_COLOR": "1"}):
         os.close(theirs)
         try:
             while chunk := os.read(ours, 4096):
@@ -53,7 +53,7 @@ def test_status(c, w):
     out = w.must("status", "--verbose")
     c.check("--verbose shows them", all(word in out for word in ("term", "DIGEST", "APPLIED", "committed")), out)
     w.must("schedule", "create", "nightly", "--cron", "@daily", "--max-attempts", "2", "--queue-timeout", "1h",
-         "--retry-final", "3", "--pause-on-failure", "--notify-after", "2", "--shell", SCRIPT)
+           "--retry-final", "3", "--pause-on-failure", "--notify-after", "2", "--shell", SCRIPT)
     w.job = w.must("schedule", "trigger", "nightly").strip()
     c.require("a failing schedule needs attention", checks.wait_for(lambda: re.match(
         "Health +needs attention\nFailing +schedule nightly: .*exit code 3\n", w.must("status")), 20),
@@ -91,7 +91,8 @@ def test_http_summary(c, w):
     job = re.search(r"job (\w+)", w.cli("schedule", "trigger", "bad", "--follow")[2])[1]
     for command in ("status", "check bad", "schedule list", "schedule get bad", f"job get {job}"):
         out = w.cli(*command.split())[1]
-        c.check(f"{command} gives the message as the cause", "HTTP 502" in out and not re.search(r"\berror\b", out), out)
+        c.check(f"{command} gives the message as the cause",
+                "HTTP 502" in out and not re.search(r"\berror\b", out), out)
     server.shutdown()
 
 
@@ -106,12 +107,13 @@ def test_start_failure(c, w):
             re.match("Schedule +typo\nState +failing\nFailing .*could not start", out)
             and re.search(r"\ntypo +failing ", w.must("schedule", "list")), out)
     out = on_terminal(w, "schedule", "list")
-    c.check("a narrow list has space for the result", re.search(r"\ntypo +failing +in .* could not start echo hi", out), out)
+    c.check("a narrow list has space for the result",
+            re.search(r"\ntypo +failing +in .* could not start echo hi", out), out)
 
 
 def test_waiting(c, w):
     w.must("queue", "pause", "mail")
-    with subprocess.Popen([BIN, "job", "submit", "-a", f"127.0.0.1:{w.nodes[0].port}", "-w", "-q", "mail", "--", "true"],
+    with subprocess.Popen([BIN, "job", "submit", "-a", w.addresses, "-w", "-q", "mail", "--", "true"],
                           stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as waiting:
         timer = threading.Timer(30, waiting.kill)
         timer.start()
