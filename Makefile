@@ -11,7 +11,7 @@
 #
 # Editing and installing:
 #   make format     rewrites the C files with clang-format and the dashboard with Prettier
-#   make docs       regenerates the generated pages in docs/reference
+#   make docs       regenerates the pages in docs/reference and the types of the TypeScript SDK
 #   make packages   installs all packages of packages.txt (ONLY=build: only that group)
 #   make install    honours DESTDIR and PREFIX
 #   make image      the container image chronos:VERSION, without a registry (ENGINE=docker)

@@ -1,6 +1,6 @@
-// A worker with two tasks. In this directory, build and install the SDK, start the worker, and submit a job:
+// A worker with two tasks. In this directory, install the SDK, start the worker, and submit a job:
 //
-//     ../../sdk/typescript/build.sh && npm install
+//     npm install
 //     node worker.mjs
 //     chronos job submit --task add --input '{"a":1,"b":2}' --wait
 //

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The generated pages in docs/reference match the schemas and the built program.
+"""The generated files that `make docs` writes match the schemas and the built program.
 
 Usage: check_reference.py [BUILD_DIR]
 """
@@ -17,7 +17,7 @@ def main() -> int:
     stale = [path for path, text in expected.items() if not path.exists() or path.read_text(encoding="utf-8") != text]
     for path in stale:
         print(f"{path.relative_to(ROOT)} is out of date; run `make docs` and commit the result")
-    print(f"{len(expected)} generated pages: {len(stale)} problems")
+    print(f"{len(expected)} generated files: {len(stale)} problems")
     return int(bool(stale))
 
 

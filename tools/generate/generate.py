@@ -12,7 +12,6 @@ import labels
 import methods
 import openapi
 import records
-import sdk_types
 import spec_options
 import typescript
 from schema import Schema, write_if_changed
@@ -38,7 +37,6 @@ OUTPUTS: dict[str, Callable[[Schema], str]] = {
     "types.ts": typescript.types,
     "forms.ts": typescript.forms,
     "labels.ts": labels.typescript,
-    "schema.ts": sdk_types.types,
 }
 
 

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""Writes the generated pages of docs/reference. `make docs` runs it.
+"""Writes the generated files that are committed: the pages of docs/reference, and two files of the npm package.
+`make docs` runs it.
 
 Usage: reference.py BUILD_DIRECTORY
 
@@ -14,6 +15,7 @@ import subprocess
 import sys
 from typing import Iterable, Iterator
 
+import sdk_types
 from limits import Limits, Quantity
 from methods import retry_class, role, routes
 from openapi import documented_path
@@ -281,7 +283,7 @@ def pages(build: pathlib.Path) -> dict[pathlib.Path, str]:
              "configuration.md": configuration_page([row for row in rows if row[0] != "metric"]),
              "metrics.md": metrics_page([row for row in rows if row[0] == "metric"]),
              "job-spec.md": job_spec_page(schema), "http-routes.md": routes_page(schema)}
-    return {ROOT / "docs/reference" / name: text for name, text in texts.items()}
+    return {**{ROOT / "docs/reference" / name: text for name, text in texts.items()}, **sdk_types.files(schema)}
 
 
 if __name__ == "__main__":

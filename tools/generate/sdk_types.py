@@ -1,12 +1,17 @@
-"""Generates the API types of the TypeScript SDK. Their fields are in camelCase, unlike those of the dashboard."""
+"""Generates two files of the TypeScript SDK. They are committed, so that the SDK builds with Node.js alone.
+
+The fields of its API types are in camelCase, unlike those of the dashboard.
+"""
 import dataclasses
 import json
+import pathlib
 import re
 
 from limits import Limits
-from schema import NOTICE, PUBLIC, Field, Message, Schema
+from schema import NOTICE, PUBLIC, ROOT, Field, Message, Schema
 from typescript import comment, member
 
+SDK = "sdk/typescript"
 ROOTS = ("GetJobResponse", "CancelJobResponse", "ListJobsRequest", "ListJobsResponse", "ScheduleResponse",
          "TriggerScheduleRequest", "TriggerScheduleResponse", "RerunWorkflowRequest", "RunResponse",
          "UpstreamFailure")
@@ -47,3 +52,17 @@ def types(schema: Schema) -> str:
     return "\n".join([f"/* {NOTICE} */\n", PRELUDE, *enums, *(interface(schema, message) for message in messages),
                       comment("@internal The keys within these fields are the user's data.")
                       + f"export const OPAQUE_FIELDS = new Set({json.dumps(opaque)});\n"])
+
+
+def root_manifest() -> str:
+    """Returns the SDK's package.json for the root of the repository, where npm looks for it in a git dependency."""
+    text = (ROOT / SDK / "package.json").read_text(encoding="utf-8")
+    manifest = json.loads(text.replace('"./dist', f'"./{SDK}/dist'))
+    del manifest["devDependencies"]  # build.mjs installs them.
+    return json.dumps({"//": f"Generated from {SDK}/package.json by `make docs`, for `npm install GIT_URL`.",
+                       **manifest, "private": True, "files": [f"{SDK}/dist"],
+                       "scripts": {"prepare": f"node {SDK}/build.mjs"}}, indent=2) + "\n"
+
+
+def files(schema: Schema) -> dict[pathlib.Path, str]:
+    return {ROOT / SDK / "src/schema.ts": types(schema), ROOT / "package.json": root_manifest()}

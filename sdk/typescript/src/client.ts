@@ -1,4 +1,5 @@
 // The client: submits, reads, awaits and cancels jobs, declares schedules, and starts workflows.
+import { matchAcrossCopies } from './copies';
 import { ChronosError, JobCancelled, JobFailed, ResultUnusable, WaitTimeout } from './errors';
 import { camelCase, encode, query } from './json';
 import { Run } from './run';
@@ -67,6 +68,7 @@ export class BatchError<Result = unknown> extends ChronosError {
     super(first.code, `${summary}; the first is at index ${results.indexOf(first)}: ${first.message}`, first.reason);
   }
 }
+matchAcrossCopies({ BatchError });
 
 /** A reference to a job in the cluster. */
 export class Job<Result = unknown> {

@@ -1,4 +1,5 @@
 // The errors that the client throws, and the errors with which a handler chooses the outcome of its attempt.
+import { matchAcrossCopies } from './copies';
 import type { Job } from './schema';
 
 /** A request failed. `code` and `reason` are those of the API, such as "NOT_FOUND" and "queue-full". */
@@ -103,6 +104,18 @@ export class Stopped extends Error {
     super(STOP_MESSAGES[cause]);
   }
 }
+
+matchAcrossCopies({
+  ChronosError,
+  Final,
+  JobCancelled,
+  JobFailed,
+  ResultUnusable,
+  RetryAfter,
+  Snooze,
+  Stopped,
+  WaitTimeout,
+});
 
 function checkDelay(delayMs: number): void {
   if (!(delayMs >= 0 && delayMs <= Number.MAX_SAFE_INTEGER)) {

@@ -1,7 +1,5 @@
 // The main thread's half of a worker. It runs handlers; poller.ts, in its own thread, does everything else.
-import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { join } from 'node:path';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
@@ -140,20 +138,19 @@ export class Worker {
     if (!(this.#drainTimeoutMs >= 0)) throw new RangeError('drainTimeoutMs must be a number that is not negative');
     if (options.queues?.length === 0) throw new RangeError('queues is empty; omit it to take the jobs of all queues');
     const prefetch = Math.min(wholeNumber('prefetch', options.prefetch ?? 1024, 0), SLOTS_MAX - this.#concurrency);
-    const { version } = JSON.parse(readFileSync(join(__dirname, '../package.json'), 'utf8')) as { version: string };
     const name = options.name ?? hostname().replace(/[^\w.-]/g, '-').slice(0, 48);
     const { queues, labels } = options;
     const { port1: stops, port2 } = new MessageChannel();
     const workerData: PollerOptions = {
       settings: options.token === undefined ? settings : { ...settings, token: checkToken(options.token) },
-      identity: { tasks: [...handlers.keys()], queues, name, labels, version: `typescript ${version}` },
+      identity: { tasks: [...handlers.keys()], queues, name, labels, version: `typescript ${SDK_VERSION}` },
       concurrency: this.#concurrency,
       prefetch,
       memory: this.#shared.memory,
       stops: port2,
     };
     // The thread must not inherit options that load the application's modules, such as --import.
-    const thread = new Thread(join(__dirname, 'poller.js'), { workerData, transferList: [port2], execArgv: [] });
+    const thread = new Thread(POLLER_SOURCE, { eval: true, workerData, transferList: [port2], execArgv: [] });
     const stop = ({ serial, cause }: StopRequest): void => this.#running.get(serial)?.stop(cause);
     stops.on('message', stop);
     this.#link = {

@@ -27,7 +27,7 @@ class Counter {
 }
 
 async function chronos(address, concurrency) {
-  const { App } = await import('../../../sdk/typescript/dist/index.js');
+  const { App } = await import('../../../sdk/typescript/dist/index.mjs');
   const app = new App({ address });
   const handled = new Counter();
   const add = app.task('add', async ({ a, b }) => (handled.add(), a + b));

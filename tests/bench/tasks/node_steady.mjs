@@ -6,7 +6,7 @@
 // of a submit to the start of the handler. The lateness of a tick also ends at its handler, and is the period's maximum.
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { App } from '../../../sdk/typescript/dist/index.js';
+import { App } from '../../../sdk/typescript/dist/index.mjs';
 
 const BATCH_JOBS = 500;
 const OUTSTANDING_JOBS = 4000;

@@ -1,0 +1,810 @@
+/* Generated from proto/ by tools/generate. Do not edit. */
+
+/** The form of a message in a request, where every field is optional. */
+export type Input<T> = T extends (infer Item)[]
+  ? readonly Input<Item>[]
+  : T extends object
+    ? { [K in keyof T]?: Input<T[K]> | undefined }
+    : T;
+
+/** JobState is the stage of a job's life cycle. A job goes from PENDING to RUNNING and then to a terminal state. It returns to PENDING if its attempt is lost, released or retried. */
+export type JobState = 'JOB_STATE_UNSPECIFIED' | 'JOB_STATE_PENDING' | 'JOB_STATE_RUNNING' | 'JOB_STATE_COMPLETED' | 'JOB_STATE_FAILED' | 'JOB_STATE_CANCELLED';
+
+/** FailureReason is the cause of a failed job or attempt. */
+export type FailureReason = 'FAILURE_REASON_UNSPECIFIED' | 'FAILURE_REASON_EXIT_CODE' | 'FAILURE_REASON_SIGNAL' | 'FAILURE_REASON_TIMEOUT' | 'FAILURE_REASON_START' | 'FAILURE_REASON_WORKER_LOST' | 'FAILURE_REASON_OUTPUT_LIMIT' | 'FAILURE_REASON_OUT_OF_MEMORY' | 'FAILURE_REASON_QUEUE_TIMEOUT' | 'FAILURE_REASON_TOTAL_TIMEOUT' | 'FAILURE_REASON_ERROR';
+
+/** UniqueConflict selects the result of a submit whose unique key is held by an unfinished job. */
+export type UniqueConflict = 'UNIQUE_CONFLICT_EXISTING' | 'UNIQUE_CONFLICT_REFUSE';
+
+/** DependencyRule specifies how the upstream jobs must finish for a dependent job to start. The dependent job is cancelled as soon as its rule can no longer be met. */
+export type DependencyRule = 'DEPENDENCY_RULE_ALL_SUCCESS' | 'DEPENDENCY_RULE_ALL_DONE' | 'DEPENDENCY_RULE_ANY_FAILED';
+
+/** RunOn selects the number of workers on which a job runs. */
+export type RunOn = 'RUN_ON_ONE' | 'RUN_ON_EACH';
+
+/** ImagePull selects when a worker downloads the image of a container. */
+export type ImagePull = 'IMAGE_PULL_MISSING' | 'IMAGE_PULL_ALWAYS' | 'IMAGE_PULL_NEVER';
+
+/** AttemptEnd describes the end of an attempt that did not finish its job. */
+export type AttemptEnd = 'ATTEMPT_END_UNSPECIFIED' | 'ATTEMPT_END_LOST' | 'ATTEMPT_END_RELEASED' | 'ATTEMPT_END_REFUSED' | 'ATTEMPT_END_FAILED' | 'ATTEMPT_END_SNOOZED';
+
+/** Consistency selects how current a read must be. */
+export type Consistency = 'CONSISTENCY_LINEARIZABLE' | 'CONSISTENCY_STALE';
+
+/** DstPolicy selects the handling of local times that a daylight saving time (DST) change skips or repeats. */
+export type DstPolicy = 'DST_POLICY_ONCE' | 'DST_POLICY_LITERAL' | 'DST_POLICY_SKIP_REPEAT';
+
+/** DayMatch selects how the day of the month and the weekday combine if an expression restricts both. */
+export type DayMatch = 'DAY_MATCH_OR' | 'DAY_MATCH_AND';
+
+/** MissedPolicy selects the handling of ticks that could not be processed within 2 seconds, for example during an outage. */
+export type MissedPolicy = 'MISSED_POLICY_ONCE' | 'MISSED_POLICY_SKIP' | 'MISSED_POLICY_ALL';
+
+/** OverlapPolicy selects the handling of a tick while an earlier run of the same schedule is open. With RUN_ON_EACH, the policy applies to each worker separately from feature level 4 on. */
+export type OverlapPolicy = 'OVERLAP_POLICY_SKIP' | 'OVERLAP_POLICY_BUFFER_ONE' | 'OVERLAP_POLICY_BUFFER_ALL' | 'OVERLAP_POLICY_CANCEL_OTHER' | 'OVERLAP_POLICY_TERMINATE_OTHER' | 'OVERLAP_POLICY_ALLOW';
+
+/** StepSkip is the reason why a step was skipped. The job of a skipped step is CANCELLED. */
+export type StepSkip = 'STEP_SKIP_NONE' | 'STEP_SKIP_UPSTREAM_FAILED' | 'STEP_SKIP_NOT_NEEDED';
+
+/** PromiseOutcome is the result of checking one deadline of a tick. It is decided once. */
+export type PromiseOutcome = 'PROMISE_OUTCOME_NONE' | 'PROMISE_OUTCOME_KEPT' | 'PROMISE_OUTCOME_BROKEN';
+
+/** HealthStatus is the severity of a schedule's most important problem. */
+export type HealthStatus = 'HEALTH_STATUS_OK' | 'HEALTH_STATUS_WARNING' | 'HEALTH_STATUS_CRITICAL';
+
+/** HealthReason identifies a schedule's most important problem. With the values from FAILED to NO_SHARED_TICK, the schedule is failing until a run completes. */
+export type HealthReason = 'HEALTH_REASON_NONE' | 'HEALTH_REASON_FAILED' | 'HEALTH_REASON_WAITING' | 'HEALTH_REASON_UNREACHABLE' | 'HEALTH_REASON_RETRYING' | 'HEALTH_REASON_NO_PROGRESS' | 'HEALTH_REASON_NOT_RUN' | 'HEALTH_REASON_UPSTREAM' | 'HEALTH_REASON_NO_SHARED_TICK' | 'HEALTH_REASON_CANNOT_FIRE' | 'HEALTH_REASON_LATE' | 'HEALTH_REASON_LONG' | 'HEALTH_REASON_MISSED' | 'HEALTH_REASON_NO_SUCCESS';
+
+/** TickReason explains why a tick ran or did not run. Values from 16 up mean that it did not run. */
+export type TickReason = 'TICK_REASON_UNSPECIFIED' | 'TICK_REASON_ON_TIME' | 'TICK_REASON_FAILOVER' | 'TICK_REASON_CATCH_UP' | 'TICK_REASON_TRIGGER' | 'TICK_REASON_BACKFILL' | 'TICK_REASON_BUFFERED' | 'TICK_REASON_FOLLOWED' | 'TICK_REASON_BOOT' | 'TICK_REASON_RERUN' | 'TICK_REASON_WINDOW' | 'TICK_REASON_MISSED' | 'TICK_REASON_OVERLAP' | 'TICK_REASON_PAUSED' | 'TICK_REASON_CAP' | 'TICK_REASON_EXPIRED' | 'TICK_REASON_DELETED' | 'TICK_REASON_WITHDRAWN' | 'TICK_REASON_RAN_BEFORE' | 'TICK_REASON_NOT_FOLLOWED';
+
+/** Command runs a program directly, without a shell. */
+export interface Command {
+  /** The first element is the program, either an absolute path or a name to look up in PATH. The others are its arguments. The size limit is that of Linux (MAX_ARG_STRLEN). Limits: at most 10,000 elements; at most 131,071 bytes each. */
+  argv: string[];
+}
+
+/** Noop is a payload that succeeds without starting a process. It is used to benchmark the scheduler. */
+export interface Noop {
+}
+
+/** Task calls a function in an application. Only application workers that registered its name receive it. */
+export interface Task {
+  /** This name selects the function. Limits: at most 128 bytes; only the characters `A-Za-z0-9._:/-`. */
+  name: string;
+  /** This JSON value is passed to the function. By default, it is null. Limits: at most 256 KiB. */
+  input?: unknown;
+}
+
+/** Http sends an HTTP request from a worker. A 2xx status completes the job. The statuses 408, 425, 429 and 5xx, and network errors, are failures that JobSpec.retry retries. Any other status fails the job at once. Redirects are not followed. The body of the response is the job's output, and also its result if it is JSON of at most 64 KiB. */
+export interface Http {
+  /** The request goes to this http or https URL. It must be ASCII, and must not contain a user name or password. Its host and port are the default of JobSpec.limitKey. Limits: at most 8,192 bytes. */
+  url: string;
+  /** This is the request method, in capital letters. The default is POST if there is a body, and GET otherwise. Limits: at most 32 bytes. */
+  method: string;
+  /** These headers are added to the request. Chronos sets Content-Length, the headers that control the connection, and those that start with "webhook-" or "chronos-", so they cannot be used here. Limits: at most 64 entries; at most 128 bytes per key; at most 8,192 bytes per value; no control characters. */
+  headers: Record<string, string>;
+  /** Each of these headers gets the current value of the named secret. Limits: at most 16 entries; at most 128 bytes per key; at most 128 bytes per value. */
+  secretHeaders: Record<string, string>;
+  /** This text is the body of the request. Unless headers sets Content-Type, the type is application/json if the text is valid JSON, and text/plain otherwise. Limits: at most 512 KiB. */
+  body: string;
+  /** If set, exactly these statuses complete the job, instead of all from 200 to 299. Limits: at most 100 elements; 200 to 599 each. */
+  okStatus: number[];
+  /** The request is signed with this secret, as Standard Webhooks specifies. Its value must be "whsec_" and a base64 key. Limits: at most 128 bytes. */
+  signWith: string;
+  /** If set, the status 202 means that the work is still in progress. The request is repeated after this many milliseconds, or after the response's Retry-After. This uses no retry, and resets the count of failures. Limits: 0 or 100 to 86,400,000 (1 day). */
+  pollMs: number;
+  /** If true, the body is the JSON object {"inputs": ..., "params": ...} with the results of the job's dependencies and the parameters of its run. With the rule ALL_DONE or ANY_FAILED, it also has "upstreamFailures". It cannot be combined with body. */
+  sendInputs: boolean;
+  /** If true, the job has no result, and its dependents receive null. Otherwise, a job with dependents fails if the body of its response cannot be passed on, for example because it exceeds 64 KiB. It requires feature level 5. */
+  noResult: boolean;
+}
+
+/** Container runs a job in a Podman container. */
+export interface Container {
+  /** The job runs in a container of this image, on a worker that allows it (worker.containerImages). A command replaces the image's CMD, and a shell line also replaces its ENTRYPOINT. Without either, the image's own command runs. Limits: at most 512 bytes; no control characters. */
+  image: string;
+  /** This field selects when the image is pulled. The time of a pull counts toward the job's time limit. */
+  pull: ImagePull;
+  /** These paths of the worker's host are mounted in the container, as HOST_PATH:CONTAINER_PATH, followed by ":ro" for read-only access. The worker must allow them (worker.containerMounts). Limits: at most 32 elements; at most 4,095 bytes each; no control characters. */
+  mounts: string[];
+  /** If true, the container has only a loopback interface. By default, it uses Podman's default network. */
+  noNetwork: boolean;
+}
+
+/** Retry is the policy for running a failed job again. It applies to a nonzero exit code, a signal, an error of a task and runTimeoutMs. A job is not retried if it was cancelled, could not be started or ran out of memory. Attempts that are lost with their worker count against JobSpec.maxAttempts instead. Defaults are applied when the job fails, so GetJob returns 0 for the fields that were not set. */
+export interface Retry {
+  /** The job is retried at most this many times after its first failure. 0 selects the default and does not disable retries: `retry: {times: 0}` runs a failing job three times in total. To disable retries, omit JobSpec.retry. The default is 2. Limits: at most 1,000. */
+  times: number;
+  /** The first retry starts this many milliseconds after the failure. Every delay varies by up to 10%. The default is 10,000 (10 seconds). Limits: 0 to 31,536,000,000 (365 days). */
+  delayMs: number;
+  /** Each delay is the previous one multiplied by this factor, in thousandths. 1000 keeps the delay constant. The default is 2,000. Limits: 0 or 1,000 to 100,000. */
+  factorMilli: number;
+  /** The delay stops growing at this many milliseconds. The value must not be less than delayMs. If it is unset and delayMs exceeds the default, delayMs is used. The default is 300,000 (5 minutes). Limits: 0 to 31,536,000,000 (365 days). */
+  maxDelayMs: number;
+  /** The job is not retried after these exit codes. Code 75 (EX_TEMPFAIL) is retried even if it is listed. Limits: at most 255 elements; 1 to 255 each. */
+  finalExitCodes: number[];
+}
+
+/** Unique ensures that at most one unfinished job has a given key. */
+export interface Unique {
+  /** This key identifies the work. If the caller has a scoped token, the key applies only within the job's queue. Limits: at most 128 bytes; no control characters. */
+  key: string;
+  /** This field selects the result of a submit if another unfinished job holds the key. */
+  onConflict: UniqueConflict;
+}
+
+/** JobSpec describes what a job runs, where and when it runs, and its limits. It cannot be changed after the submit. The size limit applies to the encoded message. */
+export interface JobSpec {
+  /** The job runs a program with arguments. */
+  command?: Command;
+  /** The job runs this command line with `/bin/sh -c`. Limits: at most 131,071 bytes. */
+  shell?: string;
+  /** The job does nothing and succeeds. */
+  noop?: Noop;
+  /** The job calls a function in an application worker. It requires feature level 4. */
+  task?: Task;
+  /** The job sends an HTTP request. It requires feature level 4. */
+  http?: Http;
+  /** This name is shown in lists and notifications. It need not be unique. Limits: at most 255 bytes; no control characters. */
+  name: string;
+  /** These variables are added to the job's minimal environment. A name must match [A-Za-z_][A-Za-z0-9_]* and must not start with CHRONOS_. Names that start with LD_ require feature level 4. The variables take effect only after the switch to the job's user. NAME=VALUE has the same size limit as an argument. Limits: at most 1,000 entries; at most 255 bytes per key. */
+  env: Record<string, string>;
+  /** Each key is an environment variable that receives the value of the named secret when an attempt starts. The secret must be available to the job's queue. The variables follow the rules of env, and override envFile. The values are masked in the job's output. Limits: at most 100 entries; at most 255 bytes per key; at most 128 bytes per value; no control characters. It requires feature level 4. */
+  secrets: Record<string, string>;
+  /** Like secrets, but each variable receives the path of a file that contains the value. Only the job's user can read the file, and it is removed when the attempt ends. Limits: at most 100 entries; at most 255 bytes per key; at most 128 bytes per value; no control characters. It requires feature level 4. */
+  secretFiles: Record<string, string>;
+  /** Each attempt reads NAME=VALUE lines from this absolute path on the worker, with the permissions of the job's user and the syntax of systemd's EnvironmentFile. They override env. The file's contents never enter the replicated log or a backup. Limits: at most 4,095 bytes; no control characters. It requires feature level 2. */
+  envFile: string;
+  /** The job runs as this user of the worker's host, with that user's groups, HOME, USER, LOGNAME and SHELL. Only workers that allow the user (worker.users) receive the job. The default is worker.defaultUser, or else the worker's own user. Limits: at most 64 bytes; only the characters `A-Za-z0-9._@$-`. It requires feature level 2. */
+  user: string;
+  /** The job runs in this directory: an absolute path, or "~" or "~/PATH" for the user's home, which requires feature level 2. By default, each attempt gets a new private directory that is removed afterwards. Limits: at most 4,095 bytes; no control characters. */
+  workingDir: string;
+  /** If true, the job starts as under cron. It gets cron's variables instead of the default ones, and a worker that runs as root opens a PAM session for it, which checks the account and applies /etc/environment, the default locale and limits.conf. It requires feature level 4. */
+  likeCron: boolean;
+  /** If true, processes that remain when the command exits keep running, and their further output is discarded. By default they are killed. A timeout or a cancellation still terminates all of them. It cannot be combined with memoryBytes, cpuMilli or tasks. It requires feature level 4. */
+  leaveRunning: boolean;
+  /** If set, the job runs in a container. Its workingDir is then a path in the container. It requires feature level 4. */
+  container?: Container;
+  /** The job belongs to this queue. A queue does not have to be created first. The default is default. Limits: at most 128 bytes; only the characters `A-Za-z0-9._-`. */
+  queue: string;
+  /** This key, such as a customer or a database, groups jobs for QueueSettings.maxRunningPerKey, QueueSettings.fair and QueueSettings.breaker. The default for an HTTP job is the host and port of its URL. Limits: at most 128 bytes; no control characters. It requires feature level 2. */
+  limitKey: string;
+  /** This field sets the priority. The job is ordered as if it had been submitted this many milliseconds earlier. A negative value lowers the priority. Limits: -315,360,000,000 (-3,650 days) to 315,360,000,000 (3,650 days). It requires feature level 2. */
+  headStartMs: number;
+  /** These labels can be used to filter jobs. Limits: at most 32 entries; at most 63 bytes per key; at most 255 bytes per value; no control characters. */
+  labels: Record<string, string>;
+  /** An attempt is terminated after it has run for this many milliseconds. The default is 300,000 (5 minutes). Limits: 0 to 31,536,000,000 (365 days), or -1 (no limit). */
+  runTimeoutMs: number;
+  /** When an attempt is terminated, SIGKILL follows SIGTERM after this many milliseconds. The default is 10,000 (10 seconds). Limits: 0 to 3,600,000 (1 hour). */
+  killGraceMs: number;
+  /** The worker keeps this many bytes of an attempt's output. It drops the rest and sets Job.outputTruncated. The default is 1,048,576 (1 MiB). Limits: at most 67,108,864 (64 MiB). */
+  outputLimitBytes: number;
+  /** The job fails with WORKER_LOST when this many attempts have been lost with their worker. This field does not retry a command that fails; set retry for that. With 1 and no retry policy, the command runs at most once. The default is 3. Limits: at most 100. */
+  maxAttempts: number;
+  /** The processes of an attempt may use this many bytes of memory in total, and no swap. An attempt that exceeds the limit fails with OUT_OF_MEMORY. By default there is no limit. Limits: 0 or 1,048,576 (1 MiB) to 9,223,372,036,854,775,807. It requires feature level 2. */
+  memoryBytes: number;
+  /** The processes of an attempt may use this many thousandths of a CPU in total, so 1500 is 1.5 CPUs. By default there is no limit. Limits: 0 or 10 to 1,000,000. It requires feature level 2. */
+  cpuMilli: number;
+  /** An attempt may have this many processes and threads at a time. By default there is no limit. Limits: at most 4,194,304. It requires feature level 2. */
+  tasks: number;
+  /** If true, the job may also start on a host that cannot enforce memoryBytes, cpuMilli or tasks. At least one of these limits must be set. It requires feature level 2. */
+  limitsOptional: boolean;
+  /** If the worker is unreachable for this many milliseconds, the attempt is declared lost and the job starts on another worker. The last allowed attempt is not declared lost until its time limit has passed. The default is the cluster's worker.lostAfter setting. Limits: 0 to 31,536,000,000 (365 days), or -1 (wait until the time limit). */
+  lostAfterMs: number;
+  /** This is the retry policy. If it is absent, a failed job is not retried. It requires feature level 2. */
+  retry?: Retry;
+  /** The job fails with QUEUE_TIMEOUT if it is ready to start and waits this many milliseconds for a worker. The timer restarts for each attempt. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It requires feature level 2. */
+  queueTimeoutMs: number;
+  /** The job fails with TOTAL_TIMEOUT if it has not finished this many milliseconds after it could first start. This includes all attempts and delays. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It requires feature level 2. */
+  totalTimeoutMs: number;
+  /** This field prevents duplicate unfinished jobs. A schedule uses its overlap policy for that. It cannot be set in the job of a schedule. It requires feature level 2. */
+  unique?: Unique;
+  /** The job runs only on workers whose labels match this selector, such as "gpu=true, zone in (a,b), !spot". The forms "key!=value" and "key not in (a,b)" also exist, and the label "worker" is the worker's id. The job waits while no worker matches. Limits: at most 1,000 bytes; no control characters. It requires feature level 2. */
+  require: string;
+  /** Among the eligible workers, those that match this selector are preferred. The syntax is that of require. Limits: at most 1,000 bytes; no control characters. It requires feature level 2. */
+  prefer: string;
+  /** The job runs only on the worker with this id. Limits: at most 64 bytes; only the characters `A-Za-z0-9._-`. It requires feature level 2. */
+  host: string;
+  /** RUN_ON_EACH creates one job for each matching worker, up to 1,000. Each of these jobs has RUN_ON_ONE and its host set. If no worker matches, one job is created and waits for the first match. It cannot be combined with host or unique. It requires feature level 2. */
+  runOn: RunOn;
+  /** The job does not start before this timestamp. It cannot be combined with delayMs. Limits: 0 to 253,402,300,799,999 (the end of 9999-12-31). It cannot be set in the job of a schedule. It requires feature level 2. */
+  runAtMs: number;
+  /** The job does not start until this many milliseconds after the submit. It cannot be combined with runAtMs. Limits: 0 to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. It requires feature level 2. */
+  delayMs: number;
+  /** The job depends on these upstream jobs. Each element is a job id, or the position of an earlier job in the same SubmitJobs call, such as "#0" for the first. Limits: at most 100 elements. It cannot be set in the job of a schedule. It requires feature level 2. */
+  after: string[];
+  /** The job depends on these runs of workflows, each given by its id or by the id of one of its jobs. It waits until all steps and all jobs in after have finished. A step that was not needed does not count for the rule in when. The steps and the jobs in after may total 100. Limits: at most 100 elements. It cannot be set in the job of a schedule. It requires feature level 5. */
+  afterRun: string[];
+  /** This rule specifies how the upstream jobs must finish. It requires after or afterRun. It cannot be set in the job of a schedule. It requires feature level 2. */
+  when: DependencyRule;
+}
+
+/** EarlierAttempt is the record of an attempt that did not finish its job. */
+export interface EarlierAttempt {
+  /** This is the attempt's number, starting at 1. */
+  attempt: number;
+  /** The attempt was assigned to this worker. */
+  workerId: string;
+  /** This is the log index of the assignment. */
+  fencingToken: number;
+  /** The attempt was assigned at this timestamp. */
+  startedAtMs: number;
+  /** The end of the attempt was recorded at this timestamp. */
+  finishedAtMs: number;
+  /** This field describes how the attempt ended. */
+  end: AttemptEnd;
+  /** This is the worker's explanation, truncated to 200 bytes. */
+  message: string;
+  /** This is the exit code, if the command started and exited. */
+  exitCode: number;
+  /** This is the signal number, if a signal terminated the command. */
+  termSignal: number;
+  /** The attempt wrote this many bytes of output, if the worker reported it. */
+  outputBytes: number;
+  /** This is the cause of the failure, if end is ATTEMPT_END_FAILED. */
+  failureReason: FailureReason;
+}
+
+/** Progress is the progress of a running attempt, as its handler last reported it. It is not stored in the log. */
+export interface Progress {
+  /** This much of the work is done, in thousandths. Limits: at most 1,000. */
+  doneMilli: number;
+  /** This text describes the current step. Limits: at most 200 bytes; no control characters. */
+  text: string;
+}
+
+/** Job is a submitted job with its current state. */
+export interface Job {
+  /** The id is unique in the cluster. Ids sort as strings in the order of creation. */
+  id: string;
+  /** This is the submitted specification, with defaults filled in. */
+  spec: JobSpec;
+  /** This is the current state. */
+  state: JobState;
+  /** This many attempts have been assigned so far. */
+  attempt: number;
+  /** This is the worker of the current or last attempt. */
+  workerId: string;
+  /** This is the log index of the current or last assignment. It increases with each attempt. */
+  fencingToken: number;
+  /** This is true if the job was asked to stop while it was running. */
+  cancelRequested: boolean;
+  /** The job was submitted at this timestamp. */
+  createdAtMs: number;
+  /** The current or last attempt was assigned at this timestamp. It is 0 before the first. */
+  startedAtMs: number;
+  /** The job reached a terminal state at this timestamp. It is 0 until then. */
+  finishedAtMs: number;
+  /** This is the exit code, if the job completed or failed with EXIT_CODE. */
+  exitCode: number;
+  /** This is the signal number, if the job failed with SIGNAL. */
+  termSignal: number;
+  /** This is the cause, if the job failed. */
+  failureReason: FailureReason;
+  /** This sentence explains the failure. */
+  failureMessage: string;
+  /** These are the last 64 KiB of standard output and standard error, interleaved. */
+  outputTail: string;
+  /** The job wrote this many bytes of output, including any that were dropped. */
+  outputBytes: number;
+  /** This is true if the output exceeded outputLimitBytes. */
+  outputTruncated: boolean;
+  /** This is the log index of the submit. */
+  createdIndex: number;
+  /** This is the log index of the last change. */
+  updatedIndex: number;
+  /** This schedule created the job. It is empty for a submitted job. */
+  schedule: string;
+  /** This is the timestamp of the schedule's tick, without spread and jitter. */
+  tickMs: number;
+  /** If nonzero, the running job's worker has been unreachable since this timestamp. */
+  unreachableSinceMs: number;
+  /** Up to 16 attempts that did not finish the job are kept, oldest first. */
+  earlierAttempts: EarlierAttempt[];
+  /** If nonzero, the pending job waits for this timestamp: its start time or its next retry. */
+  startsAtMs: number;
+  /** This many attempts have failed. They are counted only if the job has a retry policy. With Http.pollMs, the status 202 resets the count. */
+  failures: number;
+  /** If RetryJobs created this job, this is the id of the original job. */
+  retryOf: string;
+  /** If RetryJobs retried this job, this is the id of the new job. */
+  retriedAs: string;
+  /** The total timeout expires at this timestamp. It is 0 if the job has no total timeout, has finished, or cannot start yet. */
+  endsByMs: number;
+  /** These are the ids of the upstream jobs. */
+  after: string[];
+  /** This token or certificate submitted, triggered or retried the job. If authentication is off, it is the client's address for a trigger or retry, and empty for a submit. */
+  submittedBy: string;
+  /** This token, certificate or client address cancelled the job. It is empty if unknown. */
+  cancelledBy: string;
+  /** This is the JSON value that the job returned, if it has completed. */
+  result?: unknown;
+  /** If set, this HTTP job has completed, but its response cannot be passed to a dependent job, for this reason. */
+  resultError: string;
+  /** This field is set while the job runs, if its handler has reported progress. */
+  progress?: Progress;
+  /** This is the W3C trace context of the submit, if it had one. */
+  traceparent: string;
+  /** If the job belongs to a workflow, this is the name of its step. */
+  step: string;
+  /** With step, this is the id of the run that created the job. */
+  runId: string;
+  /** This is true if the job is CANCELLED because its step was skipped. */
+  skipped: boolean;
+  /** This is outputTail as text, if there is output. */
+  outputText?: string;
+}
+
+/** GetJobResponse contains one job. */
+export interface GetJobResponse {
+  /** This is the job. */
+  job: Job;
+  /** The response reflects the log up to this index. */
+  index: number;
+}
+
+/** CancelJobResponse contains the cancelled job. */
+export interface CancelJobResponse {
+  /** This is the job after the change. A running job has cancelRequested set and is still running. */
+  job: Job;
+  /** This is the log index of the cancellation. */
+  index: number;
+}
+
+/** ListJobsRequest selects a page of jobs. A filter that is unset matches every job. */
+export interface ListJobsRequest {
+  /** The page contains at most this many jobs. The default is 100. Limits: at most 1,000. */
+  pageSize: number;
+  /** To continue a list, pass the previous nextPageToken with the same filters. */
+  pageToken: string;
+  /** The job must be in one of these states. */
+  states: JobState[];
+  /** The job's current or last attempt must be on this worker. Limits: at most 1,024 bytes. */
+  workerId: string;
+  /** The job must be in this queue. Limits: at most 1,024 bytes. */
+  queue: string;
+  /** The job's argv, shell line or name must contain this string. Limits: at most 1,024 bytes. */
+  commandContains: string;
+  /** The job must have been created at or after this timestamp. Limits: at least 0. */
+  createdAfterMs: number;
+  /** The job must have been created before this timestamp. Limits: at least 0. */
+  createdBeforeMs: number;
+  /** If true, the oldest jobs come first. By default, the newest come first. */
+  oldestFirst: boolean;
+  /** This field selects how current each page must be. */
+  consistency: Consistency;
+  /** If true, each job includes its outputTail. */
+  withOutput: boolean;
+  /** The job must be a run of this schedule. Limits: at most 1,024 bytes. */
+  schedule: string;
+  /** The job must have all of these labels. Keys must not be empty. Limits: at most 32 entries. It may be ignored below feature level 2. */
+  labels: Record<string, string>;
+  /** The job must be a task with this name. Limits: at most 1,024 bytes. It may be ignored below feature level 4. */
+  task: string;
+  /** The job must not be a run of any of these schedules. Releases before 0.5.0 do not know this field. Limits: at most 100 elements; at most 1,024 bytes each. */
+  excludeSchedules: string[];
+}
+
+/** ListJobsResponse is one page of jobs. */
+export interface ListJobsResponse {
+  /** These are the matching jobs. Any page may have fewer than pageSize, or none. */
+  jobs: Job[];
+  /** This token requests the next page. It is empty on the last page. */
+  nextPageToken: string;
+  /** The first page reflects the log up to this index, so a watch that starts after it misses nothing. */
+  index: number;
+}
+
+/** NotifyRule selects the events that cause a notification and the notifiers that receive it. A schedule, a queue and the cluster can each have a rule. A field that is unset is inherited from the queue, and then from the cluster. */
+export interface NotifyRule {
+  /** These notifiers receive the notifications, and "none" disables them. If no rule sets this field, all notifiers without onlyNamed receive them. Limits: at most 8 elements. It requires feature level 3. */
+  to: string[];
+  /** These events cause a notification: "broken" (a job failed, or a schedule started failing), "fixed" (the job's manual retry completed, or the schedule recovered), "missed" (a tick did not run), "late" (a start or finish deadline passed), "long" (a run exceeded longerThanMs), "finished" (any job or run finished), "output" (a job finished and had printed something; feature level 4) and, only in the cluster's rule, "alarm" (a cluster alarm was raised or cleared). "none" disables all of them. If no rule sets this field, the events are broken, fixed and alarm. The CLI calls the first two "failed" and "recovered". It requires feature level 3. */
+  when: string[];
+  /** A schedule is reported as failing after this many consecutive runs that failed or did not happen. If no rule sets this field, it is 1. It requires feature level 3. */
+  after: number;
+  /** While a schedule keeps failing, the first failed run after this many milliseconds causes a reminder. If no rule sets this field, there are no reminders. Limits: 0 or at least 60,000 (1 minute), or -1 (no reminders). It requires feature level 3. */
+  remindMs: number;
+  /** These notifiers receive the "output" event, regardless of the other fields. Use it to send a job's output to other recipients than its failures. "none" overrides an inherited list. Limits: at most 8 elements. It requires feature level 4. */
+  outputTo: string[];
+}
+
+/** Step is one job of a workflow. */
+export interface Step {
+  /** The name is unique in the workflow. Limits: at most 64 bytes; only the characters `A-Za-z0-9._-`. */
+  name: string;
+  /** The step starts when these steps, and all steps upstream of them, have finished. It receives the results of these steps. The order of the steps in the definition does not matter, but the dependencies must not form a cycle. Limits: at most 100 elements; at most 64 bytes each; only the characters `A-Za-z0-9._-`. */
+  after: string[];
+  /** This rule specifies how the steps in after must finish. If it can no longer be met, the step is skipped. It requires after. */
+  when: DependencyRule;
+  /** The step runs this job. It cannot have RUN_ON_EACH. Its labels override those of the schedule. */
+  job: JobSpec;
+  /** If true, cancelling the run does not cancel this step, so that it can clean up. It requires the rule ALL_DONE or ANY_FAILED. OVERLAP_POLICY_TERMINATE_OTHER and cancelling the step's own job still stop it. It requires feature level 5. */
+  runIfCancelled: boolean;
+}
+
+/** ScheduleSpec is the definition of a schedule. The size limit applies to the encoded message, including the jobs. */
+export interface ScheduleSpec {
+  /** The name is unique in the cluster. It is required, except in a preview. A new schedule cannot be named "." or "..". Limits: at most 128 bytes; only the characters `A-Za-z0-9._-`. */
+  name: string;
+  /** This text describes the schedule to its users. Limits: at most 1,024 bytes; no control characters except newline and tab. */
+  description: string;
+  /** These cron expressions select the ticks. If several select the same time, there is one tick. Either cron or after is required. Limits: at most 16 elements. */
+  cron: string[];
+  /** There is no tick in a minute that one of these cron expressions selects. An expression with a seconds field excludes single seconds. Limits: at most 16 elements. */
+  exclude: string[];
+  /** The schedule depends on these upstream schedules. It runs when their runs for the same tick have finished. Up to 100 schedules can be connected in this way. It cannot be combined with cron, exclude, missed, spreadMs or jitterMs. Limits: at most 16 elements; at most 128 bytes each; only the characters `A-Za-z0-9._-`. It requires feature level 2. */
+  after: string[];
+  /** This rule specifies how the upstream runs must finish. It requires after. It requires feature level 2. */
+  when: DependencyRule;
+  /** The expressions are evaluated in this IANA time zone, such as Europe/Berlin. The default is UTC. */
+  timeZone: string;
+  /** This policy handles local times that a DST change skips or repeats. */
+  dst: DstPolicy;
+  /** This field selects how the day of the month and the weekday combine. */
+  dayMatch: DayMatch;
+  /** There is no tick before this timestamp. Limits: 0 to 7,258,118,399,999 (the end of 2199-12-31). */
+  startMs: number;
+  /** There is no tick at or after this timestamp. It must be later than startMs. Limits: 0 to 7,258,118,399,999 (the end of 2199-12-31). */
+  endMs: number;
+  /** The schedule finishes after this many runs, not counting triggers and backfills. By default there is no limit. Limits: at most 1,000,000,000,000. */
+  maxRuns: number;
+  /** This policy selects the late ticks that still run. */
+  missed: MissedPolicy;
+  /** A tick does not run if it is more than this many milliseconds late. The default is 3,600,000 (1 hour). Limits: 0 to 31,622,400,000 (366 days). */
+  catchupWindowMs: number;
+  /** This policy handles a tick while an earlier run is open. */
+  overlap: OverlapPolicy;
+  /** At most this many jobs of the schedule run on one worker at a time. By default, the schedule leaves a quarter of each worker's slots, and at least one, to other jobs, unless the worker has only one slot. To let the schedule use every slot, set a value that is not less than the worker's number of slots. Limits: at most 10,000. It requires feature level 4. */
+  maxPerWorker: number;
+  /** If true, the schedule is paused when a run fails after all its retries. */
+  pauseOnFailure: boolean;
+  /** Every run is delayed by the same fraction of this many milliseconds, derived from the schedule's name. The sum of spreadMs and jitterMs must be less than the shortest interval between ticks. Limits: 0 to 31,622,400,000 (366 days). */
+  spreadMs: number;
+  /** Each run is delayed by a different fraction of this many milliseconds, derived from the name and the tick. Limits: 0 to 31,622,400,000 (366 days). */
+  jitterMs: number;
+  /** This is the start deadline: a run must start within this many milliseconds of its tick, plus spread and jitter. A missed deadline is recorded and can cause a notification; it does not stop the run. Manual runs are exempt. Limits: 0 to 31,622,400,000 (366 days). It requires feature level 3. */
+  startWithinMs: number;
+  /** This is the finish deadline, in milliseconds. It is measured like startWithinMs and must be greater. Limits: 0 to 31,622,400,000 (366 days). It requires feature level 3. */
+  finishWithinMs: number;
+  /** A run is reported if it takes more than this many milliseconds from the start of its first attempt. A negative value is a multiple of Schedule.usualDurationMs in thousandths and must be below -1000, so -3000 means three times the usual duration. A multiple is never less than 10 seconds. This deadline also applies to manual runs. Limits: -1,000,000 to 31,622,400,000 (366 days). It requires feature level 3. */
+  longerThanMs: number;
+  /** Runs are removed this many milliseconds after they finish. The default is the cluster's Retention.runsMs. Limits: 0 or 1,000 (1 second) to 3,162,240,000,000 (36,600 days), or -1 (no limit). It requires feature level 2. */
+  removeAfterMs: number;
+  /** This many of the newest runs are kept, regardless of their age. It must not exceed keepRunsMax. The default is the cluster's Retention.lastRuns, unless the schedule has its own count or size limit. Limits: at most 9,007,199,254,740,992. It requires feature level 2. */
+  keepRuns: number;
+  /** At most this many finished runs are kept, regardless of their age. By default there is no limit. Limits: at most 9,007,199,254,740,992. It requires feature level 2. */
+  keepRunsMax: number;
+  /** Finished runs may occupy at most this many bytes, including their output tails. By default there is no limit. Limits: at most 9,007,199,254,740,992. It requires feature level 2. */
+  keepBytesMax: number;
+  /** This rule selects the notifications about the schedule's runs. */
+  notify?: NotifyRule;
+  /** These labels can be used to filter schedules. Every run gets them too, and they count toward the job's label limit. Limits: at most 32 entries; at most 63 bytes per key; at most 255 bytes per value; no control characters. */
+  labels: Record<string, string>;
+  /** Each tick runs this job. Either job or steps is required, except in a preview. Its labels override those of the schedule. For clients that predate steps, the server returns a workflow with a noop job in the queue of the first step, and accepts that job in an update. */
+  job?: JobSpec;
+  /** Each tick creates a job for each of these steps, as one run. The schedule belongs to the queue of the first step. Limits: at most 100 elements. It requires feature level 4. */
+  steps: Step[];
+}
+
+/** Promises contains the outcome of each deadline of a tick. */
+export interface Promises {
+  /** This is the outcome of startWithinMs. */
+  start: PromiseOutcome;
+  /** This is the outcome of finishWithinMs. */
+  finish: PromiseOutcome;
+  /** This is the outcome of longerThanMs. */
+  length: PromiseOutcome;
+}
+
+/** RunOutcome is the result of one run, including all its attempts. A failed run becomes completed if a manual retry (JobService.RetryJobs) of its job completes. */
+export interface RunOutcome {
+  /** This is the run's job. Of several jobs, it is the first that failed. After a successful manual retry, it is the retry. */
+  jobId: string;
+  /** This is the timestamp of the tick, without spread and jitter. */
+  tickMs: number;
+  /** This is the state of the run. It is PENDING or RUNNING only for an open run. A run of several jobs is FAILED if any of them failed. */
+  state: JobState;
+  /** The first attempt started at this timestamp. It is 0 if the run has not started. */
+  startedAtMs: number;
+  /** The run finished at this timestamp. It is 0 while the run is open. */
+  endedAtMs: number;
+  /** The run took this many milliseconds, including retry delays. It is 0 if open or never started. */
+  durationMs: number;
+  /** This is the cause, if the run failed. */
+  failureReason: FailureReason;
+  /** This is the exit code of the last attempt. */
+  exitCode: number;
+  /** This signal terminated the last attempt. It is 0 if there was none. */
+  termSignal: number;
+  /** This is the last line of output, or the error of a task or HTTP job, up to 160 bytes. Invalid UTF-8 is replaced with U+FFFD. */
+  lastLine: string;
+  /** The tick created this many jobs. */
+  jobs: number;
+  /** This many of the jobs did not complete. */
+  jobsNotCompleted: number;
+  /** These are the outcomes of the deadlines. The field is absent if the schedule has none. */
+  promises?: Promises;
+  /** If the run is open but is not running on a reachable worker, this text gives the reason in English. */
+  waitingReason: string;
+  /** If a RUN_ON_EACH run failed, this is the worker of jobId. It is empty if that job has been removed, and in Schedule.recentRuns. */
+  workerId: string;
+  /** In a workflow, this is the step of jobId if the run is open or did not complete. It is empty if that job has been removed or was cancelled while it waited for other steps, and in Schedule.recentRuns. */
+  step: string;
+}
+
+/** TickOutcome is the recorded outcome of one tick, or of consecutive ticks that were skipped for the same reason. */
+export interface TickOutcome {
+  /** This is the timestamp of the first tick, without spread and jitter. */
+  tickMs: number;
+  /** This is the timestamp of the last tick. It equals tickMs for a single tick. */
+  lastTickMs: number;
+  /** The record covers this many ticks. */
+  count: number;
+  /** This is true if the tick created a run, or will do so after waiting. */
+  fired: boolean;
+  /** This is true while the tick waits for the open run in jobId. */
+  waiting: boolean;
+  /** This is the reason why the tick ran or did not run. */
+  reason: TickReason;
+  /** This is the job that the tick created, or the open or upstream run that prevented it. */
+  jobId: string;
+  /** The outcome was recorded at this timestamp. */
+  decidedAtMs: number;
+  /** This was the schedule's generation at that time. */
+  generation: number;
+  /** This is the record's position in the schedule's history. Newer records have greater ordinals. */
+  ordinal: number;
+  /** With TICK_REASON_NOT_FOLLOWED, this upstream schedule caused the outcome. jobId is its run, or empty if it had none. */
+  after: string;
+  /** This is the result of the run, if it is still known. Only ListTicks sets it. */
+  run?: RunOutcome;
+  /** These are the outcomes of the deadlines, also for a tick that should have run and did not. The field is absent if the schedule has no deadline. */
+  promises?: Promises;
+  /** With RUN_ON_EACH, this many workers got no job in this run and still had an unfinished job of an earlier run. */
+  skippedWorkers: number;
+  /** These are the first five of those workers, ordered by id. */
+  skippedWorkerIds: string[];
+  /** If the tick created a run of a workflow, this is its id for GetRun. */
+  runId: string;
+}
+
+/** ScheduleHealth summarizes whether the due runs of a schedule start and succeed. */
+export interface ScheduleHealth {
+  /** This is the severity. */
+  status: HealthStatus;
+  /** This is the most important problem. */
+  reason: HealthReason;
+  /** This text describes the problem in English. It is empty if there is none. */
+  message: string;
+  /** The schedule has been failing since this timestamp, because a run failed or because due runs did not happen. It is 0 if the schedule is not failing. */
+  failingSinceMs: number;
+}
+
+/** Schedule is a schedule with its current state. The fields from lastRun to lateRuns cover only the runs that finished at feature level 3 or higher. */
+export interface Schedule {
+  /** This is the current definition, with defaults filled in. */
+  spec: ScheduleSpec;
+  /** The version increases with each update. It never repeats for a name, even after a deletion. */
+  version: number;
+  /** The generation increases when an update changes the times of the ticks. */
+  generation: number;
+  /** The schedule was created at this timestamp. */
+  createdAtMs: number;
+  /** The definition was last changed at this timestamp. */
+  updatedAtMs: number;
+  /** This is true if an operator, pauseOnFailure or the global pause has paused the schedule. */
+  paused: boolean;
+  /** The pause ends at this timestamp. If 0, it lasts until the schedule is resumed. */
+  pausedUntilMs: number;
+  /** This is the human-readable reason for the pause. */
+  pauseReason: string;
+  /** Every tick up to this timestamp has a recorded outcome. */
+  watermarkMs: number;
+  /** This is the timestamp of the next tick, even during a pause, or 0 if there is none. After very long exclusions it may be only a lower bound. */
+  nextTickMs: number;
+  /** The next unpaused tick starts at this timestamp, including spread and jitter. 0 means never. */
+  nextRunMs: number;
+  /** These are the unfinished jobs of the schedule. */
+  openJobIds: string[];
+  /** This many ticks are waiting for an open run to finish. */
+  buffered: number;
+  /** This many ticks have created a run since the schedule was created. */
+  fired: number;
+  /** This many ticks were recorded as not run. */
+  skipped: number;
+  /** If maxRuns is set, this many runs remain. */
+  remainingRuns: number;
+  /** This is true if the schedule has no more ticks. */
+  finished: boolean;
+  /** If set, this message explains why the schedule cannot fire, such as an unreadable time zone. */
+  alarm: string;
+  /** This is the newest tick. It is absent before the first. */
+  lastTick?: TickOutcome;
+  /** This is the log index of the last change of any kind. */
+  updatedIndex: number;
+  /** This token, or client address if authentication is off, created the schedule, if known. */
+  createdBy: string;
+  /** This token or client address last changed the definition, if known. */
+  updatedBy: string;
+  /** This is the newest finished run. It is absent before the first. */
+  lastRun?: RunOutcome;
+  /** These are the newest 20 finished runs, newest first, without lastLine. */
+  recentRuns: RunOutcome[];
+  /** This many runs have failed since the last success. */
+  consecutiveFailures: number;
+  /** The first of the consecutive failures finished at this timestamp. It is 0 if there is none. */
+  brokenSinceMs: number;
+  /** This is the median duration of the completed runs in recentRuns, in milliseconds. It is 0 if there are fewer than 3. */
+  usualDurationMs: number;
+  /** This many ticks should have run and did not since the last success. The reasons WINDOW, MISSED and CAP count. OVERLAP counts if the schedule has a start or finish deadline. */
+  missed: number;
+  /** These open runs, at most 100, have missed a deadline. */
+  lateRuns: RunOutcome[];
+  /** This is the overall health. Releases before 0.4.0 do not set it. */
+  health?: ScheduleHealth;
+  /** This many of openJobIds are running on a reachable worker. The others are waiting. */
+  runningJobs: number;
+  /** If a job is waiting, this text gives the reason for the oldest one, in English. */
+  waitingReason: string;
+  /** A run last completed at this timestamp. It is 0 if no success is known. */
+  lastSuccessMs: number;
+  /** This text describes the ticks in English. ListSchedules sets it only with withRecent. */
+  inWords: string;
+  /** These are the ticks that did not run among the newest 20, newest first. ListSchedules sets them only with withRecent. */
+  recentNotRun: TickOutcome[];
+}
+
+/** ScheduleResponse contains one schedule. */
+export interface ScheduleResponse {
+  /** This is the schedule in its current state. */
+  schedule: Schedule;
+  /** This is the log index of the change, or the index that the read reflects. */
+  index: number;
+  /** After a create or an update, these texts describe in English why the schedule will probably never run. */
+  warnings: string[];
+}
+
+/** TriggerScheduleRequest describes a manual run. A run with env or args cannot wait for an open run to finish. */
+export interface TriggerScheduleRequest {
+  /** This is the name of the schedule. Limits: at most 128 bytes; only the characters `A-Za-z0-9._-`. */
+  name: string;
+  /** If true, the run starts even if another run is open, regardless of the overlap policy. */
+  ignoreOverlap: boolean;
+  /** This key makes the request safe to repeat. For 24 hours, the same key with the same request returns the first result. Limits: at most 128 bytes; no control characters. */
+  idempotencyKey: string;
+  /** These variables are added to the job's environment, or override it, for this run only. The limits of JobSpec.env apply. For a workflow, they are the run's parameters, which every step receives, and may total 32 KiB. It requires feature level 2. */
+  env: Record<string, string>;
+  /** These arguments are appended to the job's argv for this run only. The job's payload must be a command. It requires feature level 2. */
+  args: string[];
+}
+
+/** TriggerScheduleResponse reports a manual run. */
+export interface TriggerScheduleResponse {
+  /** This outcome shows whether the run started, is waiting or was skipped. */
+  outcome: TickOutcome;
+  /** This is the log index of the change. */
+  index: number;
+}
+
+/** RerunWorkflowRequest describes a rerun. */
+export interface RerunWorkflowRequest {
+  /** This is the id of the run, or of any job that it created. */
+  id: string;
+  /** If true, the rerun uses the workflow's current steps instead of those of the original run. Completed steps are matched by name and are reused even if their job has changed. New steps run. */
+  currentDefinition: boolean;
+  /** These steps run again even if they have completed, as do all steps downstream of them. Limits: at most 100 elements; at most 64 bytes each; only the characters `A-Za-z0-9._-`. */
+  from: string[];
+  /** If true, the rerun starts even if another run is open. By default, the call then fails with FAILED_PRECONDITION, unless the overlap policy is ALLOW. */
+  ignoreOverlap: boolean;
+}
+
+/** RunStep is the state of one step in a run of a workflow. */
+export interface RunStep {
+  /** This is the name of the step. */
+  name: string;
+  /** These are the names of its upstream steps. */
+  after: string[];
+  /** This is its dependency rule. */
+  when: DependencyRule;
+  /** This is the step's job. */
+  jobId: string;
+  /** This is the state of that job. */
+  state: JobState;
+  /** If the step was skipped, this is the reason. */
+  skipped: StepSkip;
+  /** This is true if the step completed in an earlier run, and this rerun uses its result. */
+  reused: boolean;
+  /** This many attempts have been assigned so far. */
+  attempt: number;
+  /** This is the worker of the current or last attempt. */
+  workerId: string;
+  /** The first attempt started at this timestamp. It is 0 if the step has not started. */
+  startedAtMs: number;
+  /** The step finished at this timestamp. It is 0 until then. */
+  endedAtMs: number;
+  /** The step has taken this many milliseconds so far, including retry delays. It is 0 if the step has not started. */
+  durationMs: number;
+  /** This is the cause, if the step failed. */
+  failureReason: FailureReason;
+  /** This is the exit code of the last attempt. */
+  exitCode: number;
+  /** This signal terminated the last attempt. It is 0 if there was none. */
+  termSignal: number;
+  /** This text explains in English why the step is waiting, has failed, was skipped, or has completed with an unusable result. Otherwise it is empty. */
+  message: string;
+  /** This is the last line of output of a finished step, as in RunOutcome. */
+  lastLine: string;
+  /** This is Step.runIfCancelled. */
+  runIfCancelled: boolean;
+  /** This is the JSON value that the step returned, if it has completed and resultOmitted is false. */
+  result?: unknown;
+  /** If true, the step has a result that only GetJob returns. A run includes up to 1 MiB of results, and none in a list. */
+  resultOmitted: boolean;
+}
+
+/** Run is one run of a workflow. */
+export interface Run {
+  /** The id of a run is the id of the first job that it created. */
+  id: string;
+  /** This was the name of the workflow when the run was created. */
+  schedule: string;
+  /** This is the timestamp of the tick. A rerun has the tick of the run that it repeats. */
+  tickMs: number;
+  /** This is the reason why the run was created. */
+  reason: TickReason;
+  /** The run is PENDING until a step has started, and then RUNNING until all steps have finished. It is then FAILED if a step failed, CANCELLED if a step was cancelled other than by being skipped, and COMPLETED otherwise. */
+  state: JobState;
+  /** The run was created at this timestamp. */
+  createdAtMs: number;
+  /** The first step that is not reused started at this timestamp, or 0. */
+  startedAtMs: number;
+  /** The run finished at this timestamp. It is 0 while the run is open. */
+  endedAtMs: number;
+  /** The run has taken this many milliseconds since it started. */
+  durationMs: number;
+  /** Each step comes after its upstream steps, and otherwise in the definition's order. */
+  steps: RunStep[];
+  /** These are the run's parameters (TriggerScheduleRequest.env). */
+  params: Record<string, string>;
+  /** If this run is a rerun, this is the id of the run that it repeats. */
+  rerunOf: string;
+  /** If this run has been rerun, this is the id of the new run. */
+  rerunAs: string;
+  /** This token, certificate or client address started a manual run, if known. */
+  startedBy: string;
+}
+
+/** RunResponse contains one run of a workflow. */
+export interface RunResponse {
+  /** This is the run in its current state. */
+  run: Run;
+  /** This is the log index of the change, or the index that the read reflects. */
+  index: number;
+  /** After RerunWorkflow, this is true if an earlier call had created the rerun. */
+  existing: boolean;
+}
+
+/** UpstreamFailure describes an upstream job that failed or was cancelled. Skipped steps have none. */
+export interface UpstreamFailure {
+  /** This is the name of the step, or else of the job. */
+  name: string;
+  /** This is the id of the job. */
+  jobId: string;
+  /** The state is FAILED or CANCELLED. */
+  state: JobState;
+  /** This is the cause, if the job failed. */
+  failureReason: FailureReason;
+  /** This is the exit code of the last attempt. */
+  exitCode: number;
+  /** This signal terminated the last attempt. It is 0 if there was none. */
+  termSignal: number;
+  /** These are the first 512 bytes of Job.failureMessage. */
+  failureMessage: string;
+  /** This is the last line of output, or the error of a task or HTTP job, up to 160 bytes. */
+  lastLine: string;
+}
+
+/** @internal The keys within these fields are the user's data. */
+export const OPAQUE_FIELDS = new Set(["env", "headers", "input", "labels", "params", "result", "secret_files", "secret_headers", "secrets"]);
