@@ -4,8 +4,10 @@
 
 #include <dlfcn.h>
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #define LIBRARY "libcurl.so.4"
 #define RETRY_AFTER_S_MAX (24LL * 3600)
@@ -23,7 +25,6 @@ int libcurl_load(struct libcurl *ret, struct errtext *reterr) {
         found = dlsym(library, functions[i].name);
         memcpy((char *) ret + functions[i].offset, &found, sizeof(found));
     }
-    /* This call is thread-safe from libcurl 7.84 on, and only the first one does any work. */
     if (found && ret->global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK)
         return 0;
     errtext_set(reterr, "cannot load libcurl: %.200s; install the libcurl package on this host",
@@ -31,20 +32,30 @@ int libcurl_load(struct libcurl *ret, struct errtext *reterr) {
     return -ENOENT;
 }
 
-int32_t libcurl_retry_after_s(const struct libcurl *curl, CURL *easy) {
-    struct curl_header *h;
-    long long seconds;
+static int32_t parse_retry_after(const struct libcurl *curl, const char *value) {
     char *end;
+    long long seconds = strtoll(value, &end, 10); /* it saturates */
 
-    if (curl->easy_header(easy, "Retry-After", 0, CURLH_HEADER, -1, &h) != CURLHE_OK)
-        return -1;
-    seconds = strtoll(h->value, &end, 10); /* it saturates */
-    if (end == h->value || seconds < 0 || (*end != '\0' && *end != '.')) {
-        time_t at = curl->getdate(h->value, NULL);
+    if (end == value || seconds < 0 || (end[strspn(end, " \t\r\n")] != '\0' && *end != '.')) {
+        time_t at = curl->getdate(value, NULL);
 
         if (at < 0)
             return -1;
         seconds = MAX(at - clock_wall().ms / 1000, 0LL);
     }
     return (int32_t) MIN(seconds, RETRY_AFTER_S_MAX);
+}
+
+void libcurl_read_retry_after(const struct libcurl *curl, const char *line, size_t len,
+                              int32_t *io_seconds) {
+    static const char name[] = "Retry-After:";
+    const size_t name_len = sizeof(name) - 1;
+    char value[128];
+
+    if (len > 5 && memcmp(line, "HTTP/", 5) == 0) {
+        *io_seconds = -1; /* The earlier lines belong to an interim response or to a proxy. */
+    } else if (*io_seconds < 0 && len > name_len && strncasecmp(line, name, name_len) == 0) {
+        (void) snprintf(value, sizeof(value), "%.*s", (int) (len - name_len), line + name_len);
+        *io_seconds = parse_retry_after(curl, value);
+    }
 }

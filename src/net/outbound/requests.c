@@ -37,6 +37,7 @@ struct transfer {
     struct curl_slist *headers;
     uint64_t body_bytes, body_bytes_max;
     size_t header_bytes;
+    int32_t retry_after_s;
     const char *blocked; /* the kind of address that the guard blocked, or NULL */
     bool headers_ended;  /* the empty line after the headers of the last response has arrived */
     bool connected;      /* a socket was opened to an allowed address */
@@ -86,6 +87,7 @@ static size_t on_header(char *data, size_t size, size_t n, void *arg) {
     /* An interim response precedes the final one, and trailers follow it. */
     if (is_empty || (size * n > 5 && memcmp(data, "HTTP/", 5) == 0))
         t->headers_ended = is_empty;
+    libcurl_read_retry_after(&t->all->curl, data, size * n, &t->retry_after_s);
     t->header_bytes += size * n;
     return t->header_bytes > HEADER_BYTES_MAX ? 0 : size * n;
 }
@@ -145,7 +147,7 @@ static void finish_with(struct transfer *t, CURLcode rc) {
 
     (void) t->all->curl.easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
     result.status = status >= 200 ? (uint32_t) status : 0;
-    result.retry_after_s = libcurl_retry_after_s(&t->all->curl, t->easy);
+    result.retry_after_s = t->retry_after_s;
     if (t->sends > 1) {
         why = "the receiver closed the connection without a response";
     } else if (t->header_bytes > 0 &&
@@ -196,20 +198,26 @@ static void set_message(struct transfer *t, const struct request *r) {
 }
 
 static void set_transport(struct transfer *t, const struct request *r) {
+    const struct libcurl *curl = &t->all->curl;
+    /* Before release 7.80, libcurl lacks this option, and on_send() cannot prevent a repetition. */
+    const bool reuse =
+        curl->easy_setopt(t->easy, CURLOPT_PREREQFUNCTION, on_send) == CURLE_OK && r->may_reuse;
+    const char *ca_file = t->all->o.ca_file;
+
+    (void) curl->easy_setopt(t->easy, CURLOPT_PREREQDATA, t);
+    /* From release 7.87 on, a cancellation does not wait for a stuck DNS lookup. */
+    (void) curl->easy_setopt(t->easy, CURLOPT_QUICK_EXIT, 1L);
     SET(t, CURLOPT_PRIVATE, t);
     SET(t, CURLOPT_ERRORBUFFER, t->error);
-    SET(t, CURLOPT_PROTOCOLS_STR, "http,https");
+    SET(t, CURLOPT_PROTOCOLS, (long) (CURLPROTO_HTTP | CURLPROTO_HTTPS));
     SET(t, CURLOPT_HTTP_VERSION, (long) CURL_HTTP_VERSION_1_1);
     SET(t, CURLOPT_PROXY, ""); /* a proxy would bypass the guard */
     SET(t, CURLOPT_NOSIGNAL, 1L);
-    SET(t, CURLOPT_QUICK_EXIT, 1L); /* a cancellation does not wait for a stuck DNS lookup */
     SET(t, CURLOPT_CONNECTTIMEOUT, CONNECT_S);
     SET(t, CURLOPT_TCP_KEEPALIVE, 1L);
-    SET(t, CURLOPT_FRESH_CONNECT, (long) !r->may_reuse);
-    SET(t, CURLOPT_FORBID_REUSE, (long) !r->may_reuse);
+    SET(t, CURLOPT_FRESH_CONNECT, (long) !reuse);
+    SET(t, CURLOPT_FORBID_REUSE, (long) !reuse);
     SET(t, CURLOPT_MAXAGE_CONN, IDLE_S_MAX);
-    SET(t, CURLOPT_PREREQFUNCTION, on_send);
-    SET(t, CURLOPT_PREREQDATA, t);
     SET(t, CURLOPT_UPLOAD_BUFFERSIZE, UPLOAD_BUFFER_BYTES);
     SET(t, CURLOPT_OPENSOCKETFUNCTION, on_open_socket);
     SET(t, CURLOPT_OPENSOCKETDATA, t);
@@ -217,10 +225,14 @@ static void set_transport(struct transfer *t, const struct request *r) {
     SET(t, CURLOPT_HEADERDATA, t);
     SET(t, CURLOPT_WRITEFUNCTION, on_body);
     SET(t, CURLOPT_WRITEDATA, t);
-    /* Without a CA directory, libcurl parses the CA file once instead of for each connection. */
-    (void) t->all->curl.easy_setopt(t->easy, CURLOPT_CAPATH, (const char *) NULL);
-    if (t->all->o.ca_file)
-        SET(t, CURLOPT_CAINFO, t->all->o.ca_file);
+    if (ca_file)
+        SET(t, CURLOPT_CAINFO, ca_file);
+    else
+        (void) curl->easy_getinfo(t->easy, CURLINFO_CAINFO, &ca_file);
+    /* Without a CA directory, libcurl parses the CA file once instead of for each connection. The
+     * distribution decides where they are, and may provide only the directory. */
+    if (ca_file)
+        (void) curl->easy_setopt(t->easy, CURLOPT_CAPATH, (const char *) NULL);
 }
 
 void requests_start(struct requests *all, const struct request *r) {
@@ -234,6 +246,7 @@ void requests_start(struct requests *all, const struct request *r) {
     *t = (struct transfer){.all = all,
                            .id = r->id,
                            .easy = all->curl.easy_init(),
+                           .retry_after_s = -1,
                            .body_bytes_max = r->response_bytes_max};
     if (t->easy) {
         set_transport(t, r);

@@ -31,7 +31,7 @@ enum request_end {
 struct request_result {
     uint32_t end;          /* enum request_end */
     uint32_t status;       /* the final HTTP status, or 0 */
-    int32_t retry_after_s; /* as returned by libcurl_retry_after_s() */
+    int32_t retry_after_s; /* see libcurl_read_retry_after() */
     char why[256];         /* the error, or the kind of address that was blocked */
 };
 

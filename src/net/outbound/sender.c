@@ -37,6 +37,7 @@ struct sender {
     struct sender_settings settings; /* its strings are in the arena */
     struct arena arena;
     struct delivery *deliveries; /* each has a thread that has not been joined */
+    pthread_mutex_t load_lock;
 };
 
 static void delivery_free(struct delivery *d) {
@@ -182,6 +183,8 @@ int sender_new(uv_loop_t *loop, const struct sender_options *o, struct sender **
     if (!s)
         return -ENOMEM;
     arena_init(&s->arena, (size_t) 64 * 1024);
+    s->load_lock = (pthread_mutex_t) PTHREAD_MUTEX_INITIALIZER;
+    s->settings.load_lock = &s->load_lock;
     s->settings.o = (struct sender_options){
         .ca_file = copy(s, o->ca_file, &ok),
         .proxy = copy(s, o->proxy, &ok),

@@ -35,7 +35,8 @@
  * limit on retransmissions, the kernel gives up after about 10 seconds. */
 #define SYN_RETRIES 2
 
-/* Setting an option fails only if memory is exhausted, and the transfer then fails too. */
+/* Setting an option fails only if memory is exhausted or libcurl lacks the protocol, and the
+ * transfer then fails too. The exception is CURLOPT_QUICK_EXIT, which needs release 7.87. */
 #define SET(t, option, value) ((void) (t)->curl.easy_setopt((t)->easy, option, value))
 
 struct transfer {
@@ -56,6 +57,7 @@ struct transfer {
     const char *blocked; /* the kind of address that the guard blocked, or NULL */
     char proxied[2 * ADDRESSES_PER_FAMILY][INET6_ADDRSTRLEN + 2]; /* addresses for the proxy */
     size_t proxied_count, proxied_v6;
+    int32_t retry_after_s;
     /* SMTP */
     struct buf mail;
     size_t mail_read;
@@ -191,6 +193,14 @@ static int on_close_socket(void *arg, curl_socket_t fd) {
 
 /* ---- HTTP ------------------------------------------------------------------------------------ */
 
+/* NOLINTNEXTLINE(readability-non-const-parameter): libcurl defines the signature */
+static size_t on_header(char *data, size_t size, size_t n, void *arg) {
+    struct transfer *t = arg;
+
+    libcurl_read_retry_after(&t->curl, data, size * n, &t->retry_after_s);
+    return size * n;
+}
+
 /* Aborts the transfer if the response body exceeds the limit. */
 static size_t on_body(char *data, size_t size, size_t n, void *arg) {
     struct transfer *t = arg;
@@ -300,9 +310,7 @@ static void judge_http(struct transfer *t, CURLcode rc) {
     } else if (sender_reply_http(status) == ENV_SENT_OK) {
         t->result->code = ENV_SENT_OK; /* even if the body of the response was incomplete */
     } else if (status >= 300) {
-        int32_t wait_s = libcurl_retry_after_s(&t->curl, t->easy);
-
-        t->result->retry_after_ms = MAX(wait_s, 0) * 1000LL;
+        t->result->retry_after_ms = MAX(t->retry_after_s, 0) * 1000LL;
         report(t, sender_reply_http(status), "%s returned HTTP %ld%s", site, status,
                status == 410  ? ": the endpoint no longer accepts notifications"
                : status < 400 ? ": redirects are not followed; configure the final URL"
@@ -327,7 +335,9 @@ static bool send_http(struct transfer *t) {
     if (!agent || (t->m->body.len > 0 && !set_body(t)))
         return false;
     SET(t, CURLOPT_URL, t->m->url);
-    SET(t, CURLOPT_PROTOCOLS_STR, "http,https");
+    SET(t, CURLOPT_PROTOCOLS, (long) (CURLPROTO_HTTP | CURLPROTO_HTTPS));
+    SET(t, CURLOPT_HEADERFUNCTION, on_header);
+    SET(t, CURLOPT_HEADERDATA, t);
     SET(t, CURLOPT_FOLLOWLOCATION, 0L);
     SET(t, CURLOPT_CONNECTTIMEOUT, HTTP_CONNECT_S);
     SET(t, CURLOPT_TIMEOUT, HTTP_TOTAL_S);
@@ -381,6 +391,9 @@ static void judge_smtp(struct transfer *t, CURLcode rc, bool has_password) {
 
     if (rc == CURLE_OK) {
         t->result->code = ENV_SENT_OK;
+    } else if (rc == CURLE_UNSUPPORTED_PROTOCOL) {
+        report(t, ENV_SENT_FAILED,
+               "this node's libcurl cannot send email; install libcurl instead of libcurl-minimal");
     } else if (t->reply_code >= 400) {
         report(t, sender_reply_smtp(t->reply_code, t->mail_read > 0), "mail server replied %ld",
                t->reply_code);
@@ -406,7 +419,7 @@ static bool send_mail(struct transfer *t) {
     if (!from || !t->list || sender_mail_write(t->m, o->mail_from, &t->mail) < 0)
         return false;
     SET(t, CURLOPT_URL, o->smtp);
-    SET(t, CURLOPT_PROTOCOLS_STR, "smtp,smtps");
+    SET(t, CURLOPT_PROTOCOLS, (long) (CURLPROTO_SMTP | CURLPROTO_SMTPS));
     SET(t, CURLOPT_CONNECTTIMEOUT, SMTP_REPLY_S);
     SET(t, CURLOPT_SERVER_RESPONSE_TIMEOUT, SMTP_REPLY_S);
     SET(t, CURLOPT_TIMEOUT, SMTP_TOTAL_S);
@@ -466,9 +479,13 @@ void sender_transfer(const struct sender_settings *settings, const struct env_me
                      struct sender_interrupt *interrupt, struct env_sent *ret) {
     struct transfer t = {.settings = settings, .m = m, .interrupt = interrupt, .result = ret};
     struct errtext why;
+    int r;
 
     *ret = (struct env_sent){0};
-    if (libcurl_load(&t.curl, &why) < 0) {
+    (void) pthread_mutex_lock(settings->load_lock);
+    r = libcurl_load(&t.curl, &why);
+    (void) pthread_mutex_unlock(settings->load_lock);
+    if (r < 0) {
         report(&t, ENV_SENT_FAILED, "%s", why.s);
         return;
     }

@@ -17,6 +17,7 @@ struct sender_settings {
     struct sender_options o;
     struct sender_guard guard;
     struct sender_guard no_proxy;
+    pthread_mutex_t *load_lock; /* serializes libcurl_load() */
 };
 
 /* Lets another thread interrupt a delivery. The lock protects the other fields. */
@@ -30,5 +31,6 @@ struct sender_interrupt {
 /* Delivers @m, whose strings must not be NULL, and always sets *ret. */
 void sender_transfer(const struct sender_settings *settings, const struct env_message *m,
                      struct sender_interrupt *interrupt, struct env_sent *ret);
-/* Makes sender_transfer() return at once, or within a second if it is waiting for DNS. */
+/* Makes sender_transfer() return at once, or within a second if it is waiting for DNS. Before
+ * release 7.87, libcurl waits until the lookup ends. */
 void sender_cancel(struct sender_interrupt *interrupt);
