@@ -42,8 +42,20 @@ bool crontab_files_is_crons(const char *identity) {
     return is_system_crontab(identity) || user_of(identity);
 }
 
+static bool has_cronie(void) {
+    return access("/etc/pam.d/crond", F_OK) == 0;
+}
+
+/* Returns the directory from which `crontab -l` reads on this host. */
+static const char *host_spool(void) {
+    for (size_t i = 0; i < ARRAY_LEN(spools) && has_cronie(); i++)
+        if (access(spools[i], F_OK) == 0)
+            return spools[i];
+    return spools[0];
+}
+
 bool crontab_files_are_debians(void) {
-    return access(spools[0], F_OK) == 0 && access("/etc/pam.d/crond", F_OK) < 0;
+    return access(spools[0], F_OK) == 0 && !has_cronie();
 }
 
 const char *crontab_files_identity(const char *label, struct arena *arena) {
@@ -114,8 +126,9 @@ static int add_directory(struct crontab_files *f, const char *path, const char *
 static const char *piped_identity(const char *user, struct arena *arena) {
     const struct passwd *pw = user ? NULL : getpwuid(geteuid());
 
-    return user || pw ? must_have(arena_printf(arena, "%s%s", spools[0], user ? user : pw->pw_name))
-                      : "standard input";
+    return user || pw
+               ? must_have(arena_printf(arena, "%s%s", host_spool(), user ? user : pw->pw_name))
+               : "standard input";
 }
 
 static struct crontab_files files_new(size_t directories_max, struct arena *arena) {

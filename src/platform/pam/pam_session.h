@@ -9,14 +9,15 @@
 
 /* The configuration is the first of /etc/pam.d/chronos, cron and crond that exists. If there is
  * none, it is the file PAM_SESSION_SERVICE in the fallback directory, which should have this
- * content. */
+ * content. @locale is the path of the file with the host's default locale. */
 #define PAM_SESSION_SERVICE "chronos"
-#define PAM_SESSION_FALLBACK                                                                       \
+#define PAM_SESSION_FALLBACK(locale)                                                               \
     "auth required pam_permit.so\n"                                                                \
     "account [success=ok user_unknown=ignore authinfo_unavail=ignore default=bad] pam_unix.so\n"   \
     "account required pam_permit.so\n"                                                             \
     "session required pam_env.so\n"                                                                \
-    "session optional pam_env.so envfile=/etc/default/locale\n"                                    \
+    "session optional pam_env.so envfile=" locale                                                  \
+    "\n"                                                                                           \
     "session required pam_limits.so\n"
 
 struct pam_session;

@@ -6,10 +6,10 @@
  * calls: no allocation, no locks, no stdio. Thread: see the header. */
 #include "platform/process/spawn.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <linux/close_range.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -212,6 +212,34 @@ static CHILD_CODE void child_exec(const struct child *c) {
     errno = error;
 }
 
+CHILD_CODE int spawn_close_from(int first) {
+    _Alignas(struct dirent64) char entries[2048];
+    ssize_t len;
+    int dir;
+
+    if (close_range((unsigned) first, ~0U, 0) == 0)
+        return 0;
+    /* Linux before 5.9 lacks that call, and some seccomp profiles deny it. */
+    (void) close(first); /* The table of descriptors may be full. */
+    dir = open("/proc/self/fd", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (dir < 0)
+        return -1;
+    while ((len = getdents64(dir, entries, sizeof(entries))) > 0) {
+        for (ssize_t at = 0; at < len;) {
+            const struct dirent64 *e = (const void *) (entries + at);
+            int fd = 0;
+
+            for (const char *digit = e->d_name; *digit >= '0' && *digit <= '9'; digit++)
+                fd = fd * 10 + (*digit - '0');
+            if (fd >= first && fd != dir)
+                (void) close(fd);
+            at += e->d_reclen;
+        }
+    }
+    (void) close(dir);
+    return (int) len;
+}
+
 static CHILD_CODE bool child_cwd(const struct spawn_request *req) {
     return !req->cwd || chdir(req->cwd) == 0 || (req->cwd_optional && chdir("/") == 0);
 }
@@ -223,7 +251,7 @@ static CHILD_CODE enum spawn_step child_steps(const struct child *c) {
         return SPAWN_STEP_SESSION;
     if (child_stdio(c) < 0)
         return SPAWN_STEP_STDIO;
-    if (close_range(3, ~0U, 0) < 0)
+    if (spawn_close_from(STDERR_FILENO + 1) < 0)
         return SPAWN_STEP_CLOSE_FDS;
     if (!req->inherits) {
         (void) umask(req->shares_files ? 022 : 077);

@@ -86,6 +86,10 @@ struct spawn_result {
 int spawn_start(const struct spawn_request *req, struct spawn_result *ret,
                 enum spawn_step *ret_step) _must_check_;
 
+/* Closes all descriptors from @first on, which must be above 0. It makes only system calls. Returns
+ * 0, or -1 with errno set. */
+int spawn_close_from(int first);
+
 /* Once at start: orphans of attempts are re-parented to this process instead of to init, so that
  * they can be found and reaped. 0 or -errno (fatal: descendants could escape). */
 int spawn_init_reaper(void) _must_check_;

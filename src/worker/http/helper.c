@@ -3,6 +3,7 @@
 #include "worker/http/http.h"
 
 #include "net/outbound/requests.h"
+#include "platform/process/spawn.h"
 #include "worker/http/frame.h"
 
 #include <errno.h>
@@ -65,7 +66,7 @@ static void prepare_process(void) {
     struct rlimit files;
 
     (void) prctl(PR_SET_NAME, "chronos-http");
-    (void) close_range(STDERR_FILENO + 1, ~0U, 0);
+    (void) spawn_close_from(STDERR_FILENO + 1);
     /* A service manager signals all processes, but the worker decides when requests are aborted. */
     (void) signal(SIGTERM, SIG_IGN);
     (void) signal(SIGINT, SIG_IGN);

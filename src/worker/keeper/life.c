@@ -113,7 +113,8 @@ int keeper_run(int argc, char **argv, const struct pam_session_ops *pam) {
     if (argc != 2 || strlen(argv[1]) != KEEPER_KEY_ROOM || !mark || strlen(mark) < KEEPER_KEY_ROOM)
         return 2; /* not started by a worker */
     (void) umask(077);
-    (void) close_range(KEEPER_DATA_FD + 1, ~0U, 0);
+    if (spawn_close_from(KEEPER_DATA_FD + 1) < 0)
+        return 1;
     (void) prctl(PR_SET_NAME, KEEPER_NAME);
     l = (struct life){.argument = argv[1],
                       .mark = mark + strlen(mark) - KEEPER_KEY_ROOM,

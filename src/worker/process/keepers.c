@@ -98,7 +98,10 @@ int keepers_open(struct keepers *k, int data_fd, const char *path, const char *i
      * with PAM's error message. */
     (void) mkdirat(data_fd, KEEPER_PAM, 0700);
     (void) write_file(data_fd, KEEPER_PAM "/" PAM_SESSION_SERVICE,
-                      slice_of_text(PAM_SESSION_FALLBACK), 0600);
+                      slice_of_text(access("/etc/default/locale", F_OK) == 0
+                                        ? PAM_SESSION_FALLBACK("/etc/default/locale")
+                                        : PAM_SESSION_FALLBACK("/etc/locale.conf")),
+                      0600);
     return install(&k->pam, data_fd, path, /* pam= */ true);
 }
 
