@@ -49,6 +49,8 @@ else()
   target_compile_definitions(llhttp PUBLIC LLHTTP_STRICT_MODE=1) # Version 9 is always strict.
 endif()
 
+include(cmake/static.cmake)
+
 find_program(CCACHE ccache)
 if(CCACHE)
   set(CMAKE_C_COMPILER_LAUNCHER ${CCACHE})

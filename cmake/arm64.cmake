@@ -1,15 +1,20 @@
 # Toolchain for cross-compiling to arm64. The environment variable CHRONOS_SYSROOT names a directory with
-# the arm64 libraries; `tools/portable.sh arm64` creates one.
+# the arm64 libraries; `tools/sysroot.sh` creates one.
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)
 set(CMAKE_C_COMPILER aarch64-linux-gnu-gcc)
 
 set(CHRONOS_SYSROOT "$ENV{CHRONOS_SYSROOT}" CACHE PATH "directory with the arm64 libraries")
 if(NOT IS_DIRECTORY "${CHRONOS_SYSROOT}/usr/lib/aarch64-linux-gnu")
-  message(FATAL_ERROR "CHRONOS_SYSROOT does not name a directory with arm64 libraries. Run `tools/portable.sh arm64`.")
+  message(FATAL_ERROR "CHRONOS_SYSROOT does not name a directory with arm64 libraries. Run `make dist ARCH=arm64`.")
 endif()
 set(CMAKE_TRY_COMPILE_PLATFORM_VARIABLES CHRONOS_SYSROOT)
 set(CMAKE_SYSROOT ${CHRONOS_SYSROOT})
+# The static C and C++ libraries must be those of the sysroot, and not the cross-compiler's own copies.
+file(GLOB gcc_runtime ${CHRONOS_SYSROOT}/usr/lib/gcc/aarch64-linux-gnu/*)
+set(CMAKE_EXE_LINKER_FLAGS_INIT "-B${gcc_runtime} -B${CHRONOS_SYSROOT}/usr/lib/aarch64-linux-gnu")
+# Runs the program during installation, to print its manual pages.
+set(CHRONOS_EMULATOR qemu-aarch64-static -cpu cortex-a72 -L ${CHRONOS_SYSROOT})
 set(CMAKE_FIND_ROOT_PATH_MODE_PROGRAM NEVER)
 set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
 set(CMAKE_FIND_ROOT_PATH_MODE_INCLUDE ONLY)

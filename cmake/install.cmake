@@ -1,9 +1,8 @@
-# What `make install` and the package bring, beside the program: manual pages, completion, services.
+# Installs the manual pages, completion scripts, services and documentation, for `make install` and `make dist`.
 #
-# The prefix is known only then (cmake --install --prefix), and manual and completion are printed by the
-# program that is installed.
+# The prefix is known only at installation (cmake --install --prefix), so install_made.cmake runs then.
 install(CODE "
-  set(chronos_program \"$<TARGET_FILE:chronos>\")
+  set(chronos_program \"${CHRONOS_EMULATOR};$<TARGET_FILE:chronos>\")
   set(chronos_source \"${CMAKE_SOURCE_DIR}\")")
 install(SCRIPT ${CMAKE_SOURCE_DIR}/cmake/install_made.cmake)
 install(FILES packaging/systemd/chronos.sysusers DESTINATION lib/sysusers.d RENAME chronos.conf)

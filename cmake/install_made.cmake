@@ -8,14 +8,14 @@ foreach(unit chronos.service chronos-worker.service)
 endforeach()
 
 file(MAKE_DIRECTORY "${root}/share/man/man1")
-execute_process(COMMAND "${chronos_program}" manual "${root}/share/man/man1" COMMAND_ERROR_IS_FATAL ANY)
+execute_process(COMMAND ${chronos_program} manual "${root}/share/man/man1" COMMAND_ERROR_IS_FATAL ANY)
 file(GLOB pages "${root}/share/man/man1/chronos*.1")
 file(CHMOD ${pages} PERMISSIONS ${readable})
 
 function(completion shell file)
   get_filename_component(folder "${root}/${file}" DIRECTORY)
   file(MAKE_DIRECTORY "${folder}")
-  execute_process(COMMAND "${chronos_program}" completion ${shell} OUTPUT_FILE "${root}/${file}"
+  execute_process(COMMAND ${chronos_program} completion ${shell} OUTPUT_FILE "${root}/${file}"
     COMMAND_ERROR_IS_FATAL ANY)
   file(CHMOD "${root}/${file}" PERMISSIONS ${readable})
   message(STATUS "Installing: ${root}/${file}")

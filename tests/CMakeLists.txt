@@ -37,6 +37,7 @@ foreach(source ${unit_tests})
   chronos_test_program(test_${name} ${source} DEPS ${folder})
   add_test(NAME unit.${name} COMMAND test_${name})
 endforeach()
+target_sources(test_old_glibc PRIVATE ${CMAKE_SOURCE_DIR}/src/main/old_glibc.c)
 chronos_test_program(cron_next_lines unit/lib/cron/cron_next_lines.c DEPS platform)
 chronos_test_program(interop_server unit/net/rpc/interop_server.c DEPS net)
 
