@@ -16,8 +16,7 @@ RUN --mount=type=cache,target=/root/.cache/ccache make && strip build/release/ch
 # Lists the packages of the libraries that the program links directly.
 RUN objdump -p build/release/chronos | awk '$1 == "NEEDED" {print "*/" $2}' | xargs dpkg-query -S | \
     cut -d : -f 1 | sort -u >/libraries
-RUN mkdir /notices && for name in $(cat packaging/debian/bundled); do \
-    cp "/usr/share/doc/$name/copyright" "/notices/copyright.${name%-dev}"; done
+RUN tools/notices.py /notices
 
 FROM $BASE
 COPY --from=build /libraries /tmp/
@@ -31,8 +30,7 @@ RUN apt-get update -q && \
 COPY --from=build /src/build/release/chronos /usr/local/bin/
 COPY packaging/container/entrypoint.sh /usr/local/bin/chronos-entrypoint
 COPY packaging/container/single-node.yaml /etc/chronos/
-COPY LICENSE packaging/debian/copyright /usr/share/doc/chronos/
-COPY --from=build /notices /usr/share/doc/chronos/
+COPY --from=build /notices /usr/share/licenses/chronos/
 
 LABEL org.opencontainers.image.title=Chronos \
       org.opencontainers.image.description="A distributed job scheduler" \

@@ -7,7 +7,7 @@
 #   make test       the tests in tests/quick.txt, within 10 minutes (ONLY='unit.wal tokens')
 #   make test-all   adds sanitizers, the other system tests, the browser and the model (ONLY=asan)
 #   make lint       clang-format, clang-tidy, cppcheck, flake8, mypy and shellcheck (ONLY=tidy)
-#   make deb        the Debian package: build/chronos_VERSION_ARCH.deb
+#   make dist       the downloads in build/dist (ONLY='tar deb rpm sdk'; ARCH=arm64: cross-compiles)
 #
 # Editing and installing:
 #   make format     rewrites the C files with clang-format and the dashboard with Prettier
@@ -17,9 +17,9 @@
 #   make image      the container image chronos:VERSION, without a registry (ENGINE=docker)
 #
 # Before a release:
-#   make release-check  the slow stages that CI omits: other dates, chaos, coverage and the upgrade
+#   make release-check  the slow stages that CI omits: other dates, chaos, coverage and test-package
 #   make test-upgrade  a rolling upgrade under load from the previous release (OLD=path/to/chronos)
-#   make test-package  tests that package, and the manual's procedures, on booted Debian 12 hosts
+#   make test-package  installs, upgrades and removes the downloads on Debian 11, 12 and 13
 #   make test-image runs that image with Podman, alone and with the Compose file
 #   make test-portable builds and tests on Debian 13, and for arm64 under emulation (ONLY=arm64)
 #   make bench      the benchmark (ARGS='--quick'; ARGS=steady: a lasting load; ARGS=release: compare
@@ -56,7 +56,9 @@ OLD ?=
 ENGINE ?=
 ROUNDS ?= 1
 PART ?= sim
+ARCH =
 BUILD = build/release
+CROSS = $(filter-out $(shell dpkg --print-architecture 2>/dev/null),$(ARCH))
 # The presets treat warnings as errors. A user's build must survive a newer compiler, so make does not.
 WERROR ?= OFF
 CONFIGURE = test -f $(BUILD)/build.ninja || cmake --preset release -DCHRONOS_WERROR=$(WERROR)
@@ -64,7 +66,7 @@ CONFIGURE_STRICT = cmake --preset release >/dev/null
 INSTALL = tools/packages.sh build
 TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all help release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package test-upgrade test-portable image test-image docs format lint install clean
+.PHONY: all help release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits dist deb test-package test-upgrade test-portable image test-image docs format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
@@ -99,12 +101,12 @@ test:
 	@tools/run_tests.py quick $(TESTS)
 
 test-all:
-	@$(INSTALL) test test-all deb lint
+	@$(INSTALL) test test-all dist lint
 	@$(CONFIGURE_STRICT)
 	@tools/run_tests.py all $(TESTS)
 
 release-check:
-	@$(INSTALL) test test-all
+	@$(INSTALL) test test-all dist release-check
 	@$(CONFIGURE_STRICT)
 	@tools/run_tests.py release $(TESTS)
 
@@ -155,14 +157,24 @@ limits:
 	@cmake --build --preset release --target chronos test_worker_limits
 	@tools/vm.sh $(BUILD)/tests/test_worker_limits
 
-deb:
-	@$(INSTALL) deb
+dist:
+	@$(INSTALL) dist $(if $(CROSS),arm64)
+ifeq ($(CROSS),)
 	@$(MAKE) --no-print-directory release
-	@tools/deb.sh $(BUILD)
+else ifeq ($(CROSS),arm64)
+	@sysroot=$$(tools/sysroot.sh) && CHRONOS_SYSROOT=$$sysroot cmake --preset arm64 >/dev/null
+	@cmake --build --preset arm64 --target chronos
+else
+	@echo "ARCH=$(ARCH) cannot be built on this machine. Omit ARCH, or use ARCH=arm64." >&2; exit 2
+endif
+	@tools/dist.py --build build/$(or $(CROSS),release) $(ONLY)
 
-test-package: deb
-	@$(INSTALL) test test-all
-	@tools/test_package.sh $(BUILD)
+deb:
+	@$(MAKE) --no-print-directory dist ONLY=deb
+
+test-package:
+	@$(INSTALL) test test-all dist release-check
+	@tools/run_tests.py release package
 
 test-upgrade:
 	@$(INSTALL) test
@@ -170,7 +182,7 @@ test-upgrade:
 	@tests/upgrade/test_upgrade.py $(BUILD)/chronos "$(or $(OLD),$$(tools/previous_release.sh))"
 
 test-portable:
-	@$(INSTALL) test portable
+	@$(INSTALL) test arm64 portable
 	@tools/portable.sh $(ONLY)
 
 image:

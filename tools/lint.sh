@@ -51,7 +51,7 @@ lint() { # LINTER
                 --enable-incomplete-feature=Unpack --cache-dir=build/mypy
         ;;
     shellcheck)
-        on_new '\.sh$|^\.ci/run$' shellcheck
+        on_new '\.sh$|^\.ci/run$|^packaging/debian/p' shellcheck --external-sources
         ;;
     *)
         sed -n '2,5s/^# //p' "$0" >&2

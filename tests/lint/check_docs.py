@@ -5,14 +5,12 @@ Goal: no dead link, no setting that the operator's page does not explain.
 Method: every relative link and #anchor of the Markdown files must exist, also every
 path in `backticks` that begins with a folder of the repository; the settings of src/common/config/config.c
 must appear in examples/chronos.yaml; examples/ and
-docs/ configurations must be accepted by the program when it is built; the packages of the libraries
-that it is linked with must stand in the apt-get line of docs/operations/install.md (where there is a dpkg).
+docs/ configurations must be accepted by the program when it is built.
 Usage: check_docs.py [BUILD_DIR]   (without a built program the configurations are not tried: an error)
 """
 import os
 import pathlib
 import re
-import shutil
 import subprocess
 import sys
 
@@ -132,25 +130,6 @@ def check_examples(build, problems):
     return seen
 
 
-def check_packages(build, problems):
-    program = os.path.join(ROOT, build, "chronos")
-    release = "13" if 'VERSION_ID="13"' in read("/etc/os-release") else "12"
-    line = re.search(r"^# Debian %s\napt-get install (lib.*)$" % release, read("docs/operations/install.md"), re.M)
-    if not line:
-        problems.append("docs/operations/install.md: no line names the packages that a host needs")
-        return
-    if not shutil.which("dpkg-query") or not os.path.exists(program):
-        print("SKIPPED run-time packages: this check needs dpkg-query and the built program")
-        return
-    libraries = re.findall(r"NEEDED +(\S+)", subprocess.run(
-        ["objdump", "-p", program], capture_output=True, text=True, check=True).stdout, re.M)
-    owners = subprocess.run(["dpkg-query", "-S"] + ["*/" + name for name in libraries],
-                            capture_output=True, text=True, check=False).stdout
-    for package in sorted({owner.split(":")[0] for owner in owners.splitlines()}):
-        if not re.match(r"libc6|libgcc", package) and package not in line.group(1).split():
-            problems.append("docs/operations/install.md: the program needs the package %s" % package)
-
-
 def main():
     build = sys.argv[1] if len(sys.argv) > 1 else os.path.join("build", "release")
     problems = []
@@ -158,7 +137,6 @@ def main():
     check_quotations(problems)
     known = check_settings(problems)
     examples = check_examples(build, problems)
-    check_packages(build, problems)
     for problem in problems:
         print(problem)
     print("%d links and paths, %d settings, %d configurations: %d problems" %

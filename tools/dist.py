@@ -1,0 +1,218 @@
+#!/usr/bin/env python3
+"""Packs an existing build as a tarball, a Debian package and an RPM, and builds the packages of the SDKs.
+
+The same build gives the same files, because their dates are those of the commit. The paths are printed.
+"""
+import argparse
+import dataclasses
+import email.utils
+import gzip
+import hashlib
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+
+import notices
+
+ROOT = notices.ROOT
+PACKAGING = ROOT / "packaging"
+MAINTAINER = "Chronos developers <chronos@example.org>"
+GLIBC = "2.34"  # The oldest release that a build on Debian 12 supports.
+ARCHITECTURES = {"X86-64": ("amd64", "x86_64"), "AArch64": ("arm64", "aarch64")}  # readelf: (Debian, uname)
+HOST_LIBRARIES = re.compile(r"ld-linux.*|lib(c|m)\.so\.6|lib(ssl|crypto)\.so\.3|libpam\.so\.0")
+LICENSES = "share/licenses/chronos"
+
+
+def run(*command: object, cwd: pathlib.Path = ROOT) -> str:
+    """Returns the output of a command. If the command fails, the program exits."""
+    words = [str(word) for word in command]
+    if not shutil.which(words[0]):
+        sys.exit(f"tools/dist.py: {words[0]} is not installed. Run `make packages ONLY='build dist'`.")
+    done = subprocess.run(words, cwd=cwd, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        sys.exit(f"{done.stdout}{done.stderr}tools/dist.py: `{' '.join(words)}` failed.")
+    return done.stdout
+
+
+@dataclasses.dataclass
+class Release:
+    build: pathlib.Path
+    out: pathlib.Path
+    version: str
+    arch: str
+    machine: str
+    glibc: str
+    sysroot: pathlib.Path
+    epoch: int
+
+    def fill(self, name: str, prefix: str = "/usr", **more: str) -> str:
+        """Returns a file of packaging/, with lifecycle.sh in place of its inclusion, and its @NAMES@ replaced."""
+        lifecycle = (PACKAGING / "lifecycle.sh").read_text(encoding="utf-8").split("\n\n", 1)[1]
+        if name.endswith(".spec"):
+            lifecycle = lifecycle.replace("%", "%%")
+        text = (PACKAGING / name).read_text(encoding="utf-8").replace(". packaging/lifecycle.sh\n", lifecycle)
+        values = {"PREFIX": prefix, "VERSION": self.version, "ARCH": self.arch, "MACHINE": self.machine,
+                  "GLIBC": self.glibc, "MAINTAINER": MAINTAINER, **more}
+        return re.sub(r"@([A-Z_]+)@", lambda match: values[match[1]], text)
+
+    def stage(self, root: pathlib.Path, prefix: str) -> list[notices.Library]:
+        """Installs the build below `root`, and returns the libraries that the program contains."""
+        run("env", f"DESTDIR={root}", "cmake", "--install", self.build, "--prefix", prefix, "--strip")
+        top = root / prefix.lstrip("/")
+        for page in top.glob("share/man/*/*"):
+            write(page.with_name(f"{page.name}.gz"), gzip.compress(page.read_bytes(), mtime=0))
+            page.unlink()
+        return notices.write(top / LICENSES, self.sysroot)
+
+    def normalize(self, root: pathlib.Path) -> None:
+        """Removes the effects of the checkout's umask and dates."""
+        for path in (root, *root.rglob("*")):
+            path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)
+            os.utime(path, (self.epoch, self.epoch))
+
+
+def write(path: pathlib.Path, content: str | bytes, mode: int = 0o644) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(content.encode() if isinstance(content, str) else content)
+    path.chmod(mode)
+
+
+def files_in(root: pathlib.Path) -> list[pathlib.Path]:
+    return sorted(path for path in root.rglob("*") if path.is_file())
+
+
+def description() -> list[str]:
+    return (PACKAGING / "description.txt").read_text(encoding="utf-8").splitlines()
+
+
+def tarball(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
+    prefix = "/usr/local"
+    r.stage(work, prefix)
+    top = (work / prefix[1:]).rename(work / f"chronos-{r.version}-linux-{r.arch}")
+    (top / "bin/chronos").rename(top / "chronos")
+    (top / "bin").rmdir()
+    for name in ("LICENSE", "BUNDLED.txt"):
+        shutil.copy(top / LICENSES / name, top)
+    for name in ("install.sh", "uninstall.sh"):
+        write(top / name, r.fill(f"tarball/{name}", prefix), 0o755)
+    r.normalize(top)
+    archive, bundled = r.out / f"{top.name}.tar.gz", r.out / f"{top.name}.bundled.txt"
+    run("tar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-I", "gzip -n", "-cf", archive, top.name,
+        cwd=work)
+    shutil.copyfile(top / "BUNDLED.txt", bundled)
+    return [archive, bundled]
+
+
+def deb(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
+    libraries = r.stage(work, "/usr")
+    share = work / "usr/share"
+    (share / "zsh/site-functions").rename(share / "zsh/vendor-completions")
+    write(share / "doc/chronos/copyright", r.fill("debian/copyright"))
+    write(share / "lintian/overrides/chronos", r.fill("debian/lintian-overrides"))
+    changes = (f"chronos ({r.version}) stable; urgency=medium\n\n  * See /usr/share/doc/chronos/CHANGELOG.md.\n\n"
+               f" -- {MAINTAINER}  {email.utils.formatdate(r.epoch).replace('-0000', '+0000')}\n")
+    write(share / "doc/chronos/changelog.gz", gzip.compress(changes.encode(), mtime=0))
+    files = files_in(work)
+    write(work / "DEBIAN/md5sums",
+          "".join(f"{hashlib.md5(path.read_bytes()).hexdigest()}  {path.relative_to(work)}\n" for path in files))
+    write(work / "DEBIAN/control", r.fill(
+        "debian/control", SIZE=str(sum(path.stat().st_size // 1024 + 1 for path in files)),
+        BUILT_USING=", ".join(x.source for x in libraries if x.source),
+        DESCRIPTION="\n ".join(line or "." for line in description())))
+    for name in ("preinst", "postinst", "prerm", "postrm"):
+        write(work / "DEBIAN" / name, r.fill(f"debian/{name}"), 0o755)
+    r.normalize(work)
+    package = r.out / f"chronos_{r.version}_{r.arch}.deb"
+    run("dpkg-deb", "--root-owner-group", "-Zxz", "--build", work, package)
+    return [package]
+
+
+def rpm(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
+    root = work / "staged"
+    r.stage(root, "/usr")
+    r.normalize(root)
+    # The package owns its own directories as a whole, and only its files in the directories of others.
+    own = (root / "usr/share/doc/chronos", root / "usr" / LICENSES)
+    files = [f"/{path.relative_to(root)}" for path in files_in(root) if not any(map(path.is_relative_to, own))]
+    summary, *text = description()
+    write(work / "chronos.spec", r.fill("rpm/chronos.spec", SUMMARY=summary.capitalize(),
+                                        DESCRIPTION="\n".join(text), FILES="\n".join(files)))
+    package = r.out / f"chronos-{r.version}-1.{r.machine}.rpm"
+    macros = {"staged": root, "_topdir": work, "_tmppath": work, "_rpmdir": r.out, "_build_name_fmt": package.name,
+              "__os_install_post": "%{nil}", "debug_package": "%{nil}", "_build_id_links": "none",
+              "_binary_payload": "w6.xzdio", "_binary_filedigest_algorithm": 8,  # SHA-256
+              "_buildhost": "localhost", "use_source_date_epoch_as_buildtime": 1,
+              "clamp_mtime_to_source_date_epoch": 1}
+    run("rpmbuild", "-bb", "--nodeps", "--target", f"{r.machine}-linux",
+        *(f"--define={name} {value}" for name, value in macros.items()), work / "chronos.spec")
+    return [package]
+
+
+def sdks(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
+    source = shutil.copytree(ROOT / "sdk/python", work / "python",
+                             ignore=shutil.ignore_patterns("build", "*.egg-info", "__pycache__"))
+    r.normalize(source)
+    run("/usr/bin/python3", "-m", "pip", "--isolated", "--no-cache-dir", "wheel", "--no-index", "--no-build-isolation",
+        "--wheel-dir", work / "out", source)
+    run(ROOT / "sdk/typescript/build.sh")
+    run("npm", "pack", "--pack-destination", work / "out", cwd=ROOT / "sdk/typescript")
+    return [pathlib.Path(shutil.copy(path, r.out)) for path in files_in(work / "out")]
+
+
+PARTS: dict[str, Callable[[Release, pathlib.Path], list[pathlib.Path]]] = {
+    "tar": tarball, "deb": deb, "rpm": rpm, "sdk": sdks}
+
+
+def examine(build: pathlib.Path, out: pathlib.Path, version: str | None) -> Release:
+    """Reads the properties of a build. The program exits if the build is not fit for release."""
+    if not (build / "chronos").exists():
+        sys.exit(f"tools/dist.py: {build} has no program. Run `make dist`.")
+    if (build / "dashboard/app.js.gz").stat().st_size == 0:
+        sys.exit("tools/dist.py: the program has no dashboard. Make npm's registry reachable, run `touch web/build.sh`, "
+                 "and build again.")
+    elf = run("env", "LC_ALL=C", "readelf", "--file-header", "--dynamic", "--version-info", build / "chronos",
+              build / "chronos-keeper-pam")
+    if others := [name for name in re.findall(r"\(NEEDED\).*\[(.*)\]", elf) if not HOST_LIBRARIES.fullmatch(name)]:
+        sys.exit(f"tools/dist.py: the program needs {', '.join(others)}, which other systems may lack. Install the "
+                 f"static libraries, delete {build}, and build again. Debian 12 has all of them.")
+    glibc = "2." + str(max(map(int, re.findall(r"Name: GLIBC_2\.(\d+)", elf))))
+    if glibc != GLIBC:
+        print(f"NOTE: this build needs glibc {glibc}, and its packages refuse older systems. A build on Debian 12 "
+              f"needs only glibc {GLIBC}.", file=sys.stderr)
+    cache = dict(re.findall(r"^(\w+):\w+=(.*)$", (build / "CMakeCache.txt").read_text(encoding="utf-8"), re.M))
+    arch, machine = ARCHITECTURES[re.findall(r"Machine:.* (\S+)", elf)[0]]
+    date = os.environ.get("SOURCE_DATE_EPOCH") or (
+        run("git", "log", "-1", "--format=%ct") if (ROOT / ".git").exists() else (ROOT / "LICENSE").stat().st_mtime)
+    return Release(build, out, version or cache["CMAKE_PROJECT_VERSION"], arch, machine, glibc,
+                   pathlib.Path(cache.get("CHRONOS_SYSROOT", "/")), int(date))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--build", type=pathlib.Path, default=ROOT / "build/release")
+    parser.add_argument("--out", type=pathlib.Path, default=ROOT / "build/dist")
+    parser.add_argument("--version", help="another version for the packages, for tests of upgrades")
+    parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)}; the default is all of them")
+    args = parser.parse_args()
+    if unknown := [part for part in args.parts if part not in PARTS]:
+        parser.error(f"there is no part {unknown[0]!r}; choose from {', '.join(PARTS)}")
+    release = examine(args.build.resolve(), args.out.resolve(), args.version)
+    os.environ["SOURCE_DATE_EPOCH"] = str(release.epoch)
+    os.umask(0o022)
+    release.out.mkdir(parents=True, exist_ok=True)
+    for part in args.parts or PARTS:
+        with tempfile.TemporaryDirectory() as work:
+            print(*PARTS[part](release, pathlib.Path(work)), sep="\n", flush=True)
+    sums = release.out / "SHA256SUMS"
+    write(sums, "".join(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"
+                        for path in sorted(release.out.glob("chronos*")) if path.is_file()))
+    print(sums)
+
+
+if __name__ == "__main__":
+    main()
