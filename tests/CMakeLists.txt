@@ -51,7 +51,8 @@ foreach(name api_oom api_reflection api_submit fsm_memory fsm_oom fsm_reads_oom 
   target_link_options(test_${name} PRIVATE -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=strdup)
 endforeach()
 target_link_options(test_fsm_memory PRIVATE -Wl,--wrap=free)
-target_link_options(test_api_large PRIVATE -Wl,--wrap=json_tree_parse,--wrap=json_write_message,--wrap=replica_read)
+target_link_options(test_api_large PRIVATE -Wl,--wrap=json_tree_parse,--wrap=json_write_message,--wrap=replica_read
+  -Wl,--wrap=protobuf_c_message_unpack)
 
 include(golden/golden.cmake)
 include(fuzz/fuzz.cmake)

@@ -11,7 +11,6 @@
 #include "lib/codec/json_write.h"
 
 #include <arpa/inet.h>
-#include <dlfcn.h>
 #include <stdatomic.h>
 #include <sys/socket.h>
 
@@ -27,7 +26,6 @@ static atomic_size_t largest_tree;
 static atomic_size_t largest_json[2];   /* indexed by is_loop */
 static atomic_size_t largest_unpack[2]; /* likewise */
 static atomic_bool paused, background_waits;
-static __typeof__(protobuf_c_message_unpack) *real_unpack;
 
 static void wait_while_paused(void) {
     while (!is_loop && atomic_load(&paused)) {
@@ -45,6 +43,8 @@ static void note(atomic_size_t *largest, size_t bytes) {
 __typeof__(json_tree_parse) __real_json_tree_parse, __wrap_json_tree_parse;
 __typeof__(json_write_message) __real_json_write_message, __wrap_json_write_message;
 __typeof__(replica_read) __real_replica_read, __wrap_replica_read;
+__typeof__(protobuf_c_message_unpack) __real_protobuf_c_message_unpack,
+    __wrap_protobuf_c_message_unpack;
 
 int __wrap_replica_read(struct replica *r, struct mono deadline, replica_read_fn done, void *arg) {
     read_barriers++;
@@ -68,15 +68,15 @@ int __wrap_json_write_message(struct buf *out, const ProtobufCMessage *m) {
     note(&largest_json[is_loop], out->len);
     return r;
 }
-/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
-ProtobufCMessage *protobuf_c_message_unpack(const ProtobufCMessageDescriptor *descriptor,
-                                            ProtobufCAllocator *allocator, size_t len,
-                                            const uint8_t *data) {
+ProtobufCMessage *__wrap_protobuf_c_message_unpack(const ProtobufCMessageDescriptor *descriptor,
+                                                   ProtobufCAllocator *allocator, size_t len,
+                                                   const uint8_t *data) {
     wait_while_paused();
     note(&largest_unpack[is_loop], len);
-    return real_unpack(descriptor, allocator, len, data);
+    return __real_protobuf_c_message_unpack(descriptor, allocator, len, data);
 }
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
 static void reset_counts(void) {
     for (size_t i = 0; i < 2; i++) {
@@ -593,7 +593,6 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_wait_for_task, setup, teardown),
     };
 
-    *(void **) &real_unpack = dlsym(RTLD_NEXT, "protobuf_c_message_unpack");
     is_loop = true;
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
