@@ -13,17 +13,13 @@ COPY . .
 RUN --mount=type=secret,id=ca \
     if [ -f /run/secrets/ca ]; then export NODE_EXTRA_CA_CERTS=/run/secrets/ca; fi && web/packages.sh
 RUN --mount=type=cache,target=/root/.cache/ccache make && strip build/release/chronos
-# Lists the packages of the libraries that the program links directly.
-RUN objdump -p build/release/chronos | awk '$1 == "NEEDED" {print "*/" $2}' | xargs dpkg-query -S | \
-    cut -d : -f 1 | sort -u >/libraries
 RUN tools/notices.py /notices
 
 FROM $BASE
-COPY --from=build /libraries /tmp/
 RUN apt-get update -q && \
     DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends \
-        ca-certificates curl tini tzdata tzdata-legacy $(cat /tmp/libraries) && \
-    rm -rf /tmp/libraries /var/lib/apt/lists/* /var/cache/apt/* && \
+        ca-certificates curl libssl3t64 tini tzdata tzdata-legacy && \
+    rm -rf /var/lib/apt/lists/* /var/cache/apt/* && \
     groupadd --gid 7400 chronos && \
     useradd --uid 7400 --gid chronos --home-dir /data --no-create-home chronos && \
     install -d -o chronos -g root -m 775 /data /etc/chronos/credentials
