@@ -206,7 +206,8 @@ def test_one_request(c, w):
     def reuses():
         for path in ("/first", "/second"):
             w.run(path, retry=QUICK)
-        return [r["port"] for r in w.server.requests].count(w.of("/second")[-1]["port"]) > 1
+        # Only recent requests count, because the kernel eventually gives a new connection an old port.
+        return [r["port"] for r in w.server.requests[-10:]].count(w.of("/second")[-1]["port"]) > 1
     c.check("a job with retries reuses connections", checks.wait_for(reuses, 10))
 
 
