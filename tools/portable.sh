@@ -2,10 +2,10 @@
 # Builds and tests Chronos for the supported platforms other than the build machine's.
 #
 #   tools/portable.sh                        both of the following
-#   tools/portable.sh debian13 [COMMAND...]  `make run`, `make test` and `make deb` on a minimal Debian 13,
+#   tools/portable.sh debian13 [COMMAND...]  `make run`, `make test` and `make dist` on a minimal Debian 13,
 #                                            or COMMAND in the copy of the sources there
-#   tools/portable.sh arm64 [REGEX]          cross-compiles, and runs the unit tests, the golden files and the
-#                                            simulator under qemu-user; REGEX selects among the tests
+#   tools/portable.sh arm64 [REGEX]          cross-compiles, and runs the unit tests, the golden files, the
+#                                            simulator and the tarball under qemu; REGEX selects among the tests
 #
 # It needs root. The root file systems and the builds stay in ~/.cache/chronos-portable and build/arm64, so
 # later runs are incremental.
@@ -14,9 +14,9 @@ cd "$(dirname "$0")/.."
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-portable
 [[ $(id -u) -eq 0 ]] || { echo "tools/portable.sh: only root can create a root file system" >&2; exit 2; }
 mkdir -p "$cache"
-# qemu-user 7.2 rejects PR_SET_CHILD_SUBREAPER, without which no worker starts. It also reports no memory use in
-# /proc/self/stat.
-NOT_EMULATED='^unit[.](os_small|spawn|worker_(jobs|keepers|limits|node|reconnect|users))$'
+# These tests run on an emulated machine with a real kernel. qemu-user 7.2 rejects PR_SET_CHILD_SUBREAPER, turns
+# clone(CLONE_VM | CLONE_VFORK) into fork(), and reports no memory use in /proc/self/stat.
+NEED_KERNEL=(os_small spawn worker_{jobs,keepers,limits,node,reconnect,users})
 
 # Runs a command in the directory /src of the root file system $1. The mounts and any remaining
 # processes disappear when the command exits.
@@ -49,26 +49,7 @@ debian13() {
     fi
     in_root "$root" make run ONCE=1 WERROR=ON
     in_root "$root" make test
-    in_root "$root" make deb
-}
-
-make_sysroot() {
-    local libraries link
-
-    libraries=$(sed -n '/^\[build\]/,/^\[test\]/p' packages.txt | grep -E '^[a-z0-9-]+-dev( |$)' |
-        grep -v "# debian:" | cut -d ' ' -f 1 | xargs)
-    [[ $(sed -n 's/^VERSION_ID=//p' /etc/os-release) == '"12"' ]] || libraries+=" libllhttp-dev"
-    [[ $(cat "$1/libraries" 2>/dev/null) != "$libraries" ]] || return 0
-    rm -rf --one-file-system "$1"
-    # The release is the host's, so that the C library matches the cross-compiler's.
-    mmdebstrap --quiet --variant=extract --architectures=arm64 --include="$libraries" \
-        "$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)" "$1"
-    [[ -e $1/lib ]] || ln -s usr/lib "$1/lib"
-    # An absolute link would point to the host's files.
-    find "$1/usr/lib" "$1/lib/" -type l -lname '/*' | while read -r link; do
-        ln -sfnr "$1$(readlink "$link")" "$link"
-    done
-    echo "$libraries" >"$1/libraries"
+    in_root "$root" make dist
 }
 
 # Runs a command so that it and its children can execute arm64 programs. If the host has no handler for
@@ -98,17 +79,45 @@ compare_simulators() {
     done
 }
 
+# Runs the tarball's installer, tests/package/smoke.sh and the given unit tests under an arm64 kernel.
+in_machine() {
+    local tree root=$cache/arm64-root name
+
+    tree=$(tools/sysroot.sh arm64-machine linux-image-cloud-arm64 busybox-static bash dash coreutils findutils grep sed \
+        util-linux procps passwd libc-bin libpam-modules tzdata)
+    rsync -a --delete --delete-excluded --exclude={'*.a',/usr/include,/usr/share/{doc,man,locale},modules} "$tree/" "$root/"
+    mkdir -p "$root/test/bin"
+    tools/dist.py --build build/arm64 --out "$root/test" tar >/dev/null
+    cp tests/package/{checks,smoke}.sh "$root/test/"
+    for name in chronos chronos-keeper; do aarch64-linux-gnu-strip -o "$root/test/$name" "build/arm64/$name"; done
+    for name; do aarch64-linux-gnu-strip -o "$root/test/bin/test_$name" "build/arm64/tests/test_$name"; done
+    # shellcheck disable=SC2016
+    tools/vm.sh --arm64 "$root" bash -c '. /test/checks.sh
+        export PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+        shopt -s nullglob
+        for program in /test/bin/*; do ok "${program##*/}" "$program"; done
+        ldconfig && /busybox tar -x -z -f /test/*.tar.gz -C /test
+        ok "the tarball installs" /test/*/install.sh
+        ok "jobs run" sh -c "bash /test/smoke.sh >/test/log 2>&1 || ! cat /test/log"
+        finish'
+}
+
 arm64() {
-    export CHRONOS_SYSROOT=$cache/arm64
-    make_sysroot "$CHRONOS_SYSROOT"
-    [[ -f build/arm64/build.ninja ]] || cmake --preset arm64
+    local pattern=${1:-^(unit|golden)} name selected=() status=0
+
+    make --no-print-directory dist ARCH=arm64 ONLY='tar deb rpm'
     cmake --build --preset arm64
+    QEMU_LD_PREFIX=$(tools/sysroot.sh)
     # qemu's default CPU has pointer authentication, which is very slow to emulate.
-    export QEMU_LD_PREFIX=$CHRONOS_SYSROOT QEMU_CPU=cortex-a72
+    export QEMU_LD_PREFIX QEMU_CPU=cortex-a72
     compare_simulators
-    echo "SKIPPED $NOT_EMULATED: qemu-user lacks kernel features that they need"
     with_qemu ctest --test-dir build/arm64 --output-on-failure --timeout 3600 -j "$(nproc)" \
-        -R "${1:-^(unit|golden)}" -E "$NOT_EMULATED"
+        -R "$pattern" -E "^unit[.]($(IFS='|' && echo "${NEED_KERNEL[*]}"))$" || status=1
+    for name in "${NEED_KERNEL[@]}"; do
+        [[ ! unit.$name =~ $pattern ]] || selected+=("$name")
+    done
+    in_machine "${selected[@]}"
+    return "$status"
 }
 
 case ${1:-} in

@@ -1,15 +1,17 @@
 #!/usr/bin/env bash
 # Prints the path of a directory with the arm64 libraries of this machine's Debian release, for cmake/arm64.cmake.
 # The first call downloads them into ~/.cache/chronos-portable. It does not need root.
+#
+# Usage: tools/sysroot.sh [NAME PACKAGE...]   With arguments, it makes a separate directory with more packages.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-root=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-portable/arm64
+root=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-portable/${1:-arm64}
 # shellcheck disable=SC1091
 . /etc/os-release
 
 # Libraries without a "# debian:N" mark, and those of this release.
 libraries=$(sed -n '/^\[build\]/,/^\[test\]/p' packages.txt |
-    sed -nE "s/^([a-z0-9+-]+-dev)( +# debian:$VERSION_ID)?\$/\1/p" | xargs)
+    sed -nE "s/^([a-z0-9+-]+-dev)( +# debian:$VERSION_ID)?\$/\1/p" | xargs echo "${@:2}")
 if [[ $(cat "$root/libraries" 2>/dev/null) != "$libraries" ]]; then
     echo "Downloading the arm64 libraries" >&2
     rm -rf --one-file-system "$root"

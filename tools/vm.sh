@@ -1,17 +1,20 @@
 #!/usr/bin/env bash
-# Runs a program in a small virtual machine of its own: Debian's kernel, control groups of version 2
-# with all controllers, nothing else. For tests whose host has no such groups to give.
+# Runs a program in an emulated machine with Debian's kernel and all controllers of cgroup v2. It exits with the
+# program's exit code.
 #
-#   tools/vm.sh PROGRAM [ARG...]        the exit code is the program's
-#   tools/vm.sh --kernel                only where the kernel is
-#
-# The programs that jobs of the tests call come along (TOOLS). Needs qemu-system-x86, busybox-static and
-# cpio, and downloads Debian's cloud kernel without installing it.
+#   tools/vm.sh PROGRAM [ARG...]                an x86-64 program of this machine, with the commands in TOOLS
+#   tools/vm.sh --arm64 ROOT PROGRAM [ARG...]   a program in ROOT, an arm64 tree with a kernel and busybox-static
+#   tools/vm.sh --kernel                        prints the path of the x86-64 kernel, which it downloads once
 set -euo pipefail
-[[ $# -gt 0 ]] || { sed -n '2,10s/^# \{0,1\}//p' "$0"; exit 2; }
-for program in qemu-system-x86_64 busybox cpio; do
+[[ $# -gt 0 ]] || { sed -n '2,7s/^# \{0,1\}//p' "$0"; exit 2; }
+if [[ $1 == --arm64 ]]; then
+    qemu=(qemu-system-aarch64 -machine virt -cpu cortex-a72) console=ttyAMA0 seconds=3600
+else
+    qemu=(qemu-system-x86_64 -cpu max) console=ttyS0 seconds=600
+fi
+for program in "${qemu[0]}" busybox cpio; do
     command -v "$program" >/dev/null || {
-        echo "$program is missing: apt-get install qemu-system-x86 busybox-static cpio" >&2
+        echo "$program is missing: apt-get install qemu-system-x86 qemu-system-arm busybox-static cpio" >&2
         exit 2
     }
 done
@@ -19,41 +22,54 @@ TOOLS=(sh sleep cat sed grep env setsid head tail wc true false kill rm mkdir ch
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-vm
-mkdir -p "$cache"
-find_kernel() { find "$cache" -path '*/boot/vmlinuz-*' 2>/dev/null | sort | tail -n 1; }
-kernel=$(find_kernel)
-if [[ -z $kernel ]]; then
-    package=$(apt-cache depends linux-image-cloud-amd64 | awk '/Depends: linux-image/ {print $2}')
-    (cd "$work" && apt-get download -q "$package" >&2 && dpkg -x ./*.deb "$cache")
-    kernel=$(find_kernel)
-fi
-if [[ $1 == --kernel ]]; then
-    echo "$kernel"
-    exit
-fi
 
-root=$work/root
-mkdir -p "$root"/{bin,proc,sys,dev,tmp,etc,usr/bin}
-put() { # a program or library with what it needs, at its own path
+x86_kernel() {
+    local cache=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-vm package
+    if [[ ! -d $cache/boot ]]; then
+        mkdir -p "$cache"
+        package=$(apt-cache depends linux-image-cloud-amd64 | awk '/Depends: linux-image/ {print $2}')
+        (cd "$work" && apt-get download -q "$package" >&2 && dpkg -x ./*.deb "$cache")
+    fi
+    find "$cache/boot" -name 'vmlinuz-*' | sort | tail -n 1 | grep .
+}
+
+# Copies a program and its libraries to the same paths in the root.
+put() {
     local file
     install -D "$1" "$root$1"
     for file in $(ldd "$1" 2>/dev/null | grep -o '/[^ ]*' || true); do
         [[ -e $root$file ]] || install -D "$file" "$root$file"
     done
 }
-program=$(realpath "$1")
-put "$program"
-for sibling in "$(dirname "$program")"/../chronos "$(dirname "$program")"/../chronos-keeper; do
-    [[ ! -x $sibling ]] || put "$(realpath "$sibling")"
-done
-for tool in "${TOOLS[@]}"; do
-    path=$(type -P "$tool")
-    put "$path"
-    [[ -e $root/bin/$tool ]] || cp "$root$path" "$root/bin/$tool"
-    [[ -e $root/usr/bin/$tool ]] || cp "$root$path" "$root/usr/bin/$tool"
-done
-cp "$(command -v busybox)" "$root/busybox"
+
+case $1 in
+--kernel)
+    x86_kernel
+    exit
+    ;;
+--arm64)
+    root=$2 program=$3
+    shift 2
+    kernel=$(echo "$root"/boot/vmlinuz-*)
+    cp "$(find "$root/bin/" "$root/usr/bin" -name busybox -print -quit)" "$root/busybox"
+    ;;
+*)
+    root=$work/root program=$(realpath "$1") kernel=$(x86_kernel)
+    mkdir -p "$root"/{bin,usr/bin}
+    put "$program"
+    for sibling in "$(dirname "$program")"/../chronos "$(dirname "$program")"/../chronos-keeper; do
+        [[ ! -x $sibling ]] || put "$(realpath "$sibling")"
+    done
+    for tool in "${TOOLS[@]}"; do
+        path=$(type -P "$tool")
+        put "$path"
+        [[ -e $root/bin/$tool ]] || cp "$root$path" "$root/bin/$tool"
+        [[ -e $root/usr/bin/$tool ]] || cp "$root$path" "$root/usr/bin/$tool"
+    done
+    cp "$(command -v busybox)" "$root/busybox"
+    ;;
+esac
+mkdir -p "$root"/{proc,sys,dev,tmp,etc}
 printf 'root:x:0:0:root:/:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n' >"$root/etc/passwd"
 printf 'root:x:0:\nnogroup:x:65534:\n' >"$root/etc/group"
 shift
@@ -69,15 +85,15 @@ cat >"$root/init" <<'INIT'
 /busybox ifconfig lo up
 echo "+memory +cpu +pids" >/sys/fs/cgroup/cgroup.subtree_control
 export PATH=/usr/bin:/bin HOME=/ LC_ALL=C
-/bin/sh /command </dev/null
+/busybox sh /command </dev/null
 echo "exit code: $?"
 /busybox poweroff -f
 INIT
 chmod +x "$root/init"
-(cd "$root" && find . | cpio -o -H newc --quiet | gzip -1) >"$work/initrd"
+(cd "$root" && find . | cpio -o -H newc --quiet) >"$work/initrd"
 
-# Emulated: it works on hosts that are virtual machines themselves, too.
-timeout 600 qemu-system-x86_64 -accel tcg,thread=multi -cpu max -m 2048 -smp 2 -nographic -no-reboot -net none \
-    -kernel "$kernel" -initrd "$work/initrd" -append "console=ttyS0 quiet panic=-1" </dev/null |
+# Emulation also works on a host that is itself a virtual machine.
+timeout "$seconds" "${qemu[@]}" -accel tcg,thread=multi -m 3072 -smp 2 -nographic -no-reboot -net none \
+    -kernel "$kernel" -initrd "$work/initrd" -append "console=$console quiet panic=-1" </dev/null |
     tr -d '\r' | tee "$work/output"
 exit "$(sed -n 's/^exit code: //p' "$work/output" | tail -n 1 | grep . || echo 1)"
