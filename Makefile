@@ -21,6 +21,7 @@
 #   make test-upgrade  a rolling upgrade under load from the previous release (OLD=path/to/chronos)
 #   make test-package  installs, upgrades and removes the downloads on Debian 11, 12 and 13
 #   make test-image runs that image with Podman, alone and with the Compose file
+#   make test-kubernetes  runs the manifests under a real kubelet
 #   make test-portable builds and tests on Debian 13, and for arm64 under emulation (ONLY=arm64)
 #   make bench      the benchmark (ARGS='--quick'; ARGS=steady: a lasting load; ARGS=release: compare
 #                   with the previous release; PEERS=1: compare with other systems)
@@ -66,7 +67,7 @@ CONFIGURE_STRICT = cmake --preset release >/dev/null
 INSTALL = tools/packages.sh build
 TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all help release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits dist deb test-package test-upgrade test-portable image test-image docs format lint install clean
+.PHONY: all help release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits dist deb test-package test-upgrade test-portable image test-image test-kubernetes docs format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
@@ -182,7 +183,7 @@ test-upgrade:
 	@tests/upgrade/test_upgrade.py $(BUILD)/chronos "$(or $(OLD),$$(tools/previous_release.sh))"
 
 test-portable:
-	@$(INSTALL) test arm64 portable
+	@$(INSTALL) test dist arm64 portable
 	@tools/portable.sh $(ONLY)
 
 image:
@@ -192,6 +193,10 @@ image:
 test-image: image
 	@$(INSTALL) test test-all test-image
 	@tests/image/test_image.py
+
+test-kubernetes: image
+	@$(INSTALL) test test-all test-kubernetes
+	@tests/image/test_kubelet.sh
 
 docs:
 	@$(INSTALL)
