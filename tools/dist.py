@@ -173,8 +173,8 @@ def examine(build: pathlib.Path, out: pathlib.Path, version: str | None) -> Rele
     if not (build / "chronos").exists():
         sys.exit(f"tools/dist.py: {build} has no program. Run `make dist`.")
     if (build / "dashboard/app.js.gz").stat().st_size == 0:
-        sys.exit("tools/dist.py: the program has no dashboard. Make npm's registry reachable, run `touch web/build.sh`, "
-                 "and build again.")
+        sys.exit("tools/dist.py: the program has no dashboard. Make npm's registry reachable, run "
+                 "`touch web/build.sh`, and build again.")
     elf = run("env", "LC_ALL=C", "readelf", "--file-header", "--dynamic", "--version-info", build / "chronos",
               build / "chronos-keeper-pam")
     if others := [name for name in re.findall(r"\(NEEDED\).*\[(.*)\]", elf) if not HOST_LIBRARIES.fullmatch(name)]:

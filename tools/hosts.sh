@@ -20,17 +20,20 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-package
 
 fail() { echo "tools/hosts.sh: $*" >&2; exit 2; }
 
-# Prints the path of an archive of a plain Debian 12.
-plain() {
-    if [[ ! -f $cache/bookworm.tar ]]; then
-        echo "Fetching a plain Debian 12" >&2
+# Prints the path of an archive of the minimal Debian release $1, with the comma-separated packages $2.
+archive() {
+    local path=$cache/$1${2:+,$2}.tar
+    if [[ ! -f $path ]]; then
+        echo "Fetching Debian $1" >&2
         mkdir -p "$cache"
-        mmdebstrap --quiet --format=tar --variant=minbase --include=systemd-sysv,dbus,iproute2 bookworm \
-            "$cache/bookworm.tar.new"
-        mv "$cache/bookworm.tar.new" "$cache/bookworm.tar"
+        mmdebstrap --quiet --format=tar --variant=minbase ${2:+"--include=$2"} "$1" "$path.new"
+        mv "$path.new" "$path"
     fi
-    echo "$cache/bookworm.tar"
+    echo "$path"
 }
+
+# Does the same for a release that can boot.
+plain() { archive "$1" systemd-sysv,dbus,iproute2; }
 
 # Prints the path of a root directory in which the dependencies $1 are installed.
 image() {
@@ -39,7 +42,7 @@ image() {
     if [[ ! -d $path ]]; then
         rm -rf "$path.new"
         mkdir -p "$path.new"
-        tar -x -f "$(plain)" -C "$path.new"
+        tar -x -f "$(plain bookworm)" -C "$path.new"
         # shellcheck disable=SC2016
         systemd-nspawn --quiet --register=no --keep-unit --resolv-conf=copy-host --console=pipe -D "$path.new" \
             -E DEBIAN_FRONTEND=noninteractive -E LC_ALL=C sh -ec \
@@ -79,7 +82,7 @@ init() {
     shift
     ! pid_of "$state/network.pid" >/dev/null || fail "$state is in use; run down first"
     depends=$(dpkg-deb -f "$deb" Depends)
-    for package in procps "$@"; do depends+=", $package"; done
+    for package in ca-certificates procps "$@"; do depends+=", $package"; done
     mkdir -p "$state/shared"
     cp "$deb" "$state/"
     image "$depends" >"$state/image"
@@ -167,8 +170,8 @@ for program in mmdebstrap systemd-nspawn; do
     command -v "$program" >/dev/null || fail "$program is missing: apt-get install mmdebstrap systemd-container"
 done
 case ${1:-} in
-plain | down) "$1" ;;
-init | up | run | outside | boot) [[ $# -ge 2 ]] || fail "$1 needs an argument"; "$@" ;;
+down) "$@" ;;
+archive | plain | init | up | run | outside | boot) [[ $# -ge 2 ]] || fail "$1 needs an argument"; "$@" ;;
 kill) for n in "${@:2}"; do power_off "$n"; done ;;
 destroy) for n in "${@:2}"; do power_off "$n"; rm -rf --one-file-system "${state:?}/${n:?}"; done ;;
 *) sed -n '2,/^set/s/^# \?//p' "$self" >&2; exit 2 ;;

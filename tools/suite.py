@@ -35,7 +35,7 @@ CALENDAR_SYSTEM = ("system.golden", "system.schedules", "system.schedule_cli")
 # The mutant that shows that `make mutants` still builds and detects bugs.
 MUTANT = "M1"
 # These stages are slow and rarely fail, so they run before a release and not in CI.
-RELEASE_CHECKS = ("date.", "coverage", "chaos.", "upgrade")
+RELEASE_CHECKS = ("date.", "coverage", "chaos.", "package.")
 LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck")
 
 
@@ -168,6 +168,7 @@ def all_tests() -> list[Task]:
     release = build_step("release", "release", (program,))
     asan = build_step("asan", "asan")
     tsan = build_step("tsan", "tsan")
+    previous = Task("previous_release", ["tools/previous_release.sh"], is_test=False)
     web = npm_step(ROOT / "web", "./packages.sh all")
 
     def simulator(name: str, *command: str) -> Task:
@@ -196,6 +197,8 @@ def all_tests() -> list[Task]:
         *chaos_tests(program),
         Task("upgrade", ["sh", "-c", 'old=$(tools/previous_release.sh) && exec "$@" "$old"', "sh",
                          *script_command(ROOT / "tests/upgrade/test_upgrade.py"), CHRONOS],
-             Load.EXCLUSIVE, (program,), ("chronos",)),
+             Load.EXCLUSIVE, (program, previous), ("chronos",)),
+        *(Task(f"package.{path.stem.removeprefix('test_')}", [*script_command(path), "build/release"],
+               Load.EXCLUSIVE, (program, previous), ("chronos",)) for path in scripts("tests/package/test_*.sh")),
         *(Task(f"lint.{name}", ["tools/lint.sh", name]) for name in LINTERS),
     ]

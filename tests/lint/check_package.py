@@ -1,107 +1,125 @@
 #!/usr/bin/env python3
-"""The Debian package, as far as it can be looked at without being installed.
+"""The files of `make dist` are complete, and need no more of a system than the manual says.
 
-Goal: it has what a server needs and nothing else, with the modes that belong to it; it depends on what
-the program loads; its services are accepted by systemd; lintian finds nothing. Method: package the
-build that is there, unpack it, look. What happens when it is installed: make test-package.
+The test builds and unpacks them, and runs lintian and systemd-analyze. It installs nothing; tests/package does that.
 Usage: check_package.py [BUILD_DIR]
 """
 import os
 import pathlib
+import platform
 import re
 import subprocess
 import sys
+import tarfile
 import tempfile
+import zipfile
+from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-COMMANDS = 20  # at least so many have a page of their own
-FILES = {
-    "usr/bin/chronos": 0o755,
-    "lib/systemd/system/chronos.service": 0o644,
-    "lib/systemd/system/chronos-worker.service": 0o644,
-    "usr/lib/sysusers.d/chronos.conf": 0o644,
-    "usr/lib/tmpfiles.d/chronos.conf": 0o644,
-    "usr/share/man/man1/chronos.1.gz": 0o644,
-    "usr/share/man/man1/chronos-job.1.gz": 0o644,
-    "usr/share/bash-completion/completions/chronos": 0o644,
-    "usr/share/zsh/vendor-completions/_chronos": 0o644,
-    "usr/share/fish/vendor_completions.d/chronos.fish": 0o644,
-    "usr/share/doc/chronos/examples/chronos.yaml": 0o644,
-}
-LIBRARIES = {"libssl3", "libuv1", "libcurl4", "tzdata"}
+COMMANDS = 20  # At least this many commands have a manual page.
+FILES = ("lib/systemd/system/chronos.service", "lib/systemd/system/chronos-worker.service",
+         "lib/sysusers.d/chronos.conf", "lib/tmpfiles.d/chronos.conf", "share/man/man1/chronos.1.gz",
+         "share/man/man1/chronos-job.1.gz", "share/bash-completion/completions/chronos",
+         "share/fish/vendor_completions.d/chronos.fish", "share/doc/chronos/examples/chronos.yaml",
+         "share/licenses/chronos/LICENSE", "share/licenses/chronos/BUNDLED.txt",
+         "share/licenses/chronos/common/LGPL-2.1")
+NOTICES = {"llhttp": "Fedor Indutny", "preact": "Jason Miller", "glibc": "Lesser General", "rocksdb": "Facebook"}
 
 
-def run(*argv, **options):
-    return subprocess.run(argv, capture_output=True, text=True, check=False, **options)
+def output(*command: object, cwd: pathlib.Path = ROOT) -> str:
+    return subprocess.check_output([str(word) for word in command], cwd=cwd, text=True,
+                                   env={**os.environ, "LC_ALL": "C"})
 
 
-def check_files(root, problems):
-    for name, mode in FILES.items():
-        path = root / name
-        if not path.is_file():
-            problems.append(f"{name} is missing")
-        elif path.stat().st_mode & 0o7777 != mode:
-            problems.append(f"{name} has mode {path.stat().st_mode & 0o7777:o}, not {mode:o}")
-    for path in root.rglob("*"):
+def check_tree(top: pathlib.Path, program: str, zsh: str) -> Iterator[str]:
+    for name, mode in {program: 0o755, f"share/zsh/{zsh}/_chronos": 0o644, **dict.fromkeys(FILES, 0o644)}.items():
+        if not (top / name).is_file() or (top / name).stat().st_mode & 0o7777 != mode:
+            yield f"{top / name} is missing, or its mode is not {mode:o}"
+    for path in top.rglob("*"):
         if path.is_dir() and path.stat().st_mode & 0o7777 != 0o755:
-            problems.append(f"{path.relative_to(root)}: directory of mode {path.stat().st_mode & 0o7777:o}")
+            yield f"the mode of the directory {path} is not 755"
         if path.is_file() and str(ROOT).encode() in path.read_bytes():
-            problems.append(f"{path.relative_to(root)} names a path of the machine that built it")
-    if len(list(root.glob("usr/share/man/man1/chronos-*.1.gz"))) < COMMANDS:
-        problems.append("commands without a manual page")
+            yield f"{path} names a path of the build machine"
+    if len(list(top.glob("share/man/man1/chronos-*.1.gz"))) < COMMANDS:
+        yield f"{top} lacks manual pages"
+    for name, text in NOTICES.items():
+        if text not in (top / f"share/licenses/chronos/{name}.txt").read_text(encoding="utf-8"):
+            yield f"{top} lacks the notice of {name}"
 
 
-def check_control(package, problems):
-    fields = run("dpkg-deb", "-f", package, "Version", "Depends").stdout
-    version = re.search(r"^project\(chronos VERSION ([\d.]+)", (ROOT / "CMakeLists.txt").read_text(
-        encoding="utf-8"), re.M)[1]
-    if f"Version: {version}\n" not in fields:
-        problems.append(f"not of version {version}: {fields}")
-    depends = {d.split()[0] for d in re.search(r"Depends: (.*)", fields)[1].split(", ")}
-    if not LIBRARIES <= depends:
-        problems.append(f"does not depend on {', '.join(LIBRARIES - depends)}")
+def check_symbols(build: pathlib.Path, program: pathlib.Path) -> Iterator[str]:
+    """The symbol versions must be those of RHEL 9: glibc 2.34, OpenSSL 3.0 and PAM 1.5."""
+    if platform.freedesktop_os_release().get("VERSION_ID") != "12":
+        print("SKIPPED symbols: only a build on Debian 12 runs with glibc 2.34")
+        return
+    versions = set(re.findall(r"Name: (\S+)", output("readelf", "-V", program, build / "chronos-keeper-pam")))
+    allowed = re.compile(r"GLIBC_2\.([12]?\d|3[0-4])(\.\d)?|OPENSSL_3\.0\.0|LIBPAM_1\.[04]")
+    yield from (f"the program needs {name}" for name in versions if not allowed.fullmatch(name))
+    if "GLIBC_2.34" not in versions:
+        yield "the program's symbol versions were not found"
 
 
-def check_units(root, problems):
-    """systemd looks for the programs that they name, which are all in the tree or faked there."""
-    for name in ("bin/mkdir", "bin/kill"):
-        path = root / name
-        path.parent.mkdir(exist_ok=True)
-        path.write_text("#!/bin/sh\n", encoding="utf-8")
-        path.chmod(0o755)
-    units = ["chronos.service", "chronos-worker.service"]
-    done = run("systemd-analyze", "verify", f"--root={root}", "--man=no", "--recursive-errors=no",
-               *units, env={**os.environ, "LC_ALL": "C"})
+def check_bundled(build: pathlib.Path) -> Iterator[str]:
+    """Every archive on the linker's command line must have its package in packaging/bundled.txt."""
+    listed = re.findall(r"deb:(\S+)", (ROOT / "packaging/bundled.txt").read_text(encoding="utf-8"))
+    link = output("ninja", "-C", build, "-t", "commands", "-s", "chronos")
+    for archive in {os.path.realpath(path) for path in re.findall(r" (/\S+\.a)\b", link)}:
+        package = output("dpkg-query", "-S", archive).split(":")[0]
+        if re.sub(r"^libstdc\+\+.*", "libstdc++6", package) not in listed:
+            yield f"packaging/bundled.txt lacks {package}"
+
+
+def check_units(root: pathlib.Path) -> Iterator[str]:
+    for name in ("bin/mkdir", "bin/kill"):  # systemd looks for the programs that the units name.
+        (root / name).parent.mkdir(exist_ok=True)
+        (root / name).touch(0o755)
+    units = sorted((root / "usr/lib/systemd/system").iterdir())
+    done = subprocess.run(["systemd-analyze", "verify", f"--root={root}", "--man=no", "--recursive-errors=no",
+                           *(unit.name for unit in units)], capture_output=True, text=True, check=False)
     if done.returncode != 0 or done.stderr.strip():
-        problems.append(f"systemd does not accept the services: {done.stderr.strip()}")
-    for name in units:
-        for line in (root / "lib/systemd/system" / name).read_text(encoding="utf-8").splitlines():
-            if "@" in line.split("@system-service")[0].split("~@privileged")[0]:
-                problems.append(f"{name} has a word that was not filled in: {line}")
+        yield f"systemd does not accept the services: {done.stderr.strip()}"
+    yield from (f"{unit.name} has a name that was not filled in" for unit in units
+                if re.search(r"@\w+@", unit.read_text(encoding="utf-8")))
 
 
-def main():
-    build = sys.argv[1] if len(sys.argv) > 1 else "build/release"
-    problems = []
-    with tempfile.TemporaryDirectory() as directory:
-        made = run("tools/deb.sh", build, directory, cwd=ROOT)
-        if made.returncode != 0:
-            sys.exit(made.stdout + made.stderr)
-        package = made.stdout.strip().splitlines()[-1]
-        root = pathlib.Path(directory) / "root"
-        subprocess.run(["dpkg-deb", "-x", package, root], check=True)
-        check_files(root, problems)
-        check_control(package, problems)
-        check_units(root, problems)
-        found = run("lintian", "--allow-root", "--fail-on", "error,warning", package)
-        if found.returncode != 0 or re.search(r"^[EW]:", found.stdout, re.M):
-            problems.append(f"lintian: {found.stdout.strip()} {found.stderr.strip()}")
-    for problem in problems:
-        print(problem, file=sys.stderr)
-    if problems:
-        sys.exit(1)
-    print("the package is in order")
+def check_sdks(dist: pathlib.Path, version: str) -> Iterator[str]:
+    licence = (ROOT / "LICENSE").read_bytes()
+    with zipfile.ZipFile(dist / f"chronos_tasks-{version}-py3-none-any.whl") as wheel:
+        if [wheel.read(name) for name in wheel.namelist() if name.endswith("/LICENSE")] != [licence]:
+            yield "the wheel lacks the licence"
+    with tarfile.open(dist / f"chronos-tasks-{version}.tgz") as package:
+        names = {f"package/{name}" for name in ("LICENSE", "README.md", "dist/index.mjs", "dist/index.cjs")}
+        yield from (f"the npm package lacks {name}" for name in names - set(package.getnames()))
+
+
+def check(build: pathlib.Path, work: pathlib.Path) -> Iterator[str]:
+    dist = work / "dist"
+    output("tools/dist.py", "--build", build, "--out", dist)
+    if output("sha256sum", "--check", "SHA256SUMS", cwd=dist).count(": OK") != len(list(dist.iterdir())) - 1:
+        yield "SHA256SUMS omits a file"
+    version = re.findall(r"^project\(chronos VERSION ([\d.]+)", (ROOT / "CMakeLists.txt").read_text("utf-8"), re.M)[0]
+    (archive,), (deb,), (rpm,) = (dist.glob(f"chronos?{version}?*.{kind}") for kind in ("tar.gz", "deb", "rpm"))
+    output("tar", "-x", "-p", "-f", archive, "-C", work)
+    output("dpkg-deb", "-x", deb, work / "deb")
+    output("sh", "-c", 'umask 022 && mkdir rpm && rpm2archive - <"$0" | tar -x -z -p -C rpm', rpm, cwd=work)
+    top = work / archive.name.removesuffix(".tar.gz")
+    yield from check_tree(top, "chronos", "site-functions")
+    yield from check_tree(work / "deb/usr", "bin/chronos", "vendor-completions")
+    yield from check_tree(work / "rpm/usr", "bin/chronos", "site-functions")
+    if any((work / kind / "usr/bin/chronos").read_bytes() != (top / "chronos").read_bytes() for kind in ("deb", "rpm")):
+        yield "the downloads contain different programs"
+    yield from check_symbols(build, top / "chronos")
+    yield from check_bundled(build)
+    yield from check_units(work / "deb")
+    yield from check_sdks(dist, version)
+    found = subprocess.run(["lintian", "--allow-root", "--fail-on", "error,warning", deb], capture_output=True,
+                           text=True, check=False)
+    if found.returncode != 0 or re.search(r"^[EW]:", found.stdout, re.M):
+        yield f"lintian: {found.stdout.strip()} {found.stderr.strip()}"
 
 
 if __name__ == "__main__":
-    main()
+    with tempfile.TemporaryDirectory() as directory:
+        problems = list(check(ROOT / (sys.argv[1] if len(sys.argv) > 1 else "build/release"), pathlib.Path(directory)))
+    print(*problems, f"the downloads have {len(problems)} problems", sep="\n")
+    sys.exit(bool(problems))

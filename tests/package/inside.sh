@@ -1,39 +1,14 @@
 #!/bin/bash
-# Goal: what an administrator does with the installed package works with a real systemd: configuring, starting,
-# upgrading under load, a node that hangs, removing, purging; and through all of it no job ends. Method: the
-# commands, typed on a Debian 12 that has booted; tools/test_package.sh starts it.
+# Goal: an administrator can configure, start, upgrade under load, remove and purge Chronos with a real systemd, and
+# no job ends meanwhile. Method: the commands run on a booted host, which test_services.sh has prepared. It has
+# installed the download in /test/old, and /test/new has the upgrade.
+# Usage: inside.sh deb|rpm|tar
 set -uo pipefail
-export HOME=/root LC_ALL=C
-failed=0
-
-ok() { # name command...: the command must succeed
-    local name=$1 out
-    shift
-    if out=$("$@" 2>&1); then
-        echo "ok      $name"
-    else
-        echo "FAILED  $name: $out" | head -n 12
-        failed=$((failed + 1))
-    fi
-}
-no() { ! "$@"; }
-within() { # seconds command...
-    local end=$((SECONDS + $1))
-    shift
-    until "$@" >/dev/null 2>&1; do
-        [[ $SECONDS -lt $end ]] || { "$@"; return 1; }
-        sleep 0.5
-    done
-}
-says() { # words command...
-    local words=$1 out
-    shift
-    out=$("$@" 2>&1)
-    [[ $out == *"$words"* ]] || { echo "\"$words\" is not in: $out"; return 1; }
-}
-packages=(/test/*.deb)
-new=$(printf '%s\n' "${packages[@]}" | grep -v before)
-old=$(printf '%s\n' "${packages[@]}" | grep before)
+# shellcheck source=tests/package/checks.sh
+. /test/checks.sh
+kind=$1
+prefix=/usr
+[[ $kind != tar ]] || prefix=/usr/local
 
 ip link add net0 type veth peer name net1
 ip addr add 10.0.0.1/24 dev net0
@@ -41,13 +16,9 @@ ip link set net0 up
 ip link set net1 up
 
 echo "== documentation"
-for file in docs/operations/membership.md examples/prometheus/alerts.yml examples/prometheus/scrape.yml copyright.libc6; do
-    ok "$file is installed" test -s "/usr/share/doc/chronos/$file"
+for file in docs/operations/membership.md examples/prometheus/alerts.yml examples/prometheus/scrape.yml; do
+    ok "$file is installed" test -s "$prefix/share/doc/chronos/$file"
 done
-for notice in 'Fedor Indutny' 'Jason Miller' 'LGPL-2.1'; do
-    ok "the notice of $notice" grep -q "$notice" /usr/share/doc/chronos/copyright
-done
-ok "the source of glibc is named" says 'glibc (= ' dpkg-deb -f "$new" Built-Using
 
 echo "== not configured"
 for service in chronos chronos-worker; do
@@ -92,7 +63,13 @@ load() {
     done
 }
 load &
-ok "the upgrade" dpkg -i "$new"
+pids() { systemctl show -P MainPID chronos chronos-worker | xargs; }
+read -r old_node old_worker < <(pids)
+ok "the upgrade" install_download "$kind" /test/new
+restarted() { [[ ! " $(pids) " =~ \ (0|$old_node|$old_worker)\  ]]; }
+ok "both services were restarted" within 60 restarted
+ok "and are still enabled" says $'enabled\nenabled' systemctl is-enabled chronos chronos-worker
+ok "the unit files survived" test -s $prefix/lib/systemd/system/chronos-worker.service
 ok "the new version runs" within 60 says 'leader, term' systemctl status chronos
 touch /run/enough
 wait
@@ -103,38 +80,43 @@ ok "the worker goes on with them" within 60 both_run
 ended() { [[ $(chronos job list --all -s completed | wc -l) -gt $(wc -l </run/accepted) ]]; }
 ok "all that was accepted has run" within 120 ended
 
-echo "== a node that hangs"
-pid=$(systemctl show -P MainPID chronos)
-kill -STOP "$pid"
-another() { [[ $(systemctl show -P MainPID chronos) != "$pid" ]] && systemctl is-active chronos; }
-ok "the watchdog has it started anew" within 120 another
-ok "the same processes run" the_same
+if [[ $kind == deb ]]; then # All downloads have the same units.
+    echo "== a node that hangs"
+    pid=$(systemctl show -P MainPID chronos)
+    kill -STOP "$pid"
+    another() { [[ $(systemctl show -P MainPID chronos) != "$pid" ]] && systemctl is-active chronos; }
+    ok "the watchdog restarts it" within 120 another
+    ok "the same processes run" the_same
+fi
 
 echo "== removed"
 mkdir -p /etc/cron.d && echo '#chronos# * * * * * root true' >/etc/cron.d/migrated
-ok "remove" sh -c 'dpkg -r chronos 2>/tmp/removal'
-ok "it warns about migrated entries" grep -q 'sed .*/etc/cron.d/migrated' /tmp/removal
+ok "remove, with a warning about migrated entries" says "//' /etc/cron.d/migrated" remove_download "$kind"
+ok "the program is gone" test ! -e $prefix/bin/chronos
 rm /etc/cron.d/migrated
 ok "the services are gone" no pgrep -x chronos
 ok "the data is there" test -s /var/lib/chronos/meta
 ok "the configuration, too" test -s /etc/chronos/chronos.yaml
 ok "the same processes run" the_same
-ok "installed again" dpkg -i "$old"
+ok "installed again" install_download "$kind" /test/new
 ok "it starts" systemctl start chronos chronos-worker
 ok "and goes on with the jobs" within 60 both_run
 ok "which can be cancelled" chronos job cancel "$plain" "$limited"
 ok "and end" within 60 no pgrep -f 'sleep 8640'
 
 echo "== purged"
-ok "purge" dpkg -P chronos
+case $kind in
+deb) ok "purge" dpkg -P chronos ;;
+rpm) ok "erase, and delete the data" sh -c 'rpm -e chronos && rm -r /etc/chronos /var/lib/chronos /var/lib/chronos-worker' ;;
+tar) ok "purge" chronos-uninstall --purge ;;
+esac
 ok "the services are gone" no pgrep -x chronos
-for path in /etc/chronos /var/lib/chronos /var/lib/chronos-worker; do
-    ok "$path is gone" test ! -e $path
+for path in /etc/chronos /var/lib/chronos /var/lib/chronos-worker /etc/systemd/system/*.wants/chronos*; do
+    ok "$path is gone" test ! -e "$path" -a ! -L "$path"
 done
 
 echo "== how much of the system the node sees"
-dpkg -i "$new" >/dev/null 2>&1
+install_download "$kind" /test/new >/dev/null 2>&1
 systemd-analyze security --no-pager chronos.service | tail -n 1
 [[ $failed -eq 0 ]] || journalctl --no-pager -q -u chronos -u chronos-worker | tail -n 60
-echo "$failed failed"
-[[ $failed -eq 0 ]]
+finish

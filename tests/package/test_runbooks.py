@@ -2,7 +2,7 @@
 """The procedures in docs/operations work as they are written, with the real package, apt and systemd.
 
 The steps and checks are those of tests/system/cluster/test_operations.py, but every command runs unchanged on a
-booted Debian 12. tools/test_package.sh prepares the hosts' network with tools/hosts.sh, and starts this script on it.
+booted Debian 12. test_services.sh prepares the hosts' network with tools/hosts.sh, and starts this script on it.
 """
 import os
 import pathlib

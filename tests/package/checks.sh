@@ -1,0 +1,83 @@
+# shellcheck shell=bash
+# Functions for the tests in this directory, on the build machine and inside their root file systems.
+export LC_ALL=C
+passed=0
+failed=0
+
+ok() { # NAME COMMAND...: the command must succeed
+    local name=$1 out
+    shift
+    if out=$("$@" 2>&1); then
+        echo "ok      $name"
+        passed=$((passed + 1))
+    else
+        echo "FAILED  $name: $(tail -n 15 <<<"$out")"
+        failed=$((failed + 1))
+    fi
+}
+
+no() { ! "$@"; }
+
+within() { # SECONDS COMMAND...
+    local end=$((SECONDS + $1))
+    shift
+    until "$@" >/dev/null 2>&1; do
+        [[ $SECONDS -lt $end ]] || { "$@"; return 1; }
+        sleep 0.5
+    done
+}
+
+says() { # TEXT COMMAND...: the output must contain the text
+    local text=$1 out
+    shift
+    out=$("$@" 2>&1)
+    [[ $out == *"$text"* ]] || { printf '%s\nThe output lacks "%s".\n' "$out" "$text"; return 1; }
+}
+
+refuses() { # TEXT COMMAND...: the command must also fail
+    local out
+    if out=$("${@:2}" 2>&1); then
+        printf '%s\nThe command succeeded.\n' "$out"
+        return 1
+    fi
+    says "$1" echo "$out"
+}
+
+finish() {
+    echo "$passed passed, $failed failed"
+    [[ $failed -eq 0 ]]
+}
+
+need_root() {
+    [[ $(id -u) -eq 0 ]] || { echo "SKIPPED only root can create a root file system"; exit 77; }
+}
+
+# Runs a command in the root file system $root, with its own mounts and processes. Options of systemd-nspawn may
+# precede the command.
+in_root() {
+    nspawn --resolv-conf=copy-host --as-pid2 -E DEBIAN_FRONTEND=noninteractive -E LC_ALL=C "$@"
+}
+
+# Runs systemd-nspawn on $root, for at most 15 minutes. It keeps its state in a private directory.
+nspawn() {
+    unshare --mount sh -ec 'mount --mkdir -t tmpfs tmpfs /run/systemd/nspawn; exec timeout 900 systemd-nspawn "$@"' sh \
+        --quiet --register=no --keep-unit --console=pipe -D "${root:?}" "$@" </dev/null
+}
+
+apt_install() { in_root apt-get install -q=2 --no-install-recommends "$@"; }
+
+install_download() { # KIND DIRECTORY
+    case $1 in
+    deb) dpkg -i "$2"/*.deb ;;
+    rpm) rpm -U --nodeps "$2"/*.rpm ;; # test_roots.sh tests the dependencies.
+    tar) tar -x -f "$2"/*.tar.gz -C "$2" && sh "$2"/*/install.sh ;;
+    esac
+}
+
+remove_download() { # KIND
+    case $1 in
+    deb) dpkg -r chronos ;;
+    rpm) rpm -e chronos ;;
+    tar) chronos-uninstall ;;
+    esac
+}

@@ -1,0 +1,104 @@
+#!/usr/bin/env tools/python
+"""The tarball runs unpacked as an ordinary user, installs itself, and can be removed again.
+
+A seccomp filter denies close_range while the program runs. The installer runs in a mount namespace, in which
+/usr/local, /var/lib and /run are empty and /etc is an overlay. tests/package has the tests with a real systemd.
+"""
+import ctypes
+import errno
+import os
+import pathlib
+import struct
+import subprocess
+
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN, ROOT, cli, free_base_port, temporary_directory
+
+SYS_CLOSE_RANGE = 436  # The number is the same on all architectures.
+NOBODY = 65534
+INSTALL = """
+mount -t tmpfs tmpfs "$1"
+mkdir "$1/upper" "$1/work"
+mount -t overlay overlay -o "lowerdir=/etc,upperdir=$1/upper,workdir=$1/work" /etc
+for directory in /usr/local /var/lib /run; do mount -t tmpfs -o mode=755 tmpfs $directory; done
+set -x
+umask 077
+./install.sh | grep 'chronos setup first'
+test "$(stat -c '%a %U' /var/lib/chronos-jobs)" = '750 chronos-jobs'
+test -z "$(find /usr/local ! -perm -444)"
+grep '^ExecStart=/usr/local/bin/chronos server' /usr/local/lib/systemd/system/chronos.service
+/usr/local/bin/chronos version
+
+touch /usr/local/share/doc/chronos/obsolete /usr/local/bin/other
+echo share/doc/chronos/obsolete >>/usr/local/lib/chronos/installed-files
+./install.sh
+test ! -e /usr/local/share/doc/chronos/obsolete
+
+mkdir -p /etc/chronos /var/lib/chronos
+/usr/local/sbin/chronos-uninstall
+test "$(find /usr/local -type f -o -name '*chronos*')" = /usr/local/bin/other
+test -d /var/lib/chronos
+./uninstall.sh --purge
+test ! -e /var/lib/chronos -a ! -e /etc/chronos
+"""
+
+
+def deny_close_range() -> None:
+    """Makes the call fail in this process and its descendants, as it does on a kernel before 5.9."""
+    instructions = ((0x20, 0, 0, 0),  # Load the call's number.
+                    (0x15, 0, 1, SYS_CLOSE_RANGE),  # If it differs, skip one instruction.
+                    (0x06, 0, 0, 0x50000 | errno.ENOSYS),  # SECCOMP_RET_ERRNO
+                    (0x06, 0, 0, 0x7FFF0000))  # SECCOMP_RET_ALLOW
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *one) for one in instructions))
+    libc = ctypes.CDLL(None)
+    assert libc.prctl(38, 1, 0, 0, 0) == 0  # PR_SET_NO_NEW_PRIVS
+    assert libc.prctl(22, 2, struct.pack("HP", len(instructions), ctypes.addressof(code)), 0, 0) == 0  # PR_SET_SECCOMP
+    assert libc.syscall(SYS_CLOSE_RANGE, 1000, 1000, 0) == -1
+
+
+class Tarball:
+    def __init__(self) -> None:
+        work = pathlib.Path(temporary_directory())
+        work.chmod(0o755)
+        archive = subprocess.check_output(
+            [ROOT / "tools/dist.py", "--build", os.path.dirname(BIN), "--out", work, "tar"], text=True).splitlines()[0]
+        subprocess.run(["tar", "-x", "-f", archive, "-C", work], check=True)
+        self.directory = pathlib.Path(archive.removesuffix(".tar.gz"))
+        self.as_user: dict[str, object] = {"cwd": self.directory, "env": {"PATH": "/usr/bin:/bin"}}
+        if os.geteuid() == 0:
+            os.chown(self.directory, NOBODY, NOBODY)
+            self.as_user.update(user=NOBODY, group=NOBODY, extra_groups=[])
+
+
+def test_unpacked(c: checks.Checks, t: Tarball) -> None:
+    port = free_base_port()
+    with open(os.devnull, "rb") as leaked:
+        dev = processes.start(["./chronos", "dev", "--base-port", str(port)], preexec_fn=deny_close_range,
+                              pass_fds=[leaked.fileno()], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+                              **t.as_user)
+
+    def run(*arguments: str) -> str:
+        return "".join(cli(*arguments, address=f"127.0.0.1:{port}", program=t.directory / "chronos")[1:])
+
+    c.require("chronos dev starts", checks.wait_for(lambda: "leader" in run("status"), 30, 0.2))
+    output = run("job", "submit", "--follow", "--", "sh", "-c", "grep Seccomp: /proc/self/status; ls -m /proc/self/fd")
+    c.check("a job runs under the filter", "Seccomp:\t2" in output and "Completed" in output, output)
+    c.check("it has only the standard descriptors, and that of ls", "\n0, 1, 2, 3\n" in output, output)
+    dev.terminate()
+    c.equal("chronos dev stops", dev.wait(60), 0)
+    code, _, errors = processes.run(["./install.sh"], **t.as_user)
+    c.check("the installer tells this user what to do", code == 1 and "Use sudo" in errors, errors)
+
+
+def test_install(c: checks.Checks, t: Tarball) -> None:
+    checks.need_root("create users")
+    if os.path.exists("/usr/bin/chronos"):
+        raise checks.Skip("the installer refuses a machine on which the package is installed")
+    code, output, errors = processes.run(
+        ["unshare", "--mount", "--propagation", "private", "sh", "-ec", INSTALL, "sh", temporary_directory()],
+        seconds=120, cwd=t.directory)
+    c.check("the tarball is installed, upgraded, removed and purged", code == 0, output + errors)
+
+
+if __name__ == "__main__":
+    checks.run(*checks.bind(Tarball(), test_unpacked, test_install))
