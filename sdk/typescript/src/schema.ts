@@ -518,7 +518,7 @@ export interface RunOutcome {
   exitCode: number;
   /** This signal terminated the last attempt. It is 0 if there was none. */
   termSignal: number;
-  /** This is the last line of output, or the error of a task or HTTP job, up to 160 bytes. Invalid UTF-8 is replaced with U+FFFD. */
+  /** This is the last line of output, the error of a task or HTTP job, or the reason why the job could not start, up to 160 bytes. Invalid UTF-8 is replaced with U+FFFD. */
   lastLine: string;
   /** The tick created this many jobs. */
   jobs: number;
