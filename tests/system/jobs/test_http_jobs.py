@@ -512,6 +512,7 @@ def test_lease(c):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(HttpJobs(), test_request, test_statuses, test_one_request, test_trace_context, test_dependents,
+    checks.run(*checks.bind(HttpJobs(), test_request, test_statuses, test_one_request, test_trace_context,
+                            test_dependents,
                             test_waiting, test_limits, test_tls, test_bad_input, test_schedules, test_helper),
                test_guard, test_ids, test_lease)

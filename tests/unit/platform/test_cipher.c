@@ -30,7 +30,7 @@ static void expect_sealed(const struct env_cipher *c, const struct env_key *key)
     (void) hex_encode(sealed, sizeof(sealed), text);
     assert_string_equal(text, SEALED);
     assert_int_equal(c->open(c->ctx, key, label, all, value, &e), 0);
-    assert_string_equal(value, VALUE);
+    assert_string_equal((const char *) value, VALUE);
     assert_int_equal(c->open(c->ctx, key, slice_of_text("secret:other"), all, value, &e), 1);
     for (size_t i = 0; i < sizeof(sealed); i++) {
         sealed[i] ^= 1;
