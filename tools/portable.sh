@@ -95,7 +95,7 @@ in_machine() {
     tools/vm.sh --arm64 "$root" bash -c '. /test/checks.sh
         export PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
         shopt -s nullglob
-        for program in /test/bin/*; do ok "${program##*/}" "$program"; done
+        for program in /test/bin/*; do "$program"; ok "${program##*/}" test $? -eq 0; done
         ldconfig && /busybox tar -x -z -f /test/*.tar.gz -C /test
         ok "the tarball installs" /test/*/install.sh
         ok "jobs run" sh -c "bash /test/smoke.sh >/test/log 2>&1 || ! cat /test/log"

@@ -8,9 +8,12 @@
 set -euo pipefail
 [[ $# -gt 0 ]] || { sed -n '2,7s/^# \{0,1\}//p' "$0"; exit 2; }
 if [[ $1 == --arm64 ]]; then
-    qemu=(qemu-system-aarch64 -machine virt -cpu cortex-a72) console=ttyAMA0 seconds=3600
+    # The clock counts instructions, so the tests' deadlines do not depend on the speed of the emulation.
+    qemu=(qemu-system-aarch64 -machine virt -cpu cortex-a72 -accel tcg -icount 'shift=0,sleep=off')
+    console=ttyAMA0 seconds=3600
 else
-    qemu=(qemu-system-x86_64 -cpu max) console=ttyS0 seconds=600
+    qemu=(qemu-system-x86_64 -cpu max -accel 'tcg,thread=multi' -smp 2)
+    console=ttyS0 seconds=600
 fi
 for program in "${qemu[0]}" busybox cpio; do
     command -v "$program" >/dev/null || {
@@ -70,8 +73,8 @@ case $1 in
     ;;
 esac
 mkdir -p "$root"/{proc,sys,dev,tmp,etc}
-printf 'root:x:0:0:root:/:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n' >"$root/etc/passwd"
-printf 'root:x:0:\nnogroup:x:65534:\n' >"$root/etc/group"
+printf 'root:x:0:0:root:/:/bin/sh\ndaemon:x:1:1:daemon:/:/bin/false\nnobody:x:65534:65534:nobody:/:/bin/false\n' >"$root/etc/passwd"
+printf 'root:x:0:\ndaemon:x:1:\nnogroup:x:65534:\n' >"$root/etc/group"
 shift
 printf '%q ' "$program" "$@" >"$root/command"
 cat >"$root/init" <<'INIT'
@@ -93,7 +96,7 @@ chmod +x "$root/init"
 (cd "$root" && find . | cpio -o -H newc --quiet) >"$work/initrd"
 
 # Emulation also works on a host that is itself a virtual machine.
-timeout "$seconds" "${qemu[@]}" -accel tcg,thread=multi -m 3072 -smp 2 -nographic -no-reboot -net none \
+timeout --foreground "$seconds" "${qemu[@]}" -m 3072 -nographic -no-reboot -net none \
     -kernel "$kernel" -initrd "$work/initrd" -append "console=$console quiet panic=-1" </dev/null |
-    tr -d '\r' | tee "$work/output"
+    sed -u 's/\r//' | tee "$work/output"
 exit "$(sed -n 's/^exit code: //p' "$work/output" | tail -n 1 | grep . || echo 1)"
