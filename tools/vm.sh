@@ -82,6 +82,10 @@ cat >"$root/init" <<'INIT'
 /busybox mount -t proc proc /proc
 /busybox mount -t sysfs sysfs /sys
 /busybox mount -t devtmpfs dev /dev
+/busybox ln -s /proc/self/fd /dev/fd
+/busybox ln -s fd/1 /dev/stdout
+/busybox ln -s fd/2 /dev/stderr
+/busybox hostname vm
 /busybox mount -t tmpfs tmp /tmp
 /busybox chmod 1777 /tmp
 /busybox mount -t cgroup2 cgroup /sys/fs/cgroup

@@ -49,7 +49,6 @@ static void test_outcomes(void **state) {
     node_assign(&n, "j2", 1, 7, &spec);
     node_assign_shell(&n, "j3", "exit 3");
     node_assign_shell(&n, "j4", "kill -9 $$");
-    node_assign_shell(&n, "j5", "echo hello | tr a-z A-Z; echo err >&2");
     r = node_wait_report(&n, "j1");
     assert_int_equal(r->outcome, COMPLETED);
     assert_int_equal(r->token, 7);
@@ -65,6 +64,8 @@ static void test_outcomes(void **state) {
     r = node_wait_report(&n, "j4");
     assert_int_equal(r->reason, BY_SIGNAL);
     assert_int_equal(r->term_signal, 9);
+    /* The worker has four slots, so the fifth job must not be assigned earlier. */
+    node_assign_shell(&n, "j5", "echo hello | tr a-z A-Z; echo err >&2");
     r = node_wait_report(&n, "j5");
     assert_int_equal(r->outcome, COMPLETED);
     assert_string_equal(r->tail, "HELLO\nerr\n");
