@@ -54,3 +54,15 @@ const char *words_summary(const char *line) {
         return "";
     return line;
 }
+
+bool words_value(const char *list, const char *prefix, char *out, size_t room) {
+    for (const char *p = list; p; p = strchr(p, ' ') ? strchr(p, ' ') + 1 : NULL) {
+        if (strncmp(p, prefix, strlen(prefix)) == 0) {
+            const size_t len = MIN(strcspn(p, " ") - strlen(prefix), room - 1);
+
+            *(char *) mempcpy(out, p + strlen(prefix), len) = '\0';
+            return len > 0;
+        }
+    }
+    return false;
+}

@@ -18,3 +18,6 @@ char *words_without_colours(char *text);
 /* Returns @line, the last line of some output, or "" if it is only a fragment of HTML, XML or JSON
  * such as "</html>". */
 const char *words_summary(const char *line);
+/* Copies the rest of the word that starts with @prefix in the space-separated @list, which may be
+ * NULL, to @out. Returns false if there is no such word, or if its rest is empty. */
+bool words_value(const char *list, const char *prefix, char *out, size_t room);

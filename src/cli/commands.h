@@ -22,6 +22,7 @@ extern const struct arg_command cmd_login;
 extern const struct arg_command cmd_logout;
 extern const struct arg_command cmd_setup;
 extern const struct arg_command cmd_credentials;
+extern const struct arg_command cmd_cron;
 extern const struct arg_command cmd_migrate_cron;
 extern const struct arg_command cmd_version;
 extern const struct arg_command cmd_dev;

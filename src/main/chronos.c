@@ -3,6 +3,7 @@
 #include "lib/args/args.h"
 #include "cli/host/cmd_backup.h"
 #include "cli/commands.h"
+#include "cli/crontab/mirror.h"
 #include "cli/help/complete.h"
 #include "common/config/config.h"
 #include "cli/help/manual.h"
@@ -107,6 +108,7 @@ static int dispatch(int argc, char **argv) {
                                                   &cmd_dev,
                                                   &cmd_setup,
                                                   &cmd_credentials,
+                                                  &cmd_cron,
                                                   &cmd_migrate_cron,
                                                   &cmd_status,
                                                   &cmd_job,
@@ -208,6 +210,8 @@ int main(int argc, char **argv) {
         return EXIT_CODE_USAGE;
     if (argc == 4 && strcmp(argv[1], HTTP_HELPER_COMMAND) == 0)
         http_helper_main(argv[2], argv[3]);
+    if (argc == 3 && strcmp(argv[1], CRON_MIRROR_COMMAND) == 0)
+        return mirror_main(argv[2]);
     hide_tokens(argc, argv);
     return end_output(dispatch(argc, argv));
 }

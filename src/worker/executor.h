@@ -62,6 +62,8 @@ struct executor_env {
     /* Reports a problem of the worker itself, such as a full disk. The worker then accepts no jobs
      * of any kind for a while. */
     void (*on_trouble)(void *arg, const char *why);
+    /* Reports that the output of @a was mailed or, unless @problem is "", why it was not. */
+    void (*on_mail)(void *arg, const struct attempt *a, const char *problem);
     /* Reports that nothing of @a is running any more. Call it once, and never from inside start,
      * stop, kill or contact. The worker calls report and free before it returns. */
     void (*on_ended)(void *arg, struct attempt *a);

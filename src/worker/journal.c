@@ -36,6 +36,7 @@ struct journal {
     uint64_t size; /* where the next record goes */
     uint64_t torn;
     bool complete;
+    bool is_of_earlier_boot; /* applies to the file that was replayed */
     uint64_t live_bytes;
     uint64_t compact_at; /* size at which a compaction is tried */
     char boot_id[JOURNAL_BOOT_ID_BYTES_MAX];
@@ -220,6 +221,8 @@ static int replay_one(struct journal *j, uint8_t type, struct slice p, uint64_t 
 
     if (n == 0)
         return 1;
+    if (j->is_of_earlier_boot && (type == RECORD_STARTING || type == RECORD_STARTED))
+        return 0; /* its pid may now be that of another process */
     if (j->on_seen)
         j->on_seen(j->arg, &ref);
     if (type == RECORD_FORGOTTEN) {
@@ -243,11 +246,14 @@ static int replay_one(struct journal *j, uint8_t type, struct slice p, uint64_t 
     return type == RECORD_STARTING || type == RECORD_STARTED || type == RECORD_ENDED ? 0 : 1;
 }
 
-static bool header_is_ours(const struct journal *j, uint8_t type, struct slice p) {
-    size_t m = strlen(MAGIC), b = strlen(j->boot_id);
+/* Returns 0, or 1 if the record is not a header. */
+static int replay_header(struct journal *j, uint8_t type, struct slice p) {
+    size_t m = strlen(MAGIC);
 
-    return type == RECORD_HEADER && p.len == m + b && memcmp(p.data, MAGIC, m) == 0 &&
-           memcmp(p.data + m, j->boot_id, b) == 0;
+    if (type != RECORD_HEADER || p.len < m || memcmp(p.data, MAGIC, m) != 0)
+        return 1;
+    j->is_of_earlier_boot = !slice_is(slice_of(p.data + m, p.len - m), j->boot_id);
+    return 0;
 }
 
 /* The record at @at. 0 with its length; 1 = torn or foreign: the file ends here; -errno. */
@@ -275,7 +281,7 @@ static int replay_at(struct journal *j, uint64_t at, uint64_t end, uint64_t *ret
         return 1;
     *ret_bytes = RECORD_HEADER_BYTES + len;
     if (at == 0)
-        return header_is_ours(j, h[8], slice_of(p, len)) ? 0 : 1;
+        return replay_header(j, h[8], slice_of(p, len));
     return replay_one(j, h[8], slice_of(p, len), at + RECORD_HEADER_BYTES);
 }
 
@@ -297,7 +303,7 @@ static int replay(struct journal *j) {
     if (r < 0)
         return r;
     j->torn = end - j->size;
-    j->complete = j->size > 0 && j->torn == 0;
+    j->complete = j->size > 0 && j->torn == 0 && !j->is_of_earlier_boot;
     return 0;
 }
 

@@ -3,8 +3,8 @@
  * What it is: an append-only file of checksummed records: an attempt is about to start; its process
  * is this one; it ended with this report; the report is acknowledged. A restarted worker kills what
  * still runs, never starts a started attempt again, and sends unacknowledged reports again.
- * What it is not: durable over a power cut. After a boot no process is left to kill, and the leases
- * have ended; so the file carries the boot's id, and another boot's file is started anew. No fsync.
+ * It is not synced, so a power failure can lose records. It carries the id of the boot, and only
+ * the unacknowledged reports of an earlier boot are kept.
  *
  * Format, little-endian: records of
  *     u32 crc32c of the rest | u32 length of the payload | u8 type | payload
@@ -44,7 +44,7 @@ struct journal_entry {
 };
 
 /* Open or create "journal" in @dir_fd (borrowed for the journal's life) and replay it.
- * @boot_id   NUL-terminated; a file of another boot is replaced
+ * @boot_id   NUL-terminated
  * @on_seen   called for every reference ever started in this file, live or not; may be NULL
  * 0; -errno; -ENOMEM; ERR_CORRUPT never: what cannot be read is the torn end. */
 int journal_open(int dir_fd, const char *boot_id, void (*on_seen)(void *arg, const struct ref *ref),

@@ -105,6 +105,17 @@ const char *session_node(const struct session *s) {
     return s->addresses[s->address_index];
 }
 
+void session_addresses(const struct session *s, size_t count_max, char *out, size_t bytes) {
+    size_t len = 0;
+
+    for (size_t i = 0; i < MIN(s->addresses_count, count_max); i++) {
+        const char *a = s->addresses[(s->address_index + i) % s->addresses_count];
+
+        if (len + strlen(a) + 1 < bytes)
+            len += (size_t) snprintf(out + len, bytes - len, "%s%s", len > 0 ? "," : "", a);
+    }
+}
+
 /* --- leaving a node --- */
 
 static void on_guard(uv_timer_t *t);
@@ -153,6 +164,8 @@ static void leave(struct session *s, const char *why) {
     } else {
         log_failure(s, why);
     }
+    if (s->cb.on_failure)
+        s->cb.on_failure(s->arg, s->addresses[s->address_index], why);
     set_state(s, SESSION_BACKOFF);
     lease_drop_pending(&s->lease);
     if (s->taken == 0)
@@ -214,7 +227,7 @@ static void beat(struct session *s) {
     hb.running = s->cb.running(s->arg);
     hb.sequence = ++s->sequence;
     hb.draining = s->cb.draining(s->arg);
-    hb.trouble = (char *) (uintptr_t) s->cb.trouble(s->arg); /* only read */
+    s->cb.describe(s->arg, &hb);
     if (hb.draining && s->drain_sequence == 0)
         s->drain_sequence = hb.sequence;
     m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_HEARTBEAT;

@@ -50,12 +50,14 @@ struct session_callbacks {
     uint32_t (*running)(void *arg);
     /* The owner is stopping and takes no more work: said in every heartbeat. */
     bool (*draining)(void *arg);
-    /* Why the owner cannot start jobs now: said in every heartbeat. "" = it can. Borrowed. */
-    const char *(*trouble)(void *arg);
+    /* Sets the problems that a heartbeat reports. The strings are borrowed. */
+    void (*describe)(void *arg, Chronos__V1__WorkerHeartbeat *io);
     void (*on_welcome)(void *arg, const Chronos__V1__NodeWelcome *m);
     /* Any other message, heartbeat acknowledgements too; borrowed for the call. */
     void (*on_message)(void *arg, const Chronos__V1__NodeMessage *m);
     void (*on_writable)(void *arg);
+    /* The connection to @node has failed or ended. May be NULL. */
+    void (*on_failure)(void *arg, const char *node, const char *why);
     /* An ACTIVE session is over. */
     void (*on_lost)(void *arg);
     /* @node refused or ended the session because another process uses this worker's id. */
@@ -104,6 +106,8 @@ bool session_edge(enum session_state from, enum session_state to);
 struct lease *session_lease(struct session *s);
 /* The present or next node: "host:port". */
 const char *session_node(const struct session *s);
+/* Writes that address and up to @count_max - 1 others to @out, separated by commas. */
+void session_addresses(const struct session *s, size_t count_max, char *out, size_t bytes);
 
 /* Send one message (takes a reference). 0; 1 = sent, but hold back until on_writable, or not ACTIVE
  * (dropped: the next stream repeats what matters). Errors end the stream by themselves. */

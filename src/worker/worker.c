@@ -13,6 +13,7 @@
 #include <string.h>
 #include <sys/random.h>
 #include <unistd.h>
+#include <xxhash.h>
 
 /* Reports of no-ops wait beside those of the slots. */
 #define USER_LOOKUP_BYTES ((size_t) 4 * 1024 * 1024)
@@ -141,6 +142,7 @@ static int open_executors(struct worker *w, struct errtext *reterr) {
                                    .on_adopted = worker_on_adopted,
                                    .on_runs = worker_on_runs,
                                    .on_trouble = worker_on_trouble,
+                                   .on_mail = worker_on_mail,
                                    .on_ended = worker_on_ended,
                                    .arg = w};
     for (size_t i = 0; r == 0 && executor_table[i]; i++)
@@ -158,6 +160,8 @@ static int open_state(struct worker *w, struct errtext *reterr) {
         log_warn(w->log, "ignored a truncated record at the end of the journal", "bytes=%" PRIu64,
                  journal_torn_bytes(w->journal));
     if (r == 0) {
+        w->place = XXH3_64bits_withSeed(boot_id, strlen(boot_id),
+                                        XXH3_64bits(w->instance, strlen(w->instance)));
         w->knows_all = journal_is_complete(w->journal);
         r = open_executors(w, reterr);
     }
@@ -195,6 +199,23 @@ static void finish(struct worker *w) {
     (void) uv_timer_stop(&w->phase_timer);
     session_stop(w->session);
     w->o.on_stopped(w->o.arg);
+}
+
+/* Tells the cluster that the host is shutting down, so that the worker is not reported as lost. */
+static void say_goodbye(struct worker *w) {
+    Chronos__V1__WorkerGoodbye goodbye = CHRONOS__V1__WORKER_GOODBYE__INIT;
+    Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
+
+    m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_GOODBYE;
+    m.goodbye = &goodbye;
+    w->said_goodbye = true;
+    (void) uv_timer_start(&w->phase_timer, on_phase, WORKER_FLUSH_MS, 0);
+    (void) session_send_pb(w->session, &m);
+}
+
+void worker_on_disconnected(struct worker *w) {
+    if (w->said_goodbye)
+        (void) uv_timer_start(&w->phase_timer, on_phase, 0, 0);
 }
 
 static void enter_releasing(struct worker *w) {
@@ -254,6 +275,9 @@ static void on_phase(uv_timer_t *t) {
         log_warn(w->log, "shutdown timeout expired; releasing running jobs to other workers",
                  "attempts=%zu", w->by_ref.count);
         enter_releasing(w);
+    } else if (w->phase == WORKER_FLUSHING && w->host_stops && !w->said_goodbye &&
+               session_state(w->session) == SESSION_ACTIVE) {
+        say_goodbye(w);
     } else if (w->phase == WORKER_FLUSHING) {
         if (reports_count(&w->reports) > 0)
             log_warn(w->log,
@@ -280,7 +304,9 @@ void worker_drain(struct worker *w, bool on, int64_t timeout_ms) {
 }
 
 void worker_stop(struct worker *w) {
-    if (w->phase == WORKER_RUNNING && w->o.keep_jobs && !host_is_stopping()) {
+    if (w->phase == WORKER_RUNNING)
+        w->host_stops = host_is_stopping();
+    if (w->phase == WORKER_RUNNING && w->o.keep_jobs && !w->host_stops) {
         leave(w);
     } else if (w->phase == WORKER_RUNNING) {
         log_info(w->log, "stopping", "attempts=%zu drain_ms=%" PRIu64, w->by_ref.count,
@@ -323,6 +349,19 @@ static void on_hold_off(void *arg) {
     if (!hold_off_holds(&w->hold_off))
         log_info(w->log, "accepting jobs again", "worker=%s", w->id);
     session_tell(w->session);
+}
+
+/* The worker connects only after the crontabs have been read, so that an @reboot entry that was
+ * removed before the boot does not run. */
+static void on_mirror_ready(void *arg) {
+    struct worker *w = arg;
+
+    if (w->phase == WORKER_RUNNING)
+        session_start(w->session);
+}
+
+static void on_mirror_problem(void *arg) {
+    session_tell(((struct worker *) arg)->session);
 }
 
 static int open_handles(struct worker *w, struct errtext *reterr) {
@@ -373,8 +412,12 @@ static int set_up(struct worker *w, struct errtext *reterr) {
         r = open_handles(w, reterr);
     if (r < 0)
         return r;
-    return session_new(w->loop, w->log, w->o.nodes, w->o.nodes_count, seed,
-                       &worker_session_callbacks, w, &w->session, reterr);
+    r = session_new(w->loop, w->log, w->o.nodes, w->o.nodes_count, seed, &worker_session_callbacks,
+                    w, &w->session, reterr);
+    if (r == 0 && geteuid() == 0)
+        r = cron_mirror_new(w->loop, w->log, w->data_path, on_mirror_ready, on_mirror_problem, w,
+                            &w->mirror);
+    return r;
 }
 
 /* A name that is misspelt would be found out by the first job only. No error: a directory service
@@ -434,7 +477,9 @@ int worker_new(uv_loop_t *loop, const struct worker_options *o, struct worker **
     session_set_node_dir(w->session, o->node_dir);
     if (o->nodes_file)
         session_set_nodes_file(w->session, o->nodes_file);
-    session_start(w->session);
+    worker_publish(w);
+    if (!w->mirror)
+        session_start(w->session);
     *ret = w;
     return 0;
 }
@@ -474,6 +519,7 @@ const char *worker_node(const struct worker *w) {
 struct worker *worker_free(struct worker *w) {
     if (!w)
         return NULL;
+    w->mirror = cron_mirror_free(w->mirror);
     w->session = session_free(w->session);
     while (w->first)
         worker_held_free(w, w->first);

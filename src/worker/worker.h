@@ -37,8 +37,9 @@ struct worker_containers {
 };
 
 struct worker_options {
-    const char *id; /* at most 64 bytes of [A-Za-z0-9._-] */
-    uint32_t slots; /* 1 to WORKER_SLOTS_MAX */
+    const char *id;     /* at most 64 bytes of [A-Za-z0-9._-] */
+    bool id_is_default; /* it comes from identity_default(), and is to be recorded */
+    uint32_t slots;     /* 1 to WORKER_SLOTS_MAX */
     const struct worker_label *labels;
     size_t labels_count;
     const char *queues;       /* "a,b"; NULL allows all. It outlives the worker */
@@ -63,6 +64,8 @@ struct worker_options {
     const struct logger *log;            /* borrowed; may be NULL */
     /* The drain is over; call worker_free. */
     void (*on_stopped)(void *arg);
+    /* Receives one line about the connection whenever that changes. May be NULL. */
+    void (*on_status)(void *arg, const char *status);
     void *arg;
 };
 

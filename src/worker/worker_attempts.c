@@ -3,6 +3,7 @@
 #include "platform/os/clock.h"
 #include "worker/worker_impl.h"
 #include "base/words.h"
+#include "lib/domain/cron_entry.h"
 #include "worker/keeper/exchange.h"
 #include "worker/keeper/secrets.h"
 
@@ -12,6 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#define MAIL_PROBLEM_MS (24ULL * 3600 * 1000) /* the alarm ends earlier if a message is sent */
 
 /* --- reporting --- */
 
@@ -192,6 +195,16 @@ static bool takes_queue(const struct worker *w, const char *queue) {
            words_have(w->o.queues, ',', queue, strlen(queue));
 }
 
+/* Returns true if @a mirrors a crontab entry that this host does not have. The cluster can be out
+ * of date, for example after a restore. */
+static bool is_stale_entry(const struct worker *w, const Chronos__V1__Assignment *a) {
+    for (size_t i = 0; i < a->spec->n_labels; i++)
+        if (strcmp(a->spec->labels[i]->key, CRONTAB_ENTRY_LABEL) == 0)
+            return !worker_dir_has_entry(w->data_path, a->spec->labels[i]->value,
+                                         a->tick_ms > 0 ? a->tick_ms : clock_wall().ms);
+    return false;
+}
+
 void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
     struct ref ref;
 
@@ -216,6 +229,11 @@ void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
         report_released(w, &ref, w->hold_off.why);
     else if (!takes_queue(w, a->spec->queue))
         report_not_started(w, &ref, "the worker does not take this queue; upgrade all nodes");
+    else if (is_stale_entry(w, a))
+        report_not_started(
+            w, &ref,
+            "this host's crontabs no longer have this version of the entry, or the host "
+            "does not mirror them; run \"chronos cron status\" there");
     else if (a->inputs_error[0] != '\0')
         report_not_started(w, &ref, a->inputs_error);
     else if (a->spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP)
@@ -294,6 +312,8 @@ static void report_ended(struct worker *w, const struct held *h) {
     } else {
         a->executor->report(a, &pb);
     }
+    if (a->cause == KEEPER_CAUSE_RELEASED && !w->drained)
+        pb.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
     if (pb.output_tail.len > tail_max) {
         pb.output_tail.data += pb.output_tail.len - tail_max;
         pb.output_tail.len = tail_max;
@@ -346,6 +366,19 @@ void worker_on_trouble(void *arg, const char *why) {
     if (!hold_off_holds(&w->hold_off))
         log_error(w->log, "not accepting jobs until the problem is fixed", "why=\"%s\"", why);
     hold_off_begin(&w->hold_off, why);
+}
+
+void worker_on_mail(void *arg, const struct attempt *a, const char *problem) {
+    struct worker *w = arg;
+
+    w->mail_problem_end = mono_add_ms(clock_boot(), problem[0] ? MAIL_PROBLEM_MS : 0);
+    if (!problem[0])
+        return;
+    log_warn(w->log, "cannot mail the output of a job", "job=%s error=\"%s\"", a->ref.job_id,
+             problem);
+    (void) snprintf(w->mail_problem, sizeof(w->mail_problem),
+                    "the output of a job was not mailed: %s", problem);
+    session_tell(w->session);
 }
 
 void worker_forget_gone(struct worker *w) {

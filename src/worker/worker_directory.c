@@ -2,6 +2,8 @@
  * start. */
 #include "worker/worker_impl.h"
 
+#include "worker/identity.h"
+
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -162,6 +164,7 @@ int worker_open_directory(struct worker *w, struct errtext *reterr) {
     r = check_no_foreign_files(w, reterr);
     if (r < 0)
         return r;
+    (void) stpcpy(w->data_path, w->work_path);
     (void) stpcpy(w->work_path + strlen(w->work_path), "/work");
     (void) snprintf(w->instance, sizeof(w->instance), "%" PRIx64 "-%" PRIx64, (uint64_t) st.st_dev,
                     (uint64_t) st.st_ino);
@@ -174,6 +177,8 @@ int worker_open_directory(struct worker *w, struct errtext *reterr) {
         return r;
     }
     r = count_start(w);
+    if (r == 0 && w->o.id_is_default)
+        r = identity_keep_default(w->data_path, w->id);
     if (r == 0)
         r = open_sub(w, "output", &w->output_fd);
     if (r == 0)

@@ -2,6 +2,7 @@
  * worker_attempts.c (what attempts do). Not for anyone else. */
 #pragma once
 
+#include "worker/cron_mirror.h"
 #include "worker/executor.h"
 #include "worker/hold_off.h"
 #include "worker/journal.h"
@@ -50,15 +51,19 @@ struct worker {
     uint64_t hellos;           /* said so far, on any stream */
     uint64_t directory, start; /* which start in which data directory this is; never 0 */
     enum worker_phase phase;
-    bool leaving;  /* its attempts go on without it */
-    bool settling; /* FLUSHING: the timer ends it */
-    bool drained;  /* RUNNING: an operator's drain has run out; what still comes is released */
+    bool leaving;      /* its attempts go on without it */
+    bool host_stops;   /* it stops because its host is shutting down */
+    bool said_goodbye; /* FLUSHING: it waits for the node to end the stream */
+    bool settling;     /* FLUSHING: the timer ends it */
+    bool drained;      /* RUNNING: an operator's drain has run out; what still comes is released */
 
-    int data_fd;   /* owned */
-    int lock_fd;   /* owned */
-    int output_fd; /* owned */
-    int work_fd;   /* owned */
+    int data_fd;              /* owned */
+    int lock_fd;              /* owned */
+    int output_fd;            /* owned */
+    int work_fd;              /* owned */
+    char data_path[PATH_MAX]; /* absolute, like work_path */
     char work_path[PATH_MAX];
+    uint64_t place; /* identifies the data directory in this boot of the kernel */
     char instance[EXECUTOR_INSTANCE_BYTES_MAX]; /* names the data directory in marks */
     struct journal *journal;                    /* owned */
     /* Begun by an earlier process of this worker, with no keeper and no result: owned. Told until a
@@ -74,7 +79,10 @@ struct worker {
     bool sweep_open;
     struct logread logread;
     struct hold_off hold_off;
-    struct session *session; /* owned */
+    struct session *session;    /* owned */
+    struct cron_mirror *mirror; /* owned; NULL unless the worker runs as root */
+    char mail_problem[256];     /* why the last message could not be sent, or "" */
+    struct mono mail_problem_end;
     struct executor_env env;
 
     struct bytesmap by_ref; /* struct held by its attempt's ref */
@@ -112,6 +120,7 @@ void worker_on_runs(void *arg, struct attempt *a, pid_t pid, uint64_t start_tick
 void worker_on_ended(void *arg, struct attempt *a);
 /* Something of this worker's own failed: no more work until it can again. */
 void worker_on_trouble(void *arg, const char *why);
+void worker_on_mail(void *arg, const struct attempt *a, const char *problem);
 void worker_held_free(struct worker *w, struct held *h);
 int worker_on_adopted(void *arg, struct attempt *a) _must_check_;
 /* A node knows of what is gone. */
@@ -120,6 +129,8 @@ void worker_forget_gone(struct worker *w);
 /* worker_session.c */
 extern const struct session_callbacks worker_session_callbacks;
 extern const struct logread_callbacks worker_logread_callbacks;
+/* Writes the file that `chronos cron` reads. */
+void worker_publish(struct worker *w);
 /* Send what waits, unless the stream says no. */
 void worker_flush(struct worker *w);
 
@@ -135,6 +146,8 @@ bool worker_able(void *arg, char *why, size_t bytes);
 /* worker.c */
 /* Something ended or was acknowledged: a stopping worker may be done. */
 void worker_advance(struct worker *w);
+/* Exits in the next loop iteration, if the worker has said goodbye. */
+void worker_on_disconnected(struct worker *w);
 /* There is a report again: it is waited for. */
 void worker_unsettle(struct worker *w);
 /* An operator drains this worker: what still runs after @timeout_ms is released; or lifts it. */

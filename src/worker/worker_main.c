@@ -9,6 +9,7 @@
 #include "platform/os/notify.h"
 #include "platform/process/spawn.h"
 #include "worker/certificate.h"
+#include "worker/identity.h"
 #include "worker/session.h"
 #include "worker/worker.h"
 #include "base/address.h"
@@ -139,13 +140,11 @@ static int set_parent(struct main_options *o, const struct worker_values *v, str
 }
 
 static void set_own(struct main_options *o, const struct worker_values *v) {
-    char host[WORKER_ID_BYTES_MAX - 7] = "";
     uint64_t cores = (uint64_t) MAX(sysconf(_SC_NPROCESSORS_ONLN), 1L);
     uint64_t slots = v->slots > 0 ? v->slots : cores * SLOTS_PER_CORE;
 
-    if (gethostname(host, sizeof(host) - 1) < 0 || host[0] == '\0')
-        (void) snprintf(host, sizeof(host), "local");
-    (void) snprintf(o->id, sizeof(o->id), "worker-%s", host);
+    identity_default(v->data_dir, o->id);
+    o->w.id_is_default = !v->id;
     o->w.id = v->id ? v->id : o->id;
     o->w.slots = (uint32_t) MIN(slots, (uint64_t) WORKER_SLOTS_MAX);
 }
@@ -270,6 +269,10 @@ static void on_stopped(void *arg) {
     m->worker = worker_free(m->worker);
 }
 
+static void on_status(void *arg, const char *status) {
+    notify_send(&((struct main_loop *) arg)->notify, "STATUS=%.400s", status);
+}
+
 static const char *on_node(void *arg) {
     const struct main_loop *m = arg;
 
@@ -280,6 +283,7 @@ static int run(struct main_loop *m, struct worker_options *o, struct errtext *e)
     int r;
 
     o->on_stopped = on_stopped;
+    o->on_status = on_status;
     o->arg = m;
     r = worker_new(&m->loop, o, &m->worker, e);
     if (r < 0) {
@@ -296,7 +300,7 @@ static int run(struct main_loop *m, struct worker_options *o, struct errtext *e)
     }
     if (certificate_watch(&m->loop, o->log, o->data_dir, on_node, m, &m->certificate) < 0)
         return EXIT_CODE_FAILED;
-    notify_send(&m->notify, "READY=1\nSTATUS=%s, %u slots", o->id, o->slots);
+    notify_send(&m->notify, "READY=1\nSTATUS=%s is connecting", o->id);
     (void) uv_run(&m->loop, UV_RUN_DEFAULT);
     return EXIT_CODE_OK;
 }
@@ -363,7 +367,7 @@ static const struct arg_option options[] = {
         "read worker.* and log.* from this file, if it exists; they override the options"),
     STRING_OPTION(
         "id", 0, "NAME", AT(id),
-        "stable worker id, of letters, digits, '.', '_' and '-' (default: worker-HOSTNAME)"),
+        "id of letters, digits, '.', '_' and '-' (default: worker-HOSTNAME at the first start)"),
     {"slots", 0, ARG_UINT, "N",
      "maximum number of concurrent jobs, 1 to 10000 (default: 4 per core)", NULL, NULL, AT(slots),
      1, WORKER_SLOTS_MAX},

@@ -5,9 +5,13 @@
 
 #include "base/arena.h"
 #include "base/words.h"
+#include "common/client/client.h"
 #include "platform/os/boot.h"
+#include "platform/os/clock.h"
+#include "worker/identity.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -110,7 +114,7 @@ static char *abilities(struct worker *w, struct arena *a) {
     for (size_t i = 0; r == 0 && executor_table[i]; i++)
         r = executor_table[i]->advertise(w->env.states[i], &words);
     if (r == 0)
-        r = buf_append_str(&words, "secrets workflows ");
+        r = buf_printf(&words, "secrets workflows mail place:%" PRIx64 " ", w->place);
     if (r == 0 && add_host(&words) == 0)
         text = arena_printf(a, "%.*s", (int) words.len - 1, (const char *) words.data);
     buf_done(&words);
@@ -125,7 +129,7 @@ static struct bytes *build_hello(struct worker *w, struct arena *a) {
 
     if (boot_read(&boot) == 0) {
         hello.boot_id = boot.id;
-        hello.uptime_ms = boot.uptime_ms;
+        hello.uptime_ms = identity_boot_is_known(w->data_path) ? -1 : boot.uptime_ms;
     }
     hello.worker_id = w->id;
     hello.incarnation = w->incarnation;
@@ -178,6 +182,45 @@ static void tell_contact(struct worker *w) {
             h->attempt->executor->contact(h->attempt, at);
 }
 
+void worker_publish(struct worker *w) {
+    struct worker_facts f = {.incarnation = w->incarnation, .directory = w->directory};
+    int r;
+
+    if (!w->mirror)
+        return;
+    (void) snprintf(f.id, sizeof(f.id), "%s", w->id);
+    (void) snprintf(f.users, sizeof(f.users), "%s,%s", w->o.users.users, w->o.users.default_user);
+    (void) snprintf(f.token_file, sizeof(f.token_file), "%s",
+                    w->o.token_file ? w->o.token_file : "");
+    session_addresses(w->session, CLIENT_NODES_MAX, f.nodes, sizeof(f.nodes));
+    r = worker_dir_write_facts(w->data_path, &f);
+    if (r < 0)
+        log_warn(w->log, "cannot write to the data directory", "file=connection error=\"%s\"",
+                 err_name(r));
+}
+
+static void set_status(const struct worker *w, const char *state, const char *node,
+                       const char *why) {
+    char status[512], plain[256];
+
+    (void) snprintf(status, sizeof(status), "%s is %s %.128s%s%s", w->id, state, node,
+                    why[0] ? ": " : "", words_plain(why, plain, sizeof(plain)));
+    if (w->o.on_status)
+        w->o.on_status(w->o.arg, status);
+}
+
+static void note_connection(struct worker *w) {
+    const bool booted = !identity_boot_is_known(w->data_path);
+    const int r = booted ? identity_keep_boot(w->data_path) : 0;
+
+    if (r < 0)
+        log_warn(w->log, "cannot write to the data directory", "file=boot error=\"%s\"",
+                 err_name(r));
+    worker_publish(w);
+    cron_mirror_connected(w->mirror, booted && r == 0);
+    set_status(w, "connected to", session_node(w->session), "");
+}
+
 /* --- messages --- */
 
 static void cb_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
@@ -187,6 +230,7 @@ static void cb_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
     /* If the journal was incomplete, the hello message has reported all unlisted attempts as lost.
      * Later hello messages need not repeat that. */
     w->knows_all = true;
+    note_connection(w);
     worker_forget_gone(w);
     tell_contact(w);
     for (size_t i = 0; i < m->n_kill; i++) {
@@ -288,6 +332,11 @@ static void cb_lost(void *arg) {
     struct worker *w = (struct worker *) arg;
 
     logread_clear(&w->logread);
+    worker_on_disconnected(w);
+}
+
+static void cb_failure(void *arg, const char *node, const char *why) {
+    set_status(arg, "not connected, and receives no jobs. Node", node, why);
 }
 
 static void cb_taken(void *arg, const char *node) {
@@ -305,15 +354,21 @@ static bool cb_draining(void *arg) {
     return ((struct worker *) arg)->phase != WORKER_RUNNING;
 }
 
-static const char *cb_trouble(void *arg) {
-    return ((struct worker *) arg)->hold_off.why;
+static void cb_describe(void *arg, Chronos__V1__WorkerHeartbeat *io) {
+    struct worker *w = arg;
+
+    io->trouble = w->hold_off.why;
+    io->crontab_problem = (char *) (uintptr_t) cron_mirror_problem(w->mirror); /* only read */
+    if (!mono_reached(clock_boot(), w->mail_problem_end))
+        io->mail_problem = w->mail_problem;
 }
 
 const struct session_callbacks worker_session_callbacks = {
     .hello = cb_hello,
     .running = cb_running,
     .draining = cb_draining,
-    .trouble = cb_trouble,
+    .describe = cb_describe,
+    .on_failure = cb_failure,
     .on_welcome = cb_welcome,
     .on_message = cb_message,
     .on_writable = cb_writable,

@@ -95,7 +95,7 @@ def spec_fields(schema: Schema, spec_name: str) -> list[SpecField]:
         nested = schema.messages[outer.type_name] if outer.type == "message" and "option" not in outer.tags else None
         if outer.oneof and not has_options(schema, outer) or nested and "checked_separately" in nested.tags:
             continue
-        if spec_name.endswith("Request") and not nested and "option" not in outer.tags:
+        if spec_name.endswith("Request") and not nested and "option" not in outer.tags or "not_in_files" in outer.tags:
             continue
         for field in nested.fields if nested else [outer]:
             x = SpecField(nested or spec, field, outer if nested else None, Limits(schema, nested or spec, field),

@@ -190,8 +190,10 @@ static void look_at_workers(struct check *c, const Chronos__V1__GetClusterStatus
 
         c->workers_alive += w->is_alive != 0;
         (void) snprintf(about, sizeof(about), "worker %.128s", w->id);
-        if (strcmp(w->state, "lost") == 0)
-            add(c, WARNING, about, "lost since %s", text_time(w->silent_since_ms, when));
+        if (strcmp(w->state, "lost") == 0 &&
+            !(w->stopped && cli_now_ms() - w->silent_since_ms < ALARM_REBOOT_MS))
+            add(c, WARNING, about, "%s since %s", w->stopped ? "shut down" : "lost",
+                text_time(w->silent_since_ms, when));
     }
     if (c->workers_alive == 0)
         add(c, CRITICAL, "cluster", "no worker is available to run jobs");

@@ -96,7 +96,7 @@ static void worker_row(struct table *t, const Chronos__V1__WorkerStatus *w) {
         table_add(t, NULL, "%" PRIu64, w->node_id);
     else /* A worker that polls is not connected to a node. */
         table_add(t, NULL, "-");
-    table_add(t, NULL, "%s", or_dash(w->state));
+    table_add(t, NULL, "%s", w->stopped ? "stopped" : or_dash(w->state));
     table_add(t, w->is_alive ? "32" : "31", "%s", w->is_alive ? "yes" : "no");
     table_add(t, NULL, "%u/%u", w->running, w->slots);
     table_add(t, NULL, "%s", ago(w->last_heartbeat_ms, heartbeat));

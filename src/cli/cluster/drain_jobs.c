@@ -135,7 +135,8 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
 static void judge(struct drain_job *j, const Chronos__V1__Job *now) {
     char result[128];
     bool same = now->fencing_token == j->token;
-    bool lost = now->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
+    bool lost = now->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST ||
+                now->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
 
     j->alone = same && job_state_is_terminal(now->state) && !lost;
     (void) cli_job_result_text(now, result, sizeof(result));

@@ -5,6 +5,7 @@
 #include "cli/crontab/cron_handover.h"
 #include "cli/crontab/crontab_edit.h"
 #include "cli/crontab/crontab_mail.h"
+#include "cli/crontab/mirror.h"
 #include "cli/must.h"
 #include "cli/specfile/crontab.h"
 
@@ -15,10 +16,10 @@
 
 #define COMMAND "migrate-cron"
 #define PATHS_MAX 1000
-#define CLOCK_DIFFERENCE_MS_MAX 4000 /* must be less than the margins in cron_handover.c */
 
 struct migrate_values {
     struct import_options o;
+    const char *data_dir;
     bool dry_run, yes, prune, undo, force, without_mail;
 };
 
@@ -62,7 +63,6 @@ static int check_clock(struct import *m) {
     Chronos__V1__ScheduleSpec spec = CHRONOS__V1__SCHEDULE_SPEC__INIT;
     char expression[] = "@every 1s", *cron = expression;
     const int64_t before_ms = cli_now_ms();
-    int64_t at_ms;
     int r;
 
     spec.cron = &cron;
@@ -72,19 +72,12 @@ static int check_clock(struct import *m) {
     r = cli_call(m->client, COMMAND, &req.base, &res);
     if (r != 0 || res->n_instants == 0)
         return r;
-    at_ms = res->instants[0]->tick_ms;
-    if (at_ms > before_ms - CLOCK_DIFFERENCE_MS_MAX &&
-        at_ms < cli_now_ms() + CLOCK_DIFFERENCE_MS_MAX)
-        return 0;
-    return cli_error(COMMAND ": the clocks of this host and the cluster differ by %" PRId64
-                             " s; synchronize them first, for example with \"timedatectl set-ntp "
-                             "true\"",
-                     imaxabs(at_ms - before_ms) / 1000);
+    return cron_handover_check_clock(COMMAND, before_ms, res->instants[0]->tick_ms);
 }
 
 /* Lists the entries that cron runs now, and the schedules that have no entry. */
 static void print_entries(struct import *m) {
-    const struct schedule_list removed = import_deletions(m);
+    const struct schedule_list removed = import_deletions(m), disabled = match_commented_out(m);
     FILE *out = cli_prose(m->o->common.output);
 
     for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++) {
@@ -94,11 +87,26 @@ static void print_entries(struct import *m) {
 
         if (!e->migrated)
             fprintf(out, "%s\n    %s %s%s\n", line, e->stored ? "is already" : "becomes",
-                    e->spec->name, e->stored ? "; unless that is paused, it runs twice now" : "");
+                    e->spec->name,
+                    e->stored && !match_is_paused(m, e->stored) && !cron_entry_is_retired(e->stored)
+                        ? ", so it runs twice now"
+                        : "");
+        else if (!e->stored)
+            fprintf(out, "%s\n    has no schedule and does not run now; it becomes %s\n", line,
+                    e->spec->name);
     }
-    for (size_t i = 0; m->o->keeps_removed && i < removed.count; i++)
-        fprintf(out, "%s has no entry in the crontabs, and is kept; to delete it, add --prune\n",
-                removed.items[i]->name);
+    for (size_t i = 0; m->o->keeps_removed && i < removed.count; i++) {
+        const Chronos__V1__ScheduleSpec *s = removed.items[i];
+        bool is_disabled = false;
+
+        for (size_t k = 0; k < disabled.count; k++)
+            is_disabled = is_disabled || disabled.items[k] == s;
+        fprintf(out, "%s %s; to delete it, add --prune\n", s->name,
+                is_disabled ? "is paused, because its entry is commented out"
+                : match_is_paused(m, s) || cron_entry_is_retired(s)
+                    ? "has no entry in the crontabs, and is kept"
+                    : "has no entry in the crontabs, and is kept running");
+    }
 }
 
 static void print_differences(const struct import *m) {
@@ -111,12 +119,17 @@ static void print_differences(const struct import *m) {
         "  - No entry starts while this host cannot reach a majority of the nodes.\n"
         "  - A nonzero exit code counts as a failure. To be notified of failures, see\n"
         "    \"chronos notify create --help\".\n"
-        "  - Mail has another subject and sender, and at most the last 64 KiB of the output.\n"
-        "  - The leader sends the mail. The mail server of every node must therefore be able to\n"
-        "    deliver to the recipients, including this host's local users.\n"
+        "%s"
         "  - Cron keeps running, and runs the entries that are added later, until you repeat this\n"
-        "    command.\n\n",
-        import_worker(m)->slots);
+        "    command. To keep editing the crontabs instead, use \"chronos cron enable\".\n\n",
+        import_worker(m)->slots,
+        m->has_sendmail && !m->o->mail_domain
+            ? ""
+            : "  - Mail has another subject and sender, and at most the last 64 KiB of the "
+              "output.\n"
+              "  - The leader sends the mail. The mail server of every node must therefore be able "
+              "to\n"
+              "    deliver to the recipients, including this host's local users.\n");
 }
 
 /* Creates the notifiers, and sends a test message. */
@@ -124,14 +137,17 @@ static int set_up_mail(struct import *m) {
     struct crontab_mail mail = {0};
 
     crontab_mail_take(m, &mail);
-    if (mail.failed)
+    if (mail.failed) {
+        crontab_mail_revert(m, &mail);
         return cli_error(COMMAND ": cron still runs the entries; fix that, or add --without-mail");
+    }
     if (!mail.notifier)
         return 0;
     fprintf(stderr, "Sending a test message through the notifier %s. Check that it arrives.\n",
             mail.notifier);
     if (notify_test(m->client, mail.notifier) == 0)
         return 0;
+    crontab_mail_revert(m, &mail);
     return cli_error(COMMAND
                      ": mail does not work, so cron still runs the entries. Check notify.smtp in "
                      "/etc/chronos/chronos.yaml on every node. If the server rejects a local "
@@ -161,6 +177,16 @@ static int preview(struct import *m, const struct migrate_values *v) {
     return r;
 }
 
+static int pause_commented_out(struct import *m) {
+    const struct schedule_list disabled = match_commented_out(m);
+    struct client_error e;
+
+    for (size_t i = 0; m->o->keeps_removed && i < disabled.count; i++)
+        if (schedule_try_pause(m->client, disabled.items[i]->name, /* paused= */ true, &e) != 0)
+            return cli_fail(disabled.items[i]->name, &e);
+    return 0;
+}
+
 static int migrate(struct import *m, const struct migrate_values *v) {
     const struct schedule_plan_options quietly = {.paused = true, .quiet = true};
     struct cron_handover h = {0};
@@ -172,7 +198,7 @@ static int migrate(struct import *m, const struct migrate_values *v) {
         r = preview(m, v);
     if (r != 0 || v->dry_run)
         return r;
-    if (m->count == 0 && (!v->prune || import_deletions(m).count == 0)) {
+    if (m->count == 0 && (v->prune ? import_deletions(m) : match_commented_out(m)).count == 0) {
         fputs("There are no entries to migrate.\n", stderr);
         return 0;
     }
@@ -185,11 +211,15 @@ static int migrate(struct import *m, const struct migrate_values *v) {
      */
     (void) cron_handover_await();
     r = import_carry_out(m, quietly);
+    if (r == 0)
+        r = pause_commented_out(m);
     /* A migrated schedule stays paused if an operator has paused it since. */
     for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++)
         if (!e->migrated || !e->stored)
             schedule_list_add(&h.schedules, e->spec, "", SCHEDULE_PAUSE_UNSAID, &m->arena);
-    return r != 0 || h.schedules.count == 0 ? r : cron_handover(m, &h);
+    if (r == 0 && h.schedules.count > 0)
+        r = cron_handover(m, &h);
+    return r == 0 && m->worker ? mirror_watch(v->data_dir, m->worker) : r;
 }
 
 /* ---- undoing --------------------------------------------------------------------------------- */
@@ -262,6 +292,12 @@ static int run_migrate(void *values, char **rest, size_t rest_count) {
         r = cli_usage("--force requires --undo");
     if (r == 0 && geteuid() != 0)
         r = cli_usage(COMMAND ": only root can read and change all crontabs; use sudo");
+    v->o.skips_packaged = rest_count == 0;
+    if (r == 0)
+        r = mirror_find_directory(&v->data_dir, &m.arena);
+    if (r == 0 && worker_dir_cron_mode(v->data_dir) == CRON_MODE_MIRROR)
+        r = cli_error(COMMAND
+                      ": this host mirrors its crontabs; run \"chronos cron disable\" first");
     if (r == 0)
         r = find_files(&m, rest, rest_count);
     if (r != 0)
@@ -282,19 +318,22 @@ static const struct arg_option options[] = {
     STRING_OPTION("worker", 0, "ID", AT(o.worker),
                   "run the entries on this worker (default: this host's)"),
     STRING_OPTION("host", 0, "NAME", AT(o.host), "name of this host in schedule names and labels"),
+    MIRROR_DATA_DIR_OPTION(AT(data_dir)),
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_migrate_cron = {
     .name = COMMAND,
-    .summary = "move this host's cron jobs to Chronos, or back",
+    .summary = "move this host's crontab entries into Chronos for good, or back",
     .positional = "[FILE...]",
     .details =
         "Finds /etc/crontab, /etc/cron.d and the users' crontabs, or takes only the named ones.\n"
         "It checks that the worker may run as each user and that mail works, shows the plan,\n"
         "and asks for confirmation. It then creates the schedules and turns the entries into\n"
         "comments within one minute, so that no entry runs twice or is skipped.\n\n"
-        "Repeat the command to migrate new entries and to apply edits.",
+        "Repeat the command to migrate new entries and to apply edits. Unchanged files of Debian\n"
+        "packages are migrated only if they are named. To keep the crontabs as the source, use\n"
+        "\"chronos cron enable\" instead.",
     .examples =
         "  sudo chronos migrate-cron --dry-run\n"
         "  sudo chronos migrate-cron\n"

@@ -2,6 +2,7 @@
 
 #include "cli/crontab/crontab_edit.h"
 
+#include <inttypes.h>
 #include <signal.h>
 #include <string.h>
 #include <time.h>
@@ -11,7 +12,16 @@
  * cover a difference between the clocks of this host and the cluster. */
 #define EARLIEST_MS 6000
 #define LATEST_MS 45000
-#define END_MS 55000 /* a handover that has not finished by then is reverted */
+#define CLOCK_DIFFERENCE_MS_MAX 4000
+
+int cron_handover_check_clock(const char *command, int64_t before_ms, int64_t cluster_ms) {
+    if (cluster_ms > before_ms - CLOCK_DIFFERENCE_MS_MAX &&
+        cluster_ms < cli_now_ms() + CLOCK_DIFFERENCE_MS_MAX)
+        return 0;
+    return cli_error("%s: the clocks of this host and the cluster differ by %" PRId64
+                     " s; synchronize them first, for example with \"timedatectl set-ntp true\"",
+                     command, imaxabs(cluster_ms - before_ms) / 1000);
+}
 
 int64_t cron_handover_await(void) {
     const struct timespec pause = {.tv_nsec = 100L * 1000 * 1000};
@@ -95,7 +105,7 @@ int cron_handover(struct import *m, const struct cron_handover *h) {
 
     (void) sigfillset(&all);
     (void) sigprocmask(SIG_BLOCK, &all, &before);
-    r = hand_over(m, h, minute_ms + END_MS);
+    r = hand_over(m, h, minute_ms + CRON_HANDOVER_END_MS);
     if (r == 0)
         fprintf(cli_prose(m->o->common.output), "%s runs the entries from %s on.\n",
                 h->to_cron ? "Cron" : "Chronos", text_time_zoned(minute_ms + MINUTE_MS, when));

@@ -7,6 +7,9 @@
 
 #include "cli/crontab/crontab_import.h"
 
+/* A handover that has not finished at this point of its minute is reverted. */
+#define CRON_HANDOVER_END_MS 55000
+
 struct cron_handover {
     bool to_cron;                   /* pause the schedules and enable the lines, not the reverse */
     struct schedule_list schedules; /* those to resume or pause */
@@ -18,3 +21,7 @@ int cron_handover(struct import *m, const struct cron_handover *h) _must_check_;
 /* Waits for the part of a minute in which a handover can begin. Returns the start of that minute.
  */
 int64_t cron_handover_await(void);
+/* Checks that the cluster, whose clock showed @cluster_ms during a call that began at @before_ms,
+ * agrees on when a minute starts. Returns 0, or the exit code after printing the error. */
+int cron_handover_check_clock(const char *command, int64_t before_ms,
+                              int64_t cluster_ms) _must_check_;

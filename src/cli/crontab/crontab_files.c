@@ -1,6 +1,8 @@
 #include "cli/crontab/crontab_files.h"
 
+#include "base/hex.h"
 #include "base/map.h"
+#include "base/words.h"
 #include "cli/call/common.h"
 #include "cli/specfile/crontab.h"
 #include "cli/must.h"
@@ -9,6 +11,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <limits.h>
+#include <openssl/evp.h>
 #include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
@@ -85,6 +88,11 @@ static void add(struct crontab_files *f, const char *path, const char *identity,
 
 /* Returns true if cron reads a file of this name in /etc/cron.d; see run-parts(8). */
 static bool is_read_by_cron(const char *name) {
+    const char *dot = strrchr(name, '.');
+
+    if (has_cronie())
+        return name[0] != '#' && name[strlen(name) - 1] != '~' &&
+               !(dot && words_have(".rpmsave .rpmorig .rpmnew", ' ', dot, strlen(dot)));
     for (const char *p = name; *p; p++)
         if (!isalnum((unsigned char) *p) && *p != '_' && *p != '-')
             return false;
@@ -109,6 +117,9 @@ static int add_directory(struct crontab_files *f, const char *path, const char *
         struct stat st;
 
         if (e->d_name[0] == '.' || stat(full, &st) < 0 || !S_ISREG(st.st_mode))
+            continue;
+        /* crontab(1) writes a temporary file and renames it. */
+        if (user_of(own) && (strncmp(e->d_name, "tmp.", 4) == 0 || e->d_name[0] == '#'))
             continue;
         if (is_read_by_cron(e->d_name) || user_of(own))
             add(f, full, own, /* implicit= */ true, arena);
@@ -218,15 +229,20 @@ static const char *problem_of_text(const struct crontab_file *f, struct arena *a
     return NULL;
 }
 
+const char *crontab_files_problem(const struct crontab_file *f, struct arena *arena) {
+    const char *why = problem_of_file(f);
+
+    return why || !crontab_files_are_debians() ? why : problem_of_text(f, arena);
+}
+
 bool crontab_files_skip(const struct crontab_file *f, struct arena *arena) {
     _cleanup_(freep) char *shown = NULL;
     const char *why;
 
     if (strcmp(f->path, "-") == 0 || !crontab_files_is_crons(f->identity) ||
-        !crontab_files_are_debians())
+        !(crontab_files_are_debians() || has_cronie()))
         return false;
-    why = problem_of_file(f);
-    why = why ? why : problem_of_text(f, arena);
+    why = crontab_files_problem(f, arena);
     if (!why)
         return false;
     shown = text_line(why);
@@ -335,4 +351,23 @@ int crontab_files_column(const struct crontab_file *f, const char *said, struct 
         return 1;
     }
     return 0;
+}
+
+/* ---- files of packages ----------------------------------------------------------------------- */
+
+bool crontab_files_is_packaged(const struct crontab_file *f) {
+    FILE *status = is_system_crontab(f->identity) ? fopen("/var/lib/dpkg/status", "re") : NULL;
+    char line[PATH_MAX], wanted[PATH_MAX], hex[2 * EVP_MAX_MD_SIZE + 1] = "";
+    uint8_t md5[EVP_MAX_MD_SIZE];
+    unsigned bytes = 0;
+    bool found = false;
+
+    if (status && EVP_Digest(f->text, strlen(f->text), md5, &bytes, EVP_md5(), NULL) == 1)
+        (void) hex_encode(md5, bytes, hex);
+    (void) snprintf(wanted, sizeof(wanted), " %s %s\n", f->identity, hex); /* a line of Conffiles */
+    while (status && !found && fgets(line, sizeof(line), status))
+        found = strcmp(line, wanted) == 0;
+    if (status)
+        (void) fclose(status);
+    return found;
 }

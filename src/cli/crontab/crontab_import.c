@@ -8,6 +8,8 @@
 #include "cli/specfile/crontab.h"
 #include "core/fsm/fsm.h"
 #include "lib/cron/cron.h"
+#include "lib/domain/job_payload.h"
+#include "lib/domain/passwords.h"
 #include "platform/os/files.h"
 
 #include <stdlib.h>
@@ -38,6 +40,8 @@ void import_done(struct import *m) {
     job_hosts_done(&m->hosts);
     client_free(m->client);
     free(m->entries);
+    bytesmap_done(&m->stored);
+    bytesmap_done(&m->paused);
     arena_done(&m->arena);
 }
 
@@ -82,20 +86,20 @@ static void add_entry(void *arg, const struct crontab_entry *e) {
         .spec = e->spec, .place = e->place, .named = e->named, .migrated = e->migrated};
 }
 
-static int read_text(struct import *m, const struct crontab_file *f, size_t len) {
+struct crontab_options import_reader_options(struct import *m, const struct crontab_file *f) {
     const struct import_options *v = m->o;
-    struct errtext why = {""};
-    struct schedule_list list;
-    struct buf notes, faults;
     char zone[PATH_MAX];
-    struct crontab_options o = {
+
+    return (struct crontab_options){
         .name = strcmp(f->path, "-") == 0 ? "standard input" : f->path,
-        .time_zone = v->time_zone ? v->time_zone : local_zone(zone, sizeof(zone)),
+        .time_zone = v->time_zone
+                         ? v->time_zone
+                         : must_have(arena_strdup(&m->arena, local_zone(zone, sizeof(zone)))),
         .prefix = v->prefix ? v->prefix : "",
         .host = m->host,
         .file = f->identity,
         .user = f->user,
-        .faults = &faults,
+        .user_column = !f->user,
         .users_as_labels = v->without_users,
         /* A migrated file must keep the meaning that it had for cron. */
         .is_debian =
@@ -103,12 +107,21 @@ static int read_text(struct import *m, const struct crontab_file *f, size_t len)
         .on_entry = add_entry,
         .arg = m,
     };
+}
+
+static int read_text(struct import *m, const struct crontab_file *f, size_t len) {
+    const struct import_options *v = m->o;
+    struct crontab_options o = import_reader_options(m, f);
+    struct errtext why = {""};
+    struct schedule_list list;
+    struct buf notes, faults;
     int r = crontab_files_column(f, v->user_column, &m->arena, &o.user_column, &why);
 
     if (r != 0)
         return cli_usage("%s", why.s);
     buf_init(&notes, NOTES_BYTES_MAX);
     buf_init(&faults, NOTES_BYTES_MAX);
+    o.faults = &faults;
     r = crontab_read(f->text, len, &o, &m->arena, &list, &notes, &why);
     if (r != 0 && faults.len == 0)
         must_print(&faults, "%s\n", why.s);
@@ -126,6 +139,14 @@ static int read_file(struct import *m, struct crontab_file *f) {
         return r;
     f->text = must_have(arena_memdup(&m->arena, text, len + 1));
     if (crontab_files_skip(f, &m->arena)) {
+        f->text = "";
+        return 0;
+    }
+    if (m->o->skips_packaged && crontab_files_is_packaged(f)) {
+        fprintf(
+            stderr,
+            "%s: left to cron, because changing a package's file would interrupt its upgrades\n",
+            f->path);
         f->text = "";
         return 0;
     }
@@ -334,6 +355,7 @@ static int check_versions(struct import *m) {
     if (client_feature_level(m->client, &level, &e) != 0)
         return cli_fail(m->command, &e);
     m->is_old = level < FSM_CRON_LEVEL || (w && !w->host[0]);
+    m->has_sendmail = level >= FSM_HOSTS_LEVEL && w && w->has_mail;
     if (m->count > 0 && m->is_old)
         fprintf(stderr,
                 "The %s is older than release 0.4.0. The entries get no PAM session, their "
@@ -376,6 +398,20 @@ static void warn_about_copies(struct import *m) {
     }
 }
 
+void import_warn_about_passwords(const struct import *m) {
+    for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++) {
+        char *const *words;
+
+        for (size_t i = job_payload_words(e->spec->job, &words); i-- > 0;)
+            if (passwords_next(slice_of_text(words[i]), 0).len > 0)
+                fprintf(stderr,
+                        "%s: the command seems to contain a password. It is stored in the cluster "
+                        "and its backups, "
+                        "and is hidden only from tokens that may not see environment variables\n",
+                        e->place);
+    }
+}
+
 int import_prepare(struct import *m) {
     int r = cli_connect(&m->o->common, &m->client);
 
@@ -395,6 +431,7 @@ int import_prepare(struct import *m) {
         return r;
     complete_entries(m);
     warn_about_copies(m);
+    import_warn_about_passwords(m);
     return 0;
 }
 
@@ -406,7 +443,8 @@ struct applying {
     struct bytesmap doomed;    /* the names of the schedules that have no entry */
 };
 
-static bool may_prune(void *arg, const Chronos__V1__ScheduleSpec *stored) {
+static bool may_prune(void *arg, const Chronos__V1__ScheduleSpec *stored,
+                      _unused_ bool knows_sources) {
     return bytesmap_get(&((struct applying *) arg)->doomed, slice_of_text(stored->name));
 }
 
@@ -437,7 +475,7 @@ struct schedule_list import_deletions(struct import *m) {
 
     find_changes(&a);
     for (size_t i = 0; i < m->ours.count; i++)
-        if (may_prune(&a, m->ours.items[i]))
+        if (bytesmap_get(&a.doomed, slice_of_text(m->ours.items[i]->name)))
             schedule_list_add(&l, m->ours.items[i], "", SCHEDULE_PAUSE_UNSAID, &m->arena);
     bytesmap_done(&a.old_names);
     bytesmap_done(&a.doomed);

@@ -5,7 +5,9 @@
  * the exit code after printing the error. Thread: the caller's. */
 #pragma once
 
+#include "base/map.h"
 #include "cli/crontab/crontab_files.h"
+#include "cli/specfile/crontab.h"
 #include "cli/call/job_host.h"
 #include "cli/schedule/cli_schedule.h"
 
@@ -15,15 +17,16 @@ struct import_options {
     struct cli_common common;
     const char *time_zone, *prefix, *host, *worker, *user, *user_column, *mail_domain;
     bool without_users, anywhere, allow_empty;
-    bool is_migration;  /* read variables as this host's cron does */
-    bool keeps_removed; /* do not delete the schedules of entries that no longer exist */
+    bool is_migration;   /* read variables as this host's cron does */
+    bool skips_packaged; /* leave the unchanged files of packages to cron */
+    bool keeps_removed;  /* do not delete the schedules of entries that no longer exist */
 };
 
 #define IMPORT_MAIL_DOMAIN_OPTION(offset)                                                          \
     {                                                                                              \
         "mail-domain", 0, ARG_STRING, "DOMAIN",                                                    \
-            "mail domain of local users (default: this machine's, if it has a mail server)", NULL, \
-            NULL, offset, 0, 0                                                                     \
+            "let the cluster mail the output, to local users at this domain (default: sendmail)",  \
+            NULL, NULL, offset, 0, 0                                                               \
     }
 
 /* One entry, or several lines that have the same name. */
@@ -49,15 +52,22 @@ struct import {
     struct client *client;       /* owned */
     struct schedule_list others; /* the host's schedules that came from other files */
     struct schedule_list ours;   /* the schedules that came from these files */
+    struct bytesmap stored;      /* those of `ours`, by name */
+    struct bytesmap paused;      /* the same for the paused ones */
+    /* For `chronos cron`, the start of the label crontab.entry on this host. Otherwise NULL. */
+    const char *installation;
     struct job_hosts hosts;
     const char *worker; /* the id of the worker that runs new entries; NULL = any */
     /* The cluster or the worker is too old for like_cron, @reboot and the output event. */
     bool is_old;
+    bool has_sendmail; /* the cluster and the worker support JobSpec.mail_to */
 };
 
 /* Initializes @m. Call import_done() even if this fails. */
 int import_init(struct import *m, const struct import_options *o, const char *command) _must_check_;
 void import_done(struct import *m);
+/* Returns the options for reading @f into m->entries. */
+struct crontab_options import_reader_options(struct import *m, const struct crontab_file *f);
 /* Parses m->files, and prints every invalid line. */
 int import_read(struct import *m) _must_check_;
 /* Completes the entries without a cluster, and returns them. */
@@ -68,6 +78,8 @@ int import_prepare(struct import *m) _must_check_;
 const Chronos__V1__WorkerStatus *import_worker(const struct import *m);
 /* Returns true if the entries' workers allow their users. Otherwise prints how to fix that. */
 bool import_users_allowed(struct import *m);
+/* Prints a note about each entry that has a password in its command. */
+void import_warn_about_passwords(const struct import *m);
 /* Returns the schedules whose entries are no longer in the crontabs. */
 struct schedule_list import_deletions(struct import *m);
 /* Prints the plan and applies it, as @o specifies. The fields of @o that select the schedules to
@@ -78,6 +90,11 @@ int import_carry_out(struct import *m, struct schedule_plan_options o) _must_che
 
 /* Reads the host's schedules into m->ours and m->others. */
 int match_fetch(struct import *m) _must_check_;
+/* Adds a copy of @s to m->ours, and returns the copy. */
+Chronos__V1__ScheduleSpec *match_add_stored(struct import *m, const Chronos__V1__Schedule *s);
+bool match_is_paused(const struct import *m, const Chronos__V1__ScheduleSpec *stored);
+/* Returns the active schedules that have no entry, because their lines are now comments. */
+struct schedule_list match_commented_out(struct import *m);
 /* Sets `stored` for the entries that have a schedule, and gives all entries their final names. */
 int match_entries(struct import *m) _must_check_;
 /* Gives all entries their final names without a cluster. */

@@ -14,6 +14,7 @@
 
 #define EMAIL CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_EMAIL
 #define NAMES_TRIED 10
+#define CREATED_MAX 1000
 #define BETWEEN ", \t"
 
 struct receivers {
@@ -75,6 +76,8 @@ static const char *create(const struct receivers *r, const char *address) {
         r->io->failed = true;
         return "";
     }
+    if (!r->io->dry_run && r->io->created.count < CREATED_MAX)
+        r->io->created.items[r->io->created.count++] = req.name;
     if (r->io->out)
         fprintf(r->io->out, "+ notifier %s  emails %s\n", req.name, address);
     /* A dry run creates no notifier, and a schedule can name only notifiers that exist. */
@@ -103,12 +106,6 @@ static const char *next_word(const char **p, struct arena *arena) {
 
     *p = start + len;
     return len > 0 ? must_have(arena_printf(arena, "%.*s", (int) len, start)) : NULL;
-}
-
-static const char *recipients_of(const Chronos__V1__ScheduleSpec *spec) {
-    const char *mailto = crontab_mailto(spec);
-
-    return mailto ? mailto : match_user(spec);
 }
 
 /* Returns the addresses that receive the mail of the local user @name, separated by commas. */
@@ -150,7 +147,7 @@ static void add(struct receivers *r, Chronos__V1__ScheduleSpec *spec, const char
 /* Returns the rule that the recipients of @spec call for. */
 static Chronos__V1__NotifyRule rule_of(struct receivers *r, const Chronos__V1__ScheduleSpec *spec) {
     Chronos__V1__ScheduleSpec fresh = CHRONOS__V1__SCHEDULE_SPEC__INIT;
-    const char *rest = recipients_of(spec), *word;
+    const char *rest = crontab_recipients(spec), *word;
     const bool sends_output = !r->m->is_old;
 
     fresh.name = spec->name;
@@ -174,7 +171,8 @@ static Chronos__V1__NotifyRule rule_of(struct receivers *r, const Chronos__V1__S
 /* Sets the recipients of @e. If MAILTO has not changed, those that are set already are kept,
  * because the user may have chosen them. */
 static void take(struct receivers *r, const struct import_entry *e) {
-    const char *now = recipients_of(e->spec), *before = e->stored ? recipients_of(e->stored) : "";
+    const char *now = crontab_recipients(e->spec),
+               *before = e->stored ? crontab_recipients(e->stored) : "";
     const bool changed = strcmp(now, before) != 0;
     Chronos__V1__NotifyRule rule = CHRONOS__V1__NOTIFY_RULE__INIT, wanted;
 
@@ -212,16 +210,49 @@ static bool fetch(struct receivers *r) {
     return false;
 }
 
+/* Lets the host mail the output of @e. Notifiers that an earlier import chose for this are dropped.
+ */
+static void use_sendmail(const struct import_entry *e) {
+    const char *now = crontab_recipients(e->spec);
+    const bool changed = !e->stored || strcmp(now, crontab_recipients(e->stored)) != 0;
+    Chronos__V1__NotifyRule *rule = e->spec->notify;
+
+    if (!changed && e->spec->job->mail_to[0])
+        return;
+    if (rule && !e->spec->job->mail_to[0])
+        rule->n_output_to = 0;
+    if (rule && chronos__v1__notify_rule__get_packed_size(rule) == 0)
+        e->spec->notify = NULL;
+    e->spec->job->mail_to = (char *) (uintptr_t) now;
+}
+
+void crontab_mail_revert(struct import *m, const struct crontab_mail *mail) {
+    for (size_t i = 0; i < mail->created.count; i++) {
+        Chronos__V1__DeleteNotifierRequest req = CHRONOS__V1__DELETE_NOTIFIER_REQUEST__INIT;
+        _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
+
+        req.name = (char *) (uintptr_t) mail->created.items[i];
+        (void) !cli_call(m->client, req.name, &req.base, &res); /* it prints the error */
+    }
+}
+
 void crontab_mail_take(struct import *m, struct crontab_mail *io) {
     struct receivers r = {.m = m, .io = io, .domain = m->o->mail_domain};
 
+    if (m->has_sendmail && !r.domain) {
+        for (size_t i = 0; i < m->count; i++)
+            use_sendmail(&m->entries[i]);
+        return;
+    }
+    io->created.items = must_have(arena_alloc(&m->arena, CREATED_MAX * sizeof(char *)));
     if (!r.domain && m->is_local)
         r.domain = local_mail_domain(&m->arena);
     for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++) {
-        if (!recipients_of(e->spec)[0] && !(e->stored && recipients_of(e->stored)[0]))
+        if (!crontab_recipients(e->spec)[0] && !(e->stored && crontab_recipients(e->stored)[0]))
             continue;
         if (!r.there && !fetch(&r))
             break;
+        e->spec->job->mail_to = (char *) (uintptr_t) "";
         take(&r, e);
     }
     if (io->lacks_server && io->out)

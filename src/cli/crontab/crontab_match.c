@@ -12,7 +12,16 @@
 #include <string.h>
 
 /* The criteria by which an entry is paired with a schedule of the same file, strictest first. */
-enum likeness { SAME_LINE, SAME_USER_AND_COMMAND, SAME_COMMAND, SAME_PROGRAM, LIKENESSES };
+enum likeness {
+    SAME_LINE,
+    SAME_USER_AND_COMMAND,
+    SAME_COMMAND,
+    SAME_TIME_AND_PROGRAM,
+    SAME_PROGRAM,
+    LIKENESSES
+};
+
+#define EDIT_MS (10 * 60 * 1000LL) /* an entry that returns within this time was being edited */
 
 /* A stored schedule that has no entry yet, in a list of those with the same key. */
 struct candidate {
@@ -34,9 +43,24 @@ static const char *file_of(struct import *m, const Chronos__V1__ScheduleSpec *sp
     return crontab_files_identity(schedule_spec_label(spec, CRONTAB_FILE_LABEL), &m->arena);
 }
 
+Chronos__V1__ScheduleSpec *match_add_stored(struct import *m, const Chronos__V1__Schedule *s) {
+    Chronos__V1__ScheduleSpec *spec = schedule_spec_copy(s->spec, &m->arena);
+
+    schedule_spec_strip(spec);
+    schedule_list_add(&m->ours, spec, "", SCHEDULE_PAUSE_UNSAID, &m->arena);
+    must_do(bytesmap_put(&m->stored, slice_of_text(spec->name), spec));
+    if (schedule_own_pause(s) == SCHEDULE_PAUSE_ON)
+        must_do(bytesmap_put(&m->paused, slice_of_text(spec->name), spec));
+    return spec;
+}
+
+bool match_is_paused(const struct import *m, const Chronos__V1__ScheduleSpec *stored) {
+    return bytesmap_get(&m->paused, slice_of_text(stored->name));
+}
+
 static int take_stored(void *arg, const Chronos__V1__Schedule *s) {
     struct import *m = arg;
-    Chronos__V1__ScheduleSpec *spec = schedule_spec_copy(s->spec, &m->arena);
+    const Chronos__V1__ScheduleSpec *spec = s->spec;
     bool is_ours = crontab_files_have(&m->files, file_of(m, spec));
 
     /* An import would either replace the steps or run the entry's command a second time. */
@@ -45,8 +69,15 @@ static int take_stored(void *arg, const Chronos__V1__Schedule *s) {
             "schedule %.128s was imported from %.200s, but is now a workflow; remove its entry "
             "from that file, and remove the labels " CRONTAB_LABEL_PREFIX "* from the workflow",
             spec->name, file_of(m, spec));
-    schedule_spec_strip(spec);
-    schedule_list_add(is_ours ? &m->ours : &m->others, spec, "", SCHEDULE_PAUSE_UNSAID, &m->arena);
+    if (is_ours && cron_entry_is_mirrored(spec) && !cron_entry_is_retired(spec))
+        return cli_usage(
+            "%s: schedule %.128s mirrors %.200s; run \"chronos cron disable\" on that host first",
+            m->command, spec->name, file_of(m, spec));
+    if (is_ours)
+        (void) match_add_stored(m, s);
+    else if (!cron_entry_is_retired(spec))
+        schedule_list_add(&m->others, schedule_spec_copy(spec, &m->arena), "",
+                          SCHEDULE_PAUSE_UNSAID, &m->arena);
     return 0;
 }
 
@@ -77,9 +108,10 @@ static void pair(struct matching *x, struct import_entry *e, Chronos__V1__Schedu
 static int get(struct import *m, const char *name, Chronos__V1__ScheduleSpec **ret) {
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
-    int r = m->client ? schedule_try_get(m->client, name, &res, &e) : RPC_NOT_FOUND;
+    int r;
 
-    *ret = NULL;
+    *ret = bytesmap_get(&m->stored, slice_of_text(name));
+    r = m->client && !*ret ? schedule_try_get(m->client, name, &res, &e) : RPC_NOT_FOUND;
     if (r != 0)
         return r == RPC_NOT_FOUND ? 0 : cli_fail(name, &e);
     *ret = schedule_spec_copy(res->schedule->spec, &m->arena);
@@ -115,13 +147,46 @@ static int pair_by_name(struct matching *x, struct import_entry *e) {
     return 0;
 }
 
+/* Like pair_by_name(), for a mirrored entry with a comment. Any user can write such a comment, so
+ * one that names another user's schedule has no effect. */
+static void pair_mirrored(struct matching *x, struct import_entry *e) {
+    Chronos__V1__ScheduleSpec *stored = bytesmap_get(&x->m->stored, slice_of_text(e->spec->name));
+
+    if (is_claimed(x, e->spec->name) ||
+        (stored && strcmp(match_user(stored), match_user(e->spec)) != 0))
+        e->named = false;
+    else if (stored)
+        pair(x, e, stored);
+}
+
+/* Returns true if pairing @stored by @by cannot overwrite the only copy of another entry, or give
+ * its settings to another user. */
+static bool may_pair(const struct import *m, const Chronos__V1__ScheduleSpec *stored,
+                     enum likeness by) {
+    const char *label = schedule_spec_label(stored, CRONTAB_ENTRY_LABEL);
+
+    if (m->installation && by == SAME_COMMAND)
+        return false;
+    if (label[0] &&
+        (!m->installation || strncmp(label, m->installation, strlen(m->installation)) != 0))
+        return by == SAME_LINE;
+    return !cron_entry_is_retired(stored) || by <= SAME_USER_AND_COMMAND ||
+           cli_now_ms() - stored->end_ms < EDIT_MS;
+}
+
+/* A schedule that is kept without an entry is not replaced by a new line for the same program. */
+static bool may_replace(const struct import *m, const struct import_entry *e,
+                        const Chronos__V1__ScheduleSpec *stored) {
+    return e->migrated || (m->installation ? cron_entry_is_mirrored(stored) : !m->o->keeps_removed);
+}
+
 static struct slice key_of(struct import *m, const Chronos__V1__ScheduleSpec *s, enum likeness by) {
     const char *command = crontab_command_text(s->job, &m->arena);
 
     return slice_of_text(must_have(arena_printf(
         &m->arena, "%s\n%s\n%s\n%s", file_of(m, s), by == SAME_COMMAND ? "" : match_user(s),
-        by == SAME_LINE && s->n_cron > 0 ? s->cron[0] : "",
-        by == SAME_PROGRAM ? crontab_program_name(command, &m->arena) : command)));
+        (by == SAME_LINE || by == SAME_TIME_AND_PROGRAM) && s->n_cron > 0 ? s->cron[0] : "",
+        by >= SAME_TIME_AND_PROGRAM ? crontab_program_name(command, &m->arena) : command)));
 }
 
 static void pair_by_content(struct matching *x, enum likeness by) {
@@ -132,7 +197,7 @@ static void pair_by_content(struct matching *x, enum likeness by) {
         struct candidate c = {.spec = m->ours.items[i]};
         struct slice key;
 
-        if (is_claimed(x, c.spec->name))
+        if (is_claimed(x, c.spec->name) || !may_pair(m, c.spec, by))
             continue;
         key = key_of(m, c.spec, by);
         c.next = bytesmap_get(&heads, key);
@@ -141,7 +206,7 @@ static void pair_by_content(struct matching *x, enum likeness by) {
     for (struct import_entry *e = m->entries; e < m->entries + m->count && heads.count > 0; e++) {
         struct candidate *c = e->stored ? NULL : bytesmap_get(&heads, key_of(m, e->spec, by));
 
-        if (!c || !c->spec)
+        if (!c || !c->spec || (by == SAME_PROGRAM && !may_replace(m, e, c->spec)))
             continue;
         pair(x, e, c->spec);
         *c = c->next ? *c->next : (struct candidate){0};
@@ -193,13 +258,17 @@ int match_entries(struct import *m) {
     for (struct import_entry *e = m->entries; r == 0 && e < end; e++) {
         if (!e->named)
             continue;
-        r = pair_by_name(&x, e);
-        claim(&x, e->spec->name);
+        if (m->installation)
+            pair_mirrored(&x, e);
+        else
+            r = pair_by_name(&x, e);
+        if (e->named)
+            claim(&x, e->spec->name);
     }
     for (int by = 0; r == 0 && by < LIKENESSES; by++)
         pair_by_content(&x, (enum likeness) by);
     for (struct import_entry *e = m->entries; r == 0 && e < end; e++)
-        if (!e->stored && !e->named)
+        if (!e->stored && !e->named && !m->installation)
             r = pair_by_name(&x, e);
     for (struct import_entry *e = m->entries; r == 0 && e < end; e++)
         if (!e->stored && !e->named)
@@ -214,17 +283,62 @@ void match_offline(struct import *m) {
     must_do(match_entries(m)); /* only calls can fail */
 }
 
-/* ---- overrides ------------------------------------------------------------------------------- */
+/* ---- lines that were commented out ----------------------------------------------------------- */
 
-static void copy_labels(struct import *m, const Chronos__V1__ScheduleSpec *from,
-                        Chronos__V1__ScheduleSpec *to) {
-    const struct schedule_field *labels = schedule_field_of("labels", /* job= */ false);
+struct comments {
+    struct import *m;
+    struct bytesmap keys;
+};
 
-    for (size_t i = 0; i < from->n_labels; i++)
-        if (strncmp(from->labels[i]->key, CRONTAB_LABEL_PREFIX, strlen(CRONTAB_LABEL_PREFIX)) != 0)
-            schedule_field_put(labels, &to->base, from->labels[i]->key, from->labels[i]->value,
-                               &m->arena);
+static void take_comment(void *arg, const struct crontab_entry *e) {
+    struct comments *c = arg;
+
+    must_do(bytesmap_put(&c->keys, key_of(c->m, e->spec, SAME_USER_AND_COMMAND), c));
 }
+
+/* Reads the comments of @f as if they were entries. */
+static void read_comments(struct comments *c, const struct crontab_file *f) {
+    _cleanup_(buf_done) struct buf text = {0};
+    _cleanup_(buf_done) struct buf notes = {0};
+    struct crontab_options o = import_reader_options(c->m, f);
+    char *rest = must_have(arena_strdup(&c->m->arena, f->text));
+    struct schedule_list ignored;
+
+    buf_init(&text, 2 * CRONTAB_BYTES_MAX);
+    buf_init(&notes, 64 * CRONTAB_BYTES_MAX);
+    while (rest) {
+        const char *line = strsep(&rest, "\n"), *start = line + strspn(line, "# \t");
+
+        if (start > line && strncmp(start, CRONTAB_MIGRATED + 1, strlen(CRONTAB_MIGRATED) - 1) == 0)
+            start += strlen(CRONTAB_MIGRATED) - 1;
+        must_print(&text, "%s\n", start + strspn(start, "# \t"));
+    }
+    o.on_entry = take_comment;
+    o.arg = c;
+    /* Most comments are not entries, so errors are expected. */
+    (void) !crontab_read((const char *) text.data, text.len, &o, &c->m->arena, &ignored, &notes,
+                         NULL);
+}
+
+struct schedule_list match_commented_out(struct import *m) {
+    const struct schedule_list without_entry = import_deletions(m);
+    struct comments c = {.m = m};
+    struct schedule_list l = {0};
+
+    for (size_t i = 0; without_entry.count > 0 && i < m->files.count; i++)
+        read_comments(&c, &m->files.items[i]);
+    for (size_t i = 0; i < without_entry.count; i++) {
+        Chronos__V1__ScheduleSpec *s = without_entry.items[i];
+
+        if (!match_is_paused(m, s) && !cron_entry_is_mirrored(s) &&
+            bytesmap_get(&c.keys, key_of(m, s, SAME_USER_AND_COMMAND)))
+            schedule_list_add(&l, s, "", SCHEDULE_PAUSE_UNSAID, &m->arena);
+    }
+    bytesmap_done(&c.keys);
+    return l;
+}
+
+/* ---- overrides ------------------------------------------------------------------------------- */
 
 /* Releases before 0.4.0 imported entries without these three fields. */
 static void upgrade(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *entry) {
@@ -239,27 +353,8 @@ static void upgrade(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *entry
 
 void match_keep_overrides(struct import *m, struct import_entry *e) {
     Chronos__V1__ScheduleSpec *spec = schedule_spec_copy(e->stored, &m->arena);
-    const Chronos__V1__JobSpec *from = e->spec->job;
-    Chronos__V1__JobSpec *job = spec->job;
 
-    spec->name = e->spec->name;
-    spec->cron = e->spec->cron;
-    spec->n_cron = e->spec->n_cron;
-    spec->n_after = 0;
-    spec->when = CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS;
-    spec->time_zone = e->spec->time_zone;
-    copy_labels(m, e->stored, e->spec);
-    spec->labels = e->spec->labels;
-    spec->n_labels = e->spec->n_labels;
-    job->payload_case = from->payload_case;
-    if (from->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL)
-        job->shell = from->shell;
-    else
-        job->command = from->command;
-    job->env = from->env;
-    job->n_env = from->n_env;
-    job->user = from->user;
-    job->working_dir = from->working_dir;
-    upgrade(job, from);
+    must_do(cron_entry_take(spec, e->spec, &m->arena));
+    upgrade(spec->job, e->spec->job);
     e->spec = spec;
 }

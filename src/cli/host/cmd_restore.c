@@ -8,6 +8,8 @@
 #include "cli/call/common.h"
 #include "common/config/config.h"
 #include "cli/host/fresh.h"
+#include "cli/must.h"
+#include "core/fsm/access/tokens.h"
 
 #include "platform/os/disk_posix.h"
 #include "platform/rocks/kv_rocks.h"
@@ -155,6 +157,34 @@ static int write_directory(const struct restore_values *v, const char *path, str
 
 /* ---- telling --------------------------------------------------------------------------------- */
 
+/* Appends the names of the tokens that were not revoked to the buffer @arg. */
+static int find_tokens(void *arg, const struct kv_op *ops, size_t count) {
+    struct buf *names = arg;
+
+    for (const struct kv_op *op = ops; op < ops + count; op++) {
+        _cleanup_(cli_reply_freep) Chronos__Internal__V1__TokenRecord *rec =
+            op->key.len > 1 && op->key.data[0] == TOKENS_KEY
+                ? chronos__internal__v1__token_record__unpack(NULL, op->value.len, op->value.data)
+                : NULL;
+
+        if (rec && rec->revoked_ms == 0)
+            must_print(names, "%s%s", names->len > 0 ? ", " : "", rec->name);
+    }
+    return 0;
+}
+
+static void warn_about_tokens(const struct buf *names, const struct backup_reader *backup) {
+    char when[32];
+
+    if (names->len > 0)
+        fprintf(stderr,
+                "warning: the backup has these tokens: %.*s. A token that was revoked after %s is "
+                "valid "
+                "again; revoke it with \"chronos token revoke\" once the node runs.\n",
+                (int) names->len, (const char *) names->data,
+                text_time_zoned(backup->header->created_at_ms, when));
+}
+
 static void tell(const struct restore_values *v, const struct new_cluster *n,
                  const struct backup_reader *backup, const struct backup_counts *is) {
     const struct record_digest was = backup->counts.data;
@@ -200,11 +230,13 @@ int restore_backup(const struct restore_values *v, const char *path) {
                             .client_address = v->client_address ? v->client_address : "",
                             .sure = v->clock_is_right,
                             .paused = v->paused ? "restored with --paused" : NULL};
-    struct backup_reader backup = {0};
+    _cleanup_(buf_done) struct buf tokens = {0};
+    struct backup_reader backup = {.on_records = find_tokens, .arg = &tokens};
     struct backup_counts now = {0};
     struct errtext why = {""};
     int rc, code = check_values(v);
 
+    buf_init(&tokens, (size_t) FSM_TOKENS_MAX * 1024);
     if (code == EXIT_CODE_OK && !v->clear)
         code = check_empty(v->data_dir);
     if (code == EXIT_CODE_OK)
@@ -222,6 +254,8 @@ int restore_backup(const struct restore_values *v, const char *path) {
         else
             tell(v, &n, &backup, &now);
     }
+    if (code == EXIT_CODE_OK)
+        warn_about_tokens(&tokens, &backup);
     backup_reader_end(&backup);
     return code;
 }

@@ -398,6 +398,12 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
                 t.replaces);
     else
         fprintf(cli_prose(v->common.output), "This machine is set up as a node.\n");
+    if (!v->reset)
+        fprintf(
+            cli_prose(v->common.output),
+            "Before you start it, copy your own settings, such as notify and worker.users, from\n"
+            "%s/chronos.yaml on another node. Copy the key file for secrets too, if you use one.\n",
+            v->dir);
     say_next(v, "chronos chronos-worker",
              "chronos server --join TOKEN --config " CONFIG_DIR "/chronos.yaml", "https",
              joined_address(&c, &t, address));

@@ -146,6 +146,11 @@ static int submit(const struct submit_values *v, const Chronos__V1__SubmitJobReq
         r = cli_try(c, &req->base, &reply, &e);
     if (r != 0)
         return cli_fail_keyed("submit", &e, req->idempotency_key);
+    for (size_t i = 0; i < reply->n_warnings; i++) {
+        _cleanup_(freep) char *text = text_line(reply->warnings[i]);
+
+        fprintf(stderr, "warning: %s\n", text);
+    }
     for (size_t i = 0; i < req->spec->n_after; i++)
         workflow_warn_if_run(c, req->spec->after[i]);
     return after_submit(c, v, reply);

@@ -1,7 +1,9 @@
 /* `chronos schedule apply` and `export`: definitions in files. */
 #include "cli/schedule/cli_schedule.h"
 
+#include "base/words.h"
 #include "cli/call/field_options.h"
+#include "cli/must.h"
 #include "cli/specfile/crontab.h"
 #include "lib/domain/masked.h"
 
@@ -17,7 +19,8 @@
 struct apply_values {
     struct cli_common common;
     struct arg_list files;
-    bool dry_run, prune;
+    bool dry_run, prune, all;
+    size_t kept; /* the schedules that --prune skips because no file defined them */
     struct arg_list labels;
 };
 
@@ -26,6 +29,7 @@ static int read_yaml(const char *path, struct arena *arena, struct schedule_list
     _cleanup_(freep) char *text = NULL;
     struct schedule_list one = {0};
     struct errtext why = {""};
+    char name[256];
     size_t len = 0;
     int r = schedule_read_file(path, SCHEDULE_YAML_BYTES_MAX, &text, &len);
 
@@ -34,14 +38,33 @@ static int read_yaml(const char *path, struct arena *arena, struct schedule_list
     if (schedule_yaml_read(strcmp(path, "-") == 0 ? "standard input" : path, text, len, arena, &one,
                            &why) != 0)
         return cli_usage("%s", why.s);
+    for (size_t i = 0; i < one.count; i++)
+        one.items[i]->source = must_have(arena_strdup(
+            arena, strcmp(path, "-") == 0 ? "standard input"
+                                          : words_plain(basename(path), name, sizeof(name))));
     schedule_list_join(io, &one, arena);
     return 0;
 }
 
+static bool may_prune(void *arg, const Chronos__V1__ScheduleSpec *stored, bool knows_sources) {
+    struct apply_values *v = arg;
+    const bool is_from_file =
+        knows_sources ? stored->source[0] : !schedule_spec_label(stored, CRONTAB_FILE_LABEL)[0];
+
+    if (cron_entry_is_mirrored(stored))
+        return false;
+    v->kept += !is_from_file && !v->all && v->labels.count == 0;
+    return is_from_file || v->all || v->labels.count > 0;
+}
+
 static int run_apply(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
-    const struct apply_values *v = values;
-    const struct schedule_plan_options o = {
-        .common = &v->common, .dry_run = v->dry_run, .prune = v->prune, .labels = &v->labels};
+    struct apply_values *v = values;
+    const struct schedule_plan_options o = {.common = &v->common,
+                                            .dry_run = v->dry_run,
+                                            .prune = v->prune,
+                                            .labels = &v->labels,
+                                            .may_prune = may_prune,
+                                            .arg = v};
     struct schedule_list l = {0};
     struct errtext why = {""};
     struct arena arena;
@@ -49,8 +72,8 @@ static int run_apply(void *values, _unused_ char **rest, _unused_ size_t rest_co
 
     if (v->files.count == 0)
         return cli_usage("a file is required: chronos schedule apply -f FILE.yaml");
-    if (v->labels.count > 0 && !v->prune)
-        return cli_usage("--label requires --prune");
+    if ((v->labels.count > 0 || v->all) && !v->prune)
+        return cli_usage("--%s requires --prune", v->all ? "all" : "label");
     r = field_options_check_labels(&v->labels);
     arena_init(&arena, SCHEDULE_ARENA_BYTES);
     for (size_t i = 0; r == 0 && i < v->files.count; i++)
@@ -59,6 +82,11 @@ static int run_apply(void *values, _unused_ char **rest, _unused_ size_t rest_co
         r = cli_usage("%s", why.s);
     if (r == 0)
         r = schedule_carry_out(&o, &l, &arena);
+    if (v->kept > 0)
+        fprintf(
+            stderr,
+            "Kept %zu other schedule%s that no file has defined. To delete %s too, add --all.\n",
+            v->kept, v->kept == 1 ? "" : "s", v->kept == 1 ? "it" : "them");
     arena_done(&arena);
     return r;
 }
@@ -69,9 +97,11 @@ static const struct arg_option apply_options[] = {
     FLAG_OPTION("dry-run", 0, offsetof(struct apply_values, dry_run),
                 "show the plan without applying it"),
     FLAG_OPTION("prune", 0, offsetof(struct apply_values, prune),
-                "delete the schedules that are not in the files"),
+                "delete the schedules that a file once defined and that are not in these files"),
+    FLAG_OPTION("all", 0, offsetof(struct apply_values, all),
+                "with --prune, also delete schedules that no file defined"),
     LIST_OPTION("label", 'l', "KEY=VALUE", offsetof(struct apply_values, labels),
-                "with --prune, delete only schedules with this label"),
+                "with --prune, delete the schedules with this label, however they were defined"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -112,6 +142,8 @@ static int export_one(void *arg, const Chronos__V1__Schedule *s) {
     Chronos__V1__ScheduleSpec *spec = schedule_spec_copy(s->spec, &x->arena);
     enum schedule_pause pause = schedule_own_pause(s);
 
+    if (cron_entry_is_retired(spec))
+        pause = SCHEDULE_PAUSE_ON;
     if (pause == SCHEDULE_PAUSE_UNSAID)
         x->pauses_hidden = true;
     if (pause == SCHEDULE_PAUSE_ON && s->paused_until_ms > 0)
@@ -119,6 +151,7 @@ static int export_one(void *arg, const Chronos__V1__Schedule *s) {
     for (size_t i = 0; schedule_spec_job(spec, i); i++)
         x->values_masked = x->values_masked || masked_any(schedule_spec_job(spec, i));
     schedule_spec_strip(spec);
+    spec->source = (char *) (uintptr_t) "";
     schedule_list_add(&x->list, spec, "", pause, &x->arena);
     return 0;
 }
@@ -132,10 +165,11 @@ static void write_out(const struct export_values *v, struct export *x) {
                 "chronos: the whole cluster is paused, so the pauses of individual schedules are "
                 "not exported\n");
     if (x->values_masked)
-        fprintf(stderr,
-                "chronos: values of environment variables are exported as " MASKED_VALUE
-                ". The file can update these schedules, which keep their real values, but it "
-                "cannot recreate them. For a complete export, use a token that may see values\n");
+        fprintf(
+            stderr,
+            "chronos: passwords and values of environment variables are exported as " MASKED_VALUE
+            ". The file can update these schedules, which keep their real values, but it "
+            "cannot recreate them. For a complete export, use a token that may see values\n");
     if (v->common.output == CLI_JSON) {
         schedule_print_json(&x->list);
         return;

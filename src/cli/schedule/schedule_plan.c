@@ -4,6 +4,7 @@
 #include "cli/call/job_host.h"
 #include "cli/call/job_level.h"
 #include "cli/must.h"
+#include "core/fsm/fsm.h"
 #include "lib/domain/masked.h"
 
 #include <stdlib.h>
@@ -31,6 +32,7 @@ struct step {
     struct schedule_change *changes;
     enum schedule_pause pause; /* what it is to become; UNSAID = it stays */
     bool redefined;            /* more than its pause changes */
+    bool lacks_source;         /* the stored schedule does not record its file yet */
     bool failed;
 };
 
@@ -43,6 +45,7 @@ struct plan {
     struct schedule_list pruned;        /* stored ones that go, by name */
     struct step *steps;                 /* in the arena */
     size_t count, capacity;
+    bool knows_sources;
     int worst; /* exit code of what failed */
 };
 
@@ -137,6 +140,7 @@ static void compare(struct plan *p, struct step *s, const Chronos__V1__Schedule 
             must_have(arena_printf(p->arena, "%.*s", (int) b.len, (const char *) b.data));
     }
     buf_done(&b);
+    s->lacks_source = s->spec->source[0] && !stored->spec->source[0];
     s->version = stored->version;
     s->run_before_ms = stored->next_run_ms;
     s->run_after_ms = s->action == ACTION_UPDATE ? 0 : stored->next_run_ms;
@@ -180,6 +184,8 @@ static int plan_one(struct plan *p, size_t i) {
     struct client_error e;
     int r = 0;
 
+    if (!p->knows_sources)
+        spec->source = (char *) (uintptr_t) "";
     s->spec = spec;
     s->step_places = p->wanted->step_places[i];
     s->pause = p->wanted->pauses[i];
@@ -215,7 +221,7 @@ static int plan_prune(void *arg, const Chronos__V1__Schedule *stored) {
     struct step *s;
 
     if (schedule_list_find(p->wanted, stored->spec->name) != SIZE_MAX ||
-        (p->o->may_prune && !p->o->may_prune(p->o->arg, stored->spec)))
+        (p->o->may_prune && !p->o->may_prune(p->o->arg, stored->spec, p->knows_sources)))
         return 0;
     schedule_list_add(&p->pruned, schedule_spec_copy(stored->spec, p->arena), "",
                       SCHEDULE_PAUSE_UNSAID, p->arena);
@@ -309,9 +315,12 @@ static int order(struct plan *p) {
 /* All that are refused are told at once: nothing is done while there is one. */
 static int make_plan(struct plan *p) {
     struct schedule_filter f = {.labels = p->o->labels};
+    struct client_error e;
     size_t refused = 0;
-    int r = 0;
+    uint32_t level = 0;
+    int r = client_feature_level(p->client, &level, &e) != 0 ? cli_fail("plan", &e) : 0;
 
+    p->knows_sources = level >= FSM_HOSTS_LEVEL;
     for (size_t i = 0; r == 0 && i < p->wanted->count; i++) {
         r = plan_one(p, i);
         if (r == EXIT_CODE_USAGE) {
@@ -462,6 +471,9 @@ static int take_step(struct plan *p, const struct step *s, struct client_error *
     char key[CLI_KEY_BYTES];
     int r = 0;
 
+    /* After a failure, --prune merely keeps the schedule. */
+    if (s->lacks_source && !s->redefined)
+        (void) !schedule_try_update(p->client, s->spec, s->version, &res, e);
     switch (s->action) {
     case ACTION_NONE:
         break;

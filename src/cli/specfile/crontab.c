@@ -7,6 +7,7 @@
 #include "cli/must.h"
 #include "lib/cron/cron.h"
 #include "base/utf8.h"
+#include "lib/domain/job_payload.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -16,7 +17,7 @@
 #define SLUG_BYTES_MAX 40
 #define NAME_BYTES_MAX 129
 #define LABEL_BYTES_MAX 255
-#define START_WITHIN_MS 60000 /* cron runs an entry in its minute or not at all */
+#define BAD_MAILTO "is longer than 255 bytes or has special characters, so no email is sent"
 
 struct variable {
     const char *name, *value;
@@ -51,6 +52,26 @@ static int refuse(const struct reader *r, const char *what, const char *why) {
     errtext_set(r->reterr, "%.128s:%u: %.96s%s%.280s", r->o->name, r->line, what,
                 what[0] ? ": " : "", why);
     return 1;
+}
+
+/* Like refuse(), for a line that cron rejects too. */
+static int refuse_syntax(const struct reader *r, const char *what, const char *why) {
+    if (r->o->ret_bad_syntax)
+        *r->o->ret_bad_syntax = true;
+    return refuse(r, what, why);
+}
+
+/* Returns the length of the character at @text, or 0 if it is invalid or a control character. */
+static size_t plain_length(const char *text) {
+    if (((unsigned char) *text < ' ' && !strchr("\t\n", *text)) || *text == 0x7f)
+        return 0;
+    return utf8_decode((const uint8_t *) text, strnlen(text, 4), NULL);
+}
+
+static bool is_plain(const char *text) {
+    while (*text && plain_length(text) > 0)
+        text += plain_length(text);
+    return !*text;
 }
 
 static void note(struct reader *r, const char *what, const char *why) {
@@ -160,11 +181,15 @@ static int assign(struct reader *r, const char *name, const char *value) {
         r->shell = value;
     }
     if (strcmp(name, "MAILTO") == 0) {
-        if (strlen(value) > LABEL_BYTES_MAX)
-            note(r, "MAILTO", "is longer than 255 bytes and was ignored; no email is sent");
-        r->mailto = strlen(value) > LABEL_BYTES_MAX ? "" : value;
+        char plain[LABEL_BYTES_MAX + 1];
+
+        r->mailto = strcmp(words_plain(value, plain, sizeof(plain)), value) == 0 ? value : "";
+        if (value[0] && !r->mailto[0] && r->o->ret_bad_syntax)
+            return refuse(r, "MAILTO", BAD_MAILTO);
+        if (value[0] && !r->mailto[0])
+            note(r, "MAILTO", BAD_MAILTO);
     }
-    if (strncmp(name, "CHRONOS_", 8) == 0)
+    if (strncmp(name, "CHRONOS_", 8) == 0 && !r->o->ret_bad_syntax)
         return refuse(r, name, "variables that start with CHRONOS_ are reserved");
     if (words_have("RANDOM_DELAY MAILFROM CONTENT_TYPE CONTENT_TRANSFER_ENCODING", ' ', name,
                    strlen(name)))
@@ -269,6 +294,55 @@ static int set_payload(struct reader *r, Chronos__V1__JobSpec *job, const char *
     return 0;
 }
 
+/* Returns true if a job's environment cannot hold @v. */
+static bool needs_export(const struct variable *v) {
+    return strncmp(v->name, "CHRONOS_", 8) == 0 || !is_plain(v->value);
+}
+
+/* Appends @text as one word of sh that consists of plain text. */
+static void append_escaped(struct buf *b, const char *text) {
+    must_print(b, "'");
+    for (size_t n; *text; text += MAX(n, (size_t) 1)) {
+        n = plain_length(text);
+        if (n == 0)
+            must_print(b, "'\"$(printf '\\%03o')\"'", (unsigned char) *text);
+        else
+            must_print(b, "%.*s%s", (int) n, text, *text == '\'' ? "\\''" : "");
+    }
+    must_print(b, "'");
+}
+
+/* If the command or a variable cannot be stored, replaces the command with a script that restores
+ * them. */
+static void escape_payload(struct reader *r, Chronos__V1__JobSpec *job) {
+    _cleanup_(buf_done) struct buf script = {0};
+    char *const *words;
+    const size_t count = job_payload_words(job, &words);
+    bool is_needed = false;
+
+    buf_init(&script, 32 * CRONTAB_BYTES_MAX);
+    for (const struct variable *v = r->variables; v < r->variables + r->variables_count; v++) {
+        if (!needs_export(v))
+            continue;
+        must_print(&script, "export %s=", v->name);
+        append_escaped(&script, v->value);
+        must_print(&script, "; ");
+    }
+    for (size_t i = 0; i < count; i++)
+        is_needed = is_needed || !is_plain(words[i]);
+    if (!is_needed && script.len == 0)
+        return;
+    must_print(&script, "%s",
+               job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL ? "eval" : "exec");
+    for (size_t i = 0; i < count; i++) {
+        must_print(&script, " ");
+        append_escaped(&script, words[i]);
+    }
+    job->shell =
+        must_have(arena_printf(r->arena, "%.*s", (int) script.len, (const char *) script.data));
+    job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
+}
+
 /* ---- names ------------------------------------------------------------------------------------
  */
 
@@ -328,13 +402,18 @@ static bool is_name_character(char c) {
     return isalnum((unsigned char) c) || c == '.' || c == '_' || c == '-';
 }
 
-static int check_given_name(const struct reader *r) {
+static int check_given_name(struct reader *r) {
     const char *p = r->given_name;
 
     while (is_name_character(*p))
         p++;
-    if (p > r->given_name && *p == '\0')
+    if (p > r->given_name && *p == '\0' &&
+        (p - r->given_name < NAME_BYTES_MAX || !r->o->ret_bad_syntax))
         return 0;
+    if (r->o->ret_bad_syntax) { /* for cron, it is only a comment */
+        r->given_name = NULL;
+        return 0;
+    }
     return refuse(r, "",
                   "the `# chronos:` comment above this entry needs a name that consists of "
                   "letters, digits, '.', '_' and '-'");
@@ -380,14 +459,14 @@ static int take_fields(struct reader *r, const char **p, const char **ret) {
 
     for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
         if (!**p)
-            return refuse(r, "", "an entry needs five time fields and a command");
+            return refuse_syntax(r, "", "an entry needs five time fields and a command");
         fields[i] = take_word(r, p);
     }
     buf_init(&out, CRON_TEXT_BYTES_MAX * 4);
     why = crontab_times(fields, r->arena, &out);
     *ret = must_have(arena_printf(r->arena, "%.*s", (int) out.len, (const char *) out.data));
     buf_done(&out);
-    return why ? refuse(r, *ret, why) : 0;
+    return why ? refuse_syntax(r, *ret, why) : 0;
 }
 
 /* The five fields, or the word with '@', with one space between them, or NULL if no date matches
@@ -412,7 +491,7 @@ static int take_expression(struct reader *r, const char **p, const char **ret) {
         return 0;
     }
     if (rc == ERR_CONFIG)
-        return refuse(r, *ret, why.s);
+        return refuse_syntax(r, *ret, why.s);
     must_do(rc);
     return 0;
 }
@@ -446,6 +525,8 @@ static void set_environment(struct reader *r, const char *user, Chronos__V1__Job
     for (size_t i = 0; i < r->variables_count; i++) {
         const struct variable *v = &r->variables[i];
 
+        if (needs_export(v))
+            continue;
         schedule_field_add(env, &job->base, v->name, v->value, r->arena);
         if (strcmp(v->name, "HOME") == 0 && v->value[0] == '/')
             job->working_dir = (char *) (uintptr_t) v->value;
@@ -463,13 +544,10 @@ static int build(struct reader *r, const char *expression, const char *user, con
     chronos__v1__job_spec__init(job);
     spec->job = job;
     spec->time_zone = (char *) (uintptr_t) r->time_zone;
-    spec->overlap = CHRONOS__V1__OVERLAP_POLICY__OVERLAP_POLICY_ALLOW;
-    spec->missed = CHRONOS__V1__MISSED_POLICY__MISSED_POLICY_SKIP;
-    job->run_timeout_ms = -1;
-    job->max_attempts = 1;
-    job->like_cron = job->leave_running = true;
-    job->queue_timeout_ms = cron_is_reboot(expression) ? 0 : START_WITHIN_MS;
+    cron_entry_set_policies(spec, cron_is_reboot(expression));
     rc = set_payload(r, job, command);
+    if (rc == 0 && r->o->ret_bad_syntax)
+        escape_payload(r, job);
     set_labels(r, spec, user);
     set_environment(r, user, job);
     spec->name = r->given_name ? (char *) (uintptr_t) r->given_name : make_name(r, user, command);
@@ -573,15 +651,6 @@ static int read_entry(struct reader *r, const char *line) {
                               merged ? &merged->base : &spec->base, expression, r->arena, NULL);
 }
 
-static bool is_utf8(const char *text) {
-    for (size_t len = strlen(text), n; len > 0; text += n, len -= n) {
-        n = utf8_decode((const uint8_t *) text, len, NULL);
-        if (n == 0)
-            return false;
-    }
-    return true;
-}
-
 static int read_line(struct reader *r, const char *text) {
     const char *line, *name, *value;
 
@@ -596,11 +665,11 @@ static int read_line(struct reader *r, const char *text) {
         r->given_name_used = false;
         return 0;
     }
-    for (const char *p = line; *p; p++) {
+    for (const char *p = line; *p && !r->o->ret_bad_syntax; p++) {
         if (((unsigned char) *p < 0x20 && *p != '\t') || *p == 0x7f)
             return refuse(r, "", "the line contains a control character");
     }
-    if (!is_utf8(line))
+    if (!r->o->ret_bad_syntax && !is_plain(line))
         return refuse(
             r, "",
             "the line is not valid UTF-8; convert the file with iconv -f latin1 -t utf-8 FILE");
@@ -690,6 +759,14 @@ const char *crontab_mailto(const Chronos__V1__ScheduleSpec *spec) {
         if (strcmp(spec->labels[i]->key, CRONTAB_MAILTO_LABEL) == 0)
             return spec->labels[i]->value;
     return NULL;
+}
+
+const char *crontab_recipients(const Chronos__V1__ScheduleSpec *spec) {
+    const char *mailto = crontab_mailto(spec);
+
+    return mailto               ? mailto
+           : spec->job->user[0] ? spec->job->user
+                                : schedule_spec_label(spec, CRONTAB_USER_LABEL);
 }
 
 const char *crontab_sixth_word(const char *line, struct arena *arena, const char **ret_next) {

@@ -14,12 +14,6 @@
 #include "cli/specfile/schedule_yaml.h"
 
 #define CRONTAB_BYTES_MAX ((size_t) 16 * 1024 * 1024)
-#define CRONTAB_LABEL_PREFIX "crontab."
-#define CRONTAB_USER_LABEL "crontab.user"
-#define CRONTAB_MAILTO_LABEL "crontab.mailto"
-/* Whose entry it is. What earlier releases imported has none of these two. */
-#define CRONTAB_HOST_LABEL "crontab.host"
-#define CRONTAB_FILE_LABEL "crontab.file"
 #define CRONTAB_ZONE_NOTE "Debian's cron ignores CRON_TZ and uses its machine's time zone"
 
 /* migrate-cron disables an entry for cron with this prefix. The reader ignores it. */
@@ -43,6 +37,9 @@ struct crontab_options {
     bool user_column;      /* the form of /etc/crontab */
     bool users_as_labels;  /* jobs run as the worker decides; the user is a label */
     bool is_debian;        /* as Debian's cron does, ignore CRON_TZ and trim quoted values */
+    /* If this is set, the reader accepts what only cron accepts, such as other encodings than
+     * UTF-8, and sets *ret_bad_syntax if cron would reject a line too. */
+    bool *ret_bad_syntax;
     void (*on_entry)(void *arg, const struct crontab_entry *e); /* may be NULL */
     void *arg;
 };
@@ -61,6 +58,8 @@ const char *crontab_sixth_word(const char *line, struct arena *arena, const char
 bool crontab_is_entry(const char *line, struct arena *arena);
 /* Returns the MAILTO of the entry that @spec came from, which may be "", or NULL if it had none. */
 const char *crontab_mailto(const Chronos__V1__ScheduleSpec *spec);
+/* Returns the recipients of the mail that cron sends for that entry, or "". */
+const char *crontab_recipients(const Chronos__V1__ScheduleSpec *spec);
 /* Returns the command of @job as one shell command, without its standard input. */
 const char *crontab_command_text(const Chronos__V1__JobSpec *job, struct arena *arena);
 

@@ -26,6 +26,10 @@ static const char wrappers[] =
 static const char with_operand[] = "flock su";
 /* These options of wrappers take a separate value that is not a number. */
 static const char with_value[] = "-g -s -t -u --user";
+/* These programs take the name of the actual task as their first operand. */
+static const char with_task[] = "artisan console django-admin drush manage occ rails rake wp";
+/* These preparations name an entry only if it has no other command. */
+static const char least_telling[] = "cd export set source test ulimit umask";
 static const char extensions[] = ".bash .jar .js .php .pl .py .rb .sh";
 
 static bool is_in(const char *list, struct slice word) {
@@ -88,7 +92,7 @@ static bool is_redirection_or_assignment(struct slice word) {
 }
 
 /* Returns the program of the command at *p, or an empty slice if the command is a preparation. Sets
- * *io_fallback to the first word that was skipped, if it is empty. */
+ * *io_fallback to the first word that was skipped, if it has no better one. */
 static struct slice program_of_command(const char **p, struct slice *io_fallback) {
     struct slice word, wrapper = {0};
     bool skips_operand = false;
@@ -106,7 +110,7 @@ static struct slice program_of_command(const char **p, struct slice *io_fallback
             skips_operand = false;
             continue;
         }
-        if (io_fallback->len == 0 && isalpha(name.data[0]))
+        if ((io_fallback->len == 0 || is_in(least_telling, *io_fallback)) && isalpha(name.data[0]))
             *io_fallback = name;
         if (is_in(preparations, name))
             break;
@@ -138,6 +142,20 @@ static const char *clean(struct slice name, struct arena *arena) {
     return used > 0 ? out : "entry";
 }
 
+/* Appends the task at @p to @program, as in "artisan-queue-prune". */
+static const char *with_subcommand(const char *program, const char *p, struct arena *arena) {
+    struct slice word;
+
+    if (!is_in(with_task, slice_of_text(program)))
+        return program;
+    do
+        word = next_word(&p);
+    while (word.len > 0 && word.data[0] == '-');
+    return word.len > 0 && isalpha(word.data[0]) && !is_redirection_or_assignment(word)
+               ? must_have(arena_printf(arena, "%s-%s", program, clean(word, arena)))
+               : program;
+}
+
 const char *crontab_program_name(const char *command, struct arena *arena) {
     struct slice fallback = {0};
 
@@ -145,7 +163,7 @@ const char *crontab_program_name(const char *command, struct arena *arena) {
         const struct slice name = program_of_command(&p, &fallback);
 
         if (name.len > 0)
-            return clean(name, arena);
+            return with_subcommand(clean(name, arena), p, arena);
         while (next_word(&p).len > 0)
             continue;
     }

@@ -54,7 +54,7 @@ static const char *why_not(const Chronos__V1__ScheduleSpec *s) {
         return "it depends on other schedules";
     if (s->n_exclude > 0)
         return "it has exclusions";
-    if (s->start_ms != 0 || s->end_ms != 0)
+    if (s->start_ms != 0 || (s->end_ms != 0 && !cron_entry_is_mirrored(s)))
         return "it has a start or end time";
     if (s->max_runs != 0)
         return "it has max_runs";

@@ -42,13 +42,6 @@ static void strip_defaults(const struct schedule_field *fields, size_t count, Pr
     }
 }
 
-const char *schedule_spec_label(const Chronos__V1__ScheduleSpec *spec, const char *key) {
-    for (size_t i = 0; i < spec->n_labels; i++)
-        if (strcmp(spec->labels[i]->key, key) == 0)
-            return spec->labels[i]->value;
-    return "";
-}
-
 static bool has_label(const Chronos__V1__ScheduleSpec *spec,
                       const Chronos__V1__JobSpec__LabelsEntry *l) {
     for (size_t i = 0; i < spec->n_labels; i++) {

@@ -12,6 +12,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "lib/domain/cron_entry.h"
 
 #include "chronos/v1/schedule.pb-c.h"
 
@@ -143,8 +144,6 @@ const char *schedule_print_instant(int64_t ms, char out[SCHEDULE_INSTANT_BYTES])
 /* A copy in @arena. */
 Chronos__V1__ScheduleSpec *schedule_spec_copy(const Chronos__V1__ScheduleSpec *spec,
                                               struct arena *arena);
-/* Returns the value of label @key, or "" if @spec has no such label. */
-const char *schedule_spec_label(const Chronos__V1__ScheduleSpec *spec, const char *key);
 /* Returns job @i of @spec, or NULL if there are no more. A workflow has one job for each step, and
  * its placeholder job is not among them. */
 Chronos__V1__JobSpec *schedule_spec_job(const Chronos__V1__ScheduleSpec *spec, size_t i);

@@ -21,6 +21,7 @@ const struct replica_duty *const duties_all[] = {
     &rollups_duty,
     &notices_duty,
     &notices_lost_duty,
+    &mail_server_duty,
     &reseal_duty,
     &alarms_duty,
     &figures_duty,

@@ -16,6 +16,7 @@
 #define FSM_KEYS_LEVEL 5        /* automatic keys have their own table (ADR-0076) */
 #define FSM_INPUTS_LEVEL 5      /* a large input has a record of its own */
 #define FSM_HTTP_LEVEL 5        /* HTTP jobs have unique ids and report their results (ADR-0085) */
+#define FSM_HOSTS_LEVEL 5       /* mirrored crontabs, and clean shutdowns of hosts (ADR-0088) */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 
@@ -38,6 +39,7 @@
 #define FSM_SPEC_BYTES_MAX (1024 * 1024)
 #define FSM_MESSAGE_BYTES_MAX 1024  /* of a report; the excess is cut off */
 #define FSM_MAX_ATTEMPTS_DEFAULT 3  /* for a submit that carries 0 */
+#define FSM_INTERRUPTIONS_MAX 5     /* of one job, unless max_attempts is greater */
 #define FSM_LIMIT_MARGIN_MS 30000LL /* see patience.c */
 #define FSM_ADDRESS_BYTES_MAX 127   /* of a node, as text */
 #define FSM_EARLIER_MAX 16          /* attempts that did not end their job, kept in its record */

@@ -247,6 +247,7 @@ static int load_worker(struct loader *l, struct slice key, struct slice value) {
     w->start = rec.start;
     w->tells_gone = rec.tells_gone;
     w->silent_since_ms = rec.silent_since_ms;
+    w->stopped = rec.stopped;
     w->own_draining = rec.draining;
     w->own_drain_until_ms = rec.drain_until_ms;
     workers_refresh_drain(l->f, w); /* nodes are loaded before */

@@ -92,6 +92,16 @@ static const struct alarm_type {
     [ALARM_SECRET_KEY_UNUSED] = {"secret_key", "node",
                                  .advice = {{ACTION(ROTATE_DATA_KEY),
                                              "When all nodes have the file, rotate the key"}}},
+    [ALARM_MAIL_SERVER] = {"mail_server", "node", "notifier",
+                           .advice = {MANUAL(
+                               "Copy the notify settings of the other nodes, and restart it")}},
+    [ALARM_CRONTAB] = {"crontab", "worker",
+                       .advice = {MANUAL("For details, run \"chronos cron status\" on that host")}},
+    [ALARM_SENDMAIL] = {"sendmail", "worker",
+                        .advice = {MANUAL("Check the mail server of that host")}},
+    [ALARM_WORKER_COPY] = {"worker_copy", "worker",
+                           .advice = {MANUAL("On the copy, delete the worker's data directory and "
+                                             "set up the worker with its own id")}},
 };
 
 /* Returns the row for the name, severity and subject of @x. */

@@ -37,10 +37,16 @@ enum alarm_kind {
     ALARM_HEARTBEAT,
     ALARM_SECRET_KEY,
     ALARM_SECRET_KEY_UNUSED,
+    ALARM_MAIL_SERVER,
+    ALARM_CRONTAB,
+    ALARM_SENDMAIL,
+    ALARM_WORKER_COPY,
     ALARM_KINDS
 };
 
 #define ALARM_TEXT_BYTES 768
+/* A host that was shut down cleanly is expected back within this time, and causes no alarm. */
+#define ALARM_REBOOT_MS (10 * 60 * 1000LL)
 
 /* All bytes are zero if there is no alarm. */
 struct alarm {

@@ -1,5 +1,10 @@
 #include "lib/domain/masked.h"
 
+#include "lib/domain/job_payload.h"
+#include "lib/domain/passwords.h"
+
+#include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* A variable, or a header of an HTTP job. */
@@ -23,9 +28,99 @@ static bool value_at(const Chronos__V1__JobSpec *job, size_t i, struct maskable 
     return true;
 }
 
+/* Points *ret to the words of the command of @job, which may be NULL. Returns their number. */
+static size_t command_words(const Chronos__V1__JobSpec *job, char ***ret) {
+    const bool is_command = job && (job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL ||
+                                    job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND);
+
+    return is_command ? job_payload_words(job, (char *const **) (uintptr_t) ret) : 0;
+}
+
+/* Writes @text with its passwords masked to @out, unless that is NULL. Returns the length. */
+static size_t hide_passwords(const char *text, char *out) {
+    const struct slice all = slice_of_text(text);
+    size_t at = 0, len = 0;
+
+    for (struct slice p; (p = passwords_next(all, at)).len > 0;
+         at = (size_t) (p.data - all.data) + p.len) {
+        const size_t kept = (size_t) (p.data - all.data) - at;
+
+        if (out)
+            (void) stpcpy(mempcpy(out + len, text + at, kept), MASKED_VALUE);
+        len += kept + strlen(MASKED_VALUE);
+    }
+    if (out)
+        (void) stpcpy(out + len, text + at);
+    return len + all.len - at;
+}
+
+static bool has_masked_password(const char *text) {
+    const struct slice all = slice_of_text(text);
+
+    if (!strstr(text, MASKED_VALUE))
+        return false;
+    for (struct slice p = passwords_next(all, 0); p.len > 0;
+         p = passwords_next(all, (size_t) (p.data - all.data) + p.len))
+        if (slice_is(p, MASKED_VALUE))
+            return true;
+    return false;
+}
+
+/* Returns true if masking the passwords of @real gives @text. */
+static bool is_masked_form(const char *text, const char *real) {
+    _cleanup_(freep) char *hidden = malloc(hide_passwords(real, NULL) + 1);
+
+    return hidden && hide_passwords(real, hidden) == strlen(text) && strcmp(hidden, text) == 0;
+}
+
+int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) {
+    struct maskable x;
+    char **words;
+
+    for (size_t i = 0; value_at(job, i, &x); i++)
+        *x.value = (char *) (uintptr_t) MASKED_VALUE; /* packing only reads it */
+    for (size_t i = command_words(job, &words); i-- > 0;) {
+        char *hidden;
+
+        if (passwords_next(slice_of_text(words[i]), 0).len == 0)
+            continue;
+        hidden = arena_alloc(arena, hide_passwords(words[i], NULL) + 1);
+        if (!hidden)
+            return -ENOMEM;
+        (void) hide_passwords(words[i], hidden);
+        words[i] = hidden;
+    }
+    return 0;
+}
+
+/* A changed command gets no stored password, because it could print the password. */
+static int restore_command(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *stored,
+                           struct errtext *reterr) {
+    char **words, **real;
+    const size_t count = command_words(job, &words);
+    bool is_masked = false, is_same = command_words(stored, &real) == count;
+
+    for (size_t i = 0; i < count; i++)
+        is_masked = is_masked || has_masked_password(words[i]);
+    for (size_t i = 0; is_masked && is_same && i < count; i++)
+        is_same = is_masked_form(words[i], real[i]);
+    for (size_t i = 0; is_masked && is_same && i < count; i++)
+        words[i] = real[i];
+    if (!is_masked || is_same)
+        return 0;
+    errtext_set(reterr, "command: " MASKED_VALUE
+                        " is a placeholder for a masked password, and the command "
+                        "is new or has changed; give the real password, or use a secret");
+    return 1;
+}
+
 bool masked_any(const Chronos__V1__JobSpec *job) {
     struct maskable x;
+    char **words;
 
+    for (size_t i = command_words(job, &words); i-- > 0;)
+        if (has_masked_password(words[i]))
+            return true;
     for (size_t i = 0; value_at(job, i, &x); i++)
         if (strcmp(*x.value, MASKED_VALUE) == 0)
             return true;
@@ -62,7 +157,7 @@ int masked_restore(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *stored
         }
         *x.value = value;
     }
-    return 0;
+    return restore_command(job, stored, reterr);
 }
 
 bool masked_any_in_schedule(const Chronos__V1__ScheduleSpec *spec) {

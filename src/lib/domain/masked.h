@@ -1,23 +1,26 @@
-/* Masked values of environment variables and of the headers of HTTP jobs.
+/* Masked values of environment variables, headers of HTTP jobs, and passwords in commands.
  *
  * A caller who may not see the values receives MASKED_VALUE instead. A definition that was read in
  * this way can come back later, from a file or a program, and must not replace the real values.
  * Pure. Thread: any. */
 #pragma once
 
+#include "base/arena.h"
 #include "base/err.h"
 
 #include "chronos/v1/schedule.pb-c.h"
 
 #define MASKED_VALUE "(hidden)"
 
-/* Returns true if a variable or header of @job has a masked value. @job may be NULL. */
+/* Masks the values of @job, which may be NULL. Returns 0 or -ENOMEM. */
+int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) _must_check_;
+/* Returns true if @job has a masked value. @job may be NULL. */
 bool masked_any(const Chronos__V1__JobSpec *job);
 
 /* Replaces each masked value in @job with the value of the same variable in @stored. The values are
  * borrowed from @stored. Either argument may be NULL.
- * Returns 0, or 1 if @stored lacks such a variable; *reterr then starts with "env[NAME]: " or
- * "http.headers[NAME]: ". */
+ * Returns 0, or 1 if @stored lacks such a variable; *reterr then starts with "env[NAME]: ",
+ * "http.headers[NAME]: " or "command: ". */
 int masked_restore(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *stored,
                    struct errtext *reterr) _must_check_;
 

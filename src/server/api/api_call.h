@@ -57,6 +57,7 @@ struct api_call {
     bool is_machine; /* authenticated by a certificate instead of a token */
     bool begun;      /* the handler has been called */
     /* For the handler: */
+    bool lists_own;                /* a host lists its own crontab entries, so no value is masked */
     uint64_t index;                /* after api_read(): the log index that the response reflects */
     uint64_t seq;                  /* the job that the call refers to */
     unsigned tries;                /* failed attempts so far */

@@ -104,15 +104,19 @@ static void end(struct keeper *k) {
             break;
     if (!k->left_running)
         close_output(k);
-    if (k->exited && k->cause == KEEPER_CAUSE_NONE && k->end.exit_code == 0 &&
+    k->is_accepted = k->end.exit_code > 0 &&
+                     k->plan.ok_codes.bits[k->end.exit_code / 8] >> k->end.exit_code % 8 & 1;
+    if (k->exited && k->cause == KEEPER_CAUSE_NONE && (k->end.exit_code == 0 || k->is_accepted) &&
         k->end.term_signal == 0)
         exchange_read_result(k);
     output_close(&k->output);
     if (k->plan.container.name)
         podman_finish(k);
+    k->finished = clock_wall();
+    if (k->plan.mail_header[0] && k->output.total > 0)
+        mail_send(k);
     if (k->session)
         k->pam->close(TAKE_PTR(k->session));
-    k->finished = clock_wall();
     k->run_end = k->grace_end = k->look_at = MONO_NEVER;
     k->directory_left = !exchange_remove(&k->plan);
     k->directory_left |= k->plan.own_cwd && !remove_directory(k->plan.cwd);

@@ -37,6 +37,9 @@ struct keeper {
     uint8_t *result; /* owned; compact JSON of result_bytes, which is 0 if there is no result */
     size_t result_bytes;
     struct errtext result_problem; /* why the result is rejected, or "" */
+    bool is_accepted;              /* the exit code is one of plan.ok_codes */
+    bool has_mail;
+    char mail_problem[KEEPER_PROBLEM_BYTES];
     bool directory_left;
     bool left_running; /* the attempt has ended, and processes that it started keep running */
 
@@ -78,6 +81,9 @@ void keeper_turn(struct keeper *k, int extra_fd);
 void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms);
 void keeper_kill(struct keeper *k, uint32_t cause);
 void keeper_contact(struct keeper *k, uint64_t contact_ns);
+
+/* mail.c. Passes the output to sendmail, and waits a few seconds for its exit. */
+void mail_send(struct keeper *k);
 
 /* channel.c */
 void channel_tell(struct keeper *k, enum keeper_news news, int error);

@@ -24,6 +24,8 @@ struct head {
     uint32_t secrets_bytes; /* the secrets follow the strings */
     /* A container has three strings and then Podman's variables, which precede `argv`. */
     uint32_t has_container, podman_envc, pull, limits_optional;
+    uint32_t mail_is_optional;
+    struct keeper_codes ok_codes;
 };
 STATIC_ASSERT(sizeof(struct head) % 8 == 0, "groups and pointers beside it are aligned");
 
@@ -61,13 +63,25 @@ int plan_write(const struct keeper_plan *p, int *ret_fd) {
                      .other_user = p->other_user,
                      .cwd_optional = p->cwd_optional,
                      .leave_running = p->leave_running,
+                     .mail_is_optional = p->mail_is_optional,
+                     .ok_codes = p->ok_codes,
                      .secrets_bytes = (uint32_t) p->secrets.len,
                      .uid = p->user.uid,
                      .gid = p->user.gid,
                      .groups = (uint32_t) p->user.groups_count};
     const size_t groups_bytes = p->user.groups_count * sizeof(gid_t);
-    const char *names[] = {p->key,      p->output,   p->cwd,    p->exchange, p->inputs,
-                           p->failures, p->env_file, p->cgroup, p->pam_user, NULL};
+    const char *names[] = {p->key,
+                           p->output,
+                           p->cwd,
+                           p->exchange,
+                           p->inputs,
+                           p->failures,
+                           p->env_file,
+                           p->cgroup,
+                           p->pam_user,
+                           p->mail_header ? p->mail_header : "",
+                           p->mail_home ? p->mail_home : "",
+                           NULL};
     const struct keeper_container *c = &p->container;
     const char *container[] = {c->name, c->image, c->user, NULL};
     size_t bytes = sizeof(h) + groups_bytes + p->secrets.len;
@@ -147,6 +161,8 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
         .other_user = h.other_user != 0,
         .cwd_optional = h.cwd_optional != 0,
         .leave_running = h.leave_running != 0,
+        .mail_is_optional = h.mail_is_optional != 0,
+        .ok_codes = h.ok_codes,
         .user = {.uid = h.uid, .gid = h.gid, .groups_count = h.groups}};
     if (h.groups > (size_t) (end - at) / sizeof(gid_t))
         return ERR_PROTO;
@@ -161,6 +177,8 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
     ret->env_file = next(&at, end);
     ret->cgroup = next(&at, end);
     ret->pam_user = next(&at, end);
+    ret->mail_header = next(&at, end);
+    ret->mail_home = next(&at, end);
     if (h.has_container) {
         struct keeper_container *c = &ret->container;
 

@@ -24,6 +24,11 @@ struct keeper_container {
     bool limits_optional;
 };
 
+/* The exit codes that count as success, one bit for each. */
+struct keeper_codes {
+    uint8_t bits[32];
+};
+
 struct keeper_plan {
     const char *key;      /* identifies the attempt on this host; valid as a file name */
     const char *output;   /* the file name in output/ */
@@ -44,6 +49,10 @@ struct keeper_plan {
     bool leave_running;      /* do not kill the processes that outlive the main process */
     const char *const *argv; /* NULL-terminated */
     const char *const *env;  /* NULL-terminated */
+    const char *mail_header; /* if it is not "", any output is mailed with this header */
+    const char *mail_home;   /* "HOME=..." for sendmail */
+    bool mail_is_optional;   /* a host without sendmail is not a problem */
+    struct keeper_codes ok_codes;
     struct keeper_container container;
     struct slice secrets;    /* see secrets.h */
     uint64_t run_timeout_ms; /* KEEPER_NEVER if there is no timeout */

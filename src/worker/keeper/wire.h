@@ -83,6 +83,9 @@ enum keeper_news {
 #define KEEPER_FLAG_CONTAINER_LEFT 32U /* the stopped container could not be removed */
 /* The command succeeded, but its result is invalid. A message takes the place of the result. */
 #define KEEPER_FLAG_BAD_RESULT 64U
+#define KEEPER_FLAG_ACCEPTED 128U /* the job counts its nonzero exit code as success */
+#define KEEPER_FLAG_MAIL 256U     /* the output was to be mailed; see mail_problem */
+#define KEEPER_PROBLEM_BYTES 160
 
 struct keeper_state {
     uint32_t type;
@@ -105,4 +108,5 @@ struct keeper_state {
     uint64_t memory_bytes;                  /* the memory limit, or 0 */
     char image_digest[KEEPER_DIGEST_BYTES]; /* empty if the job has no container */
     uint64_t result_bytes;
+    char mail_problem[KEEPER_PROBLEM_BYTES]; /* empty if sendmail has accepted the message */
 };

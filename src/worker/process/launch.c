@@ -246,6 +246,11 @@ static void set_limits(struct launch *l, const struct launch_base *base,
     l->run_timeout_ms = limits.run_timeout_ms;
     l->kill_grace_ms = limits.kill_grace_ms;
     l->output_limit_bytes = a->spec->output_limit_bytes;
+    for (size_t i = 0; i < a->spec->n_ok_exit_codes; i++) {
+        const uint8_t code = (uint8_t) a->spec->ok_exit_codes[i];
+
+        l->ok_codes.bits[code / 8] |= (uint8_t) (1U << code % 8);
+    }
 }
 
 /* Cron starts a job even if it cannot enter the home directory. */
@@ -305,6 +310,10 @@ int launch_new(const struct launch_base *base, const struct ref *ref,
     r = spec->container ? 0 : copy_argv(l, spec, reterr);
     if (r == 0)
         r = find_user(l, base, spec, reterr);
+    if (r == 0 && spec->mail_to[0] && !spec->container)
+        r = launch_set_mail(l, home_of(l, base), ref, a);
+    if (r == 0 && spec->like_cron && !spec->container)
+        r = launch_accept_guards(l);
     if (r == 0)
         r = set_cwd(l, base, ref, spec, reterr);
     if (r == 0)

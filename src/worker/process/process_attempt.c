@@ -257,6 +257,9 @@ static void take_end(struct process_attempt *a, const uint8_t *data, size_t byte
     else if (a->said.flags & KEEPER_FLAG_OUT_OF_MEMORY)
         explain_memory(a);
     take_result(a, (const char *) data, result_bytes);
+    a->said.mail_problem[KEEPER_PROBLEM_BYTES - 1] = '\0';
+    if (a->said.flags & KEEPER_FLAG_MAIL)
+        a->env->on_mail(a->env->arg, &a->base, a->said.mail_problem);
     move(a, ATTEMPT_TOLD_END);
     end(a);
 }
@@ -449,6 +452,10 @@ int process_attempt_start(struct attempt *base, struct mono contact) {
                                .pam_user = l->pam ? l->as.name : "",
                                .cwd_optional = l->cwd_optional,
                                .leave_running = l->leave_running,
+                               .mail_header = l->mail_header,
+                               .mail_home = l->mail_home,
+                               .mail_is_optional = l->mail_is_optional,
+                               .ok_codes = l->ok_codes,
                                .container = l->container,
                                .argv = (const char *const *) l->argv,
                                .env = (const char *const *) l->envp,
@@ -494,7 +501,8 @@ void process_attempt_kill(struct attempt *base, enum keeper_cause cause) {
 
 static void report_exit(const struct process_attempt *a, Chronos__V1__AttemptReport *ret) {
     const struct keeper_state *s = &a->said;
-    bool well = s->term_signal == 0 && s->exit_code == 0 && !a->bad_result;
+    bool well = s->term_signal == 0 && (s->exit_code == 0 || s->flags & KEEPER_FLAG_ACCEPTED) &&
+                !a->bad_result;
 
     if (a->result)
         ret->result = a->result;

@@ -408,7 +408,7 @@ SHAPE(worker_shape,
     TEXT(id), SAME(id_hash), SAME(incarnation), SAME(node_id), SAME(slots), SAME(running),
     SAME(lost), SAME(draining), SAME(drain_until_ms), SAME(own_draining), SAME(own_drain_until_ms),
     SAME(registered_index), SAME(hello), SAME(directory), SAME(start), SAME(tells_gone),
-    SAME(apart), SAME(silent_since_ms), TEXT(abilities), TEXT(tasks), TEXT(queues),
+    SAME(apart), SAME(stopped), SAME(silent_since_ms), TEXT(abilities), TEXT(tasks), TEXT(queues),
     SAME(poll_hash), CUSTOM(labels, worker_labels),
     CUSTOM(first_job, worker_first_job), CUSTOM(last_job, worker_last_job),
     CUSTOM(scheduled, worker_scheduled), CUSTOM(next, worker_next));

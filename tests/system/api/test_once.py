@@ -336,6 +336,7 @@ OTHERS = {
     "server", "dev", "restore", "recover", "inspect wal", "inspect state",
     "inspect meta", "bench", "version", "completion", "manual", "setup first",
     "setup node", "setup worker", "setup restore", "credentials",
+    "cron enable", "cron disable", "cron status",  # each pass lists the schedules before it changes any
     "migrate-cron",  # the same calls as "schedule import"
     "cluster join-token",  # this cluster signs nothing, and refuses
     "login", "logout", "token list",

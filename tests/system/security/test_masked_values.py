@@ -111,5 +111,19 @@ def test_headers(c, w):
             ("", [{"Key": "k3y"}]))
 
 
+def test_commands(c, w):
+    w.cli("schedule", "create", "dump", "--cron", "@manual", "--shell", "mysqldump -ps3cret shop")
+    w.cli("schedule", "trigger", "dump")
+    seen = "".join(w.cli(*command.split(), "-o", "json", token=w.viewer_token)[1]
+                   for command in ("schedule list", "job list", "why dump", "schedule history dump", "audit"))
+    c.check("a viewer does not see a password in a command", "-p(hidden) shop" in seen and "s3cret" not in seen, seen)
+    c.equal("or find it by searching", ["mysqldump" in w.cli("job", "list", "--command", text, token=w.viewer_token)[1]
+                                        for text in ("shop", "s3c")], [True, False])
+    spec = w.viewer.schedule("GetSchedule", response="ScheduleResponse", name="dump").schedule.spec
+    spec.description = "changed"
+    c.equal("writing it back keeps it", (w.write("UpdateSchedule", spec), [s.job.shell for s in w.specs() if s.name == "dump"]),
+            ("", ["mysqldump -ps3cret shop"]))
+
+
 if __name__ == "__main__":
-    checks.run(*checks.bind(MaskedValues(), test_files, test_update, test_api, test_headers))
+    checks.run(*checks.bind(MaskedValues(), test_files, test_update, test_api, test_headers, test_commands))

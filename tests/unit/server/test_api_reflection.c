@@ -87,6 +87,7 @@ static void test_services(void **state) {
         "chronos.v1.ScheduleService",
         "chronos.v1.NotifyService",
         "chronos.v1.SecretService",
+        "chronos.v1.CronService",
         "grpc.health.v1.Health",
         "grpc.reflection.v1.ServerReflection",
         "grpc.reflection.v1alpha.ServerReflection",

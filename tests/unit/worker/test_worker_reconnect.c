@@ -49,9 +49,9 @@ static bool owner_draining(void *arg) {
     return ((struct owner *) arg)->draining;
 }
 
-static const char *owner_trouble(void *arg) {
+static void owner_describe(void *arg, Chronos__V1__WorkerHeartbeat *io) {
     (void) arg;
-    return "";
+    (void) io;
 }
 
 #define FORGET(s, field) memset(&(s)->field, 0, sizeof((s)->field))
@@ -107,7 +107,7 @@ static void test_session_is_reset(void **state) {
     static const struct session_callbacks callbacks = {.hello = owner_hello,
                                                        .running = owner_running,
                                                        .draining = owner_draining,
-                                                       .trouble = owner_trouble,
+                                                       .describe = owner_describe,
                                                        .on_welcome = owner_welcome,
                                                        .on_message = owner_message,
                                                        .on_writable = owner_event,

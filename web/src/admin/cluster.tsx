@@ -114,7 +114,7 @@ function WorkerTable({ workers, isApplication, reload }: { workers: WorkerStatus
         w.id,
         <a href={`#/jobs?host=${encodeURIComponent(w.id)}`}>{plain(w.id)}</a>,
         <>
-          <State state={[w.state.replace('_', ' '), workerTones[w.state] ?? 'quiet']} />
+          <State state={w.stopped ? ['stopped', 'quiet'] : [w.state.replace('_', ' '), workerTones[w.state] ?? 'quiet']} />
           {w.trouble && <p class="cause">{plain(w.trouble)}</p>}
           {!isApplication && <WorkerRemedy worker={w} reload={reload} />}
         </>,

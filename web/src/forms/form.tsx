@@ -159,7 +159,7 @@ export function Inputs({ fields, form }: { fields: Field[]; form: FormState }) {
 const commonFields = ['name', 'description', 'cron', 'time_zone', 'job.payload', 'job.host', 'job.user', 'job.run_timeout'];
 /* A field belongs to the first section whose pattern matches its id, so a new field needs no change here. */
 const sections: [string, RegExp][] = [
-  ['Environment', /^job\.(env|secret|working_dir|like_cron|leave_running)/],
+  ['Environment', /^job\.(env|secret|working_dir|like_cron|leave_running|ok_exit|mail_to)/],
   ['Container', /^job\.(image|pull|mounts|no_network)$/],
   ['Retries and limits', /^job\.(retry|max_attempts|lost_after|kill_grace|\w+_timeout|output_limit|memory|cpus|tasks|limits_)/],
   ['Queue and placement', /^job\.(queue|limit_key|head_start|require|prefer|run_on)|^max_per_worker/],

@@ -146,26 +146,34 @@ static void observe_worker(struct look *k, const struct fsm_worker *w, int64_t n
     int64_t delay_ms = (int64_t) (replica_settings(k->replica)->alarm_delay_ns / NS_PER_MS);
     const char *trouble = w->lost ? NULL : leases_trouble(k->replica, w);
     char subject[FSM_ALARM_SUBJECT_BYTES_MAX + 1], since[CIVIL_TEXT_BYTES];
-    struct alarm alarm;
+    struct alarm alarm, of_host[LEASES_ALARMS_MAX];
 
     /* Application workers come and go with each deployment. Tasks that no worker takes have their
      * own alarm. */
-    if (w->apart || w->tasks || (!w->lost && !trouble))
+    if (w->apart || w->tasks)
         return;
     (void) snprintf(subject, sizeof(subject), "worker %s", w->id);
+    for (size_t i = leases_alarms(k->replica, w, of_host); i-- > 0;)
+        observe(k, &of_host[i], subject, 0);
+    if (!w->lost && !trouble)
+        return;
     if (trouble) {
         alarm_set(&alarm, ALARM_WORKER, w->id, "cannot start jobs: %s", trouble);
         observe(k, &alarm, subject, 0);
         return;
     }
     keep_state(k, ALARM_WORKER, subject);
+    keep_state(k, ALARM_CRONTAB, subject);
     /* An operator drains a worker in order to stop it. */
-    if ((w->draining && w->running == 0) || now_ms - w->silent_since_ms > LOST_NEWS_MS + delay_ms) {
+    if ((w->draining && w->running == 0) ||
+        (w->stopped && now_ms - w->silent_since_ms < ALARM_REBOOT_MS) ||
+        now_ms - w->silent_since_ms > LOST_NEWS_MS + delay_ms) {
         keep_state(k, ALARM_WORKER_LOST, subject);
         return;
     }
     alarm_set(&alarm, w->running > 0 ? ALARM_WORKER_LOST : ALARM_IDLE_WORKER_LOST, w->id,
-              "unreachable since %s", civil_print_utc(w->silent_since_ms / 1000, since));
+              "%s since %s", w->stopped ? "shut down" : "unreachable",
+              civil_print_utc(w->silent_since_ms / 1000, since));
     observe(k, &alarm, subject, 0);
 }
 

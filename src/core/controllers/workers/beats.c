@@ -123,17 +123,31 @@ void beats_forward(struct replica *r, const char *worker_id, uint64_t incarnatio
                    const Chronos__V1__WorkerHeartbeat *h) {
     Chronos__Internal__V1__WorkerBeat beat = CHRONOS__INTERNAL__V1__WORKER_BEAT__INIT;
 
-    if (raft_role(replica_raft(r)) == RAFT_LEADER) {
-        leases_beat(r, worker_id, incarnation, h->draining, h->trouble);
-        beats_take(r, replica_settings(r)->id, worker_id, incarnation, h->sequence, h->draining);
-        return;
-    }
     beat.worker_id = (char *) (uintptr_t) worker_id; /* serializing does not modify it */
     beat.incarnation = incarnation;
     beat.sequence = h->sequence;
     beat.draining = h->draining;
     beat.trouble = h->trouble;
-    replica_tell_peer(r, replica_leader(r), FIELD_BEAT, &beat.base);
+    beat.crontab_problem = h->crontab_problem;
+    beat.mail_problem = h->mail_problem;
+    if (raft_role(replica_raft(r)) == RAFT_LEADER) {
+        leases_beat(r, &beat);
+        beats_take(r, replica_settings(r)->id, worker_id, incarnation, h->sequence, h->draining);
+    } else {
+        replica_tell_peer(r, replica_leader(r), FIELD_BEAT, &beat.base);
+    }
+}
+
+void beats_report_copy(struct replica *r, const struct fsm_worker *w, char *host) {
+    Chronos__Internal__V1__WorkerBeat beat = CHRONOS__INTERNAL__V1__WORKER_BEAT__INIT;
+
+    beat.worker_id = w->id;
+    beat.incarnation = w->incarnation;
+    beat.copy = host;
+    if (raft_role(replica_raft(r)) == RAFT_LEADER)
+        leases_beat(r, &beat);
+    else if (fsm_feature_level(replica_fsm(r)) >= FSM_HOSTS_LEVEL) /* or it counts as a heartbeat */
+        replica_tell_peer(r, replica_leader(r), FIELD_BEAT, &beat.base);
 }
 
 /* Frees the queue and resets the state, because on_confirmed() may still be called. */

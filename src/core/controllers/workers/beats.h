@@ -11,3 +11,5 @@ void beats_take(struct replica *r, uint64_t node, const char *worker_id, uint64_
 /* On any node, passes a heartbeat from one of its workers to the leader. */
 void beats_forward(struct replica *r, const char *worker_id, uint64_t incarnation,
                    const Chronos__V1__WorkerHeartbeat *h);
+/* On any node, informs the leader that a process on @host has tried to take over the id of @w. */
+void beats_report_copy(struct replica *r, const struct fsm_worker *w, char *host);

@@ -10,6 +10,7 @@
 #include "core/controllers/workers/beats.h"
 
 #include "base/map.h"
+#include "base/utf8.h"
 #include "core/controllers/duties.h"
 #include "core/controllers/scheduler.h"
 #include "core/fsm/command.h"
@@ -20,6 +21,8 @@
 #include <string.h>
 
 #define WORKER_TROUBLE_BYTES_MAX 256
+#define PROBLEM_BYTES_MAX 400
+#define COPY_FOR_MS 30000 /* longer than the delay between the attempts of a rejected worker */
 #define LOOK_AGAIN_MS (24 * 3600 * 1000LL) /* maximum time between checks of a lost worker */
 
 struct lease {
@@ -31,6 +34,9 @@ struct lease {
     bool losing;   /* a LoseWorker proposal is in flight */
     bool draining; /* this worker process is stopping and accepts no more jobs */
     char *trouble; /* owned; why the worker reports that it cannot start jobs, or NULL */
+    char *crontab_problem, *mail_problem; /* owned; NULL if there is none */
+    char *copy;                           /* owned; the host of another process with this id */
+    struct mono copy_first, copy_last;    /* when that process was rejected */
 };
 
 struct leases {
@@ -56,6 +62,9 @@ static struct lease *lease_find(struct replica *r, const char *worker_id) {
 static void lease_free(struct lease *l) {
     free(l->worker_id);
     free(l->trouble);
+    free(l->crontab_problem);
+    free(l->mail_problem);
+    free(l->copy);
     free(l);
 }
 
@@ -89,6 +98,7 @@ static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) 
         l->draining = false;
         free(l->trouble);
         l->trouble = NULL;
+        free(TAKE_PTR(l->copy));
     }
     l->incarnation = w->incarnation;
     l->registered_index = w->registered_index;
@@ -217,19 +227,52 @@ bool leases_hold(struct replica *r, const char *worker_id, uint64_t incarnation)
            l->incarnation == incarnation && !l->losing;
 }
 
-void leases_beat(struct replica *r, const char *worker_id, uint64_t incarnation, bool draining,
-                 const char *trouble) {
-    const struct fsm_worker *w = fsm_worker_find(replica_fsm(r), worker_id);
-    struct lease *l = lease_find(r, worker_id);
+/* Replaces *io with a copy of @text, or with NULL if @text is empty or memory is exhausted. */
+static void keep_text(char **io, const char *text) {
+    free(*io);
+    *io = text[0] ? strndup(text, utf8_cut(slice_of_text(text), PROBLEM_BYTES_MAX)) : NULL;
+}
 
-    if (!leases_hold(r, worker_id, incarnation))
+static bool has_copy(const struct replica *r, const struct lease *l) {
+    return l->copy && !mono_reached(replica_turn_at(r), mono_add_ms(l->copy_last, COPY_FOR_MS));
+}
+
+void leases_beat(struct replica *r, const Chronos__Internal__V1__WorkerBeat *b) {
+    const struct fsm_worker *w = fsm_worker_find(replica_fsm(r), b->worker_id);
+    struct lease *l = lease_find(r, b->worker_id);
+
+    if (!leases_hold(r, b->worker_id, b->incarnation))
         return;
+    if (b->copy[0]) {
+        l->copy_first = has_copy(r, l) ? l->copy_first : replica_turn_at(r);
+        l->copy_last = replica_turn_at(r);
+        keep_text(&l->copy, b->copy);
+        return;
+    }
     if (!leases_alive(r, w))
         scheduler_wake(r); /* the worker returned before it was declared lost */
     l->last_beat = replica_turn_at(r);
     l->beaten = true;
-    l->draining |= draining; /* only a new process clears this */
-    take_trouble(r, l, trouble, w->poll_hash != 0);
+    l->draining |= b->draining; /* only a new process clears this */
+    take_trouble(r, l, b->trouble, w->poll_hash != 0);
+    keep_text(&l->crontab_problem, b->crontab_problem);
+    keep_text(&l->mail_problem, b->mail_problem);
+}
+
+size_t leases_alarms(struct replica *r, const struct fsm_worker *w,
+                     struct alarm ret[LEASES_ALARMS_MAX]) {
+    const struct lease *l = replica_is_leader(r) && !w->lost ? lease_find(r, w->id) : NULL;
+    size_t count = 0;
+
+    if (l && l->crontab_problem)
+        alarm_set(&ret[count++], ALARM_CRONTAB, w->id, "%s", l->crontab_problem);
+    if (l && l->mail_problem)
+        alarm_set(&ret[count++], ALARM_SENDMAIL, w->id, "%s", l->mail_problem);
+    /* Without a later heartbeat, the other process may be the worker itself after a crash. */
+    if (l && has_copy(r, l) && l->last_beat.ns > l->copy_first.ns)
+        alarm_set(&ret[count++], ALARM_WORKER_COPY, w->id,
+                  "another worker with this id, on host %s, was rejected and runs no jobs", l->copy);
+    return count;
 }
 
 /* Returns true if @w has an unexpired lease and has registered with this cluster. A worker that is
@@ -419,8 +462,9 @@ static void leases_message(struct replica *r, uint64_t from,
     for (size_t i = 0; i < m->n_worker_beats; i++) {
         const Chronos__Internal__V1__WorkerBeat *b = m->worker_beats[i];
 
-        leases_beat(r, b->worker_id, b->incarnation, b->draining, b->trouble);
-        beats_take(r, from, b->worker_id, b->incarnation, b->sequence, b->draining);
+        leases_beat(r, b);
+        if (!b->copy[0])
+            beats_take(r, from, b->worker_id, b->incarnation, b->sequence, b->draining);
     }
 }
 
@@ -472,12 +516,15 @@ static bool describe_host(const struct fsm_worker *w, struct arena *a,
             st->host = word + strlen("host:");
         else if (strcmp(word, "pam") == 0)
             st->has_pam = true;
+        else if (strcmp(word, "mail") == 0)
+            st->has_mail = true;
     }
     return true;
 }
 
 static bool leases_status(struct replica *r, struct arena *a,
                           Chronos__V1__GetClusterStatusResponse *s) {
+    struct alarm alarms[LEASES_ALARMS_MAX];
     size_t count = 0;
 
     for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)
@@ -503,6 +550,7 @@ static bool leases_status(struct replica *r, struct arena *a,
         st->state = (char *) (uintptr_t) leases_state(r, w);
         st->trouble = (char *) (uintptr_t) (trouble ? trouble : "");
         st->silent_since_ms = w->silent_since_ms;
+        st->stopped = w->stopped;
         if (!describe_host(w, a, st) || !split_names(w->tasks, a, &st->tasks, &st->n_tasks) ||
             !split_names(w->queues, a, &st->queues, &st->n_queues))
             return false;
@@ -524,6 +572,9 @@ static bool leases_status(struct replica *r, struct arena *a,
             }
         }
         s->workers[s->n_workers++] = st;
+        for (size_t i = leases_alarms(r, w, alarms); i-- > 0;)
+            if (!alarms_add(s, &alarms[i], 0, a))
+                return false;
     }
     return true;
 }

@@ -76,6 +76,8 @@ int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *f
     ret->output_bytes = r->output_bytes;
     ret->output_truncated = r->output_truncated;
     ret->started = r->started;
+    if (r->reason == REASON(INTERRUPTED) && from->level < FSM_HOSTS_LEVEL)
+        ret->reason = REASON(UNSPECIFIED);
     if (from->runs_tasks) {
         ret->output_bytes = MAX(r->output_bytes, r->output_tail.len);
         if (r->outcome == OUTCOME(FAILED) && r->reason == REASON(UNSPECIFIED))

@@ -3,6 +3,8 @@
  * list of attempts that it must kill. Thread: the loop. */
 #include "core/controllers/workers/session_internal.h"
 
+#include "base/words.h"
+#include "core/controllers/workers/beats.h"
 #include "core/controllers/workers/leases.h"
 #include "core/controllers/workers/worker_work.h"
 #include "core/fsm/command.h"
@@ -102,8 +104,8 @@ static void hello_done(void *arg, const struct replica_proposed *res) {
     worker_session_make_due(s);
     /* Record that the worker is stopping. On a follower this call does nothing, and the leader
      * learns it from the worker's first heartbeat. */
-    if (s->draining)
-        (void) leases_beat(s->replica, s->worker_id, s->incarnation, true, "");
+    if (s->draining && leases_hold(s->replica, s->worker_id, s->incarnation))
+        leases_drain(s->replica, s->worker_id);
     log_info(replica_env(s->replica)->log, "worker connected", "worker=%s slots=%u held=%zu",
              s->worker_id, w->slots, s->hello_held_count);
     collect_stale(s);
@@ -135,6 +137,25 @@ static bool id_in_use(const struct worker_session *s) {
     const struct worker_session *o = sessions_find(s->replica, s->worker_id);
 
     return o && o->incarnation != s->incarnation;
+}
+
+/* Returns true if the registered worker may still be running elsewhere, and informs the leader. A
+ * copy of a data directory has its id and its start counter, so only the place tells a copy from a
+ * restart. If this node's state is outdated, the state machine rejects the registration. */
+static bool may_be_copy(struct worker_session *s) {
+    const struct fsm *f = replica_fsm(s->replica);
+    const struct fsm_worker *w = fsm_worker_find(f, s->worker_id);
+    char place[32], known[32], host[128];
+    bool is_elsewhere;
+
+    if (!w || !fsm_worker_is_connected(f, w) || w->incarnation == s->incarnation || w->tasks)
+        return false;
+    is_elsewhere = words_value(s->abilities, "place:", place, sizeof(place)) &&
+                   words_value(w->abilities, "place:", known, sizeof(known)) &&
+                   strcmp(place, known) != 0;
+    if (is_elsewhere && words_value(s->abilities, "host:", host, sizeof(host)))
+        beats_report_copy(s->replica, w, host);
+    return is_elsewhere && w->directory == s->directory; /* otherwise the state machine decides */
 }
 
 /* Ends the worker's older sessions on this node. A process that reconnects can briefly have two. */
@@ -293,6 +314,7 @@ static bool read_work(struct worker_session *s, const Chronos__V1__WorkerHello *
 }
 
 static void propose_registration(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
+    const bool is_copy = may_be_copy(s);
     struct worker_work work;
     struct bytes *command = NULL;
     int rc;
@@ -301,6 +323,12 @@ static void propose_registration(struct worker_session *s, const Chronos__V1__Wo
         log_warn(replica_env(s->replica)->log, "rejected a worker with a duplicate id", "worker=%s",
                  s->worker_id);
         worker_session_end(s, CODE_ALREADY_EXISTS, SESSION_ID_TAKEN);
+        return;
+    }
+    if (is_copy) { /* with this code, a host that has crashed retries soon */
+        worker_session_end(s, CODE_UNAVAILABLE,
+                           "the previous worker with this id has not stopped; if this host is a copy "
+                           "of another, delete the worker's data directory and set it up again");
         return;
     }
     if (!read_work(s, h, &work))

@@ -155,6 +155,40 @@ static void on_heartbeat(struct worker_session *s, const Chronos__V1__WorkerHear
     progress_report(s->replica, s->worker_id, h->progress, h->n_progress);
 }
 
+static void on_goodbye_recorded(void *arg, const struct replica_proposed *res) {
+    struct worker_session *s = arg;
+
+    (void) res; /* after a failure, the worker's lease expires */
+    s->proposals_in_flight--;
+    if (!s->detached)
+        worker_session_end(s, CODE_UNAVAILABLE, "the worker has stopped");
+    worker_session_unref(s);
+}
+
+/* Records that the worker has stopped. Jobs that were assigned to it in the meantime are treated as
+ * those of any lost worker, so the message is ignored if there are some. */
+static void on_goodbye(struct worker_session *s) {
+    Chronos__Internal__V1__LoseWorker body = CHRONOS__INTERNAL__V1__LOSE_WORKER__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(LOSE_WORKER, lose_worker, &body);
+    Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
+    Chronos__Internal__V1__LoseWorkerItem *items[] = {&item};
+    const struct fsm *f = replica_fsm(s->replica);
+    const struct fsm_worker *w = s->state == SESSION_ACTIVE ? fsm_worker_find(f, s->worker_id) : NULL;
+    struct bytes *command = NULL;
+
+    if (!w || w->running > 0 || fsm_feature_level(f) < FSM_HOSTS_LEVEL)
+        return;
+    log_info(replica_env(s->replica)->log, "worker stopped with its host", "worker=%s", w->id);
+    item.worker_id = s->worker_id;
+    item.incarnation = s->incarnation;
+    item.stopped = true;
+    body.items = items;
+    body.n_items = 1;
+    if (command_encode(&cmd, &command) == 0 &&
+        replica_propose(s->replica, command, REPLICA_INTERNAL, MONO_NEVER, on_goodbye_recorded, s) == 0)
+        s->proposals_in_flight++;
+}
+
 void worker_session_beaten(struct replica *r, const char *worker_id, uint64_t incarnation,
                            uint64_t sequence) {
     struct worker_session *s = sessions_find(r, worker_id);
@@ -324,6 +358,9 @@ void worker_session_message(struct worker_session *s, struct slice message) {
         break;
     case CHRONOS__V1__WORKER_MESSAGE__BODY_LOG_DATA:
         logs_on_data(s->replica, s, m->log_data);
+        break;
+    case CHRONOS__V1__WORKER_MESSAGE__BODY_GOODBYE:
+        on_goodbye(s);
         break;
     case CHRONOS__V1__WORKER_MESSAGE__BODY__NOT_SET:
     case _CHRONOS__V1__WORKER_MESSAGE__BODY__CASE_IS_INT_SIZE:

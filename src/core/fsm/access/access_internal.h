@@ -5,7 +5,6 @@
 
 /* ---- tokens.c -------------------- */
 
-#define TOKENS_KEY 'u' /* first byte of a token record's key */
 bool tokens_record_ok(const struct record_token *rec);
 /* Writes the token's record and updates the copy in memory. Returns 0, 1 if the token table is
  * full, or a negative error. */

@@ -16,6 +16,8 @@
 #define FSM_TOKEN_SECRET_BYTES 32
 #define FSM_TOKEN_TTL_MS_MAX (3650LL * 24 * 3600 * 1000)
 
+#define TOKENS_KEY 'u' /* the first byte of a token record's key */
+
 struct fsm;
 
 enum fsm_access {

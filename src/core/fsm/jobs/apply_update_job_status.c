@@ -35,6 +35,12 @@ static bool known_reason(const struct fsm *f, int32_t r) {
            r <= CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY;
 }
 
+/* Returns true if @s reports that the worker has stopped a running attempt in order to exit. */
+static bool is_interruption(const struct fsm *f, const struct item_update *s) {
+    return f->feature_level >= FSM_HOSTS_LEVEL && s->started &&
+           s->reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
+}
+
 /* Which event a report is, and what it leaves in the record. JOB_EVENT_COUNT: none we know. */
 static enum job_event take_outcome(const struct fsm *f, const struct item_update *s,
                                    struct record_job *rec) {
@@ -57,6 +63,14 @@ static enum job_event take_outcome(const struct fsm *f, const struct item_update
         /* Given back after it was cancelled is as good as gone. */
         if (rec->cancel_requested)
             return JOB_EVENT_REPORT_CANCELLED;
+        /* The limit ends a job that reboots its own host. */
+        if (is_interruption(f, s) &&
+            (++rec->interruptions >= MAX(rec->max_attempts, (uint32_t) FSM_INTERRUPTIONS_MAX) ||
+             rec->max_attempts == 1)) {
+            rec->lost_attempts++;
+            rec->failure_reason = s->reason;
+            return JOB_EVENT_LOSE_FINAL;
+        }
         /* At most once. What was started may have had its effect. */
         if (s->started && rec->max_attempts == 1) {
             rec->lost_attempts++;
@@ -100,6 +114,7 @@ static bool ended_like(const struct fsm *f, const struct record_job *rec,
                 rec->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL);
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED:
         return rec->state == S_CANCELLED || is_over(rec) ||
+               (is_interruption(f, s) && rec->failure_reason == s->reason) ||
                (s->started && rec->max_attempts == 1 && rec->state == S_FAILED &&
                 rec->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST);
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED:
@@ -170,6 +185,12 @@ static int keep_once(struct fsm *f, const struct item_update *s, struct record_j
     struct slice m = text_cut(s->message, FSM_MESSAGE_BYTES_MAX - sizeof(once_text));
     char *text;
 
+    if (rec->max_attempts > 1) {
+        rec->failure_message = slice_of_text(
+            "its worker stopped during each of several attempts; if the job reboots its host, let "
+            "it exit first");
+        return 0;
+    }
     if (f->feature_level < 2 || m.len == 0) {
         rec->failure_message = slice_of(once_message, sizeof(once_message) - 1);
         return 0;

@@ -9,7 +9,7 @@
 #define IDLE_MS (3600LL * 1000)
 #define SORT_RUNS 64
 
-STATIC_ASSERT(CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT < FSM_TALLY_REASONS,
+STATIC_ASSERT(CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED < FSM_TALLY_REASONS,
               "each reason has a counter");
 
 /* ---- rows ------------------------------------------------------------------------------------ */

@@ -46,6 +46,7 @@ static void define(struct fsm *f, const struct item_put_schedule *s,
     if (s->boot_worker.len > 0 && !slice_equal(rec->boot_worker, s->boot_worker))
         rec->watermark_s = MAX(rec->watermark_s, a->now_ms / 1000); /* earlier boots do not count */
     rec->boot_worker = s->boot_worker;
+    rec->retired = s->retired && f->feature_level >= FSM_HOSTS_LEVEL;
     rec->name = s->name;
     rec->spec = s->spec;
     rec->job = s->job;

@@ -111,11 +111,11 @@ void health_view(struct fsm_schedule *s, const struct record_schedule *rec) {
     };
 
     s->stalled = rec->stall != 0;
-    s->broken = facts.failed || s->stalled;
+    s->broken = (facts.failed || s->stalled) && !rec->retired;
     s->expecting = rec->expected_ms != 0;
     s->unreported = rec->report == REPORT_PENDING;
-    s->late = broken != 0;
-    s->health = (uint8_t) health_reason(&facts);
+    s->late = broken != 0 && !rec->retired;
+    s->health = rec->retired ? 0 : (uint8_t) health_reason(&facts);
 }
 
 int64_t health_longest_ms(const struct record_schedule *rec) {

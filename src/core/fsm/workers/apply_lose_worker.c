@@ -86,6 +86,7 @@ int apply_lose_worker(struct fsm *f, struct apply *a, const void *item, struct s
     if (r < 0 || w->lost)
         return r;
     w->lost = true;
+    w->stopped = s->stopped && f->feature_level >= FSM_HOSTS_LEVEL;
     f->apart_idle = f->apart_idle || workers_is_disposable(w);
     if (f->feature_level >= 2)
         w->silent_since_ms = MAX(a->now_ms - s->silent_ms, 1);

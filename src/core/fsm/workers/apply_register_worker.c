@@ -271,7 +271,7 @@ static int register_item(struct fsm *f, struct apply *a, const struct item_regis
     w->incarnation = s->incarnation;
     w->node_id = s->node_id;
     w->slots = s->slots; /* may be fewer than are running: then it gets nothing until they end */
-    w->lost = false;
+    w->lost = w->stopped = false;
     w->silent_since_ms = 0;
     w->registered_index = a->index;
     w->hello = s->hello;

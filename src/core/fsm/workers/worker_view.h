@@ -13,6 +13,7 @@ struct fsm_worker {
     uint32_t slots;
     uint32_t running; /* live assignments */
     bool lost;
+    bool stopped; /* it is lost because its host was shut down cleanly */
     /* By an operator, itself or through its node: gets no new work. With both the earlier time.
      * What is running then is to be released; 0 when not draining. */
     bool draining;

@@ -191,6 +191,7 @@ int workers_put(struct fsm *f, struct apply *a, const struct fsm_worker *w, stru
     rec.slots = w->slots;
     rec.node_id = w->node_id;
     rec.lost = w->lost;
+    rec.stopped = w->stopped;
     rec.registered_index = w->registered_index;
     rec.draining = w->own_draining;
     rec.drain_until_ms = w->own_drain_until_ms;

@@ -86,11 +86,12 @@ bool access_sees_number(struct api *a, const struct fsm_token *t, uint64_t seq);
 /* Returns true if @t may see the schedule named @schedule. For a scoped token, it returns false if
  * the schedule cannot be read. */
 bool access_sees_name(struct api *a, const struct fsm_token *t, const char *schedule);
-/* Masks the values of the environment variables in the encoded @spec, unless @t may see them. The
+/* Masks the values and passwords in the encoded @spec, unless @t may see them. The
  * masked copy is allocated in @arena. Returns 0, ERR_CORRUPT or -ENOMEM. */
 int access_hide_values(const struct fsm_token *t, struct slice *spec,
                        struct arena *arena) _must_check_;
-void access_hide_spec(const struct fsm_token *t, Chronos__V1__JobSpec *spec);
+/* Returns true if @t may see the values that lib/domain/masked.h hides. */
+bool access_sees_values(const struct fsm_token *t);
 bool access_has_right(const struct fsm_token *t, Chronos__V1__ExtraRight right);
 /* Checks that the caller may retry the job @rec, which requires that it could have submitted or
  * triggered the job itself. Returns 1 if so, 0 with the reason in *ret_why, or -ENOMEM. */

@@ -111,27 +111,21 @@ bool access_sees_schedule(const struct fsm_token *t,
 
 /* ---- masking environment variables ----------------------------------------------------------- */
 
-void access_hide_spec(const struct fsm_token *t, Chronos__V1__JobSpec *spec) {
-    if (!spec || access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT))
-        return;
-    for (size_t i = 0; i < spec->n_env; i++)
-        spec->env[i]->value = (char *) (uintptr_t) MASKED_VALUE; /* packing only reads it */
-    if (spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP)
-        return;
-    for (size_t i = 0; i < spec->http->n_headers; i++)
-        spec->http->headers[i]->value = (char *) (uintptr_t) MASKED_VALUE;
+bool access_sees_values(const struct fsm_token *t) {
+    return access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT);
 }
 
 int access_hide_values(const struct fsm_token *t, struct slice *spec, struct arena *arena) {
     Chronos__V1__JobSpec *s;
     uint8_t *hidden;
 
-    if (access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT))
+    if (access_sees_values(t))
         return 0;
     s = chronos__v1__job_spec__unpack(arena_pb(arena), spec->len, spec->data);
     if (!s)
         return ERR_CORRUPT;
-    access_hide_spec(t, s);
+    if (masked_hide(s, arena) < 0)
+        return -ENOMEM;
     hidden = arena_alloc(arena, chronos__v1__job_spec__get_packed_size(s) + 1);
     if (!hidden)
         return -ENOMEM;

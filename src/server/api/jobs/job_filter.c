@@ -3,6 +3,7 @@
 #include "base/codec.h"
 #include "base/err.h"
 #include "core/fsm/index/find.h"
+#include "lib/domain/passwords.h"
 #include "lib/codec/wire.h"
 
 #include "chronos/generated/field_numbers.h"
@@ -146,12 +147,17 @@ static bool contains(struct slice s, const char *text) {
 
 STATIC_ASSERT(FIELD_HTTP_URL == COMMAND_ARGV, "argv_contains() also searches the URL");
 
-static bool argv_contains(struct slice command, const char *text) {
+static bool command_contains(struct slice s, const char *text, bool skips_passwords) {
+    return skips_passwords ? passwords_search_around(s, text) : contains(s, text);
+}
+
+static bool argv_contains(struct slice command, const char *text, bool skips_passwords) {
     struct wire_reader r = wire_reader_of(command);
     struct wire_field f;
 
     while (wire_next(&r, &f) == 0) {
-        if (f.number == COMMAND_ARGV && f.type == WIRE_LEN && contains(f.bytes, text))
+        if (f.number == COMMAND_ARGV && f.type == WIRE_LEN &&
+            command_contains(f.bytes, text, skips_passwords))
             return true;
     }
     return false;
@@ -159,7 +165,7 @@ static bool argv_contains(struct slice command, const char *text) {
 
 /* Returns true if the name, shell command, arguments, URL or task name in the encoded @spec contain
  * @text. A search of the raw bytes rules out most jobs before any field is parsed. */
-static bool spec_contains(struct slice spec, const char *text) {
+static bool spec_contains(struct slice spec, const char *text, bool skips_passwords) {
     struct wire_reader r = wire_reader_of(spec);
     struct wire_field f;
 
@@ -168,10 +174,11 @@ static bool spec_contains(struct slice spec, const char *text) {
     while (wire_next(&r, &f) == 0) {
         if (f.type != WIRE_LEN)
             continue;
-        if ((f.number == SPEC_SHELL || f.number == SPEC_NAME) && contains(f.bytes, text))
+        if ((f.number == SPEC_SHELL || f.number == SPEC_NAME) &&
+            command_contains(f.bytes, text, skips_passwords))
             return true;
         if ((f.number == SPEC_COMMAND || f.number == FIELD_JOB_SPEC_HTTP) &&
-            argv_contains(f.bytes, text))
+            argv_contains(f.bytes, text, skips_passwords))
             return true;
     }
     return contains(record_task_name(spec), text);
@@ -219,7 +226,7 @@ enum job_filter_verdict job_filter_apply(const struct job_filter *f, const struc
     for (size_t i = 0; i < f->excluded_count; i++)
         if (f->excluded[i] && slice_is(rec->schedule, f->excluded[i]))
             return JOB_FILTER_SKIP;
-    if (f->command_contains && !spec_contains(rec->spec, f->command_contains))
+    if (f->command_contains && !spec_contains(rec->spec, f->command_contains, f->skips_passwords))
         return JOB_FILTER_SKIP;
     for (size_t i = 0; i < f->labels_count; i++)
         if (!spec_has_label(rec->spec, &f->labels[i]))

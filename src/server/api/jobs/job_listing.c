@@ -105,6 +105,7 @@ static int take_request(struct job_listing *l, const Chronos__V1__ListJobsReques
     struct page_token token;
     int r = job_filter_init(&l->filter, req, reterr);
 
+    l->filter.skips_passwords = !access_sees_values(access_token(l->base.call));
     if (r != 0)
         return r;
     if (req->page_token[0] == '\0')

@@ -8,6 +8,7 @@
 
 #include "server/api/access/access.h"
 #include "server/api/access/audit.h"
+#include "server/api/jobs/placement_warning.h"
 #include "server/api/jobs/submit_encode.h"
 #include "server/api/secrets/secret_check.h"
 #include "server/api/validate/validate_job.h"
@@ -126,6 +127,20 @@ static struct bytes *encode_reply(const struct fsm_result *res, uint64_t index) 
                               : bytes_copy(raw, (size_t) (p - raw));
 }
 
+/* Appends @warning, which may be NULL, to @reply. Takes @reply, which may be NULL too. */
+static struct bytes *with_warning(struct bytes *reply, const char *warning) {
+    struct bytes *b = reply && warning ? bytes_new(reply->len + strlen(warning) + 16) : NULL;
+    const uint8_t *end;
+
+    if (!b)
+        return reply;
+    end = wire_put_bytes(mempcpy(b->data, reply->data, reply->len),
+                         FIELD_SUBMIT_JOB_RESPONSE_WARNINGS, slice_of_text(warning));
+    b->len = (uint32_t) (end - b->data);
+    bytes_unrefp(&reply);
+    return b;
+}
+
 static void on_job_done(struct api_call *call, const struct replica_proposed *res) {
     const struct fsm_result *item = api_result(call, res);
     struct errtext text;
@@ -139,7 +154,7 @@ static void on_job_done(struct api_call *call, const struct replica_proposed *re
     else if (code != RPC_OK)
         api_fail(call, code, "%s", text.s);
     else
-        api_reply(call, encode_reply(item, res->index));
+        api_reply(call, with_warning(encode_reply(item, res->index), call->data));
 }
 
 /* Encode and propose; fails the call when that cannot be. */
@@ -215,9 +230,14 @@ void handle_submit_job(struct api_call *call, void *request) {
     struct submit_item item;
     struct errtext e;
     int r = check_item(call, req, req->idempotency_key, &item, &e);
+    const char *warning = r == 0 ? placement_warning(call, req->spec) : NULL;
 
     if (r == LOOKS_AGAIN)
         return;
+    if (warning && !call->data) {
+        call->data = strdup(warning);
+        call->data_free = free;
+    }
     if (r > 0)
         api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
     else if (r < 0)

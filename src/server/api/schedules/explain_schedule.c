@@ -89,6 +89,16 @@ static void state_problems(struct explanation *x, const struct fsm_schedule *s,
                       rec->consecutive_failures, explain_time(x, rec->broken_since_ms));
 }
 
+static void state_placement(struct explanation *x, const Chronos__V1__ScheduleSpec *spec) {
+    const char *warning = schedule_rpc_placement_warning(x->call, spec);
+
+    if (cron_entry_is_retired(spec))
+        explain_detail(x, "Its entry is no longer in %s, or its host no longer mirrors that file",
+                       schedule_spec_label(spec, CRONTAB_FILE_LABEL));
+    else if (warning)
+        explain_state(x, SITUATION(NEEDS_ATTENTION), "cannot run: %s", warning);
+}
+
 static void state_next_run(struct explanation *x, const struct schedule_rpc_next *next,
                            const struct timetable *t) {
     const struct zone *zone = t ? timetable_zone(t) : NULL;
@@ -312,6 +322,7 @@ bool explain_schedule(struct explanation *x, const char *name) {
     }
     state_pause(x, s, &pause);
     state_problems(x, s, rec);
+    state_placement(x, spec);
     open_workflow = state_open_workflow(x, rec);
     if (next.run_ms != 0)
         state_next_run(x, &next, t);

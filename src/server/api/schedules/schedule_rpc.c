@@ -226,6 +226,7 @@ static void fill_put(Chronos__Internal__V1__PutSchedule *put, const Chronos__V1_
     put->keep_runs_max = spec->keep_runs_max;
     put->max_per_worker = spec->max_per_worker;
     put->keep_bytes_max = spec->keep_bytes_max;
+    put->retired = cron_entry_is_retired(spec);
     put->boot_worker = (char *) (uintptr_t) validate_schedule_boot_worker(spec); /* only read */
 }
 
@@ -267,7 +268,7 @@ void handle_create_schedule(struct api_call *call, void *request) {
     uint8_t hash[SCHEDULES_HASH_BYTES];
 
     if (schedule_rpc_take_spec(call, req->spec, true, &t, &packed) != 0 ||
-        schedule_rpc_unmask(call, req->spec, NULL) != 0)
+        schedule_rpc_unmask(call, req->spec, NULL) != 0 || !cron_rpc_allows(call, req->spec, NULL))
         return;
     fill_put(&put, req->spec, &packed);
     put.create = true;
@@ -398,6 +399,42 @@ bool schedule_rpc_keeps_steps(struct api_call *call, const Chronos__V1__Schedule
     return false;
 }
 
+/* Gives @spec the source of @rec, unless it has its own. Returns 0, or 1 if the call has failed. */
+static int keep_source(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
+                       const Chronos__Internal__V1__ScheduleRecord *rec) {
+    const Chronos__V1__ScheduleSpec *stored = chronos__v1__schedule_spec__unpack(
+        arena_pb(&call->api->scratch), rec->spec.len, rec->spec.data);
+
+    if (!stored)
+        api_fail_memory(call);
+    else if (spec->source[0] == '\0')
+        spec->source = stored->source;
+    return !stored;
+}
+
+void schedule_rpc_put(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
+                      const struct fsm_schedule *s,
+                      const Chronos__Internal__V1__ScheduleRecord *rec, api_proposed_fn *done) {
+    _cleanup_(timetable_unrefp) struct timetable *t = NULL;
+    Chronos__Internal__V1__ScheduleHandover handover =
+        CHRONOS__INTERNAL__V1__SCHEDULE_HANDOVER__INIT;
+    Chronos__Internal__V1__PutSchedule put;
+    struct schedule_packed packed;
+
+    if (schedule_rpc_take_spec(call, spec, /* is_new= */ !rec, &t, &packed) != 0)
+        return;
+    fill_put(&put, spec, &packed);
+    put.create = !rec;
+    if (rec) {
+        put.old_name = strcmp(rec->name, spec->name) != 0 ? rec->name : put.old_name;
+        put.version = rec->version;
+        handover.at_ms = edit_ms(call);
+        put.handover = &handover;
+    }
+    if (!rec || compare(call, s, rec, t, &put) == 0)
+        propose_put(call, &put, 0, done);
+}
+
 static void update(struct api_call *call, void *request) {
     const Chronos__V1__UpdateScheduleRequest *req = request;
     _cleanup_(timetable_unrefp) struct timetable *t = NULL;
@@ -410,9 +447,9 @@ static void update(struct api_call *call, void *request) {
 
     if (schedule_rpc_find(call, req->spec->name, &s, &rec) != 0 ||
         !schedule_rpc_keeps_steps(call, req->spec, rec) ||
-        schedule_rpc_unmask(call, req->spec, rec) != 0 ||
+        schedule_rpc_unmask(call, req->spec, rec) != 0 || keep_source(call, req->spec, rec) != 0 ||
         schedule_rpc_take_spec(call, req->spec, false, &t, &packed) != 0 ||
-        !may_update(call, req, rec, &packed))
+        !cron_rpc_allows(call, req->spec, rec) || !may_update(call, req, rec, &packed))
         return;
     fill_put(&put, req->spec, &packed);
     put.version = rec->version;

@@ -15,6 +15,7 @@
  * Thread: the loop's. */
 #pragma once
 
+#include "lib/domain/cron_entry.h"
 #include "server/api/api_impl.h"
 #include "server/api/validate/validate_schedule.h"
 #include "core/controllers/ticks.h"
@@ -154,3 +155,18 @@ void schedule_rpc_hash(const struct slice *parts, size_t count, uint8_t ret[SCHE
 const struct fsm_result *schedule_rpc_result(struct api_call *call,
                                              const struct replica_proposed *res,
                                              const char *field) _must_check_;
+/* Validates @spec and proposes it as a new schedule or, if @rec is set, in place of that one, which
+ * may have another name. @done must repeat the request after FSM_VERSION_MISMATCH. */
+void schedule_rpc_put(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
+                      const struct fsm_schedule *s,
+                      const Chronos__Internal__V1__ScheduleRecord *rec, api_proposed_fn *done);
+/* Responds to the encoded ListSchedulesRequest @request. If @cron_worker is not empty, only the
+ * schedules of that worker's crontabs are listed. */
+void schedule_rpc_list(struct api_call *call, struct slice request, uint32_t page_size,
+                       const char *cron_worker);
+/* Returns true if the validated @spec may replace @rec as far as mirrored crontabs are concerned.
+ * Otherwise fails the call. @spec is NULL for a deletion, and @rec for a new schedule. */
+bool cron_rpc_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
+                     const Chronos__Internal__V1__ScheduleRecord *rec);
+/* Returns placement_warning() for the first job of @spec that has one. */
+char *schedule_rpc_placement_warning(struct api_call *call, const Chronos__V1__ScheduleSpec *spec);

@@ -23,7 +23,15 @@ void handle_delete_schedule(struct api_call *call, void *request) {
     const Chronos__V1__DeleteScheduleRequest *req = request;
     Chronos__Internal__V1__DeleteSchedule body = CHRONOS__INTERNAL__V1__DELETE_SCHEDULE__INIT;
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(DELETE_SCHEDULE, delete_schedule, &body);
+    struct fsm *f = replica_fsm(call->api->replica);
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    const struct fsm_schedule *s;
 
+    if (fsm_schedule_find(f, slice_of_text(req->name), &s) == 0 &&
+        fsm_read_schedule(f, s->seq, &call->api->scratch, &rec) == 0 &&
+        memmem(rec->spec.data, rec->spec.len, CRONTAB_ENTRY_LABEL, strlen(CRONTAB_ENTRY_LABEL)) &&
+        (api_look_again(call) || !cron_rpc_allows(call, NULL, rec)))
+        return;
     body.name = req->name;
     body.version = req->version;
     body.cancel_open_runs = req->cancel_open_runs;

@@ -5,6 +5,7 @@
 #include "lib/cron/civil.h"
 #include "lib/domain/health.h"
 #include "server/api/jobs/explain.h"
+#include "server/api/jobs/placement_warning.h"
 
 #include <errno.h>
 
@@ -54,7 +55,7 @@ int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s
     out->health->status = health_status(out->health->reason);
     out->health->message = (char *) (uintptr_t) health_reason_because(out->health->reason);
     out->health->failing_since_ms =
-        fsm_failing_since_ms(rec->broken_since_ms, rec->stalled_since_ms);
+        rec->retired ? 0 : fsm_failing_since_ms(rec->broken_since_ms, rec->stalled_since_ms);
     for (size_t i = 0; i < rec->n_open_runs; i++) {
         const struct fsm_job *j = fsm_job_find(f, rec->open_runs[i]);
 
@@ -64,6 +65,14 @@ int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s
             waiting = rec->open_runs[i];
     }
     return schedule_rpc_waiting_reason(call, waiting, &out->waiting_reason);
+}
+
+char *schedule_rpc_placement_warning(struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
+    char *warning = NULL;
+
+    for (size_t i = 0; !warning && i < MAX(spec->n_steps, (size_t) 1); i++)
+        warning = placement_warning(call, spec->n_steps > 0 ? spec->steps[i]->job : spec->job);
+    return warning;
 }
 
 /* ---- upstream schedules without a shared tick ------------------------------------------------ */

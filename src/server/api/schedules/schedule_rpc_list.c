@@ -17,6 +17,7 @@ struct schedule_rpc_list {
     struct listing l;   /* first */
     struct arena arena; /* owns req */
     Chronos__V1__ListSchedulesRequest *req;
+    char cron_worker[FSM_WORKER_ID_BYTES_MAX + 1]; /* see schedule_rpc_list(); may be empty */
     uint64_t filter_hash;
     struct schedule_page next; /* where the scan goes on; name "" = from the beginning */
 };
@@ -95,6 +96,8 @@ static bool wanted(const struct schedule_rpc_list *l, const Chronos__V1__Schedul
 
     if (before_ms != 0 && (v->next_run_ms == 0 || v->next_run_ms >= before_ms))
         return false;
+    if (l->cron_worker[0] && !cron_entry_is_of(v->spec, l->cron_worker))
+        return false;
     return has_labels(l->req, v->spec) && mentions(v->spec, l->req->search);
 }
 
@@ -122,7 +125,8 @@ static int take(struct schedule_rpc_list *l, const struct fsm_schedule *s,
     Chronos__V1__Schedule *v;
     int r;
 
-    if (!wanted_by_state(l, s))
+    if (!wanted_by_state(l, s) ||
+        !memmem(rec->job.data, rec->job.len, l->cron_worker, strlen(l->cron_worker)))
         return 0;
     r = schedule_rpc_view(l->l.call, s, rec, &l->l.api->scratch, &v);
     if (r < 0)
@@ -200,7 +204,8 @@ static int list_check(struct schedule_rpc_list *l) {
     return 0;
 }
 
-void handle_list_schedules(struct api_call *call, void *request) {
+void schedule_rpc_list(struct api_call *call, struct slice request, uint32_t page_size,
+                       const char *cron_worker) {
     struct schedule_rpc_list *l;
 
     if (!listing_allowed(call))
@@ -211,10 +216,11 @@ void handle_list_schedules(struct api_call *call, void *request) {
         return;
     }
     listing_init(&l->l, &list_kind, call);
-    l->l.page_size = ((const Chronos__V1__ListSchedulesRequest *) request)->page_size;
+    l->l.page_size = page_size;
+    (void) snprintf(l->cron_worker, sizeof(l->cron_worker), "%s", cron_worker);
     arena_init(&l->arena, 4 * call->served->method->request_bytes_max);
-    l->req = chronos__v1__list_schedules_request__unpack(arena_pb(&l->arena), call->request.len,
-                                                         call->request.data);
+    l->req =
+        chronos__v1__list_schedules_request__unpack(arena_pb(&l->arena), request.len, request.data);
     if (!l->req)
         api_fail_memory(call);
     else if (list_check(l) == 0) {
@@ -222,4 +228,9 @@ void handle_list_schedules(struct api_call *call, void *request) {
         return;
     }
     listing_free(&l->l);
+}
+
+void handle_list_schedules(struct api_call *call, void *request) {
+    schedule_rpc_list(call, call->request,
+                      ((const Chronos__V1__ListSchedulesRequest *) request)->page_size, "");
 }

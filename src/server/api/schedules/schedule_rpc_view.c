@@ -1,5 +1,6 @@
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "lib/domain/masked.h"
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
 #include "lib/domain/job_id.h"
@@ -263,11 +264,12 @@ int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
     if (r != 0)
         return r;
     redact_upstreams(call, out->spec);
-    access_hide_spec(access_token(call), out->spec->job);
-    for (size_t i = 0; i < out->spec->n_steps; i++)
-        access_hide_spec(access_token(call), out->spec->steps[i]->job);
     *ret = out;
-    return 0;
+    if (call->lists_own || access_sees_values(access_token(call)))
+        return 0;
+    for (size_t i = 0; r == 0 && i < out->spec->n_steps; i++)
+        r = masked_hide(out->spec->steps[i]->job, arena);
+    return r == 0 ? masked_hide(out->spec->job, arena) : r;
 }
 
 void schedule_rpc_fail_read(struct api_call *call, const char *what, int r) {
@@ -300,6 +302,8 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
         return;
     }
     warning = schedule_rpc_dependency_warning(a, rec, &a->scratch);
+    if (!warning)
+        warning = schedule_rpc_placement_warning(call, resp.schedule->spec);
     resp.warnings = &warning;
     resp.n_warnings = warning != NULL;
     resp.index = index;

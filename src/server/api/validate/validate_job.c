@@ -53,6 +53,8 @@ static int check_no_process(const Chronos__V1__JobSpec *s, const char *no_proces
         {s->working_dir[0] != '\0', "working_dir"},
         {s->like_cron, "like_cron"},
         {s->leave_running, "leave_running"},
+        {s->n_ok_exit_codes > 0, "ok_exit_codes"},
+        {s->mail_to[0] != '\0', "mail_to"},
         {s->memory_bytes != 0, "memory_bytes"},
         {s->cpu_milli != 0, "cpu_milli"},
         {s->tasks != 0, "tasks"},
@@ -101,8 +103,11 @@ static int check_container(const Chronos__V1__JobSpec *s, struct errtext *reterr
             return VALIDATE_BAD;
         }
     }
-    if (s->like_cron || s->leave_running)
-        return bad(reterr, s->like_cron ? "like_cron" : "leave_running",
+    if (s->like_cron || s->leave_running || s->mail_to[0])
+        return bad(reterr,
+                   s->like_cron       ? "like_cron"
+                   : s->leave_running ? "leave_running"
+                                      : "mail_to",
                    "cannot be combined with a container image");
     if (s->working_dir[0] == '~')
         return bad(reterr, "working_dir", "must be an absolute path in the container");

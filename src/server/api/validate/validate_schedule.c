@@ -1,6 +1,7 @@
 #include "server/api/validate/validate_schedule.h"
 
 #include "core/fsm/fsm.h"
+#include "lib/domain/cron_entry.h"
 #include "lib/domain/masked.h"
 #include "lib/domain/step_graph.h"
 
@@ -67,17 +68,17 @@ static bool runs_at_boot(const Chronos__V1__ScheduleSpec *s) {
 }
 
 const char *validate_schedule_boot_worker(const Chronos__V1__ScheduleSpec *s) {
-    return runs_at_boot(s) ? s->job->host : "";
+    return runs_at_boot(s) && s->end_ms == 0 ? s->job->host : "";
 }
 
 /* These fields apply to computed ticks, and a boot is not one. */
 static int check_boot(const Chronos__V1__ScheduleSpec *s, struct errtext *reterr) {
-    const char *field = s->n_exclude > 0   ? "exclude"
-                        : s->start_ms > 0  ? "start_ms"
-                        : s->end_ms > 0    ? "end_ms"
-                        : s->spread_ms > 0 ? "spread_ms"
-                        : s->jitter_ms > 0 ? "jitter_ms"
-                                           : NULL;
+    const char *field = s->n_exclude > 0                              ? "exclude"
+                        : s->start_ms > 0                             ? "start_ms"
+                        : s->end_ms > 0 && !cron_entry_is_mirrored(s) ? "end_ms"
+                        : s->spread_ms > 0                            ? "spread_ms"
+                        : s->jitter_ms > 0                            ? "jitter_ms"
+                                                                      : NULL;
 
     if (s->n_steps > 0)
         return bad(reterr, "steps", "cannot be combined with @reboot");

@@ -1,0 +1,267 @@
+/* The part of a pass that needs no cluster: the crontabs, and the files of the worker. */
+#include "cli/crontab/mirror.h"
+
+#include "base/hex.h"
+#include "base/words.h"
+#include "cli/must.h"
+#include "common/config/config.h"
+#include "platform/os/files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <openssl/evp.h>
+#include <openssl/hmac.h>
+#include <pwd.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#define CONFIG_FILE "/etc/chronos/chronos.yaml"
+#define SERVICE_DIR "/var/lib/chronos-worker"
+#define TEXT_BYTES_MAX ((size_t) 1024 * 1024 * 1024)
+#define LINES_MAX 10000 /* as in Debian's cron */
+/* A replaced entry runs for the ticks until GRACE_MS after the edit, because its schedule may not
+ * be updated yet. Such a run can wait for a slot, so the permission is kept for KEEP_MS. */
+#define GRACE_MS 2000
+#define KEEP_MS 120000
+
+int mirror_find_directory(const char **io_dir, struct arena *arena) {
+    _cleanup_(config_done) struct config c;
+    struct errtext why = {""};
+
+    config_init(&c);
+    if (*io_dir)
+        return 0;
+    if (access(CONFIG_FILE, R_OK) == 0 && config_read_file(&c, CONFIG_FILE, &why) != 0)
+        return cli_usage("%s", why.s);
+    *io_dir = c.worker.data_dir && c.worker.data_dir[0]
+                  ? must_have(arena_strdup(arena, c.worker.data_dir))
+                  : SERVICE_DIR;
+    return 0;
+}
+
+/* Returns @bytes of the HMAC of @data in hexadecimal. Labels are visible to viewers, so the key,
+ * which is the random id of the data directory, keeps them from guessing a password in @data. */
+static const char *digest(struct mirror *x, struct slice data, size_t bytes) {
+    uint8_t mac[EVP_MAX_MD_SIZE];
+
+    (void) must_have(HMAC(EVP_sha256(), &x->worker.directory, sizeof(x->worker.directory),
+                          data.data, data.len, mac, NULL));
+    return hex_encode(mac, bytes, must_have(arena_alloc(&x->m.arena, 2 * bytes + 1)));
+}
+
+int mirror_init(struct mirror *x, const char *dir, struct errtext *reterr) {
+    int r;
+
+    *x = (struct mirror){.o = {.is_migration = true}, .dir = dir, .lock_fd = -1};
+    buf_init(&x->problems, TEXT_BYTES_MAX);
+    if (import_init(&x->m, &x->o, "cron") != 0) {
+        errtext_set(reterr, "this host has no name");
+        return 1;
+    }
+    r = worker_dir_read_facts(dir, &x->worker);
+    if (r < 0) {
+        errtext_set(reterr,
+                    "%.200s/connection: %s. This needs a worker of release 0.5.0 or later that "
+                    "runs as root; "
+                    "see \"chronos setup --help\", or name its directory with --data-dir",
+                    dir, err_name(r));
+        return 1;
+    }
+    chronos__v1__cron_host__init(&x->host);
+    x->host.worker_id = x->worker.id;
+    x->host.incarnation = x->worker.incarnation;
+    x->m.installation = digest(x, slice_of_text("installation"), 4);
+    return 0;
+}
+
+void mirror_done(struct mirror *x) {
+    if (!x->dir)
+        return;
+    if (x->lock_fd >= 0)
+        (void) close(x->lock_fd);
+    client_free(x->client);
+    buf_done(&x->problems);
+    import_done(&x->m);
+    x->dir = NULL;
+}
+
+static int fail_file(const char *path, int error, struct errtext *reterr) {
+    errtext_set(reterr, "%.256s: %s", path, err_name(error));
+    return 1;
+}
+
+int mirror_lock(struct mirror *x, struct errtext *reterr) {
+    char path[PATH_MAX];
+
+    (void) mkdir(worker_dir_cron_path(x->dir, "", path), 0700); /* open() reports a failure */
+    x->lock_fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    return x->lock_fd < 0 || flock(x->lock_fd, LOCK_EX) < 0 ? fail_file(path, -errno, reterr) : 0;
+}
+
+int mirror_watch(const char *dir, const char *worker) {
+    _cleanup_(mirror_done) struct mirror x = {0};
+    struct errtext why;
+    int r;
+
+    if (mirror_init(&x, dir, &why) != 0 || strcmp(x.worker.id, worker) != 0)
+        return 0;
+    if (mirror_lock(&x, &why) != 0)
+        return cli_error("%s", why.s);
+    r = worker_dir_set_cron_mode(dir, CRON_MODE_WATCH);
+    return r < 0 ? cli_error("%s: %s", dir, err_name(r)) : 0;
+}
+
+/* ---- crontabs -------------------------------------------------------------------------------- */
+
+/* Reads the regular file @path into the arena. Returns its length, or a negative error. */
+static ssize_t read_text(struct mirror *x, const char *path, const char **ret) {
+    const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    struct stat st = {0};
+    ssize_t n = fd < 0 || fstat(fd, &st) < 0             ? -errno
+                : st.st_size > (off_t) CRONTAB_BYTES_MAX ? ERR_LIMIT
+                                                         : 0;
+    char *text = must_have(arena_zalloc(&x->m.arena, n == 0 ? (size_t) st.st_size + 1 : 1));
+
+    if (n == 0)
+        n = files_read_all(fd, text, (size_t) st.st_size);
+    if (fd >= 0)
+        (void) close(fd);
+    *ret = text;
+    return n;
+}
+
+static bool is_too_long(const char *text) {
+    size_t lines = 0;
+
+    for (const char *p = text; (p = strchr(p, '\n')); p++)
+        lines++;
+    return lines > LINES_MAX;
+}
+
+static bool may_run_as(const struct mirror *x, const char *user) {
+    return words_have(x->worker.users, ',', user, strlen(user)) ||
+           (strcmp(user, "root") != 0 && words_have(x->worker.users, ',', "*", 1));
+}
+
+/* Sets the recipients and the label of @e. The digest covers everything that the crontab
+ * determines. */
+static void complete(struct mirror *x, const struct crontab_file *f, const struct import_entry *e) {
+    Chronos__V1__ScheduleSpec content = CHRONOS__V1__SCHEDULE_SPEC__INIT, *s = e->spec;
+    uint8_t *packed;
+
+    s->job->mail_to = (char *) (uintptr_t) crontab_recipients(s);
+    content.name = (char *) (uintptr_t) f->identity;
+    content.cron = s->cron;
+    content.n_cron = s->n_cron;
+    content.time_zone = s->time_zone;
+    content.job = s->job;
+    packed = must_have(malloc(protobuf_c_message_get_packed_size(&content.base)));
+    schedule_field_put(
+        schedule_field_of("labels", /* job= */ false), &s->base, CRONTAB_ENTRY_LABEL,
+        must_have(arena_printf(
+            &x->m.arena, "%s-%s", x->m.installation,
+            digest(x, slice_of(packed, protobuf_c_message_pack(&content.base, packed)), 12))),
+        &x->m.arena);
+    free(packed);
+    if (!getpwnam(s->job->user)) {
+        must_print(&x->problems, "%s: there is no user %.64s\n", e->place, s->job->user);
+    } else if (!may_run_as(x, s->job->user)) {
+        x->users_missing = true;
+        must_print(&x->problems,
+                   "%s: the worker may not run jobs as %.64s; add that user to worker.users\n",
+                   e->place, s->job->user);
+    }
+}
+
+static int read_crontab(struct mirror *x, struct crontab_file *f, struct errtext *reterr) {
+    _cleanup_(buf_done) struct buf notes = {0};
+    const ssize_t len = read_text(x, f->path, &f->text);
+    struct crontab_options o = import_reader_options(&x->m, f);
+    const size_t before = x->m.count;
+    const char *ignored = len == ERR_LIMIT || is_too_long(f->text)
+                              ? "it has more than 16 MiB or 10,000 lines"
+                              : crontab_files_problem(f, &x->m.arena);
+    struct schedule_list list;
+    bool bad_syntax = false;
+
+    /* A file that cannot be read now must not end its schedules. */
+    if (len < 0 && len != ERR_LIMIT)
+        return len == -ENOENT ? 0 : fail_file(f->path, (int) len, reterr);
+    buf_init(&notes, TEXT_BYTES_MAX);
+    o.faults = &x->problems;
+    o.ret_bad_syntax = &bad_syntax;
+    if (!ignored &&
+        crontab_read(f->text, (size_t) len, &o, &x->m.arena, &list, &notes, reterr) != 0 &&
+        x->problems.len == 0)
+        must_print(&x->problems, "%s\n", reterr->s);
+    if (bad_syntax && crontab_files_are_debians())
+        ignored = "of its invalid line";
+    if (ignored) {
+        x->m.count = before;
+        must_print(&x->problems, "%s: as under cron, the whole file is ignored, because %s\n",
+                   f->path, ignored);
+    }
+    for (size_t i = before; i < x->m.count; i++)
+        complete(x, f, &x->m.entries[i]);
+    return 0;
+}
+
+int mirror_read(struct mirror *x, struct errtext *reterr) {
+    const time_t now = time(NULL);
+    struct tm local = {0};
+    int r = crontab_files_of_host(&x->m.arena, &x->m.files);
+
+    if (r != 0)
+        errtext_set(reterr, "cannot list the crontabs");
+    for (size_t i = 0; r == 0 && i < x->m.files.count; i++)
+        r = read_crontab(x, &x->m.files.items[i], reterr);
+    (void) unsetenv("TZ"); /* cron uses the host's zone */
+    tzset();
+    if (r == 0 && x->m.count > 0 && strcmp(x->m.entries->spec->time_zone, "UTC") == 0 &&
+        crontab_files_are_debians() && localtime_r(&now, &local) && local.tm_gmtoff != 0) {
+        errtext_set(
+            reterr,
+            "/etc/localtime does not name the time zone; set it with \"timedatectl set-timezone\"");
+        r = 1;
+    }
+    return r != 0;
+}
+
+/* ---- the entries that may run ---------------------------------------------------------------- */
+
+int mirror_allow(struct mirror *x, bool at_once, bool *ret_changed, struct errtext *reterr) {
+    _cleanup_(bytesmap_done) struct bytesmap current = {0};
+    _cleanup_(buf_done) struct buf text = {0};
+    char path[PATH_MAX], *rest;
+    const char *old;
+    int r = 0;
+
+    buf_init(&text, TEXT_BYTES_MAX);
+    for (size_t i = 0; i < x->m.count; i++) {
+        const char *label = schedule_spec_label(x->m.entries[i].spec, CRONTAB_ENTRY_LABEL);
+
+        must_do(bytesmap_put(&current, slice_of_text(label), x));
+        must_print(&text, "%s\n", label);
+    }
+    (void) read_text(x, worker_dir_cron_path(x->dir, "entries", path), &old);
+    rest = must_have(arena_strdup(&x->m.arena, old));
+    while (rest && rest[0] && !at_once) {
+        char *line = strsep(&rest, "\n");
+        const char *label = strsep(&line, " ");
+        const int64_t last_ms = line ? strtoll(line, NULL, 10) : cli_now_ms() + GRACE_MS;
+
+        if (!bytesmap_get(&current, slice_of_text(label)) && last_ms + KEEP_MS > cli_now_ms())
+            must_print(&text, "%s %" PRId64 "\n", label, last_ms);
+    }
+    must_do(buf_append(&text, "", 1));
+    if (ret_changed)
+        *ret_changed = strcmp(old, (const char *) text.data) != 0;
+    if (strcmp(old, (const char *) text.data) != 0)
+        r = files_replace(path, (const char *) text.data);
+    return r < 0 ? fail_file(path, r, reterr) : 0;
+}

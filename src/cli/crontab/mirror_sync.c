@@ -1,0 +1,198 @@
+/* The part of a pass that compares the entries with the cluster, and changes the schedules. */
+#include "cli/crontab/mirror.h"
+
+#include "cli/crontab/cron_daemon.h"
+#include "cli/must.h"
+#include "lib/cron/cron.h"
+
+#include <string.h>
+
+#define CHANGE(x) CHRONOS__V1__CRON_CHANGE__CRON_CHANGE_##x
+#define TIMEOUT_MS 5000
+#define HISTORY_MS (30 * 24 * 3600 * 1000LL) /* the life of a schedule whose entry was removed */
+#define NAMES_TRIED 50
+
+static int fail(const struct client_error *e, struct errtext *reterr) {
+    errtext_set(reterr, "%.400s",
+                e->code == RPC_UNIMPLEMENTED ? "upgrade all nodes first" : e->message);
+    return 1;
+}
+
+int mirror_fetch(struct mirror *x, struct errtext *reterr) {
+    Chronos__V1__ListCronEntriesRequest req = CHRONOS__V1__LIST_CRON_ENTRIES_REQUEST__INIT;
+    struct client_error e;
+
+    worker_dir_use_credentials(&x->worker);
+    if (client_new(x->worker.nodes, TIMEOUT_MS, &x->client, reterr) != 0)
+        return 1;
+    req.host = &x->host;
+    do {
+        _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
+
+        if (cli_try(x->client, &req.base, &res, &e) != 0)
+            return fail(&e, reterr);
+        for (size_t i = 0; i < res->n_schedules; i++)
+            (void) match_add_stored(&x->m, res->schedules[i]);
+        req.page_token = must_have(arena_strdup(&x->m.arena, res->next_page_token));
+    } while (req.page_token[0]);
+    match_offline(&x->m);
+    return 0;
+}
+
+static bool has_same_content(const struct import_entry *e) {
+    return strcmp(schedule_spec_label(e->stored, CRONTAB_ENTRY_LABEL),
+                  schedule_spec_label(e->spec, CRONTAB_ENTRY_LABEL)) == 0 &&
+           !cron_entry_is_retired(e->stored);
+}
+
+enum mirror_action mirror_action_of(const struct import_entry *e) {
+    if (!e->stored)
+        return MIRROR_CREATE;
+    if (!cron_entry_is_mirrored(e->stored))
+        return MIRROR_ADOPT;
+    return has_same_content(e) && strcmp(e->stored->name, e->spec->name) == 0 ? MIRROR_KEEP
+                                                                              : MIRROR_UPDATE;
+}
+
+struct schedule_list mirror_removed(struct mirror *x) {
+    const struct schedule_list all = import_deletions(&x->m);
+    struct schedule_list l = {0};
+
+    for (size_t i = 0; i < all.count; i++)
+        if (cron_entry_is_mirrored(all.items[i]) && !cron_entry_is_retired(all.items[i]))
+            schedule_list_add(&l, all.items[i], "", SCHEDULE_PAUSE_UNSAID, &x->m.arena);
+    return l;
+}
+
+bool mirror_is_foreign(const struct mirror *x, const Chronos__V1__ScheduleSpec *stored) {
+    return cron_entry_is_mirrored(stored) &&
+           strncmp(schedule_spec_label(stored, CRONTAB_ENTRY_LABEL), x->m.installation,
+                   strlen(x->m.installation)) != 0;
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+/* Returns 0 or the gRPC code. @what describes the change for the log. */
+static int change(struct mirror *x, Chronos__V1__CronChange kind, const char *name,
+                  Chronos__V1__ScheduleSpec *entry, const char *what, struct client_error *reterr) {
+    Chronos__V1__ChangeCronEntryRequest req = CHRONOS__V1__CHANGE_CRON_ENTRY_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
+    int r;
+
+    req.host = &x->host;
+    req.change = kind;
+    req.name = (char *) (uintptr_t) name; /* serializing does not modify it */
+    req.entry = entry;
+    r = cli_try(x->client, &req.base, &res, reterr);
+    if (r == 0 && x->on_change)
+        x->on_change(what, entry ? entry->name : name);
+    return r;
+}
+
+/* Names are unique in the cluster, and the host knows only those of its own schedules. */
+static int put(struct mirror *x, const struct import_entry *e, struct client_error *reterr) {
+    const char *old = e->stored ? e->stored->name : "", *wanted = e->spec->name;
+    const char *what = e->stored ? "updated" : "created";
+    int r = change(x, CHANGE(PUT), old, e->spec, what, reterr);
+
+    for (int i = 2; r == RPC_ALREADY_EXISTS && i <= NAMES_TRIED; i++) {
+        e->spec->name = e->stored ? e->stored->name
+                                  : must_have(arena_printf(&x->m.arena, "%.120s-%d", wanted, i));
+        r = e->stored && has_same_content(e) ? 0
+                                             : change(x, CHANGE(PUT), old, e->spec, what, reterr);
+    }
+    if (r == 0 && e->named && e->spec->name != wanted)
+        must_print(&x->problems, "%s: the name %s is taken, so the schedule is %s\n", e->place,
+                   wanted, e->spec->name);
+    return r;
+}
+
+static int apply_entry(struct mirror *x, const struct import_entry *e,
+                       struct client_error *reterr) {
+    const enum mirror_action action = mirror_action_of(e);
+    int r = action == MIRROR_KEEP ? 0 : put(x, e, reterr);
+
+    /* The schedule of an active line was paused only because cron ran that line. */
+    if (r == 0 && action == MIRROR_ADOPT && !e->migrated && match_is_paused(&x->m, e->stored))
+        r = change(x, CHANGE(RESUME), e->spec->name, NULL, "resumed", reterr);
+    if (r == 0 && x->runs_new_boots && cron_is_reboot(e->spec->cron[0]) &&
+        (action == MIRROR_CREATE ||
+         (action == MIRROR_UPDATE && !has_same_content(e) && !match_is_paused(&x->m, e->stored))))
+        r = change(x, CHANGE(RUN), e->spec->name, NULL, "started", reterr);
+    return r;
+}
+
+static int apply_removal(struct mirror *x, Chronos__V1__ScheduleSpec *s,
+                         struct client_error *reterr) {
+    int r = 0;
+
+    if (cron_entry_is_mirrored(s) && !cron_entry_is_retired(s)) {
+        s->end_ms = cli_now_ms();
+        return change(x, CHANGE(PUT), s->name, s, "ended", reterr);
+    }
+    /* The schedules of an earlier installation may be the only copy of its entries. */
+    if (cron_entry_is_retired(s) && !mirror_is_foreign(x, s) &&
+        cli_now_ms() - s->end_ms > HISTORY_MS)
+        r = change(x, CHANGE(DELETE), s->name, NULL, "deleted", reterr);
+    return r == RPC_FAILED_PRECONDITION ? 0 : r; /* another schedule depends on it */
+}
+
+/* Returns true if @code concerns only one schedule, so that the others can still be changed. */
+static bool is_rejection(int code) {
+    return code == RPC_INVALID_ARGUMENT || code == RPC_FAILED_PRECONDITION ||
+           code == RPC_ALREADY_EXISTS || code == RPC_RESOURCE_EXHAUSTED;
+}
+
+int mirror_apply(struct mirror *x, bool with_migrated, struct errtext *reterr) {
+    const struct schedule_list without_entry = import_deletions(&x->m);
+    struct client_error e;
+    int r = 0;
+
+    for (size_t i = 0; (r == 0 || is_rejection(r)) && i < x->m.count; i++) {
+        const struct import_entry *entry = &x->m.entries[i];
+
+        r = with_migrated || !entry->migrated ? apply_entry(x, entry, &e) : 0;
+        if (is_rejection(r))
+            must_print(&x->problems,
+                       "%s: the entry does not run, because the cluster rejects it: %s\n",
+                       entry->place, e.message);
+    }
+    for (size_t i = 0; (r == 0 || is_rejection(r)) && i < without_entry.count; i++) {
+        r = apply_removal(x, without_entry.items[i], &e);
+        if (is_rejection(r))
+            must_print(&x->problems, "schedule %s is out of date: %s\n",
+                       without_entry.items[i]->name, e.message);
+    }
+    return r == 0 || is_rejection(r) ? 0 : fail(&e, reterr);
+}
+
+/* ---- migrated hosts -------------------------------------------------------------------------- */
+
+void mirror_find_disagreements(struct mirror *x) {
+    const struct schedule_list disabled = match_commented_out(&x->m);
+    const bool cron_runs = cron_daemon_pid() != 0;
+
+    x->problems.len = 0;
+    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++) {
+        const bool is_scheduled = e->stored && !cron_entry_is_mirrored(e->stored);
+
+        if (e->migrated && !is_scheduled)
+            must_print(&x->problems,
+                       "%s: the entry was migrated, but has no schedule on this host; run "
+                       "\"chronos migrate-cron\", or "
+                       "delete the line\n",
+                       e->place);
+        else if (!e->migrated && is_scheduled && cron_runs && !match_is_paused(&x->m, e->stored))
+            must_print(
+                &x->problems,
+                "%s: the entry runs twice, under cron and as %s; run \"chronos migrate-cron\"\n",
+                e->place, e->stored->name);
+    }
+    for (size_t i = 0; i < disabled.count; i++)
+        must_print(&x->problems,
+                   "%s: an entry is commented out, but still runs as %s; run \"chronos "
+                   "migrate-cron\", or delete the "
+                   "line\n",
+                   schedule_spec_label(disabled.items[i], CRONTAB_FILE_LABEL),
+                   disabled.items[i]->name);
+}

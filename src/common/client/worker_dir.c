@@ -1,0 +1,109 @@
+#include "common/client/worker_dir.h"
+
+#include "platform/crypto/token.h"
+#include "platform/os/files.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+static const char *const tls_variables[] = {"CHRONOS_TLS_CA", "CHRONOS_TLS_CERT",
+                                            "CHRONOS_TLS_KEY"};
+static const char *const mode_names[] = {"", "mirror\n", "watch\n", "retire\n"};
+
+/* Returns the absolute form of @path in @out, or "" if there is no such file. */
+static const char *absolute(const char *path, char out[PATH_MAX]) {
+    if (path && path[0] == '/')
+        return path; /* a symbolic link must be followed anew each time */
+    return path && realpath(path, out) ? out : "";
+}
+
+int worker_dir_write_facts(const char *dir, const struct worker_facts *f) {
+    _cleanup_(freep) char *text = NULL;
+    char path[PATH_MAX], files[4][PATH_MAX], old[sizeof(*f)];
+
+    if (asprintf(&text, "%s\n%" PRIx64 "\n%" PRIx64 "\n%s\n%s\n%s\n%s\n%s\n%s\n", f->id,
+                 f->incarnation, f->directory, f->nodes, f->users,
+                 absolute(f->token_file, files[3]), absolute(getenv(tls_variables[0]), files[0]),
+                 absolute(getenv(tls_variables[1]), files[1]),
+                 absolute(getenv(tls_variables[2]), files[2])) < 0) {
+        text = NULL; /* undefined after a failure */
+        return -ENOMEM;
+    }
+    (void) snprintf(path, sizeof(path), "%s/connection", dir);
+    return files_read_text(path, old, sizeof(old)) > 0 && strcmp(old, text) == 0
+               ? 0
+               : files_replace(path, text);
+}
+
+static const char *next_line(char **rest) {
+    return *rest ? strsep(rest, "\n") : "";
+}
+
+int worker_dir_read_facts(const char *dir, struct worker_facts *ret) {
+    char path[PATH_MAX], text[sizeof(*ret)], *rest = text;
+    ssize_t n;
+
+    (void) snprintf(path, sizeof(path), "%s/connection", dir);
+    n = files_read_text(path, text, sizeof(text));
+    (void) snprintf(ret->id, sizeof(ret->id), "%s", next_line(&rest));
+    ret->incarnation = strtoull(next_line(&rest), NULL, 16);
+    ret->directory = strtoull(next_line(&rest), NULL, 16);
+    (void) snprintf(ret->nodes, sizeof(ret->nodes), "%s", next_line(&rest));
+    (void) snprintf(ret->users, sizeof(ret->users), "%s", next_line(&rest));
+    (void) snprintf(ret->token_file, sizeof(ret->token_file), "%s", next_line(&rest));
+    for (size_t i = 0; i < ARRAY_LEN(ret->tls); i++)
+        (void) snprintf(ret->tls[i], sizeof(ret->tls[i]), "%s", next_line(&rest));
+    return n < 0 ? (int) n : rest ? 0 : -EINVAL;
+}
+
+/* If setenv() fails, the node rejects the call for lack of a credential. */
+void worker_dir_use_credentials(const struct worker_facts *f) {
+    char token[TOKEN_TEXT_BYTES];
+
+    for (size_t i = 0; i < ARRAY_LEN(tls_variables); i++)
+        (void) (f->tls[i][0] ? setenv(tls_variables[i], f->tls[i], 1) : unsetenv(tls_variables[i]));
+    if (f->token_file[0] && token_file_read(f->token_file, token) == 0)
+        (void) setenv("CHRONOS_TOKEN", token, 1);
+    explicit_bzero(token, sizeof(token));
+}
+
+char *worker_dir_cron_path(const char *dir, const char *name, char out[PATH_MAX]) {
+    (void) snprintf(out, PATH_MAX, "%s/cron/%s", dir, name);
+    return out;
+}
+
+enum cron_mode worker_dir_cron_mode(const char *dir) {
+    char path[PATH_MAX], text[16];
+
+    (void) !files_read_text(worker_dir_cron_path(dir, "mode", path), text, sizeof(text));
+    for (size_t i = 0; i < ARRAY_LEN(mode_names); i++)
+        if (strcmp(text, mode_names[i]) == 0)
+            return (enum cron_mode) i;
+    return CRON_MODE_OFF;
+}
+
+int worker_dir_set_cron_mode(const char *dir, enum cron_mode mode) {
+    char path[PATH_MAX];
+    int r = files_replace(worker_dir_cron_path(dir, "mode", path), mode_names[mode]);
+
+    return r < 0 ? r : files_sync_path(worker_dir_cron_path(dir, "", path));
+}
+
+bool worker_dir_has_entry(const char *dir, const char *label, int64_t tick_ms) {
+    char path[PATH_MAX], line[128];
+    FILE *f = fopen(worker_dir_cron_path(dir, "entries", path), "re");
+    const size_t len = strlen(label);
+    bool found = false;
+
+    while (f && !found && fgets(line, sizeof(line), f))
+        found =
+            strncmp(line, label, len) == 0 &&
+            (line[len] == '\n' || (line[len] == ' ' && tick_ms <= strtoll(line + len, NULL, 10)));
+    if (f)
+        (void) fclose(f);
+    return found;
+}

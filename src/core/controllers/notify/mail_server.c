@@ -1,0 +1,60 @@
+/* Raises an alarm on a follower that could not send the cluster's email if it became the leader. A
+ * leader reports its failed deliveries instead. Thread: the loop. */
+#include "core/controllers/duties.h"
+
+#include "chronos/v1/notify_service.pb-c.h"
+
+#define ARENA_BYTES_MAX ((size_t) 1024 * 1024)
+
+struct mail_server {
+    bool is_known; /* `alarm` reflects the current notifiers */
+    struct alarm alarm;
+};
+
+static struct mail_server *mail_server_of(const struct replica *r) {
+    return replica_duty_state(r, &mail_server_duty);
+}
+
+static void turn(struct replica *r) {
+    struct mail_server *m = mail_server_of(r);
+    struct fsm *f = replica_fsm(r);
+
+    if (m->is_known || replica_env(r)->sender.has_mail_server)
+        return;
+    m->is_known = true;
+    alarm_clear(&m->alarm);
+    for (const struct fsm_notifier *n = fsm_notifier_first(f); n && !replica_is_leader(r);
+         n = n->following) {
+        Chronos__Internal__V1__NotifierRecord *rec;
+        struct arena a;
+
+        arena_init(&a, ARENA_BYTES_MAX);
+        if (fsm_read_notifier(f, n->number, &a, &rec) == 0 &&
+            rec->format == CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_EMAIL)
+            alarm_set(&m->alarm, ALARM_MAIL_SERVER, n->name,
+                      "this node has no mail server, so notifier %s fails if the node becomes the "
+                      "leader",
+                      n->name);
+        arena_done(&a);
+    }
+}
+
+static void changed(struct replica *r) {
+    *mail_server_of(r) = (struct mail_server){0};
+}
+
+static void applied(struct replica *r, const struct fsm_output *out) {
+    if (out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_NOTIFIER)
+        changed(r);
+}
+
+static const struct alarm *alarm_of(const struct replica *r) {
+    return &mail_server_of(r)->alarm;
+}
+
+const struct replica_duty mail_server_duty = {.state_bytes = sizeof(struct mail_server),
+                                              .turn = turn,
+                                              .applied = applied,
+                                              .led = changed,
+                                              .jumped = changed,
+                                              .alarm = alarm_of};

@@ -1,0 +1,116 @@
+#include "server/api/jobs/placement_warning.h"
+
+#include "base/words.h"
+#include "lib/args/args.h"
+#include "lib/domain/require.h"
+#include "server/api/access/access.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define NAMES_MAX 2000
+#define DEFAULT_PREFIX "worker-"
+
+/* Spellings that the user may have meant. */
+struct names {
+    const char *items[NAMES_MAX];
+    size_t count;
+};
+
+static void add(struct names *n, const char *name) {
+    if (name && n->count < NAMES_MAX)
+        n->items[n->count++] = name;
+}
+
+static char *with_nearest(const char *problem, const char *word, const struct names *n,
+                          struct arena *arena) {
+    const char *nearest = word ? args_suggest(word, n->items, n->count) : NULL;
+
+    return problem
+               ? arena_printf(arena, "%s%s%s%s", problem,
+                              nearest ? "; did you mean " : "; it waits until such a worker joins",
+                              nearest ? nearest : "", nearest ? "?" : "")
+               : NULL;
+}
+
+static char *unknown_host(const struct fsm *f, const char *host, bool suggests,
+                          struct arena *arena) {
+    struct names n = {0};
+
+    for (const struct fsm_worker *w = fsm_worker_first(f); w; w = w->next) {
+        char name[128];
+
+        if (w->tasks || w->apart)
+            continue;
+        add(&n, w->id);
+        if (strncmp(w->id, DEFAULT_PREFIX, strlen(DEFAULT_PREFIX)) == 0)
+            add(&n, w->id + strlen(DEFAULT_PREFIX));
+        if (words_value(w->abilities, "host:", name, sizeof(name)))
+            add(&n, arena_printf(arena, "%.*s", (int) strcspn(name, "."), name));
+    }
+    return with_nearest(arena_printf(arena, "no known worker is named %s", host),
+                        suggests ? host : NULL, &n, arena);
+}
+
+static bool somebody_has(const struct fsm *f, const struct require_term *term) {
+    for (const struct fsm_worker *w = fsm_worker_first(f); w; w = w->next)
+        if (require_holds(term, &(struct require_labels){.worker = w->id, .labels = w->labels}))
+            return true;
+    return false;
+}
+
+static char *unknown_labels(const struct fsm *f, const char *selector, bool suggests,
+                            struct arena *arena) {
+    struct require_reader r = {.s = selector};
+    struct require_term term;
+    const char *missing = NULL;
+    struct names n = {0};
+
+    while (!missing && require_next(&r, &term, NULL) == 0)
+        if (!somebody_has(f, &term))
+            missing =
+                arena_printf(arena, "%.*s", (int) term.text.len, (const char *) term.text.data);
+    for (const struct fsm_worker *w = fsm_worker_first(f); missing && w; w = w->next) {
+        for (const char *key = w->labels, *value; key && key[0]; key = value + strlen(value) + 1) {
+            value = key + strlen(key) + 1;
+            add(&n, strchr(missing, '=') ? arena_printf(arena, "%s=%s", key, value) : key);
+        }
+    }
+    return with_nearest(
+        arena_printf(arena, "no known worker matches %s", missing ? missing : selector),
+        suggests ? missing : NULL, &n, arena);
+}
+
+/* Workers before feature level 2 advertise nothing. */
+static bool allows(const struct fsm_worker *w, const char *user) {
+    char word[128];
+
+    (void) snprintf(word, sizeof(word), "user:%s", user);
+    return !w->abilities || words_have(w->abilities, ' ', word, strlen(word)) ||
+           (strcmp(user, "root") != 0 && words_have(w->abilities, ' ', "user:*", 6));
+}
+
+char *placement_warning(struct api_call *call, const Chronos__V1__JobSpec *job) {
+    const struct fsm *f = replica_fsm(call->api->replica);
+    struct arena *arena = &call->api->scratch;
+    const struct fsm_worker *host = job->host[0] ? fsm_worker_find(f, job->host) : NULL;
+    /* A scoped token may not list the workers, so it gets no suggestion. */
+    const bool suggests =
+        (job->host[0] || job->require[0]) && !access_is_scoped(access_token(call));
+
+    if (job->host[0] && !host)
+        return unknown_host(f, job->host, suggests, arena);
+    if (host && job->user[0] && !allows(host, job->user))
+        return arena_printf(arena,
+                            "worker %s may not run jobs as %s; add that user to worker.users",
+                            host->id, job->user);
+    /* Application workers are not known between deployments. */
+    if (!job->require[0] || job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK)
+        return NULL;
+    for (const struct fsm_worker *w = fsm_worker_first(f); w; w = w->next)
+        if ((!host || w == host) &&
+            require_all(job->require,
+                        &(struct require_labels){.worker = w->id, .labels = w->labels}))
+            return NULL;
+    return unknown_labels(f, job->require, suggests, arena);
+}

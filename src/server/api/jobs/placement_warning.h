@@ -1,0 +1,8 @@
+/* Warns about a job that no known worker can run. Thread: the loop. */
+#pragma once
+
+#include "server/api/api_impl.h"
+
+/* Returns a sentence in the scratch arena if no registered worker, connected or not, has the id,
+ * the labels or the user that @job names. Returns NULL otherwise, or if out of memory. */
+char *placement_warning(struct api_call *call, const Chronos__V1__JobSpec *job);

@@ -1,0 +1,203 @@
+/* CronService: a host manages the schedules of its own crontab entries.
+ *
+ * The caller supplies only the fields that a crontab determines, and the node merges them with the
+ * stored overrides. A host therefore cannot choose a queue, a secret, a notifier or another worker.
+ * Thread: the loop. */
+#include "server/api/schedules/schedule_rpc.h"
+
+#include "platform/crypto/cert.h"
+
+#include "chronos/v1/cron_service.pb-c.h"
+
+#include <string.h>
+
+#define CHANGE(x) CHRONOS__V1__CRON_CHANGE__CRON_CHANGE_##x
+#define PAGE_SIZE 1000
+#define TRIES_MAX 16
+
+/* Returns true if the caller may act for @host. Otherwise the call has failed or starts again. */
+static bool is_host(struct api_call *call, const Chronos__V1__CronHost *host) {
+    const struct fsm *f = replica_fsm(call->api->replica);
+    const struct fsm_worker *w = fsm_worker_find(f, host->worker_id);
+    char name[FSM_WORKER_ID_BYTES_MAX + 1];
+
+    if (rpc_call_client_name(call->rpc, CERT_WORKER_PREFIX, name, sizeof(name)) &&
+        strcmp(name, host->worker_id) != 0) {
+        api_fail(call, RPC_PERMISSION_DENIED, "the certificate belongs to worker %s, not to %s",
+                 name, host->worker_id);
+        return false;
+    }
+    if (w && fsm_worker_is_connected(f, w) && w->incarnation == host->incarnation && !w->tasks)
+        return true;
+    if (!api_look_again(call))
+        api_fail(
+            call, RPC_FAILED_PRECONDITION,
+            "worker %s is not connected from this host; see \"systemctl status chronos-worker\"",
+            host->worker_id);
+    return false;
+}
+
+static void check_host(struct api_call *call, void *request) {
+    Chronos__V1__CheckCronHostResponse resp = CHRONOS__V1__CHECK_CRON_HOST_RESPONSE__INIT;
+
+    if (!is_host(call, ((const Chronos__V1__CheckCronHostRequest *) request)->host))
+        return;
+    resp.now_ms = replica_wall(call->api->replica).ms;
+    resp.index = call->index;
+    api_answer(call, &resp.base);
+}
+
+void handle_check_cron_host(struct api_call *call, void *request) {
+    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, check_host);
+}
+
+void handle_list_cron_entries(struct api_call *call, void *request) {
+    const Chronos__V1__ListCronEntriesRequest *req = request;
+    Chronos__V1__ListSchedulesRequest list = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
+    uint8_t *packed;
+
+    if (!is_host(call, req->host))
+        return;
+    call->lists_own = true;
+    list.page_token = req->page_token;
+    packed = arena_alloc(&call->api->scratch, protobuf_c_message_get_packed_size(&list.base) + 1);
+    if (packed)
+        schedule_rpc_list(call, slice_of(packed, protobuf_c_message_pack(&list.base, packed)),
+                          PAGE_SIZE, req->host->worker_id);
+    else
+        api_fail_memory(call);
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static api_handler change;
+
+static void on_changed(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__ChangeCronEntryResponse resp = CHRONOS__V1__CHANGE_CRON_ENTRY_RESPONSE__INIT;
+
+    /* A tick or another change came first. */
+    if (res->output->results_count == 1 && res->output->results[0].code == FSM_VERSION_MISMATCH &&
+        call->tries++ < TRIES_MAX) {
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, change);
+        return;
+    }
+    resp.index = res->index;
+    if (schedule_rpc_result(call, res, "name"))
+        api_answer(call, &resp.base);
+}
+
+static bool is_entry(const Chronos__V1__ScheduleSpec *e) {
+    return e && e->job && e->n_cron > 0 && cron_entry_is_mirrored(e) &&
+           cron_entry_is_crons_file(schedule_spec_label(e, CRONTAB_FILE_LABEL)) &&
+           (e->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL ||
+            e->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND);
+}
+
+/* @stored, @s and @rec are NULL for a new schedule. */
+static void put(struct api_call *call, const Chronos__V1__ChangeCronEntryRequest *req,
+                Chronos__V1__ScheduleSpec *stored, const struct fsm_schedule *s,
+                const Chronos__Internal__V1__ScheduleRecord *rec) {
+    Chronos__V1__ScheduleSpec fresh = CHRONOS__V1__SCHEDULE_SPEC__INIT;
+    Chronos__V1__ScheduleSpec *spec = stored ? stored : &fresh;
+    Chronos__V1__JobSpec job = CHRONOS__V1__JOB_SPEC__INIT;
+
+    if (!is_entry(req->entry)) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "entry: needs times, a command, and the labels " CRONTAB_FILE_LABEL
+                 " and " CRONTAB_ENTRY_LABEL);
+        return;
+    }
+    if (!stored) {
+        fresh.job = &job;
+        job.host = req->host->worker_id;
+        cron_entry_set_policies(&fresh, cron_is_reboot(req->entry->cron[0]));
+    } else if (!cron_entry_is_mirrored(stored) && stored->notify && !stored->job->mail_to[0]) {
+        stored->notify->n_output_to = 0; /* an import has set these instead of mail_to */
+    }
+    spec->job->mail_to = req->entry->job->mail_to;
+    if (cron_entry_take(spec, req->entry, &call->api->scratch) < 0)
+        api_fail_memory(call);
+    else
+        schedule_rpc_put(call, spec, s, rec, on_changed);
+}
+
+static void act(struct api_call *call, Chronos__V1__CronChange what,
+                const Chronos__Internal__V1__ScheduleRecord *rec) {
+    Chronos__Internal__V1__PauseSchedule resume = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
+    Chronos__Internal__V1__RunSchedule run = CHRONOS__INTERNAL__V1__RUN_SCHEDULE__INIT;
+    Chronos__Internal__V1__DeleteSchedule remove = CHRONOS__INTERNAL__V1__DELETE_SCHEDULE__INIT;
+    const Chronos__Internal__V1__LogCommand commands[] = {
+        [CHANGE(RESUME)] = LOG_COMMAND(PAUSE_SCHEDULE, pause_schedule, &resume),
+        [CHANGE(RUN)] = LOG_COMMAND(RUN_SCHEDULE, run_schedule, &run),
+        [CHANGE(DELETE)] = LOG_COMMAND(DELETE_SCHEDULE, delete_schedule, &remove),
+    };
+
+    resume.name = run.name = remove.name = rec->name;
+    run.reason = CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER;
+    remove.version = rec->version;
+    api_propose(call, &commands[what], 0, on_changed);
+}
+
+static void change(struct api_call *call, void *request) {
+    const Chronos__V1__ChangeCronEntryRequest *req = request;
+    Chronos__Internal__V1__ScheduleRecord *rec = NULL;
+    Chronos__V1__ScheduleSpec *stored = NULL;
+    const struct fsm_schedule *s = NULL;
+
+    if (!is_host(call, req->host))
+        return;
+    if (req->name[0] == '\0' && req->change == CHANGE(PUT)) {
+        put(call, req, NULL, NULL, NULL);
+        return;
+    }
+    if (schedule_rpc_find(call, req->name, &s, &rec) != 0)
+        return;
+    stored = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
+                                      slice_of(rec->job.data, rec->job.len), &call->api->scratch);
+    if (!stored)
+        api_fail_memory(call);
+    else if (!cron_entry_is_of(stored, req->host->worker_id) ||
+             (req->change != CHANGE(PUT) && !cron_entry_is_mirrored(stored)))
+        api_fail(call, RPC_NOT_FOUND, "name: there is no schedule %s", req->name);
+    else if (req->change == CHANGE(PUT))
+        put(call, req, stored, s, rec);
+    else
+        act(call, req->change, rec);
+}
+
+void handle_change_cron_entry(struct api_call *call, void *request) {
+    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, change);
+}
+
+/* ---- the other methods ----------------------------------------------------------------------- */
+
+bool cron_rpc_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
+                     const Chronos__Internal__V1__ScheduleRecord *rec) {
+    const Chronos__V1__ScheduleSpec *stored =
+        rec ? validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
+                                       slice_of(rec->job.data, rec->job.len), &call->api->scratch)
+            : NULL;
+    const bool was_mirrored = stored && cron_entry_is_mirrored(stored);
+    const bool is_active = was_mirrored && !cron_entry_is_retired(stored);
+    const char *file = stored ? schedule_spec_label(stored, CRONTAB_FILE_LABEL) : "";
+    const char *field = was_mirrored && spec ? cron_entry_difference(spec, stored) : NULL;
+
+    if (rec && !stored)
+        api_fail_memory(call);
+    else if (!spec && is_active && !rec->paused)
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "name: %s mirrors an entry of %s on worker %s; remove the entry there. If that "
+                 "host is gone, pause the schedule before you delete it",
+                 rec->name, file, stored->job->host);
+    else if (field && (is_active || cron_entry_is_mirrored(spec)))
+        api_fail(
+            call, RPC_FAILED_PRECONDITION,
+            "spec.%s: this schedule mirrors an entry of %s on worker %s; edit that file instead",
+            field, file, stored->job->host);
+    else if (spec && !was_mirrored && cron_entry_is_mirrored(spec))
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "spec.labels: " CRONTAB_ENTRY_LABEL
+                 " marks a schedule that mirrors a crontab; remove "
+                 "that label, or run \"chronos cron enable\" on the host");
+    return !call->ended;
+}

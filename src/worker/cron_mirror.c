@@ -1,0 +1,179 @@
+#include "worker/cron_mirror.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#define LOOK_MS 1000
+#define READY_MS 5000
+#define SILENCE_MS 90000 /* the process sends its problem every few seconds */
+
+struct cron_mirror {
+    uv_timer_t timer;
+    uv_poll_t *poll; /* owned; NULL unless the process runs */
+    const struct logger *log;
+    const char *data_dir;
+    void (*on_ready)(void *arg); /* NULL once it has been called */
+    void (*on_problem)(void *arg);
+    void *arg;
+    int fd; /* owned, with `poll` */
+    pid_t pid;
+    uint64_t created_ms, heard_ms; /* of the loop's clock */
+    char problem[CRON_MIRROR_PACKET_BYTES];
+};
+
+static void set_problem(struct cron_mirror *m, const char *problem) {
+    if (strcmp(m->problem, problem) == 0)
+        return;
+    (void) snprintf(m->problem, sizeof(m->problem), "%s", problem);
+    if (problem[0])
+        log_warn(m->log, "a crontab needs attention", "problem=\"%s\"", problem);
+    m->on_problem(m->arg);
+}
+
+static void be_ready(struct cron_mirror *m) {
+    void (*on_ready)(void *arg) = m->on_ready;
+
+    m->on_ready = NULL;
+    if (on_ready)
+        on_ready(m->arg);
+}
+
+static void free_handle(uv_handle_t *h) {
+    free(h);
+}
+
+/* The process exits when the socket closes. */
+static void hang_up(struct cron_mirror *m) {
+    if (!m->poll)
+        return;
+    uv_close((uv_handle_t *) TAKE_PTR(m->poll), free_handle);
+    (void) close(m->fd);
+}
+
+static void on_readable(uv_poll_t *p, _unused_ int status, _unused_ int events) {
+    struct cron_mirror *m = p->data;
+    char packet[CRON_MIRROR_PACKET_BYTES + 1] = "";
+    const ssize_t n = recv(m->fd, packet, sizeof(packet) - 1, MSG_DONTWAIT);
+
+    if (n < 0 && (errno == EAGAIN || errno == EINTR))
+        return;
+    m->heard_ms = uv_now(p->loop);
+    if (n <= 0) {
+        hang_up(m);
+        set_problem(
+            m,
+            worker_dir_cron_mode(m->data_dir) == CRON_MODE_OFF
+                ? ""
+                : "the schedules are out of date: the process that reads the crontabs has exited");
+    } else if (packet[0] == CRON_MIRROR_LOG) {
+        log_info(m->log, "mirrored a crontab entry", "change=\"%s\"", packet + 1);
+    } else {
+        set_problem(m, packet + 1);
+        be_ready(m);
+    }
+}
+
+/* Returns 0 or -errno. */
+static int spawn(struct cron_mirror *m, int fd) {
+    const char *const argv[] = {"chronos", CRON_MIRROR_COMMAND, m->data_dir, NULL};
+    posix_spawn_file_actions_t actions;
+    int r = posix_spawn_file_actions_init(&actions);
+
+    if (r != 0)
+        return -r;
+    r = posix_spawn_file_actions_adddup2(&actions, fd, STDIN_FILENO);
+    if (r == 0) /* the notes of the crontab reader are meant for a terminal */
+        r = posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null", O_WRONLY, 0);
+    if (r == 0)
+        r = posix_spawn(&m->pid, "/proc/self/exe", &actions, NULL, (char *const *) (uintptr_t) argv,
+                        environ);
+    (void) posix_spawn_file_actions_destroy(&actions);
+    return -r;
+}
+
+static int start(struct cron_mirror *m) {
+    _cleanup_(freep) uv_poll_t *poll = malloc(sizeof(*poll));
+    int fds[2], r;
+
+    if (!poll || socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, fds) < 0)
+        return -errno;
+    r = spawn(m, fds[1]);
+    (void) close(fds[1]);
+    if (r == 0)
+        r = uv_poll_init(m->timer.loop, poll, fds[0]);
+    if (r < 0) {
+        (void) close(fds[0]);
+        return r;
+    }
+    m->fd = fds[0];
+    m->heard_ms = uv_now(m->timer.loop);
+    m->poll = TAKE_PTR(poll);
+    m->poll->data = m;
+    return uv_poll_start(m->poll, UV_READABLE | UV_DISCONNECT, on_readable);
+}
+
+static void on_timer(uv_timer_t *t) {
+    struct cron_mirror *m = t->data;
+    const enum cron_mode mode = worker_dir_cron_mode(m->data_dir);
+
+    if (m->poll && uv_now(t->loop) - m->heard_ms > SILENCE_MS) {
+        (void) kill(m->pid, SIGKILL); /* its socket is open, so the pid is still its own */
+        hang_up(m);
+        set_problem(m, "the schedules are out of date: reading the crontabs takes too long");
+    }
+    if (!m->poll && mode == CRON_MODE_OFF)
+        set_problem(m, "");
+    else if (!m->poll && start(m) < 0)
+        set_problem(m, "the schedules are out of date: the worker cannot start a process");
+    if (mode != CRON_MODE_MIRROR || uv_now(t->loop) - m->created_ms >= READY_MS)
+        be_ready(m);
+}
+
+int cron_mirror_new(uv_loop_t *loop, const struct logger *log, const char *data_dir,
+                    void (*on_ready)(void *arg), void (*on_problem)(void *arg), void *arg,
+                    struct cron_mirror **ret) {
+    struct cron_mirror *m = malloc(sizeof(*m));
+
+    if (!m)
+        return -ENOMEM;
+    uv_update_time(loop);
+    *m = (struct cron_mirror){.log = log,
+                              .data_dir = data_dir,
+                              .on_ready = on_ready,
+                              .on_problem = on_problem,
+                              .arg = arg,
+                              .created_ms = uv_now(loop)};
+    (void) uv_timer_init(loop, &m->timer);
+    m->timer.data = m;
+    (void) uv_timer_start(&m->timer, on_timer, 0, LOOK_MS);
+    *ret = m;
+    return 0;
+}
+
+struct cron_mirror *cron_mirror_free(struct cron_mirror *m) {
+    STATIC_ASSERT(offsetof(struct cron_mirror, timer) == 0, "closing the timer frees the whole");
+    if (m) {
+        hang_up(m);
+        uv_close((uv_handle_t *) &m->timer, free_handle);
+    }
+    return NULL;
+}
+
+void cron_mirror_connected(struct cron_mirror *m, bool booted) {
+    const char type = booted ? CRON_MIRROR_BOOTED : CRON_MIRROR_CONNECTED;
+
+    /* A process that starts later compares the crontabs with the cluster anyway. */
+    if (m && m->poll)
+        (void) send(m->fd, &type, 1, MSG_DONTWAIT | MSG_NOSIGNAL);
+}
+
+const char *cron_mirror_problem(const struct cron_mirror *m) {
+    return m ? m->problem : "";
+}

@@ -1,0 +1,26 @@
+/* Supervises the process that mirrors the host's crontabs (cli/crontab/mirror_loop.c).
+ *
+ * That process runs while `chronos cron` or `migrate-cron` has set a mode in the data directory. It
+ * is separate because looking up users and reading files can block. Thread: the loop. */
+#pragma once
+
+#include "base/log.h"
+#include "common/client/worker_dir.h"
+
+#include <uv.h>
+
+struct cron_mirror;
+
+/* Calls @on_ready once from the loop: after the crontabs have been read or a few seconds have
+ * passed, or at once if nothing is mirrored. Calls @on_problem when the problem changes. @data_dir
+ * is borrowed. Returns 0 or -ENOMEM. */
+int cron_mirror_new(uv_loop_t *loop, const struct logger *log, const char *data_dir,
+                    void (*on_ready)(void *arg), void (*on_problem)(void *arg), void *arg,
+                    struct cron_mirror **ret) _must_check_;
+/* Accepts NULL and returns NULL. Handles close asynchronously, so run the loop once more. */
+struct cron_mirror *cron_mirror_free(struct cron_mirror *m);
+
+/* Reports that the worker has connected, which is the first time in this boot if @booted. */
+void cron_mirror_connected(struct cron_mirror *m, bool booted);
+/* Returns the cause of the alarm crontab, or "". @m may be NULL. */
+const char *cron_mirror_problem(const struct cron_mirror *m);

@@ -1,0 +1,15 @@
+/* The facts about its host that a worker remembers in its data directory. Thread: any; no state. */
+#pragma once
+
+#include "worker/worker.h"
+
+/* Writes the id of a worker without --id to @out. It is worker-HOSTNAME at the first start, and
+ * then stays the same unless the data directory is on a machine with another /etc/machine-id. */
+void identity_default(const char *data_dir, char out[WORKER_ID_BYTES_MAX + 1]);
+/* Records @id as that default. Returns 0 or -errno. */
+int identity_keep_default(const char *data_dir, const char *id) _must_check_;
+
+/* Returns true if a cluster has accepted the worker since the host booted. */
+bool identity_boot_is_known(const char *data_dir);
+/* Records that a cluster has done so. Returns 0 or -errno. */
+int identity_keep_boot(const char *data_dir) _must_check_;

@@ -1,0 +1,85 @@
+/* Mails the output of an attempt with the host's sendmail program, as the job's user. */
+#include "worker/keeper/keeper_impl.h"
+
+#include "base/words.h"
+#include "platform/os/files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/sendfile.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define SENDMAIL "/usr/sbin/sendmail"
+#define BODY_BYTES_MAX (8U << 20) /* below the default limits of Postfix and Exim */
+#define WAIT_MS 5000
+#define LOOK_MS 5
+
+/* Writes the message to @fd. Returns 0 or -errno. */
+static int compose(const struct keeper *k, int fd) {
+    static const char cut[] = "\n[The rest of the output is not in this message.]\n";
+    const int output = openat(k->output_dir_fd, k->plan.output, O_RDONLY | O_CLOEXEC);
+    int r =
+        output < 0 ? -errno : files_write_all(fd, k->plan.mail_header, strlen(k->plan.mail_header));
+
+    if (r == 0 && sendfile(fd, output, NULL, BODY_BYTES_MAX) < 0)
+        r = -errno;
+    if (r == 0 && k->output.stored > BODY_BYTES_MAX)
+        r = files_write_all(fd, cut, strlen(cut));
+    if (output >= 0)
+        (void) close(output);
+    return r == 0 && lseek(fd, 0, SEEK_SET) < 0 ? -errno : r;
+}
+
+/* A program that takes longer, because it delivers the message itself, is left running. */
+static void await_exit(struct keeper *k, const struct spawn_result *sendmail) {
+    char said[100] = "", plain[sizeof(said)];
+    int status = 0;
+
+    for (int ms = 0; ms < WAIT_MS && waitpid(sendmail->pid, &status, WNOHANG) == 0; ms += LOOK_MS)
+        (void) usleep(LOOK_MS * 1000);
+    (void) !read(sendmail->output_fd, said, sizeof(said) - 1);
+    (void) close(sendmail->output_fd);
+    said[strcspn(said, "\n")] = '\0';
+    if (status != 0)
+        (void) snprintf(k->mail_problem, sizeof(k->mail_problem),
+                        "sendmail failed with status %d%s%s",
+                        WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status),
+                        said[0] ? ": " : "", words_plain(said, plain, sizeof(plain)));
+}
+
+void mail_send(struct keeper *k) {
+    /* These are the options that Debian's cron uses. */
+    static const char *const argv[] = {SENDMAIL, "-FCronDaemon", "-i", "-B8BITMIME",
+                                       "-oem",   "-t",           NULL};
+    const char *const env[] = {"PATH=/usr/bin:/bin", k->plan.mail_home, NULL};
+    struct spawn_request req = {.argv = argv,
+                                .env = env,
+                                .cwd = "/",
+                                .shares_files = true,
+                                .outlives_parent = true,
+                                .user = k->plan.other_user ? &k->plan.user : NULL};
+    struct spawn_result res;
+    enum spawn_step step;
+    int r = access(SENDMAIL, X_OK) < 0 ? -errno : 0;
+
+    if (r == -ENOENT && k->plan.mail_is_optional)
+        return;
+    k->has_mail = true;
+    k->spent =
+        true; /* the mail server may leave processes, which must not belong to the next job */
+    req.stdin_fd = r < 0 ? -1 : plan_memory_file();
+    if (r == 0)
+        r = req.stdin_fd < 0 ? -errno : compose(k, req.stdin_fd);
+    if (r == 0)
+        r = spawn_start(&req, &res, &step);
+    if (req.stdin_fd >= 0)
+        (void) close(req.stdin_fd);
+    if (r == 0)
+        await_exit(k, &res);
+    else
+        (void) snprintf(k->mail_problem, sizeof(k->mail_problem), "cannot run " SENDMAIL ": %s",
+                        err_name(r));
+}

@@ -1,0 +1,289 @@
+#!/usr/bin/env tools/python
+"""After `chronos cron enable`, every entry runs exactly when Debian's cron runs it.
+
+Method: a cron daemon that Chronos cannot see reads the same files as the worker's mirror. The files
+are edited between the minutes, and each run records which scheduler started it. A second, visible
+daemon takes part in the handovers. The cluster requires tokens, and the host has only a worker's.
+"""
+import collections
+import json
+import os
+import pathlib
+import shutil
+import signal
+import urllib.error
+import urllib.request
+
+from tests.system.lib import checks, cron_host, processes
+from tests.system.lib.cluster import Cluster, cli
+from tests.system.lib.cron_host import ANN, CRON, JOHN, OUT, SPOOL, crontabs, write
+
+RECORD = """#!/bin/sh
+echo "${CHRONOS_JOB_ID:+chronos}${HIDDEN:+hidden} $(id -un) $*" >>/var/spool/out/runs
+"""
+R = "/var/spool/record"
+ANNS, APP = f"{SPOOL}/ann", "/etc/cron.d/app"
+
+
+def tab(path, *lines, owner=None):
+    """Replaces a file as crontab(1) and dpkg do. A line without a time runs every minute."""
+    text = "".join(f"{x}\n" if x[0] in "#@*0123456789" or "=" in x.split()[0] else f"* * * * * {x}\n" for x in lines)
+    write("/var/spool/new", "", 0o600 if owner else 0o644, owner or 0)
+    pathlib.Path("/var/spool/new").write_bytes(text.encode("utf-8", "surrogateescape"))
+    temporary = f"{os.path.dirname(path)}/.new"
+    shutil.move("/var/spool/new", temporary)
+    os.chown(temporary, owner or 0, 0)
+    os.rename(temporary, path)
+
+
+class World(cron_host.Host):
+    def __init__(self):
+        super().__init__()
+        write(R, RECORD, 0o755)
+        write(OUT / "runs", "", 0o666)
+        tab("/etc/crontab", f"root {R} system")
+        tab(ANNS, f"{R} nightly", f"@reboot {R} boot", owner=ANN)
+        os.environ.update(self.clock.environment)
+        self.cluster = Cluster(1, workers=False)
+        self.cluster.token = self.cluster.must("auth", "enable").strip()
+        self.dir = f"{self.cluster.directory}/web1"
+        self.token_file = pathlib.Path(self.cluster.directory, "token")
+        self.token_file.write_text(self.cluster.must("token", "create", "hosts", "--role", "worker"))
+        self.worker = self.hidden = None
+        self.start_worker()
+
+    def start_worker(self):
+        if self.worker:
+            self.worker.terminate()
+            self.worker.wait(30)
+        self.worker = self.cluster.start_worker("web1", "--users", "*,root", "--slots", "32", "--token-file",
+                                                str(self.token_file))
+        checks.wait_for(lambda: self.cron("enable", "--dry-run")[0] == 0, 30, 0.1)
+
+    def start_hidden_cron(self):
+        """Its pid file and its /etc/environment, which marks its runs, are in a mount namespace."""
+        write("/var/spool/environment", "HIDDEN=yes\n")
+        self.hidden = processes.start([
+            "unshare", "--mount", "sh", "-ec", "mount --bind /var/spool/environment /etc/environment; "
+            'touch /run/crond.pid; : >/var/spool/pid; mount --bind /var/spool/pid /run/crond.pid; exec "$0" -f', CRON])
+
+    def cron(self, *args):
+        return cli("cron", *args, "--data-dir", self.dir, seconds=60, stdin=b"")
+
+    def settle(self):
+        """Waits until the schedules match the files. Returns the status."""
+        def status():
+            found = json.loads(self.cron("status", "-o", "json")[1] or "{}")
+            return found if found and not any("differ" in p for p in found["problems"]) else None
+        return checks.wait_for(status, 20, 0.1)
+
+    def visible_cron(self):
+        text = pathlib.Path("/run/crond.pid").read_text() if os.path.exists("/run/crond.pid") else ""
+        return int(text) if text.strip() and processes.alive(int(text)) else 0
+
+    def minute(self, complete):
+        """Advances to the next minute, and returns its runs by scheduler once complete(runs) holds."""
+        def runs():
+            found = collections.defaultdict(list)
+            for line in sorted((OUT / "runs").read_text("latin-1").splitlines()):
+                scheduler, _, what = line.partition(" ")
+                found[scheduler or "cron"].append(what)
+            return found
+        write(OUT / "runs", "", 0o666)
+        self.set_second(59.5)
+        start = self.now() // 60 * 60 + 60
+        for pid in self.hidden and self.hidden.pid, self.visible_cron():
+            if pid:
+                os.kill(pid, signal.SIGHUP)  # This ends its sleep.
+        # Cron starts its entries at second 1, and a second run would have started by second 2.
+        checks.wait_for(lambda: self.now() > start + 2 and complete(runs()), 30, 0.05)
+        self.set_second(max(10, self.now() % 60 + 1))
+        return runs()
+
+    def schedules(self):
+        found = json.loads(self.cluster.must("schedule", "list", "-o", "json"))
+        return {s["spec"]["name"]: s for s in found["schedules"]}
+
+    def alarms(self):
+        return "\n".join(json.loads(self.cluster.must("status", "-o", "json"))["alarms"])
+
+    def admin(self, *args):
+        return self.cluster.cli(*args, env={"CHRONOS_TOKEN": self.cluster.token})
+
+
+BOTH = ["ann nightly", "root system"]
+
+
+def test_enable(c, w):
+    w.set_second(10)
+    processes.run(["/usr/sbin/cron"])
+    checks.wait_for(lambda: "boot" in (OUT / "runs").read_text(), 10)
+    before = crontabs()
+    code, out, err = w.cron("enable")
+    c.check("it shows the plan and needs confirmation", code == 1 and "web1-record" in out and "--yes" in err, (out, err))
+    c.equal("cron runs the entries", w.minute(lambda r: len(r["cron"]) >= 2), {"cron": BOTH})
+    code, out, err = w.cron("enable", "--yes")
+    c.require("enable succeeds with the worker's token", code == 0, (out, err))
+    c.equal("cron is stopped", w.visible_cron(), 0)
+    c.equal("no crontab has changed", crontabs(), before)
+    c.equal("Chronos runs the next minute, without @reboot", w.minute(lambda r: len(r["chronos"]) >= 2), {"chronos": BOTH})
+    c.equal("status", w.cron("status")[0], 0)
+
+
+def edits():
+    """Edits the files, and yields after each edit what it was and the number of entries that then run."""
+    tab(APP, "LEVEL=1", f"root {R} app $LEVEL", f"ann {R} twin", f"ann {R} twin", f"0 0 31 2 * root {R} never")
+    yield "a package adds a file", 5
+    tab(APP, "LEVEL=2", f"root {R} app $LEVEL", f"john.doe {R} twin")
+    shutil.copy(APP, f"{APP}.dpkg-old")
+    tab(ANNS, f"#* * * * * {R} nightly", f"{R} added", owner=ANN)
+    yield "a variable, a user and a comment change", 4
+    tab(APP, f"root {R} app", f"61 * * * * root {R} typo")
+    tab(ANNS, f"{R} nightly", "CHRONOS_ADDRESS=db:1", "NAME=caf\udce9", f"{R} $CHRONOS_ADDRESS $NAME M\udcfcller", owner=ANN)
+    yield "an invalid line, a restored line, and Latin-1", 3
+    tab(APP, f"root {R} app")
+    os.chmod(ANNS, 0o644)
+    tab(f"{SPOOL}/john.doe", "# chronos: web1-record", f"test -f /nonexistent && {R} guarded", f"{R} john", owner=JOHN)
+    yield "an unsafe mode, and a new user's crontab", 3
+    os.unlink(APP)
+    os.unlink(f"{SPOOL}/john.doe")
+    tab(ANNS, f"{R} nightly", owner=ANN)
+    yield "files are removed", 2
+
+
+def test_edits(c, w):
+    w.start_hidden_cron()
+    checks.wait_for(lambda: os.path.exists("/var/spool/pid") and os.path.getsize("/var/spool/pid"), 10)
+    for what, count in edits():
+        status = w.settle()
+        runs = w.minute(lambda r, n=count: min(len(r["hidden"]), len(r["chronos"])) >= n)
+        c.check(f"{what}: both run the same", runs["chronos"] == runs["hidden"] and len(runs["hidden"]) == count, (runs, status))
+        if "invalid" in what:
+            c.check("the alarm names the line", checks.wait_for(lambda: f"{APP}:2" in w.alarms(), 10), w.alarms())
+            c.equal("and status fails", w.cron("status")[0], 1)
+    w.hidden.terminate()
+    w.hidden = None
+    c.check("the alarm ends", checks.wait_for(lambda: "crontab" not in w.alarms(), 10), w.alarms())
+    c.check("no entry is unhealthy", "broken=0 late=0 missed=0" in w.admin("check")[1], w.admin("check"))
+
+
+def test_overrides(c, w):
+    tab(APP, "0 3 * * * root /opt/backup --full")
+    w.settle()
+    w.cluster.must("schedule", "update", "web1-backup", "--timeout", "2h")
+    code, _, err = w.admin("schedule", "update", "web1-backup", "--shell", "true")
+    c.check("the command cannot be changed in the cluster", code != 0 and f"{APP} on worker web1" in err, err)
+    c.check("or the schedule deleted", "remove the entry there" in w.admin("schedule", "delete", "web1-backup")[2])
+    tab(APP, "30 4 * * * root /opt/backup --incremental")
+    w.settle()
+    spec = w.schedules()["web1-backup"]["spec"]
+    c.equal("an edit keeps the timeout", (spec["cron"], spec["job"]["shell"], int(spec["job"]["run_timeout_ms"])),
+            (["30 4 * * *"], "/opt/backup --incremental", 7200000))
+    os.unlink(APP)
+    w.settle()
+    c.check("a removed entry keeps its schedule", int(w.schedules()["web1-backup"]["spec"]["end_ms"]) > 0)
+
+
+def test_credential(c, w):
+    w.cluster.must("schedule", "create", "other", "--cron", "@daily", "--host", "web1", "--shell", "true")
+    incarnation = int(pathlib.Path(w.dir, "connection").read_text().split("\n")[1], 16)
+    token = w.token_file.read_text().strip()
+
+    def change(number, **fields):
+        body = {"host": {"worker_id": "web1", "incarnation": str(number)}, **fields}
+        return rpc_status(w, token, "/v1/cron/change", body)
+    c.equal("the host cannot delete another schedule", change(incarnation, change="CRON_CHANGE_DELETE", name="other"), 404)
+    c.equal("another host cannot act for it", change(incarnation ^ 1, change="CRON_CHANGE_RUN", name="web1-record"), 409)
+    entry = {"name": "forged", "cron": ["@daily"], "labels": {"crontab.file": APP, "crontab.entry": "x"},
+             "job": {"shell": "true", "host": "db1", "queue": "billing"}}
+    c.equal("it can create an entry", change(incarnation, change="CRON_CHANGE_PUT", entry=entry), 200)
+    job = w.schedules()["forged"]["spec"]["job"]
+    c.equal("but only on itself, in the default queue", (job["host"], job["queue"]), ("web1", "default"))
+    w.cluster.must("schedule", "trigger", "forged")
+    c.check("and the worker runs only what its files contain", checks.wait_for(
+        lambda: "no longer have this version" in w.cluster.must("job", "list", "--schedule", "forged", "-o", "json"), 10))
+
+
+def rpc_status(w, token, path, body):
+    request = urllib.request.Request(f"http://{w.cluster.addresses}{path}", json.dumps(body).encode(),
+                                     {"Authorization": f"Bearer {token}", "Content-Type": "application/json"})
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=10) as response:
+            return response.status
+    except urllib.error.HTTPError as e:
+        return e.code
+
+
+def test_cron_returns(c, w):
+    processes.run(["/usr/sbin/cron"])
+    c.check("a daemon that runs again raises an alarm", checks.wait_for(lambda: "daemon runs again" in w.alarms(), 10))
+    c.equal("and nothing runs twice", w.minute(lambda r: len(r["cron"]) >= 2), {"cron": BOTH})
+    c.equal("enable takes over again", w.cron("enable", "--yes")[0], 0)
+    c.equal("without a gap", w.minute(lambda r: len(r["chronos"]) >= 2), {"chronos": BOTH})
+
+
+def test_restore(c, w):
+    node, backup = w.cluster.nodes[0], f"{w.cluster.directory}/backup"
+    w.cluster.must("backup", "create", backup)
+    tab(ANNS, f"{R} later", owner=ANN)
+    w.settle()
+    node.kill()
+    shutil.rmtree(node.data_dir)
+    code, _, err = cli("restore", backup, "--data-dir", node.data_dir, "--node-id", "1", "--peer-address", node.peer_address)
+    c.check("restore lists the tokens that are valid again", code == 0 and "hosts" in err and "revoke" in err, err)
+    node.start()
+    w.settle()
+    c.equal("the files win", w.minute(lambda r: len(r["chronos"]) >= 2), {"chronos": ["ann later", "root system"]})
+
+
+def test_reinstall(c, w):
+    w.worker.terminate()
+    w.worker.wait(30)
+    shutil.rmtree(w.dir)
+    tab(ANNS, f"30 5 * * * {R} unrelated", owner=ANN)
+    w.start_worker()
+    code, out, err = w.cron("enable", "--yes")
+    c.check("a reinstalled host reports the earlier entries", code == 0 and "earlier installation" in out, (out, err))
+    c.check("and they can be exported", f"{R} later" in w.cluster.must("schedule", "export", "--crontab", "--user-column"))
+    c.equal("only the files' entries run", w.minute(lambda r: r["chronos"]), {"chronos": ["root system"]})
+
+
+def test_disable(c, w):
+    node = w.cluster.nodes[0]
+    node.kill()
+    code, out, err = w.cron("disable")
+    c.require("disable works without the cluster", code == 0 and w.visible_cron(), (out, err))
+    node.start()
+    c.check("the worker ends the schedules later", checks.wait_for(lambda: not pathlib.Path(w.dir, "cron/mode").read_text(), 30))
+    c.equal("cron runs the entries", w.minute(lambda r: r["cron"]), {"cron": ["root system"]})
+
+
+def test_migrated_host(c, w):
+    def migrate():
+        return w.admin("migrate-cron", "--yes", "--data-dir", w.dir)
+    tab(APP, f"root {R} app", "root /bin/echo gone")
+    original = crontabs()
+    code, out, err = migrate()
+    c.require("migrate-cron", code == 0, (out, err))
+    tab(APP, f"root {R} app", "# * * * * * root /bin/echo gone")
+    code, out, _ = w.cron("status")
+    c.check("status reports a restored and a disabled line", code == 1 and "runs twice" in out and "commented out" in out, out)
+    c.check("and so does an alarm", checks.wait_for(lambda: "runs twice" in w.alarms(), 10), w.alarms())
+    c.check("migrate-cron pauses the disabled entry", "web1-echo is paused" in migrate()[1])
+    c.equal("which ends the disagreement", w.cron("status")[0], 0)
+    code, out, err = w.cron("enable", "--yes")
+    c.check("the host can switch to mirroring", code == 0 and "taken over" in out, (out, err))
+    c.equal("its lines are entries again", crontabs()["/etc/crontab"], original["/etc/crontab"])
+    c.equal("and each runs once", w.minute(lambda r: len(r["chronos"]) >= 2), {"chronos": ["root app", "root system"]})
+
+
+def main():
+    cron_host.enter()
+    w = World()
+    checks.run(*checks.bind(w, test_enable, test_edits, test_overrides, test_credential, test_cron_returns, test_restore,
+                            test_reinstall, test_disable, test_migrated_host),
+               on_failure=lambda: print(pathlib.Path(f"{w.dir}.log").read_text()[-4000:]))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,86 @@
+#include "lib/domain/masked.h"
+#include "lib/domain/passwords.h"
+
+#include "base/rand.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#define ARENA_BYTES (1U << 20)
+
+static Chronos__V1__JobSpec shell_job(const char *line) {
+    Chronos__V1__JobSpec job = CHRONOS__V1__JOB_SPEC__INIT;
+
+    job.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
+    job.shell = (char *) (uintptr_t) line;
+    return job;
+}
+
+/* Goal: the common forms are masked, and references to passwords and similar options are not. */
+static void test_forms(void **state) {
+    static const char *const cases[][2] = {
+        {"mysqldump -u app -ps3cret shop", "mysqldump -u app -p(hidden) shop"},
+        {"PGPASSWORD='a b' pg_dump; X_TOKEN=1", "PGPASSWORD='(hidden)' pg_dump; X_TOKEN=(hidden)"},
+        {"sync --password s3 --api-key=k", "sync --password (hidden) --api-key=(hidden)"},
+        {"wget 'https://ann:pw@db/?token=t&a=1'",
+         "wget 'https://ann:(hidden)@db/?token=(hidden)&a=1'"},
+        {"curl -u ann:pw -H 'Authorization: Bearer t'",
+         "curl -u ann:(hidden) -H 'Authorization: Bearer (hidden)'"},
+        {"sshpass -p pw ssh -p 22 db", "sshpass -p (hidden) ssh -p 22 db"},
+        {"mysql -p$PW; mkdir -pv a; pg_dump --no-password shop", NULL},
+        {"run --password-file /etc/pw --token=$(cat t) http://db:8080/a@b", NULL},
+    };
+    _cleanup_(arena_done) struct arena arena = {0};
+
+    (void) state;
+    arena_init(&arena, ARENA_BYTES);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        Chronos__V1__JobSpec job = shell_job(cases[i][0]);
+
+        assert_int_equal(masked_hide(&job, &arena), 0);
+        assert_string_equal(job.shell, cases[i][cases[i][1] != NULL]);
+        assert_int_equal(masked_any(&job), cases[i][1] != NULL);
+    }
+    assert_true(passwords_search_around(slice_of_text(cases[0][0]), "shop"));
+    assert_false(passwords_search_around(slice_of_text(cases[0][0]), "-ps"));
+}
+
+/* Goal: any masked command can be written back, and a changed one gets no password. */
+static void test_round_trip(void **state) {
+    static const char *const parts[] = {" ", "'", "\"", "mysql", " -p", "password=", "://",
+                                        ":", "@", "x",  "$",     ";",   "curl -u "};
+    struct rng rng = rng_seed(1);
+    size_t masked = 0;
+
+    (void) state;
+    for (int i = 0; i < 20000; i++) {
+        _cleanup_(arena_done) struct arena arena = {0};
+        char line[128] = "", *end = line;
+        Chronos__V1__JobSpec stored = shell_job(line), job = stored, changed;
+        struct errtext why;
+
+        for (int n = 0; n < 10; n++)
+            end = stpcpy(end, parts[rng_range(&rng, 0, ARRAY_LEN(parts) - 1)]);
+        arena_init(&arena, ARENA_BYTES);
+        assert_int_equal(masked_hide(&job, &arena), 0);
+        if (job.shell == line)
+            continue;
+        masked++;
+        changed = shell_job(arena_printf(&arena, "echo %s", job.shell));
+        assert_int_equal(masked_restore(&changed, &stored, &why), 1);
+        assert_int_equal(masked_restore(&job, &stored, &why), 0);
+        assert_string_equal(job.shell, line);
+    }
+    assert_true(masked > 1000);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_forms),
+                                       cmocka_unit_test(test_round_trip)};
+
+    return cmocka_run_group_tests_name("passwords", tests, NULL, NULL);
+}
