@@ -115,7 +115,8 @@ static const ProtobufCMethodDescriptor *method_of(const ProtobufCMessage *reques
         &chronos__v1__access_service__descriptor,   &chronos__v1__cluster_service__descriptor,
         &chronos__v1__job_service__descriptor,      &chronos__v1__join_service__descriptor,
         &chronos__v1__notify_service__descriptor,   &chronos__v1__queue_service__descriptor,
-        &chronos__v1__schedule_service__descriptor, &chronos__v1__secret_service__descriptor, &chronos__v1__cron_service__descriptor};
+        &chronos__v1__schedule_service__descriptor, &chronos__v1__secret_service__descriptor,
+        &chronos__v1__cron_service__descriptor};
     const ProtobufCMethodDescriptor *method = NULL;
 
     for (size_t i = 0; i < ARRAY_LEN(services); i++) {

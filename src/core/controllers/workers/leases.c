@@ -271,7 +271,8 @@ size_t leases_alarms(struct replica *r, const struct fsm_worker *w,
     /* Without a later heartbeat, the other process may be the worker itself after a crash. */
     if (l && has_copy(r, l) && l->last_beat.ns > l->copy_first.ns)
         alarm_set(&ret[count++], ALARM_WORKER_COPY, w->id,
-                  "another worker with this id, on host %s, was rejected and runs no jobs", l->copy);
+                  "another worker with this id, on host %s, was rejected and runs no jobs",
+                  l->copy);
     return count;
 }
 

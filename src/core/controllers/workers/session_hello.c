@@ -326,9 +326,10 @@ static void propose_registration(struct worker_session *s, const Chronos__V1__Wo
         return;
     }
     if (is_copy) { /* with this code, a host that has crashed retries soon */
-        worker_session_end(s, CODE_UNAVAILABLE,
-                           "the previous worker with this id has not stopped; if this host is a copy "
-                           "of another, delete the worker's data directory and set it up again");
+        worker_session_end(
+            s, CODE_UNAVAILABLE,
+            "the previous worker with this id has not stopped; if this host is a copy "
+            "of another, delete the worker's data directory and set it up again");
         return;
     }
     if (!read_work(s, h, &work))

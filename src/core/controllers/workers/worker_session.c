@@ -173,7 +173,8 @@ static void on_goodbye(struct worker_session *s) {
     Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
     Chronos__Internal__V1__LoseWorkerItem *items[] = {&item};
     const struct fsm *f = replica_fsm(s->replica);
-    const struct fsm_worker *w = s->state == SESSION_ACTIVE ? fsm_worker_find(f, s->worker_id) : NULL;
+    const struct fsm_worker *w =
+        s->state == SESSION_ACTIVE ? fsm_worker_find(f, s->worker_id) : NULL;
     struct bytes *command = NULL;
 
     if (!w || w->running > 0 || fsm_feature_level(f) < FSM_HOSTS_LEVEL)
@@ -185,7 +186,8 @@ static void on_goodbye(struct worker_session *s) {
     body.items = items;
     body.n_items = 1;
     if (command_encode(&cmd, &command) == 0 &&
-        replica_propose(s->replica, command, REPLICA_INTERNAL, MONO_NEVER, on_goodbye_recorded, s) == 0)
+        replica_propose(s->replica, command, REPLICA_INTERNAL, MONO_NEVER, on_goodbye_recorded,
+                        s) == 0)
         s->proposals_in_flight++;
 }
 
