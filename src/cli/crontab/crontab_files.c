@@ -6,12 +6,12 @@
 #include "cli/call/common.h"
 #include "cli/specfile/crontab.h"
 #include "cli/must.h"
+#include "platform/crypto/digest.h"
 
 #include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <limits.h>
-#include <openssl/evp.h>
 #include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
@@ -357,13 +357,12 @@ int crontab_files_column(const struct crontab_file *f, const char *said, struct 
 
 bool crontab_files_is_packaged(const struct crontab_file *f) {
     FILE *status = is_system_crontab(f->identity) ? fopen("/var/lib/dpkg/status", "re") : NULL;
-    char line[PATH_MAX], wanted[PATH_MAX], hex[2 * EVP_MAX_MD_SIZE + 1] = "";
-    uint8_t md5[EVP_MAX_MD_SIZE];
-    unsigned bytes = 0;
+    char line[PATH_MAX], wanted[PATH_MAX], hex[2 * DIGEST_MD5_BYTES + 1] = "";
+    uint8_t md5[DIGEST_MD5_BYTES];
     bool found = false;
 
-    if (status && EVP_Digest(f->text, strlen(f->text), md5, &bytes, EVP_md5(), NULL) == 1)
-        (void) hex_encode(md5, bytes, hex);
+    if (status && digest_md5(slice_of_text(f->text), md5))
+        (void) hex_encode(md5, sizeof(md5), hex);
     (void) snprintf(wanted, sizeof(wanted), " %s %s\n", f->identity, hex); /* a line of Conffiles */
     while (status && !found && fgets(line, sizeof(line), status))
         found = strcmp(line, wanted) == 0;

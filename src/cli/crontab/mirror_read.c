@@ -5,13 +5,12 @@
 #include "base/words.h"
 #include "cli/must.h"
 #include "common/config/config.h"
+#include "platform/crypto/digest.h"
 #include "platform/os/files.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <openssl/evp.h>
-#include <openssl/hmac.h>
 #include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
@@ -47,10 +46,12 @@ int mirror_find_directory(const char **io_dir, struct arena *arena) {
 /* Returns @bytes of the HMAC of @data in hexadecimal. Labels are visible to viewers, so the key,
  * which is the random id of the data directory, keeps them from guessing a password in @data. */
 static const char *digest(struct mirror *x, struct slice data, size_t bytes) {
-    uint8_t mac[EVP_MAX_MD_SIZE];
+    uint8_t mac[DIGEST_HMAC_BYTES];
 
-    (void) must_have(HMAC(EVP_sha256(), &x->worker.directory, sizeof(x->worker.directory),
-                          data.data, data.len, mac, NULL));
+    must_do(
+        digest_hmac_sha256(slice_of(&x->worker.directory, sizeof(x->worker.directory)), data, mac)
+            ? 0
+            : -ENOMEM);
     return hex_encode(mac, bytes, must_have(arena_alloc(&x->m.arena, 2 * bytes + 1)));
 }
 

@@ -54,7 +54,9 @@ static struct slice after_user(struct slice s, size_t at, bool in_url) {
     if (!has_at(s, at, ":"))
         return (struct slice){0};
     value = value_at(s, at + 1, in_url ? "@/" : "");
-    return !in_url || has_at(s, at + 1 + value.len, "@") ? value : (struct slice){0};
+    return !in_url || (value.data == s.data + at + 1 && has_at(s, at + 1 + value.len, "@"))
+               ? value
+               : (struct slice){0};
 }
 
 /* Returns true if the name of a program that contains @name comes shortly before @at. */

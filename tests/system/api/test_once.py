@@ -351,6 +351,7 @@ NO_ROW = {
     "CreateToken",  # test_secret
     "TestNotifier", "ChangeNotifierSecret", "RotateSecretKey",  # as their commands
     "CloseCluster", "OpenCluster", "CreateJoinToken",  # as their commands
+    "ChangeCronEntry",  # never repeated; the next pass lists the schedules first
     "Join", "Session", "PollTasks", "ReportTasks"}  # nodes and workers repeat them until they succeed
 
 

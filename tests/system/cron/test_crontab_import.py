@@ -114,7 +114,8 @@ def test_odd_entries(c, w):
 
 
 def test_many_recipients(c, w):
-    w.imports("".join(f"MAILTO=user{i}@example.test\n{NEVER} job{i}\n" for i in range(40)), "--paused")
+    w.imports("".join(f"MAILTO=user{i}@example.test\n{NEVER} job{i}\n" for i in range(40)), "--paused",
+              "--mail-domain", "example.test")
     c.equal("40 addresses get 40 notifiers", len({s["notify"]["to"][0] for s in w.specs().values()}), 40)
     w.clear()
 

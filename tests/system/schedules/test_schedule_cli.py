@@ -454,7 +454,7 @@ def test_crontab(c, world):
     column += ["--prefix", "h-"]
     code, out, err = world.cli("schedule", "import", str(tab), *column, "--dry-run")
     c.check("import --dry-run", code == 0 and "5 to create" in out and
-            "mails ops@example.org" in out and "crontab:10: %" in err, (code, out, err))
+            "crontab:10: %" in err, (code, out, err))
     code, out, err = world.cli("schedule", "import", str(tab), *column)
     c.check("import", code == 0 and "5 to create" in out, (code, out, err))
     code, out, _ = world.cli("schedule", "import", str(tab), *column)
@@ -466,6 +466,7 @@ def test_crontab(c, world):
         s["overlap"] == "OVERLAP_POLICY_ALLOW" and s["missed"] == "MISSED_POLICY_SKIP" and
         (s["job"].get("user") or s["labels"]["crontab.user"]) in ("root", "nobody")
         for s in names.values()), names)
+    c.equal("import: the host mails the output", {s["job"]["mail_to"] for s in names.values()}, {"ops@example.org"})
     runs = {}
     for name in names:
         code, job, err = world.cli("schedule", "trigger", name)

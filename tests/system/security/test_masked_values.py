@@ -117,7 +117,7 @@ def test_commands(c, w):
     seen = "".join(w.cli(*command.split(), "-o", "json", token=w.viewer_token)[1]
                    for command in ("schedule list", "job list", "why dump", "schedule history dump", "audit"))
     c.check("a viewer does not see a password in a command", "-p(hidden) shop" in seen and "s3cret" not in seen, seen)
-    c.equal("or find it by searching", ["mysqldump" in w.cli("job", "list", "--command", text, token=w.viewer_token)[1]
+    c.equal("or find it by searching", ["mysqldump" in w.cli("job", "list", "--contains", text, token=w.viewer_token)[1]
                                         for text in ("shop", "s3c")], [True, False])
     spec = w.viewer.schedule("GetSchedule", response="ScheduleResponse", name="dump").schedule.spec
     spec.description = "changed"

@@ -31,7 +31,8 @@ static void expect_rows(const ProtobufCMessageDescriptor *d, const ProtobufCMess
     for (unsigned i = 0; i < d->n_fields; i++) {
         bool found = d->fields[i].flags & PROTOBUF_C_FIELD_FLAG_ONEOF ||
                      strcmp(d->fields[i].name, "job") == 0 ||
-                     strcmp(d->fields[i].name, "steps") == 0;
+                     strcmp(d->fields[i].name, "steps") == 0 ||
+                     strcmp(d->fields[i].name, "source") == 0;
 
         for (size_t k = 0; k < count && !found; k++) {
             found = fields[k].part == part && fields[k].offset == d->fields[i].offset;

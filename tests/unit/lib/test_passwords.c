@@ -71,7 +71,8 @@ static void test_round_trip(void **state) {
             continue;
         masked++;
         changed = shell_job(arena_printf(&arena, "echo %s", job.shell));
-        assert_int_equal(masked_restore(&changed, &stored, &why), 1);
+        if (masked_restore(&changed, &stored, &why) != 1)
+            fail_msg("%s was masked as %s", line, job.shell);
         assert_int_equal(masked_restore(&job, &stored, &why), 0);
         assert_string_equal(job.shell, line);
     }

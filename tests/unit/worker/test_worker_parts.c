@@ -485,9 +485,11 @@ static void test_journal(void **state) {
         assert_int_equal(journal_report(j, &a, &report), 1);
     }
     (void) journal_free(j);
-    j = open_journal(&d, "boot-2", &seen); /* another boot: nothing of it is true any more */
-    assert_int_equal(seen, 0);
+    j = open_journal(&d, "boot-2", &seen); /* only the report outlasts a boot */
+    assert_false(journal_is_complete(j));
+    assert_int_equal(journal_torn_bytes(j), 0);
     pos = 0;
+    assert_true(journal_next(j, &pos, &entry) && entry.state == JOURNAL_ENDED);
     assert_false(journal_next(j, &pos, &entry));
     (void) journal_free(j);
     dir_close(&d);

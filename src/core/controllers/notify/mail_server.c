@@ -52,9 +52,11 @@ static const struct alarm *alarm_of(const struct replica *r) {
     return &mail_server_of(r)->alarm;
 }
 
-const struct replica_duty mail_server_duty = {.state_bytes = sizeof(struct mail_server),
-                                              .turn = turn,
-                                              .applied = applied,
-                                              .led = changed,
-                                              .jumped = changed,
-                                              .alarm = alarm_of};
+const struct replica_duty mail_server_duty = {
+    .state_bytes = sizeof(struct mail_server),
+    .kept_bytes = sizeof(struct mail_server), /* only a follower uses it */
+    .turn = turn,
+    .applied = applied,
+    .led = changed,
+    .jumped = changed,
+    .alarm = alarm_of};

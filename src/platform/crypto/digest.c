@@ -1,0 +1,12 @@
+#include "platform/crypto/digest.h"
+
+#include <openssl/evp.h>
+#include <openssl/hmac.h>
+
+bool digest_hmac_sha256(struct slice key, struct slice data, uint8_t ret[DIGEST_HMAC_BYTES]) {
+    return HMAC(EVP_sha256(), key.data, (int) key.len, data.data, data.len, ret, NULL);
+}
+
+bool digest_md5(struct slice data, uint8_t ret[DIGEST_MD5_BYTES]) {
+    return EVP_Digest(data.data, data.len, ret, NULL, EVP_md5(), NULL) == 1;
+}
