@@ -55,15 +55,7 @@ static size_t hide_passwords(const char *text, char *out) {
 }
 
 static bool has_masked_password(const char *text) {
-    const struct slice all = slice_of_text(text);
-
-    if (!strstr(text, MASKED_VALUE))
-        return false;
-    for (struct slice p = passwords_next(all, 0); p.len > 0;
-         p = passwords_next(all, (size_t) (p.data - all.data) + p.len))
-        if (slice_is(p, MASKED_VALUE))
-            return true;
-    return false;
+    return strstr(text, MASKED_VALUE) && passwords_next(slice_of_text(text), 0).len > 0;
 }
 
 /* Returns true if masking the passwords of @real gives @text. */

@@ -466,7 +466,8 @@ def test_crontab(c, world):
         s["overlap"] == "OVERLAP_POLICY_ALLOW" and s["missed"] == "MISSED_POLICY_SKIP" and
         (s["job"].get("user") or s["labels"]["crontab.user"]) in ("root", "nobody")
         for s in names.values()), names)
-    c.equal("import: the host mails the output", {s["job"]["mail_to"] for s in names.values()}, {"ops@example.org"})
+    c.equal("import: the host mails the output", {s["job"]["mail_to"] for s in names.values()},
+            {"root", "ops@example.org"})
     runs = {}
     for name in names:
         code, job, err = world.cli("schedule", "trigger", name)
