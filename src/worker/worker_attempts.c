@@ -196,12 +196,20 @@ static bool takes_queue(const struct worker *w, const char *queue) {
 }
 
 /* Returns true if @a mirrors a crontab entry that this host does not have. The cluster can be out
- * of date, for example after a restore. */
+ * of date, for example after a restore, and another holder of a worker's token can have changed it.
+ */
 static bool is_stale_entry(const struct worker *w, const Chronos__V1__Assignment *a) {
-    for (size_t i = 0; i < a->spec->n_labels; i++)
+    char digest[WORKER_DIR_DIGEST_BYTES];
+
+    for (size_t i = 0; i < a->spec->n_labels; i++) {
+        const char *label = a->spec->labels[i]->value, *last = strrchr(label, '-');
+
         if (strcmp(a->spec->labels[i]->key, CRONTAB_ENTRY_LABEL) == 0)
-            return !worker_dir_has_entry(w->data_path, a->spec->labels[i]->value,
+            return !last || !worker_dir_job_digest(w->directory, a->spec, digest) ||
+                   strcmp(last + 1, digest) != 0 ||
+                   !worker_dir_has_entry(w->data_path, label,
                                          a->tick_ms > 0 ? a->tick_ms : clock_wall().ms);
+    }
     return false;
 }
 

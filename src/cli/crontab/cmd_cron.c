@@ -17,7 +17,7 @@
 struct cron_values {
     const char *data_dir;
     uint32_t output; /* enum cli_output */
-    bool dry_run, yes;
+    bool dry_run, yes, if_enabled;
 };
 
 /* Starts a pass, which reads the files if @reads is true. Returns 0 or 1. */
@@ -73,7 +73,7 @@ static struct row *rows_of(struct mirror *x, bool is_plan) {
 
         *row++ = (struct row){schedule_spec_label(s, CRONTAB_FILE_LABEL), s->name,
                               !cron_entry_is_mirrored(s) ? "no entry; stays an ordinary schedule"
-                              : mirror_is_foreign(x, s)
+                              : match_is_foreign(&x->m, s)
                                   ? "from an earlier installation; kept, but does not run"
                               : cron_entry_is_retired(s) || is_plan ? "removed"
                                                                     : "out of date"};
@@ -130,12 +130,21 @@ static int status(struct mirror *x, const struct cron_values *v) {
                cron_runs = cron_daemon_pid() != 0;
     const struct row *rows = NULL;
     struct errtext why;
+    int64_t now_ms;
 
     if (begin(x, v->data_dir, /* locks= */ compares, /* reads= */ compares, &why) ||
         (compares && mirror_fetch(x, &why)))
         return cli_error("cron status: %s", why.s);
-    if (mode == CRON_MODE_WATCH)
-        mirror_find_disagreements(x);
+    if (mode == CRON_MODE_WATCH) {
+        x->problems.len = 0; /* invalid lines concern only cron */
+        mirror_find_disagreements(x, /* is_switch= */ false);
+    }
+    if (mode == CRON_MODE_MIRROR && mirror_check(x, &now_ms, &why) != 0)
+        must_print(&x->problems, "%s\n", why.s);
+    if (mode != CRON_MODE_MIRROR && !cron_runs)
+        must_print(
+            &x->problems,
+            "cron is not running; run \"chronos cron enable\" or \"chronos cron disable\"\n");
     if (mode == CRON_MODE_MIRROR)
         rows = rows_of(x, /* is_plan= */ false);
     if (mode == CRON_MODE_MIRROR && cron_runs)
@@ -173,37 +182,43 @@ static int64_t begin_handover(void) {
 }
 
 /* Turns the lines that migrate-cron has disabled into entries again. Returns 0 or the exit code. */
-static int restore_lines(struct mirror *x) {
-    int worst = 0;
+static int restore_lines(void) {
+    _cleanup_(arena_done) struct arena arena = {0};
+    struct crontab_files files;
+    int worst;
 
-    for (const struct crontab_file *f = x->m.files.items; f < x->m.files.items + x->m.files.count;
-         f++) {
-        const char *restored = crontab_edit(f->text, /* disable= */ false, &x->m.arena);
+    arena_init(&arena, SCHEDULE_ARENA_BYTES);
+    worst = crontab_files_of_host(&arena, &files);
+    for (const struct crontab_file *f = files.items; f < files.items + files.count; f++) {
+        _cleanup_(freep) char *text = NULL;
         struct errtext why;
+        size_t len;
 
-        if (strcmp(restored, f->text) != 0 &&
-            crontab_replace(f->path, f->text, restored, &why) != 0)
+        if (schedule_read_file(f->path, CRONTAB_BYTES_MAX, &text, &len) == 0 &&
+            strstr(text, CRONTAB_MIGRATED) &&
+            crontab_replace(f->path, text, crontab_edit(text, /* disable= */ false, &arena),
+                            &why) != 0)
             worst = cli_error("cron: %s", why.s);
     }
     return worst;
 }
 
-/* Lets cron run the entries, and leaves the lock. The worker refuses the runs of the schedules from
- * now on, even if it cannot end the schedules yet. Returns 0 or 1. */
-static int hand_back(struct mirror *x, const char *dir, struct errtext *reterr) {
-    struct errtext ignored;
+/* Lets cron run the entries, and then sets the mode @after. Cron starts first, because the mirror
+ * yields to it even if this process dies. The worker refuses the runs of the schedules from now on,
+ * even if they cannot be ended yet. Returns 0 or 1. */
+static int hand_back(struct mirror *x, const char *dir, enum cron_mode after,
+                     struct errtext *reterr) {
+    struct errtext why;
 
-    if (begin(x, dir, /* locks= */ true, /* reads= */ false, reterr) ||
+    if (cron_daemon_start(reterr) || begin(x, dir, /* locks= */ true, /* reads= */ false, reterr) ||
         set_mode(x, CRON_MODE_RETIRE, reterr) ||
         mirror_allow(x, /* at_once= */ false, NULL, reterr))
         return 1;
-    if (cron_daemon_start(reterr) != 0)
-        return 1;
-    if (mirror_fetch(x, &ignored) || mirror_apply(x, /* with_migrated= */ true, &ignored) ||
-        set_mode(x, CRON_MODE_OFF, &ignored))
+    if (mirror_fetch(x, &why) || mirror_apply(x, /* with_migrated= */ true, &why) ||
+        set_mode(x, after, &why))
         fprintf(stderr,
                 "The schedules run nothing, and will end when the worker is connected: %s\n",
-                ignored.s);
+                why.s);
     return 0;
 }
 
@@ -215,6 +230,10 @@ static int take_over(struct mirror *x, const char *dir, int64_t minute_ms, struc
         mirror_allow(x, /* at_once= */ false, NULL, reterr) ||
         mirror_apply(x, /* with_migrated= */ false, reterr))
         return 1;
+    if (x->rejection.s[0]) {
+        *reterr = x->rejection;
+        return 1;
+    }
     if (cli_now_ms() <= minute_ms + CRON_HANDOVER_END_MS)
         return cron_daemon_stop(reterr);
     errtext_set(reterr, "the cluster responds too slowly to finish within the minute");
@@ -222,15 +241,18 @@ static int take_over(struct mirror *x, const char *dir, int64_t minute_ms, struc
 }
 
 static int check(struct mirror *x) {
-    Chronos__V1__CheckCronHostRequest req = CHRONOS__V1__CHECK_CRON_HOST_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) Chronos__V1__CheckCronHostResponse *res = NULL;
     const int64_t before_ms = cli_now_ms();
-    int r;
+    struct errtext why;
+    int64_t cluster_ms;
+    int r = mirror_check(x, &cluster_ms, &why) != 0
+                ? cli_error("cron enable: %s", why.s)
+                : cron_handover_check_clock("cron enable", before_ms, cluster_ms);
 
-    req.host = &x->host;
-    r = cli_call(x->client, "cron enable", &req.base, &res);
-    if (r == 0)
-        r = cron_handover_check_clock("cron enable", before_ms, res->now_ms);
+    x->problems.len = 0;
+    mirror_find_disagreements(x, /* is_switch= */ true);
+    if (x->problems.len > 0)
+        r = cli_error("cron enable: migrated entries disagree with their schedules:\n%.*s",
+                      (int) x->problems.len - 1, (const char *) x->problems.data);
     if (cron_daemon_is_systemds())
         r = cli_error(
             "cron enable: systemd-cron runs the crontabs of this host; replace it with the package "
@@ -287,7 +309,8 @@ static int enable(struct mirror *x, const struct cron_values *v) {
         if (worker_dir_cron_mode(v->data_dir) != CRON_MODE_MIRROR ||
             (before == CRON_MODE_MIRROR && cron_daemon_pid() == 0))
             return cli_error("cron enable: %s; nothing was changed", why.s);
-        return hand_back(x, v->data_dir, &second) == 0
+        return hand_back(x, v->data_dir, before == CRON_MODE_WATCH ? before : CRON_MODE_OFF,
+                         &second) == 0
                    ? cli_error("cron enable: %s; cron still runs the entries", why.s)
                    : cli_error("cron enable: %s, and %s", why.s, second.s);
     }
@@ -295,28 +318,33 @@ static int enable(struct mirror *x, const struct cron_values *v) {
     if (begin(x, v->data_dir, /* locks= */ true, /* reads= */ true, &why) ||
         mirror_fetch(x, &why) || mirror_apply(x, /* with_migrated= */ true, &why))
         fprintf(stderr, "The worker will complete the schedules: %s\n", why.s);
+    else if (x->rejection.s[0])
+        r = cli_error("cron enable: %s", x->rejection.s);
     else
-        r = restore_lines(x);
+        r = restore_lines();
     fprintf(cli_prose(v->output), "Cron is stopped. Chronos runs the entries from %s on.\n",
             text_time_zoned(minute_ms + MINUTE_MS, when));
     return r;
 }
 
 static int disable(struct mirror *x, const struct cron_values *v) {
+    const enum cron_mode mode = worker_dir_cron_mode(v->data_dir);
+    const bool is_mirrored = mode == CRON_MODE_MIRROR;
     struct errtext why;
     int64_t minute_ms;
     char when[32];
-    int r = 0;
+    int r;
 
-    if (worker_dir_cron_mode(v->data_dir) != CRON_MODE_MIRROR) {
-        fputs("This host does not mirror its crontabs.\n", stderr);
+    if (!is_mirrored && (v->if_enabled || cron_daemon_pid() != 0)) {
+        fputs(v->if_enabled ? "" : "Cron already runs the entries.\n", stderr);
         return 0;
     }
     minute_ms = begin_handover();
-    if (begin(x, v->data_dir, /* locks= */ true, /* reads= */ true, &why) == 0)
-        r = restore_lines(x);
-    if (hand_back(x, v->data_dir, &why) != 0)
-        return cli_error("cron disable: %s", why.s);
+    if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &why) : cron_daemon_start(&why))
+        return cli_error("cron disable: %s%s", why.s,
+                         is_mirrored && cron_daemon_pid() == 0 ? "; Chronos still runs the entries"
+                                                               : "");
+    r = is_mirrored ? restore_lines() : 0;
     printf("Cron runs the entries from %s on. Their schedules keep their history and settings.\n",
            text_time_zoned(minute_ms + MINUTE_MS, when));
     return r;
@@ -357,7 +385,10 @@ static const struct arg_option enable_options[] = {
     MIRROR_DATA_DIR_OPTION(AT(data_dir)),
     CLI_OUTPUT_OPTION_AT(AT(output)),
 };
-static const struct arg_option disable_options[] = {MIRROR_DATA_DIR_OPTION(AT(data_dir))};
+static const struct arg_option disable_options[] = {
+    FLAG_OPTION("if-enabled", 0, AT(if_enabled),
+                "do not start cron unless this host mirrors its crontabs"),
+    MIRROR_DATA_DIR_OPTION(AT(data_dir))};
 static const struct arg_option status_options[] = {MIRROR_DATA_DIR_OPTION(AT(data_dir)),
                                                    CLI_OUTPUT_OPTION_AT(AT(output))};
 

@@ -194,13 +194,14 @@ int crontab_files_of_host(struct arena *arena, struct crontab_files *ret) {
 
 /* ---- the files that cron ignores ------------------------------------------------------------- */
 
-static const char *problem_of_file(const struct crontab_file *f) {
+static const char *problem_of_file(const struct crontab_file *f, bool *ret_lacks_user) {
     const char *owner = user_of(f->identity);
     const struct passwd *pw = owner ? getpwnam(owner) : NULL;
     struct stat link, st;
 
     if (lstat(f->identity, &link) < 0 || stat(f->identity, &st) < 0)
         return NULL;
+    *ret_lacks_user = owner && !pw;
     if (owner && !pw)
         return "there is no such user";
     if (S_ISLNK(link.st_mode) && (owner || link.st_uid != 0))
@@ -214,7 +215,8 @@ static const char *problem_of_file(const struct crontab_file *f) {
     return st.st_nlink != 1 ? "it has several hard links" : NULL;
 }
 
-static const char *problem_of_text(const struct crontab_file *f, struct arena *arena) {
+static const char *problem_of_text(const struct crontab_file *f, struct arena *arena,
+                                   bool *ret_lacks_user) {
     char *rest = must_have(arena_strdup(arena, f->text));
 
     while (rest) {
@@ -223,26 +225,29 @@ static const char *problem_of_text(const struct crontab_file *f, struct arena *a
 
         if (!rest && !strchr("#", line[strspn(line, " \t")]))
             return "its last line does not end with a newline";
-        if (user && !getpwnam(user))
+        *ret_lacks_user = user && !getpwnam(user);
+        if (*ret_lacks_user)
             return must_have(arena_printf(arena, "there is no user \"%.64s\"", user));
     }
     return NULL;
 }
 
-const char *crontab_files_problem(const struct crontab_file *f, struct arena *arena) {
-    const char *why = problem_of_file(f);
+const char *crontab_files_problem(const struct crontab_file *f, struct arena *arena,
+                                  bool *ret_lacks_user) {
+    const char *why = problem_of_file(f, ret_lacks_user);
 
-    return why || !crontab_files_are_debians() ? why : problem_of_text(f, arena);
+    return why || !crontab_files_are_debians() ? why : problem_of_text(f, arena, ret_lacks_user);
 }
 
 bool crontab_files_skip(const struct crontab_file *f, struct arena *arena) {
     _cleanup_(freep) char *shown = NULL;
+    bool lacks_user;
     const char *why;
 
     if (strcmp(f->path, "-") == 0 || !crontab_files_is_crons(f->identity) ||
         !(crontab_files_are_debians() || has_cronie()))
         return false;
-    why = crontab_files_problem(f, arena);
+    why = crontab_files_problem(f, arena, &lacks_user);
     if (!why)
         return false;
     shown = text_line(why);

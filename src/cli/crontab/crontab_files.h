@@ -36,8 +36,10 @@ int crontab_files_of_host(struct arena *arena, struct crontab_files *ret) _must_
 bool crontab_files_is_crons(const char *identity);
 /* Returns true if this host's crontabs are those of Debian's cron. */
 bool crontab_files_are_debians(void);
-/* Returns why cron ignores @f, one of its files whose text has been read, or NULL. */
-const char *crontab_files_problem(const struct crontab_file *f, struct arena *arena);
+/* Returns why cron ignores @f, one of its files whose text has been read, or NULL. Sets
+ * *ret_lacks_user to true if the reason is an unknown user. */
+const char *crontab_files_problem(const struct crontab_file *f, struct arena *arena,
+                                  bool *ret_lacks_user);
 /* Returns true if @f, whose text has been read, is an unchanged file of a Debian package. */
 bool crontab_files_is_packaged(const struct crontab_file *f);
 /* Prints a note if cron ignores @f, whose text has been read. Returns true if the import should

@@ -8,8 +8,7 @@
 #include "cli/specfile/crontab.h"
 #include "core/fsm/fsm.h"
 #include "lib/cron/cron.h"
-#include "lib/domain/job_payload.h"
-#include "lib/domain/passwords.h"
+#include "lib/domain/masked.h"
 #include "platform/os/files.h"
 
 #include <stdlib.h>
@@ -399,17 +398,13 @@ static void warn_about_copies(struct import *m) {
 }
 
 void import_warn_about_passwords(const struct import *m) {
-    for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++) {
-        char *const *words;
-
-        for (size_t i = job_payload_words(e->spec->job, &words); i-- > 0;)
-            if (passwords_next(slice_of_text(words[i]), 0).len > 0)
-                fprintf(stderr,
-                        "%s: the command seems to contain a password. It is stored in the cluster "
-                        "and its backups, "
-                        "and is hidden only from tokens that may not see environment variables\n",
-                        e->place);
-    }
+    for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++)
+        if (masked_hides_password(e->spec->job))
+            fprintf(stderr,
+                    "%s: the command seems to contain a password. It is stored in the cluster and "
+                    "its backups, "
+                    "and is hidden only from tokens that may not see environment variables\n",
+                    e->place);
 }
 
 int import_prepare(struct import *m) {

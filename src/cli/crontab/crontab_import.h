@@ -35,7 +35,8 @@ struct import_entry {
     const char *place;                 /* "FILE:LINE" */
     Chronos__V1__ScheduleSpec *stored; /* the schedule that it replaces, or NULL */
     bool named;                        /* it has a `# chronos:` comment */
-    bool migrated;                     /* its line is disabled for cron */
+    bool is_current; /* for `chronos cron`: `stored` matches it, except perhaps in its name */
+    bool migrated;   /* its line is disabled for cron */
 };
 
 struct import {
@@ -93,6 +94,8 @@ int match_fetch(struct import *m) _must_check_;
 /* Adds a copy of @s to m->ours, and returns the copy. */
 Chronos__V1__ScheduleSpec *match_add_stored(struct import *m, const Chronos__V1__Schedule *s);
 bool match_is_paused(const struct import *m, const Chronos__V1__ScheduleSpec *stored);
+/* Returns true if @stored is mirrored, but not by the current installation of this host. */
+bool match_is_foreign(const struct import *m, const Chronos__V1__ScheduleSpec *stored);
 /* Returns the active schedules that have no entry, because their lines are now comments. */
 struct schedule_list match_commented_out(struct import *m);
 /* Sets `stored` for the entries that have a schedule, and gives all entries their final names. */

@@ -147,13 +147,21 @@ static int pair_by_name(struct matching *x, struct import_entry *e) {
     return 0;
 }
 
+bool match_is_foreign(const struct import *m, const Chronos__V1__ScheduleSpec *stored) {
+    const char *label = schedule_spec_label(stored, CRONTAB_ENTRY_LABEL);
+
+    return label[0] &&
+           (!m->installation || strncmp(label, m->installation, strlen(m->installation)) != 0);
+}
+
 /* Like pair_by_name(), for a mirrored entry with a comment. Any user can write such a comment, so
  * one that names another user's schedule has no effect. */
 static void pair_mirrored(struct matching *x, struct import_entry *e) {
     Chronos__V1__ScheduleSpec *stored = bytesmap_get(&x->m->stored, slice_of_text(e->spec->name));
 
     if (is_claimed(x, e->spec->name) ||
-        (stored && strcmp(match_user(stored), match_user(e->spec)) != 0))
+        (stored &&
+         (strcmp(stored->job->user, e->spec->job->user) != 0 || match_is_foreign(x->m, stored))))
         e->named = false;
     else if (stored)
         pair(x, e, stored);
@@ -163,12 +171,9 @@ static void pair_mirrored(struct matching *x, struct import_entry *e) {
  * its settings to another user. */
 static bool may_pair(const struct import *m, const Chronos__V1__ScheduleSpec *stored,
                      enum likeness by) {
-    const char *label = schedule_spec_label(stored, CRONTAB_ENTRY_LABEL);
-
-    if (m->installation && by == SAME_COMMAND)
+    if (m->installation && (by == SAME_COMMAND || !stored->job->user[0]))
         return false;
-    if (label[0] &&
-        (!m->installation || strncmp(label, m->installation, strlen(m->installation)) != 0))
+    if (match_is_foreign(m, stored))
         return by == SAME_LINE;
     return !cron_entry_is_retired(stored) || by <= SAME_USER_AND_COMMAND ||
            cli_now_ms() - stored->end_ms < EDIT_MS;

@@ -22,11 +22,12 @@ struct mirror {
     const char *dir; /* the worker's data directory */
     struct worker_facts worker;
     Chronos__V1__CronHost host;
-    struct client *client; /* owned */
-    int lock_fd;           /* owned; -1 unless the pass holds the lock */
-    struct buf problems;   /* one on each line, with the file and the line number */
-    bool users_missing;    /* worker.users lacks the user of an entry */
-    bool runs_new_boots;   /* run the @reboot entries whose schedules were missing at the boot */
+    struct client *client;    /* owned */
+    int lock_fd;              /* owned; -1 unless the pass holds the lock */
+    struct buf problems;      /* one on each line, with the file and the line number */
+    struct errtext rejection; /* the first entry that the cluster has rejected, or "" */
+    bool users_missing;       /* worker.users lacks the user of an entry */
+    bool runs_new_boots;      /* run the @reboot entries whose schedules were missing at the boot */
     void (*on_change)(const char *what, const char *name); /* may be NULL */
 };
 
@@ -57,14 +58,14 @@ int mirror_fetch(struct mirror *x, struct errtext *reterr) _must_check_;
 enum mirror_action mirror_action_of(const struct import_entry *e);
 /* Returns the mirrored schedules that still run although they have no entry. */
 struct schedule_list mirror_removed(struct mirror *x);
-/* Returns true if @stored is mirrored from an earlier installation of this host. */
-bool mirror_is_foreign(const struct mirror *x, const Chronos__V1__ScheduleSpec *stored);
+/* Checks that the host's entries could run, and stores the cluster's time in *ret_ms. */
+int mirror_check(struct mirror *x, int64_t *ret_ms, struct errtext *reterr) _must_check_;
 /* Applies the differences. An entry that the cluster rejects is added to x->problems. Migrated
  * lines are skipped unless @with_migrated is true. */
 int mirror_apply(struct mirror *x, bool with_migrated, struct errtext *reterr) _must_check_;
-/* For a migrated host, replaces x->problems with the entries that run twice, or not as they should.
- */
-void mirror_find_disagreements(struct mirror *x);
+/* Adds the migrated entries that disagree with their schedules to x->problems. If @is_switch is
+ * true, these are the entries that mirroring would double or revert. */
+void mirror_find_disagreements(struct mirror *x, bool is_switch);
 
 /* ---- mirror_loop.c -------------------- */
 

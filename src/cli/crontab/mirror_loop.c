@@ -149,7 +149,8 @@ static void watch(struct loop *l, struct mirror *x) {
     l->read_ms = steady_ms() + WATCH_MS;
     /* An unreachable cluster has other alarms. */
     if (mirror_read(x, &why) == 0 && mirror_fetch(x, &why) == 0) {
-        mirror_find_disagreements(x);
+        x->problems.len = 0; /* invalid lines concern only cron */
+        mirror_find_disagreements(x, /* is_switch= */ false);
         summarize(&x->problems, 0, l->rejected);
     }
     tell(CRON_MIRROR_PROBLEM, l->rejected);

@@ -1,11 +1,10 @@
 /* The part of a pass that needs no cluster: the crontabs, and the files of the worker. */
 #include "cli/crontab/mirror.h"
 
-#include "base/hex.h"
 #include "base/words.h"
 #include "cli/must.h"
+#include "cli/specfile/crontab_debian.h"
 #include "common/config/config.h"
-#include "platform/crypto/digest.h"
 #include "platform/os/files.h"
 
 #include <errno.h>
@@ -43,16 +42,11 @@ int mirror_find_directory(const char **io_dir, struct arena *arena) {
     return 0;
 }
 
-/* Returns @bytes of the HMAC of @data in hexadecimal. Labels are visible to viewers, so the key,
- * which is the random id of the data directory, keeps them from guessing a password in @data. */
-static const char *digest(struct mirror *x, struct slice data, size_t bytes) {
-    uint8_t mac[DIGEST_HMAC_BYTES];
+static const char *short_digest(struct mirror *x, const char *text) {
+    char digest[WORKER_DIR_DIGEST_BYTES];
 
-    must_do(
-        digest_hmac_sha256(slice_of(&x->worker.directory, sizeof(x->worker.directory)), data, mac)
-            ? 0
-            : -ENOMEM);
-    return hex_encode(mac, bytes, must_have(arena_alloc(&x->m.arena, 2 * bytes + 1)));
+    must_do(worker_dir_digest(x->worker.directory, slice_of_text(text), digest) ? 0 : -ENOMEM);
+    return must_have(arena_printf(&x->m.arena, "%.8s", digest));
 }
 
 int mirror_init(struct mirror *x, const char *dir, struct errtext *reterr) {
@@ -76,7 +70,7 @@ int mirror_init(struct mirror *x, const char *dir, struct errtext *reterr) {
     chronos__v1__cron_host__init(&x->host);
     x->host.worker_id = x->worker.id;
     x->host.incarnation = x->worker.incarnation;
-    x->m.installation = digest(x, slice_of_text("installation"), 4);
+    x->m.installation = short_digest(x, "installation");
     return 0;
 }
 
@@ -136,12 +130,29 @@ static ssize_t read_text(struct mirror *x, const char *path, const char **ret) {
     return n;
 }
 
-static bool is_too_long(const char *text) {
-    size_t lines = 0;
+/* Returns why cron ignores all of @f because of its lines, or NULL. */
+static const char *problem_of_lines(struct mirror *x, const struct crontab_file *f) {
+    char *rest = must_have(arena_strdup(&x->m.arena, f->text));
+    const bool is_debian = crontab_files_are_debians();
 
-    for (const char *p = text; (p = strchr(p, '\n')); p++)
-        lines++;
-    return lines > LINES_MAX;
+    for (unsigned number = 1; rest && rest[0]; number++) {
+        const char *line = strsep(&rest, "\n");
+
+        if (number > LINES_MAX)
+            return "it has more than 10,000 lines";
+        if (is_debian && !crontab_debian_accepts(line, /* user_column= */ !f->user))
+            return must_have(arena_printf(&x->m.arena, "%s:%u is invalid", f->path, number));
+    }
+    return NULL;
+}
+
+/* Returns true if the entries from @first on may run already. */
+static bool are_unchanged(const struct mirror *x, size_t first) {
+    for (size_t i = first; i < x->m.count; i++)
+        if (!worker_dir_has_entry(
+                x->dir, schedule_spec_label(x->m.entries[i].spec, CRONTAB_ENTRY_LABEL), INT64_MAX))
+            return false;
+    return true;
 }
 
 static bool may_run_as(const struct mirror *x, const char *user) {
@@ -149,26 +160,20 @@ static bool may_run_as(const struct mirror *x, const char *user) {
            (strcmp(user, "root") != 0 && words_have(x->worker.users, ',', "*", 1));
 }
 
-/* Sets the recipients and the label of @e. The digest covers everything that the crontab
- * determines. */
+/* Sets the recipients and the label of @e. */
 static void complete(struct mirror *x, const struct crontab_file *f, const struct import_entry *e) {
-    Chronos__V1__ScheduleSpec content = CHRONOS__V1__SCHEDULE_SPEC__INIT, *s = e->spec;
-    uint8_t *packed;
+    Chronos__V1__ScheduleSpec *s = e->spec;
+    const char *times = must_have(arena_printf(&x->m.arena, "%s\n%s", f->identity, s->time_zone));
+    char job[WORKER_DIR_DIGEST_BYTES];
 
+    for (size_t i = 0; i < s->n_cron; i++)
+        times = short_digest(x, must_have(arena_printf(&x->m.arena, "%s\n%s", times, s->cron[i])));
     s->job->mail_to = (char *) (uintptr_t) crontab_recipients(s);
-    content.name = (char *) (uintptr_t) f->identity;
-    content.cron = s->cron;
-    content.n_cron = s->n_cron;
-    content.time_zone = s->time_zone;
-    content.job = s->job;
-    packed = must_have(malloc(protobuf_c_message_get_packed_size(&content.base)));
+    must_do(worker_dir_job_digest(x->worker.directory, s->job, job) ? 0 : -ENOMEM);
     schedule_field_put(
         schedule_field_of("labels", /* job= */ false), &s->base, CRONTAB_ENTRY_LABEL,
-        must_have(arena_printf(
-            &x->m.arena, "%s-%s", x->m.installation,
-            digest(x, slice_of(packed, protobuf_c_message_pack(&content.base, packed)), 12))),
+        must_have(arena_printf(&x->m.arena, "%s-%s-%s", x->m.installation, times, job)),
         &x->m.arena);
-    free(packed);
     if (!getpwnam(s->job->user)) {
         must_print(&x->problems, "%s: there is no user %.64s\n", e->place, s->job->user);
     } else if (!may_run_as(x, s->job->user)) {
@@ -183,32 +188,31 @@ static int read_crontab(struct mirror *x, struct crontab_file *f, struct errtext
     _cleanup_(buf_done) struct buf notes = {0};
     const ssize_t len = read_text(x, f->path, &f->text);
     struct crontab_options o = import_reader_options(&x->m, f);
-    const size_t before = x->m.count;
-    const char *ignored = len == ERR_LIMIT || is_too_long(f->text)
-                              ? "it has more than 16 MiB or 10,000 lines"
-                              : crontab_files_problem(f, &x->m.arena);
+    const size_t before = x->m.count, problems_before = x->problems.len;
+    bool lacks_user = false;
+    const char *ignored = len == ERR_LIMIT ? "it is larger than 16 MiB" : problem_of_lines(x, f);
     struct schedule_list list;
-    bool bad_syntax = false;
 
     /* A file that cannot be read now must not end its schedules. */
     if (len < 0 && len != ERR_LIMIT)
         return len == -ENOENT ? 0 : fail_file(f->path, (int) len, reterr);
+    ignored = ignored ? ignored : crontab_files_problem(f, &x->m.arena, &lacks_user);
     buf_init(&notes, TEXT_BYTES_MAX);
     o.faults = &x->problems;
-    o.ret_bad_syntax = &bad_syntax;
-    if (!ignored &&
+    o.is_lenient = true;
+    if ((!ignored || lacks_user) &&
         crontab_read(f->text, (size_t) len, &o, &x->m.arena, &list, &notes, reterr) != 0 &&
-        x->problems.len == 0)
+        x->problems.len == problems_before)
         must_print(&x->problems, "%s\n", reterr->s);
-    if (bad_syntax && crontab_files_are_debians())
-        ignored = "of its invalid line";
-    if (ignored) {
+    for (size_t i = before; i < x->m.count; i++)
+        complete(x, f, &x->m.entries[i]);
+    /* Like cron, keep an unchanged file while a directory service is unavailable. */
+    if (ignored && !(lacks_user && x->m.count > before && are_unchanged(x, before))) {
         x->m.count = before;
+        x->problems.len = problems_before;
         must_print(&x->problems, "%s: as under cron, the whole file is ignored, because %s\n",
                    f->path, ignored);
     }
-    for (size_t i = before; i < x->m.count; i++)
-        complete(x, f, &x->m.entries[i]);
     return 0;
 }
 

@@ -1,6 +1,7 @@
 /* The part of a pass that compares the entries with the cluster, and changes the schedules. */
 #include "cli/crontab/mirror.h"
 
+#include "base/words.h"
 #include "cli/crontab/cron_daemon.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
@@ -10,12 +11,25 @@
 #define CHANGE(x) CHRONOS__V1__CRON_CHANGE__CRON_CHANGE_##x
 #define TIMEOUT_MS 5000
 #define HISTORY_MS (30 * 24 * 3600 * 1000LL) /* the life of a schedule whose entry was removed */
-#define NAMES_TRIED 50
+#define NUMBERS_TRIED 9                      /* later names end with a part of the entry's digest */
+#define NAMES_TRIED 12
 
 static int fail(const struct client_error *e, struct errtext *reterr) {
     errtext_set(reterr, "%.400s",
                 e->code == RPC_UNIMPLEMENTED ? "upgrade all nodes first" : e->message);
     return 1;
+}
+
+/* Compares the fields and not only the labels, which another holder of a worker's token could copy.
+ */
+static bool is_current(struct mirror *x, const struct import_entry *e) {
+    Chronos__V1__ScheduleSpec *wanted = schedule_spec_copy(e->stored, &x->m.arena);
+
+    must_do(cron_entry_take(wanted, e->spec, &x->m.arena));
+    wanted->name = e->stored->name;
+    wanted->job->mail_to = e->spec->job->mail_to;
+    return !cron_entry_is_retired(e->stored) &&
+           !schedule_spec_changes(e->stored, wanted, &x->m.arena);
 }
 
 int mirror_fetch(struct mirror *x, struct errtext *reterr) {
@@ -36,13 +50,28 @@ int mirror_fetch(struct mirror *x, struct errtext *reterr) {
         req.page_token = must_have(arena_strdup(&x->m.arena, res->next_page_token));
     } while (req.page_token[0]);
     match_offline(&x->m);
+    for (struct import_entry *i = x->m.entries; i < x->m.entries + x->m.count; i++)
+        i->is_current = i->stored && is_current(x, i);
     return 0;
 }
 
-static bool has_same_content(const struct import_entry *e) {
-    return strcmp(schedule_spec_label(e->stored, CRONTAB_ENTRY_LABEL),
-                  schedule_spec_label(e->spec, CRONTAB_ENTRY_LABEL)) == 0 &&
-           !cron_entry_is_retired(e->stored);
+int mirror_check(struct mirror *x, int64_t *ret_ms, struct errtext *reterr) {
+    Chronos__V1__CheckCronHostRequest req = CHRONOS__V1__CHECK_CRON_HOST_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__CheckCronHostResponse *res = NULL;
+    struct client_error e;
+
+    req.host = &x->host;
+    if (cli_try(x->client, &req.base, &res, &e) != 0)
+        return fail(&e, reterr);
+    *ret_ms = res->now_ms;
+    return 0;
+}
+
+/* Returns true if the worker ran the stored version of @e, so that a boot has started it. */
+static bool was_allowed(const struct import_entry *e) {
+    return !cron_entry_is_retired(e->stored) &&
+           strcmp(schedule_spec_label(e->stored, CRONTAB_ENTRY_LABEL),
+                  schedule_spec_label(e->spec, CRONTAB_ENTRY_LABEL)) == 0;
 }
 
 enum mirror_action mirror_action_of(const struct import_entry *e) {
@@ -50,8 +79,8 @@ enum mirror_action mirror_action_of(const struct import_entry *e) {
         return MIRROR_CREATE;
     if (!cron_entry_is_mirrored(e->stored))
         return MIRROR_ADOPT;
-    return has_same_content(e) && strcmp(e->stored->name, e->spec->name) == 0 ? MIRROR_KEEP
-                                                                              : MIRROR_UPDATE;
+    return e->is_current && strcmp(e->stored->name, e->spec->name) == 0 ? MIRROR_KEEP
+                                                                        : MIRROR_UPDATE;
 }
 
 struct schedule_list mirror_removed(struct mirror *x) {
@@ -62,12 +91,6 @@ struct schedule_list mirror_removed(struct mirror *x) {
         if (cron_entry_is_mirrored(all.items[i]) && !cron_entry_is_retired(all.items[i]))
             schedule_list_add(&l, all.items[i], "", SCHEDULE_PAUSE_UNSAID, &x->m.arena);
     return l;
-}
-
-bool mirror_is_foreign(const struct mirror *x, const Chronos__V1__ScheduleSpec *stored) {
-    return cron_entry_is_mirrored(stored) &&
-           strncmp(schedule_spec_label(stored, CRONTAB_ENTRY_LABEL), x->m.installation,
-                   strlen(x->m.installation)) != 0;
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -96,10 +119,13 @@ static int put(struct mirror *x, const struct import_entry *e, struct client_err
     int r = change(x, CHANGE(PUT), old, e->spec, what, reterr);
 
     for (int i = 2; r == RPC_ALREADY_EXISTS && i <= NAMES_TRIED; i++) {
-        e->spec->name = e->stored ? e->stored->name
-                                  : must_have(arena_printf(&x->m.arena, "%.120s-%d", wanted, i));
-        r = e->stored && has_same_content(e) ? 0
-                                             : change(x, CHANGE(PUT), old, e->spec, what, reterr);
+        e->spec->name =
+            e->stored
+                ? e->stored->name
+                : must_have(arena_printf(
+                      &x->m.arena, "%.110s-%.*s%d", wanted, i > NUMBERS_TRIED ? 6 : 0,
+                      strrchr(schedule_spec_label(e->spec, CRONTAB_ENTRY_LABEL), '-') + 1, i));
+        r = e->stored && e->is_current ? 0 : change(x, CHANGE(PUT), old, e->spec, what, reterr);
     }
     if (r == 0 && e->named && e->spec->name != wanted)
         must_print(&x->problems, "%s: the name %s is taken, so the schedule is %s\n", e->place,
@@ -117,7 +143,7 @@ static int apply_entry(struct mirror *x, const struct import_entry *e,
         r = change(x, CHANGE(RESUME), e->spec->name, NULL, "resumed", reterr);
     if (r == 0 && x->runs_new_boots && cron_is_reboot(e->spec->cron[0]) &&
         (action == MIRROR_CREATE ||
-         (action == MIRROR_UPDATE && !has_same_content(e) && !match_is_paused(&x->m, e->stored))))
+         (action == MIRROR_UPDATE && !was_allowed(e) && !match_is_paused(&x->m, e->stored))))
         r = change(x, CHANGE(RUN), e->spec->name, NULL, "started", reterr);
     return r;
 }
@@ -131,7 +157,7 @@ static int apply_removal(struct mirror *x, Chronos__V1__ScheduleSpec *s,
         return change(x, CHANGE(PUT), s->name, s, "ended", reterr);
     }
     /* The schedules of an earlier installation may be the only copy of its entries. */
-    if (cron_entry_is_retired(s) && !mirror_is_foreign(x, s) &&
+    if (cron_entry_is_retired(s) && !match_is_foreign(&x->m, s) &&
         cli_now_ms() - s->end_ms > HISTORY_MS)
         r = change(x, CHANGE(DELETE), s->name, NULL, "deleted", reterr);
     return r == RPC_FAILED_PRECONDITION ? 0 : r; /* another schedule depends on it */
@@ -152,6 +178,8 @@ int mirror_apply(struct mirror *x, bool with_migrated, struct errtext *reterr) {
         const struct import_entry *entry = &x->m.entries[i];
 
         r = with_migrated || !entry->migrated ? apply_entry(x, entry, &e) : 0;
+        if (is_rejection(r) && !x->rejection.s[0])
+            errtext_set(&x->rejection, "%.140s: %.300s", entry->place, e.message);
         if (is_rejection(r))
             must_print(&x->problems,
                        "%s: the entry does not run, because the cluster rejects it: %s\n",
@@ -168,21 +196,34 @@ int mirror_apply(struct mirror *x, bool with_migrated, struct errtext *reterr) {
 
 /* ---- migrated hosts -------------------------------------------------------------------------- */
 
-void mirror_find_disagreements(struct mirror *x) {
+static bool was_edited(struct mirror *x, const struct import_entry *e) {
+    for (const struct schedule_change *c = schedule_spec_changes(e->stored, e->spec, &x->m.arena);
+         c; c = c->next)
+        if (words_have("cron job.shell job.command", ' ', c->key, strlen(c->key)))
+            return true;
+    return false;
+}
+
+void mirror_find_disagreements(struct mirror *x, bool is_switch) {
     const struct schedule_list disabled = match_commented_out(&x->m);
     const bool cron_runs = cron_daemon_pid() != 0;
 
-    x->problems.len = 0;
     for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++) {
         const bool is_scheduled = e->stored && !cron_entry_is_mirrored(e->stored);
 
-        if (e->migrated && !is_scheduled)
+        if (e->migrated && (is_switch ? !e->stored : !is_scheduled))
             must_print(&x->problems,
                        "%s: the entry was migrated, but has no schedule on this host; run "
                        "\"chronos migrate-cron\", or "
                        "delete the line\n",
                        e->place);
-        else if (!e->migrated && is_scheduled && cron_runs && !match_is_paused(&x->m, e->stored))
+        else if (is_switch && e->migrated && is_scheduled && was_edited(x, e))
+            must_print(&x->problems,
+                       "%s: schedule %s has other times or another command; edit the line to match "
+                       "it, or delete the line\n",
+                       e->place, e->stored->name);
+        else if (!is_switch && !e->migrated && is_scheduled && cron_runs &&
+                 !match_is_paused(&x->m, e->stored))
             must_print(
                 &x->problems,
                 "%s: the entry runs twice, under cron and as %s; run \"chronos migrate-cron\"\n",

@@ -17,6 +17,8 @@
 #define SLUG_BYTES_MAX 40
 #define NAME_BYTES_MAX 129
 #define LABEL_BYTES_MAX 255
+#define STORED_BYTES_MAX (8U << 20) /* of a file that any user can have written */
+#define ESCAPED_BYTES 20            /* of each byte, at most */
 #define BAD_MAILTO "is longer than 255 bytes or has special characters, so no email is sent"
 
 struct variable {
@@ -39,6 +41,7 @@ struct reader {
     bool full;     /* there are too many variables, and reading ends */
     bool migrated; /* the current line starts with CRONTAB_MIGRATED */
     bool user_noted;
+    size_t stored_bytes;   /* estimates the size of the entries, each with all its variables */
     bool given_name_used;  /* an entry above has @given_name */
     struct bytesmap names; /* made so far -> how often, as struct made */
 };
@@ -49,16 +52,10 @@ struct made {
 };
 
 static int refuse(const struct reader *r, const char *what, const char *why) {
+    what = r->o->is_lenient ? "" : what;
     errtext_set(r->reterr, "%.128s:%u: %.96s%s%.280s", r->o->name, r->line, what,
                 what[0] ? ": " : "", why);
     return 1;
-}
-
-/* Like refuse(), for a line that cron rejects too. */
-static int refuse_syntax(const struct reader *r, const char *what, const char *why) {
-    if (r->o->ret_bad_syntax)
-        *r->o->ret_bad_syntax = true;
-    return refuse(r, what, why);
 }
 
 /* Returns the length of the character at @text, or 0 if it is invalid or a control character. */
@@ -177,22 +174,21 @@ static int assign(struct reader *r, const char *name, const char *value) {
         note(r, name, "does not change the times, because " CRONTAB_ZONE_NOTE);
     if (strcmp(name, "SHELL") == 0) {
         if (value[0] != '/')
-            return refuse(r, "SHELL", "must be an absolute path");
+            return refuse(r, "", "SHELL: must be an absolute path");
         r->shell = value;
     }
     if (strcmp(name, "MAILTO") == 0) {
         char plain[LABEL_BYTES_MAX + 1];
 
         r->mailto = strcmp(words_plain(value, plain, sizeof(plain)), value) == 0 ? value : "";
-        if (value[0] && !r->mailto[0] && r->o->ret_bad_syntax)
-            return refuse(r, "MAILTO", BAD_MAILTO);
+        if (value[0] && !r->mailto[0] && r->o->is_lenient)
+            return refuse(r, "", "MAILTO " BAD_MAILTO);
         if (value[0] && !r->mailto[0])
             note(r, "MAILTO", BAD_MAILTO);
     }
-    if (strncmp(name, "CHRONOS_", 8) == 0 && !r->o->ret_bad_syntax)
+    if (strncmp(name, "CHRONOS_", 8) == 0 && !r->o->is_lenient)
         return refuse(r, name, "variables that start with CHRONOS_ are reserved");
-    if (words_have("RANDOM_DELAY MAILFROM CONTENT_TYPE CONTENT_TRANSFER_ENCODING", ' ', name,
-                   strlen(name)))
+    if (strcmp(name, "RANDOM_DELAY") == 0)
         note(r, name, "has no effect in Chronos, and is only passed to the command");
     /* Cron overrides LOGNAME, and the shell is /bin/sh anyway. */
     if (strcmp(name, "LOGNAME") != 0 &&
@@ -408,9 +404,9 @@ static int check_given_name(struct reader *r) {
     while (is_name_character(*p))
         p++;
     if (p > r->given_name && *p == '\0' &&
-        (p - r->given_name < NAME_BYTES_MAX || !r->o->ret_bad_syntax))
+        (p - r->given_name < NAME_BYTES_MAX || !r->o->is_lenient))
         return 0;
-    if (r->o->ret_bad_syntax) { /* for cron, it is only a comment */
+    if (r->o->is_lenient) { /* for cron, it is only a comment */
         r->given_name = NULL;
         return 0;
     }
@@ -459,14 +455,14 @@ static int take_fields(struct reader *r, const char **p, const char **ret) {
 
     for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
         if (!**p)
-            return refuse_syntax(r, "", "an entry needs five time fields and a command");
+            return refuse(r, "", "an entry needs five time fields and a command");
         fields[i] = take_word(r, p);
     }
     buf_init(&out, CRON_TEXT_BYTES_MAX * 4);
     why = crontab_times(fields, r->arena, &out);
     *ret = must_have(arena_printf(r->arena, "%.*s", (int) out.len, (const char *) out.data));
     buf_done(&out);
-    return why ? refuse_syntax(r, *ret, why) : 0;
+    return why ? refuse(r, *ret, why) : 0;
 }
 
 /* The five fields, or the word with '@', with one space between them, or NULL if no date matches
@@ -491,7 +487,7 @@ static int take_expression(struct reader *r, const char **p, const char **ret) {
         return 0;
     }
     if (rc == ERR_CONFIG)
-        return refuse_syntax(r, *ret, why.s);
+        return refuse(r, *ret, why.s);
     must_do(rc);
     return 0;
 }
@@ -546,7 +542,7 @@ static int build(struct reader *r, const char *expression, const char *user, con
     spec->time_zone = (char *) (uintptr_t) r->time_zone;
     cron_entry_set_policies(spec, cron_is_reboot(expression));
     rc = set_payload(r, job, command);
-    if (rc == 0 && r->o->ret_bad_syntax)
+    if (rc == 0 && r->o->is_lenient)
         escape_payload(r, job);
     set_labels(r, spec, user);
     set_environment(r, user, job);
@@ -613,6 +609,19 @@ static int take_user(struct reader *r, const char **p, const char **ret) {
     return 0;
 }
 
+/* Returns 1 if the entry @line makes a leniently read file too large. */
+static int count_entry(struct reader *r, const char *line) {
+    r->stored_bytes += strlen(line) * (is_plain(line) ? 1 : ESCAPED_BYTES);
+    for (const struct variable *v = r->variables; v < r->variables + r->variables_count; v++)
+        r->stored_bytes +=
+            strlen(v->name) + strlen(v->value) * (needs_export(v) ? ESCAPED_BYTES : 1);
+    r->full = r->stored_bytes > STORED_BYTES_MAX;
+    return r->full ? refuse(r, "",
+                            "the entries and their variables exceed 8 MiB, so the rest of the file "
+                            "is ignored")
+                   : 0;
+}
+
 static int read_entry(struct reader *r, const char *line) {
     const char *p = line + (line[0] == '-'); /* SUSE: it is not logged */
     const char *expression = "", *user = "";
@@ -629,7 +638,13 @@ static int read_entry(struct reader *r, const char *line) {
              "users are recorded in the label " CRONTAB_USER_LABEL
              "; jobs run as the worker's user");
     }
+    /* Under cron, each line runs, even at the same time as another line of that name. */
+    if (r->o->is_lenient && !r->migrated && r->given_name &&
+        made_of(r, (char *) (uintptr_t) r->given_name)->spec)
+        r->given_name = NULL;
     rc = r->given_name ? check_given_name(r) : 0;
+    if (rc == 0 && r->o->is_lenient)
+        rc = count_entry(r, line);
     if (rc == 0)
         rc = build(r, expression, user, p, &spec);
     if (rc != 0)
@@ -665,15 +680,18 @@ static int read_line(struct reader *r, const char *text) {
         r->given_name_used = false;
         return 0;
     }
-    for (const char *p = line; *p && !r->o->ret_bad_syntax; p++) {
+    for (const char *p = line; *p && !r->o->is_lenient; p++) {
         if (((unsigned char) *p < 0x20 && *p != '\t') || *p == 0x7f)
             return refuse(r, "", "the line contains a control character");
     }
-    if (!r->o->ret_bad_syntax && !is_plain(line))
+    if (!r->o->is_lenient && !is_plain(line))
         return refuse(
             r, "",
             "the line is not valid UTF-8; convert the file with iconv -f latin1 -t utf-8 FILE");
-    return split_assignment(r, line, &name, &value) ? assign(r, name, value) : read_entry(r, line);
+    if (split_assignment(r, line, &name, &value))
+        return assign(r, name, value);
+    /* Cron accepts any name, such as my.var, but a shell cannot use it. */
+    return r->o->is_lenient && line[strcspn(line, " \t=")] == '=' ? 0 : read_entry(r, line);
 }
 
 /* A copy of the line at @text, without its end and the spaces before that, which say nothing. */

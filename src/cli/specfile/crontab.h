@@ -37,9 +37,9 @@ struct crontab_options {
     bool user_column;      /* the form of /etc/crontab */
     bool users_as_labels;  /* jobs run as the worker decides; the user is a label */
     bool is_debian;        /* as Debian's cron does, ignore CRON_TZ and trim quoted values */
-    /* If this is set, the reader accepts what only cron accepts, such as other encodings than
-     * UTF-8, and sets *ret_bad_syntax if cron would reject a line too. */
-    bool *ret_bad_syntax;
+    /* Accept what only cron accepts, such as other encodings than UTF-8, and quote no part of a
+     * line in a message. */
+    bool is_lenient;
     void (*on_entry)(void *arg, const struct crontab_entry *e); /* may be NULL */
     void *arg;
 };

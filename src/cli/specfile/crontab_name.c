@@ -43,7 +43,9 @@ static const char *word_end(const char *p) {
     bool in_backticks = false;
 
     for (char before = '\0'; *p; before = *p++) {
-        if (before == '$' && strchr("({", *p))
+        if (before == '=' && strchr("'\"", *p) && strchr(p + 1, *p))
+            p = strchr(p + 1, *p); /* a quoted value may be a password */
+        else if (before == '$' && strchr("({", *p))
             depth++;
         else if (depth > 0 && strchr("(){}", *p))
             depth = strchr("({", *p) ? depth + 1 : depth - 1;

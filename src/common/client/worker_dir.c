@@ -1,5 +1,7 @@
 #include "common/client/worker_dir.h"
 
+#include "base/hex.h"
+#include "platform/crypto/digest.h"
 #include "platform/crypto/token.h"
 #include "platform/os/files.h"
 
@@ -91,6 +93,42 @@ int worker_dir_set_cron_mode(const char *dir, enum cron_mode mode) {
     int r = files_replace(worker_dir_cron_path(dir, "mode", path), mode_names[mode]);
 
     return r < 0 ? r : files_sync_path(worker_dir_cron_path(dir, "", path));
+}
+
+bool worker_dir_digest(uint64_t directory, struct slice data, char out[WORKER_DIR_DIGEST_BYTES]) {
+    uint8_t mac[DIGEST_HMAC_BYTES];
+
+    return digest_hmac_sha256(slice_of(&directory, sizeof(directory)), data, mac) &&
+           hex_encode(mac, WORKER_DIR_DIGEST_BYTES / 2, out);
+}
+
+static int by_key(const void *a, const void *b) {
+    return strcmp((*(Chronos__V1__JobSpec__EnvEntry *const *) a)->key,
+                  (*(Chronos__V1__JobSpec__EnvEntry *const *) b)->key);
+}
+
+bool worker_dir_job_digest(uint64_t directory, const Chronos__V1__JobSpec *job,
+                           char out[WORKER_DIR_DIGEST_BYTES]) {
+    _cleanup_(freep) Chronos__V1__JobSpec__EnvEntry **env = calloc(job->n_env + 1, sizeof(void *));
+    _cleanup_(freep) uint8_t *packed = NULL;
+    Chronos__V1__JobSpec x = CHRONOS__V1__JOB_SPEC__INIT;
+
+    if (!env)
+        return false;
+    for (size_t i = 0; i < job->n_env; i++)
+        env[i] = job->env[i];
+    qsort(env, job->n_env, sizeof(void *), by_key);
+    x.env = env;
+    x.n_env = job->n_env;
+    x.payload_case = job->payload_case;
+    x.command = job->command; /* the union of all payloads */
+    x.user = job->user;
+    x.working_dir = job->working_dir;
+    x.mail_to = job->mail_to;
+    packed = malloc(protobuf_c_message_get_packed_size(&x.base) + 1);
+    return packed &&
+           worker_dir_digest(directory, slice_of(packed, protobuf_c_message_pack(&x.base, packed)),
+                             out);
 }
 
 bool worker_dir_has_entry(const char *dir, const char *label, int64_t tick_ms) {

@@ -7,7 +7,9 @@
  * Thread: any, but worker_dir_use_credentials() modifies the environment. */
 #pragma once
 
-#include "base/defs.h"
+#include "base/bytes.h"
+
+#include "chronos/v1/job.pb-c.h"
 
 #include <limits.h>
 
@@ -49,5 +51,14 @@ char *worker_dir_cron_path(const char *dir, const char *name, char out[PATH_MAX]
 enum cron_mode worker_dir_cron_mode(const char *dir);
 /* Stores the mode durably. cron/ must exist. Returns 0 or -errno. */
 int worker_dir_set_cron_mode(const char *dir, enum cron_mode mode) _must_check_;
+/* Labels are visible to viewers, so these digests are keyed with @directory, the random id of the
+ * data directory. The second covers the fields of @job that a crontab determines, and is the end of
+ * the label crontab.entry. They write hexadecimal digits, and return false if memory is exhausted.
+ */
+#define WORKER_DIR_DIGEST_BYTES 25
+bool worker_dir_digest(uint64_t directory, struct slice data,
+                       char out[WORKER_DIR_DIGEST_BYTES]) _must_check_;
+bool worker_dir_job_digest(uint64_t directory, const Chronos__V1__JobSpec *job,
+                           char out[WORKER_DIR_DIGEST_BYTES]) _must_check_;
 /* Returns true if the entry whose label crontab.entry is @label may run for the tick @tick_ms. */
 bool worker_dir_has_entry(const char *dir, const char *label, int64_t tick_ms);

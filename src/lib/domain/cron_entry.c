@@ -1,5 +1,6 @@
 #include "lib/domain/cron_entry.h"
 
+#include "lib/cron/cron.h"
 #include "lib/domain/job_payload.h"
 
 #include <errno.h>
@@ -63,6 +64,9 @@ int cron_entry_take(Chronos__V1__ScheduleSpec *to, const Chronos__V1__ScheduleSp
             labels[count++] = to->labels[i];
     to->labels = labels;
     to->n_labels = count;
+    if (to->n_cron > 0 && from->n_cron > 0 &&
+        cron_is_reboot(to->cron[0]) != cron_is_reboot(from->cron[0]))
+        to->job->queue_timeout_ms = cron_is_reboot(from->cron[0]) ? 0 : START_WITHIN_MS;
     to->name = from->name;
     to->cron = from->cron;
     to->n_cron = from->n_cron;

@@ -12,7 +12,7 @@
 /* The origin of an entry. Schedules that releases before 0.3.0 imported lack these two. */
 #define CRONTAB_HOST_LABEL "crontab.host"
 #define CRONTAB_FILE_LABEL "crontab.file"
-/* Marks a mirrored schedule. The value is "INSTALLATION-DIGEST"; see cli/crontab/mirror_read.c. */
+/* Marks a mirrored schedule. The value is "INSTALLATION-TIMES-JOB", three digests. */
 #define CRONTAB_ENTRY_LABEL "crontab.entry"
 
 /* Returns the value of the label @key, or "". */

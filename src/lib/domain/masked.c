@@ -36,33 +36,48 @@ static size_t command_words(const Chronos__V1__JobSpec *job, char ***ret) {
     return is_command ? job_payload_words(job, (char *const **) (uintptr_t) ret) : 0;
 }
 
-/* Writes @text with its passwords masked to @out, unless that is NULL. Returns the length. */
-static size_t hide_passwords(const char *text, char *out) {
-    const struct slice all = slice_of_text(text);
+/* Writes word @i with its passwords masked to @out, unless that is NULL. Returns the length. */
+static size_t hide_passwords(char *const *words, size_t i, char *out) {
+    const struct passwords_word w = passwords_word_of(words, i);
     size_t at = 0, len = 0;
 
-    for (struct slice p; (p = passwords_next(all, at)).len > 0;
-         at = (size_t) (p.data - all.data) + p.len) {
-        const size_t kept = (size_t) (p.data - all.data) - at;
+    for (struct slice p; (p = passwords_next(&w, at)).len > 0;
+         at = (size_t) (p.data - w.text.data) + p.len) {
+        const size_t kept = (size_t) (p.data - w.text.data) - at;
 
         if (out)
-            (void) stpcpy(mempcpy(out + len, text + at, kept), MASKED_VALUE);
+            (void) stpcpy(mempcpy(out + len, words[i] + at, kept), MASKED_VALUE);
         len += kept + strlen(MASKED_VALUE);
     }
     if (out)
-        (void) stpcpy(out + len, text + at);
-    return len + all.len - at;
+        (void) stpcpy(out + len, words[i] + at);
+    return len + w.text.len - at;
 }
 
-static bool has_masked_password(const char *text) {
-    return strstr(text, MASKED_VALUE) && passwords_next(slice_of_text(text), 0).len > 0;
+static bool has_password(char *const *words, size_t i) {
+    const struct passwords_word w = passwords_word_of(words, i);
+
+    return passwords_next(&w, 0).len > 0;
 }
 
-/* Returns true if masking the passwords of @real gives @text. */
-static bool is_masked_form(const char *text, const char *real) {
-    _cleanup_(freep) char *hidden = malloc(hide_passwords(real, NULL) + 1);
+static bool has_masked_password(char *const *words, size_t i) {
+    return strstr(words[i], MASKED_VALUE) && has_password(words, i);
+}
 
-    return hidden && hide_passwords(real, hidden) == strlen(text) && strcmp(hidden, text) == 0;
+/* Returns true if masking the passwords of word @i of @real gives @text. */
+static bool is_masked_form(const char *text, char *const *real, size_t i) {
+    _cleanup_(freep) char *hidden = malloc(hide_passwords(real, i, NULL) + 1);
+
+    return hidden && hide_passwords(real, i, hidden) == strlen(text) && strcmp(hidden, text) == 0;
+}
+
+bool masked_hides_password(const Chronos__V1__JobSpec *job) {
+    char **words;
+
+    for (size_t i = command_words(job, &words); i-- > 0;)
+        if (has_password(words, i))
+            return true;
+    return false;
 }
 
 int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) {
@@ -74,12 +89,12 @@ int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) {
     for (size_t i = command_words(job, &words); i-- > 0;) {
         char *hidden;
 
-        if (passwords_next(slice_of_text(words[i]), 0).len == 0)
+        if (!has_password(words, i))
             continue;
-        hidden = arena_alloc(arena, hide_passwords(words[i], NULL) + 1);
+        hidden = arena_alloc(arena, hide_passwords(words, i, NULL) + 1);
         if (!hidden)
             return -ENOMEM;
-        (void) hide_passwords(words[i], hidden);
+        (void) hide_passwords(words, i, hidden);
         words[i] = hidden;
     }
     return 0;
@@ -93,9 +108,9 @@ static int restore_command(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec
     bool is_masked = false, is_same = command_words(stored, &real) == count;
 
     for (size_t i = 0; i < count; i++)
-        is_masked = is_masked || has_masked_password(words[i]);
+        is_masked = is_masked || has_masked_password(words, i);
     for (size_t i = 0; is_masked && is_same && i < count; i++)
-        is_same = is_masked_form(words[i], real[i]);
+        is_same = is_masked_form(words[i], real, i);
     for (size_t i = 0; is_masked && is_same && i < count; i++)
         words[i] = real[i];
     if (!is_masked || is_same)
@@ -111,7 +126,7 @@ bool masked_any(const Chronos__V1__JobSpec *job) {
     char **words;
 
     for (size_t i = command_words(job, &words); i-- > 0;)
-        if (has_masked_password(words[i]))
+        if (has_masked_password(words, i))
             return true;
     for (size_t i = 0; value_at(job, i, &x); i++)
         if (strcmp(*x.value, MASKED_VALUE) == 0)

@@ -12,6 +12,8 @@
 
 #define MASKED_VALUE "(hidden)"
 
+/* Returns true if the command of @job seems to contain a password. */
+bool masked_hides_password(const Chronos__V1__JobSpec *job);
 /* Masks the values of @job, which may be NULL. Returns 0 or -ENOMEM. */
 int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) _must_check_;
 /* Returns true if @job has a masked value. @job may be NULL. */

@@ -35,12 +35,12 @@ static struct slice value_at(struct slice s, size_t at, const char *ends) {
     const size_t start = at + is_quoted;
     size_t end = start;
 
+    if (start >= s.len || (s.data[at] != '\'' && is_one_of(s.data[start], "$`/-")))
+        return (struct slice){0};
     while (end < s.len &&
            (is_quoted ? s.data[end] != s.data[at]
                       : !is_one_of(s.data[end], " \t\n;&|<>'\"") && !is_one_of(s.data[end], ends)))
         end++;
-    if (end == start || (s.data[at] != '\'' && is_one_of(s.data[start], "$`/-")))
-        return (struct slice){0};
     return slice_of(s.data + start, end - start);
 }
 
@@ -87,8 +87,35 @@ static struct slice after_option(struct slice s, size_t at) {
     return (struct slice){0};
 }
 
-struct slice passwords_next(struct slice text, size_t from) {
-    struct slice found = {0};
+struct passwords_word passwords_word_of(char *const *words, size_t i) {
+    return (struct passwords_word){slice_of_text(words[i]), slice_of_text(words[0]),
+                                   slice_of_text(i > 0 ? words[i - 1] : "")};
+}
+
+/* Returns the password that only the other arguments reveal, or an empty slice. */
+static struct slice of_argument(const struct passwords_word *w) {
+    const struct slice option = w->previous, s = w->text;
+
+    if (option.len == 0 || s.len == 0)
+        return (struct slice){0};
+    if (has_at(s, 0, "-p") && (follows(w->program, w->program.len, "mysql") ||
+                               follows(w->program, w->program.len, "mariadb")))
+        return slice_of(s.data + 2, s.len - 2);
+    if ((slice_is(option, "-u") || slice_is(option, "--user")) &&
+        follows(w->program, w->program.len, "curl"))
+        return after_user(s, 0, /* in_url= */ false);
+    if (slice_is(option, "-p") && follows(w->program, w->program.len, "sshpass"))
+        return s;
+    return option.data[0] == '-' && !has_at(option, 0, "--no-") &&
+                   !memchr(option.data, '=', option.len) && names_password(option) &&
+                   !is_one_of(s.data[0], "/-")
+               ? s
+               : (struct slice){0};
+}
+
+struct slice passwords_next(const struct passwords_word *w, size_t from) {
+    const struct slice text = w->text;
+    struct slice found = from == 0 ? of_argument(w) : (struct slice){0};
 
     for (size_t at = from; at < text.len && found.len == 0; at++) {
         if (text.data[at] == '=' && names_password(slice_of(text.data, at)))
@@ -103,9 +130,11 @@ struct slice passwords_next(struct slice text, size_t from) {
     return found;
 }
 
-bool passwords_search_around(struct slice text, const char *wanted) {
+bool passwords_search_around(const struct passwords_word *w, const char *wanted) {
+    const struct slice text = w->text;
+
     for (size_t at = 0;;) {
-        const struct slice p = passwords_next(text, at);
+        const struct slice p = passwords_next(w, at);
         const size_t end = p.len > 0 ? (size_t) (p.data - text.data) : text.len;
 
         if (memmem(text.data + at, end - at, wanted, strlen(wanted)))

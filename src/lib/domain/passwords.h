@@ -4,8 +4,14 @@
 
 #include "base/bytes.h"
 
-/* Returns the first password in @text that starts at or after the offset @from, or an empty slice.
- * A value that starts with `$`, a backquote or `/` refers to a password and is not one. */
-struct slice passwords_next(struct slice text, size_t from);
-/* Returns true if @text contains @wanted outside its passwords. */
-bool passwords_search_around(struct slice text, const char *wanted);
+/* A shell line, or one argument of a command with its program and the preceding argument. */
+struct passwords_word {
+    struct slice text, program, previous;
+};
+
+struct passwords_word passwords_word_of(char *const *words, size_t i);
+/* Returns the first password in w->text that starts at or after the offset @from, or an empty
+ * slice. A value that starts with `$`, a backquote or `/` refers to a password and is not one. */
+struct slice passwords_next(const struct passwords_word *w, size_t from);
+/* Returns true if w->text contains @wanted outside its passwords. */
+bool passwords_search_around(const struct passwords_word *w, const char *wanted);

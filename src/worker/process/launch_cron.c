@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#define GUARDS_MAX 8
 #define FIELD_BYTES_MAX 700 /* a header line may have 998 */
 
 /* ---- mail ------------------------------------------------------------------------------------ */
@@ -100,21 +101,22 @@ static const char *guard_end(const char *p) {
 }
 
 /* A false guard gets the status 213, and the shell exits with 0 if that is still the last status.
- * The rest of the line thus keeps its meaning, as in `test -f A && B || C`. Status 2 is a syntax
- * error. */
+ * The rest of the line thus keeps its meaning, as in `test -f A && B || C`, unless it uses the
+ * status. */
 int launch_accept_guards(struct launch *l) {
-    const char *shell = strrchr(l->argv[0], '/'), *end = NULL, *next;
+    const char *shell = strrchr(l->argv[0], '/'), *rest, *end, *guards = "";
 
     if (!is_shell_line(l->argv) || !shell ||
-        !words_have("/sh /bash /dash", ' ', shell, strlen(shell)))
+        !words_have("/sh /bash /dash", ' ', shell, strlen(shell)) || strstr(l->argv[2], "$?") ||
+        !guard_end(l->argv[2]))
         return 0;
-    while ((next = guard_end(end ? end + 2 : l->argv[2])))
-        end = next;
-    if (end)
-        l->argv[2] = arena_printf(
-            &l->arena,
-            "{ %.*s|| case $? in 2) (exit 2);; *) trap '[ $? != 213 ] || exit 0' EXIT; "
-            "(exit 213);; esac; } %s",
-            (int) (end - l->argv[2]), l->argv[2], end);
+    rest = l->argv[2];
+    for (int i = 0; i < GUARDS_MAX && guards && (end = guard_end(rest)); i++, rest = end + 2)
+        guards = arena_printf(&l->arena,
+                              "%s{ %.*s|| case $? in %s) trap '[ $? != 213 ] || exit 0' EXIT; "
+                              "(exit 213);; *) (exit $?);; esac; } &&",
+                              guards, (int) (end - rest), rest,
+                              rest[strspn(rest, " \t")] == 'c' ? "1|127" : "1");
+    l->argv[2] = guards ? arena_printf(&l->arena, "%s%s", guards, rest) : NULL;
     return l->argv[2] ? 0 : -ENOMEM;
 }

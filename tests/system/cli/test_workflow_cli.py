@@ -324,7 +324,7 @@ def test_tokens(c, w):
     # Without a host, the step could be assigned to the worker of the node that test_failover killed.
     define(w, "nightly", step("a", "sleep 0.3", host=w.live()[0].worker_id), env=admin)
     scoped = {"CHRONOS_TOKEN": w.must("token", "create", "s", "--role", "submitter", "--schedules", "nightly",
-                                    env=admin).strip()}
+                                      env=admin).strip()}
     code, out, err = w.cli("schedule", "trigger", "nightly", "--follow", env=scoped)
     c.check("a token for one schedule can follow its run", code == 0, out + err)
 

@@ -24,6 +24,11 @@ echo "${CHRONOS_JOB_ID:+chronos}${HIDDEN:+hidden} $(id -un) $*" >>/var/spool/out
 R = "/var/spool/record"
 ANNS, APP = f"{SPOOL}/ann", "/etc/cron.d/app"
 
+# Debian's cron accepts the first six, and ignores a file that has one of the others.
+ODD_LINES = ["0 22-2 31 2 * root true", "0 0 * nov-feb 5-1 root true", "0 0 */40 2 1 root true", "my.var=1", "A-B=1",
+             "0~5 0 31 2 * root true", "0 0 * * monday root true", "H 0 * * * root true", "0 0 L * * root true",
+             "@Daily root true", "EMPTY=", "* * * * * root", "\r"]
+
 
 def tab(path, *lines, owner=None):
     """Replaces a file as crontab(1) and dpkg do. A line without a time runs every minute."""
@@ -120,13 +125,18 @@ def test_enable(c, w):
     checks.wait_for(lambda: "boot" in (OUT / "runs").read_text(), 10)
     before = crontabs()
     code, out, err = w.cron("enable")
-    c.check("it shows the plan and needs confirmation", code == 1 and "web1-record" in out and "--yes" in err, (out, err))
+    c.check("it shows the plan and needs confirmation", code == 1 and "web1-record" in out and "--yes" in err,
+            (out, err))
     c.equal("cron runs the entries", w.minute(lambda r: len(r["cron"]) >= 2), {"cron": BOTH})
+    w.cluster.must("worker", "drain", "web1")
+    c.check("it refuses a drained worker", "is drained" in w.cron("enable", "--yes")[2])
+    w.cluster.must("worker", "undrain", "web1")
     code, out, err = w.cron("enable", "--yes")
     c.require("enable succeeds with the worker's token", code == 0, (out, err))
     c.equal("cron is stopped", w.visible_cron(), 0)
     c.equal("no crontab has changed", crontabs(), before)
-    c.equal("Chronos runs the next minute, without @reboot", w.minute(lambda r: len(r["chronos"]) >= 2), {"chronos": BOTH})
+    c.equal("Chronos runs the next minute, without @reboot", w.minute(lambda r: len(r["chronos"]) >= 2),
+            {"chronos": BOTH})
     c.equal("status", w.cron("status")[0], 0)
 
 
@@ -139,7 +149,8 @@ def edits():
     tab(ANNS, f"#* * * * * {R} nightly", f"{R} added", owner=ANN)
     yield "a variable, a user and a comment change", 4
     tab(APP, f"root {R} app", f"61 * * * * root {R} typo")
-    tab(ANNS, f"{R} nightly", "CHRONOS_ADDRESS=db:1", "NAME=caf\udce9", f"{R} $CHRONOS_ADDRESS $NAME M\udcfcller", owner=ANN)
+    tab(ANNS, f"{R} nightly", "CHRONOS_ADDRESS=db:1", "NAME=caf\udce9", f"{R} $CHRONOS_ADDRESS $NAME M\udcfcller",
+        owner=ANN)
     yield "an invalid line, a restored line, and Latin-1", 3
     tab(APP, f"root {R} app")
     os.chmod(ANNS, 0o644)
@@ -147,6 +158,12 @@ def edits():
     yield "an unsafe mode, and a new user's crontab", 3
     os.unlink(APP)
     os.unlink(f"{SPOOL}/john.doe")
+    for i, line in enumerate(ODD_LINES):
+        write(f"/etc/cron.d/odd{i}", f"{line}\n* * * * * root {R} odd{i}\n")
+    tab(ANNS, "# chronos: same", f"{R} one", "# chronos: same", f"{R} two", f"{R} two", owner=ANN)
+    yield "lines that only one of them accepts, and a repeated name", 10
+    for i in range(len(ODD_LINES)):
+        os.unlink(f"/etc/cron.d/odd{i}")
     tab(ANNS, f"{R} nightly", owner=ANN)
     yield "files are removed", 2
 
@@ -157,7 +174,8 @@ def test_edits(c, w):
     for what, count in edits():
         status = w.settle()
         runs = w.minute(lambda r, n=count: min(len(r["hidden"]), len(r["chronos"])) >= n)
-        c.check(f"{what}: both run the same", runs["chronos"] == runs["hidden"] and len(runs["hidden"]) == count, (runs, status))
+        c.check(f"{what}: both run the same", runs["chronos"] == runs["hidden"] and len(runs["hidden"]) == count,
+                (runs, status))
         if "invalid" in what:
             c.check("the alarm names the line", checks.wait_for(lambda: f"{APP}:2" in w.alarms(), 10), w.alarms())
             c.equal("and status fails", w.cron("status")[0], 1)
@@ -192,16 +210,28 @@ def test_credential(c, w):
     def change(number, **fields):
         body = {"host": {"worker_id": "web1", "incarnation": str(number)}, **fields}
         return rpc_status(w, token, "/v1/cron/change", body)
-    c.equal("the host cannot delete another schedule", change(incarnation, change="CRON_CHANGE_DELETE", name="other"), 404)
-    c.equal("another host cannot act for it", change(incarnation ^ 1, change="CRON_CHANGE_RUN", name="web1-record"), 409)
+    c.equal("the host cannot delete another schedule", change(incarnation, change="CRON_CHANGE_DELETE", name="other"),
+            404)
+    c.equal("another host cannot act for it", change(incarnation ^ 1, change="CRON_CHANGE_RUN", name="web1-record"),
+            409)
     entry = {"name": "forged", "cron": ["@daily"], "labels": {"crontab.file": APP, "crontab.entry": "x"},
              "job": {"shell": "true", "host": "db1", "queue": "billing"}}
     c.equal("it can create an entry", change(incarnation, change="CRON_CHANGE_PUT", entry=entry), 200)
     job = w.schedules()["forged"]["spec"]["job"]
     c.equal("but only on itself, in the default queue", (job["host"], job["queue"]), ("web1", "default"))
+    c.check("a command under a copied label does not run", copied_label_is_refused(w, incarnation, change))
     w.cluster.must("schedule", "trigger", "forged")
     c.check("and the worker runs only what its files contain", checks.wait_for(
-        lambda: "no longer have this version" in w.cluster.must("job", "list", "--schedule", "forged", "-o", "json"), 10))
+        lambda: "no longer have this version" in w.cluster.must("job", "list", "--schedule", "forged", "-o", "json"),
+                                                                               10))
+
+
+def copied_label_is_refused(w, incarnation, change):
+    spec = w.schedules()["web1-record"]["spec"]
+    entry = {"name": "copied", "cron": ["@daily"], "labels": spec["labels"], "job": {**spec["job"], "shell": "true"}}
+    change(incarnation, change="CRON_CHANGE_PUT", entry=entry)
+    job = w.cluster.must("schedule", "trigger", "copied").strip()
+    return "no longer have this version" in "".join(w.admin("job", "wait", job)[1:])
 
 
 def rpc_status(w, token, path, body):
@@ -229,7 +259,8 @@ def test_restore(c, w):
     w.settle()
     node.kill()
     shutil.rmtree(node.data_dir)
-    code, _, err = cli("restore", backup, "--data-dir", node.data_dir, "--node-id", "1", "--peer-address", node.peer_address)
+    code, _, err = cli("restore", backup, "--data-dir", node.data_dir, "--node-id", "1", "--peer-address",
+                       node.peer_address)
     c.check("restore lists the tokens that are valid again", code == 0 and "hosts" in err and "revoke" in err, err)
     node.start()
     w.settle()
@@ -244,17 +275,26 @@ def test_reinstall(c, w):
     w.start_worker()
     code, out, err = w.cron("enable", "--yes")
     c.check("a reinstalled host reports the earlier entries", code == 0 and "earlier installation" in out, (out, err))
-    c.check("and they can be exported", f"{R} later" in w.cluster.must("schedule", "export", "--crontab", "--user-column"))
+    c.check("and they can be exported",
+            f"{R} later" in w.cluster.must("schedule", "export", "--crontab", "--user-column"))
     c.equal("only the files' entries run", w.minute(lambda r: r["chronos"]), {"chronos": ["root system"]})
 
 
 def test_disable(c, w):
+    os.chmod("/usr/sbin/cron", 0o644)
+    c.check("without a daemon, Chronos keeps the entries", "still runs" in w.cron("disable")[2] and
+            w.cron("status")[0] == 0)
+    os.chmod("/usr/sbin/cron", 0o755)
+    tab(f"{SPOOL}/john.doe", *(f"V{i}={chr(0xdce9) * 900}" for i in range(250)), *["0 0 1 1 * true"] * 300, owner=JOHN)
+    c.check("a huge crontab affects only itself", "exceed 8 MiB" in w.cron("status")[1])
+    os.unlink(f"{SPOOL}/john.doe")
     node = w.cluster.nodes[0]
     node.kill()
     code, out, err = w.cron("disable")
     c.require("disable works without the cluster", code == 0 and w.visible_cron(), (out, err))
     node.start()
-    c.check("the worker ends the schedules later", checks.wait_for(lambda: not pathlib.Path(w.dir, "cron/mode").read_text(), 30))
+    c.check("the worker ends the schedules later",
+            checks.wait_for(lambda: not pathlib.Path(w.dir, "cron/mode").read_text(), 30))
     c.equal("cron runs the entries", w.minute(lambda r: r["cron"]), {"cron": ["root system"]})
 
 
@@ -267,10 +307,16 @@ def test_migrated_host(c, w):
     c.require("migrate-cron", code == 0, (out, err))
     tab(APP, f"root {R} app", "# * * * * * root /bin/echo gone")
     code, out, _ = w.cron("status")
-    c.check("status reports a restored and a disabled line", code == 1 and "runs twice" in out and "commented out" in out, out)
+    c.check("status reports a restored and a disabled line", code == 1 and "runs twice" in out and
+            "commented out" in out, out)
     c.check("and so does an alarm", checks.wait_for(lambda: "runs twice" in w.alarms(), 10), w.alarms())
     c.check("migrate-cron pauses the disabled entry", "web1-echo is paused" in migrate()[1])
     c.equal("which ends the disagreement", w.cron("status")[0], 0)
+    name = next(name for name, s in w.schedules().items() if s["spec"]["job"].get("shell") == f"{R} app" and
+                not int(s["spec"]["end_ms"]))
+    w.cluster.must("schedule", "update", name, "--cron", "@daily")
+    c.check("mirroring would revert an update, so it is refused", "other times" in w.cron("enable", "--yes")[2])
+    w.cluster.must("schedule", "update", name, "--cron", "* * * * *")
     code, out, err = w.cron("enable", "--yes")
     c.check("the host can switch to mirroring", code == 0 and "taken over" in out, (out, err))
     c.equal("its lines are entries again", crontabs()["/etc/crontab"], original["/etc/crontab"])
@@ -280,7 +326,8 @@ def test_migrated_host(c, w):
 def main():
     cron_host.enter()
     w = World()
-    checks.run(*checks.bind(w, test_enable, test_edits, test_overrides, test_credential, test_cron_returns, test_restore,
+    checks.run(*checks.bind(w, test_enable, test_edits, test_overrides, test_credential, test_cron_returns,
+                            test_restore,
                             test_reinstall, test_disable, test_migrated_host),
                on_failure=lambda: print(pathlib.Path(f"{w.dir}.log").read_text()[-4000:]))
 

@@ -121,7 +121,8 @@ def test_commands(c, w):
                                         for text in ("shop", "s3c")], [True, False])
     spec = w.viewer.schedule("GetSchedule", response="ScheduleResponse", name="dump").schedule.spec
     spec.description = "changed"
-    c.equal("writing it back keeps it", (w.write("UpdateSchedule", spec), [s.job.shell for s in w.specs() if s.name == "dump"]),
+    c.equal("writing it back keeps it",
+            (w.write("UpdateSchedule", spec), [s.job.shell for s in w.specs() if s.name == "dump"]),
             ("", ["mysqldump -ps3cret shop"]))
 
 

@@ -106,7 +106,7 @@ def test_without_key_file(c, w):
     for i in range(6):  # more than the leader reseals with one command
         w.cluster.must("secret", "set", f"big{i}", stdin=b"x" * 65536)
     w.signing = json.loads(w.cluster.must("notify", "create", "ops", "--webhook", w.receiver.url + PATH,
-                                "-o", "json"))["secret"]
+                                          "-o", "json"))["secret"]
     w.cluster.must("notify", "rotate-secret", "ops")  # the first secret must survive as the old one
     w.cluster.must("notify", "rule", "--when", "none")
     c.check("the list warns", "No key file protects" in w.cluster.cli("secret", "list")[2])

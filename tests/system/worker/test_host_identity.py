@@ -52,17 +52,20 @@ def test_copy(c, w):
     copy = w.boot("clone", "copy", 1)
     c.check("a copy on another node raises an alarm",
             checks.wait_for(lambda: "on host clone" in json.dumps(w.status()["alarms"]), 30), w.status()["alarms"])
-    c.equal("and the original keeps its jobs", w.cli("job", "submit", "--follow", "--", "hostname"), "web1.example.com\n")
+    c.equal("and the original keeps its jobs", w.cli("job", "submit", "--follow", "--", "hostname"),
+            "web1.example.com\n")
     w.shut_down(copy)
 
 
 def test_warnings(c, w):
     def warning(*args):
         return w.cluster.cli(*args, "--shell", "true")[2]
-    c.check("a misspelled host", "did you mean web1?" in warning("schedule", "create", "a", "--cron", "@daily", "--host", "wbe1"))
+    c.check("a misspelled host",
+            "did you mean web1?" in warning("schedule", "create", "a", "--cron", "@daily", "--host", "wbe1"))
     c.check("why repeats it", "no known worker is named wbe1" in w.cli("why", "a"))
     c.check("a misspelled selector", "did you mean zone=east?" in warning("job", "submit", "--require", "zone=esat"))
-    c.check("a user that the worker does not allow", "worker.users" in warning("job", "submit", "--host", "web1", "--user", "nobody"))
+    c.check("a user that the worker does not allow",
+            "worker.users" in warning("job", "submit", "--host", "web1", "--user", "nobody"))
     c.equal("a known host has none", warning("job", "submit", "--host", "web1"), "")
 
 
@@ -81,6 +84,7 @@ def test_exit_codes(c, w):
             ("[ -d /nonexistent ] && true || exit 6", 6),
             ("[ -d /nonexistent ] && true; false", 1),
             ("[ 1 -eq ] && true", 2),
+            ("[ -d /nonexistent ] && true; exit $?", 1),
             ("test -d /nonexistent", 1),
             ("cd /nonexistent && true", 2)]:
         c.equal(f"as an entry: {line}", run("--like-cron", "--shell", line)[1], expected)
@@ -95,7 +99,8 @@ def test_reboots(c, w):
         c.require(f"attempt {count} starts", checks.wait_for(lambda n=count: started() == n, 30))
         w.shut_down(w.host)
         w.host = w.boot("web1", "w")
-    c.equal("a job that never survives a boot fails", w.json("job", "get", job)["failure_reason"], "FAILURE_REASON_INTERRUPTED")
+    c.equal("a job that never survives a boot fails", w.json("job", "get", job)["failure_reason"],
+            "FAILURE_REASON_INTERRUPTED")
     c.check("a clean reboot logs no damage", "truncated" not in (w.dir / "w.log").read_text())
 
 
@@ -117,7 +122,8 @@ def test_service_status(c, w):
 def main():
     checks.need_root("to create namespaces")
     w = World()
-    checks.run(*checks.bind(w, test_identity, test_copy, test_warnings, test_exit_codes, test_reboots, test_service_status),
+    checks.run(*checks.bind(w, test_identity, test_copy, test_warnings, test_exit_codes, test_reboots,
+                            test_service_status),
                on_failure=lambda: print((w.dir / "w.log").read_text()[-3000:]))
 
 

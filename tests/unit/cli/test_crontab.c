@@ -227,6 +227,7 @@ static void test_program_names(void **state) {
         {"A=1 timeout -s KILL 30m sudo -u www php8.2 /srv/artisan -q queue:prune",
          "artisan-queue-prune"},
         {"cd /tmp && echo hello", "echo"},
+        {"PGPASSWORD='a b' pg_dump shop", "pg_dump"},
         {"test \"$(date +%d)\" = 01 && perl -e 'sleep int(rand(9))' && certbot renew", "certbot"},
         {"su - postgres -c \"vacuumdb -a\" >/dev/null 2>&1", "vacuumdb"},
         {"python3 -m shop.jobs", "shop.jobs"},

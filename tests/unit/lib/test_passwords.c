@@ -45,8 +45,26 @@ static void test_forms(void **state) {
         assert_string_equal(job.shell, cases[i][cases[i][1] != NULL]);
         assert_int_equal(masked_any(&job), cases[i][1] != NULL);
     }
-    assert_true(passwords_search_around(slice_of_text(cases[0][0]), "shop"));
-    assert_false(passwords_search_around(slice_of_text(cases[0][0]), "-ps"));
+    assert_true(passwords_search_around(
+        &(struct passwords_word){.text = slice_of_text(cases[0][0])}, "shop"));
+    assert_false(passwords_search_around(
+        &(struct passwords_word){.text = slice_of_text(cases[0][0])}, "-ps"));
+}
+
+/* Goal: an argument is recognized by the program and the preceding option. */
+static void test_arguments(void **state) {
+    const char *argv[] = {"/bin/mysqldump", "-pOne", "--password", "Two", "shop"};
+    Chronos__V1__Command command = {.argv = (char **) (uintptr_t) argv, .n_argv = ARRAY_LEN(argv)};
+    Chronos__V1__JobSpec job = {.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND,
+                                .command = &command};
+    _cleanup_(arena_done) struct arena arena = {0};
+
+    (void) state;
+    arena_init(&arena, ARENA_BYTES);
+    assert_int_equal(masked_hide(&job, &arena), 0);
+    assert_string_equal(arena_printf(&arena, "%s %s %s", argv[1], argv[3], argv[4]),
+                        "-p(hidden) (hidden) shop");
+    assert_true(masked_any(&job));
 }
 
 /* Goal: any masked command can be written back, and a changed one gets no password. */
@@ -81,6 +99,7 @@ static void test_round_trip(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_forms),
+                                       cmocka_unit_test(test_arguments),
                                        cmocka_unit_test(test_round_trip)};
 
     return cmocka_run_group_tests_name("passwords", tests, NULL, NULL);

@@ -147,17 +147,20 @@ static bool contains(struct slice s, const char *text) {
 
 STATIC_ASSERT(FIELD_HTTP_URL == COMMAND_ARGV, "argv_contains() also searches the URL");
 
-static bool command_contains(struct slice s, const char *text, bool skips_passwords) {
-    return skips_passwords ? passwords_search_around(s, text) : contains(s, text);
+static bool word_contains(const struct passwords_word *w, const char *text, bool skips_passwords) {
+    return skips_passwords ? passwords_search_around(w, text) : contains(w->text, text);
 }
 
 static bool argv_contains(struct slice command, const char *text, bool skips_passwords) {
     struct wire_reader r = wire_reader_of(command);
+    struct passwords_word w = {0};
     struct wire_field f;
 
     while (wire_next(&r, &f) == 0) {
-        if (f.number == COMMAND_ARGV && f.type == WIRE_LEN &&
-            command_contains(f.bytes, text, skips_passwords))
+        if (f.number != COMMAND_ARGV || f.type != WIRE_LEN)
+            continue;
+        w = (struct passwords_word){f.bytes, w.program.data ? w.program : f.bytes, w.text};
+        if (word_contains(&w, text, skips_passwords))
             return true;
     }
     return false;
@@ -175,7 +178,7 @@ static bool spec_contains(struct slice spec, const char *text, bool skips_passwo
         if (f.type != WIRE_LEN)
             continue;
         if ((f.number == SPEC_SHELL || f.number == SPEC_NAME) &&
-            command_contains(f.bytes, text, skips_passwords))
+            word_contains(&(struct passwords_word){.text = f.bytes}, text, skips_passwords))
             return true;
         if ((f.number == SPEC_COMMAND || f.number == FIELD_JOB_SPEC_HTTP) &&
             argv_contains(f.bytes, text, skips_passwords))

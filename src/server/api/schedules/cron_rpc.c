@@ -5,6 +5,7 @@
  * Thread: the loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "base/words.h"
 #include "platform/crypto/cert.h"
 
 #include "chronos/v1/cron_service.pb-c.h"
@@ -37,11 +38,34 @@ static bool is_host(struct api_call *call, const Chronos__V1__CronHost *host) {
     return false;
 }
 
+/* Returns why the connected worker @w would start no entry, or NULL. */
+static const char *obstacle(struct replica *r, const struct fsm_worker *w) {
+    const struct fsm_queue *q = fsm_queue_find(replica_fsm(r), "default");
+    struct fsm_work_pause pause;
+
+    fsm_work_pause(replica_fsm(r), &pause);
+    if (w->draining)
+        return "the worker is drained";
+    if (w->queues && !words_have(w->queues, ' ', "default", strlen("default")))
+        return "the worker does not take the queue \"default\"";
+    if (q && fsm_queue_paused(q, replica_wall(r).ms))
+        return "the queue \"default\" is paused";
+    return pause.paused ? "the cluster is paused" : NULL;
+}
+
 static void check_host(struct api_call *call, void *request) {
     Chronos__V1__CheckCronHostResponse resp = CHRONOS__V1__CHECK_CRON_HOST_RESPONSE__INIT;
+    const Chronos__V1__CronHost *host = ((const Chronos__V1__CheckCronHostRequest *) request)->host;
+    const char *why;
 
-    if (!is_host(call, ((const Chronos__V1__CheckCronHostRequest *) request)->host))
+    if (!is_host(call, host))
         return;
+    why = obstacle(call->api->replica,
+                   fsm_worker_find(replica_fsm(call->api->replica), host->worker_id));
+    if (why) {
+        api_fail(call, RPC_FAILED_PRECONDITION, "no entry can run, because %s", why);
+        return;
+    }
     resp.now_ms = replica_wall(call->api->replica).ms;
     resp.index = call->index;
     api_answer(call, &resp.base);

@@ -321,7 +321,8 @@ bool explain_schedule(struct explanation *x, const char *name) {
         explain_suggest(x, "To see its definition", ACTION(SHOW_SCHEDULE), rec->name);
     }
     state_pause(x, s, &pause);
-    state_problems(x, s, rec);
+    if (!rec->retired)
+        state_problems(x, s, rec);
     state_placement(x, spec);
     open_workflow = state_open_workflow(x, rec);
     if (next.run_ms != 0)

@@ -1,0 +1,100 @@
+#include "cli/specfile/crontab_debian.h"
+
+#include "base/words.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#define BLANKS " \t"
+#define COMMAND_BYTES_MAX 998
+
+static const struct field {
+    long low, high;
+    const char *names; /* three letters each */
+} fields[] = {{0, 59, ""},
+              {0, 23, ""},
+              {1, 31, ""},
+              {1, 12, "janfebmaraprmayjunjulaugsepoctnovdec"},
+              {0, 7, "sunmontuewedthufrisat"}};
+
+/* Reads a number or a name. Returns its value, or -1. */
+static long take_number(const char **p, const struct field *f) {
+    const char *start = *p;
+
+    while (isalnum((unsigned char) **p))
+        (*p)++;
+    for (size_t i = 0; *p - start == 3 && f->names[i]; i += 3)
+        if (strncasecmp(start, f->names + i, 3) == 0)
+            return f->low + (long) i / 3;
+    return *p > start && start + strspn(start, "0123456789") == *p ? strtol(start, NULL, 10) : -1;
+}
+
+static bool take_value(const char **p, const struct field *f) {
+    const long n = take_number(p, f);
+
+    return n >= f->low && n <= f->high;
+}
+
+/* A reversed range and any positive step are valid. */
+static bool take_item(const char **p, const struct field *f) {
+    if (**p == '*') {
+        (*p)++;
+    } else {
+        if (!take_value(p, f) || **p == '/')
+            return false;
+        if (**p != '-')
+            return true;
+        (*p)++;
+        if (!take_value(p, f))
+            return false;
+    }
+    if (**p != '/')
+        return true;
+    (*p)++;
+    return take_number(p, &fields[0]) > 0;
+}
+
+static const char *after_word(const char *p) {
+    p += strcspn(p, BLANKS);
+    return p + strspn(p, BLANKS);
+}
+
+static bool is_assignment(const char *p) {
+    const char *end = strchr("'\"", *p) ? strchr(p + 1, *p) : NULL;
+
+    p = end ? end + 1 : p + strcspn(p, BLANKS "=");
+    p += strspn(p, BLANKS);
+    if (*p++ != '=')
+        return false;
+    p += strspn(p, BLANKS);
+    if (!*p || !strchr("'\"", *p))
+        return *p;
+    end = strchr(p + 1, *p);
+    return end && !end[1 + strspn(end + 1, BLANKS "\r")];
+}
+
+bool crontab_debian_accepts(const char *line, bool user_column) {
+    const char *p = line + strspn(line, BLANKS);
+    const bool is_word = *p == '@';
+
+    if (!*p || *p == '#' || is_assignment(p))
+        return true;
+    if (is_word &&
+        !words_have("@reboot @yearly @annually @monthly @weekly @daily @midnight @hourly", ' ', p,
+                    strcspn(p, BLANKS)))
+        return false;
+    for (size_t i = 0; i < (is_word ? 1 : ARRAY_LEN(fields)); i++) {
+        for (bool more = !is_word; more; p += more) {
+            if (!take_item(&p, &fields[i]))
+                return false;
+            more = *p == ',';
+        }
+        p = after_word(p); /* cron skips any other characters at the end of a field */
+    }
+    if (*p == '*')
+        return false;
+    p = user_column ? after_word(p) : p;
+    return *p && strlen(p) <= COMMAND_BYTES_MAX;
+}

@@ -1,0 +1,8 @@
+/* The grammar of Debian's cron, which ignores a whole file that has one invalid line. Pure. Thread:
+ * any. */
+#pragma once
+
+#include "base/defs.h"
+
+/* Returns true if that cron accepts @line, which has no newline. It does not look up the user. */
+bool crontab_debian_accepts(const char *line, bool user_column);
