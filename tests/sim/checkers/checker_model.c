@@ -443,7 +443,8 @@ static const char *difference(const struct jm_job *j, const Chronos__Internal__V
     if ((int) r->failure_reason != j->failure_reason || r->exit_code != j->exit_code ||
         r->term_signal != j->term_signal)
         return "result";
-    if (r->lost_attempts != j->lost || r->released_attempts != j->released)
+    if (r->lost_attempts != j->lost || r->released_attempts != j->released ||
+        r->interruptions != j->interruptions)
         return "counts of attempts";
     if (!same_refusals(j, r))
         return "refusals";
@@ -528,7 +529,8 @@ static void compare_workers(struct world *w, struct sim_node *n) {
             k->hello != x->hello || k->directory != x->directory || k->start != x->start ||
             k->draining != job_model_drains(m, x, &until_ms) || k->drain_until_ms != until_ms ||
             k->own_draining != x->draining || k->own_drain_until_ms != x->drain_until_ms ||
-            k->tells_gone != x->tells_gone || k->apart != x->old_process) {
+            k->tells_gone != x->tells_gone || k->apart != x->old_process ||
+            k->stopped != x->stopped) {
             sim_fail(w, "node %u at %llu: worker %s is not as it must be (runs %u on %u slots)",
                      n->slot + 1, (unsigned long long) m->index, x->id, x->running, x->slots);
             return;

@@ -250,8 +250,11 @@ static void check_view(struct schedule_model *m, struct sim_node *n, const struc
         differs(w, n, s, "open runs", v->open_runs, s->open_count);
     if (v->buffered != s->waits_count)
         differs(w, n, s, "waiting ticks", v->buffered, s->waits_count);
-    if (v->broken != (s->failures > 0 || v->stalled))
-        differs(w, n, s, "broken", v->broken, s->failures > 0);
+    if (v->broken != (!s->retired && (s->failures > 0 || v->stalled)))
+        differs(w, n, s, "broken", v->broken, !v->broken);
+    if (s->retired && (v->health != 0 || v->late))
+        sim_fail(w, "node %u: schedule %s is retired, but does not count as healthy", n->slot + 1,
+                 s->name);
     if (v->alarmed != s->alarmed)
         differs(w, n, s, "alarm", v->alarmed, s->alarmed);
     if (v->runs_left != left(s))

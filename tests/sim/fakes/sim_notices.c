@@ -246,7 +246,7 @@ static bool is_reported(const Chronos__Internal__V1__AlarmsRecord *rec, const ch
 }
 
 /* Returns true if the reported alarms of nodes and workers agree with the facts. A drained node or
- * worker may be down without an alarm. */
+ * worker may be down without an alarm, and so may a worker that has sent a goodbye. */
 static bool alarms_settled(const struct sim_node *n) {
     Chronos__Internal__V1__AlarmsRecord *rec = NULL;
     struct fsm *f = replica_fsm(n->replica);
@@ -263,7 +263,7 @@ static bool alarms_settled(const struct sim_node *n) {
         (void) snprintf(subject, sizeof(subject), "worker %s", x->id);
         agree = is_reported(rec, "worker_lost", subject)
                     ? x->lost
-                    : !x->lost || x->draining || x->apart || !fsm_alarms_wanted(f);
+                    : !x->lost || x->draining || x->stopped || x->apart || !fsm_alarms_wanted(f);
     }
     arena_done(&a);
     return agree;

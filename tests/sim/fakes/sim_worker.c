@@ -86,6 +86,17 @@ void sim_worker_leave(struct sim_worker *wk) {
     wk->welcomed = false;
 }
 
+void sim_worker_send_goodbye(struct sim_worker *wk) {
+    Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
+    Chronos__V1__WorkerGoodbye goodbye = CHRONOS__V1__WORKER_GOODBYE__INIT;
+
+    sim_trace(wk->world, "worker %s: sends a goodbye", wk->id);
+    m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_GOODBYE;
+    m.goodbye = &goodbye;
+    send_to_node(wk, &m);
+    wk->said_goodbye = true;
+}
+
 void sim_worker_node_gone(struct sim_worker *wk) {
     sim_worker_leave(wk);
     sim_worker_wake_in(wk, rng_range(&wk->world->rng, NS_PER_MS, 300 * NS_PER_MS));
@@ -277,6 +288,8 @@ static void assign(struct sim_worker *wk, const Chronos__V1__NodeAssign *list) {
             .has_result = w->checker.model->jobs->level >= JM_WORKFLOW_LEVEL && seq % 4 != 0,
             .ends_at = w->now_ns + ns};
         draw_response(w, a, list->assignments[i]->spec);
+        if (list->assignments[i]->spec->n_ok_exit_codes > 0)
+            a->ok_exit_code = list->assignments[i]->spec->ok_exit_codes[0];
         wk->attempts = a;
         sim_worker_arm_lease(wk);
         sim_trace(w, "worker %s: runs job %llu for %llu us", wk->id, (unsigned long long) seq,
@@ -400,6 +413,8 @@ void sim_worker_receive(struct sim_worker *wk, struct bytes *message) {
     sim_worker_check_lease(wk);
     if (!wk->session)
         return; /* left just now */
+    if (wk->said_goodbye)
+        return;
     m = chronos__v1__node_message__unpack(NULL, message->len, message->data);
     if (!m) {
         sim_fail(wk->world, "worker %s got a malformed message", wk->id);
@@ -510,7 +525,7 @@ void sim_worker_wake(struct sim_worker *wk) {
     for (struct sim_attempt *a = wk->attempts; a; a = a->next)
         if (sim_attempt_lives(a) && !a->lease_lost && w->now_ns >= a->ends_at) {
             a->ended = true;
-            sim_worker_draw_outcome(w, a);
+            sim_worker_draw_outcome(wk, a);
         }
     if (wk->session && (wk->session_ended || node_is_silent(wk)))
         sim_worker_leave(wk);

@@ -29,12 +29,13 @@ struct sim_attempt {
     bool has_result;       /* if it completes */
     bool polls;            /* it is an HTTP job whose receiver may respond with 202 */
     bool bad_response;     /* it is an HTTP job whose response is unusable as a result */
+    uint32_t ok_exit_code; /* a nonzero exit code that counts as success, or 0 */
     bool startable;        /* the host has its program, user and limits */
     bool refused;          /* it ended because it was not startable */
     bool gone;             /* it died with an earlier worker process and left no result */
     int64_t lost_after_ms; /* from the Assignment */
     int outcome;           /* AttemptOutcome, set when it ends */
-    int reason, exit_code; /* for FAILED; reason is a FailureReason */
+    int reason, exit_code; /* as in the report; reason is a FailureReason */
     uint64_t reported_on;  /* the stream it was reported on, plus 1; 0 if not yet */
     bool started;          /* for RELEASED: the report says that it had started */
     size_t history;        /* history index of its report, plus 1; 0 if none */
@@ -78,6 +79,7 @@ struct sim_worker {
     bool full;       /* the node was told that the stream is full */
     /* Graceful shutdown: it accepts no new work and exits when it has nothing left to report. */
     bool stopping;
+    bool said_goodbye; /* it ignores all messages, and exits when its stream ends */
     uint64_t stop_at;
     uint64_t stop_beat;     /* first heartbeat on this stream to announce the stop; 0 if none */
     uint64_t known_at;      /* when the leader acknowledged the stop; 0 if not yet */
@@ -93,6 +95,7 @@ void sim_worker_node_gone(struct sim_worker *wk);
 /* For sim_worker_life.c: */
 void sim_worker_wake_in(struct sim_worker *wk, uint64_t ns);
 void sim_worker_leave(struct sim_worker *wk); /* closes its stream, if it has one */
+void sim_worker_send_goodbye(struct sim_worker *wk);
 void sim_worker_forget(struct sim_worker *wk, struct sim_attempt *a);
 
 /* ---- sim_worker_host.c -------------------- */
@@ -109,8 +112,8 @@ void sim_worker_describe(const struct sim_worker *wk, struct sim_labels *x,
 bool sim_worker_can_start(const struct sim_worker *wk, uint64_t seq,
                           const Chronos__V1__JobSpec *spec);
 uint64_t sim_worker_draw_duration_ns(struct world *w);
-/* Chooses the outcome of the attempt @a, which has run to its end. */
-void sim_worker_draw_outcome(struct world *w, struct sim_attempt *a);
+/* Chooses the outcome of the attempt @a, which has run to its end. The job may reboot the host. */
+void sim_worker_draw_outcome(struct sim_worker *wk, struct sim_attempt *a);
 /* Returns one of the exit codes with which simulated jobs fail. */
 uint32_t sim_worker_exit_code(struct rng *rng);
 

@@ -1,6 +1,7 @@
 /* The host of a simulated worker: its labels and abilities, and what happens to jobs on it. */
 #include "sim/sim_internal.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #define OUTCOME(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
@@ -36,6 +37,10 @@ void sim_worker_describe(const struct sim_worker *wk, struct sim_labels *x,
         h->abilities =
             sim_format(wk->world, "workflows%s%s", h->abilities[0] ? " " : "", h->abilities);
     }
+    if (sim_has(wk->world, SIM_REBOOTS) && wk->tells_gone)
+        h->abilities =
+            sim_format(wk->world, "%s%shost:h%u place:%" PRIu64 "-%" PRIu64, h->abilities,
+                       h->abilities[0] ? " " : "", wk->slot, wk->directory, wk->boot_id);
     if (strstr(h->abilities, "http"))
         h->level = 5;
     h->version = sim_text(wk->tells_gone ? "sim" : "");
@@ -117,9 +122,18 @@ static bool fails(struct world *w, const struct sim_attempt *a) {
            (sim_has(w, SIM_MANUAL_RETRIES) && rng_chance(&w->rng, 150));
 }
 
-void sim_worker_draw_outcome(struct world *w, struct sim_attempt *a) {
+/* Returns true if the job of @a reboots its host. Some jobs do so in most of their attempts. */
+static bool reboots(const struct sim_worker *wk, const struct sim_attempt *a) {
+    struct world *w = wk->world;
+
+    return sim_has(w, SIM_REBOOTS) && wk->tells_gone && !w->healing && a->seq % 8 == 5 &&
+           rng_chance(&w->rng, 900);
+}
+
+void sim_worker_draw_outcome(struct sim_worker *wk, struct sim_attempt *a) {
     static const int reasons[] = {FAILURE(EXIT_CODE), FAILURE(EXIT_CODE), FAILURE(EXIT_CODE),
                                   FAILURE(SIGNAL),    FAILURE(TIMEOUT),   FAILURE(OUT_OF_MEMORY)};
+    struct world *w = wk->world;
 
     a->outcome = OUTCOME(COMPLETED);
     a->refused = !a->startable;
@@ -127,6 +141,13 @@ void sim_worker_draw_outcome(struct world *w, struct sim_attempt *a) {
         a->outcome = OUTCOME(FAILED);
         a->reason = FAILURE(START);
         sim_count(w, SIM_STAT_STARTS_REFUSED);
+    } else if (reboots(wk, a)) {
+        a->outcome = OUTCOME(RELEASED);
+        a->reason = FAILURE(INTERRUPTED);
+        a->started = rng_chance(&w->rng, 900);
+        /* The host usually stays up, because a world is too short for five reboots. */
+        if (rng_chance(&w->rng, 60))
+            sim_worker_stop(wk);
     } else if (!w->healing && rng_chance(&w->rng, 20)) {
         a->outcome = OUTCOME(RELEASED);
         a->started = rng_chance(&w->rng, 500); /* a drain stopped it */
@@ -136,5 +157,7 @@ void sim_worker_draw_outcome(struct world *w, struct sim_attempt *a) {
         a->outcome = OUTCOME(FAILED);
         a->reason = reasons[rng_below(&w->rng, ARRAY_LEN(reasons))];
         a->exit_code = a->reason == FAILURE(EXIT_CODE) ? (int) sim_worker_exit_code(&w->rng) : 0;
+    } else {
+        a->exit_code = (int) a->ok_exit_code;
     }
 }

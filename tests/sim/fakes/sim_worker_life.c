@@ -11,6 +11,8 @@
 #define UNLIKE_PERMILLE 150 /* worlds whose workers have different programs */
 #define OLD_PERMILLE 200    /* worlds with workers of the previous release */
 #define PLANNED_NS NS_PER_S
+#define GOODBYE_WAIT_NS NS_PER_S
+#define INTERRUPTED CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED
 #define RELEASED CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED
 
 void sim_worker_draw(struct world *w) {
@@ -141,7 +143,7 @@ static void start(struct sim_worker *wk) {
     wk->up = true;
     wk->silent_until = 0;
     wk->stopped = false;
-    wk->stopping = false;
+    wk->stopping = wk->said_goodbye = false;
     wk->known_at = wk->nothing_after = 0;
     wk->next_node = wk->slot;
     wk->starts++;
@@ -268,15 +270,31 @@ void sim_worker_stop(struct sim_worker *wk) {
             continue;
         a->ended = a->started = true;
         a->outcome = RELEASED;
+        a->reason = wk->tells_gone ? INTERRUPTED : 0;
     }
     sim_worker_wake_in(wk, 0);
     sim_worker_wake_in(wk, wk->stop_at - w->now_ns);
 }
 
+/* Returns true if the stopping worker has finished waiting for its attempts or for its node. */
+static bool may_exit(const struct sim_worker *wk) {
+    const struct world *w = wk->world;
+
+    if (wk->said_goodbye)
+        return !wk->session || wk->session_ended || w->now_ns >= wk->stop_at;
+    return w->now_ns >= wk->stop_at + (wk->attempts ? 2 * w->lease_ns : 0);
+}
+
 bool sim_worker_stop_ends(struct sim_worker *wk) {
-    if (!wk->stopping || wk->world->now_ns < wk->stop_at ||
-        (wk->attempts && wk->world->now_ns < wk->stop_at + 2 * wk->world->lease_ns))
+    if (!wk->stopping || !may_exit(wk))
         return false;
+    if (sim_has(wk->world, SIM_REBOOTS) && wk->tells_gone && !wk->said_goodbye && !wk->attempts &&
+        wk->welcomed && !wk->session_ended) {
+        sim_worker_send_goodbye(wk);
+        wk->stop_at = wk->world->now_ns + GOODBYE_WAIT_NS;
+        sim_worker_wake_in(wk, GOODBYE_WAIT_NS);
+        return false;
+    }
     sim_trace(wk->world, "worker %s: has stopped", wk->id);
     start_again(wk, false);
     return true;

@@ -31,6 +31,7 @@
     5 /* a 202 ends a series of failures, and an unusable response is recorded                     \
        */
 #define JM_BACKSTOP_LEVEL 5 /* a breaker excuses a limited number of failures */
+#define JM_HOSTS_LEVEL 5    /* interruptions, goodbyes and retired schedules */
 
 struct schedule_model;
 
@@ -256,6 +257,7 @@ struct jm_job {
     int32_t exit_code, term_signal;
     bool printed; /* the attempt that finished it had output */
     uint64_t lost, released;
+    uint32_t interruptions; /* started attempts that a stopping worker has released */
     const struct jm_worker *refused[FSM_REFUSALS_MAX]; /* they could not start it */
     size_t refusals;
     int64_t created_ms, started_ms, finished_ms;
@@ -325,9 +327,10 @@ struct jm_worker {
     bool lost, draining;      /* draining: itself, not its node */
     int64_t drain_until_ms;
     bool tells_gone;  /* it knows what it has begun */
+    bool stopped;     /* it is lost because it has sent a goodbye */
     bool old_process; /* of a host whose id another has now */
     char labels[128]; /* key, NUL, value, NUL, and so on; an empty key ends them */
-    char abilities[64];
+    char abilities[128];
     char tasks[32], queues[32]; /* separated by spaces */
     uint64_t work_index;        /* the last entry that changed them */
     bool polls;

@@ -12,6 +12,7 @@
 #define OUTCOME(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
 #define REASON_IS(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
 #define ATTEMPTS_DEFAULT 3
+#define INTERRUPTIONS_MAX 5U
 
 void jm_wrong(struct job_model *m, const char *fmt, ...) {
     va_list ap;
@@ -355,8 +356,30 @@ static bool failed_by(const struct jm_job *j, int reason) {
     return j->state == JM_STATE(FAILED) && j->failure_reason == reason;
 }
 
+/* Returns true if @x reports that a worker has stopped a running attempt in order to exit. */
+static bool is_interruption(const struct job_model *m,
+                            const Chronos__Internal__V1__UpdateJobStatus *x) {
+    return m->level >= JM_HOSTS_LEVEL && x->outcome == OUTCOME(RELEASED) && x->started &&
+           x->reason == REASON_IS(INTERRUPTED);
+}
+
+/* J15: returns the number of interruptions at which @j fails. */
+static uint32_t interruptions_max(const struct jm_job *j) {
+    return j->max_attempts == 1 ? 1 : MAX(j->max_attempts, INTERRUPTIONS_MAX);
+}
+
+/* Counts an interruption of @j, unless the job was already asked to stop. */
+static void count_interruption(struct job_model *m, struct jm_job *j) {
+    if (j->cancel || j->over)
+        return;
+    m->stats[SIM_STAT_INTERRUPTIONS]++;
+    if (++j->interruptions == interruptions_max(j))
+        m->stats[j->max_attempts == 1 ? SIM_STAT_INTERRUPTED_ONCE : SIM_STAT_INTERRUPTED_OFTEN]++;
+}
+
 /* J12: the same again for the attempt that ended the job is fine. */
-static bool says_the_same(const struct jm_job *j, const Chronos__Internal__V1__UpdateJobStatus *x) {
+static bool says_the_same(const struct job_model *m, const struct jm_job *j,
+                          const Chronos__Internal__V1__UpdateJobStatus *x) {
     if (x->fencing_token == 0 || x->fencing_token != j->token)
         return false;
     if (x->outcome == OUTCOME(COMPLETED))
@@ -370,13 +393,14 @@ static bool says_the_same(const struct jm_job *j, const Chronos__Internal__V1__U
         return j->state == JM_STATE(CANCELLED) || failed_by(j, REASON_IS(TOTAL_TIMEOUT));
     if (x->outcome == OUTCOME(RELEASED))
         return j->state == JM_STATE(CANCELLED) || failed_by(j, REASON_IS(TOTAL_TIMEOUT)) ||
+               (is_interruption(m, x) && failed_by(j, REASON_IS(INTERRUPTED))) ||
                (x->started && j->max_attempts == 1 && failed_by(j, REASON_IS(WORKER_LOST)));
     return false;
 }
 
 /* The state a report leads to, 0 = none that is known; *ret_reason for FAILED. */
-static int report_leads_to(const struct jm_job *j, const Chronos__Internal__V1__UpdateJobStatus *x,
-                           int *ret_reason) {
+static int report_leads_to(const struct job_model *m, const struct jm_job *j,
+                           const Chronos__Internal__V1__UpdateJobStatus *x, int *ret_reason) {
     *ret_reason = REASON_IS(UNSPECIFIED);
     if (x->outcome == OUTCOME(COMPLETED))
         return JM_STATE(COMPLETED);
@@ -398,6 +422,10 @@ static int report_leads_to(const struct jm_job *j, const Chronos__Internal__V1__
         return JM_STATE(CANCELLED);
     if (x->outcome == OUTCOME(CANCELLED)) {
         *ret_reason = REASON_IS(SIGNAL); /* nobody asked: somebody else killed it */
+        return JM_STATE(FAILED);
+    }
+    if (is_interruption(m, x) && j->interruptions + 1 >= interruptions_max(j)) {
+        *ret_reason = REASON_IS(INTERRUPTED);
         return JM_STATE(FAILED);
     }
     if (!x->started || j->max_attempts != 1 || x->outcome == OUTCOME(SNOOZED))
@@ -426,13 +454,15 @@ struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__Upd
     if (!j || j->removed)
         return note_report(m, x, FSM_NOT_FOUND);
     if (has_ended(j))
-        return note_report(m, x, is_known && says_the_same(j, x) ? FSM_OK : FSM_STALE);
+        return note_report(m, x, is_known && says_the_same(m, j, x) ? FSM_OK : FSM_STALE);
     if (j->state != JM_STATE(RUNNING) || j->token != x->fencing_token ||
         (x->incarnation != 0 && x->incarnation != j->worker->incarnation))
         return note_report(m, x, FSM_STALE);
-    to = is_known ? report_leads_to(j, x, &reason) : 0;
+    to = is_known ? report_leads_to(m, j, x, &reason) : 0;
     if (to == 0)
         return note_report(m, x, FSM_REFUSED);
+    if (is_interruption(m, x))
+        count_interruption(m, j);
     if (to == JM_STATE(COMPLETED))
         jm_circuit_note(m, j, /* failed= */ false);
     if (to == JM_STATE(PENDING) && x->outcome == OUTCOME(SNOOZED) && j->spec.wants.http &&
@@ -463,7 +493,8 @@ struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__Upd
         j->exit_code = x->exit_code;
         j->printed = x->output_tail.len > 0;
         j->term_signal = x->term_signal;
-        j->lost += x->outcome == OUTCOME(RELEASED) && reason == REASON_IS(WORKER_LOST);
+        j->lost += x->outcome == OUTCOME(RELEASED) &&
+                   (reason == REASON_IS(WORKER_LOST) || reason == REASON_IS(INTERRUPTED));
     }
     jm_move(m, j, to, false);
     return note_report(m, x, FSM_OK);

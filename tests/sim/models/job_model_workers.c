@@ -125,6 +125,12 @@ struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseW
             lose(m, j);
     if (x->declared)
         fail_pinned(m, w);
+    if (x->stopped && m->level < JM_HOSTS_LEVEL)
+        jm_wrong(m, "a goodbye of %s at feature level %u", w->id, m->level);
+    if (x->stopped && !w->lost) {
+        w->stopped = true;
+        m->stats[SIM_STAT_GOODBYES]++;
+    }
     w->lost = true;
     m->workers_changed_index = m->index;
     return (struct jm_result){.code = FSM_OK};
@@ -179,7 +185,7 @@ static struct jm_worker *old_of(struct job_model *m, const struct jm_worker *w) 
     (void) snprintf(old->id, sizeof(old->id), "%s", id);
     old->running = 0;
     old->lost = old->old_process = true;
-    old->draining = false;
+    old->draining = old->stopped = false;
     old->drain_until_ms = 0;
     return old;
 }
@@ -283,6 +289,22 @@ static int order(struct job_model *m, struct jm_worker *w,
     return x->start <= w->start ? FSM_STALE : FSM_OK;
 }
 
+/* Returns true if both lists of capabilities name a place, and the places differ. */
+static bool is_elsewhere(const char *a, const char *b) {
+    a = strstr(a, "place:");
+    b = strstr(b, "place:");
+    return a && b && (strcspn(a, " ") != strcspn(b, " ") || strncmp(a, b, strcspn(a, " ")) != 0);
+}
+
+/* J13: a process in another place takes over a worker's id only after the worker is lost. The node
+ * enforces this, so the rule applies only if the node had applied the worker's capabilities. */
+static void check_place(struct job_model *m, const struct jm_worker *w,
+                        const Chronos__Internal__V1__RegisterWorkerItem *x) {
+    if (!w->lost && w->incarnation != x->incarnation && w->described_index <= x->applied_index &&
+        is_elsewhere(w->abilities, x->abilities))
+        jm_wrong(m, "a process in another place takes over the id of %s, which is not lost", w->id);
+}
+
 struct jm_result jm_register(struct job_model *m,
                              const Chronos__Internal__V1__RegisterWorkerItem *x) {
     struct jm_worker *w = (struct jm_worker *) (uintptr_t) job_model_worker(m, x->worker_id);
@@ -299,6 +321,7 @@ struct jm_result jm_register(struct job_model *m,
         w = worker_new(m, x->worker_id);
     if (!w)
         return (struct jm_result){0};
+    check_place(m, w, x);
     if (w->incarnation != x->incarnation && (!w->directory || w->directory != x->directory))
         leave_to_old(m, w, x);
     take_from_old(m, w, x);
@@ -314,7 +337,7 @@ struct jm_result jm_register(struct job_model *m,
     w->incarnation = x->incarnation;
     w->node_id = x->node_id;
     w->slots = x->slots;
-    w->lost = false;
+    w->lost = w->stopped = false;
     w->registered_index = m->index;
     w->hello = x->hello;
     jm_label(w, x);

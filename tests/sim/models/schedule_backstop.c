@@ -72,7 +72,8 @@ void checker_backstop(struct schedule_model *m, struct sim_node *n, const struct
     const struct model_backstop *b = &s->backstop;
 
     if (rec->unsuccessful_ticks < b->certain || rec->unsuccessful_ticks > b->possible ||
-        (b->certain >= TICKS_MAX && !rec->paused && v->health == HEALTH_REASON(NONE)) ||
+        (b->certain >= TICKS_MAX && !rec->paused && !s->retired &&
+         v->health == HEALTH_REASON(NONE)) ||
         (b->possible < TICKS_MAX && v->health == HEALTH_REASON(NO_SUCCESS)))
         sim_fail(m->world,
                  "node %u: schedule %s has health %d and %" PRIu64

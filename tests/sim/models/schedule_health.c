@@ -81,6 +81,9 @@ void model_health_report(struct schedule_model *m, struct model_schedule *s) {
 
     if (m->level < MODEL_STALL_LEVEL || s->stall.possible || s->failures == 0)
         return;
+    /* A new notifier or a rule of a queue or of the cluster does not report a retired schedule. */
+    if (s->retired && s->defined_index != m->index)
+        return;
     a = model_audience(m, s);
     for (size_t i = 0; i < a.count; i++) {
         if (!is_to_report(m, s, &a.rules[i], false))

@@ -107,6 +107,21 @@ static void define_queues(struct model_schedule *s, const Chronos__V1__ScheduleS
     }
 }
 
+/* J42: a schedule is retired if it mirrors a crontab entry and has an end. */
+static void define_retired(struct schedule_model *m, struct model_schedule *s,
+                           const Chronos__V1__ScheduleSpec *spec) {
+    bool retired = false;
+
+    for (size_t i = 0; i < spec->n_labels && spec->end_ms != 0 && m->level >= JM_HOSTS_LEVEL; i++)
+        retired = retired || strcmp(spec->labels[i]->key, "crontab.entry") == 0;
+    if (retired != s->retired)
+        sim_count(m->world, retired ? SIM_STAT_SCHEDULES_RETIRED : SIM_STAT_SCHEDULES_REVIVED);
+    if (retired && !s->retired && s->failures > 0)
+        sim_count(m->world, SIM_STAT_FAILING_RETIRED);
+    s->retired = retired;
+    s->defined_index = m->index;
+}
+
 static void define(struct schedule_model *m, struct model_schedule *s,
                    const Chronos__Internal__V1__PutSchedule *p, const struct model_before *b) {
     Chronos__V1__ScheduleSpec *spec = spec_of(m, p);
@@ -124,6 +139,7 @@ static void define(struct schedule_model *m, struct model_schedule *s,
               spec->time_zone, (int) p->overlap, (int) p->on_each, (unsigned long long) b->seqs[0],
               (unsigned long long) b->seqs[1], (unsigned long long) b->seqs[2], b->when);
     define_retention(m, s, spec);
+    define_retired(m, s, spec);
     bytes_unref(s->job);
     s->job = bytes_copy(p->job.data, p->job.len);
     m->world->no_memory = m->world->no_memory || !s->job;

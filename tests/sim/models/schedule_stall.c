@@ -31,7 +31,7 @@ static int64_t allowed_ms(const struct model_schedule *s) {
 }
 
 static bool is_overdue(const struct model_schedule *s) {
-    return s->stall.ticks >= TICKS_OVERDUE && s->stall.age_ms >= allowed_ms(s);
+    return !s->retired && s->stall.ticks >= TICKS_OVERDUE && s->stall.age_ms >= allowed_ms(s);
 }
 
 static void count_tick(const struct schedule_model *m, struct model_schedule *s) {
@@ -186,7 +186,8 @@ void checker_stall(struct schedule_model *m, struct sim_node *n, struct model_sc
         s->stall.counted = s->stall.streak;
         sim_count(m->world, model_follows(s) ? SIM_STAT_DEPENDENTS_OVERDUE : SIM_STAT_OVERDUE);
     }
-    check_reported(m, n, s, v);
+    if (!s->retired)
+        check_reported(m, n, s, v);
 }
 
 void checker_stall_message(struct schedule_model *m, unsigned to, const struct jm_message *x) {

@@ -78,6 +78,16 @@ static void draw_environment(struct draft *d) {
     d->spec.leave_running = rng_chance(d->rng, 100);
 }
 
+static void draw_ok_exit_codes(struct draft *d) {
+    d->spec.ok_exit_codes = sim_alloc(d->world, sizeof(uint32_t));
+    d->spec.ok_exit_codes[0] = 24; /* no simulated job fails with this code */
+    d->spec.n_ok_exit_codes = 1;
+}
+
+static void draw_mail_to(struct draft *d) {
+    d->spec.mail_to = sim_text(rng_chance(d->rng, 500) ? "root" : "ops@example.com,backup");
+}
+
 static void draw_labels(struct draft *d) {
     d->spec.labels = sim_alloc(d->world, sizeof(void *));
     d->spec.labels[0] = sim_new(d->world, &chronos__v1__job_spec__labels_entry__descriptor);
@@ -90,6 +100,11 @@ static void draw_labels(struct draft *d) {
 
 static void draw_lost_after(struct draft *d) {
     d->spec.lost_after_ms = rng_chance(d->rng, 250) ? -1 : d->lease_ms / 2 * between(d, 1, 4);
+}
+
+/* A max_attempts above 5 also raises the limit of interruptions. */
+static void draw_many_attempts(struct draft *d) {
+    d->spec.max_attempts = (uint32_t) between(d, 5, 7);
 }
 
 static void draw_retry(struct draft *d) {
@@ -344,6 +359,9 @@ static const struct {
     {SIM_ABILITIES, SUBMITS, 200, draw_http},
     {SIM_OPAQUE_FIELDS, NOT_BULK, 300, draw_environment},
     {SIM_OPAQUE_FIELDS, NOT_BULK, 300, draw_labels},
+    {SIM_OPAQUE_FIELDS, NOT_BULK, 300, draw_ok_exit_codes},
+    {SIM_OPAQUE_FIELDS, NOT_BULK, 200, draw_mail_to},
+    {SIM_REBOOTS, NOT_BULK, 200, draw_many_attempts},
     {SIM_TIMING, ANY_USE, 500, draw_retry},
     {SIM_TIMING, ANY_USE, 110, draw_queue_timeout},
     {SIM_TIMING, ANY_USE, 120, draw_total_timeout},

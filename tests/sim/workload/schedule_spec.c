@@ -111,6 +111,7 @@ static void draw_metadata(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {
     spec->labels[0]->key = sim_text("team");
     spec->labels[0]->value = sim_text("red");
     spec->n_labels = rng_below(&w->rng, 2);
+    spec->source = sim_text(rng_chance(&w->rng, 300) ? "schedules/reports.yaml" : "");
 }
 
 static void draw_promises(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {

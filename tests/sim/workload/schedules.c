@@ -4,6 +4,7 @@
 #include "core/controllers/ticks.h"
 #include "core/fsm/command.h"
 #include "core/scheduler/handover.h"
+#include "lib/domain/cron_entry.h"
 #include "server/api/validate/validate_schedule.h"
 
 #include <string.h>
@@ -112,6 +113,7 @@ static Chronos__Internal__V1__PutSchedule *put_of(struct draft *d,
     put->max_per_worker = spec->max_per_worker;
     put->keep_bytes_max = spec->keep_bytes_max;
     put->boot_worker = sim_text(validate_schedule_boot_worker(spec));
+    put->retired = cron_entry_is_retired(spec);
     put->workflow = spec->n_steps > 0;
     if (put->workflow && rng_chance(&w->rng, 50))
         sim_steps_break(w, put);
@@ -190,6 +192,32 @@ static bool draft_edit(struct draft *d) {
     if (put->new_generation && !w->records_history && rng_chance(&w->rng, 700))
         put->handover = hand_over(d, rec, spec);
     put->version = new_timing && !put->handover && rng_chance(&w->rng, 300) ? 0 : rec->version;
+    return true;
+}
+
+/* Retires the schedule as a host does when its crontab entry is removed, or revives it. This also
+ * happens below feature level 5, where the state machine must ignore PutSchedule.retired. */
+static bool draft_retire_or_revive(struct draft *d) {
+    const Chronos__Internal__V1__ScheduleRecord *rec = read_record(d);
+    struct world *w = d->world;
+    Chronos__V1__ScheduleSpec *spec =
+        rec ? validate_schedule_unpack(slice(rec->spec), slice(rec->job), &w->arena) : NULL;
+    Chronos__Internal__V1__PutSchedule *put;
+
+    if (!spec)
+        return false;
+    spec->end_ms = cron_entry_is_retired(spec) ? 0 : sim_now_ms(w);
+    spec->labels = sim_alloc(w, sizeof(void *));
+    spec->labels[0] = sim_new(w, &chronos__v1__schedule_spec__labels_entry__descriptor);
+    spec->labels[0]->key = sim_text(CRONTAB_ENTRY_LABEL);
+    spec->labels[0]->value = sim_text("0123456789abcdef");
+    spec->n_labels = 1;
+    put = put_of(d, spec);
+    if (!put)
+        return false;
+    put->new_generation = true;
+    put->handover = hand_over(d, rec, spec);
+    put->version = rec->version;
     return true;
 }
 
@@ -380,6 +408,8 @@ static bool draft_any(struct draft *d) {
         return draft_stale_alarm(d);
     if (!sim_has(w, SIM_PIPELINES) && rng_chance(&w->rng, 150))
         return draft_rename(d);
+    if (sim_has(w, SIM_CRONTABS) && rng_chance(&w->rng, 200))
+        return draft_retire_or_revive(d);
     if (dice < 40)
         return sim_has(w, SIM_PIPELINES) ? draft_run(d) : draft_create(d);
     if (dice < 60)

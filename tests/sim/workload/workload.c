@@ -38,6 +38,8 @@ static const struct {
     [SIM_TASKS] = {300, NO_HISTORY | NO_SCENARIO},
     [SIM_SECRETS] = {200, NO_HISTORY | NO_SCENARIO},
     [SIM_WORKFLOWS] = {350, NO_HISTORY},
+    [SIM_REBOOTS] = {200, NO_SCENARIO},
+    [SIM_CRONTABS] = {300, NO_HISTORY},
 };
 
 /* An actor is a client that repeatedly sends one kind of command to a random node. */
@@ -133,7 +135,7 @@ void *sim_alloc(struct world *w, size_t bytes) {
 }
 
 char *sim_format(struct world *w, const char *fmt, ...) {
-    enum { TEXT_BYTES = 64 };
+    enum { TEXT_BYTES = 128 };
     char *text = sim_alloc(w, TEXT_BYTES);
     va_list ap;
     int len;

@@ -37,6 +37,8 @@ enum sim_feature {
     SIM_TASKS, /* polling workers, and workers that are limited to queues */
     SIM_SECRETS,
     SIM_WORKFLOWS,
+    SIM_REBOOTS, /* jobs that reboot their host, and workers that send a goodbye and have a place */
+    SIM_CRONTABS, /* schedules that are retired and revived */
     SIM_FEATURES
 };
 
