@@ -84,6 +84,7 @@ struct bytes *cmd_put_schedule(const struct put_args *p, int64_t now_ms) {
     m.queue = pb_text("default");
     m.overlap = (Chronos__V1__OverlapPolicy) p->overlap;
     m.on_each = p->on_each;
+    m.retired = p->retired;
     m.max_per_worker = p->max_per_worker;
     m.remove_after_ms = p->remove_after_ms;
     m.keep_runs = p->keep_runs;

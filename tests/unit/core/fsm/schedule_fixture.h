@@ -22,7 +22,7 @@ struct put_args {
     const char *after[20]; /* what it follows, NULL behind the last */
     int when;
     int64_t start_ms, end_ms;
-    bool on_each;
+    bool on_each, retired;
     uint32_t max_per_worker;
     /* The steps of a workflow, separated by spaces, or NULL. Each has a name of one letter, which
      * may be followed by a rule and its upstream steps: "<" is ALL_SUCCESS, "*" ALL_DONE and "!"
