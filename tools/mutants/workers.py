@@ -34,7 +34,7 @@ MUTANTS = [
      "    struct mono end = mono_add_ns(l->last_beat, 2 * lease_ns(r));",
      {"says": "ms and not lost, its lease is|^test_node_sessions", "else": ["test_node_sessions"]}),
     # Simulated workers do not stop in good order.
-    ("worker-own-drain-forgotten", "src/core/controllers/workers/leases.c", "    l->draining |= draining; /* only a new process clears this */\n", "    (void) draining;\n",
+    ("worker-own-drain-forgotten", "src/core/controllers/workers/leases.c", "    l->draining |= b->draining; /* only a new process clears this */\n", "",
      "src/core/controllers/workers/leases.c", "    l->draining = true;\n", "",
      {"says": "test_worker_that_stops", "by": ["test_node_sessions"]}),
     # Simulated workers take all that they are sent at once, so no assignment ever waits in a session.
