@@ -320,7 +320,8 @@ static void report_ended(struct worker *w, const struct held *h) {
     } else {
         a->executor->report(a, &pb);
     }
-    if (a->cause == KEEPER_CAUSE_RELEASED && !w->drained)
+    if (a->cause == KEEPER_CAUSE_RELEASED && !w->drained &&
+        pb.outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED)
         pb.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
     if (pb.output_tail.len > tail_max) {
         pb.output_tail.data += pb.output_tail.len - tail_max;

@@ -72,7 +72,7 @@ static bool is_reminder(const struct model_schedule *s, int64_t remind_ms) {
  * threshold does not apply if no further run follows (@is_last). */
 static bool is_to_report(const struct schedule_model *m, const struct model_schedule *s,
                          const struct jm_rule *rule, bool is_last) {
-    return !s->reported && (s->failures >= rule->after || is_last) &&
+    return !s->retired && !s->reported && (s->failures >= rule->after || is_last) &&
            jm_notify_wanted(m->job_model, rule, FSM_NOTICE_BROKEN);
 }
 
@@ -80,9 +80,6 @@ void model_health_report(struct schedule_model *m, struct model_schedule *s) {
     struct jm_audience a;
 
     if (m->level < MODEL_STALL_LEVEL || s->stall.possible || s->failures == 0)
-        return;
-    /* A new notifier or a rule of a queue or of the cluster does not report a retired schedule. */
-    if (s->retired && s->defined_index != m->index)
         return;
     a = model_audience(m, s);
     for (size_t i = 0; i < a.count; i++) {
@@ -113,7 +110,7 @@ static void notify_run(struct schedule_model *m, struct model_schedule *s, uint6
         const bool reported = tracks ? s->reported : s->failures > rule->after;
 
         events[i] = JM_EVENT(FINISHED);
-        if (failed && (first || (reported && is_reminder(s, rule->remind_ms))))
+        if (failed && (first || (reported && !s->retired && is_reminder(s, rule->remind_ms))))
             events[i] |= JM_EVENT(BROKEN);
         if (s->failures == 0 && (failures >= rule->after || s->reported))
             events[i] |= JM_EVENT(FIXED);

@@ -119,7 +119,6 @@ static void define_retired(struct schedule_model *m, struct model_schedule *s,
     if (retired && !s->retired && s->failures > 0)
         sim_count(m->world, SIM_STAT_FAILING_RETIRED);
     s->retired = retired;
-    s->defined_index = m->index;
 }
 
 static void define(struct schedule_model *m, struct model_schedule *s,

@@ -220,8 +220,7 @@ struct model_schedule {
     struct model_promises promises;
     struct jm_rule notify;
     bool alarmed;
-    bool retired;           /* its crontab entry no longer exists, so it counts as healthy */
-    uint64_t defined_index; /* the last entry that created or edited it */
+    bool retired; /* its crontab entry no longer exists, so it counts as healthy */
     struct model_run runs[FSM_SCHEDULE_RUNS_MAX]; /* newest first */
     size_t runs_count;
     uint64_t failures, missed;

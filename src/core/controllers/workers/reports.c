@@ -87,8 +87,8 @@ int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *f
         ret->incarnation = from->incarnation;
         ret->retry_after_ms = r->retry_after_ms;
         ret->final = r->final;
-        /* A command has exited with 0, and its worker has rejected its result. */
-        if (r->reason == REASON(EXIT_CODE) && r->exit_code == 0 && r->final)
+        /* A command has succeeded, and its worker has rejected its result. */
+        if (r->reason == REASON(EXIT_CODE) && (r->exit_code == 0 || !from->runs_tasks) && r->final)
             ret->reason = REASON(ERROR);
         if (r->outcome == OUTCOME(COMPLETED) && r->result[0] != '\0')
             take_result(r->result, arena, ret);

@@ -135,6 +135,9 @@ static int32_t event_of(const struct fsm *f, const struct notify_rule *rule,
 
     if (f->feature_level < FSM_STALL_LEVEL)
         return event_at_level_3(f, rule, c);
+    /* A retired schedule counts as healthy. Its failure is reported if it is revived. */
+    if (rec->retired && is_failing(c))
+        return notices_pick(rule, events);
     if (reported &&
         is_reminder(rule, c, fsm_failing_since_ms(c->broken_since_ms, rec->stalled_since_ms)))
         return FSM_NOTICE_STILL;

@@ -266,6 +266,23 @@ static void test_revival_reports_the_failure(void **state) {
     assert_notices("B");
 }
 
+/* Goal: a run that fails after the retirement is reported only when the schedule is revived. */
+static void test_failure_after_retirement(void **state) {
+    uint64_t job;
+
+    (void) state;
+    begin(FSM_HOSTS_LEVEL);
+    add_notifier();
+    job = tick(steps_put(&x, &(struct put_args){.name = "s"}));
+    (void) steps_run_job(&x, job);
+    set_retired(true);
+    steps_end_job(&x, job, FAILURE);
+    set_retired(true);
+    assert_notices("");
+    set_retired(false);
+    assert_notices("B");
+}
+
 static void test_retire_at_level_4(void **state) {
     uint64_t s;
 
@@ -286,6 +303,7 @@ int main(void) {
         cmocka_unit_test_teardown(test_stopped_worker, end),
         cmocka_unit_test_teardown(test_retire_and_revive, end),
         cmocka_unit_test_teardown(test_revival_reports_the_failure, end),
+        cmocka_unit_test_teardown(test_failure_after_retirement, end),
         cmocka_unit_test_teardown(test_retire_at_level_4, end),
     };
 
