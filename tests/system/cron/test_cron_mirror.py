@@ -228,10 +228,11 @@ def test_credential(c, w):
 
 def copied_label_is_refused(w, incarnation, change):
     spec = w.schedules()["web1-record"]["spec"]
-    entry = {"name": "copied", "cron": ["@daily"], "labels": spec["labels"], "job": {**spec["job"], "shell": "true"}}
+    job = {"shell": "true", **{key: spec["job"][key] for key in ("user", "working_dir", "mail_to")}}
+    entry = {"name": "copied", "cron": ["@daily"], "labels": spec["labels"], "job": job}
     change(incarnation, change="CRON_CHANGE_PUT", entry=entry)
-    job = w.cluster.must("schedule", "trigger", "copied").strip()
-    return "no longer have this version" in "".join(w.admin("job", "wait", job)[1:])
+    run = w.cluster.must("schedule", "trigger", "copied").strip()
+    return checks.wait_for(lambda: "no longer have this version" in w.cluster.must("job", "get", run), 10)
 
 
 def rpc_status(w, token, path, body):
