@@ -1,5 +1,7 @@
 #include "worker/cron_mirror.h"
 
+#include "platform/os/files.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -119,6 +121,12 @@ static int start(struct cron_mirror *m) {
     return uv_poll_start(m->poll, UV_READABLE | UV_DISCONNECT, on_readable);
 }
 
+static bool has_stopped_cron(const struct cron_mirror *m) {
+    char dir[PATH_MAX];
+
+    return files_read_text(CRON_STOPPED_FILE, dir, sizeof(dir)) > 0 && strcmp(dir, m->data_dir) == 0;
+}
+
 static void on_timer(uv_timer_t *t) {
     struct cron_mirror *m = t->data;
     const enum cron_mode mode = worker_dir_cron_mode(m->data_dir);
@@ -129,7 +137,8 @@ static void on_timer(uv_timer_t *t) {
         set_problem(m, "the schedules are out of date: reading the crontabs takes too long");
     }
     if (!m->poll && mode == CRON_MODE_OFF)
-        set_problem(m, "");
+        set_problem(m, has_stopped_cron(m) ? "nothing runs the crontabs: cron is stopped, and this worker's data directory is "
+                                             "new; run \"chronos cron enable\" on that host" : "");
     else if (!m->poll && start(m) < 0)
         set_problem(m, "the schedules are out of date: the worker cannot start a process");
     if (mode != CRON_MODE_MIRROR || uv_now(t->loop) - m->created_ms >= READY_MS)

@@ -370,13 +370,15 @@ static void on_end(void *arg, struct rpc_stream *stream, const struct rpc_result
     if (stream != s->stream)
         return;
     s->stream = NULL;
+    if (s->state == SESSION_HELLO_SENT && res->code != RPC_UNAVAILABLE && s->cb.on_rejected)
+        s->cb.on_rejected(s->arg, res->code == RPC_ABORTED);
     if (res->code == RPC_ALREADY_EXISTS) {
         s->taken += s->state == SESSION_ACTIVE ? 2 : 1;
         s->cb.on_taken(s->arg, s->addresses[s->address_index]);
     } else {
         s->taken = 0;
     }
-    if (s->state == SESSION_HELLO_SENT && res->code != RPC_UNAVAILABLE)
+    if (s->state == SESSION_HELLO_SENT && res->code != RPC_UNAVAILABLE && res->code != RPC_ABORTED)
         log_warn(s->log, "the node rejected the session", "node=%s code=%d message=\"%s\"",
                  s->addresses[s->address_index], (int) res->code, res->message);
     if (s->state == SESSION_HELLO_SENT || s->state == SESSION_ACTIVE)

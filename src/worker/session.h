@@ -58,6 +58,8 @@ struct session_callbacks {
     void (*on_writable)(void *arg);
     /* The connection to @node has failed or ended. May be NULL. */
     void (*on_failure)(void *arg, const char *node, const char *why);
+    /* The node has rejected the hello, as that of a copy if @as_copy is true. May be NULL. */
+    void (*on_rejected)(void *arg, bool as_copy);
     /* An ACTIVE session is over. */
     void (*on_lost)(void *arg);
     /* @node refused or ended the session because another process uses this worker's id. */

@@ -199,6 +199,7 @@ static bool takes_queue(const struct worker *w, const char *queue) {
  * of date, for example after a restore, and another holder of a worker's token can have changed it.
  */
 static bool is_stale_entry(const struct worker *w, const Chronos__V1__Assignment *a) {
+    const bool has_start_limit = a->spec->queue_timeout_ms > 0; /* an @reboot run has none */
     char digest[WORKER_DIR_DIGEST_BYTES];
 
     for (size_t i = 0; i < a->spec->n_labels; i++) {
@@ -208,7 +209,7 @@ static bool is_stale_entry(const struct worker *w, const Chronos__V1__Assignment
             return !last || !worker_dir_job_digest(w->directory, a->spec, digest) ||
                    strcmp(last + 1, digest) != 0 ||
                    !worker_dir_has_entry(w->data_path, label,
-                                         a->tick_ms > 0 ? a->tick_ms : clock_wall().ms);
+                                         has_start_limit && a->tick_ms > 0 ? a->tick_ms : clock_wall().ms);
     }
     return false;
 }

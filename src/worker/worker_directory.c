@@ -164,6 +164,7 @@ int worker_open_directory(struct worker *w, struct errtext *reterr) {
     r = check_no_foreign_files(w, reterr);
     if (r < 0)
         return r;
+    w->inode = st.st_ino;
     (void) stpcpy(w->data_path, w->work_path);
     (void) stpcpy(w->work_path + strlen(w->work_path), "/work");
     (void) snprintf(w->instance, sizeof(w->instance), "%" PRIx64 "-%" PRIx64, (uint64_t) st.st_dev,

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #define HELLO_ARENA_BYTES_MAX (16U << 20)
+#define COPY_MS 60000 /* several leases, so the original has been alive meanwhile */
 #define ABILITIES_BYTES_MAX 8192 /* the limit that nodes accept in a hello message */
 
 /* --- the hello message --- */
@@ -106,6 +107,7 @@ static int add_host(struct buf *words) {
 /* Returns the capabilities of the executors and the host name, separated by spaces. Returns "" if
  * out of memory, so that jobs that need a capability go to other workers. */
 static char *abilities(struct worker *w, struct arena *a) {
+    const uint64_t machine = identity_machine(w->inode);
     struct buf words;
     char *text = NULL;
     int r = 0;
@@ -115,6 +117,10 @@ static char *abilities(struct worker *w, struct arena *a) {
         r = executor_table[i]->advertise(w->env.states[i], &words);
     if (r == 0)
         r = buf_printf(&words, "secrets workflows mail place:%" PRIx64 " ", w->place);
+    if (r == 0 && machine != 0)
+        r = buf_printf(&words, "machine:%" PRIx64 " ", machine);
+    if (r == 0 && identity_is_copy(w->data_path))
+        r = buf_append_str(&words, "copy ");
     if (r == 0 && add_host(&words) == 0)
         text = arena_printf(a, "%.*s", (int) words.len - 1, (const char *) words.data);
     buf_done(&words);
@@ -216,6 +222,7 @@ static void note_connection(struct worker *w) {
     if (r < 0)
         log_warn(w->log, "cannot write to the data directory", "file=boot error=\"%s\"",
                  err_name(r));
+    w->copy_at.ns = 0;
     worker_publish(w);
     cron_mirror_connected(w->mirror, booted && r == 0);
     set_status(w, "connected to", session_node(w->session), "");
@@ -339,6 +346,15 @@ static void cb_failure(void *arg, const char *node, const char *why) {
     set_status(arg, "not connected, and receives no jobs. Node", node, why);
 }
 
+static void cb_rejected(void *arg, bool as_copy) {
+    struct worker *w = arg;
+
+    if (!as_copy || w->copy_at.ns == 0)
+        w->copy_at = as_copy ? mono_add_ms(clock_mono(), COPY_MS) : (struct mono){0};
+    else if (mono_reached(clock_mono(), w->copy_at) && identity_keep_copy(w->data_path) < 0)
+        w->copy_at.ns = 0; /* try again later */
+}
+
 static void cb_taken(void *arg, const char *node) {
     struct worker *w = (struct worker *) arg;
 
@@ -369,6 +385,7 @@ const struct session_callbacks worker_session_callbacks = {
     .draining = cb_draining,
     .describe = cb_describe,
     .on_failure = cb_failure,
+    .on_rejected = cb_rejected,
     .on_welcome = cb_welcome,
     .on_message = cb_message,
     .on_writable = cb_writable,

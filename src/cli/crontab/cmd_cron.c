@@ -235,7 +235,7 @@ static int take_over(struct mirror *x, const char *dir, int64_t minute_ms, struc
         return 1;
     }
     if (cli_now_ms() <= minute_ms + CRON_HANDOVER_END_MS)
-        return cron_daemon_stop(reterr);
+        return cron_daemon_stop(dir, reterr);
     errtext_set(reterr, "the cluster responds too slowly to finish within the minute");
     return 1;
 }
@@ -335,7 +335,7 @@ static int disable(struct mirror *x, const struct cron_values *v) {
     char when[32];
     int r;
 
-    if (!is_mirrored && (v->if_enabled || cron_daemon_pid() != 0)) {
+    if (!is_mirrored && ((v->if_enabled && access(CRON_STOPPED_FILE, F_OK) < 0) || cron_daemon_pid() != 0)) {
         fputs(v->if_enabled ? "" : "Cron already runs the entries.\n", stderr);
         return 0;
     }
@@ -345,7 +345,7 @@ static int disable(struct mirror *x, const struct cron_values *v) {
                          is_mirrored && cron_daemon_pid() == 0 ? "; Chronos still runs the entries"
                                                                : "");
     r = is_mirrored ? restore_lines() : 0;
-    printf("Cron runs the entries from %s on. Their schedules keep their history and settings.\n",
+    printf("Cron runs the entries from %s on. Schedules keep their history and settings, but a pause does not apply to cron.\n",
            text_time_zoned(minute_ms + MINUTE_MS, when));
     return r;
 }

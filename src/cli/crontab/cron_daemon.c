@@ -1,5 +1,6 @@
 #include "cli/crontab/cron_daemon.h"
 
+#include "common/client/worker_dir.h"
 #include "platform/os/files.h"
 
 #include <fcntl.h>
@@ -82,10 +83,12 @@ static bool await(bool running) {
     return (cron_daemon_pid() != 0) == running;
 }
 
-int cron_daemon_stop(struct errtext *reterr) {
+int cron_daemon_stop(const char *dir, struct errtext *reterr) {
+    char path[PATH_MAX];
     pid_t pid;
 
     if (cron_daemon_is_managed()) {
+        (void) !files_replace(CRON_STOPPED_FILE, realpath(dir, path) ? path : dir); /* there may be no /etc/chronos */
         tell_systemd("stop");
         tell_systemd("mask");
     }
@@ -123,6 +126,7 @@ int cron_daemon_start(struct errtext *reterr) {
 
     if (cron_daemon_is_managed()) {
         tell_systemd("unmask");
+        (void) unlink(CRON_STOPPED_FILE);
         tell_systemd("start");
     } else if (cron_daemon_pid() == 0) {
         (void) run(program, NULL, NULL);

@@ -175,7 +175,7 @@ static void complete(struct mirror *x, const struct crontab_file *f, const struc
         must_have(arena_printf(&x->m.arena, "%s-%s-%s", x->m.installation, times, job)),
         &x->m.arena);
     if (!getpwnam(s->job->user)) {
-        must_print(&x->problems, "%s: there is no user %.64s\n", e->place, s->job->user);
+        must_print(&x->problems, "%s: the user does not exist\n", e->place);
     } else if (!may_run_as(x, s->job->user)) {
         x->users_missing = true;
         must_print(&x->problems,

@@ -133,6 +133,7 @@ struct export_values {
 struct export {
     struct arena arena;
     struct schedule_list list;
+    bool is_crontab;
     bool pauses_hidden;
     bool values_masked;
 };
@@ -142,7 +143,7 @@ static int export_one(void *arg, const Chronos__V1__Schedule *s) {
     Chronos__V1__ScheduleSpec *spec = schedule_spec_copy(s->spec, &x->arena);
     enum schedule_pause pause = schedule_own_pause(s);
 
-    if (cron_entry_is_retired(spec))
+    if (x->is_crontab && cron_entry_is_retired(spec))
         pause = SCHEDULE_PAUSE_ON;
     if (pause == SCHEDULE_PAUSE_UNSAID)
         x->pauses_hidden = true;
@@ -203,7 +204,7 @@ static int run_export(void *values, char **rest, size_t rest_count) {
     const struct export_values *v = values;
     struct schedule_filter f = {.labels = &v->labels};
     _cleanup_(client_freep) struct client *c = NULL;
-    struct export x = {0};
+    struct export x = {.is_crontab = v->crontab};
     int r = 0;
 
     if (v->common.output == CLI_JSON && v->crontab)

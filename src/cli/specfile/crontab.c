@@ -3,6 +3,7 @@
 
 #include "base/map.h"
 #include "base/words.h"
+#include "cli/specfile/crontab_debian.h"
 #include "cli/specfile/crontab_times.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
@@ -457,6 +458,14 @@ static int take_fields(struct reader *r, const char **p, const char **ret) {
         if (!**p)
             return refuse(r, "", "an entry needs five time fields and a command");
         fields[i] = take_word(r, p);
+        if (r->o->is_lenient && r->o->is_debian && !r->migrated) {
+            char *field = must_have(arena_strdup(r->arena, fields[i]));
+
+            crontab_debian_field(fields[i], i, field);
+            fields[i] = field;
+        }
+        if (!fields[i][0])
+            return refuse(r, "", "as under cron, the entry never runs, because a reversed range such as 22-6 or mon-sun matches nothing");
     }
     buf_init(&out, CRON_TEXT_BYTES_MAX * 4);
     why = crontab_times(fields, r->arena, &out);

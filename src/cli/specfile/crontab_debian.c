@@ -31,29 +31,46 @@ static long take_number(const char **p, const struct field *f) {
     return *p > start && start + strspn(start, "0123456789") == *p ? strtol(start, NULL, 10) : -1;
 }
 
-static bool take_value(const char **p, const struct field *f) {
-    const long n = take_number(p, f);
-
-    return n >= f->low && n <= f->high;
+static bool take_value(const char **p, const struct field *f, long *ret) {
+    *ret = take_number(p, f);
+    return *ret >= f->low && *ret <= f->high;
 }
 
-/* A reversed range and any positive step are valid. */
-static bool take_item(const char **p, const struct field *f) {
+/* A reversed range and any positive step are valid. Sets *ret_reversed for such a range. */
+static bool take_item(const char **p, const struct field *f, bool *ret_reversed) {
+    long first, last;
+
+    *ret_reversed = false;
     if (**p == '*') {
         (*p)++;
     } else {
-        if (!take_value(p, f) || **p == '/')
+        if (!take_value(p, f, &first) || **p == '/')
             return false;
         if (**p != '-')
             return true;
         (*p)++;
-        if (!take_value(p, f))
+        if (!take_value(p, f, &last))
             return false;
+        *ret_reversed = first > last;
     }
     if (**p != '/')
         return true;
     (*p)++;
     return take_number(p, &fields[0]) > 0;
+}
+
+void crontab_debian_field(const char *text, size_t i, char *out) {
+    char *end = out;
+    bool reversed;
+
+    for (const char *p = text, *item = p; take_item(&p, &fields[i], &reversed); item = ++p) {
+        if (!reversed && end > out)
+            *end++ = ',';
+        end = mempcpy(end, item, reversed ? 0 : (size_t) (p - item));
+        if (*p != ',')
+            break;
+    }
+    *end = '\0';
 }
 
 static const char *after_word(const char *p) {
@@ -78,6 +95,7 @@ static bool is_assignment(const char *p) {
 bool crontab_debian_accepts(const char *line, bool user_column) {
     const char *p = line + strspn(line, BLANKS);
     const bool is_word = *p == '@';
+    bool reversed;
 
     if (!*p || *p == '#' || is_assignment(p))
         return true;
@@ -87,7 +105,7 @@ bool crontab_debian_accepts(const char *line, bool user_column) {
         return false;
     for (size_t i = 0; i < (is_word ? 1 : ARRAY_LEN(fields)); i++) {
         for (bool more = !is_word; more; p += more) {
-            if (!take_item(&p, &fields[i]))
+            if (!take_item(&p, &fields[i], &reversed))
                 return false;
             more = *p == ',';
         }

@@ -134,7 +134,7 @@ const char *cli_job_result_text(const Chronos__V1__Job *j, char *out, size_t byt
         (void) snprintf(out, bytes, "%s %s", wait_verb(j), text_time(j->starts_at_ms, when));
     if (j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && !cli_job_is_task(j->spec) &&
         !(j->spec && j->spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP))
-        (void) snprintf(out, bytes, "exit code 0");
+        (void) snprintf(out, bytes, "exit code %d", j->exit_code);
     if (j->unreachable_since_ms > 0)
         (void) snprintf(out, bytes, "worker unreachable");
     if (j->skipped)

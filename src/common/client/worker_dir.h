@@ -24,6 +24,10 @@ enum cron_mirror_packet {
 };
 #define CRON_MIRROR_PACKET_BYTES 400
 
+/* Exists while Chronos keeps cron's service masked, and contains the path of the data directory. It
+ * outlasts the loss of that directory. */
+#define CRON_STOPPED_FILE "/etc/chronos/cron-stopped"
+
 enum cron_mode {
     CRON_MODE_OFF,
     CRON_MODE_MIRROR, /* the schedules follow the crontabs, and cron is stopped */

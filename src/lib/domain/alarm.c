@@ -100,7 +100,7 @@ static const struct alarm_type {
     [ALARM_SENDMAIL] = {"sendmail", "worker",
                         .advice = {MANUAL("Check the mail server of that host")}},
     [ALARM_WORKER_COPY] = {"worker_copy", "worker",
-                           .advice = {MANUAL("On the copy, delete the worker's data directory and "
+                           .advice = {MANUAL("On the host that is the copy, delete the worker's data directory and "
                                              "set up the worker with its own id")}},
 };
 

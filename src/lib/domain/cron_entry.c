@@ -129,6 +129,7 @@ const char *cron_entry_difference(const Chronos__V1__ScheduleSpec *a,
         {strcmp(a->job->working_dir, b->job->working_dir) == 0, "job.working_dir"},
         {strcmp(a->job->mail_to, b->job->mail_to) == 0, "job.mail_to"},
         {strcmp(a->job->host, b->job->host) == 0, "job.host"},
+        {strcmp(a->job->require, b->job->require) == 0, "job.require"},
     };
 
     for (size_t i = 0; i < ARRAY_LEN(fields); i++)

@@ -17,7 +17,7 @@ static bool has_at(struct slice s, size_t at, const char *word) {
 static bool names_password(struct slice name) {
     static const char *const ends[] = {"password", "passwd", "_pass",      "-pass",
                                        "_pwd",     "secret", "token",      "api_key",
-                                       "api-key",  "apikey", "secret_key", "access_key"};
+                                       "api-key",  "apikey", "secret_key", "access_key", "passphrase", "?key", "&key"};
 
     for (size_t i = 0; i < ARRAY_LEN(ends); i++) {
         const size_t len = strlen(ends[i]);
@@ -68,6 +68,19 @@ static bool follows(struct slice s, size_t at, const char *name) {
     return memmem(s.data + start, at - start, name, strlen(name));
 }
 
+/* Returns true if the one-letter @option of the program before @at takes a password. */
+static bool takes_password(struct slice s, size_t at, uint8_t option) {
+    static const struct {
+        const char *program;
+        uint8_t option;
+    } known[] = {{"mongo", 'p'}, {"redis-cli", 'a'}, {"ldap", 'w'}};
+
+    for (size_t i = 0; i < ARRAY_LEN(known); i++)
+        if (option == known[i].option && follows(s, at, known[i].program))
+            return true;
+    return false;
+}
+
 /* Returns the password that the option at @at introduces, or an empty slice. */
 static struct slice after_option(struct slice s, size_t at) {
     size_t len = 0;
@@ -75,6 +88,8 @@ static struct slice after_option(struct slice s, size_t at) {
     if (has_at(s, at, "-p") && (follows(s, at, "mysql") || follows(s, at, "mariadb")))
         return value_at(s, at + 2, "");
     if (has_at(s, at, "-p ") && at >= 8 && has_at(s, at - 8, "sshpass "))
+        return value_at(s, at + 3, "");
+    if (at + 3 < s.len && s.data[at + 2] == ' ' && takes_password(s, at, s.data[at + 1]))
         return value_at(s, at + 3, "");
     if ((has_at(s, at, "-u ") || has_at(s, at, "--user ")) && follows(s, at, "curl"))
         return after_user(s, at + (s.data[at + 1] == 'u' ? 3 : 7), /* in_url= */ false);
@@ -105,6 +120,8 @@ static struct slice of_argument(const struct passwords_word *w) {
         follows(w->program, w->program.len, "curl"))
         return after_user(s, 0, /* in_url= */ false);
     if (slice_is(option, "-p") && follows(w->program, w->program.len, "sshpass"))
+        return s;
+    if (option.len == 2 && option.data[0] == '-' && takes_password(w->program, w->program.len, option.data[1]))
         return s;
     return option.data[0] == '-' && !has_at(option, 0, "--no-") &&
                    !memchr(option.data, '=', option.len) && names_password(option) &&

@@ -161,7 +161,9 @@ def edits():
     for i, line in enumerate(ODD_LINES):
         write(f"/etc/cron.d/odd{i}", f"{line}\n* * * * * root {R} odd{i}\n")
     tab(ANNS, "# chronos: same", f"{R} one", "# chronos: same", f"{R} two", f"{R} two", owner=ANN)
-    yield "lines that only one of them accepts, and a repeated name", 10
+    tab(APP, f"9-5,0-59 *-5 * * * root {R} odd", f"* 0-23.5 * * * root {R} odd", f"* * * * mon-sun root {R} never")
+    yield "lines that only one of them accepts, and a repeated name", 12
+    os.unlink(APP)
     for i in range(len(ODD_LINES)):
         os.unlink(f"/etc/cron.d/odd{i}")
     tab(ANNS, f"{R} nightly", owner=ANN)

@@ -55,6 +55,15 @@ def test_copy(c, w):
     c.equal("and the original keeps its jobs", w.cli("job", "submit", "--follow", "--", "hostname"),
             "web1.example.com\n")
     w.shut_down(copy)
+    (w.dir / "copy/copy").write_text("recorded after a minute\n")
+    w.shut_down(w.host)
+    copy = w.boot("clone", "copy", 1)
+    c.check("a known copy does not take over while the original is down",
+            checks.wait_for(lambda: (w.dir / "copy.log").read_text().count("worker started") == 2 and
+                            "another machine" in (w.dir / "copy.log").read_text().split("worker started")[2], 30))
+    w.shut_down(copy)
+    w.host = w.boot("web1.example.com", "w", 0, "--label", "zone=east")
+    c.equal("so the original returns", w.worker()["host"], "web1.example.com")
 
 
 def test_warnings(c, w):

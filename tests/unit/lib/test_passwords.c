@@ -30,6 +30,7 @@ static void test_forms(void **state) {
          "wget 'https://ann:(hidden)@db/?token=(hidden)&a=1'"},
         {"curl -u ann:pw -H 'Authorization: Bearer t'",
          "curl -u ann:(hidden) -H 'Authorization: Bearer (hidden)'"},
+        {"BORG_PASSPHRASE=x borg; redis-cli -a x save", "BORG_PASSPHRASE=(hidden) borg; redis-cli -a (hidden) save"},
         {"sshpass -p pw ssh -p 22 db", "sshpass -p (hidden) ssh -p 22 db"},
         {"mysql -p$PW; mkdir -pv a; pg_dump --no-password shop", NULL},
         {"run --password-file /etc/pw --token=$(cat t) http://db:8080/a@b", NULL},

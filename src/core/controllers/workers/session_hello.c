@@ -139,20 +139,29 @@ static bool id_in_use(const struct worker_session *s) {
     return o && o->incarnation != s->incarnation;
 }
 
+/* Returns 1 if both lists have the same word with @prefix, 0 if the words differ, and -1 if one lacks it. */
+static int same_word(const char *a, const char *b, const char *prefix) {
+    char of_a[32], of_b[32];
+
+    if (!words_value(a, prefix, of_a, sizeof(of_a)) || !words_value(b, prefix, of_b, sizeof(of_b)))
+        return -1;
+    return strcmp(of_a, of_b) == 0;
+}
+
 /* Returns true if the registered worker may still be running elsewhere, and informs the leader. A
- * copy of a data directory has its id and its start counter, so only the place tells a copy from a
- * restart. If this node's state is outdated, the state machine rejects the registration. */
+ * copy of a data directory has its id and its start counter, so only the place and the machine tell
+ * a copy from a restart. */
 static bool may_be_copy(struct worker_session *s) {
     const struct fsm *f = replica_fsm(s->replica);
     const struct fsm_worker *w = fsm_worker_find(f, s->worker_id);
-    char place[32], known[32], host[128];
+    const bool is_known_copy = s->abilities && words_have(s->abilities, ' ', "copy", strlen("copy"));
+    char host[128];
     bool is_elsewhere;
 
-    if (!w || !fsm_worker_is_connected(f, w) || w->incarnation == s->incarnation || w->tasks)
+    if (!w || w->incarnation == s->incarnation || w->tasks)
         return false;
-    is_elsewhere = words_value(s->abilities, "place:", place, sizeof(place)) &&
-                   words_value(w->abilities, "place:", known, sizeof(known)) &&
-                   strcmp(place, known) != 0;
+    is_elsewhere = (is_known_copy || fsm_worker_is_connected(f, w)) && same_word(s->abilities, w->abilities, "place:") == 0 &&
+                   same_word(s->abilities, w->abilities, "machine:") != 1;
     if (is_elsewhere && words_value(s->abilities, "host:", host, sizeof(host)))
         beats_report_copy(s->replica, w, host);
     return is_elsewhere && w->directory == s->directory; /* otherwise the state machine decides */
@@ -319,17 +328,17 @@ static void propose_registration(struct worker_session *s, const Chronos__V1__Wo
     struct bytes *command = NULL;
     int rc;
 
+    if (is_copy) {
+        worker_session_end(s, CODE_ABORTED,
+                           "another machine has this worker's id; if this host is its copy, delete the "
+                           "worker's data directory and set it up again. If it replaces that machine, delete only the "
+                           "file \"copy\" there");
+        return;
+    }
     if (id_in_use(s)) {
         log_warn(replica_env(s->replica)->log, "rejected a worker with a duplicate id", "worker=%s",
                  s->worker_id);
         worker_session_end(s, CODE_ALREADY_EXISTS, SESSION_ID_TAKEN);
-        return;
-    }
-    if (is_copy) { /* with this code, a host that has crashed retries soon */
-        worker_session_end(
-            s, CODE_UNAVAILABLE,
-            "the previous worker with this id has not stopped; if this host is a copy "
-            "of another, delete the worker's data directory and set it up again");
         return;
     }
     if (!read_work(s, h, &work))

@@ -62,6 +62,8 @@ void worker_session_end(struct worker_session *s, int code, const char *message)
 void worker_session_end_moved(struct worker_session *s, const struct fsm_worker *w) {
     if (w && !w->lost && w->incarnation != s->incarnation)
         worker_session_end(s, CODE_ALREADY_EXISTS, SESSION_ID_TAKEN);
+    else if (w && w->stopped)
+        worker_session_end(s, CODE_UNAVAILABLE, "the worker has stopped");
     else
         worker_session_end(
             s, CODE_FAILED_PRECONDITION,
