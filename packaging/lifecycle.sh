@@ -78,6 +78,8 @@ after_install() {
 
 # Runs while the files still exist, and not in an upgrade.
 before_removal() {
+    # The worker is still needed to end the schedules of mirrored crontabs.
+    "$PREFIX/bin/chronos" cron disable --if-enabled || warn 'nothing runs the crontabs now; install and start cron'
     services stop
     # The entries are not restored automatically, because their schedules may have moved or been deleted.
     files=$(grep -rls '^#chronos# ' /etc/crontab /etc/cron.d /var/spool/cron | tr '\n' ' ')
