@@ -124,7 +124,8 @@ static int start(struct cron_mirror *m) {
 static bool has_stopped_cron(const struct cron_mirror *m) {
     char dir[PATH_MAX];
 
-    return files_read_text(CRON_STOPPED_FILE, dir, sizeof(dir)) > 0 && strcmp(dir, m->data_dir) == 0;
+    return files_read_text(CRON_STOPPED_FILE, dir, sizeof(dir)) > 0 &&
+           strcmp(dir, m->data_dir) == 0;
 }
 
 static void on_timer(uv_timer_t *t) {
@@ -137,8 +138,12 @@ static void on_timer(uv_timer_t *t) {
         set_problem(m, "the schedules are out of date: reading the crontabs takes too long");
     }
     if (!m->poll && mode == CRON_MODE_OFF)
-        set_problem(m, has_stopped_cron(m) ? "nothing runs the crontabs: cron is stopped, and this worker's data directory is "
-                                             "new; run \"chronos cron enable\" on that host" : "");
+        set_problem(
+            m,
+            has_stopped_cron(m)
+                ? "nothing runs the crontabs: cron is stopped, and this worker's data directory is "
+                  "new; run \"chronos cron enable\" on that host"
+                : "");
     else if (!m->poll && start(m) < 0)
         set_problem(m, "the schedules are out of date: the worker cannot start a process");
     if (mode != CRON_MODE_MIRROR || uv_now(t->loop) - m->created_ms >= READY_MS)

@@ -46,7 +46,8 @@ void identity_default(const char *data_dir, char out[WORKER_ID_BYTES_MAX + 1]) {
     has_certificate = text[0];
     read_own(data_dir, "id", text);
     id = strsep(&rest, "\n");
-    if (id[0] && rest && (has_certificate || !rest[0] || !machine_id(machine)[0] || strcmp(rest, machine) == 0))
+    if (id[0] && rest &&
+        (has_certificate || !rest[0] || !machine_id(machine)[0] || strcmp(rest, machine) == 0))
         (void) snprintf(out, WORKER_ID_BYTES_MAX + 1, "%.*s", WORKER_ID_BYTES_MAX, id);
     else
         (void) snprintf(out, WORKER_ID_BYTES_MAX + 1, "worker-%s",
@@ -71,7 +72,8 @@ uint64_t identity_machine(uint64_t inode) {
     for (const struct ifaddrs *a = all; a && hash == 0; a = a->ifa_next) {
         const struct sockaddr_ll *link = (const struct sockaddr_ll *) (const void *) a->ifa_addr;
 
-        if (link && link->sll_family == AF_PACKET && link->sll_halen == 6 && (a->ifa_flags & (IFF_UP | IFF_LOOPBACK)) == IFF_UP)
+        if (link && link->sll_family == AF_PACKET && link->sll_halen == 6 &&
+            (a->ifa_flags & (IFF_UP | IFF_LOOPBACK)) == IFF_UP)
             hash = XXH3_64bits_withSeed(link->sll_addr, 6, inode) | 1;
     }
     freeifaddrs(all);
@@ -87,7 +89,8 @@ bool identity_is_copy(const char *data_dir) {
 }
 
 int identity_keep_copy(const char *data_dir) {
-    return keep(data_dir, "copy", "This directory is a copy of the data directory of a live worker.\n");
+    return keep(data_dir, "copy",
+                "This directory is a copy of the data directory of a live worker.\n");
 }
 
 static const char *boot_text(char out[TEXT_BYTES]) {

@@ -4,8 +4,8 @@
 #include "worker/worker.h"
 
 /* Writes the id of a worker without --id to @out. It is worker-HOSTNAME at the first start, and
- * then stays the same unless the data directory is on a machine with another /etc/machine-id and has no
- * certificate, which would name the id. */
+ * then stays the same unless the data directory is on a machine with another /etc/machine-id and
+ * has no certificate, which would name the id. */
 void identity_default(const char *data_dir, char out[WORKER_ID_BYTES_MAX + 1]);
 /* Records @id as that default. Returns 0 or -errno. */
 int identity_keep_default(const char *data_dir, const char *id) _must_check_;

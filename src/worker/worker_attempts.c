@@ -209,7 +209,8 @@ static bool is_stale_entry(const struct worker *w, const Chronos__V1__Assignment
             return !last || !worker_dir_job_digest(w->directory, a->spec, digest) ||
                    strcmp(last + 1, digest) != 0 ||
                    !worker_dir_has_entry(w->data_path, label,
-                                         has_start_limit && a->tick_ms > 0 ? a->tick_ms : clock_wall().ms);
+                                         has_start_limit && a->tick_ms > 0 ? a->tick_ms
+                                                                           : clock_wall().ms);
     }
     return false;
 }

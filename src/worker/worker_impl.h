@@ -63,7 +63,8 @@ struct worker {
     int work_fd;              /* owned */
     char data_path[PATH_MAX]; /* absolute, like work_path */
     char work_path[PATH_MAX];
-    struct mono copy_at; /* when the rejections as a copy become final; 0 unless the last hello had one */
+    struct mono
+        copy_at; /* when the rejections as a copy become final; 0 unless the last hello had one */
     uint64_t inode; /* of the data directory */
     uint64_t place; /* identifies the data directory in this boot of the kernel */
     char instance[EXECUTOR_INSTANCE_BYTES_MAX]; /* names the data directory in marks */

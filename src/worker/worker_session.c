@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #define HELLO_ARENA_BYTES_MAX (16U << 20)
-#define COPY_MS 60000 /* several leases, so the original has been alive meanwhile */
+#define COPY_MS 60000            /* several leases, so the original has been alive meanwhile */
 #define ABILITIES_BYTES_MAX 8192 /* the limit that nodes accept in a hello message */
 
 /* --- the hello message --- */

@@ -11,7 +11,7 @@ export type Input<T> = T extends (infer Item)[]
 export type JobState = 'JOB_STATE_UNSPECIFIED' | 'JOB_STATE_PENDING' | 'JOB_STATE_RUNNING' | 'JOB_STATE_COMPLETED' | 'JOB_STATE_FAILED' | 'JOB_STATE_CANCELLED';
 
 /** FailureReason is the cause of a failed job or attempt. */
-export type FailureReason = 'FAILURE_REASON_UNSPECIFIED' | 'FAILURE_REASON_EXIT_CODE' | 'FAILURE_REASON_SIGNAL' | 'FAILURE_REASON_TIMEOUT' | 'FAILURE_REASON_START' | 'FAILURE_REASON_WORKER_LOST' | 'FAILURE_REASON_OUTPUT_LIMIT' | 'FAILURE_REASON_OUT_OF_MEMORY' | 'FAILURE_REASON_QUEUE_TIMEOUT' | 'FAILURE_REASON_TOTAL_TIMEOUT' | 'FAILURE_REASON_ERROR';
+export type FailureReason = 'FAILURE_REASON_UNSPECIFIED' | 'FAILURE_REASON_EXIT_CODE' | 'FAILURE_REASON_SIGNAL' | 'FAILURE_REASON_TIMEOUT' | 'FAILURE_REASON_START' | 'FAILURE_REASON_WORKER_LOST' | 'FAILURE_REASON_OUTPUT_LIMIT' | 'FAILURE_REASON_OUT_OF_MEMORY' | 'FAILURE_REASON_QUEUE_TIMEOUT' | 'FAILURE_REASON_TOTAL_TIMEOUT' | 'FAILURE_REASON_ERROR' | 'FAILURE_REASON_INTERRUPTED';
 
 /** UniqueConflict selects the result of a submit whose unique key is held by an unfinished job. */
 export type UniqueConflict = 'UNIQUE_CONFLICT_EXISTING' | 'UNIQUE_CONFLICT_REFUSE';
@@ -164,6 +164,10 @@ export interface JobSpec {
   likeCron: boolean;
   /** If true, processes that remain when the command exits keep running, and their further output is discarded. By default they are killed. A timeout or a cancellation still terminates all of them. It cannot be combined with memoryBytes, cpuMilli or tasks. It requires feature level 4. */
   leaveRunning: boolean;
+  /** These exit codes also count as success. Limits: at most 255 elements; 1 to 255 each. It requires feature level 5. */
+  okExitCodes: number[];
+  /** If an attempt prints something, its host mails the output to these recipients with its sendmail program, as cron does. They are addresses or local users, separated by commas. A failure raises the alarm sendmail. Limits: at most 255 bytes; no control characters. It requires feature level 5. */
+  mailTo: string;
   /** If set, the job runs in a container. Its workingDir is then a path in the container. It requires feature level 4. */
   container?: Container;
   /** The job belongs to this queue. A queue does not have to be created first. The default is default. Limits: at most 128 bytes; only the characters `A-Za-z0-9._-`. */
@@ -486,6 +490,8 @@ export interface ScheduleSpec {
   job?: JobSpec;
   /** Each tick creates a job for each of these steps, as one run. The schedule belongs to the queue of the first step. Limits: at most 100 elements. It requires feature level 4. */
   steps: Step[];
+  /** The command `schedule apply` records the name of the defining file here. An update without it keeps the stored value. Limits: at most 255 bytes; no control characters. It may be ignored below feature level 5. */
+  source: string;
 }
 
 /** Promises contains the outcome of each deadline of a tick. */

@@ -335,7 +335,8 @@ static int disable(struct mirror *x, const struct cron_values *v) {
     char when[32];
     int r;
 
-    if (!is_mirrored && ((v->if_enabled && access(CRON_STOPPED_FILE, F_OK) < 0) || cron_daemon_pid() != 0)) {
+    if (!is_mirrored &&
+        ((v->if_enabled && access(CRON_STOPPED_FILE, F_OK) < 0) || cron_daemon_pid() != 0)) {
         fputs(v->if_enabled ? "" : "Cron already runs the entries.\n", stderr);
         return 0;
     }
@@ -345,8 +346,10 @@ static int disable(struct mirror *x, const struct cron_values *v) {
                          is_mirrored && cron_daemon_pid() == 0 ? "; Chronos still runs the entries"
                                                                : "");
     r = is_mirrored ? restore_lines() : 0;
-    printf("Cron runs the entries from %s on. Schedules keep their history and settings, but a pause does not apply to cron.\n",
-           text_time_zoned(minute_ms + MINUTE_MS, when));
+    printf(
+        "Cron runs the entries from %s on. Schedules keep their history and settings, but a pause "
+        "does not apply to cron.\n",
+        text_time_zoned(minute_ms + MINUTE_MS, when));
     return r;
 }
 

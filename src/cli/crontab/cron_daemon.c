@@ -88,7 +88,8 @@ int cron_daemon_stop(const char *dir, struct errtext *reterr) {
     pid_t pid;
 
     if (cron_daemon_is_managed()) {
-        (void) !files_replace(CRON_STOPPED_FILE, realpath(dir, path) ? path : dir); /* there may be no /etc/chronos */
+        (void) !files_replace(CRON_STOPPED_FILE,
+                              realpath(dir, path) ? path : dir); /* there may be no /etc/chronos */
         tell_systemd("stop");
         tell_systemd("mask");
     }

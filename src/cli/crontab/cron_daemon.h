@@ -11,7 +11,8 @@ pid_t cron_daemon_pid(void);
 bool cron_daemon_is_managed(void);
 /* Returns true if systemd-cron turns the crontabs into timers. */
 bool cron_daemon_is_systemds(void);
-/* These return 0, or 1 with *reterr. Jobs that the daemon has started keep running. @dir is the worker's data directory. */
+/* These return 0, or 1 with *reterr. Jobs that the daemon has started keep running. @dir is the
+ * worker's data directory. */
 int cron_daemon_stop(const char *dir, struct errtext *reterr) _must_check_;
 int cron_daemon_start(struct errtext *reterr) _must_check_;
 /* Keeps a daemon that starts later in this boot from running the @reboot entries again. */

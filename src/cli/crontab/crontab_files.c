@@ -227,7 +227,8 @@ static const char *problem_of_text(const struct crontab_file *f, struct arena *a
             return "its last line does not end with a newline";
         *ret_lacks_user = user && !getpwnam(user);
         if (*ret_lacks_user)
-            return must_have(arena_printf(arena, "there is no user \"%.64s\"", user[0] == '-' || strpbrk(user, "=:") ? "..." : user));
+            return must_have(arena_printf(arena, "there is no user \"%.64s\"",
+                                          user[0] == '-' || strpbrk(user, "=:") ? "..." : user));
     }
     return NULL;
 }

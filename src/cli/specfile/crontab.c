@@ -465,7 +465,9 @@ static int take_fields(struct reader *r, const char **p, const char **ret) {
             fields[i] = field;
         }
         if (!fields[i][0])
-            return refuse(r, "", "as under cron, the entry never runs, because a reversed range such as 22-6 or mon-sun matches nothing");
+            return refuse(r, "",
+                          "as under cron, the entry never runs, because a reversed range such as "
+                          "22-6 or mon-sun matches nothing");
     }
     buf_init(&out, CRON_TEXT_BYTES_MAX * 4);
     why = crontab_times(fields, r->arena, &out);

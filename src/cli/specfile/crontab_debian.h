@@ -7,5 +7,6 @@
 /* Returns true if that cron accepts @line, which has no newline. It does not look up the user. */
 bool crontab_debian_accepts(const char *line, bool user_column);
 /* Writes time field @i of an accepted line to @out as that cron understands it: without reversed
- * ranges, which match nothing, and without the characters that it skips. @out has the size of @text. */
+ * ranges, which match nothing, and without the characters that it skips. @out has the size of
+ * @text. */
 void crontab_debian_field(const char *text, size_t i, char *out);

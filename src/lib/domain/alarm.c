@@ -99,9 +99,10 @@ static const struct alarm_type {
                        .advice = {MANUAL("For details, run \"chronos cron status\" on that host")}},
     [ALARM_SENDMAIL] = {"sendmail", "worker",
                         .advice = {MANUAL("Check the mail server of that host")}},
-    [ALARM_WORKER_COPY] = {"worker_copy", "worker",
-                           .advice = {MANUAL("On the host that is the copy, delete the worker's data directory and "
-                                             "set up the worker with its own id")}},
+    [ALARM_WORKER_COPY] =
+        {"worker_copy", "worker",
+         .advice = {MANUAL("On the host that is the copy, delete the worker's data directory and "
+                           "set up the worker with its own id")}},
 };
 
 /* Returns the row for the name, severity and subject of @x. */

@@ -15,9 +15,10 @@ static bool has_at(struct slice s, size_t at, const char *word) {
 }
 
 static bool names_password(struct slice name) {
-    static const char *const ends[] = {"password", "passwd", "_pass",      "-pass",
-                                       "_pwd",     "secret", "token",      "api_key",
-                                       "api-key",  "apikey", "secret_key", "access_key", "passphrase", "?key", "&key"};
+    static const char *const ends[] = {"password",   "passwd", "_pass",      "-pass",
+                                       "_pwd",       "secret", "token",      "api_key",
+                                       "api-key",    "apikey", "secret_key", "access_key",
+                                       "passphrase", "?key",   "&key"};
 
     for (size_t i = 0; i < ARRAY_LEN(ends); i++) {
         const size_t len = strlen(ends[i]);
@@ -121,7 +122,8 @@ static struct slice of_argument(const struct passwords_word *w) {
         return after_user(s, 0, /* in_url= */ false);
     if (slice_is(option, "-p") && follows(w->program, w->program.len, "sshpass"))
         return s;
-    if (option.len == 2 && option.data[0] == '-' && takes_password(w->program, w->program.len, option.data[1]))
+    if (option.len == 2 && option.data[0] == '-' &&
+        takes_password(w->program, w->program.len, option.data[1]))
         return s;
     return option.data[0] == '-' && !has_at(option, 0, "--no-") &&
                    !memchr(option.data, '=', option.len) && names_password(option) &&

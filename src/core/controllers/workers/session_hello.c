@@ -139,7 +139,8 @@ static bool id_in_use(const struct worker_session *s) {
     return o && o->incarnation != s->incarnation;
 }
 
-/* Returns 1 if both lists have the same word with @prefix, 0 if the words differ, and -1 if one lacks it. */
+/* Returns 1 if both lists have the same word with @prefix, 0 if the words differ, and -1 if one
+ * lacks it. */
 static int same_word(const char *a, const char *b, const char *prefix) {
     char of_a[32], of_b[32];
 
@@ -154,13 +155,15 @@ static int same_word(const char *a, const char *b, const char *prefix) {
 static bool may_be_copy(struct worker_session *s) {
     const struct fsm *f = replica_fsm(s->replica);
     const struct fsm_worker *w = fsm_worker_find(f, s->worker_id);
-    const bool is_known_copy = s->abilities && words_have(s->abilities, ' ', "copy", strlen("copy"));
+    const bool is_known_copy =
+        s->abilities && words_have(s->abilities, ' ', "copy", strlen("copy"));
     char host[128];
     bool is_elsewhere;
 
     if (!w || w->incarnation == s->incarnation || w->tasks)
         return false;
-    is_elsewhere = (is_known_copy || fsm_worker_is_connected(f, w)) && same_word(s->abilities, w->abilities, "place:") == 0 &&
+    is_elsewhere = (is_known_copy || fsm_worker_is_connected(f, w)) &&
+                   same_word(s->abilities, w->abilities, "place:") == 0 &&
                    same_word(s->abilities, w->abilities, "machine:") != 1;
     if (is_elsewhere && words_value(s->abilities, "host:", host, sizeof(host)))
         beats_report_copy(s->replica, w, host);
@@ -329,10 +332,12 @@ static void propose_registration(struct worker_session *s, const Chronos__V1__Wo
     int rc;
 
     if (is_copy) {
-        worker_session_end(s, CODE_ABORTED,
-                           "another machine has this worker's id; if this host is its copy, delete the "
-                           "worker's data directory and set it up again. If it replaces that machine, delete only the "
-                           "file \"copy\" there");
+        worker_session_end(
+            s, CODE_ABORTED,
+            "another machine has this worker's id; if this host is its copy, delete the "
+            "worker's data directory and set it up again. If it replaces that machine, delete only "
+            "the "
+            "file \"copy\" there");
         return;
     }
     if (id_in_use(s)) {
