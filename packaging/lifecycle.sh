@@ -105,7 +105,7 @@ disable_services() {
 jobs_run() {
     for program in /proc/[0-9]*/exe; do
         case $(readlink "$program" 2>/dev/null) in
-        /var/lib/chronos-worker/*) return 0 ;;
+        /var/lib/chronos-worker/* | /memfd:chronos-keeper*) return 0 ;;
         esac
     done
     return 1

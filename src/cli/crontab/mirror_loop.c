@@ -160,7 +160,7 @@ static void watch(struct loop *l, struct mirror *x) {
 static bool pass(struct loop *l) {
     _cleanup_(mirror_done) struct mirror x = {0};
     const uint64_t names_before = l->names;
-    char problem[CRON_MIRROR_PACKET_BYTES];
+    char problem[CRON_MIRROR_PACKET_BYTES] = "";
     struct errtext why = {""};
     bool changed = false;
     int r = mirror_init(&x, l->dir, &why) || mirror_lock(&x, &why);

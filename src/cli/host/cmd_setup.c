@@ -109,7 +109,8 @@ static int write_file(const struct setup_values *v, const struct setup_file *f) 
 static int write_files(const struct setup_values *v, const struct setup_file *files, size_t count) {
     int r = 0;
 
-    if (mkdir(v->dir, 0755) < 0 && errno != EEXIST)
+    /* The node does not run as root, so the mode must not depend on the umask. */
+    if (mkdir(v->dir, 0755) == 0 ? chmod(v->dir, 0755) < 0 : errno != EEXIST)
         r = fail(v->dir, errno);
     for (size_t i = 0; r == 0 && i < count; i++)
         r = write_file(v, &files[i]);

@@ -143,7 +143,7 @@ const char *alarm_kind_name(enum alarm_kind kind) {
 }
 
 bool alarm_kind_is_local(enum alarm_kind kind) {
-    return kind > ALARM_DEAD && strcmp(types[kind].subject, "worker") != 0;
+    return kind > ALARM_DEAD && kind < ALARM_KINDS && strcmp(types[kind].subject, "worker") != 0;
 }
 
 bool alarm_is(const struct alarm *x, enum alarm_kind kind) {

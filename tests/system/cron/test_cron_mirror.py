@@ -225,7 +225,7 @@ def test_credential(c, w):
     w.cluster.must("schedule", "trigger", "forged")
     c.check("and the worker runs only what its files contain", checks.wait_for(
         lambda: "no longer have this version" in w.cluster.must("job", "list", "--schedule", "forged", "-o", "json"),
-                                                                               10))
+        10))
 
 
 def copied_label_is_refused(w, incarnation, change):

@@ -19,7 +19,7 @@
 #include <cmocka.h>
 
 #define NODES 3
-#define CODE_UNAVAILABLE 14
+#define CODE_ABORTED 10
 #define ALARM_AFTER_MS 60000 /* longer than the lease and the alarm delay together */
 
 static struct node_world w;
@@ -131,7 +131,7 @@ static void test_place(void **state) {
     greet(&s, 2, "host:a place:1");
     assert_int_equal(worker()->incarnation, 2);
     greet(&copy, 3, "host:b place:2");
-    assert_int_equal(copy.end_code, CODE_UNAVAILABLE);
+    assert_int_equal(copy.end_code, CODE_ABORTED);
     assert_int_equal(worker()->incarnation, 2);
     stream_close(&copy);
     send_goodbye(&s);
