@@ -130,7 +130,8 @@ def system_tests(build: Task, web: Task) -> Iterator[Task]:
     installs: dict[pathlib.Path, Task] = {}
     for path in scripts("tests/system/*/test_*") + scripts("tests/system/*/*/test_*.js"):
         name = "system." + path.stem.removeprefix("test_")
-        needs: tuple[Task, ...] = (build, web) if name in ("system.pages", "system.proxies") else (build,)
+        reads_web = name in ("system.pages", "system.proxies", "system.tarball")
+        needs: tuple[Task, ...] = (build, web) if reads_web else (build,)
         if path.suffix == ".js":
             name += "_js"
             npm = "timeout 300 npm ci --prefer-offline --no-audit --no-fund"
@@ -157,7 +158,7 @@ def tree_checks(build: Task, web: Task) -> Iterator[Task]:
     for path in scripts("tests/lint/check_*"):
         name = "check." + path.stem.removeprefix("check_")
         yield Task(name, [*script_command(path), "build/release"],
-                   needs=(build, web) if name == "check.pages" else (build,),
+                   needs=(build, web) if name in ("check.pages", "check.package") else (build,),
                    targets=("all",) if name == "check.touched" else ("chronos", "chronos-sim", "print_tables"))
 
 
