@@ -113,6 +113,10 @@ jobs_run() {
 
 # Deletes the settings and the data. It keeps the users, and any files that jobs have left in their home directory.
 purge() {
+    # shellcheck disable=SC2086
+    if systemd_runs && systemctl is-active --quiet $UNITS; then
+        fail "Chronos is still running, so its data was kept. Run: systemctl stop $UNITS"
+    fi
     rm -rf /etc/chronos /var/lib/chronos
     [ ! -d /var/lib/chronos-jobs ] || rmdir --ignore-fail-on-non-empty /var/lib/chronos-jobs
     if jobs_run; then

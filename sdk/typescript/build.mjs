@@ -40,7 +40,10 @@ async function compile() {
   const define = { POLLER_SOURCE: JSON.stringify(poller.text), SDK_VERSION: JSON.stringify(version) };
   for (const entry of ENTRIES) {
     const options = { ...common, define, entryPoints: [`src/${entry}.ts`] };
-    buildSync({ ...options, format: 'esm', outfile: `dist/${entry}.mjs` });
+    // Release 0.4.0 was CommonJS, of which Node.js also offers a default import.
+    const contents = `import * as all from './src/${entry}.ts'; export * from './src/${entry}.ts'; export default all;`;
+    const stdin = { contents, resolveDir: process.cwd() };
+    buildSync({ ...common, define, stdin, format: 'esm', outfile: `dist/${entry}.mjs` });
     buildSync({ ...options, format: 'cjs', outfile: `dist/${entry}.cjs` });
     // Both formats share one set of declarations, so their types are assignable to each other.
     for (const extension of ['d.mts', 'd.cts']) {

@@ -109,6 +109,9 @@ def check(build: pathlib.Path, work: pathlib.Path) -> Iterator[str]:
     if any((work / kind / "usr/bin/chronos").read_bytes() != (top / "chronos").read_bytes() for kind in ("deb", "rpm")):
         yield "the downloads contain different programs"
     yield from check_symbols(build, top / "chronos")
+    depends = output("dpkg-deb", "-f", deb, "Depends")
+    yield from (f"the Debian package does not depend on {name}"
+                for name in ("libcurl4", "libpam0g", "libssl3", "tzdata") if name not in depends)
     yield from check_bundled(build)
     yield from check_units(work / "deb")
     yield from check_sdks(dist, version)

@@ -362,7 +362,9 @@ int crontab_files_column(const struct crontab_file *f, const char *said, struct 
 /* ---- files of packages ----------------------------------------------------------------------- */
 
 bool crontab_files_is_packaged(const struct crontab_file *f) {
-    FILE *status = is_system_crontab(f->identity) ? fopen("/var/lib/dpkg/status", "re") : NULL;
+    static const char query[] =
+        "/usr/bin/dpkg-query --show --showformat '${Conffiles}\\n' 2>/dev/null";
+    FILE *status = is_system_crontab(f->identity) ? popen(query, "re") : NULL;
     char line[PATH_MAX], wanted[PATH_MAX], hex[2 * DIGEST_MD5_BYTES + 1] = "";
     uint8_t md5[DIGEST_MD5_BYTES];
     bool found = false;
@@ -370,9 +372,9 @@ bool crontab_files_is_packaged(const struct crontab_file *f) {
     if (status && digest_md5(slice_of_text(f->text), md5))
         (void) hex_encode(md5, sizeof(md5), hex);
     (void) snprintf(wanted, sizeof(wanted), " %s %s\n", f->identity, hex); /* a line of Conffiles */
-    while (status && !found && fgets(line, sizeof(line), status))
-        found = strcmp(line, wanted) == 0;
+    while (status && fgets(line, sizeof(line), status))
+        found = found || strcmp(line, wanted) == 0;
     if (status)
-        (void) fclose(status);
+        (void) pclose(status);
     return found;
 }

@@ -72,15 +72,15 @@ class Tarball:
 
 def test_unpacked(c: checks.Checks, t: Tarball) -> None:
     port = free_base_port()
-    with open(os.devnull, "rb") as leaked:
+    printed = pathlib.Path(temporary_directory(), "printed")
+    with open(os.devnull, "rb") as leaked, open(printed, "wb") as out:
         dev = processes.start(["./chronos", "dev", "--base-port", str(port)], preexec_fn=deny_close_range,
-                              pass_fds=[leaked.fileno()], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-                              **t.as_user)
+                              pass_fds=[leaked.fileno()], stdout=out, stderr=out, **t.as_user)
 
     def run(*arguments: str) -> str:
         return "".join(cli(*arguments, address=f"127.0.0.1:{port}", program=t.directory / "chronos")[1:])
 
-    c.require("chronos dev starts", checks.wait_for(lambda: "leader" in run("status"), 30, 0.2))
+    c.require("chronos dev starts", checks.wait_for(lambda: "is ready" in printed.read_text(encoding="utf-8"), 30))
     output = run("job", "submit", "--follow", "--", "sh", "-c", "grep Seccomp: /proc/self/status; ls -m /proc/self/fd")
     c.check("a job runs under the filter", "Seccomp:\t2" in output and "Completed" in output, output)
     c.check("it has only the standard descriptors, and that of ls", "\n0, 1, 2, 3\n" in output, output)

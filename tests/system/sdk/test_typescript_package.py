@@ -28,11 +28,12 @@ PROGRAMS = {
 }
 TWO_COPIES = """import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
-import * as esm from 'chronos-tasks';
+import whole, * as esm from 'chronos-tasks';
+assert.equal(whole.App, esm.App);
 const cjs = createRequire(import.meta.url)('./node_modules/chronos-tasks/dist/index.cjs');
 
 assert.notEqual(esm.App, cjs.App);
-assert.deepEqual(Object.keys(esm).sort(), Object.keys(cjs).sort());
+assert.deepEqual(Object.keys(whole).sort(), Object.keys(cjs).sort());
 for (const [name, type] of Object.entries(esm).filter(([, type]) => type.prototype instanceof Error)) {
   assert.ok(Object.create(cjs[name].prototype) instanceof type, `pass ${name} to matchAcrossCopies()`);
 }
