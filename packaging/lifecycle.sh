@@ -73,6 +73,9 @@ after_install() {
     if [ ! -e /etc/chronos/worker.env ]; then
         echo 'Chronos is installed but not yet configured. On the first machine, run: chronos setup first'
         echo 'On the others, run "chronos setup node TOKEN" with a token from "chronos cluster join-token".'
+    elif systemd_runs && ! systemctl is-active --quiet chronos-worker.service; then
+        echo 'Chronos is configured but not running. To start it, run: systemctl enable --now chronos-worker'
+        echo 'On a node, also run: systemctl enable --now chronos'
     fi
 }
 
@@ -111,17 +114,23 @@ jobs_run() {
     return 1
 }
 
+# Deletes a directory, or only its content if it is a mount point.
+remove_tree() {
+    rm -rf --one-file-system "$1" 2>/dev/null || find "$1" -xdev -mindepth 1 -delete
+}
+
 # Deletes the settings and the data. It keeps the users, and any files that jobs have left in their home directory.
 purge() {
     # shellcheck disable=SC2086
     if systemd_runs && systemctl is-active --quiet $UNITS; then
         fail "Chronos is still running, so its data was kept. Run: systemctl stop $UNITS"
     fi
-    rm -rf /etc/chronos /var/lib/chronos
+    remove_tree /etc/chronos
+    remove_tree /var/lib/chronos
     [ ! -d /var/lib/chronos-jobs ] || rmdir --ignore-fail-on-non-empty /var/lib/chronos-jobs
     if jobs_run; then
         warn 'keeping /var/lib/chronos-worker because jobs are still running. Remove it when they have finished.'
     else
-        rm -rf --one-file-system /var/lib/chronos-worker
+        remove_tree /var/lib/chronos-worker
     fi
 }

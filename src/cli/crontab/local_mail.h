@@ -1,7 +1,8 @@
 /* Finds the addresses that receive the mail of a local user.
  *
- * Cron passes such mail to its own host's mail server. Chronos sends it from whichever node is the
- * leader, so it needs addresses that are valid on other hosts. Thread: the caller's. */
+ * Cron passes such mail to its own host's mail server. With --mail-domain, Chronos sends it from
+ * whichever node is the leader, so it needs addresses that are valid on other hosts. Thread: the
+ * caller's. */
 #pragma once
 
 #include "base/arena.h"

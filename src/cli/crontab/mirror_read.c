@@ -130,6 +130,20 @@ static ssize_t read_text(struct mirror *x, const char *path, const char **ret) {
     return n;
 }
 
+/* Describes a line that Debian's cron rejects without quoting it, since it may contain a password.
+ */
+static const char *fault_of(const char *line) {
+    if (strncmp(line, "\xef\xbb\xbf", 3) == 0)
+        return "starts with a byte order mark";
+    if (line[strspn(line, " \t")] == '\r')
+        return "contains only a carriage return";
+    if (line[strcspn(line, " \t=")] == '=')
+        return "assigns a value that is empty or has unbalanced quotes; write NAME=\"\" for an "
+               "empty one";
+    return "needs five valid time fields and a command of at most 998 bytes; abbreviate months and "
+           "weekdays to three letters";
+}
+
 /* Returns why cron ignores all of @f because of its lines, or NULL. */
 static const char *problem_of_lines(struct mirror *x, const struct crontab_file *f) {
     char *rest = must_have(arena_strdup(&x->m.arena, f->text));
@@ -141,7 +155,8 @@ static const char *problem_of_lines(struct mirror *x, const struct crontab_file 
         if (number > LINES_MAX)
             return "it has more than 10,000 lines";
         if (is_debian && !crontab_debian_accepts(line, /* user_column= */ !f->user))
-            return must_have(arena_printf(&x->m.arena, "%s:%u is invalid", f->path, number));
+            return must_have(
+                arena_printf(&x->m.arena, "%s:%u %s", f->path, number, fault_of(line)));
     }
     return NULL;
 }

@@ -4,11 +4,10 @@
 #include "base/map.h"
 #include "base/words.h"
 #include "cli/specfile/crontab_debian.h"
+#include "cli/specfile/crontab_escape.h"
 #include "cli/specfile/crontab_times.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
-#include "base/utf8.h"
-#include "lib/domain/job_payload.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -22,10 +21,6 @@
 #define ESCAPED_BYTES 20            /* of each byte, at most */
 #define BAD_MAILTO "is longer than 255 bytes or has special characters, so no email is sent"
 
-struct variable {
-    const char *name, *value;
-};
-
 struct reader {
     const struct crontab_options *o;
     struct arena *arena;
@@ -33,7 +28,7 @@ struct reader {
     struct buf *notes;
     struct errtext *reterr;
     uint32_t line;
-    struct variable variables[VARIABLES_MAX]; /* the environment of the next entry */
+    struct crontab_variable variables[VARIABLES_MAX]; /* the environment of the next entry */
     size_t variables_count;
     const char *time_zone, *shell, *mailto;
     const char *given_name; /* by the comment above, or NULL */
@@ -57,19 +52,6 @@ static int refuse(const struct reader *r, const char *what, const char *why) {
     errtext_set(r->reterr, "%.128s:%u: %.96s%s%.280s", r->o->name, r->line, what,
                 what[0] ? ": " : "", why);
     return 1;
-}
-
-/* Returns the length of the character at @text, or 0 if it is invalid or a control character. */
-static size_t plain_length(const char *text) {
-    if (((unsigned char) *text < ' ' && !strchr("\t\n", *text)) || *text == 0x7f)
-        return 0;
-    return utf8_decode((const uint8_t *) text, strnlen(text, 4), NULL);
-}
-
-static bool is_plain(const char *text) {
-    while (*text && plain_length(text) > 0)
-        text += plain_length(text);
-    return !*text;
 }
 
 static void note(struct reader *r, const char *what, const char *why) {
@@ -134,7 +116,7 @@ static int set_variable(struct reader *r, const char *name, const char *value) {
     r->full = r->variables_count == VARIABLES_MAX;
     if (r->full)
         return refuse(r, name, "a crontab can set at most 256 variables");
-    r->variables[r->variables_count++] = (struct variable){.name = name, .value = value};
+    r->variables[r->variables_count++] = (struct crontab_variable){.name = name, .value = value};
     return 0;
 }
 
@@ -289,55 +271,6 @@ static int set_payload(struct reader *r, Chronos__V1__JobSpec *job, const char *
         set_argv(r, job, (const char *[]){r->shell, "-c", command}, 3);
     }
     return 0;
-}
-
-/* Returns true if a job's environment cannot hold @v. */
-static bool needs_export(const struct variable *v) {
-    return strncmp(v->name, "CHRONOS_", 8) == 0 || !is_plain(v->value);
-}
-
-/* Appends @text as one word of sh that consists of plain text. */
-static void append_escaped(struct buf *b, const char *text) {
-    must_print(b, "'");
-    for (size_t n; *text; text += MAX(n, (size_t) 1)) {
-        n = plain_length(text);
-        if (n == 0)
-            must_print(b, "'\"$(printf '\\%03o')\"'", (unsigned char) *text);
-        else
-            must_print(b, "%.*s%s", (int) n, text, *text == '\'' ? "\\''" : "");
-    }
-    must_print(b, "'");
-}
-
-/* If the command or a variable cannot be stored, replaces the command with a script that restores
- * them. */
-static void escape_payload(struct reader *r, Chronos__V1__JobSpec *job) {
-    _cleanup_(buf_done) struct buf script = {0};
-    char *const *words;
-    const size_t count = job_payload_words(job, &words);
-    bool is_needed = false;
-
-    buf_init(&script, 32 * CRONTAB_BYTES_MAX);
-    for (const struct variable *v = r->variables; v < r->variables + r->variables_count; v++) {
-        if (!needs_export(v))
-            continue;
-        must_print(&script, "export %s=", v->name);
-        append_escaped(&script, v->value);
-        must_print(&script, "; ");
-    }
-    for (size_t i = 0; i < count; i++)
-        is_needed = is_needed || !is_plain(words[i]);
-    if (!is_needed && script.len == 0)
-        return;
-    must_print(&script, "%s",
-               job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL ? "eval" : "exec");
-    for (size_t i = 0; i < count; i++) {
-        must_print(&script, " ");
-        append_escaped(&script, words[i]);
-    }
-    job->shell =
-        must_have(arena_printf(r->arena, "%.*s", (int) script.len, (const char *) script.data));
-    job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
 }
 
 /* ---- names ------------------------------------------------------------------------------------
@@ -530,9 +463,9 @@ static void set_environment(struct reader *r, const char *user, Chronos__V1__Job
     }
     r->alike = job;
     for (size_t i = 0; i < r->variables_count; i++) {
-        const struct variable *v = &r->variables[i];
+        const struct crontab_variable *v = &r->variables[i];
 
-        if (needs_export(v))
+        if (crontab_needs_export(v))
             continue;
         schedule_field_add(env, &job->base, v->name, v->value, r->arena);
         if (strcmp(v->name, "HOME") == 0 && v->value[0] == '/')
@@ -554,7 +487,7 @@ static int build(struct reader *r, const char *expression, const char *user, con
     cron_entry_set_policies(spec, cron_is_reboot(expression));
     rc = set_payload(r, job, command);
     if (rc == 0 && r->o->is_lenient)
-        escape_payload(r, job);
+        crontab_escape(r->variables, r->variables_count, job, r->arena);
     set_labels(r, spec, user);
     set_environment(r, user, job);
     spec->name = r->given_name ? (char *) (uintptr_t) r->given_name : make_name(r, user, command);
@@ -622,10 +555,11 @@ static int take_user(struct reader *r, const char **p, const char **ret) {
 
 /* Returns 1 if the entry @line makes a leniently read file too large. */
 static int count_entry(struct reader *r, const char *line) {
-    r->stored_bytes += strlen(line) * (is_plain(line) ? 1 : ESCAPED_BYTES);
-    for (const struct variable *v = r->variables; v < r->variables + r->variables_count; v++)
+    r->stored_bytes += strlen(line) * (crontab_is_plain(line) ? 1 : ESCAPED_BYTES);
+    for (const struct crontab_variable *v = r->variables; v < r->variables + r->variables_count;
+         v++)
         r->stored_bytes +=
-            strlen(v->name) + strlen(v->value) * (needs_export(v) ? ESCAPED_BYTES : 1);
+            strlen(v->name) + strlen(v->value) * (crontab_needs_export(v) ? ESCAPED_BYTES : 1);
     r->full = r->stored_bytes > STORED_BYTES_MAX;
     return r->full ? refuse(r, "",
                             "the entries and their variables exceed 8 MiB, so the rest of the file "
@@ -695,7 +629,7 @@ static int read_line(struct reader *r, const char *text) {
         if (((unsigned char) *p < 0x20 && *p != '\t') || *p == 0x7f)
             return refuse(r, "", "the line contains a control character");
     }
-    if (!r->o->is_lenient && !is_plain(line))
+    if (!r->o->is_lenient && !crontab_is_plain(line))
         return refuse(
             r, "",
             "the line is not valid UTF-8; convert the file with iconv -f latin1 -t utf-8 FILE");

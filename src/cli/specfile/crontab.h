@@ -3,8 +3,8 @@
  * A crontab has entries of the form `minute hour day month weekday [user] command`, or with @daily
  * and the like, and assignments, which apply to the entries below them. CRON_TZ is the time zone,
  * SHELL runs the command, HOME is also the working directory, and MAILTO is also a label. An
- * unescaped % ends the command, and the rest is its standard input. The reader rejects the lines
- * that cron would reject, and reports all of them at once.
+ * unescaped % ends the command, and the rest is its standard input. The reader reports all invalid
+ * lines at once.
  *
  * A line `# chronos: NAME` names the entry below it, and several entries with one name are one
  * schedule. Other entries get the name that releases before 0.3.0 gave them, which the import

@@ -38,8 +38,11 @@ mkdir -p /etc/chronos /var/lib/chronos
 /usr/local/sbin/chronos-uninstall
 test "$(find /usr/local -type f -o -name '*chronos*')" = /usr/local/bin/other
 test -d /var/lib/chronos
+mkdir -p /var/lib/chronos-worker
+mount -t tmpfs tmpfs /var/lib/chronos-worker
+touch /var/lib/chronos-worker/journal
 ./uninstall.sh --purge
-test ! -e /var/lib/chronos -a ! -e /etc/chronos
+test ! -e /var/lib/chronos -a ! -e /etc/chronos -a ! -e /var/lib/chronos-worker/journal
 """
 
 
