@@ -302,8 +302,14 @@ async function rights() {
     await see(button('Log out'));
   };
   await open('schedules/broken');
+  // The rejection of a request that precedes the login arrives after it.
+  const rejected = new Promise((resolve) => {
+    void page.route('**/v1/GetCaller', async (route) => resolve([route, await route.fetch()]), { times: 1 });
+  });
   await page.reload();
+  const [late, response] = await rejected;
   await logIn((await chronos('token', 'create', 'eve', '--role', 'viewer')).trim());
+  await Promise.all([page.waitForEvent('requestfinished', (r) => r === late.request()), late.fulfill({ response })]);
   await see(text('PASSWORD=(hidden)'));
   assert.equal(await button(/Resume|Reveal/).count(), 0);
   await button('Log out').click();

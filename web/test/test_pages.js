@@ -236,7 +236,8 @@ async function copyLosesNothing() {
     await dialog.getByLabel('Create the schedule paused').check();
     await confirm('Create');
     await see(heading(`${name}-copy`));
-    assert.deepEqual({ ...(await specOf(`${name}-copy`)), name }, await specOf(name));
+    // No file defines the copy.
+    assert.deepEqual({ ...(await specOf(`${name}-copy`)), name }, { ...(await specOf(name)), source: '' });
     writeFileSync(file, source);
     assert.match(await chronos('schedule', 'apply', '-f', file, '--dry-run'), /1 unchanged/);
   }

@@ -285,6 +285,7 @@ async function formerJob() {
   await open('schedules/grown/edit');
   await button('Steps').click();
   await save();
+  await see(button('Run now'));
   await see(node('step1', 'echo single'));
   await open('');
   await link('last run of grown').click();

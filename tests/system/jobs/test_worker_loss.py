@@ -253,8 +253,8 @@ def test_at_most_once_released(c):
     processes.signal_pid(pid, signal.SIGTERM)
     processes.signal_pid(pid, signal.SIGTERM)  # the second one skips the drain
     job = w.wait_state(job_id, rpc.TERMINAL)
-    c.check("released: failed as worker_lost", job and job.state == rpc.FAILED and
-            job.failure_reason == rpc.job_pb.FAILURE_REASON_WORKER_LOST and job.attempt == 1 and
+    c.check("released: failed as interrupted", job and job.state == rpc.FAILED and
+            job.failure_reason == rpc.job_pb.FAILURE_REASON_INTERRUPTED and job.attempt == 1 and
             "started only once" in job.failure_message, job)
     c.equal("released: one attempt was started", len(notes(path)), 1)
     w.cluster.stop()

@@ -19,7 +19,10 @@ export class ApiError extends Error {
 export const caller = signal<Caller | undefined>(undefined);
 export const needsLogin = signal(false);
 
-async function answer(response: Response): Promise<unknown> {
+/* Counts the logins, so that the late rejection of a request that preceded one does not ask for another. */
+let logins = 0;
+
+async function answer(response: Response, loginsBefore: number): Promise<unknown> {
   const text = await response.text();
   let body: unknown;
   try {
@@ -33,7 +36,7 @@ async function answer(response: Response): Promise<unknown> {
   const problem = body as { detail?: string; code?: string; field?: string };
   // Behind a proxy with Basic authentication, the status is 403 instead of 401.
   const status = problem.code === 'UNAUTHENTICATED' ? 401 : response.status;
-  if (status === 401) needsLogin.value = true;
+  if (status === 401 && loginsBefore === logins) needsLogin.value = true;
   throw new ApiError(status, problem.detail ?? `The node returned HTTP status ${String(response.status)}.`, problem.field);
 }
 
@@ -63,6 +66,7 @@ export const silentSince = signal(0);
 
 async function post(path: string, body: object): Promise<unknown> {
   const before = responses;
+  const loginsBefore = logins;
   // One slow call is not silence if the node responds to others in the meantime.
   const reportSilence = (): void => {
     if (responses === before) silentSince.value = respondedAt;
@@ -86,7 +90,7 @@ async function post(path: string, body: object): Promise<unknown> {
   responses++;
   respondedAt = Date.now();
   silentSince.value = 0;
-  return answer(response);
+  return answer(response, loginsBefore);
 }
 
 export async function call<M extends keyof Methods>(method: M, request: Methods[M][0]): Promise<Methods[M][1]> {
@@ -99,6 +103,7 @@ export const freshKey = (): string =>
 
 export async function login(token: string): Promise<void> {
   await post('v1/login', { token });
+  logins++;
   await learnCaller();
 }
 

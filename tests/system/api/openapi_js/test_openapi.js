@@ -133,6 +133,9 @@ async function cluster() {
   for (const id of ["RemoveNode", "DemoteNode", "DeclareWorkerLost", "ForgetWorker"]) await call(id, 404, { path });
   for (const id of ["AddNode", "ReplaceNode", "CreateJoinToken", "Join"]) await call(id, 400, { path });
   await call("RenewCertificate", 409);
+  const host = { worker_id: "missing", incarnation: "1" };
+  for (const id of ["CheckCronHost", "ListCronEntries"]) await call(id, 409, { body: { host } });
+  await call("ChangeCronEntry", 409, { body: { host, change: "CRON_CHANGE_RUN", name: "missing" } });
   ({ token } = await call("CloseCluster", 200));
   await call("ListJobs", 401, { headers: { authorization: "Bearer chr_wrong" } });
   await call("Login", 200, { body: { token } });
