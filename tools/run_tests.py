@@ -164,7 +164,7 @@ class Scheduler:
 
     def start(self, task: Task) -> None:
         timed = task.load is not Load.COMPUTE
-        command = ["timeout", "-k", "10", str(TIMEOUT_S[task.load]), *task.command]
+        command = ["timeout", "-k", "10", str(task.timeout_s or TIMEOUT_S[task.load]), *task.command]
         if not timed and self.can_disturb(task):
             command = ["nice", "-n", "19", *command]
         env = {name: value for name, value in os.environ.items()

@@ -58,6 +58,7 @@ class Task:
     targets: tuple[str, ...] = ()  # The CMake targets that needs[0] must build for this task.
     cwd: pathlib.Path = ROOT
     is_test: bool = True
+    timeout_s: int | None = None  # By default, the load determines the time limit.
 
 
 def build_step(name: str, preset: str, needs: tuple[Task, ...] = ()) -> Task:
@@ -200,6 +201,7 @@ def all_tests() -> list[Task]:
                          *script_command(ROOT / "tests/upgrade/test_upgrade.py"), CHRONOS],
              Load.EXCLUSIVE, (program, previous), ("chronos",)),
         *(Task(f"package.{path.stem.removeprefix('test_')}", [*script_command(path), "build/release"],
-               Load.EXCLUSIVE, (program, previous), ("chronos",)) for path in scripts("tests/package/test_*.sh")),
+               Load.EXCLUSIVE, (program, previous), ("chronos",), timeout_s=3600)
+          for path in scripts("tests/package/test_*.sh")),
         *(Task(f"lint.{name}", ["tools/lint.sh", name]) for name in LINTERS),
     ]

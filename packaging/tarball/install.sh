@@ -15,6 +15,11 @@ done
 [ -z "$missing" ] || fail "this system lacks$missing. Install OpenSSL 3, libcurl and PAM first:" \
     '"apt install libssl3 libcurl4 libpam0g" or "dnf install openssl-libs libcurl pam".'
 [ -d /usr/share/zoneinfo ] || warn 'schedules with a time zone need the package tzdata'
+# A removed package of release 0.4.0 does not know that the tarball uses the same directories.
+postrm=/var/lib/dpkg/info/chronos.postrm
+[ ! -e $postrm ] || grep -qF "$TARBALL_FILES" $postrm ||
+    fail 'a purge of the removed chronos package would delete the data of this installation.' \
+        "To prevent that, run: rm $postrm"
 
 # Copies the file $1 to the path $2 below the prefix, with the mode $3. A running program keeps its old file.
 put() {

@@ -105,6 +105,12 @@ ok "which can be cancelled" chronos job cancel "$plain" "$limited"
 ok "and end" within 60 no pgrep -f 'sleep 8640'
 
 echo "== purged"
+if [[ $kind == tar ]]; then
+    mv $prefix/lib/chronos/installed-files /run
+    ok "a purge that cannot stop the node refuses" says 'still running' sh -c '! chronos-uninstall --purge'
+    ok "and keeps the data" test -s /var/lib/chronos/meta
+    mv /run/installed-files $prefix/lib/chronos
+fi
 case $kind in
 deb) ok "purge" dpkg -P chronos ;;
 rpm) ok "erase, and delete the data" sh -c 'rpm -e chronos && rm -r /etc/chronos /var/lib/chronos /var/lib/chronos-worker' ;;

@@ -59,8 +59,11 @@ debian() { # RELEASE
     ok "without development packages or systemd" no grep -E '^Package: (.*-dev|systemd)$' "$root/var/lib/dpkg/status"
     ok "jobs run while close_range is denied" smoke
     ok "the installer refuses to hide the package" refuses 'a package has installed' in_root "$installer"
-    ok "the package is purged" in_root dpkg -P chronos
+    ok "the package is removed" in_root dpkg -r chronos
     ok "the tarball installs" in_root "$installer"
+    mkdir -p "$root/var/lib/chronos"
+    ok "the package is purged" in_root dpkg -P chronos
+    ok "which keeps the tarball's data" test -d "$root/var/lib/chronos"
     ok "the package refuses to be hidden by it" refuses 'Run chronos-uninstall first' in_root dpkg -i "$deb"
     apt_install slapd libnss-ldapd >"$work/log" 2>&1 || { cat "$work/log"; exit 1; }
     sed -i 's/^passwd:.*/passwd: files ldap/' "$root/etc/nsswitch.conf"

@@ -23,11 +23,17 @@ mount -t overlay overlay -o "lowerdir=/etc,upperdir=$1/upper,workdir=$1/work" /e
 for directory in /usr/local /var/lib /run; do mount -t tmpfs -o mode=755 tmpfs $directory; done
 set -x
 umask 077
+mkdir -p /var/lib/dpkg/info
+echo 'rm -rf /var/lib/chronos' >/var/lib/dpkg/info/chronos.postrm
+./install.sh 2>&1 | grep 'run: rm /var/lib/dpkg/info/chronos.postrm'
+test ! -e /usr/local/bin/chronos
+rm /var/lib/dpkg/info/chronos.postrm
 ./install.sh | grep 'chronos setup first'
 test "$(stat -c '%a %U' /var/lib/chronos-jobs)" = '750 chronos-jobs'
 test -z "$(find /usr/local ! -perm -444)"
 grep '^ExecStart=/usr/local/bin/chronos server' /usr/local/lib/systemd/system/chronos.service
-/usr/local/bin/chronos version
+/usr/local/bin/chronos setup first --address 192.0.2.1
+setpriv --reuid chronos --regid chronos --clear-groups cat /etc/chronos/chronos.yaml
 
 touch /usr/local/share/doc/chronos/obsolete /usr/local/bin/other
 echo share/doc/chronos/obsolete >>/usr/local/lib/chronos/installed-files
