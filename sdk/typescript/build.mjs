@@ -35,9 +35,12 @@ async function compile() {
   execFileSync(process.execPath, ['node_modules/typescript/bin/tsc', '-p', '.'], { stdio: TO_STDERR });
 
   // The package reads none of its files at run time, so that an application can bundle it. See src/build.d.ts.
-  const [poller] = buildSync({ ...common, entryPoints: ['src/poller.ts'], format: 'iife', write: false }).outputFiles;
-  const { version } = JSON.parse(readFileSync('package.json', 'utf8'));
-  const define = { POLLER_SOURCE: JSON.stringify(poller.text), SDK_VERSION: JSON.stringify(version) };
+  const source = (thread) => {
+    const { outputFiles } = buildSync({ ...common, entryPoints: [`src/${thread}.ts`], format: 'iife', write: false });
+    return JSON.stringify(outputFiles[0].text);
+  };
+  const version = JSON.stringify(JSON.parse(readFileSync('package.json', 'utf8')).version);
+  const define = { POLLER_SOURCE: source('poller'), WATCHDOG_SOURCE: source('watchdog'), SDK_VERSION: version };
   for (const entry of ENTRIES) {
     const options = { ...common, define, entryPoints: [`src/${entry}.ts`] };
     // Release 0.4.0 was CommonJS, of which Node.js also offers a default import.

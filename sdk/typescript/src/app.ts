@@ -1,15 +1,45 @@
 // The registry of an application's tasks.
 import {
   Client,
+  CLIENT_OPTIONS,
   type ClientOptions,
   type Job,
   type JobOptions,
   type JobRequest,
+  type ScheduleOptions,
+  type Step,
   type SubmitOptions,
   type WaitOptions,
 } from './client';
-import type { Handler } from './context';
-import { Worker, type WorkerOptions } from './worker';
+import type { Context, Handler } from './context';
+import type { Hook, Middleware } from './middleware';
+import { Registry } from './registry';
+import { type Declaration, type ScheduleChanges, synchronize } from './schedules';
+import { isHandlerProcess, serve } from './serve';
+import { checkOptions } from './settings';
+import { checkSchema, type Schema } from './validation';
+import { Worker } from './worker';
+import type { WorkerOptions } from './worker-options';
+
+export interface AppOptions extends ClientOptions {
+  /** This name marks the schedules that the app declares. It must be unique in the cluster. */
+  name?: string | undefined;
+}
+
+/** The defaults of a task's jobs, and its schemas. A caller passes a `Given`, and the handler receives an `Input`. */
+export type RemoteTaskOptions<Input = unknown, Result = unknown, Given = Input> = JobOptions & {
+  /** Checks the input at each submit, and converts it for the handler. */
+  input?: Schema<Given, Input> | undefined;
+  /** Checks the handler's result, and converts it for the caller. */
+  result?: Schema<unknown, Result> | undefined;
+};
+
+export type TaskOptions<Input = unknown, Result = unknown, Given = Input> = RemoteTaskOptions<Input, Result, Given> & {
+  /** Declares the schedule APP.TASK, which runs the task without an input. See `App.syncSchedules`. */
+  cron?: string | readonly string[] | undefined;
+  /** The time zone of `cron`. The default is UTC. */
+  timeZone?: string | undefined;
+};
 
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 
@@ -54,48 +84,113 @@ export class Task<Input, Result> {
 export class App {
   readonly client: Client;
   /** @internal */
-  readonly handlers = new Map<string, Handler<never, unknown>>();
+  readonly registry: Registry;
+  readonly #name: string;
+  readonly #schedules = new Map<string, Declaration>();
 
-  constructor(options?: ClientOptions) {
-    this.client = new Client(options);
+  constructor(options: AppOptions = {}) {
+    checkOptions('a client', options, ['name', ...CLIENT_OPTIONS]);
+    const { name = '', ...connection } = options;
+    if (!/^[\w.-]{0,63}$/.test(name)) {
+      throw new TypeError(`invalid app name "${name}"; use at most 63 letters, digits and ._-`);
+    }
+    this.#name = name;
+    this.client = new Client(connection);
+    this.registry = new Registry(this.client.schemas);
   }
 
-  /** Registers a task. Its input and its result must be JSON values. The options are the defaults of its jobs. */
+  /** Registers a task. Its input and its result travel as JSON. The options are the defaults of its jobs. */
   task<Input = void, Result = unknown>(name: string, handler: Handler<Input, Result>): Task<Input, Result>;
-  task<Input = void, Result = unknown>(
+  task<Input = void, Result = unknown, Given = Input>(
     name: string,
-    options: JobOptions,
+    options: TaskOptions<Input, Result, Given>,
     handler: Handler<Input, Result>,
-  ): Task<Input, Result>;
-  task(name: string, ...rest: [Handler<never, unknown>] | [JobOptions, Handler<never, unknown>]): Task<never, unknown> {
-    const [options, handler] = rest.length === 1 ? [{}, rest[0]] : rest;
+  ): Task<Given, Result>;
+  task(name: string, ...rest: [Handler<never, unknown>] | [TaskOptions, Handler<never, unknown>]): Task<never, unknown> {
+    const [{ cron, timeZone, ...options }, handler] = rest.length === 1 ? [{} as TaskOptions, rest[0]] : rest;
     if (typeof handler !== 'function') throw new TypeError(`the last argument for task ${name} must be its handler`);
-    if (this.handlers.has(name)) throw new Error(`task ${name} is already registered; choose another name`);
-    const task = this.remoteTask<never>(name, options);
-    this.handlers.set(name, handler);
+    if (this.registry.handlers.has(name)) throw new Error(`task ${name} is already registered; choose another name`);
+    if (timeZone !== undefined && cron === undefined) throw new TypeError(`task ${name} has a timeZone but no cron`);
+    const task = this.remoteTask(name, options);
+    if (cron !== undefined) {
+      this.schedule(`${this.#name}.${name.replace(/[:/]/g, '-')}`, cron, task.request(null), { timeZone });
+    }
+    this.registry.handlers.set(name, handler);
     return task;
   }
 
   /** Declares a task whose handler is in another program or language, so that this program can submit it. */
-  remoteTask<Input = unknown, Result = unknown>(name: string, options: JobOptions = {}): Task<Input, Result> {
+  remoteTask<Input = unknown, Result = unknown, Given = Input>(
+    name: string,
+    { input, result, ...options }: RemoteTaskOptions<Input, Result, Given> = {},
+  ): Task<Given, Result> {
     if (typeof name !== 'string' || !/^[\w.:/-]{1,128}$/.test(name)) {
       throw new TypeError(`invalid task name "${name}"; use at most 128 letters, digits and ._:/-`);
     }
+    checkSchema(input, `the option input of task ${name}`);
+    checkSchema(result, `the option result of task ${name}`);
+    if (input ?? result) this.client.schemas.set(name, { input, result });
     return new Task(this.client, name, options);
   }
 
-  /** Starts a worker for the tasks that are registered now. It handles no signals. */
+  /** Declares a schedule or a workflow, with the arguments of `Client.schedule`. `syncSchedules` creates it. */
+  schedule(
+    name: string,
+    cron: string | readonly string[],
+    job: JobOptions | readonly Step[],
+    options: ScheduleOptions = {},
+  ): void {
+    this.#requireName();
+    if (this.#schedules.has(name)) throw new Error(`schedule ${name} is already declared; choose another name`);
+    this.#schedules.set(name, { cron, job, options });
+  }
+
+  /** Creates or updates the declared schedules, and deletes those that this app no longer declares. */
+  async syncSchedules(options: { dryRun?: boolean | undefined } = {}): Promise<ScheduleChanges> {
+    checkOptions('a synchronization', options, ['dryRun']);
+    this.#requireName();
+    return synchronize(this.client, this.#name, this.#schedules, options.dryRun ?? false);
+  }
+
+  /** Adds middleware around each attempt, including its schemas. The first one that is added is the outermost. */
+  aroundTask(middleware: Middleware<Context>): void {
+    this.registry.middleware.push(middleware);
+  }
+
+  /** Adds middleware around each submit of the app's client. It can change the requests before it calls `next`. */
+  aroundSubmit(middleware: Middleware<JobRequest[]>): void {
+    this.client.middleware.push(middleware);
+  }
+
+  /** Adds a function that runs before the first job, in each process that runs handlers. */
+  onProcessStart(hook: Hook): void {
+    this.registry.startHooks.push(hook);
+  }
+
+  /** Adds a function that runs after the last job, unless the process is killed. The last one added runs first. */
+  onProcessExit(hook: Hook): void {
+    this.registry.exitHooks.push(hook);
+  }
+
+  /** Adds a function that an isolated worker calls if a handler's process crashes or is killed during an attempt. */
+  onProcessCrash(hook: (error: Error, context: Context) => unknown): void {
+    this.registry.crashHooks.push(hook);
+  }
+
+  /** Starts a worker for the tasks that are registered now. It handles no signals and never ends the process. */
   start(options: WorkerOptions = {}): Worker {
-    if (this.handlers.size === 0) throw new Error('the app has no tasks; register them before you start a worker');
-    return new Worker(this.client.settings, new Map(this.handlers), options);
+    if (isHandlerProcess) throw new Error('the script of an isolated worker must call app.run() instead of app.start()');
+    return this.#start(options, true);
   }
 
   /**
    * Runs a worker until SIGTERM or SIGINT, and then drains it. A second signal ends the wait for running handlers. The
-   * promise is rejected if the worker cannot continue, for example because its token was revoked.
+   * promise is rejected if the worker cannot continue, for example because its token was revoked. In a handler process
+   * of an isolated worker, it ignores the options and does not return.
    */
-  async run(options?: WorkerOptions): Promise<void> {
-    const worker = this.start(options);
+  async run(options: WorkerOptions = {}): Promise<void> {
+    if (isHandlerProcess) return serve(this.registry);
+    const worker = this.#start(options, false);
     let signals = 0;
     const stop = (): void => void worker.stop(signals++ === 0 ? undefined : 0);
     for (const signal of SIGNALS) process.on(signal, stop);
@@ -104,5 +199,16 @@ export class App {
     } finally {
       for (const signal of SIGNALS) process.off(signal, stop);
     }
+  }
+
+  #start(options: WorkerOptions, isEmbedded: boolean): Worker {
+    if (this.registry.handlers.size === 0) {
+      throw new Error('the app has no tasks; register them before you start a worker');
+    }
+    return new Worker(this.client.settings, this.registry, options, isEmbedded);
+  }
+
+  #requireName(): void {
+    if (!this.#name) throw new Error("an app with schedules needs a name; use new App({ name: 'NAME' })");
   }
 }

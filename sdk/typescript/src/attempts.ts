@@ -1,8 +1,9 @@
 // Tracks the attempts that a worker holds, enforces their time limits, and produces their reports. Thread: the poller.
 import type { Outcome } from './context';
 import { STOP_MESSAGES, type StopCause } from './errors';
+import { Log, outputFields } from './output';
 import { type Kill, refOf, refText } from './response';
-import type { Assignment, Progress, Shared, StopRequest, ToMain } from './shared';
+import type { Assignment, AttemptEvent, Progress, Shared, StopRequest, ToMain } from './shared';
 
 export interface Report {
   /** The JSON text of the AttemptRef. */
@@ -20,6 +21,9 @@ interface Held {
   /** The poller noticed the start at this time, or 0. */
   startedAt: number;
   progress: Progress | undefined;
+  log: Log | undefined;
+  /** The handler has been waiting for another job since this time, or it is Infinity. */
+  waitingSince: number;
   /** If set, the handler was asked to stop, and this cause decides the outcome. */
   stop: StopCause | undefined;
   abandonAt: number;
@@ -27,7 +31,6 @@ interface Held {
   stale: boolean;
 }
 
-const OUTPUT_BYTES_MAX = 65536;
 /** This limits the grace period after an urgent kill, and after a drain, when the process is about to be killed. */
 const SHORT_GRACE_MS = 2000;
 const STOP_FIELDS: Record<StopCause, string> = {
@@ -42,11 +45,13 @@ function assignmentOf(held: Held): Assignment {
   return (held.assignment = { ...(JSON.parse(held.assignment) as Assignment), input: null, inputs: null });
 }
 
-function outputFields(outcome: Outcome<string> | undefined): string {
-  if (outcome?.outcome !== 'failed') return '';
-  // The start of a stack trace is the useful part.
-  const output = Buffer.from(outcome.stack).subarray(0, OUTPUT_BYTES_MAX);
-  return `,"output_tail":"${output.toString('base64')}","output_bytes":${output.length}`;
+function stackOf(outcome: Outcome<string> | undefined): string {
+  return outcome?.outcome === 'failed' ? outcome.stack : '';
+}
+
+function nameOf(held: Held): string {
+  const { task, attempt } = assignmentOf(held);
+  return `task ${task} (job ${attempt.job_id})`;
 }
 
 export function outcomeFields(outcome: Outcome<string>): string {
@@ -58,7 +63,7 @@ export function outcomeFields(outcome: Outcome<string>): string {
     case 'failed':
       return (
         `"outcome":"ATTEMPT_OUTCOME_FAILED","message":${JSON.stringify(outcome.message)},` +
-        `"final":${String(outcome.final)},"retry_after_ms":${outcome.delayMs}${outputFields(outcome)}`
+        `"final":${String(outcome.final)},"retry_after_ms":${outcome.delayMs}`
       );
   }
 }
@@ -66,6 +71,8 @@ export function outcomeFields(outcome: Outcome<string>): string {
 export class Attempts {
   /** The reports that are not in a request yet. */
   reports: Report[] = [];
+  /** The task and the job of the last handler that was abandoned, until the main thread responds again. */
+  abandoned: { name: string; at: number } | undefined;
   private readonly held = new Map<number, Held>();
   private nextSerial = 0;
   private staleCount = 0;
@@ -75,6 +82,7 @@ export class Attempts {
     private readonly toMain: (message: ToMain) => void,
     private readonly requestStop: (request: StopRequest) => void,
     private readonly onFinish: () => void,
+    private readonly isIsolated: boolean,
   ) {}
 
   /** The number of attempts that have not finished. */
@@ -104,6 +112,8 @@ export class Attempts {
         receivedAt: now,
         startedAt: 0,
         progress: undefined,
+        log: undefined,
+        waitingSince: Infinity,
         stop: undefined,
         abandonAt: Infinity,
         stale: false,
@@ -143,12 +153,36 @@ export class Attempts {
     if (!held) return;
     this.onFinish();
     if (held.stop) this.removeStopped(held, held.stop, outcome);
-    else this.remove(held, `"started":true,${outcomeFields(outcome)}`);
+    else this.remove(held, `"started":true,${outcomeFields(outcome)}${outputFields(held.log, stackOf(outcome))}`);
   }
 
-  setProgress(serial: number, progress: Progress): void {
-    const held = this.held.get(serial);
-    if (held) held.progress = progress;
+  record(event: AttemptEvent, now: number): void {
+    const held = this.held.get(event.serial);
+    if (!held) return;
+    if (event.type === 'progress') held.progress = event.progress;
+    else if (event.type === 'output') (held.log ??= new Log()).add(event.text);
+    else held.waitingSince = event.waiting ? now : Infinity;
+  }
+
+  /** Returns the names of the handlers that have been waiting for other jobs since `time` or earlier. */
+  waiters(time: number): string[] {
+    return [...this.started()].filter((held) => held.waitingSince <= time).map(nameOf);
+  }
+
+  /** Returns the time at which the first grace period ends or has ended, or Infinity if no handler must stop. */
+  firstAbandonAt(): number {
+    let first = Infinity;
+    for (const held of this.started()) first = Math.min(first, held.abandonAt);
+    return first;
+  }
+
+  /** Forgets the running attempts without a report, so that they count as lost. Returns their names. */
+  dropRunning(): string[] {
+    return [...this.started()].map((held) => {
+      this.held.delete(held.serial);
+      if (held.stale) this.staleCount--;
+      return nameOf(held);
+    });
   }
 
   /** Returns the `running` field of a poll, as JSON text without brackets. */
@@ -183,12 +217,10 @@ export class Attempts {
 
   /**
    * Enforces the limits. `silentMs` is the time since the last successful poll was sent. If `shutdown` is true, all
-   * handlers are asked to stop.
+   * handlers are asked to stop. The main thread is known to have been responsive at `respondedAt`.
    */
-  tick(now: number, silentMs: number, shutdown: boolean): void {
-    const firstUnstarted = this.shared.firstUnstarted(this.nextSerial);
-    for (const held of this.held.values()) {
-      if (held.serial >= firstUnstarted) break;
+  tick(now: number, silentMs: number, shutdown: boolean, respondedAt: number): void {
+    for (const held of this.started()) {
       const limits = assignmentOf(held);
       const { run_timeout_ms: timeoutMs = 0, kill_grace_ms: graceMs = 0, lost_after_ms: lostAfterMs = 0 } = limits;
       held.startedAt ||= now;
@@ -196,7 +228,17 @@ export class Attempts {
       // The margin lets a cooperative handler stop before another worker can start the next attempt.
       if (lostAfterMs > 0 && silentMs >= lostAfterMs * 0.9) this.stop(held, 'lost', now + graceMs);
       if (shutdown) this.stop(held, 'shutdown', now + Math.min(graceMs, SHORT_GRACE_MS));
-      if (held.stop && now >= held.abandonAt) this.abandon(held, held.stop);
+      // If the event loop is blocked, any of the running handlers can be the cause, so none is charged with a timeout.
+      const mayBeInnocent = held.stop === 'timeout' && this.running > 1 && respondedAt < held.abandonAt;
+      if (held.stop && now >= held.abandonAt && !mayBeInnocent) this.abandon(held, held.stop, now);
+    }
+  }
+
+  private *started(): Generator<Held> {
+    const firstUnstarted = this.shared.firstUnstarted(this.nextSerial);
+    for (const held of this.held.values()) {
+      if (held.serial >= firstUnstarted) return;
+      yield held;
     }
   }
 
@@ -207,18 +249,19 @@ export class Attempts {
     this.requestStop({ serial: held.serial, cause });
   }
 
-  private abandon(held: Held, cause: StopCause): void {
-    const { task, attempt } = assignmentOf(held);
-    const handler = `the handler of task ${task} (job ${attempt.job_id})`;
-    const problem = `${handler} is still running although ${STOP_MESSAGES[cause]}`;
-    this.toMain({ type: 'abandon', serial: held.serial });
-    this.toMain({ type: 'log', message: `${problem}; its result will be discarded. Make it observe ctx.signal.` });
+  private abandon(held: Held, cause: StopCause, now: number): void {
+    const problem = `the handler of ${nameOf(held)} is still running although ${STOP_MESSAGES[cause]}`;
+    const action = this.isIsolated ? 'killing its process' : 'its result will be discarded';
+    this.toMain({ type: 'abandon', serial: held.serial, cause });
+    this.toMain({ type: 'log', message: `${problem}; ${action}. Make it observe ctx.signal.` });
+    if (!this.isIsolated) this.abandoned = { name: nameOf(held), at: now };
     this.removeStopped(held, cause, undefined);
   }
 
   private removeStopped(held: Held, cause: StopCause, outcome: Outcome<string> | undefined): void {
     const message = `${STOP_MESSAGES[cause]}${outcome ? '' : ', and the handler did not stop'}`;
-    this.remove(held, `"started":true,${STOP_FIELDS[cause]},"message":"${message}"${outputFields(outcome)}`);
+    const output = outputFields(held.log, stackOf(outcome));
+    this.remove(held, `"started":true,${STOP_FIELDS[cause]},"message":"${message}"${output}`);
   }
 
   private remove(held: Held, fields: string): void {

@@ -1,14 +1,16 @@
 // The client: submits, reads, awaits and cancels jobs, declares schedules, and starts workflows.
 import { matchAcrossCopies } from './copies';
+import { current } from './current';
 import { ChronosError, JobCancelled, JobFailed, ResultUnusable, WaitTimeout } from './errors';
-import { camelCase, encode, query } from './json';
+import { camelCase, encode, lostCollection, query } from './json';
+import { around, type Middleware } from './middleware';
 import { Run } from './run';
 import type * as api from './schema';
 import type { Job as JobInfo } from './schema';
 import { checkOptions, type ConnectionOptions } from './settings';
 import { type Accepted, batchKey, type Submitted, Submitter } from './submitter';
-import { currentTrace } from './trace';
 import { backoffMs, resolveSettings, type Settings, Transient, Transport } from './transport';
+import { convert, type TaskSchemas } from './validation';
 
 /** A W3C trace context. */
 export interface TraceContext {
@@ -17,11 +19,14 @@ export interface TraceContext {
 }
 
 export interface ClientOptions extends ConnectionOptions {
-  /** A request is repeated for this long while the cluster is unavailable. The default is 30 seconds. */
+  /** A call fails if the cluster has not responded this long after it was made. The default is 30 seconds. */
   callTimeoutMs?: number | undefined;
   /** Returns the trace context for a submit that has none of its own. */
   trace?: (() => TraceContext | undefined) | undefined;
 }
+
+/** @internal */
+export const CLIENT_OPTIONS = ['address', 'token', 'tokenFile', 'tls', 'callTimeoutMs', 'trace'] as const;
 
 /** The fields of a job's specification. `retry` can also be the number of retries, where 0 means none. */
 export type JobOptions = Omit<api.Input<api.JobSpec>, 'retry'> & { retry?: number | api.Input<api.Retry> | undefined };
@@ -113,6 +118,7 @@ export class Job<Result = unknown> {
 interface RawJob {
   id: string;
   state: api.JobState;
+  spec?: { task?: { name: string } };
   result?: unknown;
   result_error?: string;
 }
@@ -123,6 +129,9 @@ const WAITING_REQUESTS_MAX = 64;
 const SLEEPER_MS = 2;
 const REQUESTS_MAX = 64;
 const WAIT_SLICE_MS = 5000;
+/** When the timeout of a wait has expired, its last response has this long to arrive. */
+const LAST_RESPONSE_MS = 1000;
+const INPUT_BYTES_MAX = 256 * 1024;
 
 function isFinished(job: { state: api.JobState }): boolean {
   return job.state !== 'JOB_STATE_PENDING' && job.state !== 'JOB_STATE_RUNNING';
@@ -145,8 +154,8 @@ function deadlineOf(options: WaitOptions): number {
   return performance.now() + (options.timeoutMs ?? Infinity);
 }
 
-function waitQuery(deadline: number): [query: string, ms: number] {
-  const ms = Math.ceil(Math.min(deadline - performance.now(), WAIT_SLICE_MS));
+function waitQuery(deadline: number, maxMs: number): [query: string, ms: number] {
+  const ms = Math.ceil(Math.min(deadline - performance.now(), maxMs, WAIT_SLICE_MS));
   return ms > 0 ? [`?wait=${ms}ms`, ms] : ['', 0];
 }
 
@@ -178,6 +187,27 @@ function usesPositions(job: JobOptions): boolean {
   return Array.isArray(job.after) && job.after.some((id) => typeof id === 'string' && id.startsWith('#'));
 }
 
+/** Throws if the JSON text of a job has lost a part of its input, or is too large to be worth sending. */
+function checkInput(input: unknown, json: string): void {
+  const lost = lostCollection(input, json);
+  if (lost) throw new ChronosError('INVALID_ARGUMENT', `the input has a ${lost}, which JSON lacks; pass an array`);
+  const bytes = json.length > 2 * INPUT_BYTES_MAX ? Buffer.byteLength(encode(input, 'the input')) : 0;
+  if (bytes <= INPUT_BYTES_MAX) return;
+  const remedy = 'store it elsewhere and pass a reference';
+  throw new ChronosError('INVALID_ARGUMENT', `the input has ${bytes} bytes, and the limit is 256 KiB; ${remedy}`);
+}
+
+/** Returns a request that middleware can change without affecting the task's options or the caller's object. */
+function copyOf(job: JobRequest): JobRequest {
+  const isPlain = (value: unknown): value is object => (value as object | null | undefined)?.constructor === Object;
+  return Object.fromEntries(Object.entries(job).map(([name, value]) => [name, isPlain(value) ? { ...value } : value]));
+}
+
+/** If a handler is calling, its worker learns that the handler waits for another job. */
+function awaited<T>(promise: Promise<T>): Promise<T> {
+  return current.getStore()?.attempt?.waitFor(promise) ?? promise;
+}
+
 /** A client of one cluster. It connects on first use, and its idle connections do not keep the process alive. */
 export class Client {
   /** @internal */
@@ -185,27 +215,33 @@ export class Client {
   /** @internal If set, this function receives the submits instead of the cluster, and returns the job's id. */
   intercept: ((submit: string) => string) | undefined;
 
+  /** @internal The schemas of the app's tasks, by task name. */
+  readonly schemas = new Map<string, TaskSchemas>();
+  /** @internal */
+  readonly middleware: Middleware<JobRequest[]>[] = [];
+
   readonly #transport: Transport;
-  readonly #submitter = new Submitter((path, body) => this.#send('POST', path, body));
+  readonly #submitter = new Submitter((path, body, deadline) => this.#send('POST', path, body, deadline));
   readonly #retryMs: number;
   readonly #trace: ClientOptions['trace'];
-  readonly #blocked: (() => void)[] = [];
+  readonly #blocked = new Set<() => void>();
   readonly #sleepers = new Set<() => void>();
   #requests = 0;
   #waitingRequests = 0;
 
   constructor(options: ClientOptions = {}) {
-    checkOptions('a client', options, ['address', 'token', 'tls', 'callTimeoutMs', 'trace']);
+    checkOptions('a client', options, CLIENT_OPTIONS);
     this.settings = resolveSettings(options);
     this.#transport = new Transport(this.settings);
-    this.#retryMs = options.callTimeoutMs ?? 30_000;
+    // With 0, a call still has time for one try.
+    this.#retryMs = options.callTimeoutMs === 0 ? LAST_RESPONSE_MS : (options.callTimeoutMs ?? 30_000);
     this.#trace = options.trace;
     if (!(this.#retryMs >= 0)) throw new RangeError('callTimeoutMs must be a number that is not negative');
   }
 
   /** Submits a job. When the promise is fulfilled, the job is on the disks of a majority of the nodes. */
   async submit<Result = unknown>(job: JobRequest<Result>): Promise<Job<Result>> {
-    return this.#handle(await this.#submit(this.#encode(job), usesPositions(job)));
+    return this.#submitOne(job, this.#deadline());
   }
 
   /**
@@ -217,39 +253,26 @@ export class Client {
     jobs: Iterable<JobRequest<Result>>,
     { idempotencyKey: key }: Pick<SubmitOptions, 'idempotencyKey'> = {},
   ): Promise<Job<Result>[]> {
+    const deadline = this.#deadline();
     const all = Array.from(jobs, (job, i) =>
       key && !job.idempotencyKey ? { ...job, idempotencyKey: batchKey(key, i) } : job,
     );
-    const submits = all.map((job) => this.#encode(job));
-    let results: Submitted[];
-    if (this.intercept) results = await Promise.all(submits.map((submit) => this.#submit(submit, false)));
-    else if (all.some(usesPositions)) results = await this.#submitter.batch(submits, false);
-    else results = await this.#submitter.many(submits);
-    if (results.some((result) => result instanceof ChronosError)) {
-      throw new BatchError(results.map((result) => (result instanceof ChronosError ? result : this.#handle(result))));
-    }
-    return results.map((result) => this.#handle(result));
+    return this.#around(all, async (requests) => {
+      const results = await this.#submitAll(requests, deadline);
+      const handles = results.map((result) => (result instanceof ChronosError ? result : this.#handle<Result>(result)));
+      if (handles.every((handle) => handle instanceof Job)) return handles;
+      throw new BatchError(handles);
+    });
   }
 
   /** Submits a job and returns its result, usually with one request. Throws like `Job.result`. */
   async call<Result = unknown>(job: JobRequest<Result>, options: WaitOptions = {}): Promise<Result> {
-    const { signal } = options;
     const deadline = deadlineOf(options);
-    const submit = this.#encode(job);
-    let found: RawJob | string;
-    signal?.throwIfAborted();
+    options.signal?.throwIfAborted();
     if (job.runOn === 'RUN_ON_EACH') {
       throw new ChronosError('INVALID_ARGUMENT', 'RUN_ON_EACH creates several jobs; use submit() and wait for each');
     }
-    if (!this.#mayWait()) {
-      found = this.#handle(await this.#submit(submit, usesPositions(job))).id;
-    } else {
-      found = await this.#waiting('POST', '/v1/jobs', this.#submitter.request(submit), deadline, signal);
-    }
-    if (typeof found === 'string' || !isFinished(found)) {
-      found = await this.#wait(typeof found === 'string' ? found : found.id, deadline, signal);
-    }
-    return resultOf(found) as Result;
+    return this.#resultOf(await awaited(this.#submitAndWait(job, deadline, options.signal)), job.task?.name);
   }
 
   /** Returns a handle for an existing job. It sends no request. */
@@ -259,29 +282,30 @@ export class Client {
 
   /** @internal */
   async info(id: string): Promise<JobInfo> {
-    return (await this.#json<api.GetJobResponse>('GET', jobPath(id))).job;
+    return (await this.json<api.GetJobResponse>('GET', jobPath(id))).job;
   }
 
   /** @internal */
   async wait(id: string, options: WaitOptions = {}): Promise<JobInfo> {
-    return camelCase(await this.#wait(id, deadlineOf(options), options.signal)) as JobInfo;
+    return camelCase(await awaited(this.#wait(id, deadlineOf(options), options.signal))) as JobInfo;
   }
 
   /** @internal */
   async result<Result = unknown>(id: string, options: WaitOptions = {}): Promise<Result> {
-    return resultOf(await this.#wait(id, deadlineOf(options), options.signal)) as Result;
+    const job = await awaited(this.#wait(id, deadlineOf(options), options.signal));
+    return this.#resultOf(job, job.spec?.task?.name);
   }
 
   /** @internal */
   async cancel(id: string): Promise<JobInfo> {
-    return (await this.#json<api.CancelJobResponse>('POST', `${jobPath(id)}/cancel`, {})).job;
+    return (await this.json<api.CancelJobResponse>('POST', `${jobPath(id)}/cancel`, {})).job;
   }
 
   /** Iterates over the jobs that match the filter, newest first. Pages are read as they are needed. */
   async *jobs(filter: JobFilter = {}): AsyncGenerator<JobInfo, void, undefined> {
     let pageToken: string | undefined;
     do {
-      const page = await this.#json<api.ListJobsResponse>('GET', `/v1/jobs?${query({ ...filter, pageToken })}`);
+      const page = await this.json<api.ListJobsResponse>('GET', `/v1/jobs?${query({ ...filter, pageToken })}`);
       yield* page.jobs;
       pageToken = page.nextPageToken;
     } while (pageToken);
@@ -299,12 +323,13 @@ export class Client {
   ): Promise<api.Schedule> {
     const work = isSteps(job) ? { steps: job.map(stepOf) } : { job: specOf(job) };
     const spec = { ...options, name, cron: [cron].flat(), ...work };
+    const deadline = this.#deadline();
     let response: api.ScheduleResponse;
     try {
-      response = await this.#json('POST', '/v1/schedules', { spec, idempotencyKey: this.#submitter.newKey() });
+      response = await this.json('POST', '/v1/schedules', { spec, idempotencyKey: this.#submitter.newKey() }, deadline);
     } catch (error) {
       if (!(error instanceof ChronosError && error.code === 'ALREADY_EXISTS')) throw error;
-      response = await this.#json('POST', '/v1/UpdateSchedule', { spec });
+      response = await this.json('POST', '/v1/UpdateSchedule', { spec }, deadline);
     }
     for (const warning of response.warnings) process.emitWarning(`schedule ${name}: ${warning}`);
     return response.schedule;
@@ -313,7 +338,7 @@ export class Client {
   /** Deletes a schedule. It is not an error if the schedule does not exist. */
   async deleteSchedule(name: string): Promise<void> {
     try {
-      await this.#json('POST', '/v1/DeleteSchedule', { name });
+      await this.json('POST', '/v1/DeleteSchedule', { name });
     } catch (error) {
       if (!(error instanceof ChronosError && error.code === 'NOT_FOUND')) throw error;
     }
@@ -324,7 +349,7 @@ export class Client {
     checkOptions('a trigger', options, ['ignoreOverlap', 'idempotencyKey']);
     const idempotencyKey = options.idempotencyKey?.length ? options.idempotencyKey : this.#submitter.newKey();
     const request = { ...options, name, env: params, idempotencyKey };
-    const { outcome } = await this.#json<api.TriggerScheduleResponse>('POST', '/v1/TriggerSchedule', request);
+    const { outcome } = await this.json<api.TriggerScheduleResponse>('POST', '/v1/TriggerSchedule', request);
     if (outcome.waiting) {
       const message = `the run of ${name} is buffered and starts after the open run ${outcome.jobId}; it has no id yet`;
       throw new ChronosError('FAILED_PRECONDITION', message, 'buffered');
@@ -344,7 +369,7 @@ export class Client {
 
   /** @internal */
   async runCall(method: 'GetRun' | 'RerunWorkflow' | 'CancelRun', request: { id: string }): Promise<api.Run> {
-    return (await this.#json<api.RunResponse>('POST', `/v1/${method}`, request)).run;
+    return (await this.json<api.RunResponse>('POST', `/v1/${method}`, request)).run;
   }
 
   /** @internal */
@@ -352,13 +377,22 @@ export class Client {
     const deadline = deadlineOf(options);
     for (;;) {
       options.signal?.throwIfAborted();
-      const run = await this.runCall('GetRun', { id });
-      const last = run.steps.filter((step) => !isFinished(step)).pop();
-      if (!last) return run;
-      await this.#wait(last.jobId, deadline, options.signal).catch((error: unknown) => {
-        throw error instanceof WaitTimeout ? new WaitTimeout(id, 'run') : error;
-      });
+      try {
+        const { run } = await this.json<api.RunResponse>('POST', '/v1/GetRun', { id }, this.#deadline(deadline));
+        const last = run.steps.filter((step) => !isFinished(step)).pop();
+        if (!last) return run;
+        await awaited(this.#wait(last.jobId, deadline, options.signal));
+      } catch (error) {
+        const expired = error instanceof WaitTimeout || (error instanceof Transient && performance.now() >= deadline);
+        throw expired ? new WaitTimeout(id, 'run') : error;
+      }
     }
+  }
+
+  /** @internal Sends a request with retries, and returns the response with names in camelCase. */
+  async json<Response>(method: string, path: string, request?: object, deadline = this.#deadline()): Promise<Response> {
+    const text = await this.#send(method, path, request ? encode(request, 'the request') : '', deadline);
+    return camelCase(JSON.parse(text)) as Response;
   }
 
   /** Closes the idle connections. The client remains usable. */
@@ -366,10 +400,20 @@ export class Client {
     this.#transport.close();
   }
 
+  /** Returns the deadline of a request that starts now, and belongs to a wait that ends at `waitDeadline`. */
+  #deadline(waitDeadline = Infinity): number {
+    return Math.min(performance.now() + this.#retryMs, waitDeadline + LAST_RESPONSE_MS);
+  }
+
+  async #resultOf<Result>(job: RawJob, task = ''): Promise<Result> {
+    const [result, schema] = [resultOf(job), this.schemas.get(task)?.result];
+    return (schema ? await convert(schema, JSON.stringify(result), `the result of job ${job.id}`) : result) as Result;
+  }
+
   #traceFields(traceparent: string | undefined, tracestate: string | undefined): string {
     let trace: TraceContext | undefined = { traceparent, tracestate };
     if (!trace.traceparent) trace = this.#trace?.();
-    if (!trace?.traceparent) trace = currentTrace.getStore();
+    if (!trace?.traceparent) trace = current.getStore()?.context;
     if (!trace?.traceparent) return '';
     return `,${JSON.stringify({ traceparent: trace.traceparent, tracestate: trace.tracestate }).slice(1, -1)}`;
   }
@@ -382,14 +426,73 @@ export class Client {
       throw new ChronosError('INVALID_ARGUMENT', 'idempotencyKey must be a string; convert it with String()');
     }
     const key = idempotencyKey?.length ? `"idempotency_key":${JSON.stringify(idempotencyKey)},` : '';
-    return `${key}"spec":${encode(specOf(spec), 'the job')}${this.#traceFields(traceparent, tracestate)}`;
+    const json = encode(specOf(spec), 'the job');
+    checkInput(input, json);
+    return `${key}"spec":${json}${this.#traceFields(traceparent, tracestate)}`;
   }
 
-  /** Sends one submit. If `alone` is true, it must not share a request, where positions would name unrelated jobs. */
-  async #submit(submit: string, alone: boolean): Promise<Submitted> {
+  /** Encodes a job. If its task has a schema, the input must pass it in the form in which a worker receives it. */
+  #prepare(job: JobRequest): string | Promise<string> {
+    const submit = this.#encode(job);
+    const schema = this.schemas.get(job.task?.name ?? '')?.input;
+    return schema ? convert(schema, encode(job.task?.input, 'the input'), 'the input').then(() => submit) : submit;
+  }
+
+  #around<T>(jobs: JobRequest[], operation: (requests: JobRequest[]) => Promise<T>): Promise<T> {
+    if (this.middleware.length === 0) return operation(jobs);
+    const requests = jobs.map(copyOf);
+    return around(this.middleware, requests, () => operation(requests));
+  }
+
+  #submitOne<Result>(job: JobRequest, deadline: number): Promise<Job<Result>> {
+    return this.#around([job], async ([request = job]) => {
+      const prepared = this.#prepare(request);
+      const submit = typeof prepared === 'string' ? prepared : await prepared;
+      // The job must not share a request if positions would then name unrelated jobs, or if it has less time.
+      const alone = usesPositions(request) || deadline < this.#deadline() - LAST_RESPONSE_MS;
+      return this.#handle(await this.#submit(submit, alone, deadline));
+    });
+  }
+
+  async #submit(submit: string, alone: boolean, deadline: number): Promise<Submitted> {
     if (this.intercept) return { job_id: this.intercept(this.#submitter.request(submit)), existing: false };
-    if (!alone) return this.#submitter.one(submit);
-    return JSON.parse(await this.#send('POST', '/v1/jobs', this.#submitter.request(submit))) as Accepted;
+    if (!alone) return this.#submitter.one(submit, deadline);
+    return JSON.parse(await this.#send('POST', '/v1/jobs', this.#submitter.request(submit), deadline)) as Accepted;
+  }
+
+  /** Returns a job or an error for each request. A request that is invalid does not affect the others. */
+  async #submitAll(jobs: JobRequest[], deadline: number): Promise<Submitted[]> {
+    const prepared: (string | ChronosError)[] = [];
+    for (const job of jobs) {
+      try {
+        const submit = this.#prepare(job);
+        prepared.push(typeof submit === 'string' ? submit : await submit);
+      } catch (error) {
+        prepared.push(error instanceof ChronosError ? error : new ChronosError('INVALID_ARGUMENT', String(error)));
+      }
+    }
+    if (!this.intercept && jobs.some(usesPositions)) {
+      // The node rejects an empty specification, which keeps the positions of the other jobs.
+      const submits = prepared.map((each) => (typeof each === 'string' ? each : '"spec":{}'));
+      const results = await this.#submitter.together(submits, deadline);
+      return results.map((result, i) => (prepared[i] instanceof ChronosError ? prepared[i] : result));
+    }
+    const valid = prepared.filter((each) => typeof each === 'string');
+    const results = await (this.intercept
+      ? Promise.all(valid.map((submit) => this.#submit(submit, false, deadline)))
+      : this.#submitter.many(valid, deadline));
+    let next = 0;
+    return prepared.flatMap((each) => (typeof each === 'string' ? results.slice(next, ++next) : each));
+  }
+
+  async #submitAndWait(job: JobRequest, deadline: number, signal: AbortSignal | undefined): Promise<RawJob> {
+    const needsPreparation = this.middleware.length > 0 || this.schemas.get(job.task?.name ?? '')?.input;
+    const found =
+      needsPreparation || !this.#mayWait()
+        ? (await this.#submitOne(job, this.#deadline(deadline))).id
+        : await this.#waiting('POST', '/v1/jobs', this.#submitter.request(this.#encode(job)), deadline, signal);
+    if (typeof found === 'string') return this.#wait(found, deadline, signal);
+    return isFinished(found) ? found : this.#wait(found.id, deadline, signal);
   }
 
   #handle<Result>(result: Submitted): Job<Result> {
@@ -398,33 +501,45 @@ export class Client {
   }
 
   /** Sends a request with retries, and returns the body of the response. */
-  async #send(method: string, path: string, body: string, signal?: AbortSignal): Promise<string> {
+  async #send(method: string, path: string, body: string, deadline: number, signal?: AbortSignal): Promise<string> {
     if (this.intercept) throw new ChronosError('UNIMPLEMENTED', `${method} ${path} is not possible during capture()`);
     if (this.#requests < REQUESTS_MAX) this.#requests++;
-    else await new Promise<void>((resolve) => this.#blocked.push(resolve));
+    else await this.#queue(deadline);
     try {
       const transport = this.#transport;
-      return await transport.retry(this.#retryMs, signal, (tryMs) => transport.send(method, path, body, tryMs, signal));
+      return await transport.retry(deadline, signal, (tryMs) => transport.send(method, path, body, tryMs, signal));
     } finally {
-      const next = this.#blocked.shift();
+      const next = this.#blocked.values().next().value;
       if (next) next();
       else this.#requests--;
     }
   }
 
-  async #json<Response>(method: string, path: string, request?: object): Promise<Response> {
-    const text = await this.#send(method, path, request ? encode(request, 'the request') : '');
-    return camelCase(JSON.parse(text)) as Response;
+  /** Waits until another request has ended and passes on its place. Throws at the deadline. */
+  #queue(deadline: number): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const admit = (): void => {
+        clearTimeout(timer);
+        this.#blocked.delete(admit);
+        resolve();
+      };
+      const expire = (): void => {
+        this.#blocked.delete(admit);
+        reject(new Transient('DEADLINE_EXCEEDED', 'the call timed out while it waited for earlier calls'));
+      };
+      const timer = setTimeout(expire, Math.max(0, Math.min(deadline - performance.now(), 2 ** 31 - 1)));
+      this.#blocked.add(admit);
+    });
   }
 
   /** Submits or reads a job, and waits briefly for its end. Returns the job, or only the id of a new one. */
   async #waiting(method: string, path: string, body: string, deadline: number, signal?: AbortSignal) {
     this.#waitingRequests++;
     try {
-      return await this.#transport.retry(this.#retryMs, signal, async (tryMs): Promise<RawJob | string> => {
-        const [wait, waitMs] = waitQuery(deadline);
+      return await this.#transport.retry(this.#deadline(deadline), signal, async (tryMs, leftMs) => {
+        const [wait, waitMs] = waitQuery(deadline, leftMs / 2);
         try {
-          const text = await this.#transport.send(method, path + wait, body, waitMs + tryMs, signal);
+          const text = await this.#transport.send(method, path + wait, body, Math.min(waitMs + tryMs, leftMs), signal);
           const response = JSON.parse(text) as { job?: RawJob; job_id: string };
           return response.job ?? response.job_id;
         } catch (error) {
@@ -463,9 +578,14 @@ export class Client {
         const intervalMs = backoffMs(reads + 1, 2000) + this.#sleepers.size * SLEEPER_MS;
         await this.#sleep(Math.max(0, Math.min(intervalMs, deadline - performance.now())), signal);
       }
-      const job = this.#mayWait()
-        ? await this.#waiting('GET', path, '', deadline, signal)
-        : (JSON.parse(await this.#send('GET', path, '', signal)) as { job: RawJob }).job;
+      let job: RawJob | string = '';
+      try {
+        job = this.#mayWait()
+          ? await this.#waiting('GET', path, '', deadline, signal)
+          : (JSON.parse(await this.#send('GET', path, '', this.#deadline(deadline), signal)) as { job: RawJob }).job;
+      } catch (error) {
+        if (!(error instanceof Transient) || performance.now() < deadline) throw error;
+      }
       if (typeof job !== 'string' && isFinished(job)) return job;
       if (!(performance.now() < deadline)) throw new WaitTimeout(id);
     }

@@ -16,6 +16,8 @@ export interface Context {
   readonly schedule: string;
   /** The timestamp of the schedule's tick, or 0 for a submitted job. */
   readonly tickMs: number;
+  /** The job's input as plain JSON, before a schema has converted it. */
+  readonly input: unknown;
   /** The results of the job's completed dependencies, by step name, job name or job id. */
   readonly inputs: Readonly<Record<string, unknown>>;
   /** The upstream jobs that failed or were cancelled, if the job's rule is ALL_DONE or ANY_FAILED. */
@@ -29,7 +31,7 @@ export interface Context {
   /** The W3C trace context of the submit, or "". */
   readonly traceparent: string;
   readonly tracestate: string;
-  /** This signal is aborted when the handler must stop. Its reason is a `Stopped` error. */
+  /** This signal is aborted when the handler must stop. Its reason is `Stopped` or an uncaught error. */
   readonly signal: AbortSignal;
   /** Throws `Stopped` if the handler must stop. Unlike `signal`, it also works in code that blocks the event loop. */
   throwIfStopped(): void;

@@ -152,6 +152,7 @@ class Connection {
 export class Pool {
   private readonly idle: Connection[] = [];
   private readonly headers: string;
+  private isRetired = false;
 
   constructor(
     readonly address: Address,
@@ -175,7 +176,14 @@ export class Pool {
     const response = await connection.exchange(request, timeoutMs, signal);
     connection.idleSince = performance.now();
     if (this.idle.push(connection) > IDLE_CONNECTIONS_MAX) this.idle.shift()?.socket.destroy();
+    if (this.isRetired) this.close();
     return response;
+  }
+
+  /** Closes each connection as soon as it is idle. */
+  retire(): void {
+    this.isRetired = true;
+    this.close();
   }
 
   /** Closes the idle connections. */

@@ -1,5 +1,5 @@
 // Background tasks and a client for the Chronos job scheduler.
-export { App, type Task } from './app';
+export { App, type AppOptions, type RemoteTaskOptions, type Task, type TaskOptions } from './app';
 export { BatchError, Client } from './client';
 export type {
   ClientOptions,
@@ -15,6 +15,7 @@ export type {
   WaitOptions,
 } from './client';
 export type { Context, Handler } from './context';
+export { currentContext } from './current';
 export {
   ChronosError,
   Final,
@@ -27,8 +28,15 @@ export {
   WaitTimeout,
 } from './errors';
 export type { StopCause } from './errors';
+export type { Hook, Middleware } from './middleware';
+export { useOpenTelemetry } from './opentelemetry';
 export type { RerunOptions, Run } from './run';
+export type { ScheduleChanges } from './schedules';
 export type { FailureReason, Job as JobInfo, JobState, Run as RunInfo, RunStep, Schedule } from './schema';
 export type { UpstreamFailure } from './schema';
+export { useSentry } from './sentry';
+export { isHandlerProcess } from './serve';
 export type { ConnectionOptions, TlsOptions } from './settings';
-export type { Worker, WorkerOptions } from './worker';
+export type { Schema } from './validation';
+export type { Worker } from './worker';
+export type { WorkerOptions } from './worker-options';

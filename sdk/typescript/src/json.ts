@@ -32,6 +32,17 @@ export function encode(value: unknown, what: string): string {
   }
 }
 
+/** Returns "Map" or "Set" if the value contains one with entries, which its JSON text has lost. */
+export function lostCollection(value: unknown, json: string): string | undefined {
+  if (!json.includes('{}')) return undefined;
+  let found: string | undefined;
+  JSON.stringify(value, (_, item: unknown) => {
+    if ((item instanceof Map || item instanceof Set) && item.size > 0) found = item instanceof Map ? 'Map' : 'Set';
+    return item;
+  });
+  return found;
+}
+
 /** Returns the query string for the fields of a request. */
 export function query(fields: object): string {
   const parts: string[] = [];

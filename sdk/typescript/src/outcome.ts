@@ -1,10 +1,13 @@
 // Converts a handler's return value or exception to an outcome. The worker and the test helpers share these rules.
 import { inspect } from 'node:util';
-import type { Outcome } from './context';
-import { Final, RetryAfter, Snooze } from './errors';
-import { encode } from './json';
+import type { Context, Outcome } from './context';
+import { Final, RetryAfter, Snooze, Stopped } from './errors';
+import { encode, lostCollection } from './json';
 
 const RESULT_BYTES_MAX = 65536;
+const GROUP_MEMBERS_MAX = 1000;
+/** The tasks for which a warning about the result has been emitted. */
+const warned = new Set<string>();
 
 /** Returns at most `maxBytes` of the text as valid UTF-8 on one line. The API rejects other strings. */
 export function printable(text: string, maxBytes: number): string {
@@ -15,7 +18,7 @@ export function printable(text: string, maxBytes: number): string {
 }
 
 /** Returns the JSON text of a handler's result. Throws Final if the cluster cannot store it. */
-export function encodeResult(result: unknown): string {
+export function encodeResult(result: unknown, task: string): string {
   let text: string;
   try {
     text = encode(result, 'the result');
@@ -26,23 +29,62 @@ export function encodeResult(result: unknown): string {
     const size = `${Buffer.byteLength(text)} bytes, and the limit is ${RESULT_BYTES_MAX}`;
     throw new Final(`the result has ${size}; store it elsewhere and return a reference`);
   }
+  // This is not an error, because a handler such as `(id) => seen.add(id)` returns a Set that no caller needs.
+  const lost = !warned.has(task) && lostCollection(result, text);
+  if (lost) {
+    warned.add(task);
+    process.emitWarning(`chronos: the result of task ${task} has a ${lost}, which becomes {}; return an array instead`);
+  }
   return text;
 }
 
-export function outcomeOfError(error: unknown): Outcome<never> {
-  if (error instanceof Snooze) return { outcome: 'snoozed', delayMs: Math.ceil(error.delayMs) };
-  const final = error instanceof Final;
-  // In a report, a delay of 0 selects the job's retry policy.
-  const delayMs = error instanceof RetryAfter ? Math.max(1, Math.ceil(error.delayMs)) : 0;
-  let message = 'the handler threw a value that cannot be printed';
-  let stack = message;
+/** Returns a thrown value as text, with its stack trace. It never throws. */
+export function describe(error: unknown): string {
   try {
-    stack = inspect(error);
-    message = !(error instanceof Error) ? stack : final || delayMs ? error.message : String(error);
+    return inspect(error);
   } catch {
-    // A getter or a custom inspect function of the value has thrown.
+    return 'a value that cannot be printed'; // A getter or a custom inspect function of the value has thrown.
   }
-  return { outcome: 'failed', message: printable(message, 1024), stack: `${stack}\n`, final, delayMs };
+}
+
+/**
+ * Returns the error that decides the outcome. In an AggregateError, a Final takes precedence. A RetryAfter or a Snooze
+ * applies only if the group has no ordinary error.
+ */
+function decisive(error: unknown): unknown {
+  if (!(error instanceof AggregateError)) return error;
+  const all = new Set<unknown>([error]);
+  for (const each of all) {
+    if (!(each instanceof AggregateError) || !Array.isArray(each.errors) || all.size > GROUP_MEMBERS_MAX) continue;
+    for (const member of each.errors) all.add(member);
+  }
+  const members = [...all].filter((each) => !(each instanceof AggregateError));
+  const onlyDelays = members.every((each) => each instanceof RetryAfter || each instanceof Snooze);
+  const first = (type: typeof Final | typeof RetryAfter): unknown => members.find((each) => each instanceof type);
+  return first(Final) ?? (onlyDelays ? (first(RetryAfter) ?? members[0]) : undefined) ?? error;
+}
+
+export function outcomeOfError(thrown: unknown): Outcome<never> {
+  const stack = describe(thrown);
+  const failed = { outcome: 'failed', stack: `${stack}\n`, final: false, delayMs: 0 } as const;
+  try {
+    const error = decisive(thrown);
+    if (error instanceof Snooze) return { outcome: 'snoozed', delayMs: Math.ceil(error.delayMs) };
+    const final = error instanceof Final;
+    // In a report, a delay of 0 selects the job's retry policy.
+    const delayMs = error instanceof RetryAfter ? Math.max(1, Math.ceil(error.delayMs)) : 0;
+    const message = !(error instanceof Error) ? stack : final || delayMs ? error.message : String(error);
+    return { ...failed, message: printable(message, 1024), final, delayMs };
+  } catch {
+    return { ...failed, message: 'the handler threw a value that cannot be printed' };
+  }
+}
+
+/** Returns the error to report to a monitoring system, or undefined for a delay, a cancellation or a release. */
+export function failureOf(thrown: unknown, { signal }: Context): { error: unknown } | undefined {
+  const error = signal.reason instanceof Stopped ? signal.reason : decisive(thrown);
+  if (error instanceof Stopped) return error.cause === 'timeout' ? { error } : undefined;
+  return error instanceof Snooze || error instanceof RetryAfter ? undefined : { error: thrown };
 }
 
 /** Converts the arguments of `Context.progress` to the API's form. */

@@ -5,10 +5,12 @@
 // response then brings the jobs for the freed slots.
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { Attempts, outcomeFields, type Report } from './attempts';
+import { isFile } from './credentials';
 import { ChronosError, Final } from './errors';
 import { outcomeOfError } from './outcome';
 import { readResponse } from './response';
 import { type PollerOptions, Shared, type ToMain, type ToPoller } from './shared';
+import { killProcess, warnDirectly } from './stuck';
 import { backoffMs, Transient, Transport } from './transport';
 import { Window } from './window';
 
@@ -19,6 +21,14 @@ const LINGER_MS = 2;
 const BUSY_MS = 100;
 /** A job is released if it waits this long for the event loop. */
 const BLOCKED_MS = 500;
+/** A job is released if it waits this long for a handler process to start. */
+const STARTING_MS = 3000;
+/** The process is stuck if its event loop stays blocked for this long after a handler's grace period. */
+const STUCK_MS = 3000;
+/** The worker warns if all its handlers have been waiting for other jobs for this long. */
+const DEADLOCK_MS = 1000;
+/** A token from a file is tried this often after it was rejected. More failures would get the address throttled. */
+const REJECTED_MS = 60_000;
 /** After the drain timeout, the worker tries for this long to deliver its reports. */
 const EXIT_MS = 10_000;
 const REPORTS_MAX = 4096;
@@ -54,14 +64,21 @@ class Poller {
   private failures = 0;
   private pausedUntil = 0;
   private lastWarning = '';
+  /** If the token was rejected, this is the version of the credentials at that time. */
+  private rejectedVersion: number | undefined;
   /** The size of the next batch of reports. It shrinks to isolate a report that the node rejects. */
   private reportsMax = REPORTS_MAX;
   private readonly replaced = new WeakSet<Report>();
 
   /** If true, attempts were released because they did not start, and the worker accepts no more for now. */
-  private stalled = false;
+  private stalled = true;
+  private capacity = 0;
   private mainResponded = true;
   private pingedAt = 0;
+  private pongAt = 0;
+  /** If true, the worker leaves the cluster and then kills its process. */
+  private isStuck = false;
+  private warnedOfDeadlock = false;
   private drainEnd: number | undefined;
   /** If true, a poll with `leaving` was sent. It must be repeated until it succeeds. */
   private leaving = false;
@@ -78,6 +95,7 @@ class Poller {
       this.post.bind(this),
       options.stops.postMessage.bind(options.stops),
       () => this.window.completions++,
+      options.isIsolated,
     );
   }
 
@@ -92,6 +110,7 @@ class Poller {
   }
 
   private exit(error?: ChronosError): never {
+    if (this.isStuck) killProcess();
     this.post({ type: 'exit', error: error && [error.code, error.message, error.reason] });
     // In a worker thread, this ends only the thread.
     process.exit();
@@ -100,8 +119,13 @@ class Poller {
   private receive(message: ToPoller): void {
     switch (message.type) {
       case 'progress':
-        this.attempts.setProgress(message.serial, message.progress);
+      case 'output':
+      case 'waiting':
+        this.attempts.record(message, performance.now());
         return;
+      case 'capacity':
+        this.capacity = message.capacity;
+        break;
       case 'outcome':
         // The message "results" follows, and sends the reports of several handlers together.
         this.attempts.finish(message.serial, message.outcome);
@@ -113,6 +137,8 @@ class Poller {
       case 'pong':
         if (performance.now() - this.pingedAt < TICK_MS) this.window.grow();
         this.pingedAt = 0;
+        this.pongAt = performance.now();
+        this.attempts.abandoned = undefined;
         break;
       case 'drain':
         this.drainEnd = Math.min(this.drainEnd ?? Infinity, performance.now() + message.timeoutMs);
@@ -127,23 +153,67 @@ class Poller {
     const now = performance.now();
     const { attempts, window, drainEnd = Infinity } = this;
     attempts.collect();
-    attempts.tick(now, now - this.renewedAt, now >= drainEnd);
+    const { concurrency, isEmbedded, isIsolated } = this.options;
+    attempts.tick(now, now - this.renewedAt, now >= drainEnd, isEmbedded || isIsolated ? Infinity : this.pongAt);
     window.tick(now - this.tickedAt);
     this.tickedAt = now;
 
-    const isBusy = attempts.running >= this.options.concurrency;
-    if (now - attempts.waitingSince() > (isBusy ? BUSY_MS : BLOCKED_MS)) {
-      attempts.releaseUnstarted(isBusy ? 'the worker is busy with other jobs' : "the worker's event loop is blocked");
+    const isBusy = attempts.running >= concurrency;
+    const isStarting = this.capacity < concurrency;
+    if (now - attempts.waitingSince() > (isBusy ? BUSY_MS : isStarting ? STARTING_MS : BLOCKED_MS)) {
+      const cause = isStarting ? 'a handler process is starting' : "the worker's event loop is blocked";
+      attempts.releaseUnstarted(isBusy ? 'the worker is busy with other jobs' : cause);
       window.shrink(attempts.running);
       this.stalled = true;
       this.mainResponded = false;
     }
-    if ((!this.mainResponded || window.isReduced) && !this.pingedAt) {
+    const overdueAt = attempts.firstAbandonAt();
+    if ((!this.mainResponded || window.isReduced || attempts.abandoned || overdueAt <= now) && !this.pingedAt) {
       this.pingedAt = now;
       this.post({ type: 'ping' });
     }
-    if (now > drainEnd + EXIT_MS || (this.drainEnd !== undefined && this.failures > 3 && this.isEmpty())) this.giveUp();
+    this.checkStuck(now, overdueAt);
+    this.checkDeadlock(now);
+    this.checkCredentials();
+    const isCutOff = this.failures > 3 || this.rejectedVersion !== undefined;
+    if (now > drainEnd + EXIT_MS || (this.drainEnd !== undefined && isCutOff && this.isEmpty())) this.giveUp();
     this.step();
+  }
+
+  /** Warns, and starts to end the process, if the event loop stays blocked after a handler's grace period. */
+  private checkStuck(now: number, overdueAt: number): void {
+    const { attempts } = this;
+    const { abandoned } = attempts;
+    // A handler that is within its limits may block the loop for as long as it needs.
+    const since = abandoned && attempts.running === 0 ? abandoned.at : overdueAt;
+    if (now - Math.max(since, this.pingedAt) < STUCK_MS || this.isStuck) return;
+    attempts.releaseUnstarted("the worker's event loop is blocked");
+    const names = [...(abandoned ? [abandoned.name] : []), ...attempts.dropRunning()].join(' or ');
+    const action = this.options.isEmbedded ? 'the worker takes no jobs until it returns' : 'killing the process';
+    warnDirectly(`the event loop is blocked by ${names}; ${action}. Use the option isolate for such tasks.`);
+    attempts.abandoned = undefined;
+    if (this.options.isEmbedded) return;
+    this.isStuck = true;
+    this.drainEnd = now;
+  }
+
+  private checkDeadlock(now: number): void {
+    if (this.warnedOfDeadlock || this.attempts.running < this.options.concurrency) return;
+    const waiters = this.attempts.waiters(now - DEADLOCK_MS);
+    if (waiters.length < this.options.concurrency) return;
+    this.warnedOfDeadlock = true;
+    const problem = `possible deadlock: all handlers of the worker wait for other jobs, such as ${waiters[0] ?? ''}`;
+    const remedy = 'submit the remaining work as a job with the option after, or use a workflow';
+    this.post({ type: 'log', message: `${problem}. Instead of waiting, ${remedy}.` });
+  }
+
+  /** Resumes polling if a rejected token has been replaced. */
+  private checkCredentials(): void {
+    if (this.rejectedVersion === undefined) return;
+    this.transport.credentials.refresh();
+    if (this.transport.credentials.version === this.rejectedVersion) return;
+    this.rejectedVersion = undefined;
+    this.pausedUntil = 0;
   }
 
   /** Returns true if the worker has no attempts and no unacknowledged reports. */
@@ -162,7 +232,7 @@ class Poller {
     const { attempts } = this;
     const draining = this.drainEnd !== undefined;
     if (draining && !this.cursor) this.exit();
-    if (this.mainResponded && attempts.running < this.options.concurrency) this.stalled = false;
+    if (this.mainResponded && attempts.running < this.capacity) this.stalled = false;
     if (performance.now() < this.pausedUntil) return;
 
     // A worker cannot have 0 slots, so a stalled worker without attempts leaves, and registers again later.
@@ -298,6 +368,7 @@ class Poller {
   private succeeded(): void {
     if (this.lastWarning) this.post({ type: 'log', message: 'the worker is connected again' });
     this.lastWarning = '';
+    this.rejectedVersion = undefined;
     this.failures = 0;
     this.reportsMax = Math.min(this.reportsMax * 2, REPORTS_MAX);
   }
@@ -316,7 +387,11 @@ class Poller {
       this.replaced.add(first);
       return;
     }
-    if ([400, 401, 403].includes(error.status) || error.reason === 'guessing') this.exit(error);
+    if (error.status === 400) this.exit(error);
+    if (error.status === 401 || error.status === 403 || error.reason === 'guessing') {
+      this.rejected(error);
+      return;
+    }
     // Other errors can be temporary too. For example, a node of an older release does not have the route.
     if (!(error instanceof Transient)) this.transport.skip();
     this.failures++;
@@ -324,6 +399,19 @@ class Poller {
     this.pausedUntil = performance.now() + delayMs;
     if (this.failures > 1 && !this.lastWarning) this.post({ type: 'log', message: `${error.message}; retrying` });
     if (this.failures > 1) this.lastWarning = error.message;
+  }
+
+  /** Waits for a new token if its file can provide one. With `App.run`, the first token must be valid. */
+  private rejected(error: ChronosError): void {
+    const { token } = this.options.settings;
+    if (!isFile(token) || !(this.options.isEmbedded || this.workerId)) this.exit(error);
+    if (this.rejectedVersion === undefined) {
+      this.post({ type: 'log', message: `${error.message}; waiting for a new token in ${token.path}` });
+    }
+    this.failures++;
+    this.lastWarning = error.message;
+    this.rejectedVersion = this.transport.credentials.version;
+    this.pausedUntil = performance.now() + REJECTED_MS;
   }
 }
 

@@ -1,6 +1,6 @@
 // The options that select a cluster and the credentials for it, and the check of option names.
 
-/** Certificates and keys, as PEM text. */
+/** Certificates and keys, as PEM text or as files. A file is read again when it changes. */
 export interface TlsOptions {
   /** The trusted CAs. The default is the CAs of Node.js. */
   ca?: string | undefined;
@@ -8,6 +8,9 @@ export interface TlsOptions {
   cert?: string | undefined;
   /** The key of the client's certificate. */
   key?: string | undefined;
+  caFile?: string | undefined;
+  certFile?: string | undefined;
+  keyFile?: string | undefined;
 }
 
 export interface ConnectionOptions {
@@ -18,6 +21,8 @@ export interface ConnectionOptions {
   address?: string | readonly string[] | undefined;
   /** The default is CHRONOS_TOKEN. */
   token?: string | undefined;
+  /** The token is in this file, which is read again when it changes. The default is CHRONOS_TOKEN_FILE. */
+  tokenFile?: string | undefined;
   /** Enables TLS. The default is the files that CHRONOS_TLS_CA, CHRONOS_TLS_CERT and CHRONOS_TLS_KEY name. */
   tls?: TlsOptions | undefined;
 }

@@ -46,6 +46,10 @@ export interface PollerOptions {
   identity: { tasks: string[]; queues?: readonly string[]; name?: string; labels?: object; version: string };
   concurrency: number;
   prefetch: number;
+  /** If true, the process has other work, such as a web server, and the worker must not end it. */
+  isEmbedded: boolean;
+  /** If true, the handlers run in other processes. */
+  isIsolated: boolean;
   memory: SharedArrayBuffer;
   /** Carries `StopRequest`s. It is separate so that a blocking handler can read it without responding to pings. */
   stops: MessagePort;
@@ -60,18 +64,26 @@ export type ToMain =
   /** `response` is the text of a poll response, whose first assignment has the number `serial`. */
   | { type: 'assign'; serial: number; response: string }
   /** The handler did not stop within its grace period, and no longer counts toward the concurrency. */
-  | { type: 'abandon'; serial: number }
+  | { type: 'abandon'; serial: number; cause: StopCause }
   | { type: 'ping' }
   | { type: 'ready'; workerId: string }
   | { type: 'log'; message: string }
   | { type: 'exit'; error?: [code: string, message: string, reason: string] };
 
+export type AttemptEvent =
+  | { type: 'progress'; serial: number; progress: Progress }
+  | { type: 'output'; serial: number; text: string }
+  /** The handler has started or stopped waiting for another job. */
+  | { type: 'waiting'; serial: number; waiting: boolean };
+
 export type ToPoller =
+  | AttemptEvent
+  /** This many handlers can run at a time. It is 0 at first, and below the concurrency while processes start. */
+  | { type: 'capacity'; capacity: number }
   /** The main thread has added results to the shared memory. */
   | { type: 'results' }
   /** A completed outcome contains the JSON text of the result. */
   | { type: 'outcome'; serial: number; outcome: Outcome<string> }
-  | { type: 'progress'; serial: number; progress: Progress }
   | { type: 'pong' }
   | { type: 'drain'; timeoutMs: number };
 

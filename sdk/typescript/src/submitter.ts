@@ -2,6 +2,7 @@
 // idempotency key, that is its first field.
 import { createHash, randomBytes } from 'node:crypto';
 import { ChronosError } from './errors';
+import { backoffMs, RETRY_MS_MIN, sleep, Transient } from './transport';
 
 export interface Accepted {
   job_id: string;
@@ -11,21 +12,35 @@ export interface Accepted {
 
 export type Submitted = Accepted | ChronosError;
 
-interface BatchResponse {
-  results: (Accepted & { code?: number; message: string })[];
-}
+type BatchResult = Accepted & { code?: number; message: string; reason?: string };
 
-/** Sends a POST request with retries, and returns the body of the response. */
-type Post = (path: string, body: string) => Promise<string>;
+/** Sends a POST request with retries until the deadline, and returns the body of the response. */
+type Post = (path: string, body: string, deadline: number) => Promise<string>;
+
+interface Caller {
+  deadline: number;
+  resolve: (result: Submitted) => void;
+}
 
 const BATCH_JOBS_MAX = 1000;
 const BATCH_CHARACTERS_MAX = 1 << 20;
 const CONCURRENT_BATCHES_MAX = 4;
+/** The name and the HTTP status of each numeric code. */
 const CODES = (
-  'OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED ' +
-  'RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS ' +
-  'UNAUTHENTICATED'
+  'OK:200 CANCELLED:499 UNKNOWN:500 INVALID_ARGUMENT:400 DEADLINE_EXCEEDED:504 NOT_FOUND:404 ALREADY_EXISTS:409 ' +
+  'PERMISSION_DENIED:403 RESOURCE_EXHAUSTED:429 FAILED_PRECONDITION:409 ABORTED:409 OUT_OF_RANGE:400 ' +
+  'UNIMPLEMENTED:501 INTERNAL:500 UNAVAILABLE:503 DATA_LOSS:500 UNAUTHENTICATED:401'
 ).split(' ');
+
+/** Returns the job, or the error that a single submit would have thrown. */
+function submittedOf(result: BatchResult): Submitted {
+  if (!result.code) return result;
+  const [code = 'UNKNOWN', status = '500'] = CODES[result.code]?.split(':') ?? [];
+  // A node of release 0.4.0 sends no reason, and uses this code only for a full queue.
+  const reason = result.reason ?? (code === 'RESOURCE_EXHAUSTED' ? 'queue-full' : '');
+  const isTransient = ['503', '504'].includes(status) || (status === '429' && reason !== 'queue-full');
+  return new (isTransient ? Transient : ChronosError)(code, result.message, reason, Number(status));
+}
 
 /** Returns the index after the last submit that fits into a batch that begins at `start`. */
 function batchEnd(submits: readonly string[], start: number): number {
@@ -45,7 +60,7 @@ export function batchKey(key: string, index: number): string {
 
 export class Submitter {
   private readonly waiting: string[] = [];
-  private readonly callbacks: ((result: Submitted) => void)[] = [];
+  private readonly callers: Caller[] = [];
   /** A key that starts with "~auto:" expires early, and does not exempt its job from retention. */
   private readonly keyPrefix = `~auto:${randomBytes(12).toString('base64url')}`;
   private keys = 0;
@@ -63,10 +78,10 @@ export class Submitter {
   }
 
   /** Submits one job. Concurrent calls share requests. */
-  one(submit: string): Promise<Submitted> {
+  one(submit: string, deadline: number): Promise<Submitted> {
     return new Promise((resolve) => {
       this.waiting.push(submit);
-      this.callbacks.push(resolve);
+      this.callers.push({ deadline, resolve });
       if (this.waiting.length % BATCH_JOBS_MAX === 1 && this.senders < CONCURRENT_BATCHES_MAX) {
         this.senders++;
         queueMicrotask(() => void this.sendWaiting());
@@ -75,50 +90,68 @@ export class Submitter {
   }
 
   /** Submits jobs in order, in as many requests as their number and size require. */
-  async many(submits: readonly string[]): Promise<Submitted[]> {
+  async many(submits: readonly string[], deadline: number): Promise<Submitted[]> {
     const results: Submitted[] = [];
-    while (results.length < submits.length) {
-      const batch = await this.batch(submits.slice(results.length, batchEnd(submits, results.length)), true);
-      results.push(...batch);
-      const last = batch.at(-1);
-      // If the cluster is unavailable, the remaining batches would each wait for it in turn.
-      if (last instanceof ChronosError && /^(UNAVAILABLE|DEADLINE_EXCEEDED)$/.test(last.code)) {
-        while (results.length < submits.length) results.push(last);
-      }
+    const callers = submits.map((_, i) => ({ deadline, resolve: (result: Submitted) => (results[i] = result) }));
+    for (let start = 0, end; start < submits.length; start = end) {
+      end = batchEnd(submits, start);
+      await this.deliver(submits.slice(start, end), callers.slice(start, end));
     }
     return results;
+  }
+
+  /** Submits jobs in one request, because they name each other by position. */
+  together(submits: readonly string[], deadline: number): Promise<Submitted[]> {
+    return this.send(this.requests(submits), deadline, false);
+  }
+
+  private requests(submits: readonly string[]): string[] {
+    // The cluster stores the keys that differ only after the slash in one record.
+    const key = this.newKey();
+    return submits.map((submit, i) => this.request(submit, `${key}/${i}`));
+  }
+
+  /** Sends a batch, and repeats each job that failed temporarily until its own deadline. The earliest comes first. */
+  private async deliver(submits: readonly string[], callers: Caller[]): Promise<void> {
+    let requests = this.requests(submits);
+    for (let failures = 1; callers[0]; failures++) {
+      const results = await this.send(requests, callers[0].deadline, true);
+      const now = performance.now();
+      const repeats = results.map((result, i) => {
+        if (result instanceof Transient && (callers[i]?.deadline ?? 0) - now > 2 * RETRY_MS_MIN) return true;
+        callers[i]?.resolve(result);
+        return false;
+      });
+      requests = requests.filter((_, i) => repeats[i]);
+      callers = callers.filter((_, i) => repeats[i]);
+      if (callers[0]) await sleep(Math.min(backoffMs(failures, 1000), (callers[0].deadline - now) / 2));
+    }
   }
 
   /**
    * Sends one request. If the node rejects the request as a whole and `maySplit` is true, each half is sent on its own,
    * so that an invalid job does not affect the others.
    */
-  batch(submits: readonly string[], maySplit: boolean): Promise<Submitted[]> {
-    // The cluster stores the keys that differ only after the slash in one record.
-    const key = this.newKey();
-    const requests = submits.map((submit, i) => this.request(submit, `${key}/${i}`));
-    return this.send(requests, maySplit);
-  }
-
-  private async send(requests: readonly string[], maySplit: boolean): Promise<Submitted[]> {
+  private async send(requests: readonly string[], deadline: number, maySplit: boolean): Promise<Submitted[]> {
     try {
-      if (requests.length === 1) return [JSON.parse(await this.post('/v1/jobs', requests.join())) as Accepted];
-      const text = await this.post('/v1/jobs/batch', `{"jobs":[${requests.join()}]}`);
-      const { results } = JSON.parse(text) as BatchResponse;
-      return results.map((each) => (each.code ? new ChronosError(CODES[each.code] ?? 'UNKNOWN', each.message) : each));
+      if (requests.length === 1) return [JSON.parse(await this.post('/v1/jobs', requests.join(), deadline)) as Accepted];
+      const text = await this.post('/v1/jobs/batch', `{"jobs":[${requests.join()}]}`, deadline);
+      const { results } = JSON.parse(text) as { results: BatchResult[] };
+      if (results.length !== requests.length) throw new Error('the response does not have a result for each job');
+      return results.map(submittedOf);
     } catch (cause) {
       const error = cause instanceof ChronosError ? cause : new ChronosError('UNKNOWN', String(cause));
       const half = requests.length >> 1;
       if (!maySplit || half === 0 || ![400, 403, 413].includes(error.status)) return requests.map(() => error);
-      return [...(await this.send(requests.slice(0, half), true)), ...(await this.send(requests.slice(half), true))];
+      const first = await this.send(requests.slice(0, half), deadline, true);
+      return [...first, ...(await this.send(requests.slice(half), deadline, true))];
     }
   }
 
   private async sendWaiting(): Promise<void> {
     while (this.waiting.length > 0) {
       const count = batchEnd(this.waiting, 0);
-      const callbacks = this.callbacks.splice(0, count);
-      (await this.batch(this.waiting.splice(0, count), true)).forEach((result, i) => callbacks[i]?.(result));
+      await this.deliver(this.waiting.splice(0, count), this.callers.splice(0, count));
     }
     this.senders--;
   }

@@ -2,23 +2,23 @@
 import type { App } from './app';
 import type { JobRequest } from './client';
 import type { Context } from './context';
+import { current } from './current';
 import { camelCase, encode } from './json';
-import { encodeProgress, encodeResult } from './outcome';
+import { encodeProgress } from './outcome';
+import { convert } from './validation';
 
-export interface RunOptions extends Partial<Omit<Context, 'task' | 'progress' | 'throwIfStopped'>> {
+export interface RunOptions extends Partial<Omit<Context, 'task' | 'input' | 'progress' | 'throwIfStopped'>> {
   /** Receives the handler's progress reports. */
   onProgress?: (fraction: number, text: string) => void;
 }
 
 /**
- * Runs one attempt of a task in this thread, and returns its result. The input and the result pass through JSON, as on
- * a worker. The handler's exceptions propagate, and an invalid result throws Final. The options set the context.
+ * Runs one attempt of a task in this thread, and returns its result. JSON, schemas and middleware apply as on a
+ * worker. The handler's exceptions propagate, and an invalid input or result throws Final. The options set the context.
  */
 export async function run<Result>(app: App, job: JobRequest<Result>, options: RunOptions = {}): Promise<Result> {
   const { onProgress, signal = new AbortController().signal, ...fields } = options;
   const task = job.task?.name ?? '';
-  const handler = app.handlers.get(task);
-  if (!handler) throw new Error(`the app has no handler for the task "${task}"`);
   const context: Context = {
     jobId: 'jtest',
     attempt: 1,
@@ -35,6 +35,7 @@ export async function run<Result>(app: App, job: JobRequest<Result>, options: Ru
     tracestate: job.tracestate ?? '',
     ...fields,
     inputs: JSON.parse(encode(fields.inputs ?? {}, 'the inputs')) as Context['inputs'],
+    input: JSON.parse(encode(job.task?.input, 'the input')),
     task,
     signal,
     throwIfStopped() {
@@ -45,8 +46,9 @@ export async function run<Result>(app: App, job: JobRequest<Result>, options: Ru
       onProgress?.(progress.done_milli / 1000, progress.text);
     },
   };
-  const input = JSON.parse(encode(job.task?.input, 'the input')) as never;
-  return JSON.parse(encodeResult(await handler(input, context))) as Result;
+  const json = await current.run({ context }, () => app.registry.execute(context, (handler) => handler()));
+  const schema = app.registry.schemas.get(task)?.result;
+  return (schema ? await convert(schema, json, 'the result') : JSON.parse(json)) as Result;
 }
 
 /** Calls `body`, and returns the jobs that the app submitted in the meantime. They are not sent to a cluster. */

@@ -1,21 +1,20 @@
 // Sends requests to a cluster, and moves to the next node after a failure. Every request of the SDK is safe to repeat.
-import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { createSecureContext } from 'node:tls';
+import { Credentials, resolveSources, type Sources } from './credentials';
 import { ChronosError } from './errors';
 import { type Address, header, Pool, type Response } from './http';
-import type { ConnectionOptions, TlsOptions } from './settings';
+import type { ConnectionOptions } from './settings';
 
 /** The connection options with their defaults. The object can be sent to another thread. */
-export interface Settings {
+export interface Settings extends Sources {
   addresses: Address[];
-  token: string;
-  tls: TlsOptions | undefined;
 }
 
 const DEFAULT_PORT = 7400;
 const TRY_MS_MAX = 10_000;
 const TRY_MS_MIN = 1000;
+/** A request is not repeated if less time remains, because its timeout would hide the previous error. */
+export const RETRY_MS_MIN = 20;
 
 function parseAddress(text: string, secure: boolean): Address {
   const hasScheme = text.includes('://');
@@ -43,29 +42,9 @@ function parseAddress(text: string, secure: boolean): Address {
   };
 }
 
-function tlsFromEnvironment(): TlsOptions | undefined {
-  const [ca, cert, key] = ['CHRONOS_TLS_CA', 'CHRONOS_TLS_CERT', 'CHRONOS_TLS_KEY'].map((name) => {
-    const path = process.env[name];
-    try {
-      return path ? readFileSync(path, 'utf8') : undefined;
-    } catch (error) {
-      throw new ChronosError('INVALID_ARGUMENT', `cannot read the file in ${name}: ${(error as Error).message}`);
-    }
-  });
-  return (ca ?? cert ?? key) === undefined ? undefined : { ca, cert, key };
-}
-
-/** Returns the token without surrounding white space. Throws if it cannot be sent in a header. */
-export function checkToken(text: string): string {
-  const token = text.trim();
-  if (/[^!-~]/.test(token)) throw new ChronosError('INVALID_ARGUMENT', 'the token contains invalid characters');
-  return token;
-}
-
 /** Fills in the defaults from the environment. Throws if an option is invalid. */
 export function resolveSettings(options: ConnectionOptions): Settings {
-  const tls = options.tls ?? tlsFromEnvironment();
-  const token = checkToken(options.token ?? process.env.CHRONOS_TOKEN ?? '');
+  const { token, tls } = resolveSources(options);
   const given = [options.address ?? process.env.CHRONOS_ADDRESS ?? []].flat().join().split(/[\s,]+/).filter(Boolean);
   if (options.address !== undefined && given.length === 0) {
     throw new ChronosError('INVALID_ARGUMENT', 'the address option is empty; use HOST:PORT or a URL');
@@ -88,11 +67,15 @@ function errorOf({ status, head, body }: Response, address: Address): ChronosErr
   } catch {
     // The body is reported as text below.
   }
+  if (status === 413 && !problem.detail) {
+    const message = `the request is too large for ${address.authority}; pass large data by reference`;
+    return new ChronosError('RESOURCE_EXHAUSTED', message, '', status);
+  }
   const text = body.slice(0, 200).replace(/\s+/g, ' ').trim();
   const foreign = `${address.authority}${address.prefix}: status ${status} is not from the Chronos API: ${text}`;
   const { reason = '', detail = foreign } = problem;
   const isTransient = status >= 500 ? status !== 501 : status === 408 || (status === 429 && reason !== 'guessing');
-  const code = problem.code ?? (isTransient ? 'UNAVAILABLE' : status === 413 ? 'RESOURCE_EXHAUSTED' : 'UNKNOWN');
+  const code = problem.code ?? (isTransient ? 'UNAVAILABLE' : 'UNKNOWN');
   if (!isTransient || reason === 'queue-full') return new ChronosError(code, detail, reason, status);
   const error = new Transient(code, detail, reason, status);
   if (status === 429) error.retryAfterMs = 1000 * Number(header(head, 'retry-after')) || 0;
@@ -106,26 +89,32 @@ export function backoffMs(failures: number, maxMs: number): number {
 }
 
 /** Waits. If the signal is aborted, the promise is rejected with its reason. */
-async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   await delay(ms, undefined, { signal }).catch(() => undefined);
   signal?.throwIfAborted();
 }
 
 export class Transport {
-  private readonly pools: Pool[];
+  readonly credentials: Credentials;
+  private readonly addresses: Address[];
+  private pools: Pool[] = [];
+  /** The pools use this version of the credentials. */
+  private version = 0;
   private current = 0;
 
-  constructor({ addresses, token, tls }: Settings) {
-    const headers = `Prefer: return=minimal\r\n${token && `Authorization: Bearer ${token}\r\n`}`;
-    const context = tls && createSecureContext(tls);
-    this.pools = addresses.map((address) => new Pool(address, headers, context));
+  constructor(settings: Settings) {
+    this.addresses = settings.addresses;
+    this.credentials = new Credentials(settings);
   }
 
   /** Sends a request once and returns the body of the response. After a failure, the next request uses another node. */
   async send(method: string, path: string, body: string, timeoutMs: number, signal?: AbortSignal): Promise<string> {
     signal?.throwIfAborted();
-    const index = this.current;
+    this.credentials.refresh();
+    if (this.version !== this.credentials.version) this.replacePools();
+    const { current: index, version } = this;
     const pool = this.pools[index];
+    const startedAt = performance.now();
     if (!pool) throw new ChronosError('INVALID_ARGUMENT', 'no address is configured');
     let error: ChronosError;
     try {
@@ -138,30 +127,42 @@ export class Transport {
       error = new Transient('UNAVAILABLE', `cannot reach ${pool.address.authority}: ${message || String(code)}`);
       pool.close();
     }
+    if (error.status === 401 || error.status === 403) {
+      // The token may have been replaced and revoked since its file was last read.
+      this.credentials.refresh(true);
+      const leftMs = timeoutMs - (performance.now() - startedAt);
+      if (version !== this.credentials.version) return this.send(method, path, body, leftMs, signal);
+    }
     if (error instanceof Transient && error.status !== 429) this.skip(index);
     throw error;
   }
 
   /** Moves on from a node, unless a concurrent request has already done so. */
   skip(index = this.current): void {
-    if (index === this.current) this.current = (index + 1) % this.pools.length;
+    if (index === this.current) this.current = (index + 1) % this.addresses.length;
   }
 
   /**
-   * Calls `once` until it succeeds, fails permanently, or has failed for `retryMs`. Its argument is the time limit for
-   * one try, which leaves time for other nodes.
+   * Calls `once` until it succeeds, fails permanently, or the deadline has passed. Its arguments are the time limit for
+   * one try, which leaves time for other nodes, and the time until the deadline.
    */
-  async retry<T>(retryMs: number, signal: AbortSignal | undefined, once: (tryMs: number) => Promise<T>): Promise<T> {
-    const deadline = performance.now() + retryMs;
-    const tryMs = Math.min(Math.max(retryMs / 4, TRY_MS_MIN), TRY_MS_MAX);
+  async retry<T>(
+    deadline: number,
+    signal: AbortSignal | undefined,
+    once: (tryMs: number, leftMs: number) => Promise<T>,
+  ): Promise<T> {
+    let leftMs = deadline - performance.now();
+    if (leftMs <= 0) throw new Transient('DEADLINE_EXCEEDED', 'the call timed out before its request could be sent');
+    const tryMs = Math.min(Math.max(leftMs / 4, TRY_MS_MIN), TRY_MS_MAX);
     for (let failures = 1; ; failures++) {
       try {
-        return await once(tryMs);
+        return await once(Math.min(tryMs, leftMs), leftMs);
       } catch (error) {
         if (!(error instanceof Transient)) throw error;
-        const leftMs = deadline - performance.now();
-        if (leftMs <= 0 && failures >= this.pools.length) throw error;
-        await sleep(Math.max(0, Math.min(Math.max(backoffMs(failures, 1000), error.retryAfterMs), leftMs)), signal);
+        const delayMs = Math.max(backoffMs(failures, 1000), error.retryAfterMs);
+        await sleep(Math.max(0, Math.min(delayMs, deadline - performance.now())), signal);
+        leftMs = deadline - performance.now();
+        if (leftMs < RETRY_MS_MIN) throw error;
       }
     }
   }
@@ -169,5 +170,13 @@ export class Transport {
   /** Closes the idle connections. */
   close(): void {
     for (const pool of this.pools) pool.close();
+  }
+
+  private replacePools(): void {
+    const { token, secureContext, version } = this.credentials;
+    const headers = `Prefer: return=minimal\r\n${token && `Authorization: Bearer ${token}\r\n`}`;
+    for (const pool of this.pools) pool.retire();
+    this.pools = this.addresses.map((address) => new Pool(address, headers, secureContext));
+    this.version = version;
   }
 }

@@ -1,0 +1,116 @@
+// Creates OpenTelemetry spans for submits and attempts. The application passes the library, so the SDK does not depend
+// on it.
+import type { App } from './app';
+import type { JobRequest, TraceContext } from './client';
+import type { Context } from './context';
+import { settlesWithin } from './middleware';
+import { describe, failureOf } from './outcome';
+import { isHandlerProcess } from './serve';
+
+type Attributes = Record<string, string | number>;
+
+interface Span {
+  recordException(error: Error | string): void;
+  setStatus(status: { code: number; message?: string }): unknown;
+  end(): void;
+}
+
+interface Tracer<Scope> {
+  startSpan(name: string, options: { kind: number; attributes: Attributes }, parent: Scope): Span;
+}
+
+interface Provider {
+  getDelegate?(): Provider;
+  forceFlush?(): Promise<void>;
+}
+
+/** The parts of `@opentelemetry/api` that the integration uses. `Scope` is its type `Context`. */
+export interface OpenTelemetryModule<Scope> {
+  ROOT_CONTEXT: Scope;
+  context: { active(): Scope; with(scope: Scope, body: () => Promise<unknown>): Promise<unknown> };
+  propagation: { inject(scope: Scope, carrier: unknown): void; extract(scope: Scope, carrier: unknown): Scope };
+  trace: {
+    getTracer(name: string, version: string): Tracer<Scope>;
+    getTracerProvider(): object;
+    setSpan(scope: Scope, span: Span): Scope;
+  };
+}
+
+// These are values of the enums SpanKind and SpanStatusCode.
+const PRODUCER = 3;
+const CONSUMER = 4;
+const ERROR = 2;
+const FLUSH_MS = 1000;
+
+function attributesOf(queue: string): Attributes {
+  return { 'messaging.system': 'chronos', 'messaging.destination.name': queue };
+}
+
+function recordFailure(span: Span, error: unknown): void {
+  span.recordException(error instanceof Error ? error : describe(error));
+  span.setStatus({ code: ERROR, message: error instanceof Error ? error.message : describe(error) });
+}
+
+/** Returns the value that all requests have, or `mixed` if they differ. */
+function common(requests: readonly JobRequest[], valueOf: (request: JobRequest) => string, mixed: string): string {
+  const [first = mixed, ...others] = new Set(requests.map(valueOf));
+  return others.length === 0 ? first : mixed;
+}
+
+/** Creates a span "send TASK" for each submit, and its child "process TASK" for each attempt. */
+export function useOpenTelemetry<Scope>(app: App, api: OpenTelemetryModule<Scope>): void {
+  const { context: scopes, propagation, trace } = api;
+  const tracer = trace.getTracer('chronos-tasks', SDK_VERSION);
+  const startAttempt = ({ task, queue, jobId, attempt, traceparent, tracestate }: Context): [Span, Scope] => {
+    const parent = propagation.extract(api.ROOT_CONTEXT, { traceparent, tracestate });
+    const attributes = { ...attributesOf(queue), 'messaging.message.id': jobId, 'chronos.attempt': attempt };
+    const span = tracer.startSpan(`process ${task}`, { kind: CONSUMER, attributes }, parent);
+    return [span, trace.setSpan(parent, span)];
+  };
+  const flush = async (): Promise<void> => {
+    const provider: Provider = trace.getTracerProvider();
+    await (provider.getDelegate?.() ?? provider).forceFlush?.();
+  };
+  let isFlushing = false;
+
+  app.aroundSubmit(async (requests, next) => {
+    const name = common(requests, ({ task }) => task?.name ?? 'job', 'jobs');
+    const queue = common(requests, (request) => request.queue ?? 'default', 'several');
+    const attributes = { ...attributesOf(queue), 'messaging.batch.message_count': requests.length };
+    const span = tracer.startSpan(`send ${name}`, { kind: PRODUCER, attributes }, scopes.active());
+    const scope = trace.setSpan(scopes.active(), span);
+    const carrier: TraceContext = {};
+    propagation.inject(scope, carrier);
+    const { traceparent, tracestate } = carrier;
+    for (const request of requests) if (!request.traceparent) Object.assign(request, { traceparent, tracestate });
+    await scopes.with(scope, next).catch(recordFailure.bind(undefined, span));
+    span.end();
+  });
+
+  app.aroundTask(async (context, next) => {
+    const [span, scope] = startAttempt(context);
+    await scopes.with(scope, next).catch((error: unknown) => {
+      const failure = failureOf(error, context);
+      if (failure) recordFailure(span, failure.error);
+    });
+    span.end();
+    // The next job may get this process killed. While an earlier export is still in progress, jobs do not wait.
+    if (!isHandlerProcess || isFlushing) return;
+    isFlushing = true;
+    const flushed = flush().catch((error: unknown) => {
+      process.emitWarning(`chronos: cannot export spans: ${describe(error)}`);
+    });
+    await settlesWithin(
+      flushed.finally(() => (isFlushing = false)),
+      FLUSH_MS,
+    );
+  });
+
+  // The attempt's own span was lost with its process.
+  app.onProcessCrash((error, context) => {
+    const [span] = startAttempt(context);
+    if (failureOf(error, context)) recordFailure(span, error);
+    span.end();
+  });
+  app.registry.flushes.push(flush);
+}

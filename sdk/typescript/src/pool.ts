@@ -1,0 +1,251 @@
+// Runs each handler in a separate process, and replaces the processes that have exited or must not be used again.
+import { type ChildProcess, spawn } from 'node:child_process';
+import type { Duplex } from 'node:stream';
+import { Attempt } from './attempt';
+import { type StopCause, Stopped } from './errors';
+import { kill, killDescendants } from './leftovers';
+import { EXIT_HOOKS_MS } from './middleware';
+import { describe } from './outcome';
+import { FROM_WORKER_FD, type FromProcess, MARKER, readLines, TO_WORKER_FD, type ToProcess } from './pipes';
+import type { Registry } from './registry';
+import type { Host, Runner } from './runner';
+import type { Assignment } from './shared';
+import { backoffMs } from './transport';
+
+export interface PoolOptions {
+  /** The script that calls `app.run()`, and its arguments. */
+  argv: readonly string[];
+  size: number;
+  maxJobs: number;
+  maxBytes: number;
+  capturesLogs: boolean;
+}
+
+interface Member {
+  readonly child: ChildProcess;
+  /** A process that is `leaving` has a replacement already. */
+  state: 'starting' | 'idle' | 'busy' | 'leaving';
+  job?: { serial: number; assignment: Assignment } | undefined;
+  jobs: number;
+  /** This timer kills a process that is too slow to start or to exit. */
+  timer: NodeJS.Timeout;
+  /** If the pool has killed a process that was starting, this is the reason. */
+  problem?: string;
+}
+
+const START_MS = 60_000;
+const RESTART_DELAY_MS_MAX = 10_000;
+/** A handler process must not compete for the debugger's port, or watch files itself. */
+const WORKER_ONLY_FLAG = /^--(inspect|watch)/;
+const FLAGS_WITH_VALUE = ['--inspect-port', '--watch-path', '--watch-kill-signal'];
+
+function killTree({ pid, exitCode, signalCode }: ChildProcess): void {
+  if (!pid) return;
+  if (exitCode === null && signalCode === null) {
+    killDescendants([pid]);
+    kill(pid);
+  }
+  kill(-pid);
+}
+
+export class Pool implements Runner {
+  private readonly members = new Set<Member>();
+  private readonly restarts = new Set<NodeJS.Timeout>();
+  private readonly tasks: string[];
+  private wasReady = false;
+  private startFailures = 0;
+  /** It is set once the pool is closing. */
+  private onEmpty: (() => void) | undefined;
+
+  constructor(
+    private readonly registry: Registry,
+    private readonly host: Host,
+    private readonly options: PoolOptions,
+  ) {
+    this.tasks = [...registry.handlers.keys()];
+    for (let i = 0; i < options.size; i++) this.add();
+  }
+
+  get isFree(): boolean {
+    return this.find((member) => member.state === 'idle') !== undefined;
+  }
+
+  start(serial: number, assignment: Assignment): undefined {
+    const member = this.find(({ state }) => state === 'idle');
+    if (!member) throw new Error('no handler process is idle');
+    member.state = 'busy';
+    member.job = { serial, assignment };
+    this.send(member, { type: 'run', serial, assignment });
+  }
+
+  stop(serial: number, cause: StopCause): void {
+    const member = this.find(({ job }) => job?.serial === serial);
+    if (member) this.send(member, { type: 'stop', cause });
+  }
+
+  abandon(serial: number, cause: StopCause): void {
+    const member = this.find(({ job }) => job?.serial === serial);
+    if (!member) return;
+    killTree(member.child);
+    this.reportCrash(member, new Stopped(cause));
+    this.retire(member);
+  }
+
+  close(): Promise<void> {
+    return new Promise((resolve) => {
+      this.onEmpty = resolve;
+      this.restarts.forEach(clearTimeout);
+      for (const member of this.members) {
+        if (member.job) this.abandon(member.job.serial, 'shutdown');
+        else if (member.state === 'starting') killTree(member.child);
+        else if (member.state === 'idle') this.retire(member);
+      }
+      if (this.members.size === 0) resolve();
+    });
+  }
+
+  private find(matches: (member: Member) => boolean): Member | undefined {
+    for (const member of this.members) if (matches(member)) return member;
+    return undefined;
+  }
+
+  private send({ child }: Member, message: ToProcess): void {
+    (child.stdio[FROM_WORKER_FD] as Duplex).write(`${JSON.stringify(message)}\n`);
+  }
+
+  private announce(): void {
+    this.host.setCapacity([...this.members].filter(({ state }) => state === 'idle' || state === 'busy').length);
+  }
+
+  private add(): void {
+    if (this.onEmpty) return;
+    const flags = process.execArgv.filter(
+      (flag, i, all) => !WORKER_ONLY_FLAG.test(flag) && !FLAGS_WITH_VALUE.includes(all[i - 1] ?? ''),
+    );
+    let child: ChildProcess;
+    try {
+      child = spawn(process.execPath, [...flags, ...this.options.argv], {
+        env: { ...process.env, [MARKER]: this.options.capturesLogs ? 'capture' : 'no-capture' },
+        stdio: ['ignore', 'inherit', 'inherit', 'pipe', 'pipe'],
+        // The process leads a group, so that its subprocesses can be killed after it has crashed.
+        detached: true,
+      });
+    } catch (error) {
+      this.startFailed((error as Error).message);
+      return;
+    }
+    if (!child.pid) {
+      child.on('error', (error) => {
+        this.startFailed(error.message);
+      });
+      return;
+    }
+    const timer = setTimeout(() => {
+      member.problem = `it was not ready within ${START_MS} ms`;
+      killTree(child);
+    }, START_MS);
+    const member: Member = { child, state: 'starting', jobs: 0, timer };
+    this.members.add(member);
+    child.stdio[FROM_WORKER_FD]?.on('error', () => undefined); // The process has exited, which is handled below.
+    readLines(child.stdio[TO_WORKER_FD] as Duplex, this.receive.bind(this, member), () => undefined);
+    child.on('exit', killTree.bind(undefined, child));
+    // This event follows the process's last message.
+    child.on('close', (code, signal) => {
+      this.exited(member, signal ? `was killed by ${signal}` : `exited with code ${String(code)}`);
+    });
+  }
+
+  private receive(member: Member, line: string): void {
+    let message: FromProcess;
+    try {
+      message = JSON.parse(line) as FromProcess;
+    } catch {
+      killTree(member.child); // The process was killed during a write, or a handler has written to the pipe.
+      return;
+    }
+    if (message.type === 'ready') this.ready(member, message.tasks);
+    else if (message.type === 'log') this.host.log(message.message);
+    else if (message.type !== 'finished') this.host.post(message);
+    else if (member.job) {
+      const { serial } = member.job;
+      const { maxJobs, maxBytes } = this.options;
+      member.job = undefined;
+      member.state = 'idle';
+      if (!message.isClean || ++member.jobs >= maxJobs || message.rssBytes > maxBytes) this.retire(member);
+      this.host.finish(serial, message.outcome, true);
+    }
+  }
+
+  private ready(member: Member, tasks: string[]): void {
+    const missing = this.tasks.filter((task) => !tasks.includes(task));
+    if (missing.length > 0) {
+      member.problem = `its app lacks the tasks ${missing.join(', ')}`;
+      killTree(member.child);
+      return;
+    }
+    clearTimeout(member.timer);
+    member.state = 'idle';
+    this.wasReady = true;
+    this.startFailures = 0;
+    this.announce();
+  }
+
+  /** Asks a process to exit, and starts its replacement. */
+  private retire(member: Member): void {
+    member.state = 'leaving';
+    member.job = undefined;
+    member.timer = setTimeout(killTree, EXIT_HOOKS_MS + 1000, member.child);
+    this.send(member, { type: 'exit' });
+    this.announce();
+    this.add();
+  }
+
+  private exited(member: Member, how: string): void {
+    const { state, job } = member;
+    clearTimeout(member.timer);
+    this.members.delete(member);
+    if (this.onEmpty) {
+      if (this.members.size === 0) this.onEmpty();
+    } else if (state === 'starting') {
+      this.startFailed(member.problem ?? `it ${how}`);
+    } else if (state !== 'leaving') {
+      const message = `the handler's process ${how}`;
+      this.announce();
+      this.host.log(`${message}${job ? ` during job ${job.assignment.attempt.job_id}` : ''}; replacing it`);
+      this.reportCrash(member, new Error(message));
+      const outcome = { outcome: 'failed', message, stack: `${message}\n`, final: false, delayMs: 0 } as const;
+      if (job) this.host.finish(job.serial, outcome, true);
+      this.add();
+    }
+  }
+
+  private startFailed(problem: string): void {
+    if (this.onEmpty) return;
+    const message = `a handler process failed to start: ${problem}`;
+    if (!this.wasReady) {
+      this.host.fail(new Error(`${message}; ${this.options.argv[0] ?? ''} must call app.run()`));
+      return;
+    }
+    this.host.log(`${message}; retrying`);
+    const timer = setTimeout(
+      () => {
+        this.restarts.delete(timer);
+        this.add();
+      },
+      backoffMs(++this.startFailures + 3, RESTART_DELAY_MS_MAX),
+    );
+    this.restarts.add(timer);
+  }
+
+  private reportCrash({ job }: Member, error: Error): void {
+    if (!job) return;
+    const { context } = new Attempt(job.serial, job.assignment, this.host, false);
+    for (const hook of this.registry.crashHooks) {
+      Promise.resolve()
+        .then(() => hook(error, context))
+        .catch((cause: unknown) => {
+          this.host.log(`a process crash hook failed: ${describe(cause)}`);
+        });
+    }
+  }
+}

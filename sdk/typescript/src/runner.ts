@@ -1,0 +1,28 @@
+// The interface between a worker and the code that runs its handlers. Thread: the main thread.
+import type { Link } from './attempt';
+import type { Outcome } from './context';
+import type { StopCause } from './errors';
+import type { Assignment } from './shared';
+
+/** The services that a runner needs from its worker. */
+export interface Host extends Link {
+  /** Reports how many handlers the runner can run at a time from now on. */
+  setCapacity(capacity: number): void;
+  /** Reports the end of an attempt. If `inOrder` is true, the report must not overtake the attempt's events. */
+  finish(serial: number, outcome: Outcome<string>, inOrder: boolean): void;
+  /** Stops the worker with an error. */
+  fail(error: unknown): void;
+}
+
+export interface Runner {
+  /** This is true if an attempt can start now. */
+  readonly isFree: boolean;
+  /** Starts an attempt. If its handler runs on this thread, the result shows whether the handler has returned. */
+  start(serial: number, assignment: Assignment): { readonly returned: boolean } | undefined;
+  /** Asks a handler to stop. */
+  stop(serial: number, cause: StopCause): void;
+  /** Frees the slot of a handler that did not stop within its grace period. */
+  abandon(serial: number, cause: StopCause): void;
+  /** Abandons the remaining handlers and runs the exit hooks. The promise is never rejected. */
+  close(): Promise<void>;
+}

@@ -1,0 +1,101 @@
+// The options of a worker, with their checks and defaults.
+import * as os from 'node:os';
+import { resolve } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { inspect } from 'node:util';
+import type { PoolOptions } from './pool';
+import { checkOptions } from './settings';
+
+export interface WorkerOptions {
+  /** At most this many handlers run at a time. The default is 10, or the number of CPUs with `isolate`. */
+  concurrency?: number | undefined;
+  /** The worker takes only the jobs of these queues. The default is the queues of its token, or else all queues. */
+  queues?: readonly string[] | undefined;
+  /** The worker uses this token instead of the app's, which then needs only the role submitter. */
+  token?: string | undefined;
+  /** The worker's token is in this file, which is read again when it changes. */
+  tokenFile?: string | undefined;
+  /** The worker's id is this name and a random suffix. The default is the host name. */
+  name?: string | undefined;
+  /** A job's `require` and `prefer` select workers by these labels. */
+  labels?: Readonly<Record<string, string>> | undefined;
+  /** While handlers are short, the worker fetches up to this many jobs in advance. The default is 1,024. */
+  prefetch?: number | undefined;
+  /** When the worker stops, running handlers have this long to finish. The default is 25 seconds. */
+  drainTimeoutMs?: number | undefined;
+  /** Receives warnings, such as an unreachable node. By default they are written to standard error. */
+  log?: ((message: string) => void) | undefined;
+  /** If false, the text that a handler prints does not become its job's output. */
+  captureLogs?: boolean | undefined;
+  /**
+   * Runs each handler in a process that the worker can kill. Each process runs a script up to its call of `app.run()`.
+   * The value is the script's path or URL, or true for the main script.
+   */
+  isolate?: boolean | string | URL | undefined;
+  /** With `isolate`, a process is replaced after this many attempts. */
+  maxJobs?: number | undefined;
+  /** With `isolate`, a process is replaced if it has more resident memory than this after an attempt. */
+  maxMemoryMiB?: number | undefined;
+}
+
+const OPTIONS = [
+  'concurrency',
+  'queues',
+  'token',
+  'tokenFile',
+  'name',
+  'labels',
+  'prefetch',
+  'drainTimeoutMs',
+  'log',
+  'captureLogs',
+  'isolate',
+  'maxJobs',
+  'maxMemoryMiB',
+] as const;
+const SLOTS_MAX = 10_000;
+
+function wholeNumber(name: string, value: number, min: number, max = SLOTS_MAX): number {
+  if (Number.isInteger(value) && value >= min && value <= max) return value;
+  throw new RangeError(`${name} must be a whole number from ${min} to ${max}, but it is ${inspect(value)}`);
+}
+
+function limit(name: 'maxJobs' | 'maxMemoryMiB', options: WorkerOptions): number {
+  const value = options[name];
+  if (value === undefined) return Infinity;
+  if (!options.isolate) throw new TypeError(`${name} replaces handler processes, so it needs the option isolate`);
+  return wholeNumber(name, value, 1, Number.MAX_SAFE_INTEGER);
+}
+
+function argvOf(script: true | string | URL, isEmbedded: boolean): string[] {
+  if (script instanceof URL || String(script).startsWith('file:')) return [fileURLToPath(String(script))];
+  if (script !== true) return [resolve(script)];
+  // With --eval, the first argument is not a script.
+  if (isEmbedded || !process.argv[1] || process.execArgv.some((flag) => /^(-e|-p|-pe|--eval|--print)\b/.test(flag))) {
+    throw new TypeError('isolate cannot run this program again; set it to the path of a script that calls app.run()');
+  }
+  return process.argv.slice(1);
+}
+
+/** @internal Returns the options that have defaults. Throws if an option is invalid. */
+export function resolveWorkerOptions(options: WorkerOptions, isEmbedded: boolean) {
+  checkOptions('a worker', options, OPTIONS);
+  const { isolate = false, drainTimeoutMs = 25_000, captureLogs: capturesLogs = true } = options;
+  // Node.js has availableParallelism since 18.14.
+  const cpus = (): number => (os as Partial<typeof os>).availableParallelism?.() ?? Math.max(os.cpus().length, 1);
+  const concurrency = wholeNumber('concurrency', options.concurrency ?? (isolate ? cpus() : 10), 1);
+  if (!(drainTimeoutMs >= 0)) throw new RangeError('drainTimeoutMs must be a number that is not negative');
+  if (options.queues?.length === 0) throw new RangeError('queues is empty; omit it to take the jobs of all queues');
+  const limits = { maxJobs: limit('maxJobs', options), maxBytes: limit('maxMemoryMiB', options) * 2 ** 20 };
+  const pool: PoolOptions | undefined = isolate
+    ? { argv: argvOf(isolate, isEmbedded), size: concurrency, capturesLogs, ...limits }
+    : undefined;
+  return {
+    concurrency,
+    drainTimeoutMs,
+    capturesLogs,
+    pool,
+    prefetch: Math.min(wholeNumber('prefetch', options.prefetch ?? 1024, 0), SLOTS_MAX - concurrency),
+    name: options.name ?? os.hostname().replace(/[^\w.-]/g, '-').slice(0, 48),
+  };
+}
