@@ -4,17 +4,26 @@ from __future__ import annotations
 import copy
 import functools
 import inspect
+import math
 import os
 import re
 import ssl
 import sys
-from collections.abc import Callable, Coroutine, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+import threading
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, Union, cast, overload
 
 from ._calls import TraceHook
 from ._client import AsyncClient, AsyncJob, Client, Job
+from ._credentials import Path
+from ._handler import Context
+from ._hooks import Hooks, middleware
 from ._http import Endpoints
-from ._jobs import JobRequest, Options, convert
+from ._jobs import JobRequest, Options, convert, strings
+from ._logs import label_records
+from ._runs import Step
+from ._schedules import Overlap, ScheduleChanges, schedule_spec
+from ._types import TaskTypes
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec, Unpack
@@ -27,12 +36,14 @@ P = ParamSpec("P")
 R = TypeVar("R")  # The job's result.
 C = TypeVar("C")  # The value of a direct call: R, or a coroutine for an async function.
 Hook = TypeVar("Hook", bound=Callable[[], object])
+AroundTask = TypeVar("AroundTask", bound=Callable[[Context], Union[Iterator[None], AsyncIterator[None]]])
+AroundSubmit = TypeVar("AroundSubmit", bound=Callable[[list[JobRequest[Any]]], Iterator[None]])
 
 
 class Task(Generic[P, R, C]):
     """A registered function. Calling it runs the function directly, and submit() runs it on a worker."""
 
-    def __init__(self, app: App, name: str, function: Callable[P, C], options: Options) -> None:
+    def __init__(self, app: App, name: str, function: Callable[P, C], options: Options, convert: bool = True) -> None:
         if not re.fullmatch(r"[A-Za-z0-9._:/-]{1,128}", name):
             raise ValueError(f"invalid task name {name!r}; use at most 128 letters, digits and ._:/-")
         self._signature = inspect.signature(function)
@@ -45,6 +56,10 @@ class Task(Generic[P, R, C]):
         self.app = app
         self.name = name
         self.function = function
+        self._types = TaskTypes(name, function, convert)
+        self._set_options(options)
+
+    def _set_options(self, options: Options) -> None:
         self._options = options
         self._spec, self._fields = convert(options)
 
@@ -54,9 +69,9 @@ class Task(Generic[P, R, C]):
     def options(self, **options: Unpack[Options]) -> Task[P, R, C]:
         """Returns the same task with other job options, as in `send.options(delay=60).submit(...)`."""
         task = copy.copy(self)
-        task._options = self._options.copy()
-        task._options.update(options)
-        task._spec, task._fields = convert(task._options)
+        merged = self._options.copy()
+        merged.update(options)
+        task._set_options(merged)
         return task
 
     def request(self, /, *args: P.args, **kwargs: P.kwargs) -> JobRequest[R]:
@@ -66,11 +81,12 @@ class Task(Generic[P, R, C]):
             self._signature.bind(*args, **kwargs)
             if len(self._checked) < 100:
                 self._checked.add(shape)
-        arguments = dict(zip(self._positional, args), **kwargs)
-        return JobRequest({**self._spec, "task": {"name": self.name, "input": arguments}}, dict(self._fields))
+        arguments = self._types.encode_arguments(dict(zip(self._positional, args), **kwargs))
+        return JobRequest({**self._spec, "task": {"name": self.name, "input": arguments}}, dict(self._fields),
+                          self._types.result_decoder())
 
     def submit(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
-        """Submits a job that calls the function with these arguments, which must be JSON values."""
+        """Submits a job that calls the function with these arguments, which are converted by their annotations."""
         return self.app.client.submit(self.request(*args, **kwargs))
 
     async def submit_async(self, /, *args: P.args, **kwargs: P.kwargs) -> AsyncJob[R]:
@@ -79,10 +95,8 @@ class Task(Generic[P, R, C]):
 
 
 class _Decorator:
-    def __init__(self, app: App, name: str | None, options: Options) -> None:
-        self._app = app
-        self._name = name
-        self._options = options
+    def __init__(self, register: Callable[[Callable[..., Any]], Task[Any, Any, Any]]) -> None:
+        self._register = register
 
     @overload
     def __call__(self, function: Callable[P, Coroutine[Any, Any, R]]  # type: ignore
@@ -94,57 +108,152 @@ class _Decorator:
         ...
 
     def __call__(self, function: Callable[P, Any]) -> Task[P, Any, Any]:
-        name = function.__name__ if self._name is None else self._name
-        if name in self._app.tasks:
-            raise ValueError(f"task {name} is already registered; choose another name with app.task(name)")
-        task: Task[P, Any, Any] = Task(self._app, name, function, self._options)
-        self._app.tasks[name] = task
-        return task
+        return self._register(function)
 
 
 class App:
-    """A set of tasks and the connection to their cluster. The arguments are those of Client."""
+    """A set of tasks and schedules, and the connection to their cluster.
 
-    def __init__(self, address: str | Sequence[str] | None = None, *, token: str | None = None,
-                 tls: ssl.SSLContext | None = None, timeout: float = 30, trace: TraceHook | None = None) -> None:
-        self._address, self._token, self._tls = address, token, tls
-        self.client = Client(address, token=token, tls=tls, timeout=timeout, trace=trace)
-        self.async_client = AsyncClient(address, token=token, tls=tls, timeout=timeout, trace=trace)
+    `name` identifies the app's schedules in the cluster. The other arguments are those of Client.
+    """
+
+    task_class: type[Task[Any, Any, Any]] = Task  # A subclass can give its tasks more methods.
+
+    def __init__(self, address: str | Sequence[str] | None = None, *, name: str = "", token: str | None = None,
+                 token_file: Path | None = None, tls: ssl.SSLContext | None = None, timeout: float = 30,
+                 trace: TraceHook | None = None) -> None:
+        if not re.fullmatch(r"[A-Za-z0-9._-]{0,63}", name):
+            raise ValueError(f"invalid app name {name!r}; use at most 63 letters, digits and ._-")
+        self._name, self._address, self._token, self._token_file, self._tls = name, address, token, token_file, tls
+        self.client = Client(address, token=token, token_file=token_file, tls=tls, timeout=timeout, trace=trace)
+        self.async_client = AsyncClient(address, token=token, token_file=token_file, tls=tls, timeout=timeout,
+                                        trace=trace)
         self.tasks: dict[str, Task[Any, Any, Any]] = {}
-        self._hooks: list[Callable[[], object]] = []
+        self._schedules: dict[str, dict[str, Any]] = {}
+        self._hooks = Hooks()
+        self.client._middleware = self.async_client._middleware = self._hooks.around_submit
+        label_records()
 
-    def task(self, name: str | None = None, **options: Unpack[Options]) -> _Decorator:
-        """Returns a decorator that registers a function, by default under the function's name."""
-        if callable(name):
-            raise TypeError("write @app.task() with parentheses")
-        return _Decorator(self, name, options)
+    @overload
+    def task(self, name: Callable[P, Coroutine[Any, Any, R]], /  # type: ignore
+             ) -> Task[P, R, Coroutine[Any, Any, R]]:
+        ...
+
+    @overload
+    def task(self, name: Callable[P, R], /) -> Task[P, R, R]:
+        ...
+
+    @overload
+    def task(self, name: str | None = None, *, cron: str | Sequence[str] = (), time_zone: str = "UTC",
+             convert: bool = True, **options: Unpack[Options]) -> _Decorator:
+        ...
+
+    def task(self, name: Any = None, *, cron: str | Sequence[str] = (), time_zone: str = "UTC", convert: bool = True,
+             **options: Any) -> Any:
+        """Registers a function, by default under the function's name. Use it as a decorator.
+
+        `cron` declares a schedule that calls the function without arguments. With `convert=False`, arguments and
+        results are plain JSON, whatever their annotations.
+        """
+        def register(function: Callable[..., Any]) -> Task[Any, Any, Any]:
+            key = name if isinstance(name, str) else function.__name__
+            if key in self.tasks:
+                raise ValueError(f"task {key} is already registered; choose another name with app.task(name)")
+            task = self.task_class(self, key, function, cast("Options", options), convert)
+            if cron:
+                try:
+                    request = task.request()
+                except TypeError as error:
+                    raise TypeError(f"task {key} cannot have cron: {error}; use app.schedule() instead") from None
+                self.schedule(f"{self._name}.{re.sub('[:/]', '-', key)}", cron, request, time_zone=time_zone)
+            self.tasks[key] = task
+            return task
+
+        return register(name) if callable(name) else _Decorator(register)
+
+    def schedule(self, name: str, cron: str | Sequence[str], job: JobRequest[Any] | Sequence[Step], *,
+                 time_zone: str = "UTC", overlap: Overlap = "skip", spec: Mapping[str, Any] | None = None) -> None:
+        """Declares a schedule for sync_schedules(). The arguments are those of Client.schedule."""
+        self._require_name()
+        if name in self._schedules:
+            raise ValueError(f"schedule {name} is already declared; choose another name")
+        self._schedules[name] = schedule_spec(name, cron, job, time_zone, overlap, spec)
+
+    def sync_schedules(self, *, dry_run: bool = False) -> ScheduleChanges:
+        """Creates or updates the declared schedules, and deletes those that the app no longer declares.
+
+        Raises ChronosError without any change if a declared name belongs to another app or to a schedule file.
+        """
+        self._require_name()
+        return self.client._run(self.client._calls.sync_schedules(self._name, self._schedules, dry_run))
+
+    def _require_name(self) -> None:
+        if not self._name:
+            raise ValueError('an app with schedules needs a name that identifies them, as in App(name="shop")')
+
+    def around_task(self, function: AroundTask) -> AroundTask:
+        """Registers a generator function that yields once, while a handler runs. The first one is outermost.
+
+        The handler's exception is raised at the yield. The function can raise another one, but cannot suppress
+        it. An async function applies only to async handlers.
+        """
+        self._hooks.around_task.append(middleware(function, allow_async=True))
+        return function
+
+    def around_submit(self, function: AroundSubmit) -> AroundSubmit:
+        """Registers a generator function that yields once, while the app's clients submit a list of requests.
+
+        Before the yield, it can change the `spec` and `fields` of each request.
+        """
+        self._hooks.around_submit.append(middleware(function, allow_async=False))
+        return function
 
     def on_process_start(self, hook: Hook) -> Hook:
         """Registers a function that each handler process calls before its first job.
 
-        An async function is called only in the process of the async handlers, on their event loop.
+        An async function is called only in the processes of the async handlers, on their event loop.
         """
-        self._hooks.append(hook)
+        self._hooks.process_start.append(hook)
+        return hook
+
+    def on_process_exit(self, hook: Hook) -> Hook:
+        """Registers a function that each handler process calls after its last job, unless it crashes or is killed.
+
+        The functions run in reverse order, and have 5 seconds in total. on_process_start describes async functions.
+        """
+        self._hooks.process_exit.append(hook)
         return hook
 
     def run(self, *, processes: int | None = None, async_concurrency: int = 100, queues: Sequence[str] = (),
             labels: Mapping[str, str] | None = None, name: str = "python", prefetch: int = 256,
-            drain_timeout: float = 20, token: str | None = None) -> None:
+            drain_timeout: float = 20, token: str | None = None, token_file: Path | None = None,
+            max_jobs: int | None = None, max_memory: float | None = None, capture_logs: bool = True,
+            reload: bool = False) -> None:
         """Runs a worker in the main thread until SIGTERM or SIGINT. Raises ChronosError if it cannot continue.
 
         Synchronous handlers run in `processes` processes, by default one for each CPU. Async handlers share one
         more process, which runs `async_concurrency` of them at a time. While handlers are short, the worker
         accepts up to `prefetch` jobs for each process. At shutdown, handlers have `drain_timeout` seconds to finish.
-        The worker polls with `token` if it is given, while the app's clients keep the app's token.
+        The worker polls with `token` or `token_file` if one is given, while the app's clients keep the app's token.
+        A process is replaced after `max_jobs` jobs, or after a job that leaves it with `max_memory` MiB.
+        With `reload`, the whole program is started again whenever its source files change.
         """
-        from ._worker import Settings, run  # Programs that only submit jobs need none of the worker's modules.
+        from . import _reload, _worker  # Programs that only submit jobs need none of the worker's modules.
+        from ._child import Program
         if processes is None:
             processes = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
         if not self.tasks:
             raise ValueError("the app has no tasks; import the modules that define them before run()")
-        if processes < 1 or async_concurrency < 1:
-            raise ValueError("processes and async_concurrency must be at least 1")
-        settings = Settings(processes, async_concurrency, [queues] if isinstance(queues, str) else list(queues),
-                            dict(labels or {}), name, max(prefetch, 1), drain_timeout)
-        endpoints = Endpoints(self._address, token or self._token, self._tls)
-        run(endpoints, {name: task.function for name, task in self.tasks.items()}, self._hooks, settings)
+        if any(limit is not None and limit < 1 for limit in (processes, async_concurrency, max_jobs, max_memory)):
+            raise ValueError("processes, async_concurrency, max_jobs and max_memory must be at least 1")
+        if threading.current_thread() is not threading.main_thread():
+            raise ValueError("a worker forks and handles signals, so it needs the main thread; run it as a separate "
+                             "program, as in `chronos-tasks tasks:app`")
+        if reload and not _reload.is_supervised():
+            _reload.supervise()
+            return
+        settings = _worker.Settings(processes, async_concurrency, strings(queues), dict(labels or {}), name,
+                                    max(prefetch, 1), min(drain_timeout, 1) if reload else drain_timeout)
+        credentials = (token or None, token_file) if token or token_file else (self._token, self._token_file)
+        _worker.run(Endpoints(self._address, *credentials, self._tls), settings,
+                    Program(self.tasks, self._hooks, max_jobs or math.inf, max_memory or math.inf, capture_logs))

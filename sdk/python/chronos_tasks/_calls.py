@@ -2,7 +2,7 @@
 
 A call is a generator. It yields a Request to send or a number of seconds to sleep, and receives the
 Response or the OSError. Client and AsyncClient run the same generators. Every request here is safe
-to repeat.
+to repeat. All requests of a call share one deadline.
 """
 from __future__ import annotations
 
@@ -15,11 +15,12 @@ import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar, Union
 
-from ._errors import ApiError, JobCancelled, JobFailed, ResultUnusable, Unavailable, WaitTimeout
+from ._errors import ApiError, ChronosError, JobCancelled, JobFailed, ResultUnusable, Unavailable, WaitTimeout
 from ._handler import current
 from ._http import BATCH_WEIGHT, Endpoints, Request, Response, connection_error, is_transient, weight
-from ._jobs import JobInfo, JobRequest, State, parse_job, to_json
-from ._runs import RunInfo, Step, parse_run
+from ._jobs import JobInfo, JobRequest, State, parse_job, strings, to_json
+from ._runs import RunInfo, parse_run
+from ._schedules import OWNER_LABEL, ScheduleChanges
 
 T = TypeVar("T")
 Call = Generator[Union[Request, float], Union[Response, OSError, None], T]
@@ -27,7 +28,9 @@ TraceHook = Callable[[dict[str, str]], object]
 
 TRY_TIMEOUT = 6.0  # A node responds within its commit timeout, which is 5 seconds by default.
 WAIT_MAX = 10.0
+WAIT_SLACK = 1.0  # After the timeout of a wait, the last response has this long to arrive.
 BATCH_JOBS = 1000
+INPUT_BYTES = 256 << 10
 _CODES = ("OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED "
           "RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS "
           "UNAUTHENTICATED").split()
@@ -59,42 +62,59 @@ def _with_key(error: ApiError, key: str) -> ApiError:
     return error
 
 
-def _check_request(request: object) -> None:
-    if not isinstance(request, JobRequest):
-        raise TypeError(f"expected a JobRequest, but got {type(request).__name__}; use task.request(...)")
+def _encode(request: JobRequest[Any], key: str, trace: dict[str, str]) -> bytes:
+    """Returns the SubmitJobRequest. Raises ApiError for an input that could make a node drop the connection."""
+    fields = request.fields if "traceparent" in request.fields else trace
+    body = to_json({**fields, "spec": request.spec, "idempotency_key": key})
+    if len(body) > BATCH_WEIGHT and (size := len(to_json(request.spec.get("task", {}).get("input")))) > INPUT_BYTES:
+        raise ApiError("INVALID_ARGUMENT", f"spec.task.input has {size} bytes, and the limit is 256 KiB; store it "
+                       "elsewhere and pass a reference")
+    return body
 
 
-def _scheduled_spec(job: JobRequest[Any]) -> dict[str, Any]:
-    _check_request(job)
-    if job.fields:
-        raise ValueError(f"the job of a schedule cannot have the option {next(iter(job.fields))}")
-    return job.spec
+def _batch_result(result: dict[str, Any]) -> dict[str, Any] | ApiError:
+    if not result["code"]:
+        return result
+    code = _CODES[result["code"]]
+    implied = "queue-full" if code == "RESOURCE_EXHAUSTED" else ""  # A node of release 0.4.0 sends no reason.
+    return ApiError(code, result["message"], result.get("reason", implied))
 
 
-def _step_fields(step: Step) -> dict[str, Any]:
-    if not isinstance(step, Step):
-        raise TypeError(f"expected a Step, but got {type(step).__name__}; use Step(name, task.request(...))")
-    fields = {"name": step.name, "job": _scheduled_spec(step.job), "after": _strings(step.after),
-              "when": f"DEPENDENCY_RULE_{step.when.upper()}"}
-    return {**fields, "run_if_cancelled": True} if step.run_if_cancelled else fields  # Older nodes reject the field.
+def _uses_positions(request: JobRequest[Any]) -> bool:
+    after = request.spec.get("after")
+    return isinstance(after, (list, tuple)) and any(str(job).startswith("#") for job in after)
 
 
-def _strings(value: str | Sequence[str]) -> list[str]:
-    return [value] if isinstance(value, str) else list(value)
+@contextlib.contextmanager
+def _waiting() -> Iterator[None]:
+    """Notifies the worker while a handler waits for another job."""
+    if job := current.get(None):
+        job._notify("waiting", 1)
+    try:
+        yield
+    finally:
+        if job:
+            job._notify("waiting", -1)
 
 
 def _new_key() -> str:
     return "~auto:" + secrets.token_urlsafe(12)  # Such a key does not exempt its job from retention.
 
 
-def result_of(job: JobInfo) -> Any:
+def _keys(requests: Sequence[JobRequest[Any]]) -> list[str]:
+    prefix = _new_key()  # The cluster stores the keys that differ only after the slash in one record.
+    return [r.fields.get("idempotency_key") or f"{prefix}{i // BATCH_JOBS}/{i % BATCH_JOBS}"
+            for i, r in enumerate(requests)]
+
+
+def result_of(job: JobInfo, decode: Callable[[Any], Any] | None) -> Any:
     if job.state == "failed":
         raise JobFailed(job)
     if job.state == "cancelled":
         raise JobCancelled(job)
     if job.raw.get("result_error"):
         raise ResultUnusable(job)
-    return job.result
+    return decode(job.result) if decode else job.result
 
 
 def list_filter(queue: str, task: str, states: Iterable[State], labels: Mapping[str, str] | None,
@@ -109,14 +129,20 @@ class Calls:
         self._timeout = timeout
         self._trace = trace
 
+    def _deadline(self) -> float:
+        return time.monotonic() + self._timeout
+
     def _send(self, method: str, path: str, body: bytes = b"", wait: float = 0,
               limit: float = math.inf) -> Call[dict[str, Any]]:
-        """Repeats a request until it succeeds, is rejected or times out. The node may hold it for `wait` seconds."""
-        deadline = time.monotonic() + min(self._timeout + wait, limit)
+        """Repeats a request until it succeeds, is rejected or times out, at the latest at the time `limit`.
+
+        The node may hold the request for `wait` seconds.
+        """
+        deadline = min(self._deadline() + wait, limit)
         per_try = min(TRY_TIMEOUT, max(self._timeout / len(self._endpoints.nodes), 1.0)) + wait
         failures = 0
         while True:
-            node = self._endpoints.current
+            node, credentials = self._endpoints.current, self._endpoints.credentials()
             response = yield Request(node, method, path, body, max(min(deadline - time.monotonic(), per_try), 0.001))
             assert response is not None
             failures += 1
@@ -126,7 +152,8 @@ class Calls:
                     raise connection_error(node, response)
                 return response.value(node)
             except ApiError as error:
-                if not is_transient(error) or error.reason == "queue-full":
+                rotated = error.code == "UNAUTHENTICATED" and credentials != self._endpoints.credentials()
+                if not (is_transient(error) or rotated) or error.reason == "queue-full":
                     raise
                 if error.reason == "busy" and isinstance(response, Response):
                     hint = response.headers.get("retry-after", "")
@@ -146,54 +173,83 @@ class Calls:
             carrier = {"traceparent": job.traceparent, "tracestate": job.tracestate}
         return {name: carrier[name] for name in ("traceparent", "tracestate") if carrier.get(name)}
 
-    def _encode(self, requests: Sequence[JobRequest[Any]]) -> tuple[list[bytes], list[str]]:
-        """Returns the SubmitJobRequest and the idempotency key of each job."""
-        for request in requests:
-            _check_request(request)
-        trace = self._trace_context()
-        prefix = _new_key()  # The cluster stores the keys that differ only after the slash in one record.
-        keys = [r.fields.get("idempotency_key") or f"{prefix}{i // BATCH_JOBS}/{i % BATCH_JOBS}"
-                for i, r in enumerate(requests)]
-        fields = (r.fields if "traceparent" in r.fields else trace for r in requests)
-        return [to_json({**f, "spec": r.spec, "idempotency_key": k}) for r, f, k in zip(requests, fields, keys)], keys
-
     def submit(self, request: JobRequest[Any]) -> Call[dict[str, Any]]:
-        (body,), (key,) = self._encode([request])
+        deadline, (key,) = self._deadline(), _keys([request])
+        body = _encode(request, key, self._trace_context())
         try:
-            return (yield from self._send("POST", "/v1/jobs", body))
+            return (yield from self._send("POST", "/v1/jobs", body, limit=deadline))
         except ApiError as error:
             raise _with_key(error, key) from None
 
     def submit_many(self, requests: Sequence[JobRequest[Any]]) -> Call[list[dict[str, Any] | ApiError]]:
-        items, keys = self._encode(requests)
-        batches = list(_batches(items))
-        if len(batches) > 1 and any(job.startswith("#") for r in requests for job in r.spec.get("after", ())):
-            raise ValueError('jobs that depend on positions such as "#0" must fit in one call: 1,000 jobs and 1 MiB')
-        results: list[dict[str, Any] | ApiError] = []
-        for batch in batches:
-            body = b'{"jobs":[%b]}' % b",".join(items[batch.start:batch.stop])
+        deadline, keys, trace = self._deadline(), _keys(requests), self._trace_context()
+        results: dict[int, dict[str, Any] | ApiError] = {}
+        items = []
+        for i, request in enumerate(requests):
             try:
-                response = yield from self._send("POST", "/v1/jobs/batch", body)
+                items.append(_encode(request, keys[i], trace))
+            except (ApiError, TypeError, ValueError, RecursionError) as error:
+                results[i] = error if isinstance(error, ApiError) else ApiError(
+                    "INVALID_ARGUMENT", f"the request is not JSON: {error}")
+                items.append(b"{}")  # The node rejects this placeholder, which keeps the positions of the others.
+        batches, divisible = list(_batches(items))[::-1], not any(map(_uses_positions, requests))
+        if len(batches) > 1 and not divisible:
+            raise ValueError('jobs that depend on positions such as "#0" must fit in one call: 1,000 jobs and 1 MiB')
+        while batches:
+            batch = batches.pop()
+            try:
+                outcomes = yield from self._send_batch(items[batch.start:batch.stop], divisible, deadline)
             except ApiError as error:
-                return results + [_with_key(error, key) for key in keys[batch.start:]]
-            results += [ApiError(_CODES[r["code"]], r["message"]) if r["code"] else r for r in response["results"]]
-        return results
+                outcomes = [_with_key(error, key) for key in keys[batch.start:]]
+                batches.clear()
+            if outcomes is None:
+                batches += batch[len(batch) // 2:], batch[:len(batch) // 2]
+            for i, outcome in enumerate(outcomes or (), batch.start):
+                results.setdefault(i, outcome)
+        return [results[i] for i in range(len(items))]
+
+    def _send_batch(self, items: list[bytes], divisible: bool,
+                    deadline: float) -> Call[list[dict[str, Any] | ApiError] | None]:
+        """Returns the outcome of each job, or None if the batch must be divided to find the job that was rejected.
+
+        A node rejects a whole body that it cannot parse. In release 0.4.0, it also does so for one job with a wrong
+        type or a forbidden queue. Raises ApiError for an error that no other batch would avoid.
+        """
+        try:
+            response = yield from self._send("POST", "/v1/jobs/batch", b'{"jobs":[%b]}' % b",".join(items), 0, deadline)
+        except ApiError as error:
+            if error.code not in ("INVALID_ARGUMENT", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED") or (
+                    error.reason == "guessing" or not divisible):
+                raise
+            if error.code == "PERMISSION_DENIED":  # This raises again if the token cannot submit at all.
+                yield from self._tolerate("INVALID_ARGUMENT", "/v1/jobs/batch", {"jobs": []}, deadline)
+            return [error] if len(items) == 1 else None
+        return list(map(_batch_result, response["results"]))
+
+    def _tolerate(self, code: str, path: str, request: object, deadline: float) -> Call[dict[str, Any] | None]:
+        """Sends a request, and returns None if it fails with this code."""
+        try:
+            return (yield from self._send("POST", path, to_json(request), limit=deadline))
+        except ApiError as error:
+            if error.code != code:
+                raise
+        return None
 
     def get(self, job_id: str) -> Call[JobInfo]:
         return parse_job((yield from self._send("POST", "/v1/GetJob", to_json({"job_id": job_id})))["job"])
 
     def wait(self, job_id: str, timeout: float | None) -> Call[JobInfo]:
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
-        while True:
-            left = max(deadline - time.monotonic(), 0.001)
-            wait = min(left, WAIT_MAX)
-            path = f"/v1/GetJob?wait={math.ceil(wait * 1000)}ms"
-            response = yield from self._send("POST", path, to_json({"job_id": job_id}), wait, left + 2)
-            job = parse_job(response["job"])
-            if job.finished:
-                return job
-            if time.monotonic() >= deadline:
-                raise WaitTimeout(f"job {job_id} is still {job.state} after {timeout} seconds")
+        with _waiting():
+            while True:
+                wait = min(max(deadline - time.monotonic(), 0.001), WAIT_MAX)
+                path = f"/v1/GetJob?wait={math.ceil(wait * 1000)}ms"
+                response = yield from self._send("POST", path, to_json({"job_id": job_id}), wait, deadline + WAIT_SLACK)
+                job = parse_job(response["job"])
+                if job.finished:
+                    return job
+                if time.monotonic() >= deadline:
+                    raise WaitTimeout(f"job {job_id} is still {job.state} after {timeout} seconds")
 
     def cancel(self, job_id: str) -> Call[JobInfo]:
         return parse_job((yield from self._send("POST", "/v1/CancelJob", to_json({"job_id": job_id})))["job"])
@@ -202,31 +258,43 @@ class Calls:
         response = yield from self._send("POST", "/v1/ListJobs", to_json({**filters, "page_token": token}))
         return [parse_job(job) for job in response["jobs"]], response["next_page_token"]
 
-    def schedule(self, name: str, cron: str | Sequence[str], job: JobRequest[Any] | Sequence[Step], time_zone: str,
-                 overlap: str, extra: Mapping[str, Any] | None) -> Call[None]:
-        work: dict[str, Any] = (
-            {"steps": list(map(_step_fields, job))} if isinstance(job, Sequence) else {"job": _scheduled_spec(job)})
-        spec = {"name": name, "cron": _strings(cron), **work,
-                "time_zone": time_zone, "overlap": f"OVERLAP_POLICY_{overlap.upper()}", **(extra or {})}
-        body = to_json({"spec": spec})
+    def schedule(self, spec: dict[str, Any], deadline: float = math.inf) -> Call[None]:
+        deadline = min(deadline, self._deadline())
         # If another process creates the schedule between the first two steps, the third one updates it.
         for method, tolerated in (("Update", "NOT_FOUND"), ("Create", "ALREADY_EXISTS"), ("Update", "")):
-            try:
-                response = yield from self._send("POST", f"/v1/{method}Schedule", body)
-            except ApiError as error:
-                if error.code != tolerated:
-                    raise
-            else:
+            if response := (yield from self._tolerate(tolerated, f"/v1/{method}Schedule", {"spec": spec}, deadline)):
                 for warning in response["warnings"]:
-                    log.warning("schedule %s: %s", name, warning)
+                    log.warning("schedule %s: %s", spec["name"], warning)
                 return
 
-    def delete_schedule(self, name: str) -> Call[None]:
-        try:
-            yield from self._send("POST", "/v1/DeleteSchedule", to_json({"name": name}))
-        except ApiError as error:
-            if error.code != "NOT_FOUND":
-                raise
+    def delete_schedule(self, name: str, deadline: float = math.inf) -> Call[None]:
+        yield from self._tolerate("NOT_FOUND", "/v1/DeleteSchedule", {"name": name}, deadline)
+
+    def sync_schedules(self, app: str, specs: Mapping[str, dict[str, Any]], dry_run: bool) -> Call[ScheduleChanges]:
+        """Makes `specs` the only schedules of the app. It checks all owners first, and deletes last."""
+        deadline, token = self._deadline(), ""
+        existing: set[str] = set()
+        while True:
+            request = to_json({"labels": {OWNER_LABEL: app}, "page_size": 1000, "page_token": token})
+            page = yield from self._send("POST", "/v1/ListSchedules", request, limit=deadline)
+            existing.update(item["spec"]["name"] for item in page["schedules"] if not item["spec"].get("source"))
+            if not (token := page["next_page_token"]):
+                break
+        for name in specs.keys() - existing:
+            if found := (yield from self._tolerate("NOT_FOUND", "/v1/GetSchedule", {"name": name}, deadline)):
+                stored = found["schedule"]["spec"]
+                if stored.get("source") or stored["labels"].get(OWNER_LABEL, app) != app:
+                    owner = stored.get("source") or f"the app {stored['labels'][OWNER_LABEL]}"
+                    raise ChronosError(f"schedule {name} belongs to {owner}; delete it, or declare another name")
+                existing.add(name)
+        changes = ScheduleChanges(sorted(specs.keys() - existing), sorted(specs.keys() & existing),
+                                  sorted(existing - specs.keys()))
+        if not dry_run:
+            for spec in specs.values():
+                yield from self.schedule({**spec, "labels": {**spec.get("labels", {}), OWNER_LABEL: app}}, deadline)
+            for name in changes.deleted:
+                yield from self.delete_schedule(name, deadline)
+        return changes
 
     def trigger(self, name: str, params: Mapping[str, str] | None, ignore_overlap: bool, key: str | None) -> Call[str]:
         key = key or _new_key()
@@ -244,16 +312,17 @@ class Calls:
                            "while another run is open, pass ignore_overlap=True", "skipped")
         return str(outcome["run_id"] or outcome["job_id"])
 
-    def run(self, method: str, run_id: str, **fields: Any) -> Call[RunInfo]:
-        return parse_run((yield from self._send("POST", f"/v1/{method}", to_json(dict(fields, id=run_id))))["run"])
+    def run(self, method: str, run_id: str, limit: float = math.inf, **fields: Any) -> Call[RunInfo]:
+        response = yield from self._send("POST", f"/v1/{method}", to_json(dict(fields, id=run_id)), limit=limit)
+        return parse_run(response["run"])
 
     def rerun(self, run_id: str, current: bool, steps: Sequence[str], ignore_overlap: bool) -> Call[RunInfo]:
-        return self.run("RerunWorkflow", run_id, current_definition=current, ignore_overlap=ignore_overlap,
-                        **{"from": _strings(steps)})
+        return self.run("RerunWorkflow", run_id, math.inf, current_definition=current, ignore_overlap=ignore_overlap,
+                        **{"from": strings(steps)})
 
     def wait_for_run(self, run_id: str, timeout: float | None) -> Call[RunInfo]:
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
-        while not (run := (yield from self.run("GetRun", run_id))).finished:
+        while not (run := (yield from self.run("GetRun", run_id, deadline + WAIT_SLACK))).finished:
             unfinished = [step.job_id for step in run.steps.values() if step.state in ("pending", "running")]
             if time.monotonic() >= deadline:
                 raise WaitTimeout(f"run {run_id} is still {run.state} after {timeout} seconds")

@@ -2,11 +2,16 @@
 
 The parent and a child exchange marshalled tuples on a socket, each preceded by its length:
 
-    parent to child    (number, assignment)     an attempt; the numbers increase
-                       (number, reason)         a request to stop an async handler
-    child to parent    (0, None)                the child is ready
-                       (number, (milli, text))  progress
-                       (number, ending)         the attempt has ended
+    parent to child    (number, "run", assignment)          an attempt; the numbers increase
+                       (number, "stop", reason)             a request to stop an async handler
+    child to parent    (0, "ready", None)                   the start hooks have run
+                       (0, "retire", cause)                 the child must be replaced
+                       (number, "progress", (milli, text))
+                       (number, "log", bytes)
+                       (number, "waiting", 1 or -1)         the handler starts or stops waiting for a job
+                       (number, "end", ending)
+
+A child runs its exit hooks and exits when the parent shuts down its side of the sockets.
 
 A synchronous child starts an attempt only after it has read the attempt's number, its ticket, from a
 second socket. The parent holds the reading end too, so it can take back the tickets of unstarted
@@ -15,43 +20,70 @@ attempts without any help from a busy child. The kernel gives each ticket to exa
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ctypes
 import functools
 import inspect
 import marshal
+import math
 import mmap
 import os
+import resource
 import signal
 import socket
 import struct
 import sys
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
 from typing import Any
 
-from ._handler import Context, Ending, Stopped, arguments, current, raised, returned
-
-Handlers = Mapping[str, Callable[..., Any]]
-Hooks = Sequence[Callable[[], object]]
+from . import _logs
+from ._app import Task
+from ._calls import log
+from ._execute import execute, execute_async
+from ._handler import Context, Ending, Stopped, current, deciding, raised
+from ._hooks import Hooks
+from ._leftovers import Baseline, kill_trees, own_children, track_programs
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
-STOP = struct.Struct("=Q16p")  # The attempt that a synchronous child must stop, and the reason.
+# This shared memory accompanies STOP_SIGNAL. For a synchronous child, it holds the attempt to stop and the reason.
+# An async child writes the attempt whose code the signal interrupted, which may be blocking the event loop.
+STOP = struct.Struct("=Q16p")
 STOP_SIGNAL = signal.SIGUSR1
 PR_SET_PDEATHSIG = 1
+PR_SET_CHILD_SUBREAPER = 36
+LEFTOVERS = "left a thread or a program running; start those that jobs share in on_process_start"
 
 
-def frame(number: int, body: Any) -> bytes:
-    data = marshal.dumps((number, body))
+@dataclass(frozen=True)
+class Program:
+    """The code that a handler process runs, and its limits."""
+
+    tasks: Mapping[str, Task[Any, Any, Any]]
+    hooks: Hooks
+    max_jobs: float
+    max_memory: float  # In MiB.
+    capture_logs: bool
+
+
+def frame(number: int, kind: str, body: Any) -> bytes:
+    data = marshal.dumps((number, kind, body))
     return LENGTH.pack(len(data)) + data
 
 
-def unframe(buffer: bytearray) -> Iterator[tuple[int, Any]]:
+def unframe(buffer: bytearray) -> Iterator[tuple[int, str, Any]]:
     """Removes the complete messages from the buffer and yields them."""
     while len(buffer) >= LENGTH.size and len(buffer) >= (end := LENGTH.size + LENGTH.unpack_from(buffer)[0]):
         message = marshal.loads(buffer[LENGTH.size:end])
         del buffer[:end]
         yield message
+
+
+def prctl(option: int, value: int) -> None:
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(option, ctypes.c_ulong(value))
 
 
 def detach(parent: int) -> None:
@@ -64,107 +96,227 @@ def detach(parent: int) -> None:
     # Processes that a handler starts get the default action again.
     signal.signal(signal.SIGTERM, lambda *_: None)
     os.register_at_fork(after_in_child=lambda: signal.signal(signal.SIGTERM, signal.SIG_DFL))
-    if sys.platform == "linux":
-        ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+    prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+    prctl(PR_SET_CHILD_SUBREAPER, 1)  # A program that a handler starts in the background remains a descendant.
+    if sys.version_info < (3, 12):  # Later versions forget the parent's event loop after a fork.
+        asyncio.set_event_loop_policy(type(asyncio.get_event_loop_policy())())
     if os.getppid() != parent:
         os._exit(1)
     if reconfigure := getattr(sys.stdout, "reconfigure", None):
-        reconfigure(line_buffering=True)  # The process ends with SIGKILL, which would lose buffered output.
+        reconfigure(line_buffering=True)  # A kill would lose buffered output.
 
 
-class _Sender:
-    """Sends messages to the parent. Handlers may report progress from any thread."""
+def _memory() -> float:
+    """Returns the resident memory of this process in MiB. Without /proc, it is the peak."""
+    if sys.platform == "linux":
+        with open("/proc/self/statm", "rb") as file:
+            return int(file.read().split()[1]) * mmap.PAGESIZE / 2 ** 20
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / (2 ** 20 if sys.platform == "darwin" else 2 ** 10)
 
-    def __init__(self, channel: socket.socket) -> None:
+
+@contextlib.contextmanager
+def _exit_hook() -> Iterator[None]:
+    try:
+        yield
+    except Exception:
+        log.exception("an on_process_exit function failed")
+
+
+class _Process:
+    """The state that both kinds of process have after their start hooks."""
+
+    def __init__(self, channel: socket.socket, program: Program) -> None:
         self._channel = channel
-        self._lock = threading.Lock()
+        self._program = program
+        self._lock = threading.RLock()  # Handlers may log and report progress from any thread.
+        self._baseline = Baseline()
+        self._jobs = 0
+        if program.capture_logs:
+            _logs.Capture()
 
-    def send(self, number: int, body: object) -> None:
+    def send(self, number: int, kind: str, body: object) -> None:
         with self._lock:
-            self._channel.sendall(frame(number, body))
+            self._channel.sendall(frame(number, kind, body))
 
-    def progress(self, number: int, milli: int, text: str) -> None:
-        self.send(number, (milli, text))
+    def _exhaustion(self, out_of_memory: bool) -> str:
+        """Counts a finished attempt. Returns the limit that the process has reached, or ""."""
+        self._jobs += 1
+        if out_of_memory:
+            return "ran out of memory"
+        if self._jobs >= self._program.max_jobs:
+            return "reached max_jobs"
+        if self._program.max_memory < math.inf and _memory() >= self._program.max_memory:
+            return "reached max_memory"
+        return ""
 
 
-def run_sync(channel: socket.socket, tickets: socket.socket, stop: mmap.mmap, handlers: Handlers, hooks: Hooks) -> None:
-    """Runs one attempt at a time until the parent closes the sockets."""
-    sender = _Sender(channel)
-    running: Context | None = None
-    number = 0
+class _SyncProcess(_Process):
+    def __init__(self, channel: socket.socket, program: Program, stop: mmap.mmap) -> None:
+        super().__init__(channel, program)
+        self._stop = stop
+        self._number = 0
+        self._running: Context | None = None  # It is None while Stopped must not be raised.
+        self._pid = os.getpid()
 
-    def check_stop(*_: object) -> None:
-        nonlocal running
-        target, reason = STOP.unpack_from(stop)
-        if running and target == number:
-            running.stop_reason, running = reason.decode(), None
+    def check_stop(self, *_: object) -> None:
+        target, reason = STOP.unpack_from(self._stop)
+        if self._running and target == self._number:
+            self._running.stop_reason, self._running = reason.decode(), None
             raise Stopped(reason.decode())
 
-    for hook in hooks:
-        if not inspect.iscoroutinefunction(hook):
-            hook()
-    signal.signal(STOP_SIGNAL, check_stop)
-    sender.send(0, None)
-    pid = os.getpid()
-    stream = channel.makefile("rb")
-    while ticket := tickets.recv(TICKET.size):
-        wanted = TICKET.unpack(ticket)[0]
-        while number != wanted:  # The parent has taken back the attempts that are skipped here.
-            number, assignment = marshal.loads(stream.read(LENGTH.unpack(stream.read(LENGTH.size))[0]))
-        context = Context(assignment, functools.partial(sender.progress, number))
-        current.set(context)
+    def _notify(self, number: int, kind: str, body: object) -> None:
+        """Sends a handler's message. Stopped is deferred meanwhile, because it would truncate the message."""
+        if threading.current_thread() is not threading.main_thread():
+            self.send(number, kind, body)
+            return
+        running, self._running = self._running, None
+        try:
+            self.send(number, kind, body)
+        finally:
+            self._running = running
+        self.check_stop()
+
+    def run(self, number: int, assignment: dict[str, Any]) -> bool:
+        """Runs an attempt. Returns True if the process can take another one."""
+        context = _logs.sole_attempt = Context(assignment, functools.partial(self._notify, number), False)
+        token = current.set(context)
         ending: Ending
+        out_of_memory = False
         try:
             try:
-                running = context
-                check_stop()  # The signal may have arrived before this attempt started.
-                value = handlers[assignment["task"]](**arguments(assignment))
-                if inspect.iscoroutine(value):  # A synchronous decorator wraps an async function.
-                    value = asyncio.run(value)
+                self._number, self._running = number, context
+                self.check_stop()  # The signal may have arrived before this attempt started.
+                ending = execute(self._program.tasks[assignment["task"]], context)
             finally:
-                running = None
-            ending = returned(value)
+                self._running = None
+            if context.stop_reason:  # Middleware caught the request to stop.
+                raise Stopped(context.stop_reason)
         except BaseException as error:
-            ending = raised(error)
-        if os.getpid() != pid:  # The handler forked, and its copy must not take jobs.
-            return
-        sender.send(number, ending)
+            ending, out_of_memory = raised(error), isinstance(deciding(error), MemoryError)
+        if os.getpid() != self._pid:  # The handler forked, and its copy must not take jobs.
+            os._exit(1)
+        current.reset(token)
+        _logs.sole_attempt = None
+        cause = self._exhaustion(out_of_memory)
+        kill_trees(programs := self._baseline.new_programs())
+        if context.stop_reason:
+            cause = "was interrupted"  # The handler may have left locks or connections in any state.
+        elif programs or self._baseline.has_new_threads(daemons=False):
+            cause = LEFTOVERS
+        if cause:
+            self.send(0, "retire", cause)
+        self.send(number, "end", ending)
+        return not cause
 
 
-async def run_async(channel: socket.socket, handlers: Handlers, hooks: Hooks) -> None:
-    """Runs attempts concurrently until the parent closes the socket."""
-    loop = asyncio.get_running_loop()
-    sender = _Sender(channel)
-    running: dict[int, tuple[asyncio.Task[None], Context]] = {}
-    buffer = bytearray()
-    closed = asyncio.Event()
+class _AsyncProcess(_Process):
+    def __init__(self, channel: socket.socket, program: Program) -> None:
+        super().__init__(channel, program)
+        self.closed = asyncio.Event()
+        self._running: dict[int, tuple[asyncio.Task[None], Context]] = {}
+        self._buffer = bytearray()
 
-    async def run(number: int, assignment: dict[str, Any], context: Context) -> None:
-        current.set(context)
-        try:
-            ending = returned(await handlers[assignment["task"]](**arguments(assignment)))
-        except BaseException as error:
-            ending = raised(error)
-        del running[number]
-        sender.send(number, ending)
+    def note_current(self, stop: mmap.mmap, *_: object) -> None:
+        context = current.get(None)
+        STOP.pack_into(stop, 0, next((n for n, (_, other) in self._running.items() if other is context), 0), b"")
 
-    def receive() -> None:
-        data = channel.recv(65536)
+    def receive(self) -> None:
+        loop = asyncio.get_running_loop()
+        data = self._channel.recv(65536)
         if not data:
-            closed.set()
-        buffer.extend(data)
-        for number, body in unframe(buffer):
-            if isinstance(body, dict):
-                context = Context(body, functools.partial(sender.progress, number))
-                running[number] = loop.create_task(run(number, body, context)), context
-            elif number in running:
-                task, context = running[number]
+            loop.remove_reader(self._channel)
+            self.closed.set()
+        self._buffer += data
+        for number, kind, body in unframe(self._buffer):
+            if kind == "run":
+                context = Context(body, functools.partial(self.send, number), True)
+                self._running[number] = loop.create_task(self._run(number, context)), context
+            elif number in self._running:
+                task, context = self._running[number]
                 context.stop_reason = body
                 loop.call_soon(task.cancel)  # A task that is cancelled before its first step would not report.
 
-    for hook in hooks:
+    async def _run(self, number: int, context: Context) -> None:
+        token = current.set(context)
+        ending: Ending
+        out_of_memory = False
+        try:
+            ending = await execute_async(self._program.tasks[context.task], context)
+            if context.stop_reason:  # Middleware caught the request to stop.
+                raise Stopped(context.stop_reason)
+        except BaseException as error:
+            ending, out_of_memory = raised(error), isinstance(deciding(error), MemoryError)
+        current.reset(token)
+        del self._running[number]
+        cause = self._exhaustion(out_of_memory)
+        if self._clean_up(context):
+            cause = LEFTOVERS
+        if cause:
+            self.send(0, "retire", cause)
+        self.send(number, "end", ending)
+
+    def _clean_up(self, context: Context) -> bool:
+        """Kills an attempt's programs where that is safe. Returns True if the attempt may have left anything.
+
+        A thread ends only with its process. A program may serve other attempts too, unless its own was stopped.
+        """
+        programs = {program.pid for program in context._programs if program.returncode is None}
+        if programs:
+            programs &= own_children()
+        if not self._running:
+            programs = self._baseline.new_programs()
+        elif not context.stop_reason:
+            return bool(programs)
+        kill_trees(programs)
+        return bool(programs) or self._baseline.has_new_threads(daemons=bool(context.stop_reason))
+
+
+def _synchronous(hooks: list[Callable[[], object]]) -> list[Callable[[], object]]:
+    return [hook for hook in hooks if not inspect.iscoroutinefunction(hook)]
+
+
+def run_sync(channel: socket.socket, tickets: socket.socket, stop: mmap.mmap, program: Program) -> None:
+    """Runs one attempt at a time until the process must be replaced or the parent shuts down the sockets."""
+    for hook in _synchronous(program.hooks.process_start):
+        hook()
+    process = _SyncProcess(channel, program, stop)
+    signal.signal(STOP_SIGNAL, process.check_stop)
+    process.send(0, "ready", None)
+    stream = channel.makefile("rb")
+    number, usable = 0, True
+    while usable and (ticket := tickets.recv(TICKET.size)):
+        wanted = TICKET.unpack(ticket)[0]
+        while number != wanted:  # The parent has taken back the attempts that are skipped here.
+            number, _, assignment = marshal.loads(stream.read(LENGTH.unpack(stream.read(LENGTH.size))[0]))
+        usable = process.run(number, assignment)
+    for hook in reversed(_synchronous(program.hooks.process_exit)):
+        with _exit_hook():
+            hook()
+
+
+async def run_async(channel: socket.socket, stop: mmap.mmap, program: Program) -> None:
+    """Runs attempts concurrently until the parent shuts down the socket. It then ends the process."""
+    for hook in program.hooks.process_start:
         if inspect.isawaitable(value := hook()):
             await value
-    loop.add_reader(channel, receive)
-    sender.send(0, None)
-    await closed.wait()
+    track_programs()
+    process = _AsyncProcess(channel, program)
+    signal.signal(STOP_SIGNAL, functools.partial(process.note_current, stop))
+    asyncio.get_running_loop().add_reader(channel, process.receive)
+    process.send(0, "ready", None)
+    await process.closed.wait()
+    for hook in reversed(program.hooks.process_exit):
+        with _exit_hook():
+            if inspect.isawaitable(value := hook()):
+                await value
+    leave(0)  # asyncio.run() would wait for the threads that handlers have left.
+
+
+def leave(code: int) -> None:
+    """Ends this process with all its threads and programs."""
+    try:
+        kill_trees(own_children())
+        sys.stdout.flush()
+        sys.stderr.flush()
+    finally:
+        os._exit(code)

@@ -5,21 +5,25 @@ import asyncio
 import ssl
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Generic, Literal, TypeVar, cast
+from typing import Any, Generic, TypeVar, cast
 
 from ._calls import Call, Calls, TraceHook, list_filter, result_of
+from ._credentials import Path
 from ._errors import ApiError, BatchError
+from ._hooks import Middleware, submitting
 from ._http import AsyncTransport, Endpoints, Request, Response, Transport
 from ._jobs import JobInfo, JobRequest, State, with_batch_key
 from ._runs import RunInfo, Step
+from ._schedules import Overlap, schedule_spec
 
 R = TypeVar("R")
 T = TypeVar("T")
-Overlap = Literal["skip", "buffer_one", "buffer_all", "cancel_other", "terminate_other", "allow"]
 
 
-def _handles(results: list[dict[str, Any] | ApiError], make: Callable[[str, bool], T]) -> list[T]:
-    jobs = [r if isinstance(r, ApiError) else make(r["job_id"], r["existing"]) for r in results]
+def _handles(requests: list[JobRequest[Any]], results: list[dict[str, Any] | ApiError],
+             make: Callable[..., T], client: object) -> list[T]:
+    jobs = [r if isinstance(r, ApiError) else make(client, r["job_id"], r["existing"], request.decode)
+            for request, r in zip(requests, results)]
     if any(isinstance(job, ApiError) for job in jobs):
         raise BatchError(jobs)
     return cast("list[T]", jobs)
@@ -29,13 +33,16 @@ class Client:
     """A blocking client. Threads and forked processes can share it.
 
     `address`, `token` and `tls` default to CHRONOS_ADDRESS, CHRONOS_TOKEN and CHRONOS_TLS_CA, _CERT and _KEY.
+    Without a token, `token_file` or CHRONOS_TOKEN_FILE supplies it. All these files are read again when they change.
     A call tries the nodes in turn for `timeout` seconds, and then raises Unavailable. `trace` is called at
     each submit with a dictionary to which it can add "traceparent" and "tracestate".
     """
 
     def __init__(self, address: str | Sequence[str] | None = None, *, token: str | None = None,
-                 tls: ssl.SSLContext | None = None, timeout: float = 30, trace: TraceHook | None = None) -> None:
-        endpoints = Endpoints(address, token, tls)
+                 token_file: Path | None = None, tls: ssl.SSLContext | None = None, timeout: float = 30,
+                 trace: TraceHook | None = None) -> None:
+        endpoints = Endpoints(address, token, token_file, tls)
+        self._middleware: list[Middleware] = []
         self._calls = Calls(endpoints, timeout, trace)
         self._transport = Transport(endpoints)
 
@@ -56,15 +63,16 @@ class Client:
 
     def submit(self, request: JobRequest[R]) -> Job[R]:
         """Submits a job, and returns when a majority of the nodes has stored it."""
-        response = self._run(self._calls.submit(request))
-        return Job(self, response["job_id"], response["existing"])
+        with submitting(self._middleware, [request]) as (prepared,):
+            response = self._run(self._calls.submit(prepared))
+        return Job(self, response["job_id"], response["existing"], request.decode)
 
     def submit_many(self, requests: Iterable[JobRequest[R]], *, idempotency_key: str | None = None) -> list[Job[R]]:
         """Submits jobs in as few calls as possible. Raises BatchError if any of them is not submitted.
 
         For 24 hours, a call with the same `idempotency_key` and the same requests returns the same jobs."""
-        results = self._run(self._calls.submit_many(with_batch_key(requests, idempotency_key)))
-        return _handles(results, lambda job_id, existing: Job(self, job_id, existing))
+        with submitting(self._middleware, with_batch_key(requests, idempotency_key)) as prepared:
+            return _handles(prepared, self._run(self._calls.submit_many(prepared)), Job, self)
 
     def job(self, job_id: str) -> Job[Any]:
         """Returns a handle for a job id, without contacting the cluster."""
@@ -86,7 +94,7 @@ class Client:
 
         `spec` sets any other field of ScheduleSpec.
         """
-        self._run(self._calls.schedule(name, cron, job, time_zone, overlap, spec))
+        self._run(self._calls.schedule(schedule_spec(name, cron, job, time_zone, overlap, spec)))
 
     def delete_schedule(self, name: str) -> None:
         """Deletes a schedule if it exists."""
@@ -115,8 +123,10 @@ class Client:
 class Job(Generic[R]):
     """A submitted job. `existing` is True if its idempotency key or unique key matched an earlier submit."""
 
-    def __init__(self, client: Client, job_id: str, existing: bool) -> None:
+    def __init__(self, client: Client, job_id: str, existing: bool,
+                 decode: Callable[[Any], R] | None = None) -> None:
         self._client = client
+        self._decode = decode
         self.id = job_id
         self.existing = existing
 
@@ -133,7 +143,7 @@ class Job(Generic[R]):
 
     def result(self, timeout: float | None = None) -> R:
         """Waits for the job and returns its result. Raises JobFailed, JobCancelled, ResultUnusable or WaitTimeout."""
-        return cast(R, result_of(self.wait(timeout)))
+        return cast(R, result_of(self.wait(timeout), self._decode))
 
     def cancel(self) -> JobInfo:
         """Requests cancellation. Raises ApiError (FAILED_PRECONDITION) if the job has completed or failed."""
@@ -176,8 +186,10 @@ class AsyncClient:
     """A client for asyncio, with the arguments and methods of Client."""
 
     def __init__(self, address: str | Sequence[str] | None = None, *, token: str | None = None,
-                 tls: ssl.SSLContext | None = None, timeout: float = 30, trace: TraceHook | None = None) -> None:
-        endpoints = Endpoints(address, token, tls)
+                 token_file: Path | None = None, tls: ssl.SSLContext | None = None, timeout: float = 30,
+                 trace: TraceHook | None = None) -> None:
+        endpoints = Endpoints(address, token, token_file, tls)
+        self._middleware: list[Middleware] = []
         self._calls = Calls(endpoints, timeout, trace)
         self._transport = AsyncTransport(endpoints)
 
@@ -198,14 +210,15 @@ class AsyncClient:
 
     async def submit(self, request: JobRequest[R]) -> AsyncJob[R]:
         """See Client.submit."""
-        response = await self._run(self._calls.submit(request))
-        return AsyncJob(self, response["job_id"], response["existing"])
+        with submitting(self._middleware, [request]) as (prepared,):
+            response = await self._run(self._calls.submit(prepared))
+        return AsyncJob(self, response["job_id"], response["existing"], request.decode)
 
     async def submit_many(self, requests: Iterable[JobRequest[R]], *,
                           idempotency_key: str | None = None) -> list[AsyncJob[R]]:
         """See Client.submit_many."""
-        results = await self._run(self._calls.submit_many(with_batch_key(requests, idempotency_key)))
-        return _handles(results, lambda job_id, existing: AsyncJob(self, job_id, existing))
+        with submitting(self._middleware, with_batch_key(requests, idempotency_key)) as prepared:
+            return _handles(prepared, await self._run(self._calls.submit_many(prepared)), AsyncJob, self)
 
     def job(self, job_id: str) -> AsyncJob[Any]:
         """See Client.job."""
@@ -226,7 +239,7 @@ class AsyncClient:
                        time_zone: str = "UTC", overlap: Overlap = "skip",
                        spec: Mapping[str, Any] | None = None) -> None:
         """See Client.schedule."""
-        await self._run(self._calls.schedule(name, cron, job, time_zone, overlap, spec))
+        await self._run(self._calls.schedule(schedule_spec(name, cron, job, time_zone, overlap, spec)))
 
     async def delete_schedule(self, name: str) -> None:
         """See Client.delete_schedule."""
@@ -255,8 +268,10 @@ class AsyncClient:
 class AsyncJob(Generic[R]):
     """A submitted job, with the methods of Job as coroutines."""
 
-    def __init__(self, client: AsyncClient, job_id: str, existing: bool) -> None:
+    def __init__(self, client: AsyncClient, job_id: str, existing: bool,
+                 decode: Callable[[Any], R] | None = None) -> None:
         self._client = client
+        self._decode = decode
         self.id = job_id
         self.existing = existing
 
@@ -273,7 +288,7 @@ class AsyncJob(Generic[R]):
 
     async def result(self, timeout: float | None = None) -> R:
         """See Job.result."""
-        return cast(R, result_of(await self.wait(timeout)))
+        return cast(R, result_of(await self.wait(timeout), self._decode))
 
     async def cancel(self) -> JobInfo:
         """See Job.cancel."""

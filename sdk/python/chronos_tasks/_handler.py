@@ -1,17 +1,20 @@
 """The handler's view of an attempt, and the conversion of its outcome to a report."""
 from __future__ import annotations
 
+import builtins
 import traceback
 from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime, timezone
-from typing import Any, Union
+from typing import TYPE_CHECKING, Any, Union
 
-from ._jobs import Duration, to_json, to_ms
+from ._jobs import Duration, to_ms
 
-RESULT_BYTES = 64 << 10
-OUTPUT_BYTES = 32 << 10
+if TYPE_CHECKING:
+    from subprocess import Popen
+
+OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
 MESSAGE_BYTES = 1024
 YEAR_MS = 365 * 86_400_000
 
@@ -70,12 +73,14 @@ def _upstream_failure(item: dict[str, Any]) -> UpstreamFailure:
 class Context:
     """The attempt that the current handler runs."""
 
-    __slots__ = ("_assignment", "_on_progress", "_progress", "stop_reason")
+    __slots__ = ("_assignment", "_notify", "_progress", "_programs", "is_async", "stop_reason")
 
-    def __init__(self, assignment: dict[str, Any], on_progress: Callable[[int, str], None]) -> None:
+    def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool) -> None:
         self._assignment = assignment
-        self._on_progress = on_progress
+        self._notify = notify  # It receives the messages "progress", "log" and "waiting" of _child.py.
         self._progress = (-1, "")
+        self._programs: list[Popen[Any]] = []
+        self.is_async = is_async  # It is true if the handler shares its event loop with other attempts.
         # After a request to stop, this is "cancelled", "timeout", "shutdown" or "lost".
         self.stop_reason: str | None = None
 
@@ -99,6 +104,11 @@ class Context:
         return int(self._assignment.get("failures", 0))
 
     @property
+    def worker_id(self) -> str:
+        """The worker's id, as in `chronos worker list`."""
+        return str(self._assignment.get("worker_id", ""))
+
+    @property
     def task(self) -> str:
         return str(self._assignment["task"])
 
@@ -116,6 +126,11 @@ class Context:
         """The scheduled time, if a schedule created the job."""
         ms = self._assignment.get("tick_ms")
         return datetime.fromtimestamp(ms / 1000, timezone.utc) if ms else None
+
+    @property
+    def input(self) -> Any:
+        """The job's input as plain JSON."""
+        return self._assignment.get("input")
 
     @property
     def inputs(self) -> dict[str, Any]:
@@ -157,7 +172,7 @@ class Context:
         progress = (round(min(max(fraction, 0), 1) * 1000), clip(text, 200))
         if progress != self._progress:
             self._progress = progress
-            self._on_progress(*progress)
+            self._notify("progress", progress)
 
 
 current: ContextVar[Context] = ContextVar("chronos_tasks.context")
@@ -176,42 +191,51 @@ def clip(text: str, size: int) -> str:
     return text.replace("\0", " ").encode(errors="replace")[:size].decode(errors="ignore")
 
 
-def arguments(assignment: dict[str, Any]) -> dict[str, Any]:
-    """Returns the handler's keyword arguments."""
-    value = assignment.get("input")
-    if isinstance(value, dict):
-        return value
-    if value is None:
-        return {}
-    raise Final(f"the input of {assignment['task']} must be a JSON object with its arguments, or null")
-
-
 def failure(message: str, **fields: object) -> dict[str, Any]:
     return {"outcome": "ATTEMPT_OUTCOME_FAILED", "message": clip(message, MESSAGE_BYTES), **fields}
 
 
-def returned(value: object) -> Ending:
-    """Returns the ending of a handler that returned a value."""
-    try:
-        result = b"null" if value is None else to_json(value)
-    except Exception as error:
-        return failure(f"the result is not JSON: {error}", final=True)
-    if len(result) > RESULT_BYTES:
-        return failure(f"the result has {len(result)} bytes, and the limit is {RESULT_BYTES}; "
-                       "store it elsewhere and return a reference", final=True)
-    return result
+def _leaves(error: BaseException) -> list[BaseException]:
+    if isinstance(error, getattr(builtins, "BaseExceptionGroup", ())):
+        return [leaf for member in getattr(error, "exceptions") for leaf in _leaves(member)]
+    return [error]
+
+
+def deciding(error: BaseException) -> BaseException:
+    """Returns the exception that determines the outcome. It differs from `error` only for an exception group.
+
+    Final outweighs the rest of its group. RetryAfter and Snooze never hide another error, and the longest delay wins.
+    """
+    leaves = _leaves(error)
+    for leaf in leaves:
+        if isinstance(leaf, (Final, MemoryError)):
+            return leaf
+    delays = [leaf for leaf in leaves if isinstance(leaf, (RetryAfter, Snooze))]
+    if len(delays) == len(leaves):
+        return max(delays, key=lambda leaf: (isinstance(leaf, RetryAfter), leaf.delay_ms))
+    return error
+
+
+def is_failure(context: Context, error: BaseException) -> bool:
+    """Returns True if monitoring should report the exception. A requested delay or a routine stop is not an error."""
+    if context.stop_reason:
+        return context.stop_reason == "timeout"
+    return not isinstance(deciding(error), (Snooze, RetryAfter))
 
 
 def raised(error: BaseException) -> Ending:
     """Returns the ending of a handler that raised an exception."""
-    if isinstance(error, Snooze):
-        return {"outcome": "ATTEMPT_OUTCOME_SNOOZED", "retry_after_ms": error.delay_ms}
-    frames = error.__traceback__ and error.__traceback__.tb_next  # The first frame is the worker's.
+    cause = deciding(error)
+    if isinstance(cause, Snooze):
+        return {"outcome": "ATTEMPT_OUTCOME_SNOOZED", "retry_after_ms": cause.delay_ms}
+    frames = error.__traceback__
+    while frames and frames.tb_frame.f_globals.get("__package__") == __package__:
+        frames = frames.tb_next
     # A long message is shortened, so that it cannot displace the frames.
     parts = traceback.format_exception(type(error), error, frames)
     output = "".join(part if len(part) <= 4096 else part[:4096] + "...\n" for part in parts)[-OUTPUT_BYTES:]
-    if isinstance(error, Final):
-        return failure(str(error), output=output, final=True)
-    if isinstance(error, RetryAfter):
-        return failure(str(error) or "the handler requested a retry", output=output, retry_after_ms=error.delay_ms)
-    return failure("".join(traceback.format_exception_only(type(error), error)).strip(), output=output)
+    if isinstance(cause, Final):
+        return failure(str(cause), output=output, final=True)
+    if isinstance(cause, RetryAfter):
+        return failure(str(cause) or "the handler requested a retry", output=output, retry_after_ms=cause.delay_ms)
+    return failure("".join(traceback.format_exception_only(type(cause), cause)).strip(), output=output)

@@ -6,22 +6,26 @@ Its callers decide whether to retry.
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
+import contextlib
 import json
 import os
 import socket
 import ssl
+import threading
 import time
 import urllib.parse
 from collections.abc import Sequence
 from typing import Any, NamedTuple, cast
 
+from ._credentials import Path, tls_files, tls_source, token_source
 from ._errors import ApiError
 from ._version import __version__
 
 CONNECT_TIMEOUT = 3.0
 IDLE_MAX = 16  # Idle connections that a transport keeps for each node.
 BATCH_WEIGHT = 1 << 20
-_PLAIN_CODES = {401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED", 413: "RESOURCE_EXHAUSTED", 400: "INVALID_ARGUMENT"}
+_PLAIN_CODES = {401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED", 400: "INVALID_ARGUMENT"}
 
 
 def weight(item: bytes) -> int:
@@ -59,27 +63,24 @@ def _parse_address(address: str, tls: bool) -> Node:
 class Endpoints:
     """The addresses and credentials of a cluster. Arguments that are None come from the environment."""
 
-    def __init__(self, address: str | Sequence[str] | None, token: str | None, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, address: str | Sequence[str] | None, token: str | None, token_file: Path | None,
+                 tls: ssl.SSLContext | None) -> None:
         if address is None:
             address = os.environ.get("CHRONOS_ADDRESS") or "127.0.0.1:7400"
-        ca, cert, key = (os.environ.get(f"CHRONOS_TLS_{name}") or None for name in ("CA", "CERT", "KEY"))
+        wants_tls = bool(tls or any(tls_files()[:2]))
         addresses = address.split(",") if isinstance(address, str) else address
-        self.nodes = [_parse_address(a.strip(), bool(tls or ca or cert)) for a in addresses or [""]]
-        if tls is None and any(node.tls for node in self.nodes):
-            try:
-                tls = ssl.create_default_context(cafile=ca)
-                if cert:
-                    tls.load_cert_chain(cert, key)
-            except OSError as error:
-                raise ValueError(f"cannot load the files in CHRONOS_TLS_CA, _CERT and _KEY: {error}") from error
-        self.tls = tls
-        token = (os.environ.get("CHRONOS_TOKEN", "") if token is None else token).strip()
-        if not (token.isascii() and token.isprintable()):
-            raise ValueError("the Chronos token must consist of printable ASCII characters")
-        self._headers = f"User-Agent: chronos-python/{__version__}\r\nContent-Type: application/json\r\n"
-        if token:
-            self._headers += f"Authorization: Bearer {token}\r\n"
+        self.nodes = [_parse_address(a.strip(), wants_tls) for a in addresses or [""]]
+        for node in self.nodes:
+            if wants_tls and not node.tls:
+                raise ValueError(f"the Chronos address http://{node.authority} is not encrypted, but TLS is "
+                                 "configured; use https://, or remove the TLS settings")
+        self.tls = tls_source(tls, any(node.tls for node in self.nodes))
+        self.token = token_source(token, token_file)
         self.current = self.nodes[0]
+
+    def credentials(self) -> object:
+        """Returns a value that changes when a credential file has been replaced."""
+        return self.token.get(), self.tls.get()
 
     def failed(self, node: Node) -> None:
         """Selects the node after `node`, unless another call has already done so."""
@@ -88,8 +89,10 @@ class Endpoints:
             self.current = self.nodes[(position + 1) % len(self.nodes)]
 
     def encode(self, request: Request) -> bytes:
+        authorization = f"Authorization: Bearer {token}\r\n" if (token := self.token.get()) else ""
         return (f"{request.method} {request.node.prefix}{request.path} HTTP/1.1\r\nHost: {request.node.authority}\r\n"
-                f"{self._headers}Content-Length: {len(request.body)}\r\n\r\n").encode() + request.body
+                f"User-Agent: chronos-python/{__version__}\r\nContent-Type: application/json\r\n{authorization}"
+                f"Content-Length: {len(request.body)}\r\n\r\n").encode() + request.body
 
 
 def _parse_json(data: bytearray) -> Any:
@@ -124,14 +127,17 @@ class Response:
         return False
 
     def _parse_head(self) -> bool:
-        if not b"HTTP/".startswith(self._buffer[:5]):
-            raise ValueError
-        end = self._buffer.find(b"\r\n\r\n")
-        if end < 0:
-            return False
-        first, *lines = self._buffer[:end].decode("latin-1").lower().split("\r\n")
-        del self._buffer[:end + 4]
-        self.status = int(first.split()[1])
+        status = 0
+        while status < 200:  # A proxy may send interim responses, such as 100 and 103, before the final one.
+            if not b"HTTP/".startswith(self._buffer[:5]):
+                raise ValueError
+            end = self._buffer.find(b"\r\n\r\n")
+            if end < 0:
+                return False
+            first, *lines = self._buffer[:end].decode("latin-1").lower().split("\r\n")
+            del self._buffer[:end + 4]
+            status = int(first.split()[1])
+        self.status = status
         for line in lines:
             name, _, value = line.partition(":")
             self.headers[name] = value.strip()
@@ -167,6 +173,9 @@ class Response:
                 return value
             if isinstance(value.get("code"), str):
                 raise ApiError(value["code"], value.get("detail", ""), value.get("reason", ""))
+        if self.status == 413:
+            raise ApiError("RESOURCE_EXHAUSTED", f"{node.authority}{node.prefix}: the request is too large for the "
+                           "node (limits.message_bytes) or for a proxy in front of it")
         text = " ".join(self.body[:200].decode(errors="replace").split())
         raise ApiError(_PLAIN_CODES.get(self.status, "UNAVAILABLE"),
                        f"{node.authority}{node.prefix}: status {self.status} is not from the Chronos API: {text}")
@@ -183,31 +192,71 @@ def connection_error(node: Node, error: OSError) -> ApiError:
     return ApiError("UNAVAILABLE", f"{node.authority}: {str(error) or type(error).__name__}")
 
 
+def _left(deadline: float) -> float:
+    """Returns the seconds until the deadline. Raises TimeoutError if it has passed."""
+    if (left := deadline - time.monotonic()) <= 0:
+        raise TimeoutError("timed out")
+    return left
+
+
+def _resolve(node: Node, deadline: float) -> list[Any]:
+    """Returns the addresses of a node. The resolver has no timeout, so a thread looks up host names."""
+    with contextlib.suppress(socket.gaierror):
+        return socket.getaddrinfo(node.host, node.port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+    addresses: concurrent.futures.Future[list[Any]] = concurrent.futures.Future()
+
+    def look_up() -> None:
+        try:
+            addresses.set_result(socket.getaddrinfo(node.host, node.port, type=socket.SOCK_STREAM))
+        except Exception as error:
+            addresses.set_exception(error)
+
+    threading.Thread(target=look_up, name="chronos-resolver", daemon=True).start()
+    try:
+        return addresses.result(_left(deadline))
+    except concurrent.futures.TimeoutError:
+        raise TimeoutError("timed out while resolving the host name") from None
+
+
+def _open(node: Node, deadline: float) -> socket.socket:
+    """Connects to the first address of the node that accepts. The addresses share the time."""
+    addresses = _resolve(node, deadline)
+    while True:
+        seconds = min(_left(deadline) / len(addresses), CONNECT_TIMEOUT)
+        try:
+            return socket.create_connection(addresses.pop(0)[4][:2], seconds)
+        except OSError:
+            if not addresses:
+                raise
+
+
 class Transport:
     """Blocking connections. Threads can share a transport, and a forked process opens its own connections."""
 
     def __init__(self, endpoints: Endpoints) -> None:
         self._endpoints = endpoints
-        self._pid = os.getpid()
+        self._owner: object = None  # The idle connections are valid only for this process and TLS context.
         self._idle: dict[Node, list[socket.socket]] = {node: [] for node in endpoints.nodes}
 
     def send(self, request: Request) -> Response:
         """Returns the response. Raises OSError if the connection fails or the time is up."""
         deadline = time.monotonic() + request.timeout
-        if self._pid != os.getpid():
+        if self._owner != (owner := (os.getpid(), self._endpoints.tls.get())):
             self.close()
-            self._pid = os.getpid()
+            self._owner = owner
         idle = self._idle[request.node]
         try:
             connection = idle.pop()
         except IndexError:
-            connection = self._connect(request)
+            connection = self._connect(request.node, deadline)
         response = Response()
         try:
-            connection.settimeout(request.timeout)
+            connection.settimeout(_left(deadline))
             connection.sendall(self._endpoints.encode(request))
-            while not response.feed(connection.recv(65536)):
-                connection.settimeout(max(deadline - time.monotonic(), 0.001))
+            while True:
+                connection.settimeout(_left(deadline))
+                if response.feed(connection.recv(65536)):
+                    break
         except BaseException:
             connection.close()
             self.close()  # The idle connections are probably broken too.
@@ -218,12 +267,16 @@ class Transport:
             connection.close()
         return response
 
-    def _connect(self, request: Request) -> socket.socket:
-        node = request.node
-        connection = socket.create_connection((node.host, node.port), min(request.timeout, CONNECT_TIMEOUT))
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if node.tls and self._endpoints.tls:
-            return self._endpoints.tls.wrap_socket(connection, server_hostname=node.host)
+    def _connect(self, node: Node, deadline: float) -> socket.socket:
+        connection = _open(node, deadline)
+        try:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if node.tls and (tls := self._endpoints.tls.get()):
+                connection.settimeout(min(_left(deadline), CONNECT_TIMEOUT))
+                return tls.wrap_socket(connection, server_hostname=node.host)
+        except BaseException:
+            connection.close()
+            raise
         return connection
 
     def close(self) -> None:
@@ -236,7 +289,9 @@ class Transport:
 
 
 class _Connection(asyncio.Protocol):
-    def __init__(self) -> None:
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        self.tls = tls
+        self.closed = False  # Before Python 3.11, is_closing() stays false after the peer has closed a TLS connection.
         self.response = Response()
         self.waiter: asyncio.Future[None] | None = None
 
@@ -245,6 +300,7 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self.waiter is None or self.waiter.done():
+            self.closed = True
             self.transport.abort()
             return
         try:
@@ -253,7 +309,11 @@ class _Connection(asyncio.Protocol):
         except OSError as error:
             self.fail(error)
 
+    def eof_received(self) -> None:
+        self.closed = True
+
     def connection_lost(self, error: Exception | None) -> None:
+        self.closed = True
         if error:
             self.fail(ConnectionError(str(error)))
         elif self.waiter:
@@ -276,9 +336,10 @@ class AsyncTransport:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + request.timeout
         idle = self._idle.setdefault((loop, request.node), [])
-        while idle and idle[-1].transport.is_closing():
-            idle.pop()
-        connection = idle.pop() if idle else await self._connect(request)
+        tls = self._endpoints.tls.get() if request.node.tls else None
+        while idle and (idle[-1].closed or idle[-1].tls is not tls):
+            idle.pop().transport.abort()
+        connection = idle.pop() if idle else await self._connect(request, tls)
         response = connection.response = Response()
         connection.waiter = loop.create_future()
         timer = loop.call_at(deadline, connection.fail, TimeoutError("timed out"))
@@ -297,13 +358,12 @@ class AsyncTransport:
             connection.transport.abort()
         return response
 
-    async def _connect(self, request: Request) -> _Connection:
+    async def _connect(self, request: Request, tls: ssl.SSLContext | None) -> _Connection:
         for key in list(self._idle):
             if key[0].is_closed():
                 self._idle.pop(key, None)
         node = request.node
-        opening = asyncio.get_running_loop().create_connection(
-            _Connection, node.host, node.port, ssl=self._endpoints.tls if node.tls else None)
+        opening = asyncio.get_running_loop().create_connection(lambda: _Connection(tls), node.host, node.port, ssl=tls)
         try:
             return (await asyncio.wait_for(opening, min(request.timeout, CONNECT_TIMEOUT)))[1]
         except asyncio.TimeoutError:

@@ -5,8 +5,8 @@ import base64
 import hashlib
 import json
 import math
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, Union
 
@@ -29,6 +29,10 @@ def to_ms(duration: Duration) -> int:
     """Converts a duration to milliseconds. It rounds up, because the API treats 0 as unset."""
     seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
     return math.ceil(round(seconds * 1000.0, 3))
+
+
+def strings(value: str | Sequence[str]) -> list[str]:
+    return [value] if isinstance(value, str) else list(value)
 
 
 @dataclass(frozen=True)
@@ -131,6 +135,7 @@ class JobRequest(Generic[R]):
 
     spec: dict[str, Any]  # The JobSpec of the HTTP API.
     fields: dict[str, str] = field(default_factory=dict)  # The idempotency key and the trace context.
+    decode: Callable[[Any], R] | None = field(default=None, compare=False, repr=False)  # It converts the JSON result.
 
     @staticmethod
     def task(name: str, input: object = None, **options: Unpack[Options]) -> JobRequest[Any]:
@@ -178,6 +183,11 @@ def _request(payload: dict[str, Any], options: Options) -> JobRequest[Any]:
     return JobRequest(spec, fields)
 
 
+def check_request(request: object) -> None:
+    if not isinstance(request, JobRequest):
+        raise TypeError(f"expected a JobRequest, but got {type(request).__name__}; use task.request(...)")
+
+
 def with_batch_key(requests: Iterable[JobRequest[R]], key: str | None) -> list[JobRequest[R]]:
     """Derives a key from `key` for each request that has none. The cluster stores a thousand of them as one key."""
     result = list(requests)
@@ -186,7 +196,7 @@ def with_batch_key(requests: Iterable[JobRequest[R]], key: str | None) -> list[J
     for i, request in enumerate(result if key else ()):
         if isinstance(request, JobRequest) and not request.fields.get("idempotency_key"):
             digest = hashlib.sha256(f"{i // 1000}:{key}".encode()).hexdigest()[:32]
-            result[i] = JobRequest(request.spec, {**request.fields, "idempotency_key": f"batch-{digest}-{i % 1000}"})
+            result[i] = replace(request, fields={**request.fields, "idempotency_key": f"batch-{digest}-{i % 1000}"})
     return result
 
 

@@ -2,17 +2,22 @@
 
 A pool owns an attempt from its arrival in the backlog until it passes the attempt to its `ended` callback.
 Everything here runs on the parent's event loop and never blocks. _child.py describes the messages.
+
+If a process dies with several async attempts, the pool cannot know which one is to blame. It releases them all and
+divides their jobs into groups. When they return, each group runs in a process of its own. Only a job that crashes
+a process alone fails.
 """
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import math
 import mmap
 import os
+import selectors
 import signal
 import socket
-import stat
 import sys
 import time
 import traceback
@@ -21,16 +26,24 @@ from collections.abc import Callable
 from typing import Any
 
 from . import _child
+from ._calls import log
 from ._errors import ChronosError
-from ._handler import Ending, failure
+from ._handler import OUTPUT_BYTES, Ending, failure
+from ._leftovers import kill_trees
 
 BUSY_AFTER = 0.005  # A child whose handler has run for this many seconds gets no further attempts.
 START_TIMEOUT = 120.0
+SLOW_START = 2.0  # The worker takes no jobs for a process that needs longer than this to start.
+EXIT_TIMEOUT = 5.0
+RESTART_DELAY_MAX = 5.0
+GROUPS = 4  # The attempts of a process that died are divided into this many groups.
+SUSPECTS_MAX = 10_000
 RELEASED = {"outcome": "ATTEMPT_OUTCOME_RELEASED"}
 
 
 class Attempt:
-    __slots__ = ("number", "assignment", "key", "received", "started", "child", "progress", "stop_reason", "kill_at")
+    __slots__ = ("number", "assignment", "key", "received", "started", "child", "progress", "stop_reason", "kill_at",
+                 "log", "log_bytes", "waits", "waiting_since")
 
     def __init__(self, assignment: dict[str, Any], now: float) -> None:
         self.number = 0  # Child.send() sets it.
@@ -42,78 +55,102 @@ class Attempt:
         self.progress: tuple[int, str] | None = None
         self.stop_reason = ""
         self.kill_at = math.inf
+        self.log = b""  # The end of the handler's log, which has log_bytes in total.
+        self.log_bytes = 0
+        self.waits = 0  # The handler is waiting for this many jobs.
+        self.waiting_since = 0.0
+
+    def add_log(self, data: bytes) -> None:
+        self.log = (self.log + data)[-OUTPUT_BYTES:]
+        self.log_bytes += len(data)
 
 
 def key_of(ref: dict[str, Any]) -> tuple[str, int]:
     return ref["job_id"], ref["fencing_token"]
 
 
-def _open_sockets() -> set[tuple[int, int]]:
-    """Returns the descriptor and the inode of each open socket."""
-    found = set()
-    for fd in map(int, os.listdir("/dev/fd")):
-        with contextlib.suppress(OSError):
-            if stat.S_ISSOCK((status := os.fstat(fd)).st_mode):
-                found.add((fd, status.st_ino))
-    return found
+class OwnDescriptors(selectors.DefaultSelector):
+    """The selector of the parent's event loop. It remembers the worker's own sockets, which a child must close.
 
-
-class Inheritance:
-    """The sockets that the application opened before the worker started. A child closes all others."""
+    A child keeps all other descriptors, because they belong to the application.
+    """
 
     def __init__(self) -> None:
-        self._sockets = _open_sockets()
+        super().__init__()
+        self._inodes: dict[int, int] = {}
 
-    def restore(self, *own: socket.socket) -> None:
+    def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
+        key = super().register(fileobj, events, data)
+        self.remember(key.fd)
+        return key
+
+    def remember(self, *fds: int) -> None:
+        self._inodes.update({fd: os.fstat(fd).st_ino for fd in fds})
+
+    def close_in_child(self) -> None:
         # The parent's objects still refer to these descriptors, so their numbers must not be reused.
         null = os.open(os.devnull, os.O_RDWR)
-        for fd in {fd for fd, _ in _open_sockets() - self._sockets} - {s.fileno() for s in own}:
-            os.dup2(null, fd, inheritable=False)
+        for fd, inode in self._inodes.items():
+            with contextlib.suppress(OSError):
+                if os.fstat(fd).st_ino == inode:
+                    os.dup2(null, fd, inheritable=False)
         os.close(null)
 
 
 class Child:
     """One handler process."""
 
-    def __init__(self, pool: Pool) -> None:
+    def __init__(self, pool: Pool, group: int) -> None:
         self.pool = pool
+        self.group = group  # It is 0, unless the process runs only one group of suspected jobs.
         self.attempts: dict[int, Attempt] = {}  # In the order of dispatch.
         self.ready = False
         self.killed = False
+        self.retiring = False  # The process takes no more attempts, and exits after its last one.
         self.born = time.monotonic()
+        self.deadline = self.born + START_TIMEOUT  # It limits the start hooks, and later the exit hooks.
+        self.blocker: Attempt | None = None  # After the exit, this is the attempt that last held the event loop.
+        self.given = 0  # The process has received this many attempts.
         self._loop = asyncio.get_running_loop()
         self._input = bytearray()
         self._output = bytearray()
         self._channel, channel = socket.socketpair()
         self._tickets_in, self._tickets_out = socket.socketpair()
         self._stop = mmap.mmap(-1, _child.STOP.size)
+        pool.descriptors.remember(self._channel.fileno(), self._tickets_in.fileno())
         sys.stdout.flush()
         parent = os.getpid()
         self.pid = os.fork()
         if self.pid == 0:
             self._main(parent, channel)
         channel.close()
+        pool.descriptors.remember(self._tickets_out.fileno())
         self._channel.setblocking(False)
         self._loop.add_reader(self._channel, self._read)
 
     def _main(self, parent: int, channel: socket.socket) -> None:
         try:
             _child.detach(parent)
-            self.pool.inheritance.restore(channel, self._tickets_out)
+            self.pool.descriptors.close_in_child()
             if self.pool.is_async:
-                asyncio.run(_child.run_async(channel, self.pool.handlers, self.pool.hooks))
+                asyncio.run(_child.run_async(channel, self._stop, self.pool.program))
             else:
-                _child.run_sync(channel, self._tickets_out, self._stop, self.pool.handlers, self.pool.hooks)
+                _child.run_sync(channel, self._tickets_out, self._stop, self.pool.program)
+            _child.leave(0)
         except BaseException:
             traceback.print_exc()
         finally:
-            os._exit(1)
+            _child.leave(1)
+
+    @property
+    def usable(self) -> bool:
+        return not (self.killed or self.retiring)
 
     def first(self) -> Attempt | None:
         return next(iter(self.attempts.values()), None)
 
     def accepts(self, now: float) -> bool:
-        if not self.ready or self.killed:
+        if not (self.ready and self.usable):
             return False
         first = self.first()
         return self.pool.is_async or first is None or (now - first.started < BUSY_AFTER and not first.stop_reason)
@@ -121,9 +158,10 @@ class Child:
     def send(self, attempts: list[Attempt], now: float) -> None:
         """Passes attempts to the process. An attempt gets a new number each time that it is sent."""
         tickets = []
+        self.given += len(attempts)
         for attempt in attempts:
             attempt.number = self.pool.next_number()
-            self._output += _child.frame(attempt.number, attempt.assignment)
+            self._output += _child.frame(attempt.number, "run", attempt.assignment)
             if self.pool.is_async or not self.attempts:
                 attempt.started = now
             attempt.child = self
@@ -146,14 +184,32 @@ class Child:
 
     def ask_to_stop(self, attempt: Attempt) -> None:
         if self.pool.is_async:
-            self._output += _child.frame(attempt.number, attempt.stop_reason)
+            self._output += _child.frame(attempt.number, "stop", attempt.stop_reason)
             self._write()
         else:
             _child.STOP.pack_into(self._stop, 0, attempt.number, attempt.stop_reason.encode())
-            os.kill(self.pid, _child.STOP_SIGNAL)
+        os.kill(self.pid, _child.STOP_SIGNAL)
+
+    def retire(self, cause: str = "") -> None:
+        """Gives the process no more attempts. If it has none, this also asks it to exit."""
+        if cause and not self.retiring:
+            log.log(logging.DEBUG if cause == "reached max_jobs" else logging.INFO,
+                    "replacing handler process %d, which %s", self.pid, cause)
+        self.retiring = True
+        self.pool.backlog.extendleft(reversed(self.take_back()))
+        if not self.attempts:
+            self.deadline = min(self.deadline, time.monotonic() + EXIT_TIMEOUT)
+            for end in (self._channel, self._tickets_in):
+                with contextlib.suppress(OSError):
+                    end.shutdown(socket.SHUT_WR)
 
     def kill(self) -> None:
         """Kills the process and the processes that its handlers started."""
+        if not self.killed:
+            kill_trees([self.pid])
+        self._kill_group()
+
+    def _kill_group(self) -> None:
         self.killed = True
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.pid, signal.SIGKILL)
@@ -173,6 +229,8 @@ class Child:
     def _read(self) -> None:
         self.receive()
         self.pool.dispatch()
+        if self.retiring:
+            self.pool.changed()
 
     def receive(self) -> bool:
         """Handles the messages that have arrived. Returns False if there were none."""
@@ -184,24 +242,32 @@ class Child:
             data = b""
         if not data:
             self._loop.remove_reader(self._channel)
-            self.kill()
+            self._kill_group()
             return False
         self._input += data
         now = time.monotonic()
         first, count = self.first(), 0
-        for number, body in _child.unframe(self._input):
-            if number == 0:
-                self.ready = True
-            elif isinstance(body, tuple):
-                if number in self.attempts:
-                    self.attempts[number].progress = body[0], body[1]
-            else:
+        for number, kind, body in _child.unframe(self._input):
+            if kind == "end":
                 attempt = self.attempts.pop(number)
                 attempt.started = attempt.started or now
                 count += 1
-                if attempt.stop_reason and not self.pool.is_async and not self.attempts:
-                    self.kill()  # The interrupted handler may have left locks or connections in any state.
                 self.pool.ended(attempt, body)
+            elif kind == "ready":
+                self.ready, self.deadline = True, math.inf
+                self.pool.started()
+            elif kind == "retire":
+                self.retire(body)
+            elif subject := self.attempts.get(number):
+                if kind == "log":
+                    subject.add_log(body)
+                elif kind == "progress":
+                    subject.progress = body
+                else:
+                    subject.waiting_since = subject.waiting_since if subject.waits else now
+                    subject.waits += body
+        if self.retiring or (self.group and count and not self.attempts):
+            self.retire()
         if first and count and not self.pool.is_async:
             self.pool.measure(now - first.started, count, now)
             if following := self.first():
@@ -213,7 +279,7 @@ class Child:
         pid, status = os.waitpid(self.pid, 0 if block else os.WNOHANG)
         if pid == 0:
             return None
-        self.kill()
+        self._kill_group()
         while not block and self.receive():
             pass
         self.pool.backlog.extendleft(reversed(self.take_back()))
@@ -221,6 +287,8 @@ class Child:
         self._loop.remove_writer(self._channel)
         for end in (self._channel, self._tickets_in, self._tickets_out):
             end.close()
+        if self.pool.is_async:
+            self.blocker = self.attempts.get(_child.STOP.unpack_from(self._stop)[0])
         self._stop.close()
         code = os.waitstatus_to_exitcode(status)
         return f"was killed by signal {-code}" if code < 0 else f"exited with code {code}"
@@ -229,16 +297,19 @@ class Child:
 class Pool:
     """The processes of either the synchronous or the async handlers."""
 
-    def __init__(self, handlers: _child.Handlers, hooks: _child.Hooks, is_async: bool, size: int,
-                 inheritance: Inheritance) -> None:
-        self.handlers = handlers
-        self.hooks = hooks
+    def __init__(self, program: _child.Program, is_async: bool, size: int, descriptors: OwnDescriptors) -> None:
+        self.program = program
         self.is_async = is_async
         self.size = size
-        self.inheritance = inheritance
+        self.descriptors = descriptors
+        self._start_failures = 0  # This many processes in a row have failed to start.
+        self._has_started = False
+        self._restart_at = 0.0
+        self._suspects: dict[str, int] = {}  # The group of each job that was in a process that died.
         self.children: list[Child] = []
         self.backlog: deque[Attempt] = deque()
         self.ended: Callable[[Attempt, Ending], None]
+        self.changed: Callable[[], None]  # It is called if the pool needs maintain() soon.
         self.duration = 1.0  # A moving average of the handlers' durations, in seconds.
         self.last_end = 0.0
         self._number = 0
@@ -251,33 +322,105 @@ class Pool:
         self.duration += (min(elapsed / count, 1.0) - self.duration) * (1 - 0.75 ** count)
         self.last_end = now
 
+    def started(self) -> None:
+        self._has_started, self._start_failures = True, 0
+
+    def ready(self) -> int:
+        """Returns the number of regular processes that can take attempts."""
+        return sum(child.ready and child.usable and not child.group for child in self.children)
+
+    def is_degraded(self) -> bool:
+        """Returns True if a process fails to start, or is slow to start."""
+        return self._start_failures > 0 or any(
+            not child.ready and time.monotonic() - child.born > SLOW_START for child in self.children)
+
+    def is_settled(self) -> bool:
+        """Returns True if no process is missing, starting or exiting."""
+        return self.ready() == self.size == len(self.children)
+
     def maintain(self) -> None:
-        """Replaces the processes that have exited. Raises ChronosError if a process cannot start."""
+        """Replaces the processes that have exited or are retiring. Raises ChronosError if none has ever started."""
         for child in list(self.children):
             deliberate = any(a.kill_at <= time.monotonic() for a in child.attempts.values())
             if (exit_text := child.reap()) is None:
-                if not child.ready and time.monotonic() - child.born > START_TIMEOUT:
+                if time.monotonic() > child.deadline and not child.killed:
+                    log.warning("killing handler process %d, because its hooks did not finish in time", child.pid)
                     child.kill()
+                elif child.group and child.ready and not child.attempts and child.group not in self._wanted_groups():
+                    child.retire()
                 continue
             self.children.remove(child)
-            for attempt in child.attempts.values():
-                attempt.started = attempt.started or child.born
-                innocent = deliberate and not attempt.stop_reason
-                self.ended(attempt, RELEASED if innocent else failure(f"the handler's process {exit_text}"))
-            if not child.ready:
-                self.size = 0
-                raise ChronosError(f"a handler process {exit_text} while it was starting; check on_process_start")
-        while len(self.children) < self.size:
-            try:
-                self.children.append(Child(self))
-            except OSError as error:
-                self.size = 0
-                raise ChronosError(f"cannot start a handler process: {error}") from error
+            self._end_attempts(child, exit_text, deliberate)
+            if not child.ready and not child.retiring:
+                self._start_failed(f"a handler process {exit_text} while it was starting; check on_process_start")
+        missing = [0] * self.size + list(self._wanted_groups())
+        for child in self.children:
+            if child.usable and child.group in missing:
+                missing.remove(child.group)
+        for group in missing:
+            if time.monotonic() >= self._restart_at:
+                try:
+                    self.children.append(Child(self, group))
+                except OSError as error:
+                    self._start_failed(f"cannot start a handler process: {error}")
         self.dispatch()
+
+    def _start_failed(self, message: str) -> None:
+        if not self._has_started:
+            self.size = 0
+            raise ChronosError(message)
+        self._start_failures += 1
+        delay = min(0.1 * 2 ** min(self._start_failures, 10), RESTART_DELAY_MAX)
+        self._restart_at = time.monotonic() + delay
+        log.warning("%s; trying again in %.1f seconds", message, delay)
+
+    def _end_attempts(self, child: Child, exit_text: str, deliberate: bool) -> None:
+        """Ends the attempts of a process that has exited. If `deliberate`, a handler had ignored a request to stop."""
+        shared = len(child.attempts) > 1
+        groups = [self.next_number() for _ in range(GROUPS)]
+        if shared and not deliberate:
+            log.warning("the process of %d async handlers %s; their jobs will run again in separate processes",
+                        len(child.attempts), exit_text)
+        for i, attempt in enumerate(child.attempts.values()):
+            attempt.started = attempt.started or child.born
+            if attempt.stop_reason == "timeout" and child.blocker not in (None, attempt):
+                attempt.stop_reason = ""  # Its time passed while another handler was blocking the event loop.
+            if shared and not attempt.stop_reason:
+                self._suspect(attempt, groups[i % GROUPS])
+                self.ended(attempt, {**RELEASED, "message": f"the process that the job shared {exit_text}"})
+            else:
+                self.ended(attempt, failure(f"the handler's process {exit_text}"))
+
+    def _suspect(self, attempt: Attempt, group: int) -> None:
+        self._suspects[attempt.key[0]] = group
+        if len(self._suspects) > SUSPECTS_MAX:
+            del self._suspects[next(iter(self._suspects))]
+
+    def _wanted_groups(self) -> set[int]:
+        return {self._suspects.get(attempt.key[0], 0) for attempt in self.backlog} - {0}
+
+    def _dispatch_async(self, now: float) -> None:
+        """Sends each attempt to the process of its group, until that process has received max_jobs attempts."""
+        waiting, self.backlog = self.backlog, deque()
+        shares: dict[Child, list[Attempt]] = {}
+        free = {child.group: child for child in self.children if child.accepts(now)}
+        for attempt in waiting:
+            child = free.get(self._suspects.get(attempt.key[0], 0))
+            if child and child.given + len(shares.setdefault(child, [])) < self.program.max_jobs:
+                shares[child].append(attempt)
+            else:
+                self.backlog.append(attempt)
+        for child, attempts in shares.items():
+            child.send(attempts, now)
+            if child.given >= self.program.max_jobs:
+                child.retire("reached max_jobs")
 
     def dispatch(self) -> None:
         """Distributes the backlog. If a child is idle, it also takes over the attempts that wait for a busy one."""
         now = time.monotonic()
+        if self.is_async:
+            self._dispatch_async(now)
+            return
         free = [child for child in self.children if child.accepts(now)]
         if len(free) < len(self.children) and any(not child.attempts for child in free):
             for child in self.children:
@@ -319,9 +462,19 @@ class Pool:
         if first_request:
             child.ask_to_stop(attempt)
 
-    def close(self) -> None:
+    async def close(self) -> None:
+        """Lets the idle processes run their exit hooks, and kills the others."""
         self.size = 0
-        for child in self.children:
-            os.kill(child.pid, signal.SIGKILL)
-            child.reap(block=True)
-        self.children.clear()
+        try:
+            for child in self.children:
+                if child.ready and not child.attempts:
+                    child.retire()
+            while any(c.retiring and not (c.killed or c.attempts) and time.monotonic() < c.deadline
+                      for c in self.children):
+                await asyncio.sleep(0.005)
+        finally:
+            for child in self.children:
+                child.kill()
+                os.kill(child.pid, signal.SIGKILL)  # It may not have its own process group yet.
+                child.reap(block=True)
+            self.children.clear()

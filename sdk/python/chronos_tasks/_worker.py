@@ -7,21 +7,21 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import dataclasses
 import inspect
-import logging
 import math
 import signal
 import time
-from dataclasses import dataclass
 from typing import Any
 
 from ._calls import backoff, log
-from ._child import Handlers, Hooks
+from ._child import Program
 from ._errors import ApiError, ChronosError
 from ._handler import OUTPUT_BYTES, Ending, failure
 from ._http import BATCH_WEIGHT, AsyncTransport, Endpoints, Request, connection_error, weight
 from ._jobs import to_json
-from ._pool import RELEASED, Attempt, Inheritance, Pool, key_of
+from ._logs import configure_default
+from ._pool import RELEASED, Attempt, OwnDescriptors, Pool, key_of
 from ._version import __version__
 
 # All times are in seconds.
@@ -31,12 +31,13 @@ STALL = 0.2  # An attempt that has waited this long is released, and prefetching
 PREFETCH_PAUSE = 1.0
 STALE_GRACE = 1.0  # A stale handler may overlap the next attempt, so it gets little time to clean up.
 LEAVE_TIMEOUT = 10.0
+DEADLOCK_AFTER = 1.0  # The worker warns if all its handlers have waited for other jobs this long.
 SLOTS_MAX = 10_000
 FATAL = ("UNAUTHENTICATED", "PERMISSION_DENIED", "INVALID_ARGUMENT")
 Key = tuple[str, int]
 
 
-@dataclass
+@dataclasses.dataclass
 class Settings:
     processes: int
     async_concurrency: int
@@ -47,15 +48,26 @@ class Settings:
     drain_timeout: float
 
 
+def _output(attempt: Attempt, traceback: str) -> dict[str, Any]:
+    """Returns the fields of a report that contain the handler's log, followed by the traceback."""
+    end = traceback.encode(errors="replace")[-OUTPUT_BYTES:]
+    if end and attempt.log[-1:] not in b"\n":
+        end = b"\n" + end[-OUTPUT_BYTES + 1:]
+    if not (tail := attempt.log + end):
+        return {}
+    return {"output_tail": base64.b64encode(tail).decode(), "output_bytes": attempt.log_bytes + len(end),
+            "output_truncated": attempt.log_bytes > len(attempt.log)}
+
+
 def _encode_report(attempt: Attempt, ending: Ending) -> bytes:
     ref = attempt.assignment["attempt"]
     if isinstance(ending, bytes):
-        return (b'{"attempt":{"job_id":"%b","attempt":%d,"fencing_token":%d},"outcome":1,"started":true,"result":%b}'
-                % (ref["job_id"].encode(), ref["attempt"], ref["fencing_token"], ending))
+        fields = b',%b' % to_json(_output(attempt, ""))[1:-1] if attempt.log else b""
+        return (b'{"attempt":{"job_id":"%b","attempt":%d,"fencing_token":%d},"outcome":1,"started":true,"result":%b%b}'
+                % (ref["job_id"].encode(), ref["attempt"], ref["fencing_token"], ending, fields))
     report = {**ending, "attempt": ref, "started": bool(attempt.started)}
-    if output := report.pop("output", "").encode(errors="replace")[-OUTPUT_BYTES:]:
-        report.update(output_tail=base64.b64encode(output).decode(), output_bytes=len(output))
-    return to_json(report)
+    output = _output(attempt, report.pop("output", ""))
+    return to_json({**report, **output})
 
 
 def _after_stop(attempt: Attempt, ending: Ending) -> Ending:
@@ -64,7 +76,7 @@ def _after_stop(attempt: Attempt, ending: Ending) -> Ending:
     if attempt.stop_reason == "timeout":
         return failure(f"the task exceeded its time limit of {attempt.assignment['run_timeout_ms'] / 1000:g}s",
                        reason="FAILURE_REASON_TIMEOUT", output=output)
-    if isinstance(ending, bytes):
+    if isinstance(ending, bytes):  # The handler had returned before the request reached it.
         return ending
     if attempt.stop_reason == "cancelled":
         return {"outcome": "ATTEMPT_OUTCOME_CANCELLED", "output": output}
@@ -77,7 +89,7 @@ class Session:
 
     def __init__(self, endpoints: Endpoints, pool: Pool, settings: Settings) -> None:
         self.pool = pool
-        pool.ended = self._ended
+        pool.ended, pool.changed = self._ended, self._arm
         self.error: ChronosError | None = None
         self._endpoints = endpoints
         self._transport = AsyncTransport(endpoints)
@@ -97,23 +109,20 @@ class Session:
         self._lease = 15.0
         self._confirmed = 0.0  # The last successful poll was sent at this time.
         self._failures = 0
+        self._warned: set[str] = set()  # The tasks that have had a warning about a deadlock.
         self._waiting_poll: asyncio.Task[dict[str, Any] | None] | None = None
         self._reporter: asyncio.Task[None] | None = None
         self._wakeup: asyncio.Future[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._drain_at: float | None = None  # While draining, handlers are asked to stop at this time.
+        self._pausing = False  # The worker is leaving until it has a process again. A drain cannot be undone.
         self._give_up_at = math.inf
 
     async def run(self) -> None:
         """Polls until the worker has drained and left."""
         try:
-            while self._drain_at is None and sum(child.ready for child in self.pool.children) < max(self.pool.size, 1):
-                await asyncio.sleep(0.005)
-            while self._drain_at is None or self._attempts or self._reports:
-                await self._linger()
-                await self._poll()
-            while self._cursor and not await self._poll(leaving=True):
-                pass
+            while self._drain_at is None:
+                await self._register_and_poll()
         except ChronosError as error:
             self.error = self.error or error
             self.drain(0)
@@ -122,8 +131,24 @@ class Session:
         finally:
             if self._reporter:
                 self._reporter.cancel()
-            self.pool.close()
+            await self.pool.close()
             await self._transport.close()
+
+    async def _register_and_poll(self) -> None:
+        """Registers when a process is ready, and leaves after a drain or when no process can start."""
+        pool = self.pool
+        while self._drain_at is None and pool.ready() < (1 if pool.is_degraded() else pool.size or 1):
+            await asyncio.sleep(0.005)
+        self._pausing = False
+        while not self._is_draining() or self._attempts or self._reports:
+            await self._linger()
+            await self._poll()
+        while self._cursor and not await self._poll(leaving=True):
+            pass
+        self._cursor = ""
+
+    def _is_draining(self) -> bool:
+        return self._pausing or self._drain_at is not None
 
     def drain(self, timeout: float) -> None:
         """Stops taking jobs, and gives the running handlers `timeout` seconds."""
@@ -142,13 +167,20 @@ class Session:
         except ChronosError as error:
             self.error = self.error or error
             self.drain(self._settings.drain_timeout)
-        if self._attempts or not all(child.ready for child in self.pool.children):
+        if self.pool.is_degraded() and not self.pool.ready():
+            if not (self._pausing or self.pool.running()):
+                self._pausing = True
+                self._poll_now()
+            self._release(keep=0)
+        if self._attempts or not self.pool.is_settled():
             self._arm()
 
     # Polls and reports
 
     @property
     def _slots(self) -> int:
+        if self.pool.is_degraded() and not (self.pool.is_async and self.pool.ready()):
+            return max(self.pool.ready(), len(self.pool.running()), 1)
         return min(self._capacity * self._depth, SLOTS_MAX)
 
     def _is_full(self) -> bool:
@@ -197,9 +229,9 @@ class Session:
         running = [{"attempt": a.assignment["attempt"],
                     "progress": a.progress and {"done_milli": a.progress[0], "text": a.progress[1]}}
                    for a in self.pool.running() if a.key not in self._stale and (a.progress or sent - a.started > TICK)]
-        request = {"tasks": list(self.pool.handlers), "queues": settings.queues, "labels": settings.labels,
+        request = {"tasks": list(self.pool.program.tasks), "queues": settings.queues, "labels": settings.labels,
                    "name": settings.name, "version": f"python-{__version__}", "slots": self._slots, "running": running,
-                   "draining": self._drain_at is not None, "leaving": leaving, "no_wait": leaving or self._failures > 0}
+                   "draining": self._is_draining(), "leaving": leaving, "no_wait": leaving or self._failures > 0}
         keys = self._next_reports()
         if keys or leaving:
             response = await self._call("/v1/workers/poll", request, keys)
@@ -222,7 +254,7 @@ class Session:
                 if await self._call("/v1/workers/report", {}, keys) is None:
                     self._poll_now()
                     break
-            if self._drain_at is not None and not self._attempts:
+            if self._is_draining() and not self._attempts:
                 self._poll_now()
         except ApiError:
             self._poll_now()
@@ -234,7 +266,7 @@ class Session:
         """Sends a request with reports. Returns None after a temporary error, and raises ApiError after others."""
         reports = b",".join([self._reports[key][1] for key in keys])
         body = b'%b,"reports":[%b]}' % (to_json({**request, "cursor": self._cursor})[:-1], reports)
-        node = self._endpoints.current
+        node, credentials = self._endpoints.current, self._endpoints.credentials()
         timeout = self._heartbeat + max((self._lease - self._heartbeat) / 3, 1.0)
         try:
             try:
@@ -244,6 +276,8 @@ class Session:
         except ApiError as error:
             if keys and error.code in ("INVALID_ARGUMENT", "RESOURCE_EXHAUSTED") and not error.reason:
                 self._isolate(keys, error)
+            elif error.code == "UNAUTHENTICATED" and await self._await_rotation(credentials):
+                log.info("the credentials were replaced")
             elif error.code in FATAL or error.reason == "guessing":
                 raise
             else:
@@ -261,6 +295,15 @@ class Session:
                 log.warning("job %s no longer belongs to this worker, so its outcome was discarded", key[0])
         return response
 
+    async def _await_rotation(self, rejected: object) -> bool:
+        """Returns True if a credential file changes within one lease. A new token can arrive after the revocation."""
+        endpoints, deadline = self._endpoints, time.monotonic() + self._lease
+        if endpoints.credentials() == rejected and self._cursor and endpoints.token.paths:
+            log.warning("the token was rejected; waiting for a new one in %s", endpoints.token.paths[0])
+            while endpoints.credentials() == rejected and time.monotonic() < deadline:
+                await asyncio.sleep(0.1)
+        return endpoints.credentials() != rejected
+
     def _isolate(self, keys: list[Key], error: ApiError) -> None:
         """Handles a rejected request, so that one unacceptable result fails only its own job."""
         if len(keys) > 1:
@@ -276,12 +319,13 @@ class Session:
     def _accept(self, response: dict[str, Any], sent: float) -> None:
         now = time.monotonic()
         if not self._cursor:
-            log.info("worker %s is ready: %s", response["worker_id"], ", ".join(self.pool.handlers))
+            log.info("worker %s is ready: %s", response["worker_id"], ", ".join(self.pool.program.tasks))
         self._cursor = response["cursor"]
         self._heartbeat = response["heartbeat_interval_ms"] / 1000
         self._lease = response["lease_ms"] / 1000
         self._confirmed = sent
         for assignment in response["assignments"]:
+            assignment["worker_id"] = response["worker_id"]
             attempt = Attempt(assignment, now)
             if attempt.key not in self._attempts and attempt.key not in self._reports:
                 self._attempts[attempt.key] = attempt
@@ -294,7 +338,7 @@ class Session:
                     self._stale.add(victim.key)
                     self.pool.stop(victim, "lost", STALE_GRACE)
         # If this process was suspended while the response was in transit, the attempts may have been reassigned.
-        if self._drain_at is not None or now - sent > self._lease:
+        if self._is_draining() or now - sent > self._lease:
             self._release(keep=0)
         self._grow_prefetch(now)
         self.pool.dispatch()
@@ -304,7 +348,7 @@ class Session:
         del self._attempts[attempt.key]
         if attempt.key in self._stale:
             self._stale.remove(attempt.key)
-            if self._drain_at is not None:
+            if self._is_draining():
                 self._poll_now()
             return
         if attempt.stop_reason:
@@ -347,10 +391,23 @@ class Session:
         if now - self.pool.waiting_since() > STALL:
             self._depth = 1
             self._no_prefetch_until = now + PREFETCH_PAUSE
-            self._release(keep=self._capacity)
-        for attempt in self.pool.running():
+            self._release(keep=self._slots)
+        running = self.pool.running()
+        for attempt in running:
             self._check_limits(attempt, now)
+        if len(running) >= self._capacity and all(a.waits and now - a.waiting_since > DEADLOCK_AFTER for a in running):
+            self._warn_of_deadlock(running)
         self.maintain()
+
+    def _warn_of_deadlock(self, waiting: list[Attempt]) -> None:
+        for attempt in waiting:
+            if (task := attempt.assignment["task"]) not in self._warned:
+                self._warned.add(task)
+                message = (f"possible deadlock: task {task} and all other handlers of this worker are waiting for "
+                           "jobs that the worker has no slot to run; instead of waiting, submit the remaining work "
+                           "with after=[job.id], or use a workflow")
+                log.warning("%s", message)
+                attempt.add_log(f"{message}\n".encode())
 
     def _check_limits(self, attempt: Attempt, now: float) -> None:
         if attempt.child and now >= attempt.kill_at:
@@ -403,11 +460,16 @@ async def _serve(endpoints: Endpoints, pools: list[Pool], settings: Settings) ->
             raise session.error
 
 
-def run(endpoints: Endpoints, handlers: Handlers, hooks: Hooks, settings: Settings) -> None:
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
-    inheritance = Inheritance()
+def run(endpoints: Endpoints, settings: Settings, program: Program) -> None:
+    endpoints.credentials()  # If a file is unusable, this raises before any process starts.
+    configure_default()
+    descriptors = OwnDescriptors()
     pools = []
     for is_async, size in ((False, settings.processes), (True, 1)):
-        if own := {name: f for name, f in handlers.items() if inspect.iscoroutinefunction(f) == is_async}:
-            pools.append(Pool(own, hooks, is_async, size, inheritance))
-    asyncio.run(_serve(endpoints, pools, settings))
+        if own := {name: t for name, t in program.tasks.items() if inspect.iscoroutinefunction(t.function) == is_async}:
+            pools.append(Pool(dataclasses.replace(program, tasks=own), is_async, size, descriptors))
+    loop = asyncio.SelectorEventLoop(descriptors)
+    try:
+        loop.run_until_complete(_serve(endpoints, pools, settings))
+    finally:
+        loop.close()

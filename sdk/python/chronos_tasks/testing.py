@@ -5,13 +5,14 @@ import asyncio
 import contextlib
 import inspect
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, TypeVar, cast
 
-from ._app import App
+from ._app import App, Task
 from ._calls import Call, Calls
 from ._errors import ApiError
-from ._handler import Context, Final, UpstreamFailure, arguments, current, returned
+from ._execute import execute, execute_async
+from ._handler import Context, UpstreamFailure, current
 from ._jobs import JobRequest, Progress, to_json
 
 __all__ = ["capture", "run", "run_async"]
@@ -21,25 +22,29 @@ R = TypeVar("R")
 
 @contextlib.contextmanager
 def _attempt(app: App, request: JobRequest[Any], attempt: int, failures: int, progress: list[Progress] | None,
-             **workflow: object) -> Iterator[Callable[[], Any]]:
-    """Sets the context of an attempt, and yields a function that calls its handler."""
+             **workflow: object) -> Iterator[tuple[Task[Any, Any, Any], Context]]:
+    """Sets the context of an attempt, and yields the task and the context."""
     task = json.loads(to_json(request.spec["task"]))
     assignment = {"attempt": {"job_id": "test", "attempt": attempt, "fencing_token": attempt}, "task": task["name"],
                   "input": task["input"], "queue": request.spec.get("queue", "default"), "failures": failures,
                   **request.fields, **json.loads(to_json(workflow))}
-    reports = [] if progress is None else progress
-    token = current.set(Context(assignment, lambda milli, text: reports.append(Progress(milli / 1000, text))))
+
+    def notify(kind: str, value: Any) -> None:
+        if kind == "progress" and progress is not None:
+            progress.append(Progress(value[0] / 1000, value[1]))
+
+    registered = app.tasks[task["name"]]
+    context = Context(assignment, notify, inspect.iscoroutinefunction(registered.function))
+    token = current.set(context)
     try:
-        yield lambda: app.tasks[task["name"]].function(**arguments(assignment))
+        yield registered, context
     finally:
         current.reset(token)
 
 
-def _result(value: object) -> Any:
-    ending = returned(value)
-    if not isinstance(ending, bytes):
-        raise Final(ending["message"])
-    return json.loads(ending)
+def _result(task: Task[Any, Any, Any], result: bytes) -> Any:
+    decode = task._types.result_decoder()
+    return decode(json.loads(result)) if decode else json.loads(result)
 
 
 def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0,
@@ -48,13 +53,14 @@ def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0
         upstream_failures: Sequence[UpstreamFailure] = ()) -> R:
     """Runs one attempt of a task in this thread, and returns its result.
 
-    The input and the result pass through JSON, as on a worker. The handler's exceptions propagate, and an
-    invalid result raises Final. Progress reports are appended to `progress`. The other arguments set the context.
+    As on a worker, the middleware runs, and the input and the result pass through JSON. The handler's exceptions
+    propagate, and an invalid input or result raises Final. Progress reports are appended to `progress`. The other
+    arguments set the context.
     """
     with _attempt(app, request, attempt, failures, progress, inputs=dict(inputs or {}), params=dict(params or {}),
                   step=step, run_id=run_id, upstream_failures=[vars(item) for item in upstream_failures]) as call:
-        value = call()
-        return cast(R, _result(asyncio.run(value) if inspect.iscoroutine(value) else value))
+        task, context = call
+        return cast(R, _result(task, asyncio.run(execute_async(*call)) if context.is_async else execute(*call)))
 
 
 async def run_async(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0,
@@ -64,8 +70,7 @@ async def run_async(app: App, request: JobRequest[R], *, attempt: int = 1, failu
     """Does the same as run() on the running event loop."""
     with _attempt(app, request, attempt, failures, progress, inputs=dict(inputs or {}), params=dict(params or {}),
                   step=step, run_id=run_id, upstream_failures=[vars(item) for item in upstream_failures]) as call:
-        value = call()
-        return cast(R, _result(await value if inspect.iscoroutine(value) else value))
+        return cast(R, _result(call[0], await execute_async(*call)))
 
 
 class _Recorder(Calls):

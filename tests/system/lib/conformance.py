@@ -6,190 +6,18 @@ the handlers write. Each scenario has its own queue. SCENARIOS=NAME,NAME selects
 """
 import json
 import os
-import pathlib
-import select
+import shutil
 import signal
-import subprocess
 import time
 
-from tests.system.lib import certificates, checks, processes, rpc
-from tests.system.lib.checks import Abort, wait_for
-from tests.system.lib.cluster import Cluster, silent_address, temporary_directory
+from tests.system.lib import certificates, checks, conformance_application, conformance_isolation, processes, rpc
+from tests.system.lib.checks import wait_for
+from tests.system.lib.cluster import Cluster, silent_address
 from tests.system.lib.http_proxy import HttpProxy
+from tests.system.lib.sdk_scenario import (FLAGS, LEASE_S, WAIT_S, Client, Scenario, SdkCluster, ends, exit_code, pb,
+                                           signal_tree)
 
-# A busy machine needs a longer lease, or it would lose healthy workers.
-LEASE_S = round(min(1 + checks.patience(), 6))
-FLAGS = ("--worker.heartbeat_interval", "250ms", "--worker.lease", f"{LEASE_S}s")
-WAIT_S = 20
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-pb = rpc.job_pb
-
-
-class Rejected(Exception):
-    """The fixture's client reported an error. The arguments are its code and its message."""
-
-
-class SdkCluster:
-    """The cluster, with authentication on, and the fixture's command."""
-
-    def __init__(self, command, env):
-        self.command = command
-        self.cluster = Cluster(3, flags=FLAGS, workers=False)
-        self.cluster.token = wait_for(lambda: self.cluster.cli("auth", "enable")[1].strip(), WAIT_S)
-        for node in self.cluster.nodes:
-            node.forget_client()
-        self.env = {**{k: v for k, v in os.environ.items() if not k.startswith("CHRONOS_")}, **env,
-                    "CHRONOS_ADDRESS": self.cluster.addresses, "CHRONOS_TOKEN": self.cluster.token,
-                    "FIXTURE_CALL_TIMEOUT_MS": "60000"}
-        self.worker_token = self.cli("token", "create", "workers", "--role", "worker")
-
-    def cli(self, *args):
-        code, output, errors = self.cluster.cli(*args, env={"CHRONOS_TOKEN": self.cluster.token})
-        if code != 0:
-            raise Abort(f"chronos {' '.join(args)}: {errors}")
-        return output.strip()
-
-    @property
-    def api(self):
-        return self.cluster.live()[0].client
-
-
-class Client:
-    def __init__(self, scenario, env):
-        self._process = scenario.start(["client"], env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-
-    def send(self, op, **fields):
-        self._process.stdin.write(json.dumps({"op": op, **fields}).encode() + b"\n")
-        self._process.stdin.flush()
-
-    def receive(self):
-        ready = select.select([self._process.stdout], [], [], 3 * WAIT_S * checks.patience())[0]
-        if not ready or not (line := self._process.stdout.readline()):
-            raise Abort("the fixture's client did not respond")
-        reply = json.loads(line)
-        if "error" in reply:
-            raise Rejected(reply["error"]["code"], reply["error"]["message"])
-        return reply["ok"]
-
-    def call(self, op, **fields):
-        self.send(op, **fields)
-        return self.receive()
-
-    def error(self, op, **fields):
-        """Returns the code and the message of a call that should fail."""
-        try:
-            return None, self.call(op, **fields)
-        except Rejected as error:
-            return error.args
-
-
-class Scenario:
-    """One scenario's queue, journal and processes."""
-
-    def __init__(self, world, name):
-        self.world = world
-        self.queue = name
-        self.directory = pathlib.Path(temporary_directory())
-        self.log = self.directory / "log"
-        self._journal = self.directory / "journal"
-        self._journal.touch()
-        self._gates = {}
-        self._processes = []
-        self.client = Client(self, {})
-
-    def start(self, arguments, env, **options):
-        with open(self.log, "ab") as log:
-            process = processes.start([*self.world.command, *arguments], env={**self.world.env, **env},
-                                      **{"stdout": log, "stderr": log, **options})
-        self._processes.append(process)
-        return process
-
-    def worker(self, env=None, **config):
-        config = {"queue": self.queue, "concurrency": 1, "drain_timeout_ms": 600000, "extra": False,
-                  "journal": str(self._journal), **config}
-        return self.start(["worker", json.dumps(config)], {"CHRONOS_TOKEN": self.world.worker_token, **(env or {})})
-
-    def close(self):
-        for process in self._processes:
-            if process.poll() is None:
-                signal_tree(process, signal.SIGKILL)
-
-    def job(self, task, value=None, **options):
-        return {"task": task, "input": value or {}, "queue": self.queue, **options}
-
-    def submit(self, task, value=None, **options):
-        return self.client.call("submit", job=self.job(task, value, **options))
-
-    def sums(self, count):
-        return [self.job("add", {"a": i, "b": 1}) for i in range(count)]
-
-    def gated(self, task, **options):
-        """Submits a `hold` or `spin` job, whose attempts run until open_gate() is called."""
-        path = str(self.directory / f"gate{len(self._gates)}")
-        job_id = self.submit(task, {"path": path}, **options)
-        self._gates[job_id] = path
-        return job_id
-
-    def started(self, task, **options):
-        job_id = self.gated(task, **options)
-        self.await_journal("start", job_id)
-        return job_id
-
-    def open_gate(self, job_id, *attempts):
-        for attempt in attempts:
-            pathlib.Path(f"{self._gates[job_id]}.{attempt}").touch()
-
-    def journal(self, word):
-        """Returns the (job id, attempt) of each journal line with this word."""
-        lines = (line.split() for line in self._journal.read_text(encoding="ascii").split("\n")[:-1])
-        return [(job_id, int(attempt)) for first, job_id, attempt in lines if first == word]
-
-    def attempts(self, job_id, word="start"):
-        return [attempt for other, attempt in self.journal(word) if other == job_id]
-
-    def await_journal(self, word, job_id, count=1):
-        if not wait_for(lambda: len(self.attempts(job_id, word)) >= count, WAIT_S):
-            raise Abort(f"the journal lacks '{word} {job_id}': {self.get(job_id)}")
-
-    def get(self, job_id):
-        return self.world.api.get(job_id)
-
-    def finished(self, job_id):
-        if not wait_for(lambda: self.get(job_id).state in rpc.TERMINAL, WAIT_S):
-            raise Abort(f"the job did not finish: {self.get(job_id)}")
-        return self.get(job_id)
-
-    def result(self, job_id):
-        return self.client.call("result", id=job_id, timeout_ms=round(1000 * WAIT_S * checks.patience()))
-
-    def works(self):
-        return self.result(self.submit("add", {"a": 1, "b": 2})) == 3
-
-    def jobs(self, **filters):
-        return self.world.api.list(queue=self.queue, **filters)
-
-    def check_sums(self, c, name, ids):
-        """Checks that the jobs of sums() complete with the right results."""
-        wait_for(lambda: not self.world.api.list_page(queue=self.queue, states=[rpc.PENDING, rpc.RUNNING],
-                                                      page_size=1).jobs, 3 * WAIT_S, 0.1)
-        found = {job.id: job for job in self.jobs(task="add")}
-        wrong = [found.get(job_id, job_id) for i, job_id in enumerate(ids)
-                 if job_id not in found or found[job_id].result != str(i + 1)]
-        c.check(name, not wrong and len(found) == len(ids), f"{len(found)} jobs, {len(wrong)} wrong: {wrong[:1]}")
-
-
-def signal_tree(process, number):
-    for pid in [process.pid, *processes.descendants(process.pid)]:
-        processes.signal_pid(pid, number)
-
-
-def exit_code(process):
-    wait_for(lambda: process.poll() is not None, WAIT_S)
-    return process.returncode
-
-
-def ends(job):
-    return [attempt.end for attempt in job.earlier_attempts]
 
 
 def basics(c, s):
@@ -243,7 +71,7 @@ def failures(c, s):
 def invalid_data(c, s):
     for size in (300_000, 5_000_000):
         code, message = s.client.error("submit", job=s.job("echo", {"value": "x" * size}))
-        c.check(f"an input of {size} bytes is rejected", code in ("INVALID_ARGUMENT", "RESOURCE_EXHAUSTED"), message)
+        c.check(f"an input of {size} bytes is rejected", code == "INVALID_ARGUMENT" and "input" in message, message)
     c.equal("an input that is not JSON is rejected", s.client.error("submit_unserializable", queue=s.queue)[0],
             "INVALID_ARGUMENT")
     c.equal("no job was created", s.jobs(), [])
@@ -331,10 +159,13 @@ def worker_frozen(c, s):
 def worker_partitioned(c, s):
     proxy = HttpProxy(s.world.cluster.nodes[0].port)
     s.worker({"CHRONOS_ADDRESS": proxy.address})
-    job_id = s.started("hold")
+    job_id = s.world.cli("job", "submit", "--task", "hold", "--input", json.dumps({"path": str(s.directory / "gate")}),
+                         "--queue", s.queue, "--lost-after", f"{LEASE_S}s")
+    s.gates[job_id] = s.directory / "gate"
+    s.await_journal("start", job_id)
     proxy.partitioned = True
     s.await_journal("stopped", job_id)
-    c.equal("a worker without contact stops its handler", s.attempts(job_id, "stopped"), [1])
+    c.equal("a worker without contact stops its handler after lost_after", s.attempts(job_id, "stopped"), [1])
     s.open_gate(job_id, 2, 3)  # The lease expires at about this time, which can cost the second attempt too.
     proxy.partitioned = False
     c.check("a later attempt completes after the partition", s.finished(job_id).result in ("2", "3"), s.get(job_id))
@@ -492,6 +323,40 @@ def tokens(c, s):
     c.check("a worker whose token is revoked exits with an error", exit_code(worker) not in (0, None))
 
 
+def token_rotation(c, s):
+    def rotate(name, role):
+        (s.directory / "new").write_text(s.world.cli("token", "create", name, "--role", role) + "\n")
+        (s.directory / "new").rename(s.directory / role)
+        return {"CHRONOS_TOKEN": "", "CHRONOS_TOKEN_FILE": str(s.directory / role)}
+
+    worker, client = s.worker(rotate("worker1", "worker")), Client(s, rotate("submitter1", "submitter"))
+    job_id = s.started("hold")
+    client.call("get", id=job_id)
+    for role in ("worker", "submitter"):
+        rotate(f"{role}2", role)
+        s.world.cli("token", "revoke", f"{role}1")
+    s.open_gate(job_id, 1)
+    c.equal("a running job and a client outlast the rotation of their token files",
+            client.call("result", id=job_id, timeout_ms=60000), 1)
+    c.check("the worker continues", s.works() and worker.poll() is None)
+
+
+def transport(c, s):
+    certificates.authority("unused")
+    proxy = HttpProxy(s.world.cluster.nodes[0].port)
+    worker = s.worker({"CHRONOS_ADDRESS": f"http://{proxy.address}", "CHRONOS_TLS_CA": certificates.path("unused.pem")})
+    c.check("an http:// address with a CA is an error, and nothing is sent in plain text",
+            exit_code(worker) not in (0, None) and proxy.requests == 0)
+    proxy.interim = b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n"
+    job_id = Client(s, {"CHRONOS_ADDRESS": proxy.address}).call("submit", job=s.job("add", {"a": 1, "b": 2}))
+    c.equal("a client skips an interim response", (s.get(job_id).id, proxy.requests), (job_id, 1))
+    proxy.partitioned = True
+    client = Client(s, {"CHRONOS_ADDRESS": proxy.address, "FIXTURE_CALL_TIMEOUT_MS": "600000"})
+    for op in ("result", "wait_run"):  # If the wait obeys only the timeout of calls, receive() aborts.
+        c.check(f"{op} obeys its own timeout if the node does not respond",
+                client.error(op, id=job_id, timeout_ms=1)[0] in ("UNAVAILABLE", "WAIT_TIMEOUT"))
+
+
 def tls(c, s):
     for authority in ("ca", "other"):
         certificates.authority(authority)
@@ -512,10 +377,14 @@ def tls(c, s):
         client, job = Client(s, env), s.job("add", {"a": 1, "b": 2})
         c.equal("a job runs over mutual TLS",
                 client.call("result", id=client.call("submit", job=job), timeout_ms=60000), 3)
-        for name, change in (("trusts another CA", {"CHRONOS_TLS_CA": path("other.pem")}),
-                             ("has no certificate", {"CHRONOS_TLS_CERT": "", "CHRONOS_TLS_KEY": ""})):
-            client = Client(s, {**env, **change, "FIXTURE_CALL_TIMEOUT_MS": "300"})
-            c.equal(f"a client that {name} fails", client.error("submit", job=job)[0], "UNAVAILABLE")
+        shutil.copy(path("other.pem"), s.directory / "ca.pem")
+        client = Client(s, {**env, "CHRONOS_TLS_CA": str(s.directory / "ca.pem"), "FIXTURE_CALL_TIMEOUT_MS": "300"})
+        c.equal("a client that trusts another CA fails", client.error("submit", job=job)[0], "UNAVAILABLE")
+        shutil.copy(path("ca.pem"), s.directory / "ca.pem")
+        c.check("it reads the file again after a change",
+                wait_for(lambda: client.error("submit", job=job)[0] is None, WAIT_S))
+        client = Client(s, {**env, "CHRONOS_TLS_CERT": "", "CHRONOS_TLS_KEY": "", "FIXTURE_CALL_TIMEOUT_MS": "300"})
+        c.equal("a client that has no certificate fails", client.error("submit", job=job)[0], "UNAVAILABLE")
     finally:
         for node in cluster.live():
             node.kill()
@@ -559,14 +428,33 @@ def leader_killed(c, s):
     c.check("the nodes agree afterwards", cluster.wait_ready() and cluster.digests_equal()[0])
 
 
+def outage(c, s):
+    cluster = s.world.cluster
+    s.worker()
+    job_id = s.started("hold")
+    for node in cluster.nodes:
+        node.kill()
+    time.sleep(1.2 * LEASE_S)
+    for node in cluster.nodes:
+        node.start()
+    c.require("the cluster returns", cluster.wait_ready())
+    s.open_gate(job_id, 1, 2, 3)
+    c.equal("a task outlasts an outage that is longer than the lease",
+            (s.result(job_id), s.attempts(job_id, "stopped")), (1, []))
+
+
 SCENARIOS = (basics, bulk, failures, invalid_data, cancel_and_progress, time_limits, cpu_bound, worker_killed,
              worker_frozen, worker_partitioned, lost_responses, rolling_deploy, drain, long_job_among_short_ones,
-             schedules, workflows, tokens, tls, node_frozen, leader_killed)
+             schedules, workflows, *conformance_isolation.SCENARIOS, *conformance_application.SCENARIOS, tokens,
+             token_rotation, transport, tls, node_frozen, leader_killed, outage)
 
 
-def main(command, env):
-    """Runs the suite with a fixture's command line and environment, and exits."""
-    world = SdkCluster(command, env)
+def main(command, env, isolated=True):
+    """Runs the suite with a fixture's command line and environment, and exits.
+
+    `isolated` is false if handlers run in the worker's own process, where they cannot be killed.
+    """
+    world = SdkCluster(command, env, isolated)
 
     def part(function):
         def run(c):

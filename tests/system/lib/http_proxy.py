@@ -25,6 +25,8 @@ class HttpProxy:
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
         self.losses = []  # The pending calls of lose().
         self.partitioned = False  # If true, no request reaches the node.
+        self.interim = b""  # These bytes precede each response.
+        self.requests = 0
         threading.Thread(target=self._accept, daemon=True).start()
 
     def lose(self, field):
@@ -51,10 +53,11 @@ class HttpProxy:
                 client.makefile("rb") as requests, node.makefile("rb") as responses:
             while True:
                 request = _read_message(requests)
+                self.requests += 1
                 if self.partitioned:
                     continue
                 node.sendall(b"".join(request))
                 head, body = _read_message(responses)
                 if self._is_lost(request[1], body):
                     return
-                client.sendall(head + body)
+                client.sendall(self.interim + head + body)

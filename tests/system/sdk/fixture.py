@@ -3,11 +3,16 @@
 With FIXTURE_ASYNC set, the handlers are coroutines and the client is AsyncClient.
 """
 import asyncio
+import builtins
+import functools
 import inspect
 import json
+import logging
 import os
+import subprocess
 import sys
 import time
+from datetime import datetime, timedelta
 
 import chronos_tasks as sdk
 
@@ -16,9 +21,35 @@ app = sdk.App(timeout=int(os.environ["FIXTURE_CALL_TIMEOUT_MS"]) / 1000)
 config = {}
 
 
-def journal(word):
+def append(*words):
     with open(config["journal"], "a", encoding="ascii") as file:
-        file.write(f"{word} {sdk.context().job_id} {sdk.context().attempt}\n")
+        file.write(" ".join(map(str, words)) + "\n")
+
+
+def journal(word):
+    append(word, sdk.context().job_id, sdk.context().attempt)
+
+
+@app.around_task
+def record(_):
+    journal("enter")
+    try:
+        yield
+    except Exception as error:
+        if "boom" in str(error):
+            journal("error")
+        raise
+    journal("leave")
+
+
+@app.around_submit
+def label(requests):
+    for item in requests:
+        item.spec.setdefault("labels", {})["via"] = "middleware"
+    yield
+
+
+app.on_process_exit(lambda: append("exit", "-", 0))
 
 
 def handler(function):
@@ -34,7 +65,7 @@ def handler(function):
         value = call(**arguments)
         return await value if inspect.isawaitable(value) else value
 
-    app.task(function.__name__)(call_async if ASYNC else call)
+    app.task(function.__name__)(functools.wraps(function)(call_async if ASYNC else call))
 
 
 def released(path):
@@ -79,14 +110,16 @@ async def hold_async(path):
     return sdk.context().attempt
 
 
-@handler
-def hold(path):
-    sdk.context().progress(0.25, "holding")
-    if ASYNC:
-        return hold_async(path)
+def wait_for_gate(path):
     while not released(path):
         time.sleep(0.01)
     return sdk.context().attempt
+
+
+@handler
+def hold(path):
+    sdk.context().progress(0.25, "holding")
+    return hold_async(path) if ASYNC else wait_for_gate(path)
 
 
 @handler
@@ -133,12 +166,74 @@ def unserializable():
     return {1, 2}
 
 
+@handler
+def crash():
+    os.kill(os.getpid(), 9)
+
+
+async def swallow_async(path):
+    try:
+        return await hold_async(path)
+    except asyncio.CancelledError:
+        return "partial"
+
+
+@handler
+def swallow(path):
+    if ASYNC:
+        return swallow_async(path)
+    try:
+        return wait_for_gate(path)
+    except sdk.Stopped:
+        journal("stopped")
+        return "partial"
+
+
+@handler
+def spawn(path):
+    append("child", sdk.context().job_id, subprocess.Popen(["sleep", "600"], start_new_session=True).pid)
+    return hold_async(path) if ASYNC else wait_for_gate(path)
+
+
+@handler
+def pid():
+    return os.getpid()
+
+
+@handler
+def log(lines, fail=False):
+    for i in range(lines):
+        logging.getLogger("fixture").info("line %d %s", i, sdk.context().job_id)
+    if fail:
+        explode(0)
+
+
+@handler
+def wrapped_final():
+    raise builtins.ExceptionGroup("steps", [ValueError("other"), sdk.Final("no such user")])
+
+
+@handler
+def typed(when: datetime) -> datetime:
+    return when + timedelta(days=1)
+
+
+async def await_child(child):
+    return await (await app.async_client.submit(child)).result()
+
+
+@handler
+def parent(queue):
+    child = sdk.JobRequest.task("add", {"a": 1, "b": 2}, queue=queue)
+    return await_child(child) if ASYNC else app.client.submit(child).result()
+
+
 def extra():
     return "new"
 
 
 def request(job):
-    names = "queue", "idempotency_key", "traceparent", "tracestate", "after_run", "when"
+    names = "queue", "idempotency_key", "traceparent", "tracestate", "after_run", "when", "limit_key"
     options = {name: job[name] for name in names if name in job}
     options.update({name: job[f"{name}_ms"] / 1000 for name in ("timeout", "kill_grace") if f"{name}_ms" in job})
     if "retry" in job:
@@ -164,7 +259,27 @@ async def perform_on_run(run, op, fields):
             "skipped": [name for name, s in info.steps.items() if s.skipped]}
 
 
+async def submit_each(client, jobs):
+    try:
+        results = await value_of(client.submit_many(map(request, jobs)))
+    except sdk.BatchError as error:
+        results = error.results
+    return [{"code": item.code, "reason": item.reason, "message": item.message} if isinstance(item, sdk.ApiError)
+            else {"id": item.id} for item in results]
+
+
+def synchronize(name, schedules):
+    other = sdk.App(name=name)
+    for item in schedules:
+        other.schedule(item["name"], item["cron"], request(item["job"]))
+    return vars(other.sync_schedules())
+
+
 async def perform(client, op, queue="", **fields):
+    if op == "submit_each":
+        return await submit_each(client, fields["jobs"])
+    if op == "sync":
+        return synchronize(fields["app"], fields["schedules"])
     if op.endswith("run"):
         return await perform_on_run(client.run(fields["id"]), op, fields)
     if op == "workflow":
@@ -200,8 +315,8 @@ async def serve_requests():
         try:
             reply = {"ok": await perform(app.async_client if ASYNC else app.client, **json.loads(line))}
         except (sdk.ChronosError, TypeError) as error:
-            code = error.code if isinstance(error, sdk.ApiError) else codes.get(type(error))
-            reply = {"error": {"code": code, "message": str(error)}}
+            code = error.code if isinstance(error, sdk.ApiError) else codes.get(type(error), "FAILED_PRECONDITION")
+            reply = {"error": {"code": code, "reason": getattr(error, "reason", ""), "message": str(error)}}
         print(json.dumps(reply), flush=True)
 
 
@@ -212,4 +327,4 @@ else:
     if config["extra"]:
         handler(extra)
     app.run(processes=config["concurrency"], async_concurrency=config["concurrency"], queues=[config["queue"]],
-            drain_timeout=config["drain_timeout_ms"] / 1000)
+            drain_timeout=config["drain_timeout_ms"] / 1000, max_jobs=config["max_jobs"] or None)

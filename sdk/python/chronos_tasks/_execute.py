@@ -1,0 +1,66 @@
+"""One call of a handler, with its middleware and conversions. Workers and the testing helpers share this code."""
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+from typing import TYPE_CHECKING, Any
+
+from ._handler import Context, Final, Stopped
+from ._hooks import enter, enter_async
+from ._jobs import to_json
+
+if TYPE_CHECKING:
+    from ._app import Task
+
+RESULT_BYTES = 64 << 10
+
+
+def _arguments(task: Task[Any, Any, Any], context: Context) -> dict[str, Any]:
+    if context.input is None:
+        return {}
+    if not isinstance(context.input, dict):
+        raise Final(f"the input of {task.name} must be a JSON object with its arguments, or null")
+    try:
+        return task._types.decode_arguments(context.input)
+    except ValueError as error:
+        raise Final(str(error)) from error
+
+
+def _result(task: Task[Any, Any, Any], context: Context, value: object) -> bytes:
+    if context.stop_reason:  # The handler caught the request to stop, so its work may be incomplete.
+        raise Stopped(context.stop_reason)
+    try:
+        result = b"null" if value is None else to_json(task._types.encode_result(value))
+    except (TypeError, ValueError, RecursionError) as error:
+        raise Final(f"the result is not JSON: {error}") from None
+    if len(result) > RESULT_BYTES:
+        raise Final(f"the result has {len(result)} bytes, and the limit is {RESULT_BYTES}; "
+                    "store it elsewhere and return a reference")
+    return result
+
+
+def _call(task: Task[Any, Any, Any], context: Context) -> bytes:
+    value = task.function(**_arguments(task, context))
+    if inspect.iscoroutine(value):  # A synchronous decorator wraps an async function.
+        value = asyncio.run(value)
+    return _result(task, context, value)
+
+
+def execute(task: Task[Any, Any, Any], context: Context) -> bytes:
+    """Runs a synchronous handler and returns its JSON result. Raises Final for an invalid input or result."""
+    if not (chain := task.app._hooks.around_task):
+        return _call(task, context)
+    with contextlib.ExitStack() as stack:
+        enter(stack, chain, context)
+        result = _call(task, context)
+    return result
+
+
+async def execute_async(task: Task[Any, Any, Any], context: Context) -> bytes:
+    """Does the same as execute() on the running event loop."""
+    async with contextlib.AsyncExitStack() as stack:
+        await enter_async(stack, task.app._hooks.around_task, context)
+        value = task.function(**_arguments(task, context))
+        result = _result(task, context, await value if inspect.iscoroutine(value) else value)
+    return result

@@ -1,0 +1,74 @@
+"""An app's middleware and process hooks, and the order in which they run."""
+from __future__ import annotations
+
+import contextlib
+import copy
+import functools
+import inspect
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from ._jobs import JobRequest, check_request
+
+Middleware = Callable[[Any], Any]  # It returns a context manager, which may be asynchronous.
+
+
+@dataclass
+class Hooks:
+    """The registered functions, in the order of registration."""
+
+    around_task: list[Middleware] = field(default_factory=list)
+    around_submit: list[Middleware] = field(default_factory=list)
+    process_start: list[Callable[[], object]] = field(default_factory=list)
+    process_exit: list[Callable[[], object]] = field(default_factory=list)
+
+
+def middleware(function: Callable[[Any], Any], allow_async: bool) -> Middleware:
+    """Converts a generator function that yields once. Raises TypeError for any other function."""
+    if inspect.isgeneratorfunction(function):
+        return contextlib.contextmanager(function)
+    if allow_async and inspect.isasyncgenfunction(function):
+        return contextlib.asynccontextmanager(function)
+    kind = "a function" if allow_async else "a synchronous function"
+    raise TypeError(f"middleware must be {kind} that yields once, but it is {function!r}")
+
+
+# These two discard the manager's return value, so that middleware cannot turn a failure into a success.
+def _leave(manager: Any, *error: Any) -> None:
+    manager.__exit__(*error)
+
+
+async def _leave_async(manager: Any, *error: Any) -> None:
+    await manager.__aexit__(*error)
+
+
+def enter(stack: contextlib.ExitStack, chain: Iterable[Middleware], subject: Any) -> None:
+    """Starts the synchronous middleware of the chain. Closing the stack finishes it."""
+    for factory in chain:
+        if hasattr(manager := factory(subject), "__enter__"):
+            manager.__enter__()
+            stack.push(functools.partial(_leave, manager))
+
+
+async def enter_async(stack: contextlib.AsyncExitStack, chain: Iterable[Middleware], subject: Any) -> None:
+    """Starts all middleware of the chain. Closing the stack finishes it."""
+    for factory in chain:
+        if hasattr(manager := factory(subject), "__aenter__"):
+            await manager.__aenter__()
+            stack.push_async_exit(functools.partial(_leave_async, manager))
+        else:
+            manager.__enter__()
+            stack.push(functools.partial(_leave, manager))
+
+
+@contextlib.contextmanager
+def submitting(chain: list[Middleware], requests: list[JobRequest[Any]]) -> Iterator[list[JobRequest[Any]]]:
+    """Runs the submit middleware around a block, and yields the requests to send."""
+    for request in requests:
+        check_request(request)
+    if chain:
+        requests = [copy.deepcopy(request) for request in requests]  # Requests share the options of their task.
+    with contextlib.ExitStack() as stack:
+        enter(stack, chain, list(requests))
+        yield requests

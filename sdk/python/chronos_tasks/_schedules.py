@@ -1,0 +1,45 @@
+"""The definitions of schedules. This module performs no I/O."""
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from ._jobs import JobRequest, check_request, strings
+from ._runs import Step
+
+Overlap = Literal["skip", "buffer_one", "buffer_all", "cancel_other", "terminate_other", "allow"]
+OWNER_LABEL = "chronos.app"  # Its value is the name of the app that declares the schedule.
+
+
+@dataclass(frozen=True)
+class ScheduleChanges:
+    """The sorted names of the schedules that a synchronization affects. `updated` includes unchanged ones."""
+
+    created: list[str]
+    updated: list[str]
+    deleted: list[str]
+
+
+def _job_spec(job: JobRequest[Any]) -> dict[str, Any]:
+    check_request(job)
+    if job.fields:
+        raise ValueError(f"the job of a schedule cannot have the option {next(iter(job.fields))}")
+    return job.spec
+
+
+def _step_fields(step: Step) -> dict[str, Any]:
+    if not isinstance(step, Step):
+        raise TypeError(f"expected a Step, but got {type(step).__name__}; use Step(name, task.request(...))")
+    fields = {"name": step.name, "job": _job_spec(step.job), "after": strings(step.after),
+              "when": f"DEPENDENCY_RULE_{step.when.upper()}"}
+    return {**fields, "run_if_cancelled": True} if step.run_if_cancelled else fields  # Older nodes reject the field.
+
+
+def schedule_spec(name: str, cron: str | Sequence[str], job: JobRequest[Any] | Sequence[Step], time_zone: str,
+                  overlap: str, extra: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Returns the ScheduleSpec of the HTTP API."""
+    work: dict[str, Any] = (
+        {"steps": list(map(_step_fields, job))} if isinstance(job, Sequence) else {"job": _job_spec(job)})
+    return {"name": name, "cron": strings(cron), **work, "time_zone": time_zone,
+            "overlap": f"OVERLAP_POLICY_{overlap.upper()}", **(extra or {})}

@@ -1,0 +1,243 @@
+"""The conversion of arguments and results between annotated Python types and plain JSON.
+
+A value is converted only if its annotation contains a type that JSON lacks. All other values pass unchanged and
+unchecked. Annotations are evaluated at their first use, so they can name classes that are defined later.
+"""
+from __future__ import annotations
+
+import ast
+import dataclasses
+import enum
+import functools
+import inspect
+import json
+import logging
+import re
+import sys
+import types
+import typing
+from collections import abc
+from collections.abc import Callable
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import Any, Union
+from uuid import UUID
+
+_SCALARS = (datetime, date, time, Decimal, UUID, enum.Enum)
+_UNIONS = (Union, getattr(types, "UnionType", Union))
+_NONE = type(None)
+
+
+class _UnionSyntax(ast.NodeTransformer):
+    """Rewrites `A | B`, which Python 3.9 cannot evaluate."""
+
+    def visit_BinOp(self, node: ast.BinOp) -> ast.AST:
+        members = ast.Tuple([self.visit(node.left), self.visit(node.right)], ast.Load())
+        return ast.Subscript(ast.Name("_chronos_union", ast.Load()), members, ast.Load())
+
+
+def _evaluate(annotation: Any, namespace: dict[str, Any], subject: str) -> Any:
+    """Returns the type that an annotation names. If that is not possible, logs a warning and returns Any."""
+    try:
+        if isinstance(annotation, str) and sys.version_info < (3, 10):
+            annotation = ast.unparse(_UnionSyntax().visit(ast.parse(annotation, mode="eval")))
+        holder: Any = types.SimpleNamespace(__annotations__={"value": annotation})
+        return typing.get_type_hints(holder, namespace, {"_chronos_union": Union})["value"]
+    except Exception as error:
+        logging.getLogger("chronos_tasks").warning(
+            "cannot evaluate the annotation of %s, so it stays plain JSON: %s; import the type at run time, or "
+            "register the task with convert=False", subject, error)
+        return Any
+
+
+@functools.lru_cache(maxsize=None)
+def _field_types(kind: type) -> dict[str, Any]:
+    found = {}
+    for field in dataclasses.fields(kind):
+        owner = next(base for base in reversed(kind.__mro__)
+                     if getattr(base, "__dataclass_fields__", {}).get(field.name) is field)
+        namespace = {**getattr(sys.modules.get(owner.__module__), "__dict__", {}), owner.__name__: owner}
+        found[field.name] = _evaluate(field.type, namespace, f"{kind.__name__}.{field.name}")
+    return found
+
+
+def _split(hint: Any) -> tuple[Any, tuple[Any, ...]]:
+    """Returns the class and the type arguments of a hint. It looks through NewType and type aliases."""
+    while hasattr(hint, "__supertype__") or type(hint).__name__ == "TypeAliasType":
+        hint = hint.__supertype__ if hasattr(hint, "__supertype__") else hint.__value__
+    return typing.get_origin(hint) or hint, typing.get_args(hint)
+
+
+def _is_model(kind: type) -> bool:
+    return any(base.__name__ == "BaseModel" and base.__module__.startswith("pydantic.") for base in kind.__mro__)
+
+
+def _needs_conversion(hint: Any, outer: tuple[Any, ...] = ()) -> bool:
+    kind, arguments = _split(hint)
+    if isinstance(kind, type) and (issubclass(kind, _SCALARS) or dataclasses.is_dataclass(kind) or _is_model(kind)):
+        return True
+    return hint not in outer and any(_needs_conversion(argument, (*outer, hint)) for argument in arguments)
+
+
+def encode(value: Any) -> Any:
+    """Returns a value with all supported types replaced by their JSON forms."""
+    if isinstance(value, enum.Enum):
+        return encode(value.value)
+    if value is None or isinstance(value, (str, int, float)):
+        return value
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    if isinstance(value, (Decimal, UUID)):
+        return str(value)
+    if isinstance(value, abc.Mapping):
+        return {encode(key): encode(item) for key, item in value.items()}
+    if isinstance(value, (list, tuple)):
+        return [encode(item) for item in value]
+    if isinstance(value, abc.Set):  # A repeated idempotency key needs the same order in every process.
+        return sorted(map(encode, value), key=repr)
+    if _is_model(type(value)):
+        if hasattr(value, "model_dump_json"):
+            return json.loads(value.model_dump_json(by_alias=True, round_trip=True))
+        return json.loads(value.json(by_alias=True))  # This is pydantic 1.
+    if dataclasses.is_dataclass(type(value)):
+        return {field.name: encode(getattr(value, field.name)) for field in dataclasses.fields(value) if field.init}
+    return value
+
+
+def _expect(value: Any, *kinds: type) -> Any:
+    if type(value) not in kinds:
+        raise TypeError(f"expected {kinds[0].__name__}, but got {type(value).__name__}")
+    return value
+
+
+def _iso(text: str) -> str:
+    """Adapts a timestamp from another language. Before Python 3.11, "Z" and most fractions are rejected."""
+    return re.sub(r"\.(\d+)", lambda match: f".{match[1]:0<6.6}", re.sub("[Zz]$", "+00:00", text))
+
+
+def _is_plain_match(hint: Any, value: Any) -> bool:
+    """Returns True if the hint needs no conversion and describes this kind of JSON value."""
+    kind, arguments = _split(hint)
+    if _needs_conversion(hint) or not isinstance(kind, type):
+        return kind is Any or kind is typing.Literal and value in arguments
+    if isinstance(value, dict) and issubclass(kind, abc.Mapping):
+        return True
+    return kind in (Any, object, type(value)) or (kind, type(value)) in ((float, int), (abc.Sequence, list))
+
+
+def _decode_union(members: list[Any], value: Any) -> Any:
+    """Returns the value unchanged if the union allows that, or else as the first member that it fits."""
+    if len(members) == 1:
+        return decode(members[0], value)
+    if not any(map(_needs_conversion, members)) or any(_is_plain_match(member, value) for member in members):
+        return value
+    errors = []
+    for member in sorted(filter(_needs_conversion, members), key=lambda member: member is not date):
+        try:  # date comes first, because datetime would accept a date too.
+            return decode(member, value)
+        except (TypeError, ValueError, ArithmeticError) as error:
+            errors.append(str(error))
+    raise ValueError("; ".join(errors))
+
+
+def _decode_key(hint: Any, key: str) -> Any:
+    kind = _split(hint)[0]
+    if isinstance(kind, type) and issubclass(kind, enum.Enum):
+        return decode(hint, {str(member.value): member.value for member in kind}.get(key, key))
+    return int(key) if kind is int else decode(hint, key)
+
+
+def _decode_container(kind: type, arguments: tuple[Any, ...], value: Any) -> Any:
+    if issubclass(kind, abc.Mapping):
+        keys, items = arguments if len(arguments) == 2 else (Any, Any)
+        return {_decode_key(keys, key): decode(items, item) for key, item in _expect(value, dict).items()}
+    if kind is tuple and arguments and arguments[-1] is not ...:
+        if len(_expect(value, list)) != len(arguments):
+            raise ValueError(f"expected {len(arguments)} items, but got {len(value)}")
+        return tuple(map(decode, arguments, value))
+    decoded = [decode(arguments[0] if arguments else Any, item) for item in _expect(value, list)]
+    if issubclass(kind, abc.Set):
+        return frozenset(decoded) if kind is frozenset else set(decoded)
+    return tuple(decoded) if kind is tuple else decoded
+
+
+def decode(hint: Any, value: Any) -> Any:
+    """Returns the JSON value as the hinted type. None stays None, whatever the hint."""
+    kind, arguments = _split(hint)
+    if value is None:
+        return None
+    if kind in _UNIONS:
+        return _decode_union([member for member in arguments if member is not _NONE], value)
+    if not isinstance(kind, type):
+        return value
+    target: Any = kind
+    if issubclass(kind, enum.Enum):
+        return target(value)
+    if issubclass(kind, (date, time)):
+        return target.fromisoformat(_iso(_expect(value, str)))
+    if issubclass(kind, Decimal):
+        return target(str(_expect(value, str, int, float)))
+    if issubclass(kind, UUID):
+        return target(_expect(value, str))
+    if _is_model(kind):
+        parse = target.model_validate_json if hasattr(kind, "model_validate_json") else target.parse_raw
+        return parse(json.dumps(value))
+    if dataclasses.is_dataclass(kind):
+        fields = _field_types(target)
+        return target(**{name: decode(fields.get(name, Any), item) for name, item in _expect(value, dict).items()})
+    if kind in (list, tuple, set, frozenset, dict) or kind.__module__ == "collections.abc" and arguments:
+        return _decode_container(kind, arguments, value)
+    return value
+
+
+class TaskTypes:
+    """The conversions of one task. The decoding methods raise ValueError if a value does not fit its annotation."""
+
+    def __init__(self, name: str, function: Callable[..., Any], enabled: bool) -> None:
+        self._name = name
+        self._function = function
+        self._enabled = enabled
+        self._signature = inspect.signature(function)
+
+    @functools.cached_property
+    def _hints(self) -> dict[str, Any]:
+        """The hints that need a conversion, by parameter. The special names are "**" and "return"."""
+        annotations = {"**" if p.kind == p.VAR_KEYWORD else p.name: p.annotation
+                       for p in self._signature.parameters.values()}
+        annotations["return"] = self._signature.return_annotation
+        function = inspect.unwrap(self._function)
+        function = inspect.unwrap(function.func) if isinstance(function, functools.partial) else function
+        namespace = getattr(function, "__globals__", None) or getattr(inspect.getmodule(function), "__dict__", {})
+        hints = {name: _evaluate(annotation, namespace, f"{name} in task {self._name}")
+                 for name, annotation in annotations.items()
+                 if self._enabled and annotation is not inspect.Parameter.empty}
+        return {name: hint for name, hint in hints.items() if _needs_conversion(hint)}
+
+    def _hint(self, argument: str) -> Any:
+        return self._hints.get(argument if argument in self._signature.parameters else "**")
+
+    def _decode(self, subject: str, hint: Any, value: Any) -> Any:
+        try:
+            return value if hint is None else decode(hint, value)
+        except (TypeError, ValueError, ArithmeticError, RecursionError) as error:
+            raise ValueError(f"{subject} of {self._name} is not a valid {inspect.formatannotation(hint)}: {error}; "
+                             "to receive plain JSON, register the task with convert=False") from error
+
+    def encode_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
+        if not self._hints:
+            return arguments
+        return {name: value if self._hint(name) is None else encode(value) for name, value in arguments.items()}
+
+    def decode_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
+        if not self._hints:
+            return arguments
+        return {name: self._decode(f"argument {name}", self._hint(name), value) for name, value in arguments.items()}
+
+    def encode_result(self, value: Any) -> Any:
+        return encode(value) if "return" in self._hints else value
+
+    def result_decoder(self) -> Callable[[Any], Any] | None:
+        """Returns the function that converts a JSON result, or None if results need no conversion."""
+        if "return" not in self._hints:
+            return None
+        return lambda value: self._decode("the result", self._hints["return"], value)

@@ -1,0 +1,62 @@
+"""The options of `chronos-tasks`, for programs that offer the worker as a command of their own."""
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping
+from typing import Any
+
+from ._app import App
+
+__all__ = ["add_worker_arguments", "execute"]
+
+_RUN_OPTIONS = ("processes", "async_concurrency", "queues", "name", "prefetch", "drain_timeout", "token_file",
+                "max_jobs", "max_memory", "capture_logs", "reload")
+
+
+def _label(text: str) -> str:
+    if "=" not in text:
+        raise argparse.ArgumentTypeError("a label must have the form KEY=VALUE")
+    return text
+
+
+def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
+    """Adds the options. Each is None unless it is given."""
+    add = parser.add_argument
+    add("-p", "--processes", type=int, metavar="N",
+        help="processes for synchronous handlers (default: one for each CPU)")
+    add("--async-concurrency", type=int, metavar="N", help="async handlers at a time (default: 100)")
+    add("-q", "--queue", dest="queues", action="append", metavar="NAME",
+        help="take jobs only from this queue; can be repeated")
+    add("-l", "--label", dest="labels", action="append", type=_label, metavar="KEY=VALUE", help="add a worker label")
+    add("--name", help="prefix of the worker's id (default: python)")
+    add("--prefetch", type=int, metavar="N",
+        help="maximum short jobs for each process; 1 disables prefetching (default: 256)")
+    add("--drain-timeout", type=float, metavar="SECONDS", help="time for handlers to finish at shutdown (default: 20)")
+    add("--token-file", metavar="FILE",
+        help="poll with the token in this file, and leave CHRONOS_TOKEN to the handlers' submits")
+    add("--max-jobs", type=int, metavar="N", help="replace a process after this many jobs")
+    add("--max-memory", type=float, metavar="MIB", help="replace a process that has this much memory after a job")
+    add("--no-capture-logs", dest="capture_logs", action="store_false", default=None,
+        help="do not store the log of a handler as the job's output")
+    add("--reload", action="store_true", default=None, help="restart when a source file changes, for development")
+    add("--sync-schedules", action="store_true", default=None,
+        help="instead of running a worker, create, update and delete the app's schedules as it declares them")
+    add("--dry-run", action="store_true", default=None, help="with --sync-schedules, only print the changes")
+
+
+def execute(app: App, options: Mapping[str, Any]) -> None:
+    """Runs the worker or synchronizes the schedules. It ignores unknown options and those that are None."""
+    dry_run = bool(options.get("dry_run"))
+    if options.get("sync_schedules"):
+        if options.get("token_file"):
+            raise ValueError("--token-file is the worker's token; --sync-schedules uses the app's own token")
+        for change, names in vars(app.sync_schedules(dry_run=dry_run)).items():
+            for name in names:
+                print(f"would have {change} {name}" if dry_run else f"{change} {name}")
+    elif dry_run:
+        raise ValueError("--dry-run needs --sync-schedules")
+    else:
+        arguments = {name: options[name] for name in _RUN_OPTIONS if options.get(name) is not None}
+        labels = options.get("labels") or ()
+        app.run(labels=labels if isinstance(labels, Mapping) else dict(label.split("=", 1) for label in labels),
+                **arguments)

@@ -1,0 +1,60 @@
+"""Creates OpenTelemetry spans for submits and attempts. It needs the package opentelemetry-api."""
+from __future__ import annotations
+
+import importlib
+from collections.abc import Iterator
+from typing import Any
+
+from ._app import App
+from ._handler import Context, is_failure
+from ._jobs import JobRequest
+
+__all__ = ["install"]
+
+FLUSH_TIMEOUT_MS = 2000
+
+
+def _common(values: set[str]) -> str:
+    return values.pop() if len(values) == 1 else ""
+
+
+def install(app: App, tracer_provider: Any = None) -> None:
+    """Connects each attempt's span to the span of its submit. By default, it uses the global tracer provider."""
+    trace = importlib.import_module("opentelemetry.trace")
+    # Chronos carries only the W3C fields, whichever propagator the application has chosen.
+    w3c = importlib.import_module("opentelemetry.trace.propagation.tracecontext").TraceContextTextMapPropagator()
+    tracer = trace.get_tracer("chronos_tasks", tracer_provider=tracer_provider)
+
+    @app.around_submit
+    def send(requests: list[JobRequest[Any]]) -> Iterator[None]:
+        task = _common({request.spec.get("task", {}).get("name", "") for request in requests})
+        attributes = {"messaging.system": "chronos", "messaging.batch.message_count": len(requests)}
+        if queue := _common({str(request.spec.get("queue", "default")) for request in requests}):
+            attributes["messaging.destination.name"] = queue
+        with tracer.start_as_current_span(f"send {task or 'jobs'}", kind=trace.SpanKind.PRODUCER,
+                                          attributes=attributes):
+            for request in requests:
+                if "traceparent" not in request.fields:
+                    w3c.inject(request.fields)
+            yield
+
+    @app.around_task
+    def process(context: Context) -> Iterator[None]:
+        parent = w3c.extract({"traceparent": context.traceparent, "tracestate": context.tracestate})
+        attributes = {"messaging.system": "chronos", "messaging.destination.name": context.queue,
+                      "messaging.message.id": context.job_id, "chronos.attempt": context.attempt}
+        with tracer.start_as_current_span(f"process {context.task}", parent, trace.SpanKind.CONSUMER, attributes,
+                                          record_exception=False, set_status_on_exception=False) as span:
+            try:
+                yield
+            except BaseException as error:
+                if is_failure(context, error):
+                    span.record_exception(error)
+                    span.set_status(trace.Status(trace.StatusCode.ERROR, f"{type(error).__name__}: {error}"))
+                raise
+
+    @app.on_process_exit
+    def flush() -> None:
+        provider = tracer_provider or trace.get_tracer_provider()
+        if hasattr(provider, "force_flush"):  # The default provider records nothing, and lacks the method.
+            provider.force_flush(FLUSH_TIMEOUT_MS)
