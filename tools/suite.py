@@ -75,6 +75,17 @@ def npm_step(folder: pathlib.Path, command: str) -> Task:
     return Task(f"npm.{folder.name}", ["sh", "-c", script], Load.TIMED, cwd=folder, is_test=False)
 
 
+def django6_step() -> Task:
+    """Returns a step that installs Django 6, which needs a newer Python than that of Debian 12."""
+    script = ("test -e build/django6/complete && exit; "
+              "command -v micromamba || { echo 'SKIPPED micromamba is not installed'; "
+              f"exit {EXIT_SKIPPED}; }}; rm -rf build/django6 && "
+              'micromamba create --yes --quiet --prefix "$PWD/build/django6" --override-channels '
+              "--channel conda-forge django=6.0 psycopg psycopg-pool gunicorn && "
+              "touch build/django6/complete")
+    return Task("conda.django6", ["sh", "-c", script], Load.TIMED, is_test=False)
+
+
 def script_command(path: pathlib.Path) -> list[str]:
     return [{".py": PYTHON, ".sh": "bash", ".js": "node"}[path.suffix], str(path)]
 
@@ -133,6 +144,8 @@ def system_tests(build: Task, web: Task) -> Iterator[Task]:
         name = "system." + path.stem.removeprefix("test_")
         reads_web = name in ("system.pages", "system.proxies", "system.tarball")
         needs: tuple[Task, ...] = (build, web) if reads_web else (build,)
+        if name == "system.django6":
+            needs += (django6_step(),)
         if path.suffix == ".js":
             name += "_js"
             npm = "timeout 300 npm ci --prefer-offline --no-audit --no-fund"

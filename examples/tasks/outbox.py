@@ -7,6 +7,9 @@ idempotency keys, which creates no second job for as long as the cluster keeps t
 can run at once. The program needs psycopg 3:
 
     python3 outbox.py postgresql://localhost/shop
+
+A Django project does not need this file, because chronos_tasks.django includes an outbox. To switch to that
+outbox, keep this relay running until its table is empty.
 """
 from __future__ import annotations
 

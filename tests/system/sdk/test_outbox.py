@@ -3,20 +3,13 @@
 
 The test runs a PostgreSQL server on a socket in its own directory, and a Chronos node.
 """
-import glob
-import importlib.util
-import os
-import signal
 import sys
 
 from tests.system.lib import checks, processes
 from tests.system.lib.checks import wait_for
-from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+from tests.system.lib.cluster import ROOT, Cluster
+from tests.system.lib.postgres import Postgres
 
-SERVERS = [path for root in ("/usr/local/lib/chronos-test-postgresql", "")
-           for path in glob.glob(f"{root}/usr/lib/postgresql/*/bin/postgres")]
-if not SERVERS or not importlib.util.find_spec("psycopg"):
-    checks.skip_script("PostgreSQL or psycopg is not installed")
 sys.path[:0] = [str(ROOT / "sdk/python"), str(ROOT / "examples/tasks")]
 
 import outbox  # noqa: E402
@@ -24,30 +17,12 @@ import psycopg  # noqa: E402
 from chronos_tasks import Client, JobRequest  # noqa: E402
 from worker import add  # noqa: E402
 
-NOBODY = 65534
-
-
-def start_postgres(c):
-    """Returns the server's process and a connection string."""
-    directory = temporary_directory()
-    options = {"cwd": directory}
-    if os.geteuid() == 0:  # PostgreSQL refuses to run as root.
-        os.chown(directory, NOBODY, NOBODY)
-        options.update(user=NOBODY, group=NOBODY)
-    code, _, errors = processes.run([f"{os.path.dirname(SERVERS[0])}/initdb", "--no-sync", "--no-locale", "-E", "UTF8",
-                                     "-U", "test", "-A", "trust", "data"], 60, **options)
-    c.require("initdb succeeds", code == 0, errors)
-    server = processes.start([SERVERS[0], "-D", "data", "-k", directory, "-h", "", "-F"], **options)
-    dsn = f"host={directory} user=test dbname=postgres"
-    c.require("PostgreSQL starts", wait_for(lambda: psycopg.pq.PGconn.ping(dsn.encode()) == psycopg.pq.Ping.OK, 30))
-    return server, dsn
-
 
 def test_outbox(c):
     cluster = Cluster(1, workers=False)
     client = Client(cluster.addresses, token="")
     env = {"PYTHONPATH": str(ROOT / "sdk/python"), "CHRONOS_ADDRESS": cluster.addresses}
-    server, dsn = start_postgres(c)
+    dsn = Postgres().dsn()
 
     def start(name, *arguments):
         return processes.start([sys.executable, str(ROOT / "examples/tasks" / name), *arguments], env=env)
@@ -88,8 +63,6 @@ def test_outbox(c):
     start("worker.py")
     c.check("the jobs complete", wait_for(lambda: not next(client.jobs(states=["pending", "running"]), None), 30, 0.2)
             and all(job.result == job.input["a"] + 1 for job in client.jobs()))
-    server.send_signal(signal.SIGQUIT)  # Unlike SIGKILL, this lets the server remove its shared memory.
-    server.wait(30)
 
 
 checks.run(test_outbox)

@@ -1,0 +1,93 @@
+"""The lifetime of database connections in a worker.
+
+Only the worker installs this middleware. In a test, it would close the connection that holds the test's transaction.
+"""
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import AsyncIterator, Iterator
+
+from asgiref.sync import ThreadSensitiveContext, sync_to_async
+from django.core.cache import caches
+from django.db import Error, connections, reset_queries
+from django.db.backends.signals import connection_created
+
+from .. import App, Context
+from .._hooks import middleware
+
+# This is set when a thread other than the main thread has connected to a database.
+_thread_connected = threading.Event()
+
+
+def install(app: App) -> None:
+    """Prepares this process for forking, and makes the app's handlers manage their connections."""
+    _close_all()
+    for connection in connections.all():
+        if connection.settings_dict["OPTIONS"].get("pool") and hasattr(connection, "close_pool"):
+            connection.close_pool()  # The threads of a pool do not survive a fork.
+            connection.settings_dict["CONN_HEALTH_CHECKS"] = True  # Otherwise each dead connection fails a job.
+    for cache in caches.all():
+        cache.close()
+    connection_created.connect(_note_thread)
+    # These are outermost, because the project's own middleware and exit hooks can use the database.
+    app._hooks.around_task[:0] = [middleware(around, allow_async=True) for around in (_around_sync, _around_async)]
+    app._hooks.process_exit.insert(0, _close_all)
+
+
+def _note_thread(**_: object) -> None:
+    if threading.current_thread() is not threading.main_thread():
+        _thread_connected.set()
+
+
+def _close_all() -> None:
+    for connection in connections.all():
+        if connection.connection is not None:  # On an event loop, Django rejects close() even without a connection.
+            with contextlib.suppress(Error):
+                connection.close()
+
+
+def _close_broken() -> None:
+    """Closes the expired connections, and those that the server has dropped since the last job."""
+    _close_expired()
+    for connection in connections.all():
+        if connection.connection is not None and not connection.is_usable():
+            with contextlib.suppress(Error):
+                connection.close()
+
+
+def _close_expired() -> None:
+    """Applies CONN_MAX_AGE, and rolls back any transaction that a handler has left open."""
+    for connection in connections.all():
+        with contextlib.suppress(Error):  # A failure to close must not change the outcome of the job.
+            if connection.in_atomic_block:
+                del connections[connection.alias]  # Django never reopens a connection inside an atomic block.
+                connection.close()
+            else:
+                connection.close_if_unusable_or_obsolete()
+    reset_queries()
+
+
+def _around_sync(context: Context) -> Iterator[None]:
+    if context.is_async:
+        yield
+        return
+    _close_broken()
+    try:
+        yield
+    finally:
+        _close_expired()
+        if _thread_connected.is_set() and context.stop_reason is None:
+            # If the handler used the ORM through asyncio.run(), the connection belongs to a thread of asgiref.
+            _thread_connected.clear()
+            asyncio.run(sync_to_async(_close_all)())
+
+
+async def _around_async(context: Context) -> AsyncIterator[None]:
+    """Gives the job its own thread for the ORM, as Django does for an ASGI request."""
+    async with ThreadSensitiveContext():  # type: ignore[no-untyped-call]
+        try:
+            yield
+        finally:
+            await sync_to_async(_close_all)()

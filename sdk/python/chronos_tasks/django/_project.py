@@ -1,0 +1,66 @@
+"""The project's App, which the setting CHRONOS configures, and the discovery of its tasks."""
+from __future__ import annotations
+
+import importlib
+from typing import Any
+
+import django
+from django.apps import apps
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.utils.module_loading import autodiscover_modules
+
+from .. import App, ScheduleChanges
+from . import _connections
+
+# Each async job can hold a database connection, and PostgreSQL allows 100 by default.
+ASYNC_CONCURRENCY = 20
+# The timeout is below the usual limit of a web server, so that a view can still respond during an outage.
+_DEFAULTS = {"NAME": "", "ADDRESS": None, "TOKEN": None, "TOKEN_FILE": None, "TLS": None, "TIMEOUT": 10, "IMPORTS": ()}
+
+
+def _read_settings() -> dict[str, Any]:
+    given = getattr(settings, "CHRONOS", {})
+    for key in given:
+        if key not in _DEFAULTS:
+            raise ImproperlyConfigured(f"CHRONOS has the unknown key {key!r}; the keys are {', '.join(_DEFAULTS)}")
+    if isinstance(given.get("IMPORTS"), str):
+        raise ImproperlyConfigured('CHRONOS["IMPORTS"] must be a list of module names')
+    return {**_DEFAULTS, **given}
+
+
+class _ProjectApp(App):
+    def run(self, **options: Any) -> None:
+        discover()
+        if django.VERSION >= (6, 0):
+            from .backend import register_tasks
+            register_tasks()
+        _connections.install(self)
+        options.setdefault("async_concurrency", ASYNC_CONCURRENCY)
+        super().run(**options)
+
+    def sync_schedules(self, *, dry_run: bool = False) -> ScheduleChanges:
+        discover()  # Otherwise the schedules of the modules that are not imported yet would be deleted.
+        return super().sync_schedules(dry_run=dry_run)
+
+    def _require_name(self) -> None:
+        if not self._name:
+            raise ImproperlyConfigured('set CHRONOS["NAME"], which identifies the schedules of this project')
+
+
+_settings = _read_settings()
+app: App = _ProjectApp(_settings["ADDRESS"], name=_settings["NAME"], token=_settings["TOKEN"],
+                       token_file=_settings["TOKEN_FILE"], tls=_settings["TLS"], timeout=_settings["TIMEOUT"])
+
+
+def discover() -> None:
+    """Imports the modules that define tasks.
+
+    These include the URL configuration, so that a worker knows every task that a view imports.
+    """
+    if not apps.ready:  # The program is not manage.py.
+        django.setup()
+    autodiscover_modules("tasks")
+    for module in (*_settings["IMPORTS"], getattr(settings, "ROOT_URLCONF", None)):
+        if module:
+            importlib.import_module(module)

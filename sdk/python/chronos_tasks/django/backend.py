@@ -1,0 +1,234 @@
+"""A backend for django.tasks, which requires Django 6.0 or later.
+
+A job has the dotted path of its function as its task name. Its input has the arguments in "args" and "kwargs", and
+the other attributes that a worker needs to rebuild the TaskResult.
+"""
+from __future__ import annotations
+
+import builtins
+import inspect
+import re
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime, timedelta, timezone
+from traceback import format_exception
+from typing import Any
+
+from asgiref.sync import sync_to_async
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.tasks import Task, TaskContext, TaskResult, TaskResultStatus, task_backends
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.base import TaskError
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
+from django.tasks.signals import task_enqueued, task_finished, task_started
+from django.utils.json import normalize_json
+from django.utils.timezone import now
+
+from .. import ApiError, Final, JobInfo, JobRequest, Snooze, context
+from .._jobs import convert
+from ._project import app, discover
+
+__all__ = ["ChronosBackend", "job_request"]
+
+# Priorities are strict unless a job waits longer than this. A hundred steps fit in the range of head_start.
+_PRIORITY_STEP = timedelta(days=30)
+_STATUSES = {"pending": TaskResultStatus.READY, "running": TaskResultStatus.RUNNING,
+             "completed": TaskResultStatus.SUCCESSFUL, "failed": TaskResultStatus.FAILED,
+             "cancelled": TaskResultStatus.FAILED}
+_VALID_PATH = re.compile(r"[A-Za-z0-9._]{1,128}")
+_tasks: dict[str, Task] = {}
+
+
+class ChronosBackend(BaseTaskBackend):
+    """Runs Django's tasks as Chronos jobs. OPTIONS contains job options, such as `retry` and `timeout`."""
+
+    supports_async_task = True
+    supports_defer = True
+    supports_get_result = True
+    supports_priority = True
+
+    def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
+        super().__init__(alias, params)
+        try:
+            for name in ("queue", "head_start", "run_at", "delay", "unique", "idempotency_key"):
+                if name in self.options:
+                    raise ValueError(f"the option {name} cannot apply to all tasks of a backend")
+            convert(self.options)
+        except (TypeError, ValueError) as error:
+            raise ImproperlyConfigured(f'TASKS["{alias}"]["OPTIONS"]: {error}') from None
+
+    def validate_task(self, task: Task) -> None:
+        super().validate_task(task)
+        if not _VALID_PATH.fullmatch(task.module_path):
+            raise InvalidTask(f"The path {task.module_path} must have at most 128 ASCII letters, digits, . and _.")
+
+    def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
+        self.validate_task(task)
+        request = job_request(task, *args, **kwargs)
+        call = request.spec["task"]["input"]
+        call["enqueued_at"] = datetime.now(timezone.utc).isoformat()
+        result = _result(task, app.client.submit(request).id, call)
+        task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def get_result(self, result_id: str) -> TaskResult:
+        try:
+            job = app.client.job(str(result_id)).info()
+        except ApiError as error:
+            if error.code in ("NOT_FOUND", "INVALID_ARGUMENT"):
+                raise TaskResultDoesNotExist(result_id) from None
+            raise
+        if job.task and job.task not in _tasks:
+            _find_tasks()
+        if job.task is None or job.task not in _tasks:
+            raise TaskResultDoesNotExist(f"The job {result_id} is not a task of this project.")
+        return _stored_result(_tasks[job.task], job)
+
+
+def job_request(task: Task, /, *args: Any, **kwargs: Any) -> JobRequest[Any]:
+    """Describes a call of a Django task without enqueuing it, for the outbox, a schedule or a workflow."""
+    backend = task.get_backend()
+    if not isinstance(backend, ChronosBackend):
+        raise InvalidTask(f"The backend {task.backend!r} of {task.module_path} is not a ChronosBackend.")
+    options = {**backend.options, "queue": task.queue_name, "head_start": task.priority * _PRIORITY_STEP}
+    call = {"args": normalize_json(args), "kwargs": normalize_json(kwargs), "backend": task.backend,
+            "priority": task.priority}
+    if task.run_after is not None:
+        options["run_at"] = task.run_after.astimezone(timezone.utc)  # Django makes TIME_ZONE the local time zone.
+        call["run_after"] = options["run_at"].isoformat()
+    return JobRequest.task(task.module_path, call, **options)
+
+
+def register_tasks() -> None:
+    """Adds a handler for each Django task to the app, if the project has a ChronosBackend."""
+    if any(isinstance(backend, ChronosBackend) for backend in task_backends.all()):
+        _find_tasks()
+        for path, task in _tasks.items():
+            app.task(path, convert=False)(_handler(task))
+
+
+def _find_tasks() -> None:
+    """Collects the tasks of all imported modules, and of all backends, because Task.using() can change the backend."""
+    discover()
+    for module in list(sys.modules.values()):
+        for value in list(getattr(module, "__dict__", {}).values()):
+            # isinstance() would evaluate lazy objects.
+            if issubclass(type(value), Task) and _VALID_PATH.fullmatch(value.module_path):
+                _tasks.setdefault(value.module_path, value)
+
+
+def _handler(task: Task) -> Callable[..., Any]:
+    def run(**call: Any) -> Any:
+        result = _start(task, call)
+        try:
+            value = _normalize(_invoke(result))
+        except Snooze:
+            raise
+        except BaseException as error:
+            _finish(result, error=error)
+            raise
+        _finish(result, value)
+        return value
+
+    async def run_async(**call: Any) -> Any:
+        result = await sync_to_async(_start)(task, call)  # The receivers of the signals can use the ORM.
+        try:
+            value = _normalize(await _invoke(result))
+        except Snooze:
+            raise
+        except BaseException as error:
+            await sync_to_async(_finish)(result, error=error)
+            raise
+        await sync_to_async(_finish)(result, value)
+        return value
+
+    return run_async if inspect.iscoroutinefunction(task.func) else run
+
+
+def _start(task: Task, call: Mapping[str, Any]) -> TaskResult:
+    """Returns the result of the running attempt, and sends task_started."""
+    attempt, started = context(), now()
+    # Of the earlier attempts, a handler knows only the number, which Django derives from the length of worker_ids.
+    result = _result(_as_enqueued(task, call, attempt.queue), attempt.job_id, call, status=TaskResultStatus.RUNNING,
+                     started_at=started, last_attempted_at=started,
+                     worker_ids=[""] * (attempt.attempt - 1) + [attempt.worker_id])
+    task_started.send(type(result.task.get_backend()), task_result=result)
+    return result
+
+
+def _invoke(result: TaskResult) -> Any:
+    first = [TaskContext(task_result=result)] if result.task.takes_context else []
+    return result.task.func(*first, *result.args, **result.kwargs)
+
+
+def _normalize(value: object) -> Any:
+    try:
+        return normalize_json(value)
+    except (TypeError, ValueError) as error:
+        raise Final(f"the result is not JSON: {error}") from error
+
+
+def _finish(result: TaskResult, value: object = None, error: BaseException | None = None) -> None:
+    """Records the outcome of an attempt, and sends task_finished. A failing receiver does not change the outcome."""
+    if error is not None:
+        result.errors.append(TaskError(exception_class_path=f"{type(error).__module__}.{type(error).__qualname__}",
+                                       traceback="".join(format_exception(type(error), error, error.__traceback__))))
+    status = TaskResultStatus.SUCCESSFUL if error is None else TaskResultStatus.FAILED
+    for name, new in (("status", status), ("finished_at", now()), ("_return_value", value)):
+        object.__setattr__(result, name, new)  # TaskResult is frozen.
+    task_finished.send_robust(type(result.task.get_backend()), task_result=result)
+
+
+def _as_enqueued(task: Task, call: Mapping[str, Any], queue: str) -> Task:
+    return task.using(backend=call.get("backend"), priority=call.get("priority"), queue_name=queue,
+                      run_after=_time(call.get("run_after")))
+
+
+def _result(task: Task, job_id: str, call: Mapping[str, Any], **fields: Any) -> TaskResult:
+    enqueued_at = _time(call.get("enqueued_at"))
+    return TaskResult(**{
+        "task": task, "id": job_id, "backend": task.backend, "args": call.get("args", []),
+        "kwargs": call.get("kwargs", {}), "status": TaskResultStatus.READY, "enqueued_at": enqueued_at,
+        "started_at": None, "last_attempted_at": None, "finished_at": None, "errors": [], "worker_ids": [], **fields})
+
+
+def _stored_result(task: Task, job: JobInfo) -> TaskResult:
+    """Converts a job. The cluster keeps up to 16 earlier attempts, each with the start of its error message."""
+    raw, call = job.raw, job.input if isinstance(job.input, dict) else {}
+    earlier = raw["earlier_attempts"]
+    workers = {job.attempt: raw["worker_id"], **{attempt["attempt"]: attempt["worker_id"] for attempt in earlier}}
+    errors = [_error(attempt["message"], "") for attempt in earlier if attempt["end"] == "ATTEMPT_END_FAILED"]
+    if job.state == "failed":
+        errors.append(_error(job.error or str(job.failure_reason), job.output))
+    elif job.state == "cancelled":
+        errors.append(TaskError(exception_class_path="chronos_tasks.JobCancelled", traceback=job.output or job.error))
+    last = earlier[-1]["started_at_ms"] if earlier else 0
+    result = _result(
+        _as_enqueued(task, call, job.queue), job.id, call, status=_STATUSES[job.state], errors=errors,
+        enqueued_at=_time(raw["created_at_ms"]), started_at=_time((earlier[0] if earlier else raw)["started_at_ms"]),
+        last_attempted_at=_time(raw["started_at_ms"] or last), finished_at=_time(raw["finished_at_ms"]),
+        worker_ids=[workers.get(number, "") for number in range(1, job.attempt + 1)])
+    object.__setattr__(result, "_return_value", job.result)
+    return result
+
+
+def _error(message: str, output: str) -> TaskError:
+    """Returns the error of an attempt. Its class is JobFailed if no exception is named, as after a crash."""
+    path = "chronos_tasks.JobFailed"
+    name = re.split(r":|\n", message, maxsplit=1)[0]
+    if f"{Final.__module__}.Final: {message}" in output:  # The message of a Final does not include the class.
+        path = "chronos_tasks.Final"
+    elif re.fullmatch(r"\w+(\.\w+)+", name):
+        path = name
+    elif isinstance(kind := getattr(builtins, name, None), type) and issubclass(kind, BaseException):
+        path = f"builtins.{name}"
+    return TaskError(exception_class_path=path, traceback=output or message)
+
+
+def _time(value: int | str | None) -> datetime | None:
+    """Converts a timestamp in milliseconds or an ISO 8601 time to the kind of datetime that USE_TZ selects."""
+    if not value:
+        return None
+    time = datetime.fromisoformat(value) if isinstance(value, str) else datetime.fromtimestamp(value / 1000)
+    return time.astimezone(timezone.utc) if settings.USE_TZ else time.astimezone().replace(tzinfo=None)

@@ -1,0 +1,393 @@
+"""The tests of chronos_tasks.django, for one installation of Django. SCENARIOS=outbox,survival selects parts.
+
+The project consists of tests/system/sdk/django_project and the code blocks of the guide. It uses the SDK's wheel,
+a PostgreSQL server, and a three-node cluster with authentication.
+"""
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import shutil
+import socket
+import sys
+import threading
+import time
+
+from tests.system.lib import checks, manual, processes
+from tests.system.lib.checks import Abort, wait_for
+from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+from tests.system.lib.postgres import Postgres
+
+sys.path.insert(0, str(ROOT / "sdk/python"))
+
+import psycopg  # noqa: E402
+from chronos_tasks import Client, JobRequest  # noqa: E402
+
+GUIDE = "docs/guide/django.md"
+WAIT_S = 60
+LEASE_S = 15
+BACKEND_SETTINGS = """
+from chronos_tasks import Retry
+CHRONOS["IMPORTS"] += ["probes.framework"]
+TASKS["default"]["QUEUES"] = []
+TASKS["default"]["OPTIONS"]["retry"] = Retry(3, delay=0.1)
+TASKS["once"] = {"BACKEND": TASKS["default"]["BACKEND"]}
+TASKS["immediate"] = {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"}
+"""
+
+
+class Project:
+    def __init__(self, python, version):
+        self.python = python
+        self.version = version
+        self.directory = pathlib.Path(temporary_directory())
+        self.postgres = Postgres()
+        self.cluster = Cluster(3, workers=False)
+        self.cluster.token = wait_for(lambda: self.cluster.cli("auth", "enable")[1].strip(), WAIT_S)
+        self.client = Client(self.cluster.addresses, token=self.cluster.token)
+        self.env = {"PATH": os.environ["PATH"], "HOME": str(self.directory),
+                    "PYTHONPATH": str(self.directory / "packages"),
+                    "DJANGO_SETTINGS_MODULE": "settings", "SHOP_DATABASE_HOST": self.postgres.directory,
+                    "CHRONOS_ADDRESS": self.cluster.addresses, "CHRONOS_TOKEN_FILE": "submitter.token"}
+        self.started = []
+
+    def append(self, name, text):
+        with open(self.directory / name, "a", encoding="utf-8") as file:
+            file.write(text)
+
+    def issue_tokens(self, generation):
+        for role in ("submitter", "worker"):
+            token = self.cluster.must("token", "create", f"{role}-{generation}", "--role", role)
+            (self.directory / "new.token").write_text(token, encoding="ascii")
+            (self.directory / "new.token").rename(self.directory / f"{role}.token")
+
+    def manage(self, *arguments, **env):
+        code, output, errors = processes.run([self.python, "manage.py", *arguments], 4 * WAIT_S,
+                                             env={**self.env, **env}, cwd=self.directory)
+        return code, output + errors
+
+    def start(self, *arguments, pass_fds=(), **env):
+        with open(self.directory / "log", "ab") as log:
+            self.started.append(processes.start([self.python, *arguments], env={**self.env, **env}, stdout=log,
+                                                stderr=log, cwd=self.directory, pass_fds=pass_fds))
+        return self.started[-1]
+
+    def worker(self, *arguments, count=2, **env):
+        return self.start("manage.py", "chronos_worker", "--token-file", "worker.token", "--processes", str(count),
+                          *arguments, **env)
+
+    def relay(self):
+        return self.start("manage.py", "chronos_outbox")
+
+    def stop_all(self):
+        while self.started:
+            stop(self.started.pop())
+
+    def submit(self, task, **arguments):
+        return self.client.submit(JobRequest.task(task, arguments))
+
+    def call(self, task, **arguments):
+        return self.submit(task, **arguments).result(WAIT_S * checks.patience())
+
+    def hold(self, name, task="hold"):
+        """Starts a job that runs until the returned file exists."""
+        path = self.directory / name
+        job = self.submit(task, path=str(path))
+        if not wait_for(path.with_suffix(".started").exists, WAIT_S):
+            raise Abort(f"the job {name} did not start")
+        return job, path
+
+    def query(self, statement):
+        return self.postgres.query(statement, "shop")
+
+    def log(self):
+        path = self.directory / "log"
+        return path.read_text(encoding="utf-8", errors="replace") if path.exists() else ""
+
+
+def stop(process):
+    process.terminate()
+    return process.wait(WAIT_S * checks.patience())
+
+
+def install(c, p):
+    shutil.copytree(ROOT / "tests/system/sdk/django_project", p.directory, dirs_exist_ok=True)
+    source = shutil.copytree(ROOT / "sdk/python", p.directory / "source")
+    code, output, errors = processes.run([sys.executable, "-m", "pip", "--isolated", "--no-cache-dir", "install",
+                                          "--no-index", "--no-build-isolation", "--target", p.env["PYTHONPATH"],
+                                          str(source)], WAIT_S)
+    c.require("the wheel installs", code == 0, output + errors)
+    shutil.rmtree(source)
+    for heading in ("Setup", "Transactions", *(["The django.tasks backend"] if p.version >= 6 else [])):
+        for block in manual.blocks(manual.section(GUIDE, heading), "python"):
+            p.append(block.splitlines()[0].removeprefix("# "), block)
+    p.append("settings.py", 'CHRONOS["IMPORTS"] = ["probes.imported_by_setting"]\n')
+    p.append("settings.py", BACKEND_SETTINGS if p.version >= 6 else "")
+    p.issue_tokens(1)
+    for database in ("shop", "archive"):
+        p.postgres.query(f"CREATE DATABASE {database}")
+    for command in ("check --fail-level WARNING", "makemigrations --check --dry-run chronos_tasks",
+                    "makemigrations shop", "migrate", "migrate --database archive"):
+        code, output = p.manage(*command.split())
+        c.require(f"{command} succeeds", code == 0, output)
+
+
+def configuration(c, p):
+    for number, (change, command, message) in enumerate((
+            ('CHRONOS["ADRESS"] = ""', "check", "unknown key 'ADRESS'"),
+            ('CHRONOS["IMPORTS"] = ["missing"]', "chronos_worker", "No module named 'missing'"),
+            ('del CHRONOS["NAME"]', "chronos_schedules", 'set CHRONOS["NAME"]'),
+            ('CHRONOS["TOKEN"] = "wrong"', "chronos_worker", "CommandError: "))):
+        p.append(f"settings{number}.py", f"from settings import *\n{change}\n")
+        code, output = p.manage(command, DJANGO_SETTINGS_MODULE=f"settings{number}")
+        c.check(f"{command} reports {change}", code == 1 and message in output, output)
+    code, output, errors = processes.run([p.python, "-m", "chronos_tasks", "chronos_tasks.django", "--sync-schedules",
+                                          "--dry-run"], WAIT_S, env=p.env, cwd=p.directory)
+    c.check("schedules are discovered without manage.py too", code == 0 and "clear_sessions" in output, errors)
+    p.worker("--reload", count=1)
+    c.equal("the worker finds tasks in applications, IMPORTS and the URL configuration",
+            [p.call(task) for task in ("release", "from_setting", "from_urls")], ["1", "setting", "urls"])
+    p.append("probes/imported_by_setting.py", '\n\n@app.task\ndef added():\n    return "added"\n')
+    c.equal("--reload loads a new task", p.call("added"), "added")
+
+
+def cases(c, p):
+    p.cluster.must("queue", "set", "serial", "--max-running", "1")
+    p.worker()
+    for module in ("test_transactions", *(["test_backend"] if p.version >= 6 else [])):
+        code, output = p.manage("test", "--keepdb", f"cases.{module}")
+        c.check(f"{module}: {''.join(line for line in output.splitlines() if line.startswith('Ran '))}",
+                code == 0 and "Ran 0" not in output, output)
+
+
+def connections(c, p):
+    def sessions():
+        return p.query("SELECT pid FROM pg_stat_activity WHERE datname = 'shop' AND pid <> pg_backend_pid()")
+
+    def check_restart(name):
+        tasks = ("session", "session_async", "session_in_loop") * 3
+        before = [p.call(task)[0] for task in tasks]
+        p.postgres.stop()
+        p.postgres.start()
+        c.equal(f"{name}: after a database restart, no job fails and no process is replaced",
+                [p.call(task)[0] for task in tasks], before)
+
+    logged = len(p.log())
+    p.worker(SHOP_QUERY_AT_IMPORT="1")
+    job, path = p.hold("first")
+    c.check("the worker closes a connection that was opened at import", wait_for(lambda: not sessions(), WAIT_S))
+    first = p.call("session")
+    c.equal("a persistent connection is reused", p.call("session"), first)
+    order = p.call("leave_transaction_open")
+    c.equal("an open transaction is rolled back, and the next job works",
+            (p.call("session")[0], p.query(f"SELECT id FROM shop_order WHERE id = {order}")), (first[0], []))
+    path.touch()
+    job.result(WAIT_S)
+    job, path = p.hold("second", "hold_async")
+    session = p.call("session_async")[1]
+    c.check("an async job does not wait for the thread of another, and closes its connection",
+            wait_for(lambda: session not in sessions(), WAIT_S))
+    path.touch()
+    job.result(WAIT_S)
+    p.stop_all()
+    c.check("the worker logs no exception", "Traceback" not in p.log()[logged:])
+
+    p.worker(count=1)
+    check_restart("persistent connections")
+    p.stop_all()
+
+    p.worker(count=1, SHOP_DATABASE_SETTINGS='{"CONN_MAX_AGE": 0}')
+    p.call("session")
+    c.check("with CONN_MAX_AGE=0, an idle worker has no connection", wait_for(lambda: not sessions(), WAIT_S))
+    p.stop_all()
+
+    if p.version >= 6:
+        p.worker(count=1, SHOP_QUERY_AT_IMPORT="1",
+                 SHOP_DATABASE_SETTINGS=json.dumps({"CONN_MAX_AGE": 0, "OPTIONS": {"pool": {"min_size": 2}}}))
+        check_restart("a pool")
+
+
+def outbox(c, p):
+    def submitted():
+        return sorted(job.input["value"] for job in p.client.jobs(queue="relay"))
+
+    def store(start, end):
+        code, output = p.manage("shell", "-c", "from chronos_tasks.django import submit_via_outbox\n"
+                                "from probes.tasks import echo\n"
+                                f"for i in range({start}, {end}):\n"
+                                "    submit_via_outbox(echo.options(queue='relay' if i >= 0 else '?').request(i))")
+        c.require("the application stores rows", code == 0, output)
+
+    store(0, 10)
+    with psycopg.connect(p.postgres.dsn("shop")) as blocker:
+        blocker.execute("LOCK chronos_tasks_outbox IN SHARE MODE")  # This blocks only the relay's DELETE.
+        relay = p.relay()
+        c.require("the relay submits them", wait_for(lambda: len(submitted()) == 10, WAIT_S))
+        relay.kill()
+        relay.wait()
+        p.query("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE wait_event_type = 'Lock'")
+    c.equal("it was killed before it deleted them", p.query("SELECT count(*) FROM chronos_tasks_outbox"), [10])
+    store(-1, 0)
+    store(10, 600)
+    relays = [p.relay() for _ in range(2)]
+    c.check("two new relays leave only the invalid row, with its error", wait_for(
+        lambda: p.query("SELECT left(error, 16) FROM chronos_tasks_outbox") == ["INVALID_ARGUMENT"], WAIT_S, 0.1))
+    c.equal("each other row became one job", submitted(), list(range(600)))
+    c.equal("a relay is still running", [relay.poll() for relay in relays], [None, None])
+    p.query("DELETE FROM chronos_tasks_outbox")
+    p.cluster.must("job", "cancel", "--queue", "relay")
+
+
+class Customers(threading.Thread):
+    """Places orders through the web server, one after another."""
+
+    def __init__(self, port):
+        super().__init__(daemon=True)
+        self.port = port
+        self.orders = []
+        self.errors = []
+        self.done = threading.Event()
+
+    def run(self):
+        while not self.done.wait(0.1):
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=WAIT_S)) as connection:
+                try:
+                    connection.request("POST", "/checkout", "amount=19.99",
+                                       {"Content-Type": "application/x-www-form-urlencoded"})
+                    self.orders.append(json.load(connection.getresponse())["order"])
+                except (OSError, ValueError, http.client.HTTPException) as error:
+                    self.errors.append(error)
+
+
+def survival(c, p):
+    """Customers place orders during all incidents. At the end, each order must have one job and one invoice."""
+    listener = socket.create_server(("127.0.0.1", 0))
+    customers = Customers(listener.getsockname()[1])
+
+    def deploy(release):
+        code, output = p.manage("chronos_schedules", SHOP_RELEASE=release)
+        c.require(f"the schedules of release {release} are synchronized", code == 0, output)
+        web = p.start("-m", "gunicorn", "--bind", f"fd://{listener.fileno()}",
+                      "django.core.wsgi:get_wsgi_application()", pass_fds=[listener.fileno()], SHOP_RELEASE=release)
+        return [web, p.relay(), p.worker(count=3, SHOP_RELEASE=release)], sorted(output.splitlines())
+
+    def new_orders():
+        count = len(customers.orders) + 5
+        return wait_for(lambda: len(customers.orders) >= count, WAIT_S)
+
+    def check_billing(incident):
+        c.require(f"{incident}: new orders are accepted and billed", new_orders() and wait_for(
+            lambda last=customers.orders[-1]: p.query(f"SELECT 1 FROM shop_invoice WHERE order_id = {last}"),
+            WAIT_S, 0.1), customers.errors[-1:])
+
+    p.query("TRUNCATE shop_order CASCADE")
+    old, _ = deploy("1")
+    customers.start()
+    check_billing("start")
+
+    job, path = p.hold("deploy")
+    code, output = p.manage("chronos_schedules", "--dry-run", SHOP_RELEASE="2")
+    c.check("deploy: a dry run lists the changes", code == 0 and "would have deleted report-1" in output, output)
+    services, changes = deploy("2")
+    c.equal("deploy: the new schedule replaces the old one", changes,
+            ["created report-2", "deleted report-1", "updated shop.clear_sessions"])
+    c.check("deploy: the new release runs it", wait_for(
+        lambda: "2" in [job.result for job in p.client.jobs(schedule="report-2")], WAIT_S, 0.2))
+    old[2].terminate()
+    c.equal("deploy: the old web server and relay exit", [stop(process) for process in old[:2]], [0, 0])
+    path.touch()
+    c.equal("deploy: the old worker finishes its job and exits", (job.result(WAIT_S), old[2].wait(WAIT_S)),
+            (["1", 1], 0))
+    check_billing("deploy")
+
+    job, path = p.hold("rotation")
+    p.issue_tokens(2)
+    for role in ("submitter", "worker"):
+        p.cluster.must("token", "revoke", f"{role}-1")
+    check_billing("token rotation")
+    path.touch()
+    c.equal("token rotation: the running job is not interrupted", job.result(WAIT_S), ["2", 1])
+    c.equal("no request has failed so far", customers.errors, [])
+
+    p.cluster.must("queue", "pause", "default")  # This keeps some jobs for the time without a database.
+    c.require("database restart: jobs are waiting",
+              wait_for(lambda: next(p.client.jobs(task="bill", states=["pending"]), None), WAIT_S, 0.1))
+    p.postgres.stop()
+    p.cluster.must("queue", "resume", "default")
+    c.check("database restart: jobs and the relay notice the outage", wait_for(
+        lambda: any(job.raw["failures"] for job in p.client.jobs(task="bill"))
+        and "cannot access the outbox table" in p.log(), WAIT_S, 0.1))
+    p.postgres.start()
+    check_billing("database restart")
+    customers.errors.clear()
+
+    job, path = p.hold("outage")
+    for node in p.cluster.nodes:
+        node.kill()
+    time.sleep(LEASE_S + 5)  # The outage must outlast the worker's lease and the relay's timeout.
+    c.check("cluster outage: orders are still accepted", new_orders())
+    for node in p.cluster.nodes:
+        node.forget_client()
+    p.cluster.start()
+    check_billing("cluster outage")
+    path.touch()
+    c.equal("cluster outage: the running job is not interrupted", job.result(WAIT_S), ["2", 1])
+
+    c.equal("poison job: a job that kills its process fails", p.submit("crash", whole_worker=False).wait(WAIT_S).state,
+            "failed")
+    c.equal("no service has needed a restart so far", [process.poll() for process in services], [None] * 3)
+    poison, *neighbors = p.client.submit_many([JobRequest.task("crash", {"whole_worker": True}),
+                                               *(JobRequest.task("echo", {"value": i}) for i in range(9))])
+
+    def supervise():
+        if services[2].poll() is not None:
+            services[2] = p.worker(count=3, SHOP_RELEASE="2")
+        return poison.info().finished
+
+    c.require("poison job: a job that kills every worker fails",
+              wait_for(supervise, 3 * WAIT_S, 0.1) and poison.info().state == "failed")
+    c.equal("poison job: its neighbors complete", [job.wait(WAIT_S).result for job in neighbors], list(range(9)))
+    check_billing("poison job")
+
+    customers.done.set()
+    customers.join()
+    c.equal("no request has failed since the database restart", customers.errors, [])
+    orders = p.query("SELECT id FROM shop_order ORDER BY id")
+    c.check(f"all {len(orders)} accepted orders are stored", set(customers.orders) <= set(orders))
+
+    def billed():
+        return sorted((job.input["order_id"], job.state) for job in p.client.jobs(task="bill"))
+
+    expected = [(order, "completed") for order in orders]
+    wait_for(lambda: billed() == expected, WAIT_S, 0.2)
+    c.equal("each order has one completed job", billed(), expected)
+    c.equal("each order has its invoice", p.query("SELECT order_id FROM shop_invoice WHERE amount = 19.99 ORDER BY 1"),
+            orders)
+
+
+def main(python):
+    """Runs the tests with the Django of this interpreter, and exits."""
+    probe = [python, "-c", "import django, gunicorn; print(django.VERSION[0])"]
+    code, output, _ = processes.run(probe) if os.path.exists(python) else (1, "", "")
+    if code != 0:
+        checks.skip_script(f"Django or Gunicorn is not installed for {python}")
+    project = Project(python, int(output))
+
+    def part(function):
+        def run(c):
+            try:
+                function(c, project)
+            finally:
+                project.stop_all()
+        run.__name__ = function.__name__
+        return run
+
+    def print_logs():
+        print(project.log()[-6000:])
+        project.cluster.print_logs(10)
+
+    selected = os.environ.get("SCENARIOS")
+    parts = [function for function in (configuration, cases, connections, outbox, survival)
+             if not selected or function.__name__ in selected.split(",")]
+    checks.run(*map(part, (install, *parts)), on_failure=print_logs)

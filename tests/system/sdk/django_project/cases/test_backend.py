@@ -1,0 +1,111 @@
+"""The backend of django.tasks, against a real cluster and a running worker."""
+import os
+from datetime import datetime, timedelta
+
+from asgiref.sync import sync_to_async
+from django.contrib.sessions.models import Session
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management import call_command
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist, TaskResultMismatch
+from django.tasks.signals import task_enqueued
+from django.test import TransactionTestCase, override_settings
+from django.utils import timezone
+
+from chronos_tasks import Final, JobCancelled, JobFailed, JobRequest
+from chronos_tasks.django import app, submit_via_outbox
+from chronos_tasks.django.backend import ChronosBackend, job_request
+from probes.framework import OutOfStock, add, count_orders, fail, process_id, succeed_second_time
+from shop.models import Order
+
+
+def finished(result):
+    app.client.job(result.id).wait(120)
+    result.refresh()
+    return result
+
+
+def signals(result):
+    rows = Session.objects.filter(session_key__startswith=f"{result.id} ", session_data="ChronosBackend")
+    return [row.session_key.split(" ", 1)[1] for row in rows.order_by("expire_date")]
+
+
+class Backend(TransactionTestCase):
+    def test_result(self):
+        enqueued = []
+
+        def record(task_result, **_):
+            enqueued.append(task_result)
+
+        task_enqueued.connect(record)
+        result = add.enqueue(1, 2, 3, scale=10)
+        self.assertEqual((enqueued, result.status, result.attempts), ([result], "READY", 0))
+        self.assertEqual((finished(result).status, result.return_value, result.errors), ("SUCCESSFUL", 60, []))
+        self.assertTrue(result.enqueued_at <= result.started_at == result.last_attempted_at <= result.finished_at)
+        self.assertEqual(add.get_result(result.id), result)
+        self.assertEqual(signals(result), ["1 RUNNING", "1 SUCCESSFUL"])
+
+    async def test_async(self):
+        await Order.objects.acreate()
+        result = await count_orders.aenqueue()
+        await sync_to_async(finished)(result)
+        self.assertEqual((await count_orders.aget_result(result.id)).return_value, 1)
+        self.assertEqual(await sync_to_async(signals)(result), ["1 RUNNING", "1 SUCCESSFUL"])
+
+    def test_retry_and_context(self):
+        result = finished(succeed_second_time.using(priority=7).enqueue())
+        self.assertEqual(result.return_value, [result.id, 2, "RUNNING", 7, result.worker_ids[1]])
+        self.assertEqual([error.exception_class for error in result.errors], [OutOfStock])
+        self.assertLess(result.started_at, result.last_attempted_at)
+        self.assertEqual(signals(result), ["1 RUNNING", "1 FAILED", "2 RUNNING", "2 SUCCESSFUL"])
+
+    def test_errors(self):
+        for how, kind, text in (("key", KeyError, "in fail"), ("final", Final, "no such host"),
+                                ("result", Final, "not JSON"), ("crash", JobFailed, "")):
+            result = finished(fail.enqueue(how))
+            self.assertEqual((result.status, result.errors[-1].exception_class), ("FAILED", kind))
+            self.assertIn(text, result.errors[-1].traceback)
+
+    def test_run_after_and_cancel(self):
+        later = timezone.now().replace(microsecond=0) + timedelta(hours=1)
+        result = add.get_result(add.using(run_after=later).enqueue(1).id)
+        self.assertEqual((result.status, result.task.run_after, result.started_at), ("READY", later, None))
+        self.assertEqual(app.client.job(result.id).cancel().raw["spec"]["run_at_ms"], later.timestamp() * 1000)
+        self.assertEqual((finished(result).status, result.errors[0].exception_class), ("FAILED", JobCancelled))
+        self.assertEqual(finished(add.using(run_after=later - timedelta(days=1)).enqueue(1)).return_value, 1)
+
+    @override_settings(USE_TZ=False)
+    def test_naive_times(self):
+        start = datetime.now()
+        result = add.get_result(finished(add.using(run_after=start).enqueue(1)).id)
+        self.assertEqual((result.return_value, result.task.run_after), (1, start))
+        self.assertLess(abs(result.finished_at - datetime.now()), timedelta(minutes=30))
+
+    def test_priority(self):
+        # A batch arrives at once, and the queue runs one job at a time.
+        priorities = [0, -100, 1, 100, -1]
+        jobs = app.client.submit_many(job_request(add.using(priority=p, queue_name="serial"), p) for p in priorities)
+        order = sorted((job.wait(120) for job in jobs), key=lambda job: job.raw["updated_index"])
+        self.assertEqual([job.result for job in order], sorted(priorities, reverse=True))
+
+    def test_task_of_another_backend(self):
+        self.assertNotEqual(finished(process_id.using(backend="default").enqueue()).return_value, os.getpid())
+        self.assertRaises(InvalidTask, job_request, process_id)
+
+    def test_outbox(self):
+        submit_via_outbox(job_request(add.using(queue_name="outbox"), 4, 5))
+        call_command("chronos_outbox", once=True)
+        job, = app.client.jobs(queue="outbox")
+        self.assertEqual(finished(add.get_result(job.id)).return_value, 9)
+
+    def test_submit_by_name(self):
+        self.assertEqual(app.client.submit(JobRequest.task(add.module_path, {"args": [1, 2]})).result(120), 3)
+
+    def test_unknown_results(self):
+        for result_id in ("j9zzzzzzzz", "not an id", "", app.client.submit(JobRequest.task("os.getpid")).id):
+            self.assertRaises(TaskResultDoesNotExist, add.get_result, result_id)
+        self.assertRaises(TaskResultMismatch, fail.get_result, add.enqueue(1).id)
+
+    def test_invalid_use(self):
+        self.assertRaises(TypeError, add.enqueue, object())
+        for options in ({"retries": 3}, {"unique": "key"}):
+            self.assertRaises(ImproperlyConfigured, ChronosBackend, "default", {"OPTIONS": options})

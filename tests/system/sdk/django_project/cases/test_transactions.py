@@ -1,0 +1,113 @@
+"""Submits from transactions, against a real cluster and a running worker."""
+import contextvars
+from decimal import Decimal
+
+from django.core.management import CommandError, call_command
+from django.db import transaction
+from django.test import TestCase, TransactionTestCase
+
+from chronos_tasks import JobRequest, testing
+from chronos_tasks.django import app, submit_on_commit, submit_via_outbox
+from chronos_tasks.django.models import OutboxJob
+from probes.tasks import echo
+from shop.models import Invoice, Order
+from shop.tasks import bill
+
+TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+tenant = contextvars.ContextVar("tenant", default="none")
+
+
+@app.around_submit
+def add_tenant(requests):
+    for request in requests:
+        request.spec["labels"] = {**request.spec.get("labels", {}), "tenant": tenant.get()}
+    yield
+
+
+def relay(**options):
+    call_command("chronos_outbox", once=True, **options)
+
+
+class Submits(TransactionTestCase):
+    databases = {"default", "archive"}
+
+    def request(self, value, **options):
+        return echo.options(queue=self._testMethodName, **options).request(value)
+
+    def jobs(self):
+        return list(app.client.jobs(queue=self._testMethodName))[::-1]
+
+    def values(self):
+        return [job.input["value"] for job in self.jobs()]
+
+    def test_only_commits_submit(self):
+        for submit in (submit_on_commit, submit_via_outbox):
+            before = self.values()
+            with transaction.atomic():
+                submit(self.request("rolled back"))
+                transaction.set_rollback(True)
+            with transaction.atomic():
+                value = ["committed"]
+                submit(self.request(value))
+                value.append("changed later")
+                with transaction.atomic():
+                    submit(self.request("savepoint"))
+                    transaction.set_rollback(True)
+                self.assertEqual(self.values(), before)
+            submit(self.request("autocommit"))
+            relay()
+            self.assertEqual(self.values(), [*before, ["committed"], "autocommit"])
+
+    def test_invalid_request_aborts_the_transaction(self):
+        for submit in (submit_on_commit, submit_via_outbox):
+            for request in (JobRequest.task("echo", object()), echo):
+                with self.assertRaises(TypeError), transaction.atomic():
+                    Order.objects.create()
+                    submit(request)
+        self.assertEqual(Order.objects.count(), 0)
+
+    def test_other_database(self):
+        with transaction.atomic(using="archive"):
+            submit_on_commit(self.request("hook"), using="archive")
+            submit_via_outbox(self.request("row"), using="archive")
+            self.assertEqual(self.values(), [])
+        relay()
+        self.assertEqual(self.values(), ["hook"])
+        relay(database="archive")
+        self.assertEqual(self.values(), ["hook", "row"])
+
+    def test_outbox_keeps_the_request(self):
+        value = {"text": "a\0b", "number": 1e20}
+        token = tenant.set("acme")
+        submit_via_outbox(self.request(value, traceparent=TRACEPARENT))
+        tenant.reset(token)
+        relay()
+        job, = self.jobs()
+        self.assertEqual(repr(app.client.job(job.id).result(60)), repr(value))
+        self.assertEqual((job.raw["traceparent"], job.raw["spec"]["labels"]), (TRACEPARENT, {"tenant": "acme"}))
+
+    def test_outbox_honors_idempotency_keys(self):
+        for value in ("first", "first", "conflicting"):
+            submit_via_outbox(self.request(value, idempotency_key="order-1"))
+        with self.assertLogs("chronos_tasks", "WARNING"):
+            relay()
+        self.assertEqual((self.values(), OutboxJob.objects.count()), (["first"], 0))
+
+    def test_rejected_row_stays(self):
+        submit_via_outbox(JobRequest.task("invalid name"))
+        submit_via_outbox(self.request("valid"))
+        with self.assertRaisesRegex(CommandError, "remain in the outbox: 1"), self.assertLogs("chronos_tasks", "ERROR"):
+            relay()
+        self.assertEqual(self.values(), ["valid"])
+        self.assertIn("INVALID_ARGUMENT", OutboxJob.objects.get().error)
+
+
+class UnitTests(TestCase):
+    def test_capture_and_run(self):
+        with testing.capture(app) as submitted, self.captureOnCommitCallbacks(execute=True):
+            self.client.post("/checkout", {"amount": "9.90"})
+            submit_on_commit(echo.request(1))
+            relay()
+        self.assertEqual([request.spec["task"]["name"] for request in submitted], [bill.name, echo.name])
+        testing.run(app, submitted[0])
+        self.assertEqual(Invoice.objects.get().amount, Decimal("9.90"))

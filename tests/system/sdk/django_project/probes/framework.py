@@ -1,0 +1,54 @@
+"""Tasks of django.tasks, and receivers that record its signals in the database."""
+import os
+import signal
+
+from django.contrib.sessions.models import Session
+from django.dispatch import receiver
+from django.tasks import task
+from django.tasks.signals import task_finished, task_started
+from django.utils import timezone
+
+from chronos_tasks import Final
+from shop.models import Order
+
+
+class OutOfStock(Exception):
+    pass
+
+
+@receiver([task_started, task_finished])
+def record(sender, task_result, **_):
+    Session.objects.create(session_key=f"{task_result.id} {task_result.attempts} {task_result.status}",
+                           session_data=sender.__name__, expire_date=timezone.now())
+
+
+@task
+def add(a, /, *others, scale=1):
+    return (a + sum(others)) * scale
+
+
+@task
+async def count_orders():
+    return await Order.objects.acount()
+
+
+@task(takes_context=True)
+def succeed_second_time(context):
+    if context.attempt == 1:
+        raise OutOfStock("no shoes")
+    result = context.task_result
+    return [result.id, context.attempt, result.status, result.task.priority, result.worker_ids[-1]]
+
+
+@task(backend="once")
+def fail(how):
+    if how == "crash":
+        os.kill(os.getpid(), signal.SIGKILL)
+    if how == "result":
+        return object()
+    raise Final("example.com: no such host") if how == "final" else KeyError(how)
+
+
+@task(backend="immediate")
+def process_id():
+    return os.getpid()

@@ -1,0 +1,86 @@
+"""Tasks that inspect or disturb the worker. None of them has a retry policy."""
+import asyncio
+import os
+import pathlib
+import signal
+import time
+
+from asgiref.sync import sync_to_async
+from django.db import connection, transaction
+
+from chronos_tasks import context
+from chronos_tasks.django import app
+from shop.models import Order
+
+RELEASE = os.environ.get("SHOP_RELEASE", "1")
+
+
+@app.around_task
+def query_first(job):
+    """Middleware of the project must find a working connection too."""
+    if job.task == "session":
+        Order.objects.exists()
+    yield
+
+
+@app.task
+def session():
+    """Returns the process ids of the handler and of its PostgreSQL session."""
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pg_backend_pid()")
+        return [os.getpid(), cursor.fetchone()[0]]
+
+
+@app.task
+async def session_async():
+    return await sync_to_async(session.function)()
+
+
+@app.task
+def session_in_loop():
+    return asyncio.run(session_async.function())
+
+
+@app.task
+def leave_transaction_open():
+    atomic = transaction.atomic()
+    atomic.__enter__()
+    return Order.objects.create().pk
+
+
+@app.task
+def echo(value):
+    return value
+
+
+@app.task
+def hold(path):
+    """Creates PATH.started, waits until PATH exists, and returns the release and the attempt."""
+    pathlib.Path(f"{path}.started").touch()
+    while not os.path.exists(path):
+        time.sleep(0.02)
+    return [RELEASE, context().attempt]
+
+
+@app.task
+async def hold_async(path):
+    await sync_to_async(hold.function)(path)
+
+
+@app.task
+def crash(whole_worker):
+    """Kills its process or the whole worker, as the kernel does if memory runs out."""
+    if whole_worker:
+        os.kill(os.getppid(), signal.SIGKILL)
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+@app.task
+def release():
+    return RELEASE
+
+
+app.schedule(f"report-{RELEASE}", "@every 1s", release.request())
+
+if os.environ.get("SHOP_QUERY_AT_IMPORT"):
+    session()  # The worker's processes must not inherit this connection.
