@@ -23,9 +23,12 @@ from decimal import Decimal
 from typing import Any, Union
 from uuid import UUID
 
+from ._own_parsing import parses_itself
+
 _SCALARS = (datetime, date, time, Decimal, UUID, enum.Enum)
 _UNIONS = (Union, getattr(types, "UnionType", Union))
 _NONE = type(None)
+_log = logging.getLogger("chronos_tasks")
 
 
 class _UnionSyntax(ast.NodeTransformer):
@@ -44,7 +47,7 @@ def _evaluate(annotation: Any, namespace: dict[str, Any], subject: str) -> Any:
         holder: Any = types.SimpleNamespace(__annotations__={"value": annotation})
         return typing.get_type_hints(holder, namespace, {"_chronos_union": Union})["value"]
     except Exception as error:
-        logging.getLogger("chronos_tasks").warning(
+        _log.warning(
             "cannot evaluate the annotation of %s, so it stays plain JSON: %s; import the type at run time, or "
             "register the task with convert=False", subject, error)
         return Any
@@ -98,7 +101,8 @@ def encode(value: Any) -> Any:
     if _is_model(type(value)):
         if hasattr(value, "model_dump_json"):
             return json.loads(value.model_dump_json(by_alias=True, round_trip=True))
-        return json.loads(value.json(by_alias=True))  # This is pydantic 1.
+        return json.loads(value.json(  # This is pydantic 1, which would round a Decimal to a float.
+            by_alias=True, encoder=lambda v: str(v) if isinstance(v, Decimal) else value.__json_encoder__(v)))
     if dataclasses.is_dataclass(type(value)):
         return {field.name: encode(getattr(value, field.name)) for field in dataclasses.fields(value) if field.init}
     return value
@@ -213,6 +217,20 @@ class TaskTypes:
                  if self._enabled and annotation is not inspect.Parameter.empty}
         return {name: hint for name, hint in hints.items() if _needs_conversion(hint)}
 
+    @functools.cached_property
+    def _unconverted(self) -> set[str]:
+        """The parameters that the handler parses itself."""
+        names = set()
+        for name, hint in self._hints.items():
+            kind = _split(hint)[0]
+            is_record = isinstance(kind, type) and not hasattr(kind, "__getitem__") and (
+                dataclasses.is_dataclass(kind) or _is_model(kind))
+            if parses_itself(self._function, name, is_record):
+                names.add(name)
+                _log.warning("task %s parses its argument %s itself, so it receives plain JSON; remove the parsing, "
+                             "or register the task with convert=False", self._name, name)
+        return names
+
     def _hint(self, argument: str) -> Any:
         return self._hints.get(argument if argument in self._signature.parameters else "**")
 
@@ -231,7 +249,8 @@ class TaskTypes:
     def decode_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
         if not self._hints:
             return arguments
-        return {name: self._decode(f"argument {name}", self._hint(name), value) for name, value in arguments.items()}
+        return {name: value if name in self._unconverted else self._decode(f"argument {name}", self._hint(name), value)
+                for name, value in arguments.items()}
 
     def encode_result(self, value: Any) -> Any:
         return encode(value) if "return" in self._hints else value

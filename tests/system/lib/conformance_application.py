@@ -3,7 +3,8 @@ from datetime import datetime, timezone
 
 from tests.system.lib import rpc
 from tests.system.lib.checks import wait_for
-from tests.system.lib.sdk_scenario import WAIT_S, exit_code
+from tests.system.lib.cluster import Cluster
+from tests.system.lib.sdk_scenario import WAIT_S, Client, exit_code
 
 LOG_BYTES = 32 << 10
 
@@ -88,13 +89,19 @@ def parallel_steps(c, s):
 
 
 def waiting_parent(c, s):
-    env = {"CHRONOS_TOKEN": s.world.cluster.token}
-    s.worker(env)
-    job_id = s.submit("parent", {"queue": s.queue})
-    c.check("a task that waits for its child in the last slot gets a warning with the alternative", wait_for(
-        lambda: any("deadlock" in line and "after" in line for line in s.log.read_text().splitlines()), WAIT_S))
-    s.worker(env)
-    c.equal("it completes when another worker runs the child", s.result(job_id), 3)
+    cluster = Cluster(1, workers=False)  # Without authentication, one token can both poll and submit.
+    env = {"CHRONOS_ADDRESS": cluster.addresses, "CHRONOS_TOKEN": ""}
+    try:
+        client = Client(s, env)
+        s.worker(env)
+        job_id = client.call("submit", job=s.job("parent", {"queue": s.queue}))
+        c.check("a task that waits for its child in the last slot gets a warning with the alternative", wait_for(
+            lambda: any("deadlock" in line and "after" in line for line in s.log.read_text().splitlines()), WAIT_S))
+        s.worker(env)
+        c.equal("it completes when another worker runs the child",
+                client.call("result", id=job_id, timeout_ms=60000), 3)
+    finally:
+        cluster.nodes[0].kill()
 
 
 SCENARIOS = (middleware, typed_arguments, declared_schedules, logs, parallel_steps, waiting_parent)

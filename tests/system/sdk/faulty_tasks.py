@@ -1,18 +1,25 @@
-"""Tasks for test_python_sdk.py that crash, block or depend on their process."""
+"""Tasks for test_python_sdk.py and test_python_worker.py that crash, block or depend on their process."""
 import asyncio
+import concurrent.futures
 import functools
 import json
+import logging.handlers
 import multiprocessing
 import os
 import pathlib
 import subprocess
 import sys
+import threading
 import time
 
 from chronos_tasks import App, context
 
 app = App()
 hooks = []
+executor = concurrent.futures.ThreadPoolExecutor(1)
+logging.getLogger("private").propagate = False
+if port := os.environ.get("LOG_PORT"):  # This handler opens its socket at the first record.
+    logging.basicConfig(level=logging.INFO, handlers=[logging.handlers.DatagramHandler("127.0.0.1", int(port))])
 
 
 def mark(path, text="x"):
@@ -22,7 +29,7 @@ def mark(path, text="x"):
 
 @app.on_process_start
 def start():
-    if os.environ.get("FAIL_AT_START"):
+    if os.environ.get("FAIL_AT_START") or os.path.exists(os.environ.get("FAIL_IF_EXISTS", "")):
         raise RuntimeError("no database")
     hooks.append("sync")
 
@@ -120,3 +127,64 @@ async def decorated(seconds):
 @app.task()
 async def block_loop():
     time.sleep(600)
+
+
+@app.task
+def no_memory():
+    raise MemoryError
+
+
+@app.task
+def grow():
+    hooks.append(b"x" * (200 << 20))
+    return os.getpid()
+
+
+@app.task
+def with_thread():
+    threading.Thread(target=time.sleep, args=(600,)).start()
+    return os.getpid()
+
+
+@app.task
+def with_executor():
+    executor.submit(print, "from a thread").result()
+    return os.getpid()
+
+
+@app.task
+def in_background(path):
+    os.system(f"sleep 600 & echo $! > {path}")
+
+
+@app.task
+async def stuck_thread(path):
+    mark(path, str(os.getpid()))
+    await asyncio.to_thread(time.sleep, 600)
+
+
+@app.task
+async def block_marked(path):
+    mark(f"{path}.{context().attempt}")
+    while not os.path.exists(path):
+        time.sleep(0.01)
+
+
+@app.task
+def default_loop():
+    return asyncio.get_event_loop().run_until_complete(asyncio.sleep(0, "done"))
+
+
+@app.task
+def talk(then_crash=False):
+    logging.getLogger("shop").info("logged", extra={"job_id": 1})
+    logging.getLogger("private").warning("not propagated")
+    print("printed")
+    if then_crash:
+        crash()
+
+
+@app.task
+def chatter():
+    while True:
+        print("x" * 100_000, file=sys.stderr)

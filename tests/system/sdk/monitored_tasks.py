@@ -1,0 +1,50 @@
+"""Tasks for test_python_libraries.py that report to Sentry or to OpenTelemetry, as the environment selects."""
+import os
+import time
+
+from chronos_tasks import App, Snooze, context, opentelemetry, sentry
+
+app = App()
+
+if dsn := os.environ.get("TEST_DSN"):
+    import sentry_sdk
+
+    sentry_sdk.init(dsn, _experiments={"transport_compression_algo": "gzip"})
+    sentry.install(app)
+else:
+    from opentelemetry import trace
+    from opentelemetry.sdk.trace import TracerProvider
+    from opentelemetry.sdk.trace.export import BatchSpanProcessor, ConsoleSpanExporter
+
+    provider = TracerProvider()
+    exporter = ConsoleSpanExporter(out=open(os.environ["TEST_SPANS"], "a", encoding="utf-8"),
+                                   formatter=lambda span: span.to_json(indent=None) + "\n")
+    provider.add_span_processor(BatchSpanProcessor(exporter, schedule_delay_millis=3_600_000))  # Only a flush exports.
+    trace.set_tracer_provider(provider)
+    opentelemetry.install(app)
+
+
+@app.task
+def fail():
+    raise KeyError("sync")
+
+
+@app.task
+async def fail_async():
+    raise KeyError("async")
+
+
+@app.task
+def snooze():
+    if context().attempt == 1:
+        raise Snooze(0)
+
+
+@app.task(timeout=0.2)
+def hang():
+    time.sleep(600)
+
+
+if __name__ == "__main__":
+    for task in (snooze, fail, fail_async, hang):
+        print(task.name, task.submit().wait(120).id)

@@ -1,0 +1,93 @@
+#!/usr/bin/env tools/python
+"""The Python SDK works with the real Sentry, OpenTelemetry and pydantic libraries, and converts annotated values.
+
+Debian 12 has version 1 of Sentry and pydantic, and no OpenTelemetry. The test therefore also uses the interpreter
+that the test runner installs with current versions, or the one in SDK_PYTHON.
+"""
+import gzip
+import http.server
+import json
+import os
+import pathlib
+import sys
+import threading
+
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+
+HERE = pathlib.Path(__file__).resolve().parent
+CURRENT = os.environ.get("SDK_PYTHON", str(ROOT / "build/django6/bin/python"))
+INTERPRETERS = [sys.executable, *([CURRENT] if os.path.exists(CURRENT) else [])]
+WAIT_S = 120
+cluster = Cluster(1, workers=False)
+ENV = {"PATH": os.environ["PATH"], "PYTHONPATH": f"{ROOT}:{ROOT / 'sdk/python'}", "PYTHONDONTWRITEBYTECODE": "1",
+       "CHRONOS_ADDRESS": cluster.addresses}
+
+
+class SentryServer(http.server.BaseHTTPRequestHandler):
+    events = []
+
+    def do_POST(self):
+        lines = gzip.decompress(self.rfile.read(int(self.headers["Content-Length"]))).splitlines()
+        self.events.extend(item for item in map(json.loads, lines) if "exception" in item)
+        self.send_response(200)
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+def having(module):
+    found = [python for python in INTERPRETERS if processes.run([python, "-c", f"import {module}"], WAIT_S)[0] == 0]
+    if not found:
+        raise checks.Skip(f"no interpreter has {module}")
+    return found
+
+
+def run_jobs(c, python, **env):
+    """Runs each task of monitored_tasks.py, stops the worker, and returns the job id of each task."""
+    options = {"env": {**ENV, **env}, "cwd": HERE}
+    log = pathlib.Path(temporary_directory(), "log")
+    with open(log, "wb") as file:
+        worker = processes.start([python, "-m", "chronos_tasks", "monitored_tasks", "-p", "1"], stderr=file, **options)
+    code, output, errors = processes.run([python, "monitored_tasks.py"], WAIT_S, **options)
+    worker.terminate()
+    c.require("the jobs run", (code, worker.wait(WAIT_S)) == (0, 0), errors + log.read_text())
+    return dict(line.split() for line in output.splitlines())
+
+
+def test_types(c):
+    for python in INTERPRETERS:
+        code, output, errors = processes.run([python, str(HERE / "typed_tasks.py")], WAIT_S, env=ENV)
+        c.check(f"{python} converts values", code == 0, output + errors)
+        if "SKIPPED" in output:
+            c.skip("pydantic", f"{python} does not have it")
+
+
+def test_sentry(c):
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), SentryServer)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    for python in having("sentry_sdk"):
+        SentryServer.events.clear()
+        ids = run_jobs(c, python, TEST_DSN=f"http://key@127.0.0.1:{server.server_port}/1")
+        c.equal(f"{python}: each failure and timeout is one event with its job, and a snooze is none",
+                sorted((e["tags"]["chronos.task"], e["tags"]["chronos.job_id"], e["exception"]["values"][-1]["type"])
+                       for e in SentryServer.events),
+                [("fail", ids["fail"], "KeyError"), ("fail_async", ids["fail_async"], "KeyError"),
+                 ("hang", ids["hang"], "Stopped")])
+
+
+def test_opentelemetry(c):
+    for python in having("opentelemetry.sdk"):
+        path = pathlib.Path(temporary_directory(), "spans")
+        ids = run_jobs(c, python, TEST_SPANS=str(path))
+        spans = [json.loads(line) for line in path.read_text().splitlines()]
+        sends = {span["context"]["span_id"]: span["name"] for span in spans if span["kind"] == "SpanKind.PRODUCER"}
+        c.equal("each attempt has a span below that of its submit, also if its process was replaced",
+                sorted((s["name"], sends.get(s["parent_id"]), s["attributes"]["messaging.message.id"],
+                        s["status"]["status_code"]) for s in spans if s["kind"] == "SpanKind.CONSUMER"),
+                [(f"process {task}", f"send {task}", ids[task], "UNSET" if task == "snooze" else "ERROR")
+                 for task in ("fail", "fail_async", "hang", "snooze", "snooze")])
+
+
+checks.run(test_types, test_sentry, test_opentelemetry)

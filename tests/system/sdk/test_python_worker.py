@@ -1,0 +1,188 @@
+#!/usr/bin/env tools/python
+"""A Python worker replaces its processes when it must, captures logs, reloads, and keeps its client's deadlines.
+
+Workers run the tasks of faulty_tasks.py against one node. SDK_PYTHON selects their interpreter.
+"""
+import os
+import pathlib
+import socket
+import subprocess
+import sys
+import threading
+from unittest import mock
+
+from tests.system.lib import checks, processes
+from tests.system.lib.checks import wait_for
+from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+
+sys.path.insert(0, str(ROOT / "sdk/python"))
+
+import chronos_tasks as sdk  # noqa: E402
+
+HERE = pathlib.Path(__file__).resolve().parent
+COMMAND = [os.environ.get("SDK_PYTHON", sys.executable), "-m", "chronos_tasks"]
+WAIT_S = 60
+cluster = Cluster(1, flags=("--worker.heartbeat_interval", "250ms"), workers=False)
+client = sdk.Client(cluster.addresses, token="")
+directory = pathlib.Path(temporary_directory())
+log = directory / "log"
+ENV = {"PATH": os.environ["PATH"], "PYTHONPATH": f"{ROOT / 'sdk/python'}:{HERE}", "PYTHONDONTWRITEBYTECODE": "1",
+       "CHRONOS_ADDRESS": cluster.addresses}
+
+
+def start(*arguments, module="faulty_tasks", **env):
+    with open(log, "wb") as file:
+        return processes.start([*COMMAND, module, "-p", "1", *arguments], env={**ENV, **env}, cwd=directory,
+                               stdout=file, stderr=file)
+
+
+def stop(process):
+    process.terminate()
+    return process.wait(WAIT_S)
+
+
+def submit(task, value=None, **options):
+    return client.submit(sdk.JobRequest.task(task, value, **options))
+
+
+def call(task, value=None, **options):
+    return submit(task, value, **options).result(WAIT_S)
+
+
+def logged(text):
+    return wait_for(lambda: text in log.read_text(errors="replace"), WAIT_S)
+
+
+def ends(pid):
+    return wait_for(lambda: not processes.alive(int(pid)), WAIT_S)
+
+
+def test_replacement(c):
+    worker = start("--max-memory", "150")
+    c.equal("a handler gets an event loop of its own", call("default_loop"), "done")
+    pid = call("with_executor")
+    c.equal("an idle thread pool does not cause a replacement", call("process")["pid"], pid)
+    c.check("MemoryError fails the job", "MemoryError" in submit("no_memory").wait(WAIT_S).error)
+    c.check("and its process is replaced", call("process")["pid"] != pid and ends(pid))
+    c.check("a process above max_memory is replaced", ends(call("grow")))
+    c.check("a thread that a handler leaves ends with its process",
+            ends(call("with_thread")) and logged("left a thread"))
+    call("in_background", {"path": str(directory / "background")})
+    c.check("a program in the background ends", ends((directory / "background").read_text()))
+
+    path, gate = directory / "thread", directory / "gate"
+    neighbour = submit("wait_async", {"path": str(gate)})
+    job = submit("stuck_thread", {"path": str(path)})
+    c.require("two async handlers start", wait_for(lambda: path.exists() and os.path.exists(f"{gate}.1"), WAIT_S))
+    job.cancel()
+    job.wait(WAIT_S)
+    c.check("after an async handler has left a thread, new jobs get a new process",
+            call("process_async")["pid"] != int(path.read_text()))
+    gate.touch()
+    c.check("the old process ends after its other job", neighbour.result(WAIT_S) == 1 and ends(path.read_text()))
+
+    path = directory / "blocker"
+    blocker = submit("block_marked", {"path": str(path)})
+    c.require("a handler blocks the event loop", wait_for(lambda: os.path.exists(f"{path}.1"), WAIT_S))
+    c.equal("a job whose time passes meanwhile is not charged",
+            submit("process_async", timeout=1, kill_grace=0.5).wait(WAIT_S).state, "completed")
+    path.touch()
+    c.equal("the blocking job completes in a process of its own", (blocker.wait(WAIT_S).state, stop(worker)),
+            ("completed", 0))
+
+
+def test_failing_hook(c):
+    outage = directory / "outage"
+    worker = start(FAIL_IF_EXISTS=str(outage))
+    call("echo")
+    outage.touch()
+    submit("crash").wait(WAIT_S)
+    c.require("a failed replacement is tried again", logged("trying again"))
+    c.check("a worker without a process leaves the cluster",
+            wait_for(lambda: len(cluster.nodes[0].client.status().workers) == 1, WAIT_S))
+    job = submit("echo", {"value": 1}, max_attempts=1)
+    outage.unlink()
+    c.equal("it returns when the hook succeeds", (job.result(WAIT_S), job.info().attempt, stop(worker)), (1, 1, 0))
+
+
+def test_logs(c):
+    with socket.socket(type=socket.SOCK_DGRAM) as server:
+        server.bind(("127.0.0.1", 0))
+        server.settimeout(WAIT_S)
+        worker = start(LOG_PORT=str(server.getsockname()[1]))
+        job = submit("talk", {"then_crash": True}).wait(WAIT_S)
+        c.check("the output has log records and printed text, even after a crash",
+                all(job.output.count(text) == 1 for text in ("shop: logged", "not propagated", "printed")), job.output)
+        job = submit("talk").wait(WAIT_S)
+        while not ((record := server.recv(65536)).count(job.id.encode()) and b"chronos_job_id" in record):
+            pass
+        c.check("a new process can use the application's log socket, and records have the job id", b"logged" in record)
+    c.check("the output includes that of a handler's thread",
+            "from a thread" in submit("with_executor").wait(WAIT_S).output)
+    stop(worker)
+    worker = processes.start([*COMMAND, "faulty_tasks", "-p", "1"], env=ENV, stderr=subprocess.DEVNULL)
+    job = submit("chatter", timeout=0.2).wait(WAIT_S)
+    c.check("a handler can be stopped while it logs", job.failure_reason == "timeout" and "Stopped" in job.output)
+    stop(worker)
+    worker = start("--no-capture-logs")
+    job = submit("talk").wait(WAIT_S)
+    c.check("without capture, only the worker's log has the text, with the job id",
+            job.output == "" and logged(f"[{job.id}] logged"), job.output)
+    stop(worker)
+
+
+def test_reload(c):
+    def write(body):
+        (directory / "new").write_text("from chronos_tasks import App\napp = App()\n"
+                                       f"@app.task\ndef version():\n    return {body}\n", encoding="ascii")
+        (directory / "new").rename(directory / "edited.py")
+
+    write("1")
+    worker = start("--reload", module="edited")
+    c.equal("a reloading worker runs jobs", call("version"), 1)
+    write("(")
+    c.check("it outlasts a syntax error", logged("waiting for a change"))
+    write("2")
+    c.equal("it runs the new code", call("version"), 2)
+    children = processes.descendants(worker.pid)
+    c.check("it stops with all its processes", stop(worker) == 0 and all(map(ends, children)))
+
+
+def test_schedules(c):
+    def sync(decorator, *arguments):
+        (directory / "shop.py").write_text("from chronos_tasks import App\napp = App(name='shop')\n"
+                                           f"@app.task{decorator}\ndef purge(): pass\n", encoding="ascii")
+        return processes.run([*COMMAND, "shop", "--sync-schedules", *arguments], WAIT_S, env=ENV, cwd=directory)[1]
+
+    c.equal("a task declares its schedule", sync("(cron='@daily', time_zone='Asia/Tokyo')"), "created shop.purge\n")
+    c.equal("a dry run changes nothing", sync("", "--dry-run"), "would have deleted shop.purge\n")
+    c.check("the schedule has its time zone", "Asia/Tokyo" in cluster.must("schedule", "get", "shop.purge"))
+    c.equal("removing the declaration deletes it", sync(""), "deleted shop.purge\n")
+
+
+def test_client(c):
+    try:
+        client.submit_many([sdk.JobRequest.task("none", {1}), sdk.JobRequest.task("none")])
+    except sdk.BatchError as error:
+        c.check("an input that is not JSON fails only its request",
+                "not JSON" in error.results[0].message and error.results[1].id)
+    else:
+        c.check("an input that is not JSON is reported", False)
+
+    answered = threading.Event()
+
+    def resolve(*_, flags=0, **__):
+        if not flags:
+            answered.wait()
+        raise socket.gaierror
+
+    with mock.patch("socket.getaddrinfo", resolve):
+        try:
+            sdk.Client("localhost:1", timeout=0.1).job("j1").info()
+        except sdk.Unavailable as error:
+            c.check("the timeout covers name resolution", "resolving" in str(error), error)
+        answered.set()
+
+
+checks.run(test_replacement, test_failing_hook, test_logs, test_reload, test_schedules, test_client,
+           on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))

@@ -1,0 +1,149 @@
+"""Checks the conversion of arguments and results. test_python_libraries.py runs it with each interpreter."""
+from __future__ import annotations
+
+import dataclasses
+import enum
+import sys
+from datetime import date, datetime, timezone
+from decimal import Decimal
+from typing import TYPE_CHECKING, Optional
+from uuid import UUID
+
+from chronos_tasks import App, Final, JobRequest, RetryAfter, Snooze, _handler, testing
+from tests.system.lib import checks
+
+if TYPE_CHECKING:
+    from fractions import Fraction
+
+try:
+    import pydantic
+except ImportError:
+    pydantic = None
+
+app = App()
+NOON = datetime(2026, 5, 1, 12, 0, 0, 250000, timezone.utc)
+received = []
+
+
+class Size(enum.Enum):
+    NONE = 0
+    LARGE = 2
+
+
+@app.task
+def everything(order: Order, days: list[date], price: Decimal | None = None, **ids: UUID) -> Order:
+    received[:] = order, days, price, ids
+    return order
+
+
+@dataclasses.dataclass
+class Order:
+    at: datetime
+    counts: dict[Size, int]
+    pair: tuple[int, Decimal]
+    tags: set[str]
+    previous: Optional[Order] = None
+
+
+@app.task
+async def either(when: datetime | date, text: datetime | str) -> list[str]:
+    return [type(when).__name__, type(text).__name__]
+
+
+@app.task
+def plain(when: str, pair: tuple[int, int], counts: dict[int, int], number: int, other, unknown: Fraction):
+    received[:] = when, pair, counts, number, other, unknown
+
+
+@app.task(convert=False)
+def by_hand(when: datetime) -> int:
+    return int(when[:4])
+
+
+@app.task
+def parsing(when: datetime, ids: list[UUID], order: Order, price: Decimal, day: date):
+    received[:] = datetime.fromisoformat(when), [UUID(item) for item in ids], order["a"], Decimal(price), day
+
+
+def error_of(function, *args):
+    try:
+        function(*args)
+    except Exception as error:
+        return error
+    return None
+
+
+def test_conversion(c):
+    order = Order(NOON, {Size.NONE: 1}, (1, Decimal("0.10")), {"b", "a"}, Order(NOON, {}, (2, Decimal(1)), set()))
+    request = everything.request(order, [NOON.date()], Decimal("1.10"), user=UUID(int=1))
+    c.equal("a result returns as its type", testing.run(app, request), order)
+    c.equal("arguments arrive as their types", received, [order, [NOON.date()], Decimal("1.10"), {"user": UUID(int=1)}])
+    value = request.spec["task"]["input"]
+    c.equal("the input is plain JSON", [value["order"]["at"], value["order"]["tags"], value["days"], value["price"]],
+            ["2026-05-01T12:00:00.250000+00:00", ["a", "b"], ["2026-05-01"], "1.10"])
+    c.equal("a union keeps a JSON value that it allows", testing.run(app, either.request(NOON.date(), NOON)),
+            ["date", "str"])
+    c.equal("a timestamp of another language is accepted",
+            testing.run(app, either.request("2026-05-01T12:00:00.25Z", "")), ["datetime", "str"])
+    for name, wrong in (("price", "much"), ("price", True), ("days", "2026-05-01"), ("order", {}), ("user", 7)):
+        error = error_of(testing.run, app, JobRequest.task("everything", {**value, name: wrong}))
+        c.check(f"{name}={wrong!r} is a final failure", isinstance(error, Final) and name in str(error), repr(error))
+
+
+def test_plain_json(c):
+    testing.run(app, plain.request("2026-05-01", (1, 2), {1: 2}, "7", {"a": 1}, "1/2"))
+    c.equal("other annotations leave JSON unchanged and unchecked", received,
+            ["2026-05-01", [1, 2], {"1": 2}, "7", {"a": 1}, "1/2"])
+    c.equal("convert=False passes JSON", testing.run(app, by_hand.request(NOON.isoformat())), 2026)
+    testing.run(app, parsing.request(NOON.isoformat(), [str(UUID(int=1))], {"a": 1}, "1.10", "2026-05-01"))
+    c.equal("a handler that parses annotated arguments itself keeps working", received,
+            [NOON, [UUID(int=1)], 1, Decimal("1.10"), NOON.date()])
+    c.check("a value without an annotation is not converted",
+            isinstance(error_of(testing.run, app, plain.request("", (), {}, 0, NOON, 0)), TypeError))
+
+
+def test_pydantic(c):
+    if not pydantic:
+        raise checks.Skip(f"{sys.executable} has no pydantic")
+    global Customer
+
+    class Customer(pydantic.BaseModel):
+        since: datetime
+        balance: Decimal = pydantic.Field(alias="Balance")
+
+    @app.task
+    def first(customers: list[Customer]) -> Customer:
+        return customers[0]
+
+    customer = Customer(since=NOON, Balance=Decimal("12345678901234567890.10"))
+    c.equal(f"a model of pydantic {pydantic.VERSION} makes the round trip",
+            testing.run(app, first.request([customer])), customer)
+    c.check("an invalid model is a final failure", isinstance(error_of(testing.run, app, first.request([{}])), Final))
+
+
+def test_middleware(c):
+    other = App()
+
+    @other.task
+    async def fail():
+        raise KeyError
+
+    @other.around_task
+    async def suppress(context):
+        try:
+            yield
+        except KeyError:
+            received[:] = [context.task]
+
+    c.check("async middleware sees an exception, and cannot suppress it",
+            isinstance(error_of(testing.run, other, fail.request()), KeyError) and received == ["fail"])
+    c.check("middleware must yield", isinstance(error_of(other.around_task, lambda context: None), TypeError))
+    if sys.version_info >= (3, 11):
+        endings = [_handler.raised(ExceptionGroup("", members))  # noqa: F821
+                   for members in ([Snooze(1), Snooze(2)], [Snooze(9), RetryAfter(3)], [Snooze(1), KeyError()])]
+        c.equal("a group of exceptions has the outcome of its most serious member",
+                [(ending["outcome"][16:], ending.get("retry_after_ms")) for ending in endings],
+                [("SNOOZED", 2000), ("FAILED", 3000), ("FAILED", None)])
+
+
+checks.run(test_conversion, test_plain_json, test_pydantic, test_middleware)
