@@ -804,7 +804,7 @@ async function paging() {
   await button('Next').click();
   await see(page.getByText('Page 2'));
   // A new filter starts on its first page, and "Show all" clears the search field.
-  const search = page.getByLabel('Command or name');
+  const search = page.getByLabel('Command, name or input');
   await search.fill('no such command');
   await page.keyboard.press('Enter');
   await see(link('Show all'));

@@ -184,7 +184,7 @@ export interface JobSpec {
   killGraceMs: number;
   /** The worker keeps this many bytes of an attempt's output. It drops the rest and sets Job.outputTruncated. The default is 1,048,576 (1 MiB). Limits: at most 67,108,864 (64 MiB). */
   outputLimitBytes: number;
-  /** The job fails with WORKER_LOST when this many attempts have been lost with their worker. This field does not retry a command that fails; set retry for that. With 1 and no retry policy, the command runs at most once. The default is 3. Limits: at most 100. */
+  /** The job fails with WORKER_LOST when this many attempts have been lost with their worker. This field does not retry a command that fails; set retry for that. With 1 and no retry policy, the command runs at most once. Above 1, a task's first loss does not count if its worker had other attempts too. The default is 3. Limits: at most 100. */
   maxAttempts: number;
   /** The processes of an attempt may use this many bytes of memory in total, and no swap. An attempt that exceeds the limit fails with OUT_OF_MEMORY. By default there is no limit. Limits: 0 or 1,048,576 (1 MiB) to 9,223,372,036,854,775,807. It requires feature level 2. */
   memoryBytes: number;
@@ -194,7 +194,7 @@ export interface JobSpec {
   tasks: number;
   /** If true, the job may also start on a host that cannot enforce memoryBytes, cpuMilli or tasks. At least one of these limits must be set. It requires feature level 2. */
   limitsOptional: boolean;
-  /** If the worker is unreachable for this many milliseconds, the attempt is declared lost and the job starts on another worker. The last allowed attempt is not declared lost until its time limit has passed. The default is the cluster's worker.lostAfter setting. Limits: 0 to 31,536,000,000 (365 days), or -1 (wait until the time limit). */
+  /** If the worker is unreachable for this many milliseconds, the attempt is declared lost and the job starts on another worker. The last allowed attempt is not declared lost until its time limit has passed. The default is the cluster's worker.lostAfter setting. By default, a task moves after worker.lease instead, although its unreachable worker keeps running it as long as a command. Limits: 0 to 31,536,000,000 (365 days), or -1 (wait until the time limit). */
   lostAfterMs: number;
   /** This is the retry policy. If it is absent, a failed job is not retried. It requires feature level 2. */
   retry?: Retry;
@@ -388,6 +388,8 @@ export interface ListJobsRequest {
   task: string;
   /** The job must not be a run of any of these schedules. Releases before 0.5.0 do not know this field. Limits: at most 100 elements; at most 1,024 bytes each. */
   excludeSchedules: string[];
+  /** If true, commandContains also searches the input of a task. Releases before 0.5.0 do not know this field. */
+  searchInputs: boolean;
 }
 
 /** ListJobsResponse is one page of jobs. */
@@ -460,7 +462,7 @@ export interface ScheduleSpec {
   catchupWindowMs: number;
   /** This policy handles a tick while an earlier run is open. */
   overlap: OverlapPolicy;
-  /** At most this many jobs of the schedule run on one worker at a time. By default, the schedule leaves a quarter of each worker's slots, and at least one, to other jobs, unless the worker has only one slot. To let the schedule use every slot, set a value that is not less than the worker's number of slots. Limits: at most 10,000. It requires feature level 4. */
+  /** At most this many jobs of the schedule run on one worker at a time. By default, the schedule leaves a quarter of each worker's slots, and at least one, to other jobs, unless the worker has only one slot. To let the schedule use every slot, set a value that is not less than the worker's number of slots. A workflow has no limit by default. Limits: at most 10,000. It requires feature level 4. */
   maxPerWorker: number;
   /** If true, the schedule is paused when a run fails after all its retries. */
   pauseOnFailure: boolean;

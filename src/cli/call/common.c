@@ -32,6 +32,7 @@ const struct arg_option cli_common_options[] = {CLI_COMMON_OPTIONS};
 
 int cli_connect(const struct cli_common *common, struct client **ret) {
     const char *address = common->address, *from = "--address";
+    const bool has_token = getenv("CHRONOS_TOKEN") != NULL;
     struct errtext why = {""};
     struct login kept;
     int r;
@@ -45,6 +46,10 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
         address = getenv("CHRONOS_ADDRESS");
         from = "CHRONOS_ADDRESS";
     }
+    r = !has_token && login_token_file() ? token_file_read(login_token_file(), kept.token) : 0;
+    if (r < 0)
+        return cli_error("CHRONOS_TOKEN_FILE=%s: %s", login_token_file(),
+                         r == ERR_PROTO ? "the first line is not a valid token" : err_name(r));
     address = login_apply(address && address[0] ? address : NULL, &kept);
     r = client_new(address ? address : CLI_ADDRESS_DEFAULT, common->timeout_ms, ret, &why);
     explicit_bzero(&kept, sizeof(kept));
@@ -52,6 +57,8 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
         return cli_usage("%s: %s", from, why.s);
     if (r < 0)
         return cli_error("%s", why.s[0] ? why.s : err_name(r));
+    if (!has_token)
+        client_follow_token(*ret);
     client_show_codes(*ret, common->output == CLI_JSON);
     return EXIT_CODE_OK;
 }

@@ -114,6 +114,7 @@ static int fill(struct listing *l) {
     l->req.oldest_first = v->oldest_first;
     l->req.consistency = v->stale ? CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE
                                   : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
+    l->req.search_inputs = true;
     return job_filter_fill(&v->filter, &l->req, &l->texts);
 }
 

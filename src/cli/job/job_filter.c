@@ -19,8 +19,9 @@ static const struct arg_option options[] = {
     STRING_OPTION("queue", 'q', "NAME", AT(queue), "only jobs in this queue"),
     STRING_OPTION("task", 0, "NAME", AT(task), "only tasks with this name"),
     STRING_OPTION("schedule", 0, "NAME", AT(schedule), "only runs of this schedule"),
-    STRING_OPTION("contains", 0, "TEXT", AT(contains),
-                  "only jobs with this text in the command, task or name"),
+    STRING_OPTION(
+        "contains", 0, "TEXT", AT(contains),
+        "only jobs with this text in the command, task or name; job list also searches inputs"),
     STRING_OPTION(
         "since", 0, "TIME", AT(since),
         "only jobs created at or after this time, such as 15m (ago), 03:00 or 2026-07-01"),

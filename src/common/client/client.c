@@ -3,6 +3,7 @@
 #include "base/address.h"
 #include "common/client/call_rule.h"
 #include "base/exit_code.h"
+#include "common/client/login.h"
 #include "common/client/retry.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -40,6 +41,7 @@ struct client {
     struct mono started;
     bool maybe_done; /* by a try of the call before its last */
     bool shows_codes;
+    bool follows_token;
     bool noticed;           /* "waiting" was printed */
     uint32_t feature_level; /* 0 = not asked yet */
 };
@@ -149,6 +151,22 @@ struct client *client_free(struct client *c) {
 
 void client_show_codes(struct client *c, bool on) {
     c->shows_codes = on;
+}
+
+void client_follow_token(struct client *c) {
+    c->follows_token = true;
+}
+
+/* Reads the token again for the current node. If its file is missing or incomplete, as during its
+ * replacement, the previous token stays in use. Returns 0 or -ENOMEM. */
+static int refresh_token(struct client *c) {
+    char text[TOKEN_TEXT_BYTES];
+    int r = 0;
+
+    if (c->follows_token && login_token(c->nodes[0].address, text) == 0)
+        r = rpc_channel_set_token(c->nodes[c->current].channel, text);
+    explicit_bzero(text, sizeof(text));
+    return r;
 }
 
 /* ---- one try ------------------------------------------------------------------------------- */
@@ -294,7 +312,7 @@ static bool repeat(struct client *c, struct retry *policy, const struct outcome 
 /* One try at the current node; *o says how it went. */
 static void try_once(struct client *c, const char *path, struct bytes *request, bool repeatable,
                      struct outcome *o) {
-    if (!request ||
+    if (!request || refresh_token(c) < 0 ||
         rpc_unary(c->nodes[c->current].channel, path, request, try_timeout_ms(c, repeatable),
                   /* wait_ready= */ false, on_unary, o) < 0) {
         *o->error = (struct client_error){.code = RPC_RESOURCE_EXHAUSTED,
@@ -438,8 +456,9 @@ int client_stream(struct client *c, const char *path, const ProtobufCMessage *re
 
     st.outcome = (struct outcome){.descriptor = reply, .error = reterr};
     *reterr = (struct client_error){.code = RPC_INTERNAL};
-    if (!b || rpc_stream_open(c->nodes[c->current].channel, path, b, /* timeout_ms= */ 0,
-                              &callbacks, &st, &s) < 0) {
+    if (!b || refresh_token(c) < 0 ||
+        rpc_stream_open(c->nodes[c->current].channel, path, b, /* timeout_ms= */ 0, &callbacks, &st,
+                        &s) < 0) {
         (void) snprintf(reterr->message, sizeof(reterr->message), "out of memory");
         return RPC_INTERNAL;
     }

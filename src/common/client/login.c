@@ -178,9 +178,32 @@ const char *login_local(struct login *l) {
     return found;
 }
 
+const char *login_token_file(void) {
+    const char *path = getenv("CHRONOS_TOKEN_FILE");
+
+    return path && path[0] != '\0' ? path : NULL;
+}
+
+int login_token(const char *address, char ret[TOKEN_TEXT_BYTES]) {
+    struct login l;
+    int r;
+
+    if (login_token_file())
+        return token_file_read(login_token_file(), ret);
+    r = login_read(&l) == 0 && is_for(&l, address) ? 0 : -ENOENT;
+    if (r == 0)
+        memcpy(ret, l.token, sizeof(l.token));
+    explicit_bzero(&l, sizeof(l));
+    return r;
+}
+
 const char *login_apply(const char *given, struct login *l) {
     bool kept = login_read(l) == 0;
+    char text[TOKEN_TEXT_BYTES];
 
+    if (login_token_file() && token_file_read(login_token_file(), text) == 0)
+        set("CHRONOS_TOKEN", text);
+    explicit_bzero(text, sizeof(text));
     if (kept && (!given || is_for(l, given))) {
         set("CHRONOS_TOKEN", l->token);
         set("CHRONOS_TLS_CA", l->ca);

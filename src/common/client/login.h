@@ -34,5 +34,10 @@ int login_write_next_to(const char *suffix, const char *text, char ret_path[PATH
  * Variables that are already set are kept. Returns the addresses to use: @given, or else the saved
  * or local ones (stored in @l), or NULL if there are none. */
 const char *login_apply(const char *given, struct login *l);
+/* Reads the current token for @address from CHRONOS_TOKEN_FILE, or else from the login file.
+ * Returns 0, or a negative error if there is none. */
+int login_token(const char *address, char ret[TOKEN_TEXT_BYTES]) _must_check_;
+/* Returns the path in CHRONOS_TOKEN_FILE, or NULL. */
+const char *login_token_file(void);
 /* Like login_apply(), but considers only a node that runs on this host. */
 const char *login_local(struct login *l);

@@ -26,6 +26,7 @@ const struct replica_duty *const duties_all[] = {
     &alarms_duty,
     &figures_duty,
     &certificates_duty,
+    &token_expiry_duty,
     /* Terminator. */
     NULL,
 };

@@ -24,6 +24,7 @@ extern const struct replica_duty retention_duty;
 extern const struct replica_duty keys_full_duty;
 extern const struct replica_duty backups_duty;
 extern const struct replica_duty certificates_duty;
+extern const struct replica_duty token_expiry_duty;
 extern const struct replica_duty indexing_duty;
 extern const struct replica_duty unmatched_duty;
 extern const struct replica_duty heartbeat_duty;

@@ -145,10 +145,12 @@ static void look_later(struct replica *r, struct scheduler *s, int64_t now_ms) {
 }
 
 static struct sched_liveness liveness_of(struct replica *r) {
-    return (struct sched_liveness){.alive = worker_takes_work,
-                                   .ctx = r,
-                                   .jobs_above = leases_jobs_before(r),
-                                   .now_ms = replica_wall(r).ms};
+    return (struct sched_liveness){
+        .alive = worker_takes_work,
+        .ctx = r,
+        .jobs_above = leases_jobs_before(r),
+        .now_ms = replica_wall(r).ms,
+        .lease_ms = (int64_t) (replica_settings(r)->worker_lease_ns / NS_PER_MS)};
 }
 
 static void plan_waiting(struct replica *r, struct scheduler *s) {

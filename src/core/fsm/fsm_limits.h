@@ -16,6 +16,7 @@
 #define FSM_KEYS_LEVEL 5        /* automatic keys have their own table (ADR-0076) */
 #define FSM_INPUTS_LEVEL 5      /* a large input has a record of its own */
 #define FSM_HTTP_LEVEL 5        /* HTTP jobs have unique ids and report their results (ADR-0085) */
+#define FSM_APPS_LEVEL 5        /* shared losses are excused; steps use all slots (ADR-0089) */
 #define FSM_HOSTS_LEVEL 5       /* mirrored crontabs, and clean shutdowns of hosts (ADR-0088) */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */

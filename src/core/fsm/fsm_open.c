@@ -337,6 +337,7 @@ static int load_job(struct loader *l, struct slice key, struct slice value) {
     j->fencing_token = rec.fencing_token;
     j->cancel_requested = rec.cancel_requested;
     j->kill = rec.kill;
+    j->losses = jobs_losses(&rec);
     if (j->state == S_RUNNING) {
         j->lost_after_ms = rec.lost_after_ms;
         j->lost_not_before_ms = rec.lost_not_before_ms;

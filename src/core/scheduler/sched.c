@@ -19,6 +19,7 @@ struct plan_item {
     uint64_t job_seq;      /* 0: an offer */
     uint64_t schedule_seq; /* 0 if the job has no schedule */
     struct seat *seat;
+    bool is_trial;
 };
 
 struct plan {
@@ -167,7 +168,7 @@ static void give_back(struct sched *s, struct fsm *f) {
 
         for (size_t i = 0; i < p->items_count; i++) {
             fsm_lines_give_back(f, p->items[i].job_seq);
-            if (p->items[i].schedule_seq > 0)
+            if (p->items[i].schedule_seq > 0 || p->items[i].is_trial)
                 fsm_requirements_limit_eased(f);
         }
         s->returned = p->next;
@@ -200,13 +201,13 @@ static int unpark(struct sched *s, struct fsm *f, bool *ret_left_parked) {
     while ((j = fsm_requirements_next_to_examine(f)) && s->seats.work < WORK_MAX / 2) {
         struct fsm_requirement *q = j->group->requirement;
         struct seats_choice best;
-        /* Only in a limited group do all jobs have the same schedule. */
-        int r = seats_choose(&s->seats, j, j->group->home ? j->schedule_seq : 0, &best);
+        /* Only in a limited group do all jobs have the same schedule and losses. */
+        int r = seats_choose(&s->seats, j, /* with_limits= */ j->group->home != NULL, &best);
 
         if (r < 0)
             return r;
         fsm_requirement_examined(f, q, best.has_workers);
-        if (!best.seat)
+        if (!best.seat && !best.reserve)
             continue;
         s->seats.work += MOVE_WORK * MIN(q->groups.count, (size_t) UNPARK_GROUPS);
         fsm_requirement_unpark(f, q, UNPARK_GROUPS);
@@ -216,11 +217,13 @@ static int unpark(struct sched *s, struct fsm *f, bool *ret_left_parked) {
     return 0;
 }
 
-/* Moves @j, which no free worker can take, out of the way. If a slot limit is the cause, the other
- * jobs of its group may still start. Returns 0 or -ENOMEM. */
+/* Moves @j, which no free worker can take, out of the way. If a slot limit or a trial is the cause,
+ * the other jobs of its group may still start. Returns 0 or -ENOMEM. */
 static int set_aside(struct sched *s, struct fsm *f, struct fsm_job *j,
                      const struct seats_choice *c) {
     s->seats.work += MOVE_WORK;
+    if (c->reserve)
+        trials_reserve(&s->seats, c->reserve, j);
     if ((c->limited || !j->group->requirement) && !j->group->home)
         return fsm_requirement_limit(f, j);
     fsm_requirement_park(f, j, c->has_workers);
@@ -246,7 +249,7 @@ static int fill(struct sched *s, struct fsm *f, const struct sched_liveness *liv
             fsm_lines_take(f, j, FSM_PLACE_EARLIER);
             continue;
         }
-        r = seats_choose(&s->seats, j, j->schedule_seq, &best);
+        r = seats_choose(&s->seats, j, /* with_limits= */ true, &best);
         if (r == 0)
             r = best.seat ? fsm_slot_use_add(&best.seat->scheduled, j->schedule_seq)
                           : set_aside(s, f, j, &best);
@@ -256,6 +259,9 @@ static int fill(struct sched *s, struct fsm *f, const struct sched_liveness *liv
             continue;
         place(s, p, j->seq, best.seat, items);
         p->items[p->items_count - 1].schedule_seq = j->schedule_seq;
+        p->items[p->items_count - 1].is_trial = j->losses > 0;
+        if (j->losses > 0)
+            trials_start(&s->seats, best.seat, j);
         fsm_lines_take(f, j, FSM_PLACE_PROPOSED);
         if (j->group->requirement) /* its next parked group may be older than the next job */
             fsm_requirement_unpark(f, j->group->requirement, 1);
@@ -340,6 +346,8 @@ int sched_plan(struct sched *s, struct fsm *f, const struct sched_liveness *live
         return r;
     }
     s->wake_ms = fsm_lines_wake_ms(f);
+    if (s->seats.wake_ms != 0)
+        s->wake_ms = MIN(s->wake_ms, s->seats.wake_ms + fsm_clock_steps_ms(f));
     plan_end(s, p, ret_count, ret_plan);
     return 0;
 }

@@ -32,6 +32,7 @@ struct sched_liveness {
     void *ctx;
     uint64_t jobs_above; /* jobs up to this number may run somewhere: they wait; 0 = none */
     int64_t now_ms;      /* no later than what the plan's entry is stamped with */
+    int64_t lease_ms;    /* the unit of the waits for lost tasks (trials.c); 0 = no waits */
 };
 
 /* Plan up to @items_max assignments from the current state. Writes *ret_count items into @items

@@ -133,7 +133,7 @@ static bool takes_work(const struct seats *s, const struct fsm_worker *w) {
     return !w->draining && (!s->live->alive || s->live->alive(s->live->ctx, w));
 }
 
-static bool is_free(struct seats *s, struct seat *t) {
+static bool has_slot(struct seats *s, struct seat *t) {
     if (load_of(t) >= t->worker->slots)
         return false;
     if (t->asked_in != s->round) {
@@ -145,6 +145,10 @@ static bool is_free(struct seats *s, struct seat *t) {
         t->asked_in = s->round;
     }
     return !t->away;
+}
+
+static bool is_free(struct seats *s, struct seat *t) {
+    return has_slot(s, t) && (t->closed_until_ms == 0 || !trials_close(s, t));
 }
 
 static void block(struct seats *s, struct seat *t) {
@@ -178,6 +182,9 @@ static int connect_all(struct seats *s) {
             continue;
         }
         t->worker = w;
+        if (!t->adopted)
+            trials_adopt(s, t);
+        t->adopted = true;
         s->queues_matter = s->queues_matter || w->queues;
         t->position = (uint32_t) s->connected_count;
         s->connected[s->connected_count++] = t;
@@ -203,6 +210,11 @@ int seats_begin(struct seats *s, struct fsm *f, const struct sched_liveness *liv
     s->live = live;
     s->work = 0;
     s->round++;
+    s->now_ms = live->now_ms - fsm_clock_steps_ms(f);
+    if (s->wake_ms != 0 && s->now_ms >= s->wake_ms) {
+        s->wake_ms = 0; /* the waits that remain set it again when they are examined */
+        fsm_requirements_slot_freed(f);
+    }
     if (s->generation != fsm_workers_generation(f))
         return connect_all(s);
     if (s->pools.count > 2 * fsm_requirements_count(f) + POOLS_SLACK)
@@ -223,7 +235,7 @@ int seats_begin(struct seats *s, struct fsm *f, const struct sched_liveness *liv
 
 bool seats_any_free(struct seats *s) {
     for (size_t i = 0; i < s->connected_count; i++) {
-        if (is_free(s, s->connected[s->free_at]))
+        if (has_slot(s, s->connected[s->free_at]))
             return true;
         s->free_at = s->free_at + 1 < s->connected_count ? s->free_at + 1 : 0;
     }
@@ -363,8 +375,35 @@ static struct seat *best_below_limit(struct seats *s, struct pool *p, uint64_t s
     return best.seat;
 }
 
-static int choose(struct seats *s, const struct wanted *x, uint64_t schedule_seq,
+/* Chooses among the members of @p for the lost task @j. */
+static struct seats_choice choose_for_trial(struct seats *s, const struct pool *p,
+                                            const struct fsm_job *j) {
+    enum trial_fit best_fit = TRIAL_NO;
+    struct candidate best = {0};
+
+    s->work += p->count / 4;
+    for (size_t i = 0; i < p->count; i++) {
+        const struct candidate c = examined(s, p->members[i]);
+        enum trial_fit fit = TRIAL_NO;
+
+        if (!has_slot(s, c.seat))
+            block(s, c.seat);
+        else if (!is_at_limit(s, c.seat, j->schedule_seq))
+            fit = trials_fit(s, c.seat, c.load, j);
+        if (fit > best_fit || (fit == best_fit && best.seat && before(c, best))) {
+            best_fit = fit;
+            best = c;
+        }
+    }
+    return (struct seats_choice){.seat = best_fit == TRIAL_STARTS ? best.seat : NULL,
+                                 .reserve = best_fit == TRIAL_RESERVES ? best.seat : NULL,
+                                 .has_workers = p->count > 0,
+                                 .limited = true};
+}
+
+static int choose(struct seats *s, const struct wanted *x, bool with_limits,
                   struct seats_choice *ret) {
+    const uint64_t schedule_seq = with_limits ? x->job->schedule_seq : 0;
     struct pool *p = bytesmap_get(&s->pools, x->key);
 
     if (!p) {
@@ -374,9 +413,13 @@ static int choose(struct seats *s, const struct wanted *x, uint64_t schedule_seq
             return -ENOMEM;
         }
     }
+    s->work++;
+    if (with_limits && x->job->losses > 0) {
+        *ret = choose_for_trial(s, p, x->job);
+        return 0;
+    }
     if (p->round != s->round)
         build_heap(s, p);
-    s->work++;
     *ret = (struct seats_choice){.seat = best_of(s, p), .has_workers = p->count > 0};
     if (ret->seat && is_at_limit(s, ret->seat, schedule_seq)) {
         ret->limited = true;
@@ -385,18 +428,18 @@ static int choose(struct seats *s, const struct wanted *x, uint64_t schedule_seq
     return 0;
 }
 
-int seats_choose(struct seats *s, const struct fsm_job *j, uint64_t schedule_seq,
+int seats_choose(struct seats *s, const struct fsm_job *j, bool with_limits,
                  struct seats_choice *ret) {
     struct wanted x = {.key = fsm_requirement_key(j), .job = j};
 
     if (!s->queues_matter && !j->wants && !j->refusals)
         x.key = slice_of("", 1); /* the plain commands of all queues share a pool */
-    return choose(s, &x, schedule_seq, ret);
+    return choose(s, &x, with_limits, ret);
 }
 
 int seats_choose_for_spec(struct seats *s, struct slice spec, struct seats_choice *ret) {
     char key[FSM_ADMISSION_KEY_BYTES_MAX];
     const struct wanted x = {.key = fsm_admission_key(spec, key), .spec = spec};
 
-    return choose(s, &x, 0, ret);
+    return choose(s, &x, /* with_limits= */ false, ret);
 }

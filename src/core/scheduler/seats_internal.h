@@ -22,6 +22,12 @@ struct seat {
     uint64_t asked_in; /* the round in which `away` was last determined */
     bool away;         /* the worker took no work then, or the seat is new */
     bool blocked;      /* the seat is in seats.blocked */
+    bool adopted;      /* trials_adopt() has been called */
+    /* See trials.c. */
+    uint64_t trial_seq;        /* the lost task that was placed here last, or 0 */
+    uint64_t reserved_seq;     /* the lost task for which the worker is being emptied, or 0 */
+    uint32_t reserved_attempt; /* its attempts so far */
+    int64_t closed_until_ms;   /* the limit of that reservation, or of a trial that runs alone */
     struct seat *next, *next_blocked;
 };
 
@@ -36,7 +42,9 @@ struct seats {
     uint64_t generation;   /* fsm_workers_generation() of `connected` and `pools`; 0 if none */
     uint64_t assigned;
     bool queues_matter; /* a connected worker is limited to some queues */
+    int64_t wake_ms;    /* when the next wait for a trial expires, or 0; a steady time */
     /* The current round. */
+    int64_t now_ms; /* a steady time: without the clock steps */
     uint64_t round;
     struct fsm *fsm;
     const struct sched_liveness *live;
@@ -46,7 +54,9 @@ struct seats {
 struct seats_choice {
     struct seat *seat; /* the best free worker, or NULL */
     bool has_workers;  /* a connected worker is suitable, whether it is free or not */
-    bool limited;      /* a free worker was rejected because of the schedule's slot limit */
+    bool limited;      /* the cause is a slot limit or a trial, so other jobs may still start */
+
+    struct seat *reserve; /* without `seat`: the worker to empty for this lost task, or NULL */
 };
 
 /* Forgets all seats. A zeroed struct is empty too. */
@@ -61,10 +71,25 @@ void seats_count(struct seats *s, struct seat *t);
  */
 int seats_begin(struct seats *s, struct fsm *f, const struct sched_liveness *live) _must_check_;
 bool seats_any_free(struct seats *s);
-/* Finds the best free worker for @j that is below the slot limit of @schedule_seq, which may be 0.
- * Returns 0 or -ENOMEM. */
-int seats_choose(struct seats *s, const struct fsm_job *j, uint64_t schedule_seq,
+/* Finds the best free worker for @j. Unless @with_limits is set, it ignores the slot limit of the
+ * job's schedule and the job's losses. Returns 0 or -ENOMEM. */
+int seats_choose(struct seats *s, const struct fsm_job *j, bool with_limits,
                  struct seats_choice *ret) _must_check_;
 /* Finds the best free worker that admits a job with the encoded @spec. Returns 0 or -ENOMEM. */
 int seats_choose_for_spec(struct seats *s, struct slice spec,
                           struct seats_choice *ret) _must_check_;
+
+/* ---- tasks that were lost with a worker (trials.c) ------------------------------------------- */
+
+/* What a lost task can do on a worker, from worst to best. */
+enum trial_fit { TRIAL_NO, TRIAL_RESERVES, TRIAL_WAITS, TRIAL_STARTS };
+
+/* Returns true if @t must receive no ordinary job. */
+bool trials_close(struct seats *s, const struct seat *t);
+/* Returns what the ready, lost task @j can do on @t, which has @load occupied slots. */
+enum trial_fit trials_fit(struct seats *s, const struct seat *t, uint32_t load,
+                          const struct fsm_job *j);
+void trials_reserve(struct seats *s, struct seat *t, const struct fsm_job *j);
+void trials_start(struct seats *s, struct seat *t, const struct fsm_job *j);
+/* Takes over the trials that an earlier leader started on @t. */
+void trials_adopt(struct seats *s, struct seat *t);

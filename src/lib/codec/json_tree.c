@@ -3,6 +3,8 @@
 #include "base/utf8.h"
 #include "lib/codec/json_valid.h"
 
+#include "chronos/v1/job_service.pb-c.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -19,6 +21,8 @@ struct parser {
 static int fail_at(const struct parser *s, const uint8_t *at, const char *problem) {
     size_t line = 1, column = 1;
 
+    if (!s->reterr)
+        return ERR_PROTO;
     for (const uint8_t *p = s->text.data; p < at; p++) {
         line += *p == '\n';
         column = *p == '\n' ? 1 : column + !utf8_is_continuation(*p);
@@ -223,8 +227,26 @@ static int parse_value(struct parser *s, struct json_node *n, const ProtobufCFie
     return parse_leaf(s, n, json_is_embedded(f));
 }
 
+/* Parses a job of a batch. If that fails, the job becomes an opaque value, so that the caller can
+ * reject it alone. */
+static int parse_job(struct parser *s, struct json_node *n, const ProtobufCFieldDescriptor *f) {
+    struct errtext *reterr = TAKE_PTR(s->reterr);
+    const uint8_t *start = s->p;
+    int e = parse_value(s, n, f);
+
+    s->reterr = reterr;
+    if (e != ERR_PROTO)
+        return e;
+    s->p = start;
+    n->kind = JSON_KIND_OPAQUE;
+    n->text = skip_value(s);
+    n->first = n->last = NULL;
+    return 0;
+}
+
 static int parse_repeated(struct parser *s, struct json_node *n,
                           const ProtobufCFieldDescriptor *f) {
+    const bool is_batch = f->descriptor == &chronos__v1__submit_job_request__descriptor;
     const ProtobufCMessageDescriptor *entry = json_is_map(f) ? f->descriptor : NULL;
     int e;
 
@@ -239,7 +261,8 @@ static int parse_repeated(struct parser *s, struct json_node *n,
         if (e == 0 && entry)
             e = parse_key(s, &child->key);
         if (e == 0)
-            e = parse_value(s, child, entry ? &entry->fields[1] : f);
+            e = is_batch ? parse_job(s, child, f)
+                         : parse_value(s, child, entry ? &entry->fields[1] : f);
     }
     return e;
 }

@@ -103,6 +103,8 @@ static const struct alarm_type {
         {"worker_copy", "worker",
          .advice = {MANUAL("On the host that is the copy, delete the worker's data directory and "
                            "set up the worker with its own id")}},
+    [ALARM_TOKEN] = {"token", "node",
+                     .advice = {MANUAL("Give its clients a new token, and then revoke this one")}},
 };
 
 /* Returns the row for the name, severity and subject of @x. */
@@ -326,6 +328,8 @@ bool alarms_hide_jobs(Chronos__V1__GetClusterStatusResponse *s, struct arena *a)
     for (size_t i = 0; i < s->n_active_alarms; i++) {
         Chronos__V1__Alarm *m = s->active_alarms[i];
 
+        if (strcmp(m->name, types[ALARM_TOKEN].name) == 0)
+            m->cause = (char *) (uintptr_t) "a token that is in use expires soon";
         if (strcmp(m->name, types[ALARM_NO_WORKER].name) != 0)
             continue;
         m->n_related = m->n_actions = 0;

@@ -41,6 +41,7 @@ enum alarm_kind {
     ALARM_CRONTAB,
     ALARM_SENDMAIL,
     ALARM_WORKER_COPY,
+    ALARM_TOKEN,
     ALARM_KINDS
 };
 
@@ -89,5 +90,5 @@ bool alarms_add_workers(Chronos__V1__GetClusterStatusResponse *s, struct arena *
 bool alarms_render(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) _must_check_;
 /* Sets s->active_alarms from the string fields, if an older release has produced @s. */
 bool alarms_upgrade(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) _must_check_;
-/* Removes all job ids and requirements of jobs from the alarms of @s. */
+/* Removes all job ids, requirements of jobs and names of tokens from the alarms of @s. */
 bool alarms_hide_jobs(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) _must_check_;

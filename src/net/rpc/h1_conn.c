@@ -78,7 +78,7 @@ static void refuse(struct h2_conn *c) {
     }
     c->last = true;
     http_answer_init(&a);
-    http_answer_text(&a, why->status, why->text);
+    http_answer_refusal(&a, why->status, why->text);
     http_answer_seal(&a);
     if (a.error < 0 || !a.body || http_print_head(&a, HTTP_LENGTH, true, &c->said) < 0 ||
         buf_append(&c->said, a.body->data, a.body->len) < 0)

@@ -76,6 +76,17 @@ void http_answer_text(struct http_answer *a, unsigned status, const char *text) 
         a->error = -ENOMEM;
 }
 
+void http_answer_refusal(struct http_answer *a, unsigned status, const char *text) {
+    if (status == 413)
+        text =
+            "{\"status\":413,\"title\":\"Content Too Large\",\"detail\":\"the request body is too "
+            "large for limits.message_bytes; send less data in each request\","
+            "\"code\":\"RESOURCE_EXHAUSTED\"}\n";
+    http_answer_text(a, status, text);
+    if (status == 413)
+        a->type = "application/problem+json";
+}
+
 void http_answer_body(struct http_answer *a, const char *type, struct bytes *body) {
     (void) bytes_unref(a->body);
     a->type = type;

@@ -46,6 +46,9 @@ void http_answer_init(struct http_answer *a);
 void http_answer_done(struct http_answer *a);
 /* Sets the status, and a copy of @text as the plain-text body. */
 void http_answer_text(struct http_answer *a, unsigned status, const char *text);
+/* Like http_answer_text(), for a request that the transport rejects. A correct client can cause the
+ * status 413, so that response has the API's error format instead of @text. */
+void http_answer_refusal(struct http_answer *a, unsigned status, const char *text);
 /* Sets the body and takes a new reference to it. */
 void http_answer_body(struct http_answer *a, const char *type, struct bytes *body);
 /* Adds a header. @name must be in lower case, and both strings must be valid in HTTP/2. They are

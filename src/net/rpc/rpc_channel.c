@@ -233,7 +233,7 @@ void rpc_channel_push(struct rpc_channel *ch, struct rpc_stream *s) {
 
 /* --- creation and destruction --- */
 
-static int show_token(struct rpc_channel *ch, const char *token) {
+int rpc_channel_set_token(struct rpc_channel *ch, const char *token) {
     char value[16 + TOKEN_TEXT_BYTES];
     const struct rpc_metadata md = {.key = "authorization", .value = value};
     int r;
@@ -266,7 +266,7 @@ int rpc_channel_new(struct rpc_client *c, const char *address, size_t message_by
     ch->backoff_ms = CHANNEL_BACKOFF_MIN_MS;
     ch->rng = rng_seed(uv_hrtime() ^ (uint64_t) getpid() << 32);
     buf_init(&ch->metadata, CHANNEL_METADATA_BYTES_MAX);
-    r = show_token(ch, c->token);
+    r = rpc_channel_set_token(ch, c->token);
     if (r < 0) {
         buf_done(&ch->metadata);
         free(ch);

@@ -38,6 +38,8 @@ int rpc_channel_new(struct rpc_client *c, const char *address, size_t message_by
  * that HTTP/2 does not allow (nothing is set then). */
 int rpc_channel_set_metadata(struct rpc_channel *ch, const struct rpc_metadata *md,
                              size_t count) _must_check_;
+/* Replaces the channel's metadata by @token, unless it is empty. Returns the same values. */
+int rpc_channel_set_token(struct rpc_channel *ch, const char *token) _must_check_;
 struct rpc_channel *
 rpc_channel_free(struct rpc_channel *ch); /* its calls end with CANCELLED first */
 

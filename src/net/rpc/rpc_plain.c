@@ -181,7 +181,7 @@ static void refuse(struct rpc_call *c, unsigned status, const char *text) {
     rpc_call_set_state(c, RPC_CALL_FINISHING);
     c->stream.deaf = true;
     http_answer_init(&a);
-    http_answer_text(&a, status, text);
+    http_answer_refusal(&a, status, text);
     if (submit(c, &a, /* whole= */ true))
         h2_stream_end(&c->stream);
 }

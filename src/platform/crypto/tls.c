@@ -16,7 +16,7 @@ struct tls_context {
     unsigned refs; /* one for the owner and one for each connection */
     bool is_server, ca_optional, allows_tls12, pinned, met_stranger;
     uint8_t authority[32];          /* the SHA-256 of the pinned CA, if `pinned` is set */
-    struct timespec cert_time;      /* mtime of the loaded certificate file */
+    uint64_t files_stamp;           /* stamp_of() when the files were loaded */
     char *cert, *key, *ca;          /* owned file paths; NULL if not configured */
     SSL_CTX *ssl;                   /* owned; a reload does not affect open connections */
     char *public_cert, *public_key; /* owned file paths; NULL if not configured */
@@ -208,14 +208,21 @@ static void set_rules(SSL_CTX *ssl, const struct tls_context *c) {
         (void) SSL_CTX_set_alpn_protos(ssl, h2, sizeof(h2) - 1);
 }
 
-static struct timespec time_of(const char *file) {
-    struct stat st = {0};
+/* Returns a number that changes when the certificate, key or CA file is modified or replaced. */
+static uint64_t stamp_of(const struct tls_context *c) {
+    const char *files[] = {c->cert, c->key, c->ca};
+    uint64_t stamp = 0;
+    struct stat st;
 
-    return file && stat(file, &st) == 0 ? st.st_mtim : (struct timespec){0};
+    for (size_t i = 0; i < ARRAY_LEN(files); i++)
+        if (files[i] && stat(files[i], &st) == 0)
+            stamp = stamp * 31 + st.st_ino + (uint64_t) st.st_mtim.tv_sec * 1000000000 +
+                    (uint64_t) st.st_mtim.tv_nsec;
+    return stamp;
 }
 
 int tls_context_reload(struct tls_context *c, struct errtext *reterr) {
-    struct timespec cert_time = time_of(c->cert);
+    const uint64_t files_stamp = stamp_of(c);
     SSL_CTX *ssl = SSL_CTX_new(TLS_method());
     SSL_CTX *public_ssl = c->public_cert ? SSL_CTX_new(TLS_method()) : NULL;
     int r = !ssl || (c->public_cert && !public_ssl) ? -ENOMEM : 0;
@@ -242,18 +249,16 @@ int tls_context_reload(struct tls_context *c, struct errtext *reterr) {
     SSL_CTX_free(c->public_ssl);
     c->ssl = ssl;
     c->public_ssl = public_ssl;
-    c->cert_time = cert_time;
+    c->files_stamp = files_stamp;
     return 0;
 }
 
-/* Reloads a client's certificate if its file changed, so that a long-running client picks up
+/* Reloads a client's files if one of them has changed, so that a long-running client picks up
  * renewals. */
 static void follow_file(struct tls_context *c) {
-    struct timespec now = time_of(c->cert);
     struct errtext ignored;
 
-    if (c->is_server || !c->cert ||
-        (now.tv_sec == c->cert_time.tv_sec && now.tv_nsec == c->cert_time.tv_nsec))
+    if (c->is_server || stamp_of(c) == c->files_stamp)
         return;
     /* The reload can fail if only one of the key and certificate files has been replaced so far. In
      * that case the old pair stays in use, and the next connection retries the reload. */

@@ -36,7 +36,7 @@ int tls_context_new(const struct tls_options *o, struct tls_context **ret,
  * NULL if no CA is set. Returns the same results as tls_context_new(). */
 int tls_context_from_environment(struct tls_context **ret, struct errtext *reterr) _must_check_;
 /* Reloads the files for future connections. On error, the previous certificates stay in use.
- * Clients reload automatically when their certificate file changes. Returns the same results as
+ * Clients reload automatically when one of their files changes. Returns the same results as
  * tls_context_new(). */
 int tls_context_reload(struct tls_context *c, struct errtext *reterr) _must_check_;
 /* Returns true if, since the last call, a server presented a chain without the pinned CA. */

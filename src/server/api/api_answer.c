@@ -100,8 +100,15 @@ int api_write_encoded(struct api_call *call, struct bytes *message) {
 
 static void end(struct api_call *call, enum rpc_code code, const char *message,
                 const struct rpc_metadata *md, size_t count) {
-    if (code == RPC_UNAUTHENTICATED || code == RPC_PERMISSION_DENIED)
+    /* A batch is recorded once, however many of its jobs are denied. */
+    if (code == RPC_UNAUTHENTICATED || (code == RPC_PERMISSION_DENIED && !call->was_denied))
         refused_note(call, message);
+    call->was_denied = call->was_denied || code == RPC_PERMISSION_DENIED;
+    if (call->checks_item &&
+        (code == RPC_PERMISSION_DENIED || code == RPC_NOT_FOUND ||
+         code == RPC_FAILED_PRECONDITION) &&
+        item_errors_add(&call->denied, call->scope_checked, code, message) == 0)
+        return;
     api_call_ended(call, code);
     if (call->web)
         web_finish(call->web, code, message, md, count);

@@ -49,6 +49,7 @@ static void call_free(struct api_call *call) {
     ASSERT(a->calls_count > 0);
     a->calls_count--;
     drop_data(call);
+    item_errors_done(&call->denied);
     (void) bytes_unref(call->kept);
     if (a->calls_free_count >= CALLS_POOL_MAX) {
         free(call);
@@ -100,6 +101,7 @@ static void on_fresh(void *arg, enum replica_status status, uint64_t index) {
     access_confirm(call->api, call->started);
     call->is_fresh = true;
     call->scope_checked = 0;
+    item_errors_done(&call->denied);
     drop_data(call);
     start(call, NULL);
 }

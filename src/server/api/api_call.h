@@ -12,6 +12,7 @@
  * Thread: the event loop. */
 #pragma once
 
+#include "server/api/item_errors.h"
 #include "server/api/api_methods.h"
 #include "core/fsm/access/tokens.h"
 #include "core/fsm/command.h"
@@ -45,6 +46,9 @@ struct api_call {
     struct api_yielded *yielded;  /* owned; set while api_yield() waits */
     struct mono slice_started;    /* the start of the call's current time slice */
     size_t scope_checked;         /* items of the request that have passed the scope check */
+    struct item_errors denied;    /* jobs of a batch that have failed the scope check instead */
+    bool checks_item;             /* api_fail() adds a denial to `denied`, and the call continues */
+    bool was_denied;              /* the log of refused calls has this call */
     union {
         api_handler *read;
         api_proposed_fn *proposed;

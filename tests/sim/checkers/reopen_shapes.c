@@ -350,7 +350,7 @@ COMPARER(job_links, struct fsm_job) {
 SHAPE(job_shape,
     SAME(seq), SAME(state), SAME(attempt), SAME(fencing_token),
     SAME(schedule_seq),
-    SAME(cancel_requested), SAME(kill), SAME(calendar), SAME(holds),
+    SAME(cancel_requested), SAME(kill), SAME(calendar), SAME(holds), SAME(losses),
     CUSTOM(lost_not_before_ms, job_times), LOCAL(rest_of_line),
     CUSTOM(ready_ms, job_times), CUSTOM(lost_after_ms, job_times), CUSTOM(place, job_place),
     CUSTOM(worker, job_worker),
@@ -507,7 +507,7 @@ SAME_NUMBER(schedule_prev, struct fsm_schedule, prev, seq)
 #define SHAPE_TYPE struct fsm_schedule
 SHAPE(schedule_shape,
     SAME(seq), SAME(generation), SAME(watermark_s), SAME(paused_until_ms), SAME(runs_left),
-    SAME(max_per_worker), SAME(boot_worker), SAME(secrets),
+    SAME(max_per_worker), SAME(workflow), SAME(boot_worker), SAME(secrets),
     SAME(open_runs), SAME(buffered), SAME(job_bytes), SAME(paused), SAME(alarmed), SAME(broken),
     SAME(promised), SAME(late), SAME(stalled), SAME(expecting), SAME(unreported), SAME(health),
     CUSTOM(next, schedule_next),

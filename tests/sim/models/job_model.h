@@ -28,8 +28,9 @@
 #define JM_WHOLE_RUN_LEVEL                                                                         \
     5 /* indirect upstream steps, after_run, and triggers as separate ticks */
 #define JM_HTTP_LEVEL                                                                              \
-    5 /* a 202 ends a series of failures, and an unusable response is recorded                     \
-       */
+    5                   /* a 202 ends a series of failures, and an unusable response is recorded   \
+                         */
+#define JM_APPS_LEVEL 5 /* shared losses of tasks are excused, and steps use all slots */
 #define JM_BACKSTOP_LEVEL 5 /* a breaker excuses a limited number of failures */
 #define JM_HOSTS_LEVEL 5    /* interruptions, goodbyes and retired schedules */
 
@@ -258,6 +259,7 @@ struct jm_job {
     bool printed; /* the attempt that finished it had output */
     uint64_t lost, released;
     uint32_t interruptions; /* started attempts that a stopping worker has released */
+    bool loss_excused; /* one of the released attempts was lost together with others */
     const struct jm_worker *refused[FSM_REFUSALS_MAX]; /* they could not start it */
     size_t refusals;
     int64_t created_ms, started_ms, finished_ms;
@@ -379,6 +381,7 @@ struct jm_definition {
     int64_t stay_ms; /* of its runs; 0: as the cluster has it, -1: for ever */
     uint64_t keep, keep_max, bytes_max;
     uint32_t max_per_worker;
+    bool has_steps;
     uint64_t changed_index;
     bool dropped;
 };

@@ -163,6 +163,8 @@ bool jm_at_slot_limit(const struct job_model *m, const struct jm_worker *w,
     d = u64map_get(&m->definitions, schedule);
     if (!d->dropped && d->max_per_worker > 0)
         return running >= d->max_per_worker;
+    if (!d->dropped && d->has_steps && m->level >= JM_APPS_LEVEL)
+        return running >= w->slots;
     return running > 0 && running + MAX(w->slots / 4, 1U) >= w->slots;
 }
 

@@ -217,6 +217,11 @@ static bool was_capable(const struct jm_worker *w, const struct jm_wants *wants,
               wants->http || wants->step));
 }
 
+/* Returns true for a task that the leader separates from other jobs, which changes the order. */
+static bool is_lost_task(const struct jm_job *j) {
+    return j->spec.wants.task[0] && (j->lost > 0 || j->loss_excused);
+}
+
 /* J20: who waits and comes first in its queue starts first. The leader has chosen @j when it knew
  * all up to where its term began, @j came to wait and @tried it in vain. Who waited by then had to
  * be chosen before, unless it was on its way in an earlier plan of this leader: that one is
@@ -232,7 +237,7 @@ static void check_order(struct job_model *m, const struct jm_job *j, const struc
     for (const struct jm_job *p = m->waiting; p; p = p->next)
         if (p->updated_index <= known && p->last_try <= known && jm_goes_before(m, p, j, known) &&
             !jm_refused_by(p, w) && was_capable(w, &p->spec.wants, known) &&
-            !jm_maybe_at_slot_limit(m, w, p, known))
+            !jm_maybe_at_slot_limit(m, w, p, known) && !is_lost_task(p) && !is_lost_task(j))
             jm_wrong(m, "job %llu starts before job %llu, which waits for longer",
                      (unsigned long long) j->seq, (unsigned long long) p->seq);
     if (m->workers_changed_index <= known && !jm_is_capable(w, &j->spec.wants) &&
@@ -316,6 +321,9 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     jm_bear(m, j, x);
     jm_queue_began(m, j);
     jm_move(m, j, JM_STATE(RUNNING), false);
+    m->stats[SIM_STAT_STEPS_FILL_WORKER] += j->spec.wants.step && w->slots > 1 &&
+                                            w->running == w->slots && jm_at_slot_limit(m, w, j) &&
+                                            m->level >= JM_APPS_LEVEL;
     m->stats[SIM_STAT_SLOT_LIMITS_REACHED] += w->running < w->slots && jm_at_slot_limit(m, w, j);
     return result(FSM_OK, j->seq);
 }

@@ -47,8 +47,16 @@ static bool costs(const struct job_model *m, const struct jm_job *j, int64_t sil
 
 /* ---- losses ---------------------------------------------------------------------------------- */
 
-static void lose(struct job_model *m, struct jm_job *j) {
-    j->lost++;
+/* @held is the number of attempts that the worker had before this entry. */
+static void lose(struct job_model *m, struct jm_job *j, uint32_t held) {
+    if (m->level >= JM_APPS_LEVEL && j->worker->tasks[0] && held > 1 && j->max_attempts > 1 &&
+        j->lost == 0 && !j->loss_excused) {
+        j->loss_excused = true;
+        j->released++;
+        m->stats[SIM_STAT_LOSSES_EXCUSED]++;
+    } else {
+        j->lost++;
+    }
     if (j->over) {
         j->failure_reason = (int) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT;
         jm_move(m, j, JM_STATE(FAILED), false);
@@ -95,12 +103,12 @@ static void fail_pinned(struct job_model *m, const struct jm_worker *w) {
 }
 
 /* Ends the attempt of a worker that leaves. If the worker has not received it, it is released. */
-static void abandon(struct job_model *m, struct jm_job *j,
+static void abandon(struct job_model *m, struct jm_job *j, uint32_t held,
                     const Chronos__Internal__V1__LoseWorkerItem *x) {
     Chronos__Internal__V1__UpdateJobStatus report = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
 
     if (j->token < x->unseen_token || (j->token == x->unseen_token && j->seq < x->unseen_seq)) {
-        lose(m, j);
+        lose(m, j, held);
         return;
     }
     report.job_seq = j->seq;
@@ -111,6 +119,7 @@ static void abandon(struct job_model *m, struct jm_job *j,
 
 struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseWorkerItem *x) {
     struct jm_worker *w = (struct jm_worker *) (uintptr_t) job_model_worker(m, x->worker_id);
+    const uint32_t held = w ? w->running : 0;
 
     if (!w)
         return (struct jm_result){.code = FSM_NOT_FOUND};
@@ -120,9 +129,9 @@ struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseW
         return (struct jm_result){.code = FSM_WORKER_GONE};
     for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq))
         if (x->unseen_token != 0)
-            abandon(m, j, x);
+            abandon(m, j, held, x);
         else if (x->declared || costs(m, j, x->silent_ms))
-            lose(m, j);
+            lose(m, j, held);
     if (x->declared)
         fail_pinned(m, w);
     if (x->stopped && m->level < JM_HOSTS_LEVEL)
@@ -240,11 +249,13 @@ void jm_forget_workers(struct job_model *m) {
  * A worker that does not report gone attempts loses all that it does not hold. */
 static void settle(struct job_model *m, const struct jm_worker *w,
                    const Chronos__Internal__V1__RegisterWorkerItem *x) {
+    const uint32_t held = w->running;
+
     for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq)) {
         if (named(x->held, x->n_held, j))
             continue;
         if (!x->tells_gone || x->others_gone || j->borne_ms == 0 || named(x->gone, x->n_gone, j)) {
-            lose(m, j);
+            lose(m, j, held);
             continue;
         }
         j->started_ms = m->now_ms;

@@ -90,6 +90,7 @@ static void define_retention(struct schedule_model *m, const struct model_schedu
                                 .keep_max = spec->keep_runs_max,
                                 .bytes_max = spec->keep_bytes_max,
                                 .max_per_worker = spec->max_per_worker,
+                                .has_steps = spec->n_steps > 0,
                                 .changed_index = m->index};
 }
 

@@ -40,6 +40,7 @@ async function findJobs(f: Filter, at: number, rows: number, token: string): Pro
   const period = periods[f.time];
   const request = {
     command_contains: f.find,
+    search_inputs: f.find !== '',
     states: states.filter((s) => s === f.state),
     worker_id: workers.length === 1 ? workers[0] : '',
     queue: f.queue,
@@ -182,7 +183,7 @@ export function Jobs() {
           </a>
         )}
       </Heading>
-      <FilterForm search="Command or name" isForJobs states={states.map((s) => [s, jobState(s)[0]])} times={times} />
+      <FilterForm search="Command, name or input" isForJobs states={states.map((s) => [s, jobState(s)[0]])} times={times} />
       <Shown of={loaded}>
         {({ items: jobs, next, frequent }) => (
           <>

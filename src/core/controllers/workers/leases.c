@@ -23,6 +23,7 @@
 #define WORKER_TROUBLE_BYTES_MAX 256
 #define PROBLEM_BYTES_MAX 400
 #define COPY_FOR_MS 30000 /* longer than the delay between the attempts of a rejected worker */
+#define STALL_MS 500 /* a check that is this late shows that the leader itself was not running */
 #define LOOK_AGAIN_MS (24 * 3600 * 1000LL) /* maximum time between checks of a lost worker */
 
 struct lease {
@@ -31,6 +32,7 @@ struct lease {
     uint64_t registered_index; /* log index of the registration that the lease belongs to */
     struct mono last_beat;
     bool beaten;   /* a heartbeat or registration arrived in this leader's term */
+    bool extended; /* it was restarted after a stall, and no heartbeat has arrived since */
     bool losing;   /* a LoseWorker proposal is in flight */
     bool draining; /* this worker process is stopping and accepts no more jobs */
     char *trouble; /* owned; why the worker reports that it cannot start jobs, or NULL */
@@ -103,7 +105,7 @@ static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) 
     l->incarnation = w->incarnation;
     l->registered_index = w->registered_index;
     l->last_beat = replica_turn_at(r);
-    l->beaten = false;
+    l->beaten = l->extended = false;
     l->losing = false;
     ls->check_at = mono_min(ls->check_at, mono_add_ns(l->last_beat, lease_ns(r)));
     return l;
@@ -253,6 +255,7 @@ void leases_beat(struct replica *r, const Chronos__Internal__V1__WorkerBeat *b) 
         scheduler_wake(r); /* the worker returned before it was declared lost */
     l->last_beat = replica_turn_at(r);
     l->beaten = true;
+    l->extended = false;
     l->draining |= b->draining; /* only a new process clears this */
     take_trouble(r, l, b->trouble, w->poll_hash != 0);
     keep_text(&l->crontab_problem, b->crontab_problem);
@@ -421,10 +424,11 @@ static void leases_begin(struct replica *r) {
     struct bytesmap_slot *s;
     struct mono next;
     size_t pos = 0;
-    bool behind;
+    bool behind, stalled;
 
     if (!replica_leads(r) || !mono_reached(replica_turn_at(r), ls->check_at))
         return;
+    stalled = mono_reached(replica_turn_at(r), mono_add_ms(ls->check_at, STALL_MS));
     if (mono_reached(replica_turn_at(r), ls->before_over)) {
         ls->before_over = MONO_NEVER;
         scheduler_wake(r);
@@ -440,6 +444,12 @@ static void leases_begin(struct replica *r) {
 
         if (!w || (w->lost && w->running == 0) || w->incarnation != l->incarnation || l->losing)
             continue;
+        /* A task moves as soon as the lease expires, so a frozen leader must not blame its worker.
+         * One extension is enough, and an overloaded leader still detects a crash. */
+        if (stalled && w->tasks && !w->lost && !l->extended) {
+            l->last_beat = replica_turn_at(r);
+            l->extended = true;
+        }
         due = due_at(r, l, w);
         if (!mono_reached(replica_turn_at(r), due))
             next = mono_min(next, due);

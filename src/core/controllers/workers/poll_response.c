@@ -75,13 +75,13 @@ static int add_step(const struct record_job *rec, struct arena *arena,
 /* Adds the assignment of @j, and the size of its data to *@bytes. If its inputs are too large, it
  * proposes the attempt's failure instead, and sets *@bytes so that the response ends there. */
 static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes) {
-    int64_t lost_after_ms = fsm_job_lost_after_ms(j);
     struct arena *arena = &p->arena;
     Chronos__V1__TaskAssignment *a = arena_alloc(arena, sizeof(*a));
     struct record_job_spec spec;
     struct record_task task;
     struct record_job rec;
     struct inputs inputs;
+    int64_t lost_after_ms;
     size_t at;
     int r = a ? fsm_read_job_flat(replica_fsm(p->replica), j->seq, arena, &rec) : -ENOMEM;
 
@@ -108,6 +108,8 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes
         spec.run_timeout_ms != 0 ? spec.run_timeout_ms : SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT;
     a->kill_grace_ms =
         spec.kill_grace_ms != 0 ? spec.kill_grace_ms : SCHEMA_JOB_SPEC_KILL_GRACE_MS_DEFAULT;
+    lost_after_ms = fsm_job_stop_after_ms(
+        j, &rec, (int64_t) (replica_settings(p->replica)->worker_lost_after_ns / NS_PER_MS));
     a->lost_after_ms =
         lost_after_ms > 0
             ? MAX(lost_after_ms - (int64_t) (poll_slack_ns(p->replica) / NS_PER_MS), 1)

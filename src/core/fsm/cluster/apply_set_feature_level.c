@@ -41,6 +41,7 @@ int apply_set_feature_level(struct fsm *f, struct apply *a, const void *item, st
             retention_begin(f);
     }
     f->feature_level = s->level;
+    fsm_requirements_limit_eased(f); /* the slot limits depend on the level */
     f->output.nodes_changed = true;
     return 0;
 }

@@ -42,6 +42,8 @@ struct fsm_job {
     bool calendar; /* with due_pos: an instant that stays when the clock is set */
     uint8_t holds; /* PENDING: FSM_HOLD_..., as the record says; 0 = ready */
     uint8_t place; /* enum fsm_place */
+
+    uint8_t losses; /* a task's attempts that were lost, up to FSM_LOSSES_ALONE; else 0 */
     union {
         int64_t lost_after_ms; /* RUNNING: see patience.c */
         int64_t ready_ms;      /* ready: since when, less the sum of clock steps */
@@ -54,6 +56,9 @@ struct fsm_job {
     struct fsm_job *worker_prev, *worker_next;
 };
 STATIC_ASSERT(sizeof(struct fsm_job) <= 136, "a backlog needs this for each job: see sizing.md");
+
+#define FSM_LOSSES_ALONE                                                                           \
+    2 /* a task that was lost this often runs alone (core/scheduler/trials.c) */
 
 const struct fsm_job *fsm_job_find(const struct fsm *f, uint64_t seq); /* NULL: ended or unknown */
 

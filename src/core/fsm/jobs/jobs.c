@@ -94,7 +94,7 @@ static void worker_remove(struct fsm *f, struct fsm_job *j) {
     j->worker = NULL;
     w->running--;
     fsm_slot_use_remove(&w->scheduled, j->schedule_seq);
-    if (j->schedule_seq > 0)
+    if (j->schedule_seq > 0 || j->losses > 0 || (w->tasks && w->running == 0))
         fsm_requirements_limit_eased(f);
     f->apart_idle = f->apart_idle || workers_is_disposable(w);
 }
@@ -511,7 +511,14 @@ int jobs_requeue(struct fsm *f, struct apply *a, const struct fsm_job *j) {
     return apply_update_job_status(f, a, &report, slice_of("", 0), &ignored);
 }
 
-int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why) {
+uint8_t jobs_losses(const struct record_job *rec) {
+    const uint64_t losses =
+        MIN(rec->lost_attempts + rec->loss_excused, (uint64_t) FSM_LOSSES_ALONE);
+
+    return losses > 0 && record_task_name(rec->spec).len > 0 ? (uint8_t) losses : 0;
+}
+
+int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, bool shared, const char *why) {
     enum job_event event = JOB_EVENT_LOSE_RETRY;
     struct overlay_entry *e;
     struct record_job rec;
@@ -522,7 +529,16 @@ int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why
     r = jobs_load(f, a, j, &rec, &e);
     if (r < 0)
         return r;
-    rec.lost_attempts++;
+    /* Another job may have killed the worker, even before this one started. A job that may start
+     * only once cannot be excused, because it may have started. */
+    if (shared && j->worker->tasks && f->feature_level >= FSM_APPS_LEVEL && rec.max_attempts > 1 &&
+        j->losses == 0) {
+        rec.loss_excused = true;
+        rec.released_attempts++;
+    } else {
+        rec.lost_attempts++;
+    }
+    j->losses = jobs_losses(&rec);
     /* A cancelled job gets no new attempt. Lost attempts count, released ones do not. */
     if (rec.end_by_ms < 0) {
         event = JOB_EVENT_LOSE_FINAL;

@@ -27,8 +27,12 @@ int jobs_cancel_because(struct fsm *f, struct apply *a, struct fsm_job *j,
 int jobs_release(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
                  struct overlay_entry *e) _must_check_;
 /* Marks the running attempt of @j as lost with its worker. The job is requeued, fails or is
- * cancelled. @why is the failure message, or NULL for the default. */
-int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why) _must_check_;
+ * cancelled. @shared is true if the worker had other attempts too. @why is the failure message, or
+ * NULL for the default. */
+int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, bool shared,
+              const char *why) _must_check_;
+/* Returns the value of fsm_job.losses for @rec. */
+uint8_t jobs_losses(const struct record_job *rec);
 /* Moves the running attempt of @j to the worker entry @to without interrupting it. Emits no
  * event. */
 int jobs_move(struct fsm *f, struct apply *a, struct fsm_job *j,

@@ -41,11 +41,12 @@ static struct fsm_requirement *requirement_of(struct fsm *f, const struct fsm_jo
     return intern(f, &f->requirements.by_key, slice_of(key->data, key->len));
 }
 
-/* The key is the address of the job's home group, and its schedule. Jobs without a requirement use
- * the address of their queue, so that all its lanes share the requirement. */
+/* The key is the address of the job's home group, its schedule and its losses. Jobs without a
+ * requirement use the address of their queue, so that all its lanes share the requirement. */
 static struct fsm_requirement *limited_requirement_of(struct fsm *f, const struct fsm_job *j) {
-    const uint64_t key[] = {
-        j->group->requirement ? (uintptr_t) j->group : (uintptr_t) j->lane->queue, j->schedule_seq};
+    const uint64_t key[] = {j->group->requirement ? (uintptr_t) j->group
+                                                  : (uintptr_t) j->lane->queue,
+                            j->schedule_seq, j->losses};
 
     return intern(f, &f->requirements.limited, slice_of(key, sizeof(key)));
 }

@@ -204,7 +204,7 @@ static int replace(struct fsm *f, struct apply *a, const struct item_put_schedul
     if (r == 0 && s->old_name.len > 0)
         r = move_name(f, s, rec->seq);
     define(f, s, &after, a, f->begun_index);
-    schedules_set_slot_limit(f, view, rec->max_per_worker);
+    schedules_set_slot_limit(f, view, rec);
     res->version = rec->version;
     if (r == 0)
         r = links_set(f, rec->seq, after.seqs, after.count);

@@ -115,7 +115,8 @@ void promises_free(struct fsm *f);
 struct fsm_schedule *schedules_new(struct fsm *f, uint64_t seq) _must_check_;
 void schedules_remove(struct fsm *f, struct fsm_schedule *s);
 /* Sets the slot limit of @s. If it has changed, the planner examines the waiting jobs again. */
-void schedules_set_slot_limit(struct fsm *f, struct fsm_schedule *s, uint32_t max_per_worker);
+void schedules_set_slot_limit(struct fsm *f, struct fsm_schedule *s,
+                              const struct record_schedule *rec);
 bool schedules_name_ok(struct slice name);
 /* Finds a schedule by name. Returns 0, STORE_NOT_FOUND or a negative error. */
 int schedules_find(struct fsm *f, struct slice name, struct fsm_schedule **ret,

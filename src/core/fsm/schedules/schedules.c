@@ -52,10 +52,12 @@ struct fsm_schedule *schedules_new(struct fsm *f, uint64_t seq) {
     return s;
 }
 
-void schedules_set_slot_limit(struct fsm *f, struct fsm_schedule *s, uint32_t max_per_worker) {
-    if (s->max_per_worker == max_per_worker)
+void schedules_set_slot_limit(struct fsm *f, struct fsm_schedule *s,
+                              const struct record_schedule *rec) {
+    if (s->max_per_worker == rec->max_per_worker && s->workflow == rec->workflow)
         return;
-    s->max_per_worker = max_per_worker;
+    s->max_per_worker = rec->max_per_worker;
+    s->workflow = rec->workflow;
     fsm_requirements_limit_eased(f);
     f->output.jobs_released = true;
 }
@@ -71,7 +73,7 @@ void schedules_remove(struct fsm *f, struct fsm_schedule *s) {
     (void) u64map_del(&f->schedule_set->troubled, s->seq);
     (void) u64map_del(&f->schedule_set->at_boot, s->seq);
     promises_forget(f, s->seq);
-    schedules_set_slot_limit(f, s, 0);
+    schedules_set_slot_limit(f, s, &(struct record_schedule){0});
     *s = (struct fsm_schedule){.next = f->schedule_set->unused};
     f->schedule_set->unused = s;
 }
@@ -171,6 +173,7 @@ void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, s
     s->buffered = (uint32_t) waits_count;
     s->job_bytes = (uint32_t) workflow_run_bytes(rec);
     s->max_per_worker = rec->max_per_worker;
+    s->workflow = rec->workflow;
     s->boot_worker = boot_hash(rec->boot_worker);
     s->secrets = secrets_filter_of(rec);
     s->alarmed = rec->alarm.len > 0;

@@ -46,6 +46,7 @@ struct fsm_schedule {
     uint32_t max_per_worker;
     uint32_t boot_worker; /* a hash of the worker id of an @reboot schedule; otherwise 0 */
     uint32_t secrets;     /* a Bloom filter of the secrets that its job uses */
+    bool workflow;        /* it has steps */
     bool paused;          /* itself. May be over: fsm_schedule_paused */
     bool alarmed;         /* SetScheduleAlarm with a text */
     bool broken;          /* it is failing: the last run failed, or it is stalled */

@@ -17,6 +17,7 @@ static int lose_due(struct fsm *f, struct apply *a, struct fsm_worker *w, const 
         STORED_TEXT(f, "its worker is out of reach, and its time limit has passed without a result",
                     "its worker is unreachable, and its timeout expired without a result");
     const char *declared_message = NULL;
+    const bool shared = w->running > 1;
     struct fsm_job *next;
 
     if (s->declared) {
@@ -33,7 +34,7 @@ static int lose_due(struct fsm *f, struct apply *a, struct fsm_worker *w, const 
         next = j->worker_next;
         if (!s->declared && fsm_job_patience_ms(f, j, s->silent_ms, a->now_ms) > 0)
             continue;
-        r = jobs_lose(f, a, j, s->declared ? declared_message : why);
+        r = jobs_lose(f, a, j, shared, s->declared ? declared_message : why);
         if (r < 0)
             return r;
         res->changed = true;
@@ -43,6 +44,7 @@ static int lose_due(struct fsm *f, struct apply *a, struct fsm_worker *w, const 
 
 /* Ends the attempts of a polling worker that is leaving. */
 static int leave(struct fsm *f, struct apply *a, struct fsm_worker *w, const struct item_lose *s) {
+    const bool shared = w->running > 1;
     struct fsm_job *next;
     int r = 0;
 
@@ -52,7 +54,8 @@ static int leave(struct fsm *f, struct apply *a, struct fsm_worker *w, const str
 
         next = j->worker_next;
         r = unseen ? jobs_requeue(f, a, j)
-                   : jobs_lose(f, a, j, "its worker exited without reporting the last attempt");
+                   : jobs_lose(f, a, j, shared,
+                               "its worker exited without reporting the last attempt");
     }
     return r;
 }

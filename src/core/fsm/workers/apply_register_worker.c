@@ -133,6 +133,7 @@ static int take_back(struct fsm *f, struct apply *a, struct fsm_worker *w,
  * which the worker has forgotten by now. */
 static int settle_attempts(struct fsm *f, struct apply *a, struct fsm_worker *w, bool tells_gone,
                            const struct named *n) {
+    const bool shared = w->running > 1;
     struct fsm_job *next;
 
     for (struct fsm_job *j = w->first_job; j; j = next) {
@@ -146,7 +147,7 @@ static int settle_attempts(struct fsm *f, struct apply *a, struct fsm_worker *w,
             j->fencing_token > f->begun_index)
             r = jobs_start_anew(f, a, j);
         else
-            r = jobs_lose(f, a, j, NULL);
+            r = jobs_lose(f, a, j, shared, NULL);
         if (r < 0)
             return r;
     }

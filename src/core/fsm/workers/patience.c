@@ -11,7 +11,9 @@
  *
  * An application worker has no keeper, and a process that crashed never returns under the same id.
  * Its attempts are therefore lost with its lease unless the job asks for more, and the cluster
- * itself ends an attempt that outlasts its time limit.
+ * itself ends an attempt that outlasts its time limit. The worker cannot distinguish an outage of
+ * the cluster from its own isolation, and the attempts of a task may overlap anyway, so it is told
+ * to keep running them as long as a command.
  *
  * The timeouts of an attempt are recorded when the job is assigned. Times are stored minus the sum
  * of all clock steps, so setting the clock does not expire a timeout. Pure. */
@@ -127,4 +129,15 @@ int64_t fsm_job_silent_since_ms(const struct fsm *f, uint64_t seq) {
 int64_t fsm_job_lost_after_ms(const struct fsm_job *j) {
     ASSERT(j);
     return j->lost_not_before_ms != 0 ? -1 : j->lost_after_ms;
+}
+
+int64_t fsm_job_stop_after_ms(const struct fsm_job *j, const struct record_job *rec,
+                              int64_t default_ms) {
+    const int64_t lost_after_ms = fsm_job_lost_after_ms(j);
+
+    if (!j->worker->tasks || lost_after_ms <= 0)
+        return lost_after_ms;
+    if (rec->lost_attempts + 1 >= rec->max_attempts)
+        return -1;
+    return limits_of(rec->spec).lost_after_ms == 0 ? MAX(lost_after_ms, default_ms) : lost_after_ms;
 }

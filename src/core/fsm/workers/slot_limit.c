@@ -35,6 +35,8 @@ static uint32_t limit_of(const struct fsm *f, const struct fsm_worker *w, uint64
 
     if (s && s->max_per_worker > 0)
         return s->max_per_worker;
+    if (s && s->workflow && f->feature_level >= FSM_APPS_LEVEL)
+        return w->slots;
     return w->slots == 1 ? 1 : w->slots - MAX(w->slots / RESERVED_FRACTION, 1U);
 }
 

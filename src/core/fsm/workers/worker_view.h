@@ -54,6 +54,11 @@ int64_t fsm_job_patience_ms(const struct fsm *f, const struct fsm_job *j, int64_
 /* How long its worker may be out of reach until it must have ended the attempt of @j, as
  * Assignment.lost_after_ms says it: 0 = its lease, -1 = as long as it likes. */
 int64_t fsm_job_lost_after_ms(const struct fsm_job *j);
+/* Returns the value to send in the assignment of @j, whose record is @rec. It exceeds the one above
+ * for a task. @default_ms is the setting worker.lost_after. */
+struct record_job;
+int64_t fsm_job_stop_after_ms(const struct fsm_job *j, const struct record_job *rec,
+                              int64_t default_ms);
 
 /* Workers that may get work as far as all agree: neither lost nor draining. No more than it takes
  * to answer fsm_untried(): of so many one has not tried. */

@@ -5,6 +5,7 @@
 #include "server/api/http/pages.h"
 #include "server/api/access/refused.h"
 #include "server/api/http/web.h"
+#include "core/controllers/token_expiry.h"
 #include "platform/crypto/cert.h"
 #include "platform/crypto/token.h"
 
@@ -133,7 +134,10 @@ static const struct fsm_token *identify(struct api *a, const char *text,
         token_hash(a->access->hasher, &shown, hash) < 0)
         return NULL;
     t = fsm_token_find(replica_fsm(a->replica), slice_of(shown.id, strlen(shown.id)));
-    return t && token_equal(t->secret, hash) && is_good(a, t) ? t : NULL;
+    if (!t || !token_equal(t->secret, hash) || !is_good(a, t))
+        return NULL;
+    token_expiry_note(a->replica, t);
+    return t;
 }
 
 /* Returns the reason for rejecting all calls while authentication is off, or NULL. */
@@ -463,6 +467,8 @@ void access_tick(struct api *a, struct mono now) {
         if (!t || !is_good(a, t) || has_expired_session(c) ||
             (right != API_WORKER && mono_diff_ns(now, since) > STREAM_FRESH_NS))
             rpc_call_cut(c->rpc);
+        else
+            token_expiry_note(a->replica, t);
     }
     if (wanted && mono_diff_ns(now, confirmed) > FRESH_NS)
         ask(a, now);

@@ -546,8 +546,13 @@ enum access_verdict scope_submits(struct api_call *call, const ProtobufCMessage 
     const Chronos__V1__SubmitJobsRequest *req = (const void *) request;
     enum access_verdict v = ACCESS_YES;
 
-    while (v == ACCESS_YES && call->scope_checked < req->n_jobs)
-        v = note_item(call, check_job(call, req->jobs[call->scope_checked]->spec));
+    while (v == ACCESS_YES && call->scope_checked < req->n_jobs) {
+        /* The handler rejects a batch that is too long, so its errors need not be collected. */
+        call->checks_item = call->scope_checked < call->api->o.jobs_per_call_max;
+        v = check_job(call, req->jobs[call->scope_checked]->spec);
+        call->checks_item = false;
+        v = note_item(call, item_errors_get(&call->denied, call->scope_checked) ? ACCESS_YES : v);
+    }
     return v;
 }
 

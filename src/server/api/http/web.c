@@ -39,6 +39,7 @@ static void web_free(struct web_call *w) {
     if (w->next_call)
         w->next_call->prev = w->prev;
     buf_done(&w->request);
+    item_errors_done(&w->invalid);
     free(w->token);
     free(w);
 }

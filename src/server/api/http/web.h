@@ -21,21 +21,23 @@ enum web_next { WEB_NOTHING, WEB_LOOK, WEB_LOOK_LOCALLY, WEB_WATCH };
 
 struct web_call {
     struct api *api;
-    struct rpc_call *rpc;      /* NULL if the client disconnected while `page` was waiting */
-    struct api_call *call;     /* the running API call, or NULL */
-    const struct route *route; /* NULL for a page */
-    struct route_match match;  /* points into the path, which `rpc` owns */
-    const struct page *page;   /* the page that waits for a read barrier, or NULL */
-    struct buf request;        /* the encoded request message */
-    char *token;               /* owned; from web_guard_token() or a login body; may be NULL */
-    int64_t session_end_ms;    /* when the caller's browser session expires, or 0 */
-    uint32_t feature_level;    /* a copy for parsing, which may run on the background thread */
-    bool parsed;               /* the JSON body has been converted into `request` */
-    bool has_version;          /* the request has an If-Match version */
-    bool in_events;            /* a stream's messages become server-sent events */
-    bool began;                /* the response headers have been sent */
-    struct mono said;          /* the time of the last write */
-    struct mono wait_end;      /* the deadline of "?wait=", or MONO_NEVER without it */
+    struct rpc_call *rpc;       /* NULL if the client disconnected while `page` was waiting */
+    struct api_call *call;      /* the running API call, or NULL */
+    const struct route *route;  /* NULL for a page */
+    struct route_match match;   /* points into the path, which `rpc` owns */
+    const struct page *page;    /* the page that waits for a read barrier, or NULL */
+    struct buf request;         /* the encoded request message */
+    char *token;                /* owned; from web_guard_token() or a login body; may be NULL */
+    int64_t session_end_ms;     /* when the caller's browser session expires, or 0 */
+    uint32_t feature_level;     /* a copy for parsing, which may run on the background thread */
+    size_t jobs_max;            /* likewise, of limits.jobs_per_call */
+    struct item_errors invalid; /* jobs of a batch that `request` has as empty messages */
+    bool parsed;                /* the JSON body has been converted into `request` */
+    bool has_version;           /* the request has an If-Match version */
+    bool in_events;             /* a stream's messages become server-sent events */
+    bool began;                 /* the response headers have been sent */
+    struct mono said;           /* the time of the last write */
+    struct mono wait_end;       /* the deadline of "?wait=", or MONO_NEVER without it */
     enum web_next next;
     bool watches;   /* the running call is the WatchJobs step of "?wait=" */
     uint64_t index; /* WatchJobs reports the events after this log index */
@@ -57,7 +59,8 @@ void web_run(struct web_call *w, const ProtobufCServiceDescriptor *service, cons
  * false if the call has failed, or if the body is too large to parse on the loop. In that case
  * @later runs when the background thread has parsed it. Defined in web_parse.c. */
 bool web_parse(struct web_call *w, api_handler *later) _must_check_;
-/* Parses the HTTP request into the fields `request`, `has_version`, `in_events` and `wait_end` of
+/* Parses the HTTP request into the fields `request`, `has_version`, `in_events`, `wait_end` and
+ * `invalid` of
  * @w. For a login, also sets `token`. Returns 0, or an HTTP error status with the message in @why.
  * Thread: any. */
 unsigned web_request_read(struct web_call *w, const struct http_request *q,

@@ -125,7 +125,7 @@ static void put_problem(struct http_answer *a, const struct problem *p) {
 }
 
 void web_problem(struct http_answer *a, unsigned status, const char *detail) {
-    const char *code = "";
+    const char *code = status == 413 ? codes[RPC_RESOURCE_EXHAUSTED].name : "";
 
     for (size_t i = 0; i < ARRAY_LEN(codes) && code[0] == '\0'; i++) {
         if (codes[i].status == status)

@@ -57,6 +57,8 @@ static void parse_done(struct background_task *task, struct api_call *call) {
         return;
     w->request = t->parsed.request;
     t->parsed.request = (struct buf){0};
+    w->invalid = t->parsed.invalid;
+    t->parsed.invalid = (struct item_errors){0};
     w->has_version = t->parsed.has_version;
     w->in_events = t->parsed.in_events;
     w->wait_end = t->parsed.wait_end;
@@ -70,6 +72,7 @@ static void parse_free(struct background_task *task) {
     (void) bytes_unref(t->body);
     buf_done(&t->headers);
     buf_done(&t->parsed.request);
+    item_errors_done(&t->parsed.invalid);
     free(t->method);
     free(t->path);
     free(t->query);
@@ -91,6 +94,7 @@ static int parse_in_background(struct web_call *w, const struct http_request *q,
                              .query = strdup(q->query),
                              .parsed = {.route = w->route,
                                         .feature_level = w->feature_level,
+                                        .jobs_max = w->jobs_max,
                                         .said = w->said,
                                         .wait_end = w->wait_end}};
     t->task.bytes = t->body->len;
@@ -109,6 +113,7 @@ bool web_parse(struct web_call *w, api_handler *later) {
     if (w->parsed)
         return true;
     w->feature_level = fsm_feature_level(replica_fsm(w->api->replica));
+    w->jobs_max = w->api->o.jobs_per_call_max;
     if (w->call->request.len <= INLINE_BODY_BYTES_MAX)
         return finish(w, web_request_read(w, &q, &w->match, w->call->request, &why), why.s);
     if (api_background_admits(w->call) && parse_in_background(w, &q, later) < 0)

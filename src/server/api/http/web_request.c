@@ -27,6 +27,7 @@ struct reading {
     const ProtobufCMessageDescriptor *type;
     struct arena arena; /* holds the tree and the text of the parameters */
     struct json_node *fields;
+    bool as_protobuf; /* the body is protobuf's standard JSON */
     struct errtext *why;
 };
 
@@ -347,9 +348,9 @@ static bool has_type(const struct http_request *q, const char *wanted) {
 
 static unsigned read_body(struct reading *r, const struct http_request *q, struct slice body) {
     const char *encoding = http_request_header(q, "content-encoding");
-    const bool as_protobuf = has_type(q, "application/protobuf+json");
     int e;
 
+    r->as_protobuf = has_type(q, "application/protobuf+json");
     if (body.len == 0) {
         r->fields = json_tree_add(NULL, NULL, JSON_KIND_OBJECT, &r->arena);
         return r->fields ? 0 : no_memory(r);
@@ -357,13 +358,13 @@ static unsigned read_body(struct reading *r, const struct http_request *q, struc
     if (strcmp(q->method, "GET") == 0)
         return refuse(r, 400, "request body",
                       "is not allowed with GET; pass the fields in the query string");
-    if (!as_protobuf && !has_type(q, "application/json"))
+    if (!r->as_protobuf && !has_type(q, "application/json"))
         return refuse(
             r, 415, "request body",
             "must be JSON, with the header \"Content-Type: application/json\" (curl --json)");
     if (encoding && strcasecmp(encoding, "identity") != 0)
         return refuse(r, 415, "request body", "must not be compressed");
-    e = json_tree_parse(body, r->type, as_protobuf, &r->arena, &r->fields, r->why);
+    e = json_tree_parse(body, r->type, r->as_protobuf, &r->arena, &r->fields, r->why);
     if (e == ERR_LIMIT)
         return refuse(r, 413, "request body",
                       "must have at most 60,000 objects and arrays and 1,048,576 values; send "
@@ -426,6 +427,47 @@ static unsigned check_wait(struct reading *r) {
     return 0;
 }
 
+/* Converts the job @n of a batch like a request of its own, and discards the result. */
+static int try_job(struct reading *r, struct json_node *n, struct errtext *reterr) {
+    const ProtobufCMessageDescriptor *d = &chronos__v1__submit_job_request__descriptor;
+    struct json_node *jobs = n->parent, *unused;
+    int e = n->kind == JSON_KIND_OPAQUE
+                ? json_tree_parse(n->text, d, r->as_protobuf, &r->arena, &unused, reterr)
+                : 0;
+
+    buf_clear(&r->w->request);
+    n->parent = NULL; /* the path in an error then starts at the job */
+    if (e == 0)
+        e = json_to_message(n, d, &r->w->request, reterr);
+    n->parent = jobs;
+    return e;
+}
+
+/* Encodes the request. An invalid job of a batch becomes an empty message, and its error is added
+ * to w->invalid. Returns the same values as json_to_message(). */
+static int convert(struct reading *r) {
+    const struct json_node *jobs = json_tree_get(r->fields, "jobs");
+    int e = json_to_message(r->fields, r->type, &r->w->request, r->why);
+    size_t i = 0;
+
+    if (e != ERR_PROTO || !is_method(r, "SubmitJobs") || !jobs)
+        return e;
+    for (struct json_node *n = jobs->first; n && i < r->w->jobs_max; n = n->next, i++) {
+        struct errtext why = {""};
+
+        e = try_job(r, n, &why);
+        if (e == ERR_PROTO) {
+            e = item_errors_add(&r->w->invalid, i, RPC_INVALID_ARGUMENT, why.s);
+            n->kind = JSON_KIND_OBJECT;
+            n->first = n->last = NULL;
+        }
+        if (e < 0)
+            return e;
+    }
+    buf_clear(&r->w->request);
+    return json_to_message(r->fields, r->type, &r->w->request, r->why);
+}
+
 unsigned web_request_read(struct web_call *w, const struct http_request *q,
                           const struct route_match *m, struct slice body, struct errtext *why) {
     const ProtobufCMethodDescriptor *types =
@@ -450,7 +492,7 @@ unsigned web_request_read(struct web_call *w, const struct http_request *q,
     if (status == 0)
         status = check_wait(&r);
     if (status == 0)
-        status = status_of_error(&r, json_to_message(r.fields, r.type, &w->request, why));
+        status = status_of_error(&r, convert(&r));
     arena_done(&r.arena);
     return status;
 }

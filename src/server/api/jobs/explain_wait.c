@@ -222,6 +222,7 @@ struct fleet {
     uint32_t slots, running;      /* of the workers that accept jobs */
     size_t with_room;             /* those of them that have a free slot */
     size_t limited; /* those with a free slot on which the job's schedule is at its slot limit */
+    size_t alone;   /* those with a free slot that are running a lost task alone */
 };
 
 /* Counts the eligible workers. A worker that failed to start the job is not eligible as long as
@@ -245,6 +246,8 @@ static struct fleet fleet_of(const struct waiting *w) {
             fleet.slots += k->slots;
             fleet.running += k->running;
             fleet.with_room += k->running < k->slots;
+            fleet.alone +=
+                k->running == 1 && k->slots > 1 && k->first_job->losses == FSM_LOSSES_ALONE;
             fleet.limited +=
                 k->running < k->slots && fsm_slot_limit_reached(w->fsm, k, j->schedule_seq, 0);
         } else if (fleet.unhealthy++ == 0) {
@@ -300,6 +303,18 @@ static bool state_slot_limit(const struct waiting *w, struct fleet fleet) {
     return true;
 }
 
+static bool state_trial(const struct waiting *w, struct fleet fleet) {
+    if (fleet.with_room == 0 || (w->job->losses == 0 && fleet.alone < fleet.with_room))
+        return false;
+    explain_state(w->x, SITUATION(AWAITING_SLOT), "is waiting because %s",
+                  w->job->losses == 0 ? "its workers are running lost tasks alone"
+                  : w->job->losses < FSM_LOSSES_ALONE
+                      ? "it was lost with its worker, and must not run with another lost task"
+                      : "it was lost with its worker repeatedly, and must run alone");
+    explain_detail(w->x, "This prevents a task that crashes its worker from failing other jobs");
+    return true;
+}
+
 static void state_slots(const struct waiting *w, struct fleet fleet) {
     if (fleet.running < fleet.slots) {
         explain_state(w->x, SITUATION(AWAITING_SLOT), "is about to be assigned to a worker");
@@ -323,7 +338,8 @@ void explain_wait(struct explanation *x, const struct fsm_job *j,
     if (state_holds(&w) || state_work_pause(&w) || state_queue_limit(&w) || state_no_match(&w))
         return;
     fleet = fleet_of(&w);
-    if (!state_no_worker(&w, fleet) && !state_restore_hold(&w) && !state_slot_limit(&w, fleet))
+    if (!state_no_worker(&w, fleet) && !state_restore_hold(&w) && !state_slot_limit(&w, fleet) &&
+        !state_trial(&w, fleet))
         state_slots(&w, fleet);
 }
 

@@ -78,6 +78,7 @@ int job_filter_init(struct job_filter *f, const Chronos__V1__ListJobsRequest *re
         .created_after_ms = req->created_after_ms,
         .created_before_ms = req->created_before_ms ? req->created_before_ms : INT64_MAX,
         .ascending = req->oldest_first,
+        .search_inputs = req->search_inputs,
     };
     for (size_t i = 0; i < req->n_states; i++)
         f->states |= 1U << req->states[i];
@@ -167,10 +168,15 @@ static bool argv_contains(struct slice command, const char *text, bool skips_pas
 }
 
 /* Returns true if the name, shell command, arguments, URL or task name in the encoded @spec contain
- * @text. A search of the raw bytes rules out most jobs before any field is parsed. */
-static bool spec_contains(struct slice spec, const char *text, bool skips_passwords) {
+ * the filter's text, or a task's input if the filter asks for that. No part of an input is masked.
+ * A search of the raw bytes rules out most jobs before any field is parsed. */
+static bool spec_contains(struct slice spec, const struct job_filter *filter) {
+    const char *text = filter->command_contains;
+    const bool skips_passwords = filter->skips_passwords;
     struct wire_reader r = wire_reader_of(spec);
+    struct record_task task;
     struct wire_field f;
+    size_t at;
 
     if (!contains(spec, text))
         return false;
@@ -182,6 +188,10 @@ static bool spec_contains(struct slice spec, const char *text, bool skips_passwo
             return true;
         if ((f.number == SPEC_COMMAND || f.number == FIELD_JOB_SPEC_HTTP) &&
             argv_contains(f.bytes, text, skips_passwords))
+            return true;
+        if (f.number == FIELD_JOB_SPEC_TASK && filter->search_inputs &&
+            record_decode(&record_shape_task, f.bytes, &task, &at) == 0 && task.input.len > 0 &&
+            contains(task.input, text))
             return true;
     }
     return contains(record_task_name(spec), text);
@@ -229,7 +239,7 @@ enum job_filter_verdict job_filter_apply(const struct job_filter *f, const struc
     for (size_t i = 0; i < f->excluded_count; i++)
         if (f->excluded[i] && slice_is(rec->schedule, f->excluded[i]))
             return JOB_FILTER_SKIP;
-    if (f->command_contains && !spec_contains(rec->spec, f->command_contains, f->skips_passwords))
+    if (f->command_contains && !spec_contains(rec->spec, f))
         return JOB_FILTER_SKIP;
     for (size_t i = 0; i < f->labels_count; i++)
         if (!spec_has_label(rec->spec, &f->labels[i]))

@@ -8,6 +8,7 @@
 
 #include "server/api/access/access.h"
 #include "server/api/access/audit.h"
+#include "server/api/http/web.h"
 #include "server/api/jobs/placement_warning.h"
 #include "server/api/jobs/submit_encode.h"
 #include "server/api/secrets/secret_check.h"
@@ -255,7 +256,7 @@ struct batch {
     size_t submitted;
     char key_prefix[BATCH_KEY_BYTES]; /* "" unless the batch has a key */
     struct submit_item *items;        /* in the scratch arena, until the command is proposed */
-    char *refused[];                  /* per item: owned text, NULL = was submitted */
+    struct item_error *refused[];     /* per item: owned, NULL = was submitted */
 };
 
 static void batch_free(void *data) {
@@ -274,9 +275,10 @@ static char *id_in(struct arena *arena, uint64_t seq) {
     return id;
 }
 
-/* One item's result in @arena; NULL when memory is out. */
-static Chronos__V1__SubmitJobResult *batch_result(struct arena *arena, char *refused,
+/* Returns one item's result in the scratch arena, or NULL if out of memory. */
+static Chronos__V1__SubmitJobResult *batch_result(struct api *a, struct item_error *refused,
                                                   const struct fsm_result *res) {
+    struct arena *arena = &a->scratch;
     Chronos__V1__SubmitJobResult *out = arena_alloc(arena, sizeof(*out));
     struct errtext text;
 
@@ -284,11 +286,15 @@ static Chronos__V1__SubmitJobResult *batch_result(struct arena *arena, char *ref
         return NULL;
     chronos__v1__submit_job_result__init(out);
     if (refused) {
-        out->code = RPC_INVALID_ARGUMENT;
-        out->message = refused;
+        out->code = (int32_t) refused->code;
+        out->message = refused->text;
         return out;
     }
     out->code = (int32_t) result_code(res, &text);
+    if (out->code == RPC_RESOURCE_EXHAUSTED) {
+        out->reason = (char *) (uintptr_t) rpc_reason_row(RPC_REASON_QUEUE_FULL)->word;
+        out->retry_after_ms = (uint32_t) a->o.retry_after_ms;
+    }
     if (out->code != RPC_OK) {
         out->message = arena_strdup(arena, text.s);
         return out->message ? out : NULL;
@@ -319,7 +325,7 @@ static void batch_answer(struct api_call *call, const struct batch *b,
     for (size_t i = 0; resp.results && i < b->count; i++) {
         const struct fsm_result *res = b->refused[i] ? NULL : &results[next++];
 
-        resp.results[i] = batch_result(&a->scratch, b->refused[i], res);
+        resp.results[i] = batch_result(a, b->refused[i], res);
         if (!resp.results[i])
             resp.results = NULL;
     }
@@ -367,6 +373,11 @@ static int move_places(struct api *a, Chronos__V1__JobSpec *spec, const struct b
     return 0;
 }
 
+static int refuse_item(struct batch *b, size_t i, enum rpc_code code, const char *text) {
+    b->refused[i] = item_error_new(code, text);
+    return b->refused[i] ? 0 : -ENOMEM;
+}
+
 /* Checks and packs item b->checked. If it is valid, it is added to b->items. Returns 0, LOOKS_AGAIN
  * or -ENOMEM. */
 static int batch_check_next(struct api_call *call, const Chronos__V1__SubmitJobsRequest *req,
@@ -374,10 +385,15 @@ static int batch_check_next(struct api_call *call, const Chronos__V1__SubmitJobs
     struct submit_item *item = &b->items[b->submitted];
     size_t i = b->checked++;
     const char *key = req->jobs[i]->idempotency_key;
+    const struct item_error *known = call->web ? item_errors_get(&call->web->invalid, i) : NULL;
     struct errtext e;
     uint8_t *packed;
-    int r = move_places(call->api, req->jobs[i]->spec, b, i, &e);
+    int r;
 
+    known = known ? known : item_errors_get(&call->denied, i);
+    if (known)
+        return refuse_item(b, i, known->code, known->text);
+    r = move_places(call->api, req->jobs[i]->spec, b, i, &e);
     if (key[0] == '\0' && b->key_prefix[0] != '\0')
         key = arena_printf(&call->api->scratch, "%s%zu", b->key_prefix, i);
     if (!key)
@@ -386,10 +402,8 @@ static int batch_check_next(struct api_call *call, const Chronos__V1__SubmitJobs
         r = field_rules_check(&rules_submit_job_request, &req->jobs[i]->base, "", &e);
     if (r == 0)
         r = check_item(call, req->jobs[i], key, item, &e);
-    if (r == VALIDATE_BAD) {
-        b->refused[i] = strdup(e.s);
-        return b->refused[i] ? 0 : -ENOMEM;
-    }
+    if (r == VALIDATE_BAD)
+        return refuse_item(b, i, RPC_INVALID_ARGUMENT, e.s);
     if (r != 0)
         return r;
     b->submitted++;
