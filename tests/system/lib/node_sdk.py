@@ -1,4 +1,5 @@
 """Builds the TypeScript SDK as an npm tarball, and installs it in a project outside the checkout."""
+import fcntl
 import json
 import pathlib
 import shutil
@@ -8,6 +9,8 @@ from tests.system.lib import checks
 from tests.system.lib.cluster import ROOT, temporary_directory
 
 SDK = ROOT / "sdk/typescript"
+PROGRAMS = ROOT / "tests/system/sdk/typescript"
+LIBRARIES = PROGRAMS / "libraries"
 
 
 def build():
@@ -29,5 +32,23 @@ def install():
                                                 cwd=SDK))
     subprocess.run(["npm", "install", "--offline", "--no-audit", "--no-fund", "--loglevel=error",
                     project / packed[0]["filename"]], cwd=project, check=True, stdout=subprocess.DEVNULL)
-    shutil.copytree(ROOT / "tests/system/sdk/typescript", project, dirs_exist_ok=True)
+    shutil.copytree(PROGRAMS, project, dirs_exist_ok=True, ignore=shutil.ignore_patterns("node_modules"))
     return project
+
+
+def add_libraries(project):
+    """Makes the locked third-party packages available in the project's folder `libraries`, or raises Skip."""
+    stamp = LIBRARIES / "node_modules/.made-from"
+    with open(LIBRARIES / "package-lock.json", "rb") as lock_file:
+        fcntl.flock(lock_file, fcntl.LOCK_EX)  # Several tests may install them at the same time.
+        locked = lock_file.read()
+        if b'"resolved"' in locked:
+            raise checks.Abort(f"{lock_file.name} names a registry; recreate it with the .npmrc of that directory")
+        if not stamp.exists() or stamp.read_bytes() != locked:
+            if subprocess.run(["npm", "ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund",
+                               "--loglevel=error"], cwd=LIBRARIES, check=False).returncode != 0:
+                raise checks.Skip("the npm packages of the tests could not be installed")
+            stamp.write_bytes(locked)
+    if not (project / "libraries/node_modules").exists():
+        (project / "libraries/node_modules").symlink_to(stamp.parent)
+    return project / "libraries"

@@ -3,4 +3,4 @@
 from tests.system.lib import conformance, node_sdk
 
 if __name__ == "__main__":
-    conformance.main(["node", str(node_sdk.install() / "fixture.mjs")], env={})
+    conformance.main(["node", str(node_sdk.install() / "fixture.mjs")], env={}, isolated=False)

@@ -2,7 +2,7 @@
 """The npm package works in every form in which an application can use it.
 
 The test installs it from its tarball and from a git URL, loads it with `import` and `require`, and bundles it. In
-each form, a worker runs a task on a real node.
+each form, a worker and an isolated worker run a task on a real node.
 """
 import itertools
 import os
@@ -17,15 +17,21 @@ BODY = """
 (async () => {
   const app = new App();
   const add = app.task('add', ({ a, b }) => a + b);
-  const worker = app.start();
-  console.log(await add.call({ a: 1, b: 2 }), await run(app, add.request({ a: 3, b: 4 })));
-  await worker.stop();
+  if (isHandlerProcess) await app.run();
+  for (const isolate of [false, process.argv[1]]) {
+    const worker = app.start({ isolate, concurrency: 1 });
+    console.log(await add.call({ a: 1, b: 2 }), await run(app, add.request({ a: 3, b: 4 })));
+    await worker.stop();
+  }
 })();
 """
 PROGRAMS = {
-    "app.mjs": "import { App } from 'chronos-tasks';\nimport { run } from 'chronos-tasks/testing';" + BODY,
-    "app.cjs": "const { App } = require('chronos-tasks');\nconst { run } = require('chronos-tasks/testing');" + BODY,
+    "app.mjs": "import { App, isHandlerProcess } from 'chronos-tasks';\n"
+               "import { run } from 'chronos-tasks/testing';" + BODY,
+    "app.cjs": "const { App, isHandlerProcess } = require('chronos-tasks');\n"
+               "const { run } = require('chronos-tasks/testing');" + BODY,
 }
+OUTPUT = "3 7\n" * 2
 TWO_COPIES = """import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import whole, * as esm from 'chronos-tasks';
@@ -41,7 +47,9 @@ class Mine extends esm.Final {}
 assert.ok(new Mine() instanceof cjs.Final && !(new cjs.Final() instanceof Mine) && !(new Error() instanceof esm.Final));
 
 const app = new esm.App();
-const fail = app.task('fail', { retry: 3 }, (_, { attempt }) => { throw new cjs.Final(`attempt ${attempt}`); });
+const fail = app.task('fail', { retry: 3 }, () => {
+  throw new cjs.Final(`attempt ${cjs.currentContext().attempt}`);
+});
 const worker = app.start();
 await assert.rejects(fail.call(), /attempt 1/);
 await worker.stop();
@@ -63,14 +71,14 @@ class World:
                 (project / "node_modules/chronos-tasks/LICENSE").read_bytes() == (ROOT / "LICENSE").read_bytes())
         for name, text in PROGRAMS.items():
             (project / name).write_text(text, encoding="utf-8")
-            c.equal(f"{source}: {name} runs a task", self.node(project / name), (0, "3 7\n"))
+            c.equal(f"{source}: {name} runs a task", self.node(project / name), (0, OUTPUT))
 
 
 def test_tarball(c: checks.Checks, w: World) -> None:
     w.check_package(c, "tarball", w.project)
     if "require-module" in subprocess.check_output(["node", "--help"], text=True):
         c.equal("app.cjs also runs where Node.js cannot require an ES module",
-                w.node(w.project / "app.cjs", "--no-experimental-require-module"), (0, "3 7\n"))
+                w.node(w.project / "app.cjs", "--no-experimental-require-module"), (0, OUTPUT))
     (w.project / "both.mjs").write_text(TWO_COPIES, encoding="utf-8")
     c.equal("the two formats work together in one process", w.node(w.project / "both.mjs"), (0, ""))
 
@@ -80,7 +88,7 @@ def test_bundles(c: checks.Checks, w: World) -> None:
         bundle = pathlib.Path(temporary_directory()) / ("bundle.mjs" if form == "esm" else "bundle.cjs")
         subprocess.run([node_sdk.SDK / "node_modules/.bin/esbuild", source, "--bundle", "--minify", "--platform=node",
                         f"--format={form}", f"--outfile={bundle}", "--log-level=warning"], cwd=w.project, check=True)
-        c.equal(f"{source}, bundled as {form}, runs without node_modules", w.node(bundle), (0, "3 7\n"))
+        c.equal(f"{source}, bundled as {form}, runs without node_modules", w.node(bundle), (0, OUTPUT))
 
 
 def test_git_url(c: checks.Checks, w: World) -> None:

@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
 """The TypeScript SDK works when it is installed from its tarball outside the checkout.
 
-The test runs the cases in typescript/cases.mjs, the example worker and the package's README against a real node. It
+The test runs the cases in typescript/, the example worker and the package's README against a real node. It
 also compiles the code of the guide in strict mode, and runs it.
 """
 import json
@@ -44,6 +44,16 @@ class NodeProject:
         code, output, errors = processes.run(["node", *arguments], seconds=300, env=self.env, cwd=self.project)
         return code, output + errors
 
+    def check_cases(self, c, program):
+        code, output = self.run(program)
+        c.check(f"the cases of {program} pass", code == 0 and "pass" in output, output)
+
+    def compile(self, *names):
+        modules = node_sdk.SDK / "node_modules"
+        return self.run(modules / "typescript/bin/tsc", "--strict", "--exactOptionalPropertyTypes",
+                        "--module", "node16", "--target", "es2022", "--lib", "es2022", "--skipLibCheck",
+                        "--typeRoots", modules / "@types", "--types", "node", *names)
+
     def start(self, name):
         return processes.start(["node", name], env=self.env, cwd=self.project)
 
@@ -55,8 +65,13 @@ def check_stops(c, worker):
 
 
 def test_cases(c, w):
-    code, output = w.run("cases.mjs")
-    c.check("the cases of cases.mjs pass", code == 0 and "pass" in output, output)
+    for program in ("cases.mjs", "faults.mjs"):
+        w.check_cases(c, program)
+
+
+def test_libraries(c, w):
+    node_sdk.add_libraries(w.project)
+    w.check_cases(c, "libraries/cases.mjs")
 
 
 def test_example(c, w):
@@ -77,20 +92,18 @@ def test_readme(c, w):
 
 def test_guide(c, w):
     """A block that starts with a file name is that module. Every other block is a program."""
-    names, programs = ["types.cts"], []
+    node_sdk.add_libraries(w.project)
+    names, programs = ["types.cts", "libraries/types.ts"], []
     w.write("types.cts", TYPES)
     for page in PAGES:
         for block in manual.blocks((ROOT / page).read_text(encoding="utf-8"), "ts"):
             named = re.match(r"// (\w+)\.ts\n", block)
-            names.append(f"{named[1] if named else f'block{len(names)}'}.ts")
+            names.append(f"libraries/{named[1] if named else f'block{len(names)}'}.ts")
             w.write(names[-1], block)
             programs += [] if named else [names[-1].replace(".ts", ".js")]
-    modules = node_sdk.SDK / "node_modules"
-    code, output = w.run(modules / "typescript/bin/tsc", "--strict", "--exactOptionalPropertyTypes",
-                         "--module", "node16", "--target", "es2022", "--lib", "es2022", "--skipLibCheck",
-                         "--typeRoots", modules / "@types", "--types", "node", *names)
-    c.require("the guide's code compiles", code == 0 and programs, output)
-    worker = w.start("worker.js")
+    code, output = w.compile(*names)
+    c.require("the guide's code and the type tests compile", code == 0 and programs, output)
+    worker = w.start("libraries/worker.js")
     for program in programs:
         code, output = w.run(program)
         c.check(f"{program} runs", code == 0, output)
@@ -98,4 +111,4 @@ def test_guide(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(NodeProject(), test_cases, test_example, test_readme, test_guide))
+    checks.run(*checks.bind(NodeProject(), test_cases, test_libraries, test_example, test_readme, test_guide))

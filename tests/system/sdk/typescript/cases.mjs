@@ -1,50 +1,20 @@
 // Tests the behavior that is specific to the TypeScript SDK, against the cluster in CHRONOS_ADDRESS. Each case has its
 // own queue. The cases for response framing use a local server, because a node never sends those forms.
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
 import { createServer as createWebServer } from 'node:http';
 import { createRequire } from 'node:module';
 import { createServer } from 'node:net';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { App, BatchError, Client, Final, JobFailed, Snooze, Stopped, WaitTimeout } from 'chronos-tasks';
+import { Worker as Thread } from 'node:worker_threads';
+import { App, BatchError, Client, currentContext, Final, JobFailed, Snooze, Stopped, WaitTimeout } from 'chronos-tasks';
 import { capture, run } from 'chronos-tasks/testing';
+import { blockUntil, cli, isGone, until, withApp } from './support.mjs';
 
 const TRACEPARENT = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
-let queues = 0;
-
-/** Defines a case. `task` registers a task in the case's queue, and `start` starts a worker for that queue. */
-function withApp(name, body) {
-  test(name, { timeout: 120_000 }, async () => {
-    const app = new App();
-    const queue = `case${++queues}`;
-    const workers = [];
-    const logs = [];
-    const task = (taskName, handler) => app.task(taskName, { queue }, handler);
-    const start = (options) => {
-      workers.push(app.start({ queues: [queue], log: (message) => logs.push(message), ...options }));
-      return workers.at(-1);
-    };
-    try {
-      await body({ app, queue, task, start, logs });
-    } finally {
-      await Promise.all(workers.map((worker) => worker.stop(0)));
-    }
-  });
-}
-
-/** Runs the CLI, and blocks the main thread meanwhile. */
-function cli(...words) {
-  return JSON.parse(execFileSync(process.env.CHRONOS_BIN, [...words, '-o', 'json'], { encoding: 'utf8' }));
-}
-
-function blockUntil(condition) {
-  for (const end = Date.now() + 60_000; !condition(); Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)) {
-    assert.ok(Date.now() < end, `timed out: ${condition}`);
-  }
-}
-
 const jobNow = (id) => cli('job', 'get', id);
 
 test('require() and import load the same classes', () => {
@@ -71,6 +41,11 @@ test('invalid options are rejected by name', () => {
   assert.throws(() => app.start({ queue: 'mail' }), /queue is not an option of a worker; .* queues/);
   assert.throws(() => app.start({ concurrency: '4' }), /but it is '4'/);
   assert.throws(() => new App({ connection: {} }), /connection is not an option of a client/);
+  assert.throws(() => app.start({ maxJobs: 5 }), /needs the option isolate/);
+  assert.throws(() => app.start({ isolate: true }), /path of a script that calls app.run/);
+  assert.throws(() => app.start({ tokenFile: 'no-such-file' }), /cannot read .*no-such-file/);
+  assert.throws(() => app.task('c', { input: {} }, () => 1), /must be a Standard Schema/);
+  assert.throws(() => app.task('c', { cron: '@daily' }, () => 1), /needs a name/);
   assert.throws(() => new Client('127.0.0.1:1'), /must be an object/);
   assert.throws(() => new Client({ address: 'http://a:b@127.0.0.1' }), /cannot contain credentials/);
 });
@@ -282,6 +257,127 @@ withApp('the test helpers follow the rules of a worker', async ({ app, task }) =
   const jobs = await capture(app, () => date.submitMany([{ a_b: 1 }, 2], { delayMs: 5 }));
   assert.deepEqual(jobs.map((job) => [job.task.input, job.delayMs]), [[{ a_b: 1 }, 5], [2, 5]]);
   await assert.rejects(capture(app, () => date.call()), /not possible during capture/);
+});
+
+withApp('a request that cannot be encoded fails alone, also among positions', async ({ app, task }) => {
+  const one = task('one', () => 1);
+  const bad = [1n, { ids: new Set([1]) }, [new Map([[1, 2]])], 'x'.repeat(5e6)].map((input) => one.request(input));
+  for (const last of [one.request(), one.request(null, { after: ['#0'] })]) {
+    const { results } = await app.client.submitMany([one.request(), ...bad, last]).catch((error) => error);
+    const alone = await Promise.all(bad.map((request) => app.client.submit(request).catch((error) => error)));
+    assert.deepEqual(results.slice(1, -1), alone);
+    assert.match(alone.join(), /BigInt.*has a Set.*has a Map.*5000002 bytes, and the limit is 256 KiB/);
+    assert.ok(results[0].id && results.at(-1).id);
+  }
+});
+
+withApp('a job in a batch has the same error as a single job', async ({ queue, task }) => {
+  const one = task('one', () => 1);
+  cli('queue', 'set', queue, '--max-pending', '1');
+  await one.submit();
+  const [alone, batch] = [await one.submit().catch((e) => e), await one.submitMany([1, 2]).catch((e) => e)];
+  assert.deepEqual([alone.reason, batch.results[1]], ['queue-full', alone]);
+});
+
+withApp('a stopped handler loses its subprocesses and threads, and others keep theirs', async ({ task, start }) => {
+  const started = [];
+  const launch = task('launch', async (hangs) => {
+    const shell = spawn('sh', ['-c', 'sleep 600 & echo $!; wait']);
+    const thread = new Thread('setInterval(() => {}, 1000)', { eval: true });
+    started.push({ shell, thread, pid: Number(await once(shell.stdout, 'data')) });
+    if (hangs) await new Promise(() => {});
+  });
+  start();
+  await launch.call(false);
+  const job = await launch.submit(true, { killGraceMs: 50 });
+  const [kept, stopped] = await until(() => started.length === 2 && started);
+  await job.cancel();
+  await until(() => isGone(stopped.pid) && isGone(stopped.shell.pid) && stopped.thread.threadId === -1);
+  process.kill(kept.pid); // It throws if the process is gone.
+  assert.equal(await kept.thread.terminate(), 1);
+});
+
+withApp('middleware cannot hide a failure or skip a handler, and submits use copies', async ({ app, task, start }) => {
+  const seen = [];
+  const labels = { a: '1' };
+  const one = task('one', (input) => (input === 'fail' ? JSON.parse('{') : currentContext().task), { labels });
+  app.aroundTask(({ input }, next) => input !== 'skip' && next().catch((error) => seen.push(error.name)));
+  app.aroundTask(async ({ input }, next) => {
+    seen.push(await next());
+    if (input === 'veto') throw new Final('vetoed');
+  });
+  app.aroundSubmit((requests, next) => ((requests[0].labels.b = '2'), next()));
+  start();
+  assert.deepEqual([await one.call(), await run(app, one.request()), currentContext()], ['one', 'one', undefined]);
+  await assert.rejects(one.call('fail'), /SyntaxError/);
+  await assert.rejects(one.call('veto'), /vetoed/);
+  await assert.rejects(one.call('skip'), /without calling next/);
+  assert.deepEqual(seen, ['one', 'one', 'SyntaxError', 'one', 'Final']);
+  assert.deepEqual([(await (await one.submit()).wait()).spec.labels, labels], [{ a: '1', b: '2' }, { a: '1' }]);
+});
+
+withApp('concurrent handlers have separate logs, unless capture is off', async ({ task, start }) => {
+  const talk = task('talk', async (word) => {
+    console.error(word);
+    await sleep(5);
+    process.stderr.write(Buffer.from(`${word}é\n`));
+  });
+  const outputs = async () => Promise.all((await talk.submitMany(['a', 'b'])).map(async (job) => (await job.wait()).outputText));
+  const worker = start();
+  assert.deepEqual(await outputs(), ['a\naé\n', 'b\nbé\n']);
+  await worker.stop();
+  start({ captureLogs: false });
+  assert.deepEqual(await outputs(), [undefined, undefined]);
+});
+
+withApp('a task declares its schedule, and a dry run changes nothing', async ({ app, queue, task }) => {
+  task('reports/purge', () => 1, { cron: '0 3 1 1 *', timeZone: 'Europe/Berlin' });
+  const name = `${queue}.reports-purge`;
+  for (const dryRun of [true, false]) {
+    assert.deepEqual(await app.syncSchedules({ dryRun }), { created: [name], updated: [], deleted: [] });
+  }
+  assert.match(JSON.stringify(cli('schedule', 'get', name)), /Europe\/Berlin/);
+  assert.deepEqual((await new App({ name: queue }).syncSchedules()).deleted, [name]);
+});
+
+withApp('a log function that throws does not end the process', async ({ task, start }) => {
+  const hang = task('hang', () => new Promise(() => {}));
+  start({ log: () => JSON.parse('{') });
+  await assert.rejects(hang.call(undefined, { runTimeoutMs: 50, killGraceMs: 50 }), /did not stop/);
+});
+
+test('calls end although they wait behind others for a node that never responds', { timeout: 60_000 }, async () => {
+  const server = createServer((socket) => socket.on('error', () => {}).unref()).listen(0, '127.0.0.1').unref();
+  await once(server, 'listening');
+  const address = `127.0.0.1:${server.address().port}`;
+  // If each call had its timeout only after the earlier ones, these would exceed the limit of the case.
+  const client = new Client({ address, callTimeoutMs: 1000 });
+  const calls = [client.submitMany(Array(5000).fill({ noop: {} })), client.call({ noop: {} })];
+  for (let i = 0; i < 5000; i++) calls.push(client.job('j1').info(), client.submit({ noop: {} }));
+  for (const { reason } of await Promise.allSettled(calls)) assert.match(reason.code, /UNAVAILABLE|DEADLINE_EXCEEDED/);
+  const patient = new Client({ address, callTimeoutMs: 3_600_000 });
+  await Promise.all([
+    assert.rejects(patient.job('j1').result({ timeoutMs: 10 }), WaitTimeout),
+    assert.rejects(patient.run('j1').wait({ timeoutMs: 10 }), WaitTimeout),
+    assert.rejects(patient.call({ noop: {} }, { timeoutMs: 10 }), { code: 'UNAVAILABLE' }),
+  ]);
+});
+
+test('a token file is read again after a rejection, and an empty file is ignored', async () => {
+  let valid = 'old';
+  const server = createWebServer(({ headers }, response) => {
+    response.writeHead(headers.authorization === `Bearer ${valid}` ? 200 : 401).end('{"job_id":"j1"}');
+  }).listen(0, '127.0.0.1').unref();
+  await once(server, 'listening');
+  writeFileSync('token', 'old\n');
+  const client = new Client({ address: `127.0.0.1:${server.address().port}`, tokenFile: 'token' });
+  writeFileSync('token', '');
+  const warning = once(process, 'warning');
+  valid = 'new';
+  await assert.rejects(client.submit({ noop: {} }), { status: 401 });
+  assert.match((await warning)[0].message, /keeping the previous credentials.*is empty/);
+  writeFileSync('token', 'new\n');
+  assert.equal((await client.submit({ noop: {} })).id, 'j1');
 });
 
 test('responses of proxies are read in any fragmentation, and failures are retried with the same key', async () => {

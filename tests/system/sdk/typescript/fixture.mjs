@@ -1,16 +1,29 @@
 // The TypeScript SDK's fixture for the conformance suite. ../README.md specifies its behavior.
+import { spawn } from 'node:child_process';
 import { appendFileSync, existsSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { App, ChronosError, Client, Final, RetryAfter, Snooze } from 'chronos-tasks';
+import { App, BatchError, ChronosError, Final, RetryAfter, Snooze } from 'chronos-tasks';
 
 function explode(retryAfterMs) {
   throw retryAfterMs === undefined ? new Error('boom') : new RetryAfter(retryAfterMs, 'boom');
 }
 
+/** A Standard Schema for an object whose field `when` is a date. */
+const WHEN = { '~standard': { version: 1, vendor: 'fixture', validate: (value) => (
+  value?.when instanceof Date ? { value } : { issues: [{ message: 'expected a date', path: ['when'] }] }) } };
+
+function newApp(options) {
+  const app = new App(options);
+  app.aroundSubmit((requests, next) => {
+    for (const each of requests) each.labels = { ...each.labels, via: 'middleware' };
+    return next();
+  });
+  return app;
+}
+
 async function worker(config) {
-  // The empty token of the app checks that the worker uses its own.
-  const app = new App({ token: '' });
+  const app = newApp();
   const journal = (word, context) => appendFileSync(config.journal, `${word} ${context.jobId} ${context.attempt}\n`);
   const handlers = {
     add: ({ a, b }) => a + b,
@@ -45,22 +58,47 @@ async function worker(config) {
     },
     big: ({ bytes }) => 'x'.repeat(bytes),
     unserializable: () => 1n,
+    crash: () => process.kill(process.pid, 'SIGKILL'),
+    swallow: (input, context) => handlers.hold(input, context).catch(() => 'partial'),
+    spawn(input, context) {
+      appendFileSync(config.journal, `child ${context.jobId} ${spawn('sleep', ['600']).pid}\n`);
+      return handlers.hold(input, context);
+    },
+    pid: () => process.pid,
+    log({ lines, fail }, { jobId }) {
+      for (let i = 0; i < lines; i++) console.log(`line ${i} ${jobId}`);
+      if (fail) explode();
+    },
+    wrapped_final: () => Promise.any([Promise.reject(new Final('no such user'))]),
+    typed: ({ when }) => new Date(when.getTime() + 86_400_000),
+    parent: ({ queue }) => app.client.call({ task: { name: 'add', input: { a: 1, b: 2 } }, queue }),
     ...(config.extra && { extra: () => 'new' }),
   };
   for (const [name, handler] of Object.entries(handlers)) {
-    app.task(name, (input, context) => {
+    app.task(name, name === 'typed' ? { input: WHEN } : {}, (input, context) => {
       journal('start', context);
       return handler(input, context);
     });
   }
+  app.aroundTask(async (context, next) => {
+    journal('enter', context);
+    await next().then(() => journal('leave', context), (error) => {
+      if (error.message.includes('boom')) journal('error', context);
+      throw error;
+    });
+  });
+  app.onProcessExit(() => journal('exit', { jobId: '-', attempt: 0 }));
   const { queue, concurrency, drain_timeout_ms: drainTimeoutMs } = config;
-  await app.run({ queues: [queue], concurrency, drainTimeoutMs, token: process.env.CHRONOS_TOKEN });
+  const isolate = Boolean(process.env.FIXTURE_ISOLATE);
+  const maxJobs = (isolate && config.max_jobs) || undefined;
+  await app.run({ queues: [queue], concurrency, drainTimeoutMs, isolate, maxJobs });
 }
 
 function request(job) {
   return {
     task: { name: job.task, input: job.input },
     queue: job.queue,
+    limitKey: job.limit_key,
     retry: job.retry && { times: job.retry, delayMs: job.retry_delay_ms },
     runTimeoutMs: job.timeout_ms,
     killGraceMs: job.kill_grace_ms,
@@ -83,10 +121,22 @@ function describeRun({ state, params, steps }) {
 }
 
 async function serve() {
-  const client = new Client({ callTimeoutMs: Number(process.env.FIXTURE_CALL_TIMEOUT_MS) });
+  const { client } = newApp({ callTimeoutMs: Number(process.env.FIXTURE_CALL_TIMEOUT_MS) });
   const operations = {
     submit: async ({ job }) => (await client.submit(request(job))).id,
     submit_many: async ({ jobs }) => (await client.submitMany(jobs.map(request))).map((job) => job.id),
+    async submit_each({ jobs }) {
+      const results = await client.submitMany(jobs.map(request)).catch((error) => {
+        if (error instanceof BatchError) return error.results;
+        throw error;
+      });
+      return results.map(({ id, code, reason, message }) => (code ? { code, reason, message } : { id }));
+    },
+    sync({ app: name, schedules }) {
+      const app = new App({ name });
+      for (const each of schedules) app.schedule(each.name, each.cron, request(each.job));
+      return app.syncSchedules();
+    },
     submit_unserializable: ({ queue }) => client.submit({ task: { name: 'echo', input: { value: 1n } }, queue }),
     result: ({ id, timeout_ms }) => client.job(id).result({ timeoutMs: timeout_ms }),
     async get({ id }) {
@@ -119,7 +169,7 @@ async function serve() {
       console.log(JSON.stringify({ ok: (await operations[op](fields)) ?? null }));
     } catch (error) {
       if (!(error instanceof ChronosError)) throw error;
-      console.log(JSON.stringify({ error: { code: error.code, message: error.message } }));
+      console.log(JSON.stringify({ error: { code: error.code, reason: error.reason, message: error.message } }));
     }
   }
 }

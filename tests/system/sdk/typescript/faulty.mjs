@@ -1,0 +1,43 @@
+// A worker whose tasks misbehave, for faults.mjs. WORKER has its options. It prints events as "WORD PID" lines.
+import { spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { App, isHandlerProcess } from 'chronos-tasks';
+
+const app = new App();
+const say = (word, pid = process.pid) => console.log(`${word} ${pid}`);
+const hoard = [];
+
+app.onProcessStart(() => {
+  if (existsSync(process.env.BREAK_START ?? '')) throw new Error('the database is down');
+  say('started');
+});
+app.onProcessExit(() => say('exiting'));
+app.onProcessCrash((error, { jobId }) => console.log(`crash of ${jobId}: ${error.message}`));
+
+app.task('pid', () => process.pid);
+app.task('wait', (_, { attempt }) => (attempt > 1 ? attempt : new Promise(() => say('waiting'))));
+app.task('backtrack', () => {
+  say('backtracking');
+  return /^(a+)+$/.test(`${'a'.repeat(64)}!`);
+});
+app.task('loop', (_, { throwIfStopped }) => {
+  for (;;) throwIfStopped();
+});
+app.task('exit', () => process.exit(3));
+app.task('hoard', (mebibytes) => (hoard.push(Buffer.alloc(mebibytes << 20, 1)), process.pid));
+app.task('exhaust', () => {
+  for (;;) hoard.push(Array(1 << 20).fill(0.5));
+});
+app.task('daemon', () => spawn('sleep', ['600'], { detached: true, stdio: 'ignore' }).pid);
+app.task('reject', () => void Promise.reject(new Error('forgotten')));
+app.task('throw', () => new Promise(() => setTimeout(() => JSON.parse('{'))));
+app.task('late', () => void sleep(100).then(() => Promise.reject(new Error('too late'))));
+
+// These errors belong to the application, and not to a handler.
+process.on('SIGUSR2', () => {
+  if (process.env.OWN_ERROR === 'throw') throw new Error('own error');
+  void Promise.reject(new Error('own error'));
+});
+if (process.env.EMBEDDED && !isHandlerProcess) app.start(JSON.parse(process.env.WORKER));
+else await app.run(JSON.parse(process.env.WORKER ?? '{}'));
