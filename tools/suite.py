@@ -76,13 +76,14 @@ def npm_step(folder: pathlib.Path, command: str) -> Task:
 
 
 def django6_step() -> Task:
-    """Returns a step that installs Django 6, which needs a newer Python than that of Debian 12."""
-    script = ("test -e build/django6/complete && exit; "
+    """Returns a step that installs Django 6, which needs a newer Python than that of Debian 12,
+    and current versions of the other libraries that the Python SDK integrates with."""
+    packages = "django=6.0 psycopg psycopg-pool gunicorn sentry-sdk=2 opentelemetry-sdk pydantic=2"
+    script = (f"set -e; grep -qsxF '{packages}' build/django6/complete && exit; "
               "command -v micromamba || { echo 'SKIPPED micromamba is not installed'; "
-              f"exit {EXIT_SKIPPED}; }}; rm -rf build/django6 && "
+              f"exit {EXIT_SKIPPED}; }}; rm -rf build/django6; "
               'micromamba create --yes --quiet --prefix "$PWD/build/django6" --override-channels '
-              "--channel conda-forge django=6.0 psycopg psycopg-pool gunicorn && "
-              "touch build/django6/complete")
+              f"--channel conda-forge {packages}; echo '{packages}' >build/django6/complete")
     return Task("conda.django6", ["sh", "-c", script], Load.TIMED, is_test=False)
 
 
@@ -140,12 +141,13 @@ def system_tests(build: Task, web: Task) -> Iterator[Task]:
     mention CHRONOS_ADDRESSES: then it runs against a cluster that is started for it."""
     port = 9600  # Below the range from which tests/system/lib/cluster.py draws.
     installs: dict[pathlib.Path, Task] = {}
+    django6 = django6_step()
     for path in scripts("tests/system/*/test_*") + scripts("tests/system/*/*/test_*.js"):
         name = "system." + path.stem.removeprefix("test_")
         reads_web = name in ("system.pages", "system.proxies", "system.tarball")
         needs: tuple[Task, ...] = (build, web) if reads_web else (build,)
-        if name == "system.django6":
-            needs += (django6_step(),)
+        if name in ("system.django6", "system.python_libraries"):
+            needs += (django6,)
         if path.suffix == ".js":
             name += "_js"
             npm = "timeout 300 npm ci --prefer-offline --no-audit --no-fund"

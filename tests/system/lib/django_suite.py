@@ -124,11 +124,13 @@ def install(c, p):
             p.append(block.splitlines()[0].removeprefix("# "), block)
     p.append("settings.py", 'CHRONOS["IMPORTS"] = ["probes.imported_by_setting"]\n')
     p.append("settings.py", BACKEND_SETTINGS if p.version >= 6 else "")
+    code, output = p.manage("check", "--fail-level", "WARNING")
+    c.require("the project passes Django's checks, even before its token file exists", code == 0, output)
     p.issue_tokens(1)
     for database in ("shop", "archive"):
         p.postgres.query(f"CREATE DATABASE {database}")
-    for command in ("check --fail-level WARNING", "makemigrations --check --dry-run chronos_tasks",
-                    "makemigrations shop", "migrate", "migrate --database archive"):
+    for command in ("makemigrations --check --dry-run chronos_tasks", "makemigrations shop", "migrate",
+                    "migrate --database archive"):
         code, output = p.manage(*command.split())
         c.require(f"{command} succeeds", code == 0, output)
 
