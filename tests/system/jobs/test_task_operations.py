@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
 """What an application needs from the cluster in production, without an SDK.
 
-Goal: one bad job harms only itself, a task outlasts an outage, its log and input can be found, and tokens can be rotated.
+Goal: one bad job harms only itself, tasks outlast outages, logs and inputs can be found, and tokens can be rotated.
 Method: hand-written requests to a real node with short leases and authentication.
 """
 import base64

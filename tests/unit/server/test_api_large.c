@@ -460,9 +460,10 @@ static void test_scope_yields(void **state) {
     w->api->o.slice_ns = 0;
     send_request(w, &c, "POST /v1/jobs/batch", scoped, denied);
     os_test_run_until(&w->loop, is_yielding, w);
-    free(receive(w, &c, "403", "spec.queue"));
-    assert_int_equal(fsm_next_seq(replica_fsm(w->replica)), 2);
-    expect(w, "POST /v1/jobs/batch", scoped, allowed, "200", "j12");
+    free(receive(w, &c, "200", "spec.queue")); /* only the last job is denied */
+    assert_int_equal(fsm_next_seq(replica_fsm(w->replica)), 102);
+    expect(w, "POST /v1/jobs/batch", scoped, allowed, "200", "job_id");
+    assert_int_equal(fsm_next_seq(replica_fsm(w->replica)), 202);
     send_request(w, &c, "POST /v1/jobs/retry", scoped, retry);
     os_test_run_until(&w->loop, is_yielding, w);
     free(receive(w, &c, "404", "j11"));
