@@ -106,7 +106,7 @@ export class App {
     options: TaskOptions<Input, Result, Given>,
     handler: Handler<Input, Result>,
   ): Task<Given, Result>;
-  task(name: string, ...rest: [Handler<never, unknown>] | [TaskOptions, Handler<never, unknown>]): Task<never, unknown> {
+  task(name: string, ...rest: [Handler<never, unknown>] | [TaskOptions, Handler<never, unknown>]): unknown {
     const [{ cron, timeZone, ...options }, handler] = rest.length === 1 ? [{} as TaskOptions, rest[0]] : rest;
     if (typeof handler !== 'function') throw new TypeError(`the last argument for task ${name} must be its handler`);
     if (this.registry.handlers.has(name)) throw new Error(`task ${name} is already registered; choose another name`);
@@ -179,7 +179,7 @@ export class App {
 
   /** Starts a worker for the tasks that are registered now. It handles no signals and never ends the process. */
   start(options: WorkerOptions = {}): Worker {
-    if (isHandlerProcess) throw new Error('the script of an isolated worker must call app.run() instead of app.start()');
+    if (isHandlerProcess) throw new Error('the script of an isolated worker must call app.run(), not app.start()');
     return this.#start(options, true);
   }
 

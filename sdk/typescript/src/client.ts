@@ -2,8 +2,9 @@
 import { matchAcrossCopies } from './copies';
 import { current } from './current';
 import { ChronosError, JobCancelled, JobFailed, ResultUnusable, WaitTimeout } from './errors';
-import { camelCase, encode, lostCollection, query } from './json';
+import { camelCase, encode, query } from './json';
 import { around, type Middleware } from './middleware';
+import { checkInput, copyOf, isSteps, specOf, stepOf, usesPositions } from './request';
 import { Run } from './run';
 import type * as api from './schema';
 import type { Job as JobInfo } from './schema';
@@ -131,7 +132,6 @@ const REQUESTS_MAX = 64;
 const WAIT_SLICE_MS = 5000;
 /** When the timeout of a wait has expired, its last response has this long to arrive. */
 const LAST_RESPONSE_MS = 1000;
-const INPUT_BYTES_MAX = 256 * 1024;
 
 function isFinished(job: { state: api.JobState }): boolean {
   return job.state !== 'JOB_STATE_PENDING' && job.state !== 'JOB_STATE_RUNNING';
@@ -159,50 +159,6 @@ function waitQuery(deadline: number, maxMs: number): [query: string, ms: number]
   return ms > 0 ? [`?wait=${ms}ms`, ms] : ['', 0];
 }
 
-/** Converts job options to a JobSpec. Throws for NaN and Infinity, which JSON would turn into an unset field. */
-function specOf(job: JobOptions): JobOptions {
-  for (const fields of [job, job.retry ?? {}]) {
-    for (const [name, value] of Object.entries(fields)) {
-      if (typeof value === 'number' && !Number.isFinite(value)) {
-        throw new ChronosError('INVALID_ARGUMENT', `${name} must be a finite number, but it is ${value}`);
-      }
-    }
-  }
-  // In the API, 0 retries select the default, so the policy must be omitted.
-  const retry = typeof job.retry === 'number' ? { times: job.retry } : job.retry;
-  return retry ? { ...job, retry: retry.times === 0 ? undefined : retry } : job;
-}
-
-function stepOf(step: Step): Step {
-  if (!(step.job as unknown)) throw new ChronosError('INVALID_ARGUMENT', 'each step must have a name and a job');
-  return { ...step, job: specOf(step.job) };
-}
-
-function isSteps(job: JobOptions | readonly Step[]): job is readonly Step[] {
-  return Array.isArray(job);
-}
-
-/** Returns true if the job names an upstream job by its position in the batch. */
-function usesPositions(job: JobOptions): boolean {
-  return Array.isArray(job.after) && job.after.some((id) => typeof id === 'string' && id.startsWith('#'));
-}
-
-/** Throws if the JSON text of a job has lost a part of its input, or is too large to be worth sending. */
-function checkInput(input: unknown, json: string): void {
-  const lost = lostCollection(input, json);
-  if (lost) throw new ChronosError('INVALID_ARGUMENT', `the input has a ${lost}, which JSON lacks; pass an array`);
-  const bytes = json.length > 2 * INPUT_BYTES_MAX ? Buffer.byteLength(encode(input, 'the input')) : 0;
-  if (bytes <= INPUT_BYTES_MAX) return;
-  const remedy = 'store it elsewhere and pass a reference';
-  throw new ChronosError('INVALID_ARGUMENT', `the input has ${bytes} bytes, and the limit is 256 KiB; ${remedy}`);
-}
-
-/** Returns a request that middleware can change without affecting the task's options or the caller's object. */
-function copyOf(job: JobRequest): JobRequest {
-  const isPlain = (value: unknown): value is object => (value as object | null | undefined)?.constructor === Object;
-  return Object.fromEntries(Object.entries(job).map(([name, value]) => [name, isPlain(value) ? { ...value } : value]));
-}
-
 /** If a handler is calling, its worker learns that the handler waits for another job. */
 function awaited<T>(promise: Promise<T>): Promise<T> {
   return current.getStore()?.attempt?.waitFor(promise) ?? promise;
@@ -220,7 +176,7 @@ export class Client {
   /** @internal */
   readonly middleware: Middleware<JobRequest[]>[] = [];
 
-  readonly #transport: Transport;
+  #openTransport: Transport | undefined;
   readonly #submitter = new Submitter((path, body, deadline) => this.#send('POST', path, body, deadline));
   readonly #retryMs: number;
   readonly #trace: ClientOptions['trace'];
@@ -232,7 +188,6 @@ export class Client {
   constructor(options: ClientOptions = {}) {
     checkOptions('a client', options, CLIENT_OPTIONS);
     this.settings = resolveSettings(options);
-    this.#transport = new Transport(this.settings);
     // With 0, a call still has time for one try.
     this.#retryMs = options.callTimeoutMs === 0 ? LAST_RESPONSE_MS : (options.callTimeoutMs ?? 30_000);
     this.#trace = options.trace;
@@ -397,7 +352,12 @@ export class Client {
 
   /** Closes the idle connections. The client remains usable. */
   close(): void {
-    this.#transport.close();
+    this.#openTransport?.close();
+  }
+
+  /** The credentials are read at the first call, so that a build can import the tasks without them. */
+  get #transport(): Transport {
+    return (this.#openTransport ??= new Transport(this.settings));
   }
 
   /** Returns the deadline of a request that starts now, and belongs to a wait that ends at `waitDeadline`. */

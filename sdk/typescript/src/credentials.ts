@@ -31,7 +31,7 @@ function read(source: Source): string {
 }
 
 /** Returns the token without surrounding white space. Throws if it is unreadable or cannot be sent in a header. */
-export function readToken(source: Source): string {
+function readToken(source: Source): string {
   const token = read(source).trim();
   if (/[^!-~]/.test(token)) throw new ChronosError('INVALID_ARGUMENT', 'the token contains invalid characters');
   return token;
@@ -51,8 +51,9 @@ function tlsFromEnvironment(): TlsOptions | undefined {
 export function resolveSources(options: ConnectionOptions): Sources {
   const { CHRONOS_TOKEN: token, CHRONOS_TOKEN_FILE: tokenFile } = process.env;
   const tls = options.tls ?? tlsFromEnvironment();
+  const source = tokenSource(options) ?? sourceOf(token === '' ? undefined : token, tokenFile) ?? '';
   return {
-    token: tokenSource(options) ?? sourceOf(token === '' ? undefined : token, tokenFile) ?? '',
+    token: isFile(source) ? source : readToken(source),
     tls: tls && {
       ...tls,
       ca: sourceOf(tls.ca, tls.caFile),

@@ -1,5 +1,5 @@
 // Attributes the process's output, uncaught errors, subprocesses and threads to the attempts that cause them. Code
-// outside of handlers is not affected. The interceptors stay installed, because a handler's work can outlast its worker.
+// outside of handlers is not affected. The interceptors stay installed, since a handler can outlast its worker.
 import type { ChildProcess } from 'node:child_process';
 import { channel } from 'node:diagnostics_channel';
 import type { Worker as Thread } from 'node:worker_threads';

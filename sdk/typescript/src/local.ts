@@ -28,6 +28,10 @@ export class LocalRunner implements Runner {
     return this.running.size < this.concurrency;
   }
 
+  get isIdle(): boolean {
+    return this.running.size === 0;
+  }
+
   start(serial: number, assignment: Assignment): Attempt {
     const attempt = new Attempt(serial, assignment, this.host, this.capturesLogs);
     this.running.set(serial, attempt);

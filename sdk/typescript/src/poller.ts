@@ -25,6 +25,8 @@ const BLOCKED_MS = 500;
 const STARTING_MS = 3000;
 /** The process is stuck if its event loop stays blocked for this long after a handler's grace period. */
 const STUCK_MS = 3000;
+/** If no handler is running, the process is stuck once its event loop has been blocked for this much longer. */
+const IDLE_BLOCKED_MS = 60_000;
 /** The worker warns if all its handlers have been waiting for other jobs for this long. */
 const DEADLOCK_MS = 1000;
 /** A token from a file is tried this often after it was rejected. More failures would get the address throttled. */
@@ -78,6 +80,8 @@ class Poller {
   private pongAt = 0;
   /** If true, the worker leaves the cluster and then kills its process. */
   private isStuck = false;
+  /** This is true if the current blockage of the event loop has been reported. */
+  private warnedOfBlock = false;
   private warnedOfDeadlock = false;
   private drainEnd: number | undefined;
   /** If true, a poll with `leaving` was sent. It must be repeated until it succeeds. */
@@ -139,6 +143,7 @@ class Poller {
         this.pingedAt = 0;
         this.pongAt = performance.now();
         this.attempts.abandoned = undefined;
+        this.warnedOfBlock = false;
         break;
       case 'drain':
         this.drainEnd = Math.min(this.drainEnd ?? Infinity, performance.now() + message.timeoutMs);
@@ -185,13 +190,13 @@ class Poller {
     const { attempts } = this;
     const { abandoned } = attempts;
     // A handler that is within its limits may block the loop for as long as it needs.
-    const since = abandoned && attempts.running === 0 ? abandoned.at : overdueAt;
-    if (now - Math.max(since, this.pingedAt) < STUCK_MS || this.isStuck) return;
+    const since = attempts.running > 0 ? overdueAt : (abandoned?.at ?? this.pingedAt + IDLE_BLOCKED_MS);
+    if (!this.pingedAt || now - Math.max(since, this.pingedAt) < STUCK_MS || this.warnedOfBlock) return;
+    this.warnedOfBlock = true;
     attempts.releaseUnstarted("the worker's event loop is blocked");
-    const names = [...(abandoned ? [abandoned.name] : []), ...attempts.dropRunning()].join(' or ');
+    const names = [...(abandoned ? [abandoned.name] : []), ...attempts.dropRunning()].join(' or ') || 'unknown code';
     const action = this.options.isEmbedded ? 'the worker takes no jobs until it returns' : 'killing the process';
     warnDirectly(`the event loop is blocked by ${names}; ${action}. Use the option isolate for such tasks.`);
-    attempts.abandoned = undefined;
     if (this.options.isEmbedded) return;
     this.isStuck = true;
     this.drainEnd = now;

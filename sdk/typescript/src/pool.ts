@@ -70,6 +70,10 @@ export class Pool implements Runner {
     return this.find((member) => member.state === 'idle') !== undefined;
   }
 
+  get isIdle(): boolean {
+    return !this.find((member) => member.state === 'busy');
+  }
+
   start(serial: number, assignment: Assignment): undefined {
     const member = this.find(({ state }) => state === 'idle');
     if (!member) throw new Error('no handler process is idle');

@@ -17,6 +17,8 @@ export interface Host extends Link {
 export interface Runner {
   /** This is true if an attempt can start now. */
   readonly isFree: boolean;
+  /** This is true if no attempt is running. */
+  readonly isIdle: boolean;
   /** Starts an attempt. If its handler runs on this thread, the result shows whether the handler has returned. */
   start(serial: number, assignment: Assignment): { readonly returned: boolean } | undefined;
   /** Asks a handler to stop. */

@@ -36,7 +36,7 @@ async function ownedBy(client: Client, app: string): Promise<Set<string>> {
 
 /** Returns true if the schedule exists and has no owner, and false if it does not exist. Otherwise, it throws. */
 async function canAdopt(client: Client, app: string, name: string): Promise<boolean> {
-  let spec: api.ScheduleSpec & { source?: string };
+  let spec: api.ScheduleSpec;
   try {
     ({ spec } = (await client.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name })).schedule);
   } catch (error) {
@@ -45,7 +45,7 @@ async function canAdopt(client: Client, app: string, name: string): Promise<bool
   }
   const owner = spec.labels[OWNER_LABEL] ?? app;
   if (owner === app && !spec.source) return true;
-  const other = owner === app ? `the source ${spec.source ?? ''}` : `the app ${owner}`;
+  const other = owner === app ? `the source ${spec.source}` : `the app ${owner}`;
   throw new ChronosError('FAILED_PRECONDITION', `schedule ${name} belongs to ${other}; choose another name`);
 }
 

@@ -134,7 +134,9 @@ export class Submitter {
    */
   private async send(requests: readonly string[], deadline: number, maySplit: boolean): Promise<Submitted[]> {
     try {
-      if (requests.length === 1) return [JSON.parse(await this.post('/v1/jobs', requests.join(), deadline)) as Accepted];
+      if (requests.length === 1) {
+        return [JSON.parse(await this.post('/v1/jobs', requests.join(), deadline)) as Accepted];
+      }
       const text = await this.post('/v1/jobs/batch', `{"jobs":[${requests.join()}]}`, deadline);
       const { results } = JSON.parse(text) as { results: BatchResult[] };
       if (results.length !== requests.length) throw new Error('the response does not have a result for each job');

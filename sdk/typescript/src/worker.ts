@@ -3,7 +3,7 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
 import type { Outcome } from './context';
-import { readToken, tokenSource } from './credentials';
+import { Credentials, tokenSource } from './credentials';
 import { current } from './current';
 import { ChronosError } from './errors';
 import { LocalRunner } from './local';
@@ -18,7 +18,7 @@ import { resolveWorkerOptions, type WorkerOptions } from './worker-options';
 
 /** After starting handlers for this long, the worker lets the event loop process other events. */
 const TIME_SLICE_MS = 10;
-/** While jobs wait in the worker, the poller learns of results after at most this long. */
+/** While the worker has other jobs, the poller learns of results after at most this long. */
 const NOTIFY_MS = 1;
 
 /** A running worker. `App.start` creates it. */
@@ -44,10 +44,11 @@ export class Worker {
 
   /** @internal An embedded worker shares its process with other work, so it never ends the process. */
   constructor(settings: Settings, registry: Registry, options: WorkerOptions, isEmbedded: boolean) {
-    const { concurrency, prefetch, name, pool, capturesLogs, drainTimeoutMs } = resolveWorkerOptions(options, isEmbedded);
+    const resolved = resolveWorkerOptions(options, isEmbedded);
+    const { concurrency, prefetch, name, pool, capturesLogs, drainTimeoutMs } = resolved;
     const { queues, labels } = options;
     const token = tokenSource(options) ?? settings.token;
-    readToken(token);
+    new Credentials({ ...settings, token }); // It throws if a file is unreadable.
     this.#drainTimeoutMs = drainTimeoutMs;
     this.#onLog = options.log ?? warn;
     const { port1: stops, port2 } = new MessageChannel();
@@ -186,8 +187,8 @@ export class Worker {
     if (inOrder || outcome.outcome !== 'completed' || !this.#shared.writeResult(serial, outcome.result)) {
       this.#post({ type: 'outcome', serial, outcome });
     }
-    // While more handlers are about to run, their reports can share a request.
-    if (this.#batches.length > 0) this.#notification ??= setTimeout(this.#notify, NOTIFY_MS);
+    // While more handlers are running or about to run, their reports can share a request.
+    if (this.#batches.length > 0 || !this.#runner.isIdle) this.#notification ??= setTimeout(this.#notify, NOTIFY_MS);
     else this.#notify();
     this.#wake();
   }

@@ -369,8 +369,10 @@ test('a token file is read again after a rejection, and an empty file is ignored
     response.writeHead(headers.authorization === `Bearer ${valid}` ? 200 : 401).end('{"job_id":"j1"}');
   }).listen(0, '127.0.0.1').unref();
   await once(server, 'listening');
-  writeFileSync('token', 'old\n');
   const client = new Client({ address: `127.0.0.1:${server.address().port}`, tokenFile: 'token' });
+  await assert.rejects(client.submit({ noop: {} }), /cannot read .*token/);
+  writeFileSync('token', 'old\n');
+  await client.submit({ noop: {} });
   writeFileSync('token', '');
   const warning = once(process, 'warning');
   valid = 'new';

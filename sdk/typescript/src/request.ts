@@ -1,0 +1,50 @@
+// Checks the description of a job, and converts it to the form of the API.
+import type { JobOptions, JobRequest, Step } from './client';
+import { ChronosError } from './errors';
+import { encode, lostCollection } from './json';
+
+const INPUT_BYTES_MAX = 256 * 1024;
+
+/** Converts job options to a JobSpec. Throws for NaN and Infinity, which JSON would turn into an unset field. */
+export function specOf(job: JobOptions): JobOptions {
+  for (const fields of [job, job.retry ?? {}]) {
+    for (const [name, value] of Object.entries(fields)) {
+      if (typeof value === 'number' && !Number.isFinite(value)) {
+        throw new ChronosError('INVALID_ARGUMENT', `${name} must be a finite number, but it is ${value}`);
+      }
+    }
+  }
+  // In the API, 0 retries select the default, so the policy must be omitted.
+  const retry = typeof job.retry === 'number' ? { times: job.retry } : job.retry;
+  return retry ? { ...job, retry: retry.times === 0 ? undefined : retry } : job;
+}
+
+export function stepOf(step: Step): Step {
+  if (!(step.job as unknown)) throw new ChronosError('INVALID_ARGUMENT', 'each step must have a name and a job');
+  return { ...step, job: specOf(step.job) };
+}
+
+export function isSteps(job: JobOptions | readonly Step[]): job is readonly Step[] {
+  return Array.isArray(job);
+}
+
+/** Returns true if the job names an upstream job by its position in the batch. */
+export function usesPositions(job: JobOptions): boolean {
+  return Array.isArray(job.after) && job.after.some((id) => typeof id === 'string' && id.startsWith('#'));
+}
+
+/** Throws if the JSON text of a job has lost a part of its input, or is too large to be worth sending. */
+export function checkInput(input: unknown, json: string): void {
+  const lost = lostCollection(input, json);
+  if (lost) throw new ChronosError('INVALID_ARGUMENT', `the input has a ${lost}, which JSON lacks; pass an array`);
+  const bytes = json.length > 2 * INPUT_BYTES_MAX ? Buffer.byteLength(encode(input, 'the input')) : 0;
+  if (bytes <= INPUT_BYTES_MAX) return;
+  const remedy = 'store it elsewhere and pass a reference';
+  throw new ChronosError('INVALID_ARGUMENT', `the input has ${bytes} bytes, and the limit is 256 KiB; ${remedy}`);
+}
+
+/** Returns a request that middleware can change without affecting the task's options or the caller's object. */
+export function copyOf(job: JobRequest): JobRequest {
+  const isPlain = (value: unknown): value is object => (value as object | null | undefined)?.constructor === Object;
+  return Object.fromEntries(Object.entries(job).map(([name, value]) => [name, isPlain(value) ? { ...value } : value]));
+}
