@@ -140,14 +140,15 @@ def worker_frozen(c, s):
     worker = s.worker(concurrency=2)
     finishing, holding = s.started("hold"), s.started("hold")
     signal_tree(worker, signal.SIGSTOP)
-    s.worker(concurrency=2)
+    for _ in range(2):  # The cluster keeps lost jobs on separate workers.
+        s.worker()
     for job_id in (finishing, holding):
         s.await_journal("start", job_id, 2)
     s.open_gate(finishing, 1)
     signal_tree(worker, signal.SIGCONT)
     s.await_journal("stopped", holding)
     c.equal("the stale handler is asked to stop", s.attempts(holding, "stopped"), [1])
-    c.check("the resumed worker takes jobs again", s.works())  # The other worker has no free slot.
+    c.check("the resumed worker takes jobs again", s.works())  # The other workers have no free slot.
     worker.terminate()
     c.equal("it exits after all its reports", exit_code(worker), 0)
     for job_id in (finishing, holding):

@@ -18,6 +18,7 @@ import time
 from tests.system.lib import checks, manual, processes
 from tests.system.lib.checks import wait_for
 from tests.system.lib.cluster import ROOT, Cluster, cli, silent_address, temporary_directory
+from tests.system.lib.http_proxy import HttpProxy
 from tests.system.lib.receiver import Receiver
 
 sys.path.insert(0, str(ROOT / "sdk/python"))
@@ -281,6 +282,19 @@ def test_two_tokens(c, w):
     client = sdk.Client(w.cluster.addresses, token=tokens["submitter"])
     c.check("a worker polls with one token and submits with another",
             client.submit(JobRequest.task("parent")).result(WAIT_S))
+
+    proxy = HttpProxy(w.cluster.nodes[0].port)
+    error = raises(sdk.BatchError, sdk.Client(proxy.address, token=tokens["worker"]).submit_many,
+                   [JobRequest.task("none")] * 100)
+    c.equal("a batch is not divided if its token cannot submit at all",
+            ({result.code for result in error.results}, proxy.requests), ({"PERMISSION_DENIED"}, 2))
+
+    w.cluster.cli("token", "revoke", "worker", env=admin)
+    c.require("a worker waits if its token is revoked before the file changes",
+              wait_for(lambda: "waiting for a new one" in w.log.read_text(), 20))
+    token = w.cluster.cli("token", "create", "successor", "--role", "worker", env=admin)[1]
+    (w.directory / "token").write_text(token, encoding="ascii")
+    c.check("it continues with the new token", client.submit(JobRequest.task("parent")).result(WAIT_S))
 
 
 def test_proxy_responses(c):
