@@ -1,6 +1,6 @@
 // Attributes the process's output, uncaught errors, subprocesses and threads to the attempts that cause them. Code
 // outside of handlers is not affected. The interceptors stay installed, since a handler can outlast its worker.
-import type { ChildProcess } from 'node:child_process';
+import { ChildProcess } from 'node:child_process';
 import { channel } from 'node:diagnostics_channel';
 import type { Worker as Thread } from 'node:worker_threads';
 import { sharedByCopies } from './copies';
@@ -44,19 +44,34 @@ function interceptErrors(): void {
   process.on('unhandledRejection', onRejection);
 }
 
+function adopt(started: ChildProcess | Thread): void {
+  current.getStore()?.attempt?.leftovers?.add(started);
+}
+
+/** Returns an object that must stay referenced, or Node.js can remove the subscription. */
+function interceptStarts(): object {
+  process.on('worker', adopt);
+  const spawns = channel('child_process');
+  spawns.subscribe((message) => {
+    adopt((message as { process: ChildProcess }).process);
+  });
+  // Node.js 18 does not publish to that channel. It starts each asynchronous subprocess with this method.
+  if (process.versions.node.startsWith('18.')) {
+    const prototype = ChildProcess.prototype as unknown as { spawn: (this: ChildProcess, options: object) => unknown };
+    const { spawn } = prototype;
+    prototype.spawn = function (options) {
+      adopt(this);
+      return spawn.call(this, options);
+    };
+  }
+  return spawns;
+}
+
 /** Installs the interceptors, once in each process. */
 export function intercept(capturesLogs: boolean): void {
   sharedByCopies('interceptors', () => {
     interceptErrors();
-    // Node.js 18 removes a channel to which there is no reference.
-    return ['child_process', 'worker_threads'].map((name) => {
-      const started = channel(name);
-      started.subscribe((message) => {
-        const event = message as { process: ChildProcess } | { worker: Thread };
-        current.getStore()?.attempt?.leftovers?.add('process' in event ? event.process : event.worker);
-      });
-      return started;
-    });
+    return interceptStarts();
   });
   if (capturesLogs) sharedByCopies('streams', () => [process.stdout, process.stderr].map(interceptWrites));
 }
