@@ -15,6 +15,11 @@ import { capture, run } from 'chronos-tasks/testing';
 import { blockUntil, cli, isGone, until, withApp } from './support.mjs';
 
 const TRACEPARENT = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
+/** Starts a local server that does not keep the process alive, and neither do its connections. */
+function listen(server) {
+  return once(server.on('connection', (socket) => socket.unref()).listen(0, '127.0.0.1').unref(), 'listening');
+}
+
 const jobNow = (id) => cli('job', 'get', id);
 
 test('require() and import load the same classes', () => {
@@ -68,8 +73,8 @@ withApp('the options of a submit or a wait are not silently dropped', async ({ a
 });
 
 test('a web page is reported on one line, with the address', async () => {
-  const server = createWebServer((_, response) => response.end('<a>\r\n<b>')).listen(0, '127.0.0.1').unref();
-  await once(server, 'listening');
+  const server = createWebServer((_, response) => response.end('<a>\r\n<b>'));
+  await listen(server);
   const address = `127.0.0.1:${server.address().port}/path`;
   const message = `${address}: status 200 is not from the Chronos API: <a> <b>`;
   await assert.rejects(new Client({ address: `http://${address}` }).submit({ noop: {} }), { message });
@@ -347,8 +352,8 @@ withApp('a log function that throws does not end the process', async ({ task, st
 });
 
 test('calls end although they wait behind others for a node that never responds', { timeout: 60_000 }, async () => {
-  const server = createServer((socket) => socket.on('error', () => {}).unref()).listen(0, '127.0.0.1').unref();
-  await once(server, 'listening');
+  const server = createServer((socket) => socket.on('error', () => {}));
+  await listen(server);
   const address = `127.0.0.1:${server.address().port}`;
   // If each call had its timeout only after the earlier ones, these would exceed the limit of the case.
   const client = new Client({ address, callTimeoutMs: 1000 });
@@ -367,8 +372,8 @@ test('a token file is read again after a rejection, and an empty file is ignored
   let valid = 'old';
   const server = createWebServer(({ headers }, response) => {
     response.writeHead(headers.authorization === `Bearer ${valid}` ? 200 : 401).end('{"job_id":"j1"}');
-  }).listen(0, '127.0.0.1').unref();
-  await once(server, 'listening');
+  });
+  await listen(server);
   const client = new Client({ address: `127.0.0.1:${server.address().port}`, tokenFile: 'token' });
   await assert.rejects(client.submit({ noop: {} }), /cannot read .*token/);
   writeFileSync('token', 'old\n');
@@ -403,8 +408,8 @@ test('responses of proxies are read in any fragmentation, and failures are retri
       }
       socket.end();
     });
-  }).listen(0, '127.0.0.1').unref();
-  await once(server, 'listening');
+  });
+  await listen(server);
   for (const form of forms) {
     for (step of [1, 7, 1000]) {
       [script, requests] = [[...(step === 7 ? failures : []), form], []];
