@@ -32,7 +32,8 @@ const struct arg_option cli_common_options[] = {CLI_COMMON_OPTIONS};
 
 int cli_connect(const struct cli_common *common, struct client **ret) {
     const char *address = common->address, *from = "--address";
-    const bool has_token = getenv("CHRONOS_TOKEN") != NULL;
+    const char *token = getenv("CHRONOS_TOKEN");
+    const bool has_token = token && (token[0] != '\0' || !login_token_file());
     struct errtext why = {""};
     struct login kept;
     int r;
@@ -42,6 +43,8 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
     if ((common->local || common->utc) &&
         setenv(TEXT_TIMES_VARIABLE, common->local ? "local" : "utc", 1) < 0)
         return cli_fail_errno(-errno);
+    if (token && !has_token) /* The file takes the place of an empty variable. */
+        (void) unsetenv("CHRONOS_TOKEN");
     if (!address) {
         address = getenv("CHRONOS_ADDRESS");
         from = "CHRONOS_ADDRESS";

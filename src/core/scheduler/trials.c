@@ -7,8 +7,9 @@
  * applies these rules; the state machine accepts any placement. Thread: the loop. */
 #include "core/scheduler/seats_internal.h"
 
-#define WAIT_LEASES 4   /* a lost task waits at most this long for its separation */
-#define ALONE_LEASES 20 /* with the default lease, this is the default time limit of a job */
+/* A lost task waits at most this long for its separation, and is alone for at most this long. With
+ * the default lease and time limit, a task that waits for other jobs has time left for them. */
+#define WAIT_LEASES 4
 
 static void wake_at(struct seats *s, int64_t at_ms) {
     if (at_ms > s->now_ms && (s->wake_ms == 0 || at_ms < s->wake_ms))
@@ -19,7 +20,8 @@ static void wake_at(struct seats *s, int64_t at_ms) {
 static bool is_trying(const struct seats *s, const struct seat *t) {
     const struct fsm_job *j = t->trial_seq > 0 ? fsm_job_find(s->fsm, t->trial_seq) : NULL;
 
-    return j && (j->worker == t->worker || (t->in_flight > 0 && j->place == FSM_PLACE_PROPOSED));
+    return j && j->losses > 0 &&
+           (j->worker == t->worker || (t->in_flight > 0 && j->place == FSM_PLACE_PROPOSED));
 }
 
 /* Returns true if @t is reserved for a job that still waits for this attempt. */
@@ -65,7 +67,7 @@ void trials_start(struct seats *s, struct seat *t, const struct fsm_job *j) {
     t->trial_seq = j->seq;
     t->reserved_seq = 0;
     t->closed_until_ms =
-        j->losses < FSM_LOSSES_ALONE ? 0 : s->now_ms + ALONE_LEASES * s->live->lease_ms;
+        j->losses < FSM_LOSSES_ALONE ? 0 : s->now_ms + WAIT_LEASES * s->live->lease_ms;
 }
 
 void trials_adopt(struct seats *s, struct seat *t) {

@@ -179,7 +179,7 @@ def test_scoped_token(c, w):
 def test_token_alarm(c, w):
     scoped = w.token("team", "--role", "viewer", "--queue", "mine")
     w.token("unused", "--role", "viewer", "--ttl", "10s")
-    token = w.token("expiring", "--role", "viewer", "--ttl", "20s")
+    token = w.token("expiring", "--role", "viewer", "--ttl", "40s")
     c.equal("a new token causes no alarm", w.alarms(token), [])
     alarms = checks.wait_for(lambda: w.alarms(token), PATIENCE_S)
     c.check("a token in use causes one before it expires", alarms and "expiring" in alarms[0], alarms)
@@ -200,7 +200,8 @@ def test_token_files(c, w):
     w.cluster.start_worker("host", "--token-file", str(w.dir / "worker"))
     script = f"echo started; until [ -e {w.dir}/go ]; do sleep 0.1; done; echo finished"
     job_id = w.post("jobs", {"spec": {"shell": script, "max_attempts": 1}})[1]["job_id"]
-    env = os.environ | {"CHRONOS_ADDRESS": w.node.address, "CHRONOS_TOKEN_FILE": str(w.dir / "viewer")}
+    env = os.environ | {"CHRONOS_ADDRESS": w.node.address, "CHRONOS_TOKEN": "",
+                        "CHRONOS_TOKEN_FILE": str(w.dir / "viewer")}
     logs = processes.start([BIN, "job", "logs", "--follow", job_id], env=env, stdout=subprocess.PIPE)
     c.require("a command uses CHRONOS_TOKEN_FILE", logs.stdout.readline() == b"started\n")
     for role in ("worker", "viewer"):

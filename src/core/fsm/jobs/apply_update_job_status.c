@@ -289,5 +289,8 @@ int apply_update_job_status(struct fsm *f, struct apply *a, const void *item, st
         event = retries_judge(f, a, s->job_seq, s, &rec, event);
     res->code = FSM_OK;
     r = keep(f, a, s, event, refused, &rec);
-    return r < 0 ? r : jobs_transition(f, a, j, &rec, e, event);
+    if (r < 0)
+        return r;
+    j->losses = jobs_losses(&rec);
+    return jobs_transition(f, a, j, &rec, e, event);
 }

@@ -127,6 +127,23 @@ int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
     return r;
 }
 
+bool attempts_survived(const struct record_job *rec) {
+    struct kept k;
+
+    if (read_list(rec->earlier, &k) < 0)
+        return false;
+    while (k.count-- > 0) {
+        const int32_t end = k.items[k.count].rec.end;
+
+        if (end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_LOST)
+            return false;
+        if (end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED ||
+            end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_SNOOZED)
+            return true;
+    }
+    return false;
+}
+
 /* ---- workers that could not start a job ------------------------------------------------------ */
 
 static bool has(const struct fsm_refusals *x, uint64_t id_hash) {

@@ -43,7 +43,7 @@ struct fsm_job {
     uint8_t holds; /* PENDING: FSM_HOLD_..., as the record says; 0 = ready */
     uint8_t place; /* enum fsm_place */
 
-    uint8_t losses; /* a task's attempts that were lost, up to FSM_LOSSES_ALONE; else 0 */
+    uint8_t losses; /* a suspect task's lost attempts, up to FSM_LOSSES_ALONE; else 0 */
     union {
         int64_t lost_after_ms; /* RUNNING: see patience.c */
         int64_t ready_ms;      /* ready: since when, less the sum of clock steps */

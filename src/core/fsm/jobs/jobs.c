@@ -515,7 +515,9 @@ uint8_t jobs_losses(const struct record_job *rec) {
     const uint64_t losses =
         MIN(rec->lost_attempts + rec->loss_excused, (uint64_t) FSM_LOSSES_ALONE);
 
-    return losses > 0 && record_task_name(rec->spec).len > 0 ? (uint8_t) losses : 0;
+    if (losses == 0 || record_task_name(rec->spec).len == 0 || attempts_survived(rec))
+        return 0;
+    return (uint8_t) losses;
 }
 
 int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, bool shared, const char *why) {
@@ -532,13 +534,12 @@ int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, bool shared, co
     /* Another job may have killed the worker, even before this one started. A job that may start
      * only once cannot be excused, because it may have started. */
     if (shared && j->worker->tasks && f->feature_level >= FSM_APPS_LEVEL && rec.max_attempts > 1 &&
-        j->losses == 0) {
+        rec.lost_attempts == 0 && !rec.loss_excused) {
         rec.loss_excused = true;
         rec.released_attempts++;
     } else {
         rec.lost_attempts++;
     }
-    j->losses = jobs_losses(&rec);
     /* A cancelled job gets no new attempt. Lost attempts count, released ones do not. */
     if (rec.end_by_ms < 0) {
         event = JOB_EVENT_LOSE_FINAL;
@@ -554,6 +555,7 @@ int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, bool shared, co
         r = attempts_keep(f, a, &rec, CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_LOST, NULL);
         if (r < 0)
             return r;
+        j->losses = jobs_losses(&rec);
     }
     return jobs_transition(f, a, j, &rec, e, event);
 }

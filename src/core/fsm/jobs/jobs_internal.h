@@ -126,6 +126,8 @@ enum job_event retries_judge(const struct fsm *f, const struct apply *a, uint64_
  * worker was lost. */
 int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
                   Chronos__V1__AttemptEnd end, const struct item_update *report) _must_check_;
+/* Returns true if a worker has run the job to a failure or a snooze since its last loss. */
+bool attempts_survived(const struct record_job *rec);
 /* Records that the worker of @j could not start it. *ret_go_on is true if the job should be tried
  * on another worker. Returns 0 or a negative error. */
 int attempts_refused(struct fsm *f, struct fsm_job *j, bool *ret_go_on) _must_check_;

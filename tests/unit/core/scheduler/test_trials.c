@@ -13,7 +13,6 @@
 
 #define LEASE_MS 1000LL
 #define WAIT_MS (4 * LEASE_MS)
-#define ALONE_MS (20 * LEASE_MS)
 #define ITEMS 64
 #define STATE(name) CHRONOS__V1__JOB_STATE__JOB_STATE_##name
 
@@ -182,9 +181,26 @@ static void test_alone(void **state) {
     assert_true(runs(1));
     sched_reset(s); /* a new leader */
     assert_int_equal(plan(), 0);
-    assert_int_equal(sched_wake_ms(s), x.now_ms + ALONE_MS);
-    x.now_ms += ALONE_MS;
+    assert_int_equal(sched_wake_ms(s), x.now_ms + WAIT_MS);
+    x.now_ms += WAIT_MS;
     assert_int_equal(plan(), 1);
+}
+
+/* Goal: a task that its worker has survived shares workers again, until its next loss. */
+static void test_survival_ends_separation(void **state) {
+    (void) state;
+    lose_jobs(1, 2);
+    start_worker("a", 4);
+    assert_int_equal(plan(), 1);
+    assert_int_equal(fixture_update(&x, 1, fsm_job_find(x.f, 1)->fencing_token,
+                                    CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED),
+                     FSM_OK);
+    fsm_check_invariants(x.f);
+    (void) submit(3);
+    assert_int_equal(plan(), 2);
+    crash("a");
+    assert_int_equal(fsm_job_find(x.f, 1)->losses, FSM_LOSSES_ALONE);
+    assert_int_equal(record(1)->lost_attempts, 3);
 }
 
 /* Loses job 1 twice, and lets it reserve the emptier of two busy workers. */
@@ -272,6 +288,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_apart, at_level_4, tear_down),
         cmocka_unit_test_setup_teardown(test_apart, at_level_5, tear_down),
         cmocka_unit_test_setup_teardown(test_alone, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_survival_ends_separation, at_level_5, tear_down),
         cmocka_unit_test_setup_teardown(test_reservation_expires, at_level_5, tear_down),
         cmocka_unit_test_setup_teardown(test_cancel_ends_reservation, at_level_5, tear_down),
         cmocka_unit_test_setup_teardown(test_paused_queue, at_level_5, tear_down),
