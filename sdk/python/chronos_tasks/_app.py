@@ -36,6 +36,7 @@ P = ParamSpec("P")
 R = TypeVar("R")  # The job's result.
 C = TypeVar("C")  # The value of a direct call: R, or a coroutine for an async function.
 Hook = TypeVar("Hook", bound=Callable[[], object])
+CrashHook = TypeVar("CrashHook", bound=Callable[[Exception, Context], object])
 AroundTask = TypeVar("AroundTask", bound=Callable[[Context], Union[Iterator[None], AsyncIterator[None]]])
 AroundSubmit = TypeVar("AroundSubmit", bound=Callable[[list[JobRequest[Any]]], Iterator[None]])
 
@@ -43,7 +44,8 @@ AroundSubmit = TypeVar("AroundSubmit", bound=Callable[[list[JobRequest[Any]]], I
 class Task(Generic[P, R, C]):
     """A registered function. Calling it runs the function directly, and submit() runs it on a worker."""
 
-    def __init__(self, app: App, name: str, function: Callable[P, C], options: Options, convert: bool = True) -> None:
+    def __init__(self, app: App, name: str, function: Callable[P, C], options: Options,
+                 convert: bool = False) -> None:
         if not re.fullmatch(r"[A-Za-z0-9._:/-]{1,128}", name):
             raise ValueError(f"invalid task name {name!r}; use at most 128 letters, digits and ._:/-")
         self._signature = inspect.signature(function)
@@ -86,7 +88,7 @@ class Task(Generic[P, R, C]):
                           self._types.result_decoder())
 
     def submit(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
-        """Submits a job that calls the function with these arguments, which are converted by their annotations."""
+        """Submits a job that calls the function with these arguments, which must be JSON or convertible."""
         return self.app.client.submit(self.request(*args, **kwargs))
 
     async def submit_async(self, /, *args: P.args, **kwargs: P.kwargs) -> AsyncJob[R]:
@@ -114,14 +116,15 @@ class _Decorator:
 class App:
     """A set of tasks and schedules, and the connection to their cluster.
 
-    `name` identifies the app's schedules in the cluster. The other arguments are those of Client.
+    `name` identifies the app's schedules in the cluster. With `convert`, the arguments and results of tasks are
+    converted by their annotations; otherwise they are plain JSON. The other arguments are those of Client.
     """
 
     task_class: type[Task[Any, Any, Any]] = Task  # A subclass can give its tasks more methods.
 
     def __init__(self, address: str | Sequence[str] | None = None, *, name: str = "", token: str | None = None,
                  token_file: Path | None = None, tls: ssl.SSLContext | None = None, timeout: float = 30,
-                 trace: TraceHook | None = None) -> None:
+                 trace: TraceHook | None = None, convert: bool = False) -> None:
         if not re.fullmatch(r"[A-Za-z0-9._-]{0,63}", name):
             raise ValueError(f"invalid app name {name!r}; use at most 63 letters, digits and ._-")
         self._name, self._address, self._token, self._token_file, self._tls = name, address, token, token_file, tls
@@ -130,6 +133,7 @@ class App:
                                         trace=trace)
         self.tasks: dict[str, Task[Any, Any, Any]] = {}
         self._schedules: dict[str, dict[str, Any]] = {}
+        self._convert = convert
         self._hooks = Hooks()
         self.client._middleware = self.async_client._middleware = self._hooks.around_submit
         label_records()
@@ -145,21 +149,21 @@ class App:
 
     @overload
     def task(self, name: str | None = None, *, cron: str | Sequence[str] = (), time_zone: str = "UTC",
-             convert: bool = True, **options: Unpack[Options]) -> _Decorator:
+             convert: bool | None = None, **options: Unpack[Options]) -> _Decorator:
         ...
 
-    def task(self, name: Any = None, *, cron: str | Sequence[str] = (), time_zone: str = "UTC", convert: bool = True,
-             **options: Any) -> Any:
+    def task(self, name: Any = None, *, cron: str | Sequence[str] = (), time_zone: str = "UTC",
+             convert: bool | None = None, **options: Any) -> Any:
         """Registers a function, by default under the function's name. Use it as a decorator.
 
-        `cron` declares a schedule that calls the function without arguments. With `convert=False`, arguments and
-        results are plain JSON, whatever their annotations.
+        `cron` declares a schedule that calls the function without arguments. `convert` overrides the app's option.
         """
         def register(function: Callable[..., Any]) -> Task[Any, Any, Any]:
             key = name if isinstance(name, str) else function.__name__
             if key in self.tasks:
                 raise ValueError(f"task {key} is already registered; choose another name with app.task(name)")
-            task = self.task_class(self, key, function, cast("Options", options), convert)
+            task = self.task_class(self, key, function, cast("Options", options),
+                                   self._convert if convert is None else convert)
             if cron:
                 try:
                     request = task.request()
@@ -222,6 +226,15 @@ class App:
         The functions run in reverse order, and have 5 seconds in total. on_process_start describes async functions.
         """
         self._hooks.process_exit.append(hook)
+        return hook
+
+    def on_process_crash(self, hook: CrashHook) -> CrashHook:
+        """Registers a function for attempts that crash their process, or are killed after their time limit.
+
+        It receives an exception and the attempt's context. A new process calls it, between the synchronous
+        on_process_start and on_process_exit functions, and is killed after 30 seconds.
+        """
+        self._hooks.process_crash.append(hook)
         return hook
 
     def run(self, *, processes: int | None = None, async_concurrency: int = 100, queues: Sequence[str] = (),

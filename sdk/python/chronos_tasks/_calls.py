@@ -2,7 +2,8 @@
 
 A call is a generator. It yields a Request to send or a number of seconds to sleep, and receives the
 Response or the OSError. Client and AsyncClient run the same generators. Every request here is safe
-to repeat. All requests of a call share one deadline.
+to repeat. The timeout applies to each request of a batch, and to each schedule of a synchronization.
+The requests of any other call share one deadline.
 """
 from __future__ import annotations
 
@@ -66,7 +67,8 @@ def _encode(request: JobRequest[Any], key: str, trace: dict[str, str]) -> bytes:
     """Returns the SubmitJobRequest. Raises ApiError for an input that could make a node drop the connection."""
     fields = request.fields if "traceparent" in request.fields else trace
     body = to_json({**fields, "spec": request.spec, "idempotency_key": key})
-    if len(body) > BATCH_WEIGHT and (size := len(to_json(request.spec.get("task", {}).get("input")))) > INPUT_BYTES:
+    task = request.spec.get("task")
+    if len(body) > BATCH_WEIGHT and isinstance(task, dict) and (size := len(to_json(task.get("input")))) > INPUT_BYTES:
         raise ApiError("INVALID_ARGUMENT", f"spec.task.input has {size} bytes, and the limit is 256 KiB; store it "
                        "elsewhere and pass a reference")
     return body
@@ -77,10 +79,12 @@ def _batch_result(result: dict[str, Any]) -> dict[str, Any] | ApiError:
         return result
     code = _CODES[result["code"]]
     implied = "queue-full" if code == "RESOURCE_EXHAUSTED" else ""  # A node of release 0.4.0 sends no reason.
-    return ApiError(code, result["message"], result.get("reason", implied))
+    error = ApiError(code, result["message"], result.get("reason", implied))
+    error.retry_after = result.get("retry_after_ms", 0) / 1000
+    return error
 
 
-def _uses_positions(request: JobRequest[Any]) -> bool:
+def uses_positions(request: JobRequest[Any]) -> bool:
     after = request.spec.get("after")
     return isinstance(after, (list, tuple)) and any(str(job).startswith("#") for job in after)
 
@@ -155,9 +159,8 @@ class Calls:
                 rotated = error.code == "UNAUTHENTICATED" and credentials != self._endpoints.credentials()
                 if not (is_transient(error) or rotated) or error.reason == "queue-full":
                     raise
-                if error.reason == "busy" and isinstance(response, Response):
-                    hint = response.headers.get("retry-after", "")
-                    delay = max(delay, float(hint) if hint.isdigit() else 0.1)
+                if error.reason == "busy":
+                    delay = max(delay, error.retry_after or 0.1)
                 else:
                     self._endpoints.failed(node)
                 if time.monotonic() + delay >= deadline:
@@ -182,7 +185,7 @@ class Calls:
             raise _with_key(error, key) from None
 
     def submit_many(self, requests: Sequence[JobRequest[Any]]) -> Call[list[dict[str, Any] | ApiError]]:
-        deadline, keys, trace = self._deadline(), _keys(requests), self._trace_context()
+        keys, trace = _keys(requests), self._trace_context()
         results: dict[int, dict[str, Any] | ApiError] = {}
         items = []
         for i, request in enumerate(requests):
@@ -192,13 +195,13 @@ class Calls:
                 results[i] = error if isinstance(error, ApiError) else ApiError(
                     "INVALID_ARGUMENT", f"the request is not JSON: {error}")
                 items.append(b"{}")  # The node rejects this placeholder, which keeps the positions of the others.
-        batches, divisible = list(_batches(items))[::-1], not any(map(_uses_positions, requests))
+        batches, divisible = list(_batches(items))[::-1], not any(map(uses_positions, requests))
         if len(batches) > 1 and not divisible:
             raise ValueError('jobs that depend on positions such as "#0" must fit in one call: 1,000 jobs and 1 MiB')
         while batches:
             batch = batches.pop()
             try:
-                outcomes = yield from self._send_batch(items[batch.start:batch.stop], divisible, deadline)
+                outcomes = yield from self._send_batch(items[batch.start:batch.stop], divisible)
             except ApiError as error:
                 outcomes = [_with_key(error, key) for key in keys[batch.start:]]
                 batches.clear()
@@ -208,25 +211,25 @@ class Calls:
                 results.setdefault(i, outcome)
         return [results[i] for i in range(len(items))]
 
-    def _send_batch(self, items: list[bytes], divisible: bool,
-                    deadline: float) -> Call[list[dict[str, Any] | ApiError] | None]:
+    def _send_batch(self, items: list[bytes], divisible: bool) -> Call[list[dict[str, Any] | ApiError] | None]:
         """Returns the outcome of each job, or None if the batch must be divided to find the job that was rejected.
 
         A node rejects a whole body that it cannot parse. In release 0.4.0, it also does so for one job with a wrong
         type or a forbidden queue. Raises ApiError for an error that no other batch would avoid.
         """
         try:
-            response = yield from self._send("POST", "/v1/jobs/batch", b'{"jobs":[%b]}' % b",".join(items), 0, deadline)
+            response = yield from self._send("POST", "/v1/jobs/batch", b'{"jobs":[%b]}' % b",".join(items))
         except ApiError as error:
             if error.code not in ("INVALID_ARGUMENT", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED") or (
                     error.reason == "guessing" or not divisible):
                 raise
             if error.code == "PERMISSION_DENIED":  # This raises again if the token cannot submit at all.
-                yield from self._tolerate("INVALID_ARGUMENT", "/v1/jobs/batch", {"jobs": []}, deadline)
+                yield from self._tolerate("INVALID_ARGUMENT", "/v1/jobs/batch", {"jobs": []})
             return [error] if len(items) == 1 else None
         return list(map(_batch_result, response["results"]))
 
-    def _tolerate(self, code: str, path: str, request: object, deadline: float) -> Call[dict[str, Any] | None]:
+    def _tolerate(self, code: str, path: str, request: object,
+                  deadline: float = math.inf) -> Call[dict[str, Any] | None]:
         """Sends a request, and returns None if it fails with this code."""
         try:
             return (yield from self._send("POST", path, to_json(request), limit=deadline))
@@ -258,8 +261,8 @@ class Calls:
         response = yield from self._send("POST", "/v1/ListJobs", to_json({**filters, "page_token": token}))
         return [parse_job(job) for job in response["jobs"]], response["next_page_token"]
 
-    def schedule(self, spec: dict[str, Any], deadline: float = math.inf) -> Call[None]:
-        deadline = min(deadline, self._deadline())
+    def schedule(self, spec: dict[str, Any]) -> Call[None]:
+        deadline = self._deadline()
         # If another process creates the schedule between the first two steps, the third one updates it.
         for method, tolerated in (("Update", "NOT_FOUND"), ("Create", "ALREADY_EXISTS"), ("Update", "")):
             if response := (yield from self._tolerate(tolerated, f"/v1/{method}Schedule", {"spec": spec}, deadline)):
@@ -267,21 +270,21 @@ class Calls:
                     log.warning("schedule %s: %s", spec["name"], warning)
                 return
 
-    def delete_schedule(self, name: str, deadline: float = math.inf) -> Call[None]:
-        yield from self._tolerate("NOT_FOUND", "/v1/DeleteSchedule", {"name": name}, deadline)
+    def delete_schedule(self, name: str) -> Call[None]:
+        yield from self._tolerate("NOT_FOUND", "/v1/DeleteSchedule", {"name": name})
 
     def sync_schedules(self, app: str, specs: Mapping[str, dict[str, Any]], dry_run: bool) -> Call[ScheduleChanges]:
         """Makes `specs` the only schedules of the app. It checks all owners first, and deletes last."""
-        deadline, token = self._deadline(), ""
+        token = ""
         existing: set[str] = set()
         while True:
             request = to_json({"labels": {OWNER_LABEL: app}, "page_size": 1000, "page_token": token})
-            page = yield from self._send("POST", "/v1/ListSchedules", request, limit=deadline)
+            page = yield from self._send("POST", "/v1/ListSchedules", request)
             existing.update(item["spec"]["name"] for item in page["schedules"] if not item["spec"].get("source"))
             if not (token := page["next_page_token"]):
                 break
         for name in specs.keys() - existing:
-            if found := (yield from self._tolerate("NOT_FOUND", "/v1/GetSchedule", {"name": name}, deadline)):
+            if found := (yield from self._tolerate("NOT_FOUND", "/v1/GetSchedule", {"name": name})):
                 stored = found["schedule"]["spec"]
                 if stored.get("source") or stored["labels"].get(OWNER_LABEL, app) != app:
                     owner = stored.get("source") or f"the app {stored['labels'][OWNER_LABEL]}"
@@ -291,9 +294,9 @@ class Calls:
                                   sorted(existing - specs.keys()))
         if not dry_run:
             for spec in specs.values():
-                yield from self.schedule({**spec, "labels": {**spec.get("labels", {}), OWNER_LABEL: app}}, deadline)
+                yield from self.schedule({**spec, "labels": {**spec.get("labels", {}), OWNER_LABEL: app}})
             for name in changes.deleted:
-                yield from self.delete_schedule(name, deadline)
+                yield from self.delete_schedule(name)
         return changes
 
     def trigger(self, name: str, params: Mapping[str, str] | None, ignore_overlap: bool, key: str | None) -> Call[str]:

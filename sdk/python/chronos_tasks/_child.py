@@ -34,13 +34,14 @@ import socket
 import struct
 import sys
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from . import _logs
 from ._app import Task
 from ._calls import log
+from ._errors import ChronosError
 from ._execute import execute, execute_async
 from ._handler import Context, Ending, Stopped, current, deciding, raised
 from ._hooks import Hooks
@@ -55,6 +56,7 @@ STOP_SIGNAL = signal.SIGUSR1
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 LEFTOVERS = "left a thread or a program running; start those that jobs share in on_process_start"
+Crash = tuple[dict[str, Any], str, str]  # An attempt's assignment, its stop reason, and a message.
 
 
 @dataclass(frozen=True)
@@ -115,11 +117,11 @@ def _memory() -> float:
 
 
 @contextlib.contextmanager
-def _exit_hook() -> Iterator[None]:
+def _logging_failure(decorator: str) -> Iterator[None]:
     try:
         yield
     except Exception:
-        log.exception("an on_process_exit function failed")
+        log.exception("an %s function failed", decorator)
 
 
 class _Process:
@@ -157,6 +159,7 @@ class _SyncProcess(_Process):
         self._number = 0
         self._running: Context | None = None  # It is None while Stopped must not be raised.
         self._pid = os.getpid()
+        _logs.track_threads()
 
     def check_stop(self, *_: object) -> None:
         target, reason = STOP.unpack_from(self._stop)
@@ -289,9 +292,33 @@ def run_sync(channel: socket.socket, tickets: socket.socket, stop: mmap.mmap, pr
         while number != wanted:  # The parent has taken back the attempts that are skipped here.
             number, _, assignment = marshal.loads(stream.read(LENGTH.unpack(stream.read(LENGTH.size))[0]))
         usable = process.run(number, assignment)
-    for hook in reversed(_synchronous(program.hooks.process_exit)):
-        with _exit_hook():
+    _run_exit_hooks(program.hooks)
+
+
+def _run_exit_hooks(hooks: Hooks) -> None:
+    for hook in reversed(_synchronous(hooks.process_exit)):
+        with _logging_failure("on_process_exit"):
             hook()
+
+
+def report_crashes(crashes: Sequence[Crash], hooks: Hooks) -> None:
+    """Calls the crash hooks in a process that takes no attempts.
+
+    In the parent, they could block the polls, or open connections that later children would inherit.
+    """
+    for start in _synchronous(hooks.process_start):
+        with _logging_failure("on_process_start"):
+            start()
+    for assignment, stop_reason, message in crashes:
+        context = Context(assignment, lambda *_: None, False)
+        context.stop_reason = stop_reason or None
+        token = current.set(context)
+        for hook in hooks.process_crash:
+            with _logging_failure("on_process_crash"):
+                if inspect.iscoroutine(value := hook(ChronosError(message), context)):
+                    asyncio.run(value)
+        current.reset(token)
+    _run_exit_hooks(hooks)
 
 
 async def run_async(channel: socket.socket, stop: mmap.mmap, program: Program) -> None:
@@ -306,7 +333,7 @@ async def run_async(channel: socket.socket, stop: mmap.mmap, program: Program) -
     process.send(0, "ready", None)
     await process.closed.wait()
     for hook in reversed(program.hooks.process_exit):
-        with _exit_hook():
+        with _logging_failure("on_process_exit"):
             if inspect.isawaitable(value := hook()):
                 await value
     leave(0)  # asyncio.run() would wait for the threads that handlers have left.

@@ -14,6 +14,8 @@ class ChronosError(Exception):
 class ApiError(ChronosError):
     """The cluster rejected a request. `code` is a name such as "NOT_FOUND", and `reason` refines some codes."""
 
+    retry_after = 0.0  # The node asks the client to wait this many seconds before a retry. It is 0 if not specified.
+
     def __init__(self, code: str, message: str, reason: str = "") -> None:
         super().__init__(code, message, reason)
         self.code = code

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from ._handler import Context
 from ._jobs import JobRequest, check_request
 
 Middleware = Callable[[Any], Any]  # It returns a context manager, which may be asynchronous.
@@ -22,6 +23,7 @@ class Hooks:
     around_submit: list[Middleware] = field(default_factory=list)
     process_start: list[Callable[[], object]] = field(default_factory=list)
     process_exit: list[Callable[[], object]] = field(default_factory=list)
+    process_crash: list[Callable[[Exception, Context], object]] = field(default_factory=list)
 
 
 def middleware(function: Callable[[Any], Any], allow_async: bool) -> Middleware:

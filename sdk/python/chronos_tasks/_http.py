@@ -172,7 +172,10 @@ class Response:
             if 200 <= self.status < 300:
                 return value
             if isinstance(value.get("code"), str):
-                raise ApiError(value["code"], value.get("detail", ""), value.get("reason", ""))
+                error = ApiError(value["code"], value.get("detail", ""), value.get("reason", ""))
+                if (delay := self.headers.get("retry-after", "")).isdecimal():
+                    error.retry_after = float(delay)
+                raise error
         if self.status == 413:
             raise ApiError("RESOURCE_EXHAUSTED", f"{node.authority}{node.prefix}: the request is too large for the "
                            "node (limits.message_bytes) or for a proxy in front of it")

@@ -22,7 +22,11 @@ _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",",
 
 def to_json(value: object) -> bytes:
     """Returns compact JSON. Raises TypeError or ValueError if JSON cannot represent the value."""
-    return _encode(value).encode()
+    try:
+        return _encode(value).encode()
+    except TypeError as error:
+        raise TypeError(f"{error}; with App(convert=True), a task accepts and returns types such as datetime, "
+                        "Decimal, UUID and dataclasses, as its annotations declare") from None
 
 
 def to_ms(duration: Duration) -> int:

@@ -22,7 +22,7 @@ import sys
 import time
 import traceback
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from . import _child
@@ -35,6 +35,7 @@ BUSY_AFTER = 0.005  # A child whose handler has run for this many seconds gets n
 START_TIMEOUT = 120.0
 SLOW_START = 2.0  # The worker takes no jobs for a process that needs longer than this to start.
 EXIT_TIMEOUT = 5.0
+CRASH_HOOKS_TIMEOUT = 30.0
 RESTART_DELAY_MAX = 5.0
 GROUPS = 4  # The attempts of a process that died are divided into this many groups.
 SUSPECTS_MAX = 10_000
@@ -98,17 +99,19 @@ class OwnDescriptors(selectors.DefaultSelector):
 
 
 class Child:
-    """One handler process."""
+    """One handler process. With `crashes`, it only calls the crash hooks, and is retiring from the start."""
 
-    def __init__(self, pool: Pool, group: int) -> None:
+    def __init__(self, pool: Pool, group: int, crashes: Sequence[_child.Crash] = ()) -> None:
         self.pool = pool
+        self.crashes = crashes
         self.group = group  # It is 0, unless the process runs only one group of suspected jobs.
         self.attempts: dict[int, Attempt] = {}  # In the order of dispatch.
-        self.ready = False
+        self.ready = bool(crashes)
         self.killed = False
-        self.retiring = False  # The process takes no more attempts, and exits after its last one.
+        self.retiring = bool(crashes)  # The process takes no more attempts, and exits after its last one.
         self.born = time.monotonic()
-        self.deadline = self.born + START_TIMEOUT  # It limits the start hooks, and later the exit hooks.
+        # The deadline limits the start hooks, and later the exit hooks.
+        self.deadline = self.born + (CRASH_HOOKS_TIMEOUT if crashes else START_TIMEOUT)
         self.blocker: Attempt | None = None  # After the exit, this is the attempt that last held the event loop.
         self.given = 0  # The process has received this many attempts.
         self._loop = asyncio.get_running_loop()
@@ -132,7 +135,9 @@ class Child:
         try:
             _child.detach(parent)
             self.pool.descriptors.close_in_child()
-            if self.pool.is_async:
+            if self.crashes:
+                _child.report_crashes(self.crashes, self.pool.program.hooks)
+            elif self.pool.is_async:
                 asyncio.run(_child.run_async(channel, self._stop, self.pool.program))
             else:
                 _child.run_sync(channel, self._tickets_out, self._stop, self.pool.program)
@@ -306,6 +311,7 @@ class Pool:
         self._has_started = False
         self._restart_at = 0.0
         self._suspects: dict[str, int] = {}  # The group of each job that was in a process that died.
+        self._crashes: list[_child.Crash] = []  # These wait for the crash hooks.
         self.children: list[Child] = []
         self.backlog: deque[Attempt] = deque()
         self.ended: Callable[[Attempt, Ending], None]
@@ -363,7 +369,17 @@ class Pool:
                     self.children.append(Child(self, group))
                 except OSError as error:
                     self._start_failed(f"cannot start a handler process: {error}")
+        if not any(child.crashes for child in self.children):
+            self._report_crashes()
         self.dispatch()
+
+    def _report_crashes(self) -> None:
+        crashes, self._crashes = self._crashes, []
+        try:
+            if crashes:
+                self.children.append(Child(self, 0, crashes))
+        except OSError as error:
+            log.warning("cannot start a process for the on_process_crash functions: %s", error)
 
     def _start_failed(self, message: str) -> None:
         if not self._has_started:
@@ -389,7 +405,11 @@ class Pool:
                 self._suspect(attempt, groups[i % GROUPS])
                 self.ended(attempt, {**RELEASED, "message": f"the process that the job shared {exit_text}"})
             else:
-                self.ended(attempt, failure(f"the handler's process {exit_text}"))
+                message = f"the handler's process {exit_text}"
+                if self.program.hooks.process_crash and attempt.stop_reason in ("", "timeout"):
+                    cause = "the task exceeded its time limit, and " if attempt.stop_reason else ""
+                    self._crashes.append((attempt.assignment, attempt.stop_reason, cause + message))
+                self.ended(attempt, failure(message))
 
     def _suspect(self, attempt: Attempt, group: int) -> None:
         self._suspects[attempt.key[0]] = group
@@ -466,6 +486,7 @@ class Pool:
         """Lets the idle processes run their exit hooks, and kills the others."""
         self.size = 0
         try:
+            self._report_crashes()
             for child in self.children:
                 if child.ready and not child.attempts:
                     child.retire()

@@ -21,6 +21,12 @@ class ScheduleChanges:
     deleted: list[str]
 
 
+def describe(changes: ScheduleChanges, dry_run: bool) -> list[str]:
+    """Returns the lines that a command prints after a synchronization."""
+    return [f"{'would have ' if dry_run else ''}{change} {name}"
+            for change, names in vars(changes).items() for name in names]
+
+
 def _job_spec(job: JobRequest[Any]) -> dict[str, Any]:
     check_request(job)
     if job.fields:

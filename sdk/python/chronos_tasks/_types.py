@@ -1,7 +1,8 @@
 """The conversion of arguments and results between annotated Python types and plain JSON.
 
-A value is converted only if its annotation contains a type that JSON lacks. All other values pass unchanged and
-unchecked. Annotations are evaluated at their first use, so they can name classes that are defined later.
+Conversion is an option of App. With it, a value is decoded only if its annotation contains a type that JSON lacks.
+All other values pass unchecked. Annotations are evaluated at their first use, so they can name classes that are
+defined later.
 """
 from __future__ import annotations
 
@@ -22,8 +23,6 @@ from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any, Union
 from uuid import UUID
-
-from ._own_parsing import parses_itself
 
 _SCALARS = (datetime, date, time, Decimal, UUID, enum.Enum)
 _UNIONS = (Union, getattr(types, "UnionType", Union))
@@ -217,20 +216,6 @@ class TaskTypes:
                  if self._enabled and annotation is not inspect.Parameter.empty}
         return {name: hint for name, hint in hints.items() if _needs_conversion(hint)}
 
-    @functools.cached_property
-    def _unconverted(self) -> set[str]:
-        """The parameters that the handler parses itself."""
-        names = set()
-        for name, hint in self._hints.items():
-            kind = _split(hint)[0]
-            is_record = isinstance(kind, type) and not hasattr(kind, "__getitem__") and (
-                dataclasses.is_dataclass(kind) or _is_model(kind))
-            if parses_itself(self._function, name, is_record):
-                names.add(name)
-                _log.warning("task %s parses its argument %s itself, so it receives plain JSON; remove the parsing, "
-                             "or register the task with convert=False", self._name, name)
-        return names
-
     def _hint(self, argument: str) -> Any:
         return self._hints.get(argument if argument in self._signature.parameters else "**")
 
@@ -249,11 +234,11 @@ class TaskTypes:
     def decode_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
         if not self._hints:
             return arguments
-        return {name: value if name in self._unconverted else self._decode(f"argument {name}", self._hint(name), value)
-                for name, value in arguments.items()}
+        return {name: self._decode(f"argument {name}", self._hint(name), value) for name, value in arguments.items()}
 
     def encode_result(self, value: Any) -> Any:
-        return encode(value) if "return" in self._hints else value
+        """Needs no annotation, because a handler that has done its work must not fail for the lack of one."""
+        return encode(value) if self._enabled else value
 
     def result_decoder(self) -> Callable[[Any], Any] | None:
         """Returns the function that converts a JSON result, or None if results need no conversion."""

@@ -33,7 +33,7 @@ STALE_GRACE = 1.0  # A stale handler may overlap the next attempt, so it gets li
 LEAVE_TIMEOUT = 10.0
 DEADLOCK_AFTER = 1.0  # The worker warns if all its handlers have waited for other jobs this long.
 SLOTS_MAX = 10_000
-FATAL = ("UNAUTHENTICATED", "PERMISSION_DENIED", "INVALID_ARGUMENT")
+FATAL = ("PERMISSION_DENIED", "INVALID_ARGUMENT")
 Key = tuple[str, int]
 
 
@@ -109,6 +109,7 @@ class Session:
         self._lease = 15.0
         self._confirmed = 0.0  # The last successful poll was sent at this time.
         self._failures = 0
+        self._rejected: object = None  # The credentials for which the worker awaits a replacement.
         self._warned: set[str] = set()  # The tasks that have had a warning about a deadlock.
         self._waiting_poll: asyncio.Task[dict[str, Any] | None] | None = None
         self._reporter: asyncio.Task[None] | None = None
@@ -276,9 +277,10 @@ class Session:
         except ApiError as error:
             if keys and error.code in ("INVALID_ARGUMENT", "RESOURCE_EXHAUSTED") and not error.reason:
                 self._isolate(keys, error)
-            elif error.code == "UNAUTHENTICATED" and await self._await_rotation(credentials):
-                log.info("the credentials were replaced")
-            elif error.code in FATAL or error.reason == "guessing":
+            elif error.code == "UNAUTHENTICATED" or error.reason == "guessing":
+                if not await self._await_rotation(credentials):
+                    raise
+            elif error.code in FATAL:
                 raise
             else:
                 self._endpoints.failed(node)
@@ -296,13 +298,20 @@ class Session:
         return response
 
     async def _await_rotation(self, rejected: object) -> bool:
-        """Returns True if a credential file changes within one lease. A new token can arrive after the revocation."""
-        endpoints, deadline = self._endpoints, time.monotonic() + self._lease
-        if endpoints.credentials() == rejected and self._cursor and endpoints.token.paths:
-            log.warning("the token was rejected; waiting for a new one in %s", endpoints.token.paths[0])
-            while endpoints.credentials() == rejected and time.monotonic() < deadline:
-                await asyncio.sleep(0.1)
-        return endpoints.credentials() != rejected
+        """Waits briefly for a new token, which can arrive long after the revocation. Returns False to give up.
+
+        The same token is tried again too, because a node that lags behind rejects a valid one.
+        """
+        endpoints, deadline = self._endpoints, time.monotonic() + self._lease / 3
+        while endpoints.credentials() == rejected and time.monotonic() < deadline:
+            drained = self._drain_at is not None and not (self._attempts or self._reports)
+            if drained or not (self._confirmed and endpoints.token.paths):
+                return False
+            if self._rejected != rejected:
+                self._rejected = rejected
+                log.warning("the token was rejected; waiting for a new one in %s", endpoints.token.paths[0])
+            await asyncio.sleep(0.1)
+        return True
 
     def _isolate(self, keys: list[Key], error: ApiError) -> None:
         """Handles a rejected request, so that one unacceptable result fails only its own job."""
@@ -324,6 +333,9 @@ class Session:
         self._heartbeat = response["heartbeat_interval_ms"] / 1000
         self._lease = response["lease_ms"] / 1000
         self._confirmed = sent
+        if self._rejected:
+            log.info("the cluster accepts the token again")
+            self._rejected = None
         for assignment in response["assignments"]:
             assignment["worker_id"] = response["worker_id"]
             attempt = Attempt(assignment, now)

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ._app import App
+from ._schedules import describe
 
 __all__ = ["add_worker_arguments", "execute"]
 
@@ -50,9 +51,8 @@ def execute(app: App, options: Mapping[str, Any]) -> None:
     if options.get("sync_schedules"):
         if options.get("token_file"):
             raise ValueError("--token-file is the worker's token; --sync-schedules uses the app's own token")
-        for change, names in vars(app.sync_schedules(dry_run=dry_run)).items():
-            for name in names:
-                print(f"would have {change} {name}" if dry_run else f"{change} {name}")
+        for line in describe(app.sync_schedules(dry_run=dry_run), dry_run):
+            print(line)
     elif dry_run:
         raise ValueError("--dry-run needs --sync-schedules")
     else:

@@ -38,20 +38,31 @@ def install(app: App, tracer_provider: Any = None) -> None:
                     w3c.inject(request.fields)
             yield
 
-    @app.around_task
-    def process(context: Context) -> Iterator[None]:
+    def attempt_span(context: Context) -> Any:
         parent = w3c.extract({"traceparent": context.traceparent, "tracestate": context.tracestate})
         attributes = {"messaging.system": "chronos", "messaging.destination.name": context.queue,
                       "messaging.message.id": context.job_id, "chronos.attempt": context.attempt}
-        with tracer.start_as_current_span(f"process {context.task}", parent, trace.SpanKind.CONSUMER, attributes,
-                                          record_exception=False, set_status_on_exception=False) as span:
+        return tracer.start_as_current_span(f"process {context.task}", parent, trace.SpanKind.CONSUMER, attributes,
+                                            record_exception=False, set_status_on_exception=False)
+
+    def record_failure(span: Any, error: BaseException) -> None:
+        span.record_exception(error)
+        span.set_status(trace.Status(trace.StatusCode.ERROR, f"{type(error).__name__}: {error}"))
+
+    @app.around_task
+    def process(context: Context) -> Iterator[None]:
+        with attempt_span(context) as span:
             try:
                 yield
             except BaseException as error:
                 if is_failure(context, error):
-                    span.record_exception(error)
-                    span.set_status(trace.Status(trace.StatusCode.ERROR, f"{type(error).__name__}: {error}"))
+                    record_failure(span, error)
                 raise
+
+    @app.on_process_crash
+    def replace_lost_span(error: Exception, context: Context) -> None:
+        with attempt_span(context) as span:
+            record_failure(span, error)
 
     @app.on_process_exit
     def flush() -> None:

@@ -340,6 +340,10 @@ def token_rotation(c, s):
     c.equal("a running job and a client outlast the rotation of their token files",
             client.call("result", id=job_id, timeout_ms=60000), 1)
     c.check("the worker continues", s.works() and worker.poll() is None)
+    s.world.cli("token", "revoke", "worker2")
+    time.sleep(1.5 * LEASE_S)
+    rotate("worker3", "worker")
+    c.check("it outlasts a new token that arrives after its lease", s.works() and worker.poll() is None)
 
 
 def transport(c, s):

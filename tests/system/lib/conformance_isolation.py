@@ -32,9 +32,6 @@ def stopped_handler(c, s):
 
 
 def leftovers(c, s):
-    if not s.world.isolated:
-        return
-
     def program_ends(job_id):
         return wait_for(lambda: not processes.alive(s.attempts(job_id, "child")[0]), WAIT_S)
 
@@ -45,6 +42,8 @@ def leftovers(c, s):
     c.check("the program of a stopped handler ends", program_ends(job_id))
     s.open_gate(neighbour, 1, 2)
     c.equal("another running job is not interrupted", s.result(neighbour), 1)
+    if not s.world.isolated:
+        return
     job_id = s.gated("spawn")
     s.open_gate(job_id, 1)
     c.check("the program of a handler that has returned ends too", s.result(job_id) == 1 and program_ends(job_id))

@@ -17,9 +17,9 @@ from chronos_tasks import App, context
 app = App()
 hooks = []
 executor = concurrent.futures.ThreadPoolExecutor(1)
-logging.getLogger("private").propagate = False
 if port := os.environ.get("LOG_PORT"):  # This handler opens its socket at the first record.
-    logging.basicConfig(level=logging.INFO, handlers=[logging.handlers.DatagramHandler("127.0.0.1", int(port))])
+    logging.basicConfig(level=logging.INFO, format="%(name)s: %(message)s",
+                        handlers=[logging.handlers.DatagramHandler("127.0.0.1", int(port)), logging.StreamHandler()])
 
 
 def mark(path, text="x"):
@@ -37,6 +37,14 @@ def start():
 @app.on_process_start
 async def start_async():
     hooks.append("async")
+
+
+@app.on_process_crash
+async def crashed(error, attempt):
+    if path := os.environ.get("CRASH_FILE"):
+        mark(path, f"{attempt.job_id} {hooks} {error}")
+        while os.path.exists(path):
+            await asyncio.sleep(0.01)
 
 
 @app.task()
@@ -153,6 +161,35 @@ def with_executor():
 
 
 @app.task
+def with_daemon(path):
+    def talk_later():
+        while not os.path.exists(f"{path}.next"):
+            time.sleep(0.01)
+        logging.info("from an earlier job")
+        executor.submit(print, "from an earlier job").result()
+        mark(path)
+
+    threading.Thread(target=talk_later, daemon=True).start()
+    return os.getpid()
+
+
+@app.task
+def after_daemon(path):
+    mark(f"{path}.next")
+    while not os.path.exists(path):
+        time.sleep(0.01)
+    thread = threading.Thread(target=logging.info, args=("from its own thread",))
+    thread.start()
+    thread.join()
+    return with_executor()
+
+
+@app.task
+async def crash_async():
+    crash()
+
+
+@app.task
 def in_background(path):
     os.system(f"sleep 600 & echo $! > {path}")
 
@@ -178,7 +215,6 @@ def default_loop():
 @app.task
 def talk(then_crash=False):
     logging.getLogger("shop").info("logged", extra={"job_id": 1})
-    logging.getLogger("private").warning("not propagated")
     print("printed")
     if then_crash:
         crash()

@@ -17,7 +17,7 @@ from datetime import datetime, timedelta
 import chronos_tasks as sdk
 
 ASYNC = bool(os.environ.get("FIXTURE_ASYNC"))
-app = sdk.App(timeout=int(os.environ["FIXTURE_CALL_TIMEOUT_MS"]) / 1000)
+app = sdk.App(timeout=int(os.environ["FIXTURE_CALL_TIMEOUT_MS"]) / 1000, convert=True)
 config = {}
 
 
@@ -163,7 +163,7 @@ def big(**arguments):
 
 @handler
 def unserializable():
-    return {1, 2}
+    return object()
 
 
 @handler

@@ -1,8 +1,9 @@
 """Tasks for test_python_libraries.py that report to Sentry or to OpenTelemetry, as the environment selects."""
+import contextlib
 import os
 import time
 
-from chronos_tasks import App, Snooze, context, opentelemetry, sentry
+from chronos_tasks import App, Snooze, Stopped, context, opentelemetry, sentry
 
 app = App()
 
@@ -45,6 +46,18 @@ def hang():
     time.sleep(600)
 
 
+@app.task
+def crash():
+    os.kill(os.getpid(), 9)
+
+
+@app.task(timeout=0.2, kill_grace=0.1)
+def stubborn():
+    while True:
+        with contextlib.suppress(Stopped):
+            time.sleep(600)
+
+
 if __name__ == "__main__":
-    for task in (snooze, fail, fail_async, hang):
+    for task in (snooze, fail, fail_async, hang, crash, stubborn):  # A crash loses the data that is not exported.
         print(task.name, task.submit().wait(120).id)

@@ -70,11 +70,12 @@ def test_sentry(c):
     for python in having("sentry_sdk"):
         SentryServer.events.clear()
         ids = run_jobs(c, python, TEST_DSN=f"http://key@127.0.0.1:{server.server_port}/1")
-        c.equal(f"{python}: each failure and timeout is one event with its job, and a snooze is none",
+        c.equal(f"{python}: each failure, timeout and crash is one event with its job, and a snooze is none",
                 sorted((e["tags"]["chronos.task"], e["tags"]["chronos.job_id"], e["exception"]["values"][-1]["type"])
                        for e in SentryServer.events),
-                [("fail", ids["fail"], "KeyError"), ("fail_async", ids["fail_async"], "KeyError"),
-                 ("hang", ids["hang"], "Stopped")])
+                [(task, ids[task], kind) for task, kind in (
+                    ("crash", "ChronosError"), ("fail", "KeyError"), ("fail_async", "KeyError"), ("hang", "Stopped"),
+                    ("stubborn", "ChronosError"))])
 
 
 def test_opentelemetry(c):
@@ -83,11 +84,11 @@ def test_opentelemetry(c):
         ids = run_jobs(c, python, TEST_SPANS=str(path))
         spans = [json.loads(line) for line in path.read_text().splitlines()]
         sends = {span["context"]["span_id"]: span["name"] for span in spans if span["kind"] == "SpanKind.PRODUCER"}
-        c.equal("each attempt has a span below that of its submit, also if its process was replaced",
+        c.equal("each attempt has a span below that of its submit, also if its process was replaced or killed",
                 sorted((s["name"], sends.get(s["parent_id"]), s["attributes"]["messaging.message.id"],
                         s["status"]["status_code"]) for s in spans if s["kind"] == "SpanKind.CONSUMER"),
                 [(f"process {task}", f"send {task}", ids[task], "UNSET" if task == "snooze" else "ERROR")
-                 for task in ("fail", "fail_async", "hang", "snooze", "snooze")])
+                 for task in ("crash", "fail", "fail_async", "hang", "snooze", "snooze", "stubborn")])
 
 
 checks.run(test_types, test_sentry, test_opentelemetry)

@@ -278,7 +278,8 @@ def test_two_tokens(c, w):
     tokens = {role: w.cluster.cli("token", "create", role, "--role", role, env=admin)[1]
               for role in ("worker", "submitter")}
     (w.directory / "token").write_text(tokens["worker"], encoding="ascii")
-    w.worker("faulty_tasks", "-p", "1", "--token-file", str(w.directory / "token"), CHRONOS_TOKEN=tokens["submitter"])
+    worker = w.worker("faulty_tasks", "-p", "1", "--token-file", str(w.directory / "token"),
+                      CHRONOS_TOKEN=tokens["submitter"])
     client = sdk.Client(w.cluster.addresses, token=tokens["submitter"])
     c.check("a worker polls with one token and submits with another",
             client.submit(JobRequest.task("parent")).result(WAIT_S))
@@ -295,6 +296,10 @@ def test_two_tokens(c, w):
     token = w.cluster.cli("token", "create", "successor", "--role", "worker", env=admin)[1]
     (w.directory / "token").write_text(token, encoding="ascii")
     c.check("it continues with the new token", client.submit(JobRequest.task("parent")).result(WAIT_S))
+    warnings = w.log.read_text().count("waiting for a new one")
+    w.cluster.cli("token", "revoke", "successor", env=admin)
+    c.check("a signal ends the wait, with an error", wait_for(
+        lambda: w.log.read_text().count("waiting for a new one") > warnings, 20) and stop(worker) == 1)
 
 
 def test_proxy_responses(c):

@@ -112,7 +112,7 @@ def test_logs(c):
         worker = start(LOG_PORT=str(server.getsockname()[1]))
         job = submit("talk", {"then_crash": True}).wait(WAIT_S)
         c.check("the output has log records and printed text, even after a crash",
-                all(job.output.count(text) == 1 for text in ("shop: logged", "not propagated", "printed")), job.output)
+                all(job.output.count(text) == 1 for text in ("shop: logged", "printed")), job.output)
         job = submit("talk").wait(WAIT_S)
         while not ((record := server.recv(65536)).count(job.id.encode()) and b"chronos_job_id" in record):
             pass
@@ -129,6 +129,47 @@ def test_logs(c):
     c.check("without capture, only the worker's log has the text, with the job id",
             job.output == "" and logged(f"[{job.id}] logged"), job.output)
     stop(worker)
+
+
+def test_private_logs(c):
+    for name, expected in (*((name, "password ***\n") for name in ("root", "file", "named")), ("queue", "")):
+        worker = start(module="logging_tasks", LOGGING=name)
+        job = submit("secrets").wait(WAIT_S)
+        c.equal(f"{name}: the output has only the text that the application's handler writes",
+                (job.state, job.output), ("completed", expected))
+        stop(worker)
+    worker = start()
+    path = {"path": str(directory / "daemon")}
+    call("with_executor")
+    pid = call("with_daemon", path)
+    job = submit("after_daemon", path).wait(WAIT_S)
+    c.check("a thread of an earlier job logs neither into the next job's output nor under its id",
+            job.result == pid and "earlier" not in job.output and logged("INFO from an earlier job"), job)
+    c.check("the output includes the job's own thread, and its call in a shared pool",
+            "from its own thread" in job.output and "from a thread" in job.output, job.output)
+    stop(worker)
+
+
+def test_crashes(c):
+    path, gate = directory / "crash", directory / "shared"
+    worker = start(CRASH_FILE=str(path))
+    job = submit("crash")
+    c.require("the crash hook runs", wait_for(path.exists, WAIT_S))
+    c.equal("it has the attempt and the cause, and follows the start hooks", path.read_text(),
+            f"{job.id} ['sync'] the handler's process was killed by signal 9")
+    c.equal("a slow hook delays no job", (job.wait(WAIT_S).state, call("echo", {"value": 1})), ("failed", 1))
+    path.unlink()
+
+    healthy, once = (submit("wait_async", {"path": f"{gate}{limit}"}, max_attempts=limit) for limit in (3, 1))
+    c.require("two async handlers start", wait_for(lambda: all(os.path.exists(f"{gate}{n}.1") for n in (3, 1)), WAIT_S))
+    job = submit("crash_async")
+    c.check("the hook reports only the job that crashed a shared process",
+            wait_for(path.exists, WAIT_S) and path.read_text().startswith(f"{job.id} "))
+    path.unlink()
+    pathlib.Path(f"{gate}3").touch()
+    c.equal("another job of that process runs again, unless it has max_attempts=1",
+            (healthy.result(WAIT_S), once.wait(WAIT_S).state, os.path.exists(f"{gate}1.2"), stop(worker)),
+            (2, "failed", False, 0))
 
 
 def test_reload(c):
@@ -169,6 +210,25 @@ def test_client(c):
     else:
         c.check("an input that is not JSON is reported", False)
 
+    slow, timeouts = sdk.App(cluster.addresses, name="slow", token="", timeout=30), []
+    send = slow.client._transport.send
+    slow.client._transport.send = lambda request: timeouts.append(request.timeout) or send(request)
+    for name in "abc":
+        slow.schedule(name, "@manual", sdk.JobRequest.task("none"))
+    with mock.patch("chronos_tasks._calls.time", monotonic=lambda: 12 * len(timeouts)):  # Each request takes 12 s.
+        jobs = slow.client.submit_many(sdk.JobRequest.task("none", delay=86400) for _ in range(3001))
+        c.check("each request of a large batch has the whole timeout", len(jobs) == 3001 and min(timeouts) > 1)
+        c.check("so has each schedule of an app", slow.sync_schedules().created == list("abc") and min(timeouts) > 1)
+
+    cluster.must("queue", "set", "full", "--max-pending", "1")
+    submit("none", queue="full")
+    for name, function in (("a job", client.submit), ("a job in a batch", lambda job: client.submit_many([job]))):
+        try:
+            error = function(sdk.JobRequest.task("none", queue="full"))
+        except sdk.ChronosError as raised:
+            error = getattr(raised, "results", [raised])[0]
+        c.check(f"the rejection of {name} has the node's delay", getattr(error, "retry_after", 0) > 0, error)
+
     answered = threading.Event()
 
     def resolve(*_, flags=0, **__):
@@ -184,5 +244,5 @@ def test_client(c):
         answered.set()
 
 
-checks.run(test_replacement, test_failing_hook, test_logs, test_reload, test_schedules, test_client,
-           on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))
+checks.run(test_replacement, test_failing_hook, test_logs, test_private_logs, test_crashes, test_reload, test_schedules,
+           test_client, on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))

@@ -20,7 +20,7 @@ try:
 except ImportError:
     pydantic = None
 
-app = App()
+app = App(convert=True)
 NOON = datetime(2026, 5, 1, 12, 0, 0, 250000, timezone.utc)
 received = []
 
@@ -61,8 +61,9 @@ def by_hand(when: datetime) -> int:
 
 
 @app.task
-def parsing(when: datetime, ids: list[UUID], order: Order, price: Decimal, day: date):
-    received[:] = datetime.fromisoformat(when), [UUID(item) for item in ids], order["a"], Decimal(price), day
+def reassigning(order: Order, user: UUID):
+    order = dataclasses.asdict(order)
+    return {"at": order["at"], "user": user}
 
 
 def error_of(function, *args):
@@ -95,11 +96,37 @@ def test_plain_json(c):
     c.equal("other annotations leave JSON unchanged and unchecked", received,
             ["2026-05-01", [1, 2], {"1": 2}, "7", {"a": 1}, "1/2"])
     c.equal("convert=False passes JSON", testing.run(app, by_hand.request(NOON.isoformat())), 2026)
-    testing.run(app, parsing.request(NOON.isoformat(), [str(UUID(int=1))], {"a": 1}, "1.10", "2026-05-01"))
-    c.equal("a handler that parses annotated arguments itself keeps working", received,
-            [NOON, [UUID(int=1)], 1, Decimal("1.10"), NOON.date()])
-    c.check("a value without an annotation is not converted",
+    c.equal("a handler's code does not affect the conversion, and a result needs no annotation",
+            testing.run(app, reassigning.request(Order(NOON, {}, (1, Decimal(1)), set()), UUID(int=1))),
+            {"at": NOON.isoformat(), "user": str(UUID(int=1))})
+    c.check("an argument without an annotation is not converted",
             isinstance(error_of(testing.run, app, plain.request("", (), {}, 0, NOON, 0)), TypeError))
+
+
+def test_without_the_option(c):
+    old = App()
+
+    @old.task()
+    def echo(size: Size, user: UUID, when: datetime) -> Order:
+        return [size, user, when]
+
+    @old.task()
+    def now() -> datetime:
+        return NOON
+
+    @old.task(convert=True)
+    def year(when: datetime) -> int:
+        return when.year
+
+    values = [2, str(UUID(int=1)), "not a time"]
+    c.equal("annotations have no effect, as in release 0.4.0", testing.run(old, echo.request(*values)), values)
+    for value in (NOON, {UUID(int=1): 1}):
+        error = error_of(echo.submit, 2, "", value)
+        c.check(f"the error for the argument {value} names the option",
+                isinstance(error, TypeError) and "App(convert=True)" in str(error), repr(error))
+    error = error_of(testing.run, old, now.request())
+    c.check("so does the error for a result", isinstance(error, Final) and "App(convert=True)" in str(error), error)
+    c.equal("a single task can have the option", testing.run(old, year.request(NOON)), 2026)
 
 
 def test_pydantic(c):
@@ -146,4 +173,4 @@ def test_middleware(c):
                 [("SNOOZED", 2000), ("FAILED", 3000), ("FAILED", None)])
 
 
-checks.run(test_conversion, test_plain_json, test_pydantic, test_middleware)
+checks.run(test_conversion, test_plain_json, test_without_the_option, test_pydantic, test_middleware)

@@ -50,7 +50,8 @@ class _ProjectApp(App):
 
 _settings = _read_settings()
 app: App = _ProjectApp(_settings["ADDRESS"], name=_settings["NAME"], token=_settings["TOKEN"],
-                       token_file=_settings["TOKEN_FILE"], tls=_settings["TLS"], timeout=_settings["TIMEOUT"])
+                       token_file=_settings["TOKEN_FILE"], tls=_settings["TLS"], timeout=_settings["TIMEOUT"],
+                       convert=True)
 
 
 def discover() -> None:

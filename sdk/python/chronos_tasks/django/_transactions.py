@@ -6,10 +6,16 @@ from typing import Any
 
 from django.db import transaction
 
+from .._calls import uses_positions
 from .._handler import current
 from .._hooks import submitting
 from .._jobs import JobRequest, check_request, to_json
 from ._project import app
+
+
+def reject_positions(request: JobRequest[Any]) -> None:
+    if uses_positions(request):
+        raise ValueError('a position such as "#0" in `after` is valid only in submit_many; use a job id or a workflow')
 
 
 def submit_on_commit(request: JobRequest[Any], *, using: str | None = None) -> None:
@@ -18,6 +24,7 @@ def submit_on_commit(request: JobRequest[Any], *, using: str | None = None) -> N
     If the submit fails or the process crashes after the commit, the job is lost. The outbox avoids that.
     """
     check_request(request)
+    reject_positions(request)
     # The copy is unaffected by later changes to the arguments, and an invalid argument raises before the commit.
     copy: JobRequest[Any] = JobRequest(json.loads(to_json(request.spec)), dict(request.fields))
     transaction.on_commit(lambda: app.client.submit(copy), using=using)
@@ -30,6 +37,7 @@ def submit_via_outbox(request: JobRequest[Any], *, using: str | None = None) -> 
     """
     from .models import OutboxJob  # Django imports this module before it can load models.
     with submitting(app._hooks.around_submit, [request]) as (prepared,):
+        reject_positions(prepared)
         fields = prepared.fields
         if "traceparent" not in fields and (job := current.get(None)) and job.traceparent:
             fields = {**fields, "traceparent": job.traceparent, "tracestate": job.tracestate}

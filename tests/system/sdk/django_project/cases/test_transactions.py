@@ -1,5 +1,6 @@
 """Submits from transactions, against a real cluster and a running worker."""
 import contextvars
+import json
 from decimal import Decimal
 
 from django.core.management import CommandError, call_command
@@ -89,9 +90,35 @@ class Submits(TransactionTestCase):
     def test_outbox_honors_idempotency_keys(self):
         for value in ("first", "first", "conflicting"):
             submit_via_outbox(self.request(value, idempotency_key="order-1"))
-        with self.assertLogs("chronos_tasks", "WARNING"):
+        with self.assertRaisesRegex(CommandError, "remain in the outbox: 1"), self.assertLogs("chronos_tasks", "ERROR"):
             relay()
-        self.assertEqual((self.values(), OutboxJob.objects.count()), (["first"], 0))
+        row = OutboxJob.objects.get()
+        self.assertEqual((self.values(), row.error[:14], row.retry_at), (["first"], "ALREADY_EXISTS", None))
+        with testing.capture(app) as submitted:
+            relay()
+            self.assertEqual(submitted, [])
+            OutboxJob.objects.update(retry_at=row.created_at)
+            relay()
+        self.assertEqual([request.spec["task"]["input"] for request in submitted], [{"value": "conflicting"}])
+
+    def test_positions_are_rejected(self):
+        for submit in (submit_on_commit, submit_via_outbox):
+            with self.assertRaisesRegex(ValueError, "only in submit_many"):
+                submit(self.request(1, after=["#0"]))
+        self.assertEqual(OutboxJob.objects.count(), 0)
+
+    def test_unusable_rows_do_not_stop_the_relay(self):
+        large = "x" * 200_000
+        submit_via_outbox(self.request(large))
+        specs = (self.request(1, after=["#0"]).spec, [], {"task": large * 6}, {"a\0b": 1})
+        texts = ["{", "[]", "{}", *(json.dumps({"spec": spec, "fields": {}}) for spec in specs)]
+        OutboxJob.objects.bulk_create(OutboxJob(request=text) for text in texts)
+        for _ in range(5):
+            submit_via_outbox(self.request(large))
+        with self.assertRaisesRegex(CommandError, "remain in the outbox: 7"), self.assertLogs("chronos_tasks", "ERROR"):
+            relay()
+        self.assertEqual([row.error[:16] for row in OutboxJob.objects.all()], ["INVALID_ARGUMENT"] * 7)
+        self.assertEqual(len(self.jobs()), 6)
 
     def test_rejected_row_stays(self):
         submit_via_outbox(JobRequest.task("invalid name"))

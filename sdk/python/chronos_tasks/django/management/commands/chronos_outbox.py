@@ -3,6 +3,8 @@
 The relay deletes a row only after the cluster has stored its job. Each row has an idempotency key, so a row that is
 submitted again, after a crash or by a concurrent relay, creates no second job. The relay therefore takes no locks,
 and has no open transaction while it waits for the cluster.
+
+A row with an error and without `retry_at` is suspended: the relay ignores it until an operator sets `retry_at`.
 """
 from __future__ import annotations
 
@@ -22,7 +24,9 @@ from django.db.models import Q
 from django.utils import timezone
 
 from .... import ApiError, JobRequest, Unavailable
+from ...._handler import MESSAGE_BYTES, clip
 from ..._project import app
+from ..._transactions import reject_positions
 from ...models import OutboxJob
 
 BATCH_ROWS = 500
@@ -36,31 +40,42 @@ log = logging.getLogger("chronos_tasks")
 def _request(row: OutboxJob) -> JobRequest[Any]:
     stored = json.loads(row.request)
     key = stored["fields"].get("idempotency_key") or f"outbox:{row.key}"
-    return JobRequest(stored["spec"], {**stored["fields"], "idempotency_key": key})
+    request: JobRequest[Any] = JobRequest(stored["spec"], {**stored["fields"], "idempotency_key": key})
+    reject_positions(request)
+    return request
+
+
+def _submit(rows: Sequence[OutboxJob]) -> dict[int, ApiError]:
+    """Submits the rows, and returns the errors by row id."""
+    requests, errors = {}, {}
+    for row in rows:
+        try:
+            requests[row.id] = _request(row)
+        except Exception as error:  # The table can contain any text, and no row may stop the relay.
+            errors[row.id] = ApiError("INVALID_ARGUMENT", f"the row is not a valid request: {error!r}")
+    # This call omits the submit middleware, which ran when the rows were stored.
+    results = app.client._run(app.client._calls.submit_many(list(requests.values())))
+    return {**errors, **{row_id: result for row_id, result in zip(requests, results) if isinstance(result, ApiError)}}
 
 
 def _relay(table: Any, rows: Sequence[OutboxJob]) -> int:
     """Submits the rows and deletes them. Returns the number of rows that remain because their submit failed."""
-    # This call omits the submit middleware, which ran when the rows were stored.
-    results = app.client._run(app.client._calls.submit_many([_request(row) for row in rows]))
-    done = []
-    failed: dict[tuple[str, bool], list[OutboxJob]] = {}
-    for row, result in zip(rows, results):
-        if not isinstance(result, ApiError):
-            done.append(row.id)
-        elif result.code == "ALREADY_EXISTS":  # A retry would succeed when the key expires, and create a duplicate.
-            log.warning("dropped an outbox row because another job has its key: row %d: %s", row.id, result)
-            done.append(row.id)
-        else:
-            failed.setdefault((str(result), isinstance(result, Unavailable)), []).append(row)
-    table.filter(id__in=done).delete()
+    errors = _submit(rows)
+    table.filter(id__in=[row.id for row in rows if row.id not in errors]).delete()
+    failed: dict[str, list[OutboxJob]] = {}
+    for row in rows:
+        if row.id in errors:
+            failed.setdefault(clip(str(errors[row.id]), MESSAGE_BYTES), []).append(row)
     now = timezone.now()
-    for (message, unavailable), group in failed.items():
+    for message, group in failed.items():
         log.error("cannot submit outbox rows: %d from row %d: %s", len(group), group[0].id, message)
+        error = errors[group[0].id]
         # Rejected rows wait longer as they age, so that they do not delay the others.
-        delay = RETRY_MIN if unavailable else min(max(now - group[-1].created_at, RETRY_MIN), RETRY_MAX)
-        table.filter(id__in=[row.id for row in group]).update(error=message, retry_at=now + delay)
-    return len(rows) - len(done)
+        age = RETRY_MIN if isinstance(error, Unavailable) else now - group[-1].created_at
+        # If another job has the key, a retry would succeed when the key expires, and create a duplicate.
+        retry_at = None if error.code == "ALREADY_EXISTS" else now + min(max(age, RETRY_MIN), RETRY_MAX)
+        table.filter(id__in=[row.id for row in group]).update(error=message, retry_at=retry_at)
+    return len(errors)
 
 
 class Command(BaseCommand):
@@ -73,6 +88,7 @@ class Command(BaseCommand):
 
     def handle(self, *args: str, **options: Any) -> None:
         table = OutboxJob.objects.using(options["database"] or router.db_for_write(OutboxJob)).order_by("id")
+        table = table.filter(Q(error="") | Q(retry_at__isnull=False))  # This omits the suspended rows.
         if options["once"]:
             self._run_once(table)
         else:

@@ -5,6 +5,7 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 
 from .... import ChronosError
+from ...._schedules import describe
 from ..._project import app, discover
 
 
@@ -20,6 +21,5 @@ class Command(BaseCommand):
             changes = app.sync_schedules(dry_run=options["dry_run"])
         except (ChronosError, OSError, ValueError) as error:
             raise CommandError(error) from error
-        for change, names in vars(changes).items():
-            for name in names:
-                self.stdout.write(f"would have {change} {name}" if options["dry_run"] else f"{change} {name}")
+        for line in describe(changes, options["dry_run"]):
+            self.stdout.write(line)
