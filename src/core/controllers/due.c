@@ -4,7 +4,10 @@
  * entry, or one from a former leader, is therefore harmless. Thread: the loop. */
 #include "core/controllers/duties.h"
 
+#include "core/controllers/workers/leases.h"
 #include "core/fsm/command.h"
+
+#define SILENT_WAIT_MS 1000
 
 struct due {
     struct mono led_at; /* when this node last won or lost leadership */
@@ -24,7 +27,21 @@ static void done(void *arg, const struct replica_proposed *res) {
     replica_want_turn(r);
 }
 
-static int propose(struct replica *r) {
+/* Returns true if a task is about to time out although its worker fell silent before the time
+ * limit. If that worker has crashed, the task must move when the lease expires, instead of failing.
+ */
+static bool awaits_lease(struct replica *r, struct wall now) {
+    const struct fsm_job *jobs[FSM_DUE_MAX];
+    const size_t n = fsm_due_jobs(replica_fsm(r), now.ms + 100, jobs); /* the entry is later */
+
+    for (size_t i = 0; i < n; i++)
+        if (jobs[i]->worker && jobs[i]->worker->tasks && !jobs[i]->cancel_requested &&
+            leases_silent(r, jobs[i]->worker, FSM_TASK_MARGIN_MS))
+            return true;
+    return false;
+}
+
+static int propose(struct replica *r, struct wall now) {
     Chronos__Internal__V1__DueJobs body = CHRONOS__INTERNAL__V1__DUE_JOBS__INIT;
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(DUE_JOBS, due_jobs, &body);
     struct bytes *command = NULL;
@@ -35,6 +52,8 @@ static int propose(struct replica *r) {
     if (fsm_feature_level(replica_fsm(r)) >= FSM_TASKS_LEVEL &&
         !mono_reached(replica_turn_at(r), settled))
         body.task_wait_ms = (int64_t) (mono_diff_ns(settled, replica_turn_at(r)) / NS_PER_MS) + 1;
+    else if (awaits_lease(r, now))
+        body.task_wait_ms = SILENT_WAIT_MS;
     rc = command_encode(&cmd, &command);
     if (rc == 0)
         rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, done, r);
@@ -60,7 +79,7 @@ static void turn(struct replica *r) {
         return;
     }
     d->at = MONO_NEVER;
-    rc = propose(r);
+    rc = propose(r, now);
     if (rc < 0)
         replica_fail(r, rc, "reading the state: due jobs: %s", err_name(rc));
 }

@@ -93,6 +93,8 @@ uint64_t fsm_written_index(const struct fsm *f);
 int64_t fsm_clock_steps_ms(const struct fsm *f);
 /* When DueJobs has something to do, by the clock as it is set now; INT64_MAX: nothing waits. */
 int64_t fsm_due_ms(const struct fsm *f);
+/* Stores up to FSM_DUE_MAX jobs whose timer expires by @until_ms in @ret. Returns their number. */
+size_t fsm_due_jobs(const struct fsm *f, int64_t until_ms, const struct fsm_job **ret);
 
 uint64_t fsm_jobs_count(const struct fsm *f, Chronos__V1__JobState state);
 uint64_t fsm_next_seq(const struct fsm *f);

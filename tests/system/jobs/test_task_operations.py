@@ -21,8 +21,8 @@ PATIENCE_S = 60
 
 
 class World(Fixture):
-    def __init__(self):
-        super().__init__(1, workers=False, flags=FLAGS)
+    def __init__(self, flags=FLAGS):
+        super().__init__(1, workers=False, flags=flags)
 
     def post(self, path, body, token="", **options):
         return post(self.node.address, path, body, token or self.cluster.token, **options)
@@ -93,6 +93,17 @@ def test_outage_timeouts(c, w):
         worker.poll()
         worker.report([assignment], "COMPLETED")
         c.equal("a task survives a frozen node", w.job(job_id)["state"], "JOB_STATE_COMPLETED")
+
+
+def test_short_time_limit(c):
+    """The time limit, the grace period and the margin end before the lease."""
+    w = World(("--worker.lease", "8s", *FLAGS[2:]))
+    time.sleep(2)  # Otherwise the time limit would end during the first lease of the new leader.
+    job_id = w.submit_task("short", run_timeout_ms=1000, kill_grace_ms=100)
+    TaskWorker(w.node.address, ["short"]).__enter__().take()
+    c.require("the attempt ends", checks.wait_for(lambda: w.job(job_id)["state"] != "JOB_STATE_RUNNING", PATIENCE_S))
+    c.equal("the task of a crashed worker moves instead of timing out", w.job(job_id)["state"], "JOB_STATE_PENDING")
+    w.cluster.stop()
 
 
 def test_log(c, w):
@@ -221,7 +232,7 @@ def main():
     w = World()
     checks.run(*checks.bind(w, test_lost_tasks, test_outage_timeouts, test_log, test_workflow_slots, test_search,
                             test_batches, test_scoped_token, test_token_alarm, test_token_files),
-               on_failure=w.cluster.print_logs)
+               test_short_time_limit, on_failure=w.cluster.print_logs)
 
 
 if __name__ == "__main__":

@@ -290,6 +290,13 @@ bool leases_alive(struct replica *r, const struct fsm_worker *w) {
            mono_diff_ns(replica_turn_at(r), l->last_beat) < lease_ns(r);
 }
 
+bool leases_silent(struct replica *r, const struct fsm_worker *w, int64_t ms) {
+    const struct lease *l = lease_find(r, w->id);
+
+    return l && !w->lost &&
+           mono_reached(replica_turn_at(r), mono_add_ms(l->last_beat, (uint64_t) ms));
+}
+
 void leases_drain(struct replica *r, const char *worker_id) {
     struct lease *l = lease_find(r, worker_id);
 

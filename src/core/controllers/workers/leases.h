@@ -18,6 +18,8 @@ void leases_drain(struct replica *r, const char *worker_id);
  * revoked. */
 bool leases_hold(struct replica *r, const char *worker_id, uint64_t incarnation);
 bool leases_alive(struct replica *r, const struct fsm_worker *w);
+/* Returns true if @w has sent no heartbeat for @ms, but is not lost yet. */
+bool leases_silent(struct replica *r, const struct fsm_worker *w, int64_t ms);
 /* Returns true if the worker has reported that it is stopping. */
 bool leases_draining(struct replica *r, const struct fsm_worker *w);
 /* Returns a connected worker's own explanation of why it cannot start jobs. Returns NULL if it can,

@@ -166,6 +166,20 @@ int64_t fsm_due_ms(const struct fsm *f) {
     return f->after.untold_count > 0 ? 0 : MIN(first_ms(f), promises_due_ms(f));
 }
 
+size_t fsm_due_jobs(const struct fsm *f, int64_t until_ms, const struct fsm_job **ret) {
+    const struct due_heap *h = &f->due;
+    size_t n = 0;
+
+    if (first_ms(f) <= until_ms)
+        ret[n++] = h->items[0].job;
+    for (size_t k = 0; k < n; k++) /* Visit the children of each job that was found. */
+        for (size_t i = 2 * (size_t) ret[k]->due_pos - 1; i <= 2 * (size_t) ret[k]->due_pos; i++)
+            if (i < h->count && n < FSM_DUE_MAX &&
+                h->items[i].at_ms + f->clock_steps_ms <= until_ms)
+                ret[n++] = h->items[i].job;
+    return n;
+}
+
 /* ---- DueJobs --------------------------------------------------------------------------------- */
 
 static int expire(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
