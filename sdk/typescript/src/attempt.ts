@@ -1,15 +1,22 @@
 // One attempt in the process that runs its handler.
+import { format } from 'node:util';
 import type { Context, Outcome } from './context';
 import { current } from './current';
 import { type StopCause, Stopped } from './errors';
 import { camelCase } from './json';
 import { Leftovers } from './leftovers';
-import { encodeProgress, outcomeOfError } from './outcome';
+import { encodeProgress, encodeResult, outcomeOfError } from './outcome';
 import type { Registry } from './registry';
 import type { Assignment, AttemptEvent } from './shared';
 
+const TIMER_MS_MAX = 2 ** 31 - 1;
+
 /** The services that an attempt needs from its worker. */
 export interface Link {
+  /** This is true if the process runs one attempt at a time and has no other work. */
+  readonly isIsolated: boolean;
+  /** If true, the text that is printed in an attempt's asynchronous context becomes the job's output. */
+  readonly capturesLogs: boolean;
   post(event: AttemptEvent): void;
   /** Delivers the pending requests to stop, without waiting for the event loop. */
   readStops(): void;
@@ -59,7 +66,7 @@ class AttemptContext implements Context {
     return this.#owner.signal;
   }
 
-  // These two are properties, so that a handler can destructure its context.
+  // These are properties, so that a handler can destructure its context.
   readonly throwIfStopped = (): void => {
     this.#owner.throwIfStopped();
   };
@@ -67,20 +74,31 @@ class AttemptContext implements Context {
   readonly progress = (fraction: number, text = ''): void => {
     this.#owner.progress(fraction, text);
   };
+
+  readonly log = (...values: unknown[]): void => {
+    const text = format(...values);
+    this.#owner.write(`${text}\n`);
+    // Outside of the attempt, the text is not captured a second time.
+    current.run(undefined, console.log, '%s', text);
+  };
 }
 
 export class Attempt {
   readonly context: Context;
-  /** This is true once the handler has returned or thrown. */
-  returned = false;
+  /** This is true once the attempt has an outcome. */
+  ended = false;
+  /** This is true from the call of the handler until it has returned or thrown. */
+  isRunning = false;
   /** This is true if the attempt has posted output, which its outcome must not overtake. */
   hasOutput = false;
-  private ended = false;
+  private readonly graceMs: number;
   private started: Leftovers | undefined;
   /** It is created on demand, because it costs more than the rest of a short attempt. */
   private controller: AbortController | undefined;
   /** Ends the wait for the handler. It is set only during that wait. */
   private reject: ((error: unknown) => void) | undefined;
+  /** After an uncaught error, this timer ends the wait for the handler. */
+  private graceTimer: NodeJS.Timeout | undefined;
   private lastProgress = '';
   private waits = 0;
 
@@ -88,9 +106,9 @@ export class Attempt {
     readonly serial: number,
     assignment: Assignment,
     readonly link: Link,
-    private readonly capturesLogs: boolean,
   ) {
     this.context = new AttemptContext(assignment, this);
+    this.graceMs = assignment.kill_grace_ms ?? 0;
   }
 
   get signal(): AbortSignal {
@@ -107,23 +125,36 @@ export class Attempt {
     return this.controller?.signal.aborted ?? false;
   }
 
-  /** Runs the handler with its middleware. The promise is never rejected. */
-  async run(registry: Registry): Promise<Outcome<string>> {
+  /** Runs the handler with its middleware, and calls `onEnd` once, possibly before it returns. */
+  run(registry: Registry, onEnd: (outcome: Outcome<string>) => void): void {
     const { context } = this;
-    try {
-      const result = await current.run({ context, attempt: this }, () => registry.execute(context, this.invoke));
-      return { outcome: 'completed', result };
-    } catch (error) {
-      return outcomeOfError(error);
-    } finally {
+    const end = (outcome: Outcome<string>): void => {
       this.ended = true;
-      if (this.wasInterrupted) this.started?.end();
-    }
+      onEnd(outcome);
+    };
+    const fail = (error: unknown): void => {
+      end(outcomeOfError(error));
+    };
+    current.run({ context, attempt: this }, () => {
+      // This case creates no promises of its own, because the asynchronous context makes each of them expensive.
+      const handler = registry.plainHandler(context.task);
+      if (handler) {
+        const complete = (result: unknown): void => {
+          end(outcomeOfResult(result, context.task));
+        };
+        this.call(() => handler(context.input as never, context), complete, fail);
+        return;
+      }
+      const invoke = (body: () => unknown): Promise<unknown> => new Promise(this.call.bind(this, body));
+      registry.execute(context, invoke).then((result) => {
+        end({ outcome: 'completed', result });
+      }, fail);
+    });
   }
 
   /** Ends the subprocesses and threads that the handler has left running. Returns true if there were any. */
   endLeftovers(): boolean {
-    return this.started?.end() ?? false;
+    return this.started?.end(this.link.isIsolated) ?? false;
   }
 
   /** Asks the handler to stop. */
@@ -134,14 +165,17 @@ export class Attempt {
   /** Stops waiting for a handler that was asked to stop. */
   abandon(cause: StopCause): void {
     this.stop(cause);
-    this.reject?.(this.signal.reason);
     this.endLeftovers();
+    this.reject?.(this.signal.reason);
   }
 
-  /** Fails the attempt with an error that its handler did not catch. Returns false if the handler has ended. */
+  /**
+   * Asks the handler to stop because of an error that it did not catch. The attempt fails when the handler has ended or
+   * its grace period has passed. Returns false if the attempt no longer waits for the handler.
+   */
   fail(error: unknown): boolean {
     if (!this.reject) return false;
-    this.reject(error);
+    this.graceTimer ??= setTimeout(this.reject, Math.min(this.graceMs, TIMER_MS_MAX), error);
     this.abort(error);
     return true;
   }
@@ -160,7 +194,7 @@ export class Attempt {
 
   /** Adds text to the job's output. */
   write(text: string): void {
-    if (this.ended || !this.capturesLogs) return;
+    if (this.ended) return;
     this.hasOutput = true;
     this.link.post({ type: 'output', serial: this.serial, text });
   }
@@ -183,29 +217,53 @@ export class Attempt {
     });
   }
 
-  private readonly invoke = (handler: () => unknown): Promise<unknown> =>
-    new Promise((resolve, reject) => {
-      const fail = (error: unknown): void => {
-        this.returned = true;
-        this.reject = undefined;
-        // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- A handler can throw any value.
-        reject(error);
-      };
-      const succeed = (result: unknown): void => {
-        this.returned = true;
-        // Node.js reports the handler's unhandled rejections before it runs this callback.
-        setImmediate(() => {
-          this.reject = undefined;
-          if (this.wasInterrupted) fail(this.signal.reason);
-          else resolve(result);
-        });
-      };
-      this.reject = fail;
-      try {
-        this.controller?.signal.throwIfAborted();
-        Promise.resolve(handler()).then(succeed, fail);
-      } catch (error) {
-        fail(error);
+  /** Calls a handler, and then exactly one of the two callbacks. */
+  private call(handler: () => unknown, resolve: (result: unknown) => void, reject: (error: unknown) => void): void {
+    const settle = (callback: (value: unknown) => void, value: unknown): void => {
+      if (!this.reject) return;
+      this.reject = undefined;
+      clearTimeout(this.graceTimer);
+      callback(value);
+    };
+    const conclude = (callback: (value: unknown) => void, value: unknown): void => {
+      // An interrupted handler cannot succeed, and an uncaught error takes precedence over its consequences.
+      if (this.graceTimer || (callback === resolve && this.wasInterrupted)) settle(reject, this.signal.reason);
+      else settle(callback, value);
+    };
+    const onResult = (result: unknown): void => {
+      this.isRunning = false;
+      // Node.js reports the handler's unhandled rejections before it runs an immediate.
+      if (this.link.isIsolated) setImmediate(conclude, resolve, result);
+      else conclude(resolve, result);
+    };
+    const onError = (error: unknown): void => {
+      this.isRunning = false;
+      conclude(reject, error);
+    };
+    this.reject = (error) => {
+      settle(reject, error);
+    };
+    this.isRunning = true;
+    let result: unknown;
+    try {
+      this.controller?.signal.throwIfAborted();
+      result = handler();
+      if (typeof (result as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function') {
+        Promise.resolve(result).then(onResult, onError);
+        return;
       }
-    });
+    } catch (error) {
+      onError(error);
+      return;
+    }
+    onResult(result);
+  }
+}
+
+function outcomeOfResult(result: unknown, task: string): Outcome<string> {
+  try {
+    return { outcome: 'completed', result: encodeResult(result, task) };
+  } catch (error) {
+    return outcomeOfError(error);
+  }
 }

@@ -72,7 +72,7 @@ export class Attempts {
   /** The reports that are not in a request yet. */
   reports: Report[] = [];
   /** The task and the job of the last handler that was abandoned, until the main thread responds again. */
-  abandoned: { name: string; at: number } | undefined;
+  abandoned: { name: string; jobId: string; at: number } | undefined;
   private readonly held = new Map<number, Held>();
   private nextSerial = 0;
   private staleCount = 0;
@@ -136,7 +136,7 @@ export class Attempts {
   releaseUnstarted(message: string): void {
     for (let serial = this.shared.revoke(this.nextSerial); serial < this.nextSerial; serial++) {
       const held = this.held.get(serial);
-      if (held) this.remove(held, `${STOP_FIELDS[held.stop ?? 'shutdown']},"message":"${message}"`);
+      if (held) this.release(held, message);
     }
   }
 
@@ -161,7 +161,8 @@ export class Attempts {
     if (!held) return;
     if (event.type === 'progress') held.progress = event.progress;
     else if (event.type === 'output') (held.log ??= new Log()).add(event.text);
-    else held.waitingSince = event.waiting ? now : Infinity;
+    else if (event.type === 'waiting') held.waitingSince = event.waiting ? now : Infinity;
+    else this.release(held, "the handler's process ended before the job started");
   }
 
   /** Returns the names of the handlers that have been waiting for other jobs since `time` or earlier. */
@@ -169,11 +170,11 @@ export class Attempts {
     return [...this.started()].filter((held) => held.waitingSince <= time).map(nameOf);
   }
 
-  /** Returns the time at which the first grace period ends or has ended, or Infinity if no handler must stop. */
-  firstAbandonAt(): number {
-    let first = Infinity;
-    for (const held of this.started()) first = Math.min(first, held.abandonAt);
-    return first;
+  /** Returns the time at which the grace period of each running or abandoned job ends, or Infinity, by job id. */
+  graceEnds(): Map<string, number> {
+    const ends = new Map(this.abandoned && [[this.abandoned.jobId, this.abandoned.at]]);
+    for (const held of this.started()) ends.set(assignmentOf(held).attempt.job_id, held.abandonAt);
+    return ends;
   }
 
   /** Forgets the running attempts without a report, so that they count as lost. Returns their names. */
@@ -254,8 +255,13 @@ export class Attempts {
     const action = this.isIsolated ? 'killing its process' : 'its result will be discarded';
     this.toMain({ type: 'abandon', serial: held.serial, cause });
     this.toMain({ type: 'log', message: `${problem}; ${action}. Make it observe ctx.signal.` });
-    if (!this.isIsolated) this.abandoned = { name: nameOf(held), at: now };
+    if (!this.isIsolated) this.abandoned = { name: nameOf(held), jobId: assignmentOf(held).attempt.job_id, at: now };
     this.removeStopped(held, cause, undefined);
+  }
+
+  private release(held: Held, message: string): void {
+    const cause = held.stop === 'cancelled' ? held.stop : 'shutdown';
+    this.remove(held, `${STOP_FIELDS[cause]},"message":"${message}"`);
   }
 
   private removeStopped(held: Held, cause: StopCause, outcome: Outcome<string> | undefined): void {

@@ -37,6 +37,8 @@ export interface Context {
   throwIfStopped(): void;
   /** Reports the fraction of the work that is done, from 0 to 1. It is sent with the next heartbeat. */
   progress(fraction: number, text?: string): void;
+  /** Prints a line like `console.log`, and adds it to the job's output. */
+  log(...values: unknown[]): void;
 }
 
 export type Handler<Input, Result> = (input: Input, context: Context) => Result | PromiseLike<Result>;

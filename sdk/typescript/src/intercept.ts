@@ -1,56 +1,68 @@
-// Attributes the process's output, uncaught errors, subprocesses and threads to the attempts that cause them. Code
-// outside of handlers is not affected. The interceptors stay installed, since a handler can outlast its worker.
+// Observes the output, uncaught errors, subprocesses and threads in the asynchronous contexts of attempts. Other code is
+// not affected. The interceptors stay installed, since a handler can outlast its worker.
+//
+// A callback runs in the context of the attempt that created its timer or socket, which can be another job. Errors are
+// therefore attributed only in an isolated process, and so is output, unless the application asks for it.
 import { ChildProcess } from 'node:child_process';
 import { channel } from 'node:diagnostics_channel';
-import type { Worker as Thread } from 'node:worker_threads';
+import { Worker as Thread } from 'node:worker_threads';
 import { sharedByCopies } from './copies';
 import { current } from './current';
+import { unreferenced } from './leftovers';
 import { describe } from './outcome';
 
 function interceptWrites(stream: NodeJS.WriteStream): void {
   const write = stream.write.bind(stream) as (...args: unknown[]) => boolean;
   stream.write = (chunk: unknown, ...rest: unknown[]): boolean => {
     const attempt = current.getStore()?.attempt;
-    if (typeof chunk === 'string') attempt?.write(chunk);
-    else if (attempt && chunk instanceof Uint8Array) attempt.write(Buffer.from(chunk).toString());
+    if (attempt?.link.capturesLogs) {
+      if (typeof chunk === 'string') attempt.write(chunk);
+      else if (chunk instanceof Uint8Array) attempt.write(Buffer.from(chunk).toString());
+    }
     return write(chunk, ...rest);
   };
 }
 
-/** Passes an uncaught error to the attempt that caused it. Returns false if no handler caused it. */
-function blame(error: unknown): boolean {
+/**
+ * Keeps the process alive after an uncaught error that comes from a handler. Node.js also emits this event for an
+ * unhandled rejection, unless the application has a listener or an option for those.
+ */
+function onUncaught(error: unknown): void {
   const attempt = current.getStore()?.attempt;
-  if (!attempt) return false;
-  if (!attempt.fail(error)) {
-    const { task, jobId } = attempt.context;
-    attempt.link.log(`uncaught error after the handler of task ${task} (job ${jobId}) had ended: ${describe(error)}`);
-  }
-  return true;
+  if (!attempt || process.listenerCount('uncaughtException') > 0) return;
+  if (process.hasUncaughtExceptionCaptureCallback()) return;
+  // A permanent listener would keep the process alive after the application's own errors.
+  process.once('uncaughtException', () => undefined);
+  if (attempt.link.isIsolated && attempt.fail(error)) return;
+  attempt.link.log(`uncaught error in a handler's callback or promise; the worker continues: ${describe(error)}`);
 }
 
-function interceptErrors(): void {
-  // A permanent listener for uncaughtException would keep the process alive after the application's own errors.
-  process.on('uncaughtExceptionMonitor', (error) => {
-    if (blame(error)) process.once('uncaughtException', () => undefined);
-  });
-  const onRejection = (reason: unknown): void => {
-    if (blame(reason) || process.listenerCount('unhandledRejection') > 1) return;
-    // Repeat the rejection without a listener, so that Node.js treats it as --unhandled-rejections specifies.
-    process.off('unhandledRejection', onRejection);
-    // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- The reason must stay the same.
-    void Promise.reject(reason);
-    setImmediate(() => process.on('unhandledRejection', onRejection));
+/** Records the calls of `unref`, since Node.js has no public way to read that state. */
+function interceptUnref(prototype: { ref: () => void; unref: () => void }): void {
+  const { ref, unref } = prototype;
+  prototype.ref = function () {
+    unreferenced.delete(this);
+    ref.call(this);
   };
-  process.on('unhandledRejection', onRejection);
+  prototype.unref = function () {
+    unreferenced.add(this);
+    unref.call(this);
+  };
 }
 
 function adopt(started: ChildProcess | Thread): void {
   current.getStore()?.attempt?.leftovers?.add(started);
 }
 
-/** Returns an object that must stay referenced, or Node.js can remove the subscription. */
+/** Returns an object that must stay referenced, or Node.js can remove the subscriptions. */
 function interceptStarts(): object {
+  [ChildProcess.prototype, Thread.prototype].forEach(interceptUnref);
+  // The channel reports a thread at once, but early releases of Node.js 18 have only the event, which comes later.
   process.on('worker', adopt);
+  const threads = channel('worker_threads');
+  threads.subscribe((message) => {
+    adopt((message as { worker: Thread }).worker);
+  });
   const spawns = channel('child_process');
   spawns.subscribe((message) => {
     adopt((message as { process: ChildProcess }).process);
@@ -64,13 +76,13 @@ function interceptStarts(): object {
       return spawn.call(this, options);
     };
   }
-  return spawns;
+  return [threads, spawns];
 }
 
 /** Installs the interceptors, once in each process. */
 export function intercept(capturesLogs: boolean): void {
   sharedByCopies('interceptors', () => {
-    interceptErrors();
+    process.on('uncaughtExceptionMonitor', onUncaught);
     return interceptStarts();
   });
   if (capturesLogs) sharedByCopies('streams', () => [process.stdout, process.stderr].map(interceptWrites));

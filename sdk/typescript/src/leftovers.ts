@@ -2,6 +2,10 @@
 import { ChildProcess } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import type { Worker as Thread } from 'node:worker_threads';
+import { sharedByCopies } from './copies';
+
+/** The subprocesses and threads on which `unref` was called. Libraries do so for those that many callers share. */
+export const unreferenced = sharedByCopies('unreferenced', () => new WeakSet());
 
 /** Sends SIGKILL to a process, or to a process group if `pid` is negative. */
 export function kill(pid: number): void {
@@ -37,11 +41,12 @@ export class Leftovers {
     started.once('exit', () => this.running.delete(started));
   }
 
-  /** Ends those that are still running. Returns true if there were any. */
-  end(): boolean {
+  /** Ends those that are running, except unreferenced ones unless `all` is true. Returns true if there were any. */
+  end(all: boolean): boolean {
     const pids: number[] = [];
     let threads = 0;
     for (const started of this.running) {
+      if (!all && unreferenced.has(started)) continue;
       if (started instanceof ChildProcess) {
         if (started.pid) pids.push(started.pid);
       } else {

@@ -18,9 +18,8 @@ export class LocalRunner implements Runner {
     private readonly registry: Registry,
     private readonly host: Host,
     private readonly concurrency: number,
-    private readonly capturesLogs: boolean,
   ) {
-    intercept(capturesLogs);
+    intercept(host.capturesLogs);
     this.hooksEnded = this.runStartHooks();
   }
 
@@ -33,9 +32,14 @@ export class LocalRunner implements Runner {
   }
 
   start(serial: number, assignment: Assignment): Attempt {
-    const attempt = new Attempt(serial, assignment, this.host, this.capturesLogs);
+    const attempt = new Attempt(serial, assignment, this.host);
     this.running.set(serial, attempt);
-    void attempt.run(this.registry).then((outcome) => {
+    attempt.run(this.registry, (outcome) => {
+      // After a success, other jobs may use them. After a failure, they would overlap with the retry.
+      if ((outcome.outcome === 'failed' || attempt.wasInterrupted) && attempt.endLeftovers()) {
+        const advice = 'start shared ones in onProcessStart, or call their unref()';
+        this.host.log(`killed the subprocesses and threads that task ${assignment.task} left running; ${advice}`);
+      }
       if (this.running.delete(serial)) this.host.finish(serial, outcome, attempt.hasOutput);
     });
     return attempt;
@@ -46,8 +50,9 @@ export class LocalRunner implements Runner {
   }
 
   abandon(serial: number, cause: StopCause): void {
-    this.running.get(serial)?.abandon(cause);
+    const attempt = this.running.get(serial);
     this.running.delete(serial);
+    attempt?.abandon(cause);
   }
 
   async close(): Promise<void> {

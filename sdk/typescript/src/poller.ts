@@ -10,7 +10,7 @@ import { ChronosError, Final } from './errors';
 import { outcomeOfError } from './outcome';
 import { readResponse } from './response';
 import { type PollerOptions, Shared, type ToMain, type ToPoller } from './shared';
-import { killProcess, warnDirectly } from './stuck';
+import { findBlockingJob, killProcess, warnDirectly } from './stuck';
 import { backoffMs, Transient, Transport } from './transport';
 import { Window } from './window';
 
@@ -82,6 +82,8 @@ class Poller {
   private isStuck = false;
   /** This is true if the current blockage of the event loop has been reported. */
   private warnedOfBlock = false;
+  /** The main thread was last asked at this time which job it runs. It is Infinity until the response. */
+  private probedAt = 0;
   private warnedOfDeadlock = false;
   private drainEnd: number | undefined;
   /** If true, a poll with `leaving` was sent. It must be repeated until it succeeds. */
@@ -127,6 +129,9 @@ class Poller {
       case 'waiting':
         this.attempts.record(message, performance.now());
         return;
+      case 'unstarted':
+        this.attempts.record(message, performance.now());
+        break;
       case 'capacity':
         this.capacity = message.capacity;
         break;
@@ -172,12 +177,13 @@ class Poller {
       this.stalled = true;
       this.mainResponded = false;
     }
-    const overdueAt = attempts.firstAbandonAt();
-    if ((!this.mainResponded || window.isReduced || attempts.abandoned || overdueAt <= now) && !this.pingedAt) {
+    const graceEnds = attempts.graceEnds();
+    const isOverdue = [...graceEnds.values()].some((end) => end <= now);
+    if ((!this.mainResponded || window.isReduced || isOverdue) && !this.pingedAt) {
       this.pingedAt = now;
       this.post({ type: 'ping' });
     }
-    this.checkStuck(now, overdueAt);
+    if (this.pingedAt && !this.warnedOfBlock) this.checkStuck(now, graceEnds);
     this.checkDeadlock(now);
     this.checkCredentials();
     const isCutOff = this.failures > 3 || this.rejectedVersion !== undefined;
@@ -185,13 +191,28 @@ class Poller {
     this.step();
   }
 
-  /** Warns, and starts to end the process, if the event loop stays blocked after a handler's grace period. */
-  private checkStuck(now: number, overdueAt: number): void {
+  /** Checks whether a handler blocks the event loop beyond its grace period. Within its limits, it may do so. */
+  private checkStuck(now: number, graceEnds: Map<string, number>): void {
+    const { pingedAt } = this;
+    const isStuckSince = (time: number): boolean => now - Math.max(time, pingedAt) >= STUCK_MS;
+    const ends = graceEnds.size > 0 ? [...graceEnds.values()] : [pingedAt + IDLE_BLOCKED_MS];
+    if (ends.every(isStuckSince)) {
+      this.declareStuck(now);
+    } else if (ends.some(isStuckSince) && !this.options.isEmbedded && now - this.probedAt >= STUCK_MS) {
+      // Only some handlers are overdue, so it matters which one blocks the loop.
+      this.probedAt = Infinity;
+      findBlockingJob((jobId) => {
+        this.probedAt = performance.now();
+        const isGuilty = isStuckSince(graceEnds.get(jobId) ?? Infinity);
+        if (isGuilty && this.pingedAt === pingedAt && !this.warnedOfBlock) this.declareStuck(this.probedAt);
+      });
+    }
+  }
+
+  /** Warns of a blocked event loop, and starts to end the process unless the worker is embedded. */
+  private declareStuck(now: number): void {
     const { attempts } = this;
     const { abandoned } = attempts;
-    // A handler that is within its limits may block the loop for as long as it needs.
-    const since = attempts.running > 0 ? overdueAt : (abandoned?.at ?? this.pingedAt + IDLE_BLOCKED_MS);
-    if (!this.pingedAt || now - Math.max(since, this.pingedAt) < STUCK_MS || this.warnedOfBlock) return;
     this.warnedOfBlock = true;
     attempts.releaseUnstarted("the worker's event loop is blocked");
     const names = [...(abandoned ? [abandoned.name] : []), ...attempts.dropRunning()].join(' or ') || 'unknown code';

@@ -18,14 +18,13 @@ export interface PoolOptions {
   size: number;
   maxJobs: number;
   maxBytes: number;
-  capturesLogs: boolean;
 }
 
 interface Member {
   readonly child: ChildProcess;
   /** A process that is `leaving` has a replacement already. */
   state: 'starting' | 'idle' | 'busy' | 'leaving';
-  job?: { serial: number; assignment: Assignment } | undefined;
+  job?: { serial: number; assignment: Assignment; hasStarted: boolean } | undefined;
   jobs: number;
   /** This timer kills a process that is too slow to start or to exit. */
   timer: NodeJS.Timeout;
@@ -39,9 +38,18 @@ const RESTART_DELAY_MS_MAX = 10_000;
 const WORKER_ONLY_FLAG = /^--(inspect|watch)/;
 const FLAGS_WITH_VALUE = ['--inspect-port', '--watch-path', '--watch-kill-signal'];
 
-function killTree({ pid, exitCode, signalCode }: ChildProcess): void {
+function isAlive({ exitCode, signalCode }: ChildProcess): boolean {
+  return exitCode === null && signalCode === null;
+}
+
+function canStart({ state, child }: Member): boolean {
+  return state === 'idle' && isAlive(child);
+}
+
+function killTree(child: ChildProcess): void {
+  const { pid } = child;
   if (!pid) return;
-  if (exitCode === null && signalCode === null) {
+  if (isAlive(child)) {
     killDescendants([pid]);
     kill(pid);
   }
@@ -67,7 +75,7 @@ export class Pool implements Runner {
   }
 
   get isFree(): boolean {
-    return this.find((member) => member.state === 'idle') !== undefined;
+    return this.find(canStart) !== undefined;
   }
 
   get isIdle(): boolean {
@@ -75,10 +83,10 @@ export class Pool implements Runner {
   }
 
   start(serial: number, assignment: Assignment): undefined {
-    const member = this.find(({ state }) => state === 'idle');
+    const member = this.find(canStart);
     if (!member) throw new Error('no handler process is idle');
     member.state = 'busy';
-    member.job = { serial, assignment };
+    member.job = { serial, assignment, hasStarted: false };
     this.send(member, { type: 'run', serial, assignment });
   }
 
@@ -129,7 +137,7 @@ export class Pool implements Runner {
     let child: ChildProcess;
     try {
       child = spawn(process.execPath, [...flags, ...this.options.argv], {
-        env: { ...process.env, [MARKER]: this.options.capturesLogs ? 'capture' : 'no-capture' },
+        env: { ...process.env, [MARKER]: this.host.capturesLogs ? 'capture' : 'no-capture' },
         stdio: ['ignore', 'inherit', 'inherit', 'pipe', 'pipe'],
         // The process leads a group, so that its subprocesses can be killed after it has crashed.
         detached: true,
@@ -169,12 +177,15 @@ export class Pool implements Runner {
     }
     if (message.type === 'ready') this.ready(member, message.tasks);
     else if (message.type === 'log') this.host.log(message.message);
+    else if (message.type === 'started') member.job &&= { ...member.job, hasStarted: true };
     else if (message.type !== 'finished') this.host.post(message);
     else if (member.job) {
       const { serial } = member.job;
       const { maxJobs, maxBytes } = this.options;
       member.job = undefined;
       member.state = 'idle';
+      // The handler has outlasted its grace period, and must not overlap with a retry.
+      if (message.isRunning) killTree(member.child);
       if (!message.isClean || ++member.jobs >= maxJobs || message.rssBytes > maxBytes) this.retire(member);
       this.host.finish(serial, message.outcome, true);
     }
@@ -215,10 +226,11 @@ export class Pool implements Runner {
     } else if (state !== 'leaving') {
       const message = `the handler's process ${how}`;
       this.announce();
-      this.host.log(`${message}${job ? ` during job ${job.assignment.attempt.job_id}` : ''}; replacing it`);
-      this.reportCrash(member, new Error(message));
+      this.host.log(`${message}${job?.hasStarted ? ` during job ${job.assignment.attempt.job_id}` : ''}; replacing it`);
+      if (job?.hasStarted) this.reportCrash(member, new Error(message));
       const outcome = { outcome: 'failed', message, stack: `${message}\n`, final: false, delayMs: 0 } as const;
-      if (job) this.host.finish(job.serial, outcome, true);
+      if (job?.hasStarted) this.host.finish(job.serial, outcome, true);
+      else if (job) this.host.post({ type: 'unstarted', serial: job.serial });
       this.add();
     }
   }
@@ -243,7 +255,7 @@ export class Pool implements Runner {
 
   private reportCrash({ job }: Member, error: Error): void {
     if (!job) return;
-    const { context } = new Attempt(job.serial, job.assignment, this.host, false);
+    const { context } = new Attempt(job.serial, job.assignment, this.host);
     for (const hook of this.registry.crashHooks) {
       Promise.resolve()
         .then(() => hook(error, context))

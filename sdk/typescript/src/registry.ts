@@ -27,9 +27,13 @@ export class Registry {
 
   constructor(readonly schemas: ReadonlyMap<string, TaskSchemas>) {}
 
+  /** Returns the task's handler if neither middleware nor schemas apply to it. */
+  plainHandler(task: string): Handler<never, unknown> | undefined {
+    return this.middleware.length === 0 && !this.schemas.has(task) ? this.handlers.get(task) : undefined;
+  }
+
   /** Runs the context's task inside the middleware, and returns the JSON text of its result. */
   execute(context: Context, invoke: Invoke): Promise<string> {
-    if (this.middleware.length === 0) return this.call(context, invoke).then(({ json }) => json);
     let json = '';
     return around(this.middleware, context, async () => {
       const ended = await this.call(context, invoke);

@@ -19,8 +19,8 @@ export interface Runner {
   readonly isFree: boolean;
   /** This is true if no attempt is running. */
   readonly isIdle: boolean;
-  /** Starts an attempt. If its handler runs on this thread, the result shows whether the handler has returned. */
-  start(serial: number, assignment: Assignment): { readonly returned: boolean } | undefined;
+  /** Starts an attempt. If its handler runs on this thread, the result shows whether the attempt has ended. */
+  start(serial: number, assignment: Assignment): { readonly ended: boolean } | undefined;
   /** Asks a handler to stop. */
   stop(serial: number, cause: StopCause): void;
   /** Frees the slot of a handler that did not stop within its grace period. */

@@ -44,11 +44,12 @@ export async function serve(registry: Registry): Promise<never> {
     if (message.type === 'stop') {
       attempt?.stop(message.cause);
     } else if (message.type === 'run') {
-      const started = (attempt = new Attempt(message.serial, message.assignment, link, capturesLogs));
-      void started.run(registry).then((outcome) => {
+      const started = (attempt = new Attempt(message.serial, message.assignment, link));
+      send({ type: 'started' });
+      started.run(registry, (outcome) => {
         attempt = undefined;
         const isClean = !started.endLeftovers() && !started.wasInterrupted;
-        send({ type: 'finished', outcome, isClean, rssBytes: process.memoryUsage.rss() });
+        send({ type: 'finished', outcome, isClean, isRunning: started.isRunning, rssBytes: process.memoryUsage.rss() });
       });
     } else {
       void runExitHooks([...registry.flushes, ...registry.exitHooks], log).then(() => {
@@ -58,6 +59,8 @@ export async function serve(registry: Registry): Promise<never> {
     }
   };
   const link: Link = {
+    isIsolated: true,
+    capturesLogs,
     post: send,
     log,
     readStops() {

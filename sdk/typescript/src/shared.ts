@@ -73,6 +73,8 @@ export type ToMain =
 export type AttemptEvent =
   | { type: 'progress'; serial: number; progress: Progress }
   | { type: 'output'; serial: number; text: string }
+  /** The attempt's process ended before it called the handler. */
+  | { type: 'unstarted'; serial: number }
   /** The handler has started or stopped waiting for another job. */
   | { type: 'waiting'; serial: number; waiting: boolean };
 

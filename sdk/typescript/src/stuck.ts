@@ -1,4 +1,4 @@
-// Ends a worker's process whose main thread is blocked. Thread: the poller.
+// Examines and ends a worker's process whose main thread is blocked. Thread: the poller.
 import { writeSync } from 'node:fs';
 import type * as inspector from 'node:inspector';
 import { kill, killDescendants } from './leftovers';
@@ -12,13 +12,35 @@ export function warnDirectly(message: string): void {
   }
 }
 
-export function killProcess(): void {
-  killDescendants([process.pid]);
-  kill(process.pid);
-  // The first process of a container ignores its own SIGKILL. The inspector can interrupt its main thread.
+/** Opens a session of the inspector, which can interrupt the main thread while it runs JavaScript. */
+function inspectMainThread(): inspector.Session {
   // eslint-disable-next-line @typescript-eslint/no-require-imports -- Some builds of Node.js lack this module.
   const session = new (require('node:inspector') as typeof inspector).Session();
   session.connectToMainThread();
-  session.post('Runtime.evaluate', { expression: 'process.reallyExit(137)' });
+  return session;
+}
+
+/**
+ * Calls `found` with the id of the job whose code the main thread is running, or with "". The call is delayed while
+ * that thread is in native code, and omitted if Node.js has no inspector.
+ */
+export function findBlockingJob(found: (jobId: string) => void): void {
+  const expression = "globalThis[Symbol.for('chronos-tasks.current')].getStore()?.context.jobId ?? ''";
+  try {
+    const session = inspectMainThread();
+    session.post('Runtime.evaluate', { expression }, (error, response) => {
+      setImmediate(session.disconnect.bind(session));
+      found(error ? '' : String(response.result.value));
+    });
+  } catch {
+    // The process then counts as stuck only when all its handlers are overdue.
+  }
+}
+
+export function killProcess(): void {
+  killDescendants([process.pid]);
+  kill(process.pid);
+  // The first process of a container ignores its own SIGKILL.
+  inspectMainThread().post('Runtime.evaluate', { expression: 'process.reallyExit(137)' });
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
 }

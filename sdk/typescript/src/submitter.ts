@@ -12,13 +12,19 @@ export interface Accepted {
 
 export type Submitted = Accepted | ChronosError;
 
-type BatchResult = Accepted & { code?: number; message: string; reason?: string };
+type BatchResult = Accepted & { code?: number; message: string; reason?: string; retry_after_ms?: number };
 
 /** Sends a POST request with retries until the deadline, and returns the body of the response. */
 type Post = (path: string, body: string, deadline: number) => Promise<string>;
 
-interface Caller {
+interface TimeLimit {
   deadline: number;
+  /** If this method exists, it is called when the cluster has accepted or rejected a job. */
+  extend?(): void;
+}
+
+interface Caller {
+  limit: TimeLimit;
   resolve: (result: Submitted) => void;
 }
 
@@ -39,7 +45,10 @@ function submittedOf(result: BatchResult): Submitted {
   // A node of release 0.4.0 sends no reason, and uses this code only for a full queue.
   const reason = result.reason ?? (code === 'RESOURCE_EXHAUSTED' ? 'queue-full' : '');
   const isTransient = ['503', '504'].includes(status) || (status === '429' && reason !== 'queue-full');
-  return new (isTransient ? Transient : ChronosError)(code, result.message, reason, Number(status));
+  if (!isTransient) return new ChronosError(code, result.message, reason, Number(status));
+  const error = new Transient(code, result.message, reason, Number(status));
+  error.retryAfterMs = result.retry_after_ms ?? 0;
+  return error;
 }
 
 /** Returns the index after the last submit that fits into a batch that begins at `start`. */
@@ -81,7 +90,7 @@ export class Submitter {
   one(submit: string, deadline: number): Promise<Submitted> {
     return new Promise((resolve) => {
       this.waiting.push(submit);
-      this.callers.push({ deadline, resolve });
+      this.callers.push({ limit: { deadline }, resolve });
       if (this.waiting.length % BATCH_JOBS_MAX === 1 && this.senders < CONCURRENT_BATCHES_MAX) {
         this.senders++;
         queueMicrotask(() => void this.sendWaiting());
@@ -89,10 +98,14 @@ export class Submitter {
     });
   }
 
-  /** Submits jobs in order, in as many requests as their number and size require. */
-  async many(submits: readonly string[], deadline: number): Promise<Submitted[]> {
+  /**
+   * Submits jobs in order, in as many requests as their number and size require. Each request gets a new deadline,
+   * unless the previous one has used up its time without any progress.
+   */
+  async many(submits: readonly string[], newDeadline: () => number): Promise<Submitted[]> {
     const results: Submitted[] = [];
-    const callers = submits.map((_, i) => ({ deadline, resolve: (result: Submitted) => (results[i] = result) }));
+    const limit: TimeLimit = { deadline: newDeadline(), extend: () => void (limit.deadline = newDeadline()) };
+    const callers = submits.map((_, i) => ({ limit, resolve: (result: Submitted) => (results[i] = result) }));
     for (let start = 0, end; start < submits.length; start = end) {
       end = batchEnd(submits, start);
       await this.deliver(submits.slice(start, end), callers.slice(start, end));
@@ -102,7 +115,7 @@ export class Submitter {
 
   /** Submits jobs in one request, because they name each other by position. */
   together(submits: readonly string[], deadline: number): Promise<Submitted[]> {
-    return this.send(this.requests(submits), deadline, false);
+    return this.send(this.requests(submits), { deadline }, false);
   }
 
   private requests(submits: readonly string[]): string[] {
@@ -115,16 +128,20 @@ export class Submitter {
   private async deliver(submits: readonly string[], callers: Caller[]): Promise<void> {
     let requests = this.requests(submits);
     for (let failures = 1; callers[0]; failures++) {
-      const results = await this.send(requests, callers[0].deadline, true);
+      const results = await this.send(requests, callers[0].limit, true);
       const now = performance.now();
+      let delayMs = backoffMs(failures, 1000);
       const repeats = results.map((result, i) => {
-        if (result instanceof Transient && (callers[i]?.deadline ?? 0) - now > 2 * RETRY_MS_MIN) return true;
+        if (result instanceof Transient && (callers[i]?.limit.deadline ?? 0) - now > 2 * RETRY_MS_MIN) {
+          delayMs = Math.max(delayMs, result.retryAfterMs);
+          return true;
+        }
         callers[i]?.resolve(result);
         return false;
       });
       requests = requests.filter((_, i) => repeats[i]);
       callers = callers.filter((_, i) => repeats[i]);
-      if (callers[0]) await sleep(Math.min(backoffMs(failures, 1000), (callers[0].deadline - now) / 2));
+      if (callers[0]) await sleep(Math.min(delayMs, (callers[0].limit.deadline - now) / 2));
     }
   }
 
@@ -132,22 +149,30 @@ export class Submitter {
    * Sends one request. If the node rejects the request as a whole and `maySplit` is true, each half is sent on its own,
    * so that an invalid job does not affect the others.
    */
-  private async send(requests: readonly string[], deadline: number, maySplit: boolean): Promise<Submitted[]> {
+  private async send(requests: readonly string[], limit: TimeLimit, maySplit: boolean): Promise<Submitted[]> {
+    let results: Submitted[];
     try {
-      if (requests.length === 1) {
-        return [JSON.parse(await this.post('/v1/jobs', requests.join(), deadline)) as Accepted];
-      }
-      const text = await this.post('/v1/jobs/batch', `{"jobs":[${requests.join()}]}`, deadline);
-      const { results } = JSON.parse(text) as { results: BatchResult[] };
-      if (results.length !== requests.length) throw new Error('the response does not have a result for each job');
-      return results.map(submittedOf);
+      results = await this.exchange(requests, limit.deadline);
     } catch (cause) {
       const error = cause instanceof ChronosError ? cause : new ChronosError('UNKNOWN', String(cause));
       const half = requests.length >> 1;
-      if (!maySplit || half === 0 || ![400, 403, 413].includes(error.status)) return requests.map(() => error);
-      const first = await this.send(requests.slice(0, half), deadline, true);
-      return [...first, ...(await this.send(requests.slice(half), deadline, true))];
+      if (maySplit && half > 0 && [400, 403, 413].includes(error.status)) {
+        limit.extend?.();
+        const first = await this.send(requests.slice(0, half), limit, true);
+        return [...first, ...(await this.send(requests.slice(half), limit, true))];
+      }
+      results = requests.map(() => error);
     }
+    if (results.some((result) => !(result instanceof Transient))) limit.extend?.();
+    return results;
+  }
+
+  private async exchange(requests: readonly string[], deadline: number): Promise<Submitted[]> {
+    if (requests.length === 1) return [JSON.parse(await this.post('/v1/jobs', requests.join(), deadline)) as Accepted];
+    const text = await this.post('/v1/jobs/batch', `{"jobs":[${requests.join()}]}`, deadline);
+    const { results } = JSON.parse(text) as { results: BatchResult[] };
+    if (results.length !== requests.length) throw new Error('the response does not have a result for each job');
+    return results.map(submittedOf);
   }
 
   private async sendWaiting(): Promise<void> {

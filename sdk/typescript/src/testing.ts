@@ -41,6 +41,7 @@ export async function run<Result>(app: App, job: JobRequest<Result>, options: Ru
     throwIfStopped() {
       signal.throwIfAborted();
     },
+    log: fields.log ?? console.log,
     progress(fraction, text = '') {
       const progress = encodeProgress(fraction, text);
       onProgress?.(progress.done_milli / 1000, progress.text);

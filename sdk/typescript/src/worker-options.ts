@@ -25,7 +25,10 @@ export interface WorkerOptions {
   drainTimeoutMs?: number | undefined;
   /** Receives warnings, such as an unreachable node. By default they are written to standard error. */
   log?: ((message: string) => void) | undefined;
-  /** If false, the text that a handler prints does not become its job's output. */
+  /**
+   * If true, the text that a handler prints becomes its job's output. The default is true only with `isolate`, because
+   * text from the callback of a shared connection can otherwise reach another job's output. `Context.log` always works.
+   */
   captureLogs?: boolean | undefined;
   /**
    * Runs each handler in a process that the worker can kill. Each process runs a script up to its call of `app.run()`.
@@ -80,7 +83,7 @@ function argvOf(script: true | string | URL, isEmbedded: boolean): string[] {
 /** @internal Returns the options that have defaults. Throws if an option is invalid. */
 export function resolveWorkerOptions(options: WorkerOptions, isEmbedded: boolean) {
   checkOptions('a worker', options, OPTIONS);
-  const { isolate = false, drainTimeoutMs = 25_000, captureLogs: capturesLogs = true } = options;
+  const { isolate = false, drainTimeoutMs = 25_000, captureLogs: capturesLogs = Boolean(isolate) } = options;
   // Node.js has availableParallelism since 18.14.
   const cpus = (): number => (os as Partial<typeof os>).availableParallelism?.() ?? Math.max(os.cpus().length, 1);
   const concurrency = wholeNumber('concurrency', options.concurrency ?? (isolate ? cpus() : 10), 1);
@@ -88,7 +91,7 @@ export function resolveWorkerOptions(options: WorkerOptions, isEmbedded: boolean
   if (options.queues?.length === 0) throw new RangeError('queues is empty; omit it to take the jobs of all queues');
   const limits = { maxJobs: limit('maxJobs', options), maxBytes: limit('maxMemoryMiB', options) * 2 ** 20 };
   const pool: PoolOptions | undefined = isolate
-    ? { argv: argvOf(isolate, isEmbedded), size: concurrency, capturesLogs, ...limits }
+    ? { argv: argvOf(isolate, isEmbedded), size: concurrency, ...limits }
     : undefined;
   return {
     concurrency,

@@ -18,8 +18,7 @@ import { resolveWorkerOptions, type WorkerOptions } from './worker-options';
 
 /** After starting handlers for this long, the worker lets the event loop process other events. */
 const TIME_SLICE_MS = 10;
-/** While the worker has other jobs, the poller learns of results after at most this long. */
-const NOTIFY_MS = 1;
+const RESOLVED = Promise.resolve();
 
 /** A running worker. `App.start` creates it. */
 export class Worker {
@@ -40,7 +39,7 @@ export class Worker {
   readonly #registered: Promise<string | undefined>;
   #failure: Error | undefined;
   #starting = false;
-  #notification: NodeJS.Timeout | undefined;
+  #notification: NodeJS.Immediate | undefined;
 
   /** @internal An embedded worker shares its process with other work, so it never ends the process. */
   constructor(settings: Settings, registry: Registry, options: WorkerOptions, isEmbedded: boolean) {
@@ -68,10 +67,10 @@ export class Worker {
       this.#runner.stop(serial, cause);
     };
     stops.on('message', stop);
-    const host = this.#host(() => {
+    const host = this.#host(capturesLogs, () => {
       for (let next; (next = receiveMessageOnPort(stops)); ) stop(next.message as StopRequest);
     });
-    this.#runner = pool ? new Pool(registry, host, pool) : new LocalRunner(registry, host, concurrency, capturesLogs);
+    this.#runner = pool ? new Pool(registry, host, pool) : new LocalRunner(registry, host, concurrency);
 
     let onReady: (workerId: string | undefined) => void;
     this.#registered = new Promise((resolve) => (onReady = resolve));
@@ -117,8 +116,10 @@ export class Worker {
     return this.done;
   }
 
-  #host(readStops: () => void): Host {
+  #host(capturesLogs: boolean, readStops: () => void): Host {
     return {
+      isIsolated: false,
+      capturesLogs,
       readStops,
       post: this.#post.bind(this),
       log: this.#log.bind(this),
@@ -172,10 +173,10 @@ export class Worker {
       if (batch.next >= batch.assignments.length) this.#batches.shift();
       if (!assignment || !this.#shared.claim(serial)) continue;
       const attempt = this.#runner.start(serial, assignment);
-      if (!attempt) continue;
       // If the handler returns without waiting, its result is recorded before the next one can block the thread.
-      await afterMicrotasks();
-      if (attempt.returned || performance.now() > sliceEnd) {
+      if (attempt && !attempt.ended) await RESOLVED;
+      if (attempt && !attempt.ended) await afterMicrotasks();
+      if (performance.now() > sliceEnd) {
         await nextIteration();
         sliceEnd = performance.now() + TIME_SLICE_MS;
       }
@@ -188,22 +189,21 @@ export class Worker {
       this.#post({ type: 'outcome', serial, outcome });
     }
     // While more handlers are running or about to run, their reports can share a request.
-    if (this.#batches.length > 0 || !this.#runner.isIdle) this.#notification ??= setTimeout(this.#notify, NOTIFY_MS);
+    if (this.#batches.length > 0 || !this.#runner.isIdle) this.#notification ??= setImmediate(this.#notify);
     else this.#notify();
     this.#wake();
   }
 
   readonly #notify = (): void => {
-    clearTimeout(this.#notification);
+    clearImmediate(this.#notification);
     this.#notification = undefined;
     this.#post({ type: 'results' });
   };
 }
 
-/** Waits until the pending promise callbacks, and those that they add, have run. */
-async function afterMicrotasks(): Promise<void> {
-  await Promise.resolve();
-  await new Promise((resolve) => {
+/** If it is called from a promise callback, it waits until all such callbacks, including new ones, have run. */
+function afterMicrotasks(): Promise<void> {
+  return new Promise((resolve) => {
     process.nextTick(resolve);
   });
 }

@@ -106,7 +106,9 @@ def test_poison_jobs(c: checks.Checks, shop: Shop) -> None:
     jobs += [shop.http("/visits", page="home"), shop.http("/orders", id="b")]
     c.equal("only the poison jobs fail", [shop.outcome(job_id)["failureMessage"] for job_id in jobs], [
         "the handler's process was killed by SIGKILL", "",
-        "the task exceeded its time limit, and the handler did not stop", "", "Error: analytics is down", ""])
+        "the task exceeded its time limit, and the handler did not stop", "", "", ""])
+    c.check("the embedded worker logs an unhandled rejection",
+            wait_for(lambda: "Error: analytics is down" in shop.read("1.log"), WAIT_S))
     shop.check_export(c, "poisoning", export)
 
 

@@ -7,6 +7,7 @@ import { writeFileSync } from 'node:fs';
 import { createServer as createWebServer } from 'node:http';
 import { createRequire } from 'node:module';
 import { createServer } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker as Thread } from 'node:worker_threads';
@@ -302,6 +303,23 @@ withApp('a stopped handler loses its subprocesses and threads, and others keep t
   assert.equal(await kept.thread.terminate(), 1);
 });
 
+withApp('a failed handler loses its subprocesses and threads, except unreferenced ones', async ({ task, start, logs }) => {
+  const launch = () => ({ child: spawn('sleep', ['600']), thread: new Thread('setInterval(() => {}, 1000)', { eval: true }) });
+  let own, shared;
+  const fail = task('fail', () => {
+    [own, shared] = [launch(), launch()];
+    shared.child.unref();
+    shared.thread.unref();
+    throw new Error('boom');
+  });
+  start();
+  await assert.rejects(fail.call(), /boom/);
+  await until(() => isGone(own.child.pid) && own.thread.threadId === -1);
+  assert.deepEqual([isGone(shared.child.pid), shared.thread.threadId > 0], [false, true]);
+  assert.match(logs.join(), /that task fail left running/);
+  shared.child.kill();
+});
+
 withApp('middleware cannot hide a failure or skip a handler, and submits use copies', async ({ app, task, start }) => {
   const seen = [];
   const labels = { a: '1' };
@@ -321,18 +339,32 @@ withApp('middleware cannot hide a failure or skip a handler, and submits use cop
   assert.deepEqual([(await (await one.submit()).wait()).spec.labels, labels], [{ a: '1', b: '2' }, { a: '1' }]);
 });
 
-withApp('concurrent handlers have separate logs, unless capture is off', async ({ task, start }) => {
-  const talk = task('talk', async (word) => {
+withApp('concurrent handlers have separate logs, which include the console on request', async ({ task, start }) => {
+  const talk = task('talk', async (word, { log }) => {
     console.error(word);
     await sleep(5);
+    log('%s:', word, { n: 1 });
     process.stderr.write(Buffer.from(`${word}é\n`));
   });
   const outputs = async () => Promise.all((await talk.submitMany(['a', 'b'])).map(async (job) => (await job.wait()).outputText));
-  const worker = start();
-  assert.deepEqual(await outputs(), ['a\naé\n', 'b\nbé\n']);
+  const worker = start({ captureLogs: true });
+  assert.deepEqual(await outputs(), ['a\na: { n: 1 }\naé\n', 'b\nb: { n: 1 }\nbé\n']);
   await worker.stop();
-  start({ captureLogs: false });
-  assert.deepEqual(await outputs(), [undefined, undefined]);
+  start();
+  assert.deepEqual(await outputs(), ['a: { n: 1 }\n', 'b: { n: 1 }\n']);
+});
+
+withApp('handlers that do not wait share an iteration of the event loop', async ({ task, start }) => {
+  let iteration = 0;
+  const jobs = await task('count', async () => (setImmediate(() => iteration++), iteration)).submitMany(Array(100).fill());
+  start({ concurrency: 100 });
+  assert.ok(new Set(await Promise.all(jobs.map((job) => job.result()))).size < jobs.length);
+});
+
+withApp('a synchronization leaves a schedule that a file has taken over', async ({ app, queue }) => {
+  await app.client.schedule(queue, '0 3 1 1 *', { noop: {} }, { labels: { 'chronos.app': queue }, source: 'file:shop.yaml' });
+  assert.deepEqual(await app.syncSchedules(), { created: [], updated: [], deleted: [] });
+  assert.match(JSON.stringify(cli('schedule', 'get', queue)), /shop\.yaml/);
 });
 
 withApp('a task declares its schedule, and a dry run changes nothing', async ({ app, queue, task }) => {
@@ -366,6 +398,48 @@ test('calls end although they wait behind others for a node that never responds'
     assert.rejects(patient.run('j1').wait({ timeoutMs: 10 }), WaitTimeout),
     assert.rejects(patient.call({ noop: {} }, { timeoutMs: 10 }), { code: 'UNAVAILABLE' }),
   ]);
+});
+
+/** Starts a server that responds with `respond(body)`, and advances the clock of its client by `stepMs` each time. */
+async function slowServer(t, stepMs, respond) {
+  const { now } = Object.getPrototypeOf(performance);
+  let skippedMs = 0;
+  performance.now = () => now.call(performance) + skippedMs;
+  t.after(() => delete performance.now);
+  const server = createWebServer(async (request, response) => {
+    const body = JSON.parse((await text(request)) || '{}');
+    skippedMs += stepMs;
+    response.end(JSON.stringify(respond(body)));
+  });
+  await listen(server);
+  return { address: `127.0.0.1:${server.address().port}`, callTimeoutMs: 600_000 };
+}
+
+test('each request of a large batch has the whole timeout', async (t) => {
+  const client = new Client(await slowServer(t, 400_000, ({ jobs }) => ({ results: jobs.map(() => ({ job_id: 'j1' })) })));
+  assert.equal((await client.submitMany(Array(5000).fill({ noop: {} }))).length, 5000);
+});
+
+test('a large batch ends once a request has timed out', async (t) => {
+  let requests = 0;
+  const unavailable = ({ jobs }) => (requests++, { results: jobs.map(() => ({ code: 14, message: 'no leader' })) });
+  const client = new Client(await slowServer(t, 400_000, unavailable));
+  await assert.rejects(client.submitMany(Array(5000).fill({ noop: {} })), /5000 of 5000 submits failed/);
+  assert.equal(requests, 2);
+});
+
+test('a synchronization has one timeout for all its requests', async (t) => {
+  const schedules = ['a', 'b', 'c'].map((name) => ({ spec: { name } }));
+  const app = new App({ name: 'shop', ...(await slowServer(t, 400_000, () => ({ schedules }))) });
+  await assert.rejects(app.syncSchedules(), { code: 'DEADLINE_EXCEEDED' });
+});
+
+test('a job of a batch is not repeated before the delay that the node specifies', async (t) => {
+  const times = [];
+  const busy = { code: 8, reason: 'busy', message: 'busy', retry_after_ms: 300 };
+  const respond = ({ jobs }) => ({ results: jobs.map(() => (times.push(performance.now()) > 2 ? { job_id: 'j1' } : busy)) });
+  await new Client(await slowServer(t, 0, respond)).submitMany([{ noop: {} }, { noop: {} }]);
+  assert.ok(times[2] - times[1] > 250, 'load can only lengthen this delay');
 });
 
 test('a token file is read again after a rejection, and an empty file is ignored', async () => {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { rmSync, writeFileSync } from 'node:fs';
 import { describe } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { isGone, until, withApp } from './support.mjs';
 
 const ISOLATED = { isolate: true, concurrency: 1 };
@@ -17,14 +18,16 @@ describe('faults', { concurrency: 4 }, () => {
     assert.match(worker.output, new RegExp(`blocked by task backtrack \\(job ${job.id}\\).* isolate`));
   });
 
-  withApp('a job does not time out because another one blocks the event loop', async ({ app, remote, launch }) => {
-    const [innocent, culprit] = await app.client.submitMany([
-      remote('wait').request(null, { runTimeoutMs: 1000, killGraceMs: 1000 }), remote('backtrack').request()]);
-    assert.equal(await launch(['faulty.mjs']).exit, 'SIGKILL');
-    await culprit.cancel();
-    launch(['faulty.mjs']);
-    assert.equal(await innocent.result(), 2);
-  });
+  for (const runTimeoutMs of [1000, -1]) {
+    withApp(`a job with the limit ${runTimeoutMs} moves if another one blocks the loop`, async ({ app, remote, launch }) => {
+      const [innocent, culprit] = await app.client.submitMany([
+        remote('wait').request(null, { runTimeoutMs, killGraceMs: 1000 }), remote('backtrack').request(null, BRIEF)]);
+      assert.equal(await launch(['faulty.mjs']).exit, 'SIGKILL');
+      await culprit.cancel();
+      launch(['faulty.mjs']);
+      assert.equal(await innocent.result(), 2);
+    });
+  }
 
   withApp('an embedded worker that is blocked warns, and does not end its process', async ({ remote, launch }) => {
     const worker = launch(['faulty.mjs'], {}, { EMBEDDED: '1' });
@@ -34,21 +37,82 @@ describe('faults', { concurrency: 4 }, () => {
     assert.equal(await worker.exit, 'SIGINT');
   });
 
+  withApp('a handler may block the event loop within its limits while another is overdue', async ({ app, queue, remote, launch }) => {
+    const [overdue, healthy] = await app.client.submitMany([
+      remote('wait').request(null, { runTimeoutMs: 1000, killGraceMs: 100 }), remote('compute').request(queue)]);
+    const worker = launch(['faulty.mjs']);
+    await pidAfter('waiting', worker);
+    await sleep(6000); // This exceeds the time after which a blocked process can be killed.
+    writeFileSync(queue, '');
+    assert.equal(await Promise.race([healthy.result(), worker.exit]), 'computed');
+    assert.equal((await overdue.wait()).failureReason, 'FAILURE_REASON_TIMEOUT');
+  });
+
+  withApp('an uncaught error fails its attempt in an isolated worker', async ({ remote, launch }) => {
+    const worker = launch(['faulty.mjs'], ISOLATED);
+    await assert.rejects(remote('reject').call(), /failed: Error: forgotten/);
+    await assert.rejects(remote('throw').call(null, { killGraceMs: 100 }), /failed: SyntaxError/);
+    await remote('late').call();
+    await until(() => worker.output.includes('the worker continues: Error: too late'));
+    assert.ok(await remote('pid').call());
+  });
+
+  withApp('after an uncaught error, an attempt lasts until its handler ends or is killed', async ({ queue, remote, launch }) => {
+    const worker = launch(['faulty.mjs'], ISOLATED);
+    const killed = await (await remote('careless').submit(queue, { killGraceMs: 100 })).wait();
+    const pid = await pidAfter('started', worker);
+    await until(() => isGone(pid));
+    assert.deepEqual([killed.failureMessage, worker.output.includes(`exiting ${pid}`)], ['Error: forgotten', false]);
+    const job = await remote('careless').submit(queue, { killGraceMs: 60_000 });
+    await until(() => worker.output.match(new RegExp(`aborted (?!${pid})`, 'g'))?.length > 20);
+    assert.equal((await job.info()).state, 'JOB_STATE_RUNNING');
+    writeFileSync(queue, '');
+    assert.match((await job.wait()).outputText, /finished\nError: forgotten/);
+  });
+
   for (const options of [{}, ISOLATED]) {
-    withApp(`an uncaught error fails only its attempt, with ${JSON.stringify(options)}`, async ({ remote, launch }) => {
-      const worker = launch(['faulty.mjs'], options);
-      await assert.rejects(remote('reject').call(), /failed: Error: forgotten/);
-      await assert.rejects(remote('throw').call(), /failed: SyntaxError/);
-      const job = await (await remote('late').submit()).wait();
-      await until(() => worker.output.includes(`(job ${job.id}) had ended: Error: too late`));
-      assert.ok(await remote('pid').call());
-    });
+    for (const LISTEN of ['unhandledRejection', 'uncaughtException']) {
+      withApp(`a listener for ${LISTEN} decides alone, with ${JSON.stringify(options)}`, async ({ queue, remote, launch }) => {
+        const worker = launch(['faulty.mjs'], options, { LISTEN });
+        const job = await remote('careless').submit(queue, { retry: 2 });
+        await until(() => worker.output.includes('own listener: forgotten'));
+        writeFileSync(queue, '');
+        assert.equal(await job.result(), 1);
+        assert.doesNotMatch(worker.output, /aborted|uncaught error/);
+      });
+    }
   }
+
+  withApp('a shared callback harms no other job, and does not end the worker', async ({ queue, remote, launch }) => {
+    const worker = launch(['faulty.mjs']);
+    const opener = await remote('open').submit(queue);
+    await pidAfter('opened', worker);
+    assert.equal((await (await remote('borrow').submit()).wait()).outputText, 'logged by the borrower\n');
+    await remote('reject').call();
+    await until(() => ['bug of the borrower', 'forgotten'].every((text) => worker.output.includes(`continues: Error: ${text}`)));
+    writeFileSync(queue, '');
+    const { state, outputText } = await opener.wait();
+    assert.deepEqual([state, outputText], ['JOB_STATE_COMPLETED', undefined]);
+  });
+
+  withApp('a job is not charged for a process that died before it started', async ({ remote, launch }) => {
+    launch(['faulty.mjs'], ISOLATED);
+    const pid = await remote('pid').call();
+    process.kill(pid, 'SIGSTOP');
+    const job = await remote('pid').submit();
+    try {
+      await until(async () => (await job.info()).state === 'JOB_STATE_RUNNING');
+    } finally {
+      process.kill(pid, 'SIGKILL');
+    }
+    assert.notEqual(await job.result(), pid);
+  });
 
   for (const OWN_ERROR of ['throw', 'reject']) {
     withApp(`the application's own ${OWN_ERROR} still ends the process`, async ({ remote, launch }) => {
       const worker = launch(['faulty.mjs'], {}, { OWN_ERROR });
-      await assert.rejects(remote('throw').call());
+      await remote('reject').call();
+      await until(() => worker.output.includes('Error: forgotten'));
       worker.child.kill('SIGUSR2');
       assert.equal(await worker.exit, 1);
       await until(() => worker.output.includes('Error: own error'));

@@ -17,8 +17,8 @@ app.onProcessCrash((error, { jobId }) => console.log(`crash of ${jobId}: ${error
 
 app.task('pid', () => process.pid);
 app.task('wait', (_, { attempt }) => (attempt > 1 ? attempt : new Promise(() => say('waiting'))));
-app.task('backtrack', () => {
-  say('backtracking');
+app.task('backtrack', (_, { log }) => {
+  log('backtracking', process.pid);
   return /^(a+)+$/.test(`${'a'.repeat(64)}!`);
 });
 app.task('loop', (_, { throwIfStopped }) => {
@@ -32,8 +32,37 @@ app.task('exhaust', () => {
 app.task('daemon', () => spawn('sleep', ['600'], { detached: true, stdio: 'ignore' }).pid);
 app.task('reject', () => void Promise.reject(new Error('forgotten')));
 app.task('throw', () => new Promise(() => setTimeout(() => JSON.parse('{'))));
+app.task('careless', async (path, { attempt, log, signal }) => {
+  void Promise.reject(new Error('forgotten'));
+  do await sleep(10);
+  while (!existsSync(path) && (say(signal.aborted ? 'aborted' : 'working'), true));
+  log('finished');
+  return attempt;
+});
+app.task('compute', (path) => {
+  while (!existsSync(path));
+  return 'computed';
+});
 app.task('late', () => void sleep(100).then(() => Promise.reject(new Error('too late'))));
 
+// Like a connection with a callback API, this timer belongs to the first job that uses it.
+let callbacks;
+function query(callback) {
+  if (!callbacks) setInterval(() => callbacks.splice(0).forEach((each) => each()), 10).unref();
+  (callbacks ??= []).push(callback);
+}
+app.task('open', async (path) => {
+  query(() => say('opened'));
+  while (!existsSync(path)) await sleep(10);
+});
+app.task('borrow', (_, { log }) => new Promise((resolve) => query(() => {
+  console.log('printed by the borrower');
+  log('logged by the borrower');
+  resolve();
+  throw new Error('bug of the borrower');
+})));
+
+if (process.env.LISTEN) process.on(process.env.LISTEN, (error) => console.log(`own listener: ${error.message}`));
 // These errors belong to the application, and not to a handler.
 process.on('SIGUSR2', () => {
   if (process.env.OWN_ERROR === 'throw') throw new Error('own error');

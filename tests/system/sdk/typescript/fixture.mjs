@@ -65,8 +65,8 @@ async function worker(config) {
       return handlers.hold(input, context);
     },
     pid: () => process.pid,
-    log({ lines, fail }, { jobId }) {
-      for (let i = 0; i < lines; i++) console.log(`line ${i} ${jobId}`);
+    log({ lines, fail }, { jobId, log }) {
+      for (let i = 0; i < lines; i++) (process.env.FIXTURE_ISOLATE ? console.log : log)(`line ${i} ${jobId}`);
       if (fail) explode();
     },
     wrapped_final: () => Promise.any([Promise.reject(new Final('no such user'))]),

@@ -9,8 +9,8 @@ export const app = new App({ name: 'shop', tokenFile: 'app.token' });
 
 const Order = z.object({ id: z.string(), placedAt: z.date() });
 
-export const confirm = app.task('confirm', { queue: 'mail', input: Order }, ({ id, placedAt }) => {
-  console.log(`confirming ${id}`);
+export const confirm = app.task('confirm', { queue: 'mail', input: Order }, ({ id, placedAt }, { log }) => {
+  log(`confirming ${id}`);
   appendFileSync('ledger', `confirmed ${id}\n`);
   return { release, year: placedAt.getUTCFullYear() };
 });
