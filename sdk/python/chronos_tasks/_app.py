@@ -120,6 +120,7 @@ class App:
     converted by their annotations; otherwise they are plain JSON. The other arguments are those of Client.
     """
 
+    _time_zone = "UTC"  # This is the default of the declared schedules.
     task_class: type[Task[Any, Any, Any]] = Task  # A subclass can give its tasks more methods.
 
     def __init__(self, address: str | Sequence[str] | None = None, *, name: str = "", token: str | None = None,
@@ -148,11 +149,11 @@ class App:
         ...
 
     @overload
-    def task(self, name: str | None = None, *, cron: str | Sequence[str] = (), time_zone: str = "UTC",
+    def task(self, name: str | None = None, *, cron: str | Sequence[str] = (), time_zone: str | None = None,
              convert: bool | None = None, **options: Unpack[Options]) -> _Decorator:
         ...
 
-    def task(self, name: Any = None, *, cron: str | Sequence[str] = (), time_zone: str = "UTC",
+    def task(self, name: Any = None, *, cron: str | Sequence[str] = (), time_zone: str | None = None,
              convert: bool | None = None, **options: Any) -> Any:
         """Registers a function, by default under the function's name. Use it as a decorator.
 
@@ -176,17 +177,19 @@ class App:
         return register(name) if callable(name) else _Decorator(register)
 
     def schedule(self, name: str, cron: str | Sequence[str], job: JobRequest[Any] | Sequence[Step], *,
-                 time_zone: str = "UTC", overlap: Overlap = "skip", spec: Mapping[str, Any] | None = None) -> None:
+                 time_zone: str | None = None, overlap: Overlap = "skip",
+                 spec: Mapping[str, Any] | None = None) -> None:
         """Declares a schedule for sync_schedules(). The arguments are those of Client.schedule."""
         self._require_name()
         if name in self._schedules:
             raise ValueError(f"schedule {name} is already declared; choose another name")
-        self._schedules[name] = schedule_spec(name, cron, job, time_zone, overlap, spec)
+        self._schedules[name] = schedule_spec(name, cron, job, time_zone or self._time_zone, overlap, spec)
 
     def sync_schedules(self, *, dry_run: bool = False) -> ScheduleChanges:
         """Creates or updates the declared schedules, and deletes those that the app no longer declares.
 
-        Raises ChronosError without any change if a declared name belongs to another app or to a schedule file.
+        Raises ChronosError without any change if a declared name belongs to another app, a schedule file or
+        another job. An existing schedule without an owner is adopted if it runs the same task.
         """
         self._require_name()
         return self.client._run(self.client._calls.sync_schedules(self._name, self._schedules, dry_run))

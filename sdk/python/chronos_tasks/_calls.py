@@ -89,6 +89,11 @@ def uses_positions(request: JobRequest[Any]) -> bool:
     return isinstance(after, (list, tuple)) and any(str(job).startswith("#") for job in after)
 
 
+def _runs_same_task(*schedules: dict[str, Any]) -> bool:
+    names = {((schedule.get("job") or {}).get("task") or {}).get("name") for schedule in schedules}
+    return len(names) == 1 and None not in names
+
+
 @contextlib.contextmanager
 def _waiting() -> Iterator[None]:
     """Notifies the worker while a handler waits for another job."""
@@ -289,12 +294,18 @@ class Calls:
                 if stored.get("source") or stored["labels"].get(OWNER_LABEL, app) != app:
                     owner = stored.get("source") or f"the app {stored['labels'][OWNER_LABEL]}"
                     raise ChronosError(f"schedule {name} belongs to {owner}; delete it, or declare another name")
+                if OWNER_LABEL not in stored["labels"] and not _runs_same_task(stored, specs[name]):
+                    raise ChronosError(f"schedule {name} exists and runs another job; delete it, or declare another "
+                                       "name")
                 existing.add(name)
         changes = ScheduleChanges(sorted(specs.keys() - existing), sorted(specs.keys() & existing),
                                   sorted(existing - specs.keys()))
         if not dry_run:
             for spec in specs.values():
-                yield from self.schedule({**spec, "labels": {**spec.get("labels", {}), OWNER_LABEL: app}})
+                try:
+                    yield from self.schedule({**spec, "labels": {**spec.get("labels", {}), OWNER_LABEL: app}})
+                except ApiError as error:
+                    raise type(error)(error.code, f"schedule {spec['name']}: {error.message}", error.reason) from None
             for name in changes.deleted:
                 yield from self.delete_schedule(name)
         return changes

@@ -10,18 +10,22 @@ The parent and a child exchange marshalled tuples on a socket, each preceded by 
                        (number, "log", bytes)
                        (number, "waiting", 1 or -1)         the handler starts or stops waiting for a job
                        (number, "end", ending)
+                       (number, "starved", ending)          the end of an async attempt that ran out of memory
 
 A child runs its exit hooks and exits when the parent shuts down its side of the sockets.
 
 A synchronous child starts an attempt only after it has read the attempt's number, its ticket, from a
 second socket. The parent holds the reading end too, so it can take back the tickets of unstarted
 attempts without any help from a busy child. The kernel gives each ticket to exactly one of them.
+
+If the app has stop hooks, a thread of the child reads the number of each attempt to stop from a third socket.
 """
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import ctypes
+import fcntl
 import functools
 import inspect
 import marshal
@@ -34,6 +38,7 @@ import socket
 import struct
 import sys
 import threading
+import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -43,9 +48,9 @@ from ._app import Task
 from ._calls import log
 from ._errors import ChronosError
 from ._execute import execute, execute_async
-from ._handler import Context, Ending, Stopped, current, deciding, raised
+from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks
-from ._leftovers import Baseline, kill_trees, own_children, track_programs
+from ._leftovers import Baseline, cancel_tasks, kill_trees, own_children, track_programs, track_tasks
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
@@ -55,7 +60,7 @@ STOP = struct.Struct("=Q16p")
 STOP_SIGNAL = signal.SIGUSR1
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
-LEFTOVERS = "left a thread or a program running; start those that jobs share in on_process_start"
+LEFTOVERS = "left a thread, an asyncio task or a program running; start those that jobs share in on_process_start"
 Crash = tuple[dict[str, Any], str, str]  # An attempt's assignment, its stop reason, and a message.
 
 
@@ -88,9 +93,17 @@ def prctl(option: int, value: int) -> None:
         ctypes.CDLL(None).prctl(option, ctypes.c_ulong(value))
 
 
-def detach(parent: int) -> None:
-    """Gives a new child its own process group and signal handlers, and ties its life to the parent's."""
+def detach(parent: int, lifeline: tuple[int, int]) -> None:
+    """Gives a new child its own process group and signal handlers, and ties the group's life to the parent's.
+
+    The child keeps one end of the pipe `lifeline`, and the parent the other. If either closes, Linux kills the group.
+    """
     os.setpgid(0, 0)
+    if sys.platform == "linux":
+        for end in lifeline:
+            fcntl.fcntl(end, fcntl.F_SETOWN, -os.getpid())
+            fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
     signal.set_wakeup_fd(-1)
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -124,17 +137,33 @@ def _logging_failure(decorator: str) -> Iterator[None]:
         log.exception("an %s function failed", decorator)
 
 
+def _ending(error: BaseException) -> tuple[Ending, bool]:
+    """Returns the ending of a handler that raised an exception, and whether the process is out of memory."""
+    if out_of_memory := is_out_of_memory(error):
+        traceback.clear_frames(error.__traceback__)  # The handler's variables may hold all the memory.
+    return raised(error), out_of_memory
+
+
 class _Process:
     """The state that both kinds of process have after their start hooks."""
 
-    def __init__(self, channel: socket.socket, program: Program) -> None:
+    def __init__(self, channel: socket.socket, alerts: socket.socket, program: Program) -> None:
         self._channel = channel
         self._program = program
+        self._contexts: dict[int, Context] = {}  # The running attempts, by number.
+        if program.hooks.stop:
+            threading.Thread(target=self._call_stop_hooks, args=(alerts,), name="chronos-stop", daemon=True).start()
         self._lock = threading.RLock()  # Handlers may log and report progress from any thread.
         self._baseline = Baseline()
         self._jobs = 0
         if program.capture_logs:
             _logs.Capture()
+
+    def _call_stop_hooks(self, alerts: socket.socket) -> None:
+        while alert := alerts.recv(TICKET.size):
+            if context := self._contexts.get(TICKET.unpack(alert)[0]):
+                for hook in self._program.hooks.stop:
+                    hook(context)
 
     def send(self, number: int, kind: str, body: object) -> None:
         with self._lock:
@@ -153,8 +182,8 @@ class _Process:
 
 
 class _SyncProcess(_Process):
-    def __init__(self, channel: socket.socket, program: Program, stop: mmap.mmap) -> None:
-        super().__init__(channel, program)
+    def __init__(self, channel: socket.socket, alerts: socket.socket, program: Program, stop: mmap.mmap) -> None:
+        super().__init__(channel, alerts, program)
         self._stop = stop
         self._number = 0
         self._running: Context | None = None  # It is None while Stopped must not be raised.
@@ -182,6 +211,7 @@ class _SyncProcess(_Process):
     def run(self, number: int, assignment: dict[str, Any]) -> bool:
         """Runs an attempt. Returns True if the process can take another one."""
         context = _logs.sole_attempt = Context(assignment, functools.partial(self._notify, number), False)
+        self._contexts = {number: context}
         token = current.set(context)
         ending: Ending
         out_of_memory = False
@@ -195,11 +225,11 @@ class _SyncProcess(_Process):
             if context.stop_reason:  # Middleware caught the request to stop.
                 raise Stopped(context.stop_reason)
         except BaseException as error:
-            ending, out_of_memory = raised(error), isinstance(deciding(error), MemoryError)
+            ending, out_of_memory = _ending(error)
         if os.getpid() != self._pid:  # The handler forked, and its copy must not take jobs.
             os._exit(1)
         current.reset(token)
-        _logs.sole_attempt = None
+        _logs.sole_attempt, self._contexts = None, {}
         cause = self._exhaustion(out_of_memory)
         kill_trees(programs := self._baseline.new_programs())
         if context.stop_reason:
@@ -213,15 +243,15 @@ class _SyncProcess(_Process):
 
 
 class _AsyncProcess(_Process):
-    def __init__(self, channel: socket.socket, program: Program) -> None:
-        super().__init__(channel, program)
+    def __init__(self, channel: socket.socket, alerts: socket.socket, program: Program) -> None:
+        super().__init__(channel, alerts, program)
         self.closed = asyncio.Event()
-        self._running: dict[int, tuple[asyncio.Task[None], Context]] = {}
+        self._running: dict[int, asyncio.Task[None]] = {}
         self._buffer = bytearray()
 
     def note_current(self, stop: mmap.mmap, *_: object) -> None:
         context = current.get(None)
-        STOP.pack_into(stop, 0, next((n for n, (_, other) in self._running.items() if other is context), 0), b"")
+        STOP.pack_into(stop, 0, next((n for n, other in self._contexts.items() if other is context), 0), b"")
 
     def receive(self) -> None:
         loop = asyncio.get_running_loop()
@@ -232,12 +262,12 @@ class _AsyncProcess(_Process):
         self._buffer += data
         for number, kind, body in unframe(self._buffer):
             if kind == "run":
-                context = Context(body, functools.partial(self.send, number), True)
-                self._running[number] = loop.create_task(self._run(number, context)), context
+                context = self._contexts[number] = Context(body, functools.partial(self.send, number), True)
+                self._running[number] = loop.create_task(self._run(number, context))
             elif number in self._running:
-                task, context = self._running[number]
-                context.stop_reason = body
-                loop.call_soon(task.cancel)  # A task that is cancelled before its first step would not report.
+                self._contexts[number].stop_reason = body
+                # A task that is cancelled before its first step would not report.
+                loop.call_soon(self._running[number].cancel)
 
     async def _run(self, number: int, context: Context) -> None:
         token = current.set(context)
@@ -248,15 +278,17 @@ class _AsyncProcess(_Process):
             if context.stop_reason:  # Middleware caught the request to stop.
                 raise Stopped(context.stop_reason)
         except BaseException as error:
-            ending, out_of_memory = raised(error), isinstance(deciding(error), MemoryError)
+            ending, out_of_memory = _ending(error)
         current.reset(token)
-        del self._running[number]
+        # Tasks must not overlap a retry. The process is then replaced, because a library may have needed one of them.
+        had_tasks = not isinstance(ending, bytes) and await cancel_tasks(context)
+        del self._running[number], self._contexts[number]
         cause = self._exhaustion(out_of_memory)
-        if self._clean_up(context):
+        if self._clean_up(context) or had_tasks:
             cause = LEFTOVERS
         if cause:
             self.send(0, "retire", cause)
-        self.send(number, "end", ending)
+        self.send(number, "starved" if out_of_memory else "end", ending)
 
     def _clean_up(self, context: Context) -> bool:
         """Kills an attempt's programs where that is safe. Returns True if the attempt may have left anything.
@@ -278,11 +310,12 @@ def _synchronous(hooks: list[Callable[[], object]]) -> list[Callable[[], object]
     return [hook for hook in hooks if not inspect.iscoroutinefunction(hook)]
 
 
-def run_sync(channel: socket.socket, tickets: socket.socket, stop: mmap.mmap, program: Program) -> None:
+def run_sync(channel: socket.socket, tickets: socket.socket, alerts: socket.socket, stop: mmap.mmap,
+             program: Program) -> None:
     """Runs one attempt at a time until the process must be replaced or the parent shuts down the sockets."""
     for hook in _synchronous(program.hooks.process_start):
         hook()
-    process = _SyncProcess(channel, program, stop)
+    process = _SyncProcess(channel, alerts, program, stop)
     signal.signal(STOP_SIGNAL, process.check_stop)
     process.send(0, "ready", None)
     stream = channel.makefile("rb")
@@ -321,13 +354,14 @@ def report_crashes(crashes: Sequence[Crash], hooks: Hooks) -> None:
     _run_exit_hooks(hooks)
 
 
-async def run_async(channel: socket.socket, stop: mmap.mmap, program: Program) -> None:
+async def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program) -> None:
     """Runs attempts concurrently until the parent shuts down the socket. It then ends the process."""
     for hook in program.hooks.process_start:
         if inspect.isawaitable(value := hook()):
             await value
     track_programs()
-    process = _AsyncProcess(channel, program)
+    track_tasks(asyncio.get_running_loop())
+    process = _AsyncProcess(channel, alerts, program)
     signal.signal(STOP_SIGNAL, functools.partial(process.note_current, stop))
     asyncio.get_running_loop().add_reader(channel, process.receive)
     process.send(0, "ready", None)

@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import builtins
+import errno
 import traceback
 from collections.abc import Callable
 from contextvars import ContextVar
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Union
 from ._jobs import Duration, to_ms
 
 if TYPE_CHECKING:
+    from asyncio import Future
     from subprocess import Popen
 
 OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
@@ -73,13 +75,14 @@ def _upstream_failure(item: dict[str, Any]) -> UpstreamFailure:
 class Context:
     """The attempt that the current handler runs."""
 
-    __slots__ = ("_assignment", "_notify", "_progress", "_programs", "is_async", "stop_reason")
+    __slots__ = ("_assignment", "_notify", "_progress", "_programs", "_tasks", "is_async", "stop_reason")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool) -> None:
         self._assignment = assignment
         self._notify = notify  # It receives the messages "progress", "log" and "waiting" of _child.py.
         self._progress = (-1, "")
         self._programs: list[Popen[Any]] = []
+        self._tasks: set[Future[Any]] = set()
         self.is_async = is_async  # It is true if the handler shares its event loop with other attempts.
         # After a request to stop, this is "cancelled", "timeout", "shutdown" or "lost".
         self.stop_reason: str | None = None
@@ -199,6 +202,12 @@ def _leaves(error: BaseException) -> list[BaseException]:
     if isinstance(error, getattr(builtins, "BaseExceptionGroup", ())):
         return [leaf for member in getattr(error, "exceptions") for leaf in _leaves(member)]
     return [error]
+
+
+def is_out_of_memory(error: BaseException) -> bool:
+    return any(isinstance(leaf, MemoryError) or isinstance(leaf, OSError) and leaf.errno == errno.ENOMEM
+               or isinstance(leaf, RuntimeError) and leaf.args == ("can't start new thread",)
+               for leaf in _leaves(error))
 
 
 def deciding(error: BaseException) -> BaseException:

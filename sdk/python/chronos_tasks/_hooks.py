@@ -23,6 +23,8 @@ class Hooks:
     around_submit: list[Middleware] = field(default_factory=list)
     process_start: list[Callable[[], object]] = field(default_factory=list)
     process_exit: list[Callable[[], object]] = field(default_factory=list)
+    # A separate thread calls these when an attempt is asked to stop, because its handler may be blocked.
+    stop: list[Callable[[Context], object]] = field(default_factory=list)
     process_crash: list[Callable[[Exception, Context], object]] = field(default_factory=list)
 
 

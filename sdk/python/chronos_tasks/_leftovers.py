@@ -1,6 +1,7 @@
-"""Finds the threads and programs that handlers leave behind, and kills process trees. Programs need /proc."""
+"""Finds the threads, tasks and programs that handlers leave behind, and kills process trees. Programs need /proc."""
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import functools
 import os
@@ -12,7 +13,7 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from ._handler import current
+from ._handler import Context, current
 
 
 def _children_by_parent() -> dict[int, list[int]]:
@@ -53,6 +54,29 @@ def track_programs() -> None:
             attempt._programs = [*(p for p in attempt._programs if p.returncode is None), program]
 
     setattr(subprocess.Popen, "__init__", start_tracked)
+
+
+def track_tasks(loop: asyncio.AbstractEventLoop) -> None:
+    """Records each unfinished asyncio task in the attempt that creates it."""
+    factory: Any = loop.get_task_factory() or (lambda _, work, **options: asyncio.Task(work, loop=loop, **options))
+
+    def create_tracked(*args: Any, **options: Any) -> Any:
+        task = factory(*args, **options)
+        if attempt := current.get(None):
+            attempt._tasks.add(task)
+            task.add_done_callback(attempt._tasks.discard)
+        return task
+
+    loop.set_task_factory(create_tracked)
+
+
+async def cancel_tasks(attempt: Context) -> bool:
+    """Cancels an attempt's unfinished tasks, and gives them half of kill_grace to end. Returns True if it had any."""
+    tasks = [task for task in list(attempt._tasks) if task.cancel()]
+    if tasks:
+        with contextlib.suppress(asyncio.CancelledError):  # A request to stop must not prevent the report.
+            await asyncio.wait(tasks, timeout=attempt._assignment["kill_grace_ms"] / 2000)
+    return bool(tasks)
 
 
 def _is_idle_in_pool(thread: threading.Thread) -> bool:

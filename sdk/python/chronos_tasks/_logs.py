@@ -21,7 +21,7 @@ from ._handler import Context, current
 sole_attempt: Context | None = None
 
 
-def _attempt() -> Context | None:
+def thread_attempt() -> Context | None:
     """Returns the attempt for which this thread works. A thread can outlive its attempt, and then has none."""
     if attempt := current.get(None):
         return attempt
@@ -39,7 +39,7 @@ def track_threads() -> None:
 
     @functools.wraps(start)
     def start_tracked(thread: threading.Thread) -> None:
-        _assign(thread, _attempt())
+        _assign(thread, thread_attempt())
         start(thread)
 
     def call(attempt: Context | None, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
@@ -50,7 +50,7 @@ def track_threads() -> None:
     def submit_tracked(pool: ThreadPoolExecutor, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         if type(pool) is not ThreadPoolExecutor:  # A subclass may pickle the arguments.
             return submit(pool, function, *args, **kwargs)
-        return submit(pool, call, _attempt(), function, *args, **kwargs)
+        return submit(pool, call, thread_attempt(), function, *args, **kwargs)
 
     setattr(threading.Thread, "start", start_tracked)
     setattr(ThreadPoolExecutor, "submit", submit_tracked)
@@ -65,7 +65,7 @@ def label_records() -> None:
     create = logging.getLogRecordFactory()
 
     def create_labelled(*args: Any, **kwargs: Any) -> logging.LogRecord:
-        record, attempt = create(*args, **kwargs), _attempt()
+        record, attempt = create(*args, **kwargs), thread_attempt()
         record.chronos_job_id, record.chronos_task = (attempt.job_id, attempt.task) if attempt else ("", "")
         return record
 
@@ -135,12 +135,12 @@ class Capture:
     def _emit(self, source: logging.Handler, emit: Callable[[logging.LogRecord], None],
               record: logging.LogRecord) -> None:
         emit(record)
-        if _attempt() and not isinstance(getattr(source, "stream", None), _Tee) and _is_public(record, source):
+        if thread_attempt() and not isinstance(getattr(source, "stream", None), _Tee) and _is_public(record, source):
             with contextlib.suppress(Exception):  # emit() has reported a record that cannot be formatted.
                 self.write(source.format(record) + "\n")
 
     def write(self, text: str) -> None:
-        if (attempt := _attempt()) and os.getpid() == self._pid:  # A forked process must not use the channel.
+        if (attempt := thread_attempt()) and os.getpid() == self._pid:  # A forked process must not use the channel.
             attempt._notify("log", text.encode(errors="replace"))
 
 

@@ -5,12 +5,13 @@ Everything here runs on the parent's event loop and never blocks. _child.py desc
 
 If a process dies with several async attempts, the pool cannot know which one is to blame. It releases them all and
 divides their jobs into groups. When they return, each group runs in a process of its own. Only a job that crashes
-a process alone fails.
+a process alone fails. The same applies to attempts that run out of memory in a shared process.
 """
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import logging
 import math
 import mmap
@@ -44,7 +45,7 @@ RELEASED = {"outcome": "ATTEMPT_OUTCOME_RELEASED"}
 
 class Attempt:
     __slots__ = ("number", "assignment", "key", "received", "started", "child", "progress", "stop_reason", "kill_at",
-                 "log", "log_bytes", "waits", "waiting_since")
+                 "log", "log_bytes", "waits", "waiting_since", "shared")
 
     def __init__(self, assignment: dict[str, Any], now: float) -> None:
         self.number = 0  # Child.send() sets it.
@@ -60,6 +61,7 @@ class Attempt:
         self.log_bytes = 0
         self.waits = 0  # The handler is waiting for this many jobs.
         self.waiting_since = 0.0
+        self.shared = False  # It is true if the process has had other attempts at the same time.
 
     def add_log(self, data: bytes) -> None:
         self.log = (self.log + data)[-OUTPUT_BYTES:]
@@ -119,28 +121,39 @@ class Child:
         self._output = bytearray()
         self._channel, channel = socket.socketpair()
         self._tickets_in, self._tickets_out = socket.socketpair()
+        self._alerts, alerts = socket.socketpair()
+        lifeline, self._lifeline = os.pipe()
+        self._groups = itertools.cycle([pool.next_number() for _ in range(GROUPS)])
         self._stop = mmap.mmap(-1, _child.STOP.size)
-        pool.descriptors.remember(self._channel.fileno(), self._tickets_in.fileno())
+        pool.descriptors.remember(
+            self._channel.fileno(), self._tickets_in.fileno(), self._alerts.fileno(), self._lifeline)
         sys.stdout.flush()
         parent = os.getpid()
-        self.pid = os.fork()
-        if self.pid == 0:
-            self._main(parent, channel)
-        channel.close()
+        try:
+            self.pid = os.fork()
+            if self.pid == 0:
+                self._main(parent, channel, alerts, lifeline)
+        except OSError:
+            os.close(self._lifeline)
+            raise
+        finally:
+            os.close(lifeline)
+            alerts.close()
+            channel.close()
         pool.descriptors.remember(self._tickets_out.fileno())
         self._channel.setblocking(False)
         self._loop.add_reader(self._channel, self._read)
 
-    def _main(self, parent: int, channel: socket.socket) -> None:
+    def _main(self, parent: int, channel: socket.socket, alerts: socket.socket, lifeline: int) -> None:
         try:
-            _child.detach(parent)
+            _child.detach(parent, (lifeline, self._lifeline))
             self.pool.descriptors.close_in_child()
             if self.crashes:
                 _child.report_crashes(self.crashes, self.pool.program.hooks)
             elif self.pool.is_async:
-                asyncio.run(_child.run_async(channel, self._stop, self.pool.program))
+                asyncio.run(_child.run_async(channel, alerts, self._stop, self.pool.program))
             else:
-                _child.run_sync(channel, self._tickets_out, self._stop, self.pool.program)
+                _child.run_sync(channel, self._tickets_out, alerts, self._stop, self.pool.program)
             _child.leave(0)
         except BaseException:
             traceback.print_exc()
@@ -173,7 +186,10 @@ class Child:
             self.attempts[attempt.number] = attempt
             tickets.append(_child.TICKET.pack(attempt.number))
         self._write()
-        if not self.pool.is_async:
+        if self.pool.is_async:
+            for attempt in (*attempts, *itertools.islice(self.attempts.values(), 1)):  # Only the first can be alone.
+                attempt.shared = attempt.shared or len(self.attempts) > 1
+        else:
             self._tickets_in.sendall(b"".join(tickets))
 
     def take_back(self) -> list[Attempt]:
@@ -194,6 +210,14 @@ class Child:
         else:
             _child.STOP.pack_into(self._stop, 0, attempt.number, attempt.stop_reason.encode())
         os.kill(self.pid, _child.STOP_SIGNAL)
+        if self.pool.program.hooks.stop:
+            with contextlib.suppress(OSError):
+                self._alerts.send(_child.TICKET.pack(attempt.number), socket.MSG_DONTWAIT)
+
+    def separate(self, attempt: Attempt, cause: str) -> Ending:
+        """Assigns the job to a group for its next attempt, and returns the ending that releases it."""
+        self.pool.suspect(attempt, next(self._groups))
+        return {**RELEASED, "message": f"the process that the job shared {cause}"}
 
     def retire(self, cause: str = "") -> None:
         """Gives the process no more attempts. If it has none, this also asks it to exit."""
@@ -253,10 +277,12 @@ class Child:
         now = time.monotonic()
         first, count = self.first(), 0
         for number, kind, body in _child.unframe(self._input):
-            if kind == "end":
+            if kind in ("end", "starved"):
                 attempt = self.attempts.pop(number)
                 attempt.started = attempt.started or now
                 count += 1
+                if kind == "starved" and attempt.shared and not attempt.stop_reason:
+                    body = self.separate(attempt, "ran out of memory")
                 self.pool.ended(attempt, body)
             elif kind == "ready":
                 self.ready, self.deadline = True, math.inf
@@ -290,8 +316,9 @@ class Child:
         self.pool.backlog.extendleft(reversed(self.take_back()))
         self._loop.remove_reader(self._channel)
         self._loop.remove_writer(self._channel)
-        for end in (self._channel, self._tickets_in, self._tickets_out):
+        for end in (self._channel, self._tickets_in, self._tickets_out, self._alerts):
             end.close()
+        os.close(self._lifeline)
         if self.pool.is_async:
             self.blocker = self.attempts.get(_child.STOP.unpack_from(self._stop)[0])
         self._stop.close()
@@ -393,17 +420,15 @@ class Pool:
     def _end_attempts(self, child: Child, exit_text: str, deliberate: bool) -> None:
         """Ends the attempts of a process that has exited. If `deliberate`, a handler had ignored a request to stop."""
         shared = len(child.attempts) > 1
-        groups = [self.next_number() for _ in range(GROUPS)]
         if shared and not deliberate:
             log.warning("the process of %d async handlers %s; their jobs will run again in separate processes",
                         len(child.attempts), exit_text)
-        for i, attempt in enumerate(child.attempts.values()):
+        for attempt in child.attempts.values():
             attempt.started = attempt.started or child.born
             if attempt.stop_reason == "timeout" and child.blocker not in (None, attempt):
                 attempt.stop_reason = ""  # Its time passed while another handler was blocking the event loop.
             if shared and not attempt.stop_reason:
-                self._suspect(attempt, groups[i % GROUPS])
-                self.ended(attempt, {**RELEASED, "message": f"the process that the job shared {exit_text}"})
+                self.ended(attempt, child.separate(attempt, exit_text))
             else:
                 message = f"the handler's process {exit_text}"
                 if self.program.hooks.process_crash and attempt.stop_reason in ("", "timeout"):
@@ -411,7 +436,7 @@ class Pool:
                     self._crashes.append((attempt.assignment, attempt.stop_reason, cause + message))
                 self.ended(attempt, failure(message))
 
-    def _suspect(self, attempt: Attempt, group: int) -> None:
+    def suspect(self, attempt: Attempt, group: int) -> None:
         self._suspects[attempt.key[0]] = group
         if len(self._suspects) > SUSPECTS_MAX:
             del self._suspects[next(iter(self._suspects))]

@@ -24,6 +24,8 @@ from decimal import Decimal
 from typing import Any, Union
 from uuid import UUID
 
+from ._jobs import to_json
+
 _SCALARS = (datetime, date, time, Decimal, UUID, enum.Enum)
 _UNIONS = (Union, getattr(types, "UnionType", Union))
 _NONE = type(None)
@@ -54,6 +56,11 @@ def _evaluate(annotation: Any, namespace: dict[str, Any], subject: str) -> Any:
 
 @functools.lru_cache(maxsize=None)
 def _field_types(kind: type) -> dict[str, Any]:
+    """Returns the hints of the fields of a dataclass, a TypedDict or a NamedTuple."""
+    if not dataclasses.is_dataclass(kind):
+        namespace = {**getattr(sys.modules.get(kind.__module__), "__dict__", {}), kind.__name__: kind}
+        return {name: _evaluate(annotation, namespace, f"{kind.__name__}.{name}")
+                for name, annotation in getattr(kind, "__annotations__", {}).items()}
     found = {}
     for field in dataclasses.fields(kind):
         owner = next(base for base in reversed(kind.__mro__)
@@ -74,15 +81,40 @@ def _is_model(kind: type) -> bool:
     return any(base.__name__ == "BaseModel" and base.__module__.startswith("pydantic.") for base in kind.__mro__)
 
 
+def _is_typed_dict(kind: type) -> bool:
+    return issubclass(kind, dict) and hasattr(kind, "__total__")
+
+
 def _needs_conversion(hint: Any, outer: tuple[Any, ...] = ()) -> bool:
     kind, arguments = _split(hint)
-    if isinstance(kind, type) and (issubclass(kind, _SCALARS) or dataclasses.is_dataclass(kind) or _is_model(kind)):
-        return True
+    if isinstance(kind, type):
+        if issubclass(kind, (*_SCALARS, tuple, abc.Set)) or dataclasses.is_dataclass(kind) or _is_model(kind):
+            return True
+        if issubclass(kind, abc.Mapping) and arguments[:1] == (int,):
+            return True
+        if _is_typed_dict(kind):
+            arguments = tuple(_field_types(typing.cast(Any, kind)).values())
     return hint not in outer and any(_needs_conversion(argument, (*outer, hint)) for argument in arguments)
 
 
-def encode(value: Any) -> Any:
-    """Returns a value with all supported types replaced by their JSON forms."""
+def _unset(value: Any) -> dict[Any, Any]:
+    """Returns the fields of a model that were not set and have a constant default, in the form of `exclude`."""
+    found: dict[Any, Any] = {}
+    if _is_model(kind := type(value)):
+        is_current = hasattr(kind, "model_dump_json")
+        given = value.model_fields_set if is_current else value.__fields_set__
+        for name, field in (kind.model_fields if is_current else kind.__fields__).items():
+            default = field.default_factory() if field.default_factory in (list, dict, set) else field.default
+            item = getattr(value, name, None)
+            is_constant = field.default_factory in (None, list, dict, set)
+            found[name] = name not in given and is_constant and item == default or _unset(item)
+    elif isinstance(value, (list, tuple, dict)):
+        found = {key: _unset(item) for key, item in (value.items() if isinstance(value, dict) else enumerate(value))}
+    return {key: fields for key, fields in found.items() if fields}
+
+
+def encode(value: Any, sparse: bool = False) -> Any:
+    """Returns a value with all supported types replaced by their JSON forms. `sparse` omits a model's unset fields."""
     if isinstance(value, enum.Enum):
         return encode(value.value)
     if value is None or isinstance(value, (str, int, float)):
@@ -92,19 +124,56 @@ def encode(value: Any) -> Any:
     if isinstance(value, (Decimal, UUID)):
         return str(value)
     if isinstance(value, abc.Mapping):
-        return {encode(key): encode(item) for key, item in value.items()}
+        return {encode(key): encode(item, sparse) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
-        return [encode(item) for item in value]
+        return [encode(item, sparse) for item in value]
     if isinstance(value, abc.Set):  # A repeated idempotency key needs the same order in every process.
         return sorted(map(encode, value), key=repr)
     if _is_model(type(value)):
+        options = {"by_alias": True, "exclude": sparse and _unset(value) or None}
         if hasattr(value, "model_dump_json"):
-            return json.loads(value.model_dump_json(by_alias=True, round_trip=True))
+            return json.loads(value.model_dump_json(round_trip=True, **options))
         return json.loads(value.json(  # This is pydantic 1, which would round a Decimal to a float.
-            by_alias=True, encoder=lambda v: str(v) if isinstance(v, Decimal) else value.__json_encoder__(v)))
+            encoder=lambda v: str(v) if isinstance(v, Decimal) else value.__json_encoder__(v), **options))
     if dataclasses.is_dataclass(type(value)):
-        return {field.name: encode(getattr(value, field.name)) for field in dataclasses.fields(value) if field.init}
+        return {name: encode(item, sparse) for name, item in _fields(value).items()}
     return value
+
+
+def _fields(record: Any) -> dict[str, Any]:
+    if _is_model(type(record)):
+        return dict(record)
+    return {field.name: getattr(record, field.name) for field in dataclasses.fields(record) if field.init}
+
+
+def _change(sent: Any, received: Any, path: str) -> str:
+    """Describes the first part of a value that arrives changed, without its content. Returns "" if there is none."""
+    problem = f"{path} would arrive as " + (
+        "another value" if type(sent) is type(received) else f"{type(received).__name__}, not {type(sent).__name__}")
+    if _is_model(type(sent)) or dataclasses.is_dataclass(type(sent)):
+        if type(sent) is not type(received):
+            return problem
+        fields = _fields(received)
+        parts = [(item, fields.get(name), f"{path}.{name}") for name, item in _fields(sent).items()]
+    elif isinstance(sent, abc.Mapping):
+        if not isinstance(received, abc.Mapping):  # The caller has passed the JSON form of a record.
+            return ""
+        if len(sent) != len(received):
+            return problem
+        parts = [*((a, b, f"a key of {path}") for a, b in zip(sent, received)),
+                 *((a, b, f"an item of {path}") for a, b in zip(sent.values(), received.values()))]
+    elif isinstance(sent, (list, tuple, abc.Set)) and isinstance(received, (list, tuple, abc.Set)):
+        if isinstance(sent, abc.Set) or isinstance(received, abc.Set):
+            sent, received = (sorted(items, key=lambda item: repr(encode(item))) for items in (sent, received))
+        if len(sent) != len(received):
+            return problem
+        parts = [(a, b, f"an item of {path}") for a, b in zip(sent, received)]
+    elif isinstance(received, _SCALARS):
+        is_same = isinstance(sent, type(received)) and (sent == received or encode(sent) == encode(received))
+        return "" if is_same or isinstance(sent, (str, int, float)) else problem
+    else:
+        return "" if sent == received else problem
+    return next(filter(None, (_change(*part) for part in parts)), "")
 
 
 def _expect(value: Any, *kinds: type) -> Any:
@@ -129,18 +198,25 @@ def _is_plain_match(hint: Any, value: Any) -> bool:
 
 
 def _decode_union(members: list[Any], value: Any) -> Any:
-    """Returns the value unchanged if the union allows that, or else as the first member that it fits."""
+    """Returns the value unchanged if the union allows that, or else as the member that it fits best."""
     if len(members) == 1:
         return decode(members[0], value)
     if not any(map(_needs_conversion, members)) or any(_is_plain_match(member, value) for member in members):
         return value
-    errors = []
+    errors, fitting = [], []
     for member in sorted(filter(_needs_conversion, members), key=lambda member: member is not date):
         try:  # date comes first, because datetime would accept a date too.
-            return decode(member, value)
+            fitting.append(decode(member, value))
         except (TypeError, ValueError, ArithmeticError) as error:
             errors.append(str(error))
-    raise ValueError("; ".join(errors))
+    if not fitting:
+        raise ValueError("; ".join(errors))
+    if len(fitting) > 1 and isinstance(value, dict):
+        fitting = [item for item in fitting if isinstance(form := encode(item), dict) and form.keys() == value.keys()
+                   ] or fitting
+        if len(names := sorted({type(item).__name__ for item in fitting})) > 1:
+            raise ValueError(f"the value fits {' and '.join(names)}; distinguish them with a Literal field")
+    return fitting[0]
 
 
 def _decode_key(hint: Any, key: str) -> Any:
@@ -171,6 +247,11 @@ def decode(hint: Any, value: Any) -> Any:
         return None
     if kind in _UNIONS:
         return _decode_union([member for member in arguments if member is not _NONE], value)
+    if kind is typing.Literal:
+        for option in arguments:
+            if encode(option) == value:
+                return option
+        raise ValueError(f"expected one of {', '.join(map(repr, arguments))}")
     if not isinstance(kind, type):
         return value
     target: Any = kind
@@ -179,16 +260,22 @@ def decode(hint: Any, value: Any) -> Any:
     if issubclass(kind, (date, time)):
         return target.fromisoformat(_iso(_expect(value, str)))
     if issubclass(kind, Decimal):
-        return target(str(_expect(value, str, int, float)))
+        try:
+            return target(str(_expect(value, str, int, float)))
+        except ArithmeticError:
+            raise ValueError("expected a decimal number") from None
     if issubclass(kind, UUID):
         return target(_expect(value, str))
     if _is_model(kind):
         parse = target.model_validate_json if hasattr(kind, "model_validate_json") else target.parse_raw
         return parse(json.dumps(value))
-    if dataclasses.is_dataclass(kind):
+    if issubclass(kind, tuple) and hasattr(kind, "_fields"):
+        hints = tuple(_field_types(target).get(name, Any) for name in target._fields)
+        return target(*_decode_container(tuple, hints, value))
+    if dataclasses.is_dataclass(kind) or _is_typed_dict(kind):
         fields = _field_types(target)
         return target(**{name: decode(fields.get(name, Any), item) for name, item in _expect(value, dict).items()})
-    if kind in (list, tuple, set, frozenset, dict) or kind.__module__ == "collections.abc" and arguments:
+    if kind in (list, tuple, set, frozenset, dict, abc.Set) or kind.__module__ == "collections.abc" and arguments:
         return _decode_container(kind, arguments, value)
     return value
 
@@ -226,10 +313,28 @@ class TaskTypes:
             raise ValueError(f"{subject} of {self._name} is not a valid {inspect.formatannotation(hint)}: {error}; "
                              "to receive plain JSON, register the task with convert=False") from error
 
+    def _encode_argument(self, name: str, value: Any) -> Any:
+        """Returns the JSON form of an argument. Raises TypeError unless the handler would receive the same value."""
+        hint = self._hint(name)
+        for sparse in (True, False):  # A model may need an unset field, such as the discriminator of a union.
+            try:
+                encoded = value if hint is None else encode(value, sparse)
+                text = to_json(encoded)
+                if hint is None:
+                    return value
+                plain = json.loads(text)
+                received = decode(hint, json.loads(text))
+                if not (problem := "" if plain == value else _change(value, received, name)):
+                    return encoded
+            except (TypeError, ValueError, ArithmeticError, RecursionError) as error:
+                problem = str(error)
+        raise TypeError(f"cannot pass the argument {name} to {self._name}: {problem}")
+
     def encode_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
-        if not self._hints:
+        if not self._enabled:
             return arguments
-        return {name: value if self._hint(name) is None else encode(value) for name, value in arguments.items()}
+        return {name: value if type(value) in (str, int, bool, _NONE) and self._hint(name) is None
+                else self._encode_argument(name, value) for name, value in arguments.items()}
 
     def decode_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
         if not self._hints:

@@ -44,19 +44,23 @@ def declared_schedules(c, s):
     for name in ("manual", "adopted"):
         s.client.call("schedule", name=name, cron="0 4 1 1 *", job=s.job("pid"))
     s.client.call("sync", **declare("blog", "feed"))
-    c.equal("a synchronization creates schedules, and adopts one without an owner",
+    c.equal("a synchronization creates schedules, and adopts one for the same task that has no owner",
             s.client.call("sync", **declare("shop", "adopted", "kept", "old")),
             {"created": ["kept", "old"], "updated": ["adopted"], "deleted": []})
     c.equal("it replaces the definition", list(stored()["adopted"].spec.cron), ["0 3 1 1 *"])
     code, message = s.client.error("sync", **declare("shop", "early", "feed"))
     c.check("it refuses the schedule of another app, and changes nothing",
             code and "blog" in message and {"old", "early"} & set(stored()) == {"old"}, message)
+    s.world.cli("schedule", "create", "handmade", "--cron", "0 4 1 1 *", "--", "true")
+    code, message = s.client.error("sync", **declare("shop", "handmade"))
+    c.check("it does not replace a schedule that runs another job",
+            code and "handmade" in message and "old" in stored() and not stored()["handmade"].spec.labels, message)
     s.world.cli("schedule", "pause", "kept")
     c.equal("it deletes the schedules that are no longer declared", s.client.call("sync", **declare("shop", "kept")),
             {"created": [], "updated": ["kept"], "deleted": ["adopted", "old"]})
     c.check("a pause remains", stored()["kept"].paused)
     s.client.call("sync", **declare("shop"))
-    c.equal("other schedules remain", sorted(stored()), ["feed", "manual"])
+    c.equal("other schedules remain", sorted(stored()), ["feed", "handmade", "manual"])
     for name in stored():
         s.world.api.schedule("DeleteSchedule", name=name)
 

@@ -181,7 +181,11 @@ def connections(c, p):
     c.check("the worker closes a connection that was opened at import", wait_for(lambda: not sessions(), WAIT_S))
     first = p.call("session")
     c.equal("a persistent connection is reused", p.call("session"), first)
-    order = p.call("leave_transaction_open")
+    c.equal("a job does not inherit the time zone and language of the last one",
+            [p.call("change_locale") for _ in range(2)], [["America/New_York", "en-us"]] * 2)
+    left = p.submit("leave_transaction_open").wait(WAIT_S)
+    order = left.result
+    c.check("an open transaction causes a warning", "left a transaction open" in left.output, left)
     c.equal("an open transaction is rolled back, and the next job works",
             (p.call("session")[0], p.query(f"SELECT id FROM shop_order WHERE id = {order}")), (first[0], []))
     path.touch()
@@ -197,6 +201,18 @@ def connections(c, p):
 
     p.worker(count=1)
     check_restart("persistent connections")
+    job = p.submit("without_thread").wait(WAIT_S)
+    c.equal("if a job's thread cannot start, the cleanup does not run the call that failed",
+            (job.error, p.query("SELECT id FROM shop_order WHERE id = -1")),
+            ("RuntimeError: can't start new thread", []))
+    sleeping = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+    for task in ("slow_statement", "slow_statement_async"):
+        job = p.client.submit(JobRequest.task(task, kill_grace=600))
+        c.require(f"{task} starts", wait_for(lambda: p.query(sleeping), WAIT_S))
+        job.cancel()
+        output = job.wait(WAIT_S).output
+        c.check("stopping it cancels its statement, and lets it clean up",
+                wait_for(lambda: not p.query(sleeping), WAIT_S) and "cleaned up with" in output, output)
     p.stop_all()
 
     p.worker(count=1, SHOP_DATABASE_SETTINGS='{"CONN_MAX_AGE": 0}')
@@ -294,6 +310,8 @@ def survival(c, p):
     services, changes = deploy("2")
     c.equal("deploy: the new schedule replaces the old one", changes,
             ["created report-2", "deleted report-1", "updated shop.clear_sessions"])
+    c.check("deploy: a schedule uses TIME_ZONE",
+            "America/New_York" in p.cluster.must("schedule", "get", "shop.clear_sessions"))
     c.check("deploy: the new release runs it", wait_for(
         lambda: "2" in [job.result for job in p.client.jobs(schedule="report-2")], WAIT_S, 0.2))
     old[2].terminate()

@@ -185,6 +185,39 @@ def after_daemon(path):
 
 
 @app.task
+async def fan_out(path, fail):
+    async def child():
+        try:
+            await asyncio.sleep(600)
+        finally:
+            await asyncio.sleep(0.05)
+            mark(path, str(os.getpid()))
+
+    task = asyncio.ensure_future(child())
+    await asyncio.wait([task], timeout=0.01 if fail else None)
+    raise KeyError
+
+
+@app.task
+async def hog(path):
+    """Exhausts the memory for the other handlers of its process, as far as they can tell."""
+    while not os.path.exists(path):
+        await asyncio.sleep(0.01)
+    hooks.append("exhausted")
+    await asyncio.sleep(0.1)
+    raise MemoryError
+
+
+@app.task
+async def allocate(path):
+    mark(path)
+    while context().attempt == 1 and "exhausted" not in hooks:
+        await asyncio.sleep(0.01)
+    if "exhausted" in hooks:
+        raise MemoryError
+
+
+@app.task
 async def crash_async():
     crash()
 

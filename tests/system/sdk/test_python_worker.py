@@ -94,7 +94,8 @@ def test_replacement(c):
 def test_failing_hook(c):
     outage = directory / "outage"
     worker = start(FAIL_IF_EXISTS=str(outage))
-    call("echo")
+    for task in ("echo", "process_async"):  # A hook that fails in the first process of either kind ends the worker.
+        call(task)
     outage.touch()
     submit("crash").wait(WAIT_S)
     c.require("a failed replacement is tried again", logged("trying again"))
@@ -172,6 +173,27 @@ def test_crashes(c):
             (2, "failed", False, 0))
 
 
+def test_async_leftovers(c):
+    worker = start()
+    for fail, timeout in ((False, 0.2), (True, WAIT_S)):
+        path = directory / f"fan{fail}"
+        job = submit("fan_out", {"path": str(path), "fail": fail}, timeout=timeout, kill_grace=WAIT_S).wait(WAIT_S)
+        c.check(f"the tasks of a handler are cancelled before its {job.failure_reason} is reported",
+                job.state == "failed" and path.exists() and ends(path.read_text()), job)
+    path = {"path": str(directory / "memory")}
+    hog, healthy = client.submit_many(sdk.JobRequest.task(task, path) for task in ("hog", "allocate"))
+    c.equal("a MemoryError in a shared process fails only the job that has it alone too",
+            (hog.wait(WAIT_S).error, healthy.wait(WAIT_S).state, healthy.info().attempt),
+            ("MemoryError", "completed", 2))
+
+    path = directory / "orphan"
+    job = submit("with_subprocess", {"path": str(path)})
+    c.require("a handler starts a program", wait_for(path.exists, WAIT_S))
+    worker.kill()
+    c.check("the program ends if the worker's main process is killed", ends(path.read_text()))
+    job.cancel()
+
+
 def test_reload(c):
     def write(body):
         (directory / "new").write_text("from chronos_tasks import App\napp = App()\n"
@@ -199,6 +221,9 @@ def test_schedules(c):
     c.equal("a dry run changes nothing", sync("", "--dry-run"), "would have deleted shop.purge\n")
     c.check("the schedule has its time zone", "Asia/Tokyo" in cluster.must("schedule", "get", "shop.purge"))
     c.equal("removing the declaration deletes it", sync(""), "deleted shop.purge\n")
+    sync("(cron='61 * * * *')")
+    errors = processes.run([*COMMAND, "shop", "--sync-schedules"], WAIT_S, env=ENV, cwd=directory)[2]
+    c.check("an error names the schedule", "schedule shop.purge: spec.cron" in errors, errors)
 
 
 def test_client(c):
@@ -244,5 +269,6 @@ def test_client(c):
         answered.set()
 
 
-checks.run(test_replacement, test_failing_hook, test_logs, test_private_logs, test_crashes, test_reload, test_schedules,
-           test_client, on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))
+checks.run(test_replacement, test_failing_hook, test_logs, test_private_logs, test_crashes, test_async_leftovers,
+           test_reload, test_schedules, test_client,
+           on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))

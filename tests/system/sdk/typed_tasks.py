@@ -4,9 +4,9 @@ from __future__ import annotations
 import dataclasses
 import enum
 import sys
-from datetime import date, datetime, timezone
+from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
-from typing import TYPE_CHECKING, Optional
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Optional, TypedDict
 from uuid import UUID
 
 from chronos_tasks import App, Final, JobRequest, RetryAfter, Snooze, _handler, testing
@@ -51,7 +51,7 @@ async def either(when: datetime | date, text: datetime | str) -> list[str]:
 
 
 @app.task
-def plain(when: str, pair: tuple[int, int], counts: dict[int, int], number: int, other, unknown: Fraction):
+def plain(when: str, pair: list[int], counts: dict[str, int], number: int, other, unknown: Fraction):
     received[:] = when, pair, counts, number, other, unknown
 
 
@@ -82,8 +82,8 @@ def test_conversion(c):
     value = request.spec["task"]["input"]
     c.equal("the input is plain JSON", [value["order"]["at"], value["order"]["tags"], value["days"], value["price"]],
             ["2026-05-01T12:00:00.250000+00:00", ["a", "b"], ["2026-05-01"], "1.10"])
-    c.equal("a union keeps a JSON value that it allows", testing.run(app, either.request(NOON.date(), NOON)),
-            ["date", "str"])
+    c.equal("a union keeps a JSON value that it allows",
+            testing.run(app, either.request(NOON.date(), NOON.isoformat())), ["date", "str"])
     c.equal("a timestamp of another language is accepted",
             testing.run(app, either.request("2026-05-01T12:00:00.25Z", "")), ["datetime", "str"])
     for name, wrong in (("price", "much"), ("price", True), ("days", "2026-05-01"), ("order", {}), ("user", 7)):
@@ -100,7 +100,62 @@ def test_plain_json(c):
             testing.run(app, reassigning.request(Order(NOON, {}, (1, Decimal(1)), set()), UUID(int=1))),
             {"at": NOON.isoformat(), "user": str(UUID(int=1))})
     c.check("an argument without an annotation is not converted",
-            isinstance(error_of(testing.run, app, plain.request("", (), {}, 0, NOON, 0)), TypeError))
+            "the argument other" in str(error_of(plain.request, "", (), {}, 0, NOON, 0)))
+
+
+@dataclasses.dataclass
+class Charge:
+    amount: Decimal
+
+
+@dataclasses.dataclass
+class Refund(Charge):
+    pass
+
+
+@dataclasses.dataclass
+class Fee(Charge):
+    kind: Literal["fee"] = "fee"
+
+
+@dataclasses.dataclass
+class Tip(Charge):
+    kind: Literal["tip"] = "tip"
+
+
+class Visit(TypedDict):
+    at: datetime
+
+
+class Stay(NamedTuple):
+    day: date
+    nights: int
+
+
+def deliver(hint, value):
+    """Returns the argument that a handler with this annotation receives."""
+    def receive(value):
+        received[:] = [value]
+
+    receive.__annotations__ = {"value": hint}
+    other = App(convert=True)
+    testing.run(other, other.task(receive).request(value))
+    return received[0]
+
+
+def test_round_trip(c):
+    one = Decimal(1)
+    for hint, value in (("Fee | Tip", Tip(one)), ("Fee | Charge", Charge(one)), ("dict[int, str]", {1: "a"}),
+                        ("set[int]", {1, 10, 2}), ("tuple[int, int]", (1, 2)), ("Visit", {"at": NOON}),
+                        ("Stay", Stay(NOON.date(), 2)), ("Decimal", Decimal("NaN")), ("date | datetime", NOON)):
+        c.equal(f"{hint} arrives unchanged", repr(deliver(hint, value)), repr(value))
+    c.equal("a caller can pass the JSON form", deliver("list[Charge]", [{"amount": "1"}, Charge(1)]), [Charge(one)] * 2)
+    for hint, value in (("Charge | Refund", Refund(one)), ("Charge", Refund(one)), ("Charge", Fee(one)), ("date", NOON),
+                        ("datetime", NOON.date()), ("str | Decimal", one), ("Decimal", "much"),
+                        (tuple[Any], (NOON,)), (timedelta, timedelta(1))):
+        error = error_of(deliver, hint, value)
+        c.check(f"the submit rejects {value!r} for {hint}",
+                isinstance(error, TypeError) and "the argument value" in str(error), repr(error))
 
 
 def test_without_the_option(c):
@@ -145,7 +200,30 @@ def test_pydantic(c):
     customer = Customer(since=NOON, Balance=Decimal("12345678901234567890.10"))
     c.equal(f"a model of pydantic {pydantic.VERSION} makes the round trip",
             testing.run(app, first.request([customer])), customer)
-    c.check("an invalid model is a final failure", isinstance(error_of(testing.run, app, first.request([{}])), Final))
+    c.check("an invalid model is a final failure",
+            isinstance(error_of(testing.run, app, JobRequest.task("first", {"customers": [{}]})), Final))
+
+    class Patch(pydantic.BaseModel):
+        name: str = ""
+        tags: list = pydantic.Field(default_factory=list)
+        key: UUID = pydantic.Field(default_factory=lambda: UUID(int=0))
+
+    class Private(pydantic.BaseModel):
+        password: pydantic.SecretStr = pydantic.SecretStr("")
+        count: int = pydantic.Field(0, exclude=True)
+
+    def given(model):
+        return model.model_fields_set if hasattr(model, "model_fields_set") else model.__fields_set__
+
+    c.equal("fields with constant defaults stay unset", given(deliver(list[Patch], [Patch(name="")])[0]),
+            {"name", "key"})
+    changed = Patch()
+    changed.tags.append(1)
+    c.equal("a default that was changed in place arrives", deliver(Patch, changed).tags, [1])
+    for name, value in (("password", "hunter2"), ("count", 5)):
+        error = str(error_of(deliver, Private, Private(**{name: value})))
+        c.check(f"a {name} that the model does not serialize is rejected", f"value.{name} would arrive" in error
+                and "hunter2" not in error, error)
 
 
 def test_middleware(c):
@@ -173,4 +251,4 @@ def test_middleware(c):
                 [("SNOOZED", 2000), ("FAILED", 3000), ("FAILED", None)])
 
 
-checks.run(test_conversion, test_plain_json, test_without_the_option, test_pydantic, test_middleware)
+checks.run(test_conversion, test_plain_json, test_round_trip, test_without_the_option, test_pydantic, test_middleware)

@@ -1,4 +1,4 @@
-"""The lifetime of database connections in a worker.
+"""The lifetime of database connections, and of Django's other state, in a worker.
 
 Only the worker installs this middleware. In a test, it would close the connection that holds the test's transaction.
 """
@@ -6,16 +6,23 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import threading
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any
 
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
 from django.core.cache import caches
 from django.db import Error, connections, reset_queries
 from django.db.backends.signals import connection_created
+from django.utils import timezone, translation
 
 from .. import App, Context
+from .._handler import is_out_of_memory
 from .._hooks import middleware
+from . import _statements
+
+log = logging.getLogger("chronos_tasks")
 
 # This is set when a thread other than the main thread has connected to a database.
 _thread_connected = threading.Event()
@@ -31,6 +38,7 @@ def install(app: App) -> None:
     for cache in caches.all():
         cache.close()
     connection_created.connect(_note_thread)
+    _statements.install(app)
     # These are outermost, because the project's own middleware and exit hooks can use the database.
     app._hooks.around_task[:0] = [middleware(around, allow_async=True) for around in (_around_sync, _around_async)]
     app._hooks.process_exit.insert(0, _close_all)
@@ -46,6 +54,19 @@ def _close_all() -> None:
         if connection.connection is not None:  # On an event loop, Django rejects close() even without a connection.
             with contextlib.suppress(Error):
                 connection.close()
+
+
+def _in_transaction(connection: Any) -> bool:
+    if connection.connection is None or connection.autocommit and not connection.in_atomic_block:
+        return False
+    # With PostgreSQL, 0 means that the handler has finished its last transaction.
+    return bool(getattr(getattr(connection.connection, "info", None), "transaction_status", True))
+
+
+def _warn_of_rollback() -> None:
+    for connection in connections.all():
+        if _in_transaction(connection):
+            log.warning("the handler left a transaction open on the database %s; it is rolled back", connection.alias)
 
 
 def _close_broken() -> None:
@@ -64,6 +85,8 @@ def _close_expired() -> None:
             if connection.in_atomic_block:
                 del connections[connection.alias]  # Django never reopens a connection inside an atomic block.
                 connection.close()
+            elif _in_transaction(connection):
+                connection.close()
             else:
                 connection.close_if_unusable_or_obsolete()
     reset_queries()
@@ -74,9 +97,15 @@ def _around_sync(context: Context) -> Iterator[None]:
         yield
         return
     _close_broken()
+    zone, language = timezone.get_current_timezone(), translation.get_language()
     try:
         yield
+        _warn_of_rollback()
     finally:
+        if timezone.get_current_timezone() != zone:
+            timezone.activate(zone)
+        if translation.get_language() != language:
+            translation.activate(language) if language else translation.deactivate_all()
         _close_expired()
         if _thread_connected.is_set() and context.stop_reason is None:
             # If the handler used the ORM through asyncio.run(), the connection belongs to a thread of asgiref.
@@ -89,5 +118,18 @@ async def _around_async(context: Context) -> AsyncIterator[None]:
     async with ThreadSensitiveContext():  # type: ignore[no-untyped-call]
         try:
             yield
-        finally:
-            await sync_to_async(_close_all)()
+        except BaseException as error:
+            # If the job's thread could not start, starting it now would run the call that has just failed.
+            if not (isinstance(error, RuntimeError) and is_out_of_memory(error)):
+                await _in_thread(_close_all)
+            raise
+        await _in_thread(_warn_of_rollback, _close_all)
+
+
+async def _in_thread(*steps: Callable[[], None]) -> None:
+    """Runs the steps of a cleanup in the job's thread. A lack of memory here must not change the job's outcome."""
+    try:
+        await sync_to_async(lambda: [step() for step in steps])()
+    except Exception as error:
+        if not is_out_of_memory(error):
+            raise

@@ -30,6 +30,8 @@ def _read_settings() -> dict[str, Any]:
 
 
 class _ProjectApp(App):
+    _time_zone = settings.TIME_ZONE or "UTC"
+
     def run(self, **options: Any) -> None:
         discover()
         if django.VERSION >= (6, 0):

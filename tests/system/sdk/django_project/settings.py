@@ -7,6 +7,7 @@ INSTALLED_APPS = ["django.contrib.sessions", "shop", "probes"]
 ROOT_URLCONF = "urls"
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 USE_TZ = True
+TIME_ZONE = "America/New_York"
 # The test cases use the same databases as the worker.
 DATABASES = {
     alias: {"ENGINE": "django.db.backends.postgresql", "HOST": os.environ["SHOP_DATABASE_HOST"], "USER": "test",

@@ -4,9 +4,11 @@ import os
 import pathlib
 import signal
 import time
+from unittest import mock
 
 from asgiref.sync import sync_to_async
 from django.db import connection, transaction
+from django.utils import timezone, translation
 
 from chronos_tasks import context
 from chronos_tasks.django import app
@@ -46,6 +48,34 @@ def leave_transaction_open():
     atomic = transaction.atomic()
     atomic.__enter__()
     return Order.objects.create().pk
+
+
+@app.task
+def slow_statement():
+    try:
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT pg_sleep(600)")
+    finally:
+        print("cleaned up with", Order.objects.count(), "orders")
+
+
+@app.task
+async def slow_statement_async():
+    await sync_to_async(slow_statement.function)()
+
+
+@app.task
+async def without_thread():
+    with mock.patch("threading.Thread.start", side_effect=RuntimeError("can't start new thread")):
+        await sync_to_async(Order.objects.create)(pk=-1)
+
+
+@app.task
+def change_locale():
+    before = [timezone.get_current_timezone_name(), translation.get_language()]
+    timezone.activate("Asia/Tokyo")
+    translation.activate("de")
+    return before
 
 
 @app.task
