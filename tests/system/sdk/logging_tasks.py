@@ -25,7 +25,7 @@ class EveryOther(logging.Filter):
 
 
 REDACTING = {"formatter": "redacting", "level": "WARNING", "filters": ["sample"]}
-CONFIGURATIONS = {
+CONFIGURATIONS: dict[str, dict] = {
     "root": {"root": {"level": "DEBUG", "handlers": ["raw", "console"]}},
     "file": {"root": {"level": "DEBUG", "handlers": ["file"]}},
     "named": {"loggers": {"shop": {"level": "DEBUG", "handlers": ["console"]}}},

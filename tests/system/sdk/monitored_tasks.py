@@ -10,7 +10,8 @@ app = App()
 if dsn := os.environ.get("TEST_DSN"):
     import sentry_sdk
 
-    sentry_sdk.init(dsn, _experiments={"transport_compression_algo": "gzip"})
+    options: dict = {"_experiments": {"transport_compression_algo": "gzip"}}  # Version 1 does not declare this key.
+    sentry_sdk.init(dsn, **options)
     sentry.install(app)
 else:
     from opentelemetry import trace
