@@ -145,7 +145,10 @@ export class App {
     this.#schedules.set(name, { cron, job, options });
   }
 
-  /** Creates or updates the declared schedules, and deletes those that this app no longer declares. */
+  /**
+   * Creates or updates the declared schedules, and deletes those that this app no longer declares. The call timeout
+   * applies to each schedule.
+   */
   async syncSchedules(options: { dryRun?: boolean | undefined } = {}): Promise<ScheduleChanges> {
     checkOptions('a synchronization', options, ['dryRun']);
     this.#requireName();

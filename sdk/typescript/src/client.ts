@@ -6,7 +6,6 @@ import { camelCase, encode, query } from './json';
 import { around, type Middleware } from './middleware';
 import { checkInput, copyOf, isSteps, specOf, stepOf, usesPositions } from './request';
 import { Run } from './run';
-import type { Declaration } from './schedules';
 import type * as api from './schema';
 import type { Job as JobInfo } from './schema';
 import { checkOptions, type ConnectionOptions } from './settings';
@@ -46,7 +45,10 @@ declare const resultType: unique symbol;
 export type JobRequest<Result = unknown> = SubmitOptions & { readonly [resultType]?: Result };
 
 export interface WaitOptions {
-  /** If the job has not finished after this long, the call throws WaitTimeout. By default there is no limit. */
+  /**
+   * If the job has not finished after this long, the call throws WaitTimeout. By default there is no limit. If the
+   * node does not respond, the call can take one more second.
+   */
   timeoutMs?: number | undefined;
   /** Ends the wait, but does not cancel the job. */
   signal?: AbortSignal | undefined;
@@ -197,7 +199,7 @@ export class Client {
 
   /** Submits a job. When the promise is fulfilled, the job is on the disks of a majority of the nodes. */
   async submit<Result = unknown>(job: JobRequest<Result>): Promise<Job<Result>> {
-    return this.#submitOne(job, this.deadline());
+    return this.#submitOne(job, this.#deadline());
   }
 
   /**
@@ -270,19 +272,15 @@ export class Client {
    * Creates a schedule, or replaces its definition if it exists. Several processes can do so at the same time. An array
    * of steps makes it a workflow.
    */
-  schedule(
+  async schedule(
     name: string,
     cron: string | readonly string[],
     job: JobOptions | readonly Step[],
-    options: ScheduleOptions = {},
+    options?: ScheduleOptions,
   ): Promise<api.Schedule> {
-    return this.putSchedule(name, { cron, job, options }, this.deadline());
-  }
-
-  /** @internal */
-  async putSchedule(name: string, { cron, job, options }: Declaration, deadline: number): Promise<api.Schedule> {
     const work = isSteps(job) ? { steps: job.map(stepOf) } : { job: specOf(job) };
     const spec = { ...options, name, cron: [cron].flat(), ...work };
+    const deadline = this.#deadline();
     let response: api.ScheduleResponse;
     try {
       response = await this.json('POST', '/v1/schedules', { spec, idempotencyKey: this.#submitter.newKey() }, deadline);
@@ -295,14 +293,9 @@ export class Client {
   }
 
   /** Deletes a schedule. It is not an error if the schedule does not exist. */
-  deleteSchedule(name: string): Promise<void> {
-    return this.removeSchedule(name, this.deadline());
-  }
-
-  /** @internal */
-  async removeSchedule(name: string, deadline: number): Promise<void> {
+  async deleteSchedule(name: string): Promise<void> {
     try {
-      await this.json('POST', '/v1/DeleteSchedule', { name }, deadline);
+      await this.json('POST', '/v1/DeleteSchedule', { name });
     } catch (error) {
       if (!(error instanceof ChronosError && error.code === 'NOT_FOUND')) throw error;
     }
@@ -342,7 +335,7 @@ export class Client {
     for (;;) {
       options.signal?.throwIfAborted();
       try {
-        const { run } = await this.json<api.RunResponse>('POST', '/v1/GetRun', { id }, this.deadline(deadline));
+        const { run } = await this.json<api.RunResponse>('POST', '/v1/GetRun', { id }, this.#deadline(deadline));
         const last = run.steps.filter((step) => !isFinished(step)).pop();
         if (!last) return run;
         await awaited(this.#wait(last.jobId, deadline, options.signal));
@@ -354,14 +347,9 @@ export class Client {
   }
 
   /** @internal Sends a request with retries, and returns the response with names in camelCase. */
-  async json<Response>(method: string, path: string, request?: object, deadline = this.deadline()): Promise<Response> {
+  async json<Response>(method: string, path: string, request?: object, deadline = this.#deadline()): Promise<Response> {
     const text = await this.#send(method, path, request ? encode(request, 'the request') : '', deadline);
     return camelCase(JSON.parse(text)) as Response;
-  }
-
-  /** @internal Returns the deadline of a request that starts now, for a wait that ends at `waitDeadline`. */
-  deadline(waitDeadline = Infinity): number {
-    return Math.min(performance.now() + this.#retryMs, waitDeadline + LAST_RESPONSE_MS);
   }
 
   /** Closes the idle connections. The client remains usable. */
@@ -372,6 +360,11 @@ export class Client {
   /** The credentials are read at the first call, so that a build can import the tasks without them. */
   get #transport(): Transport {
     return (this.#openTransport ??= new Transport(this.settings));
+  }
+
+  /** Returns the deadline of a request that starts now, and belongs to a wait that ends at `waitDeadline`. */
+  #deadline(waitDeadline = Infinity): number {
+    return Math.min(performance.now() + this.#retryMs, waitDeadline + LAST_RESPONSE_MS);
   }
 
   async #resultOf<Result>(job: RawJob, task = ''): Promise<Result> {
@@ -418,7 +411,7 @@ export class Client {
       const prepared = this.#prepare(request);
       const submit = typeof prepared === 'string' ? prepared : await prepared;
       // The job must not share a request if positions would then name unrelated jobs, or if it has less time.
-      const alone = usesPositions(request) || deadline < this.deadline() - LAST_RESPONSE_MS;
+      const alone = usesPositions(request) || deadline < this.#deadline() - LAST_RESPONSE_MS;
       return this.#handle(await this.#submit(submit, alone, deadline));
     });
   }
@@ -443,13 +436,13 @@ export class Client {
     if (!this.intercept && jobs.some(usesPositions)) {
       // The node rejects an empty specification, which keeps the positions of the other jobs.
       const submits = prepared.map((each) => (typeof each === 'string' ? each : '"spec":{}'));
-      const results = await this.#submitter.together(submits, this.deadline());
+      const results = await this.#submitter.together(submits, this.#deadline());
       return results.map((result, i) => (prepared[i] instanceof ChronosError ? prepared[i] : result));
     }
     const valid = prepared.filter((each) => typeof each === 'string');
     const results = await (this.intercept
       ? Promise.all(valid.map((submit) => this.#submit(submit, false, Infinity)))
-      : this.#submitter.many(valid, () => this.deadline()));
+      : this.#submitter.many(valid, () => this.#deadline()));
     let next = 0;
     return prepared.flatMap((each) => (typeof each === 'string' ? results.slice(next, ++next) : each));
   }
@@ -458,7 +451,7 @@ export class Client {
     const needsPreparation = this.middleware.length > 0 || this.schemas.get(job.task?.name ?? '')?.input;
     const found =
       needsPreparation || !this.#mayWait()
-        ? (await this.#submitOne(job, this.deadline(deadline))).id
+        ? (await this.#submitOne(job, this.#deadline(deadline))).id
         : await this.#waiting('POST', '/v1/jobs', this.#submitter.request(this.#encode(job)), deadline, signal);
     if (typeof found === 'string') return this.#wait(found, deadline, signal);
     return isFinished(found) ? found : this.#wait(found.id, deadline, signal);
@@ -505,7 +498,7 @@ export class Client {
   async #waiting(method: string, path: string, body: string, deadline: number, signal?: AbortSignal) {
     this.#waitingRequests++;
     try {
-      return await this.#transport.retry(this.deadline(deadline), signal, async (tryMs, leftMs) => {
+      return await this.#transport.retry(this.#deadline(deadline), signal, async (tryMs, leftMs) => {
         const [wait, waitMs] = waitQuery(deadline, leftMs / 2);
         try {
           const text = await this.#transport.send(method, path + wait, body, Math.min(waitMs + tryMs, leftMs), signal);
@@ -551,7 +544,7 @@ export class Client {
       try {
         job = this.#mayWait()
           ? await this.#waiting('GET', path, '', deadline, signal)
-          : (JSON.parse(await this.#send('GET', path, '', this.deadline(deadline), signal)) as { job: RawJob }).job;
+          : (JSON.parse(await this.#send('GET', path, '', this.#deadline(deadline), signal)) as { job: RawJob }).job;
       } catch (error) {
         if (!(error instanceof Transient) || performance.now() < deadline) throw error;
       }

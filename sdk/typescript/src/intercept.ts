@@ -1,5 +1,5 @@
-// Observes the output, uncaught errors, subprocesses and threads in the asynchronous contexts of attempts. Other code is
-// not affected. The interceptors stay installed, since a handler can outlast its worker.
+// Observes the output, uncaught errors, subprocesses and threads in the asynchronous contexts of attempts. Other code
+// is not affected. The interceptors stay installed, since a handler can outlast its worker.
 //
 // A callback runs in the context of the attempt that created its timer or socket, which can be another job. Errors are
 // therefore attributed only in an isolated process, and so is output, unless the application asks for it.

@@ -2,6 +2,7 @@
 import type { Client, JobOptions, ScheduleOptions, Step } from './client';
 import { ChronosError } from './errors';
 import { query } from './json';
+import { isSteps } from './request';
 import type * as api from './schema';
 
 /** The names of the schedules that a synchronization has changed. */
@@ -19,20 +20,15 @@ export interface Declaration {
   options: ScheduleOptions;
 }
 
-interface Page {
-  schedules: api.Schedule[];
-  nextPageToken: string;
-}
-
 /** The value of this label is the name of the app that declares the schedule. */
 const OWNER_LABEL = 'chronos.app';
 
-async function ownedBy(client: Client, app: string, deadline: number): Promise<Set<string>> {
+async function ownedBy(client: Client, app: string): Promise<Set<string>> {
   const names = new Set<string>();
   let pageToken: string | undefined;
   do {
     const path = `/v1/schedules?${query({ labels: { [OWNER_LABEL]: app }, pageToken })}`;
-    const page = await client.json<Page>('GET', path, undefined, deadline);
+    const page = await client.json<{ schedules: api.Schedule[]; nextPageToken: string }>('GET', path);
     // A schedule that a file has taken over belongs to that file, even if it still has the label.
     for (const { spec } of page.schedules) if (!spec.source) names.add(spec.name);
     pageToken = page.nextPageToken;
@@ -40,19 +36,25 @@ async function ownedBy(client: Client, app: string, deadline: number): Promise<S
   return names;
 }
 
-/** Returns true if the schedule exists and has no owner, and false if it does not exist. Otherwise, it throws. */
-async function canAdopt(client: Client, app: string, name: string, deadline: number): Promise<boolean> {
+/**
+ * Returns true if the schedule belongs to the app, or has no owner and runs the declared task. Returns false if it does
+ * not exist. Otherwise, it throws.
+ */
+async function canAdopt(client: Client, app: string, name: string, { job }: Declaration): Promise<boolean> {
   let spec: api.ScheduleSpec;
   try {
-    ({ spec } = (await client.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name }, deadline)).schedule);
+    ({ spec } = (await client.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name })).schedule);
   } catch (error) {
     if (error instanceof ChronosError && error.code === 'NOT_FOUND') return false;
     throw error;
   }
-  const owner = spec.labels[OWNER_LABEL] ?? app;
-  if (owner === app && !spec.source) return true;
-  const other = owner === app ? `the source ${spec.source}` : `the app ${owner}`;
-  throw new ChronosError('FAILED_PRECONDITION', `schedule ${name} belongs to ${other}; choose another name`);
+  const owner = spec.labels[OWNER_LABEL];
+  const task = isSteps(job) ? undefined : job.task?.name;
+  let problem = 'exists and runs another job';
+  if (spec.source) problem = `belongs to the source ${spec.source}`;
+  else if (owner === app || (owner === undefined && task && task === spec.job?.task?.name)) return true;
+  else if (owner !== undefined) problem = `belongs to the app ${owner}`;
+  throw new ChronosError('FAILED_PRECONDITION', `schedule ${name} ${problem}; delete it, or declare another name`);
 }
 
 /** @internal Checks the ownership of all schedules before the first change, and deletes last. */
@@ -62,17 +64,20 @@ export async function synchronize(
   declared: ReadonlyMap<string, Declaration>,
   dryRun: boolean,
 ): Promise<ScheduleChanges> {
-  const deadline = client.deadline();
-  const owned = await ownedBy(client, app, deadline);
+  const owned = await ownedBy(client, app);
   const changes: ScheduleChanges = { created: [], updated: [], deleted: [...owned].filter((x) => !declared.has(x)) };
-  for (const name of [...declared.keys()].sort()) {
-    changes[(await canAdopt(client, app, name, deadline)) ? 'updated' : 'created'].push(name);
+  for (const [name, declaration] of [...declared].sort(([a], [b]) => (a < b ? -1 : 1))) {
+    changes[(await canAdopt(client, app, name, declaration)) ? 'updated' : 'created'].push(name);
   }
   if (dryRun) return changes;
   for (const [name, { cron, job, options }] of declared) {
-    const labels = { ...options.labels, [OWNER_LABEL]: app };
-    await client.putSchedule(name, { cron, job, options: { ...options, labels } }, deadline);
+    try {
+      await client.schedule(name, cron, job, { ...options, labels: { ...options.labels, [OWNER_LABEL]: app } });
+    } catch (error) {
+      if (!(error instanceof ChronosError)) throw error;
+      throw new ChronosError(error.code, `schedule ${name}: ${error.message}`, error.reason, error.status);
+    }
   }
-  for (const name of changes.deleted) await client.removeSchedule(name, deadline);
+  for (const name of changes.deleted) await client.deleteSchedule(name);
   return changes;
 }

@@ -24,10 +24,15 @@ export interface TaskSchemas {
 }
 
 type Container = Record<PropertyKey, unknown>;
+/** The keys that lead to a value. The first one is "value", because the whole value is in a container too. */
+type Path = readonly PropertyKey[];
 
 /** This is the format of `Date.toJSON` and of Python's `datetime.isoformat`, with a time zone. */
 const TIMESTAMP = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
+const HAS_TIMESTAMP = /"\d{4}-\d\d-\d\dT/;
 const ISSUES_SHOWN = 5;
+/** If the type of at most this many fields is in doubt, all combinations of strings and dates are tried. */
+const DOUBTFUL_FIELDS_MAX = 5;
 
 function isContainer(value: unknown): value is Container {
   return typeof value === 'object' && value !== null;
@@ -37,26 +42,77 @@ function keysOf({ path = [] }: Issue): PropertyKey[] {
   return Array.from(path, (part) => (typeof part === 'object' ? part.key : part));
 }
 
-/** Replaces the timestamps at or below `path` with dates. Returns true if there were any. */
-function reviveDates(root: Container, path: readonly PropertyKey[]): boolean {
-  let [parent, key]: [Container, PropertyKey] = [root, 'value'];
-  for (const next of path) {
-    const child: unknown = parent[key];
-    if (!isContainer(child) || !Object.hasOwn(child, next)) return false;
-    [parent, key] = [child, next];
+/** Returns the container of the last key, or undefined if the path does not exist. */
+function parentOf(root: Container, path: Path): Container | undefined {
+  let [parent, value]: [Container | undefined, unknown] = [undefined, root];
+  for (const key of path) {
+    if (!isContainer(value) || !Object.hasOwn(value, key)) return undefined;
+    [parent, value] = [value, value[key]];
   }
-  let found = false;
-  const places: [Container, PropertyKey][] = [[parent, key]];
-  for (const [container, name] of places) {
-    const value = container[name];
-    if (isContainer(value)) {
-      for (const child of Object.keys(value)) places.push([value, child]);
-    } else if (typeof value === 'string' && TIMESTAMP.test(value) && !Number.isNaN(Date.parse(value))) {
-      container[name] = new Date(value);
-      found = true;
-    }
+  return parent;
+}
+
+function valueAt(root: Container, path: Path): unknown {
+  return parentOf(root, path)?.[path.at(-1) ?? ''];
+}
+
+/** Returns the paths of the timestamps at or below `start`. */
+function timestamps(root: Container, start: Path): Path[] {
+  const found: Path[] = [];
+  const places: [Path, unknown][] = [[start, valueAt(root, start)]];
+  for (const [path, value] of places) {
+    if (isContainer(value)) for (const key of Object.keys(value)) places.push([[...path, key], value[key]]);
+    else if (typeof value === 'string' && TIMESTAMP.test(value) && !Number.isNaN(Date.parse(value))) found.push(path);
   }
   return found;
+}
+
+/** Parses the JSON text, and replaces the timestamps at the paths with dates. */
+function parse(json: string, dates: readonly Path[]): Container {
+  const root: Container = { value: JSON.parse(json) };
+  for (const path of dates) {
+    const parent = parentOf(root, path);
+    if (parent) parent[path.at(-1) ?? ''] = new Date(valueAt(root, path) as string);
+  }
+  return root;
+}
+
+/** Yields subsets of the paths, starting with the whole set. The elements of an array count as one field. */
+function* combinations(paths: readonly Path[]): Generator<Path[]> {
+  const names = paths.map((path) => path.map((key) => String(key).replace(/^\d+$/, '')).join());
+  const fields = [...new Set(names)];
+  if (fields.length > DOUBTFUL_FIELDS_MAX) {
+    yield [...paths];
+    return;
+  }
+  for (let mask = 2 ** fields.length - 1; mask > 0; mask--) {
+    yield paths.filter((_, i) => (mask >> fields.indexOf(names[i] ?? '')) & 1);
+  }
+}
+
+/** Returns true if the schema's output has the same timestamp at the path as its input, as a string or a date. */
+function isKept(input: Container, output: Container, path: Path): boolean {
+  const [given, value] = [valueAt(input, path), valueAt(output, path)];
+  return value === given || (value instanceof Date && value.getTime() === new Date(given as string).getTime());
+}
+
+/** A schema with a fallback value replaces a timestamp instead of rejecting it. Offers those as dates too. */
+async function avoidFallbacks(schema: Schema, json: string, dates: Path[], output: Container): Promise<unknown> {
+  const input = parse(json, dates);
+  const replaced = timestamps(input, ['value']).filter((path) => {
+    // A field that the schema omits is not a fallback, but an object that has become null can be one.
+    const isOmitted = isContainer(valueAt(output, path.slice(0, -1))) && !parentOf(output, path);
+    return !isOmitted && !isKept(input, output, path);
+  });
+  for (const more of combinations(replaced)) {
+    try {
+      const verdict = await schema['~standard'].validate(parse(json, [...dates, ...more]).value);
+      if (!verdict.issues && more.every((path) => isKept(input, { value: verdict.value }, path))) return verdict.value;
+    } catch {
+      // A function in the schema requires a string, so the first output is correct.
+    }
+  }
+  return output.value;
 }
 
 /** @internal Throws unless the option is absent or a schema. */
@@ -70,19 +126,30 @@ export function checkSchema(schema: Schema | undefined, what: string): void {
  * undefined, so a timestamp that the schema rejects is offered again as a Date, and a null as undefined.
  */
 export async function convert(schema: Schema, json: string, what: string): Promise<unknown> {
-  const root: Container = { value: JSON.parse(json) };
   const messages = new Map<string, string>();
-  for (;;) {
+  let dates: Path[] = [];
+  for (let root = parse(json, dates); ; ) {
     const verdict = await schema['~standard'].validate(root.value);
-    if (!verdict.issues) return verdict.value;
+    if (!verdict.issues) {
+      return HAS_TIMESTAMP.test(json) ? avoidFallbacks(schema, json, dates, { value: verdict.value }) : verdict.value;
+    }
     // The first message for a place describes the value that was sent.
     const problems = verdict.issues.map((issue) => {
       const place = keysOf(issue).map(String).join('.');
       if (!messages.has(place)) messages.set(place, issue.message);
       return `${place && `${place}: `}${messages.get(place) ?? ''}`;
     });
-    if (root.value === null) root.value = undefined;
-    else if (!verdict.issues.map((issue) => reviveDates(root, keysOf(issue))).includes(true)) {
+    const rejected = verdict.issues.flatMap((issue) => timestamps(root, ['value', ...keysOf(issue)]));
+    if (root.value === null) {
+      root.value = undefined;
+    } else if (rejected.length > 0) {
+      root = parse(json, (dates = [...dates, ...rejected]));
+    } else {
+      // A union rejects an object as a whole, although only some of its timestamps may be dates.
+      for (const some of combinations(dates)) {
+        const other = await schema['~standard'].validate(parse(json, some).value);
+        if (!other.issues) return other.value;
+      }
       const shown = [...new Set(problems)].slice(0, ISSUES_SHOWN).join('; ');
       throw new ChronosError('INVALID_ARGUMENT', `${what} is invalid: ${shown}`);
     }

@@ -361,6 +361,11 @@ withApp('handlers that do not wait share an iteration of the event loop', async 
   assert.ok(new Set(await Promise.all(jobs.map((job) => job.result()))).size < jobs.length);
 });
 
+withApp('a synchronization names the schedule that is invalid', async ({ app, queue }) => {
+  app.schedule(queue, 'sometimes', { noop: {} });
+  await assert.rejects(app.syncSchedules(), { code: 'INVALID_ARGUMENT', message: new RegExp(`^schedule ${queue}: `) });
+});
+
 withApp('a synchronization leaves a schedule that a file has taken over', async ({ app, queue }) => {
   await app.client.schedule(queue, '0 3 1 1 *', { noop: {} }, { labels: { 'chronos.app': queue }, source: 'file:shop.yaml' });
   assert.deepEqual(await app.syncSchedules(), { created: [], updated: [], deleted: [] });
@@ -426,12 +431,6 @@ test('a large batch ends once a request has timed out', async (t) => {
   const client = new Client(await slowServer(t, 400_000, unavailable));
   await assert.rejects(client.submitMany(Array(5000).fill({ noop: {} })), /5000 of 5000 submits failed/);
   assert.equal(requests, 2);
-});
-
-test('a synchronization has one timeout for all its requests', async (t) => {
-  const schedules = ['a', 'b', 'c'].map((name) => ({ spec: { name } }));
-  const app = new App({ name: 'shop', ...(await slowServer(t, 400_000, () => ({ schedules }))) });
-  await assert.rejects(app.syncSchedules(), { code: 'DEADLINE_EXCEEDED' });
 });
 
 test('a job of a batch is not repeated before the delay that the node specifies', async (t) => {

@@ -55,6 +55,26 @@ describe('libraries', { concurrency: 2 }, () => {
     }
   });
 
+  withApp('dates survive in unions and in schemas with a fallback', async ({ app, task }) => {
+    const [at, text] = [new Date(0), new Date(0).toJSON()];
+    const mixed = z.object({ at: z.date(), text: z.string() });
+    const cases = [
+      [z.date().catch(new Date(5)), at],
+      [z.object({ a: z.date(), b: z.date().nullable().catch(null), c: z.string().catch('') }), { a: at, b: at, c: text }],
+      [z.array(mixed.nullable().catch(null)), [{ at, text }, { at, text }]],
+      [z.union([mixed, z.number()]), { at, text }],
+      [z.array(z.union([mixed, z.number()])), [1, ...Array(9).fill({ at, text })]],
+      [z.string().transform((value) => value.slice(0, 4)), text, '1970'],
+      [z.preprocess((value) => value.slice(0, 4), z.string()), text, '1970'],
+      [z.object({}), { at }, {}],
+    ];
+    for (const [i, [input, given, expected = given]] of cases.entries()) {
+      let received;
+      await run(app, task(`case${i}`, (value) => void (received = value), { input }).request(given));
+      assert.deepEqual(received, expected);
+    }
+  });
+
   for (const isolate of [false, true]) {
     withApp(`Sentry has one event for each failure, with isolate: ${isolate}`, async (world) => {
       const { ids, lines } = await monitor(world, 'sentry', isolate);
