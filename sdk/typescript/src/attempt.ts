@@ -4,7 +4,7 @@ import type { Context, Outcome } from './context';
 import { current } from './current';
 import { type StopCause, Stopped } from './errors';
 import { camelCase } from './json';
-import { Leftovers } from './leftovers';
+import { LACKS_CHANNELS, Leftovers } from './leftovers';
 import { encodeProgress, encodeResult, outcomeOfError } from './outcome';
 import type { Registry } from './registry';
 import type { Assignment, AttemptEvent } from './shared';
@@ -238,7 +238,9 @@ export class Attempt {
     };
     const onError = (error: unknown): void => {
       this.isRunning = false;
-      conclude(reject, error);
+      // Without the channels, a thread that the handler has just started is reported in the next tick.
+      if (LACKS_CHANNELS) process.nextTick(conclude, reject, error);
+      else conclude(reject, error);
     };
     this.reject = (error) => {
       settle(reject, error);

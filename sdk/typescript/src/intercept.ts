@@ -8,7 +8,7 @@ import { channel } from 'node:diagnostics_channel';
 import { Worker as Thread } from 'node:worker_threads';
 import { sharedByCopies } from './copies';
 import { current } from './current';
-import { unreferenced } from './leftovers';
+import { LACKS_CHANNELS, unreferenced } from './leftovers';
 import { describe } from './outcome';
 
 function interceptWrites(stream: NodeJS.WriteStream): void {
@@ -57,8 +57,6 @@ function adopt(started: ChildProcess | Thread): void {
 /** Returns an object that must stay referenced, or Node.js can remove the subscriptions. */
 function interceptStarts(): object {
   [ChildProcess.prototype, Thread.prototype].forEach(interceptUnref);
-  // The channel reports a thread at once, but early releases of Node.js 18 have only the event, which comes later.
-  process.on('worker', adopt);
   const threads = channel('worker_threads');
   threads.subscribe((message) => {
     adopt((message as { worker: Thread }).worker);
@@ -67,8 +65,9 @@ function interceptStarts(): object {
   spawns.subscribe((message) => {
     adopt((message as { process: ChildProcess }).process);
   });
-  // Node.js 18 does not publish to that channel. It starts each asynchronous subprocess with this method.
-  if (process.versions.node.startsWith('18.')) {
+  if (LACKS_CHANNELS) {
+    process.on('worker', adopt);
+    // This method starts each asynchronous subprocess.
     const prototype = ChildProcess.prototype as unknown as { spawn: (this: ChildProcess, options: object) => unknown };
     const { spawn } = prototype;
     prototype.spawn = function (options) {

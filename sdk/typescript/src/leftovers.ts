@@ -4,6 +4,9 @@ import { readdirSync, readFileSync } from 'node:fs';
 import type { Worker as Thread } from 'node:worker_threads';
 import { sharedByCopies } from './copies';
 
+/** Node.js 18 does not publish the start of a subprocess or thread to a diagnostics channel. */
+export const LACKS_CHANNELS = process.versions.node.startsWith('18.');
+
 /** The subprocesses and threads on which `unref` was called. Libraries do so for those that many callers share. */
 export const unreferenced = sharedByCopies('unreferenced', () => new WeakSet());
 

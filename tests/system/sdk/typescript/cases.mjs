@@ -409,7 +409,7 @@ test('calls end although they wait behind others for a node that never responds'
 async function slowServer(t, stepMs, respond) {
   const { now } = Object.getPrototypeOf(performance);
   let skippedMs = 0;
-  performance.now = () => now.call(performance) + skippedMs;
+  Object.defineProperty(performance, 'now', { value: () => now.call(performance) + skippedMs, configurable: true });
   t.after(() => delete performance.now);
   const server = createWebServer(async (request, response) => {
     const body = JSON.parse((await text(request)) || '{}');
