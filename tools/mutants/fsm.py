@@ -65,7 +65,7 @@ MUTANTS = [
      {"says": "is not as it must be \\(runs"}),
     ("fsm-open-forgets-the-hello", "src/core/fsm/fsm_open.c", "    w->hello = rec.hello;\n", "",
      {"says": "is not as it must be \\(runs"}),
-    ("fsm-unheld-attempt-kept", "src/core/fsm/workers/apply_register_worker.c", "            r = jobs_lose(f, a, j, NULL);", "            r = names(&n->gone, j) ? jobs_lose(f, a, j, NULL) : 0;",
+    ("fsm-unheld-attempt-kept", "src/core/fsm/workers/apply_register_worker.c", "            r = jobs_lose(f, a, j, shared, NULL);", "            r = names(&n->gone, j) ? jobs_lose(f, a, j, shared, NULL) : 0;",
      {"says": "transitions after"}),
     # No world of 8,000 shows it.
     ("fsm-lose-the-successor", "src/core/fsm/workers/apply_lose_worker.c", "    if ((w->incarnation != s->incarnation && !(s->declared && s->incarnation == 0)) ||", "    if (",

@@ -12,7 +12,7 @@ MUTANTS = [
      "        if (tells_gone && j->lost_after_ms != 0 &&", "        if (tells_gone && j->lost_after_ms < 0 &&",
      {"says": "although it never ran|transitions after"}),
     ("outage-worker-told-a-longer-time", "src/core/controllers/workers/session_assign.c",
-     "    a->lost_after_ms = fsm_job_lost_after_ms(j);", "    a->lost_after_ms = 2 * fsm_job_lost_after_ms(j);",
+     "a->lost_after_ms = fsm_job_stop_after_ms(", "a->lost_after_ms = 2 * fsm_job_stop_after_ms(",
      {"says": "of it runs at worker|test_out_of_reach", "else": ["test_node_silence"]}),
     ("outage-new-leader-forgets-lost-workers", "src/core/controllers/workers/leases.c",
      "        if ((!w->lost || w->running > 0) && !lease_start(r, w))", "        if (!w->lost && !lease_start(r, w))",
@@ -22,6 +22,6 @@ MUTANTS = [
      {"says": "transitions after|must be job|test_own_patience", "else": ["test_fsm_patience"]}),
     # To the worker it makes no difference who begins the job again.
     ("outage-worker-told-nothing", "src/core/controllers/workers/session_assign.c",
-     "    a->lost_after_ms = fsm_job_lost_after_ms(j);\n", "",
+     "a->lost_after_ms = fsm_job_stop_after_ms(", "a->lost_after_ms = 0 * fsm_job_stop_after_ms(",
      {"says": "test_out_of_reach", "by": ["test_node_silence"]}),
 ]

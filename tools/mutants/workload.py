@@ -19,8 +19,8 @@ def workload(says: str) -> dict[str, object]:
 MUTANTS = [
     # The scheduler used to give up after it had passed 500 jobs that no free worker could take.
     ("workload-starvation-behind-a-backlog", "src/core/scheduler/sched.c",
-     "j, j->schedule_seq, &best);\n",
-     "j, j->schedule_seq, &best);\n"
+     "/* with_limits= */ true, &best);\n",
+     "/* with_limits= */ true, &best);\n"
      "        if (!best.seat && fsm_ready_count(f) > 500)\n            break;\n",
      {"says": "waiting beside a free worker", "sim": ["--scenario", "backlog"]}),
     ("workload-retry-ignores-unique-key", ADMISSION,
