@@ -298,8 +298,10 @@ def test_token_kinds(c, w):
         code, out, err = cli(w, *args, token=shop)
         c.check(f"{' '.join(args)} is denied", code != 0 and "--kind command" in out + err, out + err)
     c.equal("all schedules cannot be resumed", post(address(w), "ResumeSchedule", {}, shop)[0], 403)
-    c.equal("a batch with one command is denied", post(address(w), "SubmitJobs", {
-        "jobs": [{"spec": {"task": {"name": "mine"}}}, {"spec": {"noop": {}}}]}, shop)[0], 403)
+    results = post(address(w), "SubmitJobs", {
+        "jobs": [{"spec": {"task": {"name": "mine"}}}, {"spec": {"noop": {}}}]}, shop)[1]["results"]
+    c.equal("in a batch, only the command is denied", [(r["code"], bool(r["job_id"])) for r in results],
+            [(0, True), (7, False)])
     jobs = {"command": ("--", "true"), "task": ("--task", "mine"), "http": ("--http", "http://127.0.0.1/"),
             "container": ("--image", "localhost/none", "--", "true")}
     must(w, "queue", "pause", "held")
