@@ -31,6 +31,8 @@ COPY --from=build /notices /usr/share/licenses/chronos/
 LABEL org.opencontainers.image.title=Chronos \
       org.opencontainers.image.description="A distributed job scheduler" \
       org.opencontainers.image.licenses=Apache-2.0
+# The output of jobs goes to the container's log. A worker that a server starts inherits this variable.
+ENV CHRONOS_WORKER_FORWARD_OUTPUT=stdout
 USER 7400:7400
 # The default data directories are relative to this directory, and commands find a running node there.
 WORKDIR /data

@@ -82,6 +82,7 @@ worker:
   no_new_privileges: false       # if true, jobs cannot use sudo or other setuid programs
   # http_allow: 10.0.0.0/8       # private addresses that HTTP jobs may call
   # http_ca: /etc/chronos/internal-ca.pem   # CAs for HTTP jobs (default: the system's)
+  # forward_output: /var/log/chronos/jobs.jsonl  # or stdout; job output as JSON lines
 
 # Notifications.
 # notify:

@@ -124,6 +124,16 @@ groups:
           description: >-
             "chronos status" shows the details, and docs/operations/monitoring.md gives the remedy for each alarm.
 
+      - alert: ChronosOutputNotForwarded
+        expr: >-
+          min_over_time(chronos_unforwarded_attempts{state="waiting"}[10m]) > 100
+          or delta(chronos_unforwarded_attempts{state="lost"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Job output is not reaching the log system ({{ $labels.state }})"
+          description: >-
+            "chronos status" names the worker. Check the log collector and the free disk space of its host.
+
       - alert: ChronosCommitsSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, le) (rate(chronos_raft_commit_duration_seconds_bucket[5m]))) > 0.5

@@ -32,6 +32,7 @@ spec:
             - {name: CHRONOS_WORKER_NODE, value: "chronos:7400"}
             - {name: CHRONOS_WORKER_SLOTS, value: "8"}
             - {name: CHRONOS_WORKER_DRAIN, value: 60s}
+            - {name: CHRONOS_WORKER_FORWARD_OUTPUT, value: stdout}
             - {name: CHRONOS_WORKER_TOKEN_FILE, value: /etc/chronos/credentials/worker-token}
             - {name: CHRONOS_TLS_CA, value: /etc/chronos/credentials/ca.crt}
           resources:

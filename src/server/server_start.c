@@ -12,6 +12,7 @@
 #include "platform/crypto/pki_dir.h"
 #include "platform/process/sibling.h"
 #include "worker/container/container.h"
+#include "worker/forward/sink.h"
 #include "worker/run_as.h"
 
 #include <errno.h>
@@ -366,6 +367,8 @@ static void worker_arguments(struct server *s) {
         a[n++] = arena_printf(&s->arena, "--http-allow=%s", c->worker.http_allow);
     if (c->worker.http_ca)
         a[n++] = arena_printf(&s->arena, "--http-ca=%s", c->worker.http_ca);
+    if (c->worker.forward_output && c->worker.forward_output[0])
+        a[n++] = arena_printf(&s->arena, "--forward-output=%s", c->worker.forward_output);
     if (c->worker.users) {
         a[n++] = "--users";
         a[n++] = c->worker.users;
@@ -424,6 +427,15 @@ static int check_containers(struct server *s) {
     if (!c->worker.enabled || container_check_settings(&settings, &why) == 0)
         return 0;
     server_fail(s, "cannot enable container jobs", ERR_CONFIG, &why);
+    return ERR_CONFIG;
+}
+
+static int check_forwarding(struct server *s) {
+    struct errtext why;
+
+    if (!s->config.worker.enabled || sink_check(s->config.worker.forward_output, &why) == 0)
+        return 0;
+    server_fail(s, "cannot forward output", ERR_CONFIG, &why);
     return ERR_CONFIG;
 }
 
@@ -563,6 +575,8 @@ int server_start(struct server *s) {
         rc = check_users(s);
     if (rc == 0)
         rc = check_containers(s);
+    if (rc == 0)
+        rc = check_forwarding(s);
     if (rc == 0)
         rc = server_tls_start(s);
     if (rc == 0)

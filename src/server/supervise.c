@@ -113,7 +113,7 @@ static void on_exit_process(uv_process_t *p, int64_t status, int sig) {
 static void start(struct supervise *s) {
     uv_stdio_container_t stdio[3] = {
         {.flags = UV_IGNORE},
-        {.flags = UV_INHERIT_FD, .data.fd = 2},
+        {.flags = UV_INHERIT_FD, .data.fd = 1}, /* for worker.forward_output */
         {.flags = UV_INHERIT_FD, .data.fd = 2},
     };
     uv_process_options_t po = {

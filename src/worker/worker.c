@@ -1,5 +1,6 @@
 #include "worker/worker.h"
 
+#include "platform/os/clock.h"
 #include "platform/os/host_state.h"
 #include "worker/worker_impl.h"
 #include "platform/os/files.h"
@@ -150,6 +151,20 @@ static int open_executors(struct worker *w, struct errtext *reterr) {
     return r;
 }
 
+static int open_forward(struct worker *w, struct errtext *reterr) {
+    const struct forward_options o = {.setting = w->o.forward_output,
+                                      .worker_id = w->id,
+                                      .data_fd = w->data_fd,
+                                      .output_fd = w->output_fd,
+                                      .log = w->log};
+
+    return forward_new(&o, &w->forward, reterr);
+}
+
+static bool is_held(void *arg, const struct ref *ref) {
+    return worker_find(arg, ref);
+}
+
 static int open_state(struct worker *w, struct errtext *reterr) {
     char boot_id[JOURNAL_BOOT_ID_BYTES_MAX];
     int r = read_boot_id(boot_id, sizeof(boot_id));
@@ -166,9 +181,12 @@ static int open_state(struct worker *w, struct errtext *reterr) {
         r = open_executors(w, reterr);
     }
     if (r == 0)
+        r = open_forward(w, reterr);
+    if (r == 0)
         r = recover(w, reterr);
     if (r < 0)
         return r;
+    forward_end_others(w->forward, is_held, w);
     retention_init(&w->retention, w->output_fd,
                    w->o.output_bytes_max ? w->o.output_bytes_max : RETENTION_BYTES_DEFAULT,
                    w->o.output_count_max ? w->o.output_count_max : RETENTION_COUNT_DEFAULT);
@@ -195,9 +213,23 @@ void worker_unsettle(struct worker *w) {
 }
 
 static void finish(struct worker *w) {
+    const uint32_t waiting = forward_waiting(w->forward);
+
+    if (w->phase != WORKER_FORWARDING) {
+        w->phase = WORKER_FORWARDING;
+        w->forward_until.ns =
+            MAX(w->forward_until.ns, mono_add_ms(clock_mono(), WORKER_FORWARD_MS).ns);
+        session_stop(w->session);
+    }
+    if (waiting > 0 && !mono_reached(clock_mono(), w->forward_until)) {
+        (void) uv_timer_start(&w->phase_timer, on_phase, WORKER_SETTLE_MS, 0);
+        return;
+    }
+    if (waiting > 0)
+        log_warn(w->log, "stopping with unforwarded output; forwarding resumes at the next start",
+                 "attempts=%" PRIu32, waiting);
     w->phase = WORKER_STOPPED;
     (void) uv_timer_stop(&w->phase_timer);
-    session_stop(w->session);
     w->o.on_stopped(w->o.arg);
 }
 
@@ -284,6 +316,8 @@ static void on_phase(uv_timer_t *t) {
                      "stopping with unconfirmed results; they will be resent at the next start",
                      "reports=%zu", reports_count(&w->reports));
         finish(w);
+    } else if (w->phase == WORKER_FORWARDING) {
+        finish(w);
     }
 }
 
@@ -304,6 +338,7 @@ void worker_drain(struct worker *w, bool on, int64_t timeout_ms) {
 }
 
 void worker_stop(struct worker *w) {
+    w->forward_until.ns = 0;
     if (w->phase == WORKER_RUNNING)
         w->host_stops = host_is_stopping();
     if (w->phase == WORKER_RUNNING && w->o.keep_jobs && !w->host_stops) {
@@ -313,6 +348,7 @@ void worker_stop(struct worker *w) {
                  w->o.drain_ms);
         w->phase = WORKER_DRAINING;
         w->drained = false;
+        w->forward_until = mono_add_ms(clock_mono(), w->o.drain_ms);
         (void) uv_timer_start(&w->phase_timer, on_phase, w->o.drain_ms, 0);
         session_tell(w->session);
         worker_advance(w);
@@ -519,6 +555,7 @@ const char *worker_node(const struct worker *w) {
 struct worker *worker_free(struct worker *w) {
     if (!w)
         return NULL;
+    w->forward = forward_free(w->forward); /* first, because kept jobs have not ended */
     w->mirror = cron_mirror_free(w->mirror);
     w->session = session_free(w->session);
     while (w->first)

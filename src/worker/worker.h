@@ -62,6 +62,8 @@ struct worker_options {
     struct run_as_rules users; /* as whom jobs may run; its texts, none NULL, outlive the worker */
     struct worker_containers containers; /* the strings outlive the worker */
     const struct logger *log;            /* borrowed; may be NULL */
+    /* See forward/sink.h. The string outlives the worker. */
+    const char *forward_output;
     /* The drain is over; call worker_free. */
     void (*on_stopped)(void *arg);
     /* Receives one line about the connection whenever that changes. May be NULL. */

@@ -102,6 +102,8 @@ int worker_on_adopted(void *arg, struct attempt *a) {
     struct held *h;
     int r = held_add(w, a, &h);
 
+    if (r == 0)
+        r = forward_add(w->forward, &a->ref, NULL);
     return r < 0 ? r : seen_add(&w->seen, &a->ref);
 }
 
@@ -135,6 +137,7 @@ static void queue_remove(struct worker *w, const struct held *h) {
 }
 
 void worker_held_free(struct worker *w, struct held *h) {
+    forward_end(w->forward, &h->attempt->ref, NULL);
     (void) bytesmap_del(&w->by_ref, ref_key(&h->attempt->ref));
     if (h->queued)
         queue_remove(w, h);
@@ -181,11 +184,15 @@ static void assign_to_executor(struct worker *w, const struct ref *ref,
     }
     r = seen_add(&w->seen, ref);
     if (r == 0)
+        r = forward_add(w->forward, ref, a);
+    if (r == 0)
         r = executor_table[i]->create(w->env.states[i], ref, a, &attempt, &e);
     if (r == 0)
         r = start_later(w, attempt);
-    if (r != 0)
+    if (r != 0) {
+        forward_end(w->forward, ref, NULL);
         report_not_started(w, ref, r == EXECUTOR_E_REJECTED ? e.s : err_name(r));
+    }
 }
 
 /* Returns true if @queue is allowed. A node older than feature level 4 ignores the worker's list.
@@ -325,6 +332,7 @@ static void report_ended(struct worker *w, const struct held *h) {
     if (a->cause == KEEPER_CAUSE_RELEASED && !w->drained &&
         pb.outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED)
         pb.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
+    forward_end(w->forward, &a->ref, &pb);
     if (pb.output_tail.len > tail_max) {
         pb.output_tail.data += pb.output_tail.len - tail_max;
         pb.output_tail.len = tail_max;

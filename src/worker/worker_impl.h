@@ -4,6 +4,7 @@
 
 #include "worker/cron_mirror.h"
 #include "worker/executor.h"
+#include "worker/forward/forward.h"
 #include "worker/hold_off.h"
 #include "worker/journal.h"
 #include "worker/logread.h"
@@ -20,6 +21,7 @@
 #define WORKER_STARTS_PER_TURN 8
 #define WORKER_RELEASE_GRACE_MS 2000
 #define WORKER_FLUSH_MS 1500
+#define WORKER_FORWARD_MS 500 /* a stopping worker may always forward output for this long */
 /* From when the leader knows that this worker stops until it leaves: what was assigned before comes
  * meanwhile and is given back, instead of being lost with a lease. */
 #define WORKER_SETTLE_MS 100
@@ -29,6 +31,8 @@ enum worker_phase {
     WORKER_DRAINING,  /* attempts may finish */
     WORKER_RELEASING, /* attempts are being ended */
     WORKER_FLUSHING,  /* reports wait for their acknowledgement */
+    /* The session is closed, and the last output is being forwarded. */
+    WORKER_FORWARDING,
     WORKER_STOPPED
 };
 
@@ -76,6 +80,8 @@ struct worker {
     /* The journal has everything that was ever begun here since the host started: what it does not
      * name was never begun. */
     bool knows_all;
+    struct forward *forward;   /* owned; NULL unless output is forwarded */
+    struct mono forward_until; /* a stopping worker waits for unforwarded output until then */
     struct retention retention;
     bool retention_open;
     struct sweep sweep;

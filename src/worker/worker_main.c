@@ -9,6 +9,7 @@
 #include "platform/os/notify.h"
 #include "platform/process/spawn.h"
 #include "worker/certificate.h"
+#include "worker/forward/sink.h"
 #include "worker/identity.h"
 #include "worker/session.h"
 #include "worker/worker.h"
@@ -29,7 +30,7 @@
 struct worker_values {
     struct arg_list nodes, labels;
     const char *join, *beside, *id, *data_dir, *users, *default_user, *cgroup, *parent_fd;
-    const char *queues, *token_file, *config, *http_allow, *http_ca;
+    const char *queues, *token_file, *config, *http_allow, *http_ca, *forward_output;
     struct worker_containers containers;
     uint64_t slots, drain_ms, output_keep;
     uint32_t log_level, log_format; /* enum log_level, enum log_format */
@@ -176,6 +177,8 @@ static int read_config(struct worker_values *v, struct config *c, struct errtext
         v->http_allow = c->worker.http_allow;
     if (c->worker.http_ca && c->worker.http_ca[0])
         v->http_ca = c->worker.http_ca;
+    if (c->worker.forward_output && c->worker.forward_output[0])
+        v->forward_output = c->worker.forward_output;
     if (c->worker.data_dir && c->worker.data_dir[0])
         v->data_dir = c->worker.data_dir;
     if (c->worker.slots > 0)
@@ -230,6 +233,7 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                                     .containers = v->containers,
                                     .http_allow = v->http_allow,
                                     .http_ca = v->http_ca,
+                                    .forward_output = v->forward_output,
                                     .users = {.users = v->users, .default_user = v->default_user}}};
     set_own(o, v);
     if (v->beside)
@@ -333,6 +337,8 @@ static int run_worker(void *values, _unused_ char **rest, _unused_ size_t rest_c
             log_warn(&log, "the configuration file does not exist; using only the options",
                      "file=%s", v->config);
         (void) signal(SIGPIPE, SIG_IGN);
+        if (sink_is_file(v->forward_output))
+            (void) signal(SIGHUP, SIG_IGN); /* Scripts that rotate logs often send it. */
         spawn_disable_own_core_dumps();
         r = certificate_take(v->data_dir, o.w.id, v->join ? &o.token : NULL, &e);
         if (r == 0 && uv_loop_init(&m.loop) < 0)
@@ -383,6 +389,8 @@ static const struct arg_option options[] = {
      NULL, AT(drain_ms), 0, 0},
     {"output-keep", 0, ARG_SIZE, "SIZE", "disk space for the output of finished jobs", "1GiB", NULL,
      AT(output_keep), 0, 0},
+    {"forward-output", 0, ARG_TEXT, "stdout|FILE|off",
+     "also write the output of jobs there, as JSON lines", "off", NULL, AT(forward_output), 0, 0},
     FLAG_OPTION("keep-jobs", 0, AT(keep_jobs),
                 "on SIGTERM, leave jobs running for the next worker with this data directory"),
     STRING_OPTION("queues", 0, "NAME[,NAME...]", AT(queues),

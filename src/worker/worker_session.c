@@ -377,6 +377,7 @@ static void cb_describe(void *arg, Chronos__V1__WorkerHeartbeat *io) {
     io->crontab_problem = (char *) (uintptr_t) cron_mirror_problem(w->mirror); /* only read */
     if (!mono_reached(clock_boot(), w->mail_problem_end))
         io->mail_problem = w->mail_problem;
+    forward_describe(w->forward, io);
 }
 
 const struct session_callbacks worker_session_callbacks = {

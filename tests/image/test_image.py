@@ -66,6 +66,8 @@ def test_single(c):
         c.equal("the API requires the token", [get(7400, "/v1/jobs", ca, t)[0] for t in ("", token)], ["401", "200"])
         c.check("a job runs, and not as root",
                 "uid=7400" in inside("chronos", "job", "submit", "--follow", "--", "id"))
+        c.check("its output is in the container's log",
+                checks.wait_for(lambda: '"message":"uid=7400' in run("podman", "logs", NAME), 10, 0.2))
         c.check("a variable sets the worker's slots", "0/3" in inside("chronos", "worker", "list"))
         created = inside("chronos", "schedule", "create", "nightly", "--cron", "0 3 * * *", "--tz",
                          "Europe/Berlin", "--", "true")

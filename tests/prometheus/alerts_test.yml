@@ -11,6 +11,9 @@ tests:
   - name: nothing to be told of
     interval: 1m
     input_series:
+      # A log collector restarts, and a worker lost output long ago.
+      - {series: 'chronos_unforwarded_attempts{job="c", instance="a", state="waiting"}', values: '0x50 500x3 0x65'}
+      - {series: 'chronos_unforwarded_attempts{job="c", instance="a", state="lost"}', values: '2x120'}
       # Leadership moves after an hour.
       - {series: 'chronos_node_leader{job="c", instance="a"}', values: '1x59 0x60'}
       - {series: 'chronos_node_leader{job="c", instance="b"}', values: '0x59 1x60'}
@@ -99,6 +102,8 @@ tests:
   - name: a bad day
     interval: 1m
     input_series:
+      - {series: 'chronos_unforwarded_attempts{job="c", instance="a", state="waiting"}', values: '0x90 500x30'}
+      - {series: 'chronos_unforwarded_attempts{job="c", instance="a", state="lost"}', values: '0x90 2x30'}
       - {series: 'chronos_node_leader{job="c", instance="a"}', values: '1x120'}
       - {series: 'chronos_nodes{job="c", instance="a", state="down"}', values: '0x50 1x70'}
       # Known to two leaders, one after the other: one alert.
@@ -135,6 +140,7 @@ tests:
           - {labels: '{alertname="ChronosStateDiverged"}', value: 1}
           - {labels: '{alertname="ChronosStateRepaired"}', value: 1}
           - {labels: '{alertname="ChronosAlarm"}', value: 1}
+          - {labels: '{alertname="ChronosOutputNotForwarded"}', value: 2}
           - {labels: '{alertname="ChronosCommitsSlow"}', value: 1}
           - {labels: '{alertname="ChronosPaused"}', value: 1}
           - {labels: '{alertname="ChronosCertificateEnds"}', value: 1}

@@ -166,6 +166,8 @@ const struct arg_option config_options[] = {
                   "private addresses that HTTP jobs may call, such as 10.0.0.0/8"),
     STRING_OPTION("worker.http_ca", 0, "FILE", AT(worker.http_ca),
                   "PEM file of CAs for HTTP jobs (default: the system's CAs)"),
+    STRING_OPTION("worker.forward_output", 0, "stdout|FILE|off", AT(worker.forward_output),
+                  "also write the output of jobs there, as JSON lines (default: off)"),
     STRING_OPTION("worker.users", 0, "NAME[,...]", AT(worker.users),
                   "users that jobs may run as; * is all except root (requires root)"),
     STRING_OPTION(

@@ -42,6 +42,7 @@ enum alarm_kind {
     ALARM_SENDMAIL,
     ALARM_WORKER_COPY,
     ALARM_TOKEN,
+    ALARM_FORWARD_OUTPUT,
     ALARM_KINDS
 };
 

@@ -14,8 +14,7 @@
 
 void output_init(struct output *o, int dir_fd, const char *name, uint64_t limit_bytes) {
     *o = (struct output){.dir_fd = dir_fd, .fd = -1, .name = name};
-    o->limit =
-        limit_bytes == 0 ? OUTPUT_LIMIT_BYTES_DEFAULT : MIN(limit_bytes, OUTPUT_LIMIT_BYTES_MAX);
+    o->limit = output_limit(limit_bytes);
 }
 
 static int store(void *arg, const void *data, size_t len);

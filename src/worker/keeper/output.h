@@ -33,6 +33,11 @@ struct output {
     struct mask *mask; /* owned; NULL if there is nothing to hide */
 };
 
+/* Returns the limit that applies if a job specifies @limit_bytes. */
+static inline uint64_t output_limit(uint64_t limit_bytes) {
+    return limit_bytes == 0 ? OUTPUT_LIMIT_BYTES_DEFAULT : MIN(limit_bytes, OUTPUT_LIMIT_BYTES_MAX);
+}
+
 /* @limit_bytes 0 = the default; more than the maximum is the maximum. Creates nothing. */
 void output_init(struct output *o, int dir_fd, const char *name, uint64_t limit_bytes);
 /* Free memory and the descriptor; the file stays. Accepts a zeroed struct with fd -1. */

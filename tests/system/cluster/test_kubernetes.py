@@ -210,6 +210,8 @@ def test_first_start(c, w):
     code, out, err = w.cli("job", "submit", "--follow", "--", "env")
     c.check("a job runs, without the worker's variables",
             code == 0 and "CHRONOS_JOB_ID" in out and "CHRONOS_WORKER_" not in out, out + err)
+    c.check("its output is in the pod's log",
+            checks.wait_for(lambda: '"message":"CHRONOS_JOB_ID=j' in w.worker.log(), 10))
     c.check("the worker is named after its pod", w.worker.name in w.cli("worker", "list")[1])
     c.equal("the worker has neither the CA key nor the admin token",
             sorted(os.listdir(w.worker.root / "etc/chronos/credentials")), ["ca.crt", "worker-token"])

@@ -14,12 +14,13 @@ import signal
 import urllib.error
 import urllib.request
 
-from tests.system.lib import checks, cron_host, processes
+from tests.system.lib import checks, cron_host, forwarded, processes
 from tests.system.lib.cluster import Cluster, cli
 from tests.system.lib.cron_host import ANN, CRON, JOHN, OUT, SPOOL, crontabs, write
 
 RECORD = """#!/bin/sh
 echo "${CHRONOS_JOB_ID:+chronos}${HIDDEN:+hidden} $(id -un) $*" >>/var/spool/out/runs
+[ "$*" != nightly ] || [ -z "$CHRONOS_JOB_ID" ] || echo nightly
 """
 R = "/var/spool/record"
 ANNS, APP = f"{SPOOL}/ann", "/etc/cron.d/app"
@@ -62,7 +63,7 @@ class World(cron_host.Host):
             self.worker.terminate()
             self.worker.wait(30)
         self.worker = self.cluster.start_worker("web1", "--users", "*,root", "--slots", "32", "--token-file",
-                                                str(self.token_file))
+                                                str(self.token_file), "--forward-output", f"{self.dir}.jsonl")
         checks.wait_for(lambda: self.cron("enable", "--dry-run")[0] == 0, 30, 0.1)
 
     def start_hidden_cron(self):
@@ -138,6 +139,9 @@ def test_enable(c, w):
     c.equal("Chronos runs the next minute, without @reboot", w.minute(lambda r: len(r["chronos"]) >= 2),
             {"chronos": BOTH})
     c.equal("status", w.cron("status")[0], 0)
+    c.check("the output of an entry is forwarded with its schedule", checks.wait_for(lambda: [
+        x for x in forwarded.read(pathlib.Path(f"{w.dir}.jsonl"))
+        if x["message"] == "nightly" and x["schedule"].startswith("web1-record")], 10))
 
 
 def edits():

@@ -21,7 +21,7 @@ import subprocess
 import tarfile
 import threading
 
-from tests.system.lib import checks, manual, processes, rpc
+from tests.system.lib import checks, forwarded, manual, processes, rpc
 from tests.system.lib.cluster import BIN
 from tests.system.lib.fixture import Fixture
 
@@ -547,6 +547,15 @@ def test_guide(c, w):
         c.check(f"the guide's example works: {line}", code == 0, out + err)
 
 
+def test_forwarding(c, w):
+    path = w.dir / "forwarded.jsonl"
+    w.start_worker("forwards", ("--container-images", w.image, "--forward-output", path))
+    job = w.run("--host", "forwards", "--shell", "echo from a container")
+    c.check("the output is forwarded", checks.wait_for(
+        lambda: b"from a container\n" in forwarded.rebuild(forwarded.read(path)), 10), job)
+    w.stop_worker("forwards")
+
+
 def main():
     if os.geteuid() != 0:
         checks.skip_script("only root can run Podman as several users")
@@ -560,7 +569,7 @@ def main():
     checks.run(*checks.bind(world, test_placement, test_results, test_variables, test_allow_lists, test_pull_failures,
                             test_termination, test_limits, test_worker_restart, test_kills, test_rootless,
                             test_inputs_and_results, test_submounts, test_digests, test_leftover_files,
-                            test_secrets, test_definitions, test_guide),
+                            test_secrets, test_definitions, test_guide, test_forwarding),
                on_failure=lambda: print((world.dir / "box.log").read_text()[-2000:]))
 
 

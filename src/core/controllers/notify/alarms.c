@@ -164,6 +164,7 @@ static void observe_worker(struct look *k, const struct fsm_worker *w, int64_t n
     }
     keep_state(k, ALARM_WORKER, subject);
     keep_state(k, ALARM_CRONTAB, subject);
+    keep_state(k, ALARM_FORWARD_OUTPUT, subject);
     /* An operator drains a worker in order to stop it. */
     if ((w->draining && w->running == 0) ||
         (w->stopped && now_ms - w->silent_since_ms < ALARM_REBOOT_MS) ||

@@ -130,6 +130,9 @@ void beats_forward(struct replica *r, const char *worker_id, uint64_t incarnatio
     beat.trouble = h->trouble;
     beat.crontab_problem = h->crontab_problem;
     beat.mail_problem = h->mail_problem;
+    beat.forward_problem = h->forward_problem;
+    beat.forward_waiting = h->forward_waiting;
+    beat.forward_lost = h->forward_lost;
     if (raft_role(replica_raft(r)) == RAFT_LEADER) {
         leases_beat(r, &beat);
         beats_take(r, replica_settings(r)->id, worker_id, incarnation, h->sequence, h->draining);

@@ -39,6 +39,8 @@ struct lease {
     char *crontab_problem, *mail_problem; /* owned; NULL if there is none */
     char *copy;                           /* owned; the host of another process with this id */
     struct mono copy_first, copy_last;    /* when that process was rejected */
+    char *forward_problem;                /* owned; NULL if there is none */
+    uint32_t forward_waiting, forward_lost;
 };
 
 struct leases {
@@ -66,6 +68,7 @@ static void lease_free(struct lease *l) {
     free(l->trouble);
     free(l->crontab_problem);
     free(l->mail_problem);
+    free(l->forward_problem);
     free(l->copy);
     free(l);
 }
@@ -260,6 +263,17 @@ void leases_beat(struct replica *r, const Chronos__Internal__V1__WorkerBeat *b) 
     take_trouble(r, l, b->trouble, w->poll_hash != 0);
     keep_text(&l->crontab_problem, b->crontab_problem);
     keep_text(&l->mail_problem, b->mail_problem);
+    keep_text(&l->forward_problem, b->forward_problem);
+    l->forward_waiting = b->forward_waiting;
+    l->forward_lost = b->forward_lost;
+}
+
+void leases_add_unforwarded(struct replica *r, const struct fsm_worker *w, uint64_t *waiting,
+                            uint64_t *lost) {
+    const struct lease *l = w->lost ? NULL : lease_find(r, w->id);
+
+    *waiting += l ? l->forward_waiting : 0;
+    *lost += l ? l->forward_lost : 0;
 }
 
 size_t leases_alarms(struct replica *r, const struct fsm_worker *w,
@@ -271,6 +285,8 @@ size_t leases_alarms(struct replica *r, const struct fsm_worker *w,
         alarm_set(&ret[count++], ALARM_CRONTAB, w->id, "%s", l->crontab_problem);
     if (l && l->mail_problem)
         alarm_set(&ret[count++], ALARM_SENDMAIL, w->id, "%s", l->mail_problem);
+    if (l && l->forward_problem)
+        alarm_set(&ret[count++], ALARM_FORWARD_OUTPUT, w->id, "%s", l->forward_problem);
     /* Without a later heartbeat, the other process may be the worker itself after a crash. */
     if (l && has_copy(r, l) && l->last_beat.ns > l->copy_first.ns)
         alarm_set(&ret[count++], ALARM_WORKER_COPY, w->id,

@@ -95,7 +95,7 @@ static void put_troubles(const struct api *a, struct metrics_text *t) {
 static void put_workers(const struct api *a, struct metrics_text *t) {
     static const char *const states[] = {"live",    "draining",    "held_off",
                                          "awaited", "unreachable", "lost"};
-    uint64_t counts[ARRAY_LEN(states)] = {0}, busy = 0, free_slots = 0;
+    uint64_t counts[ARRAY_LEN(states)] = {0}, busy = 0, free_slots = 0, waiting = 0, lost = 0;
 
     for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(a->replica)); w; w = w->next) {
         const char *state = leases_state(a->replica, w);
@@ -105,6 +105,7 @@ static void put_workers(const struct api *a, struct metrics_text *t) {
             i++;
         counts[i]++;
         busy += w->running;
+        leases_add_unforwarded(a->replica, w, &waiting, &lost);
         free_slots += i == 0 && w->slots > w->running ? w->slots - w->running : 0;
     }
     metrics_begin(t, "chronos_workers");
@@ -113,6 +114,9 @@ static void put_workers(const struct api *a, struct metrics_text *t) {
     metrics_begin(t, "chronos_worker_slots");
     metrics_value(t, METRICS_LABELS("state", "busy"), busy);
     metrics_value(t, METRICS_LABELS("state", "free"), free_slots);
+    metrics_begin(t, "chronos_unforwarded_attempts");
+    metrics_value(t, METRICS_LABELS("state", "waiting"), waiting);
+    metrics_value(t, METRICS_LABELS("state", "lost"), lost);
 }
 
 static void put_members(const struct api *a, struct metrics_text *t) {

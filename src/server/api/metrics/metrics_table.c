@@ -112,6 +112,9 @@ const struct metric metrics_table[] = {
      "Workers, by the states that \"chronos status\" shows."},
     {"chronos_worker_slots", "state", "gauge", METRIC_LEADER,
      "Slots that are in use (busy), and unused slots of live workers (free)."},
+    {"chronos_unforwarded_attempts", "state", "gauge", METRIC_LEADER,
+     "Finished attempts whose output has not been forwarded yet (waiting), or was deleted first "
+     "(lost). Each worker counts its losses from its start."},
     {"chronos_nodes", "state", "gauge", METRIC_LEADER,
      "Members that the leader can reach (up) or cannot reach (down)."},
     {"chronos_notifications_waiting", "notifier", "gauge", METRIC_LEADER,
