@@ -103,7 +103,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'chronos_unforwarded_attempts{job="c", instance="a", state="waiting"}', values: '0x90 500x30'}
-      - {series: 'chronos_unforwarded_attempts{job="c", instance="a", state="lost"}', values: '0x90 2x30'}
+      - {series: 'chronos_unforwarded_attempts{job="c", instance="a", state="lost"}', values: '0x20 2x100'}
       - {series: 'chronos_node_leader{job="c", instance="a"}', values: '1x120'}
       - {series: 'chronos_nodes{job="c", instance="a", state="down"}', values: '0x50 1x70'}
       # Known to two leaders, one after the other: one alert.
@@ -127,6 +127,9 @@ tests:
       - expr: count(ALERTS{alertname="ChronosStateDiverged", alertstate="firing", severity="critical"})
         eval_time: 62m
         exp_samples: [{labels: '{}', value: 2}]
+      - expr: sum by (state) (ALERTS{alertname="ChronosOutputNotForwarded", alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{state="lost"}', value: 1}]
       - expr: sum by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 120m
         exp_samples:
@@ -140,7 +143,7 @@ tests:
           - {labels: '{alertname="ChronosStateDiverged"}', value: 1}
           - {labels: '{alertname="ChronosStateRepaired"}', value: 1}
           - {labels: '{alertname="ChronosAlarm"}', value: 1}
-          - {labels: '{alertname="ChronosOutputNotForwarded"}', value: 2}
+          - {labels: '{alertname="ChronosOutputNotForwarded"}', value: 1}
           - {labels: '{alertname="ChronosCommitsSlow"}', value: 1}
           - {labels: '{alertname="ChronosPaused"}', value: 1}
           - {labels: '{alertname="ChronosCertificateEnds"}', value: 1}

@@ -280,7 +280,8 @@ void forward_describe(struct forward *f, Chronos__V1__WorkerHeartbeat *io) {
         log_warn(f->o.log, "cannot forward all output", "why=\"%s\"", text);
     else if (!text[0] && f->problem[0])
         log_info(f->o.log, "forwarding output again", "%s", "");
-    io->forward_problem = strcpy(f->problem, text);
+    memcpy(f->problem, text, sizeof(text));
+    io->forward_problem = f->problem;
 }
 
 /* --- life --- */

@@ -7,7 +7,6 @@ compared byte by byte. Each part has its own worker. The full disks are in a mou
 """
 import glob
 import http.server
-import json
 import os
 import pathlib
 import random
@@ -222,8 +221,7 @@ def test_lost_host(c: Checks, w: World) -> None:
         processes.signal_pid(pid, signal.SIGKILL)
     worker.wait()
     shutil.rmtree(w.dir / "doomed")
-    w.cli("worker", "declare-lost", "doomed")
-    c.equal("the cluster has no output of the lost attempt", w.cluster.cli("job", "logs", job, "--attempt", "1")[1], "")
+    c.equal("the cluster has no output of the lost attempt", w.client.get(job).output_tail, b"")
     w.arrives(c, "rsyslog has all of it", job, numbers(1, 20000))
 
 
