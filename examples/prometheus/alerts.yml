@@ -68,6 +68,25 @@ groups:
           description: >-
             "chronos schedule missed" lists the schedules, and "chronos schedule backfill" runs the missed ticks.
 
+      - alert: ChronosTaskFailing
+        expr: max by (job, queue, task) (chronos_task_failing_since_timestamp_seconds) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Most jobs of task {{ $labels.task }} in queue {{ $labels.queue }} fail"
+          description: >-
+            "chronos job list --state failed --group-by error --queue {{ $labels.queue }} --task {{ $labels.task }}"
+            shows the errors.
+
+      - alert: ChronosQueueStalled
+        expr: max by (job, queue) (chronos_queue_stalled_since_timestamp_seconds) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backlog of queue {{ $labels.queue }} has not drained since {{ $value | humanizeTimestamp }}"
+          description: >-
+            "chronos queue get {{ $labels.queue }}" shows its workers, limits and tasks.
+
       - alert: ChronosQueueWaits
         expr: time() - max by (job, queue) (chronos_queue_oldest_pending_timestamp_seconds) > 900
         for: 5m

@@ -112,6 +112,9 @@ tests:
       - {series: 'chronos_schedule_late{job="c", instance="a", schedule="y"}', values: '_x100 1x20'}
       - {series: 'chronos_ticks_total{job="c", outcome="skipped", reason="missed"}', values: '0x110 4x10'}
       - {series: 'chronos_queue_oldest_pending_timestamp_seconds{job="c", queue="q"}', values: '3000x120'}
+      - {series: 'chronos_queue_stalled_since_timestamp_seconds{job="c", queue="q"}', values: '3000x120'}
+      - {series: 'chronos_task_failing_since_timestamp_seconds{job="c", instance="a", queue="q", task="t"}', values: '60x120'}
+      - {series: 'chronos_task_failing_since_timestamp_seconds{job="c", instance="b", queue="q", task="t"}', values: '60x120'}
       - {series: 'chronos_workers{job="c", state="unreachable"}', values: '0x60 1x60'}
       - {series: 'chronos_alarm{job="c", instance="a", name="disk_full"}', values: '0x60 1x60'}
       - {series: 'chronos_alarm{job="c", instance="a", name="backup_overdue"}', values: '0x60 1x60'}
@@ -137,6 +140,8 @@ tests:
           - {labels: '{alertname="ChronosScheduleBroken"}', value: 1}
           - {labels: '{alertname="ChronosScheduleLate"}', value: 1}
           - {labels: '{alertname="ChronosTicksNotRun"}', value: 1}
+          - {labels: '{alertname="ChronosTaskFailing"}', value: 1}
+          - {labels: '{alertname="ChronosQueueStalled"}', value: 1}
           - {labels: '{alertname="ChronosQueueWaits"}', value: 1}
           - {labels: '{alertname="ChronosWorkerAway"}', value: 1}
           - {labels: '{alertname="ChronosDiskLow"}', value: 1}

@@ -8,6 +8,7 @@ import { EditSchedule, SubmitJob } from './editor/editor';
 import { JobPage } from './jobs/job';
 import { Jobs } from './jobs/jobs';
 import { Login } from './admin/login';
+import { Queues } from './queues/queues';
 import { route } from './ui/route';
 import { RunPage } from './workflows/run';
 import { SchedulePage } from './schedules/schedule';
@@ -21,6 +22,7 @@ const pages: [string, string, string][] = [
   ['', 'Schedules', 'schedules'],
   ['timeline', 'Timeline', ''],
   ['jobs', 'Jobs', 'submit'],
+  ['queues', 'Queues', ''],
   ['cluster', 'Cluster', ''],
 ];
 
@@ -43,6 +45,8 @@ function Page() {
   if (kind === '' || kind === 'schedules') return <Schedules />;
   if (kind === 'jobs') return <Jobs />;
   if (kind === 'timeline') return <Timeline />;
+  if (kind === 'queues') return <Queues key={name} name={name ?? ''} />;
+  if (kind === 'cluster' && name === 'queues') return <Queues name="" />; // its address in release 0.4.0
   if (kind === 'cluster') return <Cluster tab={name ?? ''} />;
   return (
     <>

@@ -546,7 +546,7 @@ async function administration() {
   await open('jobs?queue=hooks&state=JOB_STATE_COMPLETED');
   await see(text(`POST ${url}`));
   assert.deepEqual(calls, ['POST red', 'POST red']);
-  await open('cluster/queues');
+  await open('cluster');
 
   let status = 200;
   const receiver = createServer((request, response) =>
@@ -627,7 +627,7 @@ async function everyoneCanRead() {
     'jobs',
     'timeline',
     'cluster',
-    'cluster/queues',
+    'queues',
     'cluster/tokens',
     'submit',
   ]) {
@@ -767,7 +767,7 @@ async function hostileInputs() {
     ['jobs'],
     ['timeline'],
     ['cluster/audit'],
-    ['cluster/queues', 'New queue'],
+    ['queues', 'New queue'],
     ['cluster/notifiers', 'New notifier'],
     ['cluster/tokens', 'New token'],
   ];
@@ -840,7 +840,6 @@ async function onlyLooks() {
   await see(page.getByRole('table', { name: 'Workers' }));
   assert.deepEqual(await page.getByRole('navigation', { name: 'Cluster pages' }).getByRole('link').allTextContents(), [
     'Status',
-    'Queues',
     'Secrets',
     'Notifiers',
   ]);

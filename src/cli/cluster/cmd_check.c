@@ -205,11 +205,14 @@ static void look_at_alarms(struct check *c, const Chronos__V1__GetClusterStatusR
 
     arena_init(&a, SIZE_MAX);
     must_do(alarms_upgrade(&s, &a) ? 0 : -ENOMEM);
-    for (size_t i = 0; i < s.n_alarms; i++)
-        add(c,
-            i < s.n_active_alarms && s.active_alarms[i]->severity == SEVERITY(CRITICAL) ? CRITICAL
-                                                                                        : WARNING,
-            "cluster", "%s", s.alarms[i]);
+    for (size_t i = 0; i < s.n_alarms; i++) {
+        const Chronos__V1__Alarm *x = i < s.n_active_alarms ? s.active_alarms[i] : NULL;
+        const bool of_queue =
+            x && x->subject && (x->subject->queue[0] || strcmp(x->subject->kind, "queue") == 0);
+
+        add(c, x && x->severity == SEVERITY(CRITICAL) ? CRITICAL : WARNING,
+            of_queue ? "queues" : "cluster", "%s", s.alarms[i]);
+    }
 }
 
 static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatusResponse *s) {
@@ -328,7 +331,7 @@ static const struct arg_option options[] = {
 
 const struct arg_command cmd_check = {
     .name = "check",
-    .summary = "check cluster and schedule health, for monitoring systems",
+    .summary = "check cluster, schedule and queue health, for monitoring systems",
     .positional = "[SCHEDULE...]",
     .details =
         "Prints a summary line, followed by one line per problem. If schedules are named,\n"

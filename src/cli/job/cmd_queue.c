@@ -3,6 +3,7 @@
 #include "cli/commands.h"
 #include "cli/call/field_options.h"
 #include "cli/call/job_level.h"
+#include "cli/job/queue_figures.h"
 #include "cli/must.h"
 
 #include <inttypes.h>
@@ -14,6 +15,20 @@
 
 #define NAMES_MAX 1000
 #define PAGE_SIZE 1000
+
+/* The options of the commands that show the activity of queues. */
+struct period_values {
+    struct cli_common common;
+    uint32_t period; /* an ActivityPeriod, minus 1 */
+};
+
+static const char *const period_names[] = {"hour", "day", "week", NULL};
+
+static const struct arg_option period_options[] = {
+    {"period", 0, ARG_CHOICE, NULL, "recent period for the counts and waiting times", "hour",
+     period_names, offsetof(struct period_values, period), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
 
 /* ---- formatting ----------------------------------------------------------------------------- */
 
@@ -48,8 +63,12 @@ static const char *state_text(const Chronos__V1__Queue *q, char out[64]) {
                         q->open_circuits == 1 ? "" : "s");
         return out;
     }
-    if (!q->paused || q->paused_until_ms == 0)
-        return q->paused ? "paused" : "active";
+    if (!q->paused && q->activity && q->activity->unhealthy_since_ms != 0)
+        return "stalled";
+    if (!q->paused)
+        return queue_figures_failing(q) > 0 ? "failing" : "active";
+    if (q->paused_until_ms == 0)
+        return "paused";
     (void) snprintf(out, 64, "paused until %s", text_time(q->paused_until_ms, at));
     return out;
 }
@@ -110,7 +129,8 @@ static void note_if_unused(struct client *c, const Chronos__V1__Queue *q) {
     struct client_error ignored;
     size_t count = 0;
 
-    if (!q || !q->settings || q->running + q->pending > 0 ||
+    if (!q || !q->settings || q->running + q->pending + q->n_tasks > 0 ||
+        (q->activity && q->activity->history && q->activity->history->n_intervals > 0) ||
         protobuf_c_message_get_packed_size(&q->settings->base) > 0)
         return;
     (void) fflush(stdout);
@@ -124,12 +144,15 @@ static void note_if_unused(struct client *c, const Chronos__V1__Queue *q) {
     cli_suggest(q->name, names, count);
 }
 
-/* Prints @q, which is part of @response. Returns the exit code. */
+/* Prints @q, which is part of @response. @period names that of its activity, if it has one. Returns
+ * the exit code. */
 static int show(struct client *c, const ProtobufCMessage *response, const Chronos__V1__Queue *q,
-                uint32_t output) {
+                const char *period, uint32_t output) {
     if (output == CLI_JSON)
         return cli_print_message(response);
     print_queue(q);
+    if (q)
+        queue_figures_print(q, period);
     note_if_unused(c, q);
     return EXIT_CODE_OK;
 }
@@ -140,7 +163,7 @@ static int change(struct client *c, const char *name, const ProtobufCMessage *re
     _cleanup_(cli_reply_freep) Chronos__V1__SetQueueResponse *res = NULL;
     int r = cli_call(c, name, req, &res);
 
-    return r == EXIT_CODE_OK ? show(c, &res->base, res->queue, output) : r;
+    return r == EXIT_CODE_OK ? show(c, &res->base, res->queue, NULL, output) : r;
 }
 
 /* ---- set ------------------------------------------------------------------------------------- */
@@ -297,24 +320,26 @@ static const struct arg_command cmd_queue_resume = {
 /* ---- get ------------------------------------------------------------------------------------- */
 
 static int run_get(void *values, char **rest, _unused_ size_t rest_count) {
-    const struct cli_common *common = values;
+    const struct period_values *v = values;
+    const struct cli_common *common = &v->common;
     Chronos__V1__GetQueueRequest req = CHRONOS__V1__GET_QUEUE_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__GetQueueResponse *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
     int r = cli_connect(common, &c);
 
     req.name = rest[0];
+    req.period = v->period + 1;
     if (r == 0)
         r = cli_call(c, rest[0], &req.base, &res);
-    return r == 0 ? show(c, &res->base, res->queue, common->output) : r;
+    return r == 0 ? show(c, &res->base, res->queue, period_names[v->period], common->output) : r;
 }
 
 static const struct arg_command cmd_queue_get = {
     .name = "get",
-    .summary = "show one queue",
+    .summary = "show one queue and its tasks",
     .positional = "NAME",
     .examples = "  chronos queue get ceph",
-    CLI_ONLY_COMMON_OPTIONS,
+    ARG_OPTIONS(period_options, struct period_values),
     .run = run_get,
 };
 
@@ -325,15 +350,18 @@ static const struct table_column columns[] = {
     {"RUNNING", TABLE_RIGHT, false}, {"MAX RUNNING", TABLE_RIGHT, false},
     {"WAITING", TABLE_RIGHT, false}, {"MAX WAITING", TABLE_RIGHT, false},
     {"PER KEY", TABLE_RIGHT, false}, {"RATE", TABLE_RIGHT, false},
-    {"FAIR", TABLE_LEFT, false},
+    {"FAIR", TABLE_LEFT, false},     QUEUE_FIGURES_COLUMNS,
 };
 
-static void add_row(struct table *t, const Chronos__V1__Queue *q) {
+static void add_row(struct table *t, struct table *tasks, const Chronos__V1__Queue *q) {
     const Chronos__V1__QueueSettings *s = q->settings;
     char text[64];
+    const char *state = state_text(q, text);
 
+    if (!s)
+        return;
     table_add(t, NULL, "%s", q->name);
-    table_add(t, q->paused || q->open_circuits > 0 ? "33" : NULL, "%s", state_text(q, text));
+    table_add(t, strcmp(state, "active") != 0 ? "33" : NULL, "%s", state);
     table_add(t, NULL, "%" PRIu64, q->running);
     table_add(t, NULL, "%s", limit_text(s->max_running, text));
     table_add(t, NULL, "%" PRIu64, q->pending);
@@ -341,38 +369,64 @@ static void add_row(struct table *t, const Chronos__V1__Queue *q) {
     table_add(t, NULL, "%s", limit_text(s->max_running_per_key, text));
     table_add(t, NULL, "%s", rate_text(s->rate, text));
     table_add(t, NULL, "%s", s->fair ? "yes" : "-");
+    queue_figures_add(t, q->activity);
+    queue_figures_tasks_add(tasks, q);
+}
+
+/* Adds the queues of both lists of @page, in the order of their names. */
+static void add_page(struct table *t, struct table *tasks,
+                     const Chronos__V1__ListQueuesResponse *page) {
+    for (size_t i = 0, k = 0; i < page->n_queues || k < page->n_idle_queues;) {
+        const bool is_idle =
+            i == page->n_queues || (k < page->n_idle_queues &&
+                                    strcmp(page->idle_queues[k]->name, page->queues[i]->name) < 0);
+
+        add_row(t, tasks, is_idle ? page->idle_queues[k++] : page->queues[i++]);
+    }
 }
 
 static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
-    const struct cli_common *common = values;
+    const struct period_values *v = values;
+    const struct cli_common *common = &v->common;
     Chronos__V1__ListQueuesRequest req = CHRONOS__V1__LIST_QUEUES_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_pages_done) struct cli_pages pages = {.what = "queue list", .request = &req.base};
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = {0}, tasks = {0};
     const Chronos__V1__ListQueuesResponse *res;
 
     pages.exit_code = cli_connect(common, &c);
     pages.client = c;
     req.page_size = PAGE_SIZE;
+    req.period = v->period + 1;
+    req.omit_task_intervals = common->output != CLI_JSON;
     table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "FAIR,PER KEY,RATE";
+    t.spare = "FAIR,PER KEY,RATE,MAX WAITING,AVG WAIT,MAX RUNNING,WORKERS";
+    queue_figures_tasks_init(&tasks);
     while ((res = cli_next_page(&pages))) {
         if (common->output == CLI_JSON)
             cli_print_message(&res->base);
-        for (size_t i = 0; common->output != CLI_JSON && i < res->n_queues; i++)
-            if (res->queues[i]->settings)
-                add_row(&t, res->queues[i]);
+        else
+            add_page(&t, &tasks, res);
     }
-    if (pages.exit_code == 0 && common->output != CLI_JSON)
+    if (pages.exit_code == 0 && common->output != CLI_JSON) {
         table_print(&t, stdout);
+        queue_figures_tasks_print(&tasks);
+    }
     return pages.exit_code;
 }
 
 static const struct arg_command cmd_queue_list = {
     .name = "list",
-    .summary = "list the queues that have limits or jobs",
-    .examples = "  chronos queue list",
-    CLI_ONLY_COMMON_OPTIONS,
+    .summary = "list queues and tasks, with their load, health and recent work",
+    .details =
+        "Lists the queues that have settings or unfinished jobs, or have had work within a week,\n"
+        "and then their tasks. OLDEST is the age of the oldest job that is ready to start.\n"
+        "COMPLETED, FAILED and AVG WAIT cover the --period. In JSON, the queues without settings\n"
+        "and unfinished jobs are in idle_queues, and the history is also given by interval.",
+    .examples =
+        "  chronos queue list\n"
+        "  chronos queue list --period week",
+    ARG_OPTIONS(period_options, struct period_values),
     .run = run_list,
 };
 

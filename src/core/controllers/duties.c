@@ -23,6 +23,8 @@ const struct replica_duty *const duties_all[] = {
     &notices_lost_duty,
     &mail_server_duty,
     &reseal_duty,
+    &history_duty,
+    &queue_health_duty,
     &alarms_duty,
     &figures_duty,
     &certificates_duty,

@@ -27,6 +27,8 @@ extern const struct replica_duty certificates_duty;
 extern const struct replica_duty token_expiry_duty;
 extern const struct replica_duty indexing_duty;
 extern const struct replica_duty unmatched_duty;
+extern const struct replica_duty history_duty;
+extern const struct replica_duty queue_health_duty;
 extern const struct replica_duty heartbeat_duty;
 extern const struct replica_duty rollups_duty;
 extern const struct replica_duty notices_duty;

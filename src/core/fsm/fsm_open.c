@@ -584,7 +584,7 @@ static int load_all(struct loader *l) {
         r = scan_prefix(l, slice_of("o", 1), load_notify);
     if (r == 0)
         r = load_jobs(l);
-    tally_loaded(f);
+    backlogs_loaded(f);
     if (r == 0)
         r = scan_prefix(l, slice_of("s", 1), load_schedule);
     if (r == 0)

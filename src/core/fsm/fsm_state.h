@@ -126,6 +126,8 @@ struct tokens {
 struct tally {
     uint64_t term; /* only entries of this term are counted */
     bool counts;   /* the entry being applied has that term */
+    fsm_observer *observe;
+    void *observer;
     struct bytesmap by_name;
     struct fsm_tally rows[FSM_TALLY_QUEUES_MAX];
     size_t count;

@@ -26,7 +26,8 @@ int duties_init(struct replica *r) {
     for (size_t i = 0; i < n; i++) {
         struct duty_slot *s = &r->duty_slots[slot_of(r, r->o.duties[i])];
 
-        *s = (struct duty_slot){r->o.duties[i], calloc(1, r->o.duties[i]->state_bytes)};
+        *s = (struct duty_slot){.duty = r->o.duties[i],
+                                .state = calloc(1, r->o.duties[i]->state_bytes)};
         if (!s->state)
             return -ENOMEM;
     }

@@ -49,6 +49,15 @@ struct replica_duty {
     void (*led)(struct replica *r);
     void (*jumped)(struct replica *r); /* a snapshot replaced the whole state */
 
+    /* ---- a file for data that is not replicated, and whose loss is tolerable ---- */
+    const char *file; /* its name in the data directory */
+    /* Appends the content of the file to @out. Called before each flush of the state store, so that
+     * the log is replayed from no later entry. If it appends nothing, no file is written. Returns
+     * 0 or a negative error. */
+    int (*save)(struct replica *r, struct buf *out);
+    /* Called once, after the state machine is opened, if the file exists and is intact. */
+    void (*load)(struct replica *r, struct slice content);
+
     /* ---- other nodes ---- */
     /* Receives a message from node @from that has non-Raft fields. Each controller reads its own
      * fields, which were sent with replica_tell_peer(). */

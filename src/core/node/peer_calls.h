@@ -9,7 +9,8 @@ enum peer_call_kind {
     PEER_CALL_CANCEL = 3,
     PEER_CALL_CHANGE = 4,   /* body ChangeCall, reply ChangeReply */
     PEER_CALL_TRANSFER = 5, /* body TransferCall, reply ChangeReply */
-    PEER_CALL_REMOVED = 6   /* body RemovedCall */
+    PEER_CALL_REMOVED = 6,  /* body RemovedCall */
+    PEER_CALL_HISTORY = 20  /* body: one byte, a part of the queue history; reply: that part */
 };
 
 /* Receives a reply. @code is a canonical gRPC status code. @more is true if further replies

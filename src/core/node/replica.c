@@ -425,6 +425,8 @@ int replica_open(const struct replica_options *o, const struct env *env, struct 
         rc = recover(r, reterr);
     if (rc == 0)
         rc = events_init(r, o->watch_events_max);
+    if (rc == 0)
+        rc = duty_files_load(r, reterr);
     if (rc < 0) {
         (void) replica_free(r);
         return rc;

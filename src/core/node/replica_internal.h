@@ -249,7 +249,8 @@ struct events {
 
 struct duty_slot {
     const struct replica_duty *duty;
-    void *state; /* owned */
+    void *state;     /* owned */
+    struct buf file; /* the content to write; the bulk thread uses it during a flush */
 };
 
 struct replica {
@@ -340,6 +341,15 @@ void duties_link_down(struct replica *r, uint64_t peer);
 void duties_tell(struct replica *r, Chronos__Internal__V1__NodeFacts *facts);
 void duties_heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *facts);
 bool duties_status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s);
+
+/* duty_files.c */
+/* Passes the files of the controllers to their `load` hooks. Returns 0 or a negative error. */
+int duty_files_load(struct replica *r, struct errtext *reterr) _must_check_;
+/* Collects the content of the files. Thread: the loop. */
+void duty_files_prepare(struct replica *r);
+/* Writes and frees that content. A file is skipped if the disk is full. Returns 0 or a negative
+ * error. Thread: the bulk thread, or the loop while the replica is idle. */
+int duty_files_write(struct replica *r) _must_check_;
 
 /* proposals.c */
 /* combine.c: takes over a proposal with REPLICA_COMBINE and its reference, or returns false. */

@@ -82,7 +82,8 @@ size_t replica_member_alarms(struct replica *r, uint64_t id, struct alarm ret[ME
     return count + is_dead(r, id, &ret[count]);
 }
 
-/* Returns false if memory is exhausted. */
+/* Adds the alarms of the nodes, then the status and alarms of the controllers, then the alarms of
+ * the workers. Returns false if memory is exhausted. */
 static bool fill_alarms(struct replica *r, struct arena *a,
                         Chronos__V1__GetClusterStatusResponse *s) {
     struct alarm alarms[MEMBER_ALARMS_MAX];
@@ -94,7 +95,7 @@ static bool fill_alarms(struct replica *r, struct arena *a,
             if (!alarms_add(s, &alarms[k], s->nodes[i]->id, a))
                 return false;
     }
-    return alarms_add_workers(s, a) && alarms_render(s, a);
+    return duties_status(r, a, s) && alarms_add_workers(s, a) && alarms_render(s, a);
 }
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
@@ -247,8 +248,7 @@ static struct bytes *status_pack(struct replica *r, bool for_older) {
     s.jobs_completed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED);
     s.jobs_failed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED);
     s.jobs_cancelled = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
-    if (s.cluster_id && s.digest && replica_status_nodes(r, &a, &s) && duties_status(r, &a, &s) &&
-        fill_alarms(r, &a, &s)) {
+    if (s.cluster_id && s.digest && replica_status_nodes(r, &a, &s) && fill_alarms(r, &a, &s)) {
         s.n_active_alarms = for_older ? 0 : s.n_active_alarms;
         packed = bytes_new(chronos__v1__get_cluster_status_response__get_packed_size(&s));
     }

@@ -108,6 +108,10 @@ static const struct alarm_type {
     [ALARM_FORWARD_OUTPUT] = {"forward_output", "worker",
                               .advice = {MANUAL(
                                   "Check the log collector and the free disk space of that host")}},
+    [ALARM_TASK_FAILING] = {"task_failing", "task",
+                            .advice = {{ACTION(LIST_TASK_FAILURES), "To see the errors"}}},
+    [ALARM_QUEUE_STALLED] = {"queue_stalled", "queue",
+                             .advice = {{ACTION(SHOW_QUEUE), "Check its workers and limits"}}},
 };
 
 /* Returns the row for the name, severity and subject of @x. */
@@ -148,7 +152,9 @@ const char *alarm_kind_name(enum alarm_kind kind) {
 }
 
 bool alarm_kind_is_local(enum alarm_kind kind) {
-    return kind > ALARM_DEAD && kind < ALARM_KINDS && strcmp(types[kind].subject, "worker") != 0;
+    return kind > ALARM_DEAD && kind < ALARM_KINDS &&
+           (strcmp(types[kind].subject, "node") == 0 ||
+            strcmp(types[kind].subject, "cluster") == 0);
 }
 
 bool alarm_is(const struct alarm *x, enum alarm_kind kind) {
@@ -170,15 +176,23 @@ static void append_action(char *line, const char *text, const char *command) {
                     command[0] ? "\"" : "");
 }
 
+/* Returns the arguments that select the object of @x in a command. */
+static const char *operand_of(const struct alarm *x, char out[ALARM_TEXT_BYTES]) {
+    if (!x->queue[0])
+        return x->object;
+    (void) snprintf(out, ALARM_TEXT_BYTES, "--queue %s --task %s", x->queue, x->object);
+    return out;
+}
+
 static const char *describe(const struct alarm *x, const char *name, char out[ALARM_TEXT_BYTES]) {
     const struct advice *advice = types[x->kind].advice;
-    char command[ALARM_TEXT_BYTES];
+    char command[ALARM_TEXT_BYTES], operand[ALARM_TEXT_BYTES];
 
     (void) snprintf(out, ALARM_TEXT_BYTES, "%s%s%s", name, name[0] ? ": " : "", x->cause);
     for (size_t i = 0; i < ADVICE_MAX && advice[i].text; i++)
-        append_action(
-            out, advice[i].text,
-            labels_fill(action_kind_command(advice[i].kind), x->object, command, sizeof(command)));
+        append_action(out, advice[i].text,
+                      labels_fill(action_kind_command(advice[i].kind), operand_of(x, operand),
+                                  command, sizeof(command)));
     return out;
 }
 
@@ -202,7 +216,7 @@ struct message {
 static Chronos__V1__Alarm *message_of(const struct alarm *x, uint64_t node_id, struct arena *a) {
     const struct alarm_type *type = type_of(x), *own = &types[x->kind];
     struct message *m = arena_alloc(a, sizeof(*m));
-    char node[24];
+    char node[24], operand[ALARM_TEXT_BYTES];
     bool ok;
 
     if (!m)
@@ -220,13 +234,20 @@ static Chronos__V1__Alarm *message_of(const struct alarm *x, uint64_t node_id, s
     m->alarm.related = m->related;
     m->alarm.actions = m->actions;
     ok = m->alarm.name && m->alarm.subject && m->alarm.cause;
+    if (ok && x->queue[0]) {
+        m->alarm.subject->queue = arena_strdup(a, x->queue);
+        ok = m->alarm.subject->queue;
+    }
     if (ok && own->related) {
         m->related[0] = diagnosis_object(a, own->related, x->object);
         ok = m->related[m->alarm.n_related++];
     }
     for (size_t i = 0; ok && i < ADVICE_MAX && own->advice[i].text; i++) {
-        m->actions[i] = diagnosis_action(a, own->advice[i].kind, own->advice[i].text, x->object, 0);
+        m->actions[i] = diagnosis_action(a, own->advice[i].kind, own->advice[i].text,
+                                         operand_of(x, operand), 0);
         ok = m->actions[m->alarm.n_actions++];
+        if (ok && x->queue[0])
+            m->actions[i]->target = m->alarm.subject;
     }
     return ok ? &m->alarm : NULL;
 }
@@ -272,12 +293,14 @@ bool alarms_add_workers(Chronos__V1__GetClusterStatusResponse *s, struct arena *
     return true;
 }
 
-/* Returns @m as a line: "worker ID: ..." for the alarm of a worker, and otherwise "NAME: ...". */
+/* Returns @m as a line: "NAME: ..." for the alarm of a node, and otherwise one such as "worker ID:
+ * ...". */
 static char *line_of(const Chronos__V1__Alarm *m, struct arena *a) {
     char line[ALARM_TEXT_BYTES];
 
     if (m->node_id == 0)
-        (void) snprintf(line, sizeof(line), "worker %s: %s", m->subject->id, m->cause);
+        (void) snprintf(line, sizeof(line), "%s %s%s%s: %s", m->subject->kind, m->subject->id,
+                        m->subject->queue[0] ? " in queue " : "", m->subject->queue, m->cause);
     else
         (void) snprintf(line, sizeof(line), "%s: %s", m->name, m->cause);
     for (size_t i = 0; i < m->n_actions; i++)

@@ -1,4 +1,4 @@
-/* Alarms: problems of the cluster, a node or a worker.
+/* Alarms: problems of the cluster, a node, a worker, a queue or a task.
  *
  * The code that detects a problem supplies its kind, its cause and the object that it concerns. The
  * table in alarm.c adds the name, the severity and the suggested actions. All text for people is
@@ -43,6 +43,8 @@ enum alarm_kind {
     ALARM_WORKER_COPY,
     ALARM_TOKEN,
     ALARM_FORWARD_OUTPUT,
+    ALARM_TASK_FAILING,
+    ALARM_QUEUE_STALLED,
     ALARM_KINDS
 };
 
@@ -54,7 +56,8 @@ enum alarm_kind {
 struct alarm {
     enum alarm_kind kind;
     char name[33];
-    char object[96]; /* the id of the node, worker, job or notifier to which the actions apply */
+    char object[129]; /* the id or name of the object to which the actions apply */
+    char queue[129];  /* for the alarm of a task, its queue */
     char cause[448];
 };
 
@@ -82,7 +85,7 @@ const char *alarm_text(const struct alarm *x, char out[ALARM_TEXT_BYTES]);
 
 /* The following functions allocate in @a, and return false if memory is exhausted. */
 
-/* Adds @x to s->active_alarms. @node_id is 0 for the alarm of a worker. */
+/* Adds @x to s->active_alarms. @node_id is 0 for a worker, queue or task. */
 bool alarms_add(Chronos__V1__GetClusterStatusResponse *s, const struct alarm *x, uint64_t node_id,
                 struct arena *a) _must_check_;
 /* Adds the alarms of s->workers. */

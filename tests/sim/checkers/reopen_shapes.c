@@ -81,6 +81,22 @@ static bool same_tree(const struct order_tree *a, const struct order_tree *b) {
  * The leader's planner rearranges the tree of ready jobs (see queues.h), so the fields that hold a
  * position in it are local. lines_check() verifies the rebuilt tree against the compared fields. */
 
+/* Only the time of the oldest ready job is reported. The live list is in the order of events, which
+ * is not the order of time below feature level 3 or after a step of the clock. */
+COMPARER(backlog_oldest, struct fsm_backlog) {
+    int64_t oldest_ms = INT64_MAX;
+
+    for (const struct fsm_job *j = a->first; j; j = j->worker_next)
+        oldest_ms = MIN(oldest_ms, j->ready_ms);
+    return oldest_ms == (b->first ? b->first->ready_ms : INT64_MAX);
+}
+
+#define SHAPE_TYPE struct fsm_backlog
+SHAPE(backlog_shape,
+    TEXT(task), SAME(hash), SAME(jobs), SAME(running), SAME(ready), CUSTOM(first, backlog_oldest),
+    LOCAL(last));
+#undef SHAPE_TYPE
+
 COMPARER(requirement_key, struct fsm_requirement) {
     return same_bytes(a->key, a->key_bytes, b->key, b->key_bytes);
 }
@@ -92,6 +108,7 @@ COMPARER(requirement_groups, struct fsm_requirement) {
 #define SHAPE_TYPE struct fsm_requirement
 SHAPE(requirement_shape,
     SAME(key_bytes), CUSTOM(key, requirement_key), CUSTOM(groups, requirement_groups),
+    POINTER(backlog, backlog_shape),
     LOCAL(node), LOCAL(tree), LOCAL(parked), LOCAL(parked_fair), LOCAL(ready)); /* the planner's */
 #undef SHAPE_TYPE
 
@@ -158,20 +175,9 @@ SHAPE(rate_shape, SAME(slot), SAME(starts));
 SHAPE(ended_shape, SAME(counted_index), SAME(jobs), SAME(bytes));
 #undef SHAPE_TYPE
 
-/* Only the time of the oldest ready job is reported. The live list is in the order of events, which
- * is not the order of time below feature level 3 or after a step of the clock. */
-COMPARER(tally_oldest, struct fsm_tally) {
-    int64_t oldest_ms = INT64_MAX;
-
-    for (const struct fsm_job *j = a->first; j; j = j->worker_next)
-        oldest_ms = MIN(oldest_ms, j->ready_ms);
-    return oldest_ms == (b->first ? b->first->ready_ms : INT64_MAX);
-}
-
 #define SHAPE_TYPE struct fsm_tally
 SHAPE(tally_row_shape,
     CHARS(name), SAME(is_rest), SAME(pending), SAME(running), SAME(ready), SAME(in_use),
-    CUSTOM(first, tally_oldest), LOCAL(last),
     /* The counters of events start again with each process. */
     LOCAL(submitted), LOCAL(completed), LOCAL(cancelled), LOCAL(failed), LOCAL(again), LOCAL(wait),
     LOCAL(run), LOCAL(idle_ms));
@@ -191,7 +197,7 @@ SHAPE(queue_shape,
     TEXT(name), BYTESMAP(keys, lane_shape), STRUCT(plain, lane_shape), CUSTOM(next, queue_next),
     SAME(jobs), SAME(pending), SAME(running), SAME(kept), STRUCT(limits, limits_shape),
     STRUCT(rate, rate_shape), STRUCT(ended, ended_shape), SAME(open_circuits),
-    CUSTOM(tally, queue_tally),
+    CUSTOM(tally, queue_tally), STRUCT(commands, backlog_shape), BYTESMAP(tasks, backlog_shape),
     LOCAL(node), LOCAL(lanes), LOCAL(proposed), LOCAL(closed), LOCAL(open)); /* planner */
 #undef SHAPE_TYPE
 
@@ -341,7 +347,7 @@ SAME_NAME(job_worker, struct fsm_job, worker, id)
 SAME_NUMBER(job_prev, struct fsm_job, worker_prev, seq)
 SAME_NUMBER(job_next, struct fsm_job, worker_next, seq)
 
-/* A ready job uses the same links for its tally row; see tally_oldest(). */
+/* A ready job uses the same links for its backlog; see backlog_oldest(). */
 COMPARER(job_links, struct fsm_job) {
     return a->place != FSM_PLACE_NONE || (job_prev(c, a, b) && job_next(c, a, b));
 }

@@ -15,6 +15,7 @@ import urllib.request
 
 from tests.system.lib import checks, processes, rpc
 from tests.system.lib.cluster import Cluster, ROOT
+from tests.system.lib.task_worker import TaskWorker
 
 SECRET = "do-not-show-1f0c"
 LINE = re.compile(r'^([a-z_:]+)(?:\{(.*)\})? (\S+)$')
@@ -130,6 +131,10 @@ def test_page(c, w):
         client.schedule("TriggerSchedule", name=name)
     w.cluster.cli("queue", "set", "slow", "--max-running", "7")
     w.cluster.cli("queue", "pause", "slow")
+    for _ in range(5):
+        w.cluster.must("job", "submit", "--task", "broken")
+    with TaskWorker(w.cluster.leader().address, ["broken"], slots=5) as app:
+        app.report([app.take() for _ in range(5)], "FAILED")
     texts = []
 
     def troubles():
@@ -146,8 +151,8 @@ def test_page(c, w):
         code, out, err = processes.run(["promtool", "check", "metrics"], stdin=text.encode())
         c.equal("promtool takes the page", (code, out, err), (0, "", ""))
     names = series(name for text in texts for name, _ in parse(text))
-    # While nothing waits, or without certificates, there is nothing to tell.
-    absent = {"chronos_certificate_expiry_timestamp_seconds",
+    # While nothing waits, or without certificates, there is nothing to tell. A queue takes minutes to stall.
+    absent = {"chronos_certificate_expiry_timestamp_seconds", "chronos_queue_stalled_since_timestamp_seconds",
               "chronos_queue_oldest_pending_timestamp_seconds"}
     c.equal("alerts and dashboard ask for what there is", asked_for() - names - absent, set())
     manual = (ROOT / "docs/reference/metrics.md").read_text(encoding="utf-8")

@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
 """The dashboard as people use it: web/test/test_pages.js in a browser, against a real node.
 
-The other scripts in web/test cover workflows, the presentation of problems, and Firefox, each on a node of its own.
+The other scripts in web/test cover workflows, the presentation of problems, queues and Firefox, each on its own node.
 
 The test is skipped without a browser, or without the npm packages of web/package.json.
 """
@@ -37,6 +37,10 @@ def test_diagnosis(c):
     run_script(c, "test_diagnosis.js")
 
 
+def test_queues(c):
+    run_script(c, "test_queues.js")
+
+
 def test_firefox(c):
     if not any(map(shutil.which, ("firefox-esr", "firefox"))):
         raise checks.Skip("Firefox is not installed")
@@ -49,7 +53,7 @@ def main():
         checks.skip_script("the npm packages of web could not be installed")
     if not any(map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))):
         checks.skip_script("Chromium is not installed")
-    checks.run(test_pages, test_workflows, test_diagnosis, test_firefox)
+    checks.run(test_pages, test_workflows, test_diagnosis, test_queues, test_firefox)
 
 
 if __name__ == "__main__":

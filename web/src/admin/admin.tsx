@@ -1,19 +1,17 @@
-/* The administration pages: queues, notifiers, tokens and the audit trail. */
-import { useEffect, useState } from 'preact/hooks';
-import { methodLabels, notifierFields, queueFields, tokenFields } from '../../generated/forms';
+/* The administration pages: notifiers, tokens and the audit trail. */
+import { useState } from 'preact/hooks';
+import { methodLabels, notifierFields, tokenFields } from '../../generated/forms';
 import { testNotifier } from '../ui/acts';
-import { call, caller, may, messageOf } from '../api/api';
-import { type Field, textsOf } from '../forms/fields';
+import { call, caller, may } from '../api/api';
 import { MessageDialog } from '../forms/form';
-import { Pager, periods, Select, usePages } from '../ui/list';
+import { periods, Select } from '../ui/list';
 import { useLoad } from '../api/load';
 import { changeQuery, param } from '../ui/route';
-import type { AuditEntry, Methods, Queue, Token } from '../api/types';
-import { Act, ask, Command, Dialog, Empty, Shown, State, Table, tell, Time } from '../ui/ui';
-import { elapsedText, now, plain, type Tone } from '../ui/words';
+import type { AuditEntry, Methods, Token } from '../api/types';
+import { Act, ask, Command, Dialog, Empty, Shown, State, Table, Time } from '../ui/ui';
+import { now, plain, type Tone } from '../ui/words';
 
 const REFRESH_MS = 3000;
-const ROWS = 100;
 const AUDIT_ROWS = 500;
 
 const lower = (name: string): string => name.replace(/^(NOTIFIER_FORMAT|EXTRA_RIGHT|JOB_KIND|ROLE)_/, '').toLowerCase();
@@ -29,173 +27,6 @@ function Secret({ title, secret, onClose }: { title: string; secret: string; onC
         </button>
       </div>
     </Dialog>
-  );
-}
-
-/* ---- queues ------------------------------------------------------------------------------------- */
-
-function limitsOf({ settings: s }: Queue): string {
-  const limits = [
-    s.max_running > 0 && `${String(s.max_running)} running`,
-    s.max_running_per_key > 0 && `${String(s.max_running_per_key)} running per key`,
-    s.fair && 'round-robin by key',
-    s.rate && `${String(s.rate.starts)} starts per ${elapsedText(s.rate.period_ms)}`,
-    s.max_pending > 0 && `${String(s.max_pending)} pending`,
-    s.breaker && `breaker after ${String(s.breaker.failures)} failed`,
-  ];
-  return limits.filter(Boolean).join(', ') || 'none';
-}
-
-function Circuits({ queue: { circuits, open_circuits } }: { queue: Queue }) {
-  return (
-    <>
-      {circuits.map((c) => (
-        <div key={c.limit_key} class="quiet words">
-          {plain(c.limit_key) || 'Jobs without a key'}: open since <Time ms={c.opened_at_ms} />, {c.pending} waiting,{' '}
-          <a href={`#/jobs/${c.last_job_id}`}>last failure</a>
-        </div>
-      ))}
-      {open_circuits > circuits.length && <div class="quiet">and {open_circuits - circuits.length} more</div>}
-    </>
-  );
-}
-
-const limitFields = queueFields.filter((f) => f.path[0] !== 'notify');
-const queueName: Field = {
-  key: 'name',
-  path: ['name'],
-  kind: 'TEXT',
-  help: 'The name of the queue.',
-  limits: '',
-  default: '',
-  choices: {},
-  submitOnly: false,
-  payload: '',
-  notFor: [],
-};
-
-function QueueDialog({ queue, onClose }: { queue?: Queue; onClose: () => void }) {
-  const [initial] = useState(queue ? textsOf(limitFields, queue.settings) : {});
-  const save = async (message: object): Promise<void> => {
-    const { name = queue?.name, ...settings } = message as { name?: string };
-    const texts = textsOf(limitFields, settings);
-    // Sending only the changed fields preserves concurrent changes to the others. An empty list would replace all of them.
-    const fields = [...new Set(limitFields.filter((f) => texts[f.key] !== initial[f.key]).map((f) => f.path[0] ?? ''))];
-    if (fields.length > 0) await call('SetQueue', { name, settings, fields });
-    tell(fields.length > 0 ? `Queue ${name ?? ''} was saved.` : 'Nothing has changed.');
-  };
-  return (
-    <MessageDialog
-      title={queue ? `Limits of ${queue.name}` : 'Set the limits of a queue'}
-      label="Save"
-      fields={queue ? limitFields : [queueName, ...limitFields]}
-      initial={initial}
-      save={save}
-      onClose={onClose}
-    />
-  );
-}
-
-export function Queues() {
-  const pages = usePages();
-  const loaded = useLoad(pages.token, () => call('ListQueues', { page_size: ROWS, page_token: pages.token }), REFRESH_MS);
-  const [edited, edit] = useState<{ queue?: Queue }>();
-  // A suggestion to raise a limit links here with the name of the queue.
-  const requested = param('edit');
-  useEffect(() => {
-    if (!requested) return;
-    changeQuery({ edit: '' });
-    call('GetQueue', { name: requested }).then(edit, (e: unknown) => {
-      tell(messageOf(e), { isError: true });
-    });
-  }, [requested]);
-  const toggle = async ({ name, paused, pending }: Queue): Promise<void> => {
-    if (!paused) await call('PauseQueue', { name, reason: 'paused from the dashboard' });
-    else if (
-      pending === 0 ||
-      (await ask({
-        title: `Resume ${name}?`,
-        text: `Its pending jobs (${String(pending)}) start as its limits allow.`,
-        label: 'Resume',
-      }))
-    )
-      await call('ResumeQueue', { name });
-    loaded.reload();
-  };
-  const jobs = (q: Queue, state: string, n: number) => (
-    <a href={`#/jobs?queue=${q.name}&state=JOB_STATE_${state}`} aria-label={`${String(n)} ${state.toLowerCase()} in ${q.name}`}>
-      {n}
-    </a>
-  );
-  return (
-    <>
-      <Shown of={loaded}>
-        {({ queues, next_page_token }) => (
-          <>
-            {queues.length === 0 ? (
-              <Empty title="No queues to show">A queue is listed while it has settings or unfinished jobs.</Empty>
-            ) : (
-              <Table
-                title="Queues"
-                columns={['Queue', 'State', 'Running', 'Pending', 'Limits', '']}
-                rows={queues.map((q) => [
-                  q.name,
-                  q.name,
-                  <>
-                    <State
-                      state={q.paused ? ['paused', 'warn'] : q.open_circuits > 0 ? ['circuit open', 'warn'] : ['active', 'ok']}
-                    />
-                    {q.paused && <span class="quiet words">{plain(q.pause_reason)}</span>}
-                    <Circuits queue={q} />
-                  </>,
-                  jobs(q, 'RUNNING', q.running),
-                  jobs(q, 'PENDING', q.pending),
-                  limitsOf(q),
-                  may('SetQueue') && (
-                    <>
-                      <button
-                        type="button"
-                        aria-label={`Edit: ${q.name}`}
-                        onClick={() => {
-                          edit({ queue: q });
-                        }}
-                      >
-                        Edit
-                      </button>
-                      <Act label={q.paused ? 'Resume' : 'Pause'} about={q.name} act={() => toggle(q)} />
-                      {!q.paused && q.open_circuits > 0 && (
-                        <Act label="Close circuits" about={q.name} act={() => toggle({ ...q, paused: true })} />
-                      )}
-                    </>
-                  ),
-                ])}
-              />
-            )}
-            <Pager pages={pages} next={next_page_token} />
-          </>
-        )}
-      </Shown>
-      {may('SetQueue') && (
-        <button
-          type="button"
-          class="main"
-          onClick={() => {
-            edit({});
-          }}
-        >
-          New queue
-        </button>
-      )}
-      {edited && (
-        <QueueDialog
-          queue={edited.queue}
-          onClose={() => {
-            edit(undefined);
-            loaded.reload();
-          }}
-        />
-      )}
-    </>
   );
 }
 

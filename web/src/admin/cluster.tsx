@@ -1,5 +1,5 @@
-/* Nodes, workers, queues, and what is wrong with them. */
-import { Audit, Notifiers, Queues, Tokens } from './admin';
+/* Nodes, workers, and what is wrong with them. */
+import { Audit, Notifiers, Tokens } from './admin';
 import { Alarms } from '../diagnosis/alarms';
 import { call, may } from '../api/api';
 import { useLoad } from '../api/load';
@@ -187,7 +187,6 @@ function Overview() {
 
 const tabs = [
   ['', 'Status', Overview, 'GetClusterStatus'],
-  ['queues', 'Queues', Queues, 'ListQueues'],
   ['secrets', 'Secrets', Secrets, 'ListSecrets'],
   ['notifiers', 'Notifiers', Notifiers, 'ListNotifiers'],
   ['tokens', 'Tokens', Tokens, 'ListTokens'],

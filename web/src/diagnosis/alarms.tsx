@@ -4,7 +4,7 @@ import { silentSince } from '../api/api';
 import { severityStyle } from './explanation';
 import { route } from '../ui/route';
 import { status, statusError } from '../ui/status';
-import { Related, suggestion, Suggestions } from './suggestions';
+import { objectLink, Related, suggestion, Suggestions } from './suggestions';
 import type { Alarm, ClusterStatus } from '../api/types';
 import { Command, State } from '../ui/ui';
 import { capitalized, plain, timeText, withLocalTimes } from '../ui/words';
@@ -13,13 +13,27 @@ import { capitalized, plain, timeText, withLocalTimes } from '../ui/words';
 function alarmsOf({ active_alarms, alarms = [] }: Partial<ClusterStatus>): Alarm[] {
   const rank = (alarm: Alarm): number => Number(alarm.severity !== 'SEVERITY_CRITICAL');
   if (active_alarms?.length) return [...active_alarms].sort((a, b) => rank(a) - rank(b));
-  const subject = { kind: '', id: '', attempt: 0 };
+  const subject = { kind: '', id: '', attempt: 0, queue: '' };
   return alarms.map((cause) => ({ name: '', severity: 'SEVERITY_WARNING', subject, node_id: 0, cause, related: [], actions: [] }));
 }
 
 function alarmText({ subject, cause }: Alarm): string {
   if (!subject.kind) return cause;
-  return withLocalTimes(capitalized(subject.id ? `${subject.kind} ${subject.id}: ${cause}` : cause));
+  const place = subject.queue ? ` in queue ${subject.queue}` : '';
+  return withLocalTimes(capitalized(subject.id ? `${subject.kind} ${subject.id}${place}: ${cause}` : cause));
+}
+
+const isOfQueue = ({ subject }: Alarm): boolean => subject.kind === 'queue' || subject.kind === 'task';
+
+/* Reports the first unhealthy queue or task. It has its own line, so that a cluster alarm does not hide it. */
+function QueueBanner({ alarms: [first, ...more] }: { alarms: Alarm[] }) {
+  if (!first || route.value.path[0] === 'queues') return null;
+  return (
+    <p class={`banner ${severityStyle(first.severity)}`} role="status">
+      <strong>Queue warning:</strong> {plain(alarmText(first))}{' '}
+      {more.length > 0 ? <a href="#/queues">Show all {more.length + 1}</a> : <a href={objectLink(first.subject)}>Details</a>}
+    </p>
+  );
 }
 
 /* Links to the current page on the other nodes, at the addresses that the last status reported. */
@@ -55,15 +69,21 @@ export function Banner() {
   const [first, ...more] = [
     s.leader_id === 0 && ['The cluster has no quorum.', 'bad'],
     s.work_paused && [`All work is paused. ${s.work_pause_reason}`, 'bad'],
-    ...alarmsOf(s).map((alarm) => [alarmText(alarm), severityStyle(alarm.severity)]),
+    ...alarmsOf(s)
+      .filter((alarm) => !isOfQueue(alarm))
+      .map((alarm) => [alarmText(alarm), severityStyle(alarm.severity)]),
   ].filter((item) => item !== false);
-  if (!first) return null;
-  const [text = '', style = ''] = first;
+  const [text = '', style = ''] = first ?? [];
   return (
-    <p class={`banner ${style}`} role="status">
-      <strong>Cluster alarm:</strong> {plain(text)}{' '}
-      <a href="#/cluster">{more.length > 0 ? `Show all ${String(more.length + 1)}` : 'Details'}</a>
-    </p>
+    <>
+      {first && (
+        <p class={`banner ${style}`} role="status">
+          <strong>Cluster alarm:</strong> {plain(text)}{' '}
+          <a href="#/cluster">{more.length > 0 ? `Show all ${String(more.length + 1)}` : 'Details'}</a>
+        </p>
+      )}
+      <QueueBanner alarms={alarmsOf(s).filter(isOfQueue)} />
+    </>
   );
 }
 

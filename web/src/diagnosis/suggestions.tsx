@@ -5,16 +5,17 @@ import { actionKindLabels } from '../../generated/labels';
 import { cancel, resume, runAgain, testNotifier } from '../ui/acts';
 import { call, isScoped, may } from '../api/api';
 import { RerunDialog, runToRerun } from '../forms/rerun';
-import { link } from '../ui/route';
+import { failuresLink, link, taskLink } from '../ui/route';
 import type { ActionKind, Methods, ObjectRef, Run, SuggestedAction } from '../api/types';
 import { Act, ask, Command, tell } from '../ui/ui';
 import { plain } from '../ui/words';
 
 /* Returns the page of an object, or '' if it has none. */
-export function objectLink({ kind, id, attempt }: ObjectRef): string {
+export function objectLink({ kind, id, attempt, queue }: ObjectRef): string {
   if (kind === 'job') return link('jobs', id) + (attempt > 0 ? `?attempt=${String(attempt)}` : '');
-  if (kind === 'run' || kind === 'schedule') return link(`${kind}s`, id);
-  if (kind === 'queue' || kind === 'notifier') return link('cluster', `${kind}s`);
+  if (kind === 'task') return taskLink(queue, id);
+  if (kind === 'run' || kind === 'schedule' || kind === 'queue') return link(`${kind}s`, id);
+  if (kind === 'notifier') return link('cluster', 'notifiers');
   return kind === 'node' || kind === 'worker' ? link('cluster') : '';
 }
 
@@ -30,7 +31,7 @@ interface Handler {
 const jobOf = async (job_id: string) => (await call('GetJob', { job_id })).job;
 const showJob: Handler = { method: 'GetJob', href: objectLink };
 const showSchedule: Handler = { method: 'GetSchedule', href: objectLink };
-const editQueue: Handler = { method: 'SetQueue', href: ({ id }) => `#/cluster/queues?edit=${encodeURIComponent(id)}` };
+const editQueue: Handler = { method: 'SetQueue', href: ({ id }) => `#/queues?edit=${encodeURIComponent(id)}` };
 
 const handlers: Partial<Record<ActionKind, Handler>> = {
   ACTION_KIND_EXPLAIN_JOB: showJob,
@@ -76,6 +77,8 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
   ACTION_KIND_RAISE_QUEUE_LIMIT: editQueue,
   ACTION_KIND_RAISE_KEY_LIMIT: editQueue,
   ACTION_KIND_RAISE_RATE_LIMIT: editQueue,
+  ACTION_KIND_SHOW_QUEUE: { method: 'GetQueue', href: objectLink },
+  ACTION_KIND_LIST_TASK_FAILURES: { method: 'ListJobs', href: ({ queue, id }) => failuresLink(queue, id) },
   ACTION_KIND_LIST_WORKERS: { method: 'GetClusterStatus', href: () => link('cluster') },
   ACTION_KIND_DECLARE_WORKER_LOST: {
     method: 'DeclareWorkerLost',
@@ -107,10 +110,10 @@ export const suggestion = (kind: ActionKind, target?: { kind: string; id: string
   kind,
   text: '',
   command: '',
-  ...(target && { target: { ...target, attempt: 0 } }),
+  ...(target && { target: { ...target, attempt: 0, queue: '' } }),
 });
 
-const noTarget: ObjectRef = { kind: '', id: '', attempt: 0 };
+const noTarget: ObjectRef = { kind: '', id: '', attempt: 0, queue: '' };
 
 function Control({ action, reload }: { action: SuggestedAction; reload: () => void }) {
   const [rerun, showRerun] = useState<Run>();

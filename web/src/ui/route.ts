@@ -28,6 +28,15 @@ export function link(...path: string[]): string {
 
 export const stepLink = (run: string, step: string): string => `${link('runs', run)}?step=${encodeURIComponent(step)}`;
 
+/* Returns the query for the @values that are not empty, including its "?". */
+export function queryOf(values: Record<string, string>): string {
+  const text = new URLSearchParams(Object.entries(values).filter(([, v]) => v !== '')).toString();
+  return text && `?${text}`;
+}
+
+export const taskLink = (queue: string, task: string): string => link('queues', queue) + queryOf({ task });
+export const failuresLink = (queue: string, task: string): string => link('failures') + queryOf({ queue, task });
+
 export const param = (name: string): string => route.value.query.get(name) ?? '';
 
 /* Changes some parameters of the query and keeps the others. */
@@ -37,8 +46,6 @@ export function changeQuery(values: Record<string, string>): void {
 
 /* Another query on the same page, without a step in the browser's history. */
 function setQuery(values: Record<string, string>): void {
-  const query = new URLSearchParams(Object.entries(values).filter(([, v]) => v !== ''));
-  const text = query.toString();
-  history.replaceState(null, '', link(...route.value.path) + (text ? `?${text}` : ''));
+  history.replaceState(null, '', link(...route.value.path) + queryOf(values));
   route.value = read();
 }

@@ -7,6 +7,7 @@
  * state. Thread: the loop. */
 #include "base/map.h"
 #include "core/controllers/duties.h"
+#include "core/controllers/queues/queue_health.h"
 #include "core/controllers/workers/leases.h"
 #include "core/fsm/command.h"
 #include "lib/cron/civil.h"
@@ -178,10 +179,32 @@ static void observe_worker(struct look *k, const struct fsm_worker *w, int64_t n
     observe(k, &alarm, subject, 0);
 }
 
+static void observe_queue(struct look *k, const struct history_row *row) {
+    char subject[2 * FSM_QUEUE_BYTES_MAX + 16];
+    struct alarm alarm;
+    const bool raised = queue_health_alarm(k->replica, row, &alarm);
+    int len;
+
+    if (!raised && !queue_health_is_undecided(row))
+        return;
+    len = row->task[0]
+              ? snprintf(subject, sizeof(subject), "task %s in queue %s", row->task, row->queue)
+              : snprintf(subject, sizeof(subject), "queue %s", row->queue);
+    /* The hash keeps truncated subjects distinct. */
+    if (len > FSM_ALARM_SUBJECT_BYTES_MAX)
+        (void) snprintf(subject + FSM_ALARM_SUBJECT_BYTES_MAX - 11, 12, "...%08" PRIx32,
+                        (uint32_t) row->hash);
+    if (raised)
+        observe(k, &alarm, subject, 0);
+    else
+        keep_state(k, ALARM_QUEUE_STALLED, subject);
+}
+
 static void observe_all(struct look *k) {
     Chronos__V1__GetClusterStatusResponse s = CHRONOS__V1__GET_CLUSTER_STATUS_RESPONSE__INIT;
     struct replica *r = k->replica;
     Chronos__Internal__V1__AlarmsRecord *reported;
+    const struct history_row *row;
     int64_t now_ms = replica_wall(r).ms;
     int rc = fsm_read_alarms(replica_fsm(r), &k->arena, &reported);
 
@@ -202,6 +225,8 @@ static void observe_all(struct look *k) {
         observe_node(k, s.nodes[i]);
     for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)
         observe_worker(k, w, now_ms);
+    for (size_t pos = 0; queue_health_has_alarms(r) && (row = history_next(history_of(r), &pos));)
+        observe_queue(k, row);
 }
 
 /* ---- proposing ------------------------------------------------------------------------------- */

@@ -52,7 +52,7 @@ struct fsm_job {
     const char *wants;       /* borrowed from its requirement; NULL: any host will do (wants.c) */
     struct fsm_lane *lane;   /* of its queue and key */
     struct fsm_group *group; /* in that lane */
-    /* RUNNING: the worker's list. Ready: that of tally.h. */
+    /* RUNNING: the worker's list. Ready: that of its fsm_backlog. */
     struct fsm_job *worker_prev, *worker_next;
 };
 STATIC_ASSERT(sizeof(struct fsm_job) <= 136, "a backlog needs this for each job: see sizing.md");

@@ -101,7 +101,7 @@ static void worker_remove(struct fsm *f, struct fsm_job *j) {
 
 static void ready_add(struct fsm *f, struct fsm_job *j) {
     lines_add(f, j);
-    tally_add_ready(j);
+    backlogs_add_ready(j);
 }
 
 void jobs_link(struct fsm *f, struct fsm_job *j) {
@@ -120,7 +120,7 @@ static void unlink_pending(struct fsm *f, struct fsm_job *j) {
     ASSERT(j->state == S_PENDING);
     if (j->holds == 0) {
         lines_remove(f, j);
-        tally_remove_ready(j);
+        backlogs_remove_ready(j);
         return;
     }
     ASSERT(f->held > 0);

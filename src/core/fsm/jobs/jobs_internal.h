@@ -95,10 +95,6 @@ bool due_matches(const struct fsm *f, const struct fsm_job *j, const struct reco
 void tally_begin(struct fsm *f);
 /* Returns when the job became ready, minus the sum of clock steps. */
 int64_t tally_ready_ms(const struct record_job *rec);
-void tally_add_ready(struct fsm_job *j);
-void tally_remove_ready(struct fsm_job *j);
-/* Sorts the ready jobs by the time at which they became ready. Call this after loading all jobs. */
-void tally_loaded(struct fsm *f);
 /* Counts @event for @j. @rec must be up to date, except for its state. */
 void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
                  const struct record_job *rec, enum job_event event);

@@ -1,13 +1,12 @@
 /* See tally.h. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/queues/queues_shared.h"
 
 #include <stdio.h>
-#include <xxhash.h>
 
 /* How long a queue must be idle before its row of counters is reused for another queue. This limits
  * the churn of label values in the monitoring system. */
 #define IDLE_MS (3600LL * 1000)
-#define SORT_RUNS 64
 
 STATIC_ASSERT(CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED < FSM_TALLY_REASONS,
               "each reason has a counter");
@@ -29,7 +28,7 @@ static struct fsm_tally *idle_row(struct fsm *f) {
 }
 
 static void forget(struct fsm *f, struct fsm_tally *t) {
-    ASSERT(!t->first && t->pending == 0 && t->running == 0);
+    ASSERT(t->pending == 0 && t->running == 0);
     (void) bytesmap_del(&f->tally.by_name, slice_of(t->name, strlen(t->name)));
     *t = (struct fsm_tally){0};
 }
@@ -71,82 +70,6 @@ int64_t tally_ready_ms(const struct record_job *rec) {
     return rec->ready_ms != 0 ? rec->ready_ms : rec->created_at_ms - rec->created_steps_ms;
 }
 
-void tally_add_ready(struct fsm_job *j) {
-    struct fsm_tally *t = j->lane->queue->tally;
-
-    ASSERT(!j->worker_prev && !j->worker_next);
-    j->worker_prev = t->last;
-    if (t->last)
-        t->last->worker_next = j;
-    else
-        t->first = j;
-    t->last = j;
-    t->ready++;
-}
-
-void tally_remove_ready(struct fsm_job *j) {
-    struct fsm_tally *t = j->lane->queue->tally;
-
-    ASSERT(t->ready > 0);
-    if (j->worker_prev)
-        j->worker_prev->worker_next = j->worker_next;
-    else
-        t->first = j->worker_next;
-    if (j->worker_next)
-        j->worker_next->worker_prev = j->worker_prev;
-    else
-        t->last = j->worker_prev;
-    j->worker_prev = j->worker_next = NULL;
-    t->ready--;
-}
-
-/* Merges two sorted lists. On ties, jobs of @a come first. Only worker_next is updated. */
-static struct fsm_job *merge(struct fsm_job *a, struct fsm_job *b) {
-    struct fsm_job *first = NULL, **at = &first;
-
-    while (a && b) {
-        struct fsm_job **from = b->ready_ms < a->ready_ms ? &b : &a;
-
-        *at = *from;
-        at = &(*from)->worker_next;
-        *from = *at;
-    }
-    *at = a ? a : b;
-    return first;
-}
-
-static void sort(struct fsm_tally *t) {
-    struct fsm_job *runs[SORT_RUNS] = {0}; /* runs[i] is a sorted list of 2^i jobs, or NULL */
-    struct fsm_job *all = NULL;
-
-    for (struct fsm_job *j = t->first, *next; j; j = next) {
-        struct fsm_job *run = j;
-        size_t i = 0;
-
-        next = j->worker_next;
-        j->worker_next = NULL;
-        for (; runs[i]; i++) {
-            run = merge(runs[i], run);
-            runs[i] = NULL;
-        }
-        runs[i] = run;
-    }
-    for (size_t i = 0; i < SORT_RUNS; i++)
-        all = merge(runs[i], all);
-    t->first = all;
-    t->last = NULL;
-    for (struct fsm_job *j = all; j; j = j->worker_next) {
-        j->worker_prev = t->last;
-        t->last = j;
-    }
-}
-
-void tally_loaded(struct fsm *f) {
-    for (size_t i = 0; i < f->tally.count; i++)
-        sort(&f->tally.rows[i]);
-    sort(&f->tally.rest);
-}
-
 /* ---- counting events ------------------------------------------------------------------------- */
 
 static void count_end(struct fsm_tally *t, const struct record_job *rec, Chronos__V1__JobState to) {
@@ -175,23 +98,22 @@ static size_t claim_task_row(struct tally *all, int64_t now_ms) {
     return now_ms < all->tasks_busy_until_ms ? FSM_TALLY_TASKS_MAX : oldest;
 }
 
-static struct fsm_task_tally *task_row(struct tally *all, const char *queue, struct slice task,
-                                       int64_t now_ms) {
-    uint64_t hash = XXH3_64bits_withSeed(task.data, task.len, fsm_queue_hash(slice_of_text(queue)));
+static struct fsm_task_tally *task_row(struct tally *all, const char *queue,
+                                       const struct fsm_backlog *b, int64_t now_ms) {
     struct fsm_task_tally *t;
     size_t i;
 
     for (i = 0; i < all->tasks_count; i++)
-        if (all->task_hashes[i] == hash)
+        if (all->task_hashes[i] == b->hash)
             return &all->tasks[i];
     i = claim_task_row(all, now_ms);
     t = &all->tasks[i];
     if (i == FSM_TALLY_TASKS_MAX)
         return t;
-    all->task_hashes[i] = hash;
+    all->task_hashes[i] = b->hash;
     *t = (struct fsm_task_tally){0};
     (void) snprintf(t->queue, sizeof(t->queue), "%s", queue);
-    memcpy(t->task, task.data, MIN(task.len, sizeof(t->task) - 1));
+    (void) snprintf(t->task, sizeof(t->task), "%s", b->task);
     return t;
 }
 
@@ -200,15 +122,12 @@ static void count_task(struct fsm *f, const struct apply *a, const struct fsm_jo
     bool has_run = event == JOB_EVENT_COMPLETE || event == JOB_EVENT_FAIL ||
                    event == JOB_EVENT_FAIL_RETRY || event == JOB_EVENT_REPORT_CANCELLED;
     int64_t now_ms = a->now_ms - f->clock_steps_ms;
+    const struct fsm_backlog *b = backlogs_of(j);
     struct fsm_task_tally *t;
-    struct slice task;
 
-    if (!has_run && event != JOB_EVENT_SUBMIT && !job_state_is_terminal(j->state))
+    if (!b->task || (!has_run && event != JOB_EVENT_SUBMIT && !job_state_is_terminal(j->state)))
         return;
-    task = record_task_name(record_job_options(rec));
-    if (task.len == 0)
-        return;
-    t = task_row(&f->tally, j->lane->queue->name, task, now_ms);
+    t = task_row(&f->tally, j->lane->queue->name, b, now_ms);
     t->used_ms = now_ms;
     t->submitted += event == JOB_EVENT_SUBMIT;
     t->retried += event == JOB_EVENT_FAIL_RETRY;
@@ -237,7 +156,17 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
                  const struct record_job *rec, enum job_event event) {
     struct fsm_tally *t = j->lane->queue->tally;
     int64_t run_ms = a->now_ms - rec->started_at_ms;
+    int64_t now_ms = a->now_ms - f->clock_steps_ms, wait_ms = now_ms - tally_ready_ms(rec);
 
+    if (f->tally.observe)
+        f->tally.observe(f->tally.observer,
+                         &(struct fsm_transition){
+                             .index = a->index,
+                             .at_ms = now_ms,
+                             .queue = j->lane->queue,
+                             .backlog = backlogs_of(j),
+                             .event = event,
+                             .took_ms = MAX(event == JOB_EVENT_ASSIGN ? wait_ms : run_ms, 0)});
     if (!f->tally.counts)
         return;
     switch (event) {
@@ -245,8 +174,7 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
         t->submitted++;
         break;
     case JOB_EVENT_ASSIGN:
-        buckets_add(&t->wait, &buckets_long,
-                    (uint64_t) MAX(a->now_ms - f->clock_steps_ms - tally_ready_ms(rec), 0));
+        buckets_add(&t->wait, &buckets_long, (uint64_t) MAX(wait_ms, 0));
         break;
     case JOB_EVENT_FAIL_RETRY:
         t->again[FSM_AGAIN_FAILED]++;
@@ -280,6 +208,11 @@ void fsm_tally_term(struct fsm *f, uint64_t term) {
     f->tally.term = term;
 }
 
+void fsm_tally_observe(struct fsm *f, fsm_observer *observe, void *arg) {
+    f->tally.observe = observe;
+    f->tally.observer = arg;
+}
+
 const struct fsm_tally *fsm_tally_at(const struct fsm *f, size_t i) {
     if (i < f->tally.count)
         return &f->tally.rows[i];
@@ -293,28 +226,34 @@ const struct fsm_task_tally *fsm_task_tally_at(const struct fsm *f, size_t i) {
 }
 
 int64_t fsm_tally_oldest_ms(const struct fsm *f, const struct fsm_tally *t) {
-    return t->first ? t->first->ready_ms + f->clock_steps_ms : 0;
+    const struct fsm_queue *own = t->is_rest ? NULL : fsm_queue_find(f, t->name);
+    const struct fsm_job *oldest = own && own->tally == t ? fsm_backlog_total(own).first : NULL;
+    const struct bytesmap_slot *slot;
+
+    for (size_t pos = 0; t->is_rest && (slot = bytesmap_next(&f->queues, &pos));) {
+        const struct fsm_queue *q = slot->value;
+        const struct fsm_job *j = q->tally == t ? fsm_backlog_total(q).first : NULL;
+
+        if (j && (!oldest || j->ready_ms < oldest->ready_ms))
+            oldest = j;
+    }
+    return oldest ? oldest->ready_ms + f->clock_steps_ms : 0;
 }
 
 void tally_check(const struct fsm *f) {
+    const struct bytesmap_slot *slot;
     const struct fsm_tally *t;
-    uint64_t pending = 0, running = 0, ready = 0;
+    uint64_t pending = 0, running = 0, ready = 0, listed = 0;
 
     for (size_t i = 0; (t = fsm_tally_at(f, i)); i++) {
-        const struct fsm_job *last = NULL;
-        uint64_t n = 0;
-
-        for (const struct fsm_job *j = t->first; j; last = j, j = j->worker_next, n++) {
-            ASSERT(j->state == S_PENDING && j->holds == 0);
-            ASSERT(j->lane->queue->tally == t);
-            ASSERT(j->worker_prev == last);
-        }
-        ASSERT(t->last == last);
-        ASSERT(t->ready == n && n <= t->pending);
+        ASSERT(t->ready <= t->pending);
         pending += t->pending;
         running += t->running;
-        ready += n;
+        ready += t->ready;
     }
+    for (size_t pos = 0; (slot = bytesmap_next(&f->queues, &pos));)
+        listed += backlogs_check(slot->value);
+    ASSERT(listed == ready);
     ASSERT(pending == f->counts[S_PENDING] && running == f->counts[S_RUNNING]);
     ASSERT(ready + f->held == pending);
 }

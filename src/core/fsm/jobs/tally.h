@@ -14,6 +14,7 @@
 #pragma once
 
 #include "base/buckets.h"
+#include "core/fsm/jobs/job_state.h"
 #include "core/fsm/queues/queues.h"
 
 #include "chronos/v1/job.pb-c.h"
@@ -41,8 +42,6 @@ struct fsm_tally {
     uint64_t pending, running; /* jobs */
     /* The number of pending jobs that are not held back (fsm_job.holds is 0). */
     uint64_t ready;
-    /* The ready jobs, in the order in which they became ready, linked by worker_next. */
-    struct fsm_job *first, *last;
     /* Event counters. */
     uint64_t submitted, completed, cancelled;
     uint64_t failed[FSM_TALLY_REASONS]; /* by FailureReason */
@@ -65,6 +64,21 @@ struct fsm_task_tally {
     int64_t used_ms;    /* the last event, as cluster time minus the sum of all clock steps */
 };
 
+/* One transition of a job. The pointers are valid during the call of the observer. */
+struct fsm_transition {
+    uint64_t index; /* of the log entry */
+    int64_t at_ms;  /* the entry's timestamp, minus the sum of all clock steps */
+    const struct fsm_queue *queue;
+    const struct fsm_backlog *backlog;
+    enum job_event event;
+    /* For JOB_EVENT_ASSIGN, how long the job was ready. At the end of an attempt, its duration. */
+    int64_t took_ms;
+};
+typedef void fsm_observer(void *arg, const struct fsm_transition *t);
+
+/* Calls @observe for each later transition, in any term. It runs in the middle of an apply, so it
+ * must not access the state machine. */
+void fsm_tally_observe(struct fsm *f, fsm_observer *observe, void *arg);
 /* Counts the events in entries of @term from now on. If @term is 0, no events are counted. */
 void fsm_tally_term(struct fsm *f, uint64_t term);
 /* Returns row @i, counting from 0. The shared row comes last, and NULL after it. The row is valid

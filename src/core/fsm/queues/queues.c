@@ -17,6 +17,7 @@ static struct fsm_queue *queue_get(const struct fsm *f, struct slice name) {
 static void queue_free(struct fsm_queue *q) {
     ASSERT(q->keys.count == 0);
     bytesmap_done(&q->keys);
+    backlogs_free(q);
     free(q->plain.circuit);
     free(q->name);
     free(q);
@@ -44,6 +45,7 @@ struct fsm_queue *queues_of(struct fsm *f, struct slice name) {
     q->plain.queue = q;
     q->plain.any.lane = &q->plain;
     q->name = queues_text(name);
+    q->commands.hash = q->name ? fsm_backlog_hash(q->name, slice_of_text("")) : 0;
     q->tally = q->name ? tally_enter(f, name) : NULL;
     if (q->tally && bytesmap_put(&f->queues, slice_of(q->name, name.len), q) == 0)
         return q;
@@ -105,6 +107,7 @@ int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec)
     struct record_job_spec s = {0};
     struct fsm_queue *q = queues_of(f, text_cut(rec->queue, FSM_QUEUE_BYTES_MAX));
     size_t at;
+    int r;
 
     ASSERT(!j->lane);
     if (!q)
@@ -123,7 +126,10 @@ int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec)
         j->line.at = MAX(j->line.at, rec->probed_ms);
     j->lane->jobs++;
     q->jobs++;
-    return requirements_enter(f, j, j->lane);
+    r = requirements_enter(f, j, j->lane);
+    if (r == 0)
+        backlogs_of(j)->jobs++;
+    return r;
 }
 
 void queues_leave(struct fsm *f, struct fsm_job *j) {
@@ -134,6 +140,7 @@ void queues_leave(struct fsm *f, struct fsm_job *j) {
         return;
     ASSERT(j->place == FSM_PLACE_NONE);
     ASSERT(l->jobs > 0 && q->jobs > 0);
+    backlogs_leave(j);
     requirements_leave(f, j->group);
     j->lane = NULL;
     j->group = NULL;
@@ -154,6 +161,7 @@ void queues_count(struct fsm *f, struct fsm_job *j, Chronos__V1__JobState from,
     q->pending += (uint64_t) (to == S_PENDING) - (uint64_t) (from == S_PENDING);
     q->tally->pending += (uint64_t) (to == S_PENDING) - (uint64_t) (from == S_PENDING);
     q->tally->running += (uint64_t) (to == S_RUNNING) - (uint64_t) (from == S_RUNNING);
+    backlogs_of(j)->running += (uint64_t) (to == S_RUNNING) - (uint64_t) (from == S_RUNNING);
     if (to == S_RUNNING || from == S_RUNNING)
         lines_running(f, j, to == S_RUNNING ? 1 : -1);
 }

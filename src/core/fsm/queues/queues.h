@@ -122,6 +122,16 @@ struct fsm_lane {
     bool open;
 };
 
+/* The unfinished jobs of one task in a queue, or those of a queue that are not tasks. */
+struct fsm_backlog {
+    char *task;    /* owned; NULL for the jobs that are not tasks */
+    uint64_t hash; /* fsm_backlog_hash() of the queue and the task */
+    uint64_t jobs, running;
+    uint64_t ready; /* pending jobs that are not held back (fsm_job.holds is 0) */
+    /* The ready jobs, in the order in which they became ready, linked by worker_next. */
+    struct fsm_job *first, *last;
+};
+
 struct fsm_queue {
     struct order_node node;  /* in fsm.queues_open while the queue is open */
     struct order_tree lanes; /* the open lanes */
@@ -133,6 +143,8 @@ struct fsm_queue {
     uint64_t jobs, pending;
     uint32_t running, proposed;
     uint32_t open_circuits;
+    struct fsm_backlog commands; /* the jobs that are not tasks */
+    struct bytesmap tasks;       /* name -> struct fsm_backlog, owned */
     struct fsm_queue_limits limits;
     struct fsm_queue_rate rate;
     struct fsm_queue_ended ended;
@@ -177,6 +189,12 @@ const struct fsm_queue *fsm_queue_find(const struct fsm *f, const char *name);
  * count. Examines every queue. */
 size_t fsm_queues_list(const struct fsm *f, const char *after, const struct fsm_queue **ret,
                        size_t max);
+/* Returns the hash that identifies @task in @queue. If @task is empty, it identifies the queue. */
+uint64_t fsm_backlog_hash(const char *queue, struct slice task);
+/* Returns the next backlog of @q, or NULL at the end. *@pos must initially be 0. */
+const struct fsm_backlog *fsm_backlog_next(const struct fsm_queue *q, size_t *pos);
+/* Returns the sum of the backlogs of @q. Its `first` is the job that has been ready longest. */
+struct fsm_backlog fsm_backlog_total(const struct fsm_queue *q);
 /* Returns the number of pending jobs that are not held back, whatever their enum fsm_place. */
 uint64_t fsm_ready_count(const struct fsm *f);
 /* fsm_ready_first() returns the next ready job, without checking time-based limits.

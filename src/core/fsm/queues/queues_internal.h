@@ -81,3 +81,11 @@ struct fsm_group *requirements_group(const struct fsm_requirement *q, const stru
 /* Must be called when a group has left a parked tree of @q. */
 void requirements_group_unparked(struct fsm_requirement *q);
 void requirements_free_all(struct fsm *f);
+
+/* ---- backlogs.c -------------------- */
+
+/* Returns the backlog of @task in @q, and adds it if necessary. Returns NULL if out of memory. */
+struct fsm_backlog *backlogs_open(struct fsm_queue *q, struct slice task) _must_check_;
+/* Removes @j from its backlog, and frees the backlog of a task that has no other job. */
+void backlogs_leave(const struct fsm_job *j);
+void backlogs_free(struct fsm_queue *q);

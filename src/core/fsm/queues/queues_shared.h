@@ -48,3 +48,13 @@ void lines_refresh_queue(struct fsm *f, struct fsm_queue *q);
 int requirements_change(struct fsm *f, struct fsm_job *j) _must_check_;
 /* Invalidates the matches of all requirements. */
 void requirements_workers_changed(struct fsm *f);
+
+/* ---- backlogs.c -------------------- */
+
+struct fsm_backlog *backlogs_of(const struct fsm_job *j);
+void backlogs_add_ready(struct fsm_job *j);
+void backlogs_remove_ready(struct fsm_job *j);
+/* Sorts the ready jobs by the time at which they became ready. Call this after loading all jobs. */
+void backlogs_loaded(struct fsm *f);
+/* Asserts that the backlogs of @q are consistent, and returns the number of their ready jobs. */
+uint64_t backlogs_check(const struct fsm_queue *q);

@@ -95,11 +95,17 @@ static int join(struct fsm *f, struct fsm_job *j, struct fsm_requirement *q, str
 }
 
 int requirements_enter(struct fsm *f, struct fsm_job *j, struct fsm_lane *l) {
+    struct fsm_requirement *q;
+
     ASSERT(j->place == FSM_PLACE_NONE);
-    if (j->wants || j->refusals)
-        return join(f, j, requirement_of(f, j, l->queue->name), l, NULL);
-    j->group = &l->any;
-    return 0;
+    if (!j->wants && !j->refusals) {
+        j->group = &l->any;
+        return 0;
+    }
+    q = requirement_of(f, j, l->queue->name);
+    if (q && !q->backlog)
+        q->backlog = backlogs_open(l->queue, fsm_job_task(j));
+    return join(f, j, q && q->backlog ? q : NULL, l, NULL);
 }
 
 int fsm_requirement_limit(struct fsm *f, struct fsm_job *j) {

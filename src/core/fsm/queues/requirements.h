@@ -27,8 +27,9 @@ struct fsm_requirement {
     struct order_tree *tree; /* the busy or the unmatched requirements; NULL if nothing is parked */
     /* Parked groups: of ordinary queues by their oldest job, of fair queues by their last turn. */
     struct order_tree parked, parked_fair;
-    struct u64map groups; /* address of the lane -> struct fsm_group, owned */
-    uint64_t ready;       /* jobs in the ready trees of those groups */
+    struct u64map groups;        /* address of the lane -> struct fsm_group, owned */
+    uint64_t ready;              /* jobs in the ready trees of those groups */
+    struct fsm_backlog *backlog; /* of its jobs; NULL for a limited group's requirement */
     size_t key_bytes;
     uint8_t key[];
 };

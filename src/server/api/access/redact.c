@@ -166,11 +166,26 @@ void redact_tick(struct api_call *call, Chronos__V1__TickOutcome *tick) {
 
 /* ---- the cluster's status -------------------------------------------------------------------- */
 
+/* Removes the alarms of the queues and tasks that the caller may not see. */
+static void hide_queue_alarms(struct api_call *call, Chronos__V1__GetClusterStatusResponse *s) {
+    size_t kept = 0;
+
+    for (size_t i = 0; i < s->n_active_alarms; i++) {
+        const Chronos__V1__ObjectRef *x = s->active_alarms[i]->subject;
+        const char *queue = strcmp(x->kind, "queue") == 0 ? x->id : x->queue;
+
+        if (!queue[0] || access_sees_queue(access_token(call), queue))
+            s->active_alarms[kept++] = s->active_alarms[i];
+    }
+    s->n_active_alarms = kept;
+}
+
 struct bytes *redact_status(struct api_call *call, struct slice status, struct arena *arena) {
     Chronos__V1__GetClusterStatusResponse *s =
         chronos__v1__get_cluster_status_response__unpack(arena_pb(arena), status.len, status.data);
 
-    if (!s || !alarms_upgrade(s, arena) || (is_scoped(call) && !alarms_hide_jobs(s, arena)))
+    if (!s || !alarms_upgrade(s, arena))
         return NULL;
-    return api_pack(&s->base);
+    hide_queue_alarms(call, s);
+    return is_scoped(call) && !alarms_hide_jobs(s, arena) ? NULL : api_pack(&s->base);
 }

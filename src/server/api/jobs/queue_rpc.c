@@ -3,6 +3,7 @@
 
 #include "lib/domain/job_id.h"
 #include "server/api/access/access.h"
+#include "server/api/jobs/queue_activity.h"
 #include "server/api/notify/notify_rule.h"
 
 #include "chronos/v1/queue_service.pb-c.h"
@@ -263,6 +264,11 @@ static void get(struct api_call *call, void *request) {
     struct view v;
     int r = view_of(call->api, req->name, CIRCUITS_SHOWN, &v);
 
+    if (r == 0 && req->period != 0) {
+        struct activity_reader *x = queue_activity_begin(call->api, req->period);
+
+        r = x ? queue_activity_add(x, &v.queue) : -ENOMEM;
+    }
     if (r < 0) {
         api_fail_read(call, "a queue", r);
         return;
@@ -276,28 +282,6 @@ void handle_get_queue(struct api_call *call, void *request) {
     const Chronos__V1__GetQueueRequest *req = request;
 
     api_read(call, req->consistency, request, get);
-}
-
-/* Fills @resp with one page. If another page follows, @found has one more entry than @size. Returns
- * 0 or a negative error. */
-static int fill_page(struct api *a, const struct fsm_queue **found, size_t count, size_t size,
-                     Chronos__V1__ListQueuesResponse *resp) {
-    size_t n = MIN(count, size);
-    struct view *views = arena_alloc(&a->scratch, (n + 1) * sizeof(*views));
-
-    resp->queues = arena_alloc(&a->scratch, (n + 1) * sizeof(*resp->queues));
-    if (!views || !resp->queues)
-        return -ENOMEM;
-    for (; resp->n_queues < n; resp->n_queues++) {
-        int r = view_of(a, found[resp->n_queues]->name, CIRCUITS_LISTED, &views[resp->n_queues]);
-
-        if (r < 0)
-            return r;
-        resp->queues[resp->n_queues] = &views[resp->n_queues].queue;
-    }
-    if (count > size)
-        resp->next_page_token = found[size - 1]->name;
-    return 0;
 }
 
 /* Finds at most @most queues that sort after @after and are visible to the caller. Returns their
@@ -322,15 +306,63 @@ static size_t find(struct api_call *call, const char *after, const struct fsm_qu
     return n;
 }
 
+/* Returns the first name after @after of a visible queue that has a history, or NULL. *@pos is the
+ * position in x->rows, and must initially be 0. */
+static const char *next_recorded(struct api_call *call, const struct activity_reader *x,
+                                 const char *after, size_t *pos) {
+    for (; x && *pos < x->count; ++*pos)
+        if (strcmp(x->rows[*pos]->queue, after) > 0 &&
+            access_sees_queue(access_token(call), x->rows[*pos]->queue))
+            return x->rows[*pos]->queue;
+    return NULL;
+}
+
+/* Fills @resp with one page of the queues in memory and, if @x is not NULL, of the queues that have
+ * a history. Returns 0 or a negative error. */
+static int fill_page(struct api_call *call, const Chronos__V1__ListQueuesRequest *req,
+                     struct activity_reader *x, Chronos__V1__ListQueuesResponse *resp) {
+    const struct fsm_queue *found[SCHEMA_LIST_QUEUES_REQUEST_PAGE_SIZE_MAX + 1];
+    const size_t count = find(call, req->page_token, found, req->page_size + 1);
+    struct arena *scratch = &call->api->scratch;
+    const char *last = req->page_token;
+
+    resp->queues = arena_alloc(scratch, req->page_size * sizeof(Chronos__V1__Queue *));
+    resp->idle_queues = arena_alloc(scratch, req->page_size * sizeof(Chronos__V1__Queue *));
+    for (size_t pos = 0;;) {
+        const char *active = resp->n_queues < count ? found[resp->n_queues]->name : NULL;
+        const char *recorded = next_recorded(call, x, last, &pos);
+        const bool is_idle = recorded && (!active || strcmp(recorded, active) < 0);
+        struct view *v;
+        int r;
+
+        if (!active && !recorded)
+            return 0;
+        if (resp->n_queues + resp->n_idle_queues == req->page_size ||
+            (x && queue_activity_is_enough(x))) {
+            resp->next_page_token = (char *) (uintptr_t) last; /* packing does not modify it */
+            return 0;
+        }
+        last = is_idle ? recorded : active;
+        v = resp->queues && resp->idle_queues ? arena_alloc(scratch, sizeof(*v)) : NULL;
+        r = v ? view_of(call->api, last, CIRCUITS_LISTED, v) : -ENOMEM;
+        if (r == 0 && x)
+            r = queue_activity_add(x, &v->queue);
+        if (r < 0)
+            return r;
+        *(is_idle ? &resp->idle_queues[resp->n_idle_queues++] : &resp->queues[resp->n_queues++]) =
+            &v->queue;
+    }
+}
+
 static void list(struct api_call *call, void *request) {
     const Chronos__V1__ListQueuesRequest *req = request;
     Chronos__V1__ListQueuesResponse resp = CHRONOS__V1__LIST_QUEUES_RESPONSE__INIT;
-    size_t size = req->page_size, count;
-    const struct fsm_queue *found[SCHEMA_LIST_QUEUES_REQUEST_PAGE_SIZE_MAX + 1];
+    struct activity_reader *x = req->period ? queue_activity_begin(call->api, req->period) : NULL;
     int r;
 
-    count = find(call, req->page_token, found, size + 1);
-    r = fill_page(call->api, found, count, size, &resp);
+    if (x)
+        x->omit_task_intervals = req->omit_task_intervals;
+    r = req->period && !x ? -ENOMEM : fill_page(call, req, x, &resp);
     if (r < 0) {
         api_fail_read(call, "a queue", r);
         return;

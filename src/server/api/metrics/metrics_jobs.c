@@ -2,6 +2,7 @@
 #include "server/api/metrics/metrics.h"
 
 #include "server/api/api_impl.h"
+#include "core/controllers/queues/queue_health.h"
 #include "core/node/duty.h"
 
 #define OTHER_QUEUES "(other)"
@@ -175,6 +176,17 @@ static void put_circuits(const struct api *a, const struct fsm_tally *row, const
         metrics_value(t, METRICS_LABELS("queue", queue), q->open_circuits);
 }
 
+static void put_unhealthy(const struct api *a, bool tasks, struct metrics_text *t) {
+    const struct history_row *row;
+
+    for (size_t pos = 0; (row = history_next(history_of(a->replica), &pos));) {
+        const int64_t since_ms = queue_health_since_ms(a->replica, row);
+
+        if (since_ms != 0 && tasks == (row->task[0] != '\0'))
+            metrics_ms(t, tasks ? TASK_LABELS(row) : METRICS_LABELS("queue", row->queue), since_ms);
+    }
+}
+
 static void put_present(const struct api *a, struct metrics_text *t) {
     static const Chronos__V1__JobState ended[] = {CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED,
                                                   CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED,
@@ -191,6 +203,10 @@ static void put_present(const struct api *a, struct metrics_text *t) {
     each(a, t, put_paused);
     metrics_begin(t, "chronos_queue_open_circuits");
     each(a, t, put_circuits);
+    metrics_begin(t, "chronos_queue_stalled_since_timestamp_seconds");
+    put_unhealthy(a, /* tasks= */ false, t);
+    metrics_begin(t, "chronos_task_failing_since_timestamp_seconds");
+    put_unhealthy(a, /* tasks= */ true, t);
     metrics_begin(t, "chronos_jobs_kept");
     for (size_t i = 0; i < ARRAY_LEN(ended); i++)
         metrics_value(t,

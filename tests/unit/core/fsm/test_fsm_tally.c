@@ -143,10 +143,10 @@ static void test_oldest(void **state) {
     assert_int_equal(t->ready, 2);
     reopen(&x); /* the jobs come by number: the younger one that waits first */
     t = row(&x, "q");
-    assert_int_equal(t->first->seq, second);
+    assert_int_equal(fsm_queue_find(x.f, "q")->commands.first->seq, second);
     assert_int_equal(fsm_tally_oldest_ms(x.f, t), 1001000);
     (void) start(&x, second);
-    assert_int_equal(t->first->seq, first);
+    assert_int_equal(fsm_queue_find(x.f, "q")->commands.first->seq, first);
     assert_int_equal(fsm_tally_oldest_ms(x.f, t), 1061000);
     (void) start(&x, first);
     assert_int_equal(fsm_tally_oldest_ms(x.f, t), 0);

@@ -1,0 +1,203 @@
+/* The health of tasks and queues. See queue_health.h, and docs/guide/queues.md for the rules.
+ *
+ * A task's health follows from the outcomes and timestamps of its jobs. A queue's health follows
+ * from samples of its number of ready jobs. Both recover on a stricter condition than the opposite
+ * of the one that made them unhealthy, so a borderline case does not flap. Thread: the loop. */
+#include "core/controllers/queues/queue_health.h"
+
+#include "core/controllers/duties.h"
+#include "lib/cron/civil.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define ALARMS_LEVEL 5
+#define MINUTE_MS (60 * 1000LL)
+
+/* The weights are halved this often, as long as they add up to more than KEPT_JOBS. */
+#define HALF_LIFE_MS (5 * MINUTE_MS)
+#define KEPT_JOBS 10
+#define FAILURES_MIN 5
+#define STREAK_TO_RECOVER 5
+#define QUIET_TO_RECOVER_MS MINUTE_MS
+#define FORGET_AFTER_MS (24 * 60 * MINUTE_MS)
+
+#define LOOK_EACH_MS 1000
+#define SAMPLE_EACH_MS MINUTE_MS
+#define PATIENCE_MIN_MS (5 * MINUTE_MS)
+#define PATIENCE_RUNS 5
+#define PATIENCE_FIRST_RUN_MS (30 * MINUTE_MS)
+
+struct queue_health {
+    struct mono looked_at;
+};
+
+/* ---- tasks ----------------------------------------------------------------------------------- */
+
+/* Returns true if the failures in @x no longer matter at @now_ms. */
+static bool is_past(const struct task_health *x, int64_t now_ms) {
+    const int64_t quiet_ms = now_ms - x->failed_ms;
+
+    return x->failed > 0 &&
+           (quiet_ms >= FORGET_AFTER_MS || (x->failing_ms != 0 && x->streak >= STREAK_TO_RECOVER &&
+                                            quiet_ms >= QUIET_TO_RECOVER_MS));
+}
+
+void queue_health_count(struct task_health *x, bool failed, int64_t now_ms) {
+    if (is_past(x, now_ms))
+        x->failed = x->failing_ms = 0;
+    for (int64_t n = now_ms / HALF_LIFE_MS - x->finished_ms / HALF_LIFE_MS;
+         n > 0 && x->completed + x->failed > KEPT_JOBS; n--) {
+        x->completed /= 2;
+        x->failed /= 2;
+    }
+    x->finished_ms = now_ms;
+    x->failed_ms = failed ? now_ms : x->failed_ms;
+    x->streak = failed ? 0 : x->streak + 1;
+    x->failed += failed;
+    x->completed += !failed;
+    if (failed && x->failing_ms == 0 && x->failed >= FAILURES_MIN && x->failed > x->completed)
+        x->failing_ms = now_ms;
+    if (x->failed * 3 <= x->completed)
+        x->failing_ms = 0;
+}
+
+/* ---- queues ---------------------------------------------------------------------------------- */
+
+/* Returns how long the backlog of @q may go without shrinking. Long jobs and rate limits make a
+ * backlog shrink in rare steps. */
+static int64_t patience_ms(const struct history_row *row, const struct fsm_queue *q) {
+    const int64_t runs_ms =
+        row->run_ms == 0 && q->running > 0 ? PATIENCE_FIRST_RUN_MS : PATIENCE_RUNS * row->run_ms;
+    const int64_t rate_ms = q->limits.rate_starts > 0 ? 2 * q->limits.rate_period_ms : 0;
+    const int64_t longest_ms = MAX(runs_ms, rate_ms);
+
+    return MAX(longest_ms, PATIENCE_MIN_MS);
+}
+
+static void watch(struct history_row *row, const struct fsm_queue *q, int64_t now_ms) {
+    const struct fsm_backlog total = fsm_backlog_total(q);
+    const struct backlog_watch healthy = {.progress_ms = now_ms, .decided = true};
+    const int64_t oldest_ms = total.first ? total.first->ready_ms : now_ms;
+    const int64_t limit_ms = patience_ms(row, q), idle_ms = MAX(oldest_ms, row->started_ms);
+    struct backlog_watch *w = &row->watch;
+
+    if (w->progress_ms == 0 || (w->latched && total.ready >= w->peak))
+        w->progress_ms = now_ms;
+    if (w->latched) {
+        w->peak = MAX(w->peak, total.ready);
+        if (now_ms - oldest_ms < PATIENCE_MIN_MS / 2 || total.ready * 10 <= w->peak * 9 ||
+            now_ms - w->progress_ms >= limit_ms)
+            *w = healthy;
+        return;
+    }
+    if (now_ms - w->sample_ms >= SAMPLE_EACH_MS) {
+        if (total.ready < w->sample)
+            *w = healthy;
+        w->sample = total.ready;
+        w->sample_ms = now_ms;
+    }
+    w->decided = w->decided || now_ms - oldest_ms < limit_ms;
+    /* If no job starts at all, a node that has just started need not wait for its own samples. */
+    w->stalled_ms = !w->decided && now_ms - idle_ms >= limit_ms ? idle_ms : 0;
+    if (now_ms - MAX(oldest_ms, w->progress_ms) >= limit_ms && total.ready >= w->sample) {
+        w->stalled_ms = w->stalled_ms != 0 ? w->stalled_ms : MAX(oldest_ms, w->progress_ms);
+        w->latched = w->decided = true;
+        w->peak = total.ready;
+    }
+}
+
+static void look(struct replica *r, bool after_gap) {
+    const struct fsm *f = replica_fsm(r);
+    const int64_t now_ms = history_now_ms(r);
+    struct fsm_work_pause work;
+    struct history_row *row;
+
+    fsm_work_pause(f, &work);
+    for (size_t pos = 0; (row = history_next(history_of(r), &pos));) {
+        const struct fsm_queue *q = row->task[0] ? NULL : fsm_queue_find(f, row->queue);
+
+        if (after_gap)
+            row->watch = (struct backlog_watch){0};
+        if (!q || work.paused || fsm_queue_paused(q, now_ms + fsm_clock_steps_ms(f)))
+            row->watch = (struct backlog_watch){.progress_ms = now_ms, .decided = true};
+        else
+            watch(row, q, now_ms);
+        if (q && q->pending > 0)
+            history_keep(row, fsm_last_now_ms(f) - fsm_clock_steps_ms(f));
+    }
+}
+
+/* Without a leader the local state may be stale, so it is not sampled. An election is short enough
+ * to keep the earlier samples. */
+static void turn(struct replica *r) {
+    struct queue_health *x = replica_duty_state(r, &queue_health_duty);
+    const struct mono now = replica_turn_at(r);
+
+    if (!mono_reached(now, mono_add_ms(x->looked_at, LOOK_EACH_MS)) || replica_leader(r) == 0)
+        return;
+    look(r, mono_reached(now, mono_add_ms(x->looked_at, SAMPLE_EACH_MS)));
+    x->looked_at = now;
+}
+
+/* ---- alarms ---------------------------------------------------------------------------------- */
+
+int64_t queue_health_since_ms(struct replica *r, const struct history_row *row) {
+    const int64_t since_ms = row->task[0] ? row->health.failing_ms : row->watch.stalled_ms;
+
+    if (since_ms == 0 || (row->task[0] && is_past(&row->health, history_now_ms(r))))
+        return 0;
+    return since_ms + fsm_clock_steps_ms(replica_fsm(r));
+}
+
+bool queue_health_is_undecided(const struct history_row *row) {
+    return !row->task[0] && !row->watch.decided;
+}
+
+bool queue_health_alarm(struct replica *r, const struct history_row *row, struct alarm *ret) {
+    const int64_t since_ms = queue_health_since_ms(r, row);
+    const struct task_health *x = &row->health;
+    const struct fsm_queue *q;
+    char since[CIVIL_TEXT_BYTES];
+    uint64_t ready;
+
+    if (since_ms == 0)
+        return false;
+    (void) civil_print_utc(since_ms / 1000, since);
+    if (row->task[0]) {
+        alarm_set(ret, ALARM_TASK_FAILING, row->task,
+                  "failing since %s; %" PRId64 "%% of its recent jobs have failed", since,
+                  100 * x->failed / MAX(x->failed + x->completed, 1));
+        (void) snprintf(ret->queue, sizeof(ret->queue), "%s", row->queue);
+        return true;
+    }
+    q = fsm_queue_find(replica_fsm(r), row->queue);
+    ready = q ? fsm_backlog_total(q).ready : 0;
+    alarm_set(ret, ALARM_QUEUE_STALLED, row->queue,
+              "its backlog has not drained since %s; %" PRIu64 " job%s ready and %" PRIu32
+              " running",
+              since, ready, ready == 1 ? " is" : "s are", q ? q->running : 0);
+    return true;
+}
+
+bool queue_health_has_alarms(const struct replica *r) {
+    return fsm_feature_level(replica_fsm(r)) >= ALARMS_LEVEL;
+}
+
+static bool add_alarms(struct replica *r, struct arena *a,
+                       Chronos__V1__GetClusterStatusResponse *s) {
+    const struct history_row *rows[2 * HISTORY_ROWS_MAX];
+    const size_t count = queue_health_has_alarms(r) ? history_sorted(history_of(r), rows) : 0;
+    struct alarm x;
+
+    for (size_t i = 0; i < count; i++)
+        if (queue_health_alarm(r, rows[i], &x) && !alarms_add(s, &x, 0, a))
+            return false;
+    return true;
+}
+
+/* It needs no deadline, because a node sends its status, and so has a turn, every second. */
+const struct replica_duty queue_health_duty = {.state_bytes = sizeof(struct queue_health),
+                                               .kept_bytes = sizeof(struct queue_health),
+                                               .turn = turn,
+                                               .status = add_alarms};

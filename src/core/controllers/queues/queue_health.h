@@ -1,0 +1,20 @@
+/* Decides whether a task is failing, and whether a queue is stalled. Every node does so, and a new
+ * leader therefore continues with the same alarms. Thread: the loop. */
+#pragma once
+
+#include "core/controllers/queues/history.h"
+#include "lib/domain/alarm.h"
+
+/* Adds the outcome of a job to the health of its task. */
+void queue_health_count(struct task_health *x, bool failed, int64_t now_ms);
+
+/* Returns the timestamp since which the task or queue of @row is unhealthy, or 0 if it is not. */
+int64_t queue_health_since_ms(struct replica *r, const struct history_row *row);
+/* Returns true if @row has an old backlog that this node has not watched long enough to judge. */
+bool queue_health_is_undecided(const struct history_row *row);
+/* Sets *ret and returns true if the task or queue of @row is unhealthy. */
+bool queue_health_alarm(struct replica *r, const struct history_row *row, struct alarm *ret);
+/* Returns true if those alarms appear in the status and in notifications. A node of an older
+ * release would show them to tokens for other queues and, as the leader, report that they have
+ * cleared. */
+bool queue_health_has_alarms(const struct replica *r);

@@ -1,0 +1,292 @@
+/* The queue history across crashes and snapshots, and the alarm for stalled queues.
+ *
+ * Goal: every node counts each job once, and a stalled queue causes one notification and one
+ * recovery, whichever node leads. Method: replicas in simulated time. They have no sender, so the
+ * notifications stay in the queue, where the test reads them. */
+#include "unit/core/fsm/fsm_fixture.h"
+#include "unit/core/fsm/log_commands.h"
+#include "unit/core/node/node_snapshot_fixture.h"
+
+#include "core/controllers/queues/queue_health.h"
+#include "core/node/replica_internal.h"
+#include "core/storage/io.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#define MINUTE (60 * 1000ULL)
+
+static struct replica *leader(struct node_world *w) {
+    return w->nodes[node_world_lead(w)].replica;
+}
+
+static struct answer propose(struct node_world *w, struct bytes *command) {
+    struct answer a;
+
+    assert_int_equal(node_world_propose(w, node_world_lead(w), command, 0, MONO_NEVER, &a), 0);
+    node_world_settle(w);
+    assert_int_equal(a.status, REPLICA_OK);
+    return a;
+}
+
+/* Returns the number of the first of @n new jobs. */
+static uint64_t submit(struct node_world *w, unsigned n) {
+    const uint64_t first = fsm_next_seq(replica_fsm(leader(w)));
+
+    while (n-- > 0)
+        (void) propose(w, log_submit(slice_of("", 0), ""));
+    return first;
+}
+
+/* Registers a worker with one slot. Returns the job that the leader assigns to it. */
+static struct fsm_job start(struct node_world *w) {
+    const uint64_t incarnation = replica_applied(leader(w));
+    const struct fsm_job *j;
+
+    assert_int_equal(propose(w, cmd_register("w", incarnation, 1, 0, NULL, 0, 0)).code, FSM_OK);
+    j = fsm_worker_find(replica_fsm(leader(w)), "w")->first_job;
+    assert_non_null(j);
+    return *j;
+}
+
+static void complete(struct node_world *w, struct fsm_job j) {
+    struct bytes *command = cmd_update(
+        j.seq, j.fencing_token, CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED, 0, 0);
+
+    assert_int_equal(propose(w, command).code, FSM_OK);
+}
+
+static void run_jobs(struct node_world *w, unsigned n) {
+    while (n-- > 0) {
+        (void) submit(w, 1);
+        complete(w, start(w));
+    }
+}
+
+static struct history_row *row_at(struct node_world *w, unsigned slot) {
+    return u64map_get(&history_of(w->nodes[slot].replica)->rows,
+                      fsm_backlog_hash("default", slice_of("", 0)));
+}
+
+static uint64_t completed_at(struct node_world *w, unsigned slot) {
+    const struct history_row *row = row_at(w, slot);
+    uint64_t sum = 0;
+
+    for (size_t i = history_periods[2].first; row && i < HISTORY_INTERVALS; i++)
+        sum += row->intervals[i][HISTORY_COMPLETED];
+    return sum;
+}
+
+/* ---- the history ----------------------------------------------------------------------------- */
+
+/* The entries after the last flush are replayed. If only the file of a flush has survived, those
+ * before it are replayed too. */
+static void test_replay(void **state) {
+    struct node_world w;
+    struct disk disk;
+    struct disk_file *f;
+
+    (void) state;
+    (void) node_world_begin(&w, 1);
+    run_jobs(&w, 3);
+    replica_snapshot_now(leader(&w));
+    node_world_settle(&w);
+    run_jobs(&w, 4);
+    node_world_crash(&w, 0, SIM_DISK_KEEP_NONE, 0);
+    node_world_restart(&w, 0);
+    run_jobs(&w, 1);
+    assert_int_equal(completed_at(&w, 0), 8);
+
+    duty_files_prepare(leader(&w));
+    assert_int_equal(duty_files_write(leader(&w)), 0);
+    run_jobs(&w, 2);
+    node_world_crash(&w, 0, SIM_DISK_KEEP_NONE, 0);
+    node_world_restart(&w, 0);
+    run_jobs(&w, 1);
+    assert_int_equal(completed_at(&w, 0), 11);
+
+    /* A corrupt file costs the history, but not the node. */
+    disk = leader(&w)->env.disk;
+    assert_int_equal(replica_settle(leader(&w), NULL), 0);
+    node_world_stop(&w, 0);
+    assert_int_equal(disk.ops->open(disk.ctx, "queue-history", 0, &f), 0);
+    assert_int_equal(io_write_full(&disk, f, 40, "damage", 6), 0);
+    (void) io_close(&disk, f);
+    node_world_restart(&w, 0);
+    run_jobs(&w, 1);
+    assert_int_equal(completed_at(&w, 0), 1);
+    node_world_close(&w);
+}
+
+static void test_snapshot(void **state) {
+    struct node_world w;
+    struct lag l;
+
+    (void) state;
+    lag_begin(&l, &w, 300);
+    run_jobs(&w, 5);
+    submit_jobs(&w, l.leader, 300, JOB_BYTES);
+    node_world_run(&w, 3000);
+    assert_int_equal(completed_at(&w, l.follower), 0);
+    lag_heal(&l);
+    lag_wait_equal(&l);
+    assert_true(w.nodes[l.follower].replica->snapshots.installed > 0);
+    node_world_run(&w, 5000);
+    run_jobs(&w, 2);
+    node_world_run(&w, 1000);
+    assert_int_equal(completed_at(&w, l.follower), 7);
+    assert_memory_equal(row_at(&w, l.follower)->intervals, row_at(&w, l.leader)->intervals,
+                        sizeof(row_at(&w, 0)->intervals));
+    node_world_close(&w);
+}
+
+/* ---- stalled queues -------------------------------------------------------------------------- */
+
+static void begin(struct node_world *w, unsigned nodes) {
+    (void) node_world_begin(w, nodes);
+    node_world_run(w, 5000);
+    (void) propose(w, cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, 0));
+}
+
+static bool is_stalled(struct node_world *w) {
+    return queue_health_since_ms(leader(w), row_at(w, node_world_lead(w))) != 0;
+}
+
+/* Checks the notifications about the queue: "+" if the alarm was raised, "-" if it has cleared. */
+static void assert_notified(struct node_world *w, const char *expected) {
+    struct fsm *f = replica_fsm(leader(w));
+    const struct fsm_notifier *n = fsm_notifier_first(f);
+    char text[64] = "";
+    struct arena a;
+
+    arena_init(&a, 1 << 20);
+    for (uint64_t i = n->first; i < n->next && strlen(text) + 1 < sizeof(text); i++) {
+        Chronos__Internal__V1__NoticeRecord *x;
+
+        assert_int_equal(fsm_read_notice(f, n->number, i, &a, &x), 0);
+        if (strcmp(x->alarm, "queue_stalled") == 0 &&
+            strcmp(x->alarm_subject, "queue default") == 0)
+            text[strlen(text)] = x->event == FSM_NOTICE_ALARM ? '+' : '-';
+    }
+    arena_done(&a);
+    assert_string_equal(text, expected);
+}
+
+static void crash_leader(struct node_world *w) {
+    const unsigned slot = node_world_lead(w);
+
+    node_world_crash(w, slot, SIM_DISK_KEEP_NONE, 0);
+    node_world_run(w, 3000);
+    node_world_restart(w, slot);
+    node_world_run(w, 3000);
+}
+
+static void test_stuck(void **state) {
+    struct node_world w;
+    uint64_t first;
+
+    (void) state;
+    begin(&w, 3);
+    first = submit(&w, 20);
+    node_world_run(&w, 5 * MINUTE - 5000);
+    assert_false(is_stalled(&w));
+    node_world_run(&w, MINUTE);
+    assert_notified(&w, "+");
+    for (int i = 0; i < 4; i++) {
+        crash_leader(&w);
+        assert_true(is_stalled(&w));
+        node_world_run(&w, MINUTE);
+    }
+    assert_notified(&w, "+");
+    for (uint64_t seq = first; seq < first + 20; seq++)
+        (void) propose(&w, log_cancel(seq));
+    crash_leader(&w);
+    assert_false(is_stalled(&w));
+    node_world_run(&w, 2 * MINUTE);
+    assert_notified(&w, "+-");
+    node_world_close(&w);
+}
+
+/* For @minutes, submits @in jobs and runs one in each half minute. */
+static void flow(struct node_world *w, unsigned minutes, unsigned in) {
+    for (unsigned i = 0; i < 2 * minutes; i++) {
+        (void) submit(w, in);
+        complete(w, start(w));
+        node_world_run(w, MINUTE / 2);
+    }
+}
+
+/* A restarted node cannot know at once whether a moving backlog grows. It reports nothing until it
+ * does. */
+static void test_draining_and_growing(void **state) {
+    struct node_world w;
+
+    (void) state;
+    begin(&w, 1);
+    (void) submit(&w, 1000);
+    for (int i = 0; i < 15; i++) {
+        flow(&w, 1, 0);
+        assert_false(is_stalled(&w));
+    }
+    flow(&w, 7, 3);
+    assert_notified(&w, "+");
+    crash_leader(&w);
+    flow(&w, 7, 3);
+    assert_true(is_stalled(&w));
+    assert_notified(&w, "+");
+    flow(&w, 7, 0);
+    assert_notified(&w, "+-");
+    node_world_close(&w);
+}
+
+static void test_paused(void **state) {
+    struct node_world w;
+
+    (void) state;
+    begin(&w, 1);
+    (void) submit(&w, 3);
+    (void) propose(&w, cmd_pause_work(true, "", 0));
+    node_world_run(&w, 10 * MINUTE);
+    assert_false(is_stalled(&w));
+    (void) propose(&w, cmd_pause_work(false, "", 0));
+    node_world_run(&w, 4 * MINUTE);
+    assert_false(is_stalled(&w));
+    (void) propose(&w, cmd_pause_queue("default", 0));
+    node_world_run(&w, 10 * MINUTE);
+    assert_notified(&w, "");
+    node_world_close(&w);
+}
+
+/* A backlog of jobs that take ten minutes each is draining. */
+static void test_long_jobs(void **state) {
+    struct node_world w;
+
+    (void) state;
+    node_world_init(&w, 1);
+    w.options.worker_lease_ns = w.options.worker_lost_after_ns = 3600 * NS_PER_S;
+    node_world_open(&w);
+    node_world_run(&w, 5000);
+    (void) submit(&w, 50);
+    for (int i = 0; i < 3; i++) {
+        const struct fsm_job j = start(&w);
+
+        node_world_run(&w, 10 * MINUTE);
+        assert_false(is_stalled(&w));
+        complete(&w, j);
+    }
+    node_world_run(&w, 51 * MINUTE);
+    assert_true(is_stalled(&w));
+    node_world_close(&w);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_replay), cmocka_unit_test(test_snapshot),
+        cmocka_unit_test(test_stuck),  cmocka_unit_test(test_draining_and_growing),
+        cmocka_unit_test(test_paused), cmocka_unit_test(test_long_jobs)};
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
