@@ -227,6 +227,7 @@ def new_features(w):
     return {
         "a step that runs after a cancellation": ("schedule", "apply", "-f", w.cleanup_file),
         "waiting for a run": ("job", "submit", "--after-run", w.made["run"], "--", "true"),
+        "replacing a job": ("job", "submit", "--unique", "key", "--unique-conflict", "replace", "--", "true"),
         "a limit for idempotency keys": ("cluster", "retention", "--max-keys", "5000"),
     }
 

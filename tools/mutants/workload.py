@@ -4,6 +4,7 @@ ADMISSION = "src/core/fsm/jobs/admission.c"
 RETRY = "src/core/fsm/jobs/retry_job.c"
 OVERLAP = "src/core/fsm/schedules/schedule_retry.c"
 FOLLOW = "src/core/fsm/schedules/schedule_follow.c"
+REPLACE = "src/core/fsm/jobs/replace.c"
 NOTICES = "src/core/fsm/notify/notices.c"
 
 # The model disagrees about a result, about the jobs that exist or wait, or about a schedule's runs.
@@ -27,7 +28,7 @@ MUTANTS = [
      "x->run_of || is_unchecked(f, x) ? NULL", "x->run_of || x->job.retry_of > 0 ? NULL",
      workload(RESULT + "|" + JOBS)),
     ("workload-retry-ignores-max-pending", ADMISSION,
-     "!x->run_of && !is_unchecked(f, x) && q", "!x->run_of && x->job.retry_of == 0 && q",
+     "!x->run_of && !is_unchecked(f, x) &&", "!x->run_of && x->job.retry_of == 0 &&",
      workload(RESULT + "|" + JOBS)),
     ("workload-retry-is-checked-at-level-3", ADMISSION,
      "x->job.retry_of > 0 && f->feature_level < FSM_ADMISSION_LEVEL", "x->job.retry_of > 0 && f->feature_level < 3",
@@ -81,4 +82,16 @@ MUTANTS = [
     ("workload-edit-loses-due-ticks", "src/core/scheduler/handover.c",
      "    ret->count = run.count;\n", "    ret->count = 0;\n",
      {"says": "account for every due tick"}),
+    ("workload-replacement-overtakes-started-job", REPLACE,
+     "x->job.awaits_key = fsm_unique_oldest(f, waiting) != waiting->seq;", "",
+     workload("does not wait for the older holder")),
+    ("workload-retrying-job-is-replaced", REPLACE,
+     "holder && holder->attempt == 0", "holder && holder->state == S_PENDING",
+     workload(RESULT + "|" + JOBS)),
+    ("workload-replacement-forgets-first-submit", REPLACE,
+     "record_job_first_submit_ms(&old);", "old.created_at_ms - old.created_steps_ms;",
+     workload("the replacement of job|instants or failures|starts before job|" + JOBS)),
+    ("workload-failed-holder-releases-nothing", "src/core/fsm/jobs/jobs.c",
+     "r == 0 && successor)", "r == 0 && successor && to != S_FAILED)",
+     workload("waits for a key that no older job holds")),
 ]

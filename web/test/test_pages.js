@@ -407,6 +407,20 @@ async function draftsSurvive() {
   await api('DeleteSchedule', { name: 'drafted' });
 }
 
+async function replacement() {
+  const unique = { key: 'user-7', on_conflict: 'UNIQUE_CONFLICT_REPLACE' };
+  const submit = async () =>
+    (await api('SubmitJob', { spec: { noop: {}, unique, delay_ms: 3600000, max_delay_ms: 7200000 } })).job_id;
+  const [first, second] = [await submit(), await submit()];
+  const details = page.getByRole('complementary', { name: 'Details' });
+  await open(`jobs/${first}`);
+  await see(page.getByRole('status').getByText('Replaced', { exact: true }));
+  assert.equal(await button('Run again').count(), 0);
+  await details.getByRole('link', { name: second }).click();
+  await see(details.getByRole('link', { name: first }));
+  await api('CancelJob', { job_id: second });
+}
+
 async function bulk() {
   const submit = async (queue) =>
     (await api('SubmitJob', { spec: { noop: {}, queue, delay_ms: 3600000, labels: { batch: hostile[1] } } })).job_id;
@@ -902,6 +916,7 @@ await runSteps(async () => {
   await step('output with many lines is cut to its end', manyLines);
   await step('unsaved changes survive Back, until they are saved or discarded', draftsSurvive);
   await step('jobs and schedules are changed in bulk', bulk);
+  await step('a replaced job links to its replacement', replacement);
   await step('the timeline finds a quiet hour', timeline);
   await step('workers, queues, notifiers and tokens are administered', administration);
   await step('a task is submitted, watched, found and scheduled', tasks);

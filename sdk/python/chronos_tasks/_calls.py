@@ -256,6 +256,7 @@ class Calls:
                 job = parse_job(response["job"])
                 if job.finished:
                     return job
+                job_id = job.id  # The node follows replacements, and keeps a replaced job only for an hour.
                 if time.monotonic() >= deadline:
                     raise WaitTimeout(f"job {job_id} is still {job.state} after {timeout} seconds")
 

@@ -138,7 +138,7 @@ class Job(Generic[R]):
         return self._client._run(self._client._calls.get(self.id))
 
     def wait(self, timeout: float | None = None) -> JobInfo:
-        """Waits until the job has finished in any state. Raises WaitTimeout after `timeout` seconds."""
+        """Waits until the job or its replacement has finished. Raises WaitTimeout after `timeout` seconds."""
         return self._client._run(self._client._calls.wait(self.id, timeout))
 
     def result(self, timeout: float | None = None) -> R:

@@ -61,9 +61,11 @@ class Options(TypedDict, total=False):
     queue_timeout: Duration
     total_timeout: Duration
     delay: Duration
+    max_delay: Duration
     run_at: datetime
     head_start: Duration
     unique: str
+    unique_conflict: Literal["existing", "refuse", "replace"]
     limit_key: str
     labels: Mapping[str, str]
     require: str
@@ -78,7 +80,7 @@ class Options(TypedDict, total=False):
     tracestate: str
 
 
-_DURATIONS = ("kill_grace", "queue_timeout", "total_timeout", "delay", "head_start")
+_DURATIONS = ("kill_grace", "queue_timeout", "total_timeout", "delay", "max_delay", "head_start")
 _LIMITS = {"timeout": "run_timeout_ms", "lost_after": "lost_after_ms"}
 _REQUEST_FIELDS = ("idempotency_key", "traceparent", "tracestate")
 
@@ -117,7 +119,11 @@ def convert(options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, str]]
                 raise ValueError("run_at needs a time zone, as in datetime.now(timezone.utc)")
             spec["run_at_ms"] = to_ms(value.timestamp())
         elif name == "unique":
-            spec[name] = {"key": value}
+            spec.setdefault("unique", {})["key"] = value
+        elif name == "unique_conflict":
+            if value not in ("existing", "refuse", "replace"):
+                raise ValueError(f'unique_conflict must be "existing", "refuse" or "replace", but it is {value!r}')
+            spec.setdefault("unique", {})["on_conflict"] = "UNIQUE_CONFLICT_" + value.upper()
         elif name in ("after", "after_run"):
             spec[name] = list(value) if isinstance(value, Iterable) and not isinstance(value, str) else [value]
             if not all(isinstance(job, str) for job in spec[name]):
@@ -234,6 +240,11 @@ class JobInfo:
     @property
     def finished(self) -> bool:
         return self.state not in ("pending", "running")
+
+    @property
+    def replaced_by(self) -> str | None:
+        """The id of the job that replaced this one, which is then cancelled."""
+        return self.raw.get("replaced_by") or None
 
 
 def parse_job(job: dict[str, Any]) -> JobInfo:

@@ -73,8 +73,13 @@ async def run_async(app: App, request: JobRequest[R], *, attempt: int = 1, failu
         return cast(R, _result(call[0], await execute_async(*call)))
 
 
+def _unique_key(spec: Mapping[str, Any]) -> tuple[str, str | None]:
+    return spec.get("queue") or "default", (spec.get("unique") or {}).get("key")
+
+
 class _Recorder(Calls):
     def __init__(self) -> None:
+        self._count = 0
         self.requests: list[JobRequest[Any]] = []
 
     def _send(self, *_: object, **__: object) -> Call[dict[str, Any]]:
@@ -89,13 +94,19 @@ class _Recorder(Calls):
         return [self._record(request) for request in requests]
 
     def _record(self, request: JobRequest[Any]) -> dict[str, Any]:
-        self.requests.append(JobRequest(json.loads(to_json(request.spec)), request.fields))
-        return {"job_id": f"test{len(self.requests)}", "existing": False}
+        spec = json.loads(to_json(request.spec))
+        if (spec.get("unique") or {}).get("on_conflict") == "UNIQUE_CONFLICT_REPLACE":
+            if not spec["unique"].get("key"):
+                raise ApiError("INVALID_ARGUMENT", "spec.unique.key: is required")
+            self.requests[:] = [old for old in self.requests if _unique_key(old.spec) != _unique_key(spec)]
+        self.requests.append(JobRequest(spec, request.fields))
+        self._count += 1
+        return {"job_id": f"test{self._count}", "existing": False}
 
 
 @contextlib.contextmanager
 def capture(app: App) -> Iterator[list[JobRequest[Any]]]:
-    """Yields a list that receives the app's submits instead of the cluster."""
+    """Yields a list that receives the app's submits instead of the cluster. A replaced job leaves the list."""
     recorder = _Recorder()
     saved = app.client._calls, app.async_client._calls
     app.client._calls = app.async_client._calls = recorder

@@ -102,7 +102,7 @@ export class Job<Result = unknown> {
     return this.#client.info(this.id);
   }
 
-  /** Waits until the job has completed, failed or been cancelled, and returns it. */
+  /** Waits until the job, or the job that replaces it, has completed, failed or been cancelled, and returns it. */
   wait(options?: WaitOptions): Promise<JobInfo> {
     return this.#client.wait(this.id, options);
   }
@@ -125,6 +125,7 @@ interface RawJob {
   spec?: { task?: { name: string } };
   result?: unknown;
   result_error?: string;
+  replaced_by?: string;
 }
 
 /** A waiting request occupies a connection and a watch on the node. Further waits read their job periodically. */
@@ -454,7 +455,7 @@ export class Client {
         ? (await this.#submitOne(job, this.#deadline(deadline))).id
         : await this.#waiting('POST', '/v1/jobs', this.#submitter.request(this.#encode(job)), deadline, signal);
     if (typeof found === 'string') return this.#wait(found, deadline, signal);
-    return isFinished(found) ? found : this.#wait(found.id, deadline, signal);
+    return isFinished(found) && !found.replaced_by ? found : this.#wait(found.id, deadline, signal);
   }
 
   #handle<Result>(result: Submitted): Job<Result> {
@@ -534,7 +535,7 @@ export class Client {
   }
 
   async #wait(id: string, deadline: number, signal: AbortSignal | undefined): Promise<RawJob> {
-    const path = jobPath(id);
+    let path = jobPath(id);
     for (let reads = 1; ; reads++) {
       if (!this.#mayWait()) {
         const intervalMs = backoffMs(reads + 1, 2000) + this.#sleepers.size * SLEEPER_MS;
@@ -542,9 +543,15 @@ export class Client {
       }
       let job: RawJob | string = '';
       try {
-        job = this.#mayWait()
-          ? await this.#waiting('GET', path, '', deadline, signal)
-          : (JSON.parse(await this.#send('GET', path, '', this.#deadline(deadline), signal)) as { job: RawJob }).job;
+        const read = async (url: string): Promise<RawJob> =>
+          (JSON.parse(await this.#send('GET', url, '', this.#deadline(deadline), signal)) as { job: RawJob }).job;
+        let found = await (this.#mayWait() ? this.#waiting('GET', path, '', deadline, signal) : read(path));
+        // A request that waits follows replacements itself.
+        while (typeof found !== 'string' && found.replaced_by) {
+          found = await read(`${jobPath(found.replaced_by)}?follow_replacements=true`);
+        }
+        if (typeof found !== 'string') path = jobPath(found.id);
+        job = found;
       } catch (error) {
         if (!(error instanceof Transient) || performance.now() < deadline) throw error;
       }

@@ -14,7 +14,7 @@ export type JobState = 'JOB_STATE_UNSPECIFIED' | 'JOB_STATE_PENDING' | 'JOB_STAT
 export type FailureReason = 'FAILURE_REASON_UNSPECIFIED' | 'FAILURE_REASON_EXIT_CODE' | 'FAILURE_REASON_SIGNAL' | 'FAILURE_REASON_TIMEOUT' | 'FAILURE_REASON_START' | 'FAILURE_REASON_WORKER_LOST' | 'FAILURE_REASON_OUTPUT_LIMIT' | 'FAILURE_REASON_OUT_OF_MEMORY' | 'FAILURE_REASON_QUEUE_TIMEOUT' | 'FAILURE_REASON_TOTAL_TIMEOUT' | 'FAILURE_REASON_ERROR' | 'FAILURE_REASON_INTERRUPTED';
 
 /** UniqueConflict selects the result of a submit whose unique key is held by an unfinished job. */
-export type UniqueConflict = 'UNIQUE_CONFLICT_EXISTING' | 'UNIQUE_CONFLICT_REFUSE';
+export type UniqueConflict = 'UNIQUE_CONFLICT_EXISTING' | 'UNIQUE_CONFLICT_REFUSE' | 'UNIQUE_CONFLICT_REPLACE';
 
 /** DependencyRule specifies how the upstream jobs must finish for a dependent job to start. The dependent job is cancelled as soon as its rule can no longer be met. */
 export type DependencyRule = 'DEPENDENCY_RULE_ALL_SUCCESS' | 'DEPENDENCY_RULE_ALL_DONE' | 'DEPENDENCY_RULE_ANY_FAILED';
@@ -126,7 +126,7 @@ export interface Retry {
   finalExitCodes: number[];
 }
 
-/** Unique ensures that at most one unfinished job has a given key. */
+/** Unique ensures that at most one unfinished job has a given key. UNIQUE_CONFLICT_REPLACE allows one job that has had an attempt, and one that waits for it. */
 export interface Unique {
   /** This key identifies the work. If the caller has a scoped token, the key applies only within the job's queue. Limits: at most 128 bytes; no control characters. */
   key: string;
@@ -216,6 +216,8 @@ export interface JobSpec {
   runAtMs: number;
   /** The job does not start until this many milliseconds after the submit. It cannot be combined with runAtMs. Limits: 0 to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. It requires feature level 2. */
   delayMs: number;
+  /** With UNIQUE_CONFLICT_REPLACE, each replacement restarts delayMs. The delay ends at the latest this many milliseconds after the submit of the first replaced job. The value must not be less than delayMs. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. It requires feature level 5. */
+  maxDelayMs: number;
   /** The job depends on these upstream jobs. Each element is a job id, or the position of an earlier job in the same SubmitJobs call, such as "#0" for the first. Limits: at most 100 elements. It cannot be set in the job of a schedule. It requires feature level 2. */
   after: string[];
   /** The job depends on these runs of workflows, each given by its id or by the id of one of its jobs. It waits until all steps and all jobs in after have finished. A step that was not needed does not count for the rule in when. The steps and the jobs in after may total 100. Limits: at most 100 elements. It cannot be set in the job of a schedule. It requires feature level 5. */
@@ -314,6 +316,10 @@ export interface Job {
   retryOf: string;
   /** If RetryJobs retried this job, this is the id of the new job. */
   retriedAs: string;
+  /** If set, this job is CANCELLED because the job with this id replaced it (UNIQUE_CONFLICT_REPLACE). That job may have been replaced in turn. A replaced job is kept for at most one hour, unless its idempotency key needs it. */
+  replacedBy: string;
+  /** If this job replaced a waiting job, this is the id of that job. */
+  replaces: string;
   /** The total timeout expires at this timestamp. It is 0 if the job has no total timeout, has finished, or cannot start yet. */
   endsByMs: number;
   /** These are the ids of the upstream jobs. */

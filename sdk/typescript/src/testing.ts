@@ -3,6 +3,7 @@ import type { App } from './app';
 import type { JobRequest } from './client';
 import type { Context } from './context';
 import { current } from './current';
+import { ChronosError } from './errors';
 import { camelCase, encode } from './json';
 import { encodeProgress } from './outcome';
 import { convert } from './validation';
@@ -52,13 +53,24 @@ export async function run<Result>(app: App, job: JobRequest<Result>, options: Ru
   return (schema ? await convert(schema, json, 'the result') : JSON.parse(json)) as Result;
 }
 
-/** Calls `body`, and returns the jobs that the app submitted in the meantime. They are not sent to a cluster. */
+const uniqueKeyOf = (job: JobRequest): string => JSON.stringify([job.queue?.length ? job.queue : 'default', job.unique?.key]);
+
+/**
+ * Calls `body`, and returns the jobs that the app submitted in the meantime, except those that were replaced. They are
+ * not sent to a cluster.
+ */
 export async function capture(app: App, body: () => unknown): Promise<JobRequest[]> {
-  const jobs: JobRequest[] = [];
+  let jobs: JobRequest[] = [];
+  let count = 0;
   const previous = app.client.intercept;
   app.client.intercept = (submit) => {
     const { spec, ...fields } = camelCase(JSON.parse(submit)) as { spec: JobRequest };
-    return `jtest${jobs.push({ ...spec, ...fields })}`;
+    if (spec.unique?.onConflict === 'UNIQUE_CONFLICT_REPLACE') {
+      if (!spec.unique.key) throw new ChronosError('INVALID_ARGUMENT', 'spec.unique.key: is required');
+      jobs = jobs.filter((job) => uniqueKeyOf(job) !== uniqueKeyOf(spec));
+    }
+    jobs.push({ ...spec, ...fields });
+    return `jtest${++count}`;
   };
   try {
     await body();

@@ -9,6 +9,7 @@ extern const struct arg_command cmd_job_list;
 extern const struct arg_command cmd_job_cancel;
 extern const struct arg_command cmd_job_retry;
 extern const struct arg_command cmd_job_logs;
+extern const struct arg_command cmd_job_wait;
 extern const struct arg_command cmd_job_watch;
 
 /* As cli_fail, for a call that named the job @id: text that cannot be an id names nothing, which
@@ -18,11 +19,17 @@ int cli_job_fail(const char *id, const struct client_error *e) _must_check_;
 /* Fetch one job. Returns 0 and an owned reply, or the exit code after printing why. */
 int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse **ret) _must_check_;
 
+/* Like cli_job_fetch(), but if the job was replaced, returns its newest replacement and reports
+ * that on standard error. */
+int cli_job_fetch_newest(struct client *c, const char *id,
+                         Chronos__V1__GetJobResponse **ret) _must_check_;
+
 /* Returns the escaped headline of `why` for a pending job, or else "". The caller frees it. */
 char *cli_job_why_pending(struct client *c, const Chronos__V1__Job *j);
 
 /* Wait until @id has ended, or has begun an attempt after @after_attempt (UINT32_MAX: only its
  * end counts). With @progress a line on standard error is redrawn meanwhile.
+ * If the job is replaced, waits for its replacement instead.
  * Returns 0 and the owned reply, or the exit code after printing why. */
 int cli_job_wait(struct client *c, const char *id, uint32_t after_attempt, bool progress,
                  Chronos__V1__GetJobResponse **ret) _must_check_;

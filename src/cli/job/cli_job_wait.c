@@ -2,6 +2,8 @@
  * falls between. Declared in cli_job.h. */
 #include "cli/job/cli_job.h"
 
+#include "lib/domain/job_id.h"
+
 #include <string.h>
 #include <unistd.h>
 
@@ -101,11 +103,12 @@ int cli_job_wait(struct client *c, const char *id, uint32_t after_attempt, bool 
                        .after_attempt = after_attempt,
                        .progress = progress && isatty(STDERR_FILENO),
                        .started_ms = cli_now_ms()};
+    char newest[JOB_ID_BYTES_MAX];
 
     client_stream_start(c);
     while (true) {
         Chronos__V1__GetJobResponse *reply = NULL;
-        int r = cli_job_fetch(c, id, &reply);
+        int r = cli_job_fetch_newest(c, w.id, &reply);
 
         if (r == 0 && is_reached(&w, reply->job->state, reply->job->attempt)) {
             if (w.progress)
@@ -116,6 +119,8 @@ int cli_job_wait(struct client *c, const char *id, uint32_t after_attempt, bool 
         if (r == 0) {
             if (w.must_explain)
                 explain(c, &w, reply->job);
+            (void) snprintf(newest, sizeof(newest), "%s", reply->job->id);
+            w.id = newest;
             w.state = reply->job->state;
             w.attempt = reply->job->attempt;
             w.index = reply->index;

@@ -6,6 +6,7 @@
 #include "chronos/v1/schedule_service.pb-c.h"
 
 #include <string.h>
+#include <unistd.h>
 
 int cli_job_fail(const char *id, const struct client_error *e) {
     int r = cli_fail(id, e);
@@ -15,11 +16,12 @@ int cli_job_fail(const char *id, const struct client_error *e) {
     return r;
 }
 
-int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse **ret) {
+static int fetch(struct client *c, const char *id, bool follow, Chronos__V1__GetJobResponse **ret) {
     Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
     struct client_error e;
 
     req.job_id = (char *) (uintptr_t) id;
+    req.follow_replacements = follow;
     if (cli_try(c, &req.base, ret, &e) != 0)
         return cli_job_fail(id, &e);
     if ((*ret)->job)
@@ -28,6 +30,28 @@ int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse 
     *ret = NULL;
     e = (struct client_error){.code = RPC_INTERNAL, .message = "the response contains no job"};
     return cli_job_fail(id, &e);
+}
+
+int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse **ret) {
+    return fetch(c, id, /* follow= */ false, ret);
+}
+
+int cli_job_fetch_newest(struct client *c, const char *id, Chronos__V1__GetJobResponse **ret) {
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
+    int r = fetch(c, id, /* follow= */ true, &reply);
+
+    while (r == 0 && reply->job->replaced_by[0]) {
+        _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *replaced = TAKE_PTR(reply);
+
+        r = fetch(c, replaced->job->replaced_by, /* follow= */ true, &reply);
+    }
+    if (r != 0)
+        return r;
+    if (strcmp(reply->job->id, id) != 0)
+        fprintf(stderr, "%s%s was replaced by %s\n", isatty(STDERR_FILENO) ? "\r\x1b[K" : "", id,
+                reply->job->id);
+    *ret = TAKE_PTR(reply);
+    return EXIT_CODE_OK;
 }
 
 char *cli_job_why_pending(struct client *c, const Chronos__V1__Job *j) {
@@ -72,9 +96,9 @@ const struct arg_command cmd_job_get = {
 
 /* ---- the group ----------------------------------------------------------------------------- */
 
-static const struct arg_command *const children[] = {
-    &cmd_job_submit, &cmd_job_get,  &cmd_job_list,  &cmd_job_cancel,
-    &cmd_job_retry,  &cmd_job_logs, &cmd_job_watch, NULL};
+static const struct arg_command *const children[] = {&cmd_job_submit, &cmd_job_get,   &cmd_job_list,
+                                                     &cmd_job_cancel, &cmd_job_retry, &cmd_job_logs,
+                                                     &cmd_job_wait,   &cmd_job_watch, NULL};
 
 const struct arg_command cmd_job = {
     .name = "job",

@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -206,19 +207,31 @@ struct logs_values {
     const char *tail, *step;
 };
 
-/* Whoever followed an attempt that was given back or lost has not seen the job's end. */
-static int tell_rest(struct client *c, const char *id) {
-    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
-    int r = cli_job_fetch(c, id, &reply);
+/* Follows the latest attempt of the job @id or, if the job is replaced, of its replacement. Reports
+ * if the job continues after that attempt. */
+static int follow_latest(struct client *c, const char *id, bool json, uint64_t lines) {
+    char newest[JOB_ID_BYTES_MAX];
 
-    if (r != 0)
-        return r;
-    if (!job_state_is_terminal(reply->job->state))
-        fprintf(stderr,
-                "chronos: this attempt has finished, but the job has not; to follow the next "
-                "attempt, run \"chronos job logs -f %s\"\n",
-                reply->job->id);
-    return EXIT_CODE_OK;
+    while (true) {
+        _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
+        int r = copy_logs(c, id, /* attempt= */ 0, /* follow= */ true, json, lines,
+                          /* end_line= */ false);
+
+        if (r == 0)
+            r = cli_job_fetch_newest(c, id, &reply);
+        if (r != 0)
+            return r;
+        if (strcmp(reply->job->id, id) == 0) {
+            if (!job_state_is_terminal(reply->job->state))
+                fprintf(stderr,
+                        "chronos: this attempt has finished, but the job has not; to follow the "
+                        "next attempt, run \"chronos job logs -f %s\"\n",
+                        id);
+            return EXIT_CODE_OK;
+        }
+        (void) snprintf(newest, sizeof(newest), "%s", reply->job->id);
+        id = newest;
+    }
 }
 
 /* What cannot be a job's id is a schedule's name: its newest run, one that goes on before others.
@@ -265,10 +278,12 @@ static int run(void *values, char **rest, _unused_ size_t rest_count) {
         r = v->step ? workflow_find_job(c, job, v->step, id) : find_run(c, job, id);
         job = id;
     }
-    if (r == 0)
-        r = copy_logs(c, job, (uint32_t) v->attempt, v->follow, v->common.output == CLI_JSON, lines,
-                      /* end_line= */ false);
-    return r == 0 && v->follow && v->attempt == 0 ? tell_rest(c, job) : r;
+    if (r != 0)
+        return r;
+    if (v->follow && v->attempt == 0)
+        return follow_latest(c, job, v->common.output == CLI_JSON, lines);
+    return copy_logs(c, job, (uint32_t) v->attempt, v->follow, v->common.output == CLI_JSON, lines,
+                     /* end_line= */ false);
 }
 
 static const struct arg_option options[] = {

@@ -1,9 +1,11 @@
-/* `chronos job submit`. Every submit carries an idempotency key, so that repeating it is safe. */
+/* `chronos job submit` and `chronos job wait`. Every submit carries an idempotency key, so that
+ * repeating it is safe. */
 #include "cli/job/cli_job.h"
 #include "cli/call/field_options.h"
 #include "cli/call/job_host.h"
 #include "cli/call/job_level.h"
 #include "cli/workflow/cli_workflow.h"
+#include "lib/domain/job_id.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -58,6 +60,7 @@ static int print_task_end(const Chronos__V1__Job *j) {
 }
 
 int cli_job_follow(struct client *c, const char *id) {
+    char newest[JOB_ID_BYTES_MAX];
     uint32_t seen = 0;
 
     while (true) {
@@ -77,6 +80,8 @@ int cli_job_follow(struct client *c, const char *id) {
             return r;
         }
         seen = attempt;
+        (void) snprintf(newest, sizeof(newest), "%s", reply->job->id);
+        id = newest;
         /* A failure here was printed; the job itself still decides the exit code. */
         (void) !cli_job_copy_logs(c, id, attempt, /* follow= */ true);
     }
@@ -223,6 +228,7 @@ const struct arg_command cmd_job_submit = {
         "  chronos job submit --user backup --memory 512M --env-file /etc/backup.env -- "
         "/opt/backup\n"
         "  chronos job submit --unique reindex --head-start 10m -- reindex\n"
+        "  chronos job submit --unique site --unique-conflict replace --delay 30s -- publish\n"
         "  chronos job submit --on each --require zone=a --user root -- apt-get -y upgrade\n"
         "  chronos job submit -n backup -q nightly -e LEVEL=9 -t 1h -- /opt/backup.sh",
     ARG_OPTIONS(options, struct submit_values),
@@ -231,4 +237,24 @@ const struct arg_command cmd_job_submit = {
     .rest_after_first = true,
     .rest_has_command = true,
     .run = run,
+};
+
+static int run_wait(void *values, char **rest, _unused_ size_t rest_count) {
+    const struct cli_common *common = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    int r = cli_connect(common, &c);
+
+    return r != 0 ? r : wait_end(c, rest[0], common->output);
+}
+
+const struct arg_command cmd_job_wait = {
+    .name = "wait",
+    .summary = "wait until a job finishes",
+    .positional = "ID",
+    .details =
+        "Prints the same output as \"job submit --wait\", and exits with 0 only if the job\n"
+        "completed. If the job is replaced, the command waits for its replacement.",
+    .examples = "  chronos job wait j21a",
+    CLI_ONLY_COMMON_OPTIONS,
+    .run = run_wait,
 };

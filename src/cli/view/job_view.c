@@ -139,6 +139,8 @@ const char *cli_job_result_text(const Chronos__V1__Job *j, char *out, size_t byt
         (void) snprintf(out, bytes, "worker unreachable");
     if (j->skipped)
         (void) snprintf(out, bytes, "skipped");
+    if (j->replaced_by[0])
+        (void) snprintf(out, bytes, "replaced by %s", j->replaced_by);
     return j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED
                ? failure_label(j->failure_reason, j->exit_code, j->term_signal, out, bytes)
                : out;
@@ -213,11 +215,14 @@ static void print_run(const Chronos__V1__Job *j) {
     if (!j->result[0] && j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && j->spec &&
         j->spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP)
         text_field("Result", "no result");
-    else if (j->result[0] || !has_error(j))
+    else if (j->result[0] || (!has_error(j) && !j->replaced_by[0]))
         text_field_short("Result",
                          j->result[0] ? j->result : cli_job_result_text(j, text, sizeof(text)));
-    text_field(has_error(j) ? "Error" : "Reason",
-               j->result_error[0] ? j->result_error : j->failure_message);
+    if (!j->replaced_by[0])
+        text_field(has_error(j) ? "Error" : "Reason",
+                   j->result_error[0] ? j->result_error : j->failure_message);
+    text_field("Replaces", j->replaces);
+    text_field("Replaced by", j->replaced_by);
     text_field("Cancelled", j->cancelled_by);
     text_field("Retry of", j->retry_of);
     text_field("Retried as", j->retried_as);

@@ -18,6 +18,7 @@
 #define FSM_HTTP_LEVEL 5        /* HTTP jobs have unique ids and report their results (ADR-0085) */
 #define FSM_APPS_LEVEL 5        /* shared losses are excused; steps use all slots (ADR-0089) */
 #define FSM_HOSTS_LEVEL 5       /* mirrored crontabs, and clean shutdowns of hosts (ADR-0088) */
+#define FSM_REPLACE_LEVEL 5     /* a job can replace the holder of its unique key (ADR-0093) */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 
@@ -30,6 +31,7 @@
 #define FSM_TASK_MARGIN_MS 5000LL /* time for the report of a task that has reached its limit */
 #define FSM_IDEMPOTENCY_KEEP_MS (24LL * 3600 * 1000)
 #define FSM_AUTOMATIC_KEEP_MS (15LL * 60 * 1000)
+#define FSM_REPLACED_KEEP_MS (3600LL * 1000)
 #define FSM_AUTOMATIC_NEWEST 10000 /* automatic keys that last as long as a user's key */
 #define FSM_IDEMPOTENCY_KEY_BYTES_MAX 128
 #define FSM_WORKER_ID_BYTES_MAX 64

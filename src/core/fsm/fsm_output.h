@@ -90,6 +90,6 @@ struct fsm_output {
     bool schedules_pause_changed; /* the global pause */
     bool work_pause_changed;
     bool jobs_released;     /* jobs that were held are ready, or a slot limit has changed */
-    bool retention_changed; /* SetRetention: another rule than before */
+    bool retention_changed; /* a retention rule has changed or come into use */
     bool access_changed;    /* SetAccess: somebody may do more, or less, than before */
 };

@@ -88,6 +88,7 @@ struct retention {
     uint64_t keyed_index;
     uint64_t removed;
     uint64_t removed_seq;
+    bool has_replaced;
 };
 
 /* The idempotency keys of one kind (jobs/keys.c). */

@@ -105,3 +105,8 @@ static inline struct slice record_name_key(char prefix, struct slice name,
         memcpy(out + 1, name.data, name.len);
     return slice_of(out, 1 + name.len);
 }
+
+/* Returns the steady time of the job's submit or, for a replacement, of the first replaced job. */
+static inline int64_t record_job_first_submit_ms(const struct record_job *rec) {
+    return rec->replaces > 0 ? rec->first_submit_ms : rec->created_at_ms - rec->created_steps_ms;
+}

@@ -345,6 +345,11 @@ bool field_rules_find_newer_in_job(const Chronos__V1__JobSpec *spec, uint32_t le
             return true;
         }
     }
+    if (level < SCHEMA_JOB_SPEC_MAX_DELAY_MS_LEVEL && spec->unique &&
+        spec->unique->on_conflict == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE) {
+        errtext_set(ret_path, "unique.on_conflict");
+        return true;
+    }
     return field_rules_find_newer(&rules_job_spec, &spec->base, level, ret_path);
 }
 

@@ -506,6 +506,8 @@ static void compare_job(struct world *w, struct sim_node *n, uint64_t seq) {
         differs = "instants or failures";
     if (j && !differs)
         differs = checker_step_difference(w, j, rec);
+    if (j && !differs)
+        differs = checker_replace_difference(w->checker.model->jobs, j, rec);
     if (differs)
         sim_fail(w,
                  "node %u at %llu: %s of job %llu: state %d attempt %u token %llu worker %s, must "
@@ -636,6 +638,7 @@ void checker_model_node(struct world *w, struct sim_node *n) {
     compare_counts(w, n);
     compare_access(w, n);
     compare_runs(w, n);
+    checker_replace(w, n);
     if (applied >= c->compared_at[n->slot] + COMPARE_EVERY) {
         c->compared_at[n->slot] = applied;
         compare_all(w, n);

@@ -109,6 +109,14 @@ void checker_lists(struct world *w, struct sim_node *n);
 
 void checker_watch(struct world *w, struct sim_node *n);
 
+/* ---- checker_replace.c -------------------- */
+
+/* Checks the holders of unique keys on @n, which has applied as much as the model. */
+void checker_replace(struct world *w, const struct sim_node *n);
+/* Returns the name of a field about replacement in which @r differs from @j, or NULL. */
+const char *checker_replace_difference(const struct job_model *m, const struct jm_job *j,
+                                       const Chronos__Internal__V1__JobRecord *r);
+
 /* ---- checker_workflows.c -------------------- */
 
 /* Returns the name of the first field about workflows in which @r differs from @j, or NULL. */

@@ -54,6 +54,8 @@ bool checker_in_vain(const struct world *w, const struct fsm *f, uint64_t seq) {
                nobody_may_have(f, j);
     if (j->holds == FSM_HOLD_OVERLAP) /* the open run that blocks it is examined as well */
         return true;
+    if (j->holds == FSM_HOLD_KEY) /* the older holder of its key is examined as well */
+        return fsm_unique_oldest(f, j) != seq;
     if (j->holds == FSM_HOLD_AFTER) /* its upstream job is examined as well */
         return fsm_after_open(f, seq, &first) > 0 && fsm_job_find(f, first);
     return j->holds == 0 && nobody_may_have(f, j);

@@ -240,7 +240,8 @@ COMPARER(claim_key, struct unique_claim) {
 
 #define SHAPE_TYPE struct unique_claim
 SHAPE(claim_shape,
-    CUSTOM(by_age, claim_age), CUSTOM(by_queue, claim_queue), CUSTOM(key, claim_key));
+    CUSTOM(by_age, claim_age), CUSTOM(by_queue, claim_queue), CUSTOM(key, claim_key),
+    SAME(replaces));
 #undef SHAPE_TYPE
 
 COMPARER(follower_leaders, struct after_follower) {
@@ -596,7 +597,8 @@ SHAPE(work_pause_shape,
 
 #define SHAPE_TYPE struct retention
 SHAPE(retention_shape,
-    SAME(rules), SAME(unsure_ms), SAME(bytes), SAME(keyed_index), SAME(removed), SAME(removed_seq));
+    SAME(rules), SAME(unsure_ms), SAME(bytes), SAME(keyed_index), SAME(removed), SAME(removed_seq),
+    SAME(has_replaced));
 #undef SHAPE_TYPE
 
 static int64_t stay_ms(int64_t shortest_ms, int64_t remove_after_ms, bool is_bounded) {

@@ -44,7 +44,7 @@ struct jm_limits {
 
 /* What it says of when things happen to a job; 0 = nothing. */
 struct jm_times {
-    int64_t queue_ms, total_ms, at_ms, delay_ms;
+    int64_t queue_ms, total_ms, at_ms, delay_ms, max_delay_ms;
     unsigned tries; /* in all; 0 = it is not tried again */
     int64_t wait_ms, longest_ms, factor_milli;
     uint64_t final[4]; /* bits of exit codes */
@@ -106,6 +106,7 @@ struct jm_spec {
     struct jm_wants wants;
     uint64_t unique_hash; /* of the unique key; 0 if there is none */
     bool unique_rejects;  /* a conflict is an error */
+    bool unique_replaces; /* it has UNIQUE_CONFLICT_REPLACE */
 };
 
 #define JM_SKIP(x) CHRONOS__V1__STEP_SKIP__STEP_SKIP_##x
@@ -259,7 +260,7 @@ struct jm_job {
     bool printed; /* the attempt that finished it had output */
     uint64_t lost, released;
     uint32_t interruptions; /* started attempts that a stopping worker has released */
-    bool loss_excused; /* one of the released attempts was lost together with others */
+    bool loss_excused;      /* one of the released attempts was lost together with others */
     const struct jm_worker *refused[FSM_REFUSALS_MAX]; /* they could not start it */
     size_t refusals;
     int64_t created_ms, started_ms, finished_ms;
@@ -295,6 +296,8 @@ struct jm_job {
     int64_t ends_ms;         /* all of it */
     bool over;               /* it was asked to end by that */
     uint64_t retry_of, retried_as;
+    uint64_t replaces, replaced_by;
+    bool awaits_key;       /* it waits for the older holders of its unique key */
     bool old_retry;        /* it, or a job that it repeats, is a retry from below level 4 */
     uint64_t repeated_run; /* for a retry: the job of a schedule that it ultimately repeats */
     bool open_run;         /* it counts as an open run of that schedule */
@@ -547,6 +550,21 @@ struct jm_result jm_create_all(struct job_model *m, const struct jm_job *templat
 /* Returns the last job in the chain of retries of @seq, or NULL if one of them was removed. */
 const struct jm_job *jm_newest_retry(const struct job_model *m, uint64_t seq);
 
+/* ---- job_model_replace.c -------------------- */
+
+/* Sets `replaces` and `awaits_key` of the submitted @job. Returns FSM_OK or a rejection. */
+struct jm_result jm_replace_plan(struct job_model *m, struct jm_job *job);
+/* Cancels the job that the new job @j replaces, if any. */
+void jm_replace_created(struct job_model *m, const struct jm_job *j);
+/* Releases the job that has waited only for @ended. */
+void jm_replace_ended(struct job_model *m, const struct jm_job *ended);
+/* Returns made_ms of the first job in the chain of replacements that leads to @j. */
+int64_t jm_first_submit_ms(const struct job_model *m, const struct jm_job *j);
+/* Returns starts_ms for the new job @j, which has a delay. */
+int64_t jm_delay_end_ms(struct job_model *m, const struct jm_job *j);
+/* Returns the job that an assignment of @seq to @w applies to. */
+uint64_t jm_replace_redirect(const struct job_model *m, uint64_t seq, const struct jm_worker *w);
+
 /* ---- job_model_run.c, for job_model.c -------------------- */
 
 void jm_wrong(struct job_model *m, const char *fmt, ...) _printf_(2, 3);
@@ -674,7 +692,7 @@ bool jm_is_held(const struct jm_job *j);
 /* It waits for one thing less. */
 void jm_release(struct job_model *m, struct jm_job *j);
 /* @j has come from state @from to the one that it has. */
-void jm_time_moved(const struct job_model *m, struct jm_job *j, int from);
+void jm_time_moved(struct job_model *m, struct jm_job *j, int from);
 void jm_time_step(struct job_model *m, int64_t by_ms);
 /* Its attempt failed so: whether it is tried again. */
 bool jm_again(struct job_model *m, struct jm_job *j, int reason,

@@ -44,8 +44,13 @@ static bool queue_has_room(const struct job_model *m, uint64_t queue_hash, uint6
 
 /* Returns FSM_OK if @count jobs like @job may be created. */
 static struct jm_result admit(struct job_model *m, const struct jm_job *job, uint64_t count) {
-    const struct jm_job *holder = holder_of(m, job);
+    const struct jm_job *holder = job->replaces || job->awaits_key ? NULL : holder_of(m, job);
 
+    if (holder && job->spec.unique_replaces && !job->retry_of) { /* it is in another queue */
+        m->stats[SIM_STAT_REPLACE_REJECTED]++;
+        return (struct jm_result){
+            .code = FSM_UNIQUE_TAKEN, .seq = holder->seq, .unique_held = true};
+    }
     if (holder) {
         m->stats[job->retry_of ? SIM_STAT_RETRIES_KEY_HELD : SIM_STAT_UNIQUE_CONFLICTS]++;
         return (struct jm_result){.code =
@@ -56,6 +61,9 @@ static struct jm_result admit(struct job_model *m, const struct jm_job *job, uin
     if (!jm_secrets_allow(m, job->spec.wants.secrets, job->queue_hash))
         return result(FSM_REFUSED, job->retry_of);
     if (queue_has_room(m, job->queue_hash, count))
+        return result(FSM_OK, 0);
+    m->stats[SIM_STAT_REPLACED_IN_FULL_QUEUE] += job->replaces != 0;
+    if (job->replaces != 0)
         return result(FSM_OK, 0);
     m->stats[job->retry_of ? SIM_STAT_RETRIES_QUEUE_FULL : SIM_STAT_QUEUES_FULL]++;
     return result(FSM_QUEUE_FULL, job->retry_of);
@@ -106,15 +114,17 @@ static bool is_well_formed(const Chronos__Internal__V1__SubmitJobItem *x) {
 
 static struct jm_result submit_new(struct job_model *m,
                                    const Chronos__Internal__V1__SubmitJobItem *x) {
-    const struct jm_job job = {.spec = jm_spec_read(x->spec),
-                               .max_attempts = x->max_attempts,
-                               .queue_hash = jm_text_hash(x->queue),
-                               .rollup_hash = jm_rollup_hash(m, x->spec),
-                               .scoped = jm_caller_is_scoped(m)};
+    struct jm_job job = {.spec = jm_spec_read(x->spec),
+                         .max_attempts = x->max_attempts,
+                         .queue_hash = jm_text_hash(x->queue),
+                         .rollup_hash = jm_rollup_hash(m, x->spec),
+                         .scoped = jm_caller_is_scoped(m)};
     uint64_t count = x->on_each ? count_workers(m, &job.spec.wants) : 1;
-    struct jm_result r = admit(m, &job, MAX(count, 1UL));
+    struct jm_result r = jm_replace_plan(m, &job);
     struct jm_leaders leaders;
 
+    if (r.code == FSM_OK)
+        r = admit(m, &job, MAX(count, 1UL));
     if (r.code == FSM_OK)
         r = jm_read_leaders(m, x->spec, &leaders);
     if (r.code != FSM_OK)
@@ -271,7 +281,7 @@ static struct jm_result retry(struct job_model *m, const Chronos__Internal__V1__
     if (!old || old->removed)
         return result(FSM_NOT_FOUND, x->retry_of);
     m->stats[SIM_STAT_REJECTED_STEP_RETRIES] += old->run && needs_retry(old);
-    if (!needs_retry(old) || old->run)
+    if (!needs_retry(old) || old->run || old->replaced_by != 0)
         return result(FSM_REFUSED, old->seq);
     return old->retried_as != 0 ? result(FSM_EXISTING, old->retried_as) : create_retry(m, old, x);
 }

@@ -115,6 +115,8 @@ int jm_add_leader(const struct job_model *m, struct jm_leaders *l, uint64_t seq)
         return FSM_REFUSED;
     if (!j || j->removed)
         return FSM_NOT_FOUND;
+    if (j->spec.unique_replaces || j->replaced_by != 0)
+        return FSM_REFUSED;
     l->seqs[l->count++] = seq;
     return FSM_OK;
 }

@@ -3,7 +3,8 @@
  * This is independent of fsm/. It counts newer jobs directly and searches all keys. */
 #include "sim/models/job_model.h"
 
-#define DAY_MS (24LL * 3600 * 1000)
+#define HOUR_MS (3600LL * 1000)
+#define DAY_MS (24 * HOUR_MS)
 
 /* Returns the current time minus the sum of clock steps. */
 static int64_t true_ms(const struct job_model *m) {
@@ -139,6 +140,8 @@ static bool may_go(struct job_model *m, const struct jm_job *j) {
     if (j->schedule_seq != 0)
         return d && !d->dropped ? may_run_go(m, j, d)
                                 : is_too_many(m) || is_old(m, j, m->rules.runs_ms);
+    if (j->replaced_by != 0 && is_old(m, j, HOUR_MS))
+        return true;
     if (q && q->keep_max > 0 && count_newer(m, j, q->counted_index) >= q->keep_max)
         return true;
     if (q && is_too_large(m, j, q->counted_index, q->bytes_max))
@@ -196,6 +199,7 @@ struct jm_result jm_remove(struct job_model *m, uint64_t seq) {
         m->counts[x->state]--;
         jm_gone(m, x);
     }
+    m->stats[SIM_STAT_REPLACED_REMOVED] += j->replaced_by != 0;
     m->stats[SIM_STAT_WORKFLOW_RUNS_REMOVED] += j->run != NULL;
     m->stats[SIM_STAT_WORKFLOW_RERUNS_REMOVED] += j->run && j->run->rerun_of != 0;
     return (struct jm_result){.code = FSM_OK};

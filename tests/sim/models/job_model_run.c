@@ -153,7 +153,8 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
         m->ended_bytes += j->bytes;
         if (j->run)
             jm_step_ended(m, j);
-        if (j->schedule_seq == 0 && j->repeated_run == 0)
+        jm_replace_ended(m, j);
+        if (j->schedule_seq == 0 && j->repeated_run == 0 && j->replaced_by == 0)
             jm_notify_job_ended(m, j);
         if (j->printed && m->level >= FSM_CRON_LEVEL)
             jm_notify_output(m, j);
@@ -202,7 +203,9 @@ struct jm_job *jm_create(struct job_model *m, const struct jm_job *template,
     if (leaders)
         jm_follow(m, j, leaders);
     j->made_ms = m->now_ms - m->steps_ms;
+    j->line_ms -= j->made_ms - jm_first_submit_ms(m, j);
     jm_move(m, j, JM_STATE(PENDING), false);
+    jm_replace_created(m, j);
     return j;
 }
 
@@ -284,7 +287,8 @@ static uint64_t offered(struct job_model *m, uint32_t newest, const struct jm_wo
 
 static struct jm_result assign(struct job_model *m, struct jm_worker *w,
                                const Chronos__Internal__V1__AssignJobItem *x) {
-    uint64_t seq = x->newest > 0 ? offered(m, x->newest, w) : x->job_seq;
+    uint64_t seq = x->newest > 0 ? offered(m, x->newest, w) : jm_replace_redirect(m, x->job_seq, w);
+    const bool redirected = x->newest == 0 && seq != x->job_seq;
     struct jm_job *j = live(m, seq);
     uint64_t tried = j ? j->last_try : 0;
     int64_t until_ms;
@@ -292,7 +296,7 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     m->stats[SIM_STAT_OFFERS_VOID] += x->newest > 0; /* taken back if it is accepted */
     if (!j && !was_given(m, seq))
         return result(FSM_NOT_FOUND, seq);
-    if (j && x->newest == 0) /* of an offer's job the leader knew nothing */
+    if (j && x->newest == 0 && !redirected) /* otherwise the leader did not know the job */
         j->last_try = m->index;
     if (!j || j->state != JM_STATE(PENDING) || jm_is_held(j))
         return result(FSM_NOT_PENDING, seq);
@@ -308,8 +312,10 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     if (!jm_may_have(w, j) || (jm_refused_by(j, w) && jm_has_candidate(m, j)) ||
         jm_at_slot_limit(m, w, j))
         return result(FSM_WORKER_GONE, j->seq);
-    check_order(m, j, w, tried < j->offered_at ? j->offered_at : j->updated_index, tried);
-    j->offered_at = x->newest > 0 ? j->updated_index : 0;
+    if (!redirected)
+        check_order(m, j, w, tried < j->offered_at ? j->offered_at : j->updated_index, tried);
+    j->offered_at = x->newest > 0 || redirected ? j->updated_index : 0;
+    m->stats[SIM_STAT_REPLACE_REDIRECTED] += redirected;
     check_attempts(m, j);
     m->stats[SIM_STAT_OFFERS_TAKEN] += x->newest > 0;
     m->stats[SIM_STAT_OFFERS_VOID] -= x->newest > 0;

@@ -61,7 +61,8 @@ static struct jm_spec read_spec(const Chronos__V1__JobSpec *s) {
         .times = {.queue_ms = s->queue_timeout_ms,
                   .total_ms = s->total_timeout_ms,
                   .at_ms = s->run_at_ms,
-                  .delay_ms = s->delay_ms},
+                  .delay_ms = s->delay_ms,
+                  .max_delay_ms = s->max_delay_ms},
         .place = {.head_start_ms = s->head_start_ms, .key_hash = key_hash_of(s)},
     };
 
@@ -74,6 +75,8 @@ static struct jm_spec read_spec(const Chronos__V1__JobSpec *s) {
         spec.unique_hash = jm_text_hash(s->unique->key);
         spec.unique_rejects =
             s->unique->on_conflict == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REFUSE;
+        spec.unique_replaces =
+            s->unique->on_conflict == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE;
     }
     return spec;
 }

@@ -17,7 +17,7 @@ static bool is_live(const struct jm_job *j) {
 }
 
 bool jm_is_held(const struct jm_job *j) {
-    return j->starts_ms != 0 || j->follows || j->awaits_overlap;
+    return j->starts_ms != 0 || j->follows || j->awaits_overlap || j->awaits_key;
 }
 
 /* Starts the timeouts of a job that now waits for a worker. */
@@ -30,7 +30,7 @@ static void may_start(const struct job_model *m, struct jm_job *j) {
         j->ends_ms = m->now_ms + j->spec.times.total_ms;
 }
 
-void jm_time_moved(const struct job_model *m, struct jm_job *j, int from) {
+void jm_time_moved(struct job_model *m, struct jm_job *j, int from) {
     if (j->state != JM_STATE(PENDING)) {
         j->starts_ms = j->queue_ends_ms = 0;
         if (!is_live(j))
@@ -41,7 +41,7 @@ void jm_time_moved(const struct job_model *m, struct jm_job *j, int from) {
         j->starts_ms = j->spec.times.at_ms;
         j->by_calendar = true;
     } else if (from == 0 && m->level >= 2 && j->spec.times.delay_ms > 0 && j->retry_of == 0) {
-        j->starts_ms = m->now_ms + j->spec.times.delay_ms;
+        j->starts_ms = jm_delay_end_ms(m, j);
     }
     if (!jm_is_held(j))
         may_start(m, j);

@@ -14,6 +14,7 @@ struct draft {
     Chronos__V1__JobSpec spec;
     struct world *world;
     struct rng *rng;
+    enum sim_job_use use;
     size_t position;
     int64_t lease_ms;
 };
@@ -156,6 +157,13 @@ static void draw_unique(struct draft *d) {
     d->spec.unique->on_conflict = (Chronos__V1__UniqueConflict) between(d, 0, 1);
 }
 
+/* Returns true if the job may name @j, which can be NULL, as an upstream job. A single submit must
+ * be accepted, so it cannot name a job that may be replaced. */
+static bool may_depend_on(const struct draft *d, const struct jm_job *j) {
+    return j && (d->use != SIM_JOB_SINGLE || j->spec.unique_hash == 0 ||
+                 !sim_has(d->world, SIM_REPLACE));
+}
+
 /* The upstream jobs are recent jobs of any origin, or earlier jobs of the same batch. */
 static void draw_dependencies(struct draft *d) {
     const struct job_model *m = d->world->checker.model->jobs;
@@ -169,7 +177,7 @@ static void draw_dependencies(struct draft *d) {
 
         if (d->position > 0 && rng_chance(d->rng, 700))
             (void) snprintf(id, sizeof(id), "#%u", (unsigned) rng_below(d->rng, d->position));
-        else if (job_model_find(m, seq))
+        else if (may_depend_on(d, job_model_find(m, seq)))
             job_id_format(seq, id);
         else
             continue;
@@ -191,7 +199,8 @@ static void draw_failure_handler(struct draft *d) {
         const struct jm_job *j = job_model_find(m, seq);
         char id[JOB_ID_BYTES_MAX];
 
-        if (!j || j->state == JM_STATE(COMPLETED) || (j->state > JM_STATE(COMPLETED) && has_failed))
+        if (!may_depend_on(d, j) || j->state == JM_STATE(COMPLETED) ||
+            (j->state > JM_STATE(COMPLETED) && has_failed))
             continue;
         has_failed = has_failed || j->state > JM_STATE(COMPLETED);
         job_id_format(seq, id);
@@ -403,6 +412,7 @@ Chronos__V1__JobSpec *sim_job_spec_draw(struct sim_node *n, struct rng *rng, enu
     Chronos__V1__JobSpec *spec = sim_new(w, &chronos__v1__job_spec__descriptor);
     struct draft d = {.world = w,
                       .rng = rng,
+                      .use = use,
                       .position = position,
                       .lease_ms = (int64_t) (w->lease_ns / NS_PER_MS)};
 

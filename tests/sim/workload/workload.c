@@ -26,6 +26,7 @@ static const struct {
     [SIM_ABILITIES] = {150, NO_HISTORY},
     [SIM_BATCHES] = {300, NO_HISTORY},
     [SIM_MANUAL_RETRIES] = {350, NO_HISTORY},
+    [SIM_REPLACE] = {200, NO_HISTORY | NO_SCENARIO},
     [SIM_QUEUE_LIMITS] = {200, NO_SCENARIO},
     [SIM_WORK_PAUSES] = {80, NO_SCENARIO},
     [SIM_PIPELINES] = {100, NO_HISTORY | NO_SCENARIO},
@@ -52,6 +53,7 @@ static const struct {
 } actors[] = {
     {SIM_BATCHES, 2, 600, sim_batch_submit, NULL},
     {SIM_MANUAL_RETRIES, 2, 600, sim_jobs_retry, NULL},
+    {SIM_REPLACE, 5, 500, sim_replacements_submit, NULL},
     {SIM_QUEUE_LIMITS, 2, 2000, sim_queue_change, sim_queues_lift},
     {SIM_WORK_PAUSES, 2, 2000, sim_work_toggle, sim_work_resume},
     {SIM_RETENTION, 2, 3000, sim_retention_change, NULL},

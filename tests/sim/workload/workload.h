@@ -25,6 +25,7 @@ enum sim_feature {
     SIM_ABILITIES,      /* users and resource limits */
     SIM_BATCHES,        /* several jobs in one submit, unique keys and scoped callers */
     SIM_MANUAL_RETRIES, /* also makes jobs fail more often and run longer */
+    SIM_REPLACE,        /* jobs that replace the holder of their unique key */
     SIM_QUEUE_LIMITS,
     SIM_WORK_PAUSES,
     SIM_PIPELINES, /* long-lived chains and fan-ins of schedules */
@@ -134,6 +135,7 @@ Chronos__V1__NotifyRule *sim_notify_rule_draw(struct sim_node *n);
 
 void sim_batch_submit(struct sim_node *n);         /* batches.c */
 void sim_jobs_retry(struct sim_node *n);           /* retries.c */
+void sim_replacements_submit(struct sim_node *n);  /* replacements.c */
 void sim_queue_change(struct sim_node *n);         /* queues.c */
 void sim_queues_lift(struct sim_node *n);          /* queues.c */
 void sim_work_toggle(struct sim_node *n);          /* queues.c */

@@ -103,6 +103,27 @@ def cancel_and_progress(c, s):
     c.equal("a handler that ignores the request is cancelled too", s.finished(job_id).state, rpc.CANCELLED)
 
 
+def replacements(c, s):
+    s.worker(concurrency=2)
+    running = s.started("hold", replace="key")
+    first = s.submit("echo", {"value": 0}, replace="key")
+    waiter = Client(s, {})
+    waiter.send("result", id=first, timeout_ms=600000)
+    ids = s.client.call("submit_many", jobs=[s.job("echo", {"value": i}, replace="key") for i in range(1, 301)])
+    c.equal("a replaced job is cancelled", s.client.call("get", id=first)["state"], "cancelled")
+    c.equal("a wait for it lasts while the key is in use", s.client.error("result", id=first, timeout_ms=50)[0],
+            "WAIT_TIMEOUT")
+    c.check("the worker has a free slot", s.works())
+    s.open_gate(running, 1)
+    c.equal("a waiting caller receives the result of the newest input", waiter.receive(), 300)
+    c.equal("so does a later caller, also without a wait",
+            [s.client.call("result", id=first, timeout_ms=ms) for ms in (0, 60000)], [300, 300])
+    c.equal("only that input ran", [job_id for job_id, _ in s.journal("start") if job_id in (first, *ids)], ids[-1:])
+    delayed = s.submit("echo", {"value": "old"}, replace="key", delay_ms=3_600_000)
+    s.submit("echo", {"value": "new"}, replace="key", delay_ms=10, max_delay_ms=20)
+    c.equal("a replacement has its own delay", s.result(delayed), "new")
+
+
 def time_limits(c, s):
     s.worker()
     for task, grace in (("hold", 60000), ("spin", 100)):
@@ -448,7 +469,8 @@ def outage(c, s):
             (s.result(job_id), s.attempts(job_id, "stopped")), (1, []))
 
 
-SCENARIOS = (basics, bulk, failures, invalid_data, cancel_and_progress, time_limits, cpu_bound, worker_killed,
+SCENARIOS = (basics, bulk, failures, invalid_data, cancel_and_progress, replacements,
+             time_limits, cpu_bound, worker_killed,
              worker_frozen, worker_partitioned, lost_responses, rolling_deploy, drain, long_job_among_short_ones,
              schedules, workflows, *conformance_isolation.SCENARIOS, *conformance_application.SCENARIOS, tokens,
              token_rotation, transport, tls, node_frozen, leader_killed, outage)

@@ -234,8 +234,12 @@ def extra():
 
 def request(job):
     names = "queue", "idempotency_key", "traceparent", "tracestate", "after_run", "when", "limit_key"
+    if "replace" in job:
+        job = {**job, "unique": job["replace"], "unique_conflict": "replace"}
+        names += "unique", "unique_conflict"
     options = {name: job[name] for name in names if name in job}
-    options.update({name: job[f"{name}_ms"] / 1000 for name in ("timeout", "kill_grace") if f"{name}_ms" in job})
+    options.update({name: job[f"{name}_ms"] / 1000 for name in ("timeout", "kill_grace", "delay", "max_delay")
+                    if f"{name}_ms" in job})
     if "retry" in job:
         options["retry"] = sdk.Retry(job["retry"], delay=job.get("retry_delay_ms", 10000) / 1000)
     return sdk.JobRequest.task(job["task"], job["input"], **options)

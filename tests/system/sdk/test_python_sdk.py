@@ -24,7 +24,7 @@ from tests.system.lib.receiver import Receiver
 sys.path.insert(0, str(ROOT / "sdk/python"))
 
 import chronos_tasks as sdk  # noqa: E402
-from chronos_tasks import JobRequest, _http  # noqa: E402
+from chronos_tasks import JobRequest, _http, testing  # noqa: E402
 
 HERE = pathlib.Path(__file__).resolve().parent
 INTERPRETER = os.environ.get("SDK_PYTHON", sys.executable)  # Set it to test another version of Python.
@@ -219,6 +219,13 @@ def test_client(c, w):
     c.check("a batch with a key is submitted once", [j.id for j in first] == [j.id for j in second] and
             len({j.id for j in first}) == 1001 and second[-1].existing)
     c.check("a unique key returns the existing job", w.submit("none", unique="u").existing)
+    app = sdk.App()
+    with testing.capture(app) as captured:
+        ids = [app.client.submit(JobRequest.task("none", i, unique=key, unique_conflict="replace")).id
+               for i, key in enumerate("aba")]
+    c.equal("capture drops a replaced job", ([r.spec["task"]["input"] for r in captured], len(set(ids))), ([1, 2], 3))
+    old, new = (w.submit("none", unique="r", unique_conflict="replace", delay=3600, max_delay=7200) for _ in range(2))
+    c.equal("a replaced job names its replacement", (old.info().replaced_by, new.info().replaced_by), (new.id, None))
     c.check("retry=0 sets no policy", not w.submit("none", retry=0).info().raw["spec"].get("retry"))
     c.check("wrong options are rejected", raises(TypeError, JobRequest.task, "a", retries=1) and raises(
         ValueError, JobRequest.task, "a", run_at=datetime.datetime.now()) and raises(ValueError, sdk.Client, "a:b"))

@@ -56,6 +56,8 @@ static void fill(Chronos__Internal__V1__JobRecord *rec) {
     rec->end_by_ms = 111;
     rec->retry_of = 1;
     rec->retried_as = 33;
+    rec->replaces = 2;
+    rec->replaced_by = 34;
     first.attempt = 1;
     first.worker_id = mutable("w0");
     first.end = CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_REFUSED;
@@ -115,7 +117,7 @@ static void test_record_to_job(void **state) {
     assert_non_null(resp);
     assert_int_equal(resp->index, 500);
     j = resp->job;
-    assert_int_equal(j->base.descriptor->n_fields, 38); /* a new one needs its row */
+    assert_int_equal(j->base.descriptor->n_fields, 40); /* a new one needs its row */
     assert_int_equal(j->base.n_unknown_fields, 0);
     assert_string_equal(j->id, "j211");
     assert_int_equal(j->spec->payload_case, CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL);
@@ -128,6 +130,8 @@ static void test_record_to_job(void **state) {
     assert_int_equal(j->ends_by_ms, 1111);
     assert_string_equal(j->retry_of, "j11");
     assert_string_equal(j->retried_as, "j211");
+    assert_string_equal(j->replaces, "j12");
+    assert_string_equal(j->replaced_by, "j212");
     assert_int_equal(j->fencing_token, 101);
     assert_true(j->cancel_requested);
     assert_int_equal(j->created_at_ms, 102);

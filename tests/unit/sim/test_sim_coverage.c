@@ -16,7 +16,8 @@
 
 #include <cmocka.h>
 
-#define SEEDS_MAX 200 /* the test stops as soon as it has seen everything */
+#define WORKLOAD_SEEDS_MAX 100
+#define SEEDS_MAX 1000 /* the test stops as soon as it has seen everything */
 #define GOALS_MAX 1024
 #define ANY_VALUE (-1)
 
@@ -178,7 +179,8 @@ static bool all_seen(void) {
     return true;
 }
 
-/* Three seeds in four play the scenario that enables all features. */
+/* At first, three seeds in four play the scenario that enables all features. Later, one in four
+ * does, because some commands need a rare fault that only the other worlds have. */
 static void run_seeds(void) {
     unsigned workload = 0;
     uint64_t seed = 0;
@@ -186,9 +188,10 @@ static void run_seeds(void) {
     while (strcmp(sim_topology_at(workload)->name, "workload") != 0)
         workload++;
     while (!all_seen() && seed++ < SEEDS_MAX) {
+        const bool plays_workload = (seed % 4 != 0) == (seed <= WORKLOAD_SEEDS_MAX);
         const struct sim_options o = {.seed = seed,
                                       .events_max = 2000,
-                                      .topology = seed % 4 ? workload + 1 : 0,
+                                      .topology = plays_workload ? workload + 1 : 0,
                                       .observe = observe};
         struct sim_result result;
 

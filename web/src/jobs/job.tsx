@@ -155,6 +155,9 @@ function Details({ job }: { job: Job }) {
         ['Started', job.started_at_ms > 0 && <Time ms={job.started_at_ms} exact />],
         ['Finished', job.finished_at_ms > 0 && <Time ms={job.finished_at_ms} exact />],
         ['Cancelled', job.cancelled_by && `by ${job.cancelled_by}`],
+        ['Unique key', job.spec.unique && plain(job.spec.unique.key)],
+        ['Replaces', jobLink(job.replaces)],
+        ['Replaced by', jobLink(job.replaced_by)],
         ['Retry of', jobLink(job.retry_of)],
         ['Retried as', jobLink(job.retried_as)],
         ['Trace', job.traceparent && <code>{job.traceparent.split('-')[1]}</code>],
@@ -268,7 +271,7 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
   };
   return (
     <div class="acts">
-      {hasEnded(job.state) ? (
+      {job.replaced_by ? null : hasEnded(job.state) ? (
         job.step ? (
           <Act label="Rerun" kind="main" act={askToRerun} />
         ) : (

@@ -112,8 +112,9 @@ const bulkActions: BulkAction<Job>[] = [
     verb: 'Retry',
     done: 'retried',
     effect:
-      'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried are included. Steps of workflows are not: rerun their run instead.',
-    applies: (job) => (job.state === 'JOB_STATE_FAILED' || job.state === 'JOB_STATE_CANCELLED') && !job.retried_as && !job.step,
+      'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried or replaced are included. Steps of workflows are not: rerun their run instead.',
+    applies: (job) =>
+      (job.state === 'JOB_STATE_FAILED' || job.state === 'JOB_STATE_CANCELLED') && !job.retried_as && !job.replaced_by && !job.step,
     batch: 500,
     run: async (job_ids) =>
       (await call('RetryJobs', { job_ids })).results.flatMap((r, i) => (r.code ? [`${job_ids[i] ?? ''}: ${r.message}`] : [])),

@@ -99,6 +99,9 @@ function created(id: string): string {
 /* Submits a job without its start time and dependencies, and returns its page. */
 export async function submit(spec: JobSpec): Promise<string> {
   const now = { ...spec, run_at_ms: 0, delay_ms: 0, after: [], after_run: [], when: 'DEPENDENCY_RULE_ALL_SUCCESS' as const };
+  if (now.max_delay_ms) now.max_delay_ms = 0; // A node before release 0.5.0 rejects the field.
+  // The old input must not replace a newer one.
+  if (now.unique?.on_conflict === 'UNIQUE_CONFLICT_REPLACE') now.unique = { ...now.unique, on_conflict: 'UNIQUE_CONFLICT_REFUSE' };
   const { job_id } = await call('SubmitJob', { spec: now, idempotency_key: freshKey() });
   return created(job_id);
 }

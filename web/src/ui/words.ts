@@ -142,8 +142,8 @@ export const liveState = (j: Job): [string, Tone] =>
     ? ['Unreachable', 'bad']
     : isSnoozed(j)
       ? ['Snoozed', 'quiet']
-      : j.skipped
-        ? ['Skipped', 'quiet']
+      : j.skipped || j.replaced_by
+        ? [j.skipped ? 'Skipped' : 'Replaced', 'quiet']
         : jobState(j.state);
 const isSnoozed = (j: Job): boolean => j.starts_at_ms > 0 && j.earlier_attempts.at(-1)?.end === 'ATTEMPT_END_SNOOZED';
 export const runState = (r: RunOutcome): [string, Tone] => (r.waiting_reason ? ['Waiting', 'warn'] : jobState(r.state));
@@ -193,6 +193,7 @@ export function progressText({ progress: p }: Job): string {
 
 /* Returns the error, progress or result of a job, for a list. */
 export function summaryText(j: Job): string {
+  if (j.replaced_by) return `replaced by ${j.replaced_by}`;
   return j.state === 'JOB_STATE_FAILED' ? resultText(j) : progressText(j) || jsonText(j.result);
 }
 

@@ -51,7 +51,8 @@ class ChronosBackend(BaseTaskBackend):
     def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
         super().__init__(alias, params)
         try:
-            for name in ("queue", "head_start", "run_at", "delay", "unique", "idempotency_key"):
+            for name in ("queue", "head_start", "run_at", "delay", "max_delay", "unique", "unique_conflict",
+                         "idempotency_key"):
                 if name in self.options:
                     raise ValueError(f"the option {name} cannot apply to all tasks of a backend")
             convert(self.options)

@@ -14,12 +14,12 @@ static bool is_unchecked(const struct fsm *f, const struct admission *x) {
 }
 
 /* The runs of a schedule are bounded by its overlap policy. A backlog of other jobs in their queue
- * must not suppress them, so max_pending does not apply. */
+ * must not suppress them, so max_pending does not apply. A replacement adds no pending job. */
 static bool is_queue_full(const struct fsm *f, const struct admission *x, size_t count) {
     const struct fsm_queue *q = bytesmap_get(&f->queues, x->job.queue);
 
-    return !x->run_of && !is_unchecked(f, x) && q && q->limits.max_pending > 0 &&
-           q->pending + count > q->limits.max_pending;
+    return !x->run_of && !is_unchecked(f, x) && x->job.replaces == 0 && q &&
+           q->limits.max_pending > 0 && q->pending + count > q->limits.max_pending;
 }
 
 static bool is_key_held(const struct fsm *f, const struct admission *x, struct fsm_result *res) {
@@ -27,7 +27,7 @@ static bool is_key_held(const struct fsm *f, const struct admission *x, struct f
     const struct fsm_job *holder =
         x->run_of || is_unchecked(f, x) ? NULL : unique_find(f, &x->job, &refuse);
 
-    if (!holder)
+    if (!holder || x->job.replaces > 0 || x->job.awaits_key) /* see replace_admit() */
         return false;
     res->code = refuse ? FSM_UNIQUE_TAKEN : FSM_EXISTING;
     res->job_seq = holder->seq;

@@ -17,6 +17,7 @@
 #include "core/fsm/jobs/after_internal.h"
 
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/replace.h"
 #include "core/fsm/store.h"
 #include "lib/domain/job_id.h"
 #include "base/array.h"
@@ -136,7 +137,8 @@ static bool is_open(const struct fsm *f, uint64_t seq) {
  * current command, because a record may be 1 MiB long and a batch may refer to it 1,000 times.
  * Returns 0, STORE_NOT_FOUND or a negative error. */
 static int read_outcome(struct fsm *f, struct apply *a, uint64_t seq, enum after_outcome *ret) {
-    static const enum after_outcome values[] = {AFTER_COMPLETED, AFTER_FAILED, AFTER_NOT_NEEDED};
+    static const enum after_outcome values[] = {AFTER_COMPLETED, AFTER_FAILED, AFTER_NOT_NEEDED,
+                                                AFTER_FORBIDDEN};
     const enum after_outcome *known = u64map_get(&f->after.finished, seq);
     struct record_job rec;
     int r;
@@ -148,8 +150,16 @@ static int read_outcome(struct fsm *f, struct apply *a, uint64_t seq, enum after
     r = jobs_read_ended(f, a, seq, &rec);
     if (r != 0)
         return r;
-    *ret = outcome_of(&rec);
+    *ret = replace_forbids_dependents(f, &rec) ? AFTER_FORBIDDEN : outcome_of(&rec);
     return u64map_put(&f->after.finished, seq, (void *) (uintptr_t) &values[*ret]);
+}
+
+static int refuse_replaceable(struct fsm_result *res, uint64_t seq) {
+    res->job_seq = seq;
+    refuse(res,
+           "spec.after: no job can depend on a job that was replaced or that has the unique "
+           "conflict rule \"replace\"; let that job submit its next step instead");
+    return 0;
 }
 
 /* Adds the upstream job @seq to @w. If it does not exist or a limit is exceeded, @res gets the
@@ -175,6 +185,8 @@ static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t s
                                       "spec.after: at most 1,000 jobs can depend on one job"));
         return 0;
     }
+    if (unique_job_replaces(f, seq))
+        return refuse_replaceable(res, seq);
     if (is_open(f, seq)) {
         w->leaders[w->count++] = seq;
         w->open++;
@@ -188,6 +200,8 @@ static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t s
         res->job_seq = seq;
         return 0;
     }
+    if (outcome == AFTER_FORBIDDEN)
+        return refuse_replaceable(res, seq);
     w->leaders[w->count++] = seq;
     if (w->decided == 0 && w->when != (int32_t) RULE(ALL_DONE) &&
         (w->after_run ? outcome == AFTER_FAILED : outcome != AFTER_COMPLETED))
@@ -279,13 +293,14 @@ static bool is_hopeless(const struct after_wants *w) {
 int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
                 struct after_wants *ret, struct fsm_result *res) {
     struct wire_reader ids = wire_reader_of(old->after);
-    uint64_t seq = res->job_seq;
+    const uint64_t retried = res->job_seq;
+    uint64_t seq = 0;
     int r = 0;
 
     *ret = (struct after_wants){.when = old->after_when, .followers = 1};
     if (old->after_run_jobs > 0)
         r = add_runs(f, a, old->spec, /* newest= */ true, ret, res);
-    res->job_seq = seq; /* a rejection is about the retried job, not about the run */
+    res->job_seq = retried; /* a rejection is about the retried job, not about the run */
     if (res->code == FSM_NOT_FOUND)
         refuse(res, "a run that it depends on has been removed; submit it as a new job");
     for (uint32_t i = 0; r == 0 && i < old->after_run_jobs; i++)
@@ -316,6 +331,8 @@ int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
             return r;
         r = 0; /* a removed upstream job that had met the rule is left out */
     }
+    if (res->code == FSM_REFUSED && f->feature_level >= FSM_REPLACE_LEVEL)
+        res->job_seq = retried;
     if (res->code != FSM_OK || r < 0)
         return MIN(r, 0);
     if (ret->count > 0 && is_hopeless(ret))

@@ -9,6 +9,7 @@ enum after_outcome {
     AFTER_COMPLETED,
     AFTER_FAILED,     /* it failed, was cancelled, or was skipped because of such a job */
     AFTER_NOT_NEEDED, /* STEP_SKIP_NOT_NEEDED; for a dependent that is not a step, it has failed */
+    AFTER_FORBIDDEN,  /* no job may depend on it (replace_forbids_dependents) */
 };
 
 struct after_follower {

@@ -8,6 +8,7 @@
  * commit instead of two. The leader has not seen these jobs, so order and wishes are checked here,
  * too. A void offer costs nothing else: the job is planned like any other. */
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/replace.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/workers/workers_shared.h"
@@ -64,13 +65,15 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct sl
     const struct item_assign *s = item;
     struct fsm_worker *w = workers_find(f, s->worker_id);
     uint64_t seq = s->newest > 0 ? offered(f, s->newest, w) : s->job_seq;
+    int r = replace_redirect(f, a, w, &seq);
     struct fsm_job *j = seqmap_get(&f->jobs, seq);
     struct overlay_entry *e;
     struct record_job rec;
     int64_t until_ms;
-    int r;
 
     (void) raw;
+    if (r < 0)
+        return r;
     res->job_seq = seq;
     if (!j && (seq == 0 || seq >= f->next_seq)) {
         res->code = FSM_NOT_FOUND;

@@ -6,6 +6,7 @@
  * unknown outcome repeats it with its key and gets at most one job. */
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/keys_internal.h"
+#include "core/fsm/jobs/replace.h"
 #include "lib/domain/trace_context.h"
 
 #define REQUEST_HASH_BYTES_MAX 64
@@ -59,7 +60,7 @@ static int submit(struct fsm *f, struct apply *a, const struct item_submit *s,
     }
     if (keys_keep_jobs(f, name->key))
         retention_note_key(f, a, &x.job);
-    r = admission_create(f, a, &x, res);
+    r = replace_admit(f, a, &x, res);
     if (r < 0 || name->key.len == 0 || (res->code != FSM_OK && res->code != FSM_EXISTING))
         return r;
     return remember(f, a, s, name, res);

@@ -13,6 +13,7 @@
 
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/replace.h"
 #include "base/array.h"
 #include "base/heap.h"
 
@@ -120,6 +121,7 @@ static void begin(const struct fsm *f, const struct apply *a, const struct recor
         rec->run_at_ms = t->run_at_ms;
     else if (t->delay_ms > 0 && rec->retry_of == 0)
         rec->wait_until_ms = due_in(f, a, t->delay_ms);
+    rec->wait_until_ms = replace_limit_delay(f, a, t, rec);
 }
 
 void due_enter(const struct fsm *f, const struct apply *a, struct record_job *rec,

@@ -19,6 +19,7 @@ enum {
     FSM_HOLD_TIME = 1,    /* an instant */
     FSM_HOLD_AFTER = 2,   /* other jobs */
     FSM_HOLD_OVERLAP = 4, /* other open runs of its schedule */
+    FSM_HOLD_KEY = 32,    /* an older holder of its unique key */
 };
 
 /* A job that has not ended. Ended jobs exist only as records. */
@@ -79,5 +80,8 @@ struct fsm_run_jobs {
 int fsm_read_run_jobs(struct fsm *f, uint64_t seq, struct fsm_run_jobs *ret) _must_check_;
 /* Returns true if the job specification @spec has a unique key. */
 bool fsm_spec_is_unique(struct slice spec);
+/* Returns the oldest job in the queue of @j that holds the unique key of @j, which must have one.
+ */
+uint64_t fsm_unique_oldest(const struct fsm *f, const struct fsm_job *j);
 /* Returns true if a waiting job depends on @seq or, from feature level 4 on, any unfinished job. */
 bool fsm_after_needs(const struct fsm *f, uint64_t seq);

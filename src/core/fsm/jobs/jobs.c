@@ -4,6 +4,7 @@
  * worker's list, by number; a job that ends leaves memory, its record stays. Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/replace.h"
 #include "core/fsm/notify/notify_shared.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
@@ -132,8 +133,9 @@ uint8_t jobs_holds(const struct record_job *rec) {
     unsigned time = rec->wait_until_ms != 0 || rec->run_at_ms != 0 ? FSM_HOLD_TIME : 0;
     unsigned after = rec->after.len > 0 && !rec->after_met ? FSM_HOLD_AFTER : 0;
     unsigned overlap = rec->awaits_overlap ? FSM_HOLD_OVERLAP : 0;
+    unsigned key = rec->awaits_key ? FSM_HOLD_KEY : 0;
 
-    return (uint8_t) (time | after | overlap);
+    return (uint8_t) (time | after | overlap | key);
 }
 
 /* The pending @j waits for what @rec says; for nothing: it is ready from now on. */
@@ -240,7 +242,7 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
         rec->finished_at_ms = a->now_ms;
         after_drop_inputs(f, rec);
         r = retention_note_end(f, a, j, rec);
-        if (r == 0 && rec->schedule_seq == 0 && rec->again_schedule == 0)
+        if (r == 0 && rec->schedule_seq == 0 && rec->again_schedule == 0 && rec->replaced_by == 0)
             r = notices_job_ended(f, a, j->seq, rec);
         if (r == 0)
             r = notices_job_output(f, a, j->seq, rec);
@@ -256,6 +258,7 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
     if (r == 0)
         r = emit(f, from, j, rec);
     if (r == 0 && job_state_is_terminal(to)) {
+        struct fsm_job *successor = unique_successor(f, j);
         uint64_t seq = j->seq;
 
         j->worker = NULL; /* cancelled while pending: it never had one */
@@ -266,6 +269,8 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
             r = schedules_again_ended(f, a, rec, seq);
         if (r == 0 && rec->run_first > 0)
             r = steps_job_ended(f, a, rec->run_first, rec->run_jobs);
+        if (r == 0 && successor)
+            r = replace_release(f, a, successor);
     }
     return r;
 }

@@ -65,6 +65,7 @@ struct unique_claim {
     struct order_node by_age;   /* tie: the job's number */
     struct order_node by_queue; /* at: the address of the job's queue; tie: the job's number */
     struct unique_key *key;
+    bool replaces; /* the job has UNIQUE_CONFLICT_REPLACE */
 };
 
 /* Returns the unfinished job that holds the unique key of @rec, or NULL. *ret_refuse is true if
@@ -73,6 +74,13 @@ struct fsm_job *unique_find(const struct fsm *f, const struct record_job *rec, b
 /* Makes @j, which is in its queue, a holder of the key of @spec. Returns 0 or -ENOMEM. */
 int unique_take(struct fsm *f, struct fsm_job *j, struct slice spec) _must_check_;
 void unique_release(struct fsm *f, struct fsm_job *j);
+/* Returns true if @spec, or the unfinished job @seq, has UNIQUE_CONFLICT_REPLACE. */
+bool unique_replaces(struct slice spec);
+bool unique_job_replaces(const struct fsm *f, uint64_t seq);
+/* Returns the newest job in the queue of @rec that holds the unique key of @rec, or NULL. */
+struct fsm_job *unique_newest(const struct fsm *f, const struct record_job *rec);
+/* Returns the job that has FSM_HOLD_KEY only because of @j, or NULL. */
+struct fsm_job *unique_successor(const struct fsm *f, const struct fsm_job *j);
 
 /* ---- due.c -------------------- */
 
@@ -145,7 +153,7 @@ void each_end(struct each *e);
 
 /* ---- retention.c, retention_state.c -------------------- */
 
-#define RETENTION_DIGEST_BYTES 96
+#define RETENTION_DIGEST_BYTES 104
 /* Writes the retention state at @p for the digest, unless it is all zero. Returns the new end. */
 uint8_t *retention_digest(const struct fsm *f, uint8_t *p);
 /* Copies @t to @ret. Returns false if all fields are zero. */

@@ -133,6 +133,7 @@ int64_t retention_shortest_stay_ms(const struct fsm *f) {
     const struct record_retention *t = &f->retention.rules;
     int64_t ms = f->shortest_stay_ms;
 
+    ms = MIN(ms, f->retention.has_replaced ? FSM_REPLACED_KEEP_MS : NEVER);
     ms = MIN(ms, t->ended_ms > 0 ? t->ended_ms : NEVER);
     ms = MIN(ms, t->failed_ms > 0 ? t->failed_ms : NEVER);
     return MIN(ms, t->runs_ms > 0 ? t->runs_ms : NEVER);
@@ -283,6 +284,8 @@ static int due_of(struct fsm *f, uint64_t seq, const struct record_job *rec, int
         x = among_runs(f, &s, rec);
     else if (rec->schedule_seq == 0)
         x = among_ended(f, rec);
+    if (rec->replaced_by > 0 && (x.age_ms <= 0 || x.age_ms > FSM_REPLACED_KEEP_MS))
+        x.age_ms = FSM_REPLACED_KEEP_MS;
     *ret = by_standing(f, &x, rec->bytes, ended_ms, steady);
     r = is_needed(f, seq, rec, &needed);
     if (needed && kept_ms <= steady) {

@@ -2,7 +2,8 @@
  * Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
-#define FIELDS 12
+#define FIELDS 13
+#define FIELDS_OF_LEVEL_2 11
 
 /* Stores all fields of @t in @ret, in the order of the protobuf message RetentionState. */
 static void fields_of(const struct retention *t, uint64_t ret[FIELDS]) {
@@ -19,6 +20,7 @@ static void fields_of(const struct retention *t, uint64_t ret[FIELDS]) {
         t->removed,
         t->removed_seq,
         (uint64_t) t->rules.max_keys,
+        t->has_replaced,
     };
 
     memcpy(ret, all, sizeof(all));
@@ -33,13 +35,16 @@ static bool is_any(const uint64_t fields[FIELDS]) {
 
 uint8_t *retention_digest(const struct fsm *f, uint8_t *p) {
     uint64_t fields[FIELDS];
+    size_t count = FIELDS;
 
     STATIC_ASSERT(RETENTION_DIGEST_BYTES == 8 * FIELDS, "one number each");
     fields_of(&f->retention, fields);
     if (!is_any(fields))
         return p;
-    /* The last field is newer, and must not change the digest until it is set. */
-    for (size_t i = 0; i < FIELDS - (fields[FIELDS - 1] == 0); i++, p += 8)
+    /* Newer fields must not change the digest until they are set. */
+    while (count > FIELDS_OF_LEVEL_2 && fields[count - 1] == 0)
+        count--;
+    for (size_t i = 0; i < count; i++, p += 8)
         put_le64(p, fields[i]);
     return p;
 }
@@ -60,6 +65,7 @@ bool retention_encode(const struct retention *t, Chronos__Internal__V1__Retentio
     ret->keyed_index = t->keyed_index;
     ret->removed = t->removed;
     ret->removed_seq = t->removed_seq;
+    ret->has_replaced = t->has_replaced;
     fields_of(t, fields);
     return is_any(fields);
 }
@@ -83,6 +89,7 @@ bool retention_decode(const Chronos__Internal__V1__StateMeta *m, struct retentio
         .keyed_index = s->keyed_index,
         .removed = s->removed,
         .removed_seq = s->removed_seq,
+        .has_replaced = s->has_replaced,
     };
     return retention_rules_ok(&ret->rules) && s->keyed_index <= m->applied_index &&
            s->removed_seq < m->next_job_seq;

@@ -143,6 +143,8 @@ static int read_old(struct fsm *f, struct apply *a, uint64_t seq, struct record_
         refuse(res,
                STORED_TEXT(f, "it has completed; what failed or was cancelled can be run again",
                            "it has completed; only failed or cancelled jobs can be retried"));
+    } else if (ret->replaced_by > 0) {
+        refuse(res, "it was replaced by a newer job; retry that job, or submit a new one");
     } else if (ret->retried_as > 0) {
         res->code = FSM_EXISTING;
         res->job_seq = ret->retried_as;

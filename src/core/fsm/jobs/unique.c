@@ -2,13 +2,16 @@
  *
  * Every unfinished job that has a key counts as a holder of that key, so the index of keys can be
  * rebuilt from the job records alone. A key can have several holders, because clients with scoped
- * tokens may use the same key in different queues, and because retries did not check the key below
- * feature level 4. A conflict reports the oldest holder. Thread: the loop. */
+ * tokens may use the same key in different queues, because retries did not check the key below
+ * feature level 4, and because of UNIQUE_CONFLICT_REPLACE (replace.c). A conflict reports the
+ * oldest holder. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+
+#define CONFLICT(x) ((int32_t) CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_##x)
 
 /* Returns false if @spec has no unique key. */
 static bool unique_of(struct slice spec, struct record_unique *ret) {
@@ -47,7 +50,7 @@ struct fsm_job *unique_find(const struct fsm *f, const struct record_job *rec, b
     key = bytesmap_get(&f->unique, u.key);
     if (!key)
         return NULL;
-    *ret_refuse = u.on_conflict == (int32_t) CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REFUSE;
+    *ret_refuse = u.on_conflict == CONFLICT(REFUSE);
     if (f->feature_level < FSM_ADMISSION_LEVEL)
         return key->old_holder;
     if (!rec->scoped_keys)
@@ -55,6 +58,48 @@ struct fsm_job *unique_find(const struct fsm *f, const struct record_job *rec, b
     queue = queue_rank(bytesmap_get(&f->queues, text_cut(rec->queue, FSM_QUEUE_BYTES_MAX)));
     n = order_behind(&key->by_queue, queue, 0);
     return n && n->at == queue ? seqmap_get(&f->jobs, n->tie) : NULL;
+}
+
+bool unique_replaces(struct slice spec) {
+    struct record_unique u;
+
+    return unique_of(spec, &u) && u.on_conflict == CONFLICT(REPLACE);
+}
+
+bool unique_job_replaces(const struct fsm *f, uint64_t seq) {
+    const struct unique_claim *claim = u64map_get(&f->claims, seq);
+
+    return f->feature_level >= FSM_REPLACE_LEVEL && claim && claim->replaces;
+}
+
+struct fsm_job *unique_newest(const struct fsm *f, const struct record_job *rec) {
+    const int64_t queue =
+        queue_rank(bytesmap_get(&f->queues, text_cut(rec->queue, FSM_QUEUE_BYTES_MAX)));
+    struct record_unique u;
+    const struct unique_key *key =
+        unique_of(rec->spec, &u) ? bytesmap_get(&f->unique, u.key) : NULL;
+    const struct order_node *n;
+
+    if (!key)
+        return NULL;
+    n = order_behind(&key->by_queue, queue, UINT64_MAX);
+    n = n ? order_prev(n) : key->by_queue.last;
+    return n && n->at == queue ? seqmap_get(&f->jobs, n->tie) : NULL;
+}
+
+uint64_t fsm_unique_oldest(const struct fsm *f, const struct fsm_job *j) {
+    const struct unique_claim *claim = u64map_get(&f->claims, j->seq);
+
+    ASSERT(claim);
+    return order_behind(&claim->key->by_queue, claim->by_queue.at, 0)->tie;
+}
+
+struct fsm_job *unique_successor(const struct fsm *f, const struct fsm_job *j) {
+    const struct unique_claim *claim = u64map_get(&f->claims, j->seq);
+    const struct order_node *n = claim ? order_next(&claim->by_queue) : NULL;
+    struct fsm_job *next = n && n->at == claim->by_queue.at ? seqmap_get(&f->jobs, n->tie) : NULL;
+
+    return next && (next->holds & FSM_HOLD_KEY) && fsm_unique_oldest(f, j) == j->seq ? next : NULL;
 }
 
 static struct unique_key *key_of(struct fsm *f, struct slice text) {
@@ -89,7 +134,8 @@ int unique_take(struct fsm *f, struct fsm_job *j, struct slice spec) {
     }
     *claim = (struct unique_claim){.by_age = {.tie = j->seq},
                                    .by_queue = {.at = queue_rank(j->lane->queue), .tie = j->seq},
-                                   .key = key};
+                                   .key = key,
+                                   .replaces = u.on_conflict == CONFLICT(REPLACE)};
     order_insert(&key->by_age, &claim->by_age);
     order_insert(&key->by_queue, &claim->by_queue);
     if (!key->old_holder)

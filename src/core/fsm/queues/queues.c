@@ -121,7 +121,7 @@ int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec)
         return -ENOMEM;
     }
     s.head_start_ms = MAX(MIN(s.head_start_ms, FSM_HEAD_START_MS_MAX), -FSM_HEAD_START_MS_MAX);
-    j->line.at = rec->created_at_ms - rec->created_steps_ms - s.head_start_ms;
+    j->line.at = record_job_first_submit_ms(rec) - s.head_start_ms;
     if (rec->probed_ms != 0)
         j->line.at = MAX(j->line.at, rec->probed_ms);
     j->lane->jobs++;

@@ -5,6 +5,8 @@
  *                           ^                           |
  *                           +---finished, or timeout----+
  *
+ * If the job has been replaced, the wait continues with its replacement.
+ *
  * Each step is an ordinary API call, and the watch misses no event between the steps. A call can
  * start only after the previous one has finished, so the next step runs from the event loop, in
  * web_on_writable().
@@ -38,6 +40,11 @@ bool web_wait_takes_reply(struct web_call *w, const ProtobufCMessage *m) {
     if (m->descriptor == &chronos__v1__get_job_response__descriptor) {
         const Chronos__V1__GetJobResponse *g = (const void *) m;
 
+        if (g->job && g->job->replaced_by[0]) {
+            (void) snprintf(w->job_id, sizeof(w->job_id), "%s", g->job->replaced_by);
+            go(w, WEB_LOOK_LOCALLY);
+            return true;
+        }
         if (!g->job || job_state_is_terminal(g->job->state) || time_is_over(w))
             return false;
         (void) snprintf(w->job_id, sizeof(w->job_id), "%s", g->job->id);
@@ -77,6 +84,7 @@ static void look(struct web_call *w, bool locally) {
     Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
 
     req.job_id = w->job_id;
+    req.follow_replacements = true;
     if (locally)
         req.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE;
     if (buf_reserve(&w->request, protobuf_c_message_get_packed_size(&req.base)) == 0)

@@ -15,6 +15,9 @@ static void answer(struct api_call *call, uint64_t index, bool was_terminal) {
 
     if (r != 0)
         convert_fail_read(call, call->seq, r);
+    else if (rec.replaced_by > 0) /* a success would suggest that the work will not run */
+        api_fail(call, RPC_FAILED_PRECONDITION, "job_id: %.*s; cancel that job instead",
+                 (int) rec.failure_message.len, (const char *) rec.failure_message.data);
     else if (was_terminal && rec.state != CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED)
         api_fail(call, RPC_FAILED_PRECONDITION, "job_id: the job has already finished (%s)",
                  job_state_label((Chronos__V1__JobState) rec.state));

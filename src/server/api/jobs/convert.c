@@ -94,9 +94,16 @@ static uint8_t *put_list(uint8_t *p, uint32_t number, struct slice list) {
     return r == WIRE_END ? p : NULL;
 }
 
+/* Writes a field whose number is too high for job_fields, which is indexed by number. */
+static uint8_t *put_id(uint8_t *p, uint32_t number, uint64_t seq) {
+    char id[JOB_ID_BYTES_MAX];
+
+    return seq > 0 ? wire_put_bytes(p, number, id_of(seq, id)) : p;
+}
+
 /* The loops are unrolled: see wire_field.h. */
 static int job_encode(const struct flat_job *job, struct arena *arena, struct slice *ret) {
-    size_t room = 2 * (job->rec.earlier.len + job->rec.after.len);
+    size_t room = 2 * (job->rec.earlier.len + job->rec.after.len + JOB_ID_BYTES_MAX + 3);
     uint8_t *begin, *p;
 
 #pragma GCC unroll 64
@@ -112,6 +119,8 @@ static int job_encode(const struct flat_job *job, struct arena *arena, struct sl
     p = p ? put_list(p, FIELD_JOB_AFTER, job->rec.after) : NULL;
     if (!p)
         return ERR_CORRUPT;
+    p = put_id(p, FIELD_JOB_REPLACED_BY, job->rec.replaced_by);
+    p = put_id(p, FIELD_JOB_REPLACES, job->rec.replaces);
     ASSERT((size_t) (p - begin) <= room);
     *ret = slice_of(begin, (size_t) (p - begin));
     return 0;

@@ -51,6 +51,11 @@ static void explain_pending(struct explanation *x, const struct fsm_job *j,
                             const Chronos__Internal__V1__JobRecord *rec) {
     explain_wait(x, j, rec);
     explain_detail(x, "It was submitted at %s", explain_time(x, rec->created_at_ms));
+    if (rec->replaces != 0)
+        explain_detail(x, "It replaced %s, and the first of the replaced jobs was submitted at %s",
+                       explain_id(x, rec->replaces),
+                       explain_time(x, rec->first_submit_ms +
+                                           fsm_clock_steps_ms(replica_fsm(x->call->api->replica))));
     if (rec->attempt > 0)
         explain_detail(x, "It has had %s, most recently on worker %s",
                        explain_count(x, rec->attempt, "attempt"), rec->worker_id);
@@ -152,11 +157,16 @@ static void explain_finished(struct explanation *x, const Chronos__Internal__V1_
         explain_state(x, SITUATION(COMPLETED), "completed successfully");
     else if (rec->skipped != 0) /* the message is "skipped because ..." */
         explain_state(x, SITUATION(SKIPPED), "was %s", rec->failure_message);
+    else if (rec->replaced_by != 0)
+        explain_state(x, SITUATION(REPLACED),
+                      "was replaced by job %s, which has the same unique key",
+                      explain_id(x, rec->replaced_by));
     else
         explain_state(x, SITUATION(CANCELLED), "was cancelled");
     /* If the job was cancelled because of a dependency, its message names the upstream job, which
      * the caller's token may not be allowed to see. */
-    if (rec->state != STATE(COMPLETED) && rec->skipped == 0 && rec->failure_message[0] != '\0')
+    if (rec->state != STATE(COMPLETED) && rec->skipped == 0 && rec->replaced_by == 0 &&
+        rec->failure_message[0] != '\0')
         explain_cause(x, "Reason: %s",
                       rec->after ? explain_redact(x, rec->failure_message) : rec->failure_message);
     if (rec->attempt > 0)
@@ -172,6 +182,9 @@ static void suggest_for_finished(struct explanation *x,
         explain_detail(x, "It was retried as %s", explain_id(x, rec->retried_as));
         explain_suggest(x, "To check the retry", ACTION(EXPLAIN_JOB),
                         explain_id(x, rec->retried_as));
+    } else if (rec->replaced_by != 0) {
+        explain_suggest(x, "To check the replacement", ACTION(EXPLAIN_JOB),
+                        explain_id(x, rec->replaced_by));
     } else if (rec->state == STATE(COMPLETED) && is_task(rec)) {
         explain_suggest(x, "To see its result", ACTION(SHOW_JOB), x->subject);
     } else if (rec->attempt > 0 && rec->failure_reason != REASON(START)) {

@@ -77,6 +77,14 @@ static bool was_snoozed(const Chronos__Internal__V1__JobRecord *rec) {
            rec->earlier->items[count - 1]->end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_SNOOZED;
 }
 
+static void state_unique_key(const struct waiting *w) {
+    const char *holder = explain_id(w->x, fsm_unique_oldest(w->fsm, w->job));
+
+    explain_state(w->x, SITUATION(AWAITING_UNIQUE_KEY),
+                  "is waiting for job %s, which has the same unique key, to finish", holder);
+    explain_suggest(w->x, "To check that job", ACTION(EXPLAIN_JOB), holder);
+}
+
 /* States every hold, because all of them must end before the job can start. */
 static bool state_holds(const struct waiting *w) {
     const Chronos__Internal__V1__JobRecord *rec = w->rec;
@@ -88,6 +96,8 @@ static bool state_holds(const struct waiting *w) {
     if (w->job->holds & FSM_HOLD_OVERLAP)
         explain_state(w->x, SITUATION(AWAITING_OTHER_RUNS),
                       "is waiting for the other runs of its schedule to finish");
+    if (w->job->holds & FSM_HOLD_KEY)
+        state_unique_key(w);
     state_dependencies(w);
     if ((w->job->holds & FSM_HOLD_TIME) && was_snoozed(rec))
         explain_state(w->x, SITUATION(DELAYED), "was snoozed until %s", until);

@@ -51,7 +51,8 @@ static enum rpc_code result_code(const struct fsm_result *res, struct errtext *r
         return RPC_ALREADY_EXISTS;
     case FSM_UNIQUE_TAKEN:
         job_id_format(res->job_seq, id);
-        errtext_set(ret_text, "spec.unique.key: job %s holds this key and has not finished", id);
+        errtext_set(ret_text, "spec.unique.key: job %s holds this key and has not finished%s%s", id,
+                    res->reason ? "; " : "", res->reason ? res->reason : "");
         return RPC_ALREADY_EXISTS;
     case FSM_QUEUE_FULL:
         errtext_set(ret_text,

@@ -288,6 +288,21 @@ static int check_after(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
     return 0;
 }
 
+static int check_replace(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
+    const bool replaces = s->unique && s->unique->on_conflict ==
+                                           CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE;
+
+    if (replaces && s->n_after + s->n_after_run > 0)
+        return bad(reterr, s->n_after > 0 ? "after" : "after_run",
+                   "cannot be combined with the unique conflict rule \"replace\"");
+    if (s->max_delay_ms != 0 && (!replaces || s->delay_ms == 0))
+        return bad(reterr, "max_delay_ms",
+                   "requires delay_ms and the unique conflict rule \"replace\"");
+    if (s->max_delay_ms != 0 && s->max_delay_ms < s->delay_ms)
+        return bad(reterr, "max_delay_ms", "must not be less than delay_ms");
+    return 0;
+}
+
 static int check_timing(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
     if (s->run_at_ms != 0 && s->delay_ms != 0)
         return bad(reterr, "delay_ms", "cannot be combined with run_at_ms");
@@ -311,7 +326,7 @@ int validate_job(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_by
     if (field_rules_check(&rules_job_spec, &spec->base, "spec.", reterr) != 0 ||
         check_payload(spec, reterr) != 0 || check_process(spec, reterr) != 0 ||
         check_secrets(spec, reterr) != 0 || check_placement(spec, reterr) != 0 ||
-        check_timing(spec, reterr) != 0)
+        check_timing(spec, reterr) != 0 || check_replace(spec, reterr) != 0)
         return VALIDATE_BAD;
     if (field_rules_sort_maps(&rules_job_spec, &spec->base, arena) < 0)
         return -ENOMEM;

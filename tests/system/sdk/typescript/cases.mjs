@@ -265,6 +265,21 @@ withApp('the test helpers follow the rules of a worker', async ({ app, task }) =
   await assert.rejects(capture(app, () => date.call()), /not possible during capture/);
 });
 
+withApp('capture drops replaced jobs, and call() follows a replacement', async ({ app, task, start }) => {
+  const echo = task('echo', (value) => value);
+  const latest = (key, more) => ({ unique: { key, onConflict: 'UNIQUE_CONFLICT_REPLACE' }, ...more });
+  const jobs = await capture(app, () => Promise.all([...'aba'].map((key, i) => echo.submit(i, latest(key)))));
+  assert.deepEqual(jobs.map((job) => job.task.input), [1, 2]);
+  start();
+  const first = await echo.submit('first', latest('call', { delayMs: 3_600_000 }));
+  // Most of these waits read their job periodically.
+  const results = Array.from({ length: 80 }, () => first.result());
+  results.push(echo.call('second', latest('call', { delayMs: 3_600_000 })));
+  while (!(await first.info()).replacedBy) await sleep(5);
+  await echo.submit('third', latest('call'));
+  assert.deepEqual(new Set(await Promise.all(results)), new Set(['third']));
+});
+
 withApp('a request that cannot be encoded fails alone, also among positions', async ({ app, task }) => {
   const one = task('one', () => 1);
   const bad = [1n, { ids: new Set([1]) }, [new Map([[1, 2]])], 'x'.repeat(5e6)].map((input) => one.request(input));

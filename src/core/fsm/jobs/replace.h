@@ -1,0 +1,24 @@
+/* Replacing the waiting holder of a unique key. See replace.c. Functions that return int return 0
+ * or a negative error. Thread: the loop. */
+#pragma once
+
+#include "core/fsm/jobs/jobs_shared.h"
+
+/* Calls admission_create() for a submit. If the job has UNIQUE_CONFLICT_REPLACE, it replaces or
+ * waits for the holder of its key. */
+int replace_admit(struct fsm *f, struct apply *a, struct admission *x,
+                  struct fsm_result *res) _must_check_;
+/* Returns wait_until_ms of the new job @rec, limited by max_delay_ms. 0 means that it need not
+ * wait. */
+int64_t replace_limit_delay(const struct fsm *f, const struct apply *a,
+                            const struct record_job_spec *spec, const struct record_job *rec);
+/* Clears FSM_HOLD_KEY of @j. */
+int replace_release(struct fsm *f, struct apply *a, struct fsm_job *j) _must_check_;
+/* If the job *@seq was replaced after the leader had planned it for @w, sets *@seq to the waiting
+ * holder of its key, provided that this job is ready and suits @w. Otherwise a key that always has
+ * a submit in flight would never run. */
+int replace_redirect(struct fsm *f, struct apply *a, const struct fsm_worker *w,
+                     uint64_t *seq) _must_check_;
+/* Returns true if the finished job @rec was replaced or has UNIQUE_CONFLICT_REPLACE. No job may
+ * depend on it. */
+bool replace_forbids_dependents(const struct fsm *f, const struct record_job *rec);

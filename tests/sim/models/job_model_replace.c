@@ -1,0 +1,90 @@
+/* The model of replacements (docs/guide/jobs.md, "Replacing a waiting job").
+ *
+ * The holders of a key are found by examining all unfinished jobs. The first job of a chain is
+ * found by following the chain. */
+#include "sim/models/job_model.h"
+
+static bool shares_key(const struct jm_job *a, const struct jm_job *b) {
+    return a->spec.unique_hash != 0 && a->spec.unique_hash == b->spec.unique_hash &&
+           a->queue_hash == b->queue_hash;
+}
+
+/* Returns the newest unfinished job that has the key and queue of @job and is older than @before.
+ */
+static struct jm_job *newest_holder(const struct job_model *m, const struct jm_job *job,
+                                    uint64_t before) {
+    struct jm_job *j = m->live_last;
+
+    while (j && (j->seq >= before || !shares_key(j, job)))
+        j = j->live_prev;
+    return j;
+}
+
+struct jm_result jm_replace_plan(struct job_model *m, struct jm_job *job) {
+    const struct jm_job *holder =
+        job->spec.unique_replaces ? newest_holder(m, job, UINT64_MAX) : NULL;
+
+    if (holder && holder->attempt == 0) {
+        if (jm_is_followed(m, holder)) {
+            m->stats[SIM_STAT_REPLACE_REJECTED]++;
+            return (struct jm_result){
+                .code = FSM_UNIQUE_TAKEN, .seq = holder->seq, .unique_held = true};
+        }
+        job->replaces = holder->seq;
+        holder = newest_holder(m, job, holder->seq);
+    }
+    job->awaits_key = holder != NULL;
+    return (struct jm_result){.code = FSM_OK};
+}
+
+int64_t jm_first_submit_ms(const struct job_model *m, const struct jm_job *j) {
+    while (j->replaces != 0)
+        j = job_model_find(m, j->replaces);
+    return j->made_ms;
+}
+
+int64_t jm_delay_end_ms(struct job_model *m, const struct jm_job *j) {
+    const int64_t end_ms = m->now_ms + j->spec.times.delay_ms;
+    const int64_t limit_ms = jm_first_submit_ms(m, j) + m->steps_ms + j->spec.times.max_delay_ms;
+
+    if (j->spec.times.max_delay_ms == 0 || end_ms <= limit_ms)
+        return end_ms;
+    m->stats[SIM_STAT_REPLACE_DELAY_LIMITED]++;
+    return limit_ms > m->now_ms ? limit_ms : 0;
+}
+
+void jm_replace_created(struct job_model *m, const struct jm_job *j) {
+    struct jm_job *old = j->replaces != 0 ? u64map_get(&m->jobs, j->replaces) : NULL;
+
+    m->stats[SIM_STAT_REPLACE_AWAITS] += j->awaits_key;
+    if (!old)
+        return;
+    m->stats[SIM_STAT_REPLACED]++;
+    m->stats[SIM_STAT_REPLACED_BEHIND_STARTED] += j->awaits_key;
+    old->replaced_by = j->seq;
+    old->cancel = true;
+    jm_move(m, old, JM_STATE(CANCELLED), /* by_schedule= */ false);
+}
+
+void jm_replace_ended(struct job_model *m, const struct jm_job *ended) {
+    struct jm_job *j = ended->spec.unique_hash != 0 ? newest_holder(m, ended, UINT64_MAX) : NULL;
+
+    if (!j || !j->awaits_key || newest_holder(m, j, j->seq))
+        return;
+    m->stats[SIM_STAT_REPLACE_AFTER_FAILURE] += ended->state != JM_STATE(COMPLETED);
+    m->stats[SIM_STAT_REPLACE_AFTER_RETRIES] += ended->attempt > 1;
+    j->awaits_key = false;
+    jm_release(m, j);
+}
+
+uint64_t jm_replace_redirect(const struct job_model *m, uint64_t seq, const struct jm_worker *w) {
+    const struct jm_job *old = job_model_find(m, seq), *j;
+
+    if (!w || !old || old->removed || old->replaced_by == 0)
+        return seq;
+    j = newest_holder(m, old, UINT64_MAX);
+    return j && j->attempt == 0 && !jm_is_held(j) && jm_is_capable(w, &j->spec.wants) &&
+                   jm_labels_hold(j->spec.wants.prefer, w->labels, w->id)
+               ? j->seq
+               : seq;
+}

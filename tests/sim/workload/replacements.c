@@ -1,0 +1,98 @@
+/* An actor that submits jobs with UNIQUE_CONFLICT_REPLACE, and occasionally cancels one.
+ *
+ * It uses the same keys as batches.c, whose jobs have the other conflict rules and can have
+ * dependents. Each key is usually submitted to one queue. */
+#include "sim/checkers/checker_model.h"
+
+#include "server/api/validate/validate_job.h"
+
+#define ITEMS_MAX 3
+#define KEYS 4
+
+/* Returns a valid job whose key is @key. Its other traits are random. */
+static Chronos__V1__JobSpec *draw_spec(struct sim_node *n, unsigned key) {
+    struct world *w = n->world;
+    Chronos__V1__JobSpec *spec = sim_job_spec_draw(n, &w->rng, SIM_JOB_IN_BATCH, "replace", 0);
+    struct rng of_key = rng_seed(w->o.seed + key);
+    size_t bytes;
+
+    spec->n_after = spec->n_after_run = 0;
+    spec->when = CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS;
+    spec->run_on = CHRONOS__V1__RUN_ON__RUN_ON_ONE;
+    spec->queue = sim_queue_draw(rng_chance(&w->rng, 900) ? &of_key : &w->rng);
+    spec->unique = sim_new(w, &chronos__v1__unique__descriptor);
+    spec->unique->key = sim_format(w, "u%u", key);
+    spec->unique->on_conflict = CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE;
+    if (spec->run_at_ms == 0 && rng_chance(&w->rng, 400)) {
+        spec->delay_ms = (int64_t) rng_range(&w->rng, 1, 800);
+        if (rng_chance(&w->rng, 700))
+            spec->max_delay_ms = spec->delay_ms + (int64_t) rng_below(&w->rng, 500);
+    }
+    if (validate_job(spec, &w->arena, &bytes, NULL) != 0 ||
+        validate_job_level(spec, sim_level(n), NULL) != 0)
+        sim_fail(w, "the validation rejects a replacement");
+    return spec;
+}
+
+static void submit(struct sim_node *n, unsigned key) {
+    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
+    Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__SubmitJobItem *items[ITEMS_MAX];
+    struct world *w = n->world;
+    const bool keyed = rng_chance(&w->rng, 400);
+
+    body.items = items;
+    body.n_items = rng_chance(&w->rng, 800) ? 1 : ITEMS_MAX;
+    for (size_t i = 0; i < body.n_items; i++) {
+        items[i] = sim_job_item(w, draw_spec(n, key));
+        if (keyed) {
+            const char *prefix = rng_chance(&w->rng, 700) ? "~auto:" : "";
+
+            items[i]->idempotency_key =
+                sim_format(w, "%sr-%llu", prefix, (unsigned long long) rng_below(&w->rng, 1 << 30));
+        }
+    }
+    command.body_case = SIM_BODY(SUBMIT_JOB);
+    command.submit_job = &body;
+    command.caller = sim_caller(n, "", rng_chance(&w->rng, 300));
+    sim_propose(n, &command, keyed ? REPLICA_RETRY_SAFE : 0U);
+}
+
+static void cancel(struct sim_node *n, uint64_t seq) {
+    Chronos__Internal__V1__CancelJobItem item = CHRONOS__INTERNAL__V1__CANCEL_JOB_ITEM__INIT;
+    Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
+    Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__CancelJobItem *items[] = {&item};
+
+    item.job_seq = seq;
+    body.items = items;
+    body.n_items = ARRAY_LEN(items);
+    command.body_case = SIM_BODY(CANCEL_JOB);
+    command.cancel_job = &body;
+    sim_propose(n, &command, REPLICA_RETRY_SAFE);
+}
+
+void sim_replacements_submit(struct sim_node *n) {
+    struct world *w = n->world;
+    const unsigned key = rng_chance(&w->rng, 600) ? 0 : (unsigned) rng_below(&w->rng, KEYS);
+
+    for (const struct jm_job *j = w->checker.model->jobs->live; j; j = j->live_next) {
+        if (j->spec.unique_replaces && rng_chance(&w->rng, 30)) {
+            cancel(n, j->seq);
+            return;
+        }
+    }
+    /* Submits through several nodes reach the leader at slightly different times, so one can
+     * replace a job whose assignment is about to be proposed. */
+    for (unsigned i = 0, several = rng_chance(&w->rng, 400); several && i < w->nodes_count; i++) {
+        struct sim_node *other = &w->nodes[i];
+
+        if (other == n || !other->up || other->paused || !other->joined || other->wiped ||
+            sim_level(other) < FSM_REPLACE_LEVEL)
+            continue;
+        submit(other, key);
+        sim_node_turn(other);
+    }
+    if (n->up)
+        submit(n, key);
+}

@@ -1,0 +1,237 @@
+/* UNIQUE_CONFLICT_REPLACE in the state machine, at the boundaries that the simulator rarely
+ * reaches. Method: commands are applied one by one at chosen times, and the state machine is
+ * reopened from its store after each submit. */
+#include "core/fsm/record.h"
+#include "lib/domain/job_id.h"
+#include "unit/core/fsm/schedule_steps.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+
+#define HOUR_MS (3600LL * 1000)
+
+struct job {
+    const char *key, *queue, *idempotency_key;
+    bool plain; /* it has the default conflict rule */
+    int64_t delay_ms, max_delay_ms;
+    uint64_t after;
+};
+
+static struct fixture x;
+
+static int at_level_4(void **state) {
+    (void) state;
+    steps_begin(&x);
+    assert_int_equal(fixture_do(&x, cmd_set_feature_level(4, x.now_ms)), FSM_OK);
+    return 0;
+}
+
+static int at_level_5(void **state) {
+    (void) at_level_4(state);
+    assert_int_equal(fixture_do(&x, cmd_set_feature_level(5, x.now_ms)), FSM_OK);
+    return 0;
+}
+
+static int tear_down(void **state) {
+    (void) state;
+    fsm_check_invariants(x.f);
+    fixture_done(&x);
+    return 0;
+}
+
+static enum fsm_code try_submit(struct job j) {
+    Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
+    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
+    Chronos__Internal__V1__LogCommand c = LOG_COMMAND(SUBMIT_JOB, submit_job, &body);
+    Chronos__Internal__V1__SubmitJobItem *items[] = {&item};
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
+    char id[JOB_ID_BYTES_MAX], *after[] = {id};
+    uint8_t packed[256];
+
+    unique.key = pb_text(j.key ? j.key : "");
+    if (!j.plain)
+        unique.on_conflict = CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE;
+    spec.unique = j.key ? &unique : NULL;
+    spec.queue = item.queue = pb_text(j.queue ? j.queue : "q");
+    spec.delay_ms = j.delay_ms;
+    spec.max_delay_ms = j.max_delay_ms;
+    if (j.after > 0) {
+        job_id_format(j.after, id);
+        spec.after = after;
+        spec.n_after = 1;
+    }
+    item.spec = (ProtobufCBinaryData){chronos__v1__job_spec__pack(&spec, packed), packed};
+    item.idempotency_key = pb_text(j.idempotency_key ? j.idempotency_key : "");
+    body.items = items;
+    body.n_items = 1;
+    return fixture_do(&x, fixture_encode(&c, x.now_ms));
+}
+
+static uint64_t submit(struct job j) {
+    uint64_t seq;
+
+    assert_int_equal(try_submit(j), FSM_OK);
+    seq = x.out->results[0].job_seq;
+    assert_int_equal(fsm_write_back(x.f), 0);
+    fixture_reopen(&x);
+    fsm_check_invariants(x.f);
+    return seq;
+}
+
+/* Only the numbers in the returned record are valid. */
+static struct record_job record_of(uint64_t seq) {
+    _cleanup_(arena_done) struct arena arena = {0};
+    struct record_job rec;
+
+    arena_init(&arena, 1 << 20);
+    assert_int_equal(fsm_read_job_flat(x.f, seq, &arena, &rec), 0);
+    return rec;
+}
+
+static unsigned holds_of(uint64_t seq) {
+    return fsm_job_find(x.f, seq)->holds;
+}
+
+static void test_successor_starts_after_any_end(void **state) {
+    (void) state;
+    for (enum ending how = SUCCESS; how <= CANCEL; how++) {
+        uint64_t started = submit((struct job){.key = "K"}), first, second;
+
+        (void) steps_run_job(&x, started);
+        first = submit((struct job){.key = "K"});
+        second = submit((struct job){.key = "K"});
+        assert_int_equal(record_of(first).replaced_by, second);
+        assert_int_equal(record_of(second).replaces, first);
+        assert_int_equal(holds_of(second), FSM_HOLD_KEY);
+        steps_end_job(&x, started, how);
+        assert_true(x.out->jobs_released);
+        (void) steps_run_job(&x, second);
+        steps_end_job(&x, second, SUCCESS);
+    }
+}
+
+static void test_delay_restarts_up_to_the_limit(void **state) {
+    const struct job j = {.key = "K", .delay_ms = 1000, .max_delay_ms = 2500};
+    const int64_t start_ms = x.now_ms, ends_ms[] = {1000, 1900, 2500};
+
+    (void) state;
+    for (size_t i = 0; i < ARRAY_LEN(ends_ms); i++) {
+        x.now_ms = start_ms + (int64_t) i * 900;
+        assert_int_equal(record_of(submit(j)).wait_until_ms, start_ms + ends_ms[i]);
+    }
+    x.now_ms = start_ms + 2499;
+    assert_int_equal(holds_of(submit(j)), FSM_HOLD_TIME);
+    x.now_ms++;
+    (void) steps_run_job(&x, submit(j));
+    assert_int_equal(record_of(submit(j)).wait_until_ms, x.now_ms + 1000); /* a new chain */
+}
+
+static void test_replacement_keeps_its_place(void **state) {
+    uint64_t newest;
+
+    (void) state;
+    (void) submit((struct job){.key = "K"});
+    x.now_ms++;
+    (void) submit((struct job){0});
+    x.now_ms++;
+    (void) submit((struct job){.key = "K"});
+    newest = submit((struct job){.key = "K"});
+    assert_int_equal(fsm_ready_first(x.f)->seq, newest);
+}
+
+static void test_assignment_reaches_the_replacement(void **state) {
+    const uint64_t incarnation = fsm_worker_find(x.f, WORKER)->incarnation;
+    const uint64_t planned = submit((struct job){.key = "K"});
+    uint64_t newest;
+
+    (void) state;
+    (void) submit((struct job){.key = "K", .delay_ms = 1000});
+    assert_int_equal(fixture_assign(&x, planned, WORKER, incarnation), FSM_NOT_PENDING);
+    newest = submit((struct job){.key = "K"});
+    assert_int_equal(fixture_assign(&x, planned, WORKER, incarnation), FSM_OK);
+    assert_int_equal(fsm_job_find(x.f, newest)->state, S(RUNNING));
+    (void) submit((struct job){.key = "K"});
+    assert_int_equal(fixture_assign(&x, planned, WORKER, incarnation), FSM_NOT_PENDING);
+}
+
+static void test_rejections(void **state) {
+    const uint64_t plain = submit((struct job){.key = "K", .plain = true});
+    const uint64_t dependent = submit((struct job){.after = plain});
+    uint64_t newest;
+
+    (void) state;
+    assert_int_equal(try_submit((struct job){.key = "K"}), FSM_UNIQUE_TAKEN);
+    assert_int_equal(fixture_do(&x, cmd_cancel(dependent, x.now_ms)), FSM_OK);
+    assert_int_equal(try_submit((struct job){.key = "K", .queue = "other"}), FSM_UNIQUE_TAKEN);
+    newest = submit((struct job){.key = "K"});
+    assert_int_equal(try_submit((struct job){.after = plain}), FSM_REFUSED);
+    assert_int_equal(try_submit((struct job){.after = newest}), FSM_REFUSED);
+    assert_int_equal(fixture_do(&x, cmd_retry(plain, x.now_ms)), FSM_REFUSED);
+}
+
+/* A manual retry has an old input, so it must not displace a newer one. */
+static void test_retry_replaces_nothing(void **state) {
+    const uint64_t failed = submit((struct job){.key = "K"});
+    uint64_t newest;
+
+    (void) state;
+    (void) steps_run_job(&x, failed);
+    steps_end_job(&x, failed, FAILURE);
+    newest = submit((struct job){.key = "K"});
+    assert_int_equal(fixture_do(&x, cmd_retry(failed, x.now_ms)), FSM_EXISTING);
+    assert_non_null(fsm_job_find(x.f, newest));
+}
+
+static size_t count_removable(void) {
+    struct fsm_old_jobs old;
+
+    assert_int_equal(fsm_look_for_old(x.f, 1, UINT64_MAX, (struct fsm_excess){0}, x.now_ms, &old),
+                     0);
+    return old.count;
+}
+
+static void test_replaced_job_is_kept_for_an_hour(void **state) {
+    const uint64_t keyed = submit((struct job){.key = "K", .idempotency_key = "mine"});
+    const uint64_t replaced = submit((struct job){.key = "K"});
+    const uint64_t cancelled = submit((struct job){.key = "K"});
+
+    (void) state;
+    assert_int_equal(fixture_do(&x, cmd_cancel(cancelled, x.now_ms)), FSM_OK);
+    x.now_ms += HOUR_MS - 1;
+    assert_int_equal(count_removable(), 0);
+    assert_int_equal(fixture_do(&x, cmd_remove(replaced, x.now_ms)), FSM_REFUSED);
+    x.now_ms++;
+    assert_int_equal(count_removable(), 1);
+    assert_int_equal(fixture_do(&x, cmd_remove(replaced, x.now_ms)), FSM_OK);
+    assert_int_equal(fixture_do(&x, cmd_remove(keyed, x.now_ms)), FSM_REFUSED);
+    assert_int_equal(fixture_do(&x, cmd_remove(cancelled, x.now_ms)), FSM_REFUSED);
+}
+
+/* Release 0.4.0 treats an unknown conflict rule as the default. */
+static void test_level_4_is_unchanged(void **state) {
+    const uint64_t holder = submit((struct job){.key = "K"});
+
+    (void) state;
+    assert_int_equal(try_submit((struct job){.key = "K"}), FSM_EXISTING);
+    assert_int_equal(try_submit((struct job){.after = holder}), FSM_OK);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(test_successor_starts_after_any_end, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_delay_restarts_up_to_the_limit, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_replacement_keeps_its_place, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_assignment_reaches_the_replacement, at_level_5,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_rejections, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_retry_replaces_nothing, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_replaced_job_is_kept_for_an_hour, at_level_5,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_level_4_is_unchanged, at_level_4, tear_down),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
