@@ -246,6 +246,7 @@ def handwritten(b):
     yield "CancelJobs", "full page of labels", lambda: submit(labels) and {"queue": "labels"}
     for _ in range(22):
         submit(batch(3, **HEAVY))
+    yield "ListJobs", "input search in largest jobs", {"input_matches": "a" * 81}
     yield "ListJobs", "search in largest jobs", {"command_contains": "a" * 81}
     for _ in range(65):
         submit(batch(1000, **NOOP))

@@ -75,6 +75,7 @@ static const char *const names[] = {
     [SIM_STAT_QUEUES_FULL] = "submits rejected by max_pending",
     [SIM_STAT_RETRIES_CREATED] = "manual retries",
     [SIM_STAT_RETRIES_BELOW_LEVEL_4] = "manual retries below feature level 4",
+    [SIM_STAT_FAILURES_DISMISSED] = "failures dismissed",
     [SIM_STAT_RETRIES_KEY_HELD] = "manual retries whose unique key was held",
     [SIM_STAT_RETRIES_QUEUE_FULL] = "manual retries rejected by max_pending",
     [SIM_STAT_RETRIES_UPSTREAM_FAILED] = "manual retries rejected by their dependencies",

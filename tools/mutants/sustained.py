@@ -32,6 +32,8 @@ MUTANTS = [
      "&res->output->results[i]", "&res->output->results[0]", {"says": MODEL + "|op [0-9]+"}),
     ("sustained-retry-loses-large-input", "src/core/fsm/jobs/retry_job.c",
      "ret->input_bytes > 0", "ret->input_bytes > UINT32_MAX", {"says": "test_retry", "by": ["test_fsm_large_input"]}),
+    ("sustained-retried-failure-stays-open", "src/core/fsm/record.c",
+     " && rec->retried_as == 0", "", {"says": MODEL, "sim": ["--scenario", "workload"]}),
     ("sustained-large-input-outlives-its-job", "src/core/fsm/jobs/apply_remove_jobs.c",
      "j->rec.input_bytes > 0", "j->rec.input_bytes > UINT32_MAX",
      {"says": "c.inputs == 0", "by": ["test_fsm_large_input"]}),

@@ -5,6 +5,7 @@ import { ApiError, caller, learnCaller, logout, needsLogin } from './api/api';
 import { Banner } from './diagnosis/alarms';
 import { Cluster } from './admin/cluster';
 import { EditSchedule, SubmitJob } from './editor/editor';
+import { Failures } from './jobs/failures';
 import { JobPage } from './jobs/job';
 import { Jobs } from './jobs/jobs';
 import { Login } from './admin/login';
@@ -44,6 +45,7 @@ function Page() {
   if (kind === 'runs' && name) return <RunPage key={name} id={name} />;
   if (kind === '' || kind === 'schedules') return <Schedules />;
   if (kind === 'jobs') return <Jobs />;
+  if (kind === 'failures') return <Failures />;
   if (kind === 'timeline') return <Timeline />;
   if (kind === 'queues') return <Queues key={name} name={name ?? ''} />;
   if (kind === 'cluster' && name === 'queues') return <Queues name="" />; // its address in release 0.4.0

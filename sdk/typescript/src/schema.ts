@@ -250,6 +250,8 @@ export interface EarlierAttempt {
   outputBytes: number;
   /** This is the cause of the failure, if end is ATTEMPT_END_FAILED. */
   failureReason: FailureReason;
+  /** These are the last 4 KiB of a failed attempt's output, which for a task end with the traceback. A job keeps 16 KiB of them and drops the oldest first. They require feature level 5, and ListJobs returns them only with withOutput. */
+  outputTail: string;
 }
 
 /** Progress is the progress of a running attempt, as its handler last reported it. It is not stored in the log. */
@@ -342,6 +344,10 @@ export interface Job {
   runId: string;
   /** This is true if the job is CANCELLED because its step was skipped. */
   skipped: boolean;
+  /** This is true if DismissJobs has removed the failed job from the open failures. */
+  dismissed: boolean;
+  /** This is true if the job is a failed step whose run has been rerun. */
+  rerun: boolean;
   /** This is outputTail as text, if there is output. */
   outputText?: string;
 }
@@ -394,8 +400,42 @@ export interface ListJobsRequest {
   task: string;
   /** The job must not be a run of any of these schedules. Releases before 0.5.0 do not know this field. Limits: at most 100 elements; at most 1,024 bytes each. */
   excludeSchedules: string[];
-  /** If true, commandContains also searches the input of a task. Releases before 0.5.0 do not know this field. */
+  /** If true, commandContains also searches the job's input. Releases before 0.5.0 do not know this field. */
   searchInputs: boolean;
+  /** The job's error must contain this string. A job that has neither failed nor completed has the error of its latest failed attempt. Over gRPC, releases before 0.5.0 ignore this field and the following ones, so check the cluster's feature level before you act on the result. Limits: at most 1,024 bytes. It requires feature level 5. */
+  errorContains: string;
+  /** The job's input, which is that of a task or the body of an HTTP job, must contain this string. JSON escapes in the input are decoded. With the form KEY=VALUE, an object at any depth must have that member with exactly that value. Limits: at most 1,024 bytes. It requires feature level 5. */
+  inputMatches: string;
+  /** If true, the job must be an open failure: it has failed, and has not been retried, rerun or dismissed. It requires feature level 5. */
+  openFailures: boolean;
+  /** The job must be an open failure in the group with this FailureGroup.cause. Limits: at most 16 bytes. It requires feature level 5. */
+  cause: string;
+  /** If true, the response contains groups of the matching open failures instead of jobs, and pageSize limits the groups. If there are several pages, add up the groups that have the same cause. It requires feature level 5. */
+  groupByError: boolean;
+}
+
+/** FailureGroup describes the open failures whose errors differ only in ids and numbers. */
+export interface FailureGroup {
+  /** This id of the group has 16 hexadecimal digits. It may change with a new release. */
+  cause: string;
+  /** The group has this many jobs. */
+  count: number;
+  /** The earliest of them failed at this timestamp. */
+  firstFailedAtMs: number;
+  /** The latest of them failed at this timestamp. */
+  lastFailedAtMs: number;
+  /** This is the job that failed last. It is the example that the next four fields describe. */
+  jobId: string;
+  /** This is the example's error, in one line. */
+  error: string;
+  /** This is the example's queue. */
+  queue: string;
+  /** This is the example's task name, if it is a task. */
+  task: string;
+  /** This is the example's schedule, if it has one. */
+  schedule: string;
+  /** This is true if the group also has jobs of another queue, task or schedule. */
+  mixed: boolean;
 }
 
 /** ListJobsResponse is one page of jobs. */
@@ -406,6 +446,10 @@ export interface ListJobsResponse {
   nextPageToken: string;
   /** The first page reflects the log up to this index, so a watch that starts after it misses nothing. */
   index: number;
+  /** With groupByError, these are the groups, largest first. */
+  groups: FailureGroup[];
+  /** With groupByError, this many matching jobs belong to groups that are not listed. */
+  otherFailures: number;
 }
 
 /** NotifyRule selects the events that cause a notification and the notifiers that receive it. A schedule, a queue and the cluster can each have a rule. A field that is unset is inherited from the queue, and then from the cluster. */

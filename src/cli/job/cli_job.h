@@ -8,6 +8,7 @@ extern const struct arg_command cmd_job_get;
 extern const struct arg_command cmd_job_list;
 extern const struct arg_command cmd_job_cancel;
 extern const struct arg_command cmd_job_retry;
+extern const struct arg_command cmd_job_dismiss;
 extern const struct arg_command cmd_job_logs;
 extern const struct arg_command cmd_job_wait;
 extern const struct arg_command cmd_job_watch;
@@ -23,6 +24,9 @@ int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse 
  * that on standard error. */
 int cli_job_fetch_newest(struct client *c, const char *id,
                          Chronos__V1__GetJobResponse **ret) _must_check_;
+/* Prints up to @limit groups for @req, which has group_by_error set. Returns the exit code. */
+int cli_job_list_groups(struct client *c, Chronos__V1__ListJobsRequest *req, uint64_t limit,
+                        uint32_t output) _must_check_;
 
 /* Returns the escaped headline of `why` for a pending job, or else "". The caller frees it. */
 char *cli_job_why_pending(struct client *c, const Chronos__V1__Job *j);

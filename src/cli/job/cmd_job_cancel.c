@@ -124,13 +124,26 @@ static void add_page(struct tally *t, const Chronos__V1__CancelJobsResponse *pag
 }
 
 /* Returns 0, or the gRPC code with *reterr filled. */
-static int cancel_pages(struct client *c, Chronos__V1__CancelJobsRequest req, struct tally *t,
+static int cancel_pages(struct client *c, const Chronos__V1__ListJobsRequest *list, struct tally *t,
                         struct client_error *reterr) {
+    Chronos__V1__CancelMatchingJobsRequest more = CHRONOS__V1__CANCEL_MATCHING_JOBS_REQUEST__INIT;
+    Chronos__V1__CancelJobsRequest req = request_of(list);
+    const bool needs_more = list->error_contains[0] || list->input_matches[0];
     _cleanup_(freep) char *token = NULL;
 
+    req.dry_run = t->dry_run;
+    more.request = &req;
+    more.error_contains = list->error_contains;
+    more.input_matches = list->input_matches;
+    if (list->error_contains[0])
+        more.error_filter_case =
+            CHRONOS__V1__CANCEL_MATCHING_JOBS_REQUEST__ERROR_FILTER_ERROR_CONTAINS;
+    if (list->input_matches[0])
+        more.input_filter_case =
+            CHRONOS__V1__CANCEL_MATCHING_JOBS_REQUEST__INPUT_FILTER_INPUT_MATCHES;
     do {
         _cleanup_(cli_reply_freep) Chronos__V1__CancelJobsResponse *page = NULL;
-        int r = cli_try(c, &req.base, &page, reterr);
+        int r = cli_try(c, needs_more ? &more.base : &req.base, &page, reterr);
 
         if (!t->dry_run && (r == 0 ? client_maybe_done(c) : reterr->is_unclear))
             t->is_lower_bound = true;
@@ -161,13 +174,10 @@ static void print_tally(const struct tally *t, bool complete) {
 
 static int cancel_matching(struct client *c, const struct cancel_values *v,
                            const Chronos__V1__ListJobsRequest *list) {
-    Chronos__V1__CancelJobsRequest req = request_of(list);
     struct tally t = {.dry_run = v->dry_run, .json = v->filter.common.output == CLI_JSON};
     struct client_error e;
-    int r;
+    int r = cancel_pages(c, list, &t, &e);
 
-    req.dry_run = v->dry_run;
-    r = cancel_pages(c, req, &t, &e);
     print_tally(&t, r == 0);
     buf_done(&t.job_ids);
     if (r == 0)
@@ -233,7 +243,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     return cancel_by_filter(v);
 }
 
-static const struct arg_group *const groups[] = {&job_filter_all_options, NULL};
+static const struct arg_group *const groups[] = {&job_filter_cancel_options, NULL};
 
 static const struct arg_option options[] = {
     FLAG_OPTION("dry-run", 0, offsetof(struct cancel_values, dry_run),

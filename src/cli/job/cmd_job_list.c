@@ -3,6 +3,7 @@
 #include "cli/job/job_filter.h"
 
 #include <stdlib.h>
+#include <strings.h>
 
 #define PAGE_SIZE_MAX 1000
 #define COMMAND_TEXT_BYTES 512
@@ -15,6 +16,8 @@ struct list_values {
     bool all;
     bool oldest_first;
     bool stale;
+    bool open;
+    const char *group_by;
 };
 
 struct listing {
@@ -59,7 +62,12 @@ static void add_row(struct listing *l, const Chronos__V1__Job *j) {
     table_add(t, NULL, "%s", j->worker_id[0] ? j->worker_id : "-");
     table_add(t, NULL, "%s", text_time(j->created_at_ms, created));
     table_add(t, NULL, "%s", took(l, j, elapsed));
-    table_add(t, NULL, "%s", result[0] ? result : "-");
+    if (j->retried_as[0])
+        table_add(t, NULL, "(retried as %s) %s", j->retried_as, result);
+    else if (j->rerun || j->dismissed)
+        table_add(t, NULL, "(%s) %s", j->rerun ? "rerun" : "dismissed", result);
+    else
+        table_add(t, NULL, "%s", result[0] ? result : "-");
     if (j->step[0])
         table_add(t, NULL, "%s/%s: %s", j->run_id, j->step, command);
     else
@@ -114,7 +122,15 @@ static int fill(struct listing *l) {
     l->req.oldest_first = v->oldest_first;
     l->req.consistency = v->stale ? CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE
                                   : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
-    l->req.search_inputs = true;
+    l->req.search_inputs = v->filter.contains != NULL;
+    l->req.open_failures = v->open;
+    l->req.group_by_error = v->group_by != NULL;
+    if (v->group_by && strcmp(v->group_by, "error") != 0)
+        return cli_usage("--group-by %.32s: must be error", v->group_by);
+    for (size_t i = 0; (v->group_by || v->open) && i < v->filter.states.count; i++)
+        if (strcasecmp(v->filter.states.items[i], "failed") != 0)
+            return cli_usage("--state %.32s: --group-by and --open apply only to failed jobs",
+                             v->filter.states.items[i]);
     return job_filter_fill(&v->filter, &l->req, &l->texts);
 }
 
@@ -132,7 +148,10 @@ static int run(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
         r = cli_connect(&l.v->filter.common, &c);
     if (r == 0)
         r = job_filter_check(c, &l.req);
-    if (r == 0)
+    if (r == 0 && l.v->group_by)
+        r = cli_job_list_groups(c, &l.req, l.v->all ? UINT64_MAX : l.v->limit,
+                                l.v->filter.common.output);
+    else if (r == 0)
         r = list(c, &l);
     buf_done(&l.jobs);
     arena_done(&l.texts);
@@ -148,6 +167,10 @@ static const struct arg_option options[] = {
     {"limit", 'n', ARG_UINT, "N", "maximum number of jobs to show", "50", NULL, AT(limit), 1,
      1000000},
     FLAG_OPTION("all", 0, AT(all), "show all matching jobs"),
+    FLAG_OPTION("open", 0, AT(open),
+                "only open failures: failed jobs that were not retried, rerun or dismissed"),
+    STRING_OPTION("group-by", 0, "error", AT(group_by),
+                  "count the open failures by cause, instead of listing jobs"),
     FLAG_OPTION("oldest-first", 0, AT(oldest_first), "list the oldest jobs first"),
     FLAG_OPTION("stale", 0, AT(stale),
                 "read from the contacted node without asking the leader; may be out of date"),
@@ -163,6 +186,8 @@ const struct arg_command cmd_job_list = {
         "  chronos job list -s running -s pending\n"
         "  chronos job list -s failed -q ceph -l db=main\n"
         "  chronos job list --task send_mail -s failed\n"
+        "  chronos job list -s failed --group-by error\n"
+        "  chronos job list --input order_id=42\n"
         "  chronos job list --contains backup --since 24h -o json",
     ARG_OPTIONS(options, struct list_values),
     .groups = groups,

@@ -53,8 +53,8 @@ static void tell_plan(const Chronos__V1__Job *j) {
 static void add_page(const struct retry_values *v, const Chronos__V1__ListJobsResponse *res,
                      struct ids *ids) {
     for (size_t i = 0; i < res->n_jobs; i++) {
-        if (res->jobs[i]->retried_as[0])
-            continue; /* already retried */
+        if (res->jobs[i]->retried_as[0] || res->jobs[i]->dismissed || res->jobs[i]->rerun)
+            continue; /* not an open failure */
         if (res->jobs[i]->step[0]) {
             ids->steps++;
             continue;
@@ -186,11 +186,12 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
 }
 
 static int run(void *values, char **rest, size_t rest_count) {
-    const struct retry_values *v = values;
+    struct retry_values *v = values;
     _cleanup_(client_freep) struct client *c = NULL;
     struct ids found = {0};
     int r;
 
+    v->failed = v->failed || v->filter.cause;
     if ((rest_count > 0) == v->failed)
         return cli_usage("specify either job ids or --failed");
     if (!v->failed && (job_filter_is_given(&v->filter) || v->dry_run))
@@ -217,7 +218,7 @@ static int run(void *values, char **rest, size_t rest_count) {
 static const struct arg_group *const groups[] = {&job_filter_options, NULL};
 
 static const struct arg_option options[] = {
-    FLAG_OPTION("failed", 'f', AT(failed), "retry all failed jobs that match the filters"),
+    FLAG_OPTION("failed", 'f', AT(failed), "retry all open failures that match the filters"),
     FLAG_OPTION("dry-run", 0, AT(dry_run), "list the matching jobs without retrying them"),
     FLAG_OPTION("ignore-overlap", 0, AT(ignore_overlap),
                 "do not wait for unfinished runs of the job's schedule"),
@@ -240,6 +241,7 @@ const struct arg_command cmd_job_retry = {
         "run too. For a step of a workflow, use \"chronos workflow rerun\" instead.",
     .examples =
         "  chronos job retry j21a j21b\n"
+        "  chronos job retry --cause 5c1f0e9a7b3d2c48\n"
         "  chronos job retry --failed --since 03:00 --label db=main --dry-run",
     ARG_OPTIONS(options, struct retry_values),
     .groups = groups,

@@ -23,9 +23,18 @@ static const struct arg_option options[] = {
         "contains", 0, "TEXT", AT(contains),
         "only jobs with this text in the command, task or name; job list also searches inputs"),
     STRING_OPTION(
+        "error-contains", 0, "TEXT", AT(error_contains),
+        "only jobs with this text in their error, or in that of their last failed attempt"),
+    STRING_OPTION(
+        "input", 0, "TEXT", AT(input),
+        "only jobs with this text in their input; KEY=VALUE matches a JSON member exactly"),
+    STRING_OPTION(
         "since", 0, "TIME", AT(since),
         "only jobs created at or after this time, such as 15m (ago), 03:00 or 2026-07-01"),
     STRING_OPTION("until", 0, "TIME", AT(until), "only jobs created before this time"),
+    /* This option must be last, because `job cancel` does not accept it. */
+    STRING_OPTION("cause", 0, "ID", AT(cause),
+                  "only the open failures of this group of \"job list --group-by error\""),
 };
 
 /* Lists the options from the row @first on. */
@@ -37,14 +46,21 @@ static bool option_at(const void *first, size_t i, struct arg_option *ret) {
     return true;
 }
 
+static bool cancel_option_at(const void *first, size_t i, struct arg_option *ret) {
+    return i + 1 < ARRAY_LEN(options) && option_at(first, i, ret);
+}
+
+const struct arg_group job_filter_cancel_options = {"Filters", cancel_option_at, options};
 const struct arg_group job_filter_all_options = {"Filters", option_at, options};
 const struct arg_group job_filter_options = {"Filters", option_at, options + OPTIONS_NOT_FOR_RETRY};
 const char *const job_filter_selectors[] = {"worker",   "queue", "task",  "schedule",
-                                            "contains", "since", "until", NULL};
+                                            "contains", "since", "until", "error-contains",
+                                            "input",    "cause", NULL};
 
 bool job_filter_is_given(const struct job_filter *f) {
     return f->states.count > 0 || f->worker || f->labels.count > 0 || f->queue || f->task ||
-           f->schedule || f->contains || f->since || f->until;
+           f->schedule || f->contains || f->since || f->until || f->error_contains || f->input ||
+           f->cause;
 }
 
 static const struct schedule_field labels = {
@@ -82,6 +98,9 @@ int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *re
     req->queue = text(f->queue);
     req->task = text(f->task);
     req->command_contains = text(f->contains);
+    req->error_contains = text(f->error_contains);
+    req->input_matches = text(f->input);
+    req->cause = text(f->cause);
     req->schedule = text(f->schedule);
     for (size_t i = 0; i < f->labels.count; i++)
         if (field_options_pair("label", &labels, &req->base, f->labels.items[i], arena) != 0)
@@ -113,6 +132,10 @@ int job_filter_require(struct client *c, const char *command, uint32_t level, co
 }
 
 int job_filter_check(struct client *c, const Chronos__V1__ListJobsRequest *req) {
+    if (req->input_matches[0])
+        return job_filter_require(c, "list", 5, "input");
+    if (req->error_contains[0] || req->cause[0] || req->open_failures || req->group_by_error)
+        return job_filter_require(c, "list", 5, "failure");
     if (req->task[0])
         return job_filter_require(c, "list", 4, "task");
     return req->n_labels > 0 ? job_filter_require(c, "list", 2, "label") : 0;

@@ -1,4 +1,4 @@
-/* The filter options shared by `job list`, `job cancel` and `job retry`. */
+/* The filter options shared by `job list`, `job cancel`, `job retry` and `job dismiss`. */
 #pragma once
 
 #include "base/arena.h"
@@ -15,14 +15,18 @@ struct job_filter {
     const char *queue;
     const char *task;
     const char *contains;
+    const char *error_contains;
+    const char *input;
+    const char *cause;
     const char *since;
     const char *until;
     struct arg_list states;
     const char *worker;
 };
 extern const struct arg_group job_filter_all_options;
-extern const struct arg_group job_filter_options; /* without --state and --worker */
-extern const char *const job_filter_selectors[];  /* options that must not be repeated */
+extern const struct arg_group job_filter_options;        /* without --state and --worker */
+extern const struct arg_group job_filter_cancel_options; /* without --cause */
+extern const char *const job_filter_selectors[];         /* options that must not be repeated */
 
 /* Returns true if at least one filter was given. */
 bool job_filter_is_given(const struct job_filter *f);

@@ -226,6 +226,8 @@ static void print_run(const Chronos__V1__Job *j) {
     text_field("Cancelled", j->cancelled_by);
     text_field("Retry of", j->retry_of);
     text_field("Retried as", j->retried_as);
+    if (j->rerun || j->dismissed)
+        text_field("Resolved", j->rerun ? "its run was rerun" : "dismissed");
     text_field("Trace", j->traceparent);
 }
 
@@ -258,6 +260,28 @@ static void print_earlier(const Chronos__V1__Job *j) {
     }
 }
 
+/* Prints the tracebacks of a task's earlier attempts, except those that the next attempt repeats.
+ */
+static void print_earlier_output(const Chronos__V1__Job *j) {
+    for (size_t i = 0; cli_job_is_task(j->spec) && i < j->n_earlier_attempts; i++) {
+        const Chronos__V1__EarlierAttempt *x = j->earlier_attempts[i];
+        const struct slice tail = slice_of(x->output_tail.data, x->output_tail.len);
+        const ProtobufCBinaryData next = i + 1 < j->n_earlier_attempts
+                                             ? j->earlier_attempts[i + 1]->output_tail
+                                             : j->output_tail;
+
+        if (tail.len == 0)
+            continue;
+        if (slice_equal(tail, slice_of(next.data, next.len))) {
+            printf("\nAttempt %u had the same output as the next one.\n", x->attempt);
+            continue;
+        }
+        printf("\nOutput of attempt %u (%zu of %" PRIu64 " bytes):\n", x->attempt, tail.len,
+               MAX(x->output_bytes, (uint64_t) tail.len));
+        text_print_block(tail, stdout);
+    }
+}
+
 int cli_job_print(const Chronos__V1__Job *j, const char *waiting, uint32_t output) {
     char when[32], limit[UNITS_TEXT_BYTES_MAX];
 
@@ -285,6 +309,7 @@ int cli_job_print(const Chronos__V1__Job *j, const char *waiting, uint32_t outpu
     }
     print_run(j);
     print_earlier(j);
+    print_earlier_output(j);
     print_tail(j);
     return EXIT_CODE_OK;
 }

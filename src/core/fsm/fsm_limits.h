@@ -19,6 +19,7 @@
 #define FSM_APPS_LEVEL 5        /* shared losses are excused; steps use all slots (ADR-0089) */
 #define FSM_HOSTS_LEVEL 5       /* mirrored crontabs, and clean shutdowns of hosts (ADR-0088) */
 #define FSM_REPLACE_LEVEL 5     /* a job can replace the holder of its unique key (ADR-0093) */
+#define FSM_FAILURES_LEVEL 5    /* dismissals, and the output of earlier attempts (ADR-0091) */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 
@@ -47,6 +48,8 @@
 #define FSM_ADDRESS_BYTES_MAX 127   /* of a node, as text */
 #define FSM_EARLIER_MAX 16          /* attempts that did not end their job, kept in its record */
 #define FSM_EARLIER_MESSAGE_BYTES_MAX 200
+#define FSM_EARLIER_TAIL_BYTES_MAX 4096UL   /* of the output of one failed attempt */
+#define FSM_EARLIER_TAILS_BYTES_MAX 16384UL /* of all attempts of a job */
 #define FSM_REFUSALS_MAX 8 /* workers that try in vain to start a job before it fails */
 #define FSM_DUE_MAX 256   /* jobs that one DueJobs goes on with; what is left comes with the next */
 #define FSM_AFTER_MAX 100 /* jobs that one job follows */

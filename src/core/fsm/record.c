@@ -5,6 +5,7 @@
 #include "lib/codec/wire_field.h"
 
 #include "chronos/generated/record_shapes.h"
+#include "chronos/v1/job.pb-c.h"
 
 #include <string.h>
 
@@ -64,6 +65,11 @@ static struct slice bytes_field(struct slice message, uint32_t number) {
         if (f.number == number && f.type == WIRE_LEN)
             found = f.bytes;
     return found;
+}
+
+bool record_is_open_failure(const struct record_job *rec) {
+    return rec->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED && rec->retried_as == 0 &&
+           !rec->rerun && !rec->dismissed;
 }
 
 struct slice record_task_name(struct slice spec) {

@@ -46,6 +46,9 @@ static inline uint64_t record_job_origin(uint64_t seq, const struct record_job *
     return rec->retry_origin ? rec->retry_origin : rec->retry_of ? rec->retry_of : seq;
 }
 
+/* Returns true if the job has failed, and has not been retried, rerun or dismissed. */
+bool record_is_open_failure(const struct record_job *rec);
+
 /* Returns the task name in the encoded JobSpec @spec, or an empty slice if it is not a task. */
 struct slice record_task_name(struct slice spec);
 

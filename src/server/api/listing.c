@@ -75,9 +75,13 @@ bool listing_pause(struct listing *l) {
     return true;
 }
 
+bool listing_is_late(const struct listing *l, uint64_t now_ns) {
+    return mono_diff_ns((struct mono){now_ns}, l->begun) >= l->ms_max * NS_PER_MS;
+}
+
 static void slice(struct api_scan *scan) {
     struct listing *l = CONTAINER_OF(scan, struct listing, scan);
-    uint64_t now = uv_hrtime(), ns_max = l->api->o.listing_ms_max * NS_PER_MS;
+    uint64_t now = uv_hrtime();
     int r;
 
     l->api->lists_held_bytes -= l->page.len;
@@ -86,7 +90,7 @@ static void slice(struct api_scan *scan) {
         return;
     }
     l->outcome = LISTING_END; /* what stays when the records run out */
-    l->slice_end_ns = now + MIN(SLICE_NS, ns_max);
+    l->slice_end_ns = now + MIN(SLICE_NS, l->ms_max * NS_PER_MS);
     l->slice_records = 0; /* each slice looks at one at least */
     arena_clear(&l->api->scratch);
     r = l->kind->scan(l);
@@ -97,7 +101,7 @@ static void slice(struct api_scan *scan) {
     }
     if (l->outcome == LISTING_MORE &&
         (l->cursor_is_hidden ||
-         (mono_diff_ns((struct mono){now}, l->begun) < ns_max &&
+         (!listing_is_late(l, now) &&
           (l->page.len == 0 || l->api->lists_held_bytes + l->page.len <= HELD_BYTES_MAX)))) {
         l->api->lists_held_bytes += l->page.len;
         scan_queue(l->api, &l->scan);
@@ -138,6 +142,7 @@ void listing_init(struct listing *l, const struct listing_kind *kind, struct api
     l->kind = kind;
     l->api = call->api;
     l->scan.slice = slice;
+    l->ms_max = l->api->o.listing_ms_max;
     l->call = call;
     buf_init(&l->page, BUF_BYTES_MAX);
     l->api->lists_count++;

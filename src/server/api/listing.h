@@ -46,6 +46,7 @@ struct listing {
     struct api *api;
     struct api_call *call;
     struct mono begun; /* the scan */
+    uint64_t ms_max;   /* the time after which a short page is returned */
     size_t page_size;
     uint64_t index; /* in the answer; 0 = not yet known */
     struct buf page;
@@ -69,3 +70,5 @@ int listing_add(struct listing *l, struct slice record) _must_check_;
 int listing_add_message(struct listing *l, const ProtobufCMessage *m) _must_check_;
 /* After each record: true when the slice is over. */
 bool listing_pause(struct listing *l);
+/* Returns true if the scan has used up its time for this page at @now_ns. */
+bool listing_is_late(const struct listing *l, uint64_t now_ns);

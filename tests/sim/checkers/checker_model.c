@@ -462,6 +462,9 @@ static const char *difference(const struct jm_job *j, const Chronos__Internal__V
     if (r->scoped_keys != j->scoped || r->again_job != j->repeated_run ||
         r->open_run != j->open_run || r->awaits_overlap != j->awaits_overlap)
         return "scope or retry state";
+    if (r->dismissed != j->dismissed ||
+        r->rerun != (j->state == JM_STATE(FAILED) && j->run && j->run->marks_steps))
+        return "resolution of the failure";
     return NULL;
 }
 

@@ -136,6 +136,7 @@ struct jm_run {
     size_t jobs, ended;   /* the jobs that it created, and how many of them have finished */
     uint64_t params_hash; /* 0 if it has no parameters */
     uint64_t rerun_of, rerun_as;
+    bool marks_steps;          /* it was rerun at a level that marks its failed steps */
     uint64_t deciding_seq;     /* the first step to fail, or else the first to be cancelled, or 0 */
     int state;                 /* 0 while it is open */
     const struct jm_job *last; /* the job that finished it */
@@ -298,6 +299,7 @@ struct jm_job {
     uint64_t retry_of, retried_as;
     uint64_t replaces, replaced_by;
     bool awaits_key;       /* it waits for the older holders of its unique key */
+    bool dismissed;
     bool old_retry;        /* it, or a job that it repeats, is a retry from below level 4 */
     uint64_t repeated_run; /* for a retry: the job of a schedule that it ultimately repeats */
     bool open_run;         /* it counts as an open run of that schedule */
@@ -539,6 +541,7 @@ void jm_key_keep(struct job_model *m, const struct jm_key_use *use, const struct
 /* ---- job_model_admission.c -------------------- */
 
 /* Applies one item of SubmitJob: a submit or a manual retry. */
+struct jm_result jm_dismiss(struct job_model *m, uint64_t seq);
 struct jm_result jm_submit(struct job_model *m, const Chronos__Internal__V1__SubmitJobItem *x);
 /* What a new run does on a worker, given the unfinished jobs of its schedule there. */
 enum jm_host_action { JM_HOST_STARTS, JM_HOST_WAITS, JM_HOST_SKIPPED };

@@ -289,3 +289,16 @@ static struct jm_result retry(struct job_model *m, const Chronos__Internal__V1__
 struct jm_result jm_submit(struct job_model *m, const Chronos__Internal__V1__SubmitJobItem *x) {
     return x->retry_of != 0 ? retry(m, x) : submit(m, x);
 }
+
+struct jm_result jm_dismiss(struct job_model *m, uint64_t seq) {
+    struct jm_job *j = u64map_get(&m->jobs, seq);
+
+    if (!j || j->removed)
+        return result(FSM_NOT_FOUND, seq);
+    if (j->state != JM_STATE(FAILED) || j->retried_as != 0 || j->dismissed ||
+        (j->run && j->run->marks_steps))
+        return result(FSM_EXISTING, seq);
+    j->dismissed = true;
+    m->stats[SIM_STAT_FAILURES_DISMISSED]++;
+    return result(FSM_OK, seq);
+}

@@ -39,6 +39,7 @@ static int rerun(struct schedule_model *m, struct model_schedule *s, const struc
         count_rerun(m, x, old, run);
         run->rerun_of = old->first;
         old->rerun_as = run->first;
+        old->marks_steps = m->job_model->level >= 5;
     }
     return FSM_OK;
 }

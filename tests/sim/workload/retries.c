@@ -1,4 +1,4 @@
-/* An actor that retries recent jobs and runs by hand. It builds the command as RetryJobs does. */
+/* Actors that retry and dismiss recent jobs and runs. They build the commands as the API does. */
 #include "sim/checkers/checker_model.h"
 
 #include "core/fsm/record.h"
@@ -83,5 +83,25 @@ void sim_jobs_retry(struct sim_node *n) {
     command.body_case = SIM_BODY(SUBMIT_JOB);
     command.submit_job = &body;
     command.caller = sim_caller(n, "RetryJobs", rng_chance(&w->rng, 300));
+    sim_propose(n, &command, REPLICA_RETRY_SAFE);
+}
+
+void sim_jobs_dismiss(struct sim_node *n) {
+    Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__DismissJobs body = CHRONOS__INTERNAL__V1__DISMISS_JOBS__INIT;
+    Chronos__Internal__V1__DismissJobsItem *items[ITEMS_MAX];
+    struct wanted all[ITEMS_MAX];
+
+    body.n_items = choose(n->world, all);
+    if (body.n_items == 0)
+        return;
+    for (size_t i = 0; i < body.n_items; i++) {
+        items[i] = sim_new(n->world, &chronos__internal__v1__dismiss_jobs_item__descriptor);
+        items[i]->job_seq = all[i].seq;
+    }
+    body.items = items;
+    command.body_case = SIM_BODY(DISMISS_JOBS);
+    command.dismiss_jobs = &body;
+    command.caller = sim_caller(n, "DismissJobs", /* scoped= */ false);
     sim_propose(n, &command, REPLICA_RETRY_SAFE);
 }

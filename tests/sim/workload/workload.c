@@ -64,6 +64,7 @@ static const struct {
     {SIM_SECRETS, 4, 500, sim_secret_change, NULL},
     {SIM_WORKFLOWS, 4, 500, sim_workflow_runs_manage, NULL},
     {SIM_WORKER_ADMIN, 2, 1000, sim_workers_manage, sim_workers_undrain},
+    {SIM_MANUAL_RETRIES, 5, 1500, sim_jobs_dismiss, NULL},
 };
 
 void sim_workload_draw(struct world *w) {

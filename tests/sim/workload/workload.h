@@ -134,6 +134,7 @@ Chronos__V1__NotifyRule *sim_notify_rule_draw(struct sim_node *n);
 /* ---- the actors, which workload.c calls periodically with a running node -------------------- */
 
 void sim_batch_submit(struct sim_node *n);         /* batches.c */
+void sim_jobs_dismiss(struct sim_node *n);         /* retries.c */
 void sim_jobs_retry(struct sim_node *n);           /* retries.c */
 void sim_replacements_submit(struct sim_node *n);  /* replacements.c */
 void sim_queue_change(struct sim_node *n);         /* queues.c */

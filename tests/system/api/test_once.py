@@ -238,6 +238,11 @@ def is_whole(path):
     return 1 if cli("backup", "verify", path)[0] == 0 else 99
 
 
+def task_job(w):
+    name = w.name("t")
+    return w.cli("job", "submit", "--task", "t", "--input", json.dumps({"job": name})).strip(), name
+
+
 ROWS = [
     Row("job submit", "SubmitJob", lambda w: w.name("j"),
         lambda w, x: ["--name", x, "--", "true"], lambda w, x: w.jobs(x), "--call-timeout"),
@@ -246,6 +251,10 @@ ROWS = [
     Row("job cancel", "CancelJobs", lambda w: w.client.get(
         w.client.submit(rpc.noop(queue=w.name("q"))).job_id), lambda w, x: ["--queue", x.spec.queue],
         lambda w, x: int(w.client.get(x.id).state == rpc.CANCELLED)),
+    Row("job cancel", "CancelMatchingJobs", task_job, lambda w, x: ["--input", f"job={x[1]}"],
+        lambda w, x: int(w.client.get(x[0]).state == rpc.CANCELLED)),
+    Row("job dismiss", "DismissJobs", lambda w: w.run(rpc.noop(queue_timeout_ms=1)).id, lambda w, x: [x],
+        lambda w, x: int(w.client.get(x).dismissed)),
     Row("job retry", "RetryJobs", lambda w: w.client.cancel(
         w.client.submit(rpc.noop()).job_id).id, lambda w, x: [x],
         lambda w, x: len([j for j in w.client.list() if j.retry_of == x])),

@@ -41,6 +41,10 @@ def test_queues(c):
     run_script(c, "test_queues.js")
 
 
+def test_failures(c):
+    run_script(c, "test_failures.js")
+
+
 def test_firefox(c):
     if not any(map(shutil.which, ("firefox-esr", "firefox"))):
         raise checks.Skip("Firefox is not installed")
@@ -53,7 +57,7 @@ def main():
         checks.skip_script("the npm packages of web could not be installed")
     if not any(map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))):
         checks.skip_script("Chromium is not installed")
-    checks.run(test_pages, test_workflows, test_diagnosis, test_queues, test_firefox)
+    checks.run(test_pages, test_workflows, test_diagnosis, test_queues, test_failures, test_firefox)
 
 
 if __name__ == "__main__":

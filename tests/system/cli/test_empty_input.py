@@ -261,7 +261,8 @@ def test_routes(c, w):
 def test_repeated_filters(c, w):
     labels = "-l team=b -l team=a"
     filters = (labels, "-q other -q limited", "--schedule a --schedule b", "--since 1h --since=2h",
-               "--until 1h --until 2h", "--contains a --contains true")
+               "--until 1h --until 2h", "--contains a --contains true", "--input a --input b",
+               "--error-contains a --error-contains b")
     for line in (*(f"job cancel {f}" for f in (*filters, "--worker a --worker b")),
                  *(f"job retry --failed {f}" for f in filters), f"schedule pause {labels}",
                  f"schedule resume {labels}", f"schedule apply -f - --prune {labels}",

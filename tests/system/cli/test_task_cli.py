@@ -123,7 +123,8 @@ def test_attempts(c, w):
             text, re.DOTALL), text)
         c.check("job list shows the progress", "42%: page 21" in must(w, "job", "list", "--task", "report"))
         c.equal("a running task has no output yet", cli(w, "job", "logs", job), (0, "", ""))
-        c.equal("an earlier attempt prints its error", must(w, "job", "logs", "--attempt", "1", job), "KeyError: 7")
+        c.equal("an earlier attempt prints its traceback", must(w, "job", "logs", "--attempt", "1", job),
+                'Traceback (most recent call last):\n  File "app.py", line 3\nKeyError: 7')
         following = background.submit(cli, w, "job", "logs", "--follow", job)
         app.report([task], "COMPLETED", result={"url": "/a.pdf"}, output_tail=base64.b64encode(b"done\n").decode())
         c.equal("--follow prints the output when the attempt finishes", following.result(), (0, "done\n", ""))

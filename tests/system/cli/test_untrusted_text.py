@@ -46,7 +46,8 @@ def test_terminal(c, w):
               w.cli("job", "list"))
     for command in (f"job get {w.job}", f"job get {unstarted.strip()}", "job list", f"job logs {w.job}", f"why {w.job}",
                     f"why {unstarted.strip()}", "job retry --failed --dry-run", "schedule get nightly", "schedule list",
-                    "schedule history nightly", "why nightly", "check", "status", "audit", "schedule export"):
+                    "schedule history nightly", "why nightly", "check", "status", "audit", "schedule export",
+                    "job list --group-by error"):
         for output in ("", " -o json"):
             out = on_terminal(w, *(command + output).split())
             c.check(f"chronos {command}{output}", out and not CONTROLS.search(out) and "\nforged" not in out, repr(out))

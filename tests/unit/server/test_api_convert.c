@@ -58,6 +58,7 @@ static void fill(Chronos__Internal__V1__JobRecord *rec) {
     rec->retried_as = 33;
     rec->replaces = 2;
     rec->replaced_by = 34;
+    rec->dismissed = rec->rerun = true;
     first.attempt = 1;
     first.worker_id = mutable("w0");
     first.end = CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_REFUSED;
@@ -132,6 +133,7 @@ static void test_record_to_job(void **state) {
     assert_string_equal(j->retried_as, "j211");
     assert_string_equal(j->replaces, "j12");
     assert_string_equal(j->replaced_by, "j212");
+    assert_true(j->dismissed && j->rerun);
     assert_int_equal(j->fencing_token, 101);
     assert_true(j->cancel_requested);
     assert_int_equal(j->created_at_ms, 102);

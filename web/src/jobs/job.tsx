@@ -36,6 +36,10 @@ export const titleOf = (job: Job): string =>
   job.spec.name ||
   (job.spec.task?.name ?? oneLine(commandText(job.spec)).slice(0, 80));
 
+/* Returns why a failed or cancelled job needs no more attention, or ''. */
+export const resolutionText = (job: Job): string =>
+  job.retried_as ? `retried as ${job.retried_as}` : job.rerun ? 'rerun' : job.dismissed ? 'dismissed' : '';
+
 interface Attempt {
   attempt: number;
   worker: string;
@@ -101,7 +105,7 @@ function Attempts(props: { job: Job; shown: number; show: (attempt: number) => v
               </th>
               <td>{plain(x.worker)}</td>
               <td class="number">{elapsedText((x.ended || now.value) - x.began)}</td>
-              <td>{plain(x.how)}</td>
+              <td class="outcome">{plain(x.how)}</td>
             </tr>
           ))}
         </tbody>
@@ -227,6 +231,7 @@ export function StateLine({ job }: { job: Job }) {
         {job.cancel_requested && !hasEnded(job.state) && ' (being cancelled)'}
         {job.state === 'JOB_STATE_FAILED' && result && `, ${result}`}
       </span>
+      {resolutionText(job) && <span class="quiet">{resolutionText(job)}</span>}
       {job.progress && (
         <span>
           {job.progress.done_milli > 0 && <Gauge part={job.progress.done_milli} of={1000} />}

@@ -2,11 +2,11 @@
 import { useMemo, useRef } from 'preact/hooks';
 import { ApiError, call, mapLimited, may } from '../api/api';
 import { type BulkAction, BulkBar, Check, type Selection, useSelection } from '../ui/bulk';
-import { titleOf } from './job';
+import { resolutionText, titleOf } from './job';
 import { jsonText } from '../api/json';
 import { currentFilter, type Filter, FilterForm, type Found, labelsOf, Pager, periods, scan, usePages } from '../ui/list';
 import { useLoad } from '../api/load';
-import { link, param } from '../ui/route';
+import { changeQuery, link, param } from '../ui/route';
 import { hostName, workersOf } from '../ui/status';
 import type { Job, JobState } from '../api/types';
 import { Command, Empty, Heading, Shown, State, Time } from '../ui/ui';
@@ -49,6 +49,10 @@ async function findJobs(f: Filter, at: number, rows: number, token: string): Pro
     labels: labelsOf(f),
     created_after_ms: period ? at - period : instantOf(f.from),
     created_before_ms: instantOf(f.until),
+    // A node before release 0.5.0 rejects these fields, even if they are empty.
+    ...(f.error && { error_contains: f.error }),
+    ...(f.input && { input_matches: f.input }),
+    ...(f.cause && { cause: f.cause }),
   };
   return scan(
     async (page_token, missing) => {
@@ -57,6 +61,7 @@ async function findJobs(f: Filter, at: number, rows: number, token: string): Pro
     },
     rows,
     token,
+    Boolean(f.find || f.error || f.input),
   );
 }
 
@@ -107,17 +112,42 @@ function Frequent({ names }: { names: string[] }) {
   );
 }
 
+function OneCause() {
+  return (
+    <p class="quiet">
+      Only the open failures with one cause are listed.{' '}
+      <button
+        type="button"
+        class="plain"
+        onClick={() => {
+          changeQuery({ cause: '' });
+        }}
+      >
+        Remove this filter
+      </button>
+    </p>
+  );
+}
+
 const bulkActions: BulkAction<Job>[] = [
   {
     verb: 'Retry',
     done: 'retried',
     effect:
-      'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried or replaced are included. Steps of workflows are not: rerun their run instead.',
+      'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried, replaced or dismissed are included. Steps of workflows are not: rerun their run instead.',
     applies: (job) =>
-      (job.state === 'JOB_STATE_FAILED' || job.state === 'JOB_STATE_CANCELLED') && !job.retried_as && !job.replaced_by && !job.step,
+      (job.state === 'JOB_STATE_FAILED' || job.state === 'JOB_STATE_CANCELLED') && !job.retried_as && !job.replaced_by && !job.dismissed && !job.step,
     batch: 500,
     run: async (job_ids) =>
       (await call('RetryJobs', { job_ids })).results.flatMap((r, i) => (r.code ? [`${job_ids[i] ?? ''}: ${r.message}`] : [])),
+  },
+  {
+    verb: 'Dismiss',
+    done: 'dismissed',
+    effect: 'The jobs stay failed, but leave the open failures. Jobs that were retried or dismissed before are not included.',
+    applies: (job) => job.state === 'JOB_STATE_FAILED' && !resolutionText(job),
+    batch: 100,
+    run: (job_ids) => call('DismissJobs', { job_ids }).then(() => []),
   },
   {
     verb: 'Cancel',
@@ -148,6 +178,7 @@ function Row({ job, selection }: { job: Job; selection: Selection<Job> }) {
       <td class="two">
         <State state={liveState(job)} />
         {summary && <span class="quiet">{plain(shorten(summary, 40))}</span>}
+        {resolutionText(job) && <span class="quiet">{resolutionText(job)}</span>}
       </td>
       <td class="at-worker">{plain(hostName(job.worker_id || job.spec.host))}</td>
       <td class="at-queue">{job.spec.queue}</td>
@@ -178,17 +209,26 @@ export function Jobs() {
   return (
     <>
       <Heading title="Jobs">
-        {may('SubmitJob') && (
-          <a class="button main" href="#/submit">
-            Submit a job
+        <div class="acts">
+          <a class="button" href="#/failures">
+            Failures by cause
           </a>
-        )}
+          {may('SubmitJob') && (
+            <a class="button main" href="#/submit">
+              Submit a job
+            </a>
+          )}
+        </div>
       </Heading>
       <FilterForm search="Command, name or input" isForJobs states={states.map((s) => [s, jobState(s)[0]])} times={times} />
       <Shown of={loaded}>
         {({ items: jobs, next, frequent }) => (
           <>
             {frequent.length > 0 && <Frequent names={frequent} />}
+            {filter.cause && <OneCause />}
+            {next && jobs.length < ROWS && isSet && (
+              <p class="quiet">Older jobs have not been searched yet. Next continues the search.</p>
+            )}
             <BulkBar
               noun="job"
               selection={selection}

@@ -57,31 +57,48 @@ export function Pager({ pages, next, toTop = false }: { pages: Pages; next: stri
 }
 
 const CALLS_MAX = 20;
+const PATIENCE_MS = 400;
 
 export interface Found<T> {
   items: T[];
   next: string; // the token at which the search continues, or '' at the end
 }
 
-/* Reads pages from @token until it has at least @rows items. The number of calls is bounded, so a search with few matches can
- * return fewer items and a token. */
+/* Reads pages from @token until it has at least @rows items. The number of calls is bounded, and with @isSearch a slow scan returns
+ * as soon as it has an item, so the result can be fewer items and a token. */
 export async function scan<T>(
   read: (token: string, missing: number) => Promise<Found<T>>,
   rows: number,
   token = '',
+  isSearch = false,
 ): Promise<Found<T>> {
+  const began = performance.now();
   const items: T[] = [];
   let next = token;
   for (let i = 0; i < CALLS_MAX && items.length < rows; i++) {
     const page = await read(next, rows - items.length);
     items.push(...page.items);
     next = page.next;
-    if (!next) break;
+    if (!next || (isSearch && items.length > 0 && performance.now() - began > PATIENCE_MS)) break;
   }
   return { items, next };
 }
 
-const names = ['find', 'state', 'host', 'queue', 'task', 'schedule', 'label', 'time', 'from', 'until'] as const;
+const names = [
+  'find',
+  'state',
+  'host',
+  'queue',
+  'task',
+  'schedule',
+  'label',
+  'time',
+  'from',
+  'until',
+  'error',
+  'input',
+  'cause',
+] as const;
 type Inputs = Record<(typeof names)[number], string>;
 export type Filter = Inputs & { key: string; isSet: boolean };
 
@@ -209,6 +226,8 @@ export function FilterForm(props: { search: string; states: Options; times?: Opt
         {input('queue', 'Queue')}
         {props.isForJobs && input('schedule', 'Schedule')}
         {props.isForJobs && input('task', 'Task', 'tasks')}
+        {props.isForJobs && input('error', 'Error')}
+        {props.isForJobs && input('input', 'Input (key=value)')}
         <datalist id="tasks">
           {taskNames().map((task) => (
             <option key={task} value={task} />

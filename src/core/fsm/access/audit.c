@@ -56,6 +56,10 @@ static void of_cancel(const union record_item *i, struct object *ret) {
     set_job(ret, i->cancel.job_seq);
 }
 
+static void of_dismiss(const union record_item *i, struct object *ret) {
+    set_job(ret, i->dismiss_jobs.job_seq);
+}
+
 static void of_lose(const union record_item *i, struct object *ret) {
     set_name(ret, "worker", i->lose.worker_id);
 }
@@ -184,6 +188,7 @@ static void (*const objects[COMMAND_BODY_MAX + 1])(const union record_item *i,
                                                    struct object *ret) = {
     [BODY(SUBMIT_JOB)] = of_submit,
     [BODY(CANCEL_JOB)] = of_cancel,
+    [BODY(DISMISS_JOBS)] = of_dismiss,
     [BODY(LOSE_WORKER)] = of_lose,
     [BODY(DRAIN)] = of_drain,
     [BODY(PUT_SCHEDULE)] = of_put_schedule,

@@ -8,8 +8,8 @@
  * jobs are read. Jobs that the index does not cover yet are scanned. Thread: the loop. */
 #include "core/fsm/store.h"
 
-#define CLAUSES_MAX (5 + FIND_LABELS_MAX)
-#define CURSORS_MAX (JOB_STATE_COUNT + 4 + 2 * FIND_LABELS_MAX)
+#define CLAUSES_MAX (6 + FIND_LABELS_MAX)
+#define CURSORS_MAX (JOB_STATE_COUNT + 5 + 2 * FIND_LABELS_MAX)
 #define PIECE_NONE UINT64_MAX
 
 struct cursor {
@@ -55,6 +55,10 @@ static void add_query(struct search *s, const struct fsm_query *q) {
             add_term(s, index_term(INDEX_STATE, &state, 1));
     if (s->count > 0)
         end_clause(s);
+    if (q->open_failures || q->cause != 0) {
+        add_term(s, index_cause(q->cause));
+        end_clause(s);
+    }
     add_text(s, INDEX_QUEUE, q->queue);
     add_text(s, INDEX_TASK, q->task);
     add_text(s, INDEX_SCHEDULE, q->schedule);

@@ -34,6 +34,8 @@ struct fsm_query {
     const char *schedule;
     const struct fsm_label *labels;
     size_t labels_count; /* at most FIND_LABELS_MAX */
+    bool open_failures;
+    uint64_t cause; /* if nonzero, the job is an open failure with this error_cause() */
 };
 
 enum fsm_find {

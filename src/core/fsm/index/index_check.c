@@ -48,6 +48,29 @@ static void check_member(struct fsm *f, uint64_t term, uint64_t seq) {
     ASSERT(s.word[place / 64] >> (place % 64) & 1);
 }
 
+/* Asserts that the stored open failures include job @seq, as @x describes it. */
+static void check_failure(struct fsm *f, uint64_t seq, const struct fsm_failure *x) {
+    uint8_t key[FAILURES_KEY_BYTES], entry[FAILURES_ENTRY_BYTES];
+    int r;
+
+    buf_clear(&f->read);
+    r = f->kv->ops->get(f->kv, failures_key(seq / FAILURES_PIECE_JOBS, key), &f->read);
+    ASSERT(r == 0);
+    failures_put(entry, (uint16_t) (seq % FAILURES_PIECE_JOBS), x);
+    ASSERT(memmem(f->read.data, f->read.len, entry, sizeof(entry)));
+}
+
+static uint64_t count_failures(struct kv_iter *it) {
+    uint64_t n = 0;
+
+    for (it->ops->seek(it, slice_of_text(FAILURES_PREFIX));
+         it->ops->valid(it) && it->ops->key(it).len == FAILURES_KEY_BYTES &&
+         memcmp(it->ops->key(it).data, FAILURES_PREFIX, INDEX_PREFIX_BYTES) == 0;
+         it->ops->next(it))
+        n += it->ops->value(it).len / FAILURES_ENTRY_BYTES;
+    return n;
+}
+
 static int count_unfinished(void *ctx, struct slice key, struct slice value) {
     struct index_terms t;
 
@@ -84,7 +107,7 @@ static void check_unfinished(struct fsm *f) {
 void index_check(struct fsm *f) {
     uint8_t key_bytes[RECORD_JOB_KEY_BYTES];
     struct kv_iter *it;
-    uint64_t n = 0;
+    uint64_t n = 0, failures = 0;
     int r;
 
     if (f->index.has_unfinished)
@@ -101,7 +124,11 @@ void index_check(struct fsm *f) {
         if (key.data[0] != 'j')
             break;
         index_terms(it->ops->value(it), &t);
-        for (size_t i = 0; i < t.count; i++) {
+        if (t.failure.cause != 0) {
+            check_failure(f, get_be64(key.data + 1), &t.failure);
+            failures++;
+        }
+        for (uint8_t i = 0; i < t.count; i++) {
             struct index_terms before = t;
 
             before.count = i;
@@ -113,5 +140,6 @@ void index_check(struct fsm *f) {
     }
     ASSERT(it->ops->status(it) == 0);
     ASSERT(count_members(it) == n);
+    ASSERT(count_failures(it) == failures);
     it->ops->close(it);
 }

@@ -5,6 +5,7 @@
  * the local record, so every release omits them from snapshots. Thread: the loop. */
 #pragma once
 
+#include "core/fsm/index/failures.h"
 #include "core/fsm/index/index_set.h"
 
 #include "base/arena.h"
@@ -14,19 +15,25 @@
 
 /* Per job; a job with more labels also gets the term INDEX_MANY_LABELS. */
 #define INDEX_LABELS_MAX 8
-/* A job's terms are its state, queue, task, schedule, worker, labels and INDEX_MANY_LABELS. */
-#define INDEX_TERMS_MAX (5 + INDEX_LABELS_MAX + 1)
+/* A job's terms are its state, queue, task, schedule, worker, labels and INDEX_MANY_LABELS. An open
+ * failure has two more. */
+#define INDEX_TERMS_MAX (5 + INDEX_LABELS_MAX + 1 + 2)
 #define INDEX_PREFIX "lx"
 #define INDEX_PREFIX_BYTES 2
 #define INDEX_KEY_BYTES 18
 #define UNFINISHED_PREFIX "lu" /* see unfinished.h */
 #define UNFINISHED_KEY_BYTES 10
+#define FAILURES_PREFIX "ly" /* see failures.c; it must directly follow INDEX_PREFIX */
+#define FAILURES_KEY_BYTES 10
+#define FAILURES_ENTRY_BYTES 26UL
+#define FAILURES_PIECE_BYTES_MAX (FAILURES_PIECE_JOBS * FAILURES_ENTRY_BYTES)
 /* No job is covered, and the keys of any outdated index must be deleted first. */
 #define INDEX_NONE UINT64_MAX
 
 struct index_terms {
     bool unfinished; /* see index_is_unfinished() */
-    size_t count;
+    uint8_t count;
+    struct fsm_failure failure; /* its cause is 0 unless the job is an open failure */
     uint64_t term[INDEX_TERMS_MAX];
 };
 
@@ -38,6 +45,7 @@ enum index_kind {
     INDEX_LABEL,
     INDEX_MANY_LABELS, /* the job has more than INDEX_LABELS_MAX labels */
     INDEX_TASK,
+    INDEX_CAUSE, /* see index_cause() */
 };
 
 struct index_change;
@@ -62,6 +70,8 @@ struct job_index {
 
 uint64_t index_term(enum index_kind kind, const void *text, size_t len);
 uint64_t index_label(struct slice key, struct slice value);
+/* Returns the term of the open failures with @cause, or of all open failures if it is 0. */
+uint64_t index_cause(uint64_t cause);
 /* Computes a job's terms from its record. A malformed record has no terms; the error is reported
  * when the record is read. */
 void index_terms(struct slice record, struct index_terms *ret);
@@ -73,6 +83,11 @@ static inline bool index_has(const struct index_terms *t, uint64_t term) {
             return true;
     return false;
 }
+
+/* ---- failures.c -------------------- */
+
+void failures_put(uint8_t out[FAILURES_ENTRY_BYTES], uint16_t place, const struct fsm_failure *x);
+bool failures_are_valid(struct slice piece);
 
 /* ---- job_index.c -------------------- */
 
@@ -109,4 +124,10 @@ static inline struct slice unfinished_key(uint64_t piece, uint8_t out[INDEX_KEY_
     memcpy(out, UNFINISHED_PREFIX, INDEX_PREFIX_BYTES);
     put_be64(out + 2, piece);
     return slice_of(out, UNFINISHED_KEY_BYTES);
+}
+
+static inline struct slice failures_key(uint64_t piece, uint8_t out[FAILURES_KEY_BYTES]) {
+    memcpy(out, FAILURES_PREFIX, INDEX_PREFIX_BYTES);
+    put_be64(out + 2, piece);
+    return slice_of(out, FAILURES_KEY_BYTES);
 }

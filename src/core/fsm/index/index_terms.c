@@ -18,6 +18,13 @@ uint64_t index_label(struct slice key, struct slice value) {
     return XXH3_64bits_withSeed(value.data, value.len, index_term(INDEX_LABEL, key.data, key.len));
 }
 
+uint64_t index_cause(uint64_t cause) {
+    uint8_t bytes[8];
+
+    put_le64(bytes, cause);
+    return index_term(INDEX_CAUSE, bytes, sizeof(bytes));
+}
+
 static void add(struct index_terms *t, uint64_t term) {
     ASSERT(t->count < INDEX_TERMS_MAX);
     t->term[t->count++] = term;
@@ -56,25 +63,53 @@ static void add_labels(struct index_terms *t, struct slice spec) {
     }
 }
 
+struct error_facts fsm_error_facts(const struct record_job *rec) {
+    return (struct error_facts){rec->failure_reason, rec->exit_code, rec->term_signal,
+                                rec->failure_message, rec->output_tail};
+}
+
+static struct fsm_failure failure_of(const struct record_job *rec, struct slice task) {
+    const struct error_facts facts = fsm_error_facts(rec);
+    char line[ERROR_LINE_BYTES_MAX];
+
+    return (struct fsm_failure){
+        .cause = error_cause(error_line(&facts, line)),
+        .source = index_label(rec->queue, task) ^
+                  index_term(INDEX_SCHEDULE, rec->schedule.data, rec->schedule.len),
+        .at_ms = rec->finished_at_ms};
+}
+
+struct fsm_failure fsm_failure_of(const struct record_job *rec) {
+    return failure_of(rec, record_task_name(rec->spec));
+}
+
 bool index_is_unfinished(const struct record_job *rec) {
     return !job_state_is_terminal((Chronos__V1__JobState) rec->state) || rec->after_untold;
 }
 
 void index_terms(struct slice record, struct index_terms *ret) {
     struct record_job rec;
+    struct slice task;
     uint8_t state;
     size_t at;
 
     ret->count = 0;
     ret->unfinished = false;
+    ret->failure = (struct fsm_failure){0};
     if (record_decode(&record_shape_job, record, &rec, &at) < 0)
         return;
     ret->unfinished = index_is_unfinished(&rec);
     state = (uint8_t) rec.state;
     add(ret, index_term(INDEX_STATE, &state, 1));
     add_text(ret, INDEX_QUEUE, rec.queue);
-    add_text(ret, INDEX_TASK, record_task_name(rec.spec));
+    task = record_task_name(rec.spec);
+    add_text(ret, INDEX_TASK, task);
     add_text(ret, INDEX_SCHEDULE, rec.schedule);
     add_text(ret, INDEX_WORKER, rec.worker_id);
     add_labels(ret, rec.spec);
+    if (!record_is_open_failure(&rec))
+        return;
+    ret->failure = failure_of(&rec, task);
+    add(ret, index_cause(0));
+    add(ret, index_cause(ret->failure.cause));
 }

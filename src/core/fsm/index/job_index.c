@@ -16,7 +16,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#define HEAD_VERSION 1
+#define HEAD_VERSION 2
 /* Limits for one build step. The step ends after the record that reaches any of them. */
 #define STEP_RECORDS 128
 #define STEP_BYTES (256UL * 1024)
@@ -29,14 +29,18 @@ struct index_change {
     uint32_t next; /* next change in the same piece, or NO_CHANGE */
     uint16_t place;
     bool add;
+    const struct fsm_failure *failure; /* in the arena, if the change adds an open failure */
 };
 
-/* The pending changes to one piece (FIND_SET_JOBS job numbers) of one term's set of jobs, or of the
- * set of unfinished jobs. */
+enum group_kind { GROUP_TERM, GROUP_UNFINISHED, GROUP_FAILURES };
+
+/* The pending changes to one piece of one term's set of jobs, of the set of unfinished jobs, or of
+ * the open failures. */
 struct index_group {
-    uint64_t term, piece;
+    uint64_t term; /* 0 unless the kind is GROUP_TERM */
+    uint64_t piece;
     uint32_t first;
-    bool unfinished; /* if true, `term` is 0 */
+    enum group_kind kind;
 };
 
 void index_init(struct job_index *x) {
@@ -83,8 +87,7 @@ static size_t slot_of(const struct job_index *x, const struct index_group *wante
     while (x->slots[at] != 0) {
         const struct index_group *g = &x->groups[x->slots[at] - 1];
 
-        if (g->term == wanted->term && g->piece == wanted->piece &&
-            g->unfinished == wanted->unfinished)
+        if (g->term == wanted->term && g->piece == wanted->piece && g->kind == wanted->kind)
             break;
         at = (at + 1) & mask;
     }
@@ -108,12 +111,12 @@ static int grow_slots(struct job_index *x) {
     return 0;
 }
 
-/* Adds job @seq to the set of *@term, or removes it. NULL selects the set of unfinished jobs. */
-static int change(struct job_index *x, const uint64_t *term, uint64_t seq, bool add) {
-    const struct index_group wanted = {.term = term ? *term : 0,
-                                       .piece = seq / FIND_SET_JOBS,
-                                       .first = NO_CHANGE,
-                                       .unfinished = !term};
+/* Adds job @seq to the set that @kind and @term select, or removes it. */
+static int change(struct job_index *x, enum group_kind kind, uint64_t term, uint64_t seq,
+                  bool add) {
+    const uint64_t piece = kind == GROUP_FAILURES ? seq / FAILURES_PIECE_JOBS : seq / FIND_SET_JOBS;
+    const struct index_group wanted = {
+        .term = term, .piece = piece, .first = NO_CHANGE, .kind = kind};
     struct index_group *g;
     size_t at;
     int r = grow((void **) &x->changes, x->changes_count, &x->changes_cap, sizeof(*x->changes));
@@ -136,17 +139,30 @@ static int change(struct job_index *x, const uint64_t *term, uint64_t seq, bool 
     return 0;
 }
 
+/* Replaces the entry of job @seq in the open failures with @now, or removes it. */
+static int change_failure(struct job_index *x, uint64_t seq, const struct fsm_failure *now) {
+    struct index_change *c;
+    int r = change(x, GROUP_FAILURES, 0, seq, now->cause != 0);
+
+    if (r < 0 || now->cause == 0)
+        return r;
+    c = &x->changes[x->changes_count - 1];
+    c->failure = arena_memdup(&x->arena, now, sizeof(*now));
+    return c->failure ? 0 : -ENOMEM;
+}
+
 /* Records the index changes for job @seq, whose terms change from @was to @now. */
 static int change_job(struct job_index *x, uint64_t seq, const struct index_terms *was,
                       const struct index_terms *now) {
-    int r = 0;
+    /* The other members of a failure never change. */
+    int r = was->failure.cause != now->failure.cause ? change_failure(x, seq, &now->failure) : 0;
 
     for (size_t i = 0; r == 0 && i < was->count; i++)
         if (!index_has(now, was->term[i]))
-            r = change(x, &was->term[i], seq, false);
+            r = change(x, GROUP_TERM, was->term[i], seq, false);
     for (size_t i = 0; r == 0 && i < now->count; i++)
         if (!index_has(was, now->term[i]))
-            r = change(x, &now->term[i], seq, true);
+            r = change(x, GROUP_TERM, now->term[i], seq, true);
     return r;
 }
 
@@ -181,7 +197,7 @@ int index_collect(struct fsm *f) {
             now = &found;
         }
         if (x->has_unfinished && was->unfinished != now->unfinished)
-            r = change(x, NULL, seq, now->unfinished);
+            r = change(x, GROUP_UNFINISHED, 0, seq, now->unfinished);
         if (r == 0 && seq >= x->from_seq) /* otherwise, a build step will index it */
             r = change_job(x, seq, was, now);
     }
@@ -195,42 +211,79 @@ size_t index_ops_max(const struct fsm *f) {
 }
 
 static struct slice key_of(const struct index_group *g, uint8_t out[INDEX_KEY_BYTES]) {
-    return g->unfinished ? unfinished_key(g->piece, out) : index_key(g->term, g->piece, out);
+    return g->kind == GROUP_TERM         ? index_key(g->term, g->piece, out)
+           : g->kind == GROUP_UNFINISHED ? unfinished_key(g->piece, out)
+                                         : failures_key(g->piece, out);
 }
 
-/* Reads into @s the stored set of jobs that the changes in @g apply to. The set is empty if none is
- * stored. */
-static int read_set(struct fsm *f, const struct index_group *g, struct index_set *s) {
-    struct job_index *x = &f->index;
+/* Reads into f->read the stored piece that the changes in @g apply to, if there is one. */
+static int read_piece(struct fsm *f, const struct index_group *g) {
+    const uint64_t jobs = g->kind == GROUP_FAILURES ? FAILURES_PIECE_JOBS : FIND_SET_JOBS;
     uint8_t key[INDEX_KEY_BYTES];
-    int r;
 
-    memset(s, 0, sizeof(*s));
-    if (g->piece > (x->known_seq - 1) / FIND_SET_JOBS)
-        return 0; /* no job of this piece has been stored yet */
     buf_clear(&f->read);
-    r = store_seen(f, f->kv->ops->get(f->kv, key_of(g, key), &f->read));
-    if (r != 0)
-        return r == KV_NOT_FOUND ? 0 : r;
-    return index_set_decode(slice_of(f->read.data, f->read.len), s) ? 0 : ERR_CORRUPT;
+    if (g->piece > (f->index.known_seq - 1) / jobs)
+        return 0; /* no job of this piece has been stored yet */
+    return store_seen(f, f->kv->ops->get(f->kv, key_of(g, key), &f->read));
 }
 
-static int write_group(struct fsm *f, const struct index_group *g, struct kv_op *ret) {
-    struct job_index *x = &f->index;
-    uint8_t bytes[INDEX_SET_BYTES_MAX], *copy;
-    struct index_set s;
-    size_t len;
-    int r = read_set(f, g, &s);
+/* This function and the next write @stored with the changes of @g to @out. They return the length,
+ * or ERR_CORRUPT. */
+static int changed_set(const struct job_index *x, const struct index_group *g, struct slice stored,
+                       uint8_t out[INDEX_SET_BYTES_MAX]) {
+    struct index_set s = {0};
 
-    if (r < 0)
-        return r;
+    if (stored.len > 0 && !index_set_decode(stored, &s))
+        return ERR_CORRUPT;
     for (uint32_t i = g->first; i != NO_CHANGE; i = x->changes[i].next) {
         const struct index_change *c = &x->changes[i];
         uint64_t bit = 1UL << (c->place % 64), *word = &s.word[c->place / 64];
 
         *word = c->add ? *word | bit : *word & ~bit;
     }
-    len = index_set_encode(&s, bytes);
+    return (int) index_set_encode(&s, out);
+}
+
+static int changed_failures(const struct job_index *x, const struct index_group *g,
+                            struct slice stored, uint8_t out[FAILURES_PIECE_BYTES_MAX]) {
+    bool is_done[FAILURES_PIECE_JOBS] = {0};
+    size_t len = 0;
+
+    if (!failures_are_valid(stored))
+        return ERR_CORRUPT;
+    for (uint32_t i = g->first; i != NO_CHANGE; i = x->changes[i].next) {
+        const uint16_t place = x->changes[i].place % FAILURES_PIECE_JOBS;
+
+        ASSERT(!is_done[place]);
+        is_done[place] = true;
+        if (!x->changes[i].add)
+            continue;
+        failures_put(out + len, place, x->changes[i].failure);
+        len += FAILURES_ENTRY_BYTES;
+    }
+    for (size_t at = 0; at < stored.len; at += FAILURES_ENTRY_BYTES) {
+        if (is_done[get_le16(stored.data + at)])
+            continue;
+        is_done[get_le16(stored.data + at)] = true;
+        memcpy(out + len, stored.data + at, FAILURES_ENTRY_BYTES);
+        len += FAILURES_ENTRY_BYTES;
+    }
+    return (int) len;
+}
+
+static int write_group(struct fsm *f, const struct index_group *g, struct kv_op *ret) {
+    struct job_index *x = &f->index;
+    uint8_t bytes[FAILURES_PIECE_BYTES_MAX], *copy;
+    size_t len;
+    int r = read_piece(f, g);
+
+    STATIC_ASSERT(sizeof(bytes) >= INDEX_SET_BYTES_MAX, "a set fits as well");
+    if (r >= 0)
+        r = (g->kind == GROUP_FAILURES ? changed_failures : changed_set)(
+            x, g, slice_of(f->read.data, f->read.len), bytes);
+    if (r < 0)
+        return r;
+    len = (size_t) r;
     copy = arena_alloc(&x->arena, INDEX_KEY_BYTES + len);
     if (!copy)
         return -ENOMEM;
@@ -258,7 +311,7 @@ int index_write(struct fsm *f, uint64_t applied_index, size_t *io_count) {
 
     buf_clear(&f->read);
     /* Reserve the maximum size in advance, so that memory use does not depend on the data. */
-    r = buf_reserve(&f->read, INDEX_SET_BYTES_MAX);
+    r = buf_reserve(&f->read, FAILURES_PIECE_BYTES_MAX);
     for (size_t i = 0; r == 0 && i < x->groups_count; i++)
         r = write_group(f, &x->groups[i], &f->ops[(*io_count)++]);
     f->ops[(*io_count)++] = head_op(x, applied_index);
@@ -312,7 +365,8 @@ static int step_delete(struct fsm *f, struct kv_iter *it, size_t *io_count) {
         struct slice key = it->ops->key(it);
         void *copy;
 
-        if (key.len < INDEX_PREFIX_BYTES || memcmp(key.data, INDEX_PREFIX, INDEX_PREFIX_BYTES) != 0)
+        if (key.len < INDEX_PREFIX_BYTES ||
+            memcmp(key.data, FAILURES_PREFIX, INDEX_PREFIX_BYTES) > 0)
             break;
         if (*io_count == STEP_DELETES)
             return 0;

@@ -69,6 +69,29 @@ static void make_room(struct kept *k, const struct record_attempt *next) {
             drop(k, i);
 }
 
+/* Drops the output of the oldest attempts, so that all output fits in FSM_EARLIER_TAILS_BYTES_MAX.
+ * The output is the last field of an attempt. */
+static void drop_old_output(struct kept *k, size_t bytes) {
+    for (size_t i = k->count; i-- > 0;) {
+        struct slice *item = &k->items[i].bytes;
+
+        bytes += k->items[i].rec.output_tail.len;
+        if (bytes > FSM_EARLIER_TAILS_BYTES_MAX)
+            item->len = wire_bytes_below(*item, FIELD_EARLIER_ATTEMPT_OUTPUT_TAIL);
+    }
+}
+
+/* Returns the end of @output that an attempt keeps. It does not start inside a character. */
+static struct slice tail_of(struct slice output) {
+    size_t skip = output.len - MIN(output.len, FSM_EARLIER_TAIL_BYTES_MAX);
+
+    if (skip == 0)
+        return output;
+    for (int i = 0; i < 3 && utf8_is_continuation(output.data[skip]); i++)
+        skip++;
+    return slice_of(output.data + skip, output.len - skip);
+}
+
 static int write_list(struct fsm *f, const struct kept *k, const struct record_attempt *next) {
     size_t room = FIELD_OVERHEAD_MAX;
     uint8_t *p;
@@ -114,6 +137,9 @@ int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
         next.exit_code = report->exit_code;
         next.term_signal = report->term_signal;
         next.output_bytes = report->output_bytes;
+        if (end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED &&
+            f->feature_level >= FSM_FAILURES_LEVEL)
+            next.output_tail = tail_of(report->output_tail);
     }
     r = read_list(rec->earlier, &k);
     if (r < 0) {
@@ -121,6 +147,7 @@ int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
         return r;
     }
     make_room(&k, &next);
+    drop_old_output(&k, next.output_tail.len);
     r = write_list(f, &k, &next);
     if (r == 0)
         rec->earlier = slice_of(f->earlier.data, f->earlier.len);

@@ -115,7 +115,16 @@ int steps_link_rerun(struct fsm *f, struct apply *a, uint64_t first, uint64_t re
     struct overlay_entry *e;
     struct record_job rec;
     int r = jobs_open_ended(f, a, first, &rec, &e);
+    const uint64_t end = first + (f->feature_level >= FSM_FAILURES_LEVEL ? rec.run_jobs : 0);
 
     rec.rerun_as = rerun;
-    return r < 0 ? r : jobs_put_ended(f, &rec, e);
+    if (r == 0)
+        r = jobs_put_ended(f, &rec, e);
+    for (uint64_t seq = first; r == 0 && seq < end; seq++) {
+        r = jobs_open_ended(f, a, seq, &rec, &e);
+        rec.rerun = rec.state == (int32_t) S_FAILED;
+        if (r == 0 && rec.rerun)
+            r = jobs_put_ended(f, &rec, e);
+    }
+    return r;
 }

@@ -374,21 +374,31 @@ static unsigned read_body(struct reading *r, const struct http_request *q, struc
     return status_of_error(r, e);
 }
 
+static const ProtobufCFieldDescriptor *null_filter(const struct json_node *object, bool pauses) {
+    for (const struct json_node *n = object->first; n; n = n->next) {
+        const ProtobufCFieldDescriptor *f = n->kind == JSON_KIND_NULL ? n->field : NULL;
+
+        if (f && (pauses ? strcmp(f->name, "name") == 0 : strncmp(f->name, "page_", 5) != 0))
+            return f;
+    }
+    return NULL;
+}
+
 /* Rejects null where a missing field would select more objects for a change. Such a null usually
  * comes from an unset variable, like the empty string that these methods also reject. */
 static unsigned check_null_filters(struct reading *r) {
     bool pauses = is_method(r, "PauseSchedule") || is_method(r, "ResumeSchedule");
+    const ProtobufCFieldDescriptor *f;
 
-    if (!pauses && !is_method(r, "CancelJobs"))
+    if (!pauses && !is_method(r, "CancelJobs") && !is_method(r, "CancelMatchingJobs") &&
+        !is_method(r, "DismissJobs"))
         return 0;
-    for (const struct json_node *n = r->fields->first; n; n = n->next) {
-        const ProtobufCFieldDescriptor *f = n->kind == JSON_KIND_NULL ? n->field : NULL;
-
-        if (f && (pauses ? strcmp(f->name, "name") == 0 : strncmp(f->name, "page_", 5) != 0))
-            return refuse(r, 400, f->name,
-                          "must not be null in this request; omit the field instead");
-    }
-    return 0;
+    f = null_filter(r->fields, pauses);
+    for (const struct json_node *n = r->fields->first; !f && n; n = n->next)
+        if (n->kind == JSON_KIND_OBJECT) /* a nested message with further filters */
+            f = null_filter(n, pauses);
+    return f ? refuse(r, 400, f->name, "must not be null in this request; omit the field instead")
+             : 0;
 }
 
 /* Reads the login body {"token": "chr_..."}. The token is then treated like one from the

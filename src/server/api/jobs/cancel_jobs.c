@@ -135,9 +135,10 @@ static const struct listing_kind cancel_kind = {.begin = job_listing_begin,
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
-/* Copies the filters of @req to @list. Returns NULL, or a message if a filter is invalid. */
-static const char *copy_filters(const Chronos__V1__CancelJobsRequest *req,
+/* Copies the filters of @all to @list. Returns NULL, or a message if a filter is invalid. */
+static const char *copy_filters(const Chronos__V1__CancelMatchingJobsRequest *all,
                                 Chronos__V1__ListJobsRequest *list) {
+    const Chronos__V1__CancelJobsRequest *req = all->request;
     const struct {
         bool given;
         char *value, **copy;
@@ -149,6 +150,10 @@ static const char *copy_filters(const Chronos__V1__CancelJobsRequest *req,
         {req->schedule_filter_case != 0, req->schedule, &list->schedule, "schedule: is empty"},
         {req->command_filter_case != 0, req->command_contains, &list->command_contains,
          "command_contains: is empty"},
+        {all->error_filter_case != 0, all->error_contains, &list->error_contains,
+         "error_contains: is empty"},
+        {all->input_filter_case != 0, all->input_matches, &list->input_matches,
+         "input_matches: is empty"},
     };
     bool any = req->n_states > 0 || req->n_labels > 0 || req->created_after_ms != 0;
 
@@ -178,11 +183,11 @@ static const char *copy_filters(const Chronos__V1__CancelJobsRequest *req,
     return any ? NULL : "states: the request has no filter";
 }
 
-void handle_cancel_jobs(struct api_call *call, void *request) {
-    const Chronos__V1__CancelJobsRequest *req = request;
+static void cancel(struct api_call *call, const Chronos__V1__CancelMatchingJobsRequest *all) {
+    const Chronos__V1__CancelJobsRequest *req = all->request;
     Chronos__V1__ListJobsRequest list = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
     Chronos__V1__JobState unfinished[] = {PENDING, RUNNING};
-    const char *invalid = copy_filters(req, &list);
+    const char *invalid = copy_filters(all, &list);
     struct cancel_page *p;
 
     if (invalid) {
@@ -202,4 +207,20 @@ void handle_cancel_jobs(struct api_call *call, void *request) {
     p->jobs.add = add_job;
     p->dry_run = req->dry_run;
     job_listing_start(&p->jobs, &list);
+}
+
+void handle_cancel_jobs(struct api_call *call, void *request) {
+    Chronos__V1__CancelMatchingJobsRequest all = CHRONOS__V1__CANCEL_MATCHING_JOBS_REQUEST__INIT;
+
+    all.request = request;
+    cancel(call, &all);
+}
+
+void handle_cancel_matching_jobs(struct api_call *call, void *request) {
+    Chronos__V1__CancelJobsRequest none = CHRONOS__V1__CANCEL_JOBS_REQUEST__INIT;
+    Chronos__V1__CancelMatchingJobsRequest all =
+        *(Chronos__V1__CancelMatchingJobsRequest *) request;
+
+    all.request = all.request ? all.request : &none;
+    cancel(call, &all);
 }

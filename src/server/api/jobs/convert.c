@@ -69,6 +69,8 @@ static const struct wire_desc job_fields[] = {
     [FIELD_JOB_STEP] = J(rec.step, BYTES),
     [FIELD_JOB_RUN_ID] = J(run_id, BYTES),
     [FIELD_JOB_SKIPPED] = J(skipped, BOOL),
+    [FIELD_JOB_DISMISSED] = J(rec.dismissed, BOOL),
+    [FIELD_JOB_RERUN] = J(rec.rerun, BOOL),
 };
 
 static struct slice id_of(uint64_t seq, char out[JOB_ID_BYTES_MAX]) {
@@ -106,13 +108,13 @@ static int job_encode(const struct flat_job *job, struct arena *arena, struct sl
     size_t room = 2 * (job->rec.earlier.len + job->rec.after.len + JOB_ID_BYTES_MAX + 3);
     uint8_t *begin, *p;
 
-#pragma GCC unroll 64
+#pragma GCC unroll 256
     for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
         room += wire_field_bytes_max(job_fields[i], job);
     p = begin = arena_alloc(arena, room);
     if (!begin)
         return -ENOMEM;
-#pragma GCC unroll 64
+#pragma GCC unroll 256
     for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
         p = wire_field_put(job_fields[i], (uint32_t) i, job, p);
     p = put_list(p, FIELD_JOB_EARLIER_ATTEMPTS, job->rec.earlier);

@@ -65,6 +65,8 @@ static void state_backoff(const struct waiting *w, const char *until) {
         return;
     explain_cause(x, "Attempt %u failed on worker %s: %s", last->attempt, last->worker_id,
                   explain_failure(x, last->failure_reason, last->exit_code, last->term_signal));
+    if (last->message[0] != '\0')
+        explain_detail(x, "Its error was: %.*s", (int) strcspn(last->message, "\n"), last->message);
     explain_add_action(x, diagnosis_action(&x->call->api->scratch, ACTION(SHOW_OUTPUT),
                                            "To see the output of that attempt", x->subject,
                                            last->attempt));

@@ -2,11 +2,14 @@
 
 #include "base/codec.h"
 #include "base/err.h"
-#include "core/fsm/index/find.h"
+#include "base/hex.h"
+#include "core/fsm/index/failures.h"
+#include "lib/domain/input_search.h"
 #include "lib/domain/passwords.h"
 #include "lib/codec/wire.h"
 
 #include "chronos/generated/field_numbers.h"
+#include "chronos/generated/schema_limits.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -71,6 +74,19 @@ static int take_excluded(struct job_filter *f, const Chronos__V1__ListJobsReques
     return 0;
 }
 
+static int take_cause(struct job_filter *f, const char *text, struct errtext *reterr) {
+    uint8_t bytes[8];
+
+    if (text[0] == '\0')
+        return 0;
+    f->cause = hex_decode(text, sizeof(bytes), bytes) ? get_be64(bytes) : 0;
+    if (f->cause != 0)
+        return 0;
+    errtext_set(reterr,
+                "cause: must be the 16 hexadecimal digits that identify a group of failures");
+    return JOB_FILTER_BAD;
+}
+
 int job_filter_init(struct job_filter *f, const Chronos__V1__ListJobsRequest *req,
                     struct errtext *reterr) {
     ASSERT(req);
@@ -79,14 +95,17 @@ int job_filter_init(struct job_filter *f, const Chronos__V1__ListJobsRequest *re
         .created_before_ms = req->created_before_ms ? req->created_before_ms : INT64_MAX,
         .ascending = req->oldest_first,
         .search_inputs = req->search_inputs,
+        .open_failures = req->open_failures || req->group_by_error || req->cause[0] != '\0',
     };
     for (size_t i = 0; i < req->n_states; i++)
         f->states |= 1U << req->states[i];
     if (take_text(req->worker_id, &f->worker_id) < 0 || take_text(req->queue, &f->queue) < 0 ||
         take_text(req->task, &f->task) < 0 || take_text(req->schedule, &f->schedule) < 0 ||
-        take_text(req->command_contains, &f->command_contains) < 0 || take_excluded(f, req) < 0)
+        take_text(req->command_contains, &f->command_contains) < 0 || take_excluded(f, req) < 0 ||
+        take_text(req->error_contains, &f->error_contains) < 0 ||
+        take_text(req->input_matches, &f->input_matches) < 0)
         return -ENOMEM;
-    return take_labels(f, req, reterr);
+    return take_cause(f, req->cause, reterr) != 0 ? JOB_FILTER_BAD : take_labels(f, req, reterr);
 }
 
 void job_filter_done(struct job_filter *f) {
@@ -95,6 +114,8 @@ void job_filter_done(struct job_filter *f) {
     free(f->task);
     free(f->schedule);
     free(f->command_contains);
+    free(f->error_contains);
+    free(f->input_matches);
     for (size_t i = 0; i < f->excluded_count; i++)
         free(f->excluded[i]);
     free(f->excluded);
@@ -111,6 +132,8 @@ void job_filter_query(const struct job_filter *f, struct fsm_query *ret) {
         .schedule = f->schedule,
         .labels = f->labels,
         .labels_count = MIN(f->labels_count, (size_t) FIND_LABELS_MAX),
+        .open_failures = f->open_failures,
+        .cause = f->cause,
     };
 }
 
@@ -133,6 +156,9 @@ uint64_t job_filter_hash(const struct job_filter *f) {
     h = hash_text(f->command_contains, h);
     if (f->task) /* without this filter, the tokens of older nodes stay valid */
         h = hash_text(f->task, h);
+    if (f->open_failures || f->error_contains || f->input_matches)
+        h = hash_text(f->input_matches,
+                      hash_text(f->error_contains, h ^ f->cause) + f->open_failures);
     for (size_t i = 0; i < f->excluded_count; i++)
         h = hash_text(f->excluded[i], ~h); /* the seed distinguishes it from a task or label */
     for (size_t i = 0; i < f->labels_count; i++) {
@@ -168,15 +194,12 @@ static bool argv_contains(struct slice command, const char *text, bool skips_pas
 }
 
 /* Returns true if the name, shell command, arguments, URL or task name in the encoded @spec contain
- * the filter's text, or a task's input if the filter asks for that. No part of an input is masked.
- * A search of the raw bytes rules out most jobs before any field is parsed. */
+ * the filter's text. A search of the raw bytes rules out most jobs before any field is parsed. */
 static bool spec_contains(struct slice spec, const struct job_filter *filter) {
     const char *text = filter->command_contains;
     const bool skips_passwords = filter->skips_passwords;
     struct wire_reader r = wire_reader_of(spec);
-    struct record_task task;
     struct wire_field f;
-    size_t at;
 
     if (!contains(spec, text))
         return false;
@@ -189,12 +212,62 @@ static bool spec_contains(struct slice spec, const struct job_filter *filter) {
         if ((f.number == SPEC_COMMAND || f.number == FIELD_JOB_SPEC_HTTP) &&
             argv_contains(f.bytes, text, skips_passwords))
             return true;
-        if (f.number == FIELD_JOB_SPEC_TASK && filter->search_inputs &&
-            record_decode(&record_shape_task, f.bytes, &task, &at) == 0 && task.input.len > 0 &&
-            contains(task.input, text))
-            return true;
     }
     return contains(record_task_name(spec), text);
+}
+
+STATIC_ASSERT(SCHEMA_LIST_JOBS_REQUEST_COMMAND_CONTAINS_BYTES_MAX <= INPUT_SEARCH_BYTES_MAX &&
+                  SCHEMA_LIST_JOBS_REQUEST_INPUT_MATCHES_BYTES_MAX <= INPUT_SEARCH_BYTES_MAX,
+              "validation bounds the texts");
+
+/* Returns the input of a task or the body of an HTTP job. No part of either is ever masked. */
+static struct slice input_of(struct slice spec) {
+    struct wire_reader r = wire_reader_of(spec);
+    struct record_task task;
+    struct record_http http;
+    struct wire_field f;
+    size_t at;
+
+    while (wire_next(&r, &f) == 0) {
+        if (f.number == FIELD_JOB_SPEC_TASK && f.type == WIRE_LEN &&
+            record_decode(&record_shape_task, f.bytes, &task, &at) == 0)
+            return task.input;
+        if (f.number == FIELD_JOB_SPEC_HTTP && f.type == WIRE_LEN &&
+            record_decode(&record_shape_http, f.bytes, &http, &at) == 0)
+            return http.body;
+    }
+    return (struct slice){0};
+}
+
+/* Finds the error of a failed job, or else of the latest failed attempt of a job that has not
+ * completed. The message of a cancelled job is not an error, and may name jobs of other scopes. */
+static bool find_error(const struct record_job *rec, struct error_facts *ret) {
+    struct wire_reader r = wire_reader_of(rec->earlier);
+    struct record_attempt x;
+    struct wire_field f;
+    bool found = false;
+    size_t at;
+
+    *ret = fsm_error_facts(rec);
+    if (rec->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED)
+        return true;
+    while (rec->state != CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && wire_next(&r, &f) == 0) {
+        if (f.type != WIRE_LEN || record_decode(&record_shape_attempt, f.bytes, &x, &at) < 0 ||
+            x.end != CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED)
+            continue;
+        *ret = (struct error_facts){x.failure_reason, x.exit_code, x.term_signal, x.message,
+                                    x.output_tail};
+        found = true;
+    }
+    return found;
+}
+
+static bool error_contains(const struct record_job *rec, const char *text) {
+    char line[ERROR_LINE_BYTES_MAX];
+    struct error_facts e;
+
+    return find_error(rec, &e) && ((e.message.len > 0 && contains(e.message, text)) ||
+                                   contains(error_line(&e, line), text));
 }
 
 static bool is_label(struct slice entry, const struct fsm_label *l) {
@@ -239,7 +312,16 @@ enum job_filter_verdict job_filter_apply(const struct job_filter *f, const struc
     for (size_t i = 0; i < f->excluded_count; i++)
         if (f->excluded[i] && slice_is(rec->schedule, f->excluded[i]))
             return JOB_FILTER_SKIP;
-    if (f->command_contains && !spec_contains(rec->spec, f))
+    if (f->open_failures && !record_is_open_failure(rec))
+        return JOB_FILTER_SKIP;
+    if (f->cause != 0 && fsm_failure_of(rec).cause != f->cause)
+        return JOB_FILTER_SKIP;
+    if (f->error_contains && !error_contains(rec, f->error_contains))
+        return JOB_FILTER_SKIP;
+    if (f->input_matches && !input_search_matches(input_of(rec->spec), f->input_matches))
+        return JOB_FILTER_SKIP;
+    if (f->command_contains && !spec_contains(rec->spec, f) &&
+        !(f->search_inputs && input_search_contains(input_of(rec->spec), f->command_contains)))
         return JOB_FILTER_SKIP;
     for (size_t i = 0; i < f->labels_count; i++)
         if (!spec_has_label(rec->spec, &f->labels[i]))

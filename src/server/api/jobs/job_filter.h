@@ -12,12 +12,16 @@ struct fsm_query;
 
 struct job_filter {
     unsigned states; /* one bit for each accepted state; 0 accepts all */
-    /* The five strings are owned. NULL matches any job. */
+    /* The strings are owned. NULL matches any job. */
     char *worker_id;
     char *queue;
     char *task;
     char *schedule;
     char *command_contains;
+    char *error_contains;
+    char *input_matches;
+    uint64_t cause;     /* 0 matches any job */
+    bool open_failures; /* also true if there is a cause */
     char **excluded; /* owned, like its strings: the names of schedules whose jobs do not match */
     size_t excluded_count;
     struct fsm_label *labels; /* owned; the strings are in the same allocation */
@@ -25,7 +29,7 @@ struct job_filter {
     int64_t created_after_ms;  /* inclusive */
     int64_t created_before_ms; /* exclusive; INT64_MAX = no bound */
     bool ascending;
-    bool search_inputs;   /* command_contains also searches the input of a task */
+    bool search_inputs;   /* command_contains also searches the input */
     bool skips_passwords; /* command_contains must not reveal the passwords that are masked */
 };
 

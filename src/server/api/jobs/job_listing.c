@@ -7,6 +7,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#define SEARCH_MS_MAX 500 /* for one page of a search that has to read every candidate */
+
 STATIC_ASSERT(PAGE_TOKEN_TEXT_BYTES <= LISTING_TOKEN_TEXT_BYTES, "a token fits into the answer");
 
 void job_listing_free(struct listing *base) {
@@ -108,6 +110,9 @@ static int take_request(struct job_listing *l, const Chronos__V1__ListJobsReques
     l->filter.skips_passwords = !access_sees_values(access_token(l->base.call));
     if (r != 0)
         return r;
+    if (l->filter.error_contains || l->filter.input_matches || l->filter.search_inputs ||
+        req->group_by_error)
+        l->base.ms_max = MIN(l->base.ms_max, (uint64_t) SEARCH_MS_MAX);
     if (req->page_token[0] == '\0')
         return 0;
     if (page_token_parse(req->page_token, &token) != 0) {

@@ -34,3 +34,6 @@ int job_listing_scan(struct listing *base) _must_check_;
 void job_listing_fail(struct listing *base, int r);
 void job_listing_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_BYTES]);
 void job_listing_free(struct listing *base);
+
+/* Handles a ListJobs request with group_by_error (failure_groups.c). */
+void failure_groups_list(struct api_call *call, const Chronos__V1__ListJobsRequest *req);

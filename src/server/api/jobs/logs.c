@@ -175,8 +175,8 @@ static const Chronos__V1__EarlierAttempt *find_earlier(const Chronos__Internal__
     return NULL;
 }
 
-/* Sends the output of a task's finished attempt, and ends the call. The record has the output of
- * only the final attempt, so the error message stands in for that of an earlier one. Returns false,
+/* Sends the output of a task's finished attempt, and ends the call. If the record does not
+ * have the output of an earlier attempt, its error message stands in for it. Returns false,
  * and does nothing, if there is no output. */
 static bool send_task_output(struct api_logs *l, const Chronos__Internal__V1__JobRecord *rec) {
     const Chronos__V1__EarlierAttempt *earlier = find_earlier(rec, l->attempt);
@@ -188,7 +188,10 @@ static bool send_task_output(struct api_logs *l, const Chronos__Internal__V1__Jo
         earlier->message[0])
         (void) snprintf(line, sizeof(line), "%s\n", earlier->message);
     text = slice_of_text(line);
-    if (!earlier && is_result_of(l, rec)) {
+    if (earlier && earlier->output_tail.len > 0) {
+        text = slice_of(earlier->output_tail.data, earlier->output_tail.len);
+        begin = earlier->output_bytes - MIN(earlier->output_bytes, (uint64_t) text.len);
+    } else if (!earlier && is_result_of(l, rec)) {
         text = slice_of(rec->output_tail.data, rec->output_tail.len);
         begin = tail_begin(rec);
     }
@@ -240,6 +243,7 @@ static void worker_is_done(struct api_logs *l) {
 
 static void unavailable(struct api_logs *l, const char *why, bool nothing_kept) {
     const Chronos__Internal__V1__JobRecord *rec;
+    const Chronos__V1__EarlierAttempt *earlier;
 
     if (nothing_kept && !l->over) {
         worker_is_done(l);
@@ -257,6 +261,12 @@ static void unavailable(struct api_logs *l, const char *why, bool nothing_kept) 
             send_end(l, /* end= */ true);
         else
             send_tail(l, rec);
+        return;
+    }
+    earlier = find_earlier(rec, l->attempt);
+    if (earlier && earlier->output_tail.len > 0) {
+        send_tail(l, &(Chronos__Internal__V1__JobRecord){.output_tail = earlier->output_tail,
+                                                         .output_bytes = earlier->output_bytes});
         return;
     }
     logs_set_state(l, LOGS_ENDED);

@@ -80,7 +80,7 @@ async function jobs() {
   await call("RetryJob", 200, { path: { job_id: job.id } });
   await call("RetryJobs", 200, { body: { job_ids: [job.id, job_id] } });
   await call("SubmitJob", 200, { query: "?wait=30s", body: { spec: { shell: "exit 1", max_attempts: 2 } } });
-  for (const id of ["CancelJobs", "ListJobs"]) await call(id, 200);
+  for (const id of ["CancelJobs", "CancelMatchingJobs", "DismissJobs", "ListJobs"]) await call(id, 200);
   for (const id of ["SetQueue", "PauseQueue", "GetQueue", "ListQueues", "ResumeQueue"]) await call(id, 200, { path: { name: "mail" } });
 }
 

@@ -1,0 +1,248 @@
+/* The open failures, grouped by cause. A group can be retried or dismissed as a whole. */
+import { useLayoutEffect, useState } from 'preact/hooks';
+import { call, may } from '../api/api';
+import { useLoad } from '../api/load';
+import type { FailureGroup, Methods } from '../api/types';
+import { changeQuery, link, param } from '../ui/route';
+import { Act, ask, Empty, Heading, Shown, tell, Time } from '../ui/ui';
+import { countText, plain } from '../ui/words';
+
+const GROUPS_SHOWN = 100;
+const REFRESH_MS = 5000;
+const CALLS_MAX = 20;
+const BATCH_JOBS = 500;
+const RESOURCE_EXHAUSTED = 8;
+
+/* The parameters of the URL. The list of jobs uses the same names. */
+const labels = { error: 'Error contains', queue: 'Queue', task: 'Task' };
+type Filter = Record<keyof typeof labels, string>;
+type Request = Methods['ListJobs'][0];
+
+const requestOf = (f: Filter): Request => ({ queue: f.queue, task: f.task, error_contains: f.error });
+
+interface Groups {
+  groups: FailureGroup[];
+  total: number;
+  isComplete: boolean;
+}
+
+function merge(a: FailureGroup, b: FailureGroup): FailureGroup {
+  return {
+    ...(b.last_failed_at_ms > a.last_failed_at_ms ? b : a),
+    count: a.count + b.count,
+    first_failed_at_ms: Math.min(a.first_failed_at_ms, b.first_failed_at_ms),
+    mixed: a.mixed || b.mixed || a.queue !== b.queue || a.task !== b.task || a.schedule !== b.schedule,
+  };
+}
+
+/* Adds up the pages. There is usually only one, unless the node has to read every job. */
+async function loadGroups(filter: Filter): Promise<Groups> {
+  const byCause = new Map<string, FailureGroup>();
+  let total = 0;
+  let page_token = '';
+  for (let calls = 0; calls === 0 || (page_token && calls < CALLS_MAX); calls++) {
+    const page = await call('ListJobs', { ...requestOf(filter), group_by_error: true, page_size: 2 * GROUPS_SHOWN, page_token });
+    for (const group of page.groups) {
+      const known = byCause.get(group.cause);
+      byCause.set(group.cause, known ? merge(known, group) : group);
+      total += group.count;
+    }
+    total += page.other_failures;
+    page_token = page.next_page_token;
+  }
+  return { groups: [...byCause.values()].sort((a, b) => b.count - a.count).slice(0, GROUPS_SHOWN), total, isComplete: !page_token };
+}
+
+/* Selects the jobs of a group. The time excludes later jobs, such as retries that fail in the same way. */
+const membersOf = (group: FailureGroup, filter: Filter): Request => ({
+  ...requestOf(filter),
+  cause: group.cause,
+  created_before_ms: group.last_failed_at_ms + 1,
+});
+
+function tellProgress(done: number, group: FailureGroup): void {
+  tell(`${done.toLocaleString('en')} of ${countText(group.count, 'job')} done. Keep this page open.`);
+}
+
+/* Retries the jobs, and returns a message for each one that could not be retried. */
+async function retryJobs(ids: string[]): Promise<string[]> {
+  if (ids.length === 0) return [];
+  const { results } = await call('RetryJobs', { job_ids: ids });
+  // If only some jobs get this code, the call may have been too large for them.
+  const again = results.some((r) => r.code !== RESOURCE_EXHAUSTED)
+    ? ids.filter((_, i) => results[i]?.code === RESOURCE_EXHAUSTED)
+    : [];
+  const problems = results.flatMap((r, i) => {
+    const id = ids[i] ?? '';
+    if (r.unique_key_held) return [`${id}: job ${r.job_id} holds its unique key`];
+    return r.code && !again.includes(id) ? [`${id}: ${r.message}`] : [];
+  });
+  return [...problems, ...(await retryJobs(again))];
+}
+
+async function retry(group: FailureGroup, filter: Filter): Promise<void> {
+  const label = `Retry ${countText(group.count, 'job')}`;
+  const text = 'Each job runs again as a new job. Steps of workflows are not included: rerun their run instead.';
+  if (!(await ask({ title: `${label}?`, text, code: group.error, label }))) return;
+  let [seen, failed, example, page_token] = [0, 0, '', ''];
+  do {
+    const page_size = Math.min(BATCH_JOBS, group.count - seen);
+    const page = await call('ListJobs', { ...membersOf(group, filter), oldest_first: true, page_size, page_token });
+    const problems = [
+      ...page.jobs.filter((job) => job.step).map((job) => `${job.id}: it is a step of a workflow; rerun its run`),
+      ...(await retryJobs(page.jobs.filter((job) => !job.step).map((job) => job.id))),
+    ];
+    seen += page.jobs.length;
+    failed += problems.length;
+    example ||= problems[0] ?? '';
+    page_token = page.next_page_token;
+    tellProgress(seen, group);
+  } while (page_token && seen < group.count);
+  const rest = failed > 0 ? ` ${failed.toLocaleString('en')} could not be retried, such as ${example}` : '';
+  tell(`${countText(seen - failed, 'job')} retried.${rest}`, { isError: failed > 0 });
+}
+
+async function dismiss(group: FailureGroup, filter: Filter): Promise<void> {
+  const label = `Dismiss ${countText(group.count, 'job')}`;
+  const text = 'The jobs leave this page. They stay failed, and each can still be retried from its own page.';
+  if (!(await ask({ title: `${label}?`, text, code: group.error, label }))) return;
+  let [done, page_token] = [0, ''];
+  do {
+    const page = await call('DismissJobs', { filter: membersOf(group, filter), page_token });
+    done += page.job_ids.length;
+    page_token = page.next_page_token;
+    tellProgress(done, group);
+  } while (page_token);
+  tell(`${countText(done, 'job')} dismissed.`);
+}
+
+function Form({ filter }: { filter: Filter }) {
+  const [typed, setTyped] = useState(filter);
+  useLayoutEffect(() => {
+    setTyped(filter);
+  }, [JSON.stringify(filter)]);
+  return (
+    <form
+      class="filter open"
+      role="search"
+      onSubmit={(event) => {
+        event.preventDefault();
+        changeQuery({ error: typed.error.trim(), queue: typed.queue.trim(), task: typed.task.trim() });
+      }}
+    >
+      {(['error', 'queue', 'task'] as const).map((name) => (
+        <input
+          key={name}
+          type="search"
+          class={name === 'error' ? 'find' : name}
+          aria-label={labels[name]}
+          placeholder={labels[name]}
+          value={typed[name]}
+          onInput={(event) => {
+            setTyped({ ...typed, [name]: event.currentTarget.value });
+          }}
+        />
+      ))}
+      <button type="submit">Filter</button>
+    </form>
+  );
+}
+
+function Row({ group, filter, reload }: { group: FailureGroup; filter: Filter; reload: () => void }) {
+  const members = new URLSearchParams(Object.entries({ cause: group.cause, ...filter }).filter(([, value]) => value));
+  const name = group.schedule || group.task;
+  const act = (label: string, action: typeof retry) => (
+    <Act label={label} about={plain(group.error)} act={() => action(group, filter).finally(reload)} />
+  );
+  return (
+    <tr>
+      <th scope="row">
+        <a href={`#/jobs?${members.toString()}`}>
+          <code>{plain(group.error || group.cause)}</code>
+        </a>
+        {group.job_id && (
+          <span class="quiet words">
+            Latest: <a href={link('jobs', group.job_id)}>{group.job_id}</a>, {plain(name && `${name} `)}in queue {group.queue}
+            {group.mixed && '. Other tasks, schedules or queues have this error too.'}
+          </span>
+        )}
+      </th>
+      <td class="number" data-label="Jobs">
+        <strong>{group.count.toLocaleString('en')}</strong>
+      </td>
+      <td data-label="First">
+        <Time ms={group.first_failed_at_ms} />
+      </td>
+      <td data-label="Last">
+        <Time ms={group.last_failed_at_ms} />
+      </td>
+      {may('DismissJobs') && (
+        <td class="at-buttons">
+          {act('Retry', retry)}
+          {act('Dismiss', dismiss)}
+        </td>
+      )}
+    </tr>
+  );
+}
+
+function List({ data, filter, reload }: { data: Groups; filter: Filter; reload: () => void }) {
+  const others = data.groups.reduce((rest, group) => rest - group.count, data.total);
+  return (
+    <table class="list cards failures">
+      <caption class="quiet">
+        {countText(data.total, 'open failure')}, by cause.
+        {others > 0 && ` Smaller groups with ${countText(others, 'job')} are not shown.`}
+        {!data.isComplete && ' Older jobs were not counted. Choose a queue or task to include them.'}
+      </caption>
+      <thead>
+        <tr>
+          <th scope="col">Error</th>
+          <th scope="col" class="number">
+            Jobs
+          </th>
+          <th scope="col">First</th>
+          <th scope="col">Last</th>
+          {may('DismissJobs') && (
+            <th scope="col">
+              <span class="unseen">Actions</span>
+            </th>
+          )}
+        </tr>
+      </thead>
+      <tbody>
+        {data.groups.map((group) => (
+          <Row key={group.cause} group={group} filter={filter} reload={reload} />
+        ))}
+      </tbody>
+    </table>
+  );
+}
+
+export function Failures() {
+  const filter = { error: param('error'), queue: param('queue'), task: param('task') };
+  const loaded = useLoad(JSON.stringify(filter), () => loadGroups(filter), REFRESH_MS);
+  const isFiltered = Object.values(filter).some(Boolean);
+  return (
+    <>
+      <nav class="path" aria-label="Breadcrumb">
+        <a href="#/jobs">Jobs</a>
+        <span aria-hidden="true"> / </span>
+        Failures
+      </nav>
+      <Heading title="Failures" />
+      <Form filter={filter} />
+      <Shown of={loaded}>
+        {(data) =>
+          data.total > 0 || !data.isComplete ? (
+            <List data={data} filter={filter} reload={loaded.reload} />
+          ) : (
+            <Empty title={isFiltered ? 'No open failures match the filter' : 'No open failures'}>
+              A failed job is listed here until it is retried or dismissed. {isFiltered && <a href="#/failures">Show all</a>}
+            </Empty>
+          )
+        }
+      </Shown>
+    </>
+  );
+}

@@ -1,0 +1,136 @@
+/* The page of failures, the search of errors and inputs, and earlier attempts.
+ *
+ * Goal: a group can be found, opened, retried and dismissed, and an action touches only the jobs that the page counted. Method:
+ * Chromium against the node at CHRONOS_ADDRESS, with this script as the application worker. If SCREENSHOTS names a directory,
+ * pictures are saved there. Usage: tests/system/api/test_pages.py. */
+import assert from 'node:assert/strict';
+import { Buffer } from 'node:buffer';
+import { api, chronos } from './browser.js';
+import { hostile } from './hostile.js';
+import { accessible, button, confirm, field, heading, link, open, output, page, runSteps, see, step, text } from './page.js';
+
+const rows = page.locator('tbody tr');
+const row = (words) => rows.filter({ hasText: words });
+const waitForRows = (count) => page.waitForFunction((n) => document.querySelectorAll('tbody tr').length === n, count);
+const countOf = async (filter) => (await api('ListJobs', { ...filter, page_size: 1000 })).jobs.length;
+
+/* Submits a job for each input, and lets one attempt of each fail with the message that @errorOf returns. */
+async function fail(name, queue, inputs, errorOf, more = {}) {
+  const { results } = await api('SubmitJobs', {
+    jobs: inputs.map((input) => ({ spec: { task: { name, input }, queue, ...more } })),
+  });
+  const worker = { tasks: [name], queues: [queue], slots: inputs.length };
+  const reports = [];
+  while (reports.length < inputs.length) {
+    const { cursor, assignments } = await api('PollTasks', worker);
+    worker.cursor = cursor;
+    for (const { attempt } of assignments) {
+      const message = errorOf(inputs[results.findIndex((r) => r.job_id === attempt.job_id)]);
+      const tail = Buffer.from(`Traceback (most recent call last):\n  File "tasks.py", line 9, in ${name}\n${message}\n`);
+      const result = { outcome: 'ATTEMPT_OUTCOME_FAILED', reason: 'FAILURE_REASON_ERROR', started: true, message };
+      reports.push({ attempt, ...result, output_tail: tail.toString('base64'), output_bytes: tail.length });
+    }
+  }
+  await api('PollTasks', { ...worker, reports, leaving: true, no_wait: true });
+  return results.map((r) => r.job_id);
+}
+
+const orders = (count) => Array.from({ length: count }, (_, order) => ({ order }));
+
+async function groups() {
+  await open('failures');
+  await see(text('No open failures'));
+  await fail('send_mail', 'mail', orders(620), (x) => `ConnectionRefusedError: [Errno 111] 10.0.0.${x.order % 9}:25 refused`);
+  await fail('send_mail', 'mail', orders(12), (x) => `LookupError: order ${x.order} has no customer`);
+  await fail('invoice', 'billing', orders(3), (x) => `LookupError: order ${x.order} has no customer`);
+  await fail('invoice', 'billing', orders(1), () => `${hostile[1]} ${'Unbroken'.repeat(20)}`);
+  await open('jobs');
+  await link('Failures by cause').click();
+  await see(text('636 open failures'));
+  assert.deepEqual(await rows.locator('.number').allTextContents(), ['620', '15', '1']);
+  await see(row('LookupError').getByText('have this error too'));
+  for (const [width, height] of [
+    [390, 844],
+    [1440, 900],
+  ])
+    for (const colorScheme of ['dark', 'light']) {
+      await page.setViewportSize({ width, height });
+      await page.emulateMedia({ colorScheme });
+      await accessible(`failures, ${width} pixels, ${colorScheme}`);
+      assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= window.innerWidth));
+      if (process.env.SCREENSHOTS)
+        await page.screenshot({ path: `${process.env.SCREENSHOTS}/failures-${width}-${colorScheme}.png` });
+    }
+}
+
+async function filters() {
+  await open('failures?queue=mail&task=send_mail');
+  await see(text('632 open failures'));
+  await field('Error contains').fill('order 1');
+  await button('Filter').click();
+  await see(text('3 open failures'));
+  await link(/LookupError/).click();
+  await see(heading('Jobs'));
+  await see(text('Only the open failures with one cause'));
+  await waitForRows(3);
+  await open('jobs');
+  await field('Input (key=value)').fill('order=11');
+  await button('Filter').click();
+  await waitForRows(2);
+  if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/jobs.png` });
+}
+
+async function actions() {
+  await open('failures?queue=mail');
+  await see(text('632 open failures'));
+  await button(/^Dismiss: LookupError/).click();
+  await confirm('Dismiss 12 jobs');
+  await see(text('12 jobs dismissed.'));
+  await button(/^Retry: ConnectionRefusedError/).click();
+  await confirm('Retry 620 jobs');
+  await see(text('620 jobs retried.'));
+  await see(text('No open failures match the filter'));
+  assert.equal(await countOf({ states: ['JOB_STATE_PENDING'] }), 620);
+  assert.equal(await countOf({ open_failures: true }), 4);
+  await open('jobs?state=JOB_STATE_FAILED&queue=mail');
+  await see(row('dismissed'));
+  await see(row(/retried as j/));
+}
+
+async function failingRetries() {
+  await api('SubmitJobs', { jobs: orders(3).map(() => ({ spec: { shell: 'echo no space left; exit 2', queue: 'disk' } })) });
+  await open('failures?queue=disk');
+  await see(text('3 open failures'));
+  await button(/^Retry: exit code 2: no space left/).click();
+  await confirm('Retry 3 jobs');
+  await see(text('3 jobs retried.'));
+  assert.equal(await countOf({ queue: 'disk' }), 6);
+}
+
+async function earlierAttempt() {
+  const [id] = await fail('sync', 'sync', orders(1), () => 'TimeoutError: no response', { retry: { delay_ms: 3600000 } });
+  await open(`jobs/${id}`);
+  await see(page.getByRole('cell', { name: 'TimeoutError: no response' }));
+  await see(output.getByText('File "tasks.py", line 9, in sync'));
+  if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/attempt.png` });
+}
+
+async function viewer() {
+  process.env.CHRONOS_TOKEN = (await chronos('auth', 'enable')).trim();
+  const token = await chronos('token', 'create', 'eve', '--role', 'viewer', '--queue', 'billing');
+  await open('failures');
+  await page.reload();
+  await field('Token').fill(token.trim());
+  await button('Log in').click();
+  await see(text('4 open failures'));
+  assert.equal(await button(/Retry|Dismiss/).count(), 0);
+}
+
+await runSteps(async () => {
+  await step('failures are grouped, at both widths and in both themes', groups);
+  await step('filters select groups, their jobs, and jobs by input', filters);
+  await step('a group is dismissed or retried within the filter', actions);
+  await step('a retry that fails again is not retried', failingRetries);
+  await step('a waiting task shows the traceback of its last attempt', earlierAttempt);
+  await step('a scoped viewer sees its own failures and no actions', viewer);
+});
