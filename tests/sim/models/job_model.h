@@ -298,7 +298,7 @@ struct jm_job {
     bool over;               /* it was asked to end by that */
     uint64_t retry_of, retried_as;
     uint64_t replaces, replaced_by;
-    bool awaits_key;       /* it waits for the older holders of its unique key */
+    bool awaits_key; /* it waits for the older holders of its unique key */
     bool dismissed;
     bool old_retry;        /* it, or a job that it repeats, is a retry from below level 4 */
     uint64_t repeated_run; /* for a retry: the job of a schedule that it ultimately repeats */
