@@ -4,6 +4,7 @@
     etcd      job submissions, compared with etcd's Put
     rabbitmq  the life of a no-op job, compared with publish, deliver and acknowledge in a quorum queue
     bullmq    the TypeScript SDK, compared with BullMQ on Redis
+    batches   a batch with a callback, compared with plain tasks and with a BullMQ flow
     celery    the Python SDK, compared with Celery on Redis
 
 Each round measures Chronos and then the other system, and the table shows the medians of the rounds. A ratio above 1
@@ -37,6 +38,8 @@ PROCESSES = 2
 # These numbers of jobs are multiplied by --seconds.
 NODE_JOBS, LATENCY_JOBS, PYTHON_JOBS, CELERY_JOBS = 10_000, 500, 10_000, 1000
 HISTORY_JOBS = 1_000_000
+BATCH_MEMBERS = 10_000
+MEMBER_COST_MAX = 1.2
 
 Figures = dict[str, float]
 
@@ -260,9 +263,13 @@ def with_redis(options: argparse.Namespace, appendfsync: str, program: list[obje
         return load(*program, start_redis(servers, appendfsync), *arguments)
 
 
-def compare_bullmq(options: argparse.Namespace) -> Iterator[Sample]:
+def prepare_node() -> None:
     output_of(ROOT / "sdk/typescript/build.sh")
     output_of("npm", "ci", "--prefix", TASKS, "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund")
+
+
+def compare_bullmq(options: argparse.Namespace) -> Iterator[Sample]:
+    prepare_node()
     program: list[object] = ["node", TASKS / "node_load.mjs"]
     for _ in range(options.rounds):
         for what, mode, jobs, appendfsync, target in (("TypeScript, concurrency 256", 256, NODE_JOBS, "everysec", 5),
@@ -279,6 +286,22 @@ def compare_bullmq(options: argparse.Namespace) -> Iterator[Sample]:
                      with_redis(options, "everysec", [*program, "bullmq"], 256, jobs))
 
 
+def compare_batches(options: argparse.Namespace) -> Iterator[Sample]:
+    def measure(mode: str) -> Figures:
+        with Servers(options) as servers:
+            address = start_redis(servers, "everysec") if mode == "bullmq" else start_chronos(servers, options)
+            return load("node", TASKS / "node_batch.mjs", mode, address, BATCH_MEMBERS, options.seconds,
+                        *(process.pid for process in servers.processes))
+
+    prepare_node()
+    for _ in range(options.rounds):
+        plain, batch, flow = map(measure, ("plain", "batch", "bullmq"))
+        for what, peer, target, theirs in (("Members", "plain tasks", round(1 / MEMBER_COST_MAX, 3), plain),
+                                           (f"Batch of {BATCH_MEMBERS:,}", "BullMQ flow", 3, flow)):
+            yield Sample(what, peer, target, batch, theirs)
+            yield Sample(f"{what}, per CPU s", peer, target, *({"per_s": 1e6 / f["cpu_us"]} for f in (batch, theirs)))
+
+
 def compare_celery(options: argparse.Namespace) -> Iterator[Sample]:
     program: list[object] = [TASKS / "python_load.py"]
     for _ in range(options.rounds):
@@ -287,7 +310,8 @@ def compare_celery(options: argparse.Namespace) -> Iterator[Sample]:
                      with_redis(options, "everysec", [*program, "celery"], PROCESSES, CELERY_JOBS * options.seconds))
 
 
-COMPARISONS = {"bullmq": compare_bullmq, "celery": compare_celery, "rabbitmq": compare_rabbitmq, "etcd": compare_etcd}
+COMPARISONS = {"bullmq": compare_bullmq, "batches": compare_batches, "celery": compare_celery,
+               "rabbitmq": compare_rabbitmq, "etcd": compare_etcd}
 
 
 def ratio(ours: Figures, theirs: Figures) -> float:
@@ -331,8 +355,8 @@ def main() -> None:
     parser.add_argument("--json", metavar="FILE", help="also write the results to this file")
     options = parser.parse_args()
     names = options.only or list(COMPARISONS)
-    subprocess.run([ROOT / "tools/packages.sh", *names], check=True,
-                   env={**os.environ, "CHRONOS_PACKAGES": "tests/bench/packages.txt"})
+    subprocess.run([ROOT / "tools/packages.sh", *("bullmq" if name == "batches" else name for name in names)],
+                   check=True, env={**os.environ, "CHRONOS_PACKAGES": "tests/bench/packages.txt"})
     samples: dict[str, list[Sample]] = {}
     for name in names:
         print(f"Comparing with {name}...", file=sys.stderr)

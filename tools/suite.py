@@ -35,7 +35,7 @@ CALENDAR_SYSTEM = ("system.golden", "system.schedules", "system.schedule_cli")
 # The mutant that shows that `make mutants` still builds and detects bugs.
 MUTANT = "M1"
 # These stages are slow and rarely fail, so they run before a release and not in CI.
-RELEASE_CHECKS = ("date.", "coverage", "chaos.", "package.")
+RELEASE_CHECKS = ("date.", "coverage", "chaos.", "package.", "load.")
 LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck")
 
 
@@ -212,6 +212,8 @@ def all_tests() -> list[Task]:
         *(on_date(test, date) for date in DATES for test in units
           if CALENDAR_UNITS.fullmatch(test.name)),
         *chaos_tests(program),
+        Task("load.batch", ["env", "MEMBERS=100000", *script_command(ROOT / "tests/system/sdk/test_large_batch.py"),
+                            CHRONOS], Load.EXCLUSIVE, (program,), ("chronos",)),
         Task("upgrade", ["sh", "-c", 'old=$(tools/previous_release.sh) && exec "$@" "$old"', "sh",
                          *script_command(ROOT / "tests/upgrade/test_upgrade.py"), CHRONOS],
              Load.EXCLUSIVE, (program, previous), ("chronos",)),

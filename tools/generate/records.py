@@ -17,6 +17,7 @@ from schema import INTERNAL, PUBLIC, Field, Message, Schema, snake_case
 RECORDS = {
     INTERNAL + "AccessRecord": "record_access",
     INTERNAL + "AuditRecord": "record_audit",
+    INTERNAL + "BatchRecord": "record_batch",
     INTERNAL + "BufferedTick": "record_buffered",
     INTERNAL + "Caller": "item_caller",
     INTERNAL + "CircuitRecord": "record_circuit",
@@ -40,6 +41,7 @@ RECORDS = {
     INTERNAL + "TickRecord": "record_tick",
     INTERNAL + "TokenRecord": "record_token",
     INTERNAL + "WorkerRecord": "record_worker",
+    PUBLIC + "Batch": "record_batch_spec",
     PUBLIC + "EarlierAttempt": "record_attempt",
     PUBLIC + "Http": "record_http",
     PUBLIC + "JobSpec": "record_job_spec",

@@ -14,7 +14,7 @@ from typescript import comment, member
 SDK = "sdk/typescript"
 ROOTS = ("GetJobResponse", "CancelJobResponse", "ListJobsRequest", "ListJobsResponse", "ScheduleResponse",
          "TriggerScheduleRequest", "TriggerScheduleResponse", "RerunWorkflowRequest", "RunResponse",
-         "UpstreamFailure")
+         "UpstreamFailure", "ListMembersResponse", "RetryJobsResponse")
 PRELUDE = """/** The form of a message in a request, where every field is optional. */
 export type Input<T> = T extends (infer Item)[]
   ? readonly Input<Item>[]

@@ -41,7 +41,7 @@ MUTANTS = [
     ("whole-breaker-excuses-its-cause", "src/core/fsm/jobs/retries.c",
      "return rec->excused_failures == 0;", "return true;", caught(MODEL)),
     ("whole-inputs-include-result-after-assignment", "src/core/controllers/workers/inputs.c",
-     "rec.updated_index <= index;", "index > 0;", {"says": "receives the wrong inputs"}),
+     "rec.updated_index <= index &&", "index > 0 &&", {"says": "receives the wrong inputs"}),
     ("whole-poll-misses-cancellation-after-cursor", "src/core/controllers/workers/poll_response.c",
      "rec.updated_index >= p->cursor.token", "rec.updated_index > p->cursor.token",
      {"says": "has not received its cancellation"}),

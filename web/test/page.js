@@ -77,6 +77,23 @@ export async function findings(where, rules) {
   return violations.flatMap((v) => v.nodes.map((n) => `${where}: ${v.id}: ${n.html.slice(0, 200)} ${n.failureSummary}`));
 }
 
+/* Checks the page with axe in both themes, and checks that it fits a phone. If SCREENSHOTS names a directory, saves pictures there. */
+export async function inspect(name, withAxe = true) {
+  const shot = (kind) =>
+    process.env.SCREENSHOTS && page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}-${kind}.png`), fullPage: true });
+  for (const colorScheme of ['dark', 'light']) {
+    await page.emulateMedia({ colorScheme });
+    if (withAxe)
+      assert.deepEqual(await findings(`${name}, ${colorScheme}`, colorScheme === 'dark' ? ['color-contrast'] : undefined), []);
+    await shot(colorScheme);
+  }
+  await page.setViewportSize({ width: 390, height: 800 });
+  await page.waitForFunction(() => document.documentElement.scrollWidth === 390);
+  await page.waitForFunction(() => [...document.querySelectorAll('.canvas')].every((e) => e.scrollWidth <= e.clientWidth));
+  await shot('narrow');
+  await page.setViewportSize({ width: 1440, height: 900 });
+}
+
 export async function runSteps(steps) {
   try {
     await steps();

@@ -16,8 +16,8 @@ import {
   dialog,
   directory,
   field,
-  findings,
   heading,
+  inspect,
   link,
   open,
   output,
@@ -59,23 +59,6 @@ async function update(name, change) {
 async function save(label = 'Save') {
   await button('Review and save').click();
   await confirm(label);
-}
-
-/* Checks the page with axe in both themes, and checks that it fits a phone. */
-async function inspect(name, withAxe = true) {
-  const shot = (kind) =>
-    process.env.SCREENSHOTS && page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}-${kind}.png`), fullPage: true });
-  for (const colorScheme of ['dark', 'light']) {
-    await page.emulateMedia({ colorScheme });
-    if (withAxe)
-      assert.deepEqual(await findings(`${name}, ${colorScheme}`, colorScheme === 'dark' ? ['color-contrast'] : undefined), []);
-    await shot(colorScheme);
-  }
-  await page.setViewportSize({ width: 390, height: 800 });
-  await page.waitForFunction(() => document.documentElement.scrollWidth === 390);
-  await page.waitForFunction(() => [...document.querySelectorAll('.canvas')].every((e) => e.scrollWidth <= e.clientWidth));
-  await shot('narrow');
-  await page.setViewportSize({ width: 1440, height: 900 });
 }
 
 async function watch() {

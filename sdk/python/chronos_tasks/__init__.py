@@ -1,6 +1,7 @@
 """Background tasks and a client for the Chronos job scheduler."""
 from ._app import App, Task
-from ._client import AsyncClient, AsyncJob, AsyncRun, Client, Job, Run
+from ._batches import BatchProgress, Member
+from ._client import AsyncBatch, AsyncClient, AsyncJob, AsyncRun, Batch, Client, Job, Run
 from ._errors import (ApiError, BatchError, ChronosError, JobCancelled, JobFailed, ResultUnusable, Unavailable,
                       WaitTimeout)
 from ._handler import Context, Final, RetryAfter, Snooze, Stopped, UpstreamFailure, context
@@ -10,8 +11,9 @@ from ._schedules import ScheduleChanges
 from ._version import __version__
 
 __all__ = [
-    "ApiError", "App", "AsyncClient", "AsyncJob", "AsyncRun", "BatchError", "ChronosError", "Client", "Context",
-    "Final", "Job", "JobCancelled", "JobFailed", "JobInfo", "JobRequest", "Options", "Progress", "ResultUnusable",
-    "Retry", "RetryAfter", "Run", "RunInfo", "ScheduleChanges", "Snooze", "Step", "StepInfo", "Stopped", "Task",
-    "Unavailable", "UpstreamFailure", "WaitTimeout", "__version__", "context",
+    "ApiError", "App", "AsyncBatch", "AsyncClient", "AsyncJob", "AsyncRun", "Batch", "BatchError", "BatchProgress",
+    "ChronosError", "Client", "Context", "Final", "Job", "JobCancelled", "JobFailed", "JobInfo", "JobRequest",
+    "Member", "Options", "Progress", "ResultUnusable", "Retry", "RetryAfter", "Run", "RunInfo", "ScheduleChanges",
+    "Snooze", "Step", "StepInfo", "Stopped", "Task", "Unavailable", "UpstreamFailure", "WaitTimeout", "__version__",
+    "context",
 ]

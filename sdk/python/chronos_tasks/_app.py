@@ -87,6 +87,13 @@ class Task(Generic[P, R, C]):
         return JobRequest({**self._spec, "task": {"name": self.name, "input": arguments}}, dict(self._fields),
                           self._types.result_decoder())
 
+    def for_item(self) -> JobRequest[R]:
+        """Describes the job of a step with for_each, whose arguments come from each item.
+
+        An object supplies the arguments by name, and any other item is the first argument.
+        """
+        return JobRequest({**self._spec, "task": {"name": self.name}}, dict(self._fields))
+
     def submit(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """Submits a job that calls the function with these arguments, which must be JSON or convertible."""
         return self.app.client.submit(self.request(*args, **kwargs))

@@ -263,6 +263,19 @@ class Calls:
     def cancel(self, job_id: str) -> Call[JobInfo]:
         return parse_job((yield from self._send("POST", "/v1/CancelJob", to_json({"job_id": job_id})))["job"])
 
+    def retry(self, job_ids: Sequence[str]) -> Call[list[dict[str, Any]]]:
+        results = (yield from self._send("POST", "/v1/RetryJobs", to_json({"job_ids": job_ids})))["results"]
+        for result in map(_batch_result, results):
+            if isinstance(result, ApiError):
+                raise result
+        return list(results)
+
+    def create_batch(self, request: JobRequest[Any]) -> Call[dict[str, Any]]:
+        return self.submit(request)
+
+    def close_batch(self, batch_id: str) -> Call[None]:
+        yield from self._send("POST", "/v1/CloseBatch", to_json({"job_id": batch_id}))
+
     def page(self, filters: dict[str, Any], token: str) -> Call[tuple[list[JobInfo], str]]:
         response = yield from self._send("POST", "/v1/ListJobs", to_json({**filters, "page_token": token}))
         return [parse_job(job) for job in response["jobs"]], response["next_page_token"]

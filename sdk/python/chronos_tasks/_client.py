@@ -7,6 +7,8 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Generic, TypeVar, cast
 
+from . import _batches
+from ._batches import BatchProgress, Member
 from ._calls import Call, Calls, TraceHook, list_filter, result_of
 from ._credentials import Path
 from ._errors import ApiError, BatchError
@@ -73,6 +75,23 @@ class Client:
         For 24 hours, a call with the same `idempotency_key` and the same requests returns the same jobs."""
         with submitting(self._middleware, with_batch_key(requests, idempotency_key)) as prepared:
             return _handles(prepared, self._run(self._calls.submit_many(prepared)), Job, self)
+
+    def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,
+                     name: str = "", idempotency_key: str | None = None) -> Batch[R]:
+        """Submits up to 100,000 jobs as a batch, and a callback that runs when they have all completed.
+
+        For 24 hours, a call with the same `idempotency_key` continues or returns the same batch. In a task, the key
+        defaults to the job's id and `name`. A batch that was left incomplete with other members is cancelled and
+        replaced, whereas a complete one is returned as it is.
+        """
+        with _batches.batch_key(idempotency_key, name) as key, \
+                submitting(self._middleware, [*members, *([callback] if callback else ())]) as prepared:
+            submitted = self._run(_batches.submit(self._calls, prepared, bool(callback), name, key))
+        return Batch(self, submitted, callback.decode if callback else None)
+
+    def batch(self, batch_id: str | None = None) -> Batch[Any]:
+        """Returns a handle for a batch or a for_each step. In a callback, the default is the callback's batch."""
+        return Batch(self, _batches.Submitted(_batches.upstream_batch() if batch_id is None else batch_id, True, None))
 
     def job(self, job_id: str) -> Job[Any]:
         """Returns a handle for a job id, without contacting the cluster."""
@@ -150,6 +169,46 @@ class Job(Generic[R]):
         return self._client._run(self._client._calls.cancel(self.id))
 
 
+class Batch(Job[dict[str, Any]], Generic[R]):
+    """A batch, which is a job whose result is its counts. R is the type of its callback's result."""
+
+    def __init__(self, client: Client, submitted: _batches.Submitted,
+                 decode: Callable[[Any], R] | None = None) -> None:
+        super().__init__(client, submitted.batch_id, submitted.existing)
+        self._callback, self._decode_callback = submitted.callback, decode
+
+    @property
+    def callback(self) -> Job[R]:
+        """The callback that submit_batch() submitted or reopen() retried."""
+        if not self._callback:
+            raise ValueError(f"no callback was submitted with this handle of batch {self.id}")
+        return Job(self._client, self._callback["job_id"], self._callback["existing"], self._decode_callback)
+
+    def progress(self) -> BatchProgress:
+        """Returns the current counts of the members."""
+        return self._client._run(_batches.progress(self._client._calls, self.id))
+
+    def members(self, *states: State) -> Iterator[Member]:
+        """Yields the members in order, or only those in one of the states. Pages are read as they are needed."""
+        token = ""
+        while True:
+            page, token = self._client._run(_batches.page(self._client._calls, self.id, states, token))
+            yield from page
+            if not token:
+                return
+
+    def results(self, timeout: float | None = None) -> Iterator[Any]:
+        """Waits for the batch and yields the JSON results in order. Raises ChronosError at a member without one."""
+        self._client._run(_batches.finish(self._client._calls, self.id, timeout))
+        for member in self.members():
+            yield _batches.result_of(member, self.id)
+
+    def reopen(self) -> Batch[R]:
+        """Returns a new batch that retries the members that did not complete, and then the cancelled callback."""
+        return Batch(self._client, self._client._run(_batches.reopen(self._client._calls, self.id)),
+                     self._decode_callback)
+
+
 class Run:
     """A run of a workflow."""
 
@@ -219,6 +278,19 @@ class AsyncClient:
         """See Client.submit_many."""
         with submitting(self._middleware, with_batch_key(requests, idempotency_key)) as prepared:
             return _handles(prepared, await self._run(self._calls.submit_many(prepared)), AsyncJob, self)
+
+    async def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,
+                           name: str = "", idempotency_key: str | None = None) -> AsyncBatch[R]:
+        """See Client.submit_batch."""
+        with _batches.batch_key(idempotency_key, name) as key, \
+                submitting(self._middleware, [*members, *([callback] if callback else ())]) as prepared:
+            submitted = await self._run(_batches.submit(self._calls, prepared, bool(callback), name, key))
+        return AsyncBatch(self, submitted, callback.decode if callback else None)
+
+    def batch(self, batch_id: str | None = None) -> AsyncBatch[Any]:
+        """See Client.batch."""
+        batch_id = _batches.upstream_batch() if batch_id is None else batch_id
+        return AsyncBatch(self, _batches.Submitted(batch_id, True, None))
 
     def job(self, job_id: str) -> AsyncJob[Any]:
         """See Client.job."""
@@ -293,6 +365,47 @@ class AsyncJob(Generic[R]):
     async def cancel(self) -> JobInfo:
         """See Job.cancel."""
         return await self._client._run(self._client._calls.cancel(self.id))
+
+
+class AsyncBatch(AsyncJob[dict[str, Any]], Generic[R]):
+    """A batch, with the methods of Batch as coroutines and asynchronous iterators."""
+
+    def __init__(self, client: AsyncClient, submitted: _batches.Submitted,
+                 decode: Callable[[Any], R] | None = None) -> None:
+        super().__init__(client, submitted.batch_id, submitted.existing)
+        self._callback, self._decode_callback = submitted.callback, decode
+
+    @property
+    def callback(self) -> AsyncJob[R]:
+        """See Batch.callback."""
+        if not self._callback:
+            raise ValueError(f"no callback was submitted with this handle of batch {self.id}")
+        return AsyncJob(self._client, self._callback["job_id"], self._callback["existing"], self._decode_callback)
+
+    async def progress(self) -> BatchProgress:
+        """See Batch.progress."""
+        return await self._client._run(_batches.progress(self._client._calls, self.id))
+
+    async def members(self, *states: State) -> AsyncIterator[Member]:
+        """See Batch.members."""
+        token = ""
+        while True:
+            page, token = await self._client._run(_batches.page(self._client._calls, self.id, states, token))
+            for member in page:
+                yield member
+            if not token:
+                return
+
+    async def results(self, timeout: float | None = None) -> AsyncIterator[Any]:
+        """See Batch.results."""
+        await self._client._run(_batches.finish(self._client._calls, self.id, timeout))
+        async for member in self.members():
+            yield _batches.result_of(member, self.id)
+
+    async def reopen(self) -> AsyncBatch[R]:
+        """See Batch.reopen."""
+        return AsyncBatch(self._client, await self._client._run(_batches.reopen(self._client._calls, self.id)),
+                          self._decode_callback)
 
 
 class AsyncRun:

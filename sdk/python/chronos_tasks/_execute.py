@@ -17,12 +17,18 @@ RESULT_BYTES = 64 << 10
 
 
 def _arguments(task: Task[Any, Any, Any], context: Context) -> dict[str, Any]:
-    if context.input is None:
+    arguments = context.input
+    if context.member_of and context.step:  # The item is the input, unless the step has its own.
+        if not task._signature.parameters:
+            return {}
+        if task._positional and not isinstance(arguments, dict):
+            arguments = {task._positional[0]: arguments}
+    if arguments is None:
         return {}
-    if not isinstance(context.input, dict):
+    if not isinstance(arguments, dict):
         raise Final(f"the input of {task.name} must be a JSON object with its arguments, or null")
     try:
-        return task._types.decode_arguments(context.input)
+        return task._types.decode_arguments(arguments)
     except ValueError as error:
         raise Final(str(error)) from error
 

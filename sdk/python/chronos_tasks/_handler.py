@@ -75,13 +75,15 @@ def _upstream_failure(item: dict[str, Any]) -> UpstreamFailure:
 class Context:
     """The attempt that the current handler runs."""
 
-    __slots__ = ("_assignment", "_notify", "_progress", "_programs", "_tasks", "is_async", "stop_reason")
+    __slots__ = ("_assignment", "_notify", "_progress", "_programs", "_tasks", "_batch_names", "is_async",
+                 "stop_reason")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool) -> None:
         self._assignment = assignment
         self._notify = notify  # It receives the messages "progress", "log" and "waiting" of _child.py.
         self._progress = (-1, "")
         self._programs: list[Popen[Any]] = []
+        self._batch_names: set[str] = set()
         self._tasks: set[Future[Any]] = set()
         self.is_async = is_async  # It is true if the handler shares its event loop with other attempts.
         # After a request to stop, this is "cancelled", "timeout", "shutdown" or "lost".
@@ -159,6 +161,21 @@ class Context:
     def run_id(self) -> str:
         """The id of the workflow's run, or "" if the job is not part of a workflow."""
         return str(self._assignment.get("run_id", ""))
+
+    @property
+    def item(self) -> Any:
+        """The job's item as plain JSON, if its step has for_each."""
+        return self._assignment.get("item")
+
+    @property
+    def member_of(self) -> str:
+        """The id of the job's batch or for_each step, or "" if the job is not a member."""
+        return str(self._assignment.get("member_of", ""))
+
+    @property
+    def position(self) -> int:
+        """With member_of, the job's position among the members, from 0."""
+        return int(self._assignment.get("position", 0))
 
     @property
     def traceparent(self) -> str:

@@ -17,6 +17,7 @@ class Step:
     after: Sequence[str] = ()
     when: Literal["all_success", "all_done", "any_failed"] = "all_success"
     run_if_cancelled: bool = False  # The step also runs after the run was cancelled.
+    for_each: str = ""  # The job runs once for each item of the list that this step returns.
 
 
 @dataclass(frozen=True)

@@ -39,7 +39,8 @@ def _step_fields(step: Step) -> dict[str, Any]:
         raise TypeError(f"expected a Step, but got {type(step).__name__}; use Step(name, task.request(...))")
     fields = {"name": step.name, "job": _job_spec(step.job), "after": strings(step.after),
               "when": f"DEPENDENCY_RULE_{step.when.upper()}"}
-    return {**fields, "run_if_cancelled": True} if step.run_if_cancelled else fields  # Older nodes reject the field.
+    newer = {"run_if_cancelled": step.run_if_cancelled, "for_each": step.for_each}  # Older nodes reject these fields.
+    return {**fields, **{name: value for name, value in newer.items() if value}}
 
 
 def schedule_spec(name: str, cron: str | Sequence[str], job: JobRequest[Any] | Sequence[Step], time_zone: str,

@@ -63,6 +63,11 @@ export class Task<Input, Result> {
     return Object.assign({ task: { name: this.name, input } }, this.#options, given);
   }
 
+  /** Describes the job of a step with `forEach`, whose input is each item. */
+  forItem(options?: JobOptions): JobRequest<Result> {
+    return this.request(undefined as Input, options);
+  }
+
   /** Submits a job. The options replace those of the task's definition, unless they are undefined. */
   submit(input: Input, options?: SubmitOptions): Promise<Job<Result>> {
     return this.#client.submit(this.request(input, options));

@@ -38,6 +38,9 @@ class AttemptContext implements Context {
   readonly params: Record<string, string>;
   readonly step: string;
   readonly runId: string;
+  readonly item: unknown;
+  readonly memberOf: string;
+  readonly position: number;
   readonly traceparent: string;
   readonly tracestate: string;
   readonly #owner: Attempt;
@@ -58,6 +61,9 @@ class AttemptContext implements Context {
     this.params = assignment.params ?? {};
     this.step = assignment.step ?? '';
     this.runId = assignment.run_id ?? '';
+    this.item = assignment.item ?? null;
+    this.memberOf = assignment.member_of ?? '';
+    this.position = assignment.position ?? 0;
     this.traceparent = assignment.traceparent ?? '';
     this.tracestate = assignment.tracestate ?? '';
   }

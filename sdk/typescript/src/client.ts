@@ -1,4 +1,5 @@
 // The client: submits, reads, awaits and cancels jobs, declares schedules, and starts workflows.
+import { Batch, type BatchOptions, BatchSubmit, upstreamBatch, withBatchKey } from './batch';
 import { matchAcrossCopies } from './copies';
 import { current } from './current';
 import { ChronosError, JobCancelled, JobFailed, ResultUnusable, WaitTimeout } from './errors';
@@ -221,6 +222,32 @@ export class Client {
       if (handles.every((handle) => handle instanceof Job)) return handles;
       throw new BatchError(handles);
     });
+  }
+
+  /**
+   * Submits up to 100,000 jobs as a batch, and a callback that runs when they have all completed. In a task, the
+   * idempotency key defaults to the job's id and `name`. A repeated call cancels and replaces a batch that was left
+   * incomplete with other members, whereas it returns a complete one as it is.
+   */
+  async submitBatch<Result = unknown>(
+    members: Iterable<JobRequest>,
+    callback?: JobRequest<Result>,
+    options: BatchOptions = {},
+  ): Promise<Batch<Result>> {
+    checkOptions('a batch', options, ['name', 'idempotencyKey']);
+    return withBatchKey(options, (key) =>
+      this.#around([...members, ...(callback ? [callback] : [])], async (requests) => {
+        const last = callback && requests.at(-1);
+        if (last) await this.#prepare(last); // An invalid input must throw before any member runs.
+        const submit = new BatchSubmit(this, (jobs) => this.#submitAll(jobs), key);
+        return submit.run<Result>(last ? requests.slice(0, -1) : requests, last, options.name);
+      }),
+    );
+  }
+
+  /** Returns a handle for a batch or a `forEach` step. In a callback, the default is the callback's batch. */
+  batch(id = upstreamBatch()): Batch {
+    return new Batch(this, id, true);
   }
 
   /** Submits a job and returns its result, usually with one request. Throws like `Job.result`. */

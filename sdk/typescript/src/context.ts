@@ -28,6 +28,12 @@ export interface Context {
   readonly step: string;
   /** The id of the workflow's run, or "". */
   readonly runId: string;
+  /** The job's item as plain JSON if its step has `forEach`, or else null. */
+  readonly item: unknown;
+  /** The id of the job's batch or `forEach` step, or "" if the job is not a member. */
+  readonly memberOf: string;
+  /** With `memberOf`, the job's position among the members, starting at 0. */
+  readonly position: number;
   /** The W3C trace context of the submit, or "". */
   readonly traceparent: string;
   readonly tracestate: string;

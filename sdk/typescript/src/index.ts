@@ -1,5 +1,6 @@
 // Background tasks and a client for the Chronos job scheduler.
 export { App, type AppOptions, type RemoteTaskOptions, type Task, type TaskOptions } from './app';
+export type { Batch, BatchOptions, BatchProgress } from './batch';
 export { BatchError, Client } from './client';
 export type {
   ClientOptions,
@@ -33,7 +34,7 @@ export { useOpenTelemetry } from './opentelemetry';
 export type { RerunOptions, Run } from './run';
 export type { ScheduleChanges } from './schedules';
 export type { FailureReason, Job as JobInfo, JobState, Run as RunInfo, RunStep, Schedule } from './schema';
-export type { UpstreamFailure } from './schema';
+export type { Member, UpstreamFailure } from './schema';
 export { useSentry } from './sentry';
 export { isHandlerProcess } from './serve';
 export type { ConnectionOptions, TlsOptions } from './settings';

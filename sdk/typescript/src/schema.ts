@@ -11,7 +11,7 @@ export type Input<T> = T extends (infer Item)[]
 export type JobState = 'JOB_STATE_UNSPECIFIED' | 'JOB_STATE_PENDING' | 'JOB_STATE_RUNNING' | 'JOB_STATE_COMPLETED' | 'JOB_STATE_FAILED' | 'JOB_STATE_CANCELLED';
 
 /** FailureReason is the cause of a failed job or attempt. */
-export type FailureReason = 'FAILURE_REASON_UNSPECIFIED' | 'FAILURE_REASON_EXIT_CODE' | 'FAILURE_REASON_SIGNAL' | 'FAILURE_REASON_TIMEOUT' | 'FAILURE_REASON_START' | 'FAILURE_REASON_WORKER_LOST' | 'FAILURE_REASON_OUTPUT_LIMIT' | 'FAILURE_REASON_OUT_OF_MEMORY' | 'FAILURE_REASON_QUEUE_TIMEOUT' | 'FAILURE_REASON_TOTAL_TIMEOUT' | 'FAILURE_REASON_ERROR' | 'FAILURE_REASON_INTERRUPTED';
+export type FailureReason = 'FAILURE_REASON_UNSPECIFIED' | 'FAILURE_REASON_EXIT_CODE' | 'FAILURE_REASON_SIGNAL' | 'FAILURE_REASON_TIMEOUT' | 'FAILURE_REASON_START' | 'FAILURE_REASON_WORKER_LOST' | 'FAILURE_REASON_OUTPUT_LIMIT' | 'FAILURE_REASON_OUT_OF_MEMORY' | 'FAILURE_REASON_QUEUE_TIMEOUT' | 'FAILURE_REASON_TOTAL_TIMEOUT' | 'FAILURE_REASON_ERROR' | 'FAILURE_REASON_INTERRUPTED' | 'FAILURE_REASON_MEMBERS' | 'FAILURE_REASON_NOT_CLOSED';
 
 /** UniqueConflict selects the result of a submit whose unique key is held by an unfinished job. */
 export type UniqueConflict = 'UNIQUE_CONFLICT_EXISTING' | 'UNIQUE_CONFLICT_REFUSE' | 'UNIQUE_CONFLICT_REPLACE';
@@ -94,10 +94,16 @@ export interface Http {
   signWith: string;
   /** If set, the status 202 means that the work is still in progress. The request is repeated after this many milliseconds, or after the response's Retry-After. This uses no retry, and resets the count of failures. Limits: 0 or 100 to 86,400,000 (1 day). */
   pollMs: number;
-  /** If true, the body is the JSON object {"inputs": ..., "params": ...} with the results of the job's dependencies and the parameters of its run. With the rule ALL_DONE or ANY_FAILED, it also has "upstreamFailures". It cannot be combined with body. */
+  /** If true, the body is the JSON object {"inputs": ..., "params": ...} with the results of the job's dependencies and the parameters of its run. With the rule ALL_DONE or ANY_FAILED, it also has "upstreamFailures", and with Step.forEach, "item". It cannot be combined with body. */
   sendInputs: boolean;
   /** If true, the job has no result, and its dependents receive null. Otherwise, a job with dependents fails if the body of its response cannot be passed on, for example because it exceeds 64 KiB. It requires feature level 5. */
   noResult: boolean;
+}
+
+/** Batch is a job that stands for a group of other jobs, its members. No worker receives it. It is PENDING until it has been closed and all members have finished. It then completes if all members have completed, and fails otherwise. Of the other fields of JobSpec, a batch can have only name, queue and labels. */
+export interface Batch {
+  /** If CloseBatch is not called within this many milliseconds, the batch accepts no more members. It fails with NOT_CLOSED when its members have finished. The default is 86,400,000 (24 hours). Limits: 0 to 31,536,000,000 (365 days). */
+  closeTimeoutMs: number;
 }
 
 /** Container runs a job in a Podman container. */
@@ -146,6 +152,8 @@ export interface JobSpec {
   task?: Task;
   /** The job sends an HTTP request. It requires feature level 4. */
   http?: Http;
+  /** The job is a batch, to which other jobs are added with inBatch. It cannot be set in the job of a schedule. It requires feature level 5. */
+  batch?: Batch;
   /** This name is shown in lists and notifications. It need not be unique. Limits: at most 255 bytes; no control characters. */
   name: string;
   /** These variables are added to the job's minimal environment. A name must match [A-Za-z_][A-Za-z0-9_]* and must not start with CHRONOS_. Names that start with LD_ require feature level 4. The variables take effect only after the switch to the job's user. NAME=VALUE has the same size limit as an argument. Limits: at most 1,000 entries; at most 255 bytes per key. */
@@ -224,6 +232,8 @@ export interface JobSpec {
   afterRun: string[];
   /** This rule specifies how the upstream jobs must finish. It requires after or afterRun. It cannot be set in the job of a schedule. It requires feature level 2. */
   when: DependencyRule;
+  /** The job is a member of the batch with this id, which must not be closed yet. A member cannot be a batch, and cannot have unique, RUN_ON_EACH, after or afterRun. Limits: at most 64 bytes. It cannot be set in the job of a schedule. It requires feature level 5. */
+  inBatch: string;
 }
 
 /** EarlierAttempt is the record of an attempt that did not finish its job. */
@@ -262,6 +272,28 @@ export interface Progress {
   text: string;
 }
 
+/** BatchProgress is the state of a batch, or of a step with Step.forEach. The members that are not counted as completed, failed or cancelled are pending or running. */
+export interface BatchProgress {
+  /** The batch has this many members. For a step, it is 0 until the upstream steps have finished. Limits: at most 100,000. */
+  total: number;
+  /** This many members have completed. */
+  completed: number;
+  /** This many members have failed. */
+  failed: number;
+  /** This many members were cancelled. */
+  cancelled: number;
+  /** This many of the completed members are from the batch or run that this one repeats. */
+  reused: number;
+  /** This is true if CloseBatch has closed the batch, or if the items of the step are known. */
+  closed: boolean;
+  /** This is true if the batch was not closed in time. */
+  expired: boolean;
+  /** While the batch accepts members, it must be closed before this timestamp. */
+  closeByMs: number;
+  /** Up to 100 jobs that were cancelled because the batch did not complete are listed here. To reopen the batch, pass its id and these ids to RetryJobs. */
+  cancelledDependents: string[];
+}
+
 /** Job is a submitted job with its current state. */
 export interface Job {
   /** The id is unique in the cluster. Ids sort as strings in the order of creation. */
@@ -276,7 +308,7 @@ export interface Job {
   workerId: string;
   /** This is the log index of the current or last assignment. It increases with each attempt. */
   fencingToken: number;
-  /** This is true if the job was asked to stop while it was running. */
+  /** This is true if the job was asked to stop while it was running, or while it had unfinished members. */
   cancelRequested: boolean;
   /** The job was submitted at this timestamp. */
   createdAtMs: number;
@@ -330,7 +362,7 @@ export interface Job {
   submittedBy: string;
   /** This token, certificate or client address cancelled the job. It is empty if unknown. */
   cancelledBy: string;
-  /** This is the JSON value that the job returned, if it has completed. */
+  /** This is the JSON value that the job returned, if it has completed. A batch that has finished in any state has an object with the keys batch (its id), total, completed, failed and cancelled. */
   result?: unknown;
   /** If set, this HTTP job has completed, but its response cannot be passed to a dependent job, for this reason. */
   resultError: string;
@@ -348,6 +380,14 @@ export interface Job {
   dismissed: boolean;
   /** This is true if the job is a failed step whose run has been rerun. */
   rerun: boolean;
+  /** This field is set if the job is a batch or a step with Step.forEach. The spec of such a step is that of its members. */
+  batch?: BatchProgress;
+  /** If the job is a member, this is the id of the batch or step for which it was created. */
+  memberOf: string;
+  /** With memberOf, this is the job's position among the members, starting at 0. */
+  position: number;
+  /** If the job is a member of a step, this is its item. */
+  item?: unknown;
   /** This is outputTail as text, if there is output. */
   outputText?: string;
 }
@@ -478,6 +518,8 @@ export interface Step {
   job: JobSpec;
   /** If true, cancelling the run does not cancel this step, so that it can clean up. It requires the rule ALL_DONE or ANY_FAILED. OVERLAP_POLICY_TERMINATE_OTHER and cancelling the step's own job still stop it. It requires feature level 5. */
   runIfCancelled: boolean;
+  /** If set, the job runs once for each item of the result of this step, which must be a JSON array of at most 1,000 items. That step is an upstream step even if after omits it. Downstream steps receive the array of the results. It requires the rule ALL_SUCCESS, and an HTTP job requires sendInputs. Limits: at most 64 bytes; only the characters `A-Za-z0-9._-`. It requires feature level 5. */
+  forEach: string;
 }
 
 /** ScheduleSpec is the definition of a schedule. The size limit applies to the encoded message, including the jobs. */
@@ -800,6 +842,10 @@ export interface RunStep {
   result?: unknown;
   /** If true, the step has a result that only GetJob returns. A run includes up to 1 MiB of results, and none in a list. */
   resultOmitted: boolean;
+  /** This is Step.forEach. */
+  forEach: string;
+  /** With forEach, these are the counts of the items. The step is PENDING until they have all finished, and its startedAtMs is the time at which they became known. ListMembers with jobId lists them. */
+  batch?: BatchProgress;
 }
 
 /** Run is one run of a workflow. */
@@ -864,5 +910,67 @@ export interface UpstreamFailure {
   lastLine: string;
 }
 
+/** Member is one member of a batch. */
+export interface Member {
+  /** Positions start at 0. They follow the order in which the members were accepted, or the order of a step's items. */
+  position: number;
+  /** This is the member's newest job. It is empty if the job has not been created yet, or was cancelled before that. */
+  jobId: string;
+  /** This is the state of that job. */
+  state: JobState;
+  /** This is the JSON value that the job returned, if it has completed. */
+  result?: unknown;
+  /** For a step, this is the member's item. It is set only together with jobId. */
+  item?: unknown;
+  /** This is true if the job completed in an earlier batch or run, which this one repeats. */
+  reused: boolean;
+  /** This is the cause, if the job failed. */
+  failureReason: FailureReason;
+  /** This is the exit code, if the job completed or failed with EXIT_CODE. */
+  exitCode: number;
+  /** This is the signal number, if the job failed with SIGNAL. */
+  termSignal: number;
+  /** If the job failed, this is its last line of output or its error, up to 160 bytes. If it has completed, this is Job.resultError. */
+  message: string;
+}
+
+/** ListMembersResponse is one page of members. */
+export interface ListMembersResponse {
+  /** These are in order of position. Any page may have fewer than pageSize, or none. */
+  members: Member[];
+  /** This token requests the next page. It is empty on the last page. */
+  nextPageToken: string;
+  /** The page reflects the log up to this index. */
+  index: number;
+}
+
+/** SubmitJobResult is the result for one job of SubmitJobs or RetryJobs. */
+export interface SubmitJobResult {
+  /** This is a gRPC status code. 0 means that the job was accepted. */
+  code: number;
+  /** If code is not 0, this message names the field and the problem. */
+  message: string;
+  /** This is the id of the job. It is empty if code is not 0. */
+  jobId: string;
+  /** This is true if jobId is an existing job and no job was created. */
+  existing: boolean;
+  /** If RUN_ON_EACH created several jobs, these are their ids, ordered by worker id. */
+  jobIds: string[];
+  /** This field is set only by RetryJobs. If true, jobId is an unfinished job that holds the same unique key. */
+  uniqueKeyHeld: boolean;
+  /** In SubmitJobs, this is the "chronos-reason" with which SubmitJob would fail, such as "queue-full", or empty. */
+  reason: string;
+  /** With reason, the job may be submitted again after this many milliseconds. */
+  retryAfterMs: number;
+}
+
+/** RetryJobsResponse contains the results of the retries. */
+export interface RetryJobsResponse {
+  /** There is one result for each id, in the order of the request. NOT_FOUND means that the job does not exist. FAILED_PRECONDITION means that it has not finished, has completed, or has dependencies that cannot be met. ALREADY_EXISTS means that another job holds its unique key. RESOURCE_EXHAUSTED means that its queue is full or the call was too large; retry that job with another call. */
+  results: SubmitJobResult[];
+  /** This is the log index of the retries. */
+  index: number;
+}
+
 /** @internal The keys within these fields are the user's data. */
-export const OPAQUE_FIELDS = new Set(["env", "headers", "input", "labels", "params", "result", "secret_files", "secret_headers", "secrets"]);
+export const OPAQUE_FIELDS = new Set(["env", "headers", "input", "item", "labels", "params", "result", "secret_files", "secret_headers", "secrets"]);

@@ -33,6 +33,9 @@ export interface Assignment {
   params?: Record<string, string>;
   step?: string;
   run_id?: string;
+  item?: unknown;
+  member_of?: string;
+  position?: number;
 }
 
 export interface Progress {

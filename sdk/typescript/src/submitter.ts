@@ -39,7 +39,7 @@ const CODES = (
 ).split(' ');
 
 /** Returns the job, or the error that a single submit would have thrown. */
-function submittedOf(result: BatchResult): Submitted {
+export function submittedOf(result: BatchResult): Submitted {
   if (!result.code) return result;
   const [code = 'UNKNOWN', status = '500'] = CODES[result.code]?.split(':') ?? [];
   // A node of release 0.4.0 sends no reason, and uses this code only for a full queue.

@@ -31,6 +31,8 @@ static const struct {
     {"task", "--task", "task"},
     {"steps", "steps", "steps"},
     {"run_if_cancelled", "run_if_cancelled", "run_if_cancelled"},
+    {"for_each", "for_each", "for_each"},
+    {"batch", "--batch", NULL},
     {"idempotency_key", "--idempotency-key", NULL},
     {"args", "the arguments", NULL},
     {"from_ms", "--from", NULL},

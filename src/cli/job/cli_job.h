@@ -12,6 +12,9 @@ extern const struct arg_command cmd_job_dismiss;
 extern const struct arg_command cmd_job_logs;
 extern const struct arg_command cmd_job_wait;
 extern const struct arg_command cmd_job_watch;
+extern const struct arg_command cmd_job_close;
+extern const struct arg_command cmd_job_members;
+extern const struct arg_command cmd_job_reopen;
 
 /* As cli_fail, for a call that named the job @id: text that cannot be an id names nothing, which
  * is "not found" for whoever asked. */
@@ -44,3 +47,6 @@ int cli_job_copy_logs(struct client *c, const char *id, uint32_t attempt, bool f
 /* Prints the output of each attempt until the job has finished. Returns 0 if the job completed, or
  * else the exit code. */
 int cli_job_follow(struct client *c, const char *id) _must_check_;
+/* Retries @j and, if it is a batch, its cancelled dependents. Returns the exit code. */
+int cli_job_retry(struct client *c, const struct cli_common *common,
+                  const Chronos__V1__Job *j) _must_check_;

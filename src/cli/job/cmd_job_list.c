@@ -68,7 +68,9 @@ static void add_row(struct listing *l, const Chronos__V1__Job *j) {
         table_add(t, NULL, "(%s) %s", j->rerun ? "rerun" : "dismissed", result);
     else
         table_add(t, NULL, "%s", result[0] ? result : "-");
-    if (j->step[0])
+    if (j->step[0] && j->member_of[0])
+        table_add(t, NULL, "%s/%s[%u]: %s", j->run_id, j->step, j->position, command);
+    else if (j->step[0])
         table_add(t, NULL, "%s/%s: %s", j->run_id, j->step, command);
     else
         table_add(t, NULL, "%s", command);

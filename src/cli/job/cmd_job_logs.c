@@ -172,9 +172,10 @@ static bool shares_standard_error(void) {
            out.st_dev == err.st_dev && out.st_ino == err.st_ino;
 }
 
-/* If @end_line is true, an unfinished last line is terminated. Returns 0 or the exit code. */
+/* If @end_line is true, an unfinished last line is terminated. Sets *ret_empty, if not NULL, to
+ * whether the job has no output. Returns 0 or the exit code. */
 static int copy_logs(struct client *client, const char *id, uint32_t attempt, bool follow,
-                     bool json, uint64_t lines, bool end_line) {
+                     bool json, uint64_t lines, bool end_line, bool *ret_empty) {
     struct copier c = {.id = id, .attempt = attempt, .escape = isatty(STDOUT_FILENO), .json = json};
     int r = lines == ALL_LINES ? 0 : find_tail(client, &c, lines);
 
@@ -192,12 +193,15 @@ static int copy_logs(struct client *client, const char *id, uint32_t attempt, bo
     }
     if (end_line && c.in_line)
         write_all("\n", 1);
+    if (ret_empty)
+        *ret_empty = c.offset == 0;
     return EXIT_CODE_OK;
 }
 
 int cli_job_copy_logs(struct client *c, const char *id, uint32_t attempt, bool follow) {
     /* The caller's next message must not continue the last line of output. */
-    return copy_logs(c, id, attempt, follow, /* json= */ false, ALL_LINES, shares_standard_error());
+    return copy_logs(c, id, attempt, follow, /* json= */ false, ALL_LINES, shares_standard_error(),
+                     NULL);
 }
 
 struct logs_values {
@@ -207,28 +211,42 @@ struct logs_values {
     const char *tail, *step;
 };
 
-/* Follows the latest attempt of the job @id or, if the job is replaced, of its replacement. Reports
- * if the job continues after that attempt. */
+/* Says where the rest of the output is: in the members of a batch or, for whoever @followed an
+ * attempt that was given back or lost, in the next attempt. */
+static int tell_rest(struct client *c, const char *id, bool followed) {
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
+    int r = cli_job_fetch(c, id, &reply);
+
+    if (r != 0)
+        return r;
+    if (reply->job->batch)
+        fprintf(stderr,
+                "chronos: %s has no output of its own; to list its %s, run \"chronos job members "
+                "%s\"\n",
+                id, reply->job->step[0] ? "items" : "members", id);
+    else if (followed && !job_state_is_terminal(reply->job->state))
+        fprintf(stderr,
+                "chronos: this attempt has finished, but the job has not; to follow the next "
+                "attempt, run \"chronos job logs -f %s\"\n",
+                reply->job->id);
+    return EXIT_CODE_OK;
+}
+
+/* Follows the latest attempt of the job @id or, if the job is replaced, of its replacement. */
 static int follow_latest(struct client *c, const char *id, bool json, uint64_t lines) {
     char newest[JOB_ID_BYTES_MAX];
 
     while (true) {
         _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
         int r = copy_logs(c, id, /* attempt= */ 0, /* follow= */ true, json, lines,
-                          /* end_line= */ false);
+                          /* end_line= */ false, NULL);
 
         if (r == 0)
             r = cli_job_fetch_newest(c, id, &reply);
         if (r != 0)
             return r;
-        if (strcmp(reply->job->id, id) == 0) {
-            if (!job_state_is_terminal(reply->job->state))
-                fprintf(stderr,
-                        "chronos: this attempt has finished, but the job has not; to follow the "
-                        "next attempt, run \"chronos job logs -f %s\"\n",
-                        id);
-            return EXIT_CODE_OK;
-        }
+        if (strcmp(reply->job->id, id) == 0)
+            return tell_rest(c, id, /* followed= */ true);
         (void) snprintf(newest, sizeof(newest), "%s", reply->job->id);
         id = newest;
     }
@@ -268,6 +286,7 @@ static int run(void *values, char **rest, _unused_ size_t rest_count) {
     const char *job = rest[0];
     char id[JOB_ID_BYTES_MAX];
     uint64_t seq, lines = ALL_LINES;
+    bool empty = false;
     int r;
 
     if (v->tail && (units_parse_uint(v->tail, &lines, NULL) != 0 || lines > TAIL_LINES_MAX))
@@ -278,12 +297,12 @@ static int run(void *values, char **rest, _unused_ size_t rest_count) {
         r = v->step ? workflow_find_job(c, job, v->step, id) : find_run(c, job, id);
         job = id;
     }
-    if (r != 0)
-        return r;
-    if (v->follow && v->attempt == 0)
+    if (r == 0 && v->follow && v->attempt == 0)
         return follow_latest(c, job, v->common.output == CLI_JSON, lines);
-    return copy_logs(c, job, (uint32_t) v->attempt, v->follow, v->common.output == CLI_JSON, lines,
-                     /* end_line= */ false);
+    if (r == 0)
+        r = copy_logs(c, job, (uint32_t) v->attempt, v->follow, v->common.output == CLI_JSON, lines,
+                      /* end_line= */ false, &empty);
+    return r == 0 && empty ? tell_rest(c, job, /* followed= */ false) : r;
 }
 
 static const struct arg_option options[] = {

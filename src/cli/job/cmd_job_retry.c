@@ -25,18 +25,40 @@ struct retry_values {
 struct ids {
     char **items; /* the array and its strings are owned */
     size_t count, cap;
-    size_t steps; /* matching jobs that were left out because they are steps of workflows */
+    size_t steps;    /* matching jobs that were left out because they are steps of workflows */
+    size_t *batches; /* owned; the positions of the batches in `items` */
+    size_t batches_count, batches_cap;
 };
 
 static void ids_done(struct ids *l) {
     for (size_t i = 0; i < l->count; i++)
         free(l->items[i]);
     free(l->items);
+    free(l->batches);
 }
 
 static void ids_add(struct ids *l, const char *id) {
     must_do(ARRAY_RESERVE(l->items, l->cap, l->count + 1));
     l->items[l->count++] = must_have(strdup(id));
+}
+
+/* Adds @j and, if it is a batch, the dependents that were cancelled because of it. */
+static void ids_add_job(struct ids *l, const Chronos__V1__Job *j) {
+    ids_add(l, j->id);
+    for (size_t i = 0; j->batch && i < j->batch->n_cancelled_dependents; i++)
+        ids_add(l, j->batch->cancelled_dependents[i]);
+    if (j->batch) {
+        must_do(ARRAY_RESERVE(l->batches, l->batches_cap, l->batches_count + 1));
+        l->batches[l->batches_count++] = l->count - 1 - j->batch->n_cancelled_dependents;
+    }
+}
+
+/* Returns true if @j is retried as a member of a batch in @l. */
+static bool ids_have_batch_of(const struct ids *l, const Chronos__V1__Job *j) {
+    for (size_t i = l->batches_count; j->member_of[0] && i > 0; i--)
+        if (strcmp(l->items[l->batches[i - 1]], j->member_of) == 0)
+            return true;
+    return false;
 }
 
 /* ---- selection ------------------------------------------------------------------------------ */
@@ -59,7 +81,9 @@ static void add_page(const struct retry_values *v, const Chronos__V1__ListJobsRe
             ids->steps++;
             continue;
         }
-        ids_add(ids, res->jobs[i]->id);
+        if (ids_have_batch_of(ids, res->jobs[i]))
+            continue;
+        ids_add_job(ids, res->jobs[i]);
         if (v->dry_run && v->filter.common.output == CLI_TABLE)
             tell_plan(res->jobs[i]);
     }
@@ -185,6 +209,13 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
     return r == 0 && o.failed > 0 ? EXIT_CODE_FAILED : r;
 }
 
+int cli_job_retry(struct client *c, const struct cli_common *common, const Chronos__V1__Job *j) {
+    _cleanup_(ids_done) struct ids ids = {0};
+
+    ids_add_job(&ids, j);
+    return retry_all(c, &(struct retry_values){.filter.common = *common}, ids.items, ids.count);
+}
+
 static int run(void *values, char **rest, size_t rest_count) {
     struct retry_values *v = values;
     _cleanup_(client_freep) struct client *c = NULL;
@@ -238,7 +269,8 @@ const struct arg_command cmd_job_retry = {
         "does not check these rules.\n\n"
         "If the job was a run of a schedule, it waits for the schedule's unfinished runs.\n"
         "When it completes, the dependent schedules that were skipped because of its failure\n"
-        "run too. For a step of a workflow, use \"chronos workflow rerun\" instead.",
+        "run too. For a step of a workflow, use \"chronos workflow rerun\" instead, and for a\n"
+        "batch with dependent jobs, \"chronos job reopen\".",
     .examples =
         "  chronos job retry j21a j21b\n"
         "  chronos job retry --cause 5c1f0e9a7b3d2c48\n"

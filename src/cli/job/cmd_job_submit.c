@@ -18,6 +18,7 @@ struct submit_values {
     struct field_options fields;
     bool wait;
     bool follow;
+    bool batch;
     const char *key;
 };
 
@@ -172,9 +173,26 @@ static char *trace_variable(const char *name) {
     return value ? value : (char *) (uintptr_t) "";
 }
 
+/* Applies --batch to @spec, which already is a batch if --close-timeout was given. */
+static int set_batch(const struct submit_values *v, Chronos__V1__JobSpec *spec,
+                     Chronos__V1__Batch *batch) {
+    const bool is_batch = spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH;
+
+    if (!v->batch)
+        return is_batch ? cli_usage("--close-timeout requires --batch") : 0;
+    if (v->wait || v->follow)
+        return cli_usage("a batch cannot finish before it is closed; use \"job close --wait\"");
+    if (!is_batch && spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
+        return cli_usage("a batch runs nothing itself; add its members with --in BATCH");
+    spec->batch = is_batch ? spec->batch : batch;
+    spec->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH;
+    return 0;
+}
+
 static int run(void *values, char **rest, size_t rest_count) {
     Chronos__V1__SubmitJobRequest req = CHRONOS__V1__SUBMIT_JOB_REQUEST__INIT;
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Batch batch = CHRONOS__V1__BATCH__INIT;
     const struct submit_values *v = values;
     char key[CLI_KEY_BYTES];
     _cleanup_(arena_done) struct arena arena = {0};
@@ -184,6 +202,8 @@ static int run(void *values, char **rest, size_t rest_count) {
         return cli_usage("--follow cannot be combined with --output json; use --wait instead");
     arena_init(&arena, ARENA_BYTES);
     r = field_options_apply(&v->fields, /* schedule= */ NULL, &spec, rest, rest_count, &arena);
+    if (r == 0)
+        r = set_batch(v, &spec, &batch);
     if (r == 0 && v->follow && spec.run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH)
         r = cli_usage("--follow cannot be combined with --on each; use --wait instead");
     if (r == 0 && spec.payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET && !spec.container)
@@ -207,6 +227,8 @@ static const struct arg_option options[] = {
                 "wait until the job finishes; exit with 0 only if it completed"),
     FLAG_OPTION("follow", 'f', offsetof(struct submit_values, follow),
                 "print the job's output while it runs; implies --wait"),
+    FLAG_OPTION("batch", 0, offsetof(struct submit_values, batch),
+                "create an empty batch, to which --in adds jobs"),
     STRING_OPTION("idempotency-key", 0, "KEY", offsetof(struct submit_values, key),
                   "submitting again with the same key returns the same job (default: random)"),
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),

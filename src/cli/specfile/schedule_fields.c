@@ -18,6 +18,7 @@ const struct schedule_field schedule_step_fields[] = {
      .kind = SCHEDULE_TEXTS,
      .offset = offsetof(Chronos__V1__Step, after),
      .count_offset = offsetof(Chronos__V1__Step, n_after)},
+    {.key = "for_each", .kind = SCHEDULE_TEXT, .offset = offsetof(Chronos__V1__Step, for_each)},
     {.key = "when",
      .kind = SCHEDULE_CHOICE,
      .offset = offsetof(Chronos__V1__Step, when),

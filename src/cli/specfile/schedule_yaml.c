@@ -362,7 +362,7 @@ static int read_step(const struct reader *r, const yaml_node_t *n, Chronos__V1__
     if (!step->name[0])
         return refuse(r, n, "name", "is required for each step");
     if (step->when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS &&
-        step->n_after == 0)
+        step->n_after == 0 && step->for_each[0] == '\0')
         return refuse(r, value_of(r, n, "when"), "when",
                       "requires after; name the steps to which the rule applies");
     if (step->run_if_cancelled &&
@@ -382,7 +382,8 @@ static int check_graph(const struct reader *r, const Chronos__V1__ScheduleSpec *
     if (step_graph_check(spec->steps, spec->n_steps, &i, &why) == 0)
         return 0;
     step = node(r, n->data.sequence.items.start[i]);
-    at = value_of(r, step, strncmp(why.s, "after:", strlen("after:")) == 0 ? "after" : "name");
+    errtext_set(&what, "%.*s", (int) strcspn(why.s, ":"), why.s);
+    at = value_of(r, step, what.s);
     errtext_set(&what, "step %.64s", spec->steps[i]->name);
     return refuse(r, at ? at : step, what.s, why.s);
 }

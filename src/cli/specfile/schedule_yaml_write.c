@@ -164,6 +164,7 @@ static void write_payload(const Chronos__V1__JobSpec *j, const char *indent, str
         write_task(j->task, indent, out);
         break;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP: /* its fields are in the table */
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH:
     case CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET:
     case _CHRONOS__V1__JOB_SPEC__PAYLOAD__CASE_IS_INT_SIZE:
         break;

@@ -82,6 +82,9 @@ const char *cli_job_command_text(const Chronos__V1__JobSpec *spec, char *out, si
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP:
         (void) snprintf(out, bytes, "(noop)");
         break;
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH:
+        (void) snprintf(out, bytes, "(batch)%s%s", spec->name[0] ? " " : "", spec->name);
+        break;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK:
         (void) snprintf(out, bytes, "task %s%s%s", spec->task->name,
                         spec->task->input[0] ? " " : "", spec->task->input);
@@ -112,7 +115,7 @@ void cli_job_print_spec(const Chronos__V1__JobSpec *spec, const char *skip) {
             text_field("Note",
                        "the input is a string that contains JSON; if a protobuf library wrote the "
                        "request, send it as application/protobuf+json");
-    } else {
+    } else if (spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH) {
         text_field("Command", cli_job_command_text(spec, text, sizeof(text)));
     }
     field_options_print(&schedule_job_table, &spec->base, skip, /* defaults= */ false);
@@ -146,6 +149,31 @@ const char *cli_job_result_text(const Chronos__V1__Job *j, char *out, size_t byt
                : out;
 }
 
+const char *cli_batch_text(const Chronos__V1__BatchProgress *b, char out[CLI_BATCH_TEXT_BYTES]) {
+    size_t len = 0;
+
+    out[0] = '\0';
+    if (!b)
+        return out;
+    len +=
+        (size_t) snprintf(out, CLI_BATCH_TEXT_BYTES, "%u of %u completed", b->completed, b->total);
+    if (b->reused > 0)
+        len += (size_t) snprintf(out + len, CLI_BATCH_TEXT_BYTES - len, " (%u reused)", b->reused);
+    if (b->failed > 0)
+        len += (size_t) snprintf(out + len, CLI_BATCH_TEXT_BYTES - len, ", %u failed", b->failed);
+    if (b->cancelled > 0)
+        len += (size_t) snprintf(out + len, CLI_BATCH_TEXT_BYTES - len, ", %u cancelled",
+                                 b->cancelled);
+    if (b->expired || b->close_by_ms > 0)
+        (void) snprintf(out + len, CLI_BATCH_TEXT_BYTES - len, ", not closed");
+    return out;
+}
+
+/* Returns true if @j is a batch, or a step whose items are known. */
+static bool has_counts(const Chronos__V1__Job *j) {
+    return j->batch && (j->batch->closed || !j->step[0]);
+}
+
 #define PROGRESS_TEXT_BYTES 256
 
 /* Returns a text such as "42%: page 21 of 50", or "" if the job has reported no progress. */
@@ -171,7 +199,9 @@ const char *cli_job_summary_text(const Chronos__V1__Job *j, char *out, size_t by
     char progress[PROGRESS_TEXT_BYTES];
     const char *detail = j->result;
 
-    if (has_error(j))
+    if (j->batch)
+        detail = has_counts(j) ? cli_batch_text(j->batch, progress) : "";
+    else if (has_error(j))
         detail = j->failure_message;
     else if (j->progress && j->unreachable_since_ms == 0)
         detail = progress_text(j, progress);
@@ -212,8 +242,13 @@ static void print_run(const Chronos__V1__Job *j) {
     if (j->finished_at_ms > 0 && j->started_at_ms > 0)
         text_field("Took", text_elapsed(j->finished_at_ms - j->started_at_ms, when));
     text_field("Progress", progress_text(j, text));
-    if (!j->result[0] && j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && j->spec &&
-        j->spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP)
+    if (j->batch && j->batch->close_by_ms > 0)
+        text_field("Close by", text_time(j->batch->close_by_ms, when));
+    if (j->batch)
+        text_field(j->step[0] ? "Items" : "Members",
+                   has_counts(j) ? cli_batch_text(j->batch, text) : "");
+    else if (!j->result[0] && j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && j->spec &&
+             j->spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP)
         text_field("Result", "no result");
     else if (j->result[0] || (!has_error(j) && !j->replaced_by[0]))
         text_field_short("Result",
@@ -297,11 +332,15 @@ int cli_job_print(const Chronos__V1__Job *j, const char *waiting, uint32_t outpu
                     text_time(j->unreachable_since_ms, when), j->id);
     text_field("Step", j->step);
     text_field("Run", j->run_id);
+    if (j->member_of[0])
+        text_fieldf("Member of", "%s, position %u", j->member_of, j->position);
+    text_field_short("Item", j->item);
     if (j->spec) {
         text_field("Name", j->spec->name);
-        cli_job_print_spec(j->spec, "name env http http_method queue run_timeout");
+        cli_job_print_spec(j->spec, "name env http http_method queue run_timeout in_batch");
         text_field("Queue", j->spec->queue);
-        if (j->spec->run_timeout_ms != 0)
+        if (j->spec->run_timeout_ms != 0 &&
+            j->spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH)
             text_field("Time limit",
                        j->spec->run_timeout_ms > 0
                            ? units_print_duration((uint64_t) j->spec->run_timeout_ms, limit)

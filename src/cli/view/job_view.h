@@ -27,3 +27,7 @@ const char *cli_job_summary_text(const Chronos__V1__Job *j, char *out, size_t by
 
 /* Prints all fields of a job. @waiting is the reason why it waits, or "". Returns the exit code. */
 int cli_job_print(const Chronos__V1__Job *j, const char *waiting, uint32_t output) _must_check_;
+
+#define CLI_BATCH_TEXT_BYTES 128
+/* Returns a text such as "7 of 10 completed, 1 failed", or "" if @b is NULL. */
+const char *cli_batch_text(const Chronos__V1__BatchProgress *b, char out[CLI_BATCH_TEXT_BYTES]);

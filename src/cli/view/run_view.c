@@ -60,7 +60,13 @@ static bool is_skipped(const Chronos__V1__RunStep *s) {
     return s->skipped != CHRONOS__V1__STEP_SKIP__STEP_SKIP_NONE;
 }
 
+static bool has_items(const Chronos__V1__RunStep *s) {
+    return s->batch && s->batch->closed;
+}
+
 static const char *state_text(const Chronos__V1__RunStep *s) {
+    if (has_items(s) && s->state == STATE(PENDING))
+        return job_state_label(STATE(RUNNING));
     return s->reused ? "Reused" : is_skipped(s) ? "Skipped" : job_state_label(s->state);
 }
 
@@ -73,7 +79,7 @@ static const char *took_text(const Chronos__V1__RunStep *s, int64_t age_ms, char
 /* Returns the cause of a failure. For an exit code or a signal, the message adds nothing to the
  * reason. For the error of a task or HTTP job, the last line is the start of the message. */
 static const char *failure_text(const Chronos__V1__RunStep *s, char *out, size_t bytes) {
-    if (s->failure_reason == REASON(ERROR) && s->last_line[0])
+    if ((s->failure_reason == REASON(ERROR) || has_items(s)) && s->last_line[0])
         return s->last_line;
     if (s->message[0] && s->failure_reason != REASON(EXIT_CODE) &&
         s->failure_reason != REASON(SIGNAL))
@@ -85,6 +91,8 @@ static const char *details_text(const Chronos__V1__RunStep *s, char out[DETAILS_
     const char *line = s->failure_reason == REASON(ERROR) ? "" : s->last_line;
     char failure[64], attempt[32] = "";
 
+    if (has_items(s))
+        return cli_batch_text(s->batch, out);
     if (s->attempt > 1)
         (void) snprintf(attempt, sizeof(attempt), "attempt %u ", s->attempt);
     if (s->state == STATE(FAILED))
@@ -171,7 +179,7 @@ static void add_row(const struct tree *t, size_t i, int64_t age_ms, struct table
 
     for (size_t depth = 1; depth <= t->depth[i]; depth++)
         len += (size_t) snprintf(prefix + len, sizeof(prefix) - len, "%s", branch_at(t, i, depth));
-    table_add(table, NULL, "%s%s%s", prefix, s->name,
+    table_add(table, NULL, "%s%s%s%s", prefix, s->name, s->for_each[0] ? "[]" : "",
               run_rule_text(s->after, t->depth[i] > 0 ? 0 : s->n_after, s->when,
                             s->run_if_cancelled, rule));
     table_add(table, is_skipped(s) ? "2" : cli_job_state_colour(s->state), "%s", state_text(s));
@@ -240,7 +248,9 @@ static void print_failures(const Chronos__V1__Run *run, FILE *out) {
         if (s->state != STATE(FAILED) || ++count > FAILURES_SHOWN)
             continue;
         print_line(out, "Step %s failed: %s", s->name, failure_text(s, failure, sizeof(failure)));
-        if (s->last_line[0] && s->failure_reason != REASON(ERROR))
+        if (has_items(s))
+            print_line(out, "To list them: chronos job members %s --state failed", s->job_id);
+        else if (s->last_line[0] && s->failure_reason != REASON(ERROR))
             print_line(out, "  %s", s->last_line);
         if (s->attempt > 0)
             print_line(out, "To see its output: chronos job logs %s", s->job_id);
@@ -259,12 +269,14 @@ static void print_results(const Chronos__V1__Run *run, FILE *out) {
         const bool unusable =
             s->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && s->message[0];
 
-        if (!s->result[0] && !s->result_omitted && !unusable)
+        if (s->batch ? !has_items(s) : !s->result[0] && !s->result_omitted && !unusable)
             continue;
         if (first)
             fputc('\n', out);
         first = false;
-        if (unusable)
+        if (has_items(s))
+            print_line(out, "Items of %s: see chronos job members %s", s->name, s->job_id);
+        else if (unusable)
             print_line(out, "No result of %s: %s", s->name, s->message);
         else if (whole)
             print_line(out, "Result of %s: %s", s->name, s->result);

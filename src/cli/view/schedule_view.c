@@ -205,7 +205,8 @@ static void print_steps(const Chronos__V1__ScheduleSpec *spec) {
             text_line(cli_job_command_text(step->job, command, sizeof(command)));
 
         text_fieldf(
-            i == 0 ? "Steps" : "", "%s%s: %s", step->name,
+            i == 0 ? "Steps" : "", "%s%s%s%s: %s", step->name,
+            step->for_each[0] ? " for each of " : "", step->for_each,
             run_rule_text(step->after, step->n_after, step->when, step->run_if_cancelled, rule),
             line);
     }

@@ -200,6 +200,9 @@ static uint64_t note_finished(struct replica *r, const struct fsm_output *out) {
 
 static void applied(struct replica *r, const struct fsm_output *out) {
     struct retention *t = retention_of(r);
+    /* The last runs of a deleted schedule no longer wait for newer ones, nor do the members of a
+     * removed batch. */
+    const bool ends_waits = out->kind == BODY(DELETE_SCHEDULE) || out->batch_removed;
     struct fsm_retention totals;
     uint64_t count;
 
@@ -208,8 +211,7 @@ static void applied(struct replica *r, const struct fsm_output *out) {
     if (out->retention_changed || out->kind == BODY(STEP_CLOCK) ||
         out->kind == BODY(SET_FEATURE_LEVEL) || out->kind == BODY(SET_FIRST_LEVEL))
         led(r);
-    /* The last runs of a deleted schedule no longer wait for newer ones. */
-    for (size_t i = 0; out->kind == BODY(DELETE_SCHEDULE) && i < t->count; i++)
+    for (size_t i = 0; ends_waits && i < t->count; i++)
         if (t->ranges[i].due.newer.jobs != UINT64_MAX)
             t->ranges[i].due.newer.jobs = 0;
     count = note_finished(r, out);
@@ -218,7 +220,7 @@ static void applied(struct replica *r, const struct fsm_output *out) {
     t->finished.bytes += totals.bytes - MIN(totals.bytes, t->stored_bytes);
     t->stored_bytes = totals.bytes;
     t->credit = MIN(t->credit + (int64_t) count * CREDIT_PER_FINISHED_JOB, CREDIT_MAX);
-    if (count > 0 || out->kind == BODY(DELETE_SCHEDULE))
+    if (count > 0 || ends_waits)
         t->next_at =
             mono_min(t->next_at, mono_add_ms(replica_turn_at(r),
                                              t->credit >= 3 * CREDIT_FOR_SCAN ? 0 : PAUSE_MS));

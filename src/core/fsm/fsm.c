@@ -35,6 +35,8 @@ struct fsm *fsm_free(struct fsm *f) {
     bytesmap_done(&f->unique);
     u64map_done(&f->claims);
     u64map_done(&f->retried);
+    u64map_done(&f->full_batches);
+    free(f->item_inputs.text);
     after_free(f);
     workers_free_all(f);
     nodes_free_all(f);

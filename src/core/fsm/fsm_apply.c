@@ -2,6 +2,7 @@
  * Thread: the loop. */
 #include "core/fsm/access/access_internal.h"
 #include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/schedules/schedule_internal.h"
@@ -38,6 +39,7 @@ static int apply_items(struct fsm *f, struct apply *a, const struct command_view
     int r;
 
     ASSERT(kind->item->struct_bytes <= sizeof(decoded));
+    a->may_hold_batch = v->kind == BODY(SUBMIT_JOB) || v->kind == BODY(BATCH_UPDATE_JOB_STATUS);
     while ((r = command_items_next(&it, &raw)) == 0) {
         ASSERT(n < f->results_cap);
         r = record_decode(kind->item, raw, &decoded, &at);
@@ -55,7 +57,8 @@ static int apply_items(struct fsm *f, struct apply *a, const struct command_view
     ASSERT(r == COMMAND_ITEMS_END);
     ASSERT(n == v->items_count);
     f->output.results_count = n;
-    return 0;
+    a->may_hold_batch = false;
+    return batch_release(f, a);
 }
 
 /* Passes the outcomes of this command on to dependent schedules and dependent jobs. Skipping a step
@@ -100,6 +103,7 @@ static int apply_command(struct fsm *f, struct apply *a, struct slice command) {
     f->output.kind = v.kind;
     after_command(f);
     u64map_done(&f->retried);
+    u64map_done(&f->full_batches);
     r = results_reserve(f, v.items_count);
     if (r == 0 && v.kind != BODY(STEP_CLOCK)) /* what is how old is known after it */
         r = keys_purge(f, a);

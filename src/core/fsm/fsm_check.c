@@ -8,6 +8,7 @@
 #include "core/fsm/access/access_internal.h"
 #include "core/fsm/cluster/cluster_internal.h"
 #include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/notify/notices_internal.h"
@@ -15,6 +16,9 @@
 #include "core/fsm/secrets/secrets_internal.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_shared.h"
+#include "base/array.h"
+
+#include <stdlib.h>
 
 struct recount {
     uint64_t inputs; /* a checksum that the large inputs and their jobs must cancel out */
@@ -29,6 +33,9 @@ struct recount {
     uint64_t notifiers, notices;
     uint64_t secrets, secret_keys;
     uint64_t audits;
+    uint64_t slot_records;
+    uint64_t *batches; /* owned; their numbers */
+    size_t batches_count, batches_cap;
     struct schedules_recount schedules;
 };
 
@@ -126,6 +133,12 @@ static void count_record(const struct fsm *f, struct recount *c, struct slice ke
             job.input_bytes > 0 ? get_be64(key.data + 1) + job.input_bytes + job.spec.len : 0;
         check_job(f, get_be64(key.data + 1), &job);
         schedules_check_job(f, &c->schedules, &job);
+        r = job.batch.len > 0 ? ARRAY_RESERVE(c->batches, c->batches_cap, c->batches_count + 1) : 1;
+        ASSERT(r >= 0);
+        if (job.batch.len > 0)
+            c->batches[c->batches_count++] = get_be64(key.data + 1);
+    } else if (key.data[0] == BATCH_SLOTS_KEY) {
+        c->slot_records++;
     } else if (key.data[0] == LARGE_INPUT_KEY) {
         c->inputs += get_be64(key.data + 1) + value.len;
     } else if (key.data[0] == 'w') {
@@ -306,6 +319,10 @@ void fsm_check_invariants(struct fsm *f) {
     ASSERT(c.keys == f->keys_count);
     ASSERT(c.keys == f->keys.tables[0].count + f->keys.tables[1].count);
     ASSERT(c.inputs == 0);
+    for (size_t i = 0; i < c.batches_count; i++)
+        c.slot_records -= batch_check(f, c.batches[i]);
+    free(c.batches);
+    ASSERT(c.slot_records == 0);
     ASSERT(f->feature_level >= FSM_KEYS_LEVEL || c.keys <= f->options.idempotency_max);
     ASSERT(c.workers == f->workers.count);
     ASSERT(c.nodes == f->nodes_count);

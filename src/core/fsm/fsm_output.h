@@ -91,5 +91,6 @@ struct fsm_output {
     bool work_pause_changed;
     bool jobs_released;     /* jobs that were held are ready, or a slot limit has changed */
     bool retention_changed; /* a retention rule has changed or come into use */
+    bool batch_removed;     /* RemoveJobs: members no longer wait for their batch */
     bool access_changed;    /* SetAccess: somebody may do more, or less, than before */
 };

@@ -257,14 +257,17 @@ struct fsm {
     /* The minimum age at which the retention rule of any schedule or queue can remove a job. */
     int64_t shortest_stay_ms;
 
+    struct fsm_item_inputs item_inputs;
+
     /* Reused by each apply. */
-    struct arena arena;    /* strings of events */
-    struct u64map retried; /* seq -> struct fsm_result, if this command did not retry it */
-    struct buf read;       /* a record read from the kv store */
-    struct buf weighed;    /* a key and its record, read by store_weigh() */
-    struct buf encode;     /* a record being written */
-    struct buf earlier;    /* its list of earlier attempts, built by attempts_keep() */
-    struct buf wants;      /* fsm_job.wants of a new job, until it has its requirement */
+    struct arena arena;         /* strings of events */
+    struct u64map retried;      /* seq -> struct fsm_result, if this command did not retry it */
+    struct u64map full_batches; /* those for which this command has met a full queue */
+    struct buf read;            /* a record read from the kv store */
+    struct buf weighed;         /* a key and its record, read by store_weigh() */
+    struct buf encode;          /* a record being written */
+    struct buf earlier;         /* its list of earlier attempts, built by attempts_keep() */
+    struct buf wants;           /* fsm_job.wants of a new job, until it has its requirement */
     struct fsm_result *results;
     size_t results_cap;
     struct fsm_event *events;
@@ -283,6 +286,9 @@ struct apply {
     int64_t now_ms; /* the entry's timestamp, adjusted so that it does not decrease */
     struct errtext *err;
     size_t created_bytes; /* total size of the specs copied into new jobs */
+    uint32_t batch_slots; /* slots that were filled or cancelled */
+    bool may_hold_batch;  /* batch_hold() may defer its write to the next item */
+    struct batch *held;   /* see batch_hold() */
     /* The client that requested the command. These fields are empty if a node proposed it, and
      * below feature level 3. */
     struct item_caller caller;

@@ -49,6 +49,18 @@ static inline uint64_t record_job_origin(uint64_t seq, const struct record_job *
 /* Returns true if the job has failed, and has not been retried, rerun or dismissed. */
 bool record_is_open_failure(const struct record_job *rec);
 
+/* Returns the schedule of which @rec is a run, the retry of a run or an item, or 0. */
+static inline uint64_t record_job_schedule(const struct record_job *rec) {
+    return rec->schedule_seq     ? rec->schedule_seq
+           : rec->again_schedule ? rec->again_schedule
+                                 : rec->item_schedule;
+}
+
+/* Returns the first job of the workflow's run of which @rec is a step or an item, or 0. */
+static inline uint64_t record_job_run(const struct record_job *rec) {
+    return rec->run_first ? rec->run_first : rec->item_run;
+}
+
 /* Returns the task name in the encoded JobSpec @spec, or an empty slice if it is not a task. */
 struct slice record_task_name(struct slice spec);
 

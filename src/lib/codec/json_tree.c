@@ -146,6 +146,12 @@ static int parse_string(struct parser *s, struct slice *ret) {
     return 0;
 }
 
+int json_read_string(struct slice text, struct arena *arena, struct slice *ret) {
+    struct parser s = {.text = text, .p = text.data, .end = text.data + text.len, .arena = arena};
+
+    return json_is_valid(text, NULL) && text.data[0] == '"' ? parse_string(&s, ret) : ERR_PROTO;
+}
+
 /* ---- values ---------------------------------------------------------------------------------- */
 
 static void skip_space(struct parser *s) {

@@ -58,3 +58,6 @@ enum json_kind json_kind_of_text(const ProtobufCFieldDescriptor *f, const char *
 /* Decodes the escape sequence at @p, which is part of valid JSON, into *ret_code. Returns the
  * position after it. */
 const uint8_t *json_read_escape(const uint8_t *p, uint32_t *ret_code);
+/* Decodes the JSON string @text into *ret, which points into @text or @arena. Returns 0, -ENOMEM,
+ * or ERR_PROTO if @text is no string, or has a NUL or an unpaired surrogate. */
+int json_read_string(struct slice text, struct arena *arena, struct slice *ret) _must_check_;

@@ -106,6 +106,11 @@ int step_graph_check(Chronos__V1__Step *const *steps, size_t count, size_t *ret_
                         (int) NAME_SHOWN, steps[i]->after[k]);
             return 1;
         }
+        if (steps[i]->for_each[0] && !step_graph_link(&g, i, slice_of_text(steps[i]->for_each))) {
+            errtext_set(reterr, "for_each: the workflow has no step named %.*s; correct the name",
+                        (int) NAME_SHOWN, steps[i]->for_each);
+            return 1;
+        }
     }
     sorted = step_graph_sort(&g, order);
     if (sorted == count)

@@ -29,6 +29,6 @@ size_t step_graph_sort(const struct step_graph *g, uint8_t ret[STEP_GRAPH_MAX]);
 
 /* Checks that there are not too many @steps, that their names are unique, and that their
  * dependencies exist and form no cycle. Returns 0, or 1 with the position of a faulty step in
- * *ret_step. *reterr then starts with the field of that step, "name: " or "after: ". */
+ * *ret_step. *reterr then starts with the field of that step, such as "after: ". */
 int step_graph_check(Chronos__V1__Step *const *steps, size_t count, size_t *ret_step,
                      struct errtext *reterr) _must_check_;

@@ -159,6 +159,8 @@ static int write_inputs(const Chronos__V1__Assignment *a, struct buf *out) {
         if (r == 0)
             r = json_write_string(out, slice_of_text(a->params[i]->value));
     }
+    if (r == 0 && a->item[0])
+        return buf_printf(out, "},\"item\":%s}", a->item);
     if (r == 0 && a->upstream_failures[0])
         return buf_printf(out, "},\"upstream_failures\":%s}", a->upstream_failures);
     return r != 0 ? r : buf_append_str(out, "}}");

@@ -1,5 +1,6 @@
 #include "worker/process/launch.h"
 
+#include "lib/codec/json_tree.h"
 #include "lib/cron/civil.h"
 #include "lib/domain/job_path.h"
 #include "worker/keeper/exchange.h"
@@ -12,7 +13,7 @@
 #include <unistd.h>
 
 #define BASE_VARIABLES 8 /* PATH, HOME, LANG; USER, LOGNAME, SHELL; TRACEPARENT, TRACESTATE */
-#define OWN_VARIABLES 11 /* CHRONOS_* */
+#define OWN_VARIABLES 13 /* CHRONOS_* */
 #define ENV_START "CHRONOS_STARTED_AT="
 /* The end of the year 9999: what four digits can say. */
 #define LAUNCH_TIME_MS_MAX 253402300799999LL
@@ -119,11 +120,31 @@ static void set_base(struct env_list *e, const struct launch *l, const struct la
         env_set(e, "SHELL", like_cron ? "/bin/sh" : l->as.shell);
 }
 
+/* A string is passed without its quotes, and any other item as JSON. */
+static int set_item(struct env_list *e, const Chronos__V1__Assignment *a, struct errtext *reterr) {
+    struct slice item = slice_of_text(a->item);
+    const char *text, *index;
+    int r = a->item[0] == '"' ? json_read_string(item, e->arena, &item) : 0;
+
+    if (r == ERR_PROTO) {
+        errtext_set(reterr, "the item has a NUL or invalid Unicode, so it cannot be CHRONOS_ITEM");
+        return LAUNCH_E_INVALID;
+    }
+    text = arena_printf(e->arena, "%.*s", (int) item.len, (const char *) item.data);
+    index = arena_printf(e->arena, "%" PRIu32, a->position);
+    if (r < 0 || !text || !index)
+        return -ENOMEM;
+    env_set(e, "CHRONOS_ITEM", text);
+    env_set(e, "CHRONOS_ITEM_INDEX", index);
+    return 0;
+}
+
 static int build_env(struct launch *l, const struct launch_base *base, const struct ref *ref,
-                     const Chronos__V1__Assignment *a) {
+                     const Chronos__V1__Assignment *a, struct errtext *reterr) {
     const Chronos__V1__JobSpec *spec = a->spec;
     struct env_list e = {.arena = &l->arena};
     char mark[LAUNCH_MARK_BYTES_MAX], key[REF_KEY_TEXT_BYTES_MAX], number[24];
+    int r;
 
     e.items =
         arena_alloc(&l->arena, (BASE_VARIABLES + OWN_VARIABLES + 1 + spec->n_env + a->n_params) *
@@ -154,11 +175,12 @@ static int build_env(struct launch *l, const struct launch_base *base, const str
         env_set(&e, LAUNCH_ENV_MARK, mark);
     set_schedule(&e, a);
     set_workflow(&e, l, a);
+    r = a->item[0] != '\0' ? set_item(&e, a, reterr) : 0;
     launch_set_start(l, (struct wall){0});
     e.items[e.count++] = l->start;
     e.items[e.count] = NULL;
     l->envp = e.items;
-    return e.failed ? -ENOMEM : 0;
+    return e.failed ? -ENOMEM : r;
 }
 
 static int copy_argv(struct launch *l, const Chronos__V1__JobSpec *spec, struct errtext *reterr) {
@@ -319,7 +341,7 @@ int launch_new(const struct launch_base *base, const struct ref *ref,
     if (r == 0)
         r = set_exchange(l, base, ref, a);
     if (r == 0)
-        r = build_env(l, base, ref, a);
+        r = build_env(l, base, ref, a, reterr);
     if (r == 0)
         r = set_host_things(l, base, ref, spec, reterr);
     if (r == 0)

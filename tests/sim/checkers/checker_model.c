@@ -511,6 +511,8 @@ static void compare_job(struct world *w, struct sim_node *n, uint64_t seq) {
         differs = checker_step_difference(w, j, rec);
     if (j && !differs)
         differs = checker_replace_difference(w->checker.model->jobs, j, rec);
+    if (j && !differs)
+        differs = checker_batch_difference(n, j, rec);
     if (differs)
         sim_fail(w,
                  "node %u at %llu: %s of job %llu: state %d attempt %u token %llu worker %s, must "
@@ -642,6 +644,9 @@ void checker_model_node(struct world *w, struct sim_node *n) {
     compare_access(w, n);
     compare_runs(w, n);
     checker_replace(w, n);
+    for (const struct jm_batch *b = c->jobs->batches; b && applied > before; b = b->next)
+        if (job_model_find(c->jobs, b->seq)->updated_index > before)
+            compare_job(w, n, b->seq);
     if (applied >= c->compared_at[n->slot] + COMPARE_EVERY) {
         c->compared_at[n->slot] = applied;
         compare_all(w, n);

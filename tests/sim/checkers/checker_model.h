@@ -123,10 +123,15 @@ const char *checker_replace_difference(const struct job_model *m, const struct j
 const char *checker_step_difference(struct world *w, const struct jm_job *j,
                                     const Chronos__Internal__V1__JobRecord *r);
 
+/* Likewise for the fields of batches and members (checker_batches.c). */
+const char *checker_batch_difference(struct sim_node *n, const struct jm_job *j,
+                                     const Chronos__Internal__V1__JobRecord *r);
+
 /* The fields that Assignment and TaskAssignment have in common. */
 struct checker_inputs {
     uint64_t token;
-    const char *inputs, *failures, *step, *run_id;
+    const char *inputs, *failures, *step, *run_id, *item;
+    uint32_t position;
     size_t params_count;
     char *param_key, *param_value; /* of the first parameter */
 };
@@ -137,6 +142,8 @@ struct checker_inputs {
                               .failures = (a)->upstream_failures,                                  \
                               .step = (a)->step,                                                   \
                               .run_id = (a)->run_id,                                               \
+                              .item = (a)->item,                                                   \
+                              .position = (a)->position,                                           \
                               .params_count = (a)->n_params,                                       \
                               .param_key = (a)->n_params > 0 ? (a)->params[0]->key : NULL,         \
                               .param_value = (a)->n_params > 0 ? (a)->params[0]->value : NULL})

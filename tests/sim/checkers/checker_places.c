@@ -19,7 +19,7 @@ bool checker_may_have(const struct fsm_worker *k, const struct fsm_job *j) {
     const char *require = fsm_requires(j, text);
 
     if (lacks(k, j, "container") || lacks(k, j, "http") || lacks(k, j, "secrets") ||
-        lacks(k, j, "workflows"))
+        lacks(k, j, "workflows") || lacks(k, j, "for_each"))
         return false;
     return !k->tasks && (!k->queues || strcmp(k->queues, j->lane->queue->name) == 0) &&
            (!require || jm_labels_hold(require, k->labels, k->id));
@@ -34,7 +34,7 @@ static bool nobody_may_have(const struct fsm *f, const struct fsm_job *j) {
         return slice_is(fsm_job_task(j), "unknown") ||
                (fsm_requires(j, text) && !jm_labels_hold(text, SIM_POLLER_LABELS, "app"));
     if (!fsm_is_picky(j) && !needs(j, "container") && !needs(j, "http") && !needs(j, "secrets") &&
-        !needs(j, "workflows"))
+        !needs(j, "workflows") && !needs(j, "for_each"))
         return false;
     for (const struct fsm_worker *k = fsm_worker_first(f); k; k = k->next)
         if (!k->apart && checker_may_have(k, j))
@@ -56,7 +56,13 @@ bool checker_in_vain(const struct world *w, const struct fsm *f, uint64_t seq) {
         return true;
     if (j->holds == FSM_HOLD_KEY) /* the older holder of its key is examined as well */
         return fsm_unique_oldest(f, j) != seq;
-    if (j->holds == FSM_HOLD_AFTER) /* its upstream job is examined as well */
+    if (j->holds == FSM_HOLD_BATCH) { /* its unfinished members are examined as well */
+        const struct job_model *m = w->checker.model->jobs;
+
+        return w->checker.model->lost || seq >= m->next_seq ||
+               jm_batch_count(m, job_model_find(m, seq)->batch).unfinished > 0;
+    }
+    if ((j->holds & ~FSM_HOLD_BATCH) == FSM_HOLD_AFTER) /* its upstream job is examined as well */
         return fsm_after_open(f, seq, &first) > 0 && fsm_job_find(f, first);
     return j->holds == 0 && nobody_may_have(f, j);
 }

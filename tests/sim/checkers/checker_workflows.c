@@ -41,6 +41,12 @@ const char *checker_step_difference(struct world *w, const struct jm_job *j,
                                     const Chronos__Internal__V1__JobRecord *r) {
     const struct jm_run *run = j->run;
 
+    if (j->item_of)
+        return strcmp(r->step, j->item_of->step->name) != 0 ||
+                       r->item_run != j->item_of->run->first ||
+                       jm_params_hash(r->params) != j->item_of->run->params_hash
+                   ? "the step, run or parameters of an item"
+                   : NULL;
     if (strcmp(r->step, run ? j->step->name : "") != 0 || r->run_first != (run ? run->first : 0) ||
         r->run_jobs != (run ? run->jobs : 0))
         return "the step or run";
@@ -61,16 +67,21 @@ const char *checker_step_difference(struct world *w, const struct jm_job *j,
 
 /* ---- assignments ----------------------------------------------------------------------------- */
 
+static uint64_t name_of(const struct jm_job *j) {
+    j = j->item_of ? j->item_of : j;
+    return j->run ? jm_text_hash(j->step->name) : j->spec.name_hash;
+}
+
 /* Returns a hash of the key under which @j receives the result of its upstream job @up. */
 static uint64_t key_of(const struct job_model *m, const struct jm_job *j, const struct jm_job *up) {
-    const uint64_t name = up->run ? jm_text_hash(up->step->name) : up->spec.name_hash;
+    const uint64_t name = name_of(up);
     char id[JOB_ID_BYTES_MAX];
     size_t same = 0;
 
     for (size_t i = 0; i < j->leaders->count; i++) {
         const struct jm_job *o = job_model_find(m, j->leaders->seqs[i]);
 
-        same += name == (o->run ? jm_text_hash(o->step->name) : o->spec.name_hash);
+        same += name == name_of(o);
     }
     job_id_format(up->seq, id);
     return name != 0 && same == 1 ? name : jm_text_hash(id);
@@ -80,16 +91,17 @@ struct member {
     uint64_t key, value; /* hashes; the value is 0 for null */
 };
 
-/* Splits the object @text, whose values contain no commas. Returns the number of members. */
+/* Splits the object @text, whose strings contain no punctuation. Returns the number of members. */
 static size_t split(const char *text, struct member ret[FSM_AFTER_MAX]) {
     size_t count = 0;
 
     for (const char *key; count < FSM_AFTER_MAX && (key = strchr(text, '"')); count++) {
         const char *value = strchr(++key, ':') + 1;
-        size_t len = strcspn(value, ",");
+        size_t len = 0;
 
+        for (int depth = 0; depth > 0 || !strchr(",}", value[len]); len++)
+            depth += (strchr("[{", value[len]) != NULL) - (strchr("]}", value[len]) != NULL);
         text = value + len;
-        len -= *text == '\0'; /* the closing brace */
         ret[count] = (struct member){.key = job_model_hash(key, strcspn(key, "\"")),
                                      .value = *value == 'n' ? 0 : job_model_hash(value, len)};
     }
@@ -110,6 +122,28 @@ static bool lacks_result(const struct job_model *m, const struct jm_job *j, uint
     return false;
 }
 
+/* Returns the hash of the value that the finished job @up passes on. */
+static uint64_t value_of(struct world *w, const struct jm_job *up) {
+    const struct job_model *m = w->checker.model->jobs;
+    char array[1024] = "[";
+    size_t len = 1;
+
+    if (!up->batch || !up->run) {
+        w->result->stats[SIM_STAT_INPUTS_OF_BATCHES] += up->batch != NULL;
+        return up->result_hash;
+    }
+    for (size_t i = 0; i < up->batch->total; i++) {
+        const char *result = job_model_find(m, up->batch->slots[i].seq)->result;
+
+        len += (size_t) snprintf(array + len, sizeof(array) - len, "%s%s", i > 0 ? "," : "",
+                                 result[0] ? result : "null");
+        ASSERT(len < sizeof(array));
+    }
+    array[len++] = ']';
+    sim_count(w, SIM_STAT_INPUTS_OF_ITEMS);
+    return job_model_hash(array, len);
+}
+
 /* Returns true if @text has exactly the upstream jobs that had completed at the assignment. It must
  * be empty if the job needs a result that is unusable. */
 static bool has_inputs(struct world *w, const struct jm_job *j, uint64_t token, const char *text) {
@@ -128,13 +162,14 @@ static bool has_inputs(struct world *w, const struct jm_job *j, uint64_t token, 
 
         if (up->state == JM_STATE(COMPLETED) && up->ended_index > token)
             sim_count(w, SIM_STAT_INPUTS_TOO_LATE);
-        if (up->state != JM_STATE(COMPLETED) || up->ended_index > token)
+        if (up->state < JM_STATE(COMPLETED) || up->ended_index > token ||
+            (up->state != JM_STATE(COMPLETED) && (!up->batch || up->run)))
             continue;
-        if (up->bad_response)
+        if (up->bad_response || (j->batch && j->batch->source == up->seq))
             continue;
         while (k < count && members[k].key != key)
             k++;
-        if (k == count || members[k].value != up->result_hash)
+        if (k == count || members[k].value != value_of(w, up))
             return false;
         found++;
         if (up->result_hash != 0)
@@ -239,6 +274,10 @@ void checker_inputs_received(struct world *w, uint64_t seq, const struct checker
 
     if (!j || w->restored || m->level_4_index == 0 || j->created_index < m->level_4_index)
         return;
+    if (j->batch || a->position != j->position ||
+        (a->item[0] ? jm_text_hash(a->item) : 0) != j->item_hash)
+        sim_fail(w, "job %" PRIu64 " is a batch, or receives the wrong item", seq);
+    j = j->item_of ? j->item_of : j; /* an item receives the inputs of its step */
     if (j->run)
         job_id_format(j->run->first, run_id);
     if (strcmp(a->step, j->run ? j->step->name : "") != 0 || strcmp(a->run_id, run_id) != 0 ||

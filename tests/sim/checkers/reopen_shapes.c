@@ -195,6 +195,7 @@ SAME_NAME(queue_next, struct fsm_queue, next, name)
 #define SHAPE_TYPE struct fsm_queue
 SHAPE(queue_shape,
     TEXT(name), BYTESMAP(keys, lane_shape), STRUCT(plain, lane_shape), CUSTOM(next, queue_next),
+    SAME(batches),
     SAME(jobs), SAME(pending), SAME(running), SAME(kept), STRUCT(limits, limits_shape),
     STRUCT(rate, rate_shape), STRUCT(ended, ended_shape), SAME(open_circuits),
     CUSTOM(tally, queue_tally), STRUCT(commands, backlog_shape), BYTESMAP(tasks, backlog_shape),
@@ -711,7 +712,7 @@ SHAPE(fsm_shape,
     LOCAL(written_behind), LOCAL(written_index), LOCAL(ops), LOCAL(ops_cap),
     /* Scratch of one apply. */
     LOCAL(arena), LOCAL(retried), LOCAL(read), LOCAL(weighed), LOCAL(encode), LOCAL(earlier),
-    LOCAL(wants),
+    LOCAL(wants), LOCAL(full_batches), LOCAL(item_inputs),
     LOCAL(results), LOCAL(results_cap), LOCAL(events), LOCAL(events_cap), LOCAL(schedule_events),
     LOCAL(schedule_events_cap), LOCAL(ticks), LOCAL(ticks_cap), LOCAL(output));
 #undef SHAPE_TYPE

@@ -287,6 +287,8 @@ static void assign(struct sim_worker *wk, const Chronos__V1__NodeAssign *list) {
                          sim_worker_can_start(wk, seq, list->assignments[i]->spec),
             .has_result = w->checker.model->jobs->level >= JM_WORKFLOW_LEVEL && seq % 4 != 0,
             .ends_at = w->now_ns + ns};
+        a->returns_items = sim_returns_items(w, seq);
+        a->has_result = a->has_result || a->returns_items;
         draw_response(w, a, list->assignments[i]->spec);
         if (list->assignments[i]->spec->n_ok_exit_codes > 0)
             a->ok_exit_code = list->assignments[i]->spec->ok_exit_codes[0];
@@ -469,7 +471,7 @@ static Chronos__V1__AttemptReport *fill_report(struct report *x, const struct si
     if (a->outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED && a->has_result) {
         (void) snprintf(x->result, sizeof(x->result), "{\"job\":%llu}",
                         (unsigned long long) a->seq);
-        r->result = x->result;
+        r->result = a->returns_items ? sim_items_of(a->seq, x->result) : x->result;
     }
     if (a->outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED && a->bad_response)
         r->result_error = sim_text("the body of the response exceeds 64 KiB");

@@ -27,6 +27,7 @@ struct sim_attempt {
     bool late;             /* the worker no longer owns it, but reports it anyway */
     bool outlasted;        /* it kept running after the worker's lease expired */
     bool has_result;       /* if it completes */
+    bool returns_items;    /* that result is an array */
     bool polls;            /* it is an HTTP job whose receiver may respond with 202 */
     bool bad_response;     /* it is an HTTP job whose response is unusable as a result */
     uint32_t ok_exit_code; /* a nonzero exit code that counts as success, or 0 */

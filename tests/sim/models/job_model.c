@@ -56,6 +56,7 @@ struct job_model *job_model_free(struct job_model *m) {
     jm_free_notifiers(m);
     u64map_done(&m->replaced_values);
     jm_free_keys(m);
+    jm_batches_free(m);
     while (m->runs) {
         struct jm_run *run = m->runs;
 
@@ -193,6 +194,7 @@ static void step_clock(struct job_model *m, int64_t by_ms) {
         if (w->draining)
             w->drain_until_ms += by_ms;
     jm_time_step(m, by_ms);
+    jm_batches_step(m, by_ms);
 }
 
 /* Applies a command that is a list of items. */
@@ -235,6 +237,9 @@ static void command(struct job_model *m, const Chronos__Internal__V1__LogCommand
         break;
     case BODY(UPDATE_JOB_STATUS):
         answer(m, jm_update(m, c->update_job_status));
+        break;
+    case BODY(CLOSE_BATCH):
+        answer(m, jm_batch_close(m, c->close_batch->job_seq));
         break;
     case BODY(DRAIN):
         answer(m, drain(m, c->drain));

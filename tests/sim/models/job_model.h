@@ -14,6 +14,7 @@
 #include "base/map.h"
 #include "core/fsm/fsm.h" /* numbers and codes; no code of it is called */
 #include "core/fsm/notify/notices.h"
+#include "sim/models/job_model_batches.h"
 #include "sim/world.h"
 
 #include "chronos/internal/v1/command.pb-c.h"
@@ -60,6 +61,7 @@ struct jm_wants {
     bool memory, cpus, tasks; /* limits that the host must be able to enforce */
     bool http;                /* a worker of an older release must not get the job */
     bool step;                /* nor may it get a step of a workflow */
+    bool item;                /* nor an item of a step */
     bool container;           /* only a worker that has enabled containers may get the job */
 };
 
@@ -107,6 +109,8 @@ struct jm_spec {
     uint64_t unique_hash; /* of the unique key; 0 if there is none */
     bool unique_rejects;  /* a conflict is an error */
     bool unique_replaces; /* it has UNIQUE_CONFLICT_REPLACE */
+    int64_t close_ms;     /* of a batch; otherwise 0 */
+    uint64_t in_batch;
 };
 
 #define JM_SKIP(x) CHRONOS__V1__STEP_SKIP__STEP_SKIP_##x
@@ -117,6 +121,8 @@ struct jm_step {
     uint32_t after; /* one bit for the position of each upstream step */
     int when;
     bool if_cancelled;
+    char for_each[8];  /* the name of the step that returns its items, or "" */
+    uint64_t previous; /* the job whose completed items it reuses */
     struct jm_spec spec;
     uint32_t max_attempts;
     uint64_t queue_hash;
@@ -306,6 +312,10 @@ struct jm_job {
     bool awaits_overlap;   /* it waits for the other open runs */
     bool per_host;         /* in a template: the overlap policy applies to each worker */
     bool skip_dependents;
+    struct jm_batch *batch;       /* NULL unless it is a batch or a step with for_each */
+    const struct jm_job *item_of; /* the step of which it is an item, or NULL */
+    uint64_t member_of, position, item_hash;
+    char result[96];
     struct jm_leaders *leaders; /* owned; NULL: it follows nobody */
     bool follows;               /* it waits for them, in no line */
     bool rule_met;              /* their outcomes allowed it to start */
@@ -449,13 +459,15 @@ struct job_model {
     struct jm_node *nodes;     /* owned */
     size_t nodes_count, nodes_cap;
     struct jm_key *keys_first, *keys_last;
-    struct u64map keys;      /* by name_hash */
-    bool work_paused;        /* nothing is assigned */
-    struct jm_queue *queues; /* owned: with settings, ever */
-    uint32_t level;          /* the cluster's feature level */
-    uint64_t level_4_index;  /* the entry that raised it to 4, or 0 */
-    struct jm_run *runs;     /* owned; of workflows, newest first */
-    uint64_t oldest_live;    /* no job before it is unfinished */
+    struct u64map keys;       /* by name_hash */
+    bool work_paused;         /* nothing is assigned */
+    struct jm_queue *queues;  /* owned: with settings, ever */
+    uint32_t level;           /* the cluster's feature level */
+    uint64_t level_4_index;   /* the entry that raised it to 4, or 0 */
+    struct jm_run *runs;      /* owned; of workflows, newest first */
+    struct jm_batch *batches; /* owned; newest first */
+    size_t batch_slots;       /* that the current entry has filled or cancelled */
+    uint64_t oldest_live;     /* no job before it is unfinished */
     struct jm_rules rules;
     int access; /* 0: nobody has said it, 1: open, 2: only with a token */
     struct jm_token tokens[16];
@@ -579,6 +591,7 @@ struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__Ass
 struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__UpdateJobStatus *x);
 struct jm_result jm_cancel(struct job_model *m, uint64_t seq);
 void jm_cancel_run(struct job_model *m, uint64_t seq, bool kill);
+void jm_cancel_member(struct job_model *m, struct jm_job *j, bool kill);
 /* A transition; @by_schedule: its schedule asked, and goes on by itself. */
 void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule);
 

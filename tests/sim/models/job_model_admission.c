@@ -38,7 +38,7 @@ static bool queue_has_room(const struct job_model *m, uint64_t queue_hash, uint6
     if (!q || q->max_pending == 0)
         return true;
     for (const struct jm_job *j = m->live; j; j = j->live_next)
-        jobs += j->state == JM_STATE(PENDING) && j->queue_hash == queue_hash;
+        jobs += j->state == JM_STATE(PENDING) && j->queue_hash == queue_hash && !j->batch;
     return jobs <= q->max_pending;
 }
 
@@ -120,15 +120,20 @@ static struct jm_result submit_new(struct job_model *m,
                          .rollup_hash = jm_rollup_hash(m, x->spec),
                          .scoped = jm_caller_is_scoped(m)};
     uint64_t count = x->on_each ? count_workers(m, &job.spec.wants) : 1;
-    struct jm_result r = jm_replace_plan(m, &job);
+    struct jm_result r = result(jm_batch_admits(m, &job), 0);
     struct jm_leaders leaders;
 
     if (r.code == FSM_OK)
+        r = jm_replace_plan(m, &job);
+    if (r.code == FSM_OK)
         r = admit(m, &job, MAX(count, 1UL));
+    if (r.code == FSM_QUEUE_FULL)
+        jm_batch_note_full(m, &job);
     if (r.code == FSM_OK)
         r = jm_read_leaders(m, x->spec, &leaders);
     if (r.code != FSM_OK)
         return r;
+    jm_batch_enter(m, &job);
     r = jm_create_all(m, &job, x->on_each ? &x->spec : NULL, &leaders);
     for (uint64_t i = 0; i <= r.more && !m->no_memory; i++)
         jm_follow_judge(m, u64map_get(&m->jobs, r.seq + i));
@@ -252,12 +257,15 @@ static struct jm_result create_retry(struct job_model *m, struct jm_job *old,
             m->stats[SIM_STAT_RETRIES_UPSTREAM_FAILED]++;
             return result(FSM_REFUSED, old->seq);
         }
+        if (!jm_batch_allows_retry(m, old))
+            return result(FSM_REFUSED, old->seq);
         r = admit(m, &template, 1);
         if (r.code != FSM_OK)
             return r;
         if (template.repeated_run != 0)
             model_retry_prepare(m->schedules, &template, x->ignore_overlap);
     }
+    jm_batch_enter(m, &template);
     j = jm_create(m, &template, &leaders);
     if (!j)
         return result(FSM_OK, 0);
@@ -281,7 +289,7 @@ static struct jm_result retry(struct job_model *m, const Chronos__Internal__V1__
     if (!old || old->removed)
         return result(FSM_NOT_FOUND, x->retry_of);
     m->stats[SIM_STAT_REJECTED_STEP_RETRIES] += old->run && needs_retry(old);
-    if (!needs_retry(old) || old->run || old->replaced_by != 0)
+    if (!needs_retry(old) || old->run || old->item_of || old->replaced_by != 0)
         return result(FSM_REFUSED, old->seq);
     return old->retried_as != 0 ? result(FSM_EXISTING, old->retried_as) : create_retry(m, old, x);
 }

@@ -189,6 +189,7 @@ static void decide(struct job_model *m, struct jm_job *j) {
             j->skipped = v == NEVER ? JM_SKIP(UPSTREAM_FAILED) : JM_SKIP(NOT_NEEDED);
             m->stats[v == NEVER ? SIM_STAT_STEPS_UPSTREAM_FAILED : SIM_STAT_STEPS_NOT_NEEDED]++;
         }
+        jm_batch_note_dependent(m, j);
         j->cancel = true;
         jm_move(m, j, JM_STATE(CANCELLED), false);
         m->stats[SIM_STAT_FOLLOWERS_CANCELLED]++;

@@ -251,7 +251,9 @@ void jm_notify_job_ended(struct job_model *m, const struct jm_job *j) {
 }
 
 void jm_notify_output(struct job_model *m, const struct jm_job *j) {
-    const struct jm_job *run = j->repeated_run != 0 ? job_model_find(m, j->repeated_run) : j;
+    const struct jm_job *run = j->repeated_run != 0 ? job_model_find(m, j->repeated_run)
+                               : j->item_of         ? j->item_of
+                                                    : j;
     uint64_t subject = j->seq;
     const struct jm_rule own = schedule_model_rule(m->schedules, run->schedule_seq, &subject);
     const struct jm_rule rule = jm_rule_for(m, own, j->queue_hash);

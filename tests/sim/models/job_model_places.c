@@ -102,6 +102,7 @@ static bool has(const struct jm_worker *w, const struct jm_wants *wants) {
            (!w->queues[0] || is_listed(w->queues, wants->queue)) &&
            (!wants->http || has_ability(w, "", "http")) &&
            (!wants->step || has_ability(w, "", "workflows")) &&
+           (!wants->item || has_ability(w, "", "for_each")) &&
            (!wants->container || has_ability(w, "", "container")) &&
            (wants->secrets == 0 || has_ability(w, "", "secrets")) &&
            (!wants->host[0] || strcmp(wants->host, w->id) == 0) &&
@@ -147,6 +148,7 @@ bool jm_has_candidate(const struct job_model *m, const struct jm_job *j) {
 }
 
 static uint64_t schedule_of(const struct job_model *m, const struct jm_job *j) {
+    j = j->item_of ? j->item_of : j;
     return j->repeated_run ? job_model_find(m, j->repeated_run)->schedule_seq : j->schedule_seq;
 }
 

@@ -137,6 +137,8 @@ static bool may_go(struct job_model *m, const struct jm_job *j) {
     const struct jm_queue *q = jm_find_queue(m, j->queue_hash);
     int64_t stay_ms = j->state == (int) JM_STATE(FAILED) ? m->rules.failed_ms : m->rules.ended_ms;
 
+    if (j->item_of) /* its run has been removed */
+        return true;
     if (j->schedule_seq != 0)
         return d && !d->dropped ? may_run_go(m, j, d)
                                 : is_too_many(m) || is_old(m, j, m->rules.runs_ms);
@@ -186,7 +188,8 @@ struct jm_result jm_remove(struct job_model *m, uint64_t seq) {
     for (uint64_t i = seq; i < end; i++) {
         const struct jm_job *x = job_model_find(m, i);
 
-        if (x->state <= (int) JM_STATE(RUNNING) || may_have_key(m, x) || jm_is_followed(m, x))
+        if (x->state <= (int) JM_STATE(RUNNING) || may_have_key(m, x) || jm_is_followed(m, x) ||
+            jm_batch_keeps(m, x))
             return (struct jm_result){.code = FSM_REFUSED};
     }
     if (!may_go(m, j))
@@ -196,6 +199,8 @@ struct jm_result jm_remove(struct job_model *m, uint64_t seq) {
 
         check_keys(m, x);
         check_not_reused(m, x);
+        jm_batch_check_removed(m, x);
+        m->stats[SIM_STAT_MEMBERS_REMOVED] += x->member_of != 0;
         m->counts[x->state]--;
         jm_gone(m, x);
     }

@@ -125,7 +125,8 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
     if (from == JM_STATE(PENDING) && to != from && !jm_is_held(j))
         leave_line(m, j);
     /* Together with assignments that were only planned, this job may have reached the limit. */
-    if (from == JM_STATE(RUNNING) && to != from && (j->schedule_seq > 0 || j->retry_of > 0))
+    if (from == JM_STATE(RUNNING) && to != from &&
+        (j->schedule_seq > 0 || j->retry_of > 0 || j->item_of))
         j->worker->limit_index = m->index;
     if (from == JM_STATE(RUNNING) && to != from)
         j->worker->running--;
@@ -154,11 +155,12 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
         if (j->run)
             jm_step_ended(m, j);
         jm_replace_ended(m, j);
-        if (j->schedule_seq == 0 && j->repeated_run == 0 && j->replaced_by == 0)
+        if (j->schedule_seq == 0 && j->repeated_run == 0 && j->replaced_by == 0 && !j->item_of)
             jm_notify_job_ended(m, j);
         if (j->printed && m->level >= FSM_CRON_LEVEL)
             jm_notify_output(m, j);
     }
+    jm_batch_changed(m, j);
     note_version(m, j);
     tell(m, j, from);
     if (from != 0 && from != to && (j->schedule_seq != 0 || j->repeated_run != 0))
@@ -217,7 +219,7 @@ static bool was_capable(const struct jm_worker *w, const struct jm_wants *wants,
     return jm_is_capable(w, wants) && w->work_index <= known &&
            (w->described_index <= known ||
             !(wants->user[0] || wants->memory || wants->cpus || wants->tasks || wants->container ||
-              wants->http || wants->step));
+              wants->http || wants->step || wants->item));
 }
 
 /* Returns true for a task that the leader separates from other jobs, which changes the order. */
@@ -502,6 +504,7 @@ struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__Upd
         }
     } else {
         j->result_hash = to == JM_STATE(COMPLETED) && x->result[0] ? jm_text_hash(x->result) : 0;
+        (void) snprintf(j->result, sizeof(j->result), "%s", j->result_hash ? x->result : "");
         j->bad_response = x->result_error[0] != '\0';
         j->failure_reason = reason;
         j->exit_code = x->exit_code;
@@ -517,6 +520,10 @@ struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__Upd
 /* ---- cancels --------------------------------------------------------------------------------- */
 
 static void cancel(struct job_model *m, struct jm_job *j, bool kill, bool by_schedule) {
+    if (j->batch) {
+        jm_batch_cancel(m, j, kill, by_schedule);
+        return;
+    }
     if (j->cancel && (j->kill || !kill))
         return; /* nothing new */
     j->cancel = true;
@@ -540,4 +547,8 @@ void jm_cancel_run(struct job_model *m, uint64_t seq, bool kill) {
 
     ASSERT(j);
     cancel(m, j, kill, true);
+}
+
+void jm_cancel_member(struct job_model *m, struct jm_job *j, bool kill) {
+    cancel(m, j, kill, false);
 }

@@ -1,6 +1,8 @@
 /* Reads the parts of a JobSpec that the model needs, with the defaults that job.proto documents. */
 #include "sim/models/job_model.h"
 
+#include "lib/domain/job_id.h"
+
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -69,6 +71,10 @@ static struct jm_spec read_spec(const Chronos__V1__JobSpec *s) {
     spec.name_hash = s->name[0] ? jm_text_hash(s->name) : 0;
     read_wants(s, &spec.wants);
     spec.ignores_inputs = spec.wants.http && !s->http->send_inputs;
+    if (s->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH)
+        spec.close_ms = or_default(s->batch->close_timeout_ms, 24LL * 3600 * 1000);
+    if (job_id_parse(s->in_batch, &spec.in_batch) != 0)
+        spec.in_batch = 0;
     if (s->retry)
         read_retry(s->retry, &spec.times);
     if (s->unique) {

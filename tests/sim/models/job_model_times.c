@@ -17,7 +17,7 @@ static bool is_live(const struct jm_job *j) {
 }
 
 bool jm_is_held(const struct jm_job *j) {
-    return j->starts_ms != 0 || j->follows || j->awaits_overlap || j->awaits_key;
+    return j->starts_ms != 0 || j->follows || j->awaits_overlap || j->awaits_key || j->batch;
 }
 
 /* Starts the timeouts of a job that now waits for a worker. */
@@ -60,6 +60,7 @@ void jm_time_attempt(const struct job_model *m, struct jm_job *j) {
 
 void jm_release(struct job_model *m, struct jm_job *j) {
     j->updated_index = m->index;
+    jm_batch_changed(m, j);
     if (jm_is_held(j))
         return;
     may_start(m, j);
@@ -142,6 +143,8 @@ bool jm_again(struct job_model *m, struct jm_job *j, int reason,
 static int64_t next_of(const struct jm_job *j) {
     int64_t ms = INT64_MAX;
 
+    if (j->batch && j->batch->due_ms != 0)
+        ms = j->batch->due_ms;
     if (j->starts_ms != 0)
         ms = j->starts_ms;
     if (j->queue_ends_ms != 0)
@@ -191,15 +194,19 @@ static void happens(struct job_model *m, struct jm_job *j, int64_t task_wait_ms)
 }
 
 struct jm_result jm_due(struct job_model *m, const Chronos__Internal__V1__DueJobs *x) {
+    m->batch_slots = 0;
     for (int n = 0; n < DUE_MAX; n++) {
         struct jm_job *first = NULL;
 
         for (struct jm_job *j = m->live; j; j = j->live_next)
             if (next_of(j) <= m->now_ms && (!first || next_of(j) < next_of(first)))
                 first = j;
-        if (!first)
+        if (!first || (first->batch && jm_batch_is_exhausted(m)))
             break;
-        happens(m, first, x->task_wait_ms);
+        if (first->batch)
+            jm_batch_advance(m, first);
+        else
+            happens(m, first, x->task_wait_ms);
     }
     return (struct jm_result){.code = FSM_OK};
 }

@@ -30,8 +30,10 @@ static bool append(struct jm_graph *g, const Chronos__V1__Step *x) {
             return false;
         after |= BIT(position_of(g, x->after[i]));
     }
-    if (position_of(g, x->name) < g->count)
+    if (position_of(g, x->name) < g->count ||
+        (x->for_each[0] && position_of(g, x->for_each) == g->count))
         return false;
+    after |= x->for_each[0] ? BIT(position_of(g, x->for_each)) : 0;
     ASSERT(chronos__v1__job_spec__get_packed_size(x->job) <= sizeof(encoded));
     *step =
         (struct jm_step){.after = after,
@@ -43,6 +45,7 @@ static bool append(struct jm_graph *g, const Chronos__V1__Step *x) {
                          .queue_hash = jm_text_hash(x->job->queue)};
     step->spec.wants.step = !step->spec.wants.task[0];
     (void) snprintf(step->name, sizeof(step->name), "%s", x->name);
+    (void) snprintf(step->for_each, sizeof(step->for_each), "%s", x->for_each);
     g->count++;
     return true;
 }
@@ -129,6 +132,9 @@ struct jm_run *jm_run_create(struct job_model *m, const struct jm_graph *g,
         job.max_attempts = x->max_attempts;
         job.queue_hash = x->queue_hash;
         job.same_run = run->jobs++ > 0;
+        job.batch = x->for_each[0]
+                        ? jm_batch_new(m, run->steps[position_of(g, x->for_each)].seq, x->previous)
+                        : NULL;
         if (!jm_create(m, &job, &upstream))
             return NULL;
     }
@@ -186,7 +192,13 @@ bool jm_rerun_plan(const struct job_model *m, const struct jm_run *old, const ch
     for (size_t i = 0; i < g->count; i++) {
         const struct jm_job *j = job_of(m, old, g->steps[i].name);
 
-        if (!j || jm_step_is_bad(j) || g->steps[i].after & dirty)
+        if (!j || g->steps[i].after & dirty || strcmp(j->step->for_each, g->steps[i].for_each) != 0)
+            dirty |= BIT(i);
+        /* A step that is repeated only because it did not complete keeps its completed items. */
+        g->steps[i].previous = dirty & BIT(i) || !j->batch ? 0
+                               : j->batch->closed          ? j->seq
+                                                           : j->batch->previous;
+        if (j && jm_step_is_bad(j))
             dirty |= BIT(i);
         g->steps[i].seq = j && !(dirty & BIT(i)) && j->state == JM_STATE(COMPLETED) ? j->seq : 0;
         if (g->steps[i].seq == 0)

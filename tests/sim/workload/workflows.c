@@ -2,6 +2,7 @@
 #include "sim/checkers/checker_model.h"
 #include "sim/models/schedule_model.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #define USUAL_STEPS_MAX 8
@@ -55,6 +56,9 @@ void sim_steps_draw(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {
             x->when = (Chronos__V1__DependencyRule) rng_below(rng, 3);
         x->run_if_cancelled =
             x->when != 0 && sim_level(n) >= JM_WHOLE_RUN_LEVEL && rng_chance(rng, 400);
+        if (i > 0 && x->when == 0 && sim_has(w, SIM_FAN_OUT) && sim_level(n) >= JM_BATCH_LEVEL &&
+            rng_chance(rng, 600))
+            x->for_each = spec->steps[rng_below(rng, i)]->name;
     }
     shuffle(rng, spec->steps, spec->n_steps);
     spec->job = NULL;
@@ -97,6 +101,23 @@ ProtobufCBinaryData sim_params_draw(struct world *w) {
     p->params[0]->key = sim_text("DAY");
     p->params[p->n_params++]->value = sim_format(w, "%u", (unsigned) rng_below(&w->rng, 1000));
     return sim_pack(w, &p->base);
+}
+
+bool sim_returns_items(const struct world *w, uint64_t seq) {
+    const struct jm_job *j = job_model_find(w->checker.model->jobs, seq);
+
+    return sim_has(w, SIM_FAN_OUT) && j && j->run && seq % 9 != 0;
+}
+
+char *sim_items_of(uint64_t seq, char out[32]) {
+    size_t len = 0;
+
+    out[len++] = '[';
+    for (unsigned i = 0; i < seq % 5; i++)
+        len += (size_t) snprintf(out + len, 32 - len, "%s%u", i > 0 ? "," : "",
+                                 (unsigned) (seq % 100) * 10 + i);
+    memcpy(out + len, "]", 2);
+    return out;
 }
 
 /* ---- the actor ------------------------------------------------------------------------------- */

@@ -41,6 +41,7 @@ static const struct {
     [SIM_WORKFLOWS] = {350, NO_HISTORY},
     [SIM_REBOOTS] = {200, NO_SCENARIO},
     [SIM_CRONTABS] = {300, NO_HISTORY},
+    [SIM_FAN_OUT] = {400, NO_HISTORY | NO_SCENARIO},
 };
 
 /* An actor is a client that repeatedly sends one kind of command to a random node. */
@@ -63,6 +64,7 @@ static const struct {
     {SIM_NOTIFICATIONS, 4, 2000, sim_alarms_flap, NULL},
     {SIM_SECRETS, 4, 500, sim_secret_change, NULL},
     {SIM_WORKFLOWS, 4, 500, sim_workflow_runs_manage, NULL},
+    {SIM_FAN_OUT, 5, 200, sim_fan_out, NULL},
     {SIM_WORKER_ADMIN, 2, 1000, sim_workers_manage, sim_workers_undrain},
     {SIM_MANUAL_RETRIES, 5, 1500, sim_jobs_dismiss, NULL},
 };
@@ -85,6 +87,8 @@ void sim_workload_draw(struct world *w) {
         w->node_options.fsm.automatic_keep_ms = (int64_t) rng_range(&w->rng, 100, 3000);
         w->node_options.fsm.automatic_newest = rng_range(&w->rng, 1, 6);
     }
+    if (sim_has(w, SIM_FAN_OUT)) /* so that small batches need several entries */
+        w->node_options.fsm.batch_page = (uint32_t) rng_range(&w->rng, 1, 5);
     if (sim_has(w, SIM_PIPELINES)) {
         w->schedules = 5;
         w->schedule_permille = 400;

@@ -40,6 +40,7 @@ enum sim_feature {
     SIM_WORKFLOWS,
     SIM_REBOOTS, /* jobs that reboot their host, and workers that send a goodbye and have a place */
     SIM_CRONTABS, /* schedules that are retired and revived */
+    SIM_FAN_OUT,  /* batches with members, and steps with for_each */
     SIM_FEATURES
 };
 
@@ -109,6 +110,10 @@ void sim_steps_draw(struct sim_node *n, Chronos__V1__ScheduleSpec *spec);
 bool sim_steps_fit(const Chronos__V1__ScheduleSpec *spec);
 /* Gives the workflow @put a cycle, an unknown upstream step or a repeated name. */
 void sim_steps_break(struct world *w, Chronos__Internal__V1__PutSchedule *put);
+/* Returns true if the job @seq returns an array, which a step with for_each may need. */
+bool sim_returns_items(const struct world *w, uint64_t seq);
+/* Returns that array in @out. */
+char *sim_items_of(uint64_t seq, char out[32]);
 /* Returns an encoded RunParams. */
 ProtobufCBinaryData sim_params_draw(struct world *w);
 
@@ -135,6 +140,7 @@ Chronos__V1__NotifyRule *sim_notify_rule_draw(struct sim_node *n);
 
 void sim_batch_submit(struct sim_node *n);         /* batches.c */
 void sim_jobs_dismiss(struct sim_node *n);         /* retries.c */
+void sim_fan_out(struct sim_node *n);              /* fan_out.c */
 void sim_jobs_retry(struct sim_node *n);           /* retries.c */
 void sim_replacements_submit(struct sim_node *n);  /* replacements.c */
 void sim_queue_change(struct sim_node *n);         /* queues.c */

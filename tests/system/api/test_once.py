@@ -258,6 +258,8 @@ ROWS = [
     Row("job retry", "RetryJobs", lambda w: w.client.cancel(
         w.client.submit(rpc.noop()).job_id).id, lambda w, x: [x],
         lambda w, x: len([j for j in w.client.list() if j.retry_of == x])),
+    Row("job close", "CloseBatch", lambda w: w.client.submit(rpc.job_pb.JobSpec(batch={})).job_id, lambda w, x: [x],
+        lambda w, x: int(w.client.get(x).state == rpc.COMPLETED)),
     Row("schedule create", "CreateSchedule", lambda w: w.name("s"),
         lambda w, x: [x, "--cron", "@daily", "--", "true"], lambda w, x: int(bool(w.get(x)))),
     Row("schedule update", "UpdateSchedule", lambda w: (lambda n: (n, w.get(n).version))(

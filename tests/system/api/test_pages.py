@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
 """The dashboard as people use it: web/test/test_pages.js in a browser, against a real node.
 
-The other scripts in web/test cover workflows, the presentation of problems, queues and Firefox, each on its own node.
+The other scripts in web/test cover workflows, batches, problems, queues, failures and Firefox, each on its own node.
 
 The test is skipped without a browser, or without the npm packages of web/package.json.
 """
@@ -33,6 +33,10 @@ def test_workflows(c):
     run_script(c, "test_workflows.js")
 
 
+def test_batches(c):
+    run_script(c, "test_batches.js")
+
+
 def test_diagnosis(c):
     run_script(c, "test_diagnosis.js")
 
@@ -57,7 +61,7 @@ def main():
         checks.skip_script("the npm packages of web could not be installed")
     if not any(map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))):
         checks.skip_script("Chromium is not installed")
-    checks.run(test_pages, test_workflows, test_diagnosis, test_queues, test_failures, test_firefox)
+    checks.run(test_pages, test_workflows, test_batches, test_diagnosis, test_queues, test_failures, test_firefox)
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ import signal
 import time
 
 from tests.system.lib import certificates, checks, conformance_application, conformance_isolation, processes, rpc
+from tests.system.lib import conformance_batches
 from tests.system.lib.checks import wait_for
 from tests.system.lib.cluster import Cluster, silent_address
 from tests.system.lib.http_proxy import HttpProxy
@@ -473,7 +474,7 @@ SCENARIOS = (basics, bulk, failures, invalid_data, cancel_and_progress, replacem
              time_limits, cpu_bound, worker_killed,
              worker_frozen, worker_partitioned, lost_responses, rolling_deploy, drain, long_job_among_short_ones,
              schedules, workflows, *conformance_isolation.SCENARIOS, *conformance_application.SCENARIOS, tokens,
-             token_rotation, transport, tls, node_frozen, leader_killed, outage)
+             token_rotation, transport, tls, *conformance_batches.SCENARIOS, node_frozen, leader_killed, outage)
 
 
 def main(command, env, isolated=True):

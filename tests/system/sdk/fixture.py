@@ -228,6 +228,43 @@ def parent(queue):
     return await_child(child) if ASYNC else app.client.submit(child).result()
 
 
+def resolved(coroutine):
+    """Runs a coroutine in a synchronous handler, or returns it to an async handler."""
+    return coroutine if ASYNC else asyncio.run(coroutine)
+
+
+def own_client():
+    return app.async_client if ASYNC else app.client
+
+
+@handler
+def plan(attempts, callback):
+    async def submit(attempt):
+        batch = await value_of(own_client().submit_batch(map(request, attempts[attempt - 1]), request(callback)))
+        return batch.callback.id if attempt == len(attempts) else explode(0)
+
+    return resolved(submit(sdk.context().attempt))
+
+
+@handler
+def collect():
+    return resolved(value_of(own_client().batch().results()))
+
+
+@handler
+def tally():
+    async def read(batch):
+        return {"failed": (await value_of(batch.progress())).failed,
+                "states": [member.state for member in await value_of(batch.members())]}
+
+    return resolved(read(own_client().batch()))
+
+
+@handler
+def item(value):
+    return [value, sdk.context().item, sdk.context().position]
+
+
 def extra():
     return "new"
 
@@ -248,6 +285,8 @@ def request(job):
 async def value_of(call):
     if inspect.isasyncgen(call):
         return [item async for item in call]
+    if inspect.isgenerator(call):
+        return list(call)
     return await call if inspect.isawaitable(call) else call
 
 
@@ -272,6 +311,15 @@ async def submit_each(client, jobs):
             else {"id": item.id} for item in results]
 
 
+async def perform_on_batch(client, op, fields):
+    if op == "batch_results":
+        return await value_of(client.batch(fields["id"]).results())
+    batch = await value_of(client.batch(fields["id"]).reopen() if op == "reopen" else client.submit_batch(
+        map(request, fields["members"]), fields["callback"] and request(fields["callback"]),
+        idempotency_key=fields.get("idempotency_key")))
+    return {"id": batch.id, "existing": batch.existing, "callback": batch.callback.id}
+
+
 def synchronize(name, schedules):
     other = sdk.App(name=name)
     for item in schedules:
@@ -282,6 +330,8 @@ def synchronize(name, schedules):
 async def perform(client, op, queue="", **fields):
     if op == "submit_each":
         return await submit_each(client, fields["jobs"])
+    if op in ("submit_batch", "batch_results", "reopen"):
+        return await perform_on_batch(client, op, fields)
     if op == "sync":
         return synchronize(fields["app"], fields["schedules"])
     if op.endswith("run"):

@@ -118,7 +118,7 @@ static void test_record_to_job(void **state) {
     assert_non_null(resp);
     assert_int_equal(resp->index, 500);
     j = resp->job;
-    assert_int_equal(j->base.descriptor->n_fields, 42); /* a new one needs its row */
+    assert_int_equal(j->base.descriptor->n_fields, 46); /* a new one needs its row */
     assert_int_equal(j->base.n_unknown_fields, 0);
     assert_string_equal(j->id, "j211");
     assert_int_equal(j->spec->payload_case, CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL);

@@ -1,4 +1,4 @@
-/* JSON values of users: the input and result of a job. JavaScript would round a 64-bit id and turn 1.0 into 1, so such numbers
+/* JSON values of users: the input, item and result of a job. JavaScript would round a 64-bit id and turn 1.0 into 1, so such numbers
  * keep their source text. Browsers without JSON.rawJSON round them. */
 const { rawJSON } = JSON as { rawJSON?: (text: string) => object };
 
@@ -11,7 +11,7 @@ function copyUserValues(to: unknown, from: unknown): void {
   if (typeof to !== 'object' || !to) return;
   const [plain, exact] = [to, from] as [Record<string, unknown>, Record<string, unknown>];
   for (const key of Object.keys(plain)) {
-    if (key === 'input' || key === 'result') plain[key] = exact[key];
+    if (key === 'input' || key === 'result' || key === 'item') plain[key] = exact[key];
     else copyUserValues(plain[key], exact[key]);
   }
 }
@@ -19,7 +19,7 @@ function copyUserValues(to: unknown, from: unknown): void {
 /* Parses a response of the API. Its own numbers are ordinary numbers. */
 export function parseResponse(text: string): unknown {
   const body: unknown = JSON.parse(text);
-  if (/"(input|result)": ?(?!null)/.test(text)) copyUserValues(body, parseExact(text));
+  if (/"(input|result|item)": ?(?!null)/.test(text)) copyUserValues(body, parseExact(text));
   return body;
 }
 

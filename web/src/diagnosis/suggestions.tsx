@@ -5,6 +5,7 @@ import { actionKindLabels } from '../../generated/labels';
 import { cancel, resume, runAgain, testNotifier } from '../ui/acts';
 import { call, isScoped, may } from '../api/api';
 import { RerunDialog, runToRerun } from '../forms/rerun';
+import { closeBatch, reopenBatch } from '../jobs/batch';
 import { failuresLink, link, taskLink } from '../ui/route';
 import type { ActionKind, Methods, ObjectRef, Run, SuggestedAction } from '../api/types';
 import { Act, ask, Command, tell } from '../ui/ui';
@@ -47,6 +48,9 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
   },
   ACTION_KIND_CANCEL_JOB: { method: 'CancelJob', act: async (id) => cancel(await jobOf(id)) },
   ACTION_KIND_LIST_RUNNING_JOBS: { method: 'ListJobs', href: () => '#/jobs?state=JOB_STATE_RUNNING' },
+  ACTION_KIND_LIST_MEMBERS: showJob,
+  ACTION_KIND_CLOSE_BATCH: { method: 'CloseBatch', act: closeBatch },
+  ACTION_KIND_REOPEN_BATCH: { method: 'RetryJobs', act: reopenBatch },
   ACTION_KIND_SHOW_RUN: { method: 'GetRun', href: objectLink },
   ACTION_KIND_RERUN_WORKFLOW: {
     method: 'RerunWorkflow',

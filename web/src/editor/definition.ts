@@ -1,6 +1,6 @@
 /* Converts between the definition of a schedule, which can have steps, and the texts of the editor.
  *
- * In a workflow, the text "steps" lists the ids of the steps, and the field F of a step is "ID/F". The text "ID/after" lists ids too.
+ * In a workflow, the text "steps" lists the ids of the steps, and the field F of a step is "ID/F". The texts "ID/after" and "ID/for_each" contain ids.
  * An id is derived from the name that the step had when it was read, and does not change when the user renames the step. Thus
  * dependencies follow a rename, even if the name is temporarily empty or equal to another. */
 import { ApiError } from '../api/api';
@@ -16,11 +16,12 @@ import {
   ofWorkflow,
   shownText,
   stepAfter,
+  stepForEach,
   type Texts,
   textsOf,
 } from '../forms/fields';
 import type { ScheduleSpec } from '../api/types';
-import { stepsOf } from '../ui/words';
+import { stepsOf, upstreamOf } from '../ui/words';
 
 export const idsIn = (text = ''): string[] => text.split(' ').filter(Boolean);
 export const stepIds = (texts: Texts): string[] => idsIn(texts['steps']);
@@ -41,22 +42,25 @@ const only = (texts: Texts, fields: Field[]): Texts =>
 export const nameOf = (texts: Texts, id: string): string =>
   stepIds(texts).includes(id) ? (texts[`${id}/name`] ?? '').trim() : decodeURIComponent(id);
 export const afterOf = (texts: Texts, id: string): string[] => idsIn(texts[`${id}/after`]).map((other) => nameOf(texts, other));
+export const sourceOf = (texts: Texts, id: string): string | undefined =>
+  idsIn(texts[`${id}/for_each`]).map((other) => nameOf(texts, other))[0];
 
 /* Returns the texts of steps whose dependencies are given by name. If @known is given, the steps get those ids. */
-export function stepTexts(steps: { texts: Texts; after: string[] }[], known?: string[]): Texts {
+export function stepTexts(steps: { texts: Texts; after: string[]; source: string }[], known?: string[]): Texts {
   const names = steps.map((step) => step.texts['name'] ?? '');
   const ids = known ?? names.map((name, i) => (name && names.indexOf(name) === i ? encodeURIComponent(name) : `+${String(i)}`));
+  const idOfName = (name: string): string => ids[names.indexOf(name)] ?? encodeURIComponent(name);
   const texts: Texts = { steps: ids.join(' ') };
   for (const [i, step] of steps.entries()) {
-    const after = step.after.map((name) => ids[names.indexOf(name)] ?? encodeURIComponent(name)).join(' ');
-    Object.assign(texts, prefixed(ids[i] ?? '', { ...step.texts, after }));
+    const after = step.after.map(idOfName).join(' ');
+    Object.assign(texts, prefixed(ids[i] ?? '', { ...step.texts, after, ...(step.source && { for_each: idOfName(step.source) }) }));
   }
   return texts;
 }
 
 /* The placeholder job of a workflow is omitted. */
 export function textsOfSpec(spec: ScheduleSpec, ids?: string[]): Texts {
-  const steps = stepsOf(spec).map((step) => ({ texts: textsOf(ofStep, step), after: step.after }));
+  const steps = stepsOf(spec).map((step) => ({ texts: textsOf(ofStep, step), after: step.after, source: step.for_each }));
   return steps.length > 0 ? { ...textsOf(ofWorkflow, spec), ...stepTexts(steps, ids) } : textsOf(ofSchedule, spec);
 }
 
@@ -66,7 +70,7 @@ export function specFrom(texts: Texts): { spec: ScheduleSpec; errors: Texts } {
     message['steps'] = stepIds(texts).map((id) => {
       const step = messageFrom(ofStep, partOf(texts, id));
       Object.assign(errors, prefixed(id, step.errors));
-      return { ...step.message, after: afterOf(texts, id) };
+      return { ...step.message, after: afterOf(texts, id), for_each: sourceOf(texts, id) };
     });
   return { spec: message as unknown as ScheduleSpec, errors };
 }
@@ -92,7 +96,10 @@ export function errorsOfSpec(texts: Texts, e: unknown): Texts {
   if (id === undefined || !(e instanceof ApiError)) return errorsOf(texts['steps'] ? ofWorkflow : ofSchedule, e);
   return prefixed(
     id,
-    errorsOf([...ofStep, stepAfter], new ApiError(e.status, e.message.replace(prefix, ''), e.field.slice(prefix.length))),
+    errorsOf(
+      [...ofStep, stepAfter, stepForEach],
+      new ApiError(e.status, e.message.replace(prefix, ''), e.field.slice(prefix.length)),
+    ),
   );
 }
 
@@ -111,13 +118,14 @@ export function addStep(texts: Texts, job: Texts, after: string): Texts {
   return { ...texts, ...prefixed(id, { ...job, name: `step${String(n)}`, after }), steps: [...ids, id].join(' ') };
 }
 
-/* The dependents of a removed step inherit its dependencies, so that the remaining steps keep their order. */
+/* The dependents of a removed step inherit its dependencies, so that the remaining steps keep their order. A step that
+ * ran for each of its items keeps that reference, so that the user must choose another source before saving. */
 export function removeStep(texts: Texts, id: string): Texts {
   const ids = stepIds(texts).filter((other) => other !== id);
   const rest = Object.fromEntries(Object.entries(texts).filter(([key]) => !key.startsWith(`${id}/`)));
   for (const other of ids) {
     const after = idsIn(texts[`${other}/after`]).flatMap((x) =>
-      x === id ? idsIn(texts[`${id}/after`]).filter((y) => y !== id && y !== other) : [x],
+      x === id ? upstreamOf(idsIn(texts[`${id}/after`]), texts[`${id}/for_each`]).filter((y) => y !== id && y !== other) : [x],
     );
     rest[`${other}/after`] = [...new Set(after)].join(' ');
   }
@@ -160,6 +168,7 @@ export function changesOf(a: Texts, b: Texts): Change[] {
       [
         ...ofFields(ofStep, partOf(a, id), partOf(b, id)).map((c) => ({ ...c, key: `${id}/${c.key}` })),
         ...ofIds(`${id}/after`, labelOf(stepAfter)),
+        ...ofIds(`${id}/for_each`, labelOf(stepForEach)),
       ].map((c) => ({ ...c, label: `${nameOf(b, id)}: ${c.label}` })),
     ),
   ];

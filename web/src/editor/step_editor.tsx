@@ -1,11 +1,11 @@
 /* The part of the schedule form that chooses between one job and steps, and edits the steps. */
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { addStep, idsIn, nameOf, partOf, removeStep, stepIds, toSingleJob, toWorkflow } from './definition';
+import { addStep, idsIn, nameOf, partOf, removeStep, sourceOf, stepIds, toSingleJob, toWorkflow } from './definition';
 import { idOf, ofOwnJob, ofStep, type Texts } from '../forms/fields';
 import { type FormState, Inputs, newJob, Problem, Sections } from '../forms/form';
 import { StepGraph } from '../workflows/step_graph';
 import { ask, State } from '../ui/ui';
-import { countText, plain, ruleText } from '../ui/words';
+import { countText, plain, ruleText, upstreamOf } from '../ui/words';
 
 interface Props {
   texts: Texts;
@@ -48,6 +48,35 @@ function After({ texts, id, form }: { texts: Texts; id: string; form: FormState 
         </p>
       </div>
     </fieldset>
+  );
+}
+
+function ForEach({ texts, id, form }: { texts: Texts; id: string; form: FormState }) {
+  const chosen = form.texts['for_each'] ?? '';
+  const error = form.errors['for_each'];
+  return (
+    <div class="field">
+      <label for="for-each">For each item of</label>
+      <select
+        id="for-each"
+        value={chosen}
+        aria-describedby="for-each-notes"
+        aria-invalid={error !== undefined}
+        onChange={(event) => {
+          form.set('for_each', event.currentTarget.value);
+        }}
+      >
+        {[...new Set(['', ...stepIds(texts).filter((other) => other !== id), chosen])].map((other) => (
+          <option key={other} value={other}>
+            {other ? plain(nameOf(texts, other) || '(no name)') : '(run once)'}
+          </option>
+        ))}
+      </select>
+      <div id="for-each-notes" class="help">
+        {error && <p class="wrong">{plain(error)}</p>}
+        <p>The job runs once for each item of that step's result, which must be a JSON array.</p>
+      </div>
+    </div>
   );
 }
 
@@ -104,7 +133,8 @@ export function StepEditor({ texts, errors, rejected, edit }: Props) {
     return {
       id: x,
       name: nameOf(texts, x) || '(no name)',
-      after: idsIn(texts[`${x}/after`]),
+      after: upstreamOf(idsIn(texts[`${x}/after`]), texts[`${x}/for_each`]),
+      source: sourceOf(texts, x),
       rule: ruleText(texts[`${x}/when`] ?? ''),
       style: hasError ? 'bad' : '',
       detail: hasError ? (
@@ -150,6 +180,9 @@ export function StepEditor({ texts, errors, rejected, edit }: Props) {
         <Problem text={form.errors['']} />
         <Inputs fields={ofStep.filter((f) => !ofOwnJob.includes(f))} form={form} />
         <After texts={texts} id={id} form={form} />
+        <div class="fields">
+          <ForEach texts={texts} id={id} form={form} />
+        </div>
         {/* A step cannot run on each worker. The field remains while it has a value, so that the node's error can appear at it. */}
         <Sections fields={ofOwnJob.filter((f) => f.key !== 'run_on' || form.texts[idOf(f)])} form={form} />
       </section>

@@ -1,8 +1,7 @@
 /* Converts between the schedule form and a schedule file (docs/reference/schedule-file.md). */
 import * as yaml from 'js-yaml';
-import { payloads } from '../../generated/forms';
 import { freshKey, messageOf } from '../api/api';
-import { afterOf, partOf, stepIds, stepTexts } from './definition';
+import { afterOf, partOf, sourceOf, stepIds, stepTexts } from './definition';
 import {
   applies,
   type Field,
@@ -15,7 +14,9 @@ import {
   ofOwnJob,
   ofStep,
   ofWorkflow,
+  ownPayloads,
   stepAfter,
+  stepForEach,
   type Texts,
 } from '../forms/fields';
 import { jsonText, parseExact } from '../api/json';
@@ -69,7 +70,13 @@ export function toYaml(texts: Texts): string {
       ofStep.filter((f) => !ofOwnJob.includes(f)),
       part,
     );
-    return { name: part['name'], after: after.length > 0 ? after : undefined, ...own, job: keysOf(ofOwnJob, part) };
+    return {
+      name: part['name'],
+      after: after.length > 0 ? after : undefined,
+      for_each: sourceOf(texts, id),
+      ...own,
+      job: keysOf(ofOwnJob, part),
+    };
   });
   const schedule = { ...keysOf(ofWorkflow, texts), ...(steps.length > 0 ? { steps } : { job: keysOf(ofOwnJob, texts) }) };
   return yaml
@@ -108,7 +115,7 @@ function textsOfKeys(fields: Field[], keys: Mapping, prefix = ''): Texts {
   for (const [key, value] of Object.entries(keys)) {
     const field = fields.find((f) => f.kind !== 'PAYLOAD' && f.key === key && idOf(f) === prefix + key);
     if (field) texts[idOf(field)] = textOf(field, value);
-    else if (!key.startsWith('x-') && !(prefix && Object.hasOwn(payloads, key))) throw new Error(`${prefix}${key}: unknown key.`);
+    else if (!key.startsWith('x-') && !(prefix && ownPayloads.includes(key))) throw new Error(`${prefix}${key}: unknown key.`);
   }
   return texts;
 }
@@ -120,11 +127,9 @@ function textsOfJob(job: unknown, typed: unknown): Texts {
   if ('input' in keys) keys['input'] = jsonText(mapping(typed, 'job')['input'], 2);
   else if (input_json !== undefined) keys['input'] = input_json;
   if ('input' in keys && !('task' in keys)) throw new Error('job.input: requires the key task.');
-  const kinds = Object.keys(payloads).filter(
-    (p) => keys[p] !== undefined && keys[p] !== null && (p !== 'noop' || keys[p] === 'true'),
-  );
+  const kinds = ownPayloads.filter((p) => keys[p] !== undefined && keys[p] !== null && (p !== 'noop' || keys[p] === 'true'));
   if (kinds.length === 0 && keys['image']) kinds.push('command'); // The image has its own command.
-  if (kinds.length !== 1) throw new Error(`job: exactly one of these keys is required: ${Object.keys(payloads).join(', ')}.`);
+  if (kinds.length !== 1) throw new Error(`job: exactly one of these keys is required: ${ownPayloads.join(', ')}.`);
   return { 'job.payload': kinds[0] ?? '', ...textsOfKeys(ofOwnJob, keys, 'job.') };
 }
 
@@ -133,10 +138,10 @@ function textsOfSteps(steps: unknown, typed: unknown): Texts {
   return stepTexts(
     steps.map((step, i) => {
       const where = `steps[${String(i)}]`;
-      const { job, after, ...own } = mapping(step, where);
+      const { job, after, for_each, ...own } = mapping(step, where);
       try {
         const texts = { ...textsOfKeys(ofStep, own), ...textsOfJob(job, (typed as Mapping[])[i]?.['job']) };
-        return { texts, after: listOf(stepAfter, textOf(stepAfter, after ?? null)) };
+        return { texts, after: listOf(stepAfter, textOf(stepAfter, after ?? null)), source: textOf(stepForEach, for_each ?? null) };
       } catch (e) {
         throw new Error(`${where}.${messageOf(e)}`);
       }

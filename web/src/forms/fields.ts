@@ -43,12 +43,17 @@ const payload: Field = {
   choices: Object.fromEntries(Object.keys(payloads).map((p) => [p, p])),
 };
 
+/* A batch can only be submitted. */
+export const ownPayloads = Object.keys(payloads).filter((p) => p !== 'batch');
 export const ofJob = [payload, ...jobFields];
 /* The fields of the job of a schedule or step. */
-export const ofOwnJob = ofJob.filter((f) => !f.submitOnly);
+export const ofOwnJob = [
+  { ...payload, choices: Object.fromEntries(ownPayloads.map((p) => [p, p])) },
+  ...jobFields.filter((f) => !f.submitOnly),
+];
 export const ofWorkflow = [name, ...scheduleFields.filter((f) => f.key !== 'name')];
 export const ofSchedule = [...ofWorkflow, ...ofOwnJob];
-/* The field "after" of a step is not a text. See definition.ts. */
+/* The fields "after" and "for_each" of a step refer to other steps. See definition.ts. */
 export const ofStep: Field[] = [
   { ...name, label: 'Step name' },
   ...scheduleFields
@@ -68,6 +73,14 @@ export const ofStep: Field[] = [
   ...ofOwnJob,
 ];
 export const stepAfter: Field = { ...base, key: 'after', path: ['after'], kind: 'TEXTS', help: '', label: 'After steps' };
+export const stepForEach: Field = {
+  ...base,
+  key: 'for_each',
+  path: ['for_each'],
+  kind: 'TEXT',
+  help: '',
+  label: 'For each item of',
+};
 
 const events = {
   failed: 'broken',
@@ -115,6 +128,7 @@ const labels: Texts = {
   'job.after': 'Run after jobs',
   'job.after_run': 'Run after runs',
   'job.when': 'Upstream result',
+  'job.in_batch': 'Add to batch',
 };
 
 export const labelOf = (f: Field): string => f.label ?? labels[idOf(f)] ?? capitalized(f.key.replaceAll('_', ' '));
@@ -122,12 +136,13 @@ export const labelOf = (f: Field): string => f.label ?? labels[idOf(f)] ?? capit
 /* A field that this kind of job cannot have stays in the form while it has a value, so that the node's error can appear at it. */
 export function applies(f: Field, texts: Texts): boolean {
   if (f.payload) return f.payload === texts['job.payload'];
+  if (texts['job.payload'] === 'batch') return Boolean(texts[idOf(f)]) || ['payload', 'name', 'queue', 'labels'].includes(f.key);
   return Boolean(texts[idOf(f)]) || !f.notFor.includes(texts['job.payload'] ?? '');
 }
 
 /* Returns true for a text of a payload that may have several lines, and whose white space matters. */
 export const isVerbatim = (f: Field): boolean =>
-  f.payload === 'http' ? f.key === 'http_body' : f.payload !== '' && f.key !== 'task';
+  f.payload === 'http' ? f.key === 'http_body' : !['', 'batch'].includes(f.payload) && f.key !== 'task';
 export const isList = (f: Field): boolean => f.kind === 'TEXTS' || f.kind === 'NUMBERS';
 
 /* ---- single values ------------------------------------------------------------------------------ */
@@ -258,7 +273,7 @@ function parse(f: Field, raw: string, timeZone: string): unknown {
     case 'TEXT':
       return isVerbatim(f) || f.key === 'description' ? raw : f.key === 'host' ? workerId(text) : text;
     case 'PAYLOAD':
-      return f.choices[text] && jobFields.some((x) => x.payload === text) ? {} : { [choose(f, text)]: {} };
+      return f.choices[text] && jobFields.some((x) => x.key === text) ? {} : { [choose(f, text)]: {} };
     case 'TEXTS':
       return listOf(f, raw).map((word) => choose(f, word));
     case 'NUMBERS':

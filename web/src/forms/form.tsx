@@ -163,7 +163,7 @@ const sections: [string, RegExp][] = [
   ['Container', /^job\.(image|pull|mounts|no_network)$/],
   ['Retries and limits', /^job\.(retry|max_attempts|lost_after|kill_grace|\w+_timeout|output_limit|memory|cpus|tasks|limits_)/],
   ['Queue and placement', /^job\.(queue|limit_key|head_start|require|prefer|run_on)|^max_per_worker/],
-  ['Dependencies', /^(job\.)?(after|after_run|when)$/],
+  ['Dependencies', /^(job\.)?(after|after_run|when|in_batch)$/],
   ['Notifications and deadlines', /^notify|_within$|^longer_than|^pause_on/],
   ['Labels', /labels$|^job\.name/],
   ['Retention', /^keep_|^remove_after/],

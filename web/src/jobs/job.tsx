@@ -3,6 +3,7 @@ import { useState } from 'preact/hooks';
 import { attemptEndLabels } from '../../generated/labels';
 import { cancel, runAgain, runNow, submit, type OtherValues } from '../ui/acts';
 import { call, may } from '../api/api';
+import { closeBatch, Members, reopenBatch } from './batch';
 import { Explanation, situationOf } from '../diagnosis/explanation';
 import { jsonText } from '../api/json';
 import { useLoad } from '../api/load';
@@ -16,6 +17,7 @@ import { Act, Facts, Gauge, Heading, Shown, State, Time } from '../ui/ui';
 import { Variables } from '../ui/variables';
 import {
   commandText,
+  countText,
   elapsedText,
   errorText,
   hasEnded,
@@ -32,8 +34,9 @@ import {
 const REFRESH_MS = 2000;
 
 export const titleOf = (job: Job): string =>
-  (job.step ? `${job.schedule} / ${job.step}` : job.schedule) ||
+  (job.step ? `${job.schedule} / ${job.step}${job.member_of ? ` [${String(job.position)}]` : ''}` : job.schedule) ||
   job.spec.name ||
+  (job.batch ? `Batch ${job.id}` : '') ||
   (job.spec.task?.name ?? oneLine(commandText(job.spec)).slice(0, 80));
 
 /* Returns why a failed or cancelled job needs no more attention, or ''. */
@@ -114,6 +117,9 @@ function Attempts(props: { job: Job; shown: number; show: (attempt: number) => v
   );
 }
 
+const isOpenBatch = ({ spec, batch, state, cancel_requested }: Job): boolean =>
+  spec.batch !== undefined && !batch?.closed && !batch?.expired && !cancel_requested && !hasEnded(state);
+
 const jobLink = (id: string) => id && <a href={link('jobs', id)}>{id}</a>;
 
 function Details({ job }: { job: Job }) {
@@ -126,11 +132,20 @@ function Details({ job }: { job: Job }) {
         ['Schedule', job.schedule && <a href={link('schedules', job.schedule)}>{job.schedule}</a>],
         ['Run', job.run_id && <a href={stepLink(job.run_id, job.step)}>{job.run_id}</a>],
         ['Step', job.step],
+        [
+          'Member of',
+          job.member_of && (
+            <>
+              {jobLink(job.member_of)}, at position {job.position}
+            </>
+          ),
+        ],
         ['Tick', job.tick_ms > 0 && <Time ms={job.tick_ms} exact />],
         ['Name', job.spec.name],
         task
           ? ['Task', <a href={`#/jobs?task=${encodeURIComponent(task.name)}`}>{task.name}</a>]
-          : ['Command', <code class="lines">{plain(commandText(job.spec), false)}</code>],
+          : ['Command', !job.spec.batch && <code class="lines">{plain(commandText(job.spec), false)}</code>],
+        ['Close by', isOpenBatch(job) && <Time ms={job.batch?.close_by_ms ?? 0} exact />],
         ['Mounts', job.spec.container?.mounts.join(', ')],
         ['Network', job.spec.container?.no_network && 'none'],
         ['Headers', Object.keys(headers).length > 0 && <Variables of={headers} label="Headers" separator=": " />],
@@ -145,7 +160,7 @@ function Details({ job }: { job: Job }) {
             .map(([k, v]) => `${k}=${v}`)
             .join(', '),
         ],
-        ['Time limit', limit > 0 ? elapsedText(limit) : limit < 0 ? 'none' : ''],
+        ['Time limit', job.spec.batch ? '' : limit > 0 ? elapsedText(limit) : limit < 0 ? 'none' : ''],
         [
           'Labels',
           Object.entries(job.spec.labels)
@@ -183,7 +198,7 @@ function Value({ title, text }: { title: string; text: string }) {
   );
 }
 
-/* Shows the result and input of a job, and the output of one attempt. */
+/* Shows the result and input of a job, and the output of one attempt. For a batch, it shows the members instead. */
 export function JobOutput({
   job,
   attempt,
@@ -195,8 +210,10 @@ export function JobOutput({
   choose: (attempt: number) => void;
   reload: () => void;
 }) {
+  if (job.batch) return <Members job={job} batch={job.batch} />;
   return (
     <>
+      <Value title="Item" text={job.step && job.member_of ? jsonText(job.item, 2) || 'null' : ''} />
       <Value title="Result" text={jsonText(job.result, 2)} />
       <Value title="No usable result" text={job.result_error} />
       <Value title="Input" text={jsonText(job.spec.task?.input, 2)} />
@@ -229,7 +246,7 @@ export function StateLine({ job }: { job: Job }) {
       <span role="status">
         <State state={liveState(job)} />
         {job.cancel_requested && !hasEnded(job.state) && ' (being cancelled)'}
-        {job.state === 'JOB_STATE_FAILED' && result && `, ${result}`}
+        {job.state === 'JOB_STATE_FAILED' && result && !job.batch && `, ${result}`}
       </span>
       {resolutionText(job) && <span class="quiet">{resolutionText(job)}</span>}
       {job.progress && (
@@ -238,12 +255,18 @@ export function StateLine({ job }: { job: Job }) {
           {plain(progressText(job))}
         </span>
       )}
+      {job.batch && job.batch.total > 0 && (
+        <span>
+          {job.batch.completed.toLocaleString('en')} of {countText(job.batch.total, job.step ? 'item' : 'member')} completed
+          {job.batch.reused > 0 && ` (${job.batch.reused.toLocaleString('en')} reused)`}
+        </span>
+      )}
       {job.starts_at_ms > 0 && (
         <span class="quiet">
           starts <Time ms={job.starts_at_ms} />
         </span>
       )}
-      {took >= 0 && job.state !== 'JOB_STATE_PENDING' && (
+      {took >= 0 && (job.state !== 'JOB_STATE_PENDING' || job.batch) && (
         <span class="quiet">{hasEnded(job.state) ? `took ${elapsedText(took)}` : `for ${elapsedText(took - (took % 1000))}`}</span>
       )}
       {job.finished_at_ms > 0 && (
@@ -276,9 +299,13 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
   };
   return (
     <div class="acts">
+      {isOpenBatch(job) && <Act label="Close batch" kind="main" act={() => closeBatch(job.id).then(reload)} />}
       {job.replaced_by ? null : hasEnded(job.state) ? (
         job.step ? (
           <Act label="Rerun" kind="main" act={askToRerun} />
+        ) : job.batch ? (
+          job.state !== 'JOB_STATE_COMPLETED' &&
+          !job.retried_as && <Act label="Reopen batch" kind="main" act={() => reopenBatch(job.id)} />
         ) : (
           <Act
             label="Run again"
@@ -298,7 +325,7 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
           }}
         />
       )}
-      {!job.step && !job.spec.task && !job.spec.http && (
+      {!job.step && !job.batch && !job.spec.task && !job.spec.http && (
         <button
           type="button"
           onClick={() => {
@@ -308,9 +335,11 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
           Run with parameters
         </button>
       )}
-      <a class="button" href={`${link('submit')}?copy=${encodeURIComponent(job.id)}`}>
-        Copy
-      </a>
+      {!job.spec.batch && (
+        <a class="button" href={`${link('submit')}?copy=${encodeURIComponent(job.id)}`}>
+          Copy
+        </a>
+      )}
       {rerun && (
         <RerunDialog
           run={rerun}
@@ -347,7 +376,10 @@ function Why({ job, why, reload }: { job: Job; why: ExplainResponse; reload: () 
   const isDraining = status.value?.workers.some((w) => w.id === job.worker_id && w.state === 'draining');
   if (situation === 'SITUATION_COMPLETED' || (situation === 'SITUATION_RUNNING' && !job.cancel_requested && !isDraining))
     return null;
-  return <Explanation of={why} reload={reload} />;
+  // The heading of a batch's page already has these buttons.
+  const actions =
+    job.batch && why.actions.filter(({ kind, target }) => target?.id !== job.id || !/_BATCH$|_CANCEL_JOB$/.test(kind));
+  return <Explanation of={actions ? { ...why, actions } : why} isFolded={Boolean(job.batch)} reload={reload} />;
 }
 
 export function JobPage({ id }: { id: string }) {
@@ -381,6 +413,12 @@ export function JobPage({ id }: { id: string }) {
             <span aria-hidden="true"> / </span>
           </>
         )}
+        {loaded.data?.job.member_of && !loaded.data.job.step && (
+          <>
+            <a href={link('jobs', loaded.data.job.member_of)}>Batch {loaded.data.job.member_of}</a>
+            <span aria-hidden="true"> / </span>
+          </>
+        )}
         {plain(id)}
       </nav>
       <Heading title={title}>{loaded.data && <Buttons job={loaded.data.job} reload={loaded.reload} />}</Heading>
@@ -390,6 +428,7 @@ export function JobPage({ id }: { id: string }) {
           return (
             <>
               <StateLine job={job} />
+              {job.batch && job.retried_as && <p class="why">This batch was reopened as {jobLink(job.retried_as)}.</p>}
               <Why job={job} why={why} reload={loaded.reload} />
               <div class="beside">
                 <div>

@@ -448,6 +448,7 @@ function Definition({ s }: { s: Schedule }) {
                 isWide
                 rows={[
                   ['After steps', step.after.join(', ')],
+                  ['For each item of', step.for_each],
                   ['Run when', ruleText(step.when)],
                   ['Run if cancelled', step.run_if_cancelled && 'yes'],
                   ...placeRows(step.job),

@@ -28,9 +28,11 @@ export interface OtherValues {
 export const askToRun = (title: string, spec: JobSpec): Promise<boolean> =>
   ask({
     title,
-    text: `This ${spec.task ? 'task' : spec.http ? 'request' : 'command'} will run on ${placeText(spec)}:`,
-    code: commandText(spec),
-    label: 'Run',
+    text: spec.batch
+      ? 'The batch accepts members until you close it.'
+      : `This ${spec.task ? 'task' : spec.http ? 'request' : 'command'} will run on ${placeText(spec)}:`,
+    code: spec.batch ? '' : commandText(spec),
+    label: spec.batch ? 'Create batch' : 'Run',
   });
 
 export function askToTrigger(title: string, spec: ScheduleSpec): Promise<boolean> {
@@ -65,8 +67,18 @@ export async function resume(name: string, after: () => void): Promise<void> {
 }
 
 export async function cancel(job: Job): Promise<void> {
-  const text = 'If the job is running, its processes are terminated.';
-  if (!(await ask({ title: `Cancel job ${job.id}?`, text, code: commandText(job.spec), label: 'Cancel job', isDanger: true })))
+  const text = job.batch
+    ? 'All unfinished members are cancelled, and the processes of running members are terminated.'
+    : 'If the job is running, its processes are terminated.';
+  if (
+    !(await ask({
+      title: `Cancel job ${job.id}?`,
+      text,
+      code: job.spec.batch ? '' : commandText(job.spec),
+      label: 'Cancel job',
+      isDanger: true,
+    }))
+  )
     return;
   const answer = await call('CancelJob', { job_id: job.id });
   tell(hasEnded(answer.job.state) ? `Job ${job.id} was cancelled.` : `Job ${job.id} is being cancelled.`);
@@ -96,13 +108,13 @@ function created(id: string): string {
   return link('jobs', id);
 }
 
-/* Submits a job without its start time and dependencies, and returns its page. */
+/* Submits a job without its start time, dependencies and batch, and returns its page. */
 export async function submit(spec: JobSpec): Promise<string> {
   const now = { ...spec, run_at_ms: 0, delay_ms: 0, after: [], after_run: [], when: 'DEPENDENCY_RULE_ALL_SUCCESS' as const };
   if (now.max_delay_ms) now.max_delay_ms = 0; // A node before release 0.5.0 rejects the field.
   // The old input must not replace a newer one.
   if (now.unique?.on_conflict === 'UNIQUE_CONFLICT_REPLACE') now.unique = { ...now.unique, on_conflict: 'UNIQUE_CONFLICT_REFUSE' };
-  const { job_id } = await call('SubmitJob', { spec: now, idempotency_key: freshKey() });
+  const { job_id } = await call('SubmitJob', { spec: { ...now, in_batch: undefined }, idempotency_key: freshKey() });
   return created(job_id);
 }
 

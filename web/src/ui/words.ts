@@ -2,7 +2,18 @@
 import { signal } from '@preact/signals';
 import { failureReasonLabels, healthReasonLabels, jobStateLabels, tickReasonLabels } from '../../generated/labels';
 import { jsonText } from '../api/json';
-import type { HealthReason, Job, JobSpec, JobState, RunOutcome, Schedule, ScheduleSpec, Step, TickOutcome } from '../api/types';
+import type {
+  BatchProgress,
+  HealthReason,
+  Job,
+  JobSpec,
+  JobState,
+  RunOutcome,
+  Schedule,
+  ScheduleSpec,
+  Step,
+  TickOutcome,
+} from '../api/types';
 
 /* ---- time ------------------------------------------------------------------------------------ */
 
@@ -144,7 +155,18 @@ export const liveState = (j: Job): [string, Tone] =>
       ? ['Snoozed', 'quiet']
       : j.skipped || j.replaced_by
         ? [j.skipped ? 'Skipped' : 'Replaced', 'quiet']
-        : jobState(j.state);
+        : (batchState(j) ?? jobState(j.state));
+/* Returns the state of a batch or for_each step that is active. The API reports these as pending. */
+export function batchState({ state, batch, spec }: Pick<Job, 'state' | 'batch'> & { spec?: JobSpec }): [string, Tone] | undefined {
+  if (!batch || state !== 'JOB_STATE_PENDING') return undefined;
+  return batch.closed || batch.expired ? ['In progress', 'run'] : spec?.batch && ['Open', 'run'];
+}
+export const unfinishedOf = (b: BatchProgress): number => b.total - b.completed - b.failed - b.cancelled;
+/* Returns "3/5, 1 failed" for five members of which three have completed, or '' if the members are not known yet. */
+export const countsText = (b?: BatchProgress): string =>
+  b && (b.closed || b.total > 0)
+    ? `${String(b.completed)}/${String(b.total)}${b.failed > 0 ? `, ${String(b.failed)} failed` : ''}`
+    : '';
 const isSnoozed = (j: Job): boolean => j.starts_at_ms > 0 && j.earlier_attempts.at(-1)?.end === 'ATTEMPT_END_SNOOZED';
 export const runState = (r: RunOutcome): [string, Tone] => (r.waiting_reason ? ['Waiting', 'warn'] : jobState(r.state));
 export const hasEnded = (s: JobState): boolean =>
@@ -159,6 +181,7 @@ export const joinWords = (argv: string[]): string =>
 export function commandText(spec: JobSpec): string {
   if (spec.container) return `[${spec.container.image}] ${spec.shell ?? joinWords(spec.command?.argv ?? [])}`.trimEnd();
   if (spec.shell !== undefined) return spec.shell;
+  if (spec.batch) return '(batch)';
   if (spec.task) return `task ${spec.task.name} ${jsonText(spec.task.input)}`.trim();
   if (spec.http) return `${spec.http.method || (spec.http.body || spec.http.send_inputs ? 'POST' : 'GET')} ${spec.http.url}`;
   return spec.command ? joinWords(spec.command.argv) : '(noop)';
@@ -194,6 +217,7 @@ export function progressText({ progress: p }: Job): string {
 /* Returns the error, progress or result of a job, for a list. */
 export function summaryText(j: Job): string {
   if (j.replaced_by) return `replaced by ${j.replaced_by}`;
+  if (countsText(j.batch)) return countsText(j.batch);
   return j.state === 'JOB_STATE_FAILED' ? resultText(j) : progressText(j) || jsonText(j.result);
 }
 
@@ -211,6 +235,9 @@ export const runResultText = (r: RunOutcome): string =>
 /* Behind a load balancer during an upgrade, a definition may come from a node that predates steps. */
 export const stepsOf = (spec: Partial<ScheduleSpec>): Step[] => spec.steps ?? [];
 export const isWorkflow = (spec: ScheduleSpec): boolean => stepsOf(spec).length > 0;
+/* Returns the upstream steps of a step in a definition, where the source of its items need not be listed in `after`. */
+export const upstreamOf = (after: string[], source = ''): string[] =>
+  source && !after.includes(source) ? [...after, source] : after;
 /* Returns the jobs of a run. Use this instead of spec.job, which is a placeholder in a workflow. */
 export const jobsOf = (spec: ScheduleSpec): JobSpec[] =>
   isWorkflow(spec) ? spec.steps.map((step) => step.job) : spec.job ? [spec.job] : [];

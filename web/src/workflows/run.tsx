@@ -11,8 +11,10 @@ import type { Run, RunStep, Schedule } from '../api/types';
 import { Act, ask, Facts, Heading, Shown, State, tell, Time } from '../ui/ui';
 import { Variables } from '../ui/variables';
 import {
+  batchState,
   capitalized,
   commandText,
+  countsText,
   countText,
   elapsedText,
   errorText,
@@ -22,6 +24,7 @@ import {
   plain,
   ruleText,
   type Tone,
+  upstreamOf,
   withLocalTimes,
 } from '../ui/words';
 
@@ -39,7 +42,7 @@ export function stepState(step: RunStep, run: Run): [string, Tone] {
   if (step.reused) return ['Reused', 'ok'];
   if (step.skipped !== 'STEP_SKIP_NONE') return [stepSkipLabels[step.skipped], 'quiet'];
   const isBlocked = step.attempt === 0 && hasOpenUpstream(step, run);
-  return step.state === 'JOB_STATE_PENDING' && isBlocked ? ['Waiting', 'quiet'] : jobState(step.state);
+  return step.state === 'JOB_STATE_PENDING' && isBlocked ? ['Waiting', 'quiet'] : (batchState(step) ?? jobState(step.state));
 }
 
 function nodesOf(run: Run): Node[] {
@@ -50,10 +53,11 @@ function nodesOf(run: Run): Node[] {
       name: step.name,
       after: step.after,
       rule: ruleText(step.when),
+      source: step.for_each,
       style: step.reused ? 'reused' : step.skipped === 'STEP_SKIP_NONE' ? state[1] : 'skipped',
       detail: (
         <>
-          <State state={state} /> {step.started_at_ms > 0 && elapsedText(step.duration_ms)}
+          <State state={state} /> {countsText(step.batch) || (step.started_at_ms > 0 && elapsedText(step.duration_ms))}
         </>
       ),
     };
@@ -105,10 +109,11 @@ export function NewestRun({ s, showStep }: { s: Schedule; showStep: (name: strin
     isOpen ? REFRESH_MS : IDLE_REFRESH_MS,
   );
   useEffect(loaded.reload, [s.last_tick?.ordinal]);
-  const defined = s.spec.steps.map(({ name, after, when, job }) => ({
+  const defined = s.spec.steps.map(({ name, after, for_each, when, job }) => ({
     id: name,
     name,
-    after,
+    after: upstreamOf(after, for_each),
+    source: for_each,
     rule: ruleText(when),
     detail: plain(oneLine(commandText(job)).slice(0, 80)),
   }));
@@ -162,6 +167,7 @@ function StepPanel({ step }: { step: RunStep }) {
         <p class="quiet after">
           After {step.after.join(', ')}
           {rule && ` (${rule}${step.run_if_cancelled ? ', even if cancelled' : ''})`}
+          {step.for_each && `, once for each item of ${step.for_each}`}
         </p>
       )}
       <Shown of={loaded}>
@@ -239,6 +245,7 @@ function selectedStep({ steps }: Run): RunStep | undefined {
     steps.find((s) => s.name === param('step')) ??
     first('JOB_STATE_FAILED') ??
     first('JOB_STATE_RUNNING') ??
+    steps.find(batchState) ??
     first('JOB_STATE_PENDING') ??
     first('JOB_STATE_CANCELLED') ??
     steps.filter((s) => s.state === 'JOB_STATE_COMPLETED').at(-1)

@@ -7,7 +7,7 @@ import { link, stepLink } from '../ui/route';
 import { stepState } from './run';
 import type { Run, Schedule } from '../api/types';
 import { Shape, Shown, State, Time } from '../ui/ui';
-import { elapsedText, jobState, resultText, timeText } from '../ui/words';
+import { countsText, elapsedText, jobState, resultText, timeText } from '../ui/words';
 
 const RUNS = 20;
 const REFRESH_MS = 5000;
@@ -17,22 +17,24 @@ function Cell({ run, name }: { run: Run; name: string }) {
   const step = run.steps.find((s) => s.name === name);
   if (!step) return <td />;
   const [word, tone] = stepState(step, run);
+  const counts = countsText(step.batch);
   const facts = [
     word,
-    step.state === 'JOB_STATE_FAILED' && resultText(step),
+    counts || (step.state === 'JOB_STATE_FAILED' && resultText(step)),
     step.started_at_ms > 0 && elapsedText(step.duration_ms),
   ];
   const label = `${name} in run ${run.id}: ${facts.filter(Boolean).join(', ')}`;
   return (
     <td>
       <a
-        class={`cell ${tone} ${step.reused ? 'reused' : ''}`}
+        class={`cell ${tone} ${step.reused ? 'reused' : ''} ${counts && 'counts'}`}
         href={stepLink(run.id, name)}
         tabIndex={-1}
         title={label}
         aria-label={label}
       >
         <Shape tone={tone} />
+        {counts.split(',', 1)}
       </a>
     </td>
   );

@@ -7,6 +7,7 @@ import { plain } from '../ui/words';
 export interface Node extends Vertex {
   name: string;
   style?: string; // a CSS class
+  source?: string; // the name of the step whose result lists this step's items
   detail: ComponentChildren; // the second line
 }
 
@@ -29,7 +30,7 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
   const [available, setAvailable] = useState(innerWidth);
   const [focused, setFocused] = useState<string>();
   const byId = new Map(nodes.map((n) => [n.id, n]));
-  const nameWidth = Math.min(260, Math.max(168, ...nodes.map((n) => 24 + 8 * n.name.length)));
+  const nameWidth = Math.min(260, Math.max(...nodes.map((n) => Math.max(n.source ? 224 : 168, 24 + 8 * n.name.length))));
   // Vertical scrolling is the more convenient kind, so a graph that is too wide takes the narrower orientation.
   // If that does not fit a phone either, the steps are listed with the names of their upstream steps instead of edges.
   const { width, height, boxes, segments, boxWidth, isVertical, isList } = useMemo(() => {
@@ -42,7 +43,7 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
     const wide = oriented(false);
     const tall = wide.width > available && oriented(true);
     const best = tall && tall.width < wide.width ? tall : wide;
-    const inner = available - FRAME_WIDTH;
+    const inner = Math.max(available - FRAME_WIDTH, 0);
     return best.width > inner && available < PHONE_WIDTH ? { ...asColumn(best, inner), isVertical: true, isList: true } : best;
   }, [JSON.stringify(nodes.map((n) => [n.id, n.after, n.rule])), nameWidth, available]);
 
@@ -123,7 +124,7 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
             return (
               <div
                 key={node.id}
-                class="step"
+                class={node.source ? 'step many' : 'step'}
                 style={{
                   left: `${String(box.x)}px`,
                   top: `${String(box.y)}px`,
@@ -163,6 +164,7 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
                 </button>
                 <span id={`${prefix}-${String(i)}`} hidden>
                   {after ? plain(`After ${after}${node.rule && ` (${node.rule})`}`) : 'No upstream steps'}
+                  {node.source && plain(`, once for each item of ${node.source}`)}
                 </span>
               </div>
             );

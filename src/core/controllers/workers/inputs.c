@@ -1,12 +1,12 @@
 #include "core/controllers/workers/inputs.h"
 
 #include "core/controllers/workers/upstream_failures.h"
-#include "lib/codec/json_valid.h"
 #include "lib/codec/json_write.h"
 #include "lib/domain/http_job.h"
 #include "lib/domain/job_id.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define RECORD_ARENA_BYTES_MAX ((size_t) 16 * 1024 * 1024)
@@ -22,7 +22,9 @@ struct builder {
     struct upstream all[FSM_AFTER_MAX];
     size_t count;
     size_t results_bytes;
+    uint64_t source; /* the upstream step that has returned the job's item, or 0 */
     const struct upstream *largest;
+    bool truncated;          /* results_bytes omits some items */
     struct errtext unusable; /* why the response of an upstream HTTP job cannot be passed on */
     struct arena copies;     /* the names, and the results up to INPUTS_BYTES_MAX */
     struct arena record;     /* one record at a time, because each may exceed 1 MiB */
@@ -58,37 +60,48 @@ static bool takes_results(const struct record_job *rec) {
            !read_http(&spec, &http) || http.send_inputs;
 }
 
-/* Sets u->result from the response of the completed HTTP job @rec, or leaves the job out if the
- * response is unusable. Workers of release 0.4.0 do not report that. Returns 0 or -ENOMEM. */
-static int take_response(struct builder *b, const struct record_job *rec, struct upstream *u) {
+/* Stores the result of the completed job @seq, with the record @rec, in *ret. Returns like
+ * fsm_job_result(). */
+static int take_result(struct builder *b, uint64_t seq, const struct record_job *rec,
+                       struct slice *ret) {
+    char id[JOB_ID_BYTES_MAX];
     struct errtext why;
-    struct slice text;
-    enum http_body kind = HTTP_BODY_UNUSABLE;
-    int r = 0;
+    int r = fsm_job_result(rec, &b->record, ret, &why);
 
-    if (rec->result_error.len > 0)
-        errtext_set(&why, "%.*s", (int) rec->result_error.len, rec->result_error.data);
-    else if (rec->result.len == 0)
-        kind = http_job_read_body(rec->output_tail, rec->output_bytes, &text, &why);
-    else
-        return 0;
-    /* A job from below FSM_HTTP_LEVEL could not opt out of results, so it keeps passing null. */
-    if (kind == HTTP_BODY_UNUSABLE && !rec->unique_id && rec->result_error.len == 0)
-        return 0;
-    if (kind == HTTP_BODY_UNUSABLE) {
+    job_id_format(seq, id);
+    if (r == FSM_RESULT_UNUSABLE)
         errtext_set(&b->unusable, "the result of the dependency %s is unusable: %.200s; %s%s%.*s",
-                    u->id, why.s, HTTP_JOB_RESULT_REMEDY,
+                    id, why.s, HTTP_JOB_RESULT_REMEDY,
                     rec->step.len > 0 ? ", and then rerun with --current --from " : "",
                     (int) rec->step.len, rec->step.len > 0 ? (const char *) rec->step.data : "");
-        u->completed = false;
-        u->result.len = 0;
-    } else if (kind != HTTP_BODY_EMPTY) {
-        r = kind == HTTP_BODY_TEXT ? json_write_string(&b->json, text)
-                                   : buf_append(&b->json, text.data, text.len);
+    return r;
+}
+
+/* Like take_result(), for the array of the results of a step's @total items. It stops reading once
+ * the array exceeds the limit of the inputs. */
+static int take_items(struct builder *b, struct fsm *f, uint64_t seq, uint32_t total,
+                      struct slice *ret) {
+    struct fsm_slots slots = {.batch = seq};
+    int r = buf_append_str(&b->json, "[");
+
+    for (uint32_t i = 0; r == 0 && i < total && b->results_bytes + b->json.len <= INPUTS_BYTES_MAX;
+         i++) {
+        struct record_job rec;
+        struct fsm_slot slot;
+
+        arena_clear(&b->record);
+        r = fsm_batch_slot(f, &slots, i, &slot);
+        if (r == 0 && (r = fsm_read_job_flat(f, slot.seq, &b->record, &rec)) > 0)
+            r = ERR_CORRUPT;
         if (r == 0)
-            u->result = slice_of(b->json.data,
-                                 json_compact(slice_of(b->json.data, b->json.len), b->json.data));
+            r = take_result(b, slot.seq, &rec, ret);
+        if (r == 0)
+            r = buf_printf(&b->json, "%s%.*s", i > 0 ? "," : "", (int) ret->len, ret->data);
     }
+    if (r == 0)
+        r = buf_append_str(&b->json, "]");
+    b->truncated = b->truncated || b->results_bytes + b->json.len > INPUTS_BYTES_MAX;
+    *ret = slice_of(b->json.data, b->json.len);
     return r;
 }
 
@@ -96,7 +109,7 @@ static int take_response(struct builder *b, const struct record_job *rec, struct
 static int read_upstream(struct builder *b, struct fsm *f, struct slice id, uint64_t index) {
     struct upstream *u = &b->all[b->count];
     struct record_job_spec spec;
-    struct record_http http;
+    struct record_batch batch;
     struct record_job rec;
     uint64_t seq;
     size_t at;
@@ -107,6 +120,8 @@ static int read_upstream(struct builder *b, struct fsm *f, struct slice id, uint
     *(char *) mempcpy(u->id, id.data, id.len) = '\0';
     if (job_id_parse(u->id, &seq) != 0)
         return ERR_CORRUPT;
+    if (seq == b->source)
+        return 0;
     arena_clear(&b->record);
     r = fsm_read_job_flat(f, seq, &b->record, &rec);
     if (r != 0) /* Below feature level 4, retention may have removed it. It had no result then. */
@@ -115,22 +130,26 @@ static int read_upstream(struct builder *b, struct fsm *f, struct slice id, uint
         spec = (struct record_job_spec){0};
     b->count++;
     u->name = rec.step.len > 0 ? rec.step : spec.name;
-    u->completed =
-        rec.state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && rec.updated_index <= index;
-    if (u->completed)
-        u->result = rec.result.len > 0 ? rec.result : slice_of_text("null");
+    batch = fsm_batch_of(&rec);
+    /* A batch passes on its counts in whatever state it has finished. */
+    u->completed = rec.updated_index <= index &&
+                   (rec.state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ||
+                    (rec.batch.len > 0 && batch.for_each == 0 && rec.result.len > 0));
     buf_clear(&b->json);
-    if (u->completed && read_http(&spec, &http)) {
-        if (http.no_result)
-            u->result = slice_of_text("null");
-        else if ((r = take_response(b, &rec, u)) < 0)
-            return r;
+    r = copy(b, &u->name);
+    if (r == 0 && u->completed)
+        r = batch.for_each > 0 ? take_items(b, f, seq, batch.total, &u->result)
+                               : take_result(b, seq, &rec, &u->result);
+    if (r < 0)
+        return r;
+    if (r == FSM_RESULT_UNUSABLE) {
+        u->completed = false;
+        u->result.len = 0;
     }
     b->results_bytes += u->result.len;
     if (!b->largest || u->result.len > b->largest->result.len)
         b->largest = u;
-    r = copy(b, &u->name);
-    return r == 0 && b->results_bytes <= INPUTS_BYTES_MAX ? copy(b, &u->result) : r;
+    return b->results_bytes <= INPUTS_BYTES_MAX ? copy(b, &u->result) : 0;
 }
 
 /* Returns the name of @u, or its id if the name is empty or could be the key of another job. */
@@ -163,7 +182,7 @@ static int write_object(struct builder *b) {
 
 static int build(struct fsm *f, const struct record_job *rec, struct arena *arena,
                  struct inputs *ret) {
-    _cleanup_(builder_done) struct builder b = {.count = 0};
+    _cleanup_(builder_done) struct builder b = {.source = fsm_batch_of(rec).for_each};
     struct wire_reader ids = wire_reader_of(rec->after);
     struct wire_field id;
     int r;
@@ -191,11 +210,41 @@ static int build(struct fsm *f, const struct record_job *rec, struct arena *aren
     else if (takes_results(rec))
         ret->error = arena_printf(
             arena,
-            "the job's inputs exceed the limit of 1 MiB: the results of its dependencies have %zu "
+            "the job's inputs exceed the limit of 1 MiB: the results of its dependencies have "
+            "%s%zu "
             "bytes, of which job %s has %zu; store large data elsewhere and return references to "
             "it",
-            b.results_bytes, b.largest->id, b.largest->result.len);
+            b.truncated ? "at least " : "", b.results_bytes, b.largest->id, b.largest->result.len);
     return ret->json && ret->error ? 0 : -ENOMEM;
+}
+
+/* An item has the inputs of its step, other than the list of items. They are cached, because they
+ * are the same for all items, and may be gathered from 1,000 records. */
+static int build_for_item(struct fsm *f, const struct record_job *rec, struct arena *arena,
+                          struct inputs *ret) {
+    struct fsm_item_inputs *cache = fsm_item_inputs(f);
+    _cleanup_(arena_done) struct arena own = {0};
+    struct record_job step;
+    char *text;
+    int r;
+
+    if (cache->step == rec->member_of) {
+        text = arena_strdup(arena, cache->text);
+        *(cache->is_error ? &ret->error : &ret->json) = text;
+        return text ? 0 : -ENOMEM;
+    }
+    arena_init(&own, RECORD_ARENA_BYTES_MAX);
+    r = fsm_read_job_flat(f, rec->member_of, &own, &step);
+    step.fencing_token = rec->fencing_token;
+    if (r != 0 || (r = build(f, &step, arena, ret)) != 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    text = strdup(ret->error[0] ? ret->error : ret->json);
+    if (!text)
+        return -ENOMEM;
+    free(cache->text);
+    *cache = (struct fsm_item_inputs){
+        .step = rec->member_of, .text = text, .is_error = ret->error[0] != '\0'};
+    return 0;
 }
 
 int inputs_build(struct fsm *f, const struct record_job *rec, struct arena *arena,
@@ -203,6 +252,8 @@ int inputs_build(struct fsm *f, const struct record_job *rec, struct arena *aren
     int r;
 
     ret->json = ret->failures = ret->error = (char *) (uintptr_t) protobuf_c_empty_string;
+    if (rec->item_run > 0)
+        return build_for_item(f, rec, arena, ret);
     if (rec->after.len == 0)
         return 0;
     r = build(f, rec, arena, ret);

@@ -59,7 +59,7 @@ static int add_step(const struct record_job *rec, struct arena *arena,
     a->params = arena_alloc(arena, (count + 1) * sizeof(*a->params));
     if (!a->step || !a->run_id || !a->params)
         return -ENOMEM;
-    job_id_format(rec->run_first, a->run_id);
+    job_id_format(record_job_run(rec), a->run_id);
     for (entries = wire_reader_of(rec->params); wire_next(&entries, &entry) == 0;) {
         ProtobufCMessage *m =
             protobuf_c_message_unpack(&chronos__v1__task_assignment__params_entry__descriptor,
@@ -102,7 +102,11 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes
     a->inputs = inputs.json;
     a->upstream_failures = inputs.failures;
     a->task = text_of(arena, task.name);
-    a->input = text_of(arena, task.input);
+    a->input = text_of(arena, task.input.len > 0 ? task.input : rec.item);
+    a->item = text_of(arena, rec.item);
+    a->position = rec.position;
+    if (rec.member_of > 0 && (a->member_of = arena_alloc(arena, JOB_ID_BYTES_MAX)))
+        job_id_format(rec.member_of, a->member_of);
     a->queue = text_of(arena, rec.queue);
     a->run_timeout_ms =
         spec.run_timeout_ms != 0 ? spec.run_timeout_ms : SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT;
@@ -120,10 +124,11 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes
     a->traceparent = text_of(arena, rec.traceparent);
     a->tracestate = text_of(arena, rec.tracestate);
     if (!a->task || !a->input || !a->queue || !a->schedule || !a->traceparent || !a->tracestate ||
-        (rec.step.len > 0 && add_step(&rec, arena, a) < 0))
+        !a->item || !a->member_of || (rec.step.len > 0 && add_step(&rec, arena, a) < 0))
         return -ENOMEM;
     p->response.assignments[p->response.n_assignments++] = a;
-    *bytes += task.input.len + strlen(inputs.json) + strlen(inputs.failures) + rec.params.len;
+    *bytes += 2 * rec.item.len + task.input.len + strlen(inputs.json) + strlen(inputs.failures) +
+              rec.params.len;
     return 0;
 }
 

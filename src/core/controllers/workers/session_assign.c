@@ -104,7 +104,7 @@ static int add_step(const struct record_job *rec, struct arena *arena,
     if (!a->run_id || !a->params)
         return -ENOMEM;
     a->step = binary_of(rec->step);
-    job_id_format(rec->run_first, a->run_id);
+    job_id_format(record_job_run(rec), a->run_id);
     for (entries = wire_reader_of(rec->params); wire_next(&entries, &entry) == 0;)
         a->params[a->n_params++] = binary_of(entry.bytes);
     return 0;
@@ -121,7 +121,7 @@ static int add_http(struct worker_session *s, const struct fsm_job *j, const str
                                  ? fsm_earlier_cluster(f)
                                  : get_be64(replica_cluster_id(s->replica));
     uint8_t *state = arena_alloc(&s->arena, rec->tracestate.len + 1);
-    int r = rec->unique_id ? inputs_are_awaited(f, j->seq) : 0;
+    int r = rec->unique_id ? inputs_are_awaited(f, rec->item_run > 0 ? rec->member_of : j->seq) : 0;
 
     if (r < 0)
         return r;
@@ -175,7 +175,11 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
     a->inputs = binary_of(slice_of_text(inputs.json));
     a->upstream_failures = binary_of(slice_of_text(inputs.failures));
     a->inputs_error = inputs.error;
-    return a->schedule_id ? a : NULL;
+    a->item = binary_of(rec.item);
+    a->position = rec.position;
+    if (rec.member_of > 0 && (a->member_of = arena_alloc(&s->arena, JOB_ID_BYTES_MAX)))
+        job_id_format(rec.member_of, a->member_of);
+    return a->schedule_id && a->member_of ? a : NULL;
 }
 
 /* One message from the front of the list, from *at on; *at is where the next one begins. */

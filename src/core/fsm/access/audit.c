@@ -183,7 +183,8 @@ static void name_token(const struct fsm *f, const union record_item *i, struct o
 }
 
 /* For each kind of command, the function that finds the object to name in the audit record. Every
- * command that a client can request has an entry. Commands that only nodes propose have none. */
+ * command that a client can request has an entry, except CloseBatch, which is as frequent as a
+ * submit. Commands that only nodes propose have none. */
 static void (*const objects[COMMAND_BODY_MAX + 1])(const union record_item *i,
                                                    struct object *ret) = {
     [BODY(SUBMIT_JOB)] = of_submit,

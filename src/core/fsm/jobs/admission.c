@@ -3,7 +3,8 @@
  * Submits, batches, manual retries and all runs of schedules (ticks, triggers, backfills and
  * dependent runs) pass through admission_create(). It checks the unique key, the secrets, the
  * number of jobs, the queue's max_pending and the dependencies, in that order. Jobs of a schedule
- * first pass its overlap policy (schedule_run.c, schedule_retry.c). Thread: the loop. */
+ * first pass its overlap policy (schedule_run.c, schedule_retry.c). The members that a batch
+ * creates itself were admitted with the batch. Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/secrets/secrets_shared.h"
@@ -19,7 +20,7 @@ static bool is_queue_full(const struct fsm *f, const struct admission *x, size_t
     const struct fsm_queue *q = bytesmap_get(&f->queues, x->job.queue);
 
     return !x->run_of && !is_unchecked(f, x) && x->job.replaces == 0 && q &&
-           q->limits.max_pending > 0 && q->pending + count > q->limits.max_pending;
+           q->limits.max_pending > 0 && q->pending - q->batches + count > q->limits.max_pending;
 }
 
 static bool is_key_held(const struct fsm *f, const struct admission *x, struct fsm_result *res) {
@@ -111,4 +112,11 @@ int admission_create(struct fsm *f, struct apply *a, const struct admission *x,
         r = create(f, a, x, &e, res);
     each_end(&e);
     return r;
+}
+
+int admission_create_member(struct fsm *f, struct apply *a, struct record_job *rec,
+                            uint64_t *ret_seq) {
+    ASSERT(rec->member_of > 0);
+    a->created_bytes += rec->spec.len;
+    return jobs_create(f, a, rec, ret_seq);
 }

@@ -16,6 +16,7 @@
  * Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
 
+#include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/replace.h"
 #include "core/fsm/store.h"
@@ -585,7 +586,12 @@ static int release(struct fsm *f, struct apply *a, struct fsm_job *j) {
 static int cancel(struct fsm *f, struct apply *a, struct fsm_job *j, int32_t when,
                   uint64_t leader) {
     char id[JOB_ID_BYTES_MAX], text[128];
+    int r = f->feature_level >= FSM_BATCH_LEVEL && when == (int32_t) RULE(ALL_SUCCESS)
+                ? batch_note_dependent(f, a, leader, j->seq)
+                : 0;
 
+    if (r < 0)
+        return r;
     job_id_format(leader, id);
     if (when == (int32_t) RULE(ANY_FAILED))
         (void) snprintf(text, sizeof(text),

@@ -4,6 +4,7 @@
  * entry's timestamp. A rule that changed in the meantime therefore takes effect, and no leader can
  * remove a job that must still be kept. The item for the first job of a workflow's run removes all
  * jobs of that run. */
+#include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/store.h"
 
@@ -45,9 +46,13 @@ static int weigh(struct fsm *f, struct apply *a, uint64_t seq, struct weighed_jo
 }
 
 static int drop(struct fsm *f, uint64_t seq, const struct weighed_job *j) {
+    const uint32_t members = fsm_batch_of(&j->rec).total;
     int r = store_drop(f, slice_of(j->key, sizeof(j->key)), j->value, j->digest);
 
     note_removed(f, seq, &j->rec);
+    f->output.batch_removed = f->output.batch_removed || members > 0;
+    if (r == 0)
+        r = batch_drop_slots(f, seq, members);
     return r == 0 && j->rec.input_bytes > 0 ? large_input_drop(f, seq) : r;
 }
 

@@ -4,6 +4,7 @@
  * "Same key and same request return the first job's id; same key with another request is
  * ALREADY_EXISTS; remembered 24 h, bounded; holds across failover": a client whose submit has an
  * unknown outcome repeats it with its key and gets at most one job. */
+#include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/jobs/replace.h"
@@ -60,7 +61,7 @@ static int submit(struct fsm *f, struct apply *a, const struct item_submit *s,
     }
     if (keys_keep_jobs(f, name->key))
         retention_note_key(f, a, &x.job);
-    r = replace_admit(f, a, &x, res);
+    r = batch_admit(f, a, &x, res);
     if (r < 0 || name->key.len == 0 || (res->code != FSM_OK && res->code != FSM_EXISTING))
         return r;
     return remember(f, a, s, name, res);

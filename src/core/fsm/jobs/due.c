@@ -1,5 +1,5 @@
-/* Job timers: delayed starts, retry delays, queue timeouts, total timeouts and the time limits of
- * tasks.
+/* Job timers: delayed starts, retry delays, queue timeouts, total timeouts, the time limits of
+ * tasks and the work of batches.
  *
  * Each unfinished job has at most one entry in a heap, for its earliest timer. When that expires,
  * the job's record determines the action. The leader sleeps until the first timer expires and then
@@ -12,6 +12,7 @@
 #include "core/fsm/schedules/schedules_shared.h"
 
 #include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/replace.h"
 #include "base/array.h"
@@ -78,6 +79,8 @@ static int64_t next_of(const struct fsm *f, const struct record_job *rec, bool *
     *ret_calendar = rec->run_at_ms != 0;
     if (rec->run_at_ms != 0) /* no other timer is set before the start time */
         return rec->run_at_ms - f->clock_steps_ms;
+    if (rec->batch_due_ms != 0)
+        return rec->batch_due_ms;
     if (rec->wait_until_ms != 0)
         at_ms = rec->wait_until_ms;
     if (rec->queue_until_ms != 0)
@@ -129,6 +132,10 @@ void due_enter(const struct fsm *f, const struct apply *a, struct record_job *re
     struct record_job_spec t;
     size_t at;
 
+    if (rec->batch.len > 0) { /* the timers in the spec of a step are those of its members */
+        rec->batch_due_ms = batch_due_ms(f, a, rec);
+        return;
+    }
     if (rec->state != (int32_t) S_PENDING) {
         rec->wait_until_ms = rec->run_at_ms = rec->queue_until_ms = 0;
         if (job_state_is_terminal((Chronos__V1__JobState) rec->state))
@@ -277,7 +284,14 @@ int apply_due_jobs(struct fsm *f, struct apply *a, const void *item, struct slic
 
     (void) raw;
     for (; r == 0 && n < FSM_DUE_MAX && first_ms(f) <= a->now_ms; n++) {
-        r = happen(f, a, f->due.items[0].job, item);
+        struct fsm_job *j = f->due.items[0].job;
+
+        if (!(j->holds & FSM_HOLD_BATCH))
+            r = happen(f, a, j, item);
+        else if (batch_has_budget(f, a))
+            r = batch_advance(f, a, j);
+        else
+            break;
         res->changed = true;
     }
     for (; r == 0 && n < FSM_DUE_MAX && promises_due_ms(f) <= a->now_ms; n++) {

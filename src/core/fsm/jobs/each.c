@@ -40,7 +40,7 @@ int each_survey(const struct fsm *f, struct slice spec, const struct each_overla
     _cleanup_(buf_done) struct buf wants = {.max = FSM_RECORD_BYTES_MAX};
     struct fsm_job asks = {0};
     size_t len = 0;
-    int r = wants_load(&asks, spec, /* is_step= */ false, &wants);
+    int r = wants_load(&asks, spec, NEEDS_PLAIN, &wants);
 
     if (r < 0)
         return r;
@@ -63,7 +63,7 @@ int each_begin(struct fsm *f, struct slice spec, const struct each_overlap *over
     int r;
 
     *ret = (struct each){.spec = spec, .overlap = overlap, .wants.max = FSM_RECORD_BYTES_MAX};
-    r = wants_load(&ret->asks, spec, /* is_step= */ false, &ret->wants);
+    r = wants_load(&ret->asks, spec, NEEDS_PLAIN, &ret->wants);
     if (r < 0)
         return r;
     ret->next = from(f, f->workers_first, ret);

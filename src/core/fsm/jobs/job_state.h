@@ -16,6 +16,7 @@
  *   | EXPIRE (to FAILED)  FAILED          CANCELLED
  *   +-----------------------------------------^
  *
+ * A batch never runs. It goes from PENDING to COMPLETED by COMPLETE_BATCH, and fails by EXPIRE.
  * COMPLETED, FAILED and CANCELLED are absorbing: no event leaves them.
  * What it is not: it moves no job; jobs_transition (jobs_internal.h) is the only setter.
  * Pure. */
@@ -39,6 +40,7 @@ enum job_event {
     JOB_EVENT_LOSE_CANCELLED,   /* its worker is lost and cancel was requested */
     JOB_EVENT_FAIL_RETRY,       /* the worker reports a failure, and the job is tried again */
     JOB_EVENT_EXPIRE,           /* it has waited too long */
+    JOB_EVENT_COMPLETE_BATCH,   /* all members of the batch have completed */
     JOB_EVENT_COUNT
 };
 

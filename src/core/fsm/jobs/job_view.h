@@ -19,6 +19,7 @@ enum {
     FSM_HOLD_TIME = 1,    /* an instant */
     FSM_HOLD_AFTER = 2,   /* other jobs */
     FSM_HOLD_OVERLAP = 4, /* other open runs of its schedule */
+    FSM_HOLD_BATCH = 16,  /* the job is a batch, and never runs itself */
     FSM_HOLD_KEY = 32,    /* an older holder of its unique key */
 };
 

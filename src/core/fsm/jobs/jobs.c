@@ -3,6 +3,7 @@
  * Invariants: a PENDING job is in its line (queues.h) unless it is held, a RUNNING one in its
  * worker's list, by number; a job that ends leaves memory, its record stays. Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/replace.h"
 #include "core/fsm/notify/notify_shared.h"
@@ -133,9 +134,10 @@ uint8_t jobs_holds(const struct record_job *rec) {
     unsigned time = rec->wait_until_ms != 0 || rec->run_at_ms != 0 ? FSM_HOLD_TIME : 0;
     unsigned after = rec->after.len > 0 && !rec->after_met ? FSM_HOLD_AFTER : 0;
     unsigned overlap = rec->awaits_overlap ? FSM_HOLD_OVERLAP : 0;
+    unsigned batch = rec->batch.len > 0 ? FSM_HOLD_BATCH : 0;
     unsigned key = rec->awaits_key ? FSM_HOLD_KEY : 0;
 
-    return (uint8_t) (time | after | overlap | key);
+    return (uint8_t) (time | after | overlap | batch | key);
 }
 
 /* The pending @j waits for what @rec says; for nothing: it is ready from now on. */
@@ -242,7 +244,8 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
         rec->finished_at_ms = a->now_ms;
         after_drop_inputs(f, rec);
         r = retention_note_end(f, a, j, rec);
-        if (r == 0 && rec->schedule_seq == 0 && rec->again_schedule == 0 && rec->replaced_by == 0)
+        if (r == 0 && rec->schedule_seq + rec->again_schedule + rec->item_schedule == 0 &&
+            rec->replaced_by == 0)
             r = notices_job_ended(f, a, j->seq, rec);
         if (r == 0)
             r = notices_job_output(f, a, j->seq, rec);
@@ -262,8 +265,11 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
         uint64_t seq = j->seq;
 
         j->worker = NULL; /* cancelled while pending: it never had one */
+        j->lane->queue->batches -= rec->batch.len > 0;
         job_drop(f, j);
-        if (rec->schedule_seq > 0)
+        if (rec->member_of > 0)
+            r = batch_member_ended(f, a, seq, rec);
+        else if (rec->schedule_seq > 0)
             r = schedules_run_ended(f, a, rec, seq);
         else if (rec->again_schedule > 0)
             r = schedules_again_ended(f, a, rec, seq);
@@ -287,6 +293,8 @@ int jobs_load(struct fsm *f, struct apply *a, const struct fsm_job *j, struct re
     int r;
 
     ASSERT(j && j->seq > 0);
+    if (a->held && a->held->job == j && (r = batch_release(f, a)) < 0)
+        return r;
     r = store_open(f, record_job_key(j->seq, key), ret_entry);
     if (r < 0)
         return r;
@@ -320,11 +328,16 @@ int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_
 }
 
 int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *rec) {
-    int r = wants_load(j, record_job_options(rec), rec->step.len > 0, &f->wants);
+    const enum needs_role role = rec->item_run > 0   ? NEEDS_ITEM
+                                 : rec->step.len > 0 ? NEEDS_STEP
+                                                     : NEEDS_PLAIN;
+    int r = rec->batch.len > 0 ? 0 : wants_load(j, record_job_options(rec), role, &f->wants);
 
-    j->schedule_seq = rec->schedule_seq > 0 ? rec->schedule_seq : rec->again_schedule;
+    j->schedule_seq = record_job_schedule(rec);
     if (r == 0)
         r = queues_enter(f, j, rec);
+    if (r == 0)
+        j->lane->queue->batches += rec->batch.len > 0;
     if (r == 0)
         r = unique_take(f, j, record_job_options(rec));
     return r == 0 && rec->after.len > 0 ? after_keep_inputs(f, rec) : r;
@@ -411,6 +424,8 @@ int jobs_cancel(struct fsm *f, struct apply *a, struct fsm_job *j, bool kill) {
     int r;
 
     ASSERT(j);
+    if (j->holds & FSM_HOLD_BATCH)
+        return batch_cancel(f, a, j, kill);
     if (j->cancel_requested && (j->kill || !kill))
         return 0; /* asked before: no second event */
     r = jobs_load(f, a, j, &rec, &e);

@@ -72,6 +72,10 @@ struct admission {
  * reason why nothing was created. Returns 0 or a negative error. */
 int admission_create(struct fsm *f, struct apply *a, const struct admission *x,
                      struct fsm_result *res) _must_check_;
+/* Creates a member that needs no checks, because it is an item of a step or part of a retried
+ * batch. */
+int admission_create_member(struct fsm *f, struct apply *a, struct record_job *rec,
+                            uint64_t *ret_seq) _must_check_;
 
 /* ---- the steps of workflows -------------------- */
 

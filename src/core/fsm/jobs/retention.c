@@ -7,7 +7,7 @@
  *
  * Ages exclude clock steps, and no job is removed by age for a day after a step, so that a wrong
  * clock cannot cause data loss. A job is never removed while it is unfinished, named by a stored
- * idempotency key, or upstream of an unfinished job.
+ * idempotency key, or upstream of an unfinished job. A member is kept as long as its batch.
  *
  * The first job of a workflow's run stands for the whole run, which is judged by its summary and
  * removed as a whole. Thread: the loop. */
@@ -65,7 +65,7 @@ void retention_note_run(const struct fsm *f, struct record_schedule *s, struct r
 static uint64_t weight_of(const struct record_job *rec) {
     return FSM_RETENTION_JOB_BYTES + rec->spec.len + rec->input_bytes + rec->output_tail.len +
            rec->failure_message.len + rec->earlier.len + rec->result.len + rec->result_error.len +
-           rec->params.len + rec->run_steps.len;
+           rec->params.len + rec->run_steps.len + rec->item.len;
 }
 
 int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,
@@ -252,15 +252,18 @@ static int64_t keyed_until(const struct fsm *f, const struct record_job *rec) {
 }
 
 /* Sets *ret to true if an unfinished job depends on the job @seq or on another job of its run, or
- * if a rerun of that run exists, which may reuse its jobs. A new feature that stores job numbers
- * must add its check here. */
+ * if a job exists that refers to it: the rerun of that run, the batch of a member, or the retry of
+ * a batch. A new feature that stores job numbers must add its check here. */
 static int is_needed(struct fsm *f, uint64_t seq, const struct record_job *rec, bool *ret) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
     struct slice value;
+    const uint64_t user = rec->rerun_as > 0    ? rec->rerun_as
+                          : rec->batch.len > 0 ? rec->retried_as
+                                               : rec->member_of;
     int r = STORE_NOT_FOUND;
 
-    if (rec->rerun_as > 0)
-        r = store_read(f, record_job_key(rec->rerun_as, key), &value);
+    if (user > 0)
+        r = seqmap_get(&f->jobs, user) ? 0 : store_read(f, record_job_key(user, key), &value);
     *ret = r == 0;
     for (uint32_t i = 0; i < MAX(rec->run_jobs, 1U) && !*ret; i++)
         *ret = fsm_after_needs(f, seq + i);
@@ -286,7 +289,8 @@ static int due_of(struct fsm *f, uint64_t seq, const struct record_job *rec, int
         x = among_ended(f, rec);
     if (rec->replaced_by > 0 && (x.age_ms <= 0 || x.age_ms > FSM_REPLACED_KEEP_MS))
         x.age_ms = FSM_REPLACED_KEEP_MS;
-    *ret = by_standing(f, &x, rec->bytes, ended_ms, steady);
+    /* The items of a step follow their run. */
+    *ret = rec->item_run > 0 ? FSM_REMOVABLE_NOW : by_standing(f, &x, rec->bytes, ended_ms, steady);
     r = is_needed(f, seq, rec, &needed);
     if (needed && kept_ms <= steady) {
         kept_ms = steady + LOOK_AGAIN_MS;

@@ -12,6 +12,7 @@
  * dependents. A job can depend only on older jobs, so the API sorts the items by the age of the job
  * that was originally submitted (retry_origin). Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/store.h"
@@ -49,8 +50,8 @@ int jobs_latest_retry(struct fsm *f, struct apply *a, uint64_t *seq,
 /* Copies the parts of @old that the retry needs into the arena, because the next read of the store
  * overwrites them. Returns 0 or -ENOMEM. */
 static int detach(struct fsm *f, struct record_job *old) {
-    struct slice *parts[] = {&old->spec,  &old->queue,       &old->schedule,
-                             &old->after, &old->traceparent, &old->tracestate};
+    struct slice *parts[] = {&old->spec,        &old->queue,      &old->schedule, &old->after,
+                             &old->traceparent, &old->tracestate, &old->batch};
 
     for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
         if (parts[i]->len == 0)
@@ -100,6 +101,8 @@ static int admit(struct fsm *f, struct apply *a, const struct item_submit *s,
 
     if (f->feature_level < FSM_ADMISSION_LEVEL)
         return admission_create(f, a, &x, res);
+    if (old->batch.len > 0 || old->member_of > 0)
+        return batch_admit_retry(f, a, old, &x, res);
     if (schedule)
         return schedules_admit_retry(f, a, schedule, &x, s->ignore_overlap, res);
     r = after_retry(f, a, old, &after, res);
@@ -175,4 +178,25 @@ int jobs_retry(struct fsm *f, struct apply *a, const struct item_submit *s,
         return r;
     return res->code == FSM_OK ? point_to(f, a, s->retry_of, res->job_seq)
                                : u64map_put(&f->retried, s->retry_of, res);
+}
+
+int jobs_retry_member(struct fsm *f, struct apply *a, uint64_t batch, uint32_t position,
+                      struct fsm_slot *slot) {
+    const struct item_submit s = {.retry_of = slot->seq};
+    struct record_job old, rec;
+    int r = jobs_read_ended(f, a, s.retry_of, &old);
+
+    if (r != 0) /* retention keeps the members of the previous batch */
+        return r < 0 ? r : ERR_CORRUPT;
+    r = detach(f, &old);
+    if (r == 0 && old.input_bytes > 0)
+        r = large_input_read(f, s.retry_of, &f->arena, &old.spec);
+    if (r < 0)
+        return r;
+    rec = retry_of(f, a, &s, &old);
+    rec.member_of = batch;
+    rec.position = position;
+    slot->state = S_NONE;
+    r = admission_create_member(f, a, &rec, &slot->seq);
+    return r < 0 ? r : point_to(f, a, s.retry_of, slot->seq);
 }

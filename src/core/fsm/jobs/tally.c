@@ -8,7 +8,7 @@
  * the churn of label values in the monitoring system. */
 #define IDLE_MS (3600LL * 1000)
 
-STATIC_ASSERT(CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED < FSM_TALLY_REASONS,
+STATIC_ASSERT(CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_NOT_CLOSED < FSM_TALLY_REASONS,
               "each reason has a counter");
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -125,7 +125,8 @@ static void count_task(struct fsm *f, const struct apply *a, const struct fsm_jo
     const struct fsm_backlog *b = backlogs_of(j);
     struct fsm_task_tally *t;
 
-    if (!b->task || (!has_run && event != JOB_EVENT_SUBMIT && !job_state_is_terminal(j->state)))
+    if (!b->task || rec->batch.len > 0 ||
+        (!has_run && event != JOB_EVENT_SUBMIT && !job_state_is_terminal(j->state)))
         return;
     t = task_row(&f->tally, j->lane->queue->name, b, now_ms);
     t->used_ms = now_ms;
@@ -158,7 +159,7 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
     int64_t run_ms = a->now_ms - rec->started_at_ms;
     int64_t now_ms = a->now_ms - f->clock_steps_ms, wait_ms = now_ms - tally_ready_ms(rec);
 
-    if (f->tally.observe)
+    if (f->tally.observe && rec->batch.len == 0) /* only the members of a batch are work */
         f->tally.observe(f->tally.observer,
                          &(struct fsm_transition){
                              .index = a->index,
@@ -195,6 +196,7 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
     case JOB_EVENT_LOSE_FINAL:
     case JOB_EVENT_LOSE_CANCELLED:
     case JOB_EVENT_EXPIRE:
+    case JOB_EVENT_COMPLETE_BATCH:
     case JOB_EVENT_COUNT:
         break;
     }

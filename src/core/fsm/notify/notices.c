@@ -163,7 +163,7 @@ static int read_schedule(struct fsm *f, uint64_t seq, struct slice *ret_name,
 }
 
 int notices_job_output(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *rec) {
-    const uint64_t schedule = rec->schedule_seq > 0 ? rec->schedule_seq : rec->again_schedule;
+    const uint64_t schedule = record_job_schedule(rec);
     const struct fsm_notifier *n = f->notify.first;
     struct slice name = {0}, own = {0};
     struct notify_rule rule;

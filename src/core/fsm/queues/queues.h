@@ -141,6 +141,7 @@ struct fsm_queue {
     struct fsm_tally *tally; /* never NULL */
     struct fsm_queue *next;  /* list of the queues that have settings, sorted by name */
     uint64_t jobs, pending;
+    uint64_t batches; /* pending jobs that do not count toward max_pending */
     uint32_t running, proposed;
     uint32_t open_circuits;
     struct fsm_backlog commands; /* the jobs that are not tasks */

@@ -53,7 +53,8 @@ static uint64_t open_run_of(const struct record_job *rec) {
 void schedules_check_job(const struct fsm *f, struct schedules_recount *c,
                          const struct record_job *rec) {
     /* What runs such a run again has its name, and is none. */
-    ASSERT((rec->schedule_seq == 0) == (rec->schedule.len == 0) || rec->retry_of > 0);
+    ASSERT((rec->schedule_seq + rec->item_schedule == 0) == (rec->schedule.len == 0) ||
+           rec->retry_of > 0);
     if (!job_state_is_terminal((Chronos__V1__JobState) rec->state) &&
         u64map_get(&f->schedules, open_run_of(rec)))
         c->open_jobs++;

@@ -40,9 +40,10 @@ static bool is_working(const struct fsm *f, const struct record_job *oldest) {
     for (size_t i = 0; i < MIN(w->open_count, (size_t) MAX(oldest->run_jobs, 1U)); i++) {
         const struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
 
-        if (j && (j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING ||
-                  (i == 0 && (j->holds & FSM_HOLD_TIME) &&
-                   oldest->failures + oldest->excused_failures == 0)))
+        if (j &&
+            (j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING || j->holds == FSM_HOLD_BATCH ||
+             (i == 0 && (j->holds & FSM_HOLD_TIME) &&
+              oldest->failures + oldest->excused_failures == 0)))
             return true;
     }
     return false;

@@ -293,7 +293,9 @@ struct slice fsm_last_line(struct slice output) {
 struct slice fsm_run_line(int32_t reason, struct slice message, struct slice output) {
     const uint8_t *end;
 
-    if (reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR || message.len == 0)
+    if ((reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR &&
+         reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_MEMBERS) ||
+        message.len == 0)
         return fsm_last_line(output);
     end = memchr(message.data, '\n', message.len);
     return fsm_last_line(end ? slice_of(message.data, (size_t) (end - message.data)) : message);

@@ -251,6 +251,11 @@ struct check {
     struct record_schedule_spec spec;
 };
 
+/* Returns true if @j is ready, or is a step whose items may be ready. */
+static bool waits_for_queue(const struct fsm_job *j) {
+    return j->state == S_PENDING && (j->holds == 0 || j->holds == FSM_HOLD_BATCH);
+}
+
 /* Returns true if the oldest open job, or any step, waits for its queue's rate limit. That is
  * acceptable until the backstop is reached. */
 static bool is_rate_limited(const struct fsm *f, const struct apply *a) {
@@ -261,7 +266,7 @@ static bool is_rate_limited(const struct fsm *f, const struct apply *a) {
     for (size_t i = 0; i < w->open_count && (i == 0 || steps); i++) {
         const struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
 
-        if (j && j->state == S_PENDING && j->holds == 0 &&
+        if (j && waits_for_queue(j) &&
             fsm_queue_waits(f, j, a->now_ms, &until_ms) == FSM_QUEUE_RATE)
             return !backstop_is_reached(&w->rec);
     }
@@ -283,7 +288,7 @@ static bool any_queue(const struct fsm *f, bool (*holds)(const struct fsm_queue 
     for (size_t i = 0; w->rec.workflow && i < w->open_count; i++) {
         const struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
 
-        if (j && j->state == S_PENDING && j->holds == 0 && holds(j->lane->queue, now_ms))
+        if (j && waits_for_queue(j) && holds(j->lane->queue, now_ms))
             return true;
     }
     return q && holds(q, now_ms) && (!w->rec.workflow || f->feature_level < FSM_WHOLE_RUN_LEVEL);

@@ -27,7 +27,7 @@ static size_t add_word(char *out, size_t len, const char *prefix, struct slice w
     return len + prefix_len + word.len;
 }
 
-size_t needs_of(const struct record_job_spec *spec, struct slice encoded, bool is_step,
+size_t needs_of(const struct record_job_spec *spec, struct slice encoded, enum needs_role role,
                 char out[NEEDS_BYTES_MAX]) {
     struct record_task task;
     size_t len = 0, at;
@@ -45,8 +45,8 @@ size_t needs_of(const struct record_job_spec *spec, struct slice encoded, bool i
     if (!spec->task.data && secret_uses_any(encoded))
         len = add_word(out, len, "", slice_of_text("secrets"));
     /* An older worker would run the step without its inputs and discard its result. */
-    if (!spec->task.data && is_step)
-        len = add_word(out, len, "", slice_of_text("workflows"));
+    if (!spec->task.data && role != NEEDS_PLAIN)
+        len = add_word(out, len, "", slice_of_text(role == NEEDS_ITEM ? "for_each" : "workflows"));
     out[len] = '\0';
     return len;
 }
@@ -90,7 +90,7 @@ bool fsm_admits_spec(const struct fsm_worker *w, struct slice spec) {
     if (record_decode(&record_shape_job_spec, spec, &s, &at) < 0)
         s = (struct record_job_spec){0};
     return takes_queue(w, s.queue.len > 0 ? s.queue : slice_of_text("default")) &&
-           meets(w, slice_of(needs, needs_of(&s, spec, /* is_step= */ false, needs)));
+           meets(w, slice_of(needs, needs_of(&s, spec, NEEDS_PLAIN, needs)));
 }
 
 struct slice fsm_admission_key(struct slice spec, char out[FSM_ADMISSION_KEY_BYTES_MAX]) {
@@ -103,7 +103,7 @@ struct slice fsm_admission_key(struct slice spec, char out[FSM_ADMISSION_KEY_BYT
         s = (struct record_job_spec){0};
     queue = text_cut(s.queue, FSM_QUEUE_BYTES_MAX);
     out[0] = out[1] = '\0'; /* in a requirement's key, the name of a queue follows the first NUL */
-    len = 2 + needs_of(&s, spec, /* is_step= */ false, out + 2) + 1;
+    len = 2 + needs_of(&s, spec, NEEDS_PLAIN, out + 2) + 1;
     if (queue.len > 0)
         memcpy(out + len, queue.data, queue.len);
     return slice_of(out, len + queue.len);

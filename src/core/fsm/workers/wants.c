@@ -67,7 +67,7 @@ static struct slice only_worker(const struct record_job_spec *w) {
     return w->host;
 }
 
-int wants_load(struct fsm_job *j, struct slice spec, bool is_step, struct buf *text) {
+int wants_load(struct fsm_job *j, struct slice spec, enum needs_role role, struct buf *text) {
     struct record_job_spec w;
     char needs[NEEDS_BYTES_MAX];
     size_t at, n, room, needs_len;
@@ -78,7 +78,7 @@ int wants_load(struct fsm_job *j, struct slice spec, bool is_step, struct buf *t
     /* Specs come from validated requests. Treat an undecodable one as having no requirements. */
     if (record_decode(&record_shape_job_spec, spec, &w, &at) < 0)
         return 0;
-    needs_len = needs_of(&w, spec, is_step, needs);
+    needs_len = needs_of(&w, spec, role, needs);
     if (needs_len + w.user.len + w.require.len + w.prefer.len + w.host.len == 0 &&
         w.memory_bytes == 0 && w.cpu_milli == 0 && w.tasks == 0)
         return 0; /* the common case */

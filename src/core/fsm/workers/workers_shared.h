@@ -3,6 +3,9 @@
 
 #include "core/fsm/fsm_state.h"
 
+/* The place of a job in a workflow, which an older worker may not support. */
+enum needs_role { NEEDS_PLAIN, NEEDS_STEP, NEEDS_ITEM };
+
 /* ---- workers.c -------------------- */
 
 struct fsm_worker *workers_find(const struct fsm *f, struct slice id);
@@ -18,7 +21,8 @@ int workers_put_again(struct fsm *f, struct apply *a, const struct fsm_worker *w
 /* ---- wants.c -------------------- */
 
 /* Sets the requirements of @j from its spec. They are stored in @text. Returns 0 or -ENOMEM. */
-int wants_load(struct fsm_job *j, struct slice spec, bool is_step, struct buf *text) _must_check_;
+int wants_load(struct fsm_job *j, struct slice spec, enum needs_role role,
+               struct buf *text) _must_check_;
 
 /* ---- needs.c -------------------- */
 
@@ -26,7 +30,7 @@ int wants_load(struct fsm_job *j, struct slice spec, bool is_step, struct buf *t
 
 /* Writes the needs of a job as a string of words that are separated by spaces. Returns its
  * length. */
-size_t needs_of(const struct record_job_spec *spec, struct slice encoded, bool is_step,
+size_t needs_of(const struct record_job_spec *spec, struct slice encoded, enum needs_role role,
                 char out[NEEDS_BYTES_MAX]);
 
 /* ---- patience.c -------------------- */

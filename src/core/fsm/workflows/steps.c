@@ -4,9 +4,12 @@
  * run as a whole. They are stored in the run's first job and not in the schedule, because a run
  * outlives the deletion of its schedule. Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workflows/workflows_shared.h"
+
+#include <errno.h>
 
 #define SUMMARY_BYTES_MAX 64
 
@@ -25,6 +28,15 @@ int steps_admit(struct fsm *f, struct apply *a, const struct admission *x, const
             seqmap_get(&f->jobs, x->job.run_first + x->job.after_indirect.data[i]) != NULL;
     step.after = &after;
     return admission_create(f, a, &step, res);
+}
+
+int steps_for_each(struct fsm *f, struct record_job *rec, uint64_t source, uint64_t previous) {
+    uint8_t encoded[BATCH_RECORD_BYTES_MAX];
+
+    rec->batch =
+        batch_encode(&(struct record_batch){.for_each = source, .previous = previous}, encoded);
+    rec->batch.data = arena_memdup(&f->arena, encoded, rec->batch.len);
+    return rec->batch.data ? 0 : -ENOMEM;
 }
 
 static int read_job(struct fsm *f, uint64_t seq, struct record_job *ret) {

@@ -43,9 +43,14 @@ static bool link_step(struct step_graph *g, size_t i, struct slice encoded) {
     return true;
 }
 
-bool workflow_read(struct slice spec, struct workflow *ret) {
+static bool link_items(struct workflow *w, size_t i, struct slice source) {
+    w->steps[i].for_each = (uint8_t) (step_graph_find(&w->graph, source) + 1);
+    return w->steps[i].when == 0 && step_graph_link(&w->graph, i, source);
+}
+
+bool workflow_read(const struct fsm *f, struct slice spec, struct workflow *ret) {
     struct wire_reader fields = wire_reader_of(spec);
-    struct slice encoded[STEP_GRAPH_MAX], raw;
+    struct slice encoded[STEP_GRAPH_MAX], sources[STEP_GRAPH_MAX], raw;
     struct record_step step;
     int r;
 
@@ -54,11 +59,14 @@ bool workflow_read(struct slice spec, struct workflow *ret) {
         if (!add_step(ret, &step))
             return false;
         encoded[ret->graph.count - 1] = raw;
+        sources[ret->graph.count - 1] = step.for_each;
     }
     if (r < 0 || ret->graph.count == 0)
         return false;
     for (size_t i = 0; i < ret->graph.count; i++)
-        if (!link_step(&ret->graph, i, encoded[i]))
+        if (!link_step(&ret->graph, i, encoded[i]) ||
+            (sources[i].len > 0 && f->feature_level >= FSM_BATCH_LEVEL &&
+             !link_items(ret, i, sources[i])))
             return false;
     return step_graph_sort(&ret->graph, ret->order) == ret->graph.count;
 }
@@ -85,7 +93,7 @@ int workflow_check_definition(struct fsm *f, const struct item_put_schedule *s,
 
     if (!s->workflow || f->feature_level < FSM_WORKFLOW_LEVEL)
         return secrets_check_job(f, s->job, s->queue, res);
-    if (!s->on_each && s->boot_worker.len == 0 && workflow_read(s->spec, &w))
+    if (!s->on_each && s->boot_worker.len == 0 && workflow_read(f, s->spec, &w))
         return workflow_check_secrets(f, &w, res);
     refuse(res, "steps: the steps do not form a valid workflow");
     return 0;
@@ -195,8 +203,12 @@ static int create_step(struct fsm *f, struct apply *a, const struct workflow *w,
         x->job.after_indirect =
             slice_of(indirect, indirect_upstream_of(w, n, seqs, x->job.run_first, indirect));
     a->created_bytes += STEP_BYTES + x->job.params.len;
-    r = steps_admit(f, a, x, upstream, count, step->when, &res);
-    x->job.after_indirect = (struct slice){0};
+    for (size_t i = 0; i < count; i++)
+        if (w->order[after[i]] + 1 == step->for_each)
+            r = steps_for_each(f, &x->job, upstream[i], step->previous);
+    if (r == 0)
+        r = steps_admit(f, a, x, upstream, count, step->when, &res);
+    x->job.after_indirect = x->job.batch = (struct slice){0};
     ASSERT(r < 0 || (res.code == FSM_OK && res.job_seq == seqs[n]));
     return r;
 }
@@ -237,5 +249,5 @@ int workflow_create_run(struct fsm *f, struct apply *a, const struct admission *
 
     if (f->work->rerun_steps)
         return create_steps(f, a, f->work->rerun_steps, *x, res);
-    return workflow_read(f->work->rec.spec, &w) ? create_steps(f, a, &w, *x, res) : ERR_CORRUPT;
+    return workflow_read(f, f->work->rec.spec, &w) ? create_steps(f, a, &w, *x, res) : ERR_CORRUPT;
 }

@@ -1,9 +1,10 @@
 /* RerunWorkflow: starts a new run that repeats part of a finished run.
  *
- * A step is stale if it failed or was cancelled, is new, is named in the request, or has a stale
- * upstream step. A completed step that is not stale is reused: the new run refers to its job. Every
- * other step gets a new job. That includes a step that was not needed, but such a step does not
- * make its downstream steps stale.
+ * A step is stale if it failed or was cancelled, is new, has a different for_each, is named in the
+ * request, or has a stale upstream step. A completed step that is not stale is reused: the new run
+ * refers to its job. Every other step gets a new job. That includes a step that was not needed, but
+ * such a step does not make its downstream steps stale. A step with for_each that is stale only
+ * because it did not complete reuses its completed items.
  *
  * The old run is kept as long as the new one, because it has the reused jobs (retention.c). Thread:
  * the loop. */
@@ -16,6 +17,7 @@
 struct old_run {
     struct workflow workflow; /* `reused` is set for each completed step */
     bool failed[STEP_GRAPH_MAX];
+    uint64_t seqs[STEP_GRAPH_MAX];
     struct slice params;
     int64_t tick_s;
     uint64_t trigger;
@@ -33,6 +35,7 @@ static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struc
     struct workflow *w = &old->workflow;
     size_t i = w->graph.count, at;
     struct record_run_step step;
+    struct record_batch batch;
     struct record_job rec;
     int r;
 
@@ -53,6 +56,12 @@ static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struc
                                .when = step.when,
                                .run_if_cancelled = step.run_if_cancelled,
                                .reused = rec.state == (int32_t) S_COMPLETED ? step.job_seq : 0};
+    old->seqs[i] = step.job_seq;
+    batch = fsm_batch_of(&rec);
+    w->steps[i].previous = batch.closed ? step.job_seq : batch.previous;
+    for (size_t k = 0; k < i; k++)
+        if (old->seqs[k] == batch.for_each)
+            w->steps[i].for_each = (uint8_t) (k + 1);
     old->failed[i] = rec.state != (int32_t) S_COMPLETED && rec.skipped != STEP_SKIP(NOT_NEEDED);
     return rec.input_bytes > 0 ? large_input_read(f, step.job_seq, &f->arena, &w->steps[i].job)
                                : detach(f, &w->steps[i].job);
@@ -98,6 +107,11 @@ static int mark_requested(struct fsm *f, const struct step_graph *g, struct slic
     return 0;
 }
 
+/* Returns the name of the step that returns the items of step @i, which is empty if it has none. */
+static struct slice source_of(const struct workflow *w, size_t i) {
+    return w->steps[i].for_each > 0 ? w->graph.names[w->steps[i].for_each - 1] : slice_of_text("");
+}
+
 /* Decides which steps of @w are reused. Returns true if any step is stale. */
 static bool choose_steps(const struct old_run *old, struct workflow *w, bool *stale) {
     bool any = false;
@@ -105,9 +119,12 @@ static bool choose_steps(const struct old_run *old, struct workflow *w, bool *st
     for (size_t n = 0; n < w->graph.count; n++) {
         size_t i = w->order[n], was = step_graph_find(&old->workflow.graph, w->graph.names[i]);
 
-        stale[i] = stale[i] || was == old->workflow.graph.count || old->failed[was];
+        stale[i] = stale[i] || was == old->workflow.graph.count ||
+                   !slice_equal(source_of(&old->workflow, was), source_of(w, i));
         for (size_t k = 0; k < w->graph.count; k++)
             stale[i] = stale[i] || (w->graph.after[i][k] && stale[k]);
+        w->steps[i].previous = stale[i] ? 0 : old->workflow.steps[was].previous;
+        stale[i] = stale[i] || old->failed[was];
         w->steps[i].reused = stale[i] ? 0 : old->workflow.steps[was].reused;
         any = any || stale[i];
     }
@@ -123,7 +140,7 @@ static int plan(struct fsm *f, const struct item_rerun_workflow *s, const struct
 
     if (!s->current_definition)
         *ret = old->workflow;
-    else if (!workflow_read(w->rec.spec, ret))
+    else if (!workflow_read(f, w->rec.spec, ret))
         return ERR_CORRUPT;
     ret->rerun_of = s->run;
     r = mark_requested(f, &ret->graph, s->from, stale, res);

@@ -10,7 +10,9 @@ struct workflow_step {
     struct slice job; /* the encoded JobSpec */
     int32_t when;     /* Chronos__V1__DependencyRule */
     bool run_if_cancelled;
-    uint64_t reused; /* the completed job of an earlier run, or 0 if the step gets a new job */
+    uint64_t reused;   /* the completed job of an earlier run, or 0 if the step gets a new job */
+    uint8_t for_each;  /* 1 + the position of the step that returns its items, or 0 */
+    uint64_t previous; /* with for_each: as in BatchRecord */
 };
 
 /* The steps of a run that is about to be created. All slices are borrowed. */
@@ -23,7 +25,7 @@ struct workflow {
 
 /* Reads the steps of the encoded ScheduleSpec @spec. Returns false if it has none, or if they are
  * malformed or do not form a valid graph. */
-bool workflow_read(struct slice spec, struct workflow *ret) _must_check_;
+bool workflow_read(const struct fsm *f, struct slice spec, struct workflow *ret) _must_check_;
 /* Sets a refusal in @res if the definition @s is invalid as a workflow, or if its job or one of its
  * steps names an unavailable secret. Returns 0 or -ENOMEM. */
 int workflow_check_definition(struct fsm *f, const struct item_put_schedule *s,
@@ -55,3 +57,6 @@ int steps_job_ended(struct fsm *f, struct apply *a, uint64_t first, uint32_t cou
  * registered with its schedule. */
 int steps_admit(struct fsm *f, struct apply *a, const struct admission *x, const uint64_t *upstream,
                 size_t count, int32_t when, struct fsm_result *res) _must_check_;
+/* Makes the new step @rec a batch with the items of the job @source. Returns 0 or -ENOMEM. */
+int steps_for_each(struct fsm *f, struct record_job *rec, uint64_t source,
+                   uint64_t previous) _must_check_;

@@ -5,7 +5,8 @@
  * jobs, and no other jobs. A job or schedule outside the scope is reported as not found.
  *
  * A workflow and its runs are in scope only if the queues of all their steps are. The job of a
- * single step is judged like any other job.
+ * single step is judged like any other job. Likewise, a batch is in scope only if the queues of all
+ * its members are.
  *
  * A token limited to kinds of job can see and cancel jobs of other kinds. It cannot submit or retry
  * them, and cannot change or trigger their schedules.
@@ -78,11 +79,25 @@ bool access_sees_queue(const struct fsm_token *t, const char *queue) {
     return !access_is_scoped(t) || is_one_of(t->queues, slice_of_text(queue));
 }
 
+/* Returns true if @rec is no batch, or if the queues of its members are in the scope of @t. */
+static bool sees_members(const struct fsm_token *t, const struct record_job *rec) {
+    const struct slice queues = fsm_batch_of(rec).queues;
+
+    for (size_t start = 0, i = 0; i < queues.len; i++) {
+        if (queues.data[i] != ' ')
+            continue;
+        if (!is_one_of(t->queues, slice_of(queues.data + start, i - start)))
+            return false;
+        start = i + 1;
+    }
+    return true;
+}
+
 bool access_sees_job(const struct fsm_token *t, const struct record_job *rec) {
     if (!access_is_scoped(t))
         return true;
     if (t->queues[0] != '\0')
-        return is_one_of(t->queues, rec->queue);
+        return is_one_of(t->queues, rec->queue) && sees_members(t, rec);
     return rec->schedule.len > 0 && is_one_of(t->schedules, rec->schedule);
 }
 
@@ -214,6 +229,8 @@ static Chronos__V1__JobKind kind_of(const Chronos__V1__JobSpec *spec) {
         return CHRONOS__V1__JOB_KIND__JOB_KIND_TASK;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP:
         return CHRONOS__V1__JOB_KIND__JOB_KIND_HTTP;
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH:
+        return CHRONOS__V1__JOB_KIND__JOB_KIND_UNSPECIFIED;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND:
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL:
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP:
@@ -235,7 +252,7 @@ static bool allows_kind(const struct fsm_token *t, const Chronos__V1__JobSpec *s
     static const char *const names[] = {"", "command", "task", "http", "container"};
     Chronos__V1__JobKind kind = kind_of(spec);
 
-    if (!is_limited_to_kinds(t) || (t->kinds >> kind & 1U))
+    if (!is_limited_to_kinds(t) || kind == 0 || (t->kinds >> kind & 1U))
         return true;
     errtext_set(ret_why,
                 "%s: the token %s is not allowed to run jobs of the kind \"%s\"; use a token "
@@ -317,6 +334,21 @@ static int look_runs(struct api *a, const struct fsm_token *t, const Chronos__V1
     return r;
 }
 
+/* Returns false with the reason if @t could not submit all members of the batch @rec. */
+static bool may_retry_members(const struct fsm_token *t, const struct record_job *rec,
+                              struct errtext *ret_why) {
+    const uint32_t needed = fsm_batch_of(rec).rights;
+    uint32_t held = is_limited_to_kinds(t) ? t->kinds : FSM_BATCH_SHELL - 1;
+
+    held |= access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_SHELL) ? FSM_BATCH_SHELL : 0U;
+    held |= access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_USER) ? FSM_BATCH_USER : 0U;
+    errtext_set(ret_why,
+                "the batch has members that the token %s may not submit; use a token with their "
+                "kinds and rights",
+                t->name);
+    return (needed & ~held) == 0;
+}
+
 /* A retry counts as a run of the job's schedule and can start its dependent schedules, so the
  * schedule must be in scope under its current name and queues. */
 int access_may_retry(struct api_call *call, const struct record_job *rec, struct arena *arena,
@@ -341,7 +373,7 @@ int access_may_retry(struct api_call *call, const struct record_job *rec, struct
                     s ? "the job's schedule" : "a run that the job depends on", t->name);
         return 0;
     }
-    return allows_kind(t, spec, "spec", ret_why) &&
+    return may_retry_members(t, rec, ret_why) && allows_kind(t, spec, "spec", ret_why) &&
            (may_define(t, spec, "spec", ret_why) || (s && is_job_of(s, rec)));
 }
 
@@ -410,6 +442,8 @@ static enum access_verdict check_job(struct api_call *call, const Chronos__V1__J
             job_id_parse(spec->after[i], &seq) == 0)
             v = job_verdict(call, seq);
     }
+    if (v == ACCESS_YES && job_id_parse(spec->in_batch, &seq) == 0)
+        v = job_verdict(call, seq);
     if (v != ACCESS_YES)
         return v;
     r = look_runs(call->api, access_token(call), spec, &seq);

@@ -129,11 +129,31 @@ static int redact_message(struct api_call *call, struct slice *message, struct a
     return 0;
 }
 
+/* Omits the cancelled dependents of the batch @rec that the caller may not see. */
+static int redact_dependents(struct api_call *call, struct record_job *rec, struct arena *arena) {
+    Chronos__Internal__V1__BatchRecord *b = chronos__internal__v1__batch_record__unpack(
+        arena_pb(arena), rec->batch.len, rec->batch.data);
+    uint8_t *packed = arena_alloc(arena, rec->batch.len);
+    size_t count = 0;
+
+    if (!b || !packed)
+        return -ENOMEM;
+    for (size_t i = 0; i < b->cancelled_dependents->n_ids; i++)
+        if (!is_hidden_job(call, b->cancelled_dependents->ids[i]))
+            b->cancelled_dependents->ids[count++] = b->cancelled_dependents->ids[i];
+    b->cancelled_dependents->n_ids = count;
+    rec->batch = slice_of(packed, chronos__internal__v1__batch_record__pack(b, packed));
+    return 0;
+}
+
 int redact_job(struct api_call *call, struct record_job *rec, struct arena *arena) {
     int r = access_hide_values(access_token(call), &rec->spec, arena);
 
-    if (rec->run_first > 0 && !access_sees_number(call->api, access_token(call), rec->run_first))
-        rec->run_first = 0;
+    if (record_job_run(rec) > 0 &&
+        !access_sees_number(call->api, access_token(call), record_job_run(rec)))
+        rec->run_first = rec->item_run = 0;
+    if (r == 0 && is_scoped(call) && fsm_batch_of(rec).cancelled_dependents.len > 0)
+        r = redact_dependents(call, rec, arena);
     if (r < 0 || rec->after.len == 0 || !is_scoped(call))
         return r;
     r = redact_id_field(call, &rec->after, FIELD_FOLLOWED_JOBS_IDS, arena);

@@ -43,7 +43,7 @@ static void respond(struct cancel_page *p) {
         const struct fsm_job *j = find_job(p, p->seqs[i]);
 
         job_id_format(p->seqs[i], ids[i]);
-        if (j && j->state == RUNNING)
+        if (j && (j->state == RUNNING || (!p->dry_run && (j->holds & FSM_HOLD_BATCH))))
             running[resp.n_running_job_ids++] = ids[i];
         else
             pending[resp.n_pending_job_ids++] = ids[i];
@@ -75,7 +75,7 @@ static int add_job(struct job_listing *jobs, uint64_t seq, const struct record_j
     const struct fsm_job *j = find_job(p, seq);
 
     /* Cancelling a schedule's jobs cancels its runs, whose cleanup steps must still start. */
-    if (rec->cancel_requested ||
+    if (rec->cancel_requested || fsm_batch_of(rec).cancelling ||
         (jobs->filter.schedule && rec->run_if_cancelled && j && (j->holds & FSM_HOLD_AFTER)))
         return 0;
     if (p->count == PAGE_JOBS_MAX || p->spec_bytes >= PAGE_SPEC_BYTES_MAX) {

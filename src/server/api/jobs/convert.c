@@ -26,7 +26,7 @@ struct convert_facts convert_facts_of(const struct replica *r, uint64_t seq) {
 /* A chronos.v1.Job: the record, and what the message has beside it. */
 struct flat_job {
     struct record_job rec;
-    struct slice id, retry_of, retried_as, progress, run_id;
+    struct slice id, retry_of, retried_as, progress, run_id, member_of, batch;
     bool skipped;
     int64_t tick_ms, unreachable_since_ms, starts_at_ms, ends_by_ms;
 };
@@ -71,6 +71,10 @@ static const struct wire_desc job_fields[] = {
     [FIELD_JOB_SKIPPED] = J(skipped, BOOL),
     [FIELD_JOB_DISMISSED] = J(rec.dismissed, BOOL),
     [FIELD_JOB_RERUN] = J(rec.rerun, BOOL),
+    [FIELD_JOB_BATCH] = J(batch, BYTES),
+    [FIELD_JOB_MEMBER_OF] = J(member_of, BYTES),
+    [FIELD_JOB_POSITION] = J(rec.position, U32),
+    [FIELD_JOB_ITEM] = J(rec.item, BYTES),
 };
 
 static struct slice id_of(uint64_t seq, char out[JOB_ID_BYTES_MAX]) {
@@ -110,13 +114,15 @@ static int job_encode(const struct flat_job *job, struct arena *arena, struct sl
 
 #pragma GCC unroll 256
     for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
-        room += wire_field_bytes_max(job_fields[i], job);
+        room += job_fields[i].kind != WIRE_KIND_NONE ? wire_field_bytes_max(job_fields[i], job) : 0;
     p = begin = arena_alloc(arena, room);
     if (!begin)
         return -ENOMEM;
 #pragma GCC unroll 256
     for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
         p = wire_field_put(job_fields[i], (uint32_t) i, job, p);
+    if (job->rec.batch.len > 0 && job->batch.len == 0) /* it is present although it is empty */
+        p = wire_put_bytes(p, FIELD_JOB_BATCH, slice_of_text(""));
     p = put_list(p, FIELD_JOB_EARLIER_ATTEMPTS, job->rec.earlier);
     p = p ? put_list(p, FIELD_JOB_AFTER, job->rec.after) : NULL;
     if (!p)
@@ -128,15 +134,53 @@ static int job_encode(const struct flat_job *job, struct arena *arena, struct sl
     return 0;
 }
 
+Chronos__V1__BatchProgress *convert_batch(const struct record_job *rec, int64_t clock_steps_ms,
+                                          struct arena *arena) {
+    const Chronos__Internal__V1__BatchRecord *stored = chronos__internal__v1__batch_record__unpack(
+        arena_pb(arena), rec->batch.len, rec->batch.data);
+    Chronos__V1__BatchProgress *out = stored ? arena_alloc(arena, sizeof(*out)) : NULL;
+    const struct record_batch b = fsm_batch_of(rec);
+
+    if (!out)
+        return NULL;
+    chronos__v1__batch_progress__init(out);
+    out->total = b.total;
+    out->completed = b.completed;
+    out->failed = b.failed;
+    out->cancelled = b.cancelled;
+    out->reused = b.reused;
+    out->closed = b.closed;
+    out->expired = b.expired;
+    out->close_by_ms = fsm_batch_is_open(&b) ? b.close_by_ms + clock_steps_ms : 0;
+    if (stored->cancelled_dependents) {
+        out->cancelled_dependents = stored->cancelled_dependents->ids;
+        out->n_cancelled_dependents = stored->cancelled_dependents->n_ids;
+    }
+    return out;
+}
+
+static int add_batch(struct flat_job *job, int64_t clock_steps_ms, struct arena *arena) {
+    const Chronos__V1__BatchProgress *b = convert_batch(&job->rec, clock_steps_ms, arena);
+    uint8_t *packed =
+        b ? arena_alloc(arena, chronos__v1__batch_progress__get_packed_size(b) + 1) : NULL;
+
+    if (!packed)
+        return -ENOMEM;
+    job->batch = slice_of(packed, chronos__v1__batch_progress__pack(b, packed));
+    job->rec.cancel_requested = job->rec.cancel_requested || fsm_batch_of(&job->rec).cancelling;
+    return 0;
+}
+
 int convert_job(uint64_t seq, const struct record_job *rec, struct convert_facts facts,
                 struct arena *arena, struct slice *ret) {
     char id[JOB_ID_BYTES_MAX], retry_of[JOB_ID_BYTES_MAX], retried_as[JOB_ID_BYTES_MAX];
-    char run_id[JOB_ID_BYTES_MAX];
+    char run_id[JOB_ID_BYTES_MAX], member_of[JOB_ID_BYTES_MAX];
     struct flat_job job = {.rec = *rec,
                            .id = id_of(seq, id),
                            .retry_of = id_of(rec->retry_of, retry_of),
                            .retried_as = id_of(rec->retried_as, retried_as),
-                           .run_id = id_of(rec->run_first, run_id),
+                           .run_id = id_of(record_job_run(rec), run_id),
+                           .member_of = id_of(rec->member_of, member_of),
                            .skipped = rec->skipped != 0,
                            .tick_ms = rec->tick_s * 1000,
                            .unreachable_since_ms = facts.silent_since_ms};
@@ -155,6 +199,8 @@ int convert_job(uint64_t seq, const struct record_job *rec, struct convert_facts
         job.starts_at_ms = rec->wait_until_ms + facts.clock_steps_ms;
     if (rec->end_by_ms > 0)
         job.ends_by_ms = rec->end_by_ms + facts.clock_steps_ms;
+    if (rec->batch.len > 0 && add_batch(&job, facts.clock_steps_ms, arena) < 0)
+        return -ENOMEM;
     return job_encode(&job, arena, ret);
 }
 

@@ -29,6 +29,10 @@ struct convert_facts convert_facts_of(const struct replica *r, uint64_t seq);
 int convert_job(uint64_t seq, const struct record_job *rec, struct convert_facts facts,
                 struct arena *arena, struct slice *ret) _must_check_;
 
+/* Returns the progress of the batch @rec in @arena, or NULL if out of memory. */
+Chronos__V1__BatchProgress *convert_batch(const struct record_job *rec, int64_t clock_steps_ms,
+                                          struct arena *arena);
+
 /* An encoded GetJobResponse (CancelJobResponse is the same); NULL when memory is out. */
 struct bytes *convert_job_response(struct slice job, uint64_t index) _must_check_;
 /* Answer @call with its job. Values that the caller may not see are taken out of @rec. */

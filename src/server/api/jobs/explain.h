@@ -4,6 +4,7 @@
  * explain_job.c       jobs in each state
  * explain_wait.c      the reasons why a pending job has not started
  * explain_step.c      the steps of workflows
+ * explain_batch.c     batches and their members
  * explain_schedule.c  schedules
  *
  * An explanation has a headline, details, related objects and suggested actions. Write each text
@@ -98,3 +99,10 @@ void explain_suggest_rerun(struct explanation *x, uint64_t first);
 /* Adds the state of the run to which the job @seq, with the record @rec, belongs. */
 void explain_run_of(struct explanation *x, uint64_t seq,
                     const Chronos__Internal__V1__JobRecord *rec);
+
+/* States what the unfinished batch @seq, whose upstream steps have finished, is waiting for. */
+void explain_batch_wait(struct explanation *x, uint64_t seq);
+/* Adds the outcome of the finished batch @seq, and the actions that go with it. */
+void explain_batch_end(struct explanation *x, uint64_t seq);
+/* Adds the place of @rec in its batch. */
+void explain_member(struct explanation *x, const Chronos__Internal__V1__JobRecord *rec);

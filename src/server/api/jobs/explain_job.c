@@ -173,7 +173,8 @@ static void explain_finished(struct explanation *x, const Chronos__Internal__V1_
         explain_detail(x, "It finished at %s (%s, on worker %s)", at, attempt_of(x, rec),
                        rec->worker_id);
     else
-        explain_detail(x, "It finished at %s without having started", at);
+        explain_detail(x, "It finished at %s%s", at,
+                       rec->batch && rec->skipped == 0 ? "" : " without having started");
 }
 
 static void suggest_for_finished(struct explanation *x,
@@ -185,12 +186,14 @@ static void suggest_for_finished(struct explanation *x,
     } else if (rec->replaced_by != 0) {
         explain_suggest(x, "To check the replacement", ACTION(EXPLAIN_JOB),
                         explain_id(x, rec->replaced_by));
-    } else if (rec->state == STATE(COMPLETED) && is_task(rec)) {
+    } else if (rec->state == STATE(COMPLETED) && is_task(rec) && !rec->batch) {
         explain_suggest(x, "To see its result", ACTION(SHOW_JOB), x->subject);
     } else if (rec->attempt > 0 && rec->failure_reason != REASON(START)) {
         explain_suggest(x, "To see its output", ACTION(SHOW_OUTPUT), x->subject);
     }
-    if (rec->retried_as == 0 && rec->state == STATE(FAILED) && rec->step[0] == '\0')
+    if (rec->retried_as == 0 && rec->state == STATE(FAILED) && rec->step[0] == '\0' &&
+        !rec->batch &&
+        (rec->member_of == 0 || fsm_job_find(replica_fsm(x->call->api->replica), rec->member_of)))
         explain_suggest(x, "To retry it", ACTION(RETRY_JOB), x->subject);
 }
 
@@ -210,10 +213,14 @@ bool explain_job(struct explanation *x, uint64_t seq) {
         explain_unfinished(x, j, rec);
     else
         explain_finished(x, rec);
-    if (rec->step[0] != '\0')
+    if (!j && rec->batch)
+        explain_batch_end(x, seq);
+    if (rec->run_first > 0)
         explain_run_of(x, seq, rec);
     if (!j)
         suggest_for_finished(x, rec);
+    if (rec->member_of > 0)
+        explain_member(x, rec);
     if (rec->schedule[0] != '\0' && rec->step[0] == '\0')
         explain_detail(x, "It is a run of schedule %s for %s", rec->schedule,
                        explain_time(x, rec->tick_s * 1000));

@@ -266,6 +266,8 @@ static void add_last_run(struct explanation *x, const Chronos__Internal__V1__Sch
         return;
     if (failure_needs_message(run->reason))
         explain_cause(x, "Error: %s", line);
+    else if (run->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_MEMBERS)
+        explain_cause(x, "Its items: %s", line);
     else if (run->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED)
         explain_cause(x, "Last line of output: %s", line);
     else

@@ -16,19 +16,38 @@
 
 /* ---- waiting jobs ---------------------------------------------------------------------------- */
 
+/* Returns the unfinished job @seq, or NULL. A step with for_each never runs itself, so its first
+ * unfinished item stands for it. */
+static const struct fsm_job *find_acting_job(struct fsm *f, uint64_t seq) {
+    _cleanup_(arena_done) struct arena own = {0};
+    const struct fsm_job *j = fsm_job_find(f, seq);
+    struct fsm_slots slots = {.batch = seq};
+    struct fsm_slot slot;
+    struct record_job rec;
+
+    arena_init(&own, RECORD_ARENA_BYTES_MAX);
+    if (!j || !(j->holds & FSM_HOLD_BATCH) || fsm_read_job_flat(f, seq, &own, &rec) != 0)
+        return j;
+    for (uint32_t i = 0, total = fsm_batch_of(&rec).total;
+         i < total && fsm_batch_slot(f, &slots, i, &slot) == 0; i++)
+        if (slot.state == 0 && slot.seq > 0)
+            return fsm_job_find(f, slot.seq);
+    return j;
+}
+
 int schedule_rpc_waiting_reason(struct api_call *call, uint64_t job_seq, char **ret) {
     struct explanation x = {.call = call, .response = CHRONOS__V1__EXPLAIN_RESPONSE__INIT};
     struct fsm *f = replica_fsm(call->api->replica);
-    const struct fsm_job *j = fsm_job_find(f, job_seq);
+    const struct fsm_job *j = find_acting_job(f, job_seq);
     Chronos__Internal__V1__JobRecord *rec;
     struct arena own;
     int r;
 
     if (!j || explain_is_running(j))
         return 0;
-    x.subject = explain_id(&x, job_seq);
+    x.subject = explain_id(&x, j->seq);
     arena_init(&own, RECORD_ARENA_BYTES_MAX);
-    r = fsm_read_job(f, job_seq, &own, &rec);
+    r = fsm_read_job(f, j->seq, &own, &rec);
     if (r == 0) {
         const char *step = rec->step[0] ? explain_text(&x, " (step %s)", rec->step) : "";
 
@@ -44,7 +63,7 @@ int schedule_rpc_waiting_reason(struct api_call *call, uint64_t job_seq, char **
 int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s,
                              const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
                              Chronos__V1__Schedule *out) {
-    const struct fsm *f = replica_fsm(call->api->replica);
+    struct fsm *f = replica_fsm(call->api->replica);
     uint64_t waiting = 0;
 
     out->health = arena_alloc(arena, sizeof(*out->health));
@@ -57,7 +76,7 @@ int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s
     out->health->failing_since_ms =
         rec->retired ? 0 : fsm_failing_since_ms(rec->broken_since_ms, rec->stalled_since_ms);
     for (size_t i = 0; i < rec->n_open_runs; i++) {
-        const struct fsm_job *j = fsm_job_find(f, rec->open_runs[i]);
+        const struct fsm_job *j = find_acting_job(f, rec->open_runs[i]);
 
         if (j && explain_is_running(j))
             out->running_jobs++;

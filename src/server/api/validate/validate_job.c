@@ -119,6 +119,40 @@ static int check_container(const Chronos__V1__JobSpec *s, struct errtext *reterr
     return 0;
 }
 
+/* A batch runs nothing, so any setting of a run would be ignored. */
+static int check_batch(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
+    Chronos__V1__JobSpec rest = *s;
+
+    rest.name = rest.queue = NULL;
+    rest.n_labels = 0;
+    rest.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET;
+    rest.run_timeout_ms *= rest.run_timeout_ms != SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT;
+    rest.kill_grace_ms *= rest.kill_grace_ms != SCHEMA_JOB_SPEC_KILL_GRACE_MS_DEFAULT;
+    rest.max_attempts *= rest.max_attempts != SCHEMA_JOB_SPEC_MAX_ATTEMPTS_DEFAULT;
+    rest.output_limit_bytes *=
+        rest.output_limit_bytes != SCHEMA_JOB_SPEC_OUTPUT_LIMIT_BYTES_DEFAULT;
+    if (chronos__v1__job_spec__get_packed_size(&rest) == 0)
+        return 0;
+    return bad(reterr, "batch",
+               "a batch can have only a name, a queue and labels; set the other fields on its "
+               "members");
+}
+
+static int check_member(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
+    const char *other = s->unique            ? "unique"
+                        : s->run_on != 0     ? "run_on"
+                        : s->n_after > 0     ? "after"
+                        : s->n_after_run > 0 ? "after_run"
+                                             : NULL;
+    uint64_t seq;
+
+    if (s->in_batch[0] == '\0')
+        return 0;
+    if (job_id_parse(s->in_batch, &seq) != 0)
+        return bad(reterr, "in_batch", "must be the id of a batch, such as j1h");
+    return other ? bad(reterr, other, "cannot be set for a member of a batch") : 0;
+}
+
 static int check_payload(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
     if (s->container)
         return check_container(s, reterr);
@@ -133,6 +167,8 @@ static int check_payload(const Chronos__V1__JobSpec *s, struct errtext *reterr) 
         return check_task(s, reterr);
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP:
         return check_http(s, reterr);
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH:
+        return check_batch(s, reterr);
     case CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET:
     case _CHRONOS__V1__JOB_SPEC__PAYLOAD__CASE_IS_INT_SIZE:
         break;
@@ -326,7 +362,8 @@ int validate_job(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_by
     if (field_rules_check(&rules_job_spec, &spec->base, "spec.", reterr) != 0 ||
         check_payload(spec, reterr) != 0 || check_process(spec, reterr) != 0 ||
         check_secrets(spec, reterr) != 0 || check_placement(spec, reterr) != 0 ||
-        check_timing(spec, reterr) != 0 || check_replace(spec, reterr) != 0)
+        check_timing(spec, reterr) != 0 || check_replace(spec, reterr) != 0 ||
+        check_member(spec, reterr) != 0)
         return VALIDATE_BAD;
     if (field_rules_sort_maps(&rules_job_spec, &spec->base, arena) < 0)
         return -ENOMEM;

@@ -337,7 +337,13 @@ static int check_step(const Chronos__V1__ScheduleSpec *s, size_t i, struct arena
     (void) snprintf(path, sizeof(path), "spec.steps[%zu].", i);
     if (field_rules_check(&rules_step, &step->base, path, reterr) != 0)
         return VALIDATE_BAD;
-    if (step->when != 0 && step->n_after == 0)
+    if (step->when != 0 && step->for_each[0])
+        problem = "when: cannot be combined with for_each, which needs the upstream step's result";
+    else if (step->for_each[0] && step->job &&
+             step->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP &&
+             !step->job->http->send_inputs)
+        problem = "for_each: an HTTP job receives its item in the body, so it needs send_inputs";
+    else if (step->when != 0 && step->n_after == 0)
         problem = "when: requires after, the list of upstream steps";
     else if (step->run_if_cancelled && step->when == 0)
         problem =

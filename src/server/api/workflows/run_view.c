@@ -30,10 +30,10 @@ int run_view_read(struct api *a, uint64_t seq, struct run_record *ret) {
     struct record_job job;
     int r = fsm_read_job_flat(f, seq, &a->scratch, &job);
 
-    if (r == 0 && job.run_first == 0)
+    if (r == 0 && record_job_run(&job) == 0)
         return RUN_VIEW_NOT_A_STEP;
     if (r == 0 && job.run_first != seq)
-        r = fsm_read_job_flat(f, job.run_first, &a->scratch, &job);
+        r = fsm_read_job_flat(f, record_job_run(&job), &a->scratch, &job);
     if (r != 0)
         return r;
     steps = chronos__internal__v1__run_steps__unpack(arena_pb(&a->scratch), job.run_steps.len,
@@ -199,6 +199,11 @@ static int build_step(struct building *b, const Chronos__Internal__V1__RunStepRe
     for (; out->n_after < step->after.len; out->n_after++)
         out->after[out->n_after] = b->run->steps[step->after.data[out->n_after]]->name;
     copy_state(b, &job, !j, out);
+    for (size_t i = 0; job.batch.len > 0 && i < b->run->count; i++)
+        if (b->run->steps[i]->job_seq == fsm_batch_of(&job).for_each)
+            out->for_each = b->run->steps[i]->name;
+    if (job.batch.len > 0 && !(out->batch = convert_batch(&job, 0, b->arena)))
+        return -ENOMEM;
     if (!j)
         message =
             job.result_error.len > 0 ? text_of(b, job.result_error) : finished_message(b, &job);

@@ -80,6 +80,9 @@ async function jobs() {
   await call("RetryJob", 200, { path: { job_id: job.id } });
   await call("RetryJobs", 200, { body: { job_ids: [job.id, job_id] } });
   await call("SubmitJob", 200, { query: "?wait=30s", body: { spec: { shell: "exit 1", max_attempts: 2 } } });
+  const batch = { job_id: (await call("SubmitJob", 200, { body: { spec: { batch: {} } } })).job_id };
+  await call("SubmitJob", 200, { body: { spec: { noop: {}, in_batch: batch.job_id } } });
+  for (const id of ["CloseBatch", "ListMembers"]) await call(id, 200, { path: batch });
   for (const id of ["CancelJobs", "CancelMatchingJobs", "DismissJobs", "ListJobs"]) await call(id, 200);
   for (const id of ["SetQueue", "PauseQueue", "GetQueue", "ListQueues", "ResumeQueue"]) await call(id, 200, { path: { name: "mail" } });
 }

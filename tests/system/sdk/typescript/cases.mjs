@@ -12,7 +12,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker as Thread } from 'node:worker_threads';
 import { App, BatchError, Client, currentContext, Final, JobFailed, Snooze, Stopped, WaitTimeout } from 'chronos-tasks';
-import { capture, run } from 'chronos-tasks/testing';
+import { capture, run, runBatch } from 'chronos-tasks/testing';
 import { blockUntil, cli, isGone, until, withApp } from './support.mjs';
 
 const TRACEPARENT = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
@@ -278,6 +278,26 @@ withApp('capture drops replaced jobs, and call() follows a replacement', async (
   while (!(await first.info()).replacedBy) await sleep(5);
   await echo.submit('third', latest('call'));
   assert.deepEqual(new Set(await Promise.all(results)), new Set(['third']));
+});
+
+withApp('the test helpers run a batch, and misuse of a batch is rejected', async ({ app, task }) => {
+  const check = task('check', (n, { position }) => (n ? position : Promise.reject(new Error('zero'))));
+  const report = task('report', async () => {
+    const found = [(await app.client.batch().progress()).failed];
+    for await (const { result } of app.client.batch().members('JOB_STATE_COMPLETED')) found.push(result);
+    return found;
+  });
+  const outcome = async (numbers, rule) => runBatch(app, await capture(app, () => app.client.submitBatch(
+    numbers.map((n) => check.request(n)), report.request(null, { when: `DEPENDENCY_RULE_${rule}` }))));
+  assert.deepEqual(await outcome([1, 0, 1], 'ALL_DONE'), [1, 0, 2]);
+  await assert.rejects(outcome([0], 'ALL_SUCCESS'), /zero/);
+  assert.equal(await outcome([1], 'ANY_FAILED'), null);
+  const plan = task('plan', (names) => Promise.all(names.map((name) => app.client.submitBatch([], undefined, { name }))));
+  await capture(app, () => run(app, plan.request(['a', 'b'])));
+  await assert.rejects(capture(app, () => run(app, plan.request(['a', 'a']))), /several batches/);
+  await assert.rejects(run(app, report.request()), /depends on 0 batches/);
+  await assert.rejects(app.client.submitBatch(Array(100_001).fill(check.request(1))), /at most 100,000/);
+  await assert.rejects(app.client.submitBatch([check.request(1, { idempotencyKey: 'k' })]), /its own idempotencyKey/);
 });
 
 withApp('a request that cannot be encoded fails alone, also among positions', async ({ app, task }) => {

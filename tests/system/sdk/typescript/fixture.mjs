@@ -72,6 +72,16 @@ async function worker(config) {
     wrapped_final: () => Promise.any([Promise.reject(new Final('no such user'))]),
     typed: ({ when }) => new Date(when.getTime() + 86_400_000),
     parent: ({ queue }) => app.client.call({ task: { name: 'add', input: { a: 1, b: 2 } }, queue }),
+    async plan({ attempts, callback }, { attempt }) {
+      const batch = await app.client.submitBatch(attempts[attempt - 1].map(request), request(callback));
+      return attempt === attempts.length ? batch.callback.id : explode();
+    },
+    collect: () => arrayOf(app.client.batch().results()),
+    tally: async () => ({
+      failed: (await app.client.batch().progress()).failed,
+      states: (await arrayOf(app.client.batch().members())).map((x) => x.state.replace('JOB_STATE_', '').toLowerCase()),
+    }),
+    item: (input, { item, position }) => [input?.value ?? input, item, position],
     ...(config.extra && { extra: () => 'new' }),
   };
   for (const [name, handler] of Object.entries(handlers)) {
@@ -113,6 +123,14 @@ function request(job) {
   };
 }
 
+async function arrayOf(values) {
+  const all = [];
+  for await (const value of values) all.push(value);
+  return all;
+}
+
+const describeBatch = ({ id, existing, callback }) => ({ id, existing, callback: callback.id });
+
 function describeRun({ state, params, steps }) {
   return {
     state: state.replace('JOB_STATE_', '').toLowerCase(),
@@ -135,6 +153,10 @@ async function serve() {
       });
       return results.map(({ id, code, reason, message }) => (code ? { code, reason, message } : { id }));
     },
+    submit_batch: async ({ members, callback, idempotency_key: idempotencyKey }) => describeBatch(
+      await client.submitBatch(members.map(request), callback ? request(callback) : undefined, { idempotencyKey })),
+    reopen: async ({ id }) => describeBatch(await client.batch(id).reopen()),
+    batch_results: ({ id }) => arrayOf(client.batch(id).results()),
     sync({ app: name, schedules }) {
       const app = new App({ name });
       for (const each of schedules) app.schedule(each.name, each.cron, request(each.job));

@@ -29,6 +29,7 @@ static void test_every_pair(void **state) {
         {S(RUNNING), JOB_EVENT_LOSE_CANCELLED, S(CANCELLED)},
         {S(RUNNING), JOB_EVENT_FAIL_RETRY, S(PENDING)},
         {S(PENDING), JOB_EVENT_EXPIRE, S(FAILED)},
+        {S(PENDING), JOB_EVENT_COMPLETE_BATCH, S(COMPLETED)},
     };
     size_t found = 0;
 

@@ -1,0 +1,57 @@
+/* Reads batches and their members (ADR-0094). Thread: the loop. */
+#pragma once
+
+#include "base/arena.h"
+#include "base/err.h"
+#include "core/fsm/record.h"
+
+struct fsm;
+
+#define FSM_BATCH_SLOTS 128 /* in one record */
+#define FSM_BATCH_ITEMS_MAX 1000
+#define FSM_BATCH_DEPENDENTS_MAX 100
+/* BatchRecord.rights has these bits, and bit N for each chronos.v1.JobKind N. */
+enum { FSM_BATCH_SHELL = 1 << 16, FSM_BATCH_USER = 1 << 17 };
+
+/* Returns the state of the batch @rec, which is all zero if the job is not a batch. */
+struct record_batch fsm_batch_of(const struct record_job *rec);
+
+static inline uint32_t fsm_batch_unfinished(const struct record_batch *b) {
+    return b->total - b->completed - b->failed - b->cancelled;
+}
+
+static inline bool fsm_batch_is_open(const struct record_batch *b) {
+    return b->for_each == 0 && !b->closed && !b->expired && !b->cancelling;
+}
+
+struct fsm_slot {
+    uint64_t seq;  /* the member's newest job, or 0 if it has none */
+    int32_t state; /* the JobState in which the member has finished, or 0 */
+};
+
+/* A copy of one record of slots. Set `batch` and leave the rest zero. */
+struct fsm_slots {
+    uint64_t batch;
+    uint32_t end; /* the position after the copied slots */
+    uint8_t bytes[FSM_BATCH_SLOTS * sizeof(uint64_t)];
+};
+
+/* Reads the slot at @position, from the copy in @s if possible. Returns 0 or a negative error. */
+int fsm_batch_slot(struct fsm *f, struct fsm_slots *s, uint32_t position,
+                   struct fsm_slot *ret) _must_check_;
+
+/* A cache for the code that sends assignments. It is not part of the state, but is discarded with
+ * it. */
+struct fsm_item_inputs {
+    uint64_t step; /* the step whose items have these inputs, or 0 */
+    char *text;    /* owned */
+    bool is_error;
+};
+struct fsm_item_inputs *fsm_item_inputs(struct fsm *f);
+
+enum { FSM_RESULT_UNUSABLE = 1 };
+/* Stores in *ret the JSON value that the completed job @rec passes on, which points into @rec or
+ * @arena. Returns 0, -ENOMEM, or FSM_RESULT_UNUSABLE with the reason in *ret_why if the job is an
+ * HTTP job whose response cannot be passed on. */
+int fsm_job_result(const struct record_job *rec, struct arena *arena, struct slice *ret,
+                   struct errtext *ret_why) _must_check_;

@@ -1,0 +1,28 @@
+"""Bugs in batches, and in steps with for_each."""
+
+from mutants.workflows import MODEL, RERUN, RETENTION, caught
+
+BATCH = "src/core/fsm/jobs/batch.c"
+ADMIT = "src/core/fsm/jobs/batch_admit.c"
+FILL = "src/core/fsm/jobs/batch_fill.c"
+STATE = MODEL + "|of the batch|the counts of members|the list of members"
+
+MUTANTS = [
+    ("batches-finish-before-close", BATCH, "    if (fsm_batch_is_open(b))\n",
+     "    if (fsm_batch_is_open(b) && b->total == 0)\n",
+     caught(STATE)),
+    ("batches-cancelled-member-counts-as-success", BATCH, "s->expired || s->completed < s->total",
+     "s->expired || s->failed > 0", caught(STATE)),
+    ("batches-cancel-skips-first-member", BATCH, "r == 0 && end > 0 && batch_has_budget(f, a); end--) {",
+     "r == 0 && end > 0 && batch_has_budget(f, a); end -= 1U + (end == 2)) {",
+     caught(STATE + "|counts for only")),
+    ("batches-retried-member-stays-failed", ADMIT, "b.state.failed -= old->state == (int32_t) S_FAILED;",
+     "b.state.total += old->state == (int32_t) S_FAILED;", caught(STATE)),
+    ("batches-member-overtakes-rejected-one", ADMIT, "if (u64map_get(&f->full_batches, b->job->seq))",
+     "if (u64map_get(&f->full_batches, 0))", caught(MODEL)),
+    ("batches-retention-removes-member", RETENTION, ": rec->member_of;", ": 0;", caught(MODEL + "|missing")),
+    ("batches-rerun-repeats-all-items", RERUN, "batch.closed ? step.job_seq : batch.previous;", "batch.previous;",
+     caught(STATE)),
+    ("batches-items-in-reverse", FILL, "items->values[position];", "items->values[items->count - 1 - position];",
+     caught("the item|wrong item")),
+]
