@@ -265,6 +265,12 @@ static int fill(struct sched *s, struct fsm *f, const struct sched_liveness *liv
         fsm_lines_take(f, j, FSM_PLACE_PROPOSED);
         if (j->group->requirement) /* its next parked group may be older than the next job */
             fsm_requirement_unpark(f, j->group->requirement, 1);
+        /* Another worker may have been reserved for this job. Parked jobs get that worker first. */
+        if (j->losses == FSM_LOSSES_ALONE) {
+            fsm_requirements_slot_freed(f);
+            s->more = true;
+            break;
+        }
     }
     return 0;
 }
