@@ -19,6 +19,7 @@ static char *mutable(const char *s) {
 }
 
 static void fill(Chronos__Internal__V1__JobRecord *rec) {
+    static Chronos__Internal__V1__BatchRecord batch = CHRONOS__INTERNAL__V1__BATCH_RECORD__INIT;
     static Chronos__Internal__V1__EarlierAttempts earlier =
         CHRONOS__INTERNAL__V1__EARLIER_ATTEMPTS__INIT;
     static Chronos__V1__EarlierAttempt first = CHRONOS__V1__EARLIER_ATTEMPT__INIT;
@@ -78,6 +79,11 @@ static void fill(Chronos__Internal__V1__JobRecord *rec) {
     rec->run_first = 1;
     rec->skipped = CHRONOS__V1__STEP_SKIP__STEP_SKIP_NOT_NEEDED;
     rec->traceparent = mutable("00-1-2-01");
+    batch.total = 3;
+    rec->batch = &batch;
+    rec->member_of = 2;
+    rec->position = 7;
+    rec->item = mutable("{}");
 }
 
 /* As a node does it: from the record's stored bytes. */
@@ -126,6 +132,10 @@ static void test_record_to_job(void **state) {
     assert_int_equal(j->state, rec.state);
     assert_int_equal(j->attempt, 2);
     assert_string_equal(j->worker_id, "w1");
+    assert_int_equal(j->batch->total, 3);
+    assert_string_equal(j->member_of, "j12");
+    assert_int_equal(j->position, 7);
+    assert_string_equal(j->item, "{}");
     assert_int_equal(j->starts_at_ms, 1109);
     assert_int_equal(j->failures, 110);
     assert_int_equal(j->ends_by_ms, 1111);

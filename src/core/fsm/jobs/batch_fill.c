@@ -139,7 +139,7 @@ int batch_fill(struct fsm *f, struct apply *a, struct batch *b) {
     struct record_batch *s = &b->state;
     struct slice spec = b->rec.spec;
     const char *problem = NULL;
-    struct items items;
+    struct items items = {.count = 0};
     int r = s->for_each > 0 ? read_items(f, a, s->for_each, &items, &problem) : 0;
 
     if (problem || (r == 0 && s->for_each > 0 && items.count != s->total))

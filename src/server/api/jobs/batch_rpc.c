@@ -138,7 +138,7 @@ static bool parse_token(const char *token, uint32_t *ret) {
     const size_t digits = strspn(token, "0123456789");
 
     *ret = (uint32_t) strtoul(token, NULL, 10);
-    return token[digits] == '\0' && digits < 10;
+    return digits < 10 && token[digits] == '\0';
 }
 
 static void list(struct api_call *call, void *request) {

@@ -3,6 +3,7 @@
 #include "unit/core/fsm/schedule_fixture.h"
 
 #include "core/fsm/index/unfinished.h"
+#include "core/fsm/jobs/batch_view.h"
 #include "core/scheduler/sched.h"
 
 #include <errno.h>
@@ -166,6 +167,84 @@ static void test_isolation(void **state) {
         (void) bytes_unref(commands[i]);
 }
 
+/* Applies @commands, which leave the reopened batch 4 with the members 5 and 6. Returns 0 or the
+ * first error. */
+static int run_batch(struct kv *kv, struct bytes *const *commands, size_t count) {
+    _cleanup_(fsm_freep) struct fsm *f = NULL;
+    struct fsm_slot slot;
+    int r = fsm_open(kv, NULL, &f, NULL);
+
+    for (size_t i = 0; r == 0 && i < count; i++) {
+        const struct fsm_output *out;
+
+        r = fsm_apply(f, i + 1, 1, slice_of(commands[i]->data, commands[i]->len), &out, NULL);
+        if (r == 0)
+            r = fsm_write_back(f);
+    }
+    if (r == 0)
+        r = fsm_batch_slot(f, &(struct fsm_slots){.batch = 4}, 1, &slot);
+    assert_true(r != 0 || slot.seq == 6);
+    return r;
+}
+
+/* Reads the result of an HTTP job whose response is text. Returns 0 or -ENOMEM. */
+static int read_text_result(_unused_ void *arg) {
+    const struct record_job rec = {.spec = slice_of_text("\xda\x04\x03\x0a\x01u"), /* http */
+                                   .output_tail = slice_of_text("hi"),
+                                   .output_bytes = 2};
+    _cleanup_(arena_done) struct arena arena = {0};
+    struct errtext why;
+    struct slice result;
+    int r;
+
+    arena_init(&arena, 1UL << 20);
+    r = fsm_job_result(&rec, &arena, &result, &why);
+    assert_true(r < 0 || slice_equal(result, slice_of_text("\"hi\"")));
+    return r;
+}
+
+/* Goal: the same holds for a batch that is filled, closed, cancelled and reopened. */
+static void test_batch(void **state) {
+    Chronos__V1__JobSpec batch = CHRONOS__V1__JOB_SPEC__INIT, member = batch;
+    Chronos__V1__Batch payload = CHRONOS__V1__BATCH__INIT;
+    Chronos__Internal__V1__CloseBatch close = CHRONOS__INTERNAL__V1__CLOSE_BATCH__INIT;
+    bool done = false;
+
+    (void) state;
+    batch.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH;
+    batch.batch = &payload;
+    member.in_batch = pb_text("j11");
+    close.job_seq = 1;
+
+    struct bytes *commands[] = {
+        cmd_set_feature_level(FSM_BATCH_LEVEL, 1000),
+        cmd_submit_spec(&batch, 1, 1000),
+        cmd_submit_spec(&member, 1, 1000),
+        cmd_submit_spec(&member, 1, 1000),
+        COMMAND(CLOSE_BATCH, close, 1000),
+        cmd_cancel(1, 1000),
+        cmd_due(1000),
+        cmd_retry(1, 1000),
+        cmd_due(1000),
+    };
+
+    for (long n = 0; !done; n++) {
+        struct kv *kv = NULL;
+        int r;
+
+        assert_int_equal(kv_mem_new(0, &kv), 0);
+        nth_memory_begin(n);
+        r = run_batch(kv, commands, ARRAY_LEN(commands));
+        nth_memory_end();
+        done = n > 0 && !nth_memory_failed;
+        assert_int_equal(r, nth_memory_failed ? -ENOMEM : 0);
+        kv->ops->close(kv);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(commands); i++)
+        (void) bytes_unref(commands[i]);
+    assert_true(nth_memory_loop(read_text_result, NULL) > 1);
+}
+
 static int count_job(void *ctx, struct slice key, struct slice value) {
     (void) key;
     (void) value;
@@ -214,9 +293,9 @@ static void test_unfinished_set(void **state) {
 }
 
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_every_allocation),
-                                       cmocka_unit_test(test_isolation),
-                                       cmocka_unit_test(test_unfinished_set)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_every_allocation), cmocka_unit_test(test_isolation),
+        cmocka_unit_test(test_batch), cmocka_unit_test(test_unfinished_set)};
 
     return cmocka_run_group_tests_name("fsm_oom", tests, NULL, NULL);
 }
