@@ -181,6 +181,7 @@ static void print_row(const struct table *t, size_t row, const size_t *widths, b
 void table_print_within(const struct table *t, size_t columns, FILE *out) {
     size_t widths[TABLE_COLUMNS_MAX] = {0}, left_out = 0;
     bool colour = text_colour_wanted(out);
+    static const char hint[] = "widen the terminal or use a pipe for";
 
     ASSERT(t->columns_count > 0 && t->cells_count % t->columns_count == 0);
     measure(t, widths);
@@ -192,7 +193,8 @@ void table_print_within(const struct table *t, size_t columns, FILE *out) {
     for (size_t row = 0; row <= t->cells_count / t->columns_count; row++)
         print_row(t, row, widths, colour, out);
     if (left_out > 0)
-        fprintf(out, "(widen the terminal or use a pipe for %.*s)\n", (int) left_out, t->spare);
+        fprintf(out, "(%s%c%.*s)\n", hint, sizeof(hint) + left_out + 2 > columns ? '\n' : ' ',
+                (int) left_out, t->spare);
 }
 
 void table_print(const struct table *t, FILE *out) {

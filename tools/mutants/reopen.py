@@ -34,7 +34,7 @@ MUTANTS = [
      differs("promises")),
     ("reopen-without-retention-of-queues", "src/core/fsm/queues/queue_record.c",
      "    retention_learn_queue(f, &l);\n", "", differs("shortest_stay_ms")),
-    ("reopen-ready-jobs-unsorted", OPEN, "    tally_loaded(f);\n", "", differs("tally")),
+    ("reopen-ready-jobs-unsorted", OPEN, "    backlogs_loaded(f);\n", "", differs("(?:commands|backlog)")),
     ("reopen-audit-ignores-clock-steps", "src/core/fsm/access/audit.c",
      "f->audit.oldest_ms = rec.at_ms - rec.clock_steps_ms;", "f->audit.oldest_ms = rec.at_ms;",
      differs("oldest_ms", "test_fsm_reopen")),

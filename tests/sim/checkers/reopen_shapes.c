@@ -101,6 +101,12 @@ COMPARER(requirement_key, struct fsm_requirement) {
     return same_bytes(a->key, a->key_bytes, b->key, b->key_bytes);
 }
 
+/* The backlog itself is compared through its queue, and thus only once. */
+COMPARER(requirement_backlog, struct fsm_requirement) {
+    return a->backlog && b->backlog ? a->backlog->hash == b->backlog->hash
+                                    : a->backlog == b->backlog;
+}
+
 COMPARER(requirement_groups, struct fsm_requirement) {
     return a->groups.count == b->groups.count; /* each group is compared through its jobs */
 }
@@ -108,7 +114,7 @@ COMPARER(requirement_groups, struct fsm_requirement) {
 #define SHAPE_TYPE struct fsm_requirement
 SHAPE(requirement_shape,
     SAME(key_bytes), CUSTOM(key, requirement_key), CUSTOM(groups, requirement_groups),
-    POINTER(backlog, backlog_shape),
+    CUSTOM(backlog, requirement_backlog),
     LOCAL(node), LOCAL(tree), LOCAL(parked), LOCAL(parked_fair), LOCAL(ready)); /* the planner's */
 #undef SHAPE_TYPE
 

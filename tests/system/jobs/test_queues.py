@@ -200,8 +200,9 @@ def test_list(c, w):
         w.queue("set", q, "--max-running", "none", "--per-key", "none", "--rate", "none",
                 "--max-pending", "none", "--fair=false")
     w.queue("resume", "d")
-    gone = checks.wait_for(lambda: "\na " not in w.queue("list"), 10)
-    c.check("and no longer when nothing is left of them", gone, w.queue("list"))
+    gone = checks.wait_for(lambda: "a" not in [q["name"] for q in json.loads(w.queue("list", "-o", "json"))["queues"]], 10)
+    c.check("without settings and jobs, a queue is listed only as an idle one", gone and "\na " in w.queue("list"),
+            w.queue("list"))
     code, _, err = w.cluster.cli("queue", "set", "a", "--rate", "5")
     c.check("a rate without a time is refused in words", code == 2 and "--rate: must be N/TIME, such as 5/1m" in err, (code, err))
 

@@ -62,7 +62,7 @@ def recycling(c, s):
 
 def batch_errors(c, s):
     s.world.cli("queue", "set", "full", "--max-pending", "1")
-    client = Client(s, {"CHRONOS_TOKEN": s.world.cli("token", "create", "batches", "--role", "submitter",
+    client = Client(s, {"CHRONOS_TOKEN": s.world.cli("token", "create", "batched", "--role", "submitter",
                                                      "--queue", s.queue, "--queue", "full")})
     good = s.job("add", {"a": 1, "b": 2})
     client.call("submit", job={**good, "queue": "full"})

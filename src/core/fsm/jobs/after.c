@@ -18,7 +18,7 @@
 
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
-#include "core/fsm/jobs/replace.h"
+#include "core/fsm/jobs/replace_internal.h"
 #include "core/fsm/store.h"
 #include "lib/domain/job_id.h"
 #include "base/array.h"

@@ -8,7 +8,7 @@
  * commit instead of two. The leader has not seen these jobs, so order and wishes are checked here,
  * too. A void offer costs nothing else: the job is planned like any other. */
 #include "core/fsm/jobs/jobs_internal.h"
-#include "core/fsm/jobs/replace.h"
+#include "core/fsm/jobs/replace_internal.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/workers/workers_shared.h"

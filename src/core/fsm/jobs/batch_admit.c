@@ -1,7 +1,7 @@
 /* Submits and retries of batches and their members. See batch.c. Thread: the loop. */
 #include "core/fsm/jobs/batch_internal.h"
 
-#include "core/fsm/jobs/replace.h"
+#include "core/fsm/jobs/replace_internal.h"
 #include "core/fsm/store.h"
 #include "lib/domain/job_id.h"
 

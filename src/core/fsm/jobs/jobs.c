@@ -5,7 +5,7 @@
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
-#include "core/fsm/jobs/replace.h"
+#include "core/fsm/jobs/replace_internal.h"
 #include "core/fsm/notify/notify_shared.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"

@@ -7,7 +7,7 @@
  * Specifications are immutable, so a replacement is a new job. It inherits the submit time of the
  * first job in its chain, which determines its place in the queue and the end of max_delay_ms.
  * Thread: the loop. */
-#include "core/fsm/jobs/replace.h"
+#include "core/fsm/jobs/replace_internal.h"
 
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/store.h"

@@ -219,8 +219,11 @@ static int scan(struct listing *l) {
             r = sort(x);
         return r;
     }
-    while (r == 0 && x->described < MIN(x->groups.count, l->page_size) && !listing_pause(l))
+    while (r == 0 && x->described < MIN(x->groups.count, l->page_size)) {
         r = describe(x, x->sorted[x->described++]);
+        if (listing_pause(l))
+            break;
+    }
     return r;
 }
 

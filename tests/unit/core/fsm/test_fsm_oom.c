@@ -203,9 +203,11 @@ static int read_text_result(_unused_ void *arg) {
     return r;
 }
 
-/* Goal: the same holds for a batch that is filled, closed, cancelled and reopened. */
+/* Goal: the same holds for a batch that is filled, closed, cancelled and reopened, and for a
+ * job that is replaced. */
 static void test_batch(void **state) {
-    Chronos__V1__JobSpec batch = CHRONOS__V1__JOB_SPEC__INIT, member = batch;
+    Chronos__V1__JobSpec batch = CHRONOS__V1__JOB_SPEC__INIT, member = batch, newest = batch;
+    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
     Chronos__V1__Batch payload = CHRONOS__V1__BATCH__INIT;
     Chronos__Internal__V1__CloseBatch close = CHRONOS__INTERNAL__V1__CLOSE_BATCH__INIT;
     bool done = false;
@@ -215,6 +217,9 @@ static void test_batch(void **state) {
     batch.batch = &payload;
     member.in_batch = pb_text("j11");
     close.job_seq = 1;
+    unique.key = pb_text("k");
+    unique.on_conflict = CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE;
+    newest.unique = &unique;
 
     struct bytes *commands[] = {
         cmd_set_feature_level(FSM_BATCH_LEVEL, 1000),
@@ -226,6 +231,8 @@ static void test_batch(void **state) {
         cmd_due(1000),
         cmd_retry(1, 1000),
         cmd_due(1000),
+        cmd_submit_spec(&newest, 1, 1000),
+        cmd_submit_spec(&newest, 1, 1000),
     };
 
     for (long n = 0; !done; n++) {

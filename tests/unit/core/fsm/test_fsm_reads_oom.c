@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 #include "core/fsm/commands.h"
+#include "core/fsm/index/failures.h"
 #include "core/fsm/index/find.h"
 #include "core/fsm/jobs/idem.h"
 #include "lib/domain/job_id.h"
@@ -63,6 +64,16 @@ static int read_schedules(struct fsm *f, struct arena *arena) {
     return rc;
 }
 
+static int count_failure(void *arg, uint64_t seq, _unused_ const struct fsm_failure *failure) {
+    assert_int_equal(seq, JOBS + 1);
+    (*(unsigned *) arg)++;
+    return 0;
+}
+
+static bool never(_unused_ void *arg) {
+    return false;
+}
+
 /* Jobs of one queue from an instant on, by the index, which goes on being made meanwhile. */
 static int find(struct fsm *f, struct arena *arena) {
     const struct fsm_query q = {.queue = "default"};
@@ -75,6 +86,10 @@ static int find(struct fsm *f, struct arena *arena) {
     if (rc == 0)
         rc = fsm_find_jobs(f, &q, &at, true, arena, count_job, &seen);
     assert_true(rc < 0 || seen >= JOBS);
+    seen = 0;
+    if (rc >= 0)
+        rc = fsm_scan_failures(f, &(uint64_t){JOBS + 1}, 1, count_failure, never, &seen);
+    assert_true(rc < 0 || seen == 1);
     return MIN(rc, 0);
 }
 
