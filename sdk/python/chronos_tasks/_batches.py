@@ -1,19 +1,21 @@
 """The calls that submit and read a batch, without I/O. _calls.py describes the form of a call.
 
 A batch is submitted in four steps: create, add the members, close, and submit the callback. With a key, each step
-can be repeated. The callback comes last, so a batch that is abandoned before its close never has one.
+can be repeated. A batch's callback and the batch that replaces it have the same idempotency key, so overlapping calls
+create only one of the two. A batch is cancelled only after its replacement exists, and therefore never has a callback.
 """
 from __future__ import annotations
 
 import contextlib
 import hashlib
-import itertools
-from collections.abc import Iterator, Sequence
+import re
+import time
+from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 
-from ._calls import BATCH_JOBS, Call, Calls
+from ._calls import BATCH_JOBS, Call, Calls, backoff, is_full, log
 from ._errors import ApiError, ChronosError, Unavailable
 from ._handler import Final, context, current
 from ._jobs import JobRequest, State, strings, to_json, with_batch_key
@@ -21,6 +23,7 @@ from ._jobs import JobRequest, State, strings, to_json, with_batch_key
 MEMBERS_MAX = 100_000
 COUNTS = ("total", "completed", "failed", "cancelled")
 LOCAL_ID = "test-batch"
+REPLACES_LABEL = "replaces-batch"
 
 
 @dataclass(frozen=True)
@@ -53,7 +56,15 @@ local_members: ContextVar[Sequence[Member]] = ContextVar("chronos_tasks.local_me
 class Submitted:
     batch_id: str
     existing: bool
-    callback: dict[str, Any] | None
+    callback: dict[str, Any] | ApiError | None  # It is an error if reopen() could not retry the callback.
+
+    def callback_job(self) -> tuple[str, bool]:
+        """Returns the callback's id, and True if an earlier call created it."""
+        if isinstance(self.callback, ApiError):
+            raise self.callback
+        if not self.callback:
+            raise ValueError(f"no callback was submitted with this handle of batch {self.batch_id}")
+        return self.callback["job_id"], self.callback["existing"]
 
 
 def upstream_batch() -> str:
@@ -66,89 +77,180 @@ def upstream_batch() -> str:
 
 
 @contextlib.contextmanager
-def batch_key(key: str | None, name: str) -> Iterator[str | None]:
-    """Yields the caller's key, or else a key that all attempts of the running job share, or else None."""
+def planner(key: str | None, name: str) -> Iterator[str | None]:
+    """Yields the id of the running job if the batch's key must be derived from it, or else None."""
     with_batch_key((), key)  # This checks the type.
     job = current.get(None)
     if key or not job:
-        yield key
+        yield None
         return
     # Numbering the calls would confuse two batches if a retry omits the first one.
     if name in job._batch_names:
         raise Final("a task that submits several batches must give each one its own name or idempotency_key")
     job._batch_names.add(name)
     try:
-        yield f"job {job.job_id} {name}"
+        yield job.job_id
     except BaseException:
         job._batch_names.remove(name)
         raise
 
 
-def _derived(key: str | None, *purpose: object) -> dict[str, str]:
+def _derived(key: str | None, purpose: str) -> dict[str, str]:
     if not key:
         return {}
-    return {"idempotency_key": "fan-out-" + hashlib.sha256(to_json([key, *purpose])).hexdigest()[:32]}
+    return {"idempotency_key": "fan-out-" + hashlib.sha256(to_json([key, purpose])).hexdigest()[:32]}
 
 
-def _member_error(error: ApiError, position: int, batch_id: str) -> ApiError:
-    kind = Unavailable if isinstance(error, Unavailable) else ApiError
-    result = kind(error.code, f"member {position} was not added, so batch {batch_id} remains open: {error.message}",
-                  error.reason)
+def _explained(error: ApiError, problem: str) -> ApiError:
+    result = type(error)(error.code, f"{problem}: {error.message}", error.reason)
     result.retry_after = error.retry_after
     return result
 
 
-def _fill(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], key: str | None,
-          resumed: bool) -> Call[bool]:
-    """Adds the members. Returns False if the batch then has other members, or has them in another order."""
+class _Backoff:
+    """The delays before submits to a full queue. They end when the client's timeout has passed."""
+
+    def __init__(self, calls: Calls) -> None:
+        self._deadline, self._failures = calls._deadline(), 0
+
+    def wait(self, error: ApiError) -> Call[bool]:
+        """Sleeps and returns True if the submit should be repeated."""
+        if not is_full(error) or (left := self._deadline - time.monotonic()) <= 0:
+            return False
+        self._failures += 1
+        yield min(backoff(self._failures, 1), left)
+        return True
+
+
+def _claim(calls: Calls, send: Callable[[JobRequest[Any]], Call[dict[str, Any]]],
+           request: JobRequest[Any]) -> Call[dict[str, Any]]:
+    """Submits a job. If its key has already created a job, returns that one, even if the requests differ."""
+    delays = _Backoff(calls)
+    while True:
+        try:
+            return (yield from send(request))
+        except ApiError as error:
+            if error.code == "ALREADY_EXISTS" and (found := re.search(r"created job (j\w+)", error.message)):
+                return {"job_id": found[1], "existing": True}
+            if not (yield from delays.wait(error)):
+                raise
+
+
+def _fill(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], key: str | None, known: int) -> Call[bool]:
+    """Adds the members to a batch that has `known` of them. Returns False if it has others, or in another order."""
     requests: list[JobRequest[Any]] = with_batch_key(
         (JobRequest({**m.spec, "in_batch": batch_id}, m.fields) for m in members), key and f"{batch_id} {key}")
-    previous = ""
-    for start in range(0, len(requests), BATCH_JOBS):
-        results = yield from calls.submit_many(requests[start:start + BATCH_JOBS])
-        for position, result in enumerate(results, start):
+    previous, position, size, delays = "", 0, BATCH_JOBS, _Backoff(calls)
+    while (start := position) < len(requests):
+        # The known members are compared first, so that nothing is added to a batch of other members.
+        end = min(start + size, start - start % BATCH_JOBS + BATCH_JOBS, known if start < known else len(requests))
+        error = None
+        for result in (yield from calls.submit_many(requests[start:end], ordered=True)):
             if isinstance(result, ApiError):
-                if resumed and result.code == "ALREADY_EXISTS":
-                    return False
-                raise _member_error(result, position, batch_id)
+                error = result
+                break
             if (len(result["job_id"]), result["job_id"]) <= (len(previous), previous):
                 return False  # Ids increase in the order of acceptance.
-            previous = result["job_id"]
-    return not resumed or (yield from progress(calls, batch_id)).total == len(members)
+            previous, position = result["job_id"], position + 1
+        if position > start:
+            delays = _Backoff(calls)
+        # Rejected members also pass through the log, so a full queue gets small requests.
+        size = max(2 * (position - start), 16) if error else min(2 * size, BATCH_JOBS)
+        if error and not (yield from delays.wait(error)):
+            if key and (error.code == "ALREADY_EXISTS" or error.code == "FAILED_PRECONDITION"
+                        and (yield from _batch_of(calls, batch_id))["closed"]):
+                return False
+            raise _explained(error, f"member {position} was not added, so batch {batch_id} was not closed")
+    return True
 
 
-def submit(calls: Calls, requests: Sequence[JobRequest[Any]], has_callback: bool, name: str,
-           key: str | None) -> Call[Submitted]:
-    """Submits a batch. If `has_callback` is true, the last request is the callback."""
-    members, callback = (requests[:-1], requests[-1]) if has_callback else (requests, None)
+def _complete(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], key: str | None,
+              resumed: bool) -> Call[bool]:
+    """Fills and closes the batch, unless it is closed. Returns False if it must be replaced."""
+    known = 0
+    if resumed:
+        job = (yield from calls.get(batch_id)).raw
+        if job["batch"]["closed"]:
+            return True
+        known = job["batch"]["total"]
+        if (job["batch"]["expired"] or job["cancel_requested"] or job["state"] != "JOB_STATE_PENDING"
+                or known > len(members)):
+            return False
+    if not (yield from _fill(calls, batch_id, members, key, known)):
+        return False
+    if (yield from calls.close_batch(batch_id)) != len(members):
+        raise ApiError("ABORTED", f"another call added members to batch {batch_id} before this call closed it")
+    return True
+
+
+def _newest(calls: Calls, job_id: str) -> Call[str]:
+    """Returns the id of the job's last manual retry, or else its own id."""
+    while retry := (yield from calls.get(job_id)).raw["retried_as"]:
+        job_id = retry
+    return job_id
+
+
+def _add_callback(calls: Calls, batch_id: str, callback: JobRequest[Any],
+                  fields: dict[str, str]) -> Call[dict[str, Any]]:
+    spec = {**callback.spec, "after": [batch_id, *strings(callback.spec.get("after", ()))]}
+    try:
+        return (yield from _claim(calls, calls.submit, JobRequest(spec, {**callback.fields, **fields})))
+    except ApiError as error:
+        raise _explained(error, f"the members of batch {batch_id} run, but the submit of its callback failed") from None
+
+
+def _replacement(calls: Calls, batch_id: str) -> Call[dict[str, Any] | None]:
+    """Returns the batch that replaces a closed one. It is for a call that has no callback to test the key with."""
+    token = ""
+    while True:
+        jobs, token = yield from calls.page({"labels": {REPLACES_LABEL: batch_id}}, token)
+        if jobs or not token:
+            return {"job_id": jobs[-1].id, "existing": True} if jobs else None
+
+
+def _check(members: Sequence[JobRequest[Any]], callback: JobRequest[Any] | None) -> None:
     if len(members) > MEMBERS_MAX:
         raise ValueError(f"a batch has at most 100,000 members, but there are {len(members):,}; use several batches")
-    if any(request.fields.get("idempotency_key") for request in requests):
+    if any(request and request.fields.get("idempotency_key") for request in (*members, callback)):
         raise ValueError("a member or callback cannot have its own idempotency_key; pass one to submit_batch")
     if callback:
+        if (callback.spec.get("unique") or {}).get("key"):
+            raise ValueError("a callback cannot have a unique key, because another job could hold it; remove the "
+                             "option unique, and use limit_key if callbacks must not overlap")
         to_json(callback.spec)  # An invalid argument must raise before any member runs.
+
+
+def submit(calls: Calls, requests: Sequence[JobRequest[Any]], has_callback: bool, name: str, key: str | None,
+           planner_id: str | None) -> Call[Submitted]:
+    """Submits a batch. If `has_callback` is true, the last request is the callback."""
+    members, callback = (requests[:-1], requests[-1]) if has_callback else (requests, None)
+    _check(members, callback)
+    if planner_id:
+        key = f"job {(yield from calls.first_job(planner_id))} {name}"
     # The callback's queue is preferred, because the members can differ in a repeated call.
     owner = callback or next(iter(members), None)
     spec = {"batch": {}, "name": name, "queue": owner.spec.get("queue", "") if owner else ""}
-    for generation in itertools.count():
-        created = yield from calls.create_batch(JobRequest(spec, _derived(key, generation)))
-        batch_id, resumed = created["job_id"], bool(key and created["existing"])
-        if resumed:
-            job = (yield from calls.get(batch_id)).raw
-            if job["batch"]["closed"]:
-                break
-            if job["batch"]["expired"] or job["cancel_requested"] or job["state"] != "JOB_STATE_PENDING":
-                continue
-        if (yield from _fill(calls, batch_id, members, key, resumed)):
-            yield from calls.close_batch(batch_id)
-            break
-        yield from calls.cancel(batch_id)
-    if not callback:
-        return Submitted(batch_id, resumed, None)
-    after = [batch_id, *strings(callback.spec.get("after", ()))]
-    request: JobRequest[Any] = JobRequest({**callback.spec, "after": after},
-                                          {**callback.fields, **_derived(key, batch_id)})
-    return Submitted(batch_id, resumed, (yield from calls.submit(request)))
+    batch = yield from _claim(calls, calls.create_batch, JobRequest(spec, _derived(key, "")))
+    while True:
+        batch_id, resumed = batch["job_id"], bool(key and batch["existing"])
+        fields = _derived(key, batch_id)
+        is_complete = yield from _complete(calls, batch_id, members, key, resumed)
+        newest_id = (yield from _newest(calls, batch_id)) if resumed else batch_id
+        successor: dict[str, Any] | None
+        if not is_complete:
+            successor = yield from _claim(calls, calls.create_batch,
+                                          JobRequest({**spec, "labels": {REPLACES_LABEL: batch_id}}, fields))
+        elif callback:
+            successor = yield from _add_callback(calls, newest_id, callback, fields)
+        else:
+            successor = (yield from _replacement(calls, batch_id)) if resumed else None
+        if not successor or is_complete and not successor["existing"]:
+            return Submitted(newest_id, resumed, successor)
+        if not (yield from calls.get(successor["job_id"])).raw.get("batch"):
+            successor = {**successor, "job_id": (yield from _newest(calls, successor["job_id"]))}
+            return Submitted(newest_id, resumed, successor)
+        yield from calls._tolerate("FAILED_PRECONDITION", "/v1/CancelJob", {"job_id": newest_id})
+        batch = successor
 
 
 def count(members: Sequence[Member]) -> BatchProgress:
@@ -195,4 +297,11 @@ def reopen(calls: Calls, batch_id: str) -> Call[Submitted]:
     """Retries the batch and the dependents that its failure cancelled. The first of those is the callback."""
     ids = [batch_id, *(yield from _batch_of(calls, batch_id))["cancelled_dependents"]]
     new, *dependents = yield from calls.retry(ids)
+    if isinstance(new, ApiError):
+        raise new
+    for i, result in enumerate(dependents):
+        if isinstance(result, ApiError):
+            dependents[i] = _explained(result, f"batch {batch_id} was reopened as {new['job_id']}, but its dependent "
+                                       f"{ids[i + 1]} was not retried")
+            log.warning("%s", dependents[i])
     return Submitted(new["job_id"], new["existing"], next(iter(dependents), None))

@@ -84,6 +84,10 @@ def _batch_result(result: dict[str, Any]) -> dict[str, Any] | ApiError:
     return error
 
 
+def is_full(result: object) -> bool:
+    return isinstance(result, ApiError) and result.reason == "queue-full"
+
+
 def uses_positions(request: JobRequest[Any]) -> bool:
     after = request.spec.get("after")
     return isinstance(after, (list, tuple)) and any(str(job).startswith("#") for job in after)
@@ -189,7 +193,9 @@ class Calls:
         except ApiError as error:
             raise _with_key(error, key) from None
 
-    def submit_many(self, requests: Sequence[JobRequest[Any]]) -> Call[list[dict[str, Any] | ApiError]]:
+    def submit_many(self, requests: Sequence[JobRequest[Any]],
+                    ordered: bool = False) -> Call[list[dict[str, Any] | ApiError]]:
+        """Returns the outcome of each job. If `ordered` is true, no request follows one that met a full queue."""
         keys, trace = _keys(requests), self._trace_context()
         results: dict[int, dict[str, Any] | ApiError] = {}
         items = []
@@ -212,6 +218,9 @@ class Calls:
                 batches.clear()
             if outcomes is None:
                 batches += batch[len(batch) // 2:], batch[:len(batch) // 2]
+            elif ordered and batches and (full := next(filter(is_full, outcomes), None)):
+                outcomes += [full] * (len(items) - batch.stop)
+                batches.clear()
             for i, outcome in enumerate(outcomes or (), batch.start):
                 results.setdefault(i, outcome)
         return [results[i] for i in range(len(items))]
@@ -263,18 +272,30 @@ class Calls:
     def cancel(self, job_id: str) -> Call[JobInfo]:
         return parse_job((yield from self._send("POST", "/v1/CancelJob", to_json({"job_id": job_id})))["job"])
 
-    def retry(self, job_ids: Sequence[str]) -> Call[list[dict[str, Any]]]:
-        results = (yield from self._send("POST", "/v1/RetryJobs", to_json({"job_ids": job_ids})))["results"]
-        for result in map(_batch_result, results):
-            if isinstance(result, ApiError):
-                raise result
-        return list(results)
+    def retry(self, job_ids: Sequence[str]) -> Call[list[dict[str, Any] | ApiError]]:
+        results = []
+        for start in range(0, len(job_ids), BATCH_JOBS):
+            body = to_json({"job_ids": job_ids[start:start + BATCH_JOBS]})
+            results += (yield from self._send("POST", "/v1/RetryJobs", body))["results"]
+        return list(map(_batch_result, results))
+
+    def first_job(self, job_id: str) -> Call[str]:
+        """Returns the first id in a job's chain of manual retries. The chain ends at a job that cannot be read."""
+        try:
+            while earlier := (yield from self.get(job_id)).raw["retry_of"]:
+                job_id = earlier
+        except ApiError as error:
+            if error.code not in ("NOT_FOUND", "INVALID_ARGUMENT"):  # The testing helpers use an invalid id.
+                raise
+        return job_id
 
     def create_batch(self, request: JobRequest[Any]) -> Call[dict[str, Any]]:
         return self.submit(request)
 
-    def close_batch(self, batch_id: str) -> Call[None]:
-        yield from self._send("POST", "/v1/CloseBatch", to_json({"job_id": batch_id}))
+    def close_batch(self, batch_id: str) -> Call[int]:
+        """Returns the number of members."""
+        response = yield from self._send("POST", "/v1/CloseBatch", to_json({"job_id": batch_id}))
+        return int(response["job"]["batch"]["total"])
 
     def page(self, filters: dict[str, Any], token: str) -> Call[tuple[list[JobInfo], str]]:
         response = yield from self._send("POST", "/v1/ListJobs", to_json({**filters, "page_token": token}))

@@ -81,12 +81,14 @@ class Client:
         """Submits up to 100,000 jobs as a batch, and a callback that runs when they have all completed.
 
         For 24 hours, a call with the same `idempotency_key` continues or returns the same batch. In a task, the key
-        defaults to the job's id and `name`. A batch that was left incomplete with other members is cancelled and
-        replaced, whereas a complete one is returned as it is.
+        defaults to one that all retries of the job share for `name`. A batch that was left incomplete with other
+        members is cancelled and replaced, whereas a complete one is returned as it is. If a queue is full, the call
+        waits until the client's timeout passes without progress.
         """
-        with _batches.batch_key(idempotency_key, name) as key, \
+        with _batches.planner(idempotency_key, name) as planner_id, \
                 submitting(self._middleware, [*members, *([callback] if callback else ())]) as prepared:
-            submitted = self._run(_batches.submit(self._calls, prepared, bool(callback), name, key))
+            submitted = self._run(
+                _batches.submit(self._calls, prepared, bool(callback), name, idempotency_key, planner_id))
         return Batch(self, submitted, callback.decode if callback else None)
 
     def batch(self, batch_id: str | None = None) -> Batch[Any]:
@@ -175,14 +177,12 @@ class Batch(Job[dict[str, Any]], Generic[R]):
     def __init__(self, client: Client, submitted: _batches.Submitted,
                  decode: Callable[[Any], R] | None = None) -> None:
         super().__init__(client, submitted.batch_id, submitted.existing)
-        self._callback, self._decode_callback = submitted.callback, decode
+        self._submitted, self._decode_callback = submitted, decode
 
     @property
     def callback(self) -> Job[R]:
-        """The callback that submit_batch() submitted or reopen() retried."""
-        if not self._callback:
-            raise ValueError(f"no callback was submitted with this handle of batch {self.id}")
-        return Job(self._client, self._callback["job_id"], self._callback["existing"], self._decode_callback)
+        """The callback that submit_batch() submitted or reopen() retried. Raises ApiError if reopen() could not."""
+        return Job(self._client, *self._submitted.callback_job(), self._decode_callback)
 
     def progress(self) -> BatchProgress:
         """Returns the current counts of the members."""
@@ -282,9 +282,10 @@ class AsyncClient:
     async def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,
                            name: str = "", idempotency_key: str | None = None) -> AsyncBatch[R]:
         """See Client.submit_batch."""
-        with _batches.batch_key(idempotency_key, name) as key, \
+        with _batches.planner(idempotency_key, name) as planner_id, \
                 submitting(self._middleware, [*members, *([callback] if callback else ())]) as prepared:
-            submitted = await self._run(_batches.submit(self._calls, prepared, bool(callback), name, key))
+            submitted = await self._run(
+                _batches.submit(self._calls, prepared, bool(callback), name, idempotency_key, planner_id))
         return AsyncBatch(self, submitted, callback.decode if callback else None)
 
     def batch(self, batch_id: str | None = None) -> AsyncBatch[Any]:
@@ -373,14 +374,12 @@ class AsyncBatch(AsyncJob[dict[str, Any]], Generic[R]):
     def __init__(self, client: AsyncClient, submitted: _batches.Submitted,
                  decode: Callable[[Any], R] | None = None) -> None:
         super().__init__(client, submitted.batch_id, submitted.existing)
-        self._callback, self._decode_callback = submitted.callback, decode
+        self._submitted, self._decode_callback = submitted, decode
 
     @property
     def callback(self) -> AsyncJob[R]:
         """See Batch.callback."""
-        if not self._callback:
-            raise ValueError(f"no callback was submitted with this handle of batch {self.id}")
-        return AsyncJob(self._client, self._callback["job_id"], self._callback["existing"], self._decode_callback)
+        return AsyncJob(self._client, *self._submitted.callback_job(), self._decode_callback)
 
     async def progress(self) -> BatchProgress:
         """See Batch.progress."""

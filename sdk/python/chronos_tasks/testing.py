@@ -150,7 +150,7 @@ class _Recorder(Calls):
     _batches = itertools.count(1)
 
     def __init__(self) -> None:
-        self._count = 0
+        self._count = self._timeout = 0
         self.requests: list[JobRequest[Any]] = []
 
     def _send(self, *_: object, **__: object) -> Call[dict[str, Any]]:
@@ -160,7 +160,8 @@ class _Recorder(Calls):
         yield 0.0
         return self._record(request)
 
-    def submit_many(self, requests: Sequence[JobRequest[Any]]) -> Call[list[dict[str, Any] | ApiError]]:
+    def submit_many(self, requests: Sequence[JobRequest[Any]],
+                    ordered: bool = False) -> Call[list[dict[str, Any] | ApiError]]:
         yield 0.0
         return [self._record(request) for request in requests]
 
@@ -168,8 +169,13 @@ class _Recorder(Calls):
         yield 0.0
         return {"job_id": f"{LOCAL_ID}{next(self._batches)}", "existing": False}
 
-    def close_batch(self, batch_id: str) -> Call[None]:
+    def close_batch(self, batch_id: str) -> Call[int]:
         yield 0.0
+        return sum(request.spec.get("in_batch") == batch_id for request in self.requests)
+
+    def first_job(self, job_id: str) -> Call[str]:
+        yield 0.0
+        return job_id
 
     def _record(self, request: JobRequest[Any]) -> dict[str, Any]:
         spec = json.loads(to_json(request.spec))

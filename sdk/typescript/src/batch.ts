@@ -1,7 +1,8 @@
 // Submits and reads batches.
 //
 // A batch is submitted in four steps: create, add the members, close, and submit the callback. With a key, each step
-// can be repeated. The callback comes last, so a batch that is abandoned before its close never has one.
+// can be repeated. A batch's callback and the batch that replaces it have the same idempotency key, so overlapping
+// calls create only one of the two. A batch is cancelled only after its replacement exists, so it never has a callback.
 import { createHash } from 'node:crypto';
 import type { Client, Job, JobRequest, WaitOptions } from './client';
 import type { Context } from './context';
@@ -9,7 +10,8 @@ import { sharedByCopies } from './copies';
 import { currentContext } from './current';
 import { ChronosError, Final } from './errors';
 import type * as api from './schema';
-import { batchKey, type Submitted, submittedOf } from './submitter';
+import { type Accepted, batchKey, isFull, type Submitted, submittedOf } from './submitter';
+import { backoffMs, sleep } from './transport';
 
 export interface BatchOptions {
   /** The batch's name in lists, and in the inputs of its callback. */
@@ -24,6 +26,7 @@ export type BatchProgress = Pick<api.BatchProgress, (typeof COUNTS)[number]>;
 const COUNTS = ['total', 'completed', 'failed', 'cancelled'] as const;
 const MEMBERS_MAX = 100_000;
 const PAGE_SIZE = 1000;
+const REPLACES_LABEL = 'replaces-batch';
 
 /** @internal While the testing helpers run a callback, this is the id of its batch. */
 export const LOCAL_ID = 'jtestbatch';
@@ -43,10 +46,10 @@ export function countsOf(members: readonly api.Member[]): BatchProgress {
 /** A reference to a batch, or to a step with `forEach`. `Result` is the type of the callback's result. */
 export class Batch<Result = unknown> {
   readonly #client: Client;
-  readonly #callback: Job<Result> | undefined;
+  readonly #callback: Job<Result> | ChronosError | undefined;
 
   /** @internal */
-  constructor(client: Client, id: string, existing: boolean, callback?: Job<Result>) {
+  constructor(client: Client, id: string, existing: boolean, callback?: Job<Result> | ChronosError) {
     this.#client = client;
     this.#callback = callback;
     this.id = id;
@@ -57,8 +60,9 @@ export class Batch<Result = unknown> {
   /** This is true if the batch was created by an earlier call. */
   readonly existing: boolean;
 
-  /** The callback that `submitBatch` submitted or `reopen` retried. */
+  /** The callback that `submitBatch` submitted or `reopen` retried. Throws ChronosError if `reopen` could not. */
   get callback(): Job<Result> {
+    if (this.#callback instanceof ChronosError) throw this.#callback;
     if (!this.#callback) throw new Error(`no callback was submitted with this handle of batch ${this.id}`);
     return this.#callback;
   }
@@ -117,10 +121,21 @@ export class Batch<Result = unknown> {
   /** Returns a new batch that retries the members that did not complete, and then the cancelled callback. */
   async reopen(): Promise<Batch<Result>> {
     const jobIds = [this.id, ...(await this.#batch()).cancelledDependents];
-    const { results } = await this.#client.json<api.RetryJobsResponse>('POST', '/v1/RetryJobs', { jobIds });
-    const [id = '', callback] = results.map((result) => accepted(submittedOf({ ...result, job_id: result.jobId })));
-    const existing = results[0]?.existing ?? false;
-    return new Batch(this.#client, id, existing, callback ? this.#client.job<Result>(callback) : undefined);
+    const results: Submitted[] = [];
+    for (let start = 0; start < jobIds.length; start += PAGE_SIZE) {
+      const request = { jobIds: jobIds.slice(start, start + PAGE_SIZE) };
+      const response = await this.#client.json<api.RetryJobsResponse>('POST', '/v1/RetryJobs', request);
+      results.push(...response.results.map((result) => submittedOf({ ...result, job_id: result.jobId })));
+    }
+    const { job_id: id, existing = false } = accepted(results.shift());
+    const [callback] = results.map((result, i) => {
+      if (!(result instanceof ChronosError)) return this.#client.job<Result>(result.job_id);
+      const problem = `its dependent ${jobIds[i + 1] ?? ''} was not retried`;
+      const error = explained(result, `batch ${this.id} was reopened as ${id}, but ${problem}`);
+      process.emitWarning(error.message);
+      return error;
+    });
+    return new Batch(this.#client, id, existing, callback);
   }
 
   async #batch(): Promise<api.BatchProgress> {
@@ -135,10 +150,28 @@ export class Batch<Result = unknown> {
   }
 }
 
-/** Returns the id of a job that was accepted, and throws the error of one that was not. */
-function accepted(result: Submitted): string {
+/** Returns a job that was accepted, and throws the error of one that was not. */
+function accepted(result: Submitted = new ChronosError('UNKNOWN', 'no result')): Accepted {
   if (result instanceof ChronosError) throw result;
-  return result.job_id;
+  return result;
+}
+
+function explained(error: ChronosError, problem: string): ChronosError {
+  return new ChronosError(error.code, `${problem}: ${error.message}`, error.reason, error.status);
+}
+
+function hasCode(error: unknown, ...codes: string[]): error is ChronosError {
+  return error instanceof ChronosError && codes.includes(error.code);
+}
+
+/** Returns the first id in a job's chain of manual retries. The chain ends at a job that cannot be read. */
+async function firstJob(client: Client, id: string): Promise<string> {
+  try {
+    for (let earlier; !client.intercept && (earlier = (await client.info(id)).retryOf); ) id = earlier;
+  } catch (error) {
+    if (!hasCode(error, 'NOT_FOUND', 'INVALID_ARGUMENT')) throw error; // The testing helpers can use an invalid id.
+  }
+  return id;
 }
 
 /** @internal Returns the id of the one batch that the running job depends on. */
@@ -151,8 +184,12 @@ export function upstreamBatch(): string {
   throw new Final(`the job depends on ${found.length} batches instead of one; pass the id of a batch to batch()`);
 }
 
-/** @internal Calls `submit` with the caller's key, or else with a key that all attempts of the running job share. */
-export async function withBatchKey<T>(options: BatchOptions, submit: (key: string) => Promise<T>): Promise<T> {
+/** @internal Calls `submit` with the caller's key, or else with a key that all retries of the running job share. */
+export async function withBatchKey<T>(
+  client: Client,
+  options: BatchOptions,
+  submit: (key: string) => Promise<T>,
+): Promise<T> {
   const { name = '', idempotencyKey: key = '' } = options;
   if (typeof key !== 'string') {
     throw new ChronosError('INVALID_ARGUMENT', 'idempotencyKey must be a string; convert it with String()');
@@ -164,89 +201,166 @@ export async function withBatchKey<T>(options: BatchOptions, submit: (key: strin
   if (names.has(name)) throw new Final('a task that submits several batches must give each one its own name or key');
   namesInUse.set(context, names.add(name));
   try {
-    return await submit(`job ${context.jobId} ${name}`);
+    return await submit(`job ${await firstJob(client, context.jobId)} ${name}`);
   } catch (error) {
     names.delete(name);
     throw error;
   }
 }
 
-/** @internal One submit of a batch. `send` submits jobs in order, without middleware. */
+/** The delays before submits to a full queue. They end when the client's timeout has passed. */
+class Backoff {
+  private readonly deadline: number;
+  private failures = 0;
+
+  constructor(timeoutMs: number) {
+    this.deadline = performance.now() + timeoutMs;
+  }
+
+  /** Sleeps and returns true if the submit should be repeated. Throws if the calling handler must stop. */
+  async wait(error: ChronosError): Promise<boolean> {
+    const leftMs = this.deadline - performance.now();
+    if (!isFull(error) || leftMs <= 0) return false;
+    await sleep(Math.min(backoffMs(++this.failures + 1, 1000), leftMs));
+    currentContext()?.throwIfStopped();
+    return true;
+  }
+}
+
+function check(members: JobRequest[], callback: JobRequest | undefined): void {
+  let problem = '';
+  if (members.length > MEMBERS_MAX) {
+    problem = `a batch has at most 100,000 members, but there are ${members.length}; use several batches`;
+  } else if (callback?.idempotencyKey ?? members.some((member) => member.idempotencyKey)) {
+    problem = 'a member or callback cannot have its own idempotencyKey; pass one to submitBatch';
+  } else if (callback?.unique?.key) {
+    const remedy = 'remove the option unique, and use limitKey if callbacks must not overlap';
+    problem = `a callback cannot have a unique key, because another job could hold it; ${remedy}`;
+  }
+  if (problem) throw new ChronosError('INVALID_ARGUMENT', problem);
+}
+
+/** @internal One submit of a batch. `send` submits jobs in order, without middleware, until a queue is full. */
 export class BatchSubmit {
   constructor(
     private readonly client: Client,
     private readonly send: (jobs: JobRequest[]) => Promise<Submitted[]>,
     private readonly key: string,
+    private readonly timeoutMs: number,
   ) {}
 
   async run<Result>(members: JobRequest[], callback: JobRequest | undefined, name = ''): Promise<Batch<Result>> {
-    if (members.length > MEMBERS_MAX) {
-      const problem = `a batch has at most 100,000 members, but there are ${members.length}`;
-      throw new ChronosError('INVALID_ARGUMENT', `${problem}; use several batches`);
-    }
-    if (callback?.idempotencyKey ?? members.some((member) => member.idempotencyKey)) {
-      const problem = 'a member or callback cannot have its own idempotencyKey';
-      throw new ChronosError('INVALID_ARGUMENT', `${problem}; pass one to submitBatch`);
-    }
-    // The callback's queue is preferred, because the members can differ in a repeated call.
-    const [id, existing] = await this.complete({ batch: {}, name, queue: (callback ?? members[0])?.queue }, members);
-    if (!callback) return new Batch(this.client, id, existing);
-    const [callbackId] = await this.sendOne({ ...callback, after: [id, ...(callback.after ?? [])] }, id);
-    return new Batch(this.client, id, existing, this.client.job<Result>(callbackId));
-  }
-
-  /** Returns the id of a closed batch, and true if an earlier call created it. */
-  private async complete(spec: JobRequest, members: JobRequest[]): Promise<[string, boolean]> {
+    check(members, callback);
+    const handle = (id: string, existing: boolean, callbackId?: string): Batch<Result> =>
+      new Batch(this.client, id, existing, callbackId ? this.client.job<Result>(callbackId) : undefined);
     if (this.client.intercept) {
       const inBatch = `${LOCAL_ID}${++captured}`;
       (await this.send(members.map((member) => ({ ...member, inBatch })))).forEach(accepted);
-      return [inBatch, false];
+      return handle(inBatch, false, callback && (await this.addCallback(inBatch, callback, inBatch)).job_id);
     }
-    for (let generation = 0; ; generation++) {
-      const [id, existing] = await this.sendOne(spec, generation);
-      const isResumed = existing && this.key !== '';
-      if (isResumed) {
-        const { batch, state, cancelRequested } = await this.client.info(id);
-        if (batch?.closed) return [id, true];
-        if (batch?.expired === true || cancelRequested || state !== 'JOB_STATE_PENDING') continue;
+    // The callback's queue is preferred, because the members can differ in a repeated call.
+    const spec = { batch: {}, name, queue: (callback ?? members[0])?.queue };
+    for (let batch = await this.claim(spec, ''); ; ) {
+      const [id, isResumed] = [batch.job_id, batch.existing === true && this.key !== ''];
+      const isComplete = await this.complete(id, members, isResumed);
+      const newestId = isResumed ? await this.newest(id) : id;
+      let successor: Accepted | undefined;
+      if (!isComplete) successor = await this.claim({ ...spec, labels: { [REPLACES_LABEL]: id } }, id);
+      else if (callback) successor = await this.addCallback(newestId, callback, id);
+      else if (isResumed) successor = await this.replacement(id);
+      if (!successor || (isComplete && !successor.existing)) return handle(newestId, isResumed, successor?.job_id);
+      if (!(await this.client.info(successor.job_id)).batch) {
+        return handle(newestId, isResumed, await this.newest(successor.job_id));
       }
-      if (await this.fill(id, members, isResumed)) {
-        await this.client.json('POST', '/v1/CloseBatch', { jobId: id });
-        return [id, isResumed];
-      }
-      await this.client.cancel(id);
+      await this.client.cancel(newestId).catch((error: unknown) => {
+        if (!hasCode(error, 'FAILED_PRECONDITION')) throw error;
+      });
+      batch = successor;
     }
   }
 
-  /** Adds the members. Returns false if the batch then has other members, or has them in another order. */
-  private async fill(inBatch: string, members: JobRequest[], isResumed: boolean): Promise<boolean> {
-    let previous = '';
-    for (let start = 0; start < members.length; start += PAGE_SIZE) {
+  /** Fills and closes the batch, unless it is closed. Returns false if it must be replaced. */
+  private async complete(id: string, members: JobRequest[], isResumed: boolean): Promise<boolean> {
+    let known = 0;
+    if (isResumed) {
+      const { batch, state, cancelRequested } = await this.client.info(id);
+      if (batch?.closed) return true;
+      known = batch?.total ?? 0;
+      if (batch?.expired === true || cancelRequested || state !== 'JOB_STATE_PENDING') return false;
+    }
+    if (known > members.length || !(await this.fill(id, members, known))) return false;
+    const { job } = await this.client.json<{ job: api.Job }>('POST', '/v1/CloseBatch', { jobId: id });
+    if (job.batch?.total === members.length) return true;
+    throw new ChronosError('ABORTED', `another call added members to batch ${id} before this call closed it`);
+  }
+
+  /** Adds the members to a batch that has `known` of them. Returns false if it has others, or in another order. */
+  private async fill(inBatch: string, members: JobRequest[], known: number): Promise<boolean> {
+    let [previous, position, size, delays] = ['', 0, PAGE_SIZE, new Backoff(this.timeoutMs)];
+    for (let start = 0; start < members.length; start = position) {
+      const offset = start % PAGE_SIZE;
+      // The known members are compared first, so that nothing is added to a batch of other members.
+      const end = Math.min(start + size, start - offset + PAGE_SIZE, start < known ? known : Infinity);
       // The keys of one page differ only in the number at their end, so the hash is computed once.
-      const prefix = this.key && batchKey(`${inBatch} ${this.key}`, start).slice(0, -1);
-      const page = members.slice(start, start + PAGE_SIZE);
-      const jobs = page.map((job, i) => ({ ...job, inBatch, idempotencyKey: prefix && `${prefix}${i}` }));
-      for (const [i, result] of (await this.send(jobs)).entries()) {
+      const prefix = this.key && batchKey(`${inBatch} ${this.key}`, start - offset).slice(0, -1);
+      const page = members.slice(start, end);
+      const jobs = page.map((job, i) => ({ ...job, inBatch, idempotencyKey: prefix && `${prefix}${offset + i}` }));
+      let error: ChronosError | undefined;
+      for (const result of await this.send(jobs)) {
         if (result instanceof ChronosError) {
-          if (isResumed && result.code === 'ALREADY_EXISTS') return false;
-          const problem = `member ${start + i} was not added, so batch ${inBatch} remains open`;
-          throw new ChronosError(result.code, `${problem}: ${result.message}`, result.reason, result.status);
+          error = result;
+          break;
         }
         // Ids increase in the order of acceptance.
         if (result.job_id.length === previous.length && result.job_id <= previous) return false;
         if (result.job_id.length < previous.length) return false;
         previous = result.job_id;
+        position++;
       }
+      if (position > start) delays = new Backoff(this.timeoutMs);
+      // Rejected members also pass through the log, so a full queue gets small requests.
+      size = error ? Math.max(2 * (position - start), 16) : Math.min(2 * size, PAGE_SIZE);
+      if (!error || (await delays.wait(error))) continue;
+      const isClosed = error.code === 'FAILED_PRECONDITION' && (await this.client.info(inBatch)).batch?.closed;
+      if (this.key && (error.code === 'ALREADY_EXISTS' || isClosed)) return false;
+      throw explained(error, `member ${position} was not added, so batch ${inBatch} was not closed`);
     }
-    return !isResumed || (await this.client.info(inBatch)).batch?.total === members.length;
+    return true;
   }
 
-  /** Submits a job with a key that is derived from `purpose`. Returns its id, and true if it existed. */
-  private async sendOne(job: JobRequest, purpose: number | string): Promise<[string, boolean]> {
+  private async addCallback(id: string, callback: JobRequest, purpose: string): Promise<Accepted> {
+    try {
+      return await this.claim({ ...callback, after: [id, ...(callback.after ?? [])] }, purpose);
+    } catch (error) {
+      if (!(error instanceof ChronosError)) throw error;
+      throw explained(error, `the members of batch ${id} run, but the submit of its callback failed`);
+    }
+  }
+
+  /** Returns the batch that replaces a closed one. It is for a call that has no callback to test the key with. */
+  private async replacement(id: string): Promise<Accepted | undefined> {
+    let oldest: Accepted | undefined;
+    for await (const job of this.client.jobs({ labels: { [REPLACES_LABEL]: id } })) {
+      oldest = { job_id: job.id, existing: true };
+    }
+    return oldest;
+  }
+
+  /** Returns the id of the job's last manual retry, or else its own id. */
+  private async newest(id: string): Promise<string> {
+    for (let retry; (retry = (await this.client.info(id)).retriedAs); ) id = retry;
+    return id;
+  }
+
+  /** Submits a job with a key derived from `purpose`. If the key has created a job, returns it even if it differs. */
+  private async claim(job: JobRequest, purpose: string): Promise<Accepted> {
     const hash = createHash('sha256').update(JSON.stringify([this.key, purpose]));
     const idempotencyKey = this.key && `fan-out-${hash.digest('hex').slice(0, 32)}`;
-    const [result = new ChronosError('UNKNOWN', 'no result')] = await this.send([{ ...job, idempotencyKey }]);
-    if (result instanceof ChronosError) throw result;
-    return [result.job_id, result.existing ?? false];
+    for (const delays = new Backoff(this.timeoutMs); ; ) {
+      const [result] = await this.send([{ ...job, idempotencyKey }]);
+      const id = hasCode(result, 'ALREADY_EXISTS') && /created job (j\w+)/.exec(result.message)?.[1];
+      if (id) return { job_id: id, existing: true };
+      if (!(result instanceof ChronosError && (await delays.wait(result)))) return accepted(result);
+    }
   }
 }

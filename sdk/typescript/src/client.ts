@@ -226,8 +226,9 @@ export class Client {
 
   /**
    * Submits up to 100,000 jobs as a batch, and a callback that runs when they have all completed. In a task, the
-   * idempotency key defaults to the job's id and `name`. A repeated call cancels and replaces a batch that was left
-   * incomplete with other members, whereas it returns a complete one as it is.
+   * idempotency key defaults to one that all retries of the job share for `name`. A repeated call cancels and replaces
+   * a batch that was left incomplete with other members, whereas it returns a complete one as it is. If a queue is
+   * full, the call waits until the call timeout passes without progress.
    */
   async submitBatch<Result = unknown>(
     members: Iterable<JobRequest>,
@@ -235,11 +236,11 @@ export class Client {
     options: BatchOptions = {},
   ): Promise<Batch<Result>> {
     checkOptions('a batch', options, ['name', 'idempotencyKey']);
-    return withBatchKey(options, (key) =>
+    return withBatchKey(this, options, (key) =>
       this.#around([...members, ...(callback ? [callback] : [])], async (requests) => {
         const last = callback && requests.at(-1);
         if (last) await this.#prepare(last); // An invalid input must throw before any member runs.
-        const submit = new BatchSubmit(this, (jobs) => this.#submitAll(jobs), key);
+        const submit = new BatchSubmit(this, (jobs) => this.#submitAll(jobs, true), key, this.#retryMs);
         return submit.run<Result>(last ? requests.slice(0, -1) : requests, last, options.name);
       }),
     );
@@ -451,7 +452,7 @@ export class Client {
   }
 
   /** Returns a job or an error for each request. A request that is invalid does not affect the others. */
-  async #submitAll(jobs: JobRequest[]): Promise<Submitted[]> {
+  async #submitAll(jobs: JobRequest[], isOrdered = false): Promise<Submitted[]> {
     const prepared: (string | ChronosError)[] = [];
     for (const job of jobs) {
       try {
@@ -470,7 +471,7 @@ export class Client {
     const valid = prepared.filter((each) => typeof each === 'string');
     const results = await (this.intercept
       ? Promise.all(valid.map((submit) => this.#submit(submit, false, Infinity)))
-      : this.#submitter.many(valid, () => this.#deadline()));
+      : this.#submitter.many(valid, () => this.#deadline(), isOrdered));
     let next = 0;
     return prepared.flatMap((each) => (typeof each === 'string' ? results.slice(next, ++next) : each));
   }

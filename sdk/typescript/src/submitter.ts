@@ -21,6 +21,9 @@ interface TimeLimit {
   deadline: number;
   /** If this method exists, it is called when the cluster has accepted or rejected a job. */
   extend?(): void;
+  /** If this is true, no request follows one that met a full queue. The remaining jobs get the error `full`. */
+  isOrdered?: boolean;
+  full?: Submitted | undefined;
 }
 
 interface Caller {
@@ -49,6 +52,10 @@ export function submittedOf(result: BatchResult): Submitted {
   const error = new Transient(code, result.message, reason, Number(status));
   error.retryAfterMs = result.retry_after_ms ?? 0;
   return error;
+}
+
+export function isFull(result: Submitted): boolean {
+  return result instanceof ChronosError && result.reason === 'queue-full';
 }
 
 /** Returns the index after the last submit that fits into a batch that begins at `start`. */
@@ -102,9 +109,10 @@ export class Submitter {
    * Submits jobs in order, in as many requests as their number and size require. Each request gets a new deadline,
    * unless the previous one has used up its time without any progress.
    */
-  async many(submits: readonly string[], newDeadline: () => number): Promise<Submitted[]> {
+  async many(submits: readonly string[], newDeadline: () => number, isOrdered: boolean): Promise<Submitted[]> {
     const results: Submitted[] = [];
-    const limit: TimeLimit = { deadline: newDeadline(), extend: () => void (limit.deadline = newDeadline()) };
+    const extend = (): void => void (limit.deadline = newDeadline());
+    const limit: TimeLimit = { deadline: newDeadline(), extend, isOrdered };
     const callers = submits.map((_, i) => ({ limit, resolve: (result: Submitted) => (results[i] = result) }));
     for (let start = 0, end; start < submits.length; start = end) {
       end = batchEnd(submits, start);
@@ -150,6 +158,8 @@ export class Submitter {
    * so that an invalid job does not affect the others.
    */
   private async send(requests: readonly string[], limit: TimeLimit, maySplit: boolean): Promise<Submitted[]> {
+    const { full } = limit;
+    if (full) return requests.map(() => full);
     let results: Submitted[];
     try {
       results = await this.exchange(requests, limit.deadline);
@@ -164,6 +174,7 @@ export class Submitter {
       results = requests.map(() => error);
     }
     if (results.some((result) => !(result instanceof Transient))) limit.extend?.();
+    if (limit.isOrdered) limit.full = results.find(isFull);
     return results;
   }
 

@@ -2,7 +2,7 @@
 from typing import Any
 
 from tests.system.lib import rpc
-from tests.system.lib.checks import Checks, wait_for
+from tests.system.lib.checks import Checks, patience, wait_for
 from tests.system.lib.cluster import Cluster
 from tests.system.lib.http_proxy import HttpProxy
 from tests.system.lib.sdk_scenario import WAIT_S, Client, Scenario
@@ -36,13 +36,101 @@ def batches(c: Checks, s: Scenario) -> None:
     c.equal("a reopen retries the failed member and the callback",
             (s.finished(again["id"]).batch.reused, s.finished(again["callback"]).retry_of), (2, failed["callback"]))
     late = {"members": [s.job("final")], "idempotency_key": "late"}
-    client.error("submit_batch", **late, callback=s.job("pid", limit_key=1))
+    _, rejection = client.error("submit_batch", **late, callback=s.job("pid", limit_key=1))
     c.require("a batch fails after its callback was rejected", wait_for(lambda: not s.jobs(states=UNFINISHED), WAIT_S))
     resumed = client.call("submit_batch", **late, callback=s.job("pid"))
     c.equal("a repeated call adds the callback, which is cancelled",
             (resumed["existing"], s.finished(resumed["callback"]).state), (True, rpc.CANCELLED))
+    c.check("the rejection named the running batch", f"members of batch {resumed['id']} run" in rejection, rejection)
+    reopened = client.call("reopen", id=resumed["id"])
+    c.equal("after a reopen, a repeated call returns the new batch and callback",
+            client.call("submit_batch", **late, callback=s.job("pid")), {**reopened, "existing": True})
     code, message = client.error("submit_batch", members=[s.job("pid"), s.job("pid", queue="other")], callback=None)
     c.check("a rejected member is named", code == "PERMISSION_DENIED" and "member 1 " in message, message)
+
+
+def batch_callbacks(c: Checks, s: Scenario) -> None:
+    code, message = s.client.error("submit_batch", members=s.sums(1), callback=s.job("pid", replace="report"))
+    c.check("a callback with a unique key is rejected before anything is submitted",
+            code and "callback cannot have a unique key" in message and not s.jobs(), message)
+
+    def submit(key: str, members: list[Any], callback: Any) -> Any:
+        return s.client.call("submit_batch", members=members, callback=callback, idempotency_key=key)
+
+    first = submit("arguments", s.sums(1), s.job("echo", {"value": 1}))
+    c.equal("a repeated call with other arguments returns the first callback",
+            submit("arguments", s.sums(2), s.job("echo", {"value": 2})), {**first, "existing": True})
+    first = submit("queue", s.sums(1), None)
+    c.equal("a repeated call without a callback can have another queue, or no members",
+            [submit("queue", members, None) for members in ([s.job("pid", queue="elsewhere")], [])],
+            2 * [{**first, "existing": True}])
+
+    other = submit("other", [s.job("final")], None)
+    both = submit("both", [s.job("final")], s.job("pid", after=[other["id"]]))
+    for batch in (both, other):
+        s.client.call("cancel", id=batch["id"])
+        s.finished(batch["id"])
+    again = s.client.call("reopen", id=both["id"])
+    c.equal("a reopen returns the new batch although its callback waits for another failed one",
+            s.get(again["id"]).retry_of, both["id"])
+    c.check("the handle reports why it has no callback",
+            f"dependent {both['callback']} was not retried" in again["callback"], again)
+
+
+def overlapping_batches(c: Checks, s: Scenario) -> None:
+    proxies = [HttpProxy(s.world.cluster.nodes[0].port) for _ in range(2)]
+    old, new = (Client(s, {"CHRONOS_ADDRESS": proxy.address}) for proxy in proxies)
+    one, two, three = s.sums(3)
+
+    def race(key: str, callback: Any, winner: Client) -> list[Any]:
+        """Lets `old` close its batch after `new` has decided to replace it. Returns their results and a third one."""
+        request = {"callback": callback, "idempotency_key": key}
+        closing, replacing = proxies[0].hold("/v1/CloseBatch"), proxies[1].hold("replaces-batch")
+        finishing = proxies[0].hold('"after"')
+        old.send("submit_batch", members=[one], **request)
+        c.require("the old call is about to close", wait_for(closing[0].is_set, WAIT_S))
+        new.send("submit_batch", members=[two, three], **request)
+        c.require("the new call is about to replace", wait_for(replacing[0].is_set, WAIT_S))
+        closing[1].set()
+        c.require("the old call closes", not callback or wait_for(finishing[0].is_set, WAIT_S))
+        results, order = [], [(old, finishing), (new, replacing)]
+        for client, (_, released) in order if winner is old else reversed(order):
+            released.set()
+            results.append(client.receive())
+        results.append(s.client.call("submit_batch", members=[], **request))
+        return [(result["id"], result["callback"]) for result in results]
+
+    for key, winner, total in (("old", old, 1), ("new", new, 2)):
+        first, *others = race(key, s.job(key, when="all_done"), winner)
+        c.equal(f"if the {key} call wins, all calls return its batch and callback", others, [first, first])
+        c.equal("there is one callback", [(job.id, *job.spec.after) for job in s.jobs(task=key)], [first[::-1]])
+        batch = s.get(first[0])
+        c.equal("its batch has only the winner's members, and is not cancelled",
+                (batch.batch.total, batch.state, batch.cancel_requested), (total, rpc.PENDING, False))
+    replaced, replacement, third = race("no callback", None, old)
+    c.equal("without a callback, a later call returns the replacement",
+            (s.finished(replaced[0]).state, third), (rpc.CANCELLED, replacement))
+
+
+def batch_in_full_queue(c: Checks, s: Scenario) -> None:
+    s.world.cli("queue", "set", s.queue, "--max-pending", "3")
+    impatient = Client(s, {"FIXTURE_CALL_TIMEOUT_MS": str(round(1000 * patience()))})
+    request = {"members": s.sums(20), "callback": s.job("pid"), "idempotency_key": "full"}
+    code, message = impatient.error("submit_batch", **request)
+    c.check("without progress, the call fails and names the member",
+            (code, impatient.reason) == ("RESOURCE_EXHAUSTED", "queue-full") and "member 3 " in message, message)
+    s.worker()
+    batch = s.client.call("submit_batch", **request)
+    c.equal("a repeated call adds the others as the queue drains",
+            (batch["existing"], s.client.call("batch_results", id=batch["id"])), (True, list(range(1, 21))))
+    c.equal("it also submits the callback", s.finished(batch["callback"]).state, rpc.COMPLETED)
+    # These members need several requests, and the last ones go to a queue that is never full.
+    large = [s.job("add", {"a": i, "b": 0}, queue=s.queue if i < 8 else "unlimited") for i in range(9)]
+    large += [s.job("echo", {"value": "x" * 200_000}, queue="unlimited")] * 12
+    batch = s.client.call("submit_batch", members=large, callback=None)
+    c.equal("no member overtakes a rejected one, so the batch is not replaced",
+            (s.get(batch["id"]).batch.total, sum(job.HasField("batch") for job in s.jobs())), (21, 2))
+    s.client.call("cancel", id=batch["id"])
 
 
 def planning_task(c: Checks, s: Scenario) -> None:
@@ -75,6 +163,12 @@ def planning_task(c: Checks, s: Scenario) -> None:
         c.equal("a callback for all_done sees the failed member",
                 plan([one, s.job("final")], callback=s.job("tally", when="all_done")),
                 ({"failed": 1, "states": ["completed", "failed"]}, [rpc.FAILED]))
+        job_id = client.call("submit", job=s.job("plan", {"attempts": [[one], []], "callback": s.job("pid")}))
+        for _ in range(3):
+            c.require("the planner fails after its submit", "boom" in client.error(
+                "result", id=job_id, timeout_ms=60000)[1])
+            job_id = cluster.cli("job", "retry", job_id)[1].split()[-1]
+        c.equal("manual retries of the planner share one callback", len(api.list(task="pid")), 1)
     finally:
         cluster.nodes[0].kill()
 
@@ -100,4 +194,4 @@ def for_each(c: Checks, s: Scenario) -> None:
     s.world.api.schedule("DeleteSchedule", name="each")
 
 
-SCENARIOS = (batches, planning_task, for_each)
+SCENARIOS = (batches, batch_callbacks, overlapping_batches, batch_in_full_queue, planning_task, for_each)

@@ -27,6 +27,7 @@ class HttpProxy:
         self.partitioned = False  # If true, no request reaches the node.
         self.interim = b""  # These bytes precede each response.
         self.requests = 0
+        self._holds = []
         threading.Thread(target=self._accept, daemon=True).start()
 
     def lose(self, field):
@@ -35,6 +36,18 @@ class HttpProxy:
         A minimal acknowledgement has no such field, so "reports" selects the response to a request with reports."""
         with self._lock:
             self.losses.append(field)
+
+    def hold(self, text):
+        """Delays the requests that contain the text. Returns events for the first arrival and for releasing them."""
+        arrived, released = threading.Event(), threading.Event()
+        self._holds.append((text.encode(), arrived, released))
+        return arrived, released
+
+    def _await_release(self, request):
+        for text, arrived, released in list(self._holds):
+            if text in request:
+                arrived.set()
+                released.wait()
 
     def _is_lost(self, request, response):
         with self._lock, contextlib.suppress(ValueError):
@@ -56,6 +69,7 @@ class HttpProxy:
                 self.requests += 1
                 if self.partitioned:
                     continue
+                self._await_release(b"".join(request))
                 node.sendall(b"".join(request))
                 head, body = _read_message(responses)
                 if self._is_lost(request[1], body):

@@ -270,7 +270,7 @@ def extra():
 
 
 def request(job):
-    names = "queue", "idempotency_key", "traceparent", "tracestate", "after_run", "when", "limit_key"
+    names = "queue", "idempotency_key", "traceparent", "tracestate", "after", "after_run", "when", "limit_key"
     if "replace" in job:
         job = {**job, "unique": job["replace"], "unique_conflict": "replace"}
         names += "unique", "unique_conflict"
@@ -317,7 +317,11 @@ async def perform_on_batch(client, op, fields):
     batch = await value_of(client.batch(fields["id"]).reopen() if op == "reopen" else client.submit_batch(
         map(request, fields["members"]), fields["callback"] and request(fields["callback"]),
         idempotency_key=fields.get("idempotency_key")))
-    return {"id": batch.id, "existing": batch.existing, "callback": batch.callback.id}
+    try:
+        callback = batch.callback.id if op == "reopen" or fields["callback"] else None
+    except sdk.ApiError as error:
+        callback = error.message
+    return {"id": batch.id, "existing": batch.existing, "callback": callback}
 
 
 def synchronize(name, schedules):
@@ -364,11 +368,11 @@ async def perform(client, op, queue="", **fields):
 
 async def serve_requests():
     codes = {sdk.JobFailed: "JOB_FAILED", sdk.JobCancelled: "JOB_CANCELLED", sdk.WaitTimeout: "WAIT_TIMEOUT",
-             TypeError: "INVALID_ARGUMENT"}
+             TypeError: "INVALID_ARGUMENT", ValueError: "INVALID_ARGUMENT"}
     for line in sys.stdin:
         try:
             reply = {"ok": await perform(app.async_client if ASYNC else app.client, **json.loads(line))}
-        except (sdk.ChronosError, TypeError) as error:
+        except (sdk.ChronosError, TypeError, ValueError) as error:
             code = error.code if isinstance(error, sdk.ApiError) else codes.get(type(error), "FAILED_PRECONDITION")
             reply = {"error": {"code": code, "reason": getattr(error, "reason", ""), "message": str(error)}}
         print(json.dumps(reply), flush=True)

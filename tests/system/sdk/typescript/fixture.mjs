@@ -118,6 +118,7 @@ function request(job) {
     idempotencyKey: job.idempotency_key,
     traceparent: job.traceparent,
     tracestate: job.tracestate,
+    after: job.after,
     afterRun: job.after_run,
     when: job.when && `DEPENDENCY_RULE_${job.when.toUpperCase()}`,
   };
@@ -129,7 +130,14 @@ async function arrayOf(values) {
   return all;
 }
 
-const describeBatch = ({ id, existing, callback }) => ({ id, existing, callback: callback.id });
+function describeBatch(batch) {
+  const { id, existing } = batch;
+  try {
+    return { id, existing, callback: batch.callback.id };
+  } catch (error) {
+    return { id, existing, callback: error.code ? error.message : null };
+  }
+}
 
 function describeRun({ state, params, steps }) {
   return {
