@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._calls import BATCH_JOBS, Call, Calls, backoff, is_full, log
-from ._errors import ApiError, ChronosError, Unavailable
+from ._errors import ApiError, ChronosError
 from ._handler import Final, context, current
 from ._jobs import JobRequest, State, strings, to_json, with_batch_key
 

@@ -273,10 +273,7 @@ class Calls:
         return parse_job((yield from self._send("POST", "/v1/CancelJob", to_json({"job_id": job_id})))["job"])
 
     def retry(self, job_ids: Sequence[str]) -> Call[list[dict[str, Any] | ApiError]]:
-        results = []
-        for start in range(0, len(job_ids), BATCH_JOBS):
-            body = to_json({"job_ids": job_ids[start:start + BATCH_JOBS]})
-            results += (yield from self._send("POST", "/v1/RetryJobs", body))["results"]
+        results = (yield from self._send("POST", "/v1/RetryJobs", to_json({"job_ids": job_ids})))["results"]
         return list(map(_batch_result, results))
 
     def first_job(self, job_id: str) -> Call[str]:

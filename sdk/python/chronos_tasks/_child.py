@@ -9,6 +9,7 @@ The parent and a child exchange marshalled tuples on a socket, each preceded by 
                        (number, "progress", (milli, text))
                        (number, "log", bytes)
                        (number, "waiting", 1 or -1)         the handler starts or stops waiting for a job
+                       (number, "cancelled", None)          the asyncio tasks of a failed attempt were cancelled
                        (number, "end", ending)
                        (number, "starved", ending)          the end of an async attempt that ran out of memory
 
@@ -281,7 +282,8 @@ class _AsyncProcess(_Process):
             ending, out_of_memory = _ending(error)
         current.reset(token)
         # Tasks must not overlap a retry. The process is then replaced, because a library may have needed one of them.
-        had_tasks = not isinstance(ending, bytes) and await cancel_tasks(context)
+        had_tasks = not isinstance(ending, bytes) and await cancel_tasks(
+            context, lambda: self.send(number, "cancelled", None))
         del self._running[number], self._contexts[number]
         cause = self._exhaustion(out_of_memory)
         if self._clean_up(context) or had_tasks:

@@ -10,7 +10,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from ._handler import Context, current
@@ -70,10 +70,14 @@ def track_tasks(loop: asyncio.AbstractEventLoop) -> None:
     loop.set_task_factory(create_tracked)
 
 
-async def cancel_tasks(attempt: Context) -> bool:
-    """Cancels an attempt's unfinished tasks, and gives them half of kill_grace to end. Returns True if it had any."""
+async def cancel_tasks(attempt: Context, announce: Callable[[], None]) -> bool:
+    """Cancels an attempt's unfinished tasks, and gives them half of kill_grace to end. Returns True if it had any.
+
+    `announce` is called before any other code can notice the cancellation.
+    """
     tasks = [task for task in list(attempt._tasks) if task.cancel()]
     if tasks:
+        announce()
         with contextlib.suppress(asyncio.CancelledError):  # A request to stop must not prevent the report.
             await asyncio.wait(tasks, timeout=attempt._assignment["kill_grace_ms"] / 2000)
     return bool(tasks)

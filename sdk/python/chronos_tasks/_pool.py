@@ -5,7 +5,8 @@ Everything here runs on the parent's event loop and never blocks. _child.py desc
 
 If a process dies with several async attempts, the pool cannot know which one is to blame. It releases them all and
 divides their jobs into groups. When they return, each group runs in a process of its own. Only a job that crashes
-a process alone fails. The same applies to attempts that run out of memory in a shared process.
+a process alone fails. The same applies to attempts that run out of memory in a shared process, and to
+those that fail after the asyncio tasks of another attempt were cancelled, because they may have needed one of them.
 """
 from __future__ import annotations
 
@@ -45,7 +46,7 @@ RELEASED = {"outcome": "ATTEMPT_OUTCOME_RELEASED"}
 
 class Attempt:
     __slots__ = ("number", "assignment", "key", "received", "started", "child", "progress", "stop_reason", "kill_at",
-                 "log", "log_bytes", "waits", "waiting_since", "shared")
+                 "log", "log_bytes", "waits", "waiting_since", "shared", "disturbed", "has_failed")
 
     def __init__(self, assignment: dict[str, Any], now: float) -> None:
         self.number = 0  # Child.send() sets it.
@@ -62,6 +63,8 @@ class Attempt:
         self.waits = 0  # The handler is waiting for this many jobs.
         self.waiting_since = 0.0
         self.shared = False  # It is true if the process has had other attempts at the same time.
+        self.disturbed = False  # It is true if the asyncio tasks of another attempt were cancelled while it ran.
+        self.has_failed = False  # It is true while its own asyncio tasks are being cancelled.
 
     def add_log(self, data: bytes) -> None:
         self.log = (self.log + data)[-OUTPUT_BYTES:]
@@ -219,6 +222,23 @@ class Child:
         self.pool.suspect(attempt, next(self._groups))
         return {**RELEASED, "message": f"the process that the job shared {cause}"}
 
+    def _disturb(self, number: int) -> None:
+        """Records that an attempt's asyncio tasks were cancelled. The other attempts may have used them."""
+        self.attempts[number].has_failed = True
+        for other in self.attempts.values():
+            other.disturbed = other.disturbed or not (other.has_failed or other.stop_reason)
+        self.retire(_child.LEFTOVERS)
+
+    def _excused(self, attempt: Attempt, ending: Ending, starved: bool) -> Ending:
+        """Returns the ending, or a release if another attempt may have caused the failure."""
+        if starved and attempt.shared and not attempt.stop_reason:
+            return self.separate(attempt, "ran out of memory")
+        if (attempt.disturbed and attempt.stop_reason in ("", "timeout") and isinstance(ending, dict)
+                and ending["outcome"] == "ATTEMPT_OUTCOME_FAILED" and not ending.keys() & {"final", "retry_after_ms"}):
+            attempt.stop_reason = ""
+            return self.separate(attempt, "cancelled the asyncio tasks of another job")
+        return ending
+
     def retire(self, cause: str = "") -> None:
         """Gives the process no more attempts. If it has none, this also asks it to exit."""
         if cause and not self.retiring:
@@ -281,9 +301,9 @@ class Child:
                 attempt = self.attempts.pop(number)
                 attempt.started = attempt.started or now
                 count += 1
-                if kind == "starved" and attempt.shared and not attempt.stop_reason:
-                    body = self.separate(attempt, "ran out of memory")
-                self.pool.ended(attempt, body)
+                self.pool.ended(attempt, self._excused(attempt, body, kind == "starved"))
+            elif kind == "cancelled":
+                self._disturb(number)
             elif kind == "ready":
                 self.ready, self.deadline = True, math.inf
                 self.pool.started()

@@ -24,6 +24,7 @@ from decimal import Decimal
 from typing import Any, Union
 from uuid import UUID
 
+from ._handler import Final
 from ._jobs import to_json
 
 _SCALARS = (datetime, date, time, Decimal, UUID, enum.Enum)
@@ -280,6 +281,25 @@ def decode(hint: Any, value: Any) -> Any:
     return value
 
 
+def _encode_unchanged(hint: Any, value: Any, name: str, sparse_options: tuple[bool, ...]) -> tuple[Any, str]:
+    """Returns the JSON form of a value and "", or else None and the reason why it would not arrive as it is."""
+    for sparse in sparse_options:
+        try:
+            encoded = value if hint is None else encode(value, sparse)
+            text = to_json(encoded)
+            if hint is None:
+                return value, ""
+            plain = json.loads(text)
+            received = decode(hint, json.loads(text))
+            if not (problem := "" if plain == value else _change(value, received, name)):
+                return encoded, ""
+        except (TypeError, ValueError, ArithmeticError, RecursionError) as error:
+            problem = str(error)
+            if hint is None and "convert=True" in problem:  # Conversion is on, so that advice would mislead.
+                problem = problem.partition(";")[0] + "; annotate the parameter with a type that exists at run time"
+    return None, problem
+
+
 class TaskTypes:
     """The conversions of one task. The decoding methods raise ValueError if a value does not fit its annotation."""
 
@@ -314,21 +334,11 @@ class TaskTypes:
                              "to receive plain JSON, register the task with convert=False") from error
 
     def _encode_argument(self, name: str, value: Any) -> Any:
-        """Returns the JSON form of an argument. Raises TypeError unless the handler would receive the same value."""
-        hint = self._hint(name)
-        for sparse in (True, False):  # A model may need an unset field, such as the discriminator of a union.
-            try:
-                encoded = value if hint is None else encode(value, sparse)
-                text = to_json(encoded)
-                if hint is None:
-                    return value
-                plain = json.loads(text)
-                received = decode(hint, json.loads(text))
-                if not (problem := "" if plain == value else _change(value, received, name)):
-                    return encoded
-            except (TypeError, ValueError, ArithmeticError, RecursionError) as error:
-                problem = str(error)
-        raise TypeError(f"cannot pass the argument {name} to {self._name}: {problem}")
+        # A model may need an unset field, such as the discriminator of a union.
+        encoded, problem = _encode_unchanged(self._hint(name), value, name, (True, False))
+        if problem:
+            raise TypeError(f"cannot pass the argument {name} to {self._name}: {problem}")
+        return encoded
 
     def encode_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
         if not self._enabled:
@@ -342,8 +352,13 @@ class TaskTypes:
         return {name: self._decode(f"argument {name}", self._hint(name), value) for name, value in arguments.items()}
 
     def encode_result(self, value: Any) -> Any:
-        """Needs no annotation, because a handler that has done its work must not fail for the lack of one."""
-        return encode(value) if self._enabled else value
+        """Returns the JSON form of a result. If it is annotated, raises Final unless it would arrive as it is."""
+        if "return" not in self._hints:
+            return encode(value) if self._enabled else value
+        encoded, problem = _encode_unchanged(self._hints["return"], value, "result", (False,))
+        if problem:
+            raise Final(f"cannot return the result of {self._name}: {problem}; correct the result or its annotation")
+        return encoded
 
     def result_decoder(self) -> Callable[[Any], Any] | None:
         """Returns the function that converts a JSON result, or None if results need no conversion."""

@@ -171,7 +171,6 @@ export class Attempt {
   /** Stops waiting for a handler that was asked to stop. */
   abandon(cause: StopCause): void {
     this.stop(cause);
-    this.endLeftovers();
     this.reject?.(this.signal.reason);
   }
 

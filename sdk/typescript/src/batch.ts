@@ -121,12 +121,8 @@ export class Batch<Result = unknown> {
   /** Returns a new batch that retries the members that did not complete, and then the cancelled callback. */
   async reopen(): Promise<Batch<Result>> {
     const jobIds = [this.id, ...(await this.#batch()).cancelledDependents];
-    const results: Submitted[] = [];
-    for (let start = 0; start < jobIds.length; start += PAGE_SIZE) {
-      const request = { jobIds: jobIds.slice(start, start + PAGE_SIZE) };
-      const response = await this.#client.json<api.RetryJobsResponse>('POST', '/v1/RetryJobs', request);
-      results.push(...response.results.map((result) => submittedOf({ ...result, job_id: result.jobId })));
-    }
+    const response = await this.#client.json<api.RetryJobsResponse>('POST', '/v1/RetryJobs', { jobIds });
+    const results = response.results.map((result) => submittedOf({ ...result, job_id: result.jobId }));
     const { job_id: id, existing = false } = accepted(results.shift());
     const [callback] = results.map((result, i) => {
       if (!(result instanceof ChronosError)) return this.#client.job<Result>(result.job_id);

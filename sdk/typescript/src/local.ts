@@ -18,6 +18,7 @@ export class LocalRunner implements Runner {
     private readonly registry: Registry,
     private readonly host: Host,
     private readonly concurrency: number,
+    private readonly killLeftovers: boolean | undefined,
   ) {
     intercept(host.capturesLogs);
     this.hooksEnded = this.runStartHooks();
@@ -35,9 +36,10 @@ export class LocalRunner implements Runner {
     const attempt = new Attempt(serial, assignment, this.host);
     this.running.set(serial, attempt);
     attempt.run(this.registry, (outcome) => {
-      // After a success, other jobs may use them. After a failure, they would overlap with the retry.
-      if ((outcome.outcome === 'failed' || attempt.wasInterrupted) && attempt.endLeftovers()) {
-        const advice = 'start shared ones in onProcessStart, or call their unref()';
+      // Other jobs and the application may use them, so by default they end only if the handler was interrupted.
+      const kills = attempt.wasInterrupted || (this.killLeftovers === true && outcome.outcome === 'failed');
+      if (kills && this.killLeftovers !== false && attempt.endLeftovers()) {
+        const advice = 'start shared ones in onProcessStart, call their unref(), or set killLeftovers to false';
         this.host.log(`killed the subprocesses and threads that task ${assignment.task} left running; ${advice}`);
       }
       if (this.running.delete(serial)) this.host.finish(serial, outcome, attempt.hasOutput);
@@ -52,6 +54,7 @@ export class LocalRunner implements Runner {
   abandon(serial: number, cause: StopCause): void {
     const attempt = this.running.get(serial);
     this.running.delete(serial);
+    if (this.killLeftovers !== false) attempt?.endLeftovers();
     attempt?.abandon(cause);
   }
 

@@ -31,6 +31,11 @@ export interface WorkerOptions {
    */
   captureLogs?: boolean | undefined;
   /**
+   * Without `isolate`, the worker kills the subprocesses and threads of a handler that it stops. If this is true, it
+   * also kills those of a handler that throws. If it is false, it kills none, which suits lazily started shared ones.
+   */
+  killLeftovers?: boolean | undefined;
+  /**
    * Runs each handler in a process that the worker can kill. Each process runs a script up to its call of `app.run()`.
    * The value is the script's path or URL, or true for the main script.
    */
@@ -52,6 +57,7 @@ const OPTIONS = [
   'drainTimeoutMs',
   'log',
   'captureLogs',
+  'killLeftovers',
   'isolate',
   'maxJobs',
   'maxMemoryMiB',
@@ -89,6 +95,7 @@ export function resolveWorkerOptions(options: WorkerOptions, isEmbedded: boolean
   const concurrency = wholeNumber('concurrency', options.concurrency ?? (isolate ? cpus() : 10), 1);
   if (!(drainTimeoutMs >= 0)) throw new RangeError('drainTimeoutMs must be a number that is not negative');
   if (options.queues?.length === 0) throw new RangeError('queues is empty; omit it to take the jobs of all queues');
+  if (isolate && options.killLeftovers === false) throw new TypeError('with isolate, killLeftovers cannot be false');
   const limits = { maxJobs: limit('maxJobs', options), maxBytes: limit('maxMemoryMiB', options) * 2 ** 20 };
   const pool: PoolOptions | undefined = isolate
     ? { argv: argvOf(isolate, isEmbedded), size: concurrency, ...limits }

@@ -45,7 +45,7 @@ export class Worker {
   constructor(settings: Settings, registry: Registry, options: WorkerOptions, isEmbedded: boolean) {
     const resolved = resolveWorkerOptions(options, isEmbedded);
     const { concurrency, prefetch, name, pool, capturesLogs, drainTimeoutMs } = resolved;
-    const { queues, labels } = options;
+    const { queues, labels, killLeftovers } = options;
     const token = tokenSource(options) ?? settings.token;
     new Credentials({ ...settings, token }); // It throws if a file is unreadable.
     this.#drainTimeoutMs = drainTimeoutMs;
@@ -70,7 +70,7 @@ export class Worker {
     const host = this.#host(capturesLogs, () => {
       for (let next; (next = receiveMessageOnPort(stops)); ) stop(next.message as StopRequest);
     });
-    this.#runner = pool ? new Pool(registry, host, pool) : new LocalRunner(registry, host, concurrency);
+    this.#runner = pool ? new Pool(registry, host, pool) : new LocalRunner(registry, host, concurrency, killLeftovers);
 
     let onReady: (workerId: string | undefined) => void;
     this.#registered = new Promise((resolve) => (onReady = resolve));

@@ -198,6 +198,26 @@ async def fan_out(path, fail):
     raise KeyError
 
 
+shared = []
+
+
+@app.task
+async def share_task(path, fail):
+    """Uses a lazily created task. If `fail` is true, it fails once the other job has started to use the task too."""
+    if not shared:
+        shared.append(asyncio.ensure_future(asyncio.sleep(600)))
+    mark(f"{path}.{fail}")
+    while fail and not os.path.exists(f"{path}.False"):
+        await asyncio.sleep(0.01)
+    if fail:
+        raise KeyError
+    if context().attempt == 1:
+        await asyncio.wait(shared)
+        await asyncio.sleep(600 if path.endswith("hangs") else 0)
+        raise ConnectionError
+    return context().failures
+
+
 @app.task
 async def hog(path):
     """Exhausts the memory for the other handlers of its process, as far as they can tell."""

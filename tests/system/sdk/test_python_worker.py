@@ -194,6 +194,19 @@ def test_async_leftovers(c):
     job.cancel()
 
 
+def test_shared_task(c):
+    worker = start()
+    for symptom, options in (("raises", {}), ("hangs", {"timeout": 1 + checks.patience() / 2})):
+        path = str(directory / symptom)
+        bad = submit("share_task", {"path": path, "fail": True})
+        c.require("a job creates a shared asyncio task", wait_for(lambda: os.path.exists(f"{path}.True"), WAIT_S))
+        good = submit("share_task", {"path": path, "fail": False}, **options).wait(WAIT_S)
+        c.equal(f"a job that {symptom} after the task's cancellation runs again without a charge",
+                (good.state, good.attempt, good.result), ("completed", 2, 0))
+        c.equal("the job that failed first is charged", (bad.wait(WAIT_S).state, bad.info().attempt), ("failed", 1))
+    stop(worker)
+
+
 def test_reload(c):
     def write(body):
         (directory / "new").write_text("from chronos_tasks import App\napp = App()\n"
@@ -270,5 +283,5 @@ def test_client(c):
 
 
 checks.run(test_replacement, test_failing_hook, test_logs, test_private_logs, test_crashes, test_async_leftovers,
-           test_reload, test_schedules, test_client,
+           test_shared_task, test_reload, test_schedules, test_client,
            on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))

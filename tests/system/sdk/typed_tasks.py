@@ -225,6 +225,13 @@ def test_pydantic(c):
         c.check(f"a {name} that the model does not serialize is rejected", f"value.{name} would arrive" in error
                 and "hunter2" not in error, error)
 
+    def secret():
+        return Private(password="hunter2")
+
+    secret.__annotations__["return"] = Private
+    error = error_of(testing.run, app, app.task(secret).request())
+    c.check("so is such a result", isinstance(error, Final) and "result.password would arrive" in str(error), error)
+
 
 def test_middleware(c):
     other = App()

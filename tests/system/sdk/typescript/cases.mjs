@@ -338,7 +338,25 @@ withApp('a stopped handler loses its subprocesses and threads, and others keep t
   assert.equal(await kept.thread.terminate(), 1);
 });
 
-withApp('a failed handler loses its subprocesses and threads, except unreferenced ones', async ({ task, start, logs }) => {
+withApp('a shared subprocess survives an exception, and with killLeftovers off also a stop', async ({ task, start }) => {
+  let cat;
+  const ping = task('ping', async (end, { signal }) => {
+    (cat ??= spawn('cat')).stdin.write('pong');
+    const reply = String(await once(cat.stdout, 'data'));
+    if (end === 'throw') throw new Error('boom');
+    if (end) await (end === 'stop' ? once(signal, 'abort') : new Promise(() => {}));
+    return reply;
+  });
+  for (const [end, killLeftovers] of [['throw', undefined], ['stop', false], ['hang', false]]) {
+    const worker = start({ killLeftovers });
+    await assert.rejects(ping.call(end, end === 'throw' ? {} : { runTimeoutMs: 300, killGraceMs: 50 }));
+    assert.deepEqual([await ping.call(''), isGone(cat.pid)], ['pong', false]);
+    cat = void cat.kill();
+    await worker.stop();
+  }
+});
+
+withApp('with killLeftovers, a failed handler loses its referenced subprocesses and threads', async ({ task, start, logs }) => {
   const launch = () => ({ child: spawn('sleep', ['600']), thread: new Thread('setInterval(() => {}, 1000)', { eval: true }) });
   let own, shared;
   const fail = task('fail', () => {
@@ -347,7 +365,7 @@ withApp('a failed handler loses its subprocesses and threads, except unreference
     shared.thread.unref();
     throw new Error('boom');
   });
-  start();
+  start({ killLeftovers: true });
   await assert.rejects(fail.call(), /boom/);
   await until(() => isGone(own.child.pid) && own.thread.threadId === -1);
   assert.deepEqual([isGone(shared.child.pid), shared.thread.threadId > 0], [false, true]);
