@@ -10,6 +10,7 @@
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/replace.h"
 #include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/notify/notices_internal.h"
 #include "core/fsm/queues/queues_internal.h"
@@ -139,6 +140,8 @@ static void count_record(const struct fsm *f, struct recount *c, struct slice ke
             c->batches[c->batches_count++] = get_be64(key.data + 1);
     } else if (key.data[0] == BATCH_SLOTS_KEY) {
         c->slot_records++;
+    } else if (key.data[0] == LAST_INPUT_KEY) {
+        ASSERT(value.len == sizeof(uint64_t) && !seqmap_get(&f->jobs, get_be64(value.data)));
     } else if (key.data[0] == LARGE_INPUT_KEY) {
         c->inputs += get_be64(key.data + 1) + value.len;
     } else if (key.data[0] == 'w') {

@@ -306,6 +306,7 @@ struct jm_job {
     uint64_t replaces, replaced_by;
     bool awaits_key; /* it waits for the older holders of its unique key */
     bool dismissed;
+    bool has_last_input;   /* it has the rule "replace", and may be retried */
     bool old_retry;        /* it, or a job that it repeats, is a retry from below level 4 */
     uint64_t repeated_run; /* for a retry: the job of a schedule that it ultimately repeats */
     bool open_run;         /* it counts as an open run of that schedule */
@@ -570,9 +571,9 @@ const struct jm_job *jm_newest_retry(const struct job_model *m, uint64_t seq);
 /* Sets `replaces` and `awaits_key` of the submitted @job. Returns FSM_OK or a rejection. */
 struct jm_result jm_replace_plan(struct job_model *m, struct jm_job *job);
 /* Cancels the job that the new job @j replaces, if any. */
-void jm_replace_created(struct job_model *m, const struct jm_job *j);
-/* Releases the job that has waited only for @ended. */
-void jm_replace_ended(struct job_model *m, const struct jm_job *ended);
+void jm_replace_created(struct job_model *m, struct jm_job *j);
+/* Releases the job that has waited only for @ended, and decides which job has the last input. */
+void jm_replace_ended(struct job_model *m, struct jm_job *ended);
 /* Returns made_ms of the first job in the chain of replacements that leads to @j. */
 int64_t jm_first_submit_ms(const struct job_model *m, const struct jm_job *j);
 /* Returns starts_ms for the new job @j, which has a delay. */

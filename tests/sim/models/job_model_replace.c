@@ -53,7 +53,7 @@ int64_t jm_delay_end_ms(struct job_model *m, const struct jm_job *j) {
     return limit_ms > m->now_ms ? limit_ms : 0;
 }
 
-void jm_replace_created(struct job_model *m, const struct jm_job *j) {
+void jm_replace_created(struct job_model *m, struct jm_job *j) {
     struct jm_job *old = j->replaces != 0 ? u64map_get(&m->jobs, j->replaces) : NULL;
 
     m->stats[SIM_STAT_REPLACE_AWAITS] += j->awaits_key;
@@ -61,14 +61,32 @@ void jm_replace_created(struct job_model *m, const struct jm_job *j) {
         return;
     m->stats[SIM_STAT_REPLACED]++;
     m->stats[SIM_STAT_REPLACED_BEHIND_STARTED] += j->awaits_key;
+    if (!jm_is_held(old) && !jm_is_held(j))
+        j->ready_ms = old->ready_ms;
     old->replaced_by = j->seq;
     old->cancel = true;
     jm_move(m, old, JM_STATE(CANCELLED), /* by_schedule= */ false);
 }
 
-void jm_replace_ended(struct job_model *m, const struct jm_job *ended) {
+static void note_last_input(struct job_model *m, struct jm_job *ended) {
+    ended->has_last_input = ended->spec.unique_replaces && ended->state != JM_STATE(COMPLETED);
+    for (uint64_t seq = 1; seq < m->next_seq; seq++) {
+        struct jm_job *other = u64map_get(&m->jobs, seq), *older = seq < ended->seq ? other : ended;
+
+        if (!other || other == ended || !other->has_last_input || other->removed ||
+            !shares_key(other, ended) || !older->has_last_input)
+            continue;
+        older->has_last_input = false;
+        older->dismissed =
+            older->dismissed || (older->state == JM_STATE(FAILED) && !older->retried_as);
+    }
+}
+
+void jm_replace_ended(struct job_model *m, struct jm_job *ended) {
     struct jm_job *j = ended->spec.unique_hash != 0 ? newest_holder(m, ended, UINT64_MAX) : NULL;
 
+    if (m->level >= FSM_REPLACE_LEVEL && ended->spec.unique_hash != 0 && ended->replaced_by == 0)
+        note_last_input(m, ended);
     if (!j || !j->awaits_key || newest_holder(m, j, j->seq))
         return;
     m->stats[SIM_STAT_REPLACE_AFTER_FAILURE] += ended->state != JM_STATE(COMPLETED);

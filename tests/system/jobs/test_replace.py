@@ -91,6 +91,19 @@ def test_errors(c: Checks, w: Cluster) -> None:
     w.must("queue", "set", "default", "--max-pending", "none")
 
 
+def test_bulk_retry(c: Checks, w: Cluster) -> None:
+    def run(key: str, line: str) -> str:
+        job = submit(w, key, line, "--queue", "sync")
+        w.cli("job", "wait", job)
+        return job
+
+    old, _, _, last = run("a", "false"), run("a", "true"), run("b", "false"), run("b", "false")
+    retried = json.loads(w.must("job", "retry", "--failed", "--queue", "sync", "-o", "json"))
+    c.equal("only the last input of a key is retried", [r["retry_of"] for r in retried], [last])
+    code, _, err = w.cli("job", "retry", old)
+    c.check("an older input is rejected", code == 1 and "out of date" in err, (code, err))
+
+
 def test_busy_key(c: Checks, w: Cluster) -> None:
     """The delay alone would never end. Two clients submit without a pause."""
     journal, stop = pathlib.Path(w.directory, "journal"), threading.Event()
@@ -131,4 +144,5 @@ def test_busy_key(c: Checks, w: Cluster) -> None:
 
 if __name__ == "__main__":
     cluster = Cluster(3)
-    checks.run(*checks.bind(cluster, test_waiting, test_errors, test_busy_key), on_failure=cluster.print_logs)
+    checks.run(*checks.bind(cluster, test_waiting, test_errors, test_bulk_retry, test_busy_key),
+               on_failure=cluster.print_logs)

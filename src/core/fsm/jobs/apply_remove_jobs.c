@@ -6,6 +6,7 @@
  * jobs of that run. */
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/replace.h"
 #include "core/fsm/store.h"
 
 #include <inttypes.h>
@@ -47,8 +48,10 @@ static int weigh(struct fsm *f, struct apply *a, uint64_t seq, struct weighed_jo
 
 static int drop(struct fsm *f, uint64_t seq, const struct weighed_job *j) {
     const uint32_t members = fsm_batch_of(&j->rec).total;
-    int r = store_drop(f, slice_of(j->key, sizeof(j->key)), j->value, j->digest);
+    int r = last_input_drop(f, seq, &j->rec);
 
+    if (r == 0)
+        r = store_drop(f, slice_of(j->key, sizeof(j->key)), j->value, j->digest);
     note_removed(f, seq, &j->rec);
     f->output.batch_removed = f->output.batch_removed || members > 0;
     if (r == 0)

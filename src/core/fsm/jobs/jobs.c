@@ -249,6 +249,8 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
             r = notices_job_ended(f, a, j->seq, rec);
         if (r == 0)
             r = notices_job_output(f, a, j->seq, rec);
+        if (r == 0)
+            r = last_input_ended(f, a, j->seq, rec);
     }
     if (r == 0)
         r = due_follow(f, j, rec);

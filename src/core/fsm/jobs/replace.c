@@ -6,6 +6,7 @@
  *
  * Specifications are immutable, so a replacement is a new job. It inherits the submit time of the
  * first job in its chain, which determines its place in the queue and the end of max_delay_ms.
+ * If both jobs are ready, it also inherits the ready time, so that a stalled queue is noticed.
  * Thread: the loop. */
 #include "core/fsm/jobs/replace_internal.h"
 
@@ -51,6 +52,7 @@ static int replace(struct fsm *f, struct apply *a, struct admission *x, struct f
         return r;
     x->job.replaces = waiting->seq;
     x->job.first_submit_ms = record_job_first_submit_ms(&old);
+    x->job.ready_ms = waiting->holds == 0 ? waiting->ready_ms : 0;
     x->job.awaits_key = fsm_unique_oldest(f, waiting) != waiting->seq;
     /* The new job is created first, so that its limit key keeps its turn in a fair queue. */
     r = admission_create(f, a, x, res);

@@ -22,3 +22,21 @@ int replace_redirect(struct fsm *f, struct apply *a, const struct fsm_worker *w,
 /* Returns true if the finished job @rec was replaced or has UNIQUE_CONFLICT_REPLACE. No job may
  * depend on it. */
 bool replace_forbids_dependents(const struct fsm *f, const struct record_job *rec);
+
+/* ---- last_input.c -------------------- */
+
+#define LAST_INPUT_KEY 'h'
+
+/* Records that the job @seq, which is still in memory, has finished. The caller writes @rec. */
+int last_input_ended(struct fsm *f, struct apply *a, uint64_t seq,
+                     struct record_job *rec) _must_check_;
+/* Sets a refusal in @res if a retry of the finished job @seq would run an outdated input. */
+int last_input_check_retry(struct fsm *f, uint64_t seq, const struct record_job *rec,
+                           struct fsm_result *res) _must_check_;
+/* Forgets the finished job @seq, which is about to be removed. */
+int last_input_drop(struct fsm *f, uint64_t seq, const struct record_job *rec) _must_check_;
+
+/* ---- unique.c -------------------- */
+
+/* Returns the unique key in @spec, which must have one. */
+struct slice unique_key_of(struct slice spec);

@@ -14,6 +14,7 @@
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/replace.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/store.h"
 
@@ -171,6 +172,8 @@ int jobs_retry(struct fsm *f, struct apply *a, const struct item_submit *s,
 
     res->job_seq = s->retry_of;
     r = read_old(f, a, s->retry_of, &old, res);
+    if (r == 0 && res->code == FSM_OK)
+        r = last_input_check_retry(f, s->retry_of, &old, res);
     if (r < 0 || res->code != FSM_OK)
         return r;
     r = admit(f, a, s, &old, res);

@@ -6,6 +6,7 @@
  * feature level 4, and because of UNIQUE_CONFLICT_REPLACE (replace.c). A conflict reports the
  * oldest holder. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/replace.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -24,6 +25,14 @@ static bool unique_of(struct slice spec, struct record_unique *ret) {
         return false;
     ret->key = text_cut(ret->key, FSM_UNIQUE_KEY_BYTES_MAX);
     return ret->key.len > 0;
+}
+
+struct slice unique_key_of(struct slice spec) {
+    struct record_unique u;
+    const bool has_key = unique_of(spec, &u);
+
+    ASSERT(has_key);
+    return u.key;
 }
 
 bool fsm_spec_is_unique(struct slice spec) {

@@ -185,6 +185,77 @@ static void test_retry_replaces_nothing(void **state) {
     assert_non_null(fsm_job_find(x.f, newest));
 }
 
+static uint64_t run(struct job j, enum ending how) {
+    const uint64_t seq = submit(j);
+
+    (void) steps_run_job(&x, seq);
+    steps_end_job(&x, seq, how);
+    return seq;
+}
+
+static enum fsm_code retry(uint64_t seq) {
+    return fixture_do(&x, cmd_retry(seq, x.now_ms));
+}
+
+static void test_only_the_last_input_is_retried(void **state) {
+    const uint64_t first = run((struct job){.key = "K"}, FAILURE);
+    const uint64_t second = run((struct job){.key = "K"}, FAILURE);
+    const uint64_t cancelled = run((struct job){.key = "C"}, CANCEL);
+    const uint64_t recovered = run((struct job){.key = "R"}, FAILURE);
+
+    (void) state;
+    (void) run((struct job){.key = "K", .queue = "other"}, SUCCESS);
+    (void) run((struct job){.key = "C"}, SUCCESS);
+    (void) run((struct job){.key = "R", .plain = true}, SUCCESS);
+    assert_true(record_of(first).dismissed && record_of(recovered).dismissed);
+    assert_false(record_of(second).dismissed);
+    assert_int_equal(retry(first), FSM_REFUSED);
+    assert_int_equal(retry(cancelled), FSM_REFUSED);
+    assert_int_equal(retry(recovered), FSM_REFUSED);
+    assert_int_equal(retry(second), FSM_OK);
+}
+
+static void test_cancelled_successor_has_the_last_input(void **state) {
+    const uint64_t started = submit((struct job){.key = "K"});
+    uint64_t successor;
+
+    (void) state;
+    (void) steps_run_job(&x, started);
+    successor = submit((struct job){.key = "K"});
+    assert_int_equal(fixture_do(&x, cmd_cancel(successor, x.now_ms)), FSM_OK);
+    steps_end_job(&x, started, FAILURE);
+    assert_int_equal(retry(started), FSM_REFUSED);
+    assert_int_equal(retry(successor), FSM_OK);
+}
+
+/* The next job of the key would otherwise find a record that names a missing job. */
+static void test_removal_forgets_the_last_input(void **state) {
+    const uint64_t failed = run((struct job){.key = "K"}, FAILURE);
+    Chronos__Internal__V1__SetRetention rules = CHRONOS__INTERNAL__V1__SET_RETENTION__INIT;
+
+    (void) state;
+    rules.ended_ms = rules.failed_ms = 1000;
+    assert_int_equal(fixture_do(&x, cmd_retention(&rules, x.now_ms)), FSM_OK);
+    x.now_ms += HOUR_MS;
+    assert_int_equal(fixture_do(&x, cmd_remove(failed, x.now_ms)), FSM_OK);
+    assert_int_equal(retry(run((struct job){.key = "K"}, FAILURE)), FSM_OK);
+}
+
+static void test_replacement_keeps_the_ready_time(void **state) {
+    const int64_t start_ms = x.now_ms;
+    uint64_t seq;
+
+    (void) state;
+    for (int i = 0; i < 3; i++, x.now_ms += 1000) {
+        seq = submit((struct job){.key = "K"});
+        assert_int_equal(fsm_job_find(x.f, seq)->ready_ms, start_ms);
+    }
+    seq = submit((struct job){.key = "K", .delay_ms = 1000});
+    x.now_ms += 1000;
+    assert_int_equal(fixture_do(&x, cmd_due(x.now_ms)), FSM_OK);
+    assert_int_equal(fsm_job_find(x.f, seq)->ready_ms, x.now_ms);
+}
+
 static size_t count_removable(void) {
     struct fsm_old_jobs old;
 
@@ -228,6 +299,12 @@ int main(void) {
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_rejections, at_level_5, tear_down),
         cmocka_unit_test_setup_teardown(test_retry_replaces_nothing, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_only_the_last_input_is_retried, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_cancelled_successor_has_the_last_input, at_level_5,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_removal_forgets_the_last_input, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_replacement_keeps_the_ready_time, at_level_5,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_replaced_job_is_kept_for_an_hour, at_level_5,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_level_4_is_unchanged, at_level_4, tear_down),
