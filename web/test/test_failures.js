@@ -107,6 +107,20 @@ async function failingRetries() {
   assert.equal(await countOf({ queue: 'disk' }), 6);
 }
 
+async function members() {
+  const submit = async (spec) => (await api('SubmitJob', { spec })).job_id;
+  const job_id = await submit({ batch: {}, queue: 'group' });
+  const callback = await submit({ noop: {}, after: [job_id] });
+  await fail('resize', 'group', orders(3), () => 'OSError: bad image', { in_batch: job_id });
+  await api('CloseBatch', { job_id });
+  await open('failures?task=resize');
+  await button(/^Retry: OSError/).click();
+  await confirm('Retry 3 jobs');
+  await see(text('3 jobs retried.'));
+  await see(text('No open failures match the filter'));
+  for (const id of [job_id, callback]) assert.ok((await api('GetJob', { job_id: id })).job.retried_as);
+}
+
 async function earlierAttempt() {
   const [id] = await fail('sync', 'sync', orders(1), () => 'TimeoutError: no response', { retry: { delay_ms: 3600000 } });
   await open(`jobs/${id}`);
@@ -131,6 +145,7 @@ await runSteps(async () => {
   await step('filters select groups, their jobs, and jobs by input', filters);
   await step('a group is dismissed or retried within the filter', actions);
   await step('a retry that fails again is not retried', failingRetries);
+  await step('a retry of members reopens their batch', members);
   await step('a waiting task shows the traceback of its last attempt', earlierAttempt);
   await step('a scoped viewer sees its own failures and no actions', viewer);
 });

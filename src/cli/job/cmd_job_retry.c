@@ -4,6 +4,7 @@
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
+#include "lib/domain/job_id.h"
 #include "base/array.h"
 
 #include <stdlib.h>
@@ -12,7 +13,8 @@
 #define CALL_IDS_MAX 1000
 #define PAGE_SIZE 1000
 #define TEXTS_BYTES_MAX (1UL << 20)
-#define IDS_MAX 100000 /* maximum number of ids on the command line */
+#define DEPENDENTS_MAX 100 /* in BatchProgress.cancelled_dependents */
+#define IDS_MAX 100000     /* maximum number of ids on the command line */
 
 struct retry_values {
     struct job_filter filter;
@@ -22,11 +24,17 @@ struct retry_values {
     bool skip_dependents;
 };
 
+struct known_batch {
+    char id[JOB_ID_BYTES_MAX];
+    bool takes_retries; /* its members are retried separately */
+};
+
 struct ids {
     char **items; /* the array and its strings are owned */
     size_t count, cap;
     size_t steps;    /* matching jobs that were left out because they are steps of workflows */
-    size_t *batches; /* owned; the positions of the batches in `items` */
+    size_t rejected; /* batches whose matching members cannot be retried */
+    struct known_batch *batches; /* owned */
     size_t batches_count, batches_cap;
 };
 
@@ -42,23 +50,25 @@ static void ids_add(struct ids *l, const char *id) {
     l->items[l->count++] = must_have(strdup(id));
 }
 
+static void ids_note_batch(struct ids *l, const char *id, bool takes_retries) {
+    must_do(ARRAY_RESERVE(l->batches, l->batches_cap, l->batches_count + 1));
+    (void) snprintf(l->batches[l->batches_count].id, JOB_ID_BYTES_MAX, "%s", id);
+    l->batches[l->batches_count++].takes_retries = takes_retries;
+}
+
 /* Adds @j and, if it is a batch, the dependents that were cancelled because of it. */
 static void ids_add_job(struct ids *l, const Chronos__V1__Job *j) {
     ids_add(l, j->id);
-    for (size_t i = 0; j->batch && i < j->batch->n_cancelled_dependents; i++)
+    if (!j->batch)
+        return;
+    ids_note_batch(l, j->id, /* takes_retries= */ false);
+    for (size_t i = 0; i < j->batch->n_cancelled_dependents; i++)
         ids_add(l, j->batch->cancelled_dependents[i]);
-    if (j->batch) {
-        must_do(ARRAY_RESERVE(l->batches, l->batches_cap, l->batches_count + 1));
-        l->batches[l->batches_count++] = l->count - 1 - j->batch->n_cancelled_dependents;
-    }
-}
-
-/* Returns true if @j is retried as a member of a batch in @l. */
-static bool ids_have_batch_of(const struct ids *l, const Chronos__V1__Job *j) {
-    for (size_t i = l->batches_count; j->member_of[0] && i > 0; i--)
-        if (strcmp(l->items[l->batches[i - 1]], j->member_of) == 0)
-            return true;
-    return false;
+    if (j->batch->n_cancelled_dependents == DEPENDENTS_MAX)
+        fprintf(stderr,
+                "%s: only the first %d cancelled dependents are retried with the batch; retry any "
+                "others with \"chronos job retry\".\n",
+                j->id, DEPENDENTS_MAX);
 }
 
 /* ---- selection ------------------------------------------------------------------------------ */
@@ -72,20 +82,64 @@ static void tell_plan(const Chronos__V1__Job *j) {
     printf("%s  %s  %s\n", j->id, result, line);
 }
 
-static void add_page(const struct retry_values *v, const Chronos__V1__ListJobsResponse *res,
-                     struct ids *ids) {
+static void select_job(const struct retry_values *v, const Chronos__V1__Job *j, struct ids *ids) {
+    ids_add_job(ids, j);
+    if (v->dry_run && v->filter.common.output == CLI_TABLE)
+        tell_plan(j);
+}
+
+/* Returns true if the members of the batch @id are to be retried separately. If the batch has
+ * failed, selects it instead. A cancelled batch is reopened only on request. */
+static bool takes_retries(struct client *c, const struct retry_values *v, char *id,
+                          struct ids *ids) {
+    Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *res = NULL;
+    const Chronos__V1__Job *batch;
+    struct client_error e;
+
+    for (size_t i = ids->batches_count; i > 0; i--)
+        if (strcmp(ids->batches[i - 1].id, id) == 0)
+            return ids->batches[i - 1].takes_retries;
+    req.job_id = id;
+    /* If the batch cannot be read, the node reports the outcome for each member. */
+    batch = cli_try(c, &req.base, &res, &e) == 0 ? res->job : NULL;
+    if (!batch || (batch->finished_at_ms == 0 && !batch->cancel_requested)) {
+        ids_note_batch(ids, id, /* takes_retries= */ true);
+        return true;
+    }
+    if (batch->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED && !batch->retried_as[0]) {
+        fprintf(stderr,
+                "%s: the batch has failed, so all its members that did not complete are retried by "
+                "reopening it.\n",
+                id);
+        select_job(v, batch, ids);
+        return false;
+    }
+    ids_note_batch(ids, id, /* takes_retries= */ false);
+    ids->rejected++;
+    if (batch->retried_as[0])
+        (void) cli_error(
+            "%s: its members were not retried, because the batch was already reopened as %s", id,
+            batch->retried_as);
+    else
+        (void) cli_error(
+            "%s: its members were not retried, because the batch was cancelled; use \"chronos job "
+            "reopen %s\"",
+            id, id);
+    return false;
+}
+
+static void add_page(struct client *c, const struct retry_values *v,
+                     const Chronos__V1__ListJobsResponse *res, struct ids *ids) {
     for (size_t i = 0; i < res->n_jobs; i++) {
-        if (res->jobs[i]->retried_as[0] || res->jobs[i]->dismissed || res->jobs[i]->rerun)
+        const Chronos__V1__Job *j = res->jobs[i];
+
+        if (j->retried_as[0] || j->dismissed || j->rerun || (j->step[0] && j->member_of[0]))
             continue; /* not an open failure */
-        if (res->jobs[i]->step[0]) {
+        if (j->step[0])
             ids->steps++;
-            continue;
-        }
-        if (ids_have_batch_of(ids, res->jobs[i]))
-            continue;
-        ids_add_job(ids, res->jobs[i]);
-        if (v->dry_run && v->filter.common.output == CLI_TABLE)
-            tell_plan(res->jobs[i]);
+        else if (!j->member_of[0] || takes_retries(c, v, j->member_of, ids))
+            select_job(v, j, ids);
     }
 }
 
@@ -109,7 +163,7 @@ static int find(struct client *c, const struct retry_values *v, struct ids *ids)
     if (r == 0)
         r = job_filter_check(c, &req);
     while (r == 0 && (res = cli_next_page(&pages)))
-        add_page(v, res, ids);
+        add_page(c, v, res, ids);
     return r != 0 ? r : pages.exit_code;
 }
 
@@ -241,7 +295,7 @@ static int run(void *values, char **rest, size_t rest_count) {
                 "workflow rerun\".\n",
                 found.steps, found.steps == 1 ? "" : "s");
     ids_done(&found);
-    return r;
+    return r == 0 && found.rejected > 0 ? EXIT_CODE_FAILED : r;
 }
 
 #define AT(field) offsetof(struct retry_values, field)

@@ -69,7 +69,7 @@ static struct slice bytes_field(struct slice message, uint32_t number) {
 
 bool record_is_open_failure(const struct record_job *rec) {
     return rec->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED && rec->retried_as == 0 &&
-           !rec->rerun && !rec->dismissed;
+           !rec->rerun && !rec->dismissed && rec->item_run == 0; /* an item's step stands for it */
 }
 
 struct slice record_task_name(struct slice spec) {

@@ -55,7 +55,7 @@ const char *checker_batch_difference(struct sim_node *n, const struct jm_job *j,
         return "the state of the batch";
     if ((r->batch_due_ms ? r->batch_due_ms + m->steps_ms : 0) != b->due_ms)
         return "the timer of the batch";
-    for (size_t i = 0; i < b->dependents_count; i++)
+    for (size_t i = 0; j->state != JM_STATE(COMPLETED) && i < b->dependents_count; i++)
         if (!lists(x->cancelled_dependents, b->dependents[i]))
             return "the cancelled dependents";
     return same_slots(n, m, b) ? NULL : "the list of members";

@@ -291,6 +291,9 @@ static struct jm_result retry(struct job_model *m, const Chronos__Internal__V1__
     m->stats[SIM_STAT_REJECTED_STEP_RETRIES] += old->run && needs_retry(old);
     if (!needs_retry(old) || old->run || old->item_of || old->replaced_by != 0)
         return result(FSM_REFUSED, old->seq);
+    if (m->level >= FSM_REPLACE_LEVEL && old->spec.unique_replaces && !old->has_last_input &&
+        old->retried_as == 0)
+        return result(FSM_REFUSED, old->seq);
     return old->retried_as != 0 ? result(FSM_EXISTING, old->retried_as) : create_retry(m, old, x);
 }
 
@@ -303,7 +306,7 @@ struct jm_result jm_dismiss(struct job_model *m, uint64_t seq) {
 
     if (!j || j->removed)
         return result(FSM_NOT_FOUND, seq);
-    if (j->state != JM_STATE(FAILED) || j->retried_as != 0 || j->dismissed ||
+    if (j->state != JM_STATE(FAILED) || j->retried_as != 0 || j->dismissed || j->item_of ||
         (j->run && j->run->marks_steps))
         return result(FSM_EXISTING, seq);
     j->dismissed = true;

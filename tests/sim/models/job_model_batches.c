@@ -199,12 +199,13 @@ struct jm_result jm_batch_close(struct job_model *m, uint64_t seq) {
 }
 
 void jm_batch_note_dependent(struct job_model *m, const struct jm_job *j) {
-    const struct jm_job *up = job_of(m, j->leaders->seqs[0]);
-    struct jm_batch *b = up->batch;
+    for (size_t i = 0; j->leaders->when == 0 && i < j->leaders->count; i++) {
+        const struct jm_job *up = job_of(m, j->leaders->seqs[i]);
+        struct jm_batch *b = up->batch;
 
-    if (j->leaders->count == 1 && j->leaders->when == 0 && b && !up->run &&
-        b->dependents_count < JM_DEPENDENTS_MAX)
-        b->dependents[b->dependents_count++] = j->seq;
+        if (b && !up->run && b->dependents_count < JM_DEPENDENTS_MAX)
+            b->dependents[b->dependents_count++] = j->seq;
+    }
 }
 
 /* ---- DueJobs --------------------------------------------------------------------------------- */

@@ -26,7 +26,7 @@ struct jm_batch {
     uint64_t full_index;   /* the last entry in which a member met a full queue */
     struct jm_slot *slots; /* owned */
     size_t total, slots_cap;
-    uint64_t dependents[JM_DEPENDENTS_MAX]; /* they were cancelled, and had no other upstream job */
+    uint64_t dependents[JM_DEPENDENTS_MAX]; /* their rule has cancelled them */
     size_t dependents_count;
 };
 

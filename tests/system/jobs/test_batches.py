@@ -62,6 +62,16 @@ class Batches(Fixture):
     def retry(self, job_id: str) -> Any:
         return call(self.client, "RetryJobs", job_ids=[job_id]).results[0]
 
+    def failed_batch(self, member: Any, count: int = 1, **fields: Any) -> str:
+        """Returns a batch that has failed, with `count` copies of the failing `member`."""
+        member.in_batch = self.batch(**fields)
+        self.client.submit_many([member] * count)
+        self.close(member.in_batch)
+        return str(self.wait(member.in_batch).id)
+
+    def open_failures(self, *filters: str) -> list[str]:
+        return sorted(j["id"] for j in self.json("job", "list", "--open", "--all", *filters)["jobs"])
+
     def why(self, job_id: str) -> str:
         return str(self.client.schedule("Explain", job_id=job_id).text)
 
@@ -148,6 +158,52 @@ def test_reopen(c: Checks, w: Batches) -> None:
     c.equal("job members --results", w.cli("job", "members", new, "--results"), "0\n1\n2\n")
 
 
+def test_two_upstream_batches(c: Checks, w: Batches) -> None:
+    """The second batch is still open when the first one cancels the callback."""
+    batches = [w.batch(), w.batch()]
+    callback = w.submit(rpc.noop(after=batches))
+    for batch in batches:
+        w.submit(w.shell("test -e both", in_batch=batch))
+        w.close(batch)
+        w.wait(batch)
+    (w.dir / "both").touch()
+    code, _, err = w.cluster.cli("job", "reopen", batches[0])
+    c.check("the first reopen reports the callback", code == 1 and callback in err, (code, err))
+    w.cli("job", "reopen", batches[1])
+    c.equal("the second one runs it", w.wait(w.client.get(callback).retried_as).state, COMPLETED)
+    batch = w.failed_batch(w.shell("false"))
+    w.client.submit_many([rpc.noop(after=[batch])] * 101)
+    c.check("a reopen reports its limit", "only the first 100" in w.cluster.cli("job", "reopen", batch)[2])
+
+
+def test_retry_of_a_group(c: Checks, w: Batches) -> None:
+    member = w.shell("test -e group", labels={"group": "a"})
+    failed = w.failed_batch(member, 3)
+    callback = w.submit(rpc.noop(after=[failed]))
+    unfinished, cancelled = w.batch(), w.batch()
+    for batch, count in ((unfinished, 1), (cancelled, 2)):
+        member.in_batch = batch
+        for _ in range(count):
+            w.run(member)
+    w.client.cancel(cancelled)
+    (w.dir / "group").touch()
+    code, _, err = w.cluster.cli("job", "retry", "--failed", "--label", "group=a")
+    c.check("a cancelled batch is named once", code == 1 and err.count(f"job reopen {cancelled}") == 1, (code, err))
+    c.equal("a failed batch is reopened with its callback", w.wait(w.client.get(callback).retried_as).state, COMPLETED)
+    c.equal("an unfinished batch keeps its id", w.wait(w.close(unfinished).id).state, COMPLETED)
+    c.equal("the replaced members are no longer open failures", w.open_failures("--label", "group=a"),
+            [m.job_id for m in w.members(cancelled)])
+
+
+def test_history(c: Checks, w: Batches) -> None:
+    w.failed_batch(w.shell("false", queue="counted"), queue="counted")
+    batch = w.batch(queue="counted")
+    w.run(rpc.noop(in_batch=batch, queue="counted"))
+    w.close(batch)
+    text = w.cli("queue", "get", "counted")
+    c.check("the history of a queue counts only members", "1 completed, 1 failed" in text, text)
+
+
 def test_never_closed(c: Checks, w: Batches) -> None:
     batch = w.batch(close_timeout_ms=300)
     job = w.wait(batch)
@@ -219,10 +275,12 @@ def test_for_each(c: Checks, w: Batches) -> None:
     c.check("workflow get shows the counts", "4 of 5 completed, 1 failed" in w.cli("workflow", "get", run))
     c.check("an item is not retried separately", "workflow rerun" in w.retry(members[2].job_id).message)
     c.check("job logs refers to the items", "chronos job members" in w.cluster.cli("job", "logs", "each")[2])
+    c.equal("the step is the only open failure", w.open_failures("--schedule", "each"), [steps["echo"].job_id])
     (w.dir / "seven").touch()
     rerun = w.cli("workflow", "rerun", members[2].job_id).strip()
     c.equal("the results arrive in order", json.loads(w.client.get(w.steps(rerun)["report"].job_id).output_tail),
             {"twice": [0, 2, 4, 6, 8]})
+    c.equal("the rerun leaves no open failure", w.open_failures("--schedule", "each"), [])
     c.equal("the rerun repeats only the failed item", sorted((w.dir / "items").read_text().split()), list("012234"))
     c.equal("--from repeats all items",
             w.steps(w.cli("workflow", "rerun", rerun, "--from", "echo").strip())["echo"].batch.reused, 0)
@@ -309,6 +367,7 @@ def test_tokens(c: Checks, w: Batches) -> None:
     w.submit(rpc.shell("false", in_batch=commands, queue="own"))
     w.close(commands)
     w.wait(commands)
+    w.failed_batch(rpc.shell("false", queue="other"), queue="own")
     w.cluster.token = w.json("auth", "enable")["token"]
     w.node.forget_client()
     secret = w.json("token", "create", "team", "--role", "submitter", "--queue", "own", "--kind", "task")["token"]
@@ -319,11 +378,15 @@ def test_tokens(c: Checks, w: Batches) -> None:
     rejected(c, "NOT_FOUND", "no job", lambda: team.submit(J.JobSpec(task=task, queue="own", in_batch=mixed)))
     for method in ("ListMembers", "CloseBatch", "CancelJob"):
         rejected(c, "NOT_FOUND", "no job", lambda m=method: call(team, m, job_id=mixed))  # type: ignore[misc]
+    c.equal("a hidden batch does not affect its groups of failures",
+            sorted(g.job_id for g in call(team, "ListJobs", group_by_error=True).groups),
+            [commands, w.members(commands)[0].job_id])
     c.check("it cannot reopen a batch of commands",
             "may not submit" in call(team, "RetryJobs", job_ids=[commands]).results[0].message)
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(Batches(), test_callback, test_reopen, test_never_closed, test_cancel, test_full_queue,
+    checks.run(*checks.bind(Batches(), test_callback, test_reopen, test_two_upstream_batches, test_retry_of_a_group,
+                            test_history, test_never_closed, test_cancel, test_full_queue,
                             test_for_each, test_items_of_requests, test_items_of_tasks, test_lists, test_retention,
                             test_tokens, test_member_limit))

@@ -12,6 +12,7 @@ import { countText, hasEnded, jobState, plain, resultText, shorten, unfinishedOf
 const ROWS = 50;
 const REFRESH_MS = 2000;
 const TEXT_MAX = 160;
+const DEPENDENTS_MAX = 100;
 
 export async function closeBatch(job_id: string): Promise<void> {
   const text = 'The batch accepts no more members, and finishes when its members have finished.';
@@ -28,6 +29,7 @@ export async function reopenBatch(job_id: string): Promise<void> {
   const text = [
     `A new batch keeps ${countText(batch.completed, 'completed member')} and retries the other ${(batch.total - batch.completed).toLocaleString('en')}.`,
     dependents.length > 0 && `It is followed by a retry of ${countText(dependents.length, 'cancelled dependent job')}.`,
+    dependents.length === DEPENDENTS_MAX && 'Any further dependent jobs must be retried separately.',
     !batch.closed && 'The new batch accepts members until you close it.',
   ];
   if (!(await ask({ title: `Reopen batch ${job_id}?`, text: text.filter(Boolean).join(' '), label: 'Reopen batch' }))) return;

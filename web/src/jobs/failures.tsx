@@ -2,7 +2,7 @@
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { call, may } from '../api/api';
 import { useLoad } from '../api/load';
-import type { FailureGroup, Methods } from '../api/types';
+import type { FailureGroup, Job, Methods } from '../api/types';
 import { changeQuery, link, param } from '../ui/route';
 import { Act, ask, Empty, Heading, Shown, tell, Time } from '../ui/ui';
 import { countText, plain } from '../ui/words';
@@ -67,6 +67,7 @@ function tellProgress(done: number, group: FailureGroup): void {
 /* Retries the jobs, and returns a message for each one that could not be retried. */
 async function retryJobs(ids: string[]): Promise<string[]> {
   if (ids.length === 0) return [];
+  if (ids.length > BATCH_JOBS) return [...(await retryJobs(ids.slice(0, BATCH_JOBS))), ...(await retryJobs(ids.slice(BATCH_JOBS)))];
   const { results } = await call('RetryJobs', { job_ids: ids });
   // If only some jobs get this code, the call may have been too large for them.
   const again = results.some((r) => r.code !== RESOURCE_EXHAUSTED)
@@ -80,18 +81,40 @@ async function retryJobs(ids: string[]): Promise<string[]> {
   return [...problems, ...(await retryJobs(again))];
 }
 
+/* Retries a page of a group. A member of a failed batch is retried by reopening the batch. @batches caches those of earlier pages. */
+async function retryPage(jobs: Job[], batches: Map<string, Job | undefined>): Promise<string[]> {
+  const ids = new Set<string>();
+  const problems: string[] = [];
+  for (const job of jobs) {
+    const of = job.member_of;
+    if (job.step) {
+      problems.push(`${job.id}: it is a step of a workflow; rerun its run`);
+      continue;
+    }
+    // If the batch cannot be read, the node reports the outcome for the member.
+    if (of && !batches.has(of)) batches.set(of, (await call('GetJob', { job_id: of }).catch(() => undefined))?.job);
+    const batch = batches.get(of);
+    if (batch?.cancel_requested) {
+      problems.push(`${job.id}: its batch ${of} was cancelled; reopen that batch`);
+      continue;
+    }
+    const target = batch?.state === 'JOB_STATE_FAILED' ? batch : job;
+    for (const id of [target.id, ...(target.batch?.cancelled_dependents ?? [])]) ids.add(id);
+  }
+  return [...problems, ...(await retryJobs([...ids]))];
+}
+
 async function retry(group: FailureGroup, filter: Filter): Promise<void> {
   const label = `Retry ${countText(group.count, 'job')}`;
-  const text = 'Each job runs again as a new job. Steps of workflows are not included: rerun their run instead.';
+  const text =
+    'Each job runs again as a new job. A failed batch is reopened, which retries all its members that did not complete. Steps of workflows are not included: rerun their run instead.';
   if (!(await ask({ title: `${label}?`, text, code: group.error, label }))) return;
   let [seen, failed, example, page_token] = [0, 0, '', ''];
+  const batches = new Map<string, Job | undefined>();
   do {
     const page_size = Math.min(BATCH_JOBS, group.count - seen);
     const page = await call('ListJobs', { ...membersOf(group, filter), oldest_first: true, page_size, page_token });
-    const problems = [
-      ...page.jobs.filter((job) => job.step).map((job) => `${job.id}: it is a step of a workflow; rerun its run`),
-      ...(await retryJobs(page.jobs.filter((job) => !job.step).map((job) => job.id))),
-    ];
+    const problems = await retryPage(page.jobs, batches);
     seen += page.jobs.length;
     failed += problems.length;
     example ||= problems[0] ?? '';

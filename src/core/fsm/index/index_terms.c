@@ -1,6 +1,7 @@
 /* Computes the hashed terms under which a job is indexed. Pure. */
 #include "core/fsm/index/index_shared.h"
 
+#include "core/fsm/jobs/batch_view.h"
 #include "core/fsm/jobs/job_state.h"
 #include "core/fsm/record.h"
 
@@ -70,11 +71,13 @@ struct error_facts fsm_error_facts(const struct record_job *rec) {
 
 static struct fsm_failure failure_of(const struct record_job *rec, struct slice task) {
     const struct error_facts facts = fsm_error_facts(rec);
+    const struct slice members = fsm_batch_of(rec).queues; /* they decide who may see a batch */
     char line[ERROR_LINE_BYTES_MAX];
 
     return (struct fsm_failure){
         .cause = error_cause(error_line(&facts, line)),
         .source = index_label(rec->queue, task) ^
+                  (members.len > 0 ? index_term(INDEX_QUEUE, members.data, members.len) : 0) ^
                   index_term(INDEX_SCHEDULE, rec->schedule.data, rec->schedule.len),
         .at_ms = rec->finished_at_ms};
 }

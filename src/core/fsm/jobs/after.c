@@ -583,11 +583,27 @@ static int release(struct fsm *f, struct apply *a, struct fsm_job *j) {
     return jobs_release(f, a, j, &rec, e);
 }
 
+/* Records the job @seq in each upstream batch that has not completed. It can then be retried with
+ * whichever of them is reopened last. */
+static int note_in_batches(struct fsm *f, struct apply *a, uint64_t seq) {
+    const struct after_follower *x = u64map_get(&f->after.followers, seq);
+    int r = 0;
+
+    for (size_t i = 0; r >= 0 && i < x->direct; i++) {
+        enum after_outcome outcome = AFTER_FAILED;
+
+        r = seqmap_get(&f->jobs, x->leaders[i]) ? 0 : read_outcome(f, a, x->leaders[i], &outcome);
+        if (r == 0 && outcome == AFTER_FAILED)
+            r = batch_note_dependent(f, a, x->leaders[i], seq);
+    }
+    return MIN(r, 0);
+}
+
 static int cancel(struct fsm *f, struct apply *a, struct fsm_job *j, int32_t when,
                   uint64_t leader) {
     char id[JOB_ID_BYTES_MAX], text[128];
     int r = f->feature_level >= FSM_BATCH_LEVEL && when == (int32_t) RULE(ALL_SUCCESS)
-                ? batch_note_dependent(f, a, leader, j->seq)
+                ? note_in_batches(f, a, j->seq)
                 : 0;
 
     if (r < 0)

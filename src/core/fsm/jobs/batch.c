@@ -155,6 +155,28 @@ int fsm_batch_slot(struct fsm *f, struct fsm_slots *s, uint32_t position, struct
     return 0;
 }
 
+int fsm_step_items(struct fsm *f, uint64_t seq, struct fsm_items *ret) {
+    struct fsm_slots slots = {.batch = seq};
+
+    ret->count = ret->running = ret->last_finished = 0;
+    for (uint32_t i = 0; i < FSM_BATCH_ITEMS_MAX; i++) {
+        const struct fsm_job *j;
+        struct fsm_slot slot;
+        int r = fsm_batch_slot(f, &slots, i, &slot);
+
+        if (r < 0 || (slot.seq == 0 && slot.state == 0))
+            return r;
+        j = slot.seq > 0 ? seqmap_get(&f->jobs, slot.seq) : NULL;
+        if (j) {
+            ret->jobs[ret->count++] = j;
+            ret->running += j->state == S_RUNNING;
+        } else {
+            ret->last_finished = MAX(ret->last_finished, slot.seq);
+        }
+    }
+    return 0;
+}
+
 static void count_slot(struct record_batch *b, struct fsm_slot slot) {
     b->completed += slot.state == (int32_t) S_COMPLETED;
     b->failed += slot.state == (int32_t) S_FAILED;
@@ -238,6 +260,8 @@ int batch_finish(struct fsm *f, struct apply *a, struct batch *b) {
         event = JOB_EVENT_EXPIRE;
         b->rec.failure_reason = s->expired ? REASON(NOT_CLOSED) : REASON(MEMBERS);
         why = failure_of(f, s);
+    } else {
+        b->state.cancelled_dependents = (struct slice){0}; /* it cannot be reopened */
     }
     if (!result || !why)
         return -ENOMEM;
@@ -256,8 +280,12 @@ int batch_note_dependent(struct fsm *f, struct apply *a, uint64_t upstream, uint
     struct wire_field field;
     struct record_batch b;
     struct record_job rec;
-    int r = jobs_open_ended(f, a, upstream, &rec, &e);
+    const struct fsm_job *j = seqmap_get(&f->jobs, upstream);
+    int r;
 
+    if (j && !(j->holds & FSM_HOLD_BATCH))
+        return 0;
+    r = j ? jobs_load(f, a, j, &rec, &e) : jobs_open_ended(f, a, upstream, &rec, &e);
     if (r < 0 || rec.batch.len == 0 || rec.run_first > 0)
         return r;
     b = fsm_batch_of(&rec);
@@ -271,7 +299,7 @@ int batch_note_dependent(struct fsm *f, struct apply *a, uint64_t upstream, uint
     end = wire_put_bytes(end, FIELD_FOLLOWED_JOBS_IDS, slice_of_text(id));
     b.cancelled_dependents = slice_of(ids, (size_t) (end - ids));
     rec.batch = batch_encode(&b, encoded);
-    return jobs_put_ended(f, &rec, e);
+    return j ? jobs_put_unfinished(f, &rec, e) : jobs_put_ended(f, &rec, e);
 }
 
 /* ---- cancelling ------------------------------------------------------------------------------ */

@@ -44,7 +44,7 @@ int batch_cancel(struct fsm *f, struct apply *a, struct fsm_job *j, bool kill) _
 /* Counts the member @seq, which has just finished with the record @rec. */
 int batch_member_ended(struct fsm *f, struct apply *a, uint64_t seq,
                        const struct record_job *rec) _must_check_;
-/* If the finished job @upstream is a batch, records that it has caused the cancellation of @seq. */
+/* If the job @upstream is a batch, records that its dependent @seq was cancelled. */
 int batch_note_dependent(struct fsm *f, struct apply *a, uint64_t upstream,
                          uint64_t seq) _must_check_;
 /* Deletes the @total slots of the batch @seq. */

@@ -40,6 +40,16 @@ struct fsm_slots {
 int fsm_batch_slot(struct fsm *f, struct fsm_slots *s, uint32_t position,
                    struct fsm_slot *ret) _must_check_;
 
+/* The unfinished items of a step. */
+struct fsm_items {
+    size_t count, running;
+    uint64_t last_finished; /* the newest item that has finished, or 0 */
+    const struct fsm_job *jobs[FSM_BATCH_ITEMS_MAX];
+};
+
+/* Finds the items of the step with for_each @seq. Returns 0 or a negative error. */
+int fsm_step_items(struct fsm *f, uint64_t seq, struct fsm_items *ret) _must_check_;
+
 /* A cache for the code that sends assignments. It is not part of the state, but is discarded with
  * it. */
 struct fsm_item_inputs {

@@ -6,6 +6,8 @@
  * ticks that it ignores are those that pass while a run takes its normal time. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/jobs/batch_view.h"
+
 #define TICKS_MAX 4 /* three that have passed, and the one that is now due */
 #define CANCELLED_RUNS_MAX 3
 
@@ -33,20 +35,27 @@ static bool is_expected(const struct fsm *f, const struct apply *a, const struct
            !schedule_paused_at(f, &f->work->rec, o->last_tick_s * 1000);
 }
 
-/* Returns true if the oldest open run is running or has chosen to wait, as a snoozed job has. */
-static bool is_working(const struct fsm *f, const struct record_job *oldest) {
+/* Returns 1 if the oldest open run is running or has chosen to wait, as a snoozed job has.
+ * Otherwise returns 0 or a negative error. */
+static int is_working(struct fsm *f, const struct record_job *oldest) {
     const struct schedule_work *w = f->work;
 
     for (size_t i = 0; i < MIN(w->open_count, (size_t) MAX(oldest->run_jobs, 1U)); i++) {
         const struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
 
-        if (j &&
-            (j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING || j->holds == FSM_HOLD_BATCH ||
-             (i == 0 && (j->holds & FSM_HOLD_TIME) &&
-              oldest->failures + oldest->excused_failures == 0)))
-            return true;
+        if (j && j->holds == FSM_HOLD_BATCH) {
+            struct fsm_items items;
+            int r = fsm_step_items(f, j->seq, &items);
+
+            if (r < 0 || items.running > 0)
+                return r < 0 ? r : 1;
+        }
+        if (j && (j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING ||
+                  (i == 0 && (j->holds & FSM_HOLD_TIME) &&
+                   oldest->failures + oldest->excused_failures == 0)))
+            return 1;
     }
-    return false;
+    return 0;
 }
 
 int backstop_tick_decided(struct fsm *f, struct apply *a, const struct outcome *o) {
@@ -60,9 +69,11 @@ int backstop_tick_decided(struct fsm *f, struct apply *a, const struct outcome *
         return 0;
     if (j && !(o->fired && j->seq == o->job_seq) && health_cancelled_runs(&w->rec) == 0) {
         r = jobs_load(f, a, j, &oldest, &e);
+        if (r == 0)
+            r = is_working(f, &oldest);
         if (r < 0 || age_ms(f, a, oldest.created_at_ms, oldest.created_steps_ms) <
-                         stall_normal_run_ms(&w->rec, is_working(f, &oldest)))
-            return r;
+                         stall_normal_run_ms(&w->rec, /* is_working= */ r > 0))
+            return MIN(r, 0);
     }
     return raise_to(f, a, w->rec.unsuccessful_ticks + 1);
 }

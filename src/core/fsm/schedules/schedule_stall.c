@@ -9,6 +9,7 @@
  * these bounds. Times exclude the sum of clock steps. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/jobs/batch_view.h"
 #include "core/fsm/store.h"
 
 #define GRACE_MS_MIN (30LL * 1000) /* outlasts a failover or the restart of a worker */
@@ -302,14 +303,22 @@ static bool is_paused(const struct fsm *f, const struct apply *a, int64_t since_
            any_queue(f, fsm_queue_paused, a->now_ms);
 }
 
+static int read_job(struct fsm *f, uint64_t seq, struct record_job *ret) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    struct slice value;
+    size_t at;
+    int r = store_read(f, record_job_key(seq, key), &value);
+
+    if (r != 0 || record_decode(&record_shape_job, value, ret, &at) < 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    return 0;
+}
+
 /* Stores in *ret the problem of the open job @j, or NONE. A queue's limits are deliberate. */
 static int check_job(struct fsm *f, const struct check *c, const struct fsm_job *j,
                      Chronos__V1__HealthReason *ret) {
     int64_t wall_ms = c->now_ms + f->clock_steps_ms, until_ms;
-    uint8_t key[RECORD_JOB_KEY_BYTES];
     struct record_job rec;
-    struct slice value;
-    size_t at;
     int r;
 
     *ret = HEALTH_REASON(NONE);
@@ -321,12 +330,31 @@ static int check_job(struct fsm *f, const struct check *c, const struct fsm_job 
         *ret = HEALTH_REASON(UNREACHABLE);
     if (*ret != HEALTH_REASON(NONE) || j->attempt < FAILED_ATTEMPTS)
         return 0;
-    r = store_read(f, record_job_key(j->seq, key), &value);
-    if (r != 0 || record_decode(&record_shape_job, value, &rec, &at) < 0)
-        return r < 0 ? r : ERR_CORRUPT;
-    if (rec.failures + rec.excused_failures + rec.lost_attempts >= FAILED_ATTEMPTS)
+    r = read_job(f, j->seq, &rec);
+    if (r == 0 && rec.failures + rec.excused_failures + rec.lost_attempts >= FAILED_ATTEMPTS)
         *ret = HEALTH_REASON(RETRYING);
-    return 0;
+    return r;
+}
+
+/* Like check_job(), for the items of the step @j. Items normally wait for each other, so waiting is
+ * a problem only if none is running and none has finished during the grace period. */
+static int check_items(struct fsm *f, const struct check *c, const struct fsm_job *j,
+                       Chronos__V1__HealthReason *ret) {
+    struct record_job last = {0};
+    struct fsm_items items;
+    bool advances;
+    int r = fsm_step_items(f, j->seq, &items);
+
+    if (r == 0 && items.last_finished > 0)
+        r = read_job(f, items.last_finished, &last);
+    advances =
+        items.running > 0 || c->now_ms + f->clock_steps_ms - last.finished_at_ms < c->grace_ms;
+    for (size_t i = 0; r == 0 && *ret == HEALTH_REASON(NONE) && i < items.count; i++) {
+        r = check_job(f, c, items.jobs[i], ret);
+        if (advances && *ret == HEALTH_REASON(WAITING))
+            *ret = HEALTH_REASON(NONE);
+    }
+    return r;
 }
 
 int64_t stall_normal_run_ms(const struct record_schedule *rec, bool is_working) {
@@ -359,7 +387,8 @@ static int check_own_runs(struct fsm *f, const struct check *c, Chronos__V1__Hea
     for (size_t i = 0; r == 0 && *ret == HEALTH_REASON(NONE) && i < w->open_count; i++) {
         const struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
 
-        r = j ? check_job(f, c, j, ret) : 0;
+        if (j)
+            r = j->holds == FSM_HOLD_BATCH ? check_items(f, c, j, ret) : check_job(f, c, j, ret);
     }
     if (*ret == HEALTH_REASON(NONE) && w->rec.expected_ticks >= TICKS_WITHOUT_PROGRESS &&
         c->now_ms - w->rec.expected_ms >= allowed_ms(f, c))

@@ -23,6 +23,10 @@ static uint8_t *put_steps(const struct put_args *p, uint8_t *out) {
             *end++ = FIELD_STEP_RUN_IF_CANCELLED << 3;
             *end++ = 1;
         }
+        if (*s == '@') {
+            end = wire_put_bytes(end, FIELD_STEP_FOR_EACH, slice_of(s + 1, 1));
+            s += 2;
+        }
         if (*s && *s != ' ') {
             *end++ = FIELD_STEP_WHEN << 3;
             *end++ = (uint8_t) (strchr(rules, *s == '+' ? '*' : *s) - rules);

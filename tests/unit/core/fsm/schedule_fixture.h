@@ -26,8 +26,8 @@ struct put_args {
     uint32_t max_per_worker;
     /* The steps of a workflow, separated by spaces, or NULL. Each has a name of one letter, which
      * may be followed by a rule and its upstream steps: "<" is ALL_SUCCESS, "*" ALL_DONE and "!"
-     * ANY_FAILED, as in "a b<a c*ab". "+" is ALL_DONE with run_if_cancelled. The job of each step
-     * is `job`, or else has no fields. */
+     * ANY_FAILED, as in "a b<a c*ab". "+" is ALL_DONE with run_if_cancelled. "b@a" has for_each.
+     * The job of each step is `job`, or else has no fields. */
     const char *steps;
     int64_t start_within_ms, finish_within_ms, longer_than_ms, spread_ms;
 };

@@ -623,6 +623,67 @@ static void test_deadline_excuses_only_a_running_job(void **state) {
     assert_health(busy, NONE);
 }
 
+/* Starts a run of @schedule whose second step has three items, and returns the first item. */
+static uint64_t start_items(uint64_t schedule) {
+    Chronos__Internal__V1__UpdateJobStatus u = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
+    Chronos__Internal__V1__LogCommand c = LOG_COMMAND(UPDATE_JOB_STATUS, update_job_status, &u);
+    Chronos__Internal__V1__RegisterWorkerItem w = CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT;
+
+    w.worker_id = pb_text(WORKER);
+    w.incarnation = w.node_id = w.directory = w.start = 1;
+    w.slots = 1;
+    w.abilities = pb_text("workflows for_each");
+    apply(COMMAND_OF(REGISTER_WORKER, RegisterWorker, w, x.now_ms));
+    u.job_seq = start(tick_in(schedule, DAY));
+    u.fencing_token = fsm_job_find(x.f, u.job_seq)->fencing_token;
+    u.outcome = O(COMPLETED);
+    u.result = pb_text("[1,2,3]");
+    apply(fixture_encode(&c, x.now_ms));
+    pass(0);
+    assert_int_equal(newest_job(), u.job_seq + 4);
+    return u.job_seq + 2;
+}
+
+static void test_items_that_do_not_start(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s", .steps = "a b@a"});
+
+    (void) state;
+    (void) start_items(s);
+    pass(15 * MINUTE - 1);
+    assert_health(s, NONE);
+    pass(1);
+    assert_health(s, WAITING);
+}
+
+/* Goal: items may wait while another runs, and for one grace period after it has finished. */
+static void test_items_wait_for_each_other(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s", .steps = "a b@a"});
+    uint64_t item = start(start_items(s));
+
+    (void) state;
+    pass(HOUR - 1);
+    steps_end_job(&x, item, SUCCESS);
+    pass(15 * MINUTE - 1);
+    assert_health(s, NONE);
+    pass(2);
+    assert_health(s, WAITING);
+}
+
+static void test_deadline_excuses_only_running_items(void **state) {
+    const struct put_args args = {.name = "s", .steps = "a b@a", .longer_than_ms = DAY * 1000LL};
+    uint64_t s = steps_put(&x, &args), item = start(start_items(s));
+
+    (void) state;
+    apply(cmd_pause_queue("default", x.now_ms));
+    for (int i = 0; i < 4; i++)
+        (void) tick_in(s, 60);
+    assert_health(s, NONE);
+    steps_end_job(&x, item, SUCCESS);
+    for (int i = 0; i < 4; i++)
+        (void) tick_in(s, 60);
+    assert_health(s, NO_SUCCESS);
+}
+
 static void test_rate_limit_becomes_a_failure(void **state) {
     uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
 
@@ -706,6 +767,10 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_limits_excuse_only_a_few_ticks, with_backstop,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_rate_limit_becomes_a_failure, with_backstop,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_items_that_do_not_start, with_backstop, tear_down),
+        cmocka_unit_test_setup_teardown(test_items_wait_for_each_other, with_backstop, tear_down),
+        cmocka_unit_test_setup_teardown(test_deadline_excuses_only_running_items, with_backstop,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_usual_overlap_is_healthy, with_backstop, tear_down),
     };
