@@ -291,6 +291,11 @@ def use_new_features(c, w):
     w.run(OLD, "schedule", "update", "tidy", "--description", "edited")
     c.equal("an update by the old CLI keeps the new fields of steps",
             (w.spec("tidy").description, list(w.spec("tidy").steps)), ("edited", steps))
+    exported = w.directory / "exported.yaml"
+    exported.write_text(w.run(OLD, "schedule", "export", "tidy").replace("edited", "applied"), "ascii")
+    code, out, err = w.cluster.cli("schedule", "apply", "-f", exported, program=OLD)
+    c.check("an apply by the old CLI does not remove them",
+            code != 0 and "upgrade the CLI" in out + err and list(w.spec("tidy").steps) == steps, (code, out, err))
 
 
 def upgrade_worker(c, w):

@@ -161,6 +161,7 @@ static int run_members(void *values, char **rest, _unused_ size_t rest_count) {
     Chronos__V1__ListJobsRequest filter = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(arena_done) struct arena texts = {0};
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *batch = NULL;
     struct listing l = {.v = values};
     int r;
 
@@ -172,8 +173,14 @@ static int run_members(void *values, char **rest, _unused_ size_t rest_count) {
     req.n_states = filter.n_states;
     if (r == 0)
         r = cli_connect(&l.v->filter.common, &c);
+    /* The batch is read first, because it could get more members and be closed after the list. */
+    if (r == 0 && l.v->results)
+        r = cli_job_fetch(c, rest[0], &batch);
     if (r == 0)
         r = list_members(c, &req, &l);
+    if (r == 0 && batch && batch->job->batch && !batch->job->batch->closed)
+        r = cli_error("%s: the results may be incomplete, because the %s", batch->job->id,
+                      batch->job->step[0] ? "step has not started" : "batch was not closed");
     table_done(&l.table);
     buf_done(&l.json);
     return r;
@@ -198,7 +205,7 @@ const struct arg_command cmd_job_members = {
     .positional = "BATCH",
     .details =
         "For a step with for_each, give the id of the step's job. With --results, the exit\n"
-        "code is 1 if a listed member has not completed.",
+        "code is 1 if a listed member has not completed, or if the batch was not closed.",
     .examples =
         "  chronos job members j21a --state failed\n"
         "  chronos job members j21a --results | jq -s add",
@@ -219,7 +226,12 @@ static int run_reopen(void *values, char **rest, _unused_ size_t rest_count) {
         return r;
     if (!reply->job->batch)
         return cli_error("%s: the job is not a batch; use \"chronos job retry\"", reply->job->id);
-    return cli_job_retry(c, values, reply->job);
+    r = cli_job_retry(c, values, reply->job);
+    if (r == 0 && reply->job->batch->n_cancelled_dependents == 0)
+        fprintf(stderr,
+                "No callback is retried: none was cancelled, or your token cannot see it. To run "
+                "one after the new batch, submit it with --after.\n");
+    return r;
 }
 
 const struct arg_command cmd_job_reopen = {

@@ -322,7 +322,8 @@ static size_t put_fields(const struct rpc_stream *s, char timeout[RPC_WIRE_TIMEO
     out[n++] = h2_field(":authority", s->channel->authority, NGHTTP2_NV_FLAG_NO_COPY_NAME);
     out[n++] = h2_field("te", "trailers", fixed);
     out[n++] = h2_field("content-type", "application/grpc", fixed);
-    out[n++] = h2_field("user-agent", "chronos", fixed);
+    /* Releases up to 0.4.0 send "chronos", by which a node recognizes them. */
+    out[n++] = h2_field("user-agent", "chronos/2", fixed);
     if (s->deadline.ns != MONO_NEVER.ns) {
         uint64_t left = mono_diff_ns(s->deadline, (struct mono){.ns = uv_hrtime()});
 

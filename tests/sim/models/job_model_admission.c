@@ -63,7 +63,7 @@ static struct jm_result admit(struct job_model *m, const struct jm_job *job, uin
     if (queue_has_room(m, job->queue_hash, count))
         return result(FSM_OK, 0);
     m->stats[SIM_STAT_REPLACED_IN_FULL_QUEUE] += job->replaces != 0;
-    if (job->replaces != 0)
+    if (job->replaces != 0 || job->awaits_key)
         return result(FSM_OK, 0);
     m->stats[job->retry_of ? SIM_STAT_RETRIES_QUEUE_FULL : SIM_STAT_QUEUES_FULL]++;
     return result(FSM_QUEUE_FULL, job->retry_of);

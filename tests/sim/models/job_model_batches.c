@@ -109,7 +109,7 @@ void jm_batch_note_full(struct job_model *m, const struct jm_job *job) {
 bool jm_batch_allows_retry(struct job_model *m, const struct jm_job *old) {
     const struct jm_job *of = job_of(m, old->member_of);
 
-    return !of || (is_live(of) && !of->batch->cancelling);
+    return !of || of->removed || (is_live(of) && !of->batch->cancelling);
 }
 
 void jm_batch_enter(struct job_model *m, struct jm_job *job) {
@@ -123,7 +123,7 @@ void jm_batch_enter(struct job_model *m, struct jm_job *job) {
         job->batch->known = old ? old->batch->total : 0;
         grow(m, job->batch, job->batch->known);
         m->stats[old ? SIM_STAT_BATCHES_REOPENED : SIM_STAT_BATCHES_CREATED]++;
-    } else if (to) {
+    } else if (to && !to->removed) {
         job->member_of = to->seq;
         job->position = old ? old->position : to->batch->total;
         grow(m, to->batch, to->batch->total + !old);

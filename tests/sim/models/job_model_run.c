@@ -155,7 +155,8 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
         if (j->run)
             jm_step_ended(m, j);
         jm_replace_ended(m, j);
-        if (j->schedule_seq == 0 && j->repeated_run == 0 && j->replaced_by == 0 && !j->item_of)
+        if (j->schedule_seq == 0 && j->repeated_run == 0 && j->replaced_by == 0 &&
+            j->member_of == 0)
             jm_notify_job_ended(m, j);
         if (j->printed && m->level >= FSM_CRON_LEVEL)
             jm_notify_output(m, j);

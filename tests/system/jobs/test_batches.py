@@ -39,7 +39,7 @@ def counts(job: Any) -> tuple[int, int, int, int]:
 
 class Batches(Fixture):
     def __init__(self) -> None:
-        super().__init__(1, flags=["--worker.http_allow", "127.0.0.1"])
+        super().__init__(1, flags=["--worker.http_allow", "127.0.0.1", "--notify.allow_addresses", "127.0.0.1"])
 
     def shell(self, line: str, **fields: Any) -> Any:
         return rpc.shell(line, working_dir=str(self.dir), **fields)
@@ -102,6 +102,7 @@ def test_callback(c: Checks, w: Batches) -> None:
     checks.wait_for(lambda: w.client.get(batch).batch.completed == 5, 20)
     c.equal("an open batch does not finish", (w.client.get(batch).state, w.client.get(callback).state),
             (PENDING, PENDING))
+    c.equal("its results are reported as incomplete", w.cluster.cli("job", "members", batch, "--results")[0], 1)
     c.check("why says that it is open", f"chronos job close {batch}" in w.why(batch), w.why(batch))
     c.equal("the close completes it", w.close(batch).state, COMPLETED)
     c.equal("the callback receives the counts", json.loads(w.wait(callback).output_tail),
@@ -144,6 +145,7 @@ def test_reopen(c: Checks, w: Batches) -> None:
     c.equal("the reason", w.client.get(batch).failure_reason, J.FAILURE_REASON_MEMBERS)
     c.equal("all_done receives the counts", json.loads(w.wait(handler).output_tail)[batch]["failed"], 1)
     c.equal("the callback is cancelled", w.wait(callback).state, CANCELLED)
+    c.check("its explanation suggests the reopen", f"job reopen {batch}" in w.why(callback), w.why(callback))
     c.check("why names the failed member", ids[2] in w.why(batch), w.why(batch))
     c.equal("the filter by state",
             [m["job_id"] for m in w.json("job", "members", batch, "--state", "failed")["members"]], ids[2:])
@@ -171,6 +173,8 @@ def test_two_upstream_batches(c: Checks, w: Batches) -> None:
     c.check("the first reopen reports the callback", code == 1 and callback in err, (code, err))
     w.cli("job", "reopen", batches[1])
     c.equal("the second one runs it", w.wait(w.client.get(callback).retried_as).state, COMPLETED)
+    c.check("a reopen without a callback says so",
+            "No callback" in w.cluster.cli("job", "reopen", w.failed_batch(w.shell("false")))[2])
     batch = w.failed_batch(w.shell("false"))
     w.client.submit_many([rpc.noop(after=[batch])] * 101)
     c.check("a reopen reports its limit", "only the first 100" in w.cluster.cli("job", "reopen", batch)[2])
@@ -202,6 +206,15 @@ def test_history(c: Checks, w: Batches) -> None:
     w.close(batch)
     text = w.cli("queue", "get", "counted")
     c.check("the history of a queue counts only members", "1 completed, 1 failed" in text, text)
+
+
+def test_notifications(c: Checks, w: Batches) -> None:
+    receiver = Receiver()
+    w.cli("notify", "create", "ops", "--webhook", receiver.url + "/ops")
+    batch = w.failed_batch(w.shell("false"), 3)
+    c.require("a notification arrives", checks.wait_for(lambda: receiver.of("/ops"), 20))
+    c.equal("only the batch is reported", {json.loads(r.body)["data"]["job_id"] for r in receiver.of("/ops")}, {batch})
+    w.cli("notify", "delete", "ops")
 
 
 def test_never_closed(c: Checks, w: Batches) -> None:
@@ -359,6 +372,11 @@ def test_retention(c: Checks, w: Batches) -> None:
     w.client.cancel(callback)
     c.check("they are removed after it", checks.wait_for(lambda: not exists(member), 30))
     rejected(c, "NOT_FOUND", "removed by retention", lambda: w.members(batch))
+    batch = w.failed_batch(w.shell("test -e orphan", labels={"orphan": "1"}), queue="brief")
+    c.require("a failed batch is removed", checks.wait_for(lambda: not exists(batch), 30))
+    (w.dir / "orphan").touch()
+    job = w.wait(w.json("job", "retry", "--failed", "--label", "orphan=1")[0]["job_id"])
+    c.equal("its member is retried as an ordinary job", (job.state, job.member_of), (COMPLETED, ""))
 
 
 def test_tokens(c: Checks, w: Batches) -> None:
@@ -387,6 +405,6 @@ def test_tokens(c: Checks, w: Batches) -> None:
 
 if __name__ == "__main__":
     checks.run(*checks.bind(Batches(), test_callback, test_reopen, test_two_upstream_batches, test_retry_of_a_group,
-                            test_history, test_never_closed, test_cancel, test_full_queue,
+                            test_history, test_notifications, test_never_closed, test_cancel, test_full_queue,
                             test_for_each, test_items_of_requests, test_items_of_tasks, test_lists, test_retention,
                             test_tokens, test_member_limit))

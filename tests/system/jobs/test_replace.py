@@ -89,6 +89,14 @@ def test_errors(c: Checks, w: Cluster) -> None:
     w.must("queue", "set", "default", "--max-pending", "1")
     c.equal("a full queue accepts a replacement", get(w, submit(w, "errors", "true"))["replaces"], holder)
     w.must("queue", "set", "default", "--max-pending", "none")
+    started = submit(w, "full", "sleep 600", "--queue", "full")
+    c.require("a holder starts", wait_for(lambda: get(w, started)["attempt"] == 1, WAIT_S))
+    w.must("queue", "set", "full", "--max-pending", "1")
+    w.must("job", "submit", "--queue", "full", "--delay", "1h", "--", "true")
+    why = w.must("why", submit(w, "full", "true", "--queue", "full"))
+    c.check("a full queue accepts its successor, whose explanation has the holder's state",
+            f"Job {started} is running" in why, why)
+    w.must("job", "cancel", "--queue", "full")
 
 
 def test_bulk_retry(c: Checks, w: Cluster) -> None:

@@ -15,11 +15,12 @@ static bool is_unchecked(const struct fsm *f, const struct admission *x) {
 }
 
 /* The runs of a schedule are bounded by its overlap policy. A backlog of other jobs in their queue
- * must not suppress them, so max_pending does not apply. A replacement adds no pending job. */
+ * must not suppress them, so max_pending does not apply. A replacement adds no pending job, and the
+ * successor of a started job must not be lost. */
 static bool is_queue_full(const struct fsm *f, const struct admission *x, size_t count) {
     const struct fsm_queue *q = bytesmap_get(&f->queues, x->job.queue);
 
-    return !x->run_of && !is_unchecked(f, x) && x->job.replaces == 0 && q &&
+    return !x->run_of && !is_unchecked(f, x) && x->job.replaces == 0 && !x->job.awaits_key && q &&
            q->limits.max_pending > 0 && q->pending - q->batches + count > q->limits.max_pending;
 }
 

@@ -159,8 +159,10 @@ static int retry_member(struct fsm *f, struct apply *a, const struct record_job 
                         struct admission *x, struct fsm_result *res) {
     struct fsm_job *j = seqmap_get(&f->jobs, old->member_of);
     struct batch b;
-    int r = j ? batch_load(f, a, j, &b) : 0;
+    int r = j ? batch_load(f, a, j, &b) : jobs_read_ended(f, a, old->member_of, &b.rec);
 
+    if (r == STORE_NOT_FOUND) /* the batch was removed, so the retry is an ordinary job */
+        return admission_create(f, a, x, res);
     if (r < 0)
         return r;
     if (!j || b.state.cancelling) {

@@ -74,8 +74,9 @@ static int read_items(struct fsm *f, struct apply *a, uint64_t source, struct it
         *ret_problem =
             arena_printf(&f->arena,
                          "for_each: the step %.*s returned more than 1,000 items; return "
-                         "groups of items, or use a batch",
-                         (int) rec.step.len, (const char *) rec.step.data);
+                         "groups of items or use a batch, and rerun with --from %.*s",
+                         (int) rec.step.len, (const char *) rec.step.data, (int) rec.step.len,
+                         (const char *) rec.step.data);
     else
         *ret_problem = arena_printf(
             &f->arena, "for_each: the step %.*s must return a JSON array, but returned %.*s",

@@ -244,7 +244,7 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
         rec->finished_at_ms = a->now_ms;
         after_drop_inputs(f, rec);
         r = retention_note_end(f, a, j, rec);
-        if (r == 0 && rec->schedule_seq + rec->again_schedule + rec->item_schedule == 0 &&
+        if (r == 0 && rec->schedule_seq + rec->again_schedule + rec->member_of == 0 &&
             rec->replaced_by == 0)
             r = notices_job_ended(f, a, j->seq, rec);
         if (r == 0)

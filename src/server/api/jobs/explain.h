@@ -104,5 +104,7 @@ void explain_run_of(struct explanation *x, uint64_t seq,
 void explain_batch_wait(struct explanation *x, uint64_t seq);
 /* Adds the outcome of the finished batch @seq, and the actions that go with it. */
 void explain_batch_end(struct explanation *x, uint64_t seq);
+/* Suggests reopening the upstream batches of the cancelled job @rec that did not complete. */
+void explain_callback(struct explanation *x, const Chronos__Internal__V1__JobRecord *rec);
 /* Adds the place of @rec in its batch. */
 void explain_member(struct explanation *x, const Chronos__Internal__V1__JobRecord *rec);

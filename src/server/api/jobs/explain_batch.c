@@ -1,6 +1,9 @@
 /* Explains batches, steps with for_each, and their members. See explain.h. */
 #include "server/api/jobs/explain.h"
 
+#include "lib/domain/job_id.h"
+#include "server/api/access/access.h"
+
 #include <inttypes.h>
 
 #define STATE(x) ((int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_##x)
@@ -111,6 +114,20 @@ void explain_batch_end(struct explanation *x, uint64_t seq) {
     if (can_reopen)
         explain_suggest(x, "To retry the members that did not complete", ACTION(REOPEN_BATCH),
                         x->subject);
+}
+
+void explain_callback(struct explanation *x, const Chronos__Internal__V1__JobRecord *rec) {
+    for (size_t i = 0; i < rec->after->n_ids; i++) {
+        struct record_batch b;
+        bool can_reopen;
+        uint64_t seq;
+
+        if (job_id_parse(rec->after->ids[i], &seq) == 0 && read_batch(x, seq, &b, &can_reopen) &&
+            can_reopen && b.close_by_ms != 0 && /* only a batch has that time */
+            access_sees_number(x->call->api, access_token(x->call), seq))
+            explain_suggest(x, "To retry it with its batch", ACTION(REOPEN_BATCH),
+                            explain_id(x, seq));
+    }
 }
 
 void explain_member(struct explanation *x, const Chronos__Internal__V1__JobRecord *rec) {

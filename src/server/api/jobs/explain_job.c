@@ -219,6 +219,9 @@ bool explain_job(struct explanation *x, uint64_t seq) {
         explain_run_of(x, seq, rec);
     if (!j)
         suggest_for_finished(x, rec);
+    if (rec->state == STATE(CANCELLED) && rec->after && !rec->after_met && rec->retried_as == 0 &&
+        !rec->cancelled_by[0])
+        explain_callback(x, rec);
     if (rec->member_of > 0)
         explain_member(x, rec);
     if (rec->schedule[0] != '\0' && rec->step[0] == '\0')

@@ -80,10 +80,16 @@ static bool was_snoozed(const Chronos__Internal__V1__JobRecord *rec) {
 }
 
 static void state_unique_key(const struct waiting *w) {
-    const char *holder = explain_id(w->x, fsm_unique_oldest(w->fsm, w->job));
+    const struct fsm_job *j = fsm_job_find(w->fsm, fsm_unique_oldest(w->fsm, w->job));
+    const char *holder = explain_id(w->x, j->seq);
+    Chronos__Internal__V1__JobRecord *rec;
 
     explain_state(w->x, SITUATION(AWAITING_UNIQUE_KEY),
                   "is waiting for job %s, which has the same unique key, to finish", holder);
+    if (!w->x->headline_only && fsm_read_job(replica_fsm(w->x->call->api->replica), j->seq,
+                                             &w->x->call->api->scratch, &rec) == 0)
+        explain_detail(w->x, "Job %s %s", holder,
+                       explain_is_running(j) ? "is running" : explain_delay(w->x, j, rec));
     explain_suggest(w->x, "To check that job", ACTION(EXPLAIN_JOB), holder);
 }
 
