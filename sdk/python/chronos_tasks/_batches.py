@@ -183,6 +183,18 @@ def _complete(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], k
     return True
 
 
+def _check_snooze(calls: Calls, planner_id: str, batch_id: str, members: Sequence[JobRequest[Any]],
+                  key: str | None) -> Call[None]:
+    """Raises Final if the planner has snoozed and now has other members, which are new work and not a repetition."""
+    found = yield from calls._tolerate("NOT_FOUND", "/v1/GetJob", {"job_id": planner_id})
+    job = (yield from calls.get(batch_id)).raw
+    if any(attempt["end"] == "ATTEMPT_END_SNOOZED" and attempt["finished_at_ms"] >= job["created_at_ms"]
+           for attempt in (found["job"]["earlier_attempts"] if found else ())) and not (
+            job["batch"]["total"] == len(members) and (yield from _fill(calls, batch_id, members, key, len(members)))):
+        raise Final(f"the task submitted batch {batch_id} with other members before it snoozed; give each batch its "
+                    "own name or idempotency_key")
+
+
 def _newest(calls: Calls, job_id: str) -> Call[str]:
     """Returns the id of the job's last manual retry, or else its own id."""
     while retry := (yield from calls.get(job_id)).raw["retried_as"]:
@@ -235,6 +247,8 @@ def submit(calls: Calls, requests: Sequence[JobRequest[Any]], has_callback: bool
         batch_id, resumed = batch["job_id"], bool(key and batch["existing"])
         fields = _derived(key, batch_id)
         is_complete = yield from _complete(calls, batch_id, members, key, resumed)
+        if planner_id and resumed and is_complete and context().attempt > 1:
+            yield from _check_snooze(calls, planner_id, batch_id, members, key)
         newest_id = (yield from _newest(calls, batch_id)) if resumed else batch_id
         successor: dict[str, Any] | None
         if not is_complete:
@@ -271,9 +285,15 @@ def progress(calls: Calls, batch_id: str) -> Call[BatchProgress]:
 
 
 def finish(calls: Calls, batch_id: str, timeout: float | None) -> Call[None]:
-    """Waits for the batch. A callback does not wait, so its worker does not warn of a deadlock."""
-    if batch_id != LOCAL_ID and not (yield from calls.get(batch_id)).finished:
-        yield from calls.wait(batch_id, timeout)
+    """Waits for the batch, and raises ChronosError if it was never closed."""
+    if batch_id == LOCAL_ID:
+        return
+    # A callback does not wait, so its worker does not warn of a deadlock.
+    if not (job := (yield from calls.get(batch_id))).finished:
+        job = yield from calls.wait(batch_id, timeout)
+    if job.raw.get("batch") and not job.raw["batch"]["closed"]:
+        raise ChronosError(f"batch {batch_id} was never closed, so its results may be incomplete "
+                           f"({job.error or job.state}); use members() to read those that exist")
 
 
 def page(calls: Calls, batch_id: str, states: Sequence[State], token: str) -> Call[tuple[list[Member], str]]:

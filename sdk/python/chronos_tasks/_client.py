@@ -198,7 +198,10 @@ class Batch(Job[dict[str, Any]], Generic[R]):
                 return
 
     def results(self, timeout: float | None = None) -> Iterator[Any]:
-        """Waits for the batch and yields the JSON results in order. Raises ChronosError at a member without one."""
+        """Waits for the batch and yields the JSON results in order.
+
+        Raises ChronosError at a member without a result, or if the batch was never closed.
+        """
         self._client._run(_batches.finish(self._client._calls, self.id, timeout))
         for member in self.members():
             yield _batches.result_of(member, self.id)

@@ -105,10 +105,19 @@ export class Batch<Result = unknown> {
     } while (pageToken);
   }
 
-  /** Waits for the batch and iterates over the JSON results in order. Throws at a member that has none. */
+  /**
+   * Waits for the batch and iterates over the JSON results in order. Throws at a member that has none, or if the batch
+   * was never closed.
+   */
   async *results<Value = unknown>(options?: WaitOptions): AsyncGenerator<Value, void, undefined> {
+    let job = this.#local() ? undefined : await this.info();
     // A callback does not wait, so its worker does not warn of a deadlock.
-    if (!this.#local() && (await this.info()).state === 'JOB_STATE_PENDING') await this.wait(options);
+    if (job?.state === 'JOB_STATE_PENDING') job = await this.wait(options);
+    if (job?.batch?.closed === false) {
+      const problem = `batch ${this.id} was never closed, so its results may be incomplete`;
+      const remedy = 'use members() to read those that exist';
+      throw new ChronosError('FAILED_PRECONDITION', `${problem} (${job.failureMessage || job.state}); ${remedy}`);
+    }
     for await (const { position, state, message, result = null } of this.members()) {
       if (state !== 'JOB_STATE_COMPLETED' || message) {
         const problem = `member ${position} of batch ${this.id} has no result (${message || state})`;
@@ -184,7 +193,7 @@ export function upstreamBatch(): string {
 export async function withBatchKey<T>(
   client: Client,
   options: BatchOptions,
-  submit: (key: string) => Promise<T>,
+  submit: (key: string, planner?: Context) => Promise<T>,
 ): Promise<T> {
   const { name = '', idempotencyKey: key = '' } = options;
   if (typeof key !== 'string') {
@@ -197,7 +206,7 @@ export async function withBatchKey<T>(
   if (names.has(name)) throw new Final('a task that submits several batches must give each one its own name or key');
   namesInUse.set(context, names.add(name));
   try {
-    return await submit(`job ${await firstJob(client, context.jobId)} ${name}`);
+    return await submit(`job ${await firstJob(client, context.jobId)} ${name}`, context);
   } catch (error) {
     names.delete(name);
     throw error;
@@ -243,6 +252,8 @@ export class BatchSubmit {
     private readonly send: (jobs: JobRequest[]) => Promise<Submitted[]>,
     private readonly key: string,
     private readonly timeoutMs: number,
+    /** The running job, if the key is derived from it. */
+    private readonly planner?: Context,
   ) {}
 
   async run<Result>(members: JobRequest[], callback: JobRequest | undefined, name = ''): Promise<Batch<Result>> {
@@ -259,6 +270,7 @@ export class BatchSubmit {
     for (let batch = await this.claim(spec, ''); ; ) {
       const [id, isResumed] = [batch.job_id, batch.existing === true && this.key !== ''];
       const isComplete = await this.complete(id, members, isResumed);
+      if (isResumed && isComplete) await this.checkSnooze(id, members);
       const newestId = isResumed ? await this.newest(id) : id;
       let successor: Accepted | undefined;
       if (!isComplete) successor = await this.claim({ ...spec, labels: { [REPLACES_LABEL]: id } }, id);
@@ -322,6 +334,20 @@ export class BatchSubmit {
       throw explained(error, `member ${position} was not added, so batch ${inBatch} was not closed`);
     }
     return true;
+  }
+
+  /** Throws Final if the planner has snoozed and now has other members, which are new work and not a repetition. */
+  private async checkSnooze(id: string, members: JobRequest[]): Promise<void> {
+    if (!this.planner || this.planner.attempt === 1) return;
+    const planner = await this.client.info(this.planner.jobId).catch((error: unknown) => {
+      if (!hasCode(error, 'NOT_FOUND')) throw error;
+    });
+    const { batch, createdAtMs } = await this.client.info(id);
+    const snoozes = planner?.earlierAttempts.filter(({ end }) => end === 'ATTEMPT_END_SNOOZED');
+    if (!snoozes?.some(({ finishedAtMs }) => finishedAtMs >= createdAtMs)) return;
+    if (batch?.total === members.length && (await this.fill(id, members, members.length))) return;
+    const remedy = 'give each batch its own name or idempotencyKey';
+    throw new Final(`the task submitted batch ${id} with other members before it snoozed; ${remedy}`);
   }
 
   private async addCallback(id: string, callback: JobRequest, purpose: string): Promise<Accepted> {

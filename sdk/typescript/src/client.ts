@@ -236,11 +236,11 @@ export class Client {
     options: BatchOptions = {},
   ): Promise<Batch<Result>> {
     checkOptions('a batch', options, ['name', 'idempotencyKey']);
-    return withBatchKey(this, options, (key) =>
+    return withBatchKey(this, options, (key, planner) =>
       this.#around([...members, ...(callback ? [callback] : [])], async (requests) => {
         const last = callback && requests.at(-1);
         if (last) await this.#prepare(last); // An invalid input must throw before any member runs.
-        const submit = new BatchSubmit(this, (jobs) => this.#submitAll(jobs, true), key, this.#retryMs);
+        const submit = new BatchSubmit(this, (jobs) => this.#submitAll(jobs, true), key, this.#retryMs, planner);
         return submit.run<Result>(last ? requests.slice(0, -1) : requests, last, options.name);
       }),
     );

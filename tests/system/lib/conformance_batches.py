@@ -11,7 +11,7 @@ UNFINISHED = [rpc.PENDING, rpc.RUNNING]
 
 
 def batches(c: Checks, s: Scenario) -> None:
-    token = s.world.cli("token", "create", "batches", "--role", "submitter", "--queue", s.queue)
+    token = s.world.cli("token", "create", "fan-out", "--role", "submitter", "--queue", s.queue)
     proxy = HttpProxy(s.world.cluster.nodes[0].port)
     client = Client(s, {"CHRONOS_ADDRESS": proxy.address, "CHRONOS_TOKEN": token})
     request = {"members": s.sums(1100), "callback": s.job("add", {"a": 1, "b": 2}), "idempotency_key": "sums"}
@@ -64,6 +64,10 @@ def batch_callbacks(c: Checks, s: Scenario) -> None:
     c.equal("a repeated call without a callback can have another queue, or no members",
             [submit("queue", members, None) for members in ([s.job("pid", queue="elsewhere")], [])],
             2 * [{**first, "existing": True}])
+
+    unclosed = s.world.cli("job", "submit", "--batch", "--queue", s.queue, "--close-timeout", "1s")
+    code, message = s.client.error("batch_results", id=unclosed)
+    c.check("a batch that was never closed has no results", code and "was never closed" in message, message)
 
     other = submit("other", [s.job("final")], None)
     both = submit("both", [s.job("final")], s.job("pid", after=[other["id"]]))
@@ -169,6 +173,15 @@ def planning_task(c: Checks, s: Scenario) -> None:
                 "result", id=job_id, timeout_ms=60000)[1])
             job_id = cluster.cli("job", "retry", job_id)[1].split()[-1]
         c.equal("manual retries of the planner share one callback", len(api.list(task="pid")), 1)
+
+        def snoozing(*attempts: list[Any]) -> Any:
+            job = s.job("plan", {"attempts": attempts, "callback": s.job("collect"), "snooze": True})
+            return client.error("result", id=client.call("submit", job=job), timeout_ms=60000)
+
+        c.equal("after a snooze, the same members return the same batch", snoozing([one, two], [one, two])[0], None)
+        for later in ([three, two], [one]):
+            code, message = snoozing([one, two], later)
+            c.check("other members fail the planner", code == "JOB_FAILED" and "before it snoozed" in message, message)
     finally:
         cluster.nodes[0].kill()
 

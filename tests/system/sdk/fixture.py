@@ -238,9 +238,11 @@ def own_client():
 
 
 @handler
-def plan(attempts, callback):
+def plan(attempts, callback, snooze=False):
     async def submit(attempt):
         batch = await value_of(own_client().submit_batch(map(request, attempts[attempt - 1]), request(callback)))
+        if snooze and attempt < len(attempts):
+            raise sdk.Snooze(0.01)
         return batch.callback.id if attempt == len(attempts) else explode(0)
 
     return resolved(submit(sdk.context().attempt))

@@ -72,8 +72,9 @@ async function worker(config) {
     wrapped_final: () => Promise.any([Promise.reject(new Final('no such user'))]),
     typed: ({ when }) => new Date(when.getTime() + 86_400_000),
     parent: ({ queue }) => app.client.call({ task: { name: 'add', input: { a: 1, b: 2 } }, queue }),
-    async plan({ attempts, callback }, { attempt }) {
+    async plan({ attempts, callback, snooze }, { attempt }) {
       const batch = await app.client.submitBatch(attempts[attempt - 1].map(request), request(callback));
+      if (snooze && attempt < attempts.length) throw new Snooze(10);
       return attempt === attempts.length ? batch.callback.id : explode();
     },
     collect: () => arrayOf(app.client.batch().results()),
