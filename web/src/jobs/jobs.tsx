@@ -136,7 +136,11 @@ const bulkActions: BulkAction<Job>[] = [
     effect:
       'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried, replaced or dismissed are included. Steps of workflows are not: rerun their run instead.',
     applies: (job) =>
-      (job.state === 'JOB_STATE_FAILED' || job.state === 'JOB_STATE_CANCELLED') && !job.retried_as && !job.replaced_by && !job.dismissed && !job.step,
+      (job.state === 'JOB_STATE_FAILED' || job.state === 'JOB_STATE_CANCELLED') &&
+      !job.retried_as &&
+      !job.replaced_by &&
+      !job.dismissed &&
+      !job.step,
     batch: 500,
     run: async (job_ids) =>
       (await call('RetryJobs', { job_ids })).results.flatMap((r, i) => (r.code ? [`${job_ids[i] ?? ''}: ${r.message}`] : [])),
