@@ -325,7 +325,9 @@ withApp('a stopped handler loses its subprocesses and threads, and others keep t
   const launch = task('launch', async (hangs) => {
     const shell = spawn('sh', ['-c', 'sleep 600 & echo $!; wait']);
     const thread = new Thread('setInterval(() => {}, 1000)', { eval: true });
-    started.push({ shell, thread, pid: Number(await once(shell.stdout, 'data')) });
+    // A thread that is terminated before it is online exits with 0.
+    const [pid] = await Promise.all([once(shell.stdout, 'data'), once(thread, 'online')]);
+    started.push({ shell, thread, pid: Number(pid) });
     if (hangs) await new Promise(() => {});
   });
   start();
