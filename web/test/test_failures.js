@@ -121,6 +121,41 @@ async function members() {
   for (const id of [job_id, callback]) assert.ok((await api('GetJob', { job_id: id })).job.retried_as);
 }
 
+/* Five jobs are older than the one that the page counts, but fail while the confirmation is open. */
+async function laterFailures(verb, queue, result) {
+  const spec = { shell: 'echo no route; exit 3', queue };
+  await chronos('queue', 'pause', queue);
+  await api('SubmitJobs', { jobs: orders(5).map(() => ({ spec })) });
+  const { job_id } = await api('SubmitJob', { spec: { ...spec, queue: `${queue}-now` } });
+  await open('failures?error=no route');
+  await see(text('1 open failure'));
+  await button(new RegExp(`^${verb}: exit code 3`)).click();
+  await chronos('queue', 'resume', queue);
+  while ((await countOf({ queue, open_failures: true })) < 5);
+  await confirm(`${verb} 1 job`);
+  await see(text(result));
+  assert.equal(await countOf({ queue, open_failures: true }), 5);
+  const { job } = await api('GetJob', { job_id });
+  assert.ok(job.dismissed || job.retried_as);
+  await chronos('job', 'dismiss', '--queue', queue);
+}
+
+/* The node splits the groups into pages only after half a second, so the test adds a second page and delays it. */
+async function severalPages() {
+  const second = Promise.withResolvers();
+  await page.route('**/ListJobs', async (route) => {
+    const request = route.request().postDataJSON();
+    if (request.page_token) await second.promise;
+    const json = await api('ListJobs', { ...request, page_token: '' });
+    await route.fulfill({ json: { ...json, other_failures: 1, next_page_token: request.page_token ? '' : 'more' } });
+  });
+  await open('failures?queue=billing');
+  await see(text(/5 open failures.*still being counted/));
+  second.resolve();
+  await see(text(/10 open failures.*may have more jobs/));
+  await page.unrouteAll({ behavior: 'wait' });
+}
+
 async function earlierAttempt() {
   const [id] = await fail('sync', 'sync', orders(1), () => 'TimeoutError: no response', { retry: { delay_ms: 3600000 } });
   await open(`jobs/${id}`);
@@ -146,6 +181,9 @@ await runSteps(async () => {
   await step('a group is dismissed or retried within the filter', actions);
   await step('a retry that fails again is not retried', failingRetries);
   await step('a retry of members reopens their batch', members);
+  await step('a dismissal skips jobs that fail later', () => laterFailures('Dismiss', 'late', '1 job dismissed.'));
+  await step('and so does a retry', () => laterFailures('Retry', 'later', '1 job retried.'));
+  await step('the first page is shown at once, and inexact counts are marked', severalPages);
   await step('a waiting task shows the traceback of its last attempt', earlierAttempt);
   await step('a scoped viewer sees its own failures and no actions', viewer);
 });

@@ -110,16 +110,22 @@ int cli_job_list_groups(struct client *c, Chronos__V1__ListJobsRequest *req, uin
     _cleanup_(buf_done) struct buf json = {0};
     const Chronos__V1__ListJobsResponse *res;
     struct groups all = {0};
-    uint64_t others = 0;
+    uint64_t others = 0, pages_count = 0;
 
     arena_init(&all.texts, TEXTS_BYTES_MAX);
     req->page_size = SCHEMA_LIST_JOBS_REQUEST_PAGE_SIZE_MAX;
     while ((res = cli_next_page(&pages))) {
+        pages_count++;
         others += res->other_failures;
         for (size_t i = 0; i < res->n_groups; i++)
             add_group(&all, *res->groups[i]);
     }
     merge(&all);
+    if (pages_count > 1 && others > 0) /* a group may be among the others of some page */
+        fputs(
+            "There are too many causes to count exactly. Small groups may have more jobs than "
+            "shown.\n",
+            stderr);
     while (all.count > limit)
         others += all.items[--all.count].count;
     for (size_t i = 0; output == CLI_JSON && i < all.count; i++)

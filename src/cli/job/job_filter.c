@@ -24,10 +24,10 @@ static const struct arg_option options[] = {
         "only jobs with this text in the command, task or name; job list also searches inputs"),
     STRING_OPTION(
         "error-contains", 0, "TEXT", AT(error_contains),
-        "only jobs with this text in their error, or in that of their last failed attempt"),
+        "only jobs with this text in their last error (for a command, its last line of output)"),
     STRING_OPTION(
         "input", 0, "TEXT", AT(input),
-        "only jobs with this text in their input; KEY=VALUE matches a JSON member exactly"),
+        "only jobs with this text in their input; KEY=VALUE matches a whole JSON or form field"),
     STRING_OPTION(
         "since", 0, "TIME", AT(since),
         "only jobs created at or after this time, such as 15m (ago), 03:00 or 2026-07-01"),

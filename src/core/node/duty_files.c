@@ -50,7 +50,10 @@ int duty_files_load(struct replica *r, struct errtext *reterr) {
         } else if (rc == ERR_CORRUPT) {
             log_warn(r->env.log, "ignoring a file that is corrupt or belongs to another node",
                      "file=%s", duty->file);
-        } else if (rc != -ENOENT) {
+        } else if (rc != -ENOENT && rc != -EIO) {
+            log_warn(r->env.log, "ignoring a file that cannot be read", "file=%s error=\"%s\"",
+                     duty->file, err_name(rc));
+        } else if (rc == -EIO) {
             errtext_set(reterr, "cannot read %s, which is safe to delete: %s", duty->file,
                         err_name(rc));
             return rc;
@@ -108,8 +111,14 @@ int duty_files_write(struct replica *r) {
     int rc = 0;
 
     for (struct duty_slot *s = r->duty_slots; s < r->duty_slots + DUTY_SLOTS; s++) {
-        if (rc == 0 && s->file.len > 0)
-            rc = write_file(&r->env.disk, s->duty->file, &s->file);
+        const int e =
+            rc == 0 && s->file.len > 0 ? write_file(&r->env.disk, s->duty->file, &s->file) : 0;
+
+        if (e < 0)
+            log_warn(r->env.log, "cannot save a file", "file=%s error=\"%s\"", s->duty->file,
+                     err_name(e));
+        if (e == -EIO) /* the files are optional, but the log is on the same failing disk */
+            rc = e;
         buf_done(&s->file);
     }
     return rc;

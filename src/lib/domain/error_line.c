@@ -200,10 +200,16 @@ static bool is_variable(const struct word *w) {
            (w->text.len == 3 && first & UPPER && memmem(dates, strlen(dates), w->text.data, 3));
 }
 
-/* Returns true if @w is a short number that classifies the error, as in "HTTP 503". */
+/* Returns true if @w is a code that classifies the error, as in "HTTP 503". Only known prefixes
+ * count, because an id such as "ORD-00942" has the same form as "ORA-00942". */
 static bool is_code(struct slice previous, const struct word *w) {
     const uint8_t *gap = previous.data + previous.len;
 
+    if (w->text.len == 9 && (starts_with(w->text, "ORA-") || starts_with(w->text, "PLS-") ||
+                             starts_with(w->text, "TNS-")))
+        return true;
+    if (w->text.len == 5 && is_word(previous, "sqlstate"))
+        return true;
     if (w->text.len > 3 || (classes[w->text.data[0]] | w->inner) != DIGIT || *gap == '/')
         return false;
     return is_word(previous, "http") || is_word(previous, "status") || is_word(previous, "code") ||

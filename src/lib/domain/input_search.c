@@ -98,6 +98,18 @@ static bool is_value(const uint8_t *p, const uint8_t *end, const char *value) {
     return *value == '\0';
 }
 
+/* Returns true if @input contains @text between delimiters, as a form or a URL query does. */
+static bool has_pair(struct slice input, const char *text) {
+    const uint8_t *p = input.data, *end = p + input.len;
+    const size_t len = strlen(text);
+
+    for (; (p = memmem(p, (size_t) (end - p), text, len)); p += len)
+        if ((p == input.data || strchr("\"&?; \n", p[-1])) &&
+            (p + len == end || strchr("\"&#; \r\n\\", p[len])))
+            return true;
+    return false;
+}
+
 bool input_search_matches(struct slice input, const char *text) {
     const size_t len = strspn(text, KEY_CHARACTERS);
     const uint8_t *p = input.data, *end;
@@ -115,5 +127,5 @@ bool input_search_matches(struct slice input, const char *text) {
             is_value(skip_space(p + 1, end), end, text + len + 1))
             return true;
     }
-    return false;
+    return has_pair(input, text);
 }

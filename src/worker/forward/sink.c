@@ -104,6 +104,16 @@ static int end_line(const char *path, int fd, off_t size) {
     return last != '\n' && write(fd, "\n", 1) < 0 ? -errno : 0;
 }
 
+/* Returns true if s->fd is the named pipe at s->path and has unread bytes. The kernel keeps them
+ * for the next reader only while the pipe is open. */
+static bool holds_unread(const struct sink *s) {
+    struct stat held, named;
+    int unread = 0;
+
+    return ioctl(s->fd, FIONREAD, &unread) == 0 && unread > 0 && fstat(s->fd, &held) == 0 &&
+           stat(s->path, &named) == 0 && held.st_dev == named.st_dev && held.st_ino == named.st_ino;
+}
+
 int sink_write(struct sink *s, struct slice lines, size_t *done) {
     struct stat st = {0};
     int r = 0;
@@ -131,6 +141,8 @@ int sink_write(struct sink *s, struct slice lines, size_t *done) {
         if (S_ISREG(st.st_mode))
             (void) fstat(s->fd, &s->after);
     }
+    if (r == -EPIPE && holds_unread(s))
+        return r;
     if (S_ISREG(st.st_mode) || (r < 0 && r != -EAGAIN)) {
         (void) close(s->fd);
         s->fd = -1;

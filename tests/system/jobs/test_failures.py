@@ -65,6 +65,11 @@ def test_groups(c: Checks, w: World) -> None:
                             (("--since", "1h"), [700, 25]), (("--until", "1h"), []), (("--limit", "1"), [700])):
         c.equal(f"groups with {filters}", w.counts(*filters), counts)
     c.equal("the index and the records give the same groups", w.groups("--error-contains", "Error"), [big, small])
+    for job_id in (refused[0], missing[0], other[0]):
+        for before_ms in (w.job(job_id)["created_at_ms"] + n for n in (0, 1)):
+            request = {"group_by_error": True, "created_before_ms": before_ms}
+            c.equal("they also agree on an upper limit of the creation time", w.post("ListJobs", request)[1]["groups"],
+                    w.post("ListJobs", {**request, "error_contains": "Error"})[1]["groups"])
     c.equal("a limit counts the rest", w.json("job", "list", "--group-by", "error", "-n", "1")["other_failures"], 25)
     table = w.cli("job", "list", "--group-by", "error")
     c.check("the table has the cause and the example", small["cause"] in table and "no user 4" in table, table)
@@ -107,6 +112,9 @@ def test_bad_requests(c: Checks, w: World) -> None:
         code, _, err = w.cluster.cli("job", *args.split())
         c.check(f"job {args} is a usage error", code == 2, err)
     for path, body in (("dismiss", {}), ("dismiss", {"filter": {"cause": ""}}), ("dismiss", {"job_ids": ["x"]}),
+                       ("dismiss", {"filter": {"queue": "out", "cause": ""}}),
+                       ("dismiss", {"filter": {"open_failures": True, "errorContains": ""}}),
+                       ("dismiss", {"filter": {"queue": "out", "created_before_ms": 0}}),
                        ("dismiss", {"filter": {"queue": "out", "cause": None}}), ("cancel-matching", {}),
                        ("cancel-matching", {"error_contains": "", "request": {"queue": "out"}}),
                        ("cancel-matching", {"error_contains": "x", "request": {"queue": None}})):
@@ -201,6 +209,8 @@ def test_many_causes_and_queues(c: Checks) -> None:
     c.check("they need several pages", w.post("ListJobs", {"group_by_error": True})[1]["next_page_token"])
     found = w.json("job", "list", "--group-by", "error", "--limit", "1")
     c.equal("the CLI adds up the pages", (found["groups"][0]["count"], found["other_failures"]), (18_000, 17_000))
+    c.check("and warns that small groups may be incomplete",
+            "more jobs than shown" in w.cluster.cli("job", "list", "--group-by", "error")[2])
 
 
 def test_scope(c: Checks, w: World) -> None:

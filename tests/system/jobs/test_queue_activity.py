@@ -146,6 +146,22 @@ def test_restarts(c: Checks, w: Cluster) -> None:
     c.check("and the warning remains", LONG_TASK + "1 in queue long" in w.cli("check")[1])
 
 
+def test_unusable_file(c: Checks, w: Cluster) -> None:
+    node, expected = w.nodes[0], intervals(w.leader().address)
+    node.kill(signal.SIGTERM)
+    pathlib.Path(node.data_dir, "queue-history").unlink()
+    for name in ("queue-history", "queue-history.tmp"):
+        pathlib.Path(node.data_dir, name).mkdir()
+    node.start()
+    c.require("a node starts although it cannot read its history", w.wait_ready())
+    c.check("and fetches it", wait_for(lambda: intervals(node.address) == expected, 20))
+    node.kill(signal.SIGTERM)
+    c.equal("it flushes its state although it cannot write the history", node.wait(30), 0)
+    c.check("and logs the file's name", "cannot save a file" in node.log() and "file=queue-history" in node.log())
+    node.start()
+    c.check("it fetches the history again", w.wait_ready() and wait_for(lambda: intervals(node.address) == expected, 20))
+
+
 def test_scopes(c: Checks, w: Cluster) -> None:
     w.token = next(word for word in w.must("auth", "enable").split() if word.startswith("chr_"))
     for queue, sees_alarms in (("mail", False), ("long", True)):
@@ -161,5 +177,5 @@ def test_scopes(c: Checks, w: Cluster) -> None:
 
 if __name__ == "__main__":
     cluster = Cluster(3, flags=["--notify.allow_addresses", "127.0.0.1", "--notify.alarm_delay", f"{ALARM_DELAY_S}s"])
-    checks.run(*checks.bind(cluster, test_figures, test_failing_task, test_restarts, test_scopes),
+    checks.run(*checks.bind(cluster, test_figures, test_failing_task, test_restarts, test_unusable_file, test_scopes),
                on_failure=cluster.print_logs)

@@ -5,6 +5,7 @@ Method: Debian's rsyslog runs the manual's configuration, and sends the lines ov
 second ruleset, which parses them and stores them by job. The output is rebuilt from the lines and
 compared byte by byte. Each part has its own worker. The full disks are in a mount namespace.
 """
+import contextlib
 import glob
 import http.server
 import os
@@ -300,6 +301,33 @@ def test_restart(c: Checks, w: World) -> None:
     worker.terminate()
 
 
+def test_pipe_reader_restarts(c: Checks, w: World) -> None:
+    fifo, received = w.dir / "named-pipe", bytearray()
+    os.mkfifo(fifo)
+    reader = os.open(fifo, os.O_RDONLY | os.O_NONBLOCK)
+    worker = w.worker("pipe", fifo)
+
+    def lines() -> list[Line]:
+        with contextlib.suppress(BlockingIOError):
+            received.extend(os.read(reader, 65536))
+        return parse(bytes(received))
+    for recreate in (False, True):
+        unread = w.finish("pipe", "seq 5")
+        c.require("the output is in the pipe", wait_for(lambda: not os.listdir(w.dir / "pipe/forward"), 20))
+        os.close(reader)
+        later = w.finish("pipe", "seq 3")
+        c.check("a missing reader raises the alarm", wait_for(lambda: w.alarm("pipe"), 60))
+        if recreate:
+            fifo.unlink()
+            os.mkfifo(fifo)
+        reader = os.open(fifo, os.O_RDONLY | os.O_NONBLOCK)
+        w.arrives(c, f"the next reader gets new output (new pipe: {recreate})", later, numbers(1, 3), lines)
+        if not recreate:
+            w.arrives(c, "and the output that the first one left unread", unread, numbers(1, 5), lines)
+    worker.terminate()
+    os.close(reader)
+
+
 def test_full_destination(c: Checks, w: World) -> None:
     disk = w.dir / "disk"
     mounts.tmpfs(disk, 4)
@@ -341,8 +369,8 @@ def main() -> None:
         checks.skip_script("rsyslog or logrotate is not installed")
     mounts.own_namespace()
     checks.run(*checks.bind(World(), test_format, test_kinds, test_settings, test_split_secret, test_lost_host,
-                            test_rotation, test_blocked_reader, test_restart, test_full_destination,
-                            test_full_data_directory))
+                            test_rotation, test_blocked_reader, test_restart, test_pipe_reader_restarts,
+                            test_full_destination, test_full_data_directory))
 
 
 if __name__ == "__main__":

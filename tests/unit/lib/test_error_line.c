@@ -33,6 +33,11 @@ static const char *const causes[][4] = {
     {"h returned HTTP 503"},
     {"Request failed with status code 404"},
     {"Request failed with status code 500"},
+    {"ORA-00942 raised"},
+    {"ORA-01017 raised"},
+    {"ORD-00942 raised", "ORD-01017 raised"},
+    {"failed (SQLSTATE 42P01)"},
+    {"failed (SQLSTATE 23505)", "failed: SQLSTATE[23505]"},
     {"S3Error: denied"},
     {"EC2Error: denied"},
     {"KeyError: 1", "KeyError: 22"},
@@ -102,6 +107,10 @@ static void test_inputs(void **state) {
         {"\"\\u20ac\\n\"", "€\n", true},
         {"{\"id\":42}", "\"id\": 42", true},
         {"\"a b=c\"", "a b=c", true},
+        {"{\"body\":\"id=42\"}", "id=42", true},
+        {"id=421&id=42", "id=42", true},
+        {"id=42&a=b", "id=42", true},
+        {"xid=42&id=421&id=42.5", "id=42", false},
         {"", "x", false},
     };
     static char large[40000];

@@ -11,6 +11,7 @@ const GROUPS_SHOWN = 100;
 const REFRESH_MS = 5000;
 const CALLS_MAX = 20;
 const BATCH_JOBS = 500;
+const DISMISS_JOBS = 100;
 const RESOURCE_EXHAUSTED = 8;
 
 /* The parameters of the URL. The list of jobs uses the same names. */
@@ -24,6 +25,8 @@ interface Groups {
   groups: FailureGroup[];
   total: number;
   isComplete: boolean;
+  isExact: boolean; // false if a group may be among the other failures of some page
+  isLoading?: boolean;
 }
 
 function merge(a: FailureGroup, b: FailureGroup): FailureGroup {
@@ -35,33 +38,54 @@ function merge(a: FailureGroup, b: FailureGroup): FailureGroup {
   };
 }
 
-/* Adds up the pages. There is usually only one, unless the node has to read every job. */
-async function loadGroups(filter: Filter): Promise<Groups> {
+/* Adds up the pages. There is usually only one, unless the node has to read every job. @show gets the sum so far. */
+async function loadGroups(filter: Filter, show: (sum: Groups) => void): Promise<Groups> {
   const byCause = new Map<string, FailureGroup>();
-  let total = 0;
-  let page_token = '';
-  for (let calls = 0; calls === 0 || (page_token && calls < CALLS_MAX); calls++) {
+  let [total, others, page_token] = [0, 0, ''];
+  for (let calls = 1; ; calls++) {
     const page = await call('ListJobs', { ...requestOf(filter), group_by_error: true, page_size: 2 * GROUPS_SHOWN, page_token });
     for (const group of page.groups) {
       const known = byCause.get(group.cause);
       byCause.set(group.cause, known ? merge(known, group) : group);
       total += group.count;
     }
-    total += page.other_failures;
+    others += page.other_failures;
     page_token = page.next_page_token;
+    const groups = [...byCause.values()].sort((a, b) => b.count - a.count).slice(0, GROUPS_SHOWN);
+    const sum = { groups, total: total + others, isComplete: !page_token, isExact: calls === 1 || others === 0 };
+    if (!page_token || calls === CALLS_MAX) return sum;
+    show({ ...sum, isLoading: true });
   }
-  return { groups: [...byCause.values()].sort((a, b) => b.count - a.count).slice(0, GROUPS_SHOWN), total, isComplete: !page_token };
 }
 
-/* Selects the jobs of a group. The time excludes later jobs, such as retries that fail in the same way. */
-const membersOf = (group: FailureGroup, filter: Filter): Request => ({
-  ...requestOf(filter),
-  cause: group.cause,
-  created_before_ms: group.last_failed_at_ms + 1,
-});
+type Member = Pick<Job, 'id' | 'step'>;
 
-function tellProgress(done: number, group: FailureGroup): void {
-  tell(`${done.toLocaleString('en')} of ${countText(group.count, 'job')} done. Keep this page open.`);
+/* Passes the jobs that @group counted to @act, oldest first and @size at a time. Jobs that failed later are left out. */
+async function forMembers(
+  group: FailureGroup,
+  filter: Filter,
+  size: number,
+  act: (jobs: Member[]) => Promise<void>,
+): Promise<void> {
+  const request = { ...requestOf(filter), cause: group.cause, created_before_ms: group.last_failed_at_ms + 1 };
+  const members: Member[] = [];
+  let page_token = '';
+  do {
+    const page = await call('ListJobs', { ...request, page_size: BATCH_JOBS, page_token });
+    for (const { id, step, finished_at_ms } of page.jobs)
+      if (finished_at_ms <= group.last_failed_at_ms && members.length < group.count) members.push({ id, step });
+    page_token = page.next_page_token;
+    tellProgress(members.length, group, 'found');
+  } while (page_token && members.length < group.count);
+  members.reverse();
+  for (let done = 0; done < members.length; done += size) {
+    tellProgress(done, group, 'done');
+    await act(members.slice(done, done + size));
+  }
+}
+
+function tellProgress(done: number, group: FailureGroup, verb: string): void {
+  tell(`${done.toLocaleString('en')} of ${countText(group.count, 'job')} ${verb}. Keep this page open.`);
 }
 
 /* Retries the jobs, and returns a message for each one that could not be retried. */
@@ -109,18 +133,14 @@ async function retry(group: FailureGroup, filter: Filter): Promise<void> {
   const text =
     'Each job runs again as a new job. A failed batch is reopened, which retries all its members that did not complete. Steps of workflows are not included: rerun their run instead.';
   if (!(await ask({ title: `${label}?`, text, code: group.error, label }))) return;
-  let [seen, failed, example, page_token] = [0, 0, '', ''];
+  let [seen, failed, example] = [0, 0, ''];
   const batches = new Map<string, Job | undefined>();
-  do {
-    const page_size = Math.min(BATCH_JOBS, group.count - seen);
-    const page = await call('ListJobs', { ...membersOf(group, filter), oldest_first: true, page_size, page_token });
-    const problems = await retryPage(page.jobs, batches);
-    seen += page.jobs.length;
+  await forMembers(group, filter, BATCH_JOBS, async (jobs) => {
+    const problems = await retryPage(jobs, batches);
+    seen += jobs.length;
     failed += problems.length;
     example ||= problems[0] ?? '';
-    page_token = page.next_page_token;
-    tellProgress(seen, group);
-  } while (page_token && seen < group.count);
+  });
   const rest = failed > 0 ? ` ${failed.toLocaleString('en')} could not be retried, such as ${example}` : '';
   tell(`${countText(seen - failed, 'job')} retried.${rest}`, { isError: failed > 0 });
 }
@@ -129,13 +149,10 @@ async function dismiss(group: FailureGroup, filter: Filter): Promise<void> {
   const label = `Dismiss ${countText(group.count, 'job')}`;
   const text = 'The jobs leave this page. They stay failed, and each can still be retried from its own page.';
   if (!(await ask({ title: `${label}?`, text, code: group.error, label }))) return;
-  let [done, page_token] = [0, ''];
-  do {
-    const page = await call('DismissJobs', { filter: membersOf(group, filter), page_token });
-    done += page.job_ids.length;
-    page_token = page.next_page_token;
-    tellProgress(done, group);
-  } while (page_token);
+  let done = 0;
+  await forMembers(group, filter, DISMISS_JOBS, async (jobs) => {
+    done += (await call('DismissJobs', { job_ids: jobs.map((job) => job.id) })).job_ids.length;
+  });
   tell(`${countText(done, 'job')} dismissed.`);
 }
 
@@ -216,7 +233,10 @@ function List({ data, filter, reload }: { data: Groups; filter: Filter; reload: 
       <caption class="quiet">
         {countText(data.total, 'open failure')}, by cause.
         {others > 0 && ` Smaller groups with ${countText(others, 'job')} are not shown.`}
-        {!data.isComplete && ' Older jobs were not counted. Choose a queue or task to include them.'}
+        {!data.isExact && ' Small groups may have more jobs than shown.'}
+        {data.isLoading
+          ? ' Older jobs are still being counted.'
+          : !data.isComplete && ' Older jobs were not counted. Choose a queue or task to include them.'}
       </caption>
       <thead>
         <tr>
@@ -244,7 +264,19 @@ function List({ data, filter, reload }: { data: Groups; filter: Filter; reload: 
 
 export function Failures() {
   const filter = { error: param('error'), queue: param('queue'), task: param('task') };
-  const loaded = useLoad(JSON.stringify(filter), () => loadGroups(filter), REFRESH_MS);
+  const key = JSON.stringify(filter);
+  const [partial, setPartial] = useState<Record<string, Groups>>({});
+  const show = (sum: Groups): void => {
+    setPartial((old) => ({ ...old, [key]: sum }));
+  };
+  const loaded = useLoad(
+    key,
+    () =>
+      loadGroups(filter, show).finally(() => {
+        setPartial({});
+      }),
+    REFRESH_MS,
+  );
   const isFiltered = Object.values(filter).some(Boolean);
   return (
     <>
@@ -255,7 +287,7 @@ export function Failures() {
       </nav>
       <Heading title="Failures" />
       <Form filter={filter} />
-      <Shown of={loaded}>
+      <Shown of={{ data: partial[key], ...loaded }}>
         {(data) =>
           data.total > 0 || !data.isComplete ? (
             <List data={data} filter={filter} reload={loaded.reload} />

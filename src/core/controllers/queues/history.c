@@ -227,10 +227,10 @@ void history_count(void *arg, const struct fsm_transition *t) {
 enum { FIELD_QUEUE = 1, FIELD_TASK, FIELD_NUMBERS };
 
 #define AT(member) offsetof(struct history_row, member)
-static const size_t members[] = {AT(used_ms),          AT(started_ms),         AT(command_ms),
-                                 AT(run_ms),           AT(health.completed),   AT(health.failed),
-                                 AT(health.streak),    AT(health.finished_ms), AT(health.failed_ms),
-                                 AT(health.failing_ms)};
+static const size_t members[] = {
+    AT(used_ms),          AT(started_ms),        AT(command_ms),    AT(run_ms),
+    AT(health.completed), AT(health.failed),     AT(health.streak), AT(health.finished_ms),
+    AT(health.failed_ms), AT(health.failing_ms), AT(health.gap_ms)};
 
 #define NUMBERS_BYTES_MAX (10 * (ARRAY_LEN(members) + HISTORY_INTERVALS * (1 + HISTORY_COUNTERS)))
 

@@ -38,6 +38,7 @@ struct task_health {
     int64_t streak;                 /* jobs that have completed since the last failure */
     int64_t finished_ms, failed_ms; /* when a job last finished, and last failed */
     int64_t failing_ms;             /* since when the task is failing, or 0 */
+    int64_t gap_ms;                 /* the time between the last two failures */
 };
 
 /* This node's observations of a queue's ready jobs (queue_health.c). They are not saved. */
@@ -46,8 +47,16 @@ struct backlog_watch {
     int64_t sample_ms;
     int64_t progress_ms; /* when the backlog last shrank or, if `latched`, last had its peak size */
     int64_t stalled_ms;  /* since when the queue is stalled, or 0 */
-    bool latched;        /* it was observed to stall, and has not recovered */
-    bool decided;        /* the node has observed enough to know whether it is stalled */
+    int64_t busy_ms;     /* when an attempt was last seen running */
+    /* A burst starts with a sample that has risen, if the previous one had not. */
+    uint64_t trough, low;     /* the fewest ready jobs before the last burst, and since then */
+    int64_t burst_ms, gap_ms; /* when the last burst started, and how long after the previous one */
+    int64_t growing_ms;       /* since when each trough has been higher than the previous one */
+    unsigned rises;           /* the number of those troughs */
+    bool rose;                /* the last sample was higher than the previous one */
+    bool bursty;              /* it was latched because of its troughs */
+    bool latched;             /* it was observed to stall, and has not recovered */
+    bool decided;             /* the node has observed enough to know whether it is stalled */
 };
 
 struct history_row {

@@ -27,6 +27,7 @@
 #define PATIENCE_MIN_MS (5 * MINUTE_MS)
 #define PATIENCE_RUNS 5
 #define PATIENCE_FIRST_RUN_MS (30 * MINUTE_MS)
+#define RISES_MIN 3
 
 struct queue_health {
     struct mono looked_at;
@@ -38,14 +39,17 @@ struct queue_health {
 static bool is_past(const struct task_health *x, int64_t now_ms) {
     const int64_t quiet_ms = now_ms - x->failed_ms;
 
-    return x->failed > 0 &&
-           (quiet_ms >= FORGET_AFTER_MS || (x->failing_ms != 0 && x->streak >= STREAK_TO_RECOVER &&
-                                            quiet_ms >= QUIET_TO_RECOVER_MS));
+    return x->failed > 0 && (quiet_ms >= MAX(FORGET_AFTER_MS, 2 * x->gap_ms) ||
+                             (x->failing_ms != 0 && x->streak >= STREAK_TO_RECOVER &&
+                              quiet_ms >= QUIET_TO_RECOVER_MS));
 }
 
 void queue_health_count(struct task_health *x, bool failed, int64_t now_ms) {
-    if (is_past(x, now_ms))
+    /* A series of failures that has not raised the alarm yet continues, however slow it is. */
+    if (is_past(x, now_ms) && (x->failing_ms != 0 || x->streak > 0 || !failed))
         x->failed = x->failing_ms = 0;
+    if (failed && x->failed_ms != 0)
+        x->gap_ms = now_ms - x->failed_ms;
     for (int64_t n = now_ms / HALF_LIFE_MS - x->finished_ms / HALF_LIFE_MS;
          n > 0 && x->completed + x->failed > KEPT_JOBS; n--) {
         x->completed /= 2;
@@ -65,43 +69,86 @@ void queue_health_count(struct task_health *x, bool failed, int64_t now_ms) {
 /* ---- queues ---------------------------------------------------------------------------------- */
 
 /* Returns how long the backlog of @q may go without shrinking. Long jobs and rate limits make a
- * backlog shrink in rare steps. */
-static int64_t patience_ms(const struct history_row *row, const struct fsm_queue *q) {
+ * backlog shrink in rare steps. Long jobs are no explanation if none has been running lately. */
+static int64_t patience_ms(const struct history_row *row, const struct fsm_queue *q,
+                           int64_t now_ms) {
+    const int64_t run_ms = now_ms - row->watch.busy_ms < PATIENCE_MIN_MS ? row->run_ms : 0;
     const int64_t runs_ms =
-        row->run_ms == 0 && q->running > 0 ? PATIENCE_FIRST_RUN_MS : PATIENCE_RUNS * row->run_ms;
+        run_ms == 0 && q->running > 0 ? PATIENCE_FIRST_RUN_MS : PATIENCE_RUNS * run_ms;
     const int64_t rate_ms = q->limits.rate_starts > 0 ? 2 * q->limits.rate_period_ms : 0;
     const int64_t longest_ms = MAX(runs_ms, rate_ms);
 
     return MAX(longest_ms, PATIENCE_MIN_MS);
 }
 
+/* Takes a sample. Returns true if a burst has started, and the last few bursts each found more
+ * jobs left over than the one before. Such a backlog grows, although it shrinks in most minutes. */
+static bool sample(struct backlog_watch *w, uint64_t ready, int64_t now_ms) {
+    const bool rose = w->sample_ms != 0 && ready > w->sample, is_burst = rose && !w->rose;
+
+    w->rose = rose;
+    w->sample = ready;
+    w->sample_ms = now_ms;
+    if (!is_burst)
+        return false;
+    w->decided = w->decided || w->low < w->trough;
+    w->rises = w->low > w->trough ? w->rises + 1 : 0;
+    w->growing_ms = w->rises > 0 ? w->growing_ms : now_ms;
+    w->gap_ms = now_ms - w->burst_ms;
+    w->burst_ms = now_ms;
+    w->trough = w->low;
+    w->low = ready;
+    return w->rises >= RISES_MIN;
+}
+
+/* Returns true if a stalled backlog drains again. The fall between two bursts does not count. */
+static bool drains(const struct backlog_watch *w, uint64_t ready, int64_t limit_ms,
+                   int64_t now_ms) {
+    return ready * 10 <= (w->bursty ? w->trough : w->peak) * 9 ||
+           now_ms - w->progress_ms >= MAX(limit_ms, w->bursty ? 2 * w->gap_ms : 0);
+}
+
 static void watch(struct history_row *row, const struct fsm_queue *q, int64_t now_ms) {
     const struct fsm_backlog total = fsm_backlog_total(q);
-    const struct backlog_watch healthy = {.progress_ms = now_ms, .decided = true};
     const int64_t oldest_ms = total.first ? total.first->ready_ms : now_ms;
-    const int64_t limit_ms = patience_ms(row, q), idle_ms = MAX(oldest_ms, row->started_ms);
+    const int64_t idle_ms = MAX(oldest_ms, row->started_ms);
     struct backlog_watch *w = &row->watch;
+    int64_t limit_ms;
+    bool is_moving; /* if no job starts, the backlog falls only by cancellations and expiry */
 
+    w->busy_ms = q->running > 0 ? now_ms : w->busy_ms;
+    limit_ms = patience_ms(row, q, now_ms);
+    is_moving = now_ms - row->started_ms < limit_ms;
     if (w->progress_ms == 0 || (w->latched && total.ready >= w->peak))
         w->progress_ms = now_ms;
     if (w->latched) {
         w->peak = MAX(w->peak, total.ready);
-        if (now_ms - oldest_ms < PATIENCE_MIN_MS / 2 || total.ready * 10 <= w->peak * 9 ||
-            now_ms - w->progress_ms >= limit_ms)
-            *w = healthy;
+        if (now_ms - oldest_ms < PATIENCE_MIN_MS / 2 ||
+            (is_moving && drains(w, total.ready, limit_ms, now_ms)))
+            *w = (struct backlog_watch){
+                .progress_ms = now_ms, .busy_ms = w->busy_ms, .decided = true};
         return;
     }
+    if (w->sample_ms == 0) {
+        w->low = total.ready;
+        w->burst_ms = w->growing_ms = now_ms;
+    }
+    w->low = MIN(w->low, total.ready);
     if (now_ms - w->sample_ms >= SAMPLE_EACH_MS) {
-        if (total.ready < w->sample)
-            *w = healthy;
-        w->sample = total.ready;
-        w->sample_ms = now_ms;
+        if (is_moving && total.ready < w->sample) {
+            w->progress_ms = now_ms;
+            w->decided = w->decided || now_ms - w->burst_ms >= limit_ms;
+        }
+        w->bursty = sample(w, total.ready, now_ms) && is_moving &&
+                    now_ms - MAX(oldest_ms, w->growing_ms) >= limit_ms;
     }
     w->decided = w->decided || now_ms - oldest_ms < limit_ms;
     /* If no job starts at all, a node that has just started need not wait for its own samples. */
     w->stalled_ms = !w->decided && now_ms - idle_ms >= limit_ms ? idle_ms : 0;
-    if (now_ms - MAX(oldest_ms, w->progress_ms) >= limit_ms && total.ready >= w->sample) {
-        w->stalled_ms = w->stalled_ms != 0 ? w->stalled_ms : MAX(oldest_ms, w->progress_ms);
+    if (w->bursty || (now_ms - MAX(oldest_ms, w->progress_ms) >= limit_ms &&
+                      (total.ready >= w->sample || !is_moving))) {
+        if (w->stalled_ms == 0)
+            w->stalled_ms = MAX(oldest_ms, w->bursty ? w->growing_ms : w->progress_ms);
         w->latched = w->decided = true;
         w->peak = total.ready;
     }

@@ -124,23 +124,24 @@ static bool is_slice_over(void *arg) {
     return listing_pause(&x->jobs.base) || x->sources.count >= SOURCES_MAX;
 }
 
-/* Returns the oldest job to count if the index can evaluate the filters, or else 0. */
-static uint64_t least_indexed_seq(struct fsm *f, const struct job_filter *filter) {
-    uint64_t least = 1;
-
-    if (filter->worker_id || filter->command_contains || filter->error_contains ||
-        filter->input_matches || filter->labels_count > 0 || filter->created_before_ms < INT64_MAX)
-        return 0;
-    if (filter->created_after_ms > 0 && fsm_first_created(f, filter->created_after_ms, &least) != 0)
-        return 0;
-    return least;
-}
-
+/* If the index can evaluate the filters, converts their times to the range of jobs to count. */
 static void begin(struct listing *l) {
     struct grouping *x = grouping_of(l);
+    const struct job_filter *filter = &x->jobs.filter;
+    struct fsm *f = replica_fsm(l->api->replica);
+    uint64_t least = 1, end = UINT64_MAX;
 
     job_listing_begin(l);
-    x->least_seq = least_indexed_seq(replica_fsm(l->api->replica), &x->jobs.filter);
+    if (filter->worker_id || filter->command_contains || filter->error_contains ||
+        filter->input_matches || filter->labels_count > 0)
+        return;
+    if (filter->created_after_ms > 0 && fsm_first_created(f, filter->created_after_ms, &least) != 0)
+        return;
+    if (filter->created_before_ms < INT64_MAX &&
+        fsm_first_created(f, filter->created_before_ms, &end) != 0)
+        return;
+    x->least_seq = least;
+    x->jobs.next_seq = MIN(x->jobs.next_seq, end - 1);
 }
 
 /* Counts for one slice. Afterwards, next_seq is 0 if no job is left. */

@@ -242,6 +242,60 @@ static void test_draining_and_growing(void **state) {
     node_world_close(&w);
 }
 
+/* Submits @in jobs at once, and runs one in each of the next @halves half minutes. */
+static void burst(struct node_world *w, unsigned in, unsigned halves) {
+    (void) submit(w, in);
+    while (halves-- > 0) {
+        complete(w, start(w));
+        node_world_run(w, MINUTE / 2);
+    }
+}
+
+/* Each burst is followed by minutes in which the backlog shrinks by more than a tenth. */
+static void test_bursts(void **state) {
+    for (unsigned halves = 5; halves <= 20; halves += 15) {
+        struct node_world w;
+
+        begin(&w, 1);
+        burst(&w, 7 * halves / 2, halves);
+        for (int i = 0; i < 4; i++)
+            burst(&w, halves / 2, halves);
+        assert_notified(&w, "");
+        for (int i = 0; i < 9; i++)
+            burst(&w, halves + 3, halves);
+        assert_notified(&w, "+");
+        if (halves == 5) {
+            crash_leader(&w);
+            for (int i = 0; i < 6; i++)
+                burst(&w, halves + 3, halves);
+            assert_notified(&w, "+");
+        }
+        burst(&w, 0, 25);
+        assert_notified(&w, "+-");
+        node_world_close(&w);
+    }
+    (void) state;
+}
+
+/* Cancellations neither prevent the alarm nor clear it. */
+static void test_cancellations(void **state) {
+    struct node_world w;
+    uint64_t first;
+
+    (void) state;
+    begin(&w, 1);
+    first = submit(&w, 20);
+    for (uint64_t i = 0; i < 14; i++) {
+        (void) propose(&w, log_cancel(first + i));
+        node_world_run(&w, MINUTE);
+        assert_true(i < 5 || is_stalled(&w));
+    }
+    assert_notified(&w, "+");
+    flow(&w, 2, 0);
+    assert_notified(&w, "+-");
+    node_world_close(&w);
+}
+
 static void test_paused(void **state) {
     struct node_world w;
 
@@ -263,21 +317,35 @@ static void test_paused(void **state) {
 /* A backlog of jobs that take ten minutes each is draining. */
 static void test_long_jobs(void **state) {
     struct node_world w;
+    uint64_t first;
 
     (void) state;
     node_world_init(&w, 1);
     w.options.worker_lease_ns = w.options.worker_lost_after_ns = 3600 * NS_PER_S;
     node_world_open(&w);
     node_world_run(&w, 5000);
-    (void) submit(&w, 50);
+    first = submit(&w, 50);
     for (int i = 0; i < 3; i++) {
         const struct fsm_job j = start(&w);
 
         node_world_run(&w, 10 * MINUTE);
         assert_false(is_stalled(&w));
         complete(&w, j);
+        node_world_run(&w, 5000);
+        assert_false(is_stalled(&w));
     }
     node_world_run(&w, 51 * MINUTE);
+    assert_true(is_stalled(&w));
+
+    /* While no job is running, their duration does not matter. */
+    for (uint64_t seq = first + 3; seq < first + 50; seq++)
+        (void) propose(&w, log_cancel(seq));
+    assert_int_equal(
+        propose(&w, cmd_register("w", replica_applied(leader(&w)), 0, 0, NULL, 0, 0)).code, FSM_OK);
+    node_world_run(&w, MINUTE);
+    assert_false(is_stalled(&w));
+    (void) submit(&w, 3);
+    node_world_run(&w, 6 * MINUTE);
     assert_true(is_stalled(&w));
     node_world_close(&w);
 }
@@ -286,6 +354,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_replay), cmocka_unit_test(test_snapshot),
         cmocka_unit_test(test_stuck),  cmocka_unit_test(test_draining_and_growing),
+        cmocka_unit_test(test_bursts), cmocka_unit_test(test_cancellations),
         cmocka_unit_test(test_paused), cmocka_unit_test(test_long_jobs)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -178,6 +178,11 @@ static void test_task_health(void **state) {
     /* It does not flap at the threshold. */
     assert_int_equal(outcomes(&x, 1000000, 50, 10), 0);
     assert_int_equal(outcomes(&x, 200000, 5, 10), 1);
+    /* A daily task raises the alarm with its fifth failure, and keeps it between its jobs. */
+    x = (struct task_health){0};
+    assert_int_equal(outcomes(&x, 4, 100, 25 * HOUR), 0);
+    assert_int_equal(outcomes(&x, 1, 100, 25 * HOUR), 1);
+    assert_int_equal(outcomes(&x, 20, 100, 25 * HOUR), 0);
     /* A rare task is judged by its last jobs, and failures are forgotten after a day. */
     x = (struct task_health){0};
     assert_int_equal(outcomes(&x, 100, 0, HOUR) + outcomes(&x, 100, 100, HOUR), 1);
