@@ -142,16 +142,19 @@ async function laterFailures(verb, queue, result) {
 
 /* The node splits the groups into pages only after half a second, so the test adds a second page and delays it. */
 async function severalPages() {
-  const second = Promise.withResolvers();
+  let release;
+  const released = new Promise((resolve) => {
+    release = resolve;
+  });
   await page.route('**/ListJobs', async (route) => {
     const request = route.request().postDataJSON();
-    if (request.page_token) await second.promise;
+    if (request.page_token) await released;
     const json = await api('ListJobs', { ...request, page_token: '' });
     await route.fulfill({ json: { ...json, other_failures: 1, next_page_token: request.page_token ? '' : 'more' } });
   });
   await open('failures?queue=billing');
   await see(text(/5 open failures.*still being counted/));
-  second.resolve();
+  release();
   await see(text(/10 open failures.*may have more jobs/));
   await page.unrouteAll({ behavior: 'wait' });
 }

@@ -276,7 +276,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     struct ids found = {0};
     int r;
 
-    v->failed = v->failed || v->filter.cause;
+    v->failed = v->failed || (rest_count == 0 && (v->filter.cause || v->filter.error_contains));
     if ((rest_count > 0) == v->failed)
         return cli_usage("specify either job ids or --failed");
     if (!v->failed && (job_filter_is_given(&v->filter) || v->dry_run))

@@ -52,9 +52,10 @@ void queue_figures_tasks_add(struct table *t, const Chronos__V1__Queue *q) {
         table_add(t, NULL, "%s", a->task);
         table_add(t, NULL, "%s", q->name);
         table_add(t, a->unhealthy_since_ms ? "31" : NULL, "%s",
-                  a->unhealthy_since_ms ? "failing"
-                  : a->history          ? "ok"
-                                        : "-");
+                  a->unhealthy_since_ms             ? "failing"
+                  : a->ready > 0 && a->workers == 0 ? "no worker"
+                  : a->history                      ? "ok"
+                                                    : "-");
         add_count(t, NULL, &a->running);
         add_count(t, NULL, &a->pending);
         queue_figures_add(t, a);

@@ -305,6 +305,8 @@ static void print_earlier_output(const Chronos__V1__Job *j) {
                                              ? j->earlier_attempts[i + 1]->output_tail
                                              : j->output_tail;
 
+        if (tail.len == 0 && x->output_bytes > 0)
+            printf("\nThe output of attempt %u is no longer kept.\n", x->attempt);
         if (tail.len == 0)
             continue;
         if (slice_equal(tail, slice_of(next.data, next.len))) {

@@ -212,6 +212,8 @@ static bool is_code(struct slice previous, const struct word *w) {
         return true;
     if (w->text.len > 3 || (classes[w->text.data[0]] | w->inner) != DIGIT || *gap == '/')
         return false;
+    if (is_word(previous, "returned") || is_word(previous, "responded"))
+        return w->text.len == 3 && (w->text.data[0] == '4' || w->text.data[0] == '5');
     return is_word(previous, "http") || is_word(previous, "status") || is_word(previous, "code") ||
            is_word(previous, "status_code") || is_word(previous, "statuscode") ||
            is_word(previous, "signal") || is_word(previous, "errno") ||

@@ -90,6 +90,7 @@ def test_groups(c: Checks, w: World) -> None:
     c.check("the audit trail has the dismissal", "DismissJobs" in w.cli("audit"))
     c.equal("retry --failed skips dismissed jobs",
             len(w.json("job", "retry", "--failed", "--error-contains", "Error", "--dry-run")), 19)
+    c.equal("--error-contains implies --failed", len(w.json("job", "retry", "--error-contains", "Error", "--dry-run")), 19)
     c.check("a dismissed job can be retried by id", "is retried as" in w.cli("job", "retry", refused[0]))
 
     before = w.groups()
@@ -139,6 +140,8 @@ def test_inputs(c: Checks, w: World) -> None:
                         ("name=Müller", [jobs[2]]), ('"order": 421', [jobs[1]]), ("code=LARGE-1", [jobs[3]]),
                         ("ship", [])):
         c.equal(f"--input {text}", w.ids("--input", text), found)
+    c.check("a path finds nothing, and gets a hint", "not a path" in w.cluster.cli("job", "list", "--input", "to.order=42")[2])
+    c.check("a task that no worker accepts is not ok", "no worker" in w.cli("queue", "get", "ship"))
     c.equal("--contains decodes escapes too", w.ids("--contains", "Müller"), [jobs[2]])
     c.equal("cancel by input", w.json("job", "cancel", "--input", "order=42", "-q", "ship")["job_ids"],
             [jobs[2], jobs[0]])
@@ -159,6 +162,7 @@ def test_earlier_attempts(c: Checks, w: World) -> None:
     c.equal("an older attempt has its error", w.cli("job", "logs", job_id, "--attempt", "1"), "ValueError: 1\n")
     shown = w.cli("job", "get", job_id)
     c.check("job get shows errors and tracebacks", "ValueError: 1" in shown and "Traceback of attempt 5" in shown)
+    c.check("and notes the output that is gone", "output of attempt 1 is no longer kept" in shown, shown)
     for with_output in (False, True):
         [job] = w.post("ListJobs", {"task": "flaky", "with_output": with_output})[1]["jobs"]
         c.equal(f"a list with with_output={with_output}", bool(job["earlier_attempts"][5]["output_tail"]), with_output)

@@ -38,6 +38,9 @@ static const char *const causes[][4] = {
     {"ORD-00942 raised", "ORD-01017 raised"},
     {"failed (SQLSTATE 42P01)"},
     {"failed (SQLSTATE 23505)", "failed: SQLSTATE[23505]"},
+    {"upstream returned 401"},
+    {"upstream returned 503"},
+    {"query returned 12 rows", "query returned 120 rows"},
     {"S3Error: denied"},
     {"EC2Error: denied"},
     {"KeyError: 1", "KeyError: 22"},
@@ -111,6 +114,8 @@ static void test_inputs(void **state) {
         {"id=421&id=42", "id=42", true},
         {"id=42&a=b", "id=42", true},
         {"xid=42&id=421&id=42.5", "id=42", false},
+        {"{\"tok\":\"YWJj==\"}", "YWJj==", true},
+        {"{\"link\":\"https://x/cb?user=17\"}", "user=17", true},
         {"", "x", false},
     };
     static char large[40000];

@@ -110,7 +110,17 @@ function TaskTable({ queues, only }: { queues: Queue[]; only: string }) {
           `${queue} ${a.task}`,
           <a href={pageOf(queue, a.task)}>{plain(a.task)}</a>,
           <>
-            <State state={isUnhealthy(a) ? ['failing', 'bad'] : a.history ? ['ok', 'ok'] : ['unknown', 'quiet']} />
+            <State
+              state={
+                isUnhealthy(a)
+                  ? ['failing', 'bad']
+                  : a.ready && !a.workers
+                    ? ['no worker', 'warn']
+                    : a.history
+                      ? ['ok', 'ok']
+                      : ['unknown', 'quiet']
+              }
+            />
             <Problem of={a} />
           </>,
           <span class="place">{plain(queue)}</span>,

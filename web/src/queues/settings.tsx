@@ -6,14 +6,14 @@ import { type Field, textsOf } from '../forms/fields';
 import { MessageDialog } from '../forms/form';
 import type { Queue } from '../api/types';
 import { Act, ask, tell, Time } from '../ui/ui';
-import { elapsedText, plain } from '../ui/words';
+import { countText, elapsedText, plain } from '../ui/words';
 
 export function limitsOf({ settings: s }: Queue): string {
   const limits = [
     s.max_running > 0 && `${String(s.max_running)} running`,
     s.max_running_per_key > 0 && `${String(s.max_running_per_key)} running per key`,
     s.fair && 'round-robin by key',
-    s.rate && `${String(s.rate.starts)} starts per ${elapsedText(s.rate.period_ms)}`,
+    s.rate && `${countText(s.rate.starts, 'start')} per ${elapsedText(s.rate.period_ms)}`,
     s.max_pending > 0 && `${String(s.max_pending)} pending`,
     s.breaker && `breaker after ${String(s.breaker.failures)} failed`,
   ];

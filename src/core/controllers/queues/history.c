@@ -210,6 +210,8 @@ void history_count(void *arg, const struct fsm_transition *t) {
         add(task, counter, (uint64_t) t->took_ms);
     if (task && (counter == HISTORY_COMPLETED || counter == HISTORY_FAILED))
         queue_health_count(&task->health, counter == HISTORY_FAILED, task->used_ms);
+    if (task && t->event == JOB_EVENT_FAIL_RETRY)
+        queue_health_count_retry(&task->health, t->attempt == 1, task->used_ms);
     if (!queue)
         return;
     add(queue, counter, (uint64_t) t->took_ms);
@@ -228,9 +230,10 @@ enum { FIELD_QUEUE = 1, FIELD_TASK, FIELD_NUMBERS };
 
 #define AT(member) offsetof(struct history_row, member)
 static const size_t members[] = {
-    AT(used_ms),          AT(started_ms),        AT(command_ms),    AT(run_ms),
-    AT(health.completed), AT(health.failed),     AT(health.streak), AT(health.finished_ms),
-    AT(health.failed_ms), AT(health.failing_ms), AT(health.gap_ms)};
+    AT(used_ms),           AT(started_ms),        AT(command_ms),    AT(run_ms),
+    AT(health.completed),  AT(health.failed),     AT(health.streak), AT(health.finished_ms),
+    AT(health.failed_ms),  AT(health.failing_ms), AT(health.gap_ms), AT(health.retrying),
+    AT(health.retrying_ms)};
 
 #define NUMBERS_BYTES_MAX (10 * (ARRAY_LEN(members) + HISTORY_INTERVALS * (1 + HISTORY_COUNTERS)))
 

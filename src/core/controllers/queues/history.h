@@ -39,6 +39,9 @@ struct task_health {
     int64_t finished_ms, failed_ms; /* when a job last finished, and last failed */
     int64_t failing_ms;             /* since when the task is failing, or 0 */
     int64_t gap_ms;                 /* the time between the last two failures */
+    /* The jobs whose first attempt has failed since a job last completed, and when the first did.
+     */
+    int64_t retrying, retrying_ms;
 };
 
 /* This node's observations of a queue's ready jobs (queue_health.c). They are not saved. */
@@ -47,6 +50,8 @@ struct backlog_watch {
     int64_t sample_ms;
     int64_t progress_ms; /* when the backlog last shrank or, if `latched`, last had its peak size */
     int64_t stalled_ms;  /* since when the queue is stalled, or 0 */
+    int64_t watched_ms;  /* when the first sample was taken */
+    int64_t resumed_ms;  /* when the queue was last seen paused */
     int64_t busy_ms;     /* when an attempt was last seen running */
     /* A burst starts with a sample that has risen, if the previous one had not. */
     uint64_t trough, low;     /* the fewest ready jobs before the last burst, and since then */
@@ -57,6 +62,7 @@ struct backlog_watch {
     bool bursty;              /* it was latched because of its troughs */
     bool latched;             /* it was observed to stall, and has not recovered */
     bool decided;             /* the node has observed enough to know whether it is stalled */
+    bool is_young;            /* no job has been ready for long enough to keep an alarm raised */
 };
 
 struct history_row {

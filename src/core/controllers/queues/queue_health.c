@@ -18,6 +18,7 @@
 #define HALF_LIFE_MS (5 * MINUTE_MS)
 #define KEPT_JOBS 10
 #define FAILURES_MIN 5
+#define OUTAGE_MS (5 * MINUTE_MS)
 #define STREAK_TO_RECOVER 5
 #define QUIET_TO_RECOVER_MS MINUTE_MS
 #define FORGET_AFTER_MS (24 * 60 * MINUTE_MS)
@@ -58,12 +59,20 @@ void queue_health_count(struct task_health *x, bool failed, int64_t now_ms) {
     x->finished_ms = now_ms;
     x->failed_ms = failed ? now_ms : x->failed_ms;
     x->streak = failed ? 0 : x->streak + 1;
+    x->retrying = failed ? x->retrying : 0;
     x->failed += failed;
     x->completed += !failed;
     if (failed && x->failing_ms == 0 && x->failed >= FAILURES_MIN && x->failed > x->completed)
         x->failing_ms = now_ms;
     if (x->failed * 3 <= x->completed)
         x->failing_ms = 0;
+}
+
+void queue_health_count_retry(struct task_health *x, bool is_first, int64_t now_ms) {
+    if (is_first && x->retrying++ == 0)
+        x->retrying_ms = now_ms;
+    if (x->retrying >= FAILURES_MIN && now_ms - x->retrying_ms >= OUTAGE_MS)
+        queue_health_count(x, true, now_ms);
 }
 
 /* ---- queues ---------------------------------------------------------------------------------- */
@@ -111,7 +120,8 @@ static bool drains(const struct backlog_watch *w, uint64_t ready, int64_t limit_
 static void watch(struct history_row *row, const struct fsm_queue *q, int64_t now_ms) {
     const struct fsm_backlog total = fsm_backlog_total(q);
     const int64_t oldest_ms = total.first ? total.first->ready_ms : now_ms;
-    const int64_t idle_ms = MAX(oldest_ms, row->started_ms);
+    const int64_t moved_ms = MAX(oldest_ms, row->started_ms);
+    const int64_t idle_ms = MAX(moved_ms, row->watch.resumed_ms);
     struct backlog_watch *w = &row->watch;
     int64_t limit_ms;
     bool is_moving; /* if no job starts, the backlog falls only by cancellations and expiry */
@@ -119,19 +129,19 @@ static void watch(struct history_row *row, const struct fsm_queue *q, int64_t no
     w->busy_ms = q->running > 0 ? now_ms : w->busy_ms;
     limit_ms = patience_ms(row, q, now_ms);
     is_moving = now_ms - row->started_ms < limit_ms;
+    w->is_young = now_ms - oldest_ms < PATIENCE_MIN_MS / 2;
     if (w->progress_ms == 0 || (w->latched && total.ready >= w->peak))
         w->progress_ms = now_ms;
     if (w->latched) {
         w->peak = MAX(w->peak, total.ready);
-        if (now_ms - oldest_ms < PATIENCE_MIN_MS / 2 ||
-            (is_moving && drains(w, total.ready, limit_ms, now_ms)))
+        if (w->is_young || (is_moving && drains(w, total.ready, limit_ms, now_ms)))
             *w = (struct backlog_watch){
                 .progress_ms = now_ms, .busy_ms = w->busy_ms, .decided = true};
         return;
     }
     if (w->sample_ms == 0) {
         w->low = total.ready;
-        w->burst_ms = w->growing_ms = now_ms;
+        w->watched_ms = w->burst_ms = w->growing_ms = now_ms;
     }
     w->low = MIN(w->low, total.ready);
     if (now_ms - w->sample_ms >= SAMPLE_EACH_MS) {
@@ -142,11 +152,13 @@ static void watch(struct history_row *row, const struct fsm_queue *q, int64_t no
         w->bursty = sample(w, total.ready, now_ms) && is_moving &&
                     now_ms - MAX(oldest_ms, w->growing_ms) >= limit_ms;
     }
-    w->decided = w->decided || now_ms - oldest_ms < limit_ms;
-    /* If no job starts at all, a node that has just started need not wait for its own samples. */
-    w->stalled_ms = !w->decided && now_ms - idle_ms >= limit_ms ? idle_ms : 0;
-    if (w->bursty || (now_ms - MAX(oldest_ms, w->progress_ms) >= limit_ms &&
-                      (total.ready >= w->sample || !is_moving))) {
+    w->decided =
+        w->decided || (now_ms - oldest_ms < limit_ms && now_ms - w->watched_ms >= limit_ms);
+    /* If no job starts at all, a node that has just started need not wait for its own samples. It
+     * does not latch that alarm, because the workers may be about to reconnect. */
+    w->stalled_ms = now_ms - idle_ms >= limit_ms ? idle_ms : 0;
+    if (w->bursty || (w->stalled_ms != 0 && w->decided) ||
+        (now_ms - MAX(oldest_ms, w->progress_ms) >= limit_ms && total.ready >= w->sample)) {
         if (w->stalled_ms == 0)
             w->stalled_ms = MAX(oldest_ms, w->bursty ? w->growing_ms : w->progress_ms);
         w->latched = w->decided = true;
@@ -167,7 +179,8 @@ static void look(struct replica *r, bool after_gap) {
         if (after_gap)
             row->watch = (struct backlog_watch){0};
         if (!q || work.paused || fsm_queue_paused(q, now_ms + fsm_clock_steps_ms(f)))
-            row->watch = (struct backlog_watch){.progress_ms = now_ms, .decided = true};
+            row->watch = (struct backlog_watch){
+                .progress_ms = now_ms, .resumed_ms = now_ms, .decided = true};
         else
             watch(row, q, now_ms);
         if (q && q->pending > 0)
@@ -198,7 +211,7 @@ int64_t queue_health_since_ms(struct replica *r, const struct history_row *row) 
 }
 
 bool queue_health_is_undecided(const struct history_row *row) {
-    return !row->task[0] && !row->watch.decided;
+    return !row->task[0] && !row->watch.decided && !row->watch.is_young;
 }
 
 bool queue_health_alarm(struct replica *r, const struct history_row *row, struct alarm *ret) {

@@ -167,6 +167,7 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
                              .queue = j->lane->queue,
                              .backlog = backlogs_of(j),
                              .event = event,
+                             .attempt = rec->attempt,
                              .took_ms = MAX(event == JOB_EVENT_ASSIGN ? wait_ms : run_ms, 0)});
     if (!f->tally.counts)
         return;

@@ -71,6 +71,7 @@ struct fsm_transition {
     const struct fsm_queue *queue;
     const struct fsm_backlog *backlog;
     enum job_event event;
+    uint32_t attempt; /* the job's latest attempt */
     /* For JOB_EVENT_ASSIGN, how long the job was ready. At the end of an attempt, its duration. */
     int64_t took_ms;
 };

@@ -277,6 +277,34 @@ static void test_bursts(void **state) {
     (void) state;
 }
 
+/* A follower restarts while the backlog is young, and must not contradict the leader's alarm. */
+static void test_restarted_follower(void **state) {
+    (void) state;
+    for (int moves = 0; moves <= 1; moves++) {
+        struct node_world w;
+        unsigned slot;
+
+        begin(&w, 3);
+        slot = (node_world_lead(&w) + 1) % 3;
+        (void) submit(&w, 100);
+        for (int minute = 0; minute < 7; minute++) {
+            if (minute == 4) {
+                node_world_crash(&w, slot, SIM_DISK_KEEP_NONE, 0);
+                node_world_restart(&w, slot);
+            }
+            if (moves)
+                flow(&w, 1, 3);
+            else
+                node_world_run(&w, MINUTE);
+        }
+        assert_notified(&w, "+");
+        /* It has the alarm too or, if it cannot know yet, leaves the reported alarm as it is. */
+        assert_true(queue_health_since_ms(w.nodes[slot].replica, row_at(&w, slot)) != 0 ||
+                    (moves && queue_health_is_undecided(row_at(&w, slot))));
+        node_world_close(&w);
+    }
+}
+
 /* Cancellations neither prevent the alarm nor clear it. */
 static void test_cancellations(void **state) {
     struct node_world w;
@@ -338,10 +366,10 @@ static void test_long_jobs(void **state) {
     assert_true(is_stalled(&w));
 
     /* While no job is running, their duration does not matter. */
-    for (uint64_t seq = first + 3; seq < first + 50; seq++)
+    assert_int_equal(propose(&w, cmd_drain(0, "w", true, 0, 0)).code, FSM_OK);
+    complete(&w, *fsm_worker_find(replica_fsm(leader(&w)), "w")->first_job);
+    for (uint64_t seq = first + 4; seq < first + 50; seq++)
         (void) propose(&w, log_cancel(seq));
-    assert_int_equal(
-        propose(&w, cmd_register("w", replica_applied(leader(&w)), 0, 0, NULL, 0, 0)).code, FSM_OK);
     node_world_run(&w, MINUTE);
     assert_false(is_stalled(&w));
     (void) submit(&w, 3);
@@ -352,10 +380,11 @@ static void test_long_jobs(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replay), cmocka_unit_test(test_snapshot),
-        cmocka_unit_test(test_stuck),  cmocka_unit_test(test_draining_and_growing),
-        cmocka_unit_test(test_bursts), cmocka_unit_test(test_cancellations),
-        cmocka_unit_test(test_paused), cmocka_unit_test(test_long_jobs)};
+        cmocka_unit_test(test_replay),        cmocka_unit_test(test_snapshot),
+        cmocka_unit_test(test_stuck),         cmocka_unit_test(test_draining_and_growing),
+        cmocka_unit_test(test_bursts),        cmocka_unit_test(test_restarted_follower),
+        cmocka_unit_test(test_cancellations), cmocka_unit_test(test_paused),
+        cmocka_unit_test(test_long_jobs)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -189,11 +189,33 @@ static void test_task_health(void **state) {
     assert_int_equal(outcomes(&x, 1, 100, DAY), 1);
 }
 
+/* Fails an attempt of @jobs jobs at @at_ms, each with retries left. Returns true if @task is
+ * failing. */
+static bool retry(struct history *h, const char *task, int jobs, bool is_first, int64_t at_ms) {
+    count(h, task, JOB_EVENT_SUBMIT, at_ms, 0);
+    while (jobs-- > 0)
+        queue_health_count_retry(&row_of(h, task)->health, is_first, at_ms);
+    return row_of(h, task)->health.failing_ms != 0;
+}
+
+static void test_retried_attempts(void **state) {
+    struct history h = {0};
+
+    (void) state;
+    for (int64_t i = 0; i < 20; i++) {
+        assert_int_equal(retry(&h, "outage", 50, i == 0, T0 + i * MINUTE), i >= 5);
+        assert_false(retry(&h, "single", 1, i == 0, T0 + i * MINUTE));
+        assert_false(retry(&h, "flaky", 50, true, T0 + i * MINUTE));
+        count(&h, "flaky", JOB_EVENT_COMPLETE, T0 + i * MINUTE, 1);
+    }
+    history_free_rows(&h);
+}
+
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_counters),
-                                       cmocka_unit_test(test_rings), cmocka_unit_test(test_limits),
-                                       cmocka_unit_test(test_merge),
-                                       cmocka_unit_test(test_task_health)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_counters),    cmocka_unit_test(test_rings),
+        cmocka_unit_test(test_limits),      cmocka_unit_test(test_merge),
+        cmocka_unit_test(test_task_health), cmocka_unit_test(test_retried_attempts)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
