@@ -365,10 +365,9 @@ static void test_long_jobs(void **state) {
     node_world_run(&w, 51 * MINUTE);
     assert_true(is_stalled(&w));
 
-    /* While no job is running, their duration does not matter. */
-    assert_int_equal(propose(&w, cmd_drain(0, "w", true, 0, 0)).code, FSM_OK);
-    complete(&w, *fsm_worker_find(replica_fsm(leader(&w)), "w")->first_job);
-    for (uint64_t seq = first + 4; seq < first + 50; seq++)
+    /* The worker is lost by now. While no job is running, their duration does not matter. */
+    assert_int_equal(fsm_queue_find(replica_fsm(leader(&w)), "default")->running, 0);
+    for (uint64_t seq = first + 3; seq < first + 50; seq++)
         (void) propose(&w, log_cancel(seq));
     node_world_run(&w, MINUTE);
     assert_false(is_stalled(&w));
