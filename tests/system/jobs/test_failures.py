@@ -90,7 +90,8 @@ def test_groups(c: Checks, w: World) -> None:
     c.check("the audit trail has the dismissal", "DismissJobs" in w.cli("audit"))
     c.equal("retry --failed skips dismissed jobs",
             len(w.json("job", "retry", "--failed", "--error-contains", "Error", "--dry-run")), 19)
-    c.equal("--error-contains implies --failed", len(w.json("job", "retry", "--error-contains", "Error", "--dry-run")), 19)
+    c.equal("--error-contains implies --failed",
+            len(w.json("job", "retry", "--error-contains", "Error", "--dry-run")), 19)
     c.check("a dismissed job can be retried by id", "is retried as" in w.cli("job", "retry", refused[0]))
 
     before = w.groups()
@@ -140,7 +141,8 @@ def test_inputs(c: Checks, w: World) -> None:
                         ("name=Müller", [jobs[2]]), ('"order": 421', [jobs[1]]), ("code=LARGE-1", [jobs[3]]),
                         ("ship", [])):
         c.equal(f"--input {text}", w.ids("--input", text), found)
-    c.check("a path finds nothing, and gets a hint", "not a path" in w.cluster.cli("job", "list", "--input", "to.order=42")[2])
+    c.check("a path finds nothing, and gets a hint",
+            "not a path" in w.cluster.cli("job", "list", "--input", "to.order=42")[2])
     c.check("a task that no worker accepts is not ok", "no worker" in w.cli("queue", "get", "ship"))
     c.equal("--contains decodes escapes too", w.ids("--contains", "Müller"), [jobs[2]])
     c.equal("cancel by input", w.json("job", "cancel", "--input", "order=42", "-q", "ship")["job_ids"],

@@ -159,7 +159,8 @@ def test_unusable_file(c: Checks, w: Cluster) -> None:
     c.equal("it flushes its state although it cannot write the history", node.wait(30), 0)
     c.check("and logs the file's name", "cannot save a file" in node.log() and "file=queue-history" in node.log())
     node.start()
-    c.check("it fetches the history again", w.wait_ready() and wait_for(lambda: intervals(node.address) == expected, 20))
+    c.check("it fetches the history again",
+            w.wait_ready() and wait_for(lambda: intervals(node.address) == expected, 20))
 
 
 def test_scopes(c: Checks, w: Cluster) -> None:
