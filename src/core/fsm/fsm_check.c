@@ -10,7 +10,7 @@
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
-#include "core/fsm/jobs/replace.h"
+#include "core/fsm/jobs/replace_internal.h"
 #include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/notify/notices_internal.h"
 #include "core/fsm/queues/queues_internal.h"

@@ -6,7 +6,7 @@
  * jobs of that run. */
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
-#include "core/fsm/jobs/replace.h"
+#include "core/fsm/jobs/replace_internal.h"
 #include "core/fsm/store.h"
 
 #include <inttypes.h>

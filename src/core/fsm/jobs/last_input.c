@@ -5,7 +5,7 @@
  * that rule can be retried. When a newer job with the key finishes, the older one is dismissed.
  * Replaced jobs are ignored, because their replacements stand for them. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
-#include "core/fsm/jobs/replace.h"
+#include "core/fsm/jobs/replace_internal.h"
 #include "core/fsm/store.h"
 
 #include <xxhash.h>

@@ -6,7 +6,7 @@
  * feature level 4, and because of UNIQUE_CONFLICT_REPLACE (replace.c). A conflict reports the
  * oldest holder. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
-#include "core/fsm/jobs/replace.h"
+#include "core/fsm/jobs/replace_internal.h"
 
 #include <errno.h>
 #include <stdlib.h>
