@@ -193,8 +193,9 @@ void table_print_within(const struct table *t, size_t columns, FILE *out) {
     for (size_t row = 0; row <= t->cells_count / t->columns_count; row++)
         print_row(t, row, widths, colour, out);
     if (left_out > 0)
-        fprintf(out, "(%s%c%.*s)\n", hint, sizeof(hint) + left_out + 2 > columns ? '\n' : ' ',
-                (int) left_out, t->spare);
+        fprintf(out, "(%s%c%.*s)\n", hint,
+                sizeof(hint) + left_out + 2 > MAX(columns, 80UL) ? '\n' : ' ', (int) left_out,
+                t->spare);
 }
 
 void table_print(const struct table *t, FILE *out) {

@@ -341,7 +341,7 @@ OTHERS = {
     "job get", "job list", "job logs", "job watch", "schedule get", "schedule list",
     "schedule preview", "schedule describe", "schedule history", "schedule missed",
     "schedule export", "queue get", "queue list", "why", "cluster status", "cluster log",
-    "workflow get", "workflow list", "workflow follow", "job members",
+    "workflow get", "workflow list", "workflow follow", "job members", "job wait",
     "job reopen",  # the same call as "job retry"
     "backup verify", "backup inspect", "audit", "status", "worker list", "auth status",
     "worker drain", "worker undrain",  # the same call as "cluster drain" and "cluster undrain"

@@ -58,7 +58,7 @@ async function loadGroups(filter: Filter, show: (sum: Groups) => void): Promise<
   }
 }
 
-type Member = Pick<Job, 'id' | 'step'>;
+type Member = Pick<Job, 'id' | 'step' | 'member_of'>;
 
 /* Passes the jobs that @group counted to @act, oldest first and @size at a time. Jobs that failed later are left out. */
 async function forMembers(
@@ -72,8 +72,8 @@ async function forMembers(
   let page_token = '';
   do {
     const page = await call('ListJobs', { ...request, page_size: BATCH_JOBS, page_token });
-    for (const { id, step, finished_at_ms } of page.jobs)
-      if (finished_at_ms <= group.last_failed_at_ms && members.length < group.count) members.push({ id, step });
+    for (const { id, step, member_of, finished_at_ms } of page.jobs)
+      if (finished_at_ms <= group.last_failed_at_ms && members.length < group.count) members.push({ id, step, member_of });
     page_token = page.next_page_token;
     tellProgress(members.length, group, 'found');
   } while (page_token && members.length < group.count);
@@ -106,7 +106,7 @@ async function retryJobs(ids: string[]): Promise<string[]> {
 }
 
 /* Retries a page of a group. A member of a failed batch is retried by reopening the batch. @batches caches those of earlier pages. */
-async function retryPage(jobs: Job[], batches: Map<string, Job | undefined>): Promise<string[]> {
+async function retryPage(jobs: Member[], batches: Map<string, Job | undefined>): Promise<string[]> {
   const ids = new Set<string>();
   const problems: string[] = [];
   for (const job of jobs) {
@@ -122,8 +122,8 @@ async function retryPage(jobs: Job[], batches: Map<string, Job | undefined>): Pr
       problems.push(`${job.id}: its batch ${of} was cancelled; reopen that batch`);
       continue;
     }
-    const target = batch?.state === 'JOB_STATE_FAILED' ? batch : job;
-    for (const id of [target.id, ...(target.batch?.cancelled_dependents ?? [])]) ids.add(id);
+    const failed = batch?.state === 'JOB_STATE_FAILED' ? batch : undefined;
+    for (const id of [failed?.id ?? job.id, ...(failed?.batch?.cancelled_dependents ?? [])]) ids.add(id);
   }
   return [...problems, ...(await retryJobs([...ids]))];
 }

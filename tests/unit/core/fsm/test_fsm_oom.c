@@ -171,6 +171,7 @@ static void test_isolation(void **state) {
  * first error. */
 static int run_batch(struct kv *kv, struct bytes *const *commands, size_t count) {
     _cleanup_(fsm_freep) struct fsm *f = NULL;
+    struct fsm_items items;
     struct fsm_slot slot;
     int r = fsm_open(kv, NULL, &f, NULL);
 
@@ -184,6 +185,9 @@ static int run_batch(struct kv *kv, struct bytes *const *commands, size_t count)
     if (r == 0)
         r = fsm_batch_slot(f, &(struct fsm_slots){.batch = 4}, 1, &slot);
     assert_true(r != 0 || slot.seq == 6);
+    if (r == 0)
+        r = fsm_step_items(f, 4, &items);
+    assert_true(r != 0 || items.count == 2);
     return r;
 }
 
