@@ -1,6 +1,10 @@
 /* Job model: batches and steps with for_each (docs/guide/batches.md). Part of job_model.h. */
 #pragma once
 
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
 #define JM_BATCH_LEVEL 5
 #define JM_DEPENDENTS_MAX 100
 

@@ -195,9 +195,9 @@ bool jm_rerun_plan(const struct job_model *m, const struct jm_run *old, const ch
         if (!j || g->steps[i].after & dirty || strcmp(j->step->for_each, g->steps[i].for_each) != 0)
             dirty |= BIT(i);
         /* A step that is repeated only because it did not complete keeps its completed items. */
-        g->steps[i].previous = dirty & BIT(i) || !j->batch ? 0
-                               : j->batch->closed          ? j->seq
-                                                           : j->batch->previous;
+        g->steps[i].previous = !j || dirty & BIT(i) || !j->batch ? 0
+                               : j->batch->closed                ? j->seq
+                                                                 : j->batch->previous;
         if (j && jm_step_is_bad(j))
             dirty |= BIT(i);
         g->steps[i].seq = j && !(dirty & BIT(i)) && j->state == JM_STATE(COMPLETED) ? j->seq : 0;

@@ -67,9 +67,24 @@ static void add(struct request *r, const Chronos__V1__JobSpec *spec, char *key) 
     r->items[r->count++] = item;
 }
 
+/* Returns the first job of the chain of retries that leads to the job @seq. */
+static uint64_t origin_of(const struct job_model *m, uint64_t seq) {
+    const struct jm_job *j;
+
+    while ((j = job_model_find(m, seq)) && j->retry_of != 0)
+        seq = j->retry_of;
+    return seq;
+}
+
+/* Keeps the items in the order of their origins, in which the API proposes them. */
 static void add_retry(struct request *r, uint64_t seq) {
-    r->items[r->count] = sim_new(r->world, &chronos__internal__v1__submit_job_item__descriptor);
-    r->items[r->count++]->retry_of = seq;
+    size_t at = r->count++;
+
+    for (; at > 0 && origin_of(r->model, r->items[at - 1]->retry_of) > origin_of(r->model, seq);
+         at--)
+        r->items[at] = r->items[at - 1];
+    r->items[at] = sim_new(r->world, &chronos__internal__v1__submit_job_item__descriptor);
+    r->items[at]->retry_of = seq;
 }
 
 static void submit(struct request *r) {

@@ -183,7 +183,8 @@ def test_edits(c, w):
         c.check(f"{what}: both run the same", runs["chronos"] == runs["hidden"] and len(runs["hidden"]) == count,
                 (runs, status))
         if "invalid" in what:
-            c.check("the alarm names the line", checks.wait_for(lambda: f"{APP}:2 needs five" in w.alarms(), 10), w.alarms())
+            c.check("the alarm names the line", checks.wait_for(lambda: f"{APP}:2 needs five" in w.alarms(), 10),
+                    w.alarms())
             c.equal("and status fails", w.cron("status")[0], 1)
     w.hidden.terminate()
     w.hidden = None

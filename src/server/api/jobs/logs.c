@@ -265,8 +265,10 @@ static void unavailable(struct api_logs *l, const char *why, bool nothing_kept) 
     }
     earlier = find_earlier(rec, l->attempt);
     if (earlier && earlier->output_tail.len > 0) {
-        send_tail(l, &(Chronos__Internal__V1__JobRecord){.output_tail = earlier->output_tail,
-                                                         .output_bytes = earlier->output_bytes});
+        const Chronos__Internal__V1__JobRecord tail = {.output_tail = earlier->output_tail,
+                                                       .output_bytes = earlier->output_bytes};
+
+        send_tail(l, &tail);
         return;
     }
     logs_set_state(l, LOGS_ENDED);

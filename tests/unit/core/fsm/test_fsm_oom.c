@@ -171,8 +171,8 @@ static void test_isolation(void **state) {
  * first error. */
 static int run_batch(struct kv *kv, struct bytes *const *commands, size_t count) {
     _cleanup_(fsm_freep) struct fsm *f = NULL;
-    struct fsm_items items;
-    struct fsm_slot slot;
+    struct fsm_items items = {0};
+    struct fsm_slot slot = {0};
     int r = fsm_open(kv, NULL, &f, NULL);
 
     for (size_t i = 0; r == 0 && i < count; i++) {
