@@ -149,6 +149,16 @@ def test_workflows(c: checks.Checks, w: Params) -> None:
     w.rejects(c, "no longer fit", "workflow", "rerun", third, "--from", "list", "--current")
     w.define("ops-flow", steps=[{"name": "list", "job": SHOW | {"env": {"SCOPE": "fixed"}}}], params=None)
     w.rejects(c, "no longer declares", "workflow", "rerun", third, "--from", "list", "--current")
+    w.define("ops-free", steps=[{"name": "list", "job": {"shell": "false"}}], params=None)
+    free = w.must("schedule", "trigger", "ops-free", "-e", "TAG=hunter2")
+    w.finish(free)
+    w.define("ops-free", steps=[{"name": "list", "job": {"shell": "false"}}], params=[{"name": "TAG"}])
+    w.rejects(c, "variables from --env", "workflow", "rerun", free, "--current")
+    w.must("workflow", "rerun", free)
+    again = w.read("workflow", "get", "ops-free")["steps"][0]["job_id"]
+    for command in (("workflow", "get", "ops-free"), ("job", "get", again), ("schedule", "get", "ops-free")):
+        c.check(f"{command} masks a variable whose name is now a parameter",
+                "hunter2" not in json.dumps(w.read(*command, token=w.runner)))
     w.define("ops-slow", steps=[{"name": "a", "job": SLEEP}], overlap="allow")
     theirs = w.must("schedule", "trigger", "ops-slow")
     w.rejects(c, "only the runs that it triggered", "workflow", "cancel", theirs, token=w.runner)

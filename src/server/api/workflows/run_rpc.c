@@ -214,6 +214,10 @@ static bool update_params(struct api_call *call, const struct run_record *run,
     if (r == 0 && rec->params.len == 0) { /* the old values would override the steps' variables */
         errtext_set(&why, "it no longer declares parameters");
         r = VALIDATE_BAD;
+    } else if (r == 0 && has_own_variables(run)) { /* they are masked, but parameters are not */
+        errtext_set(&why,
+                    "the run has variables from --env, but the workflow now declares parameters");
+        r = VALIDATE_BAD;
     } else if (r == 0) {
         spec = chronos__v1__schedule_spec__unpack(arena_pb(arena), rec->spec.len, rec->spec.data);
         r = old && spec
