@@ -251,9 +251,12 @@ def test_enabled_before_a_crash(c):
     """Node 2 applied `auth enable` before it crashed, and node 3 was down and missed it."""
     world = Cluster(3, workers=False)
     first, crashed, absent = world.nodes
-    absent.kill()
+    # A node without the feature level would check each call again after a read barrier.
+    c.require("node 3 has the feature level", checks.wait_for(
+        lambda: (s := absent.status()) and s.feature_level >= 5, 10))
+    absent.kill(signal.SIGTERM)
     world.leader()
-    status, _, err = cli("auth", "enable", address=first.address)
+    status, token, err = cli("auth", "enable", address=first.address)
     c.check("authentication is enabled", status == 0, err)
     c.require("the change is flushed", checks.wait_for(lambda: "snapshot index=" in crashed.log(), 10))
     first.kill()
@@ -271,10 +274,16 @@ def test_enabled_before_a_crash(c):
     with concurrent.futures.ThreadPoolExecutor() as pool:
         write = pool.submit(code, lambda: client.submit(rpc.shell("true")))
         read = pool.submit(code, client.list_page)
+        admin = rpc.Client(absent.address, token=token.strip())
+        admin_write = pool.submit(code, lambda: admin.submit(rpc.shell("true")))
+        admin_read = pool.submit(code, admin.list_page)
         first.start()
         crashed.start()
         c.equal("it rejects a write that waited for a leader", write.result(), DENIED)
         c.equal("it rejects a read that waited for a leader", read.result(), DENIED)
+        c.equal("it accepts such a write with a token", admin_write.result(), grpc.StatusCode.OK)
+        c.check("and such a read succeeds or can be retried",
+                admin_read.result() in (grpc.StatusCode.OK, grpc.StatusCode.UNAVAILABLE), admin_read.result())
     c.check("it then requires a token", checks.wait_for(lambda: code(client.list_page) == DENIED, 10))
 
 

@@ -309,6 +309,13 @@ static const char *shown(const struct api_call *call) {
     return call->web ? call->web->token : rpc_call_metadata(call->rpc, HEADER);
 }
 
+/* Returns true if the credentials of @call suggest that authentication is on, and this node may lag
+ * behind. Reads are exempt, because a stale read must work without a quorum. */
+static bool may_have_missed_enabling(const struct api_call *call) {
+    return !call->is_fresh && call->served->method->access == STATUS_WRITE &&
+           !replica_leads(call->api->replica) && shown(call);
+}
+
 enum access_verdict access_check(struct api_call *call) {
     const struct api_method *m = call->served->method;
     struct api *a = call->api;
@@ -322,7 +329,7 @@ enum access_verdict access_check(struct api_call *call) {
     if (fsm_access(replica_fsm(a->replica)) != FSM_ACCESS_TOKENS) {
         text = why_unavailable(a);
         if (!text)
-            return ACCESS_YES;
+            return may_have_missed_enabling(call) ? ACCESS_ASK : ACCESS_YES;
         api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER, "%s", text);
         return ACCESS_NO;
     }
@@ -520,6 +527,11 @@ bool access_reject_if_outdated(struct api_call *call) {
     if (!access_is_anonymous(call) ||
         fsm_access(replica_fsm(call->api->replica)) != FSM_ACCESS_TOKENS)
         return false;
-    api_fail(call, RPC_UNAUTHENTICATED, TOKEN_REQUIRED);
+    /* The credentials were not checked when the call started, and they may be valid. */
+    if (shown(call) || is_machine(call, call->served->method->right))
+        api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER,
+                         "authentication was enabled during this call; retry it");
+    else
+        api_fail(call, RPC_UNAUTHENTICATED, TOKEN_REQUIRED);
     return true;
 }
