@@ -36,7 +36,7 @@ MUTANTS = [
     ("whole-backstop-ignores-cancelled-runs", BACKSTOP,
      "return raise_to(f, a, TICKS_MAX);", "return raise_to(f, a, 0);", caught(TICKS)),
     ("whole-backstop-ignores-paused-upstream", BACKSTOP,
-     "schedule_paused_at(f, &upstream, o->last_tick_s * 1000);", "false;", caught(TICKS)),
+     "schedule_paused_at(f, &upstream, o->last_tick_s * 1000) ||", "false ||", caught(TICKS)),
     ("whole-backstop-outlasts-success", BACKSTOP, "    f->work->rec.unsuccessful_ticks = 0;\n", "", caught(TICKS)),
     ("whole-breaker-excuses-its-cause", "src/core/fsm/jobs/retries.c",
      "return rec->excused_failures == 0;", "return true;", caught(MODEL)),

@@ -33,6 +33,19 @@ static void raise_to(struct schedule_model *m, struct model_schedule *s, uint64_
     s->news = true;
 }
 
+/* Returns true if the history of @s or of one of its ancestors has @tick_s on a skipped day. */
+static bool is_on_skipped_day(struct schedule_model *m, const struct model_schedule *s,
+                              int64_t tick_s) {
+    for (const struct model_line *l = s->lines; l < s->lines + MODEL_LINES; l++)
+        if ((l->reason == TICK_REASON(SKIPPED_DAY) || l->reason == TICK_REASON(POSTPONED)) &&
+            l->tick_s <= tick_s && tick_s <= l->last_tick_s)
+            return true;
+    for (size_t i = 0; i < s->before_count; i++)
+        if (is_on_skipped_day(m, schedule_model_find(m, s->before[i]), tick_s))
+            return true;
+    return false;
+}
+
 /* Returns true if @l is a tick that no run in its normal time can account for. */
 static bool is_certain(struct schedule_model *m, const struct model_schedule *s,
                        const struct model_line *l) {
@@ -43,7 +56,8 @@ static bool is_certain(struct schedule_model *m, const struct model_schedule *s,
     if (l->reason == TICK_REASON(NOT_FOLLOWED))
         return s->before_count == 1 &&
                s->when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED &&
-               model_paused(m, schedule_model_find(m, s->before[0]), tick_ms);
+               model_paused(m, schedule_model_find(m, s->before[0]), tick_ms) &&
+               !is_on_skipped_day(m, s, l->last_tick_s);
     return s->open_count == 0 || (l->fired && !l->waiting && s->open[0] == l->job_seq) ||
            cancelled_runs(s) > 0;
 }

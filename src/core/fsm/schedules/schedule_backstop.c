@@ -10,6 +10,7 @@
 
 #define TICKS_MAX 4 /* three that have passed, and the one that is now due */
 #define CANCELLED_RUNS_MAX 3
+#define ANCESTORS_MAX 64 /* bounds the search for a skipped day */
 
 bool backstop_is_reached(const struct record_schedule *rec) {
     return rec->unsuccessful_ticks >= TICKS_MAX;
@@ -78,17 +79,44 @@ int backstop_tick_decided(struct fsm *f, struct apply *a, const struct outcome *
     return raise_to(f, a, w->rec.unsuccessful_ticks + 1);
 }
 
-/* Returns 1 if a calendar of @s has skipped or postponed @tick_s, 0 if not, or a negative error. */
-static int is_on_skipped_day(struct fsm *f, struct apply *a, const struct record_schedule *s,
-                             int64_t tick_s) {
+/* Returns 1 if a calendar of the schedule @seq has skipped or postponed @tick_s, 0 if not, or a
+ * negative error. */
+static int has_skipped_day(struct fsm *f, struct apply *a, uint64_t seq, int64_t tick_s) {
+    struct record_schedule s;
     struct record_tick line;
     uint64_t ordinal;
-    int r = history_find(f, a, s, tick_s, /* trigger= */ 0, &line, &ordinal);
+    int r = schedules_peek(f, seq, &s);
 
+    if (r == 0)
+        r = history_find(f, a, &s, tick_s, /* trigger= */ 0, &line, &ordinal);
     if (r != 0)
         return MIN(r, 0);
     return line.reason == (int32_t) REASON(SKIPPED_DAY) ||
            line.reason == (int32_t) REASON(POSTPONED);
+}
+
+/* Does the same for all direct and indirect upstream schedules of f->work. Only those without
+ * upstream schedules of their own can have calendars. */
+static int is_on_skipped_day(struct fsm *f, struct apply *a, int64_t tick_s) {
+    uint64_t seqs[ANCESTORS_MAX] = {f->work->rec.seq};
+    size_t count = 1;
+    int r = 0;
+
+    for (size_t i = 0; r == 0 && i < count; i++) {
+        const struct schedule_links *l = links_of(f, seqs[i]);
+
+        if (!l || l->before_count == 0)
+            r = has_skipped_day(f, a, seqs[i], tick_s);
+        for (size_t k = 0; l && k < l->before_count && count < ANCESTORS_MAX; k++) {
+            size_t at = 0;
+
+            while (at < count && seqs[at] != l->before[k])
+                at++;
+            if (at == count)
+                seqs[count++] = l->before[k];
+        }
+    }
+    return r;
 }
 
 int backstop_tick_held_up(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t by) {
@@ -108,15 +136,14 @@ int backstop_tick_held_up(struct fsm *f, struct apply *a, const struct outcome *
      * run. With several upstream schedules, a different one can fail each time, so that none has a
      * high count. A tick therefore also counts if this one has succeeded within two due ticks. */
     counts = upstream.unsuccessful_ticks > rec->unsuccessful_ticks ||
-             schedule_paused_at(f, &upstream, o->last_tick_s * 1000);
-    if (!counts && links_of(f, rec->seq)->before_count > 1 && upstream.unsuccessful_ticks > 0 &&
-        upstream.expected_ticks <= 2) {
-        r = is_on_skipped_day(f, a, &upstream, o->last_tick_s);
-        if (r < 0)
-            return r;
-        counts = r == 0;
-    }
-    return counts ? raise_to(f, a, rec->unsuccessful_ticks + 1) : 0;
+             schedule_paused_at(f, &upstream, o->last_tick_s * 1000) ||
+             (links_of(f, rec->seq)->before_count > 1 && upstream.unsuccessful_ticks > 0 &&
+              upstream.expected_ticks <= 2);
+    if (!counts)
+        return 0;
+    /* The search reads whole histories, so it is omitted once it cannot prevent the warning. */
+    r = backstop_is_reached(rec) ? 0 : is_on_skipped_day(f, a, o->last_tick_s);
+    return r == 0 ? raise_to(f, a, rec->unsuccessful_ticks + 1) : MIN(r, 0);
 }
 
 void backstop_run_completed(struct fsm *f, const struct apply *a) {

@@ -611,6 +611,29 @@ static void test_fan_in_on_skipped_days(void **state) {
     assert_string_equal(sent("both"), "");
 }
 
+/* Goal: ticks on skipped days do not count below a paused schedule, whether it has the calendar
+ * itself or depends on a schedule that has it. */
+static void test_pause_on_skipped_days(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
+    uint64_t c = steps_put(&x, &(struct put_args){.name = "c", .after = {"b"}});
+
+    (void) state;
+    for (int i = 0; i < 12; i++) {
+        if (i % 6 == 0)
+            assert_int_equal(steps_pause(&x, i == 0 ? "a" : "b", true, 0), FSM_OK);
+        pass(DAY);
+        assert_int_equal(steps_tick_as(&x, a, x.now_ms / 1000, R_(SKIPPED_DAY)), FSM_OK);
+        assert_health(b, NONE);
+        assert_health(c, NONE);
+    }
+    for (int i = 0; i < 4; i++) {
+        assert_health(c, NONE);
+        (void) tick_in(a, DAY);
+    }
+    assert_health(c, NO_SUCCESS);
+}
+
 static void test_limits_excuse_only_a_few_ticks(void **state) {
     uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
 
@@ -787,6 +810,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_rate_limit_becomes_a_failure, with_backstop,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_fan_in_on_skipped_days, with_backstop, tear_down),
+        cmocka_unit_test_setup_teardown(test_pause_on_skipped_days, with_backstop, tear_down),
         cmocka_unit_test_setup_teardown(test_items_that_do_not_start, with_backstop, tear_down),
         cmocka_unit_test_setup_teardown(test_items_wait_for_each_other, with_backstop, tear_down),
         cmocka_unit_test_setup_teardown(test_deadline_excuses_only_running_items, with_backstop,
