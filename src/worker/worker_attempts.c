@@ -202,11 +202,15 @@ static bool takes_queue(const struct worker *w, const char *queue) {
            patterns_cover(slice_of_text(w->o.queues), ',', slice_of_text(queue));
 }
 
+/* Of the mirrored entries, only those with @reboot have no limit for their start. */
+static bool is_boot_entry(const Chronos__V1__Assignment *a) {
+    return a->spec->queue_timeout_ms == 0;
+}
+
 /* Returns true if @a mirrors a crontab entry that this host does not have. The cluster can be out
  * of date, for example after a restore, and another holder of a worker's token can have changed it.
  */
 static bool is_stale_entry(const struct worker *w, const Chronos__V1__Assignment *a) {
-    const bool has_start_limit = a->spec->queue_timeout_ms > 0; /* an @reboot run has none */
     char digest[WORKER_DIR_DIGEST_BYTES];
 
     for (size_t i = 0; i < a->spec->n_labels; i++) {
@@ -216,10 +220,22 @@ static bool is_stale_entry(const struct worker *w, const Chronos__V1__Assignment
             return !last || !worker_dir_job_digest(w->directory, a->spec, digest) ||
                    strcmp(last + 1, digest) != 0 ||
                    !worker_dir_has_entry(w->data_path, label,
-                                         has_start_limit && a->tick_ms > 0 ? a->tick_ms
-                                                                           : clock_wall().ms);
+                                         !is_boot_entry(a) && a->tick_ms > 0 ? a->tick_ms
+                                                                             : clock_wall().ms);
     }
     return false;
+}
+
+/* A boot starts its runs before the mirror can update the cluster. A stale @reboot entry is thus
+ * normal after an edit while the worker was stopped, and its run is cancelled instead of failed. */
+static void report_stale_entry(struct worker *w, const struct ref *ref,
+                               const Chronos__V1__Assignment *a) {
+    report_simple(w, ref,
+                  is_boot_entry(a) ? CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED
+                                   : CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED,
+                  CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START,
+                  "this host's crontabs no longer have this version of the entry, or the host "
+                  "does not mirror them; run \"chronos cron status\" there");
 }
 
 void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
@@ -247,10 +263,7 @@ void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
     else if (!takes_queue(w, a->spec->queue))
         report_not_started(w, &ref, "the worker does not take this queue; upgrade all nodes");
     else if (is_stale_entry(w, a))
-        report_not_started(
-            w, &ref,
-            "this host's crontabs no longer have this version of the entry, or the host "
-            "does not mirror them; run \"chronos cron status\" there");
+        report_stale_entry(w, &ref, a);
     else if (a->inputs_error[0] != '\0')
         report_not_started(w, &ref, a->inputs_error);
     else if (a->spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP)

@@ -145,7 +145,12 @@ void sim_worker_draw_outcome(struct sim_worker *wk, struct sim_attempt *a) {
     a->outcome = OUTCOME(COMPLETED);
     a->refused = !a->startable;
     if (a->refused) {
-        a->outcome = OUTCOME(FAILED);
+        /* A worker cancels the run of a stale @reboot entry. Histories omit refusals, and cannot
+         * explain such a cancellation. */
+        const bool cancels = a->seq % 4 == 0 && !w->records_history &&
+                             w->checker.model->jobs->level >= JM_HOSTS_LEVEL;
+
+        a->outcome = cancels ? OUTCOME(CANCELLED) : OUTCOME(FAILED);
         a->reason = FAILURE(START);
         sim_count(w, SIM_STAT_STARTS_REFUSED);
     } else if (reboots(wk, a)) {

@@ -437,7 +437,8 @@ static int report_leads_to(const struct job_model *m, const struct jm_job *j,
         *ret_reason = REASON_IS(TOTAL_TIMEOUT);
         return JM_STATE(FAILED);
     }
-    if (j->cancel)
+    if (j->cancel || (x->outcome == OUTCOME(CANCELLED) && x->reason == REASON_IS(START) &&
+                      !x->started && m->level >= JM_HOSTS_LEVEL))
         return JM_STATE(CANCELLED);
     if (x->outcome == OUTCOME(CANCELLED)) {
         *ret_reason = REASON_IS(SIGNAL); /* nobody asked: somebody else killed it */

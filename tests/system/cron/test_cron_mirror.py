@@ -233,6 +233,25 @@ def test_credential(c, w):
         10))
 
 
+def test_stale_boot_entry(c, w):
+    """A boot starts the stored version of an entry that was edited while the worker was stopped."""
+    tab(APP, "# chronos: booted", f"@reboot root {R} old")
+    w.settle()
+    w.worker.terminate()
+    w.worker.wait(30)
+    run = w.cluster.must("schedule", "trigger", "booted").strip()
+    tab(APP, "# chronos: booted", f"@reboot root {R} new")
+    w.start_worker()
+    w.admin("job", "wait", run)
+    job = json.loads(w.cluster.must("job", "get", run, "-o", "json"))
+    c.check("the run is cancelled", job["state"] == "JOB_STATE_CANCELLED" and
+            "no longer have this version" in job["failure_message"], job)
+    w.settle()
+    c.check("the schedule is healthy", "broken=0" in w.admin("check")[1], w.admin("check"))
+    os.unlink(APP)
+    w.settle()
+
+
 def copied_label_is_refused(w, incarnation, change):
     spec = w.schedules()["web1-record"]["spec"]
     job = {"shell": "true", **{key: spec["job"][key] for key in ("user", "working_dir", "mail_to")}}
@@ -335,7 +354,7 @@ def main():
     cron_host.enter()
     w = World()
     checks.run(*checks.bind(w, test_enable, test_edits, test_overrides, test_credential, test_cron_returns,
-                            test_restore,
+                            test_stale_boot_entry, test_restore,
                             test_reinstall, test_disable, test_migrated_host),
                on_failure=lambda: print(pathlib.Path(f"{w.dir}.log").read_text()[-4000:]))
 

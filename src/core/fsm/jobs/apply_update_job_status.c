@@ -41,6 +41,12 @@ static bool is_interruption(const struct fsm *f, const struct item_update *s) {
            s->reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
 }
 
+/* Returns true if @s reports that the worker has cancelled the job instead of starting it. */
+static bool is_withdrawal(const struct fsm *f, const struct item_update *s) {
+    return f->feature_level >= FSM_HOSTS_LEVEL && !s->started &&
+           s->reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+}
+
 /* Which event a report is, and what it leaves in the record. JOB_EVENT_COUNT: none we know. */
 static enum job_event take_outcome(const struct fsm *f, const struct item_update *s,
                                    struct record_job *rec) {
@@ -55,7 +61,7 @@ static enum job_event take_outcome(const struct fsm *f, const struct item_update
         rec->failure_reason = s->reason;
         return JOB_EVENT_FAIL;
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED:
-        if (rec->cancel_requested)
+        if (rec->cancel_requested || is_withdrawal(f, s))
             return JOB_EVENT_REPORT_CANCELLED;
         rec->failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL;
         return JOB_EVENT_FAIL; /* nobody asked: somebody else killed it */
