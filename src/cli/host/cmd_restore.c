@@ -9,7 +9,7 @@
 #include "common/config/config.h"
 #include "cli/host/fresh.h"
 #include "cli/must.h"
-#include "core/fsm/access/tokens.h"
+#include "core/fsm/access/logins.h"
 
 #include "platform/os/disk_posix.h"
 #include "platform/rocks/kv_rocks.h"
@@ -157,9 +157,18 @@ static int write_directory(const struct restore_values *v, const char *path, str
 
 /* ---- telling --------------------------------------------------------------------------------- */
 
-/* Appends the names of the tokens that were not revoked to the buffer @arg. */
-static int find_tokens(void *arg, const struct kv_op *ops, size_t count) {
-    struct buf *names = arg;
+/* The names of the tokens that were not revoked, and of the login rules. */
+struct access_names {
+    struct buf tokens, rules;
+};
+
+static void access_names_done(struct access_names *names) {
+    buf_done(&names->tokens);
+    buf_done(&names->rules);
+}
+
+static int find_access_names(void *arg, const struct kv_op *ops, size_t count) {
+    struct access_names *names = arg;
 
     for (const struct kv_op *op = ops; op < ops + count; op++) {
         _cleanup_(cli_reply_freep) Chronos__Internal__V1__TokenRecord *rec =
@@ -168,21 +177,32 @@ static int find_tokens(void *arg, const struct kv_op *ops, size_t count) {
                 : NULL;
 
         if (rec && rec->revoked_ms == 0)
-            must_print(names, "%s%s", names->len > 0 ? ", " : "", rec->name);
+            must_print(&names->tokens, "%s%s", names->tokens.len > 0 ? ", " : "", rec->name);
+        if (op->key.len > 2 && op->key.data[0] == LOGINS_KEY && op->key.data[1] == LOGINS_RULE)
+            must_print(&names->rules, "%s%.*s", names->rules.len > 0 ? ", " : "",
+                       (int) op->key.len - 2, (const char *) op->key.data + 2);
     }
     return 0;
 }
 
-static void warn_about_tokens(const struct buf *names, const struct backup_reader *backup) {
-    char when[32];
+static void warn_about_access(const struct access_names *names,
+                              const struct backup_reader *backup) {
+    char buffer[32];
+    const char *when = text_time_zoned(backup->header->created_at_ms, buffer);
 
-    if (names->len > 0)
+    if (names->tokens.len > 0)
         fprintf(stderr,
                 "warning: the backup has these tokens: %.*s. A token that was revoked after %s is "
-                "valid "
-                "again; revoke it with \"chronos token revoke\" once the node runs.\n",
-                (int) names->len, (const char *) names->data,
-                text_time_zoned(backup->header->created_at_ms, when));
+                "valid again; revoke it with \"chronos token revoke\" once the node runs.\n",
+                (int) names->tokens.len, (const char *) names->tokens.data, when);
+    if (names->rules.len > 0)
+        fprintf(
+            stderr,
+            "warning: the backup has these login rules: %.*s. A rule that was changed or deleted "
+            "after %s applies again; check \"chronos login-rule list\" once the node runs. "
+            "Sessions "
+            "are not restored, so users must log in again.\n",
+            (int) names->rules.len, (const char *) names->rules.data, when);
 }
 
 static void tell(const struct restore_values *v, const struct new_cluster *n,
@@ -230,13 +250,14 @@ int restore_backup(const struct restore_values *v, const char *path) {
                             .client_address = v->client_address ? v->client_address : "",
                             .sure = v->clock_is_right,
                             .paused = v->paused ? "restored with --paused" : NULL};
-    _cleanup_(buf_done) struct buf tokens = {0};
-    struct backup_reader backup = {.on_records = find_tokens, .arg = &tokens};
+    _cleanup_(access_names_done) struct access_names names = {0};
+    struct backup_reader backup = {.on_records = find_access_names, .arg = &names};
     struct backup_counts now = {0};
     struct errtext why = {""};
     int rc, code = check_values(v);
 
-    buf_init(&tokens, (size_t) FSM_TOKENS_MAX * 1024);
+    buf_init(&names.tokens, (size_t) FSM_TOKENS_MAX * 1024);
+    buf_init(&names.rules, (size_t) FSM_LOGIN_RULES_MAX * 1024);
     if (code == EXIT_CODE_OK && !v->clear)
         code = check_empty(v->data_dir);
     if (code == EXIT_CODE_OK)
@@ -255,7 +276,7 @@ int restore_backup(const struct restore_values *v, const char *path) {
             tell(v, &n, &backup, &now);
     }
     if (code == EXIT_CODE_OK)
-        warn_about_tokens(&tokens, &backup);
+        warn_about_access(&names, &backup);
     backup_reader_end(&backup);
     return code;
 }

@@ -1,6 +1,7 @@
 #include "common/backup/backup_file.h"
 
 #include "base/codec.h"
+#include "core/fsm/access/logins.h"
 #include "core/fsm/fsm.h"
 #include "core/storage/snapshot_format.h"
 #include "base/hex.h"
@@ -30,7 +31,9 @@ void backup_count(struct backup_counts *c, struct slice key, struct slice value,
         c->nodes += one;
         return;
     }
-    if (key.data[0] == 'a') { /* a restore adds one to the audit trail */
+    /* A restore adds a record to the audit trail, and deletes the sessions. */
+    if (key.data[0] == 'a' ||
+        (key.len > 1 && key.data[0] == LOGINS_KEY && key.data[1] == LOGINS_SESSION)) {
         c->others += one;
         return;
     }

@@ -1,5 +1,6 @@
 #include "core/node/new_cluster.h"
 
+#include "core/fsm/access/logins.h"
 #include "core/fsm/fsm.h"
 #include "core/fsm/record.h"
 #include "core/fsm/record_digest.h"
@@ -163,18 +164,20 @@ static int begin_anew(struct rewrite *w) {
     return m->work_pause_reason ? 0 : -ENOMEM;
 }
 
-/* The old cluster's nodes are nobody here, and their ids are free. */
-static int drop_nodes(struct rewrite *w) {
+/* Deletes up to @max records whose keys start with @prefix. */
+static int drop_records(struct rewrite *w, struct slice prefix, size_t max) {
+    const size_t end = w->count + max;
     struct kv_iter *it = NULL;
     int rc = w->kv->ops->iter_open(w->kv, &it);
 
     if (rc < 0)
         return rc;
-    for (it->ops->seek(it, slice_of("n", 1)); rc == 0 && it->ops->valid(it); it->ops->next(it)) {
+    for (it->ops->seek(it, prefix); rc == 0 && it->ops->valid(it); it->ops->next(it)) {
         struct slice key = it->ops->key(it);
         uint8_t *copy;
 
-        if (key.len == 0 || key.data[0] != 'n' || w->count == NODES_MAX)
+        if (key.len < prefix.len || memcmp(key.data, prefix.data, prefix.len) != 0 ||
+            w->count == end)
             break;
         record_digest_add(&w->change, key, it->ops->value(it), -1);
         copy = malloc(key.len);
@@ -278,6 +281,7 @@ static int put_head(struct rewrite *w) {
 }
 
 int new_cluster_state(struct kv *kv, struct new_cluster *n, struct errtext *reterr) {
+    static const uint8_t sessions[] = {LOGINS_KEY, LOGINS_SESSION};
     uint8_t key[RECORD_NODE_KEY_BYTES], audit_key[RECORD_AUDIT_KEY_BYTES];
     struct rewrite w = {.kv = kv, .n = n};
     int rc;
@@ -292,8 +296,10 @@ int new_cluster_state(struct kv *kv, struct new_cluster *n, struct errtext *rete
         rc = renumber(&w, reterr);
     if (rc == 0)
         rc = begin_anew(&w);
-    if (rc == 0)
-        rc = drop_nodes(&w);
+    if (rc == 0) /* the old cluster's nodes are not members, and their ids are free */
+        rc = drop_records(&w, slice_of("n", 1), NODES_MAX);
+    if (rc == 0) /* the state may lack the logouts that ended these sessions */
+        rc = drop_records(&w, slice_of(sessions, sizeof(sessions)), FSM_SESSIONS_MAX);
     if (rc == 0)
         rc = put_node(&w, key);
     if (rc == 0)

@@ -381,6 +381,32 @@ def test_switching(c: Checks, w: World) -> None:
     connection.close()
 
 
+def test_audit_limit(c: Checks, w: World) -> None:
+    session = w.log_in({"email": "busy@example.com"})[1]["token"]
+    for _ in range(15):
+        post(w.node(1), "EndSession", token=post(w.node(1), "CopySession", token=session)[1]["token"])
+    entries = [json.loads(x) for x in w.must("audit", "--by", "busy@example.com", "-o", "json").splitlines()]
+    c.equal("a viewer adds only 20 records, and the last one reports the limit",
+            ["limit reached" in x["detail"] for x in entries], [False] * 19 + [True])
+
+
+def test_restore(c: Checks, w: World) -> None:
+    session = w.log_in({"email": "restored@example.com"})[1]["token"]
+    copy = post(w.node(1), "CopySession", token=session)[1]["token"]
+    w.must("backup", "create", path("backup"))
+    restored = Cluster(1, start=False, workers=False)
+    restored.token, node = w.token, restored.nodes[0]
+    code, _, err = cli("restore", path("backup"), "--data-dir", node.data_dir, "--node-id", "1", "--peer-address",
+                       node.peer_address)
+    c.require("restore lists the login rules", code == 0 and re.search("these login rules: .*mail", err), err)
+    node.start()
+    c.require("the restored cluster starts", restored.wait_ready())
+    c.equal("it has the tokens, but no session",
+            [post(node, "GetCaller", token=x)[0] for x in (w.token, session, copy)], [200, 401, 401])
+    c.check("it has the rules", "\nmail " in restored.must("login-rule", "list"))
+    node.kill()
+
+
 def test_outages(c: Checks, w: World) -> None:
     first, second = (post(w.node(1), "login", {"token": w.token})[1]["cookie"] for _ in range(2))
     post(w.node(1), "logout", cookie=first)
@@ -424,7 +450,8 @@ def test_outages(c: Checks, w: World) -> None:
 def main() -> None:
     world = World()
     checks.run(*checks.bind(world, test_settings, test_dangerous_rules, test_claims, test_code_flow, test_ci,
-                            test_sessions, test_switching, test_outages), on_failure=world.print_logs)
+                            test_sessions, test_switching, test_audit_limit, test_restore, test_outages),
+               on_failure=world.print_logs)
 
 
 if __name__ == "__main__":

@@ -28,8 +28,6 @@ int tokens_read(struct fsm *f, struct slice id, struct record_token *ret) _must_
 
 /* ---- logins.c -------------------- */
 
-#define LOGINS_KEY 'U' /* the first byte of the keys of login rules and sessions */
-
 bool logins_rule_ok(struct slice name, const struct record_login_rule *rec);
 bool logins_session_ok(const struct fsm *f, const struct record_session *rec);
 /* These write a valid record and update the copy in memory. The rule must have no sessions. */

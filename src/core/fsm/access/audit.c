@@ -8,12 +8,19 @@
 #include "core/fsm/store.h"
 #include "lib/domain/job_id.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
 #define BODY(x) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##x
 #define PURGE_PER_COMMAND 4
 #define REFUSED_BYTES_MAX 200
+/* Every viewer can start, copy, switch and end sessions. So that this cannot displace the rest of
+ * the trail, one name gets a limited number of such records among the newest of the last hour. */
+#define SESSION_KIND "session"
+#define SESSION_RECORDS_MAX 20
+#define SESSION_WINDOW_RECORDS 500
+#define SESSION_WINDOW_MS (3600 * 1000LL)
 
 /* ---- the object of a command ----------------------------------------------------------------- */
 
@@ -141,13 +148,13 @@ static void of_start_session(const union record_item *i, struct object *ret) {
 
     if (record_decode(&record_shape_session, i->start_session.session, &session, &at) < 0)
         return;
-    set_name(ret, "session", session.id);
+    set_name(ret, SESSION_KIND, session.id);
     ret->detail = text_cut(i->start_session.detail.len > 0 ? i->start_session.detail : session.rule,
                            FSM_AUDIT_OBJECT_BYTES_MAX);
 }
 
 static void of_switch_session(const union record_item *i, struct object *ret) {
-    set_name(ret, "session", i->switch_session.id);
+    set_name(ret, SESSION_KIND, i->switch_session.id);
     ret->detail = text_cut(i->switch_session.rule, FSM_AUDIT_OBJECT_BYTES_MAX);
 }
 
@@ -156,7 +163,7 @@ static void of_end_sessions(const union record_item *i, struct object *ret) {
     if (i->end_sessions.person.len > 0)
         set_name(ret, "user", i->end_sessions.person);
     else if (i->end_sessions.cookie_ms == 0)
-        set_name(ret, "session", i->end_sessions.id);
+        set_name(ret, SESSION_KIND, i->end_sessions.id);
 }
 
 static const char *machine(uint32_t kind) {
@@ -284,22 +291,28 @@ static const char *refusal(const struct fsm *f, const struct fsm_result *r) {
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-static int load_oldest(struct fsm *f) {
+/* Reads the record @number, which must exist. It is valid until the store is used again. */
+static int read_record(struct fsm *f, uint64_t number, struct record_audit *ret) {
     uint8_t key[RECORD_AUDIT_KEY_BYTES];
-    struct record_audit rec;
     struct slice bytes;
     size_t at = 0;
+    int r = store_read(f, record_audit_key(number, key), &bytes);
+
+    if (r != 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    return record_decode(&record_shape_audit, bytes, ret, &at) < 0 ? ERR_CORRUPT : 0;
+}
+
+static int load_oldest(struct fsm *f) {
+    struct record_audit rec;
     int r;
 
     if (f->audit.removed == f->audit.last)
         return 0;
-    r = store_read(f, record_audit_key(f->audit.removed + 1, key), &bytes);
-    if (r != 0)
-        return r == STORE_NOT_FOUND ? ERR_CORRUPT : r;
-    if (record_decode(&record_shape_audit, bytes, &rec, &at) < 0)
-        return ERR_CORRUPT;
-    f->audit.oldest_ms = rec.at_ms - rec.clock_steps_ms;
-    return 0;
+    r = read_record(f, f->audit.removed + 1, &rec);
+    if (r == 0)
+        f->audit.oldest_ms = rec.at_ms - rec.clock_steps_ms;
+    return r;
 }
 
 int audit_load(struct fsm *f, uint64_t removed, uint64_t last) {
@@ -379,6 +392,35 @@ int audit_begin(const struct fsm *f, struct apply *a, struct slice caller) {
     return 0;
 }
 
+/* Applies SESSION_RECORDS_MAX to the caller. Marks @o if its record reaches the limit. Returns 0, 1
+ * if the record must be omitted, or a negative error. */
+static int limit_session_records(struct fsm *f, const struct apply *a, struct object *o) {
+    const uint64_t window =
+        MIN(f->audit.last - f->audit.removed, (uint64_t) SESSION_WINDOW_RECORDS);
+    unsigned count = 0;
+    const char *detail;
+
+    for (uint64_t i = 0; i < window && count < SESSION_RECORDS_MAX; i++) {
+        struct record_audit rec;
+        int r = read_record(f, f->audit.last - i, &rec);
+
+        if (r < 0)
+            return r;
+        if (age_ms(f, a, rec.at_ms, rec.clock_steps_ms) >= SESSION_WINDOW_MS)
+            break;
+        count += slice_is(rec.kind, SESSION_KIND) && slice_equal(rec.name, a->caller.name);
+    }
+    if (count + 1 != SESSION_RECORDS_MAX)
+        return count == SESSION_RECORDS_MAX;
+    detail = arena_printf(&f->arena, "%.*s%s(hourly limit reached)", (int) o->detail.len,
+                          o->detail.len > 0 ? (const char *) o->detail.data : "",
+                          o->detail.len > 0 ? " " : "");
+    if (!detail)
+        return -ENOMEM;
+    o->detail = slice_of_text(detail);
+    return 0;
+}
+
 int audit_command(struct fsm *f, const struct apply *a, const struct command_view *v) {
     const struct command_kind *kind = command_kind_of(v->kind);
     struct command_items it = command_items_of(v);
@@ -415,6 +457,12 @@ int audit_command(struct fsm *f, const struct apply *a, const struct command_vie
     }
     if (!refused || !object.kind)
         return 0;
+    if (strcmp(object.kind, SESSION_KIND) == 0) {
+        int r = limit_session_records(f, a, &object);
+
+        if (r != 0)
+            return MIN(r, 0);
+    }
     return put(f, a,
                &(struct record_audit){
                    .kind = slice_of(object.kind, strlen(object.kind)),

@@ -7,9 +7,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-/* The second byte of a key. Rules sort first, so they are loaded before their sessions. */
-#define RULE 'r'
-#define SESSION 's'
 #define KEY_BYTES_MAX (2 + FSM_TOKEN_NAME_BYTES_MAX)
 
 /* ---- views ----------------------------------------------------------------------------------- */
@@ -145,13 +142,13 @@ int logins_put_rule(struct fsm *f, struct slice name, const struct record_login_
     int r = record_encode(&record_shape_login_rule, rec, &f->encode);
 
     if (r == 0)
-        r = put_record(f, RULE, name);
+        r = put_record(f, LOGINS_RULE, name);
     return r == 0 ? remember_rule(f, name, rec) : r;
 }
 
 int logins_delete_rule(struct fsm *f, struct slice name) {
     free_rule(bytesmap_del(&f->logins.rules, name));
-    return delete_record(f, RULE, name);
+    return delete_record(f, LOGINS_RULE, name);
 }
 
 /* ---- sessions -------------------------------------------------------------------------------- */
@@ -206,7 +203,7 @@ static int remember_session(struct fsm *f, const struct record_session *rec) {
 static int write_session(struct fsm *f, const struct record_session *rec) {
     int r = record_encode(&record_shape_session, rec, &f->encode);
 
-    return r == 0 ? put_record(f, SESSION, rec->id) : r;
+    return r == 0 ? put_record(f, LOGINS_SESSION, rec->id) : r;
 }
 
 int logins_put_session(struct fsm *f, const struct record_session *rec) {
@@ -251,7 +248,7 @@ int logins_delete_sessions(struct fsm *f, bool (*selects)(const struct fsm_sessi
     }
     for (; selected; count++) {
         const struct slice id = slice_of_text(selected->id);
-        int r = delete_record(f, SESSION, id);
+        int r = delete_record(f, LOGINS_SESSION, id);
 
         if (r < 0)
             return r;
@@ -281,7 +278,7 @@ static struct slice name_in(struct slice key) {
 static bool decode_rule(struct slice key, struct slice value, struct record_login_rule *ret) {
     size_t at;
 
-    return key.len > 2 && key.data[1] == RULE &&
+    return key.len > 2 && key.data[1] == LOGINS_RULE &&
            record_decode(&record_shape_login_rule, value, ret, &at) == 0 &&
            logins_rule_ok(name_in(key), ret);
 }
@@ -290,7 +287,7 @@ static bool decode_session(const struct fsm *f, struct slice key, struct slice v
                            struct record_session *ret) {
     size_t at;
 
-    return key.len > 2 && key.data[1] == SESSION &&
+    return key.len > 2 && key.data[1] == LOGINS_SESSION &&
            record_decode(&record_shape_session, value, ret, &at) == 0 &&
            logins_session_ok(f, ret) && slice_equal(ret->id, name_in(key));
 }

@@ -7,6 +7,11 @@
 
 #include "core/fsm/access/tokens.h"
 
+#define LOGINS_KEY 'U' /* the first byte of the keys of login rules and sessions */
+/* The second byte of a key. Rules sort first, so they are loaded before their sessions. */
+#define LOGINS_RULE 'r'
+#define LOGINS_SESSION 's'
+
 #define FSM_LOGINS_LEVEL 5
 #define FSM_LOGIN_RULES_MAX 200
 #define FSM_LOGIN_TEXT_BYTES_MAX 4096 /* for each text of a rule, and for SessionRecord.matched */

@@ -262,6 +262,39 @@ static void test_cookies(void **state) {
     fixture_done(&x);
 }
 
+/* Switches a session that does not exist, as @name. Returns the number of audit records. */
+static uint64_t audited_switch(struct fixture *x, const char *name) {
+    Chronos__Internal__V1__SwitchSession body = CHRONOS__INTERNAL__V1__SWITCH_SESSION__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SWITCH_SESSION, switch_session, &body);
+    Chronos__Internal__V1__Caller caller = CHRONOS__INTERNAL__V1__CALLER__INIT;
+    uint64_t first, last;
+
+    caller.name = TEXT(name);
+    caller.method = TEXT("SwitchSession");
+    body.id = TEXT("s1");
+    body.rule = TEXT("a");
+    cmd.caller = &caller;
+    assert_int_equal(fixture_do(x, fixture_encode(&cmd, x->now_ms)), FSM_REFUSED);
+    assert_true(fsm_audit_range(x->f, &first, &last));
+    return last;
+}
+
+static void test_audit_limit(void **state) {
+    struct fixture x;
+
+    (void) state;
+    begin(&x);
+    assert_int_equal(fixture_do(&x, cmd_set_feature_level(FSM_LOGINS_LEVEL, x.now_ms)), FSM_OK);
+    for (unsigned i = 1; i <= 25; i++)
+        assert_int_equal(audited_switch(&x, "ann"), MIN(i, 20U));
+    assert_int_equal(audited_switch(&x, "bob"), 21);
+    x.now_ms += 3600 * 1000 - 1;
+    assert_int_equal(audited_switch(&x, "ann"), 21);
+    x.now_ms++;
+    assert_int_equal(audited_switch(&x, "ann"), 22);
+    fixture_done(&x);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_rules_end_sessions),
@@ -271,6 +304,7 @@ int main(void) {
         cmocka_unit_test(test_session_limit),
         cmocka_unit_test(test_limits),
         cmocka_unit_test(test_cookies),
+        cmocka_unit_test(test_audit_limit),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
