@@ -102,6 +102,14 @@ def test_definitions(c: checks.Checks, w: World) -> None:
                            (("-c", "@manual", "--skip-days", "easter"), "@manual"),
                            (("--after", "daily", "--skip-days", "easter"), "upstream")):
         c.check(f"{options} is rejected", words in w.error("schedule", "create", "x", *options, "--", "true"))
+    w.cli("calendar", "set", "workdays", "-", stdin=b"mon-fri\n")
+    for verb, options, warns in (("create", ("-c", "@daily", "--skip-days", "easter", "--skip-days", "workdays"), True),
+                                 ("update", ("-c", "0 9 * * sat", "--skip-days", "easter"), True),
+                                 ("update", MOVING, False)):
+        code, _, err = w.cluster.cli("schedule", verb, "never", *options, "--", "true")
+        c.check(f"{verb} {options} warns only if no day is left", code == 0 and ("skip every day" in err) == warns, err)
+    w.cli("schedule", "delete", "never")
+    w.cli("calendar", "delete", "workdays")
     for body, words in (({"weekdays": ["xy"]}, "weekdays[0]"), ({"days": [{"date": "2027-02-29"}]}, "not a date"),
                         ({"days": [{"date": "2027-01-01"}] * 2}, "occurs twice")):
         http = HTTPConnection(w.node.address, timeout=20)

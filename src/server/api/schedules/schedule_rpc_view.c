@@ -2,6 +2,7 @@
 
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
+#include "lib/cron/civil.h"
 #include "lib/domain/job_id.h"
 
 #include <errno.h>
@@ -294,6 +295,36 @@ static char *catch_up_warning(const Chronos__V1__ScheduleSpec *spec, struct aren
                         "while the first one runs; to run them all, set overlap to buffer_all");
 }
 
+/* Returns a warning if the calendars of @spec skip all of its future ticks, or else NULL. */
+static char *calendar_warning(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+                              const Chronos__V1__ScheduleSpec *spec) {
+    _cleanup_(timetable_unrefp) struct timetable *t = NULL;
+    struct calendar_walk walk = {.calendars = fsm_calendars(replica_fsm(a->replica)),
+                                 .postponed_s = rec->postponed_s};
+    int64_t at_s = replica_wall(a->replica).ms / 1000;
+    char until[CIVIL_TEXT_BYTES];
+    bool skipped = false;
+
+    if (spec->n_skip_days == 0 || timetable_new(spec, ticks_zones(a->replica), &t, NULL) != 0)
+        return NULL;
+    walk.timetable = t;
+    for (uint32_t steps = 0; at_s != CRON_NEVER && steps < NEXT_STEPS_MAX;) {
+        const struct calendar_tick x = calendar_walk_next_run(&walk, at_s, &steps);
+
+        if (x.instant.is_tick && x.instant.at_s != CRON_NEVER)
+            return NULL;
+        skipped = skipped || x.skipped_by;
+        at_s = x.instant.at_s;
+    }
+    if (!skipped)
+        return NULL;
+    return arena_printf(&a->scratch,
+                        "its calendars skip every day on which it would run%s%s; change its times, "
+                        "skip_days or the calendars",
+                        at_s == CRON_NEVER ? "" : ", up to at least ",
+                        at_s == CRON_NEVER ? "" : civil_print(at_s, "Z", until));
+}
+
 void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
     Chronos__V1__ScheduleResponse resp = CHRONOS__V1__SCHEDULE_RESPONSE__INIT;
     struct api *a = call->api;
@@ -316,6 +347,8 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
         return;
     }
     warning = schedule_rpc_dependency_warning(a, rec, &a->scratch);
+    if (!warning)
+        warning = calendar_warning(a, rec, resp.schedule->spec);
     if (!warning)
         warning = schedule_rpc_placement_warning(call, resp.schedule->spec);
     if (!warning)
