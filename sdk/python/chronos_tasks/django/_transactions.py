@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import json
 import os
 import threading
@@ -21,10 +22,11 @@ WARNED_MAX = 1000
 
 _warned: set[str] = set()  # The tasks that have had a warning about a transaction.
 _watching: dict[str, int] = {}  # For each database with a watched row, the id of the process that watches it.
+_committed = contextvars.ContextVar("committed", default=False)  # True while submit_on_commit() submits its job.
 
 
 def _warn_of_transaction(requests: Sequence[JobRequest[Any]]) -> None:
-    if not any(connection.in_atomic_block for connection in connections.all()):
+    if _committed.get() or not any(connection.in_atomic_block for connection in connections.all()):
         return
     for task in (request.spec.get("task") for request in requests):
         name = f"task {task.get('name')}" if isinstance(task, dict) else "a job"
@@ -77,7 +79,15 @@ def submit_on_commit(request: JobRequest[Any], *, using: str | None = None) -> N
     reject_positions(request)
     # The copy is unaffected by later changes to the arguments, and an invalid argument raises before the commit.
     copy: JobRequest[Any] = JobRequest(json.loads(to_json(request.spec)), dict(request.fields))
-    transaction.on_commit(lambda: app.client.submit(copy), using=using)
+
+    def submit() -> None:
+        previous = _committed.set(True)  # A transaction of another database may still be open.
+        try:
+            app.client.submit(copy)
+        finally:
+            _committed.reset(previous)
+
+    transaction.on_commit(submit, using=using)
 
 
 def submit_via_outbox(request: JobRequest[Any], *, using: str | None = None) -> None:

@@ -49,6 +49,10 @@ class Submits(TransactionTestCase):
 
         with self.assertLogs("chronos_tasks", "WARNING") as logs:
             app.client.submit(request("outside"))
+            with transaction.atomic(using="archive"):
+                submit_on_commit(request("immediate"))
+                with transaction.atomic():
+                    submit_on_commit(request("other_database"))
             with transaction.atomic():
                 submit_on_commit(request("on_commit"))
                 submit_via_outbox(request("outbox"))
