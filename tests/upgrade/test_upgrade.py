@@ -232,6 +232,10 @@ def new_features(w):
         "replacing a job": ("job", "submit", "--unique", "key", "--unique-conflict", "replace", "--", "true"),
         "revisions": ("schedule", "revisions", "spare"),
         "a limit for idempotency keys": ("cluster", "retention", "--max-keys", "5000"),
+        "the right to run": ("token", "create", "runner", "--role", "viewer", "--allow", "run"),
+        "a queue pattern in a token": ("token", "create", "team", "--role", "viewer", "--queue", "team.*"),
+        "a queue pattern in a secret": ("secret", "set", "password", "--keep-value", "--queue", "default", "--queue",
+                                        "team.*"),
     }
 
 

@@ -133,22 +133,9 @@ static const struct arg_command cmd_list = {
 static int run_delete(void *values, char **rest, _unused_ size_t rest_count) {
     const Chronos__V1__DeleteLoginRuleResponse done = CHRONOS__V1__DELETE_LOGIN_RULE_RESPONSE__INIT;
     Chronos__V1__DeleteLoginRuleRequest req = CHRONOS__V1__DELETE_LOGIN_RULE_REQUEST__INIT;
-    const struct cli_common *common = values;
-    _cleanup_(client_freep) struct client *c = NULL;
-    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
-    struct client_error e;
-    int r = cli_connect(common, &c);
 
-    if (r != 0)
-        return r;
     req.name = rest[0];
-    /* If the response to an earlier try was lost, that try may have deleted the rule. */
-    if (cli_try(c, &req.base, &res, &e) != 0 && !(e.code == RPC_NOT_FOUND && client_maybe_done(c)))
-        return cli_fail(rest[0], &e);
-    if (common->output == CLI_JSON)
-        return cli_print_message(res ? res : &done.base);
-    printf("%s is deleted\n", rest[0]);
-    return EXIT_CODE_OK;
+    return cli_delete(values, rest[0], req.name, &req.base, &done.base);
 }
 
 static const struct arg_command cmd_delete = {

@@ -1,6 +1,7 @@
 /* `chronos secret`: sets, lists and deletes secrets, and rotates their data key. */
 #include "base/utf8.h"
 #include "cli/commands.h"
+#include "cli/call/job_level.h"
 #include "cli/call/common.h"
 #include "platform/os/files.h"
 
@@ -141,7 +142,9 @@ static int run_set(void *values, char **rest, size_t rest_count) {
     req.queues = (char **) (uintptr_t) v->queues.items; /* serializing does not modify them */
     req.n_queues = v->queues.count;
     req.binary_value.data = value;
-    if (!v->keep_value)
+    if (req.n_queues != 1 || strcmp(req.queues[0], "*") != 0) /* every release accepts "*" alone */
+        r = job_level_require_patterns(&v->common, "secret set", req.queues, req.n_queues);
+    if (r == 0 && !v->keep_value)
         r = read_value(v, req.name, value, &req.binary_value.len);
     if (r == 0)
         r = cli_request(&v->common, "secret set", &req.base, &res);
@@ -249,24 +252,11 @@ static const struct arg_command cmd_secret_list = {
 /* ---- delete ---------------------------------------------------------------------------------- */
 
 static int run_delete(void *values, char **rest, _unused_ size_t rest_count) {
-    const struct cli_common *common = values;
     const Chronos__V1__DeleteSecretResponse done = CHRONOS__V1__DELETE_SECRET_RESPONSE__INIT;
     Chronos__V1__DeleteSecretRequest req = CHRONOS__V1__DELETE_SECRET_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
-    _cleanup_(client_freep) struct client *c = NULL;
-    struct client_error e;
-    int r = cli_connect(common, &c);
 
-    if (r != 0)
-        return r;
     req.name = rest[0];
-    /* If the response to an earlier try was lost, that try may have deleted the secret. */
-    if (cli_try(c, &req.base, &res, &e) != 0 && !(e.code == RPC_NOT_FOUND && client_maybe_done(c)))
-        return cli_fail("secret delete", &e);
-    if (common->output == CLI_JSON)
-        return cli_print_message(res ? res : &done.base);
-    printf("%s is deleted\n", req.name);
-    return 0;
+    return cli_delete(values, "secret delete", req.name, &req.base, &done.base);
 }
 
 static const struct arg_command cmd_secret_delete = {

@@ -4,6 +4,7 @@
 #include "cli/call/field_options.h"
 #include "cli/call/job_level.h"
 #include "common/client/login_string.h"
+#include "core/fsm/fsm_limits.h"
 #include "platform/os/files.h"
 
 #include <stdlib.h>
@@ -30,15 +31,20 @@ struct create_values {
     bool login;
 };
 
-/* An older node would ignore the kinds and create an unlimited token. Returns 0 or the exit code.
- */
-static int check_kinds_supported(const struct cli_common *common) {
-    _cleanup_(client_freep) struct client *c = NULL;
-    int r = cli_connect(common, &c);
+/* Checks that all nodes support @req. An older node would ignore the kinds and create an unlimited
+ * token, and would reject the right to run and patterns as invalid. Returns 0 or the exit code. */
+static int check_supported(const struct cli_common *common,
+                           const Chronos__V1__CreateTokenRequest *req) {
+    int r = job_level_require_patterns(common, "token create", req->queues, req->n_queues);
 
-    if (r != 0)
-        return r;
-    return job_level_require(c, "token create", SCHEMA_CREATE_TOKEN_REQUEST_KINDS_LEVEL, "--kind");
+    for (size_t i = 0; r == 0 && i < req->n_rights; i++)
+        if (req->rights[i] == CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_RUN)
+            r = job_level_connect_and_require(common, "token create", FSM_TEAMS_LEVEL,
+                                              "--allow run");
+    if (r == 0 && req->n_kinds > 0)
+        r = job_level_connect_and_require(common, "token create",
+                                          SCHEMA_CREATE_TOKEN_REQUEST_KINDS_LEVEL, "--kind");
+    return r;
 }
 
 /* Stores the client addresses of the members in @out, as many as fit. Returns 0 or the exit code.
@@ -115,8 +121,8 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     if (r == 0 && req.role == 0)
         r = cli_usage(
             "token create: --role is required: viewer, submitter, operator, admin or worker");
-    if (r == 0 && req.n_kinds > 0)
-        r = check_kinds_supported(&v->fields.common);
+    if (r == 0)
+        r = check_supported(&v->fields.common, &req);
     if (r != 0)
         return r;
     if (v->login)

@@ -102,6 +102,10 @@ int cli_request(const struct cli_common *common, const char *what, const Protobu
 /* Like cli_request, but passes the response to @print unless the output is JSON. */
 int cli_query(const struct cli_common *common, const char *what, const ProtobufCMessage *request,
               void (*print)(const void *reply)) _must_check_;
+/* Connects, sends the @request that deletes the object @name, and reports the result. @done is the
+ * response to print if the real one was lost. */
+int cli_delete(const struct cli_common *common, const char *what, const char *name,
+               const ProtobufCMessage *request, const ProtobufCMessage *done) _must_check_;
 
 #define CLI_KEY_BYTES 39
 /* The idempotency key of a call: @given, or if it is NULL an automatic key with 128 random bits,

@@ -1,9 +1,11 @@
 #include "cli/call/job_level.h"
 
 #include "cli/call/common.h"
+#include "core/fsm/fsm_limits.h"
 #include "lib/domain/field_rules.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "chronos/generated/schema_limits.h"
 #include "chronos/v1/job_service.pb-c.h"
@@ -21,6 +23,22 @@ int job_level_require(struct client *c, const char *what, uint32_t level, const 
     (void) snprintf(e.message, sizeof(e.message),
                     "some nodes are too old to support %s; upgrade them first", feature);
     return cli_fail(what, &e);
+}
+
+int job_level_connect_and_require(const struct cli_common *common, const char *what, uint32_t level,
+                                  const char *feature) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    int r = cli_connect(common, &c);
+
+    return r != 0 ? r : job_level_require(c, what, level, feature);
+}
+
+int job_level_require_patterns(const struct cli_common *common, const char *what,
+                               char *const *queues, size_t count) {
+    for (size_t i = 0; i < count; i++)
+        if (strchr(queues[i], '*'))
+            return job_level_connect_and_require(common, what, FSM_TEAMS_LEVEL, "queue patterns");
+    return 0;
 }
 
 static bool find_newer_in_steps(const Chronos__V1__ScheduleSpec *s, uint32_t level,

@@ -238,24 +238,11 @@ static const struct arg_command cmd_calendar_list = {
 /* ---- delete ---------------------------------------------------------------------------------- */
 
 static int run_delete(void *values, char **rest, _unused_ size_t rest_count) {
-    const struct cli_common *common = values;
     const Chronos__V1__DeleteCalendarResponse done = CHRONOS__V1__DELETE_CALENDAR_RESPONSE__INIT;
     Chronos__V1__DeleteCalendarRequest req = CHRONOS__V1__DELETE_CALENDAR_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
-    _cleanup_(client_freep) struct client *c = NULL;
-    struct client_error e;
-    int r = cli_connect(common, &c);
 
-    if (r != 0)
-        return r;
     req.name = rest[0];
-    /* If the response to an earlier try was lost, that try may have deleted the calendar. */
-    if (cli_try(c, &req.base, &res, &e) != 0 && !(e.code == RPC_NOT_FOUND && client_maybe_done(c)))
-        return cli_fail("calendar delete", &e);
-    if (common->output == CLI_JSON)
-        return cli_print_message(res ? res : &done.base);
-    printf("%s is deleted\n", req.name);
-    return 0;
+    return cli_delete(values, "calendar delete", req.name, &req.base, &done.base);
 }
 
 static const struct arg_command cmd_calendar_delete = {
