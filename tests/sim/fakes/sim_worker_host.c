@@ -1,4 +1,5 @@
 /* The host of a simulated worker: its labels and abilities, and what happens to jobs on it. */
+#include "sim/checkers/checker_model.h"
 #include "sim/models/job_model.h"
 #include "sim/sim_internal.h"
 
