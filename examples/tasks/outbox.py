@@ -4,7 +4,8 @@
 The application calls enqueue() inside its own transaction. This program, the relay, submits the committed
 rows and then deletes them. If it crashes between those steps, it submits them again with the same
 idempotency keys, which creates no second job for as long as the cluster keeps the keys. Several relays
-can run at once. The program needs psycopg 3:
+can run at once. A row waits until the earlier rows with its unique key have been submitted or deleted.
+The program needs psycopg 3:
 
     python3 outbox.py postgresql://localhost/shop
 
@@ -32,20 +33,27 @@ CREATE TABLE IF NOT EXISTS chronos_outbox (
     due timestamptz NOT NULL DEFAULT now(),
     error text
 );
-CREATE INDEX IF NOT EXISTS chronos_outbox_due ON chronos_outbox (due)
+CREATE INDEX IF NOT EXISTS chronos_outbox_due ON chronos_outbox (due);
+ALTER TABLE chronos_outbox ADD COLUMN IF NOT EXISTS id bigserial, ADD COLUMN IF NOT EXISTS unique_key text;
+CREATE INDEX IF NOT EXISTS chronos_outbox_order ON chronos_outbox (unique_key, id)
+"""
+READY = """
+SELECT key, spec FROM chronos_outbox AS job
+WHERE due <= now() AND NOT EXISTS (SELECT FROM chronos_outbox WHERE unique_key = job.unique_key AND id < job.id)
+ORDER BY due LIMIT 500 FOR UPDATE SKIP LOCKED
 """
 
 
 def enqueue(connection: psycopg.Connection[Any], request: JobRequest[Any]) -> None:
     """Adds a job to the connection's current transaction."""
-    connection.execute("INSERT INTO chronos_outbox (spec) VALUES (%s)", [Json(request.spec)])
+    connection.execute("INSERT INTO chronos_outbox (spec, unique_key) VALUES (%s, %s)",
+                       [Json(request.spec), request.spec.get("unique", {}).get("key")])
 
 
 def relay(connection: psycopg.Connection[Any], client: Client) -> int:
     """Submits one batch of rows, and returns their number."""
     with connection.transaction():
-        rows = connection.execute("SELECT key, spec FROM chronos_outbox WHERE due <= now() "
-                                  "ORDER BY due LIMIT 500 FOR UPDATE SKIP LOCKED").fetchall()
+        rows = connection.execute(READY).fetchall()
         results: Sequence[object]
         try:
             results = client.submit_many(JobRequest(spec, {"idempotency_key": f"outbox:{key}"}) for key, spec in rows)
@@ -54,7 +62,7 @@ def relay(connection: psycopg.Connection[Any], client: Client) -> int:
             results = error.results
         submitted = []
         for (key, _), result in zip(rows, results):
-            if isinstance(result, ApiError):  # The row is tried again later, so it cannot block the others.
+            if isinstance(result, ApiError):  # The row is tried again later, so it blocks only its unique key.
                 connection.execute("UPDATE chronos_outbox SET error = %s, due = now() + '30s' WHERE key = %s",
                                    [str(result), key])
             else:

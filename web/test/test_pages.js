@@ -717,6 +717,7 @@ async function tasks() {
   attempt = await take();
   await report(attempt, 'COMPLETED', { result: { pdf: '/invoices/7.pdf' } });
   await see(region('Result').getByText('/invoices/7.pdf'));
+  await see(region('Input').getByText(big));
   await shot('completed');
   await page.getByRole('complementary').getByRole('link', { name: 'invoice' }).click();
   await see(text('{"pdf":"/invoices/7.pdf"}'));

@@ -130,6 +130,7 @@ class App:
     """
 
     _time_zone = "UTC"  # This is the default of the declared schedules.
+    _sdk = "Python"  # The declared schedules have this value in a label.
     _sync_command = "`chronos-tasks --sync-schedules`"
     task_class: type[Task[Any, Any, Any]] = Task  # A subclass can give its tasks more methods.
 
@@ -199,10 +200,11 @@ class App:
         """Creates or updates the declared schedules, and deletes those that the app no longer declares.
 
         Raises ChronosError without any change if a declared name belongs to another app, a schedule file or
-        another job. An existing schedule without an owner is adopted if it runs the same task.
+        another job, or if an app of another SDK has the same name. An existing schedule without an owner is adopted
+        if it runs the same task.
         """
         self._require_name()
-        return self.client._run(self.client._calls.sync_schedules(self._name, self._schedules, dry_run))
+        return self.client._run(self.client._calls.sync_schedules(self._name, self._sdk, self._schedules, dry_run))
 
     def _warn_of_outdated_schedules(self, worker_token: str) -> None:
         """Logs the declared schedules that need a synchronization, if the app's token can read them."""

@@ -21,7 +21,7 @@ from ._handler import current
 from ._http import BATCH_WEIGHT, Endpoints, Request, Response, connection_error, is_transient, weight
 from ._jobs import JobInfo, JobRequest, State, parse_job, strings, to_json
 from ._runs import RunInfo, parse_run
-from ._schedules import OWNER_LABEL, ScheduleChanges
+from ._schedules import OWNER_LABEL, SDK_LABEL, ScheduleChanges
 
 T = TypeVar("T")
 Call = Generator[Union[Request, float], Union[Response, OSError, None], T]
@@ -330,14 +330,19 @@ class Calls:
                 names.append(name)
         return names
 
-    def sync_schedules(self, app: str, specs: Mapping[str, dict[str, Any]], dry_run: bool) -> Call[ScheduleChanges]:
+    def sync_schedules(self, app: str, sdk: str, specs: Mapping[str, dict[str, Any]],
+                       dry_run: bool) -> Call[ScheduleChanges]:
         """Makes `specs` the only schedules of the app. It checks all owners first, and deletes last."""
         token = ""
         existing: set[str] = set()
         while True:
             request = to_json({"labels": {OWNER_LABEL: app}, "page_size": 1000, "page_token": token})
             page = yield from self._send("POST", "/v1/ListSchedules", request)
-            existing.update(item["spec"]["name"] for item in page["schedules"] if not item["spec"].get("source"))
+            for stored in (item["spec"] for item in page["schedules"] if not item["spec"].get("source")):
+                if (other := stored["labels"].get(SDK_LABEL, sdk)) != sdk:
+                    raise ChronosError(f"schedule {stored['name']} belongs to a {other} app that is also named {app}; "
+                                       "give each program its own name, or delete the schedules of the other app")
+                existing.add(stored["name"])
             if not (token := page["next_page_token"]):
                 break
         for name in specs.keys() - existing:
@@ -354,8 +359,9 @@ class Calls:
                                   sorted(existing - specs.keys()))
         if not dry_run:
             for spec in specs.values():
+                labels = {**spec.get("labels", {}), OWNER_LABEL: app, SDK_LABEL: sdk}
                 try:
-                    yield from self.schedule({**spec, "labels": {**spec.get("labels", {}), OWNER_LABEL: app}})
+                    yield from self.schedule({**spec, "labels": labels})
                 except ApiError as error:
                     raise type(error)(error.code, f"schedule {spec['name']}: {error.message}", error.reason) from None
             for name in changes.deleted:

@@ -11,10 +11,10 @@ from . import _batches
 from ._batches import BatchProgress, Member
 from ._calls import Call, Calls, TraceHook, list_filter, result_of
 from ._credentials import Path
-from ._errors import ApiError, BatchError
+from ._errors import ApiError, BatchError, Unavailable
 from ._hooks import Middleware, submitting
 from ._http import AsyncTransport, Endpoints, Request, Response, Transport
-from ._jobs import JobInfo, JobRequest, State, with_batch_key
+from ._jobs import JobInfo, JobRequest, State, replaced_key, with_batch_key
 from ._runs import RunInfo, Step
 from ._schedules import Overlap, schedule_spec
 
@@ -257,6 +257,33 @@ class AsyncClient:
         self._middleware: list[Middleware] = []
         self._calls = Calls(endpoints, timeout, trace)
         self._transport = AsyncTransport(endpoints)
+        self._last_submits: dict[tuple[asyncio.AbstractEventLoop, str], asyncio.Future[None]] = {}
+
+    async def _run_in_order(self, requests: Sequence[JobRequest[Any]], call: Call[T]) -> T:
+        """Runs a submit after the loop's earlier submits that replace the same keys, including their retries."""
+        loop = asyncio.get_running_loop()
+        if not (keys := {(loop, key) for key in map(replaced_key, requests) if key}):
+            return await self._run(call)
+        earlier = {self._last_submits[key] for key in keys if key in self._last_submits}
+        done = loop.create_future()
+        self._last_submits.update(dict.fromkeys(keys, done))
+
+        def finish(_: object = None) -> None:
+            done.set_result(None)
+            for key in keys:
+                if self._last_submits.get(key) is done:
+                    del self._last_submits[key]
+
+        try:
+            if earlier and (await asyncio.wait(earlier, timeout=self._calls._timeout))[1]:
+                raise Unavailable("UNAVAILABLE", "the call timed out while it waited for earlier submits with the same "
+                                  "unique key, and submitted nothing")
+            return await self._run(call)
+        finally:
+            if all(future.done() for future in earlier):
+                finish()
+            else:
+                asyncio.gather(*earlier).add_done_callback(finish)
 
     async def _run(self, call: Call[T]) -> T:
         reply: Response | OSError | None = None
@@ -276,14 +303,15 @@ class AsyncClient:
     async def submit(self, request: JobRequest[R]) -> AsyncJob[R]:
         """See Client.submit."""
         with submitting(self._middleware, [request]) as (prepared,):
-            response = await self._run(self._calls.submit(prepared))
+            response = await self._run_in_order([prepared], self._calls.submit(prepared))
         return AsyncJob(self, response["job_id"], response["existing"], request.decode)
 
     async def submit_many(self, requests: Iterable[JobRequest[R]], *,
                           idempotency_key: str | None = None) -> list[AsyncJob[R]]:
         """See Client.submit_many."""
         with submitting(self._middleware, with_batch_key(requests, idempotency_key)) as prepared:
-            return _handles(prepared, await self._run(self._calls.submit_many(prepared)), AsyncJob, self)
+            results = await self._run_in_order(prepared, self._calls.submit_many(prepared))
+            return _handles(prepared, results, AsyncJob, self)
 
     async def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,
                            name: str = "", idempotency_key: str | None = None) -> AsyncBatch[R]:

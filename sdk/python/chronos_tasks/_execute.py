@@ -23,6 +23,8 @@ def _arguments(task: Task[Any, Any, Any], context: Context) -> dict[str, Any]:
             return {}
         if task._positional and not isinstance(arguments, dict):
             arguments = {task._positional[0]: arguments}
+        elif not isinstance(arguments, (dict, type(None))):
+            raise Final(f"the item is not a JSON object, so {task.name} needs a positional parameter to receive it")
     if arguments is None:
         return {}
     if not isinstance(arguments, dict):

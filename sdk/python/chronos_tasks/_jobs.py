@@ -5,6 +5,7 @@ import base64
 import hashlib
 import json
 import math
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
@@ -20,10 +21,24 @@ State = Literal["pending", "running", "completed", "failed", "cancelled"]
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
+def _surrogate_path(value: object, path: str = "") -> str | None:
+    """Returns the path of the first string or key that UTF-8 cannot represent."""
+    if isinstance(value, str):
+        return path if re.search("[\ud800-\udfff]", value) else None
+    items = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, (list, tuple)) else ()
+    paths = (found for key, item in items
+             for found in (_surrogate_path(key, path), _surrogate_path(item, f"{path}.{key}")))
+    return next((found for found in paths if found is not None), None)
+
+
 def to_json(value: object) -> bytes:
     """Returns compact JSON. Raises TypeError or ValueError if JSON cannot represent the value."""
     try:
         return _encode(value).encode()
+    except UnicodeEncodeError as error:
+        place = (_surrogate_path(value) or "").lstrip(".") or "the value"
+        error.reason = f"{place} contains a lone surrogate; remove it, or pass binary data in Base64"
+        raise
     except TypeError as error:
         raise TypeError(f"{error}; with App(convert=True), a task accepts and returns types such as datetime, "
                         "Decimal, UUID and dataclasses, as its annotations declare") from None
@@ -196,6 +211,18 @@ def _request(payload: dict[str, Any], options: Options) -> JobRequest[Any]:
 def check_request(request: object) -> None:
     if not isinstance(request, JobRequest):
         raise TypeError(f"expected a JobRequest, but got {type(request).__name__}; use task.request(...)")
+
+
+def unique_key(request: JobRequest[Any]) -> str:
+    """Returns the job's unique key, or "" if it has none."""
+    unique = request.spec.get("unique")
+    return str(unique.get("key") or "") if isinstance(unique, Mapping) else ""
+
+
+def replaced_key(request: JobRequest[Any]) -> str:
+    """Returns the job's unique key if the job replaces others, or else ""."""
+    key = unique_key(request)
+    return key if key and request.spec["unique"].get("on_conflict") == "UNIQUE_CONFLICT_REPLACE" else ""
 
 
 def with_batch_key(requests: Iterable[JobRequest[R]], key: str | None) -> list[JobRequest[R]]:

@@ -10,6 +10,7 @@ from ._runs import Step
 
 Overlap = Literal["skip", "buffer_one", "buffer_all", "cancel_other", "terminate_other", "allow"]
 OWNER_LABEL = "chronos.app"  # Its value is the name of the app that declares the schedule.
+SDK_LABEL = "chronos.sdk"  # It distinguishes programs that were given the same name by mistake.
 
 
 @dataclass(frozen=True)

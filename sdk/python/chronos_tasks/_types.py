@@ -1,8 +1,8 @@
 """The conversion of arguments and results between annotated Python types and plain JSON.
 
 Conversion is an option of App. With it, a value is decoded only if its annotation contains a type that JSON lacks.
-All other values pass unchecked. Annotations are evaluated at their first use, so they can name classes that are
-defined later.
+An argument that is annotated as int, float, bool or str is checked, and all other values pass unchecked. Annotations
+are evaluated at their first use, so they can name classes that are defined later.
 """
 from __future__ import annotations
 
@@ -28,6 +28,8 @@ from ._handler import Final
 from ._jobs import to_json
 
 _SCALARS = (datetime, date, time, Decimal, UUID, enum.Enum)
+# These are the types of the JSON values that fit each annotation.
+_JSON_SCALARS: dict[type, tuple[type, ...]] = {int: (int, bool), float: (float, int, bool), bool: (bool,), str: (str,)}
 _UNIONS = (Union, getattr(types, "UnionType", Union))
 _NONE = type(None)
 _log = logging.getLogger("chronos_tasks")
@@ -96,6 +98,14 @@ def _needs_conversion(hint: Any, outer: tuple[Any, ...] = ()) -> bool:
         if _is_typed_dict(kind):
             arguments = tuple(_field_types(typing.cast(Any, kind)).values())
     return hint not in outer and any(_needs_conversion(argument, (*outer, hint)) for argument in arguments)
+
+
+def _is_json_scalar(hint: Any) -> bool:
+    """Returns True if the hint is int, float, bool or str, or one of them with None."""
+    kind, arguments = _split(hint)
+    if kind in _UNIONS and len(arguments) == 2 and _NONE in arguments:
+        return any(map(_is_json_scalar, arguments))
+    return isinstance(kind, type) and kind in _JSON_SCALARS
 
 
 def _unset(value: Any) -> dict[Any, Any]:
@@ -255,6 +265,10 @@ def decode(hint: Any, value: Any) -> Any:
         raise ValueError(f"expected one of {', '.join(map(repr, arguments))}")
     if not isinstance(kind, type):
         return value
+    if kind is int and type(value) is float and value.is_integer():
+        return int(value)
+    if kind in _JSON_SCALARS:
+        return _expect(value, *_JSON_SCALARS[kind])
     target: Any = kind
     if issubclass(kind, enum.Enum):
         return target(value)
@@ -311,7 +325,7 @@ class TaskTypes:
 
     @functools.cached_property
     def _hints(self) -> dict[str, Any]:
-        """The hints that need a conversion, by parameter. The special names are "**" and "return"."""
+        """The hints that need a conversion or a check, by parameter. The special names are "**" and "return"."""
         annotations = {"**" if p.kind == p.VAR_KEYWORD else p.name: p.annotation
                        for p in self._signature.parameters.values()}
         annotations["return"] = self._signature.return_annotation
@@ -321,14 +335,15 @@ class TaskTypes:
         hints = {name: _evaluate(annotation, namespace, f"{name} in task {self._name}")
                  for name, annotation in annotations.items()
                  if self._enabled and annotation is not inspect.Parameter.empty}
-        return {name: hint for name, hint in hints.items() if _needs_conversion(hint)}
+        return {name: hint for name, hint in hints.items()
+                if _needs_conversion(hint) or name != "return" and _is_json_scalar(hint)}
 
     def _hint(self, argument: str) -> Any:
         return self._hints.get(argument if argument in self._signature.parameters else "**")
 
     def _decode(self, subject: str, hint: Any, value: Any) -> Any:
         try:
-            return value if hint is None else decode(hint, value)
+            return value if hint is None or hint is type(value) else decode(hint, value)
         except (TypeError, ValueError, ArithmeticError, RecursionError) as error:
             raise ValueError(f"{subject} of {self._name} is not a valid {inspect.formatannotation(hint)}: {error}; "
                              "to receive plain JSON, register the task with convert=False") from error
@@ -343,7 +358,7 @@ class TaskTypes:
     def encode_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
         if not self._enabled:
             return arguments
-        return {name: value if type(value) in (str, int, bool, _NONE) and self._hint(name) is None
+        return {name: value if type(value) in (str, int, bool, _NONE) and self._hint(name) in (None, type(value))
                 else self._encode_argument(name, value) for name, value in arguments.items()}
 
     def decode_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:

@@ -3,9 +3,9 @@ import { Batch, type BatchOptions, BatchSubmit, upstreamBatch, withBatchKey } fr
 import { matchAcrossCopies } from './copies';
 import { current } from './current';
 import { ChronosError, JobCancelled, JobFailed, ResultUnusable, WaitTimeout } from './errors';
-import { camelCase, encode, query } from './json';
+import { camelCase, decode, encode, query, reencode } from './json';
 import { around, type Middleware } from './middleware';
-import { checkInput, copyOf, isSteps, specOf, stepOf, usesPositions } from './request';
+import { checkInput, copyOf, isSteps, replacedKey, specOf, stepOf, usesPositions } from './request';
 import { Run } from './run';
 import type * as api from './schema';
 import type { Job as JobInfo } from './schema';
@@ -192,6 +192,7 @@ export class Client {
   readonly #trace: ClientOptions['trace'];
   readonly #blocked = new Set<() => void>();
   readonly #sleepers = new Set<() => void>();
+  #lastPrepared: Promise<unknown> | undefined;
   #requests = 0;
   #waitingRequests = 0;
 
@@ -386,7 +387,7 @@ export class Client {
   /** @internal Sends a request with retries, and returns the response with names in camelCase. */
   async json<Response>(method: string, path: string, request?: object, deadline = this.#deadline()): Promise<Response> {
     const text = await this.#send(method, path, request ? encode(request, 'the request') : '', deadline);
-    return camelCase(JSON.parse(text)) as Response;
+    return camelCase(decode(text)) as Response;
   }
 
   /** Closes the idle connections. The client remains usable. */
@@ -406,7 +407,7 @@ export class Client {
 
   async #resultOf<Result>(job: RawJob, task = ''): Promise<Result> {
     const [result, schema] = [resultOf(job), this.schemas.get(task)?.result];
-    return (schema ? await convert(schema, JSON.stringify(result), `the result of job ${job.id}`) : result) as Result;
+    return (schema ? await convert(schema, reencode(result), `the result of job ${job.id}`) : result) as Result;
   }
 
   #traceFields(traceparent: string | undefined, tracestate: string | undefined): string {
@@ -437,6 +438,13 @@ export class Client {
     return schema ? convert(schema, encode(job.task?.input, 'the input'), 'the input').then(() => submit) : submit;
   }
 
+  /** Resolves in the order of the calls, so that a slow schema does not reorder jobs that replace each other. */
+  #inOrder<T>(prepared: T | Promise<T>): Promise<T> {
+    const result = Promise.allSettled([this.#lastPrepared, prepared]).then(() => prepared);
+    this.#lastPrepared = result;
+    return result;
+  }
+
   #around<T>(jobs: JobRequest[], operation: (requests: JobRequest[]) => Promise<T>): Promise<T> {
     if (this.middleware.length === 0) return operation(jobs);
     const requests = jobs.map(copyOf);
@@ -445,22 +453,23 @@ export class Client {
 
   #submitOne<Result>(job: JobRequest, deadline: number): Promise<Job<Result>> {
     return this.#around([job], async ([request = job]) => {
-      const prepared = this.#prepare(request);
+      const key = replacedKey(request);
+      const prepared = key ? this.#inOrder(this.#prepare(request)) : this.#prepare(request);
       const submit = typeof prepared === 'string' ? prepared : await prepared;
       // The job must not share a request if positions would then name unrelated jobs, or if it has less time.
       const alone = usesPositions(request) || deadline < this.#deadline() - LAST_RESPONSE_MS;
-      return this.#handle(await this.#submit(submit, alone, deadline));
+      return this.#handle(await this.#submit(submit, alone, deadline, key));
     });
   }
 
-  async #submit(submit: string, alone: boolean, deadline: number): Promise<Submitted> {
+  async #submit(submit: string, alone: boolean, deadline: number, key?: string): Promise<Submitted> {
     if (this.intercept) return { job_id: this.intercept(this.#submitter.request(submit)), existing: false };
-    if (!alone) return this.#submitter.one(submit, deadline);
-    return JSON.parse(await this.#send('POST', '/v1/jobs', this.#submitter.request(submit), deadline)) as Accepted;
+    if (!alone) return this.#submitter.one(submit, deadline, key);
+    const send = (): Promise<string> => this.#send('POST', '/v1/jobs', this.#submitter.request(submit), deadline);
+    return JSON.parse(await (key ? this.#submitter.inTurn(send) : send())) as Accepted;
   }
 
-  /** Returns a job or an error for each request. A request that is invalid does not affect the others. */
-  async #submitAll(jobs: JobRequest[], isOrdered = false): Promise<Submitted[]> {
+  async #prepareAll(jobs: JobRequest[]): Promise<(string | ChronosError)[]> {
     const prepared: (string | ChronosError)[] = [];
     for (const job of jobs) {
       try {
@@ -470,16 +479,26 @@ export class Client {
         prepared.push(error instanceof ChronosError ? error : new ChronosError('INVALID_ARGUMENT', String(error)));
       }
     }
+    return prepared;
+  }
+
+  /** Returns a job or an error for each request. A request that is invalid does not affect the others. */
+  async #submitAll(jobs: JobRequest[], isOrdered = false): Promise<Submitted[]> {
+    const replaces = jobs.some(replacedKey);
+    const prepared = await (replaces ? this.#inOrder(this.#prepareAll(jobs)) : this.#prepareAll(jobs));
     if (!this.intercept && jobs.some(usesPositions)) {
       // The node rejects an empty specification, which keeps the positions of the other jobs.
       const submits = prepared.map((each) => (typeof each === 'string' ? each : '"spec":{}'));
-      const results = await this.#submitter.together(submits, this.#deadline());
+      const deadline = this.#deadline();
+      const send = (): Promise<Submitted[]> => this.#submitter.together(submits, deadline);
+      const results = await (replaces ? this.#submitter.inTurn(send) : send());
       return results.map((result, i) => (prepared[i] instanceof ChronosError ? prepared[i] : result));
     }
     const valid = prepared.filter((each) => typeof each === 'string');
+    const keys = jobs.filter((_, i) => typeof prepared[i] === 'string').map(replacedKey);
     const results = await (this.intercept
       ? Promise.all(valid.map((submit) => this.#submit(submit, false, Infinity)))
-      : this.#submitter.many(valid, () => this.#deadline(), isOrdered));
+      : this.#submitter.many(valid, keys, () => this.#deadline(), isOrdered));
     let next = 0;
     return prepared.flatMap((each) => (typeof each === 'string' ? results.slice(next, ++next) : each));
   }
@@ -487,7 +506,7 @@ export class Client {
   async #submitAndWait(job: JobRequest, deadline: number, signal: AbortSignal | undefined): Promise<RawJob> {
     const needsPreparation = this.middleware.length > 0 || this.schemas.get(job.task?.name ?? '')?.input;
     const found =
-      needsPreparation || !this.#mayWait()
+      needsPreparation || replacedKey(job) || !this.#mayWait()
         ? (await this.#submitOne(job, this.#deadline(deadline))).id
         : await this.#waiting('POST', '/v1/jobs', this.#submitter.request(this.#encode(job)), deadline, signal);
     if (typeof found === 'string') return this.#wait(found, deadline, signal);
@@ -539,7 +558,7 @@ export class Client {
         const [wait, waitMs] = waitQuery(deadline, leftMs / 2);
         try {
           const text = await this.#transport.send(method, path + wait, body, Math.min(waitMs + tryMs, leftMs), signal);
-          const response = JSON.parse(text) as { job?: RawJob; job_id: string };
+          const response = decode(text) as { job?: RawJob; job_id: string };
           return response.job ?? response.job_id;
         } catch (error) {
           if (!(error instanceof Transient)) throw error;
@@ -580,7 +599,7 @@ export class Client {
       let job: RawJob | string = '';
       try {
         const read = async (url: string): Promise<RawJob> =>
-          (JSON.parse(await this.#send('GET', url, '', this.#deadline(deadline), signal)) as { job: RawJob }).job;
+          (decode(await this.#send('GET', url, '', this.#deadline(deadline), signal)) as { job: RawJob }).job;
         let found = await (this.#mayWait() ? this.#waiting('GET', path, '', deadline, signal) : read(path));
         // A request that waits follows replacements itself.
         while (typeof found !== 'string' && found.replaced_by) {

@@ -1,4 +1,5 @@
 // Converts between the SDK's values and the API's JSON. Requests need no renaming, because the API accepts camelCase.
+import { randomUUID } from 'node:crypto';
 import { ChronosError } from './errors';
 import { OPAQUE_FIELDS } from './schema';
 
@@ -23,10 +24,63 @@ export function camelCase(value: unknown): unknown {
   return renamed;
 }
 
+/** Converts the list of fields in a node's message about an unknown field to camelCase. */
+export function camelMessage(message: string): string {
+  return message.replace(/(?<=is not a field of \w+, which has )[\w, ]+/, (list) => list.split(', ').map(camelName).join(', '));
+}
+
+/** An integer with fewer digits always fits into a number. */
+const LONG_DIGITS = /\d{16}/;
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+
+/** Returns true if the integer's digits are the same after a conversion to a number. */
+export function fitsNumber(digits: string): boolean {
+  return String(Number(digits)) === digits;
+}
+
+/**
+ * Parses JSON text. An integer becomes a bigint unless `isNumber` accepts its digits. By default, every number that
+ * JavaScript has written therefore stays a number. The reviver of Node.js 18 has no access to the source text.
+ */
+export function decode(text: string, isNumber = fitsNumber): unknown {
+  if (!LONG_DIGITS.test(text)) return JSON.parse(text);
+  let mark = '';
+  const marked = text.replace(STRING_OR_NUMBER, (token) =>
+    token.length < 16 || !/^-?\d+$/.test(token) || isNumber(token) ? token : `"${(mark ||= randomUUID())}${token}"`,
+  );
+  if (mark.length === 0) return JSON.parse(text);
+  return JSON.parse(marked, (_, item: unknown) =>
+    typeof item === 'string' && item.startsWith(mark) ? BigInt(item.slice(mark.length)) : item,
+  );
+}
+
+/** Writes each bigint as an integer. With `usesToJson`, an application's `BigInt.prototype.toJSON` takes precedence. */
+function stringifyBigints(value: unknown, usesToJson: boolean): string {
+  const mark = randomUUID();
+  const text = JSON.stringify(value, function (this: Record<string, unknown>, key, item: unknown) {
+    const given = usesToJson ? item : this[key];
+    return typeof given === 'bigint' ? `${mark}${given.toString()}` : item;
+  });
+  return text.replace(new RegExp(`"${mark}(-?\\d+)"`, 'g'), '$1');
+}
+
+function stringify(value: unknown): string {
+  try {
+    return JSON.stringify(value);
+  } catch {
+    return stringifyBigints(value, true); // This throws again if the cause was not a bigint.
+  }
+}
+
+/** Returns the JSON text of a value that `decode` has returned. */
+export function reencode(value: unknown): string {
+  return 'toJSON' in BigInt.prototype ? stringifyBigints(value, false) : stringify(value);
+}
+
 /** Returns the JSON text of a value, or throws INVALID_ARGUMENT. `what` names the value in the error message. */
 export function encode(value: unknown, what: string): string {
   try {
-    const text = JSON.stringify(value ?? null) as string | undefined;
+    const text = stringify(value ?? null) as string | undefined;
     if (text === undefined) throw new TypeError(`it is a ${typeof value}`);
     return text;
   } catch (error) {
@@ -40,7 +94,21 @@ export function lostCollection(value: unknown, json: string): string | undefined
   let found: string | undefined;
   JSON.stringify(value, (_, item: unknown) => {
     if ((item instanceof Map || item instanceof Set) && item.size > 0) found = item instanceof Map ? 'Map' : 'Set';
-    return item;
+    return typeof item === 'bigint' ? 0 : item;
+  });
+  return found;
+}
+
+/** Describes the first NaN, Infinity or invalid Date in the value, which its JSON text has replaced with null. */
+export function lostNumber(value: unknown, json: string): string | undefined {
+  if (value === null || !json.includes('null')) return undefined;
+  let found: string | undefined;
+  JSON.stringify(value, function (this: Record<string, unknown>, key, item: unknown) {
+    const isDate = item === null && this[key] instanceof Date;
+    if (isDate || (typeof item === 'number' && !Number.isFinite(item))) {
+      found ??= `${isDate ? 'an invalid Date' : String(item)}${key && ` in the field ${key}`}`;
+    }
+    return typeof item === 'bigint' ? 0 : item;
   });
   return found;
 }

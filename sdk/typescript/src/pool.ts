@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import type { Duplex } from 'node:stream';
 import { Attempt } from './attempt';
 import { type StopCause, Stopped } from './errors';
+import { reencode } from './json';
 import { kill, killDescendants } from './leftovers';
 import { EXIT_HOOKS_MS } from './middleware';
 import { describe } from './outcome';
@@ -122,7 +123,7 @@ export class Pool implements Runner {
   }
 
   private send({ child }: Member, message: ToProcess): void {
-    (child.stdio[FROM_WORKER_FD] as Duplex).write(`${JSON.stringify(message)}\n`);
+    (child.stdio[FROM_WORKER_FD] as Duplex).write(`${reencode(message)}\n`);
   }
 
   private announce(): void {

@@ -1,6 +1,7 @@
 // The code that an app contributes to an attempt: handlers, schemas, middleware and hooks.
 import type { Context, Handler } from './context';
 import { ChronosError, Final } from './errors';
+import { reencode } from './json';
 import { around, type Hook, type Middleware } from './middleware';
 import { encodeResult } from './outcome';
 import { convert, type Schema, type TaskSchemas } from './validation';
@@ -49,7 +50,7 @@ export class Registry {
     const { input: inputSchema, result: resultSchema } = this.schemas.get(task) ?? {};
     const result: unknown = await invoke(() => {
       if (!inputSchema) return handler(input as never, context);
-      const converted = convertOrFail(inputSchema, JSON.stringify(input), 'the input');
+      const converted = convertOrFail(inputSchema, reencode(input), 'the input');
       return converted.then((value) => handler(value as never, context));
     });
     const json = encodeResult(result, task);

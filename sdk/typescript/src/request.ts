@@ -1,7 +1,7 @@
 // Checks the description of a job, and converts it to the form of the API.
 import type { JobOptions, JobRequest, Step } from './client';
 import { ChronosError } from './errors';
-import { encode, lostCollection } from './json';
+import { encode, lostCollection, lostNumber } from './json';
 
 const INPUT_BYTES_MAX = 256 * 1024;
 
@@ -33,10 +33,17 @@ export function usesPositions(job: JobOptions): boolean {
   return Array.isArray(job.after) && job.after.some((id) => typeof id === 'string' && id.startsWith('#'));
 }
 
+/** Returns the job's unique key if the job replaces others. */
+export function replacedKey(job: JobOptions | undefined): string | undefined {
+  return job?.unique?.onConflict === 'UNIQUE_CONFLICT_REPLACE' ? job.unique.key : undefined;
+}
+
 /** Throws if the JSON text of a job has lost a part of its input, or is too large to be worth sending. */
 export function checkInput(input: unknown, json: string): void {
   const lost = lostCollection(input, json);
   if (lost) throw new ChronosError('INVALID_ARGUMENT', `the input has a ${lost}, which JSON lacks; pass an array`);
+  const invalid = lostNumber(input, json);
+  if (invalid) throw new ChronosError('INVALID_ARGUMENT', `the input has ${invalid}, which JSON lacks; pass null instead`);
   const bytes = json.length > 2 * INPUT_BYTES_MAX ? Buffer.byteLength(encode(input, 'the input')) : 0;
   if (bytes <= INPUT_BYTES_MAX) return;
   const remedy = 'store it elsewhere and pass a reference';

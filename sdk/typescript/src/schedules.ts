@@ -22,6 +22,9 @@ export interface Declaration {
 
 /** The value of this label is the name of the app that declares the schedule. */
 const OWNER_LABEL = 'chronos.app';
+/** This label distinguishes programs that were given the same name by mistake. */
+const SDK_LABEL = 'chronos.sdk';
+const SDK = 'TypeScript';
 /** The comparison of schedules at the start of a worker ends after this long. */
 const CHECK_MS = 5000;
 
@@ -32,7 +35,15 @@ async function ownedBy(client: Client, app: string): Promise<Set<string>> {
     const path = `/v1/schedules?${query({ labels: { [OWNER_LABEL]: app }, pageToken })}`;
     const page = await client.json<{ schedules: api.Schedule[]; nextPageToken: string }>('GET', path);
     // A schedule that a file has taken over belongs to that file, even if it still has the label.
-    for (const { spec } of page.schedules) if (!spec.source) names.add(spec.name);
+    for (const { spec } of page.schedules.filter((schedule) => !schedule.spec.source)) {
+      const sdk = spec.labels[SDK_LABEL] ?? SDK;
+      if (sdk !== SDK) {
+        const problem = `schedule ${spec.name} belongs to a ${sdk} app that is also named ${app}`;
+        const remedy = 'give each program its own name, or delete the schedules of the other app';
+        throw new ChronosError('FAILED_PRECONDITION', `${problem}; ${remedy}`);
+      }
+      names.add(spec.name);
+    }
     pageToken = page.nextPageToken;
   } while (pageToken);
   return names;
@@ -73,8 +84,9 @@ export async function synchronize(
   }
   if (dryRun) return changes;
   for (const [name, { cron, job, options }] of declared) {
+    const labels = { ...options.labels, [OWNER_LABEL]: app, [SDK_LABEL]: SDK };
     try {
-      await client.schedule(name, cron, job, { ...options, labels: { ...options.labels, [OWNER_LABEL]: app } });
+      await client.schedule(name, cron, job, { ...options, labels });
     } catch (error) {
       if (!(error instanceof ChronosError)) throw error;
       throw new ChronosError(error.code, `schedule ${name}: ${error.message}`, error.reason, error.status);

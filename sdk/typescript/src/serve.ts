@@ -4,6 +4,7 @@ import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:wor
 import { Attempt, type Link } from './attempt';
 import { sharedByCopies } from './copies';
 import { intercept } from './intercept';
+import { decode } from './json';
 import { killDescendants } from './leftovers';
 import { runExitHooks } from './middleware';
 import { type FromProcess, MARKER, TO_WORKER_FD, type ToProcess } from './pipes';
@@ -40,7 +41,7 @@ export async function serve(registry: Registry): Promise<never> {
 
   let attempt: Attempt | undefined;
   const receive = (line: string): void => {
-    const message = JSON.parse(line) as ToProcess;
+    const message = decode(line) as ToProcess;
     if (message.type === 'stop') {
       attempt?.stop(message.cause);
     } else if (message.type === 'run') {

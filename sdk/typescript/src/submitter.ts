@@ -2,6 +2,7 @@
 // idempotency key, that is its first field.
 import { createHash, randomBytes } from 'node:crypto';
 import { ChronosError } from './errors';
+import { camelMessage } from './json';
 import { backoffMs, RETRY_MS_MIN, sleep, Transient } from './transport';
 
 export interface Accepted {
@@ -28,6 +29,8 @@ interface TimeLimit {
 
 interface Caller {
   limit: TimeLimit;
+  /** If the job replaces others, this is its unique key. */
+  key?: string | undefined;
   resolve: (result: Submitted) => void;
 }
 
@@ -48,7 +51,7 @@ export function submittedOf(result: BatchResult): Submitted {
   // A node of release 0.4.0 sends no reason, and uses this code only for a full queue.
   const reason = result.reason ?? (code === 'RESOURCE_EXHAUSTED' ? 'queue-full' : '');
   const isTransient = ['503', '504'].includes(status) || (status === '429' && reason !== 'queue-full');
-  if (!isTransient) return new ChronosError(code, result.message, reason, Number(status), result.holder_id);
+  if (!isTransient) return new ChronosError(code, camelMessage(result.message), reason, Number(status), result.holder_id);
   const error = new Transient(code, result.message, reason, Number(status));
   error.retryAfterMs = result.retry_after_ms ?? 0;
   return error;
@@ -81,6 +84,10 @@ export class Submitter {
   private readonly keyPrefix = `~auto:${randomBytes(12).toString('base64url')}`;
   private keys = 0;
   private senders = 0;
+  /** This is settled when all calls of `inTurn` have finished. */
+  private lastTurn: Promise<unknown> = Promise.resolve();
+  /** These single submits share the last turn, which has not started. */
+  private nextGroup: { submits: string[]; callers: Caller[] } | undefined;
 
   constructor(private readonly post: Post) {}
 
@@ -93,9 +100,26 @@ export class Submitter {
     return submit.startsWith('"idempotency_key"') ? `{${submit}}` : `{"idempotency_key":"${key}",${submit}}`;
   }
 
-  /** Submits one job. Concurrent calls share requests. */
-  one(submit: string, deadline: number): Promise<Submitted> {
+  /**
+   * Runs an operation after the earlier ones have finished. Jobs that replace others are sent in turn, because a
+   * repeated or slow request could otherwise replace a newer job.
+   */
+  inTurn<T>(operation: () => Promise<T>): Promise<T> {
+    const result = this.lastTurn.then(operation);
+    this.lastTurn = result.catch(() => undefined);
+    this.nextGroup = undefined;
+    return result;
+  }
+
+  /** Submits one job. Concurrent calls share requests. If the job replaces others, `key` is its unique key. */
+  one(submit: string, deadline: number, key?: string): Promise<Submitted> {
     return new Promise((resolve) => {
+      if (key) {
+        const group = this.nextGroup ?? this.newGroup();
+        group.submits.push(submit);
+        group.callers.push({ limit: { deadline }, key, resolve });
+        return;
+      }
       this.waiting.push(submit);
       this.callers.push({ limit: { deadline }, resolve });
       if (this.waiting.length % BATCH_JOBS_MAX === 1 && this.senders < CONCURRENT_BATCHES_MAX) {
@@ -107,23 +131,42 @@ export class Submitter {
 
   /**
    * Submits jobs in order, in as many requests as their number and size require. Each request gets a new deadline,
-   * unless the previous one has used up its time without any progress.
+   * unless the previous one has used up its time without any progress. `keys` is as for `one`.
    */
-  async many(submits: readonly string[], newDeadline: () => number, isOrdered: boolean): Promise<Submitted[]> {
+  async many(
+    submits: readonly string[],
+    keys: readonly (string | undefined)[],
+    newDeadline: () => number,
+    isOrdered: boolean,
+  ): Promise<Submitted[]> {
     const results: Submitted[] = [];
     const extend = (): void => void (limit.deadline = newDeadline());
     const limit: TimeLimit = { deadline: newDeadline(), extend, isOrdered };
-    const callers = submits.map((_, i) => ({ limit, resolve: (result: Submitted) => (results[i] = result) }));
-    for (let start = 0, end; start < submits.length; start = end) {
-      end = batchEnd(submits, start);
-      await this.deliver(submits.slice(start, end), callers.slice(start, end));
-    }
+    const callers = submits.map((_, i) => ({ limit, key: keys[i], resolve: (result: Submitted) => (results[i] = result) }));
+    const send = (): Promise<void> => this.deliverAll(submits, callers);
+    await (keys.some(Boolean) ? this.inTurn(send) : send());
     return results;
   }
 
   /** Submits jobs in one request, because they name each other by position. */
   together(submits: readonly string[], deadline: number): Promise<Submitted[]> {
     return this.send(this.requests(submits), { deadline }, false);
+  }
+
+  private newGroup(): { submits: string[]; callers: Caller[] } {
+    const group = { submits: [], callers: [] };
+    void this.inTurn(() => {
+      if (this.nextGroup === group) this.nextGroup = undefined;
+      return this.deliverAll(group.submits, group.callers);
+    });
+    return (this.nextGroup = group);
+  }
+
+  private async deliverAll(submits: readonly string[], callers: readonly Caller[]): Promise<void> {
+    for (let start = 0, end; start < submits.length; start = end) {
+      end = batchEnd(submits, start);
+      await this.deliver(submits.slice(start, end), callers.slice(start, end));
+    }
   }
 
   private requests(submits: readonly string[]): string[] {
@@ -139,8 +182,14 @@ export class Submitter {
       const results = await this.send(requests, callers[0].limit, true);
       const now = performance.now();
       let delayMs = backoffMs(failures, 1000);
+      const lastAccepted = new Map<string | undefined, number>();
+      results.forEach((result, i) => {
+        if (callers[i]?.key && !(result instanceof ChronosError)) lastAccepted.set(callers[i].key, i);
+      });
       const repeats = results.map((result, i) => {
-        if (result instanceof Transient && (callers[i]?.limit.deadline ?? 0) - now > 2 * RETRY_MS_MIN) {
+        // A job is not repeated if it would replace a newer one.
+        const isNewest = (lastAccepted.get(callers[i]?.key) ?? i) <= i;
+        if (result instanceof Transient && isNewest && (callers[i]?.limit.deadline ?? 0) - now > 2 * RETRY_MS_MIN) {
           delayMs = Math.max(delayMs, result.retryAfterMs);
           return true;
         }

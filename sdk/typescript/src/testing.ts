@@ -5,7 +5,7 @@ import type { JobRequest } from './client';
 import type { Context } from './context';
 import { current } from './current';
 import { ChronosError } from './errors';
-import { camelCase, encode } from './json';
+import { camelCase, decode, encode } from './json';
 import { encodeProgress } from './outcome';
 import type { Member } from './schema';
 import { convert } from './validation';
@@ -22,7 +22,7 @@ function memberOf(value: unknown, position: number): Member {
   if (value instanceof Error) {
     return { ...member, state: 'JOB_STATE_FAILED', failureReason: 'FAILURE_REASON_ERROR', message: String(value) };
   }
-  const result: unknown = JSON.parse(encode(value, 'a result'));
+  const result: unknown = decode(encode(value, 'a result'));
   return { ...member, state: 'JOB_STATE_COMPLETED', failureReason: 'FAILURE_REASON_UNSPECIFIED', message: '', result };
 }
 
@@ -54,9 +54,9 @@ export async function run<Result>(app: App, job: JobRequest<Result>, options: Ru
     traceparent: job.traceparent ?? '',
     tracestate: job.tracestate ?? '',
     ...fields,
-    inputs: JSON.parse(encode({ ...fields.inputs, ...batch }, 'the inputs')) as Context['inputs'],
-    input: JSON.parse(encode(job.task?.input ?? fields.item, 'the input')),
-    item: JSON.parse(encode(fields.item, 'the item')),
+    inputs: decode(encode({ ...fields.inputs, ...batch }, 'the inputs')) as Context['inputs'],
+    input: decode(encode(job.task?.input ?? fields.item, 'the input')),
+    item: decode(encode(fields.item, 'the item')),
     task,
     signal,
     throwIfStopped() {
@@ -71,7 +71,7 @@ export async function run<Result>(app: App, job: JobRequest<Result>, options: Ru
   if (members) localMembers.set(context, members);
   const json = await current.run({ context }, () => app.registry.execute(context, (handler) => handler()));
   const schema = app.registry.schemas.get(task)?.result;
-  return (schema ? await convert(schema, json, 'the result') : JSON.parse(json)) as Result;
+  return (schema ? await convert(schema, json, 'the result') : decode(json)) as Result;
 }
 
 const uniqueKeyOf = (job: JobRequest): string => JSON.stringify([job.queue?.length ? job.queue : 'default', job.unique?.key]);
@@ -85,7 +85,7 @@ export async function capture(app: App, body: () => unknown): Promise<JobRequest
   let count = 0;
   const previous = app.client.intercept;
   app.client.intercept = (submit) => {
-    const { spec, ...fields } = camelCase(JSON.parse(submit)) as { spec: JobRequest };
+    const { spec, ...fields } = camelCase(decode(submit)) as { spec: JobRequest };
     if (spec.unique?.onConflict === 'UNIQUE_CONFLICT_REPLACE') {
       if (!spec.unique.key) throw new ChronosError('INVALID_ARGUMENT', 'spec.unique.key: is required');
       jobs = jobs.filter((job) => uniqueKeyOf(job) !== uniqueKeyOf(spec));

@@ -1,5 +1,6 @@
 // Validates and converts JSON values with any library that implements Standard Schema, version 1.
 import { ChronosError } from './errors';
+import { decode, fitsNumber } from './json';
 
 interface Issue {
   readonly message: string;
@@ -56,23 +57,37 @@ function valueAt(root: Container, path: Path): unknown {
   return parentOf(root, path)?.[path.at(-1) ?? ''];
 }
 
+/** Returns true if the text is a valid timestamp. `Date.parse` alone would turn February 30 into a day in March. */
+function isTimestamp(text: string): boolean {
+  if (!TIMESTAMP.test(text) || Number.isNaN(Date.parse(text))) return false;
+  return new Date(text.slice(0, 10)).getUTCDate() === Number(text.slice(8, 10));
+}
+
+/** Returns true if the value is an integer that both a number and a bigint can represent. */
+function hasTwoForms(value: unknown): boolean {
+  return typeof value === 'bigint' ? fitsNumber(value.toString()) : Number.isSafeInteger(value);
+}
+
 /** Returns the paths of the timestamps at or below `start`. */
 function timestamps(root: Container, start: Path): Path[] {
   const found: Path[] = [];
   const places: [Path, unknown][] = [[start, valueAt(root, start)]];
   for (const [path, value] of places) {
     if (isContainer(value)) for (const key of Object.keys(value)) places.push([[...path, key], value[key]]);
-    else if (typeof value === 'string' && TIMESTAMP.test(value) && !Number.isNaN(Date.parse(value))) found.push(path);
+    else if (typeof value === 'string' && isTimestamp(value)) found.push(path);
   }
   return found;
 }
 
-/** Parses the JSON text, and replaces the timestamps at the paths with dates. */
-function parse(json: string, dates: readonly Path[]): Container {
-  const root: Container = { value: JSON.parse(json) };
-  for (const path of dates) {
-    const parent = parentOf(root, path);
-    if (parent) parent[path.at(-1) ?? ''] = new Date(valueAt(root, path) as string);
+/** Parses the JSON text, and at the paths turns a timestamp into a date, a number into a bigint, or the reverse. */
+function parse(json: string, paths: readonly Path[]): Container {
+  const root: Container = { value: decode(json, (digits) => Number.isSafeInteger(Number(digits))) };
+  const values = paths.map((path) => valueAt(root, path));
+  for (const [i, path] of paths.entries()) {
+    const [parent, key, value] = [parentOf(root, path), path.at(-1) ?? '', values[i]];
+    if (!parent) continue;
+    if (typeof value === 'string') parent[key] = new Date(value);
+    else parent[key] = typeof value === 'number' ? BigInt(value) : Number(value);
   }
   return root;
 }
@@ -123,15 +138,17 @@ export function checkSchema(schema: Schema | undefined, what: string): void {
 
 /**
  * @internal Returns the schema's value for a JSON text, or throws INVALID_ARGUMENT. JSON has no dates and no
- * undefined, so a timestamp that the schema rejects is offered again as a Date, and a null as undefined.
+ * undefined, so a timestamp that the schema rejects is offered again as a Date, and a null as undefined. An integer
+ * is offered as a number if it is safe and otherwise as a bigint, and then in the other form if that has its digits.
  */
 export async function convert(schema: Schema, json: string, what: string): Promise<unknown> {
   const messages = new Map<string, string>();
-  let dates: Path[] = [];
-  for (let root = parse(json, dates); ; ) {
+  const integers = new Set<string>();
+  let changed: Path[] = [];
+  for (let root = parse(json, changed); ; ) {
     const verdict = await schema['~standard'].validate(root.value);
     if (!verdict.issues) {
-      return HAS_TIMESTAMP.test(json) ? avoidFallbacks(schema, json, dates, { value: verdict.value }) : verdict.value;
+      return HAS_TIMESTAMP.test(json) ? avoidFallbacks(schema, json, changed, { value: verdict.value }) : verdict.value;
     }
     // The first message for a place describes the value that was sent.
     const problems = verdict.issues.map((issue) => {
@@ -140,13 +157,20 @@ export async function convert(schema: Schema, json: string, what: string): Promi
       return `${place && `${place}: `}${messages.get(place) ?? ''}`;
     });
     const rejected = verdict.issues.flatMap((issue) => timestamps(root, ['value', ...keysOf(issue)]));
+    for (const issue of verdict.issues) {
+      const path = ['value', ...keysOf(issue)];
+      const place = JSON.stringify(path.map(String));
+      if (!hasTwoForms(valueAt(root, path)) || integers.has(place)) continue;
+      integers.add(place);
+      rejected.push(path);
+    }
     if (root.value === null) {
       root.value = undefined;
     } else if (rejected.length > 0) {
-      root = parse(json, (dates = [...dates, ...rejected]));
+      root = parse(json, (changed = [...changed, ...rejected]));
     } else {
       // A union rejects an object as a whole, although only some of its timestamps may be dates.
-      for (const some of combinations(dates)) {
+      for (const some of combinations(changed)) {
         const other = await schema['~standard'].validate(parse(json, some).value);
         if (!other.issues) return other.value;
       }

@@ -6,6 +6,7 @@ import type { Outcome } from './context';
 import { Credentials, tokenSource } from './credentials';
 import { current } from './current';
 import { ChronosError } from './errors';
+import { decode } from './json';
 import { LocalRunner } from './local';
 import { runExitHooks } from './middleware';
 import { describe } from './outcome';
@@ -150,7 +151,7 @@ export class Worker {
 
   #receive(message: ToMain): void {
     if (message.type === 'assign') {
-      const { assignments } = JSON.parse(message.response) as { assignments: Assignment[] };
+      const { assignments } = decode(message.response) as { assignments: Assignment[] };
       this.#batches.push({ serial: message.serial, next: 0, assignments });
     } else if (message.type === 'abandon') {
       this.#runner.abandon(message.serial, message.cause);

@@ -55,6 +55,14 @@ def declared_schedules(c, s):
     code, message = s.client.error("sync", **declare("shop", "handmade"))
     c.check("it does not replace a schedule that runs another job",
             code and "handmade" in message and "old" in stored() and not stored()["handmade"].spec.labels, message)
+    s.world.cli("schedule", "create", "foreign", "--cron", "0 4 1 1 *", "-l", "chronos.app=twin", "-l",
+                "chronos.sdk=Django", "--", "true")
+    code, message = s.client.error("sync", **declare("twin", "early"))
+    c.check("it refuses to share its name with an app of another SDK",
+            code and "Django app that is also named twin" in message
+            and {"foreign", "early"} & set(stored()) == {"foreign"} and "chronos.sdk" in stored()["kept"].spec.labels,
+            message)
+    s.world.api.schedule("DeleteSchedule", name="foreign")
     s.world.cli("schedule", "pause", "kept")
     c.equal("it deletes the schedules that are no longer declared", s.client.call("sync", **declare("shop", "kept")),
             {"created": [], "updated": ["kept"], "deleted": ["adopted", "old"]})

@@ -58,11 +58,22 @@ def test_outbox(c):
             lambda: [str(error)[:16] for error, in admin.execute("SELECT error FROM chronos_outbox")]
             == ["INVALID_ARGUMENT"], 30, 0.1))
         c.equal("each committed row became one job, and the rolled back row none", submitted(), list(range(1200)))
-    for relay in relays:
-        relay.kill()
+        for relay in relays:
+            relay.kill()
+            relay.wait()
+
+        replacing = add.options(unique="u", unique_conflict="replace")
+        for i in (2000, 2001):
+            outbox.enqueue(admin, replacing.request(i, 1))
+        admin.execute("UPDATE chronos_outbox SET due = now() + '1h' WHERE spec::text NOT LIKE '%2001%'")
+        c.equal("a row waits for a postponed row with its unique key", outbox.relay(admin, client), 0)
+        admin.execute("UPDATE chronos_outbox SET due = now() WHERE unique_key = 'u'")
+        c.require("both rows are submitted", wait_for(lambda: outbox.relay(admin, client) and 2001 in submitted(), 30))
+        c.equal("the newer job has replaced the older one",
+                [job.input["a"] for job in client.jobs(states=["cancelled"])], [2000])
     start("worker.py")
     c.check("the jobs complete", wait_for(lambda: not next(client.jobs(states=["pending", "running"]), None), 30, 0.2)
-            and all(job.result == job.input["a"] + 1 for job in client.jobs()))
+            and all(job.result == job.input["a"] + 1 for job in client.jobs() if not job.replaced_by))
 
 
 checks.run(test_outbox)

@@ -357,6 +357,29 @@ def test_two_tokens(c, w):
         lambda: w.log.read_text().count("waiting for a new one") > warnings, 20) and stop(worker) == 1)
 
 
+def test_replacements_keep_their_order(c, w):
+    proxy = HttpProxy(w.cluster.nodes[0].port)
+    arrived, released = proxy.hold('"oldest"')
+
+    def request(value, key="order"):
+        return JobRequest.task("none", value, queue="order", unique=key, unique_conflict="replace")
+
+    async def submit():
+        async with sdk.AsyncClient(proxy.address, token="", timeout=WAIT_S) as client:
+            calls = [asyncio.ensure_future(call) for call in (
+                client.submit(request("oldest")), client.submit(request("cancelled")),
+                client.submit_many([request("middle")]), client.submit(request("newest")))]
+            await asyncio.to_thread(arrived.wait, WAIT_S)
+            calls.pop(1).cancel()
+            await client.submit(request("unrelated", "another key"))
+            released.set()
+            await asyncio.gather(*calls)
+
+    asyncio.run(submit())
+    c.equal("a slow submit delays only the later ones with its key",
+            [job.input for job in w.client.jobs(queue="order")], ["newest", "middle", "oldest", "unrelated"])
+
+
 def test_proxy_responses(c):
     """Reverse proxies use forms of HTTP that a node does not. Each response is parsed one byte at a time."""
     node = _http.Node("proxy", 80, False, "proxy", "/path")
@@ -380,6 +403,6 @@ def test_proxy_responses(c):
 
 world = PythonProject()
 checks.run(*checks.bind(world, test_wheel, test_manual, test_example, test_processes, test_awkward_values,
-                        test_worker_errors, test_client, test_mistakes, test_advice, test_two_tokens,
-                        test_saved_login), test_proxy_responses,
+                        test_worker_errors, test_client, test_mistakes, test_advice, test_replacements_keep_their_order,
+                        test_two_tokens, test_saved_login), test_proxy_responses,
            on_failure=lambda: world.log.exists() and print(world.log.read_text(errors="replace")[-3000:]))

@@ -92,9 +92,18 @@ def test_conversion(c):
 
 
 def test_plain_json(c):
-    testing.run(app, plain.request("2026-05-01", (1, 2), {1: 2}, "7", {"a": 1}, "1/2"))
+    testing.run(app, plain.request("2026-05-01", (1, 2), {1: 2}, 7, {"a": 1}, "1/2"))
     c.equal("other annotations leave JSON unchanged and unchecked", received,
-            ["2026-05-01", [1, 2], {"1": 2}, "7", {"a": 1}, "1/2"])
+            ["2026-05-01", [1, 2], {"1": 2}, 7, {"a": 1}, "1/2"])
+    for hint, value in ((int, "5"), (int, 1.5), (bool, "false"), (str, 5), (float, "1"), ("int | None", "5")):
+        error = error_of(deliver, hint, value)
+        c.check(f"the submit rejects {value!r} for {hint}", "the argument value" in str(error), repr(error))
+    c.equal("scalars that fit are accepted", [deliver(float, 1), deliver(int, 2.0), deliver(str, None)], [1, 2, None])
+    wrong = {**plain.request("", [], {}, 0, 0, 0).spec["task"]["input"], "number": "5"}
+    error = error_of(testing.run, app, JobRequest.task("plain", wrong))
+    c.check("a scalar that does not fit is a final failure", isinstance(error, Final) and "number" in str(error), error)
+    error = error_of(deliver, str, "\ud800")
+    c.check("the error for a lone surrogate names the argument", "value contains a lone surrogate" in str(error), error)
     c.equal("convert=False passes JSON", testing.run(app, by_hand.request(NOON.isoformat())), 2026)
     c.equal("a handler's code does not affect the conversion, and a result needs no annotation",
             testing.run(app, reassigning.request(Order(NOON, {}, (1, Decimal(1)), set()), UUID(int=1))),

@@ -31,6 +31,7 @@ def _read_settings() -> dict[str, Any]:
 
 class _ProjectApp(App):
     _time_zone = settings.TIME_ZONE or "UTC"
+    _sdk = "Django"
     _sync_command = "`manage.py chronos_schedules`"
 
     def run(self, **options: Any) -> None:

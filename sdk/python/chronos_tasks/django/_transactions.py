@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import json
 import os
 import threading
@@ -13,7 +14,7 @@ from django.db import connections, transaction
 from .._calls import log, uses_positions
 from .._handler import current
 from .._hooks import submitting
-from .._jobs import JobRequest, check_request, to_json
+from .._jobs import JobRequest, check_request, to_json, unique_key
 from ._project import app
 
 RELAY_WAIT = 60.0  # A row that no relay has tried after this many seconds causes a warning.
@@ -42,11 +43,12 @@ def _watch(row: Any) -> None:
 
     A thread makes the query, so that it is not part of any of the application's transactions.
     """
+    from .models import has_earlier_row
     database, rows, key = row._state.db, type(row).objects, {"id": row.id, "key": row.key}
 
     def check() -> None:
         try:
-            if rows.using(database).filter(**key, error="").exists():
+            if rows.using(database).filter(~has_earlier_row(error__gt=""), **key, error="").exists():
                 log.warning("a job has been in the outbox for %g seconds; check that `manage.py chronos_outbox "
                             "--database %s` is running", RELAY_WAIT, database)
         except Exception as error:  # Test runners forbid queries with exceptions of their own.
@@ -92,4 +94,6 @@ def submit_via_outbox(request: JobRequest[Any], *, using: str | None = None) -> 
         if "traceparent" not in fields and (job := current.get(None)) and job.traceparent:
             fields = {**fields, "traceparent": job.traceparent, "tracestate": job.tracestate}
         stored = to_json({"spec": prepared.spec, "fields": fields}).decode()
-        _watch(OutboxJob.objects.using(using).create(request=stored))
+        key = unique_key(prepared)
+        digest = hashlib.sha256(key.encode()).hexdigest() if key else None
+        _watch(OutboxJob.objects.using(using).create(request=stored, unique_key=digest))

@@ -13,6 +13,8 @@ class OutboxJob(models.Model):
     key = models.UUIDField(default=uuid.uuid4)
     # This is JSON. A JSONField would reject NUL characters and rewrite numbers on PostgreSQL.
     request = models.TextField()
+    # This is a digest of the job's unique key, or NULL if the job has none.
+    unique_key = models.CharField(max_length=64, null=True)
     created_at = models.DateTimeField(default=timezone.now)
     retry_at = models.DateTimeField(null=True)
     error = models.TextField(default="")
@@ -20,3 +22,10 @@ class OutboxJob(models.Model):
     class Meta:
         db_table = "chronos_tasks_outbox"
         default_permissions = ()
+        indexes = [models.Index(fields=["unique_key", "id"], name="chronos_tasks_outbox_order")]
+
+
+def has_earlier_row(**conditions: object) -> models.Exists:
+    """Returns the condition that an earlier row has the same unique key, and meets `conditions`."""
+    return models.Exists(OutboxJob.objects.filter(unique_key=models.OuterRef("unique_key"),
+                                                  id__lt=models.OuterRef("id"), **conditions))

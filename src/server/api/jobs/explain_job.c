@@ -237,6 +237,12 @@ static void add_defaults(struct explanation *x, const Chronos__Internal__V1__Job
     if (!spec->container && (spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND ||
                              spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL))
         add_environment(x, rec, spec);
+    /* Only the Python SDK of release 0.4.0 reports this for an item. */
+    if (rec->member_of != 0 && rec->step[0] != '\0' &&
+        strstr(rec->failure_message, "must be a JSON object with its arguments"))
+        explain_detail(x,
+                       "Its worker does not support items that are not objects; upgrade "
+                       "chronos-tasks on all workers of this task");
     /* A command worker names the limit and the option in its own message. */
     if (rec->failure_reason == REASON(TIMEOUT) && is_task(rec))
         explain_detail(x, "Its time limit was %s; the task's timeout option or --timeout sets it",

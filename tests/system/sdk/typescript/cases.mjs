@@ -105,6 +105,11 @@ withApp('the options of a submit or a wait are not silently dropped', async ({ a
   await assert.rejects(one.submit(null, { idempotencyKey: 5 }), /idempotencyKey must be a string/);
   await assert.rejects(one.submit(null, { delayMs: NaN }), /delayMs must be a finite number/);
   await assert.rejects(one.submit(null, { retry: { times: Infinity } }), /times must be a finite number/);
+  await assert.rejects(one.submit({ a: [{ b: NaN }] }), /the input has NaN in the field b/);
+  await assert.rejects(one.submit(-Infinity), /the input has -Infinity/);
+  await assert.rejects(one.submit({ at: new Date(''), id: 1n }), /an invalid Date in the field at/);
+  await assert.rejects(one.submit(null, { attempts: 3 }), /attempts.*runTimeoutMs/);
+  assert.match((await one.submitMany([1, 2], { attempts: 3 }).catch((error) => error)).message, /runTimeoutMs/);
   await assert.rejects(one.submit(null, { retry: NaN }), /retry must be a finite number/);
   await assert.rejects(run(app, one.request()), /must be a string/);
   const job = await one.submit(null, { queue: undefined, retry: { times: 0, delayMs: 1000 } });
@@ -346,14 +351,55 @@ withApp('the test helpers run a batch, and misuse of a batch is rejected', async
 
 withApp('a request that cannot be encoded fails alone, also among positions', async ({ app, task }) => {
   const one = task('one', () => 1);
-  const bad = [1n, { ids: new Set([1]) }, [new Map([[1, 2]])], 'x'.repeat(5e6)].map((input) => one.request(input));
+  const bad = [globalThis, { ids: new Set([1]) }, [new Map([[1, 2]])], 'x'.repeat(5e6)].map((input) => one.request(input));
   for (const last of [one.request(), one.request(null, { after: ['#0'] })]) {
     const { results } = await app.client.submitMany([one.request(), ...bad, last]).catch((error) => error);
     const alone = await Promise.all(bad.map((request) => app.client.submit(request).catch((error) => error)));
     assert.deepEqual(results.slice(1, -1), alone);
-    assert.match(alone.join(), /BigInt.*has a Set.*has a Map.*5000002 bytes, and the limit is 256 KiB/);
+    assert.match(alone.join(), /circular[^]*has a Set.*has a Map.*5000002 bytes, and the limit is 256 KiB/);
     assert.ok(results[0].id && results.at(-1).id);
   }
+});
+
+withApp('integers of any size keep their digits', async ({ app, queue, task, start }) => {
+  const id = 1234567890123456789n;
+  const value = { id, all: [-id, 2n ** 53n + 1n, 10n ** 30n], numbers: [2 ** 60, 1e21, 0.1 + 0.2], text: `\\"${id}\\` };
+  const echo = task('echo', (input) => input);
+  const inputs = task('inputs', (_, context) => Object.values(context.inputs));
+  const collect = task('collect', async () => {
+    for await (const result of app.client.batch().results()) return result;
+  });
+  start();
+  const job = await echo.submit(value);
+  const batch = await app.client.submitBatch([echo.request(value)], collect.request());
+  const seen = [job.result(), echo.call(value), run(app, echo.request(value)), batch.callback.result()];
+  seen.push((await job.wait()).result, (await job.info()).spec.task.input, ...(await inputs.call(null, { after: [job.id] })));
+  assert.deepEqual(await Promise.all(seen), Array(7).fill(value));
+  assert.equal(await app.client.call({ shell: `echo ${id} >"$CHRONOS_RESULT"`, name: queue }), id);
+});
+
+test('jobs that replace each other are stored in the order of the calls', async () => {
+  const stored = [];
+  let requests = 0;
+  let second;
+  const server = createWebServer(async (request, response) => {
+    const body = JSON.parse(await text(request));
+    if (requests++ === 0) {
+      second = Promise.all([client.submit(job(2)), client.submitMany([job(3), job(4)]), client.submit(job(5))]);
+      await client.submit({ task: { name: 'other', input: 0 } });
+      return response.writeHead(503).end();
+    }
+    const results = (body.jobs ?? [body]).map(({ spec: { task: { input } } }) =>
+      input === 3 ? { code: 14, message: 'later' } : { job_id: `j${stored.push(input)}` });
+    response.end(JSON.stringify(body.jobs ? { results } : results[0]));
+  });
+  await listen(server);
+  const client = new Client({ address: `127.0.0.1:${server.address().port}` });
+  const job = (input) => ({ task: { name: 'sync', input }, unique: { key: 'u', onConflict: 'UNIQUE_CONFLICT_REPLACE' } });
+  await client.submit(job(1));
+  await assert.rejects(second, BatchError);
+  await client.submit(job(6));
+  assert.deepEqual(stored, [0, 1, 2, 4, 5, 6]);
 });
 
 withApp('a job in a batch has the same error as a single job', async ({ queue, task }) => {

@@ -48,6 +48,11 @@ describe('faults', { concurrency: 4 }, () => {
     assert.equal((await overdue.wait()).failureReason, 'FAILURE_REASON_TIMEOUT');
   });
 
+  withApp('an isolated worker keeps the digits of a large integer', async ({ remote, launch }) => {
+    launch(['faulty.mjs'], ISOLATED);
+    assert.equal(await remote('successor').call(1234567890123456789n), 1234567890123456790n);
+  });
+
   withApp('an uncaught error fails its attempt in an isolated worker', async ({ remote, launch }) => {
     const worker = launch(['faulty.mjs'], ISOLATED);
     await assert.rejects(remote('reject').call(), /failed: Error: forgotten/);

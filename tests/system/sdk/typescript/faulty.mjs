@@ -16,6 +16,7 @@ app.onProcessExit(() => say('exiting'));
 app.onProcessCrash((error, { jobId }) => console.log(`crash of ${jobId}: ${error.message}`));
 
 app.task('pid', () => process.pid);
+app.task('successor', (id) => id + 1n);
 app.task('wait', (_, { attempt }) => (attempt > 1 ? attempt : new Promise(() => say('waiting'))));
 app.task('backtrack', (_, { log }) => {
   log('backtracking', process.pid);

@@ -57,7 +57,7 @@ async function worker(config) {
       return attempt;
     },
     big: ({ bytes }) => 'x'.repeat(bytes),
-    unserializable: () => 1n,
+    unserializable: () => globalThis,
     crash: () => process.kill(process.pid, 'SIGKILL'),
     swallow: (input, context) => handlers.hold(input, context).catch(() => 'partial'),
     spawn(input, context) {
@@ -171,7 +171,7 @@ async function serve() {
       for (const each of schedules) app.schedule(each.name, each.cron, request(each.job));
       return app.syncSchedules();
     },
-    submit_unserializable: ({ queue }) => client.submit({ task: { name: 'echo', input: { value: 1n } }, queue }),
+    submit_unserializable: ({ queue }) => client.submit({ task: { name: 'echo', input: { value: globalThis } }, queue }),
     result: ({ id, timeout_ms }) => client.job(id).result({ timeoutMs: timeout_ms }),
     async get({ id }) {
       const { state, progress } = await client.job(id).info();

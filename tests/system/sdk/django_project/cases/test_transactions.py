@@ -11,6 +11,7 @@ from django.test import TestCase, TransactionTestCase
 
 from chronos_tasks import JobRequest, testing
 from chronos_tasks.django import _transactions, app, submit_on_commit, submit_via_outbox
+from chronos_tasks.django.management.commands import chronos_outbox
 from chronos_tasks.django.models import OutboxJob
 from probes.tasks import echo
 from shop.models import Invoice, Order
@@ -134,6 +135,37 @@ class Submits(TransactionTestCase):
             OutboxJob.objects.update(retry_at=row.created_at)
             relay()
         self.assertEqual([request.spec["task"]["input"] for request in submitted], [{"value": "conflicting"}])
+
+    def replacement(self, value, key="a", **options):
+        return self.request(value, unique=f"{self._testMethodName}:{key}", unique_conflict="replace", delay=3600,
+                            **options)
+
+    def test_rejected_row_holds_its_key(self):
+        app.client.submit(self.request("other", idempotency_key="taken"))
+        submit_via_outbox(self.replacement("suspended", "b", idempotency_key="taken"))
+        submit_via_outbox(self.replacement("b", "b"))
+        submit_via_outbox(self.replacement(1, after=["nonsense"]))
+        for request in (self.replacement(2), self.replacement(3), self.replacement("c", "c")):
+            submit_via_outbox(request)
+        with self.assertRaisesRegex(CommandError, "remain in the outbox: 5"), self.assertLogs("chronos_tasks") as logs:
+            relay()
+        self.assertIn("wait for a rejected row with the same unique key: 3 ", logs.output[-1])
+        self.assertEqual(self.values(), ["other", "c"])
+        OutboxJob.objects.filter(error__startswith="ALREADY_EXISTS").delete()
+        OutboxJob.objects.exclude(error="").update(request=json.dumps({"spec": self.replacement(1).spec, "fields": {}}))
+        relay()
+        self.assertEqual((self.values(), OutboxJob.objects.count()), (["other", "c", "b", 1, 2, 3], 0))
+
+    def test_late_relay_does_not_replace_a_newer_job(self):
+        for value in (1, 2):
+            submit_via_outbox(self.replacement(value))
+        stale = list(chronos_outbox._ready(OutboxJob.objects))
+        with mock.patch("django.db.models.QuerySet.delete", side_effect=SystemExit), self.assertRaises(SystemExit):
+            relay()
+        self.assertEqual(self.values(), [1])
+        relay()
+        chronos_outbox._relay(OutboxJob.objects, stale)
+        self.assertEqual([(job.input["value"], job.state) for job in self.jobs()], [(1, "cancelled"), (2, "pending")])
 
     def test_positions_are_rejected(self):
         for submit in (submit_on_commit, submit_via_outbox):

@@ -12,6 +12,17 @@ import { withApp } from '../support.mjs';
 
 const TRACE_ID = '0af7651916cd43dd8448eb211c80319c';
 
+withApp('a schema receives exact integers and only real dates', async ({ app, task }) => {
+  const pass = (name, input, value) => run(app, task(name, (x) => x, { input, result: input }).request(value));
+  const ids = [7n, 1234567890123456789n, 1234567890123456800n];
+  assert.deepEqual(await pass('ids', z.array(z.bigint()), ids), ids);
+  assert.deepEqual(await pass('coerced', z.array(z.coerce.bigint()), ids), ids);
+  assert.deepEqual(await pass('numbers', z.array(z.number()), [1, 2 ** 60]), [1, 2 ** 60]);
+  await assert.rejects(pass('rounded', z.number(), 2n ** 53n + 1n), /expected number/i);
+  await assert.rejects(pass('impossible', z.date(), '2026-02-30T10:00:00Z'), /expected date/i);
+  assert.deepEqual(await pass('leap', z.date(), '2028-02-29T23:00:00-05:00'), new Date('2028-03-01T04:00:00Z'));
+});
+
 /** Runs the jobs of monitored.mjs, stops the worker, and returns the jobs' ids and the JSON lines that it has sent. */
 async function monitor({ app, remote, launch }, LIBRARY, isolate) {
   const lines = [];

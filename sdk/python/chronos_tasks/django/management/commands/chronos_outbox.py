@@ -4,6 +4,10 @@ The relay deletes a row only after the cluster has stored its job. Each row has 
 submitted again, after a crash or by a concurrent relay, creates no second job. The relay therefore takes no locks,
 and has no open transaction while it waits for the cluster.
 
+A row is submitted only when no earlier row has its unique key. The earlier job is then stored, so a relay that repeats
+it late cannot replace the newer job. A rejected row is never dropped in favor of a newer one, because a concurrent
+relay may be submitting it.
+
 A row with an error and without `retry_at` is suspended: the relay ignores it until an operator sets `retry_at`.
 """
 from __future__ import annotations
@@ -27,7 +31,7 @@ from .... import ApiError, JobRequest, Unavailable
 from ...._handler import MESSAGE_BYTES, clip
 from ..._project import app
 from ..._transactions import reject_positions
-from ...models import OutboxJob
+from ...models import OutboxJob, has_earlier_row
 
 BATCH_ROWS = 500
 POLL_INTERVAL = 0.2
@@ -78,6 +82,23 @@ def _relay(table: Any, rows: Sequence[OutboxJob]) -> int:
     return len(errors)
 
 
+def _ready(table: Any) -> Any:
+    """Returns the rows that are not suspended, and do not wait for an earlier row."""
+    return table.filter(~has_earlier_row(), Q(error="") | Q(retry_at__isnull=False))
+
+
+def _report_blocked(table: Any) -> int:
+    """Logs the rows that wait for a rejected row, and returns their number."""
+    blocked = table.filter(has_earlier_row(error__gt=""))
+    if not (first := blocked.first()):
+        return 0
+    count: int = blocked.count()
+    log.error("outbox rows wait for a rejected row with the same unique key: %d from row %d; correct the cause in the "
+              "column `error` of row %s, or delete that row", count, first.id,
+              table.filter(unique_key=first.unique_key).values_list("id", flat=True).first())
+    return count
+
+
 class Command(BaseCommand):
     help = "Submits the jobs of the outbox to Chronos, until it is stopped."
 
@@ -88,28 +109,34 @@ class Command(BaseCommand):
 
     def handle(self, *args: str, **options: Any) -> None:
         table = OutboxJob.objects.using(options["database"] or router.db_for_write(OutboxJob)).order_by("id")
-        table = table.filter(Q(error="") | Q(retry_at__isnull=False))  # This omits the suspended rows.
         if options["once"]:
             self._run_once(table)
         else:
             self._run(table)
 
     def _run_once(self, table: Any) -> None:
-        last = failures = 0
-        while rows := list(table.filter(id__gt=last)[:BATCH_ROWS]):
-            failures += _relay(table, rows)
-            last = rows[-1].id
-        if failures:
+        failures, candidates = 0, _ready(table)
+        while candidates.exists():
+            last = 0
+            while rows := list(candidates.filter(id__gt=last)[:BATCH_ROWS]):
+                failures += _relay(table, rows)
+                last = rows[-1].id
+            candidates = _ready(table).filter(error="")  # These rows have waited for a row of this pass.
+        if failures := failures + _report_blocked(table):
             raise CommandError(f"rows that remain in the outbox: {failures}; their column `error` has the cause")
 
     def _run(self, table: Any) -> None:
         logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s")
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: sys.exit(0))
+        next_report = 0.0
         while True:
             reset_queries()
             try:
-                if rows := list(table.filter(Q(retry_at=None) | Q(retry_at__lte=timezone.now()))[:BATCH_ROWS]):
+                if time.monotonic() >= next_report:
+                    next_report = time.monotonic() + RETRY_MAX.total_seconds()
+                    _report_blocked(table)
+                if rows := list(_ready(table).filter(Q(retry_at=None) | Q(retry_at__lte=timezone.now()))[:BATCH_ROWS]):
                     _relay(table, rows)
                 else:
                     time.sleep(POLL_INTERVAL)
