@@ -275,7 +275,8 @@ class AsyncClient:
                     del self._last_submits[key]
 
         try:
-            if earlier and (await asyncio.wait(earlier, timeout=self._calls._timeout))[1]:
+            # Inside testing.capture(), the timeout is 0.
+            if earlier and (await asyncio.wait(earlier, timeout=self._calls._timeout or None))[1]:
                 raise Unavailable("UNAVAILABLE", "the call timed out while it waited for earlier submits with the same "
                                   "unique key, and submitted nothing")
             return await self._run(call)

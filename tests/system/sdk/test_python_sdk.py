@@ -379,6 +379,13 @@ def test_replacements_keep_their_order(c, w):
     c.equal("a slow submit delays only the later ones with its key",
             [job.input for job in w.client.jobs(queue="order")], ["newest", "middle", "oldest", "unrelated"])
 
+    async def burst():
+        await asyncio.gather(*(app.async_client.submit(request(i)) for i in range(9)))
+
+    with testing.capture(app := sdk.App()) as captured:
+        asyncio.run(burst())
+    c.equal("capture() keeps the newest of concurrent submits", [job.spec["task"]["input"] for job in captured], [8])
+
 
 def test_proxy_responses(c):
     """Reverse proxies use forms of HTTP that a node does not. Each response is parsed one byte at a time."""
