@@ -532,7 +532,7 @@ static void encode_header(const struct fixture *x, struct buf *out) {
     Chronos__Internal__V1__SnapshotHeader h = CHRONOS__INTERNAL__V1__SNAPSHOT_HEADER__INIT;
     uint8_t cluster_id[16] = {0xc1, 0x05, [15] = 0x0e};
     uint8_t packed[512], digest[16];
-    char software[] = "0.1.0";
+    char software[] = CHRONOS_VERSION;
     struct slice config = fsm_config(x->f, &h.config_index);
 
     fsm_digest(x->f, digest);
@@ -546,10 +546,11 @@ static void encode_header(const struct fixture *x, struct buf *out) {
     h.digest_low = get_le64(digest);
     h.digest_high = get_le64(digest + 8);
     h.node_id = 258;
-    h.created_at_ms = 1700000100000;
+    h.created_at_ms = 1700700000000;
     h.feature_level = fsm_feature_level(x->f);
     h.software = software;
-    h.jobs = 4;
+    for (unsigned state = 1; state <= CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED; state++)
+        h.jobs += fsm_jobs_count(x->f, (Chronos__V1__JobState) state);
     assert_true(chronos__internal__v1__snapshot_header__get_packed_size(&h) <= sizeof(packed));
     assert_int_equal(
         snapshot_header_encode(

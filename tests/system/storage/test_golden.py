@@ -7,22 +7,26 @@ go on. Method: the files in tests/golden/node/RELEASE, made by real processes of
 never changed; a copy is used. Its processes are shown the time of the files, since keys are
 remembered for 24 hours. With CHRONOS_GOLDEN_REWRITE=1 the files of this release are written
 instead; what exists is never overwritten.
+
+From 0.5.0 on, the files have every kind of job, and authentication is on. The API must still return
+the responses that the release returned for them (tests/system/lib/golden_content.py).
 """
 import json
 import lzma
 import os
 import pathlib
 import signal
+import socket
 import time
 
-from tests.system.lib import checks, clocks, golden, rpc
+from tests.system.lib import checks, clocks, golden, golden_content, rpc
 from tests.system.lib.cluster import Cluster, cli, temporary_directory
 
 GOLDEN = pathlib.Path(__file__).resolve().parents[2] / "golden/node"
 # The lease keeps the golden worker from being declared lost, which would change its record.
-FLAGS = ["--wal.segment_bytes", "1MiB", "--cluster.raft.snapshot_interval", "1s",
-         "--cluster.raft.snapshot_threshold", "16", "--cluster.raft.log_bytes_kept", "0",
-         "--worker.lease", "1h"]
+FLAGS = ["--wal.segment_bytes", "1MiB", "--worker.lease", "1h"]
+SNAPSHOTS = ["--cluster.raft.snapshot_interval", "1s", "--cluster.raft.snapshot_threshold", "16",
+             "--cluster.raft.log_bytes_kept", "0"]
 NAME = "golden"
 
 
@@ -67,16 +71,28 @@ def facts(directory):
 
 # ---- reading -----------------------------------------------------------------------------------
 
-def start_copy(directory, name):
-    w = Cluster(1, flags=FLAGS, name=NAME, start=False, workers=False)
+def new_cluster(want):
+    w = Cluster(1, flags=FLAGS + SNAPSHOTS, name=NAME, start=False, workers=False)
+    w.token = want.get("token", "")
+    return w
+
+
+def check_content(c, w, directory, want):
+    if "content" in want:
+        content = json.loads(lzma.decompress((directory / want["content"]).read_bytes()))
+        golden_content.check(c, w, want["file"], content)
+
+
+def start_copy(directory, want):
+    w = new_cluster(want)
     os.makedirs(w.nodes[0].data_dir, mode=0o700)
-    golden.unpack(directory / name, w.nodes[0].data_dir)
+    golden.unpack(directory / want["file"], w.nodes[0].data_dir)
     return w
 
 
 def check_node(c, directory, want):
     name = want["file"]
-    w = start_copy(directory, name)
+    w = start_copy(directory, want)
     node = w.nodes[0]
     found = facts(node.data_dir)
     for part in ("meta", "wal", "state"):
@@ -88,14 +104,16 @@ def check_node(c, directory, want):
     c.equal(f"{name}: the jobs", jobs_of(node.client), want["jobs"])
     c.equal(f"{name}: the keys", keys_of(node.client, want["keys"]), want["keys"])
     path = f"{w.directory}/now.backup"
-    c.equal(f"{name}: a backup", w.cli("backup", "create", path)[0], 0)
+    w.must("backup", "create", path)
     c.equal(f"{name}: the same data by digest", backup_of(path)["data_digest"], want["data_digest"])
+    check_content(c, w, directory, want)
+    count = len(jobs_of(node.client))
     c.check(f"{name}: it takes a new job",
             node.client.submit(rpc.noop(name="new")).job_id not in want["jobs"])
     c.equal(f"{name}: it stops well", node.kill(signal.SIGTERM), 0)
     node.start()
     c.check(f"{name}: and starts again", w.wait_ready() and
-            len(jobs_of(node.client)) == len(want["jobs"]) + 1, node.log()[-800:])
+            len(jobs_of(node.client)) == count + 1, node.log()[-800:])
     w.stop()
 
 
@@ -105,7 +123,7 @@ def check_backup(c, directory, want):
     code, _, err = cli("backup", "verify", path)
     c.check(f"{want['file']}: it verifies", code == 0, err)
     c.equal(f"{want['file']}: is read as it was", backup_of(path), want["facts"])
-    w = Cluster(1, flags=FLAGS, name=NAME, start=False, workers=False)
+    w = new_cluster(want)
     node = w.nodes[0]
     code, out, err = cli("restore", path, "--data-dir", node.data_dir, "--node-id", "1",
                          "--peer-address", node.peer_address)
@@ -115,6 +133,7 @@ def check_backup(c, directory, want):
     checks.wait_for(lambda: jobs_of(node.client) == want["jobs"], 10)
     c.equal(f"{want['file']}: the jobs", jobs_of(node.client), want["jobs"])
     c.equal(f"{want['file']}: the keys", keys_of(node.client, want["keys"]), want["keys"])
+    check_content(c, w, directory, want)
     w.stop()
 
 
@@ -126,7 +145,8 @@ def test_releases(c):
     for directory in releases:
         want = json.loads((directory / "expected.json").read_text(encoding="utf-8"))
         # A minute later: the nodes were made one after the other, and none may come from the future.
-        clock.set(want["backup"]["facts"]["created_at_ms"] / 1000 + 60 - time.time())
+        written_ms = want.get("written_at_ms", want["backup"]["facts"]["created_at_ms"])
+        clock.set(written_ms / 1000 + 60 - time.time())
         for node in want["nodes"]:
             check_node(c, directory, node)
         check_backup(c, directory, want["backup"])
@@ -134,49 +154,44 @@ def test_releases(c):
 
 # ---- writing -----------------------------------------------------------------------------------
 
-def load(w, count):
-    """Jobs of every kind and end."""
-    client = w.nodes[0].client
-    for i in range(count):
-        client.submit(rpc.shell("true", name=f"filler {i}", env={"TEXT": "x" * 30000}))
-    ends = [client.submit(rpc.shell("echo good", name="completes")).job_id,
-            client.submit(rpc.shell("echo bad; exit 3", name="fails")).job_id]
-    checks.wait_for(lambda: all(client.get(j).state in rpc.TERMINAL for j in ends), 20)
-    # No worker takes these: they stay pending, or are cancelled.
-    w.cli("cluster", "drain", "--worker", "node1")
-    checks.wait_for(lambda: client.status().workers[0].state == "draining", 5)
-    stay = [client.submit(rpc.shell("true", name=f"pending {i}")).job_id for i in range(3)]
-    client.cancel(stay[0])
+def cut_log(node):
+    """Fills more than one segment, and waits until a snapshot has released the first one."""
+    for i in range(40):
+        node.client.submit(rpc.shell("true", name=f"filler {i}", env={"TEXT": "x" * 30000}))
 
-
-def await_log_cut(node):
     def cut():
         s = node.status()
-        return s and s.log_first_index > 1
-    return checks.wait_for(cut, 10)
+        return s and s.log_first_index > 1 and s.jobs_pending + s.jobs_running == 0
+    if not checks.wait_for(cut, 20):
+        raise checks.Abort("the log was not cut")
 
 
 def node_entry(w, name, keys, jobs, end):
     """End the node, keep its directory, and what must be found in it."""
     node = w.nodes[0]
     path = f"{w.directory}/last-{name}.backup"
-    if w.cli("backup", "create", path)[0] != 0:
-        raise checks.Abort("no backup")
+    w.must("backup", "create", path)
     node.kill(end)
     return {"file": name + ".tar.xz", "facts": facts(node.data_dir), "keys": keys, "jobs": jobs,
-            "data_digest": backup_of(path)["data_digest"]}
+            "data_digest": backup_of(path)["data_digest"], "token": w.token,
+            "content": name + ".json.xz"}
 
 
 def make_node(target, name, end):
-    w = Cluster(1, flags=FLAGS, name=NAME)
+    w = Cluster(1, flags=FLAGS, name=NAME, start=False)
     node = w.nodes[0]
+    writer = golden_content.Writer(w)
+    node.flags = SNAPSHOTS
+    w.start()
     keys = keys_of(node.client, ["key a", "key b"])
-    load(w, 60)
-    if not await_log_cut(node):
-        raise checks.Abort("the log was not cut")
-    for i in range(5):
-        node.client.submit(rpc.noop(name=f"after the snapshot {i}"))
+    cut_log(node)
+    # No further snapshot is taken, so the killed node must apply all that follows from its log.
+    node.kill(signal.SIGTERM)
+    node.flags = writer.flags
+    w.start()
+    content = writer.write()
     entry = node_entry(w, name, keys, jobs_of(node.client), end)
+    (target / entry["content"]).write_bytes(lzma.compress(json.dumps(content, indent=1).encode()))
     if end == signal.SIGKILL and \
             entry["facts"]["state"]["applied_index"] >= entry["facts"]["wal"]["last_index"]:
         raise checks.Abort("the state is not behind the log: run it again")
@@ -185,6 +200,7 @@ def make_node(target, name, end):
 
 
 def rewrite(c):
+    socket.sethostname(NAME)  # The worker's record and RocksDB's files contain the host name.
     version = cli("version", "-o", "json")
     release = json.loads(version[1])["version"]
     target = GOLDEN / release
@@ -196,15 +212,20 @@ def rewrite(c):
         if not backup:
             path = pathlib.Path(f"{w.directory}/last-{name}.backup")
             (target / "state.backup.xz").write_bytes(lzma.compress(path.read_bytes()))
-            backup = {"file": "state.backup.xz", "facts": backup_of(path), "jobs": entry["jobs"],
-                      "keys": entry["keys"]}
+            backup = {"file": "state.backup.xz", "facts": backup_of(path),
+                      **{k: entry[k] for k in ("jobs", "keys", "token", "content")}}
         w.stop()
     (target / "expected.json").write_text(
-        json.dumps({"nodes": nodes, "backup": backup}, indent=1, sort_keys=True) + "\n",
+        json.dumps({"nodes": nodes, "backup": backup, "written_at_ms": int(time.time() * 1000)},
+                   indent=1, sort_keys=True) + "\n",
         encoding="utf-8")
     c.check(f"written: {target.name}", True)
 
 
 if __name__ == "__main__":
+    writes = os.environ.get("CHRONOS_GOLDEN_REWRITE") == "1"
+    if writes and not os.environ.get("CHRONOS_TEST_UNSHARED"):
+        os.environ["CHRONOS_TEST_UNSHARED"] = "1"
+        checks.restart_in_namespaces("--uts")
     temporary_directory()
-    checks.run(rewrite if os.environ.get("CHRONOS_GOLDEN_REWRITE") == "1" else test_releases)
+    checks.run(rewrite if writes else test_releases)

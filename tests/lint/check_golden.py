@@ -1,0 +1,124 @@
+#!/usr/bin/env python3
+"""Checks that the golden state of the newest release has every log command, kind of record and kind of job.
+
+The commands and the kinds of job come from the schema. The kinds of record come from the table in
+docs/internals/state-store.md, which must in turn have every key that the schema or the source declares. Anything that
+needs a higher feature level than that of the golden state belongs to a later release, and is not required.
+"""
+import contextlib
+import dataclasses
+import pathlib
+import re
+import struct
+import sys
+from collections.abc import Iterator
+from typing import Any, Optional
+
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.message import DecodeError
+from google.protobuf.unknown_fields import UnknownFieldSet
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tools/generate"))
+from schema import Schema  # noqa: E402
+
+TABLE = "docs/internals/state-store.md"
+SCHEMA = Schema()
+MESSAGES = {message.name: message for name, message in SCHEMA.messages.items() if ".internal." in name} | {
+    "JobSpec": SCHEMA.messages["chronos.v1.JobSpec"]}
+# These fields make a kind of job, in addition to the alternatives of JobSpec.payload.
+JOB_FIELDS = {"JobSpec": ("container", "like_cron", "run_on"),
+              "JobRecord": ("schedule", "step", "item", "member_of", "after_batches")}
+
+
+@dataclasses.dataclass(frozen=True)
+class Kind:
+    """A row of the table of records."""
+    name: str
+    prefix: bytes
+    length: Optional[int]  # The length of the whole key, if the table fixes it.
+    level: int
+
+
+def decode(message: str, data: bytes) -> dict[str, Any]:
+    """Returns the fields that are present, by name. Nested messages remain bytes."""
+    names = {field.number: field.name for field in MESSAGES[message].fields}
+    return {names[field.field_number]: field.data for field in UnknownFieldSet(Empty.FromString(data))}
+
+
+def read_records(path: pathlib.Path) -> Iterator[tuple[bytes, bytes]]:
+    data = path.read_bytes()
+    while data:
+        key_length, value_length = struct.unpack_from("<II", data)
+        end = 8 + key_length + value_length
+        yield data[8:8 + key_length], data[8 + key_length:end]
+        data = data[end:]
+
+
+def record_kinds() -> list[Kind]:
+    """Returns the kinds of replicated records. Those with a fixed length come first, because they match first."""
+    table = (ROOT / TABLE).read_text("utf-8").partition("## Records")[2].partition("\n## ")[0]
+    kinds = []
+    for prefix, rest, level in re.findall(r"^\| `(\w+)`(.*?) \|.*\| (\d*) ?\|$", table, re.M):
+        length = {"": len(prefix), " + one byte": len(prefix) + 1}.get(rest)
+        kinds.append(Kind(f"`{prefix}`{rest}", prefix.encode(), length, int(level or 1)))
+    return sorted(kinds, key=lambda kind: kind.length is None)
+
+
+def declared_prefixes() -> set[bytes]:
+    found = set()
+    for message in MESSAGES.values():
+        found.update(re.findall(r'key (?:is )?"(\w+)"', " ".join(message.text.split())))
+    for path in ROOT.glob("src/core/fsm/**/*.[ch]"):
+        found.update(re.findall(r"^#define \w+_KEY '(\w)'", path.read_text("utf-8"), re.M))
+    return {prefix.encode() for prefix in found}
+
+
+def check_commands(directory: pathlib.Path, level: int) -> Iterator[str]:
+    lines = [line.split() for line in (directory / "script.txt").read_text("ascii").splitlines()]
+    present = {name for line in lines if line[0] == "command"
+               for name in decode("LogCommand", (directory / line[1]).read_bytes())}
+    for field in MESSAGES["LogCommand"].fields:
+        if field.oneof and field.level <= level and field.name not in present:
+            yield f"no entry has the command {field.name}"
+
+
+def check_records(records: dict[bytes, bytes], level: int) -> Iterator[str]:
+    kinds, present = record_kinds(), set()
+    for prefix in sorted(declared_prefixes() | {key[:1] for key in records}):
+        if prefix != b"l" and not any(kind.prefix.startswith(prefix) for kind in kinds):  # "l" is node-local.
+            yield f"{TABLE} lacks the records whose keys start with {prefix.decode()}"
+    for key in records:
+        present.add(next((kind for kind in kinds if key.startswith(kind.prefix) and kind.length in (None, len(key))),
+                         None))
+    for kind in kinds:
+        if kind.level <= level and kind not in present:
+            yield f"no record has the key {kind.name}"
+
+
+def check_jobs(records: dict[bytes, bytes], level: int) -> Iterator[str]:
+    jobs = [decode("JobRecord", value) for key, value in records.items() if key.startswith(b"j")]
+    present = {"JobRecord": {name for job in jobs for name in job}, "JobSpec": set()}
+    for job in jobs:
+        with contextlib.suppress(DecodeError, KeyError):  # Some jobs below level 5 have a placeholder as their spec.
+            present["JobSpec"].update(decode("JobSpec", job.get("spec", b"")))
+    for message, names in JOB_FIELDS.items():
+        for field in MESSAGES[message].fields:
+            if (field.oneof or field.name in names) and field.level <= level and field.name not in present[message]:
+                yield f"no job has {message}.{field.name}"
+
+
+def main() -> int:
+    directory = max((ROOT / "tests/golden/state").iterdir(), key=lambda path: [int(n) for n in path.name.split(".")])
+    records = dict(read_records(directory / "records.bin"))
+    level = decode("StateMeta", records[b"m"])["feature_level"]
+    problems = [*check_commands(directory, level), *check_records(records, level), *check_jobs(records, level)]
+    for problem in problems:
+        print(f"{directory.relative_to(ROOT)}: {problem}")
+    if problems:
+        print("Extend tests/golden/test_state_golden.c, and see 'Golden files' in docs/internals/formats.md.")
+    return 1 if problems else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
