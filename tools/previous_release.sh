@@ -1,17 +1,23 @@
 #!/bin/sh
-# Builds the previous release from the git history, unless that is done, and prints the path of its program.
-# It exits with code 77 if the history does not contain that release.
+# Usage: tools/previous_release.sh [RELEASE]
+# Builds an earlier release (by default the previous one) from the git history, unless that is done, and prints the path of
+# its program. It exits with code 77 if the history does not contain that release.
 set -eu
 cd "$(dirname "$0")/.."
-commit=384bc7a3 # 0.4.0
+release=${1:-0.4.0}
+case $release in
+0.4.0) commit=384bc7a3 ;;
+0.3.0) commit=8762fb75 ;;
+*) echo "The release '$release' is not known. Specify 0.4.0 or 0.3.0." >&2; exit 2 ;;
+esac
 directory=$PWD/build/previous-$commit
 
 if [ ! -x "$directory/build/chronos" ]; then
     if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
-        echo "SKIPPED the git history lacks the previous release ($commit); fetch it, or pass OLD=path/to/chronos" >&2
+        echo "SKIPPED the git history lacks release $release ($commit); fetch it, or pass OLD=path/to/chronos" >&2
         exit 77
     fi
-    echo "Building the previous release..." >&2
+    echo "Building release $release..." >&2
     mkdir -p "$directory"
     git archive "$commit" | tar -x -C "$directory"
     cmake -S "$directory" -B "$directory/build" -G Ninja -DCMAKE_BUILD_TYPE=RelWithDebInfo -DCHRONOS_TESTS=OFF \

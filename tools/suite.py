@@ -34,8 +34,11 @@ CALENDAR_UNITS = re.compile(
 CALENDAR_SYSTEM = ("system.golden", "system.schedules", "system.schedule_cli")
 # The mutant that shows that `make mutants` still builds and detects bugs.
 MUTANT = "M1"
+# The release before the previous one. A cluster can also be upgraded directly from it.
+OLDER_RELEASE = "0.3.0"
 # These stages are slow and rarely fail, so they run before a release and not in CI.
-RELEASE_CHECKS = ("date.", "coverage", "chaos.", "package.", "load.", "mutant.kill", "sim.scenarios")
+RELEASE_CHECKS = ("date.", "coverage", "chaos.", "package.", "load.", "mutant.kill", "sim.scenarios",
+                  "upgrade.")
 LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck")
 
 
@@ -186,10 +189,20 @@ def all_tests() -> list[Task]:
     asan = build_step("asan", "asan")
     tsan = build_step("tsan", "tsan")
     previous = Task("previous_release", ["tools/previous_release.sh"], is_test=False)
+    # This step only saves time in the exclusive test, which runs the same script and reports any failure.
+    previous_sdk = Task("previous_sdk", ["sh", "-c", 'old=$(tools/previous_release.sh) && '
+                                         '"${old%/build/chronos}/sdk/typescript/build.sh" || true'],
+                        needs=(previous,), is_test=False)
+    older = Task("older_release", [*previous.command, OLDER_RELEASE], is_test=False)
     web = npm_step(ROOT / "web", "./packages.sh all")
 
     def simulator(name: str, *command: str) -> Task:
         return Task(f"sim.{name}", list(command), needs=(release,), targets=("chronos-sim",))
+
+    def upgrade(name: str, old: Task, *needs: Task) -> Task:
+        return Task(name, ["sh", "-c", f'old=$({shlex.join(old.command)}) && exec "$@" "$old"', "sh",
+                           *script_command(ROOT / "tests/upgrade/test_upgrade.py"), CHRONOS],
+                    Load.EXCLUSIVE, (program, old, *needs), ("chronos",))
 
     units = list(cmake_tests(release))
     system = list(system_tests(program, web))
@@ -214,9 +227,8 @@ def all_tests() -> list[Task]:
         *chaos_tests(program),
         Task("load.batch", ["env", "MEMBERS=100000", *script_command(ROOT / "tests/system/sdk/test_large_batch.py"),
                             CHRONOS], Load.EXCLUSIVE, (program,), ("chronos",)),
-        Task("upgrade", ["sh", "-c", 'old=$(tools/previous_release.sh) && exec "$@" "$old"', "sh",
-                         *script_command(ROOT / "tests/upgrade/test_upgrade.py"), CHRONOS],
-             Load.EXCLUSIVE, (program, previous), ("chronos",)),
+        upgrade("upgrade", previous, previous_sdk),
+        upgrade(f"upgrade.{OLDER_RELEASE}", older),
         *(Task(f"package.{path.stem.removeprefix('test_')}", [*script_command(path), "build/release"],
                Load.EXCLUSIVE, (program, previous), ("chronos",), timeout_s=3600)
           for path in scripts("tests/package/test_*.sh")),

@@ -1,11 +1,12 @@
 #!/usr/bin/env tools/python
-"""A rolling upgrade from the previous release, under load.
+"""A rolling upgrade from an earlier release, under load.
 
-Goal: the procedure of docs/operations/upgrade.md loses no job or tick and runs none twice, the previous release's CLI
-and worker keep working, and new features are rejected until all nodes are upgraded.
+Goal: the procedure of docs/operations/upgrade.md loses no job or tick and runs none twice, the old release's CLI,
+SDKs and worker keep working, and new features are rejected until all nodes are upgraded.
 Method: three nodes and a separate worker start with the old program. Both CLIs submit jobs continuously while the nodes
-are upgraded one at a time. Every job appends its start and end to one file, so the order of the lines shows lost,
-repeated and overlapping runs independently of the cluster's own records.
+are upgraded one at a time, and the old SDKs submit and run tasks. Every job appends its start and end to one file, so
+the order of the lines shows lost, repeated and overlapping runs independently of the cluster's own records.
+The SDKs are taken from the source tree around OLD_PROGRAM, which tools/previous_release.sh creates.
 Usage: test_upgrade.py NEW_PROGRAM OLD_PROGRAM
 """
 import calendar
@@ -14,7 +15,9 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import signal
+import subprocess
 import sys
 import threading
 import time
@@ -30,7 +33,11 @@ from tests.system.lib.receiver import Receiver  # noqa: E402
 from tests.system.lib.task_worker import TaskWorker, post  # noqa: E402
 
 OLD = os.path.abspath(sys.argv[2])
-OLD_LEVEL, NEW_LEVEL = 4, 5
+OLD_SDKS = pathlib.Path(OLD).parents[1] / "sdk"
+VERSIONS = {program: cli("--version", program=program)[1].split()[1] for program in (OLD, NEW)}
+version = VERSIONS.get
+OLD_LEVEL, NEW_LEVEL = {"0.3.0": 3, "0.4.0": 4}[version(OLD)], 5
+HAS_LEVEL_4 = OLD_LEVEL >= 4  # The old release has tasks, SDKs, workflows, secrets and HTTP jobs.
 WORKER = "separate"
 QUEUE_LIMIT = 2
 ROUND_S = 0.8  # Each CLI submits at most one round of 10 jobs in this time.
@@ -96,13 +103,32 @@ class Load(threading.Thread):
             self.stopping.wait(started + ROUND_S - time.monotonic())
 
 
+class Application:
+    """A program that submits and runs tasks with an SDK of the old release."""
+
+    def __init__(self, world, name, command, env):
+        self.name = name
+        self.output, self.log = world.directory / f"{name}.jobs", world.directory / f"{name}.log"
+        with open(self.output, "wb") as output, open(self.log, "wb") as log:
+            self.process = processes.start(command, stdin=subprocess.PIPE, stdout=output, stderr=log,
+                                           env={**os.environ, "CHRONOS_ADDRESS": world.cluster.addresses, **env})
+
+    @property
+    def rounds(self):
+        return self.output.read_text("ascii").count("\n")
+
+    def words(self):
+        """Returns the ids of the jobs that returned the right result, and then "done" if the load has ended."""
+        return self.output.read_text("ascii").split()
+
+
 class World:
     def __init__(self):
         self.cluster = Cluster(3, start=False,
-                               flags=["--worker.keep_jobs=true", "--notify.allow_addresses", "127.0.0.1",
-                                      "--worker.http_allow", "127.0.0.1"])
+                               flags=["--worker.keep_jobs=true", "--notify.allow_addresses", "127.0.0.1"])
         self.directory = pathlib.Path(self.cluster.directory)
         self.loads = [Load(self, OLD), Load(self, NEW)]
+        self.applications = []
         self.receiver = Receiver()
         self.worker = None
         self.workflow_file = self.directory / "flow.yaml"
@@ -110,6 +136,8 @@ class World:
         self.cleanup_file = self.directory / "cleanup.yaml"
         self.cleanup_file.write_text(CLEANUP, "ascii")
         self.made = {}
+        self.first_run = "j11"  # Until a workflow has run, any id serves for a request that must be rejected.
+        self.after_run = ""
         self.long_jobs = []
         self.first_tick = self.end_tick = 0
         self.alarms = set()
@@ -143,17 +171,19 @@ class World:
                                                      name=schedule).schedule.spec
 
     def start_worker(self, program):
+        flags = ["--http-allow", "127.0.0.1"] if HAS_LEVEL_4 or program == NEW else []
         with open(self.directory / "worker.log", "ab") as log:
             self.worker = processes.start([program, "worker", "--node", self.cluster.addresses, "--id", WORKER,
-                                           "--keep-jobs", "--data-dir", self.directory / "worker",
-                                           "--http-allow", "127.0.0.1"],
+                                           "--keep-jobs", "--data-dir", self.directory / "worker", *flags],
                                           stdout=log, stderr=log)
 
     def work(self, c):
         """Lets the load run for some rounds."""
-        goals = [load.rounds + ROUNDS_PER_STAGE for load in self.loads]
-        c.require("both CLIs make progress", wait_for(
-            lambda: all(load.rounds >= goal for load, goal in zip(self.loads, goals)), 30))
+        goals = {load: load.rounds + ROUNDS_PER_STAGE for load in self.loads}
+        goals.update({application: application.rounds + 1 for application in self.applications})
+        c.require("all clients make progress", wait_for(
+            lambda: all(load.rounds >= goal for load, goal in goals.items()), 30),
+            [application.log.read_text("utf-8")[-1500:] for application in self.applications])
         self.status()
 
     def restart(self, c, node, program):
@@ -177,10 +207,6 @@ class World:
         c.require(f"node {node.id} ({version(node.program)}) leads", wait_for(transfer, 20, 0.1))
 
 
-VERSIONS = {program: cli("--version", program=program)[1].split()[1] for program in (OLD, NEW)}
-version = VERSIONS.get
-
-
 def start_old_cluster(c, w):
     for node in w.cluster.nodes:
         node.program = OLD
@@ -192,9 +218,10 @@ def start_old_cluster(c, w):
     w.run(OLD, "queue", "set", "limited", "--max-running", str(QUEUE_LIMIT))
     w.run(OLD, "schedule", "create", "spare", "--cron", "@manual", "--", "true")
     w.run(OLD, "notify", "create", "ops", "--webhook", w.receiver.url + "/notify", "--only-named")
-    w.run(OLD, "schedule", "apply", "-f", w.workflow_file)
-    w.run(OLD, "secret", "set", "password", stdin=b"open sesame")
-    w.made = {"run": w.run(OLD, "schedule", "trigger", "flow"), **repeatable_submits(w)}
+    w.made = repeatable_submits(w)
+    if HAS_LEVEL_4:
+        create_workflow(w, OLD)
+        start_applications(c, w)
     for worker in (WORKER, *(n.worker_id for n in w.cluster.nodes)):
         w.long_jobs.append(w.run(OLD, "job", "submit", "--host", worker, "--no-timeout", "--shell", w.line(
             "long", f"until test -e {w.directory}/finish; do sleep 0.5; done")))
@@ -211,13 +238,39 @@ def start_old_cluster(c, w):
     w.run(OLD, "backup", "create", f"{w.directory}/before-upgrade.backup")
 
 
+def create_workflow(w, program):
+    w.run(program, "schedule", "apply", "-f", w.workflow_file)
+    w.run(program, "secret", "set", "password", stdin=b"open sesame")
+    w.first_run = w.run(program, "schedule", "trigger", "flow")
+
+
+def start_applications(c, w):
+    if not (OLD_SDKS / "python").is_dir():
+        c.skip("the old SDKs", f"{OLD_SDKS} does not exist; omit OLD to take them from the git history")
+        return
+    code = subprocess.run([OLD_SDKS / "typescript/build.sh"], check=False).returncode \
+        if shutil.which("node") and shutil.which("npm") else checks.EXIT_SKIPPED
+    if code == checks.EXIT_SKIPPED:
+        c.skip("the old SDKs", "node, npm or the TypeScript compiler is not available")
+        return
+    c.require("the old TypeScript SDK is built", code == 0)
+    here = pathlib.Path(__file__).resolve().parent
+    w.applications = [
+        Application(w, "Python", [sys.executable, here / "sdk_app.py", w.directory],
+                    {"PYTHONPATH": f"{OLD_SDKS / 'python'}:{here}", "PYTHONDONTWRITEBYTECODE": "1"}),
+        Application(w, "TypeScript", ["node", here / "sdk_app.js", w.directory, OLD_SDKS / "typescript"], {})]
+
+
 def instant(seconds):
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
 
 
 def repeatable_submits(w):
     """Submits with idempotency keys of each kind, and returns the ids."""
-    ids = {"task": w.run(OLD, "job", "submit", "--task", "add", "--input", LARGE_INPUT, "--idempotency-key", "mine")}
+    ids = {"command": w.run(OLD, "job", "submit", "--idempotency-key", "a-command", "--", "true")}
+    if not HAS_LEVEL_4:
+        return ids
+    ids["task"] = w.run(OLD, "job", "submit", "--task", "add", "--input", LARGE_INPUT, "--idempotency-key", "mine")
     for key in ("a-batch", "~auto:a-batch"):
         _, response = post(w.cluster.leader().address, "jobs/batch", BATCH, headers={"Idempotency-Key": key})
         ids[key] = [result["job_id"] for result in response["results"]]
@@ -228,16 +281,18 @@ def new_features(w):
     """Returns a command for each feature that needs the new level."""
     return {
         "a step that runs after a cancellation": ("schedule", "apply", "-f", w.cleanup_file),
-        "waiting for a run": ("job", "submit", "--after-run", w.made["run"], "--", "true"),
+        "waiting for a run": ("job", "submit", "--after-run", w.first_run, "--", "true"),
         "replacing a job": ("job", "submit", "--unique", "key", "--unique-conflict", "replace", "--", "true"),
         "revisions": ("schedule", "revisions", "spare"),
         "a limit for idempotency keys": ("cluster", "retention", "--max-keys", "5000"),
+        **({} if HAS_LEVEL_4 else {"a workflow": ("schedule", "apply", "-f", w.workflow_file),
+                                   "a task": ("job", "submit", "--task", "later")}),
     }
 
 
 def check_rejected(c, w):
     c.equal("the feature level is unchanged", w.status().feature_level, OLD_LEVEL)
-    c.equal("a repeated submit returns the same jobs", {"run": w.made["run"], **repeatable_submits(w)}, w.made)
+    c.equal("a repeated submit returns the same jobs", repeatable_submits(w), w.made)
     for node in {n.program: n for n in w.cluster.nodes}.values():
         for name, args in new_features(w).items():
             code, out, err = cli(*args, address=node.address)
@@ -275,18 +330,22 @@ def upgrade_nodes(c, w):
         lambda: all(s and s.feature_level == NEW_LEVEL for s in (n.status() for n in w.cluster.nodes)), 20))
 
 
-def use_new_features(c, w):
-    made = {name: w.run(NEW, *args) for name, args in new_features(w).items()}
-    c.check("a job that waits for a run of the old release completes",
-            wait_for(lambda: w.job(made["waiting for a run"]).state == rpc.COMPLETED, 20))
-    c.equal("the keys of the old release still name their jobs",
-            {"run": w.made["run"], **repeatable_submits(w)}, w.made)
+def check_large_inputs(c, w):
     tasks = [w.made["task"], w.run(OLD, "job", "submit", "--task", "add", "--input", LARGE_INPUT)]
     with TaskWorker(w.cluster.nodes[0].address, ["add"], slots=1) as worker:
         for _ in tasks:
             worker.finish("COMPLETED", result=3)
     c.equal("large inputs of both levels are intact", [w.job(job).spec.task.input for job in tasks], [LARGE_INPUT] * 2)
-    w.run(OLD, "job", "cancel", "--task", "later")
+
+
+def use_new_features(c, w):
+    if not HAS_LEVEL_4:
+        create_workflow(w, NEW)
+    w.after_run = {name: w.run(NEW, *args) for name, args in new_features(w).items()}["waiting for a run"]
+    c.equal("the keys of the old release still name their jobs", repeatable_submits(w), w.made)
+    if HAS_LEVEL_4:
+        check_large_inputs(c, w)
+    w.run(OLD if HAS_LEVEL_4 else NEW, "job", "cancel", "--task", "later")
     w.run(OLD, "notify", "test", "ops")
     c.check("a notifier of the old release still delivers", w.receiver.of("/notify"))
     w.run(OLD, "cluster", "retention", "--failed", "90d")
@@ -298,8 +357,9 @@ def use_new_features(c, w):
     exported = w.directory / "exported.yaml"
     exported.write_text(w.run(OLD, "schedule", "export", "tidy").replace("edited", "applied"), "ascii")
     code, out, err = w.cluster.cli("schedule", "apply", "-f", exported, program=OLD)
+    remedy = "upgrade the CLI" if HAS_LEVEL_4 else "use a client that supports steps"
     c.check("an apply by the old CLI does not remove them",
-            code != 0 and "upgrade the CLI" in out + err and list(w.spec("tidy").steps) == steps, (code, out, err))
+            code != 0 and remedy in out + err and list(w.spec("tidy").steps) == steps, (code, out, err))
 
 
 def apply_beside_other_sources(c, w):
@@ -337,8 +397,10 @@ def check_revisions(c, w):
     c.check("an update by the old CLI keeps a new field of a job", w.spec("ping").job.http.no_result)
     code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", program=OLD,
                                  stdin=w.run(OLD, "schedule", "export", "ping").replace("edited", "applied").encode())
-    c.equal("an apply by the old CLI cannot drop it",
-            (code, "no_result" in err, w.spec("ping").job.http.no_result), (1, True, True))
+    # A CLI without HTTP jobs exports a job that has no command, and rejects that file itself.
+    want_code, reason = (1, "no_result") if HAS_LEVEL_4 else (2, "command")
+    c.check("an apply by the old CLI cannot drop it",
+            code == want_code and reason in err and w.spec("ping").job.http.no_result, (code, err))
     w.run(NEW, "calendar", "set", "days", "-", stdin=b"2099-01-01\n")
     for key, value in (("params", "[{name: DAY, default: first}]"), ("skip_days", "[days], on_skipped_day: next")):
         text = f"schedules: [{{name: {key}, cron: '@yearly', {key}: {value}, job: {{shell: 'true'}}}}]"
@@ -361,6 +423,10 @@ def upgrade_worker(c, w):
             w.worker.send_signal(signal.SIGTERM)
             c.equal("the old worker stops cleanly", w.worker.wait(30), 0)
             w.start_worker(NEW)
+        elif not HAS_LEVEL_4:
+            w.work(c)
+            c.equal("a step waits for a worker that supports workflows", w.job(w.after_run).state, rpc.PENDING)
+            continue
         w.run(NEW, *pinned, "--http", f"{w.receiver.url}/{age}")
         c.equal(f"the {age} worker sends a request once", len(w.receiver.of(f"/{age}")), 1)
         w.run(NEW, *pinned, "--secret", "P=password", "--shell", 'test "$P" = "open sesame"')
@@ -368,6 +434,8 @@ def upgrade_worker(c, w):
         copy = json.loads(w.run(NEW, "workflow", "get", run, "-o", "json"))["steps"][1]["job_id"]
         c.check(f"the {age} worker passes a result to a step",
                 wait_for(lambda job=copy: w.job(job).result == '{"count":42}', 20), w.job(copy))
+        c.check("a job that waits for the first run completes",
+                wait_for(lambda: w.job(w.after_run).state == rpc.COMPLETED, 20))
         w.work(c)
 
 
@@ -377,6 +445,12 @@ def finish_load(c, w):
     for load in w.loads:
         load.join()
         c.equal(f"no call of the {version(load.program)} CLI failed", load.errors, [])
+    (w.directory / "finish-tasks").touch()
+    wait_for(lambda: all(a.words()[-1] == "done" or a.process.poll() is not None for a in w.applications), 70)
+    for application in w.applications:
+        application.process.stdin.close()
+        c.check(f"no call of the old {application.name} SDK failed, and its worker stops cleanly",
+                application.process.wait(60) == 0, application.log.read_text("utf-8")[-1500:])
     (w.directory / "finish").touch()
     w.end_tick = int(time.time()) + 1
     c.require("the schedules reach the last tick", wait_for(lambda: w.end_tick in ticks(w, "end", "second"), 30, 0.2))
@@ -394,6 +468,7 @@ def check_jobs(c, w):
     ledger = w.ledger()
     kinds = {job: kind for load in w.loads for kind, jobs in load.jobs.items() for job in jobs}
     kinds.update(dict.fromkeys(w.long_jobs, "long"))
+    kinds.update({job: "task" for application in w.applications for job in application.words()[:-1]})
     print(f"#       acknowledged jobs: {len(kinds)}, {dict(collections.Counter(kinds.values()))}")
     stored = {job.id: job for job in w.cluster.leader().client.list()}
     c.equal("every acknowledged job has completed",
