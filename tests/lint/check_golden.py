@@ -116,7 +116,7 @@ def main() -> int:
     for problem in problems:
         print(f"{directory.relative_to(ROOT)}: {problem}")
     if problems:
-        print("Extend tests/golden/test_state_golden.c, and see 'Golden files' in docs/internals/formats.md.")
+        print("Add the missing entries to the writer. See 'Golden files' in docs/internals/formats.md.")
     return 1 if problems else 0
 
 

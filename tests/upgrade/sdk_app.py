@@ -26,7 +26,8 @@ def double(n: int, ledger: str) -> int:
 def main() -> None:
     directory = pathlib.Path(sys.argv[1])
     ledger = str(directory / "ledger")
-    with subprocess.Popen([sys.executable, "-m", "chronos_tasks", "sdk_app:app"], stdout=sys.stderr) as worker:
+    command = [sys.executable, "-m", "chronos_tasks", "sdk_app:app", "--processes", "2"]
+    with subprocess.Popen(command, stdout=sys.stderr) as worker:
         try:
             while not (directory / "finish-tasks").exists():
                 jobs = [double.submit(1, ledger),

@@ -397,8 +397,8 @@ def check_revisions(c, w):
     c.check("an update by the old CLI keeps a new field of a job", w.spec("ping").job.http.no_result)
     code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", program=OLD,
                                  stdin=w.run(OLD, "schedule", "export", "ping").replace("edited", "applied").encode())
-    # A CLI without HTTP jobs exports a job that has no command, and rejects that file itself.
-    want_code, reason = (1, "no_result") if HAS_LEVEL_4 else (2, "command")
+    # A CLI without HTTP jobs exports an empty job, and rejects that file itself.
+    want_code, reason = (1, "no_result") if HAS_LEVEL_4 else (2, "job: must be a mapping")
     c.check("an apply by the old CLI cannot drop it",
             code == want_code and reason in err and w.spec("ping").job.http.no_result, (code, err))
     w.run(NEW, "calendar", "set", "days", "-", stdin=b"2099-01-01\n")
