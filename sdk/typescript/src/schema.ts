@@ -798,6 +798,8 @@ export interface Schedule {
   recentNotRun: TickOutcome[];
   /** The run of the tick at this timestamp waits for a day that is not skipped, or 0. */
   postponedTickMs: number;
+  /** This is true if a schedule outside the caller's scope depends on this one, which therefore cannot be deleted. */
+  hasHiddenDependents: boolean;
 }
 
 /** ScheduleResponse contains one schedule. */
@@ -806,7 +808,7 @@ export interface ScheduleResponse {
   schedule: Schedule;
   /** This is the log index of the change, or the index that the read reflects. */
   index: number;
-  /** After a create or an update, these texts describe in English why the schedule will probably never run. */
+  /** After a create or an update, these texts describe in English why the schedule will probably never run, or why its failures would go unnoticed. */
   warnings: string[];
 }
 

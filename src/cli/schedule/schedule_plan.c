@@ -295,6 +295,12 @@ static int plan_prune(void *arg, const Chronos__V1__Schedule *stored) {
     if (schedule_list_find(p->wanted, stored->spec->name) != SIZE_MAX ||
         (p->o->may_prune && !p->o->may_prune(p->o->arg, stored->spec, p->knows_sources)))
         return 0;
+    if (stored->has_hidden_dependents)
+        return cli_usage(
+            "--prune would delete %.128s, but a schedule outside the scope of this token runs "
+            "after it; keep it, use \"chronos schedule rename\" to rename it, or ask an admin to "
+            "change the dependent schedule",
+            stored->spec->name);
     schedule_list_add(&p->pruned, schedule_spec_copy(stored->spec, p->arena), "",
                       SCHEDULE_PAUSE_UNSAID, p->arena);
     s = add_step(p, ACTION_DELETE, stored->spec->name);
@@ -607,7 +613,9 @@ static void take_steps(struct plan *p) {
     for (uint32_t depth = deepest + 1; depth > 0; depth--)
         failed += take_level(p, depth - 1, /* deletes= */ true);
     if (failed > 0)
-        fprintf(stderr, "chronos: %zu of the changes failed; the others were applied\n", failed);
+        fprintf(stderr, "chronos: %zu of the changes failed%s\n", failed,
+                failed < p->count - count_action(p, ACTION_NONE) ? "; the others were applied"
+                                                                 : "");
 }
 
 /* Warns once about the new schedules whose author may have meant local times. */

@@ -190,7 +190,7 @@ void source_warn_of_edit(const Chronos__V1__ScheduleSpec *spec) {
 void source_warn_of_rename(const Chronos__V1__ScheduleSpec *spec) {
     warn(spec,
          "create a new schedule with the old name, without this one's pause or history, and "
-         "delete this one if it prunes, unless you also rename it");
+         "delete this one if it prunes, unless it has the new name");
 }
 
 void source_warn_of_deletion(const Chronos__V1__ScheduleSpec *spec) {

@@ -192,7 +192,7 @@ def test_restore(c: checks.Checks, w: World) -> None:
 def test_scopes(c: checks.Checks, w: World) -> None:
     admin = {"CHRONOS_TOKEN": w.json("auth", "enable")["token"]}
     team = {"CHRONOS_TOKEN": w.cli("token", "create", "team", "--role", "operator", "--queue", "team",
-                                   env=admin).strip()}
+                                   "--queue", "own", "--queue", "easter", env=admin).strip()}
     w.cli("calendar", "set", "own", "-", stdin=b"sat\n", env=team)
     w.cli("schedule", "create", "own", "-c", "@yearly", "--queue", "team", "--skip-days", "own", "--", "true", env=team)
     c.equal("a team changes a calendar that only it uses",

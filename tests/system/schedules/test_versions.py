@@ -306,7 +306,8 @@ def test_recipe(c: checks.Checks, w: World) -> None:
     c.equal("CI is an author", w.revisions("ci-a")[-1], (1, "ci-deploy"))
     tree = commit(document("ci-a", more="paused: false", job="command: [/bin/true], env: {A: two}"))
     expect(c, "a pause is drift if the file forbids it", job("drift", review), 1, "paused: true -> false")
-    expect(c, "a rename warns of the deletion", w.schedule("rename", "ci-a", "ci-new"), 0, "delete this one", "pause")
+    expect(c, "a rename warns of the deletion", w.schedule("rename", "ci-a", "ci-new"), 0, "delete this one", "pause",
+           "unless it has the new name there")
     tree = commit(document("ci-new", job="command: [/bin/true], env: {A: two}"))
     expect(c, "which renaming it in the file prevents", job("deploy", deploy), 0, "1 unchanged", "0 to delete")
     w.cli("schedule", "update", "ci-new", "--queue", "elsewhere")

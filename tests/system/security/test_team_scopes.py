@@ -1,24 +1,41 @@
 #!/usr/bin/env tools/python
 """Queue patterns work in tokens, secrets and workers, and a token that may edit a schedule may pause it.
+Notifications, schedules and calendars respect the boundaries between teams.
 
 Method: one node without a worker of its own, and a real worker whose token is limited to "billing.*".
 """
+import json
+from typing import Any
+
 from tests.system.lib import checks
+from tests.system.lib.receiver import Receiver
 from tests.system.lib.task_worker import post
 from tests.system.lib.teams import Teams
 
 
 class Billing(Teams):
     def __init__(self) -> None:
-        super().__init__(1, workers=False)
+        super().__init__(1, workers=False, flags=["--notify.allow_addresses", "127.0.0.1"])
+        self.receiver = Receiver()
         self.operator = self.token("lead", "operator", "--queue", "billing.*")
         self.submitter = self.token("app", "submitter", "--queue", "billing.*")
+        self.shop = self.token("shop", "operator", "--queue", "shop.*")
         self.worker = self.token("hosts", "worker", "--queue", "billing.*")
         (self.dir / "token").touch(0o600)
         (self.dir / "token").write_text(self.worker)
 
     def secrets(self, token: str) -> dict[str, list[str]]:
         return {s["name"]: s["queues"] for s in self.read("secret", "list", token=token)["secrets"]}
+
+    def notice(self, notifier: str, kind: str, name: str) -> dict[str, Any]:
+        """Waits for a notification about the schedule or the job id, and returns its data."""
+        def find() -> list[dict[str, Any]]:
+            bodies = [json.loads(r.body) for r in self.receiver.of(f"/{notifier}")]
+            return [b["data"] for b in bodies
+                    if b["type"] == kind and b["data"].get("schedule", b["data"].get("job_id")) == name]
+        if not checks.wait_for(find, 20, 0.05):
+            raise checks.Abort(f"{notifier} did not receive {kind} for {name}")
+        return find()[0]
 
 
 def test_jobs(c: checks.Checks, w: Billing) -> None:
@@ -81,6 +98,111 @@ def test_schedules(c: checks.Checks, w: Billing) -> None:
             c.equal(f"only an unscoped operator may {verb} all schedules", status, 403)
 
 
+def definition(name: str, queue: str) -> str:
+    return json.dumps({"schedules": [{"name": name, "cron": "@manual", "job": {"queue": queue, "shell": "true"}}]})
+
+
+def test_apply(c: checks.Checks, w: Billing) -> None:
+    apply = ("schedule", "apply", "-f", "-", "--source", "repo", "--prune")
+    deploy = w.token("deploy", "submitter", "--queue", "billing.*", "--allow", "shell")
+    review = w.token("review", "viewer", "--queue", "billing.*")
+    w.must(*apply, "--dry-run", stdin=definition("old", "billing.eu"), token=review)
+    w.rejects(c, "in the queue default", *apply, "--dry-run", stdin=definition("old", "default"), token=review)
+    w.rejects(c, "exists outside the scope", *apply, "--dry-run", stdin=definition("theirs", "billing.eu"),
+              token=review)
+    err = w.attempt(*apply, stdin=definition("old", "billing.eu"), token=review)[2]
+    c.check("a viewer's apply does not claim a success", "1 of the changes failed" in err and "applied" not in err, err)
+
+    w.must(*apply, stdin=definition("old", "billing.eu"), token=deploy)
+    w.must("schedule", "create", "classified", "--after", "old", "-q", "shop.eu", "--", "true")
+    for token, options in ((review, ["--dry-run"]), (deploy, ["--dry-run"]), (deploy, [])):
+        code, out, err = w.attempt(*apply, *options, stdin=definition("new", "billing.eu"), token=token)
+        c.check(f"a hidden dependent prevents --prune {options}",
+                code == 2 and "would delete old" in err and "classified" not in out + err, err)
+    w.rejects(c, "no schedule", "schedule", "get", "new")
+    w.must("schedule", "delete", "classified")
+    c.check("without it, the file is applied",
+            "1 to delete" in w.must(*apply, stdin=definition("new", "billing.eu"), token=deploy))
+
+
+def test_calendars(c: checks.Checks, w: Billing) -> None:
+    w.must("calendar", "set", "billing.freeze", "-", stdin="sat\n", token=w.operator)
+    w.must("calendar", "set", "company", "-", stdin="sun\n")
+    for token in (w.shop, w.token("by-name", "operator", "--schedules", "ours")):
+        for args in (("set", "billing.freeze", "-"), ("set", "billing.new", "-"), ("delete", "company")):
+            w.rejects(c, "outside the scope", "calendar", *args, stdin="mon\n", token=token)
+    c.equal("every team reads a calendar", w.must("calendar", "get", "billing.freeze", token=w.shop), "sat")
+    w.must("calendar", "delete", "billing.freeze", token=w.operator)
+
+
+def test_notify_warning(c: checks.Checks, w: Billing) -> None:
+    def warns(*args: str) -> bool:
+        code, _, err = w.attempt("schedule", *args)
+        c.require(f"{args} succeeds", code == 0, err)
+        return "no notifier would receive" in err
+
+    c.check("no warning without notifiers", not warns("create", "lonely", "-c", "@manual", "-q", "ca", "--", "true"))
+    for team in ("billing", "shop"):
+        w.must("notify", "create", team, "--webhook", f"{w.receiver.url}/{team}", "--only-named")
+        w.must("queue", "set", f"{team}.eu", "--notify-to", team, "--notify-when", "failed", "--notify-when",
+               "recovered", "--notify-when", "finished")
+    c.check("a new schedule without a recipient", warns("create", "alone", "-c", "@manual", "-q", "ca", "--", "true"))
+    c.check("an update without a recipient", warns("update", "lonely", "-c", "@yearly"))
+    c.check("no warning if the queue has one", not warns("update", "lonely", "-q", "billing.eu"))
+    for name in ("billing", "none"):
+        c.check(f"or if the schedule names {name}", not warns("update", "alone", "--notify-to", name))
+
+
+def test_notifications(c: checks.Checks, w: Billing) -> None:
+    """This uses the notifiers of test_notify_warning."""
+    private = {"job_id", "job_name", "run_id", "rerun_command", "step", "queue", "host", "worker", "command", "output",
+               "exit_code"}
+    script = f"echo SALARY-$((80000+2)); test -e {w.dir}/paid"
+    steps = [{"name": "order", "job": {"queue": "shop.eu", "noop": True}},
+             {"name": "payroll", "after": "order", "job": {"queue": "billing.eu", "shell": script}}]
+    w.must("schedule", "apply", "-f", "-",
+           stdin=json.dumps({"schedules": [{"name": "close", "cron": "@manual", "steps": steps}]}))
+    (w.dir / "any-token").touch(0o600)
+    (w.dir / "any-token").write_text(w.token("shop-hosts", "worker", "--queue", "shop.*"))
+    w.cluster.start_worker("shop", "--token-file", str(w.dir / "any-token"))
+    for kind in ("schedule.broken", "schedule.fixed", "schedule.finished"):
+        w.must("schedule", "trigger", "close")
+        own, other = (w.notice(team, kind, "close") for team in ("billing", "shop"))
+        c.check(f"{kind} describes the job to its own team", "job_id" in own, own)
+        c.equal("but not to the team of another step", private & set(other), set())
+        if kind == "schedule.broken":
+            c.equal("the step and its output", (own["step"], own["output"]), ("payroll", "SALARY-80002\n"))
+            c.check("the other team learns where they went", "recipients of the job's queue" in other["why"], other)
+        (w.dir / "paid").touch()
+
+    upstream = w.must("job", "submit", "-q", "billing.eu", "--", "false")
+    dependent = w.must("job", "submit", "-q", "shop.eu", "--after", upstream, "--", "true")
+    c.equal("a cancelled dependent does not name its upstream job",
+            w.notice("shop", "job.finished", dependent)["why"], "its dependencies were not met")
+
+
+def test_moved_schedule(c: checks.Checks, w: Billing) -> None:
+    def views(token: str) -> list[str]:
+        commands = ("why moved", "check", "schedule get moved -o json", "schedule list -o json",
+                    "schedule history moved -o json")
+        return [w.attempt(*command.split(), token=token)[1] for command in commands]
+
+    w.must("schedule", "create", "moved", "-c", "@manual", "-q", "billing.us", "--", "sh", "-c",
+           "echo BONUS-$((90000+2)); false")
+    w.must("schedule", "trigger", "moved")
+    checks.wait_for(lambda: w.read("schedule", "get", "moved").get("last_run"), 20, 0.05)
+    c.equal("a team sees its output", ["BONUS-90002" in text for text in views(w.operator)], [True] * 5)
+    w.must("schedule", "update", "moved", "-q", "shop.eu")
+    c.equal("the next owner does not", [text for text in views(w.shop) if "BONUS-90002" in text or not text], [])
+    c.check("and is not sent to the job", "job logs" not in views(w.shop)[0])
+    c.check("an admin still does", "BONUS-90002" in w.must("schedule", "get", "moved"))
+    w.must("schedule", "update", "moved", "--notify-to", "shop", token=w.shop)
+    notice = w.notice("shop", "schedule.broken", "moved")
+    c.equal("the unreported failure arrives without the job", {"job_id", "output"} & set(notice), set())
+
+
 if __name__ == "__main__":
     world = Billing()
-    checks.run(*checks.bind(world, test_jobs, test_nothing_wider, test_schedules), on_failure=world.cluster.print_logs)
+    checks.run(*checks.bind(world, test_jobs, test_nothing_wider, test_schedules, test_apply, test_calendars,
+                            test_notify_warning, test_notifications, test_moved_schedule),
+               on_failure=world.cluster.print_logs)

@@ -485,6 +485,7 @@ static void test_revoke(void **state) {
     }
     os_test_run_until(&c->w->loop, is_done, &stream);
     assert_int_equal(stream.code, RPC_PERMISSION_DENIED);
+    assert_non_null(strstr(stream.message, "the token was revoked"));
     c->w->channel = c->all[FSM_ROLE_VIEWER];
     call(c->w, "/chronos.v1.AccessService/GetCaller", &who.base, 5000, &a);
     assert_int_equal(a.code, RPC_UNAUTHENTICATED);

@@ -418,18 +418,52 @@ static bool is_recipient(const struct fsm *f, const struct notify_rule *const *r
 
 int notices_queue_by_rule(struct fsm *f, struct apply *a, const struct notify_rule *rule,
                           struct record_notice *x) {
-    return notices_queue_by_rules(f, a, &rule, 1, x);
+    return notices_queue_by_rules(f, a, &rule, 1, /* owner= */ NULL, x);
+}
+
+/* Returns the part of @x that describes only its schedule. */
+static struct record_notice without_job(const struct record_notice *x) {
+    const bool incomplete = x->state == (int32_t) S_FAILED || x->state == (int32_t) S_CANCELLED;
+
+    return (struct record_notice){
+        .event = x->event,
+        .schedule = x->schedule,
+        .state = x->state,
+        .tick_s = x->tick_s,
+        .last_tick_s = x->last_tick_s,
+        .count = x->count,
+        .tick_reason = x->tick_reason,
+        .failures = x->failures,
+        .broken_since_ms = x->broken_since_ms,
+        .stall = x->stall,
+        .last_success_ms = x->last_success_ms,
+        .message = slice_of_text(
+            incomplete ? "the details are sent only to the recipients of the job's queue" : "")};
+}
+
+static bool gets_details(const struct fsm *f, const struct notify_rule *owner,
+                         const struct fsm_notifier *n) {
+    return !owner || (!notify_rule_names(owner, "none") && notify_rule_selects(f, owner, n));
 }
 
 int notices_queue_by_rules(struct fsm *f, struct apply *a, const struct notify_rule *const *rules,
-                           size_t count, struct record_notice *x) {
+                           size_t count, const struct notify_rule *owner, struct record_notice *x) {
     int r = encode(f, a, *x);
-    bool any = false;
+    bool any = false, any_other = false;
 
-    for (struct fsm_notifier *n = f->notify.first; r == 0 && n; n = n->following)
-        if (is_recipient(f, rules, count, x->event, n)) {
-            any = true;
+    for (struct fsm_notifier *n = f->notify.first; r == 0 && n; n = n->following) {
+        if (!is_recipient(f, rules, count, x->event, n))
+            continue;
+        any = true;
+        if (gets_details(f, owner, n))
             r = add_to(f, a, n);
-        }
+        else
+            any_other = true;
+    }
+    if (r == 0 && any_other)
+        r = encode(f, a, without_job(x));
+    for (struct fsm_notifier *n = f->notify.first; r == 0 && any_other && n; n = n->following)
+        if (is_recipient(f, rules, count, x->event, n) && !gets_details(f, owner, n))
+            r = add_to(f, a, n);
     return r < 0 ? r : any;
 }

@@ -61,6 +61,21 @@ int notices_rule(struct fsm *f, struct apply *a, struct slice queue, struct slic
     return 0;
 }
 
+bool fsm_failures_lack_recipient(const struct fsm *f, struct slice of_schedule,
+                                 struct slice of_queue) {
+    const struct slice levels[] = {of_schedule, of_queue, fsm_notify_rule(f)};
+    struct notify_rule rule = {0}, next;
+
+    for (size_t i = 0; i < ARRAY_LEN(levels); i++)
+        if (notify_rule_read(levels[i], &next))
+            notify_rule_inherit(&rule, &next);
+    notify_rule_finish(&rule);
+    for (const struct fsm_notifier *n = f->notify.first; n; n = n->following)
+        if (notify_rule_selects(f, &rule, n))
+            return false;
+    return f->notify.first && (rule.when & BIT(BROKEN)) && !notify_rule_names(&rule, "none");
+}
+
 int32_t notices_pick(const struct notify_rule *rule, unsigned events) {
     return events & rule->when ? __builtin_ctz(events & rule->when) : 0;
 }
@@ -137,6 +152,10 @@ int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct
     if (x.event == 0 || notify_rule_names(&rule, "none"))
         return 0;
     x.output = fsm_notice_last_lines(x.output);
+    /* The job's own message names an upstream job, which may belong to another team. */
+    if (f->feature_level >= FSM_WHOLE_RUN_LEVEL && rec->state == (int32_t) S_CANCELLED &&
+        rec->after.len > 0 && !rec->after_met && x.message.len > 0)
+        x.message = slice_of_text("its dependencies were not met");
     r = rollups_add(f, a, &x);
     if (r == 0)
         r = notices_queue_by_rule(f, a, &rule, &x);

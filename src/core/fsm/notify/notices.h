@@ -114,6 +114,10 @@ int fsm_read_alarms(struct fsm *f, struct arena *arena,
                     Chronos__Internal__V1__AlarmsRecord **ret) _must_check_;
 /* Returns true if the cluster's rule sends alarms to at least one notifier. */
 bool fsm_alarms_wanted(const struct fsm *f);
+/* Returns true if notifiers exist and the effective rule asks for failures, but selects none of
+ * them. @of_schedule and @of_queue are encoded chronos.v1.NotifyRules, and may be empty. */
+bool fsm_failures_lack_recipient(const struct fsm *f, struct slice of_schedule,
+                                 struct slice of_queue);
 /* Returns the cluster-wide rule as an encoded chronos.v1.NotifyRule, or an empty slice if there is
  * none. Borrowed until the next apply. */
 struct slice fsm_notify_rule(const struct fsm *f);

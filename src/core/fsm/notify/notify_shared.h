@@ -39,8 +39,10 @@ int32_t notices_pick(const struct notify_rule *rule, unsigned events);
  * if it has a recipient, 0 if not, or a negative error. */
 int notices_send(struct fsm *f, struct apply *a, const struct notify_rule *rule,
                  struct record_notice *x) _must_check_;
-/* Queues @x once for each notifier that one of the @count @rules selects. Returns the same. */
+/* Queues @x once for each notifier that one of the @count @rules selects. If @owner is not NULL, a
+ * notifier that it does not select gets no details of the job or the queue. Returns the same. */
 int notices_queue_by_rules(struct fsm *f, struct apply *a, const struct notify_rule *const *rules,
-                           size_t count, struct record_notice *x) _must_check_;
+                           size_t count, const struct notify_rule *owner,
+                           struct record_notice *x) _must_check_;
 /* Returns true if @notifier is among the recipients that @r names. */
 bool notify_rule_names(const struct notify_rule *r, const char *notifier);

@@ -5,7 +5,8 @@
  * recipient. The recovery is also reported once.
  *
  * A workflow has one rule for each queue of its steps, and notifies the recipients of all of them.
- * Thread: the loop. */
+ * The queues may belong to different teams, so only the recipients of a job's own queue get the
+ * details of that job. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/jobs/jobs_shared.h"
@@ -190,18 +191,20 @@ static int describe(struct fsm *f, struct apply *a, const struct health_change *
 /* The rules of the loaded schedule, one for each of its queues. */
 struct rules {
     struct notify_rule items[STEP_GRAPH_MAX];
+    struct slice queues[STEP_GRAPH_MAX];
     size_t count;
 };
 
 static int read_rules(struct fsm *f, struct apply *a, struct rules *ret) {
     const struct record_schedule *rec = &f->work->rec;
     const bool has_steps = rec->workflow && f->feature_level >= FSM_WHOLE_RUN_LEVEL;
-    struct slice own = schedule_spec_of(rec->spec).notify, queues[STEP_GRAPH_MAX] = {rec->queue};
+    struct slice own = schedule_spec_of(rec->spec).notify, *queues = ret->queues;
     struct wire_reader fields = wire_reader_of(rec->spec);
     uint32_t after = UINT32_MAX;
     struct record_step step;
     int r = 0;
 
+    queues[0] = rec->queue;
     ret->count = has_steps ? 0 : 1;
     while (has_steps && record_next_step(&fields, &step, NULL) == 0) {
         size_t i = 0;
@@ -225,6 +228,34 @@ static int read_rules(struct fsm *f, struct apply *a, struct rules *ret) {
     return r;
 }
 
+/* Gets the rule whose recipients may see the details of @x. If the schedule has left the job's
+ * queue, its own rule is ignored, because another team may now control it. */
+static int read_owner(struct fsm *f, struct apply *a, const struct rules *rules,
+                      const struct record_notice *x, struct notify_rule *ret) {
+    struct record_job job = {.queue = x->queue};
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    struct slice value;
+    size_t at;
+    int r =
+        x->job_seq > 0 ? store_read(f, record_job_key(x->job_seq, key), &value) : STORE_NOT_FOUND;
+
+    if (r < 0)
+        return r;
+    if (r == 0 && record_decode(&record_shape_job, value, &job, &at) < 0)
+        return ERR_CORRUPT;
+    if (r != 0 && x->job_seq > 0 && rules->count > 1) { /* the removed step's queue is unknown */
+        *ret = (struct notify_rule){.to = {slice_of_text("none")}, .to_count = 1};
+        return 0;
+    }
+    for (size_t i = 0; i < rules->count; i++)
+        if (slice_equal(rules->queues[i], job.queue)) {
+            *ret = rules->items[i];
+            return 0;
+        }
+    r = copy(f, &job.queue);
+    return r < 0 ? r : notices_rule(f, a, job.queue, (struct slice){0}, ret);
+}
+
 /* Sends @event to the recipients of the rules that report @c as that event. Returns 1 if there is a
  * recipient, 0 if not, or a negative error. */
 static int send_event(struct fsm *f, struct apply *a, const struct health_change *c,
@@ -232,6 +263,8 @@ static int send_event(struct fsm *f, struct apply *a, const struct health_change
     struct record_notice x = {
         .event = event, .schedule = f->work->rec.name, .queue = f->work->rec.queue};
     const struct notify_rule *wanting[STEP_GRAPH_MAX];
+    const bool has_owner = f->feature_level >= FSM_WHOLE_RUN_LEVEL;
+    struct notify_rule owner;
     size_t count = 0;
     int r;
 
@@ -239,9 +272,13 @@ static int send_event(struct fsm *f, struct apply *a, const struct health_change
         if (event_of(f, &rules->items[i], c) == event &&
             !notify_rule_names(&rules->items[i], "none"))
             wanting[count++] = &rules->items[i];
-    r = count > 0 ? describe(f, a, c, &x) : 0;
+    if (count == 0)
+        return 0;
+    r = describe(f, a, c, &x);
+    if (r == 0 && has_owner)
+        r = read_owner(f, a, rules, &x, &owner);
     x.output = fsm_notice_last_lines(x.output);
-    return r == 0 && count > 0 ? notices_queue_by_rules(f, a, wanting, count, &x) : r;
+    return r == 0 ? notices_queue_by_rules(f, a, wanting, count, has_owner ? &owner : NULL, &x) : r;
 }
 
 int notices_health(struct fsm *f, struct apply *a, const struct health_change *c) {

@@ -18,6 +18,13 @@ const struct schedule_links *links_of(const struct fsm *f, uint64_t seq) {
     return u64map_get(&f->schedule_set->follow.links, seq);
 }
 
+size_t fsm_schedule_dependents(const struct fsm *f, uint64_t seq, const uint64_t **ret) {
+    const struct schedule_links *l = links_of(f, seq);
+
+    *ret = l ? l->after : NULL;
+    return l ? l->after_count : 0;
+}
+
 static struct schedule_links *links_need(struct fsm *f, uint64_t seq) {
     struct schedule_links *l = u64map_get(&f->schedule_set->follow.links, seq);
 

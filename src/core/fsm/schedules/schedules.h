@@ -62,6 +62,10 @@ struct fsm_schedule {
     struct fsm_schedule *next, *prev; /* all, by seq */
 };
 
+/* Returns the number of schedules that depend on the schedule @seq, and their numbers in *ret. The
+ * array is borrowed until the next apply. */
+size_t fsm_schedule_dependents(const struct fsm *f, uint64_t seq, const uint64_t **ret);
+
 /* Whether all schedules are paused, and why. */
 struct fsm_schedules_pause {
     bool paused;

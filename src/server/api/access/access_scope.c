@@ -428,7 +428,12 @@ static enum access_verdict check_job(struct api_call *call, const Chronos__V1__J
     return run_verdict(call, seq, r);
 }
 
-/* Checks @job, which is the field @field of a definition of the schedule @name. */
+static bool is_viewer(const struct fsm_token *t) {
+    return t && t->role == FSM_ROLE_VIEWER;
+}
+
+/* Checks @job, which is the field @field of a definition of the schedule @name. A viewer can only
+ * preview the definition, and needs no rights for that. */
 static enum access_verdict check_scheduled_job(struct api_call *call, const char *name,
                                                const Chronos__V1__JobSpec *job, const char *field) {
     const struct fsm_token *t = access_token(call);
@@ -436,7 +441,7 @@ static enum access_verdict check_scheduled_job(struct api_call *call, const char
 
     if (!job)
         return ACCESS_YES; /* the handler reports the missing field */
-    if (check_rights(call, job, field) != ACCESS_YES)
+    if (!is_viewer(t) && check_rights(call, job, field) != ACCESS_YES)
         return ACCESS_NO;
     queue = job->queue[0] != '\0' ? job->queue : SCHEMA_JOB_SPEC_QUEUE_DEFAULT;
     if (covers_schedule(t, name, queue))
@@ -751,8 +756,9 @@ enum access_verdict scope_trigger(struct api_call *call, const ProtobufCMessage 
                            : v;
 }
 
-/* `schedule apply` previews each definition before it changes anything. If the token can write
- * schedules, it must therefore have the rights for this one. Its upstreams may not exist yet. */
+/* `schedule apply` previews each definition before it changes anything. The definition must
+ * therefore be in scope, and a token that can write schedules must have the rights for it. Its
+ * upstreams may not exist yet. */
 enum access_verdict scope_preview(struct api_call *call, const ProtobufCMessage *request) {
     const Chronos__V1__PreviewScheduleRequest *req = (const void *) request;
     const Chronos__V1__ScheduleSpec *spec = req->spec;
@@ -761,14 +767,14 @@ enum access_verdict scope_preview(struct api_call *call, const ProtobufCMessage 
 
     if (req->name[0] != '\0')
         return check_name(call, req->name);
-    if (!t || t->role == FSM_ROLE_VIEWER || !spec || spec->name[0] == '\0' ||
-        (!spec->job && spec->n_steps == 0))
+    if (!t || !spec || spec->name[0] == '\0' || (!spec->job && spec->n_steps == 0))
         return ACCESS_YES;
     if (check_scheduled_jobs(call, spec) != ACCESS_YES)
         return ACCESS_NO;
     if (fsm_schedule_find(replica_fsm(call->api->replica), slice_of_text(spec->name), &s) != 0 ||
         access_sees_name(call->api, t, spec->name))
-        return check_stored_job(call, spec->name, /* redefines= */ false);
+        return is_viewer(t) ? ACCESS_YES
+                            : check_stored_job(call, spec->name, /* redefines= */ false);
     if (!call->is_fresh)
         return ACCESS_ASK;
     api_fail(call, RPC_ALREADY_EXISTS,
@@ -786,10 +792,18 @@ enum access_verdict scope_explain(struct api_call *call, const ProtobufCMessage 
                                : check_id(call, text_of(request, "job_id"));
 }
 
-/* The handler checks the schedules that use the calendar, because it needs the current state. */
-enum access_verdict scope_calendar(_unused_ struct api_call *call,
-                                   _unused_ const ProtobufCMessage *request) {
-    return ACCESS_YES;
+/* A calendar belongs to the tokens that cover a queue of the same name. The handler checks the
+ * schedules that use it, because it needs the current state. */
+enum access_verdict scope_calendar(struct api_call *call, const ProtobufCMessage *request) {
+    const struct fsm_token *t = access_token(call);
+
+    if (access_sees_queue(t, text_of(request, "name")))
+        return ACCESS_YES;
+    api_fail(call, RPC_PERMISSION_DENIED,
+             "name: the calendar %s is outside the scope of the token %s; use a name that matches "
+             "one of the token's queues, or ask an admin to make the change",
+             text_of(request, "name"), t->name);
+    return ACCESS_NO;
 }
 
 /* The handler and the state machine check the secret's queues. */

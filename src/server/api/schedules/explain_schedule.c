@@ -231,13 +231,16 @@ static void add_last_run(struct explanation *x, const Chronos__Internal__V1__Sch
     const char *id, *at;
     char *line;
     struct record_job job = {0};
+    bool visible;
 
     if (n == 0)
         return;
     run = &runs[n - 1];
     id = explain_id(x, run->job_seq);
     at = explain_time(x, run->ended_ms);
-    if (fsm_read_job_flat(replica_fsm(x->call->api->replica), run->job_seq, &x->call->api->scratch,
+    visible = schedule_rpc_sees_run(x->call, rec, run);
+    if (visible &&
+        fsm_read_job_flat(replica_fsm(x->call->api->replica), run->job_seq, &x->call->api->scratch,
                           &job) == 0 &&
         job.run_first > 0) {
         id = explain_id(x, job.run_first);
@@ -259,6 +262,10 @@ static void add_last_run(struct explanation *x, const Chronos__Internal__V1__Sch
                        run->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ? "completed"
                                                                                  : "was cancelled",
                        at);
+    }
+    if (!visible) {
+        explain_detail(x, "This token cannot see the job of that run");
+        return;
     }
     line = message_text(run->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START
                             ? job.failure_message
@@ -349,7 +356,7 @@ bool explain_schedule(struct explanation *x, const char *name) {
     add_last_run(x, rec);
     add_last_success(x, rec);
     add_authors(x, rec);
-    if (rec->n_open_runs > 0)
+    if (rec->n_open_runs > 0 && access_sees_number(a, access_token(x->call), rec->open_runs[0]))
         explain_suggest(x, "To check the unfinished run", ACTION(EXPLAIN_JOB),
                         explain_id(x, rec->open_runs[0]));
     explain_suggest(x, "To see its history", ACTION(SHOW_HISTORY), rec->name);

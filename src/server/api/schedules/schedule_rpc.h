@@ -88,8 +88,12 @@ Chronos__V1__TickOutcome *schedule_rpc_outcome(struct api_call *call,
 int schedule_rpc_promises(unsigned promises, struct arena *arena,
                           Chronos__V1__Promises **ret) _must_check_;
 /* What @out says of the schedule's health and of its runs, in @arena. 0 or -ENOMEM. */
-int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+int schedule_rpc_view_runs(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
                            struct arena *arena, Chronos__V1__Schedule *out) _must_check_;
+/* Returns true if the caller may see the output of @run. A run stays in its queue when the schedule
+ * @rec moves to another. */
+bool schedule_rpc_sees_run(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
+                           const struct fsm_run *run);
 /* Returns the job that represents the run of @tick. If the run has several jobs, that is a running
  * job, or else a pending one, or else the job that determined the outcome. */
 uint64_t schedule_rpc_job_of_run(const struct fsm *f,
@@ -97,7 +101,7 @@ uint64_t schedule_rpc_job_of_run(const struct fsm *f,
                                  const Chronos__Internal__V1__TickRecord *tick);
 /* Describes the run that @tick started. *ret stays NULL if its outcome is no longer known. Returns
  * 0, -ENOMEM or a store error. */
-int schedule_rpc_view_run(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+int schedule_rpc_view_run(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
                           const Chronos__Internal__V1__TickRecord *tick, struct arena *arena,
                           Chronos__V1__RunOutcome **ret) _must_check_;
 /* Sets the health of @out, and the fields about its running and waiting jobs. Returns 0 or a
@@ -191,3 +195,6 @@ bool old_cli_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec
                     const Chronos__Internal__V1__ScheduleRecord *rec);
 /* Returns placement_warning() for the first job of @spec that has one. */
 char *schedule_rpc_placement_warning(struct api_call *call, const Chronos__V1__ScheduleSpec *spec);
+/* Returns a warning in the scratch arena if notifiers exist, but none would receive the failures of
+ * @spec. Returns NULL otherwise, or if that cannot be determined. */
+char *schedule_rpc_notify_warning(struct api_call *call, const Chronos__V1__ScheduleSpec *spec);

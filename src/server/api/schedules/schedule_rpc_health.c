@@ -4,6 +4,7 @@
 
 #include "lib/cron/civil.h"
 #include "lib/domain/health.h"
+#include "server/api/access/access.h"
 #include "server/api/jobs/explain.h"
 #include "server/api/jobs/placement_warning.h"
 
@@ -43,7 +44,7 @@ int schedule_rpc_waiting_reason(struct api_call *call, uint64_t job_seq, char **
     struct arena own;
     int r;
 
-    if (!j || explain_is_running(j))
+    if (!j || explain_is_running(j) || !access_sees_number(call->api, access_token(call), j->seq))
         return 0;
     x.subject = explain_id(&x, j->seq);
     arena_init(&own, RECORD_ARENA_BYTES_MAX);
@@ -92,6 +93,35 @@ char *schedule_rpc_placement_warning(struct api_call *call, const Chronos__V1__S
     for (size_t i = 0; !warning && i < MAX(spec->n_steps, (size_t) 1); i++)
         warning = placement_warning(call, spec->n_steps > 0 ? spec->steps[i]->job : spec->job);
     return warning;
+}
+
+char *schedule_rpc_notify_warning(struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
+    const size_t len = spec->notify ? chronos__v1__notify_rule__get_packed_size(spec->notify) : 0;
+    struct fsm *f = replica_fsm(call->api->replica);
+    struct arena *arena = &call->api->scratch;
+    uint8_t *own = arena_alloc(arena, len + 1);
+    const char *queue = "";
+
+    if (!own)
+        return NULL;
+    if (spec->notify)
+        (void) chronos__v1__notify_rule__pack(spec->notify, own);
+    for (size_t i = 0; i < MAX(spec->n_steps, (size_t) 1); i++) {
+        Chronos__Internal__V1__QueueRecord *q;
+        struct slice of_queue = {0};
+        int r;
+
+        queue = (spec->n_steps > 0 ? spec->steps[i]->job : spec->job)->queue;
+        r = fsm_read_queue(f, queue, arena, &q);
+        if (r == 0)
+            of_queue = slice_of(q->notify.data, q->notify.len);
+        if (r < 0 || !fsm_failures_lack_recipient(f, slice_of(own, len), of_queue))
+            return NULL;
+    }
+    return arena_printf(arena,
+                        "no notifier would receive its failures; name one, or \"none\", in the "
+                        "schedule's rule or with \"chronos queue set %s --notify-to NAME\"",
+                        queue);
 }
 
 /* ---- upstream schedules without a shared tick ------------------------------------------------ */

@@ -2,6 +2,7 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "core/fsm/record.h"
+#include "server/api/access/access.h"
 #include "server/api/message_check.h"
 
 #include <errno.h>
@@ -143,11 +144,30 @@ static int view_late(struct api *a, const Chronos__Internal__V1__ScheduleRecord 
     return 0;
 }
 
-int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+bool schedule_rpc_sees_run(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
+                           const struct fsm_run *run) {
+    _cleanup_(arena_done) struct arena own = {0};
+    struct record_job job;
+    int r;
+
+    if (!access_is_scoped(access_token(call)))
+        return true;
+    arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
+    r = fsm_read_job_flat(replica_fsm(call->api->replica), run->job_seq, &own, &job);
+    if (r != FSM_READ_NOT_FOUND)
+        return r == 0 && access_sees_job(access_token(call), &job);
+    /* The queue of a removed job is known only if the schedule has not changed since the run. */
+    return rec->updated_at_ms == rec->created_at_ms ||
+           rec->updated_at_ms < MIN(run->tick_s * 1000, run->ended_ms);
+}
+
+int schedule_rpc_view_runs(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
                            struct arena *arena, Chronos__V1__Schedule *out) {
     struct slice last = slice_of(rec->last_line.data, rec->last_line.len), none = {0};
     struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
     size_t n = fsm_schedule_runs(rec, runs);
+    const bool visible = n > 0 && schedule_rpc_sees_run(call, rec, &runs[n - 1]);
+    struct api *a = call->api;
 
     out->consecutive_failures = rec->consecutive_failures;
     out->broken_since_ms = rec->broken_since_ms;
@@ -158,7 +178,7 @@ int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleR
         return -ENOMEM;
     if (n == 0)
         return 0;
-    out->last_run = of_run(&runs[n - 1], last, arena);
+    out->last_run = of_run(&runs[n - 1], visible ? last : none, arena);
     out->recent_runs = arena_alloc(arena, n * sizeof(*out->recent_runs));
     if (!out->last_run || !out->recent_runs)
         return -ENOMEM;
@@ -169,6 +189,8 @@ int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleR
             return -ENOMEM;
         out->recent_runs[out->n_recent_runs] = o;
     }
+    if (!visible)
+        return 0;
     if (needs_worker(out->last_run, rec->on_each) ||
         out->last_run->failure_reason == FAILURE(START) ||
         (rec->workflow && out->last_run->state != STATE(COMPLETED)))
@@ -246,12 +268,13 @@ uint64_t schedule_rpc_job_of_run(const struct fsm *f,
     return tick->deciding_job_seq > 0 ? tick->deciding_job_seq : tick->job_seq;
 }
 
-int schedule_rpc_view_run(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+int schedule_rpc_view_run(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
                           const Chronos__Internal__V1__TickRecord *tick, struct arena *arena,
                           Chronos__V1__RunOutcome **ret) {
     struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
     size_t n = fsm_schedule_runs(rec, runs), i = 0;
     Chronos__Internal__V1__JobRecord *job;
+    struct api *a = call->api;
     struct arena own;
     uint64_t job_seq;
     int r;
@@ -267,7 +290,9 @@ int schedule_rpc_view_run(struct api *a, const Chronos__Internal__V1__ScheduleRe
         *ret = of_job(job_seq, job, arena);
     if (r == 0 && *ret && i == n && job->run_first > 0)
         r = extend_to_run(replica_fsm(a->replica), job->run_first, &own, *ret);
-    if (r == 0 && *ret)
+    if (*ret && !access_sees_number(a, access_token(call), job_seq))
+        (*ret)->last_line[0] = '\0';
+    else if (r == 0 && *ret)
         r = set_place(job, tick->on_each, arena, *ret);
     arena_done(&own);
     if (r < 0)

@@ -245,6 +245,26 @@ static int view_next(struct api *a, const struct fsm_schedule *s,
     return 0;
 }
 
+/* Sets out->has_hidden_dependents. Returns 0 or a negative error. */
+static int view_dependents(struct api_call *call, uint64_t seq, Chronos__V1__Schedule *out) {
+    const struct fsm_token *t = access_token(call);
+    struct fsm *f = replica_fsm(call->api->replica);
+    const uint64_t *seqs = NULL;
+    const size_t count = access_is_scoped(t) ? fsm_schedule_dependents(f, seq, &seqs) : 0;
+    int r = 0;
+
+    for (size_t i = 0; r == 0 && i < count && !out->has_hidden_dependents; i++) {
+        Chronos__Internal__V1__ScheduleRecord *rec;
+        struct arena own;
+
+        arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
+        r = fsm_read_schedule(f, seqs[i], &own, &rec);
+        out->has_hidden_dependents = r == 0 && !access_sees_schedule(t, rec);
+        arena_done(&own);
+    }
+    return r > 0 ? ERR_CORRUPT : r;
+}
+
 int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
                       const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
                       Chronos__V1__Schedule **ret) {
@@ -264,13 +284,15 @@ int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
     if (r == 0)
         r = view_runs(rec, arena, out);
     if (r == 0)
-        r = schedule_rpc_view_runs(a, rec, arena, out);
+        r = schedule_rpc_view_runs(call, rec, arena, out);
     if (r == 0)
         r = schedule_rpc_view_health(call, s, rec, arena, out);
     if (r == 0)
         r = view_next(a, s, rec, out);
     if (r == 0)
         r = view_last_tick(call, rec, arena, out);
+    if (r == 0)
+        r = view_dependents(call, s->seq, out);
     if (r != 0)
         return r;
     *ret = out;
@@ -301,7 +323,7 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
     const struct fsm_schedule *s = fsm_schedule_by_seq(f, seq);
     Chronos__Internal__V1__ScheduleRecord *rec;
     int r = s ? 0 : FSM_READ_NOT_FOUND;
-    char *warning;
+    char *warning, *warnings[2];
 
     arena_clear(&a->scratch);
     if (r == 0)
@@ -320,8 +342,12 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
         warning = schedule_rpc_placement_warning(call, resp.schedule->spec);
     if (!warning)
         warning = catch_up_warning(resp.schedule->spec, &a->scratch);
-    resp.warnings = &warning;
-    resp.n_warnings = warning != NULL;
+    resp.warnings = warnings;
+    if (warning)
+        warnings[resp.n_warnings++] = warning;
+    warning = schedule_rpc_notify_warning(call, resp.schedule->spec);
+    if (warning)
+        warnings[resp.n_warnings++] = warning;
     resp.index = index;
     api_answer(call, &resp.base);
 }
