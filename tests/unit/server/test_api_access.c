@@ -13,6 +13,7 @@
 #include "core/fsm/access/tokens.h"
 
 #include "chronos/v1/access_service.pb-c.h"
+#include "chronos/v1/calendar_service.pb-c.h"
 #include "chronos/v1/notify_service.pb-c.h"
 #include "chronos/v1/queue_service.pb-c.h"
 #include "chronos/v1/schedule_service.pb-c.h"
@@ -91,6 +92,7 @@ static void make(struct request *r, const struct api_method *m, const char *queu
     if ((at = field(r, "job_id")))
         *(char **) at = text(job);
     if ((m->service == &chronos__v1__queue_service__descriptor ||
+         m->service == &chronos__v1__calendar_service__descriptor ||
          m->service == &chronos__v1__notify_service__descriptor) &&
         (at = field(r, "name")))
         *(char **) at = text(queue);
