@@ -13,6 +13,7 @@
 #include "core/fsm/access/tokens.h"
 
 #include "chronos/v1/access_service.pb-c.h"
+#include "chronos/v1/calendar_service.pb-c.h"
 #include "chronos/v1/notify_service.pb-c.h"
 #include "chronos/v1/queue_service.pb-c.h"
 #include "chronos/v1/schedule_service.pb-c.h"
@@ -91,6 +92,7 @@ static void make(struct request *r, const struct api_method *m, const char *queu
     if ((at = field(r, "job_id")))
         *(char **) at = text(job);
     if ((m->service == &chronos__v1__queue_service__descriptor ||
+         m->service == &chronos__v1__calendar_service__descriptor ||
          m->service == &chronos__v1__notify_service__descriptor) &&
         (at = field(r, "name")))
         *(char **) at = text(queue);
@@ -485,6 +487,7 @@ static void test_revoke(void **state) {
     }
     os_test_run_until(&c->w->loop, is_done, &stream);
     assert_int_equal(stream.code, RPC_PERMISSION_DENIED);
+    assert_non_null(strstr(stream.message, "the token was revoked"));
     c->w->channel = c->all[FSM_ROLE_VIEWER];
     call(c->w, "/chronos.v1.AccessService/GetCaller", &who.base, 5000, &a);
     assert_int_equal(a.code, RPC_UNAUTHENTICATED);
