@@ -66,6 +66,17 @@ def differences(where: str, got: Any, want: Any) -> Iterator[str]:
         yield f"{where} is {got!r:.300}, and was {want!r:.300}"
 
 
+def check_sessions_ended(c: checks.Checks, w: Cluster, name: str, content: Json) -> None:
+    """Checks that a restore has ended the sessions, and removes them from the expected content."""
+    sessions = [token for token, caller in content["callers"].items() if caller["token"]["login_rule"]]
+    c.equal(f"{name}: the session has ended",
+            [post(w.nodes[0].address, "GetCaller", {}, token)[0] for token in sessions], [401])
+    for token in sessions:
+        del content["callers"][token]
+    for rule in content["responses"]["login-rules"]["rules"]:
+        rule["sessions"] = 0
+
+
 def check(c: checks.Checks, w: Cluster, name: str, content: Json) -> None:
     """Checks a node that has opened or restored the files. The last check adds a worker and a job."""
     c.equal(f"{name}: the {len(content['responses'])} responses of the API are unchanged",

@@ -77,9 +77,11 @@ def new_cluster(want):
     return w
 
 
-def check_content(c, w, directory, want):
+def check_content(c, w, directory, want, restored=False):
     if "content" in want:
         content = json.loads(lzma.decompress((directory / want["content"]).read_bytes()))
+        if restored:
+            golden_content.check_sessions_ended(c, w, want["file"], content)
         golden_content.check(c, w, want["file"], content)
 
 
@@ -133,7 +135,7 @@ def check_backup(c, directory, want):
     checks.wait_for(lambda: jobs_of(node.client) == want["jobs"], 10)
     c.equal(f"{want['file']}: the jobs", jobs_of(node.client), want["jobs"])
     c.equal(f"{want['file']}: the keys", keys_of(node.client, want["keys"]), want["keys"])
-    check_content(c, w, directory, want)
+    check_content(c, w, directory, want, restored=True)
     w.stop()
 
 
