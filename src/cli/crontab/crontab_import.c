@@ -403,7 +403,8 @@ void import_warn_about_passwords(const struct import *m) {
             fprintf(stderr,
                     "%s: the command seems to contain a password. It is stored in the cluster and "
                     "its backups, "
-                    "and is hidden only from tokens that may not see environment variables\n",
+                    "and is hidden only in notifications and from tokens that may not see "
+                    "environment variables\n",
                     e->place);
 }
 

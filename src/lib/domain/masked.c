@@ -80,6 +80,65 @@ bool masked_hides_password(const Chronos__V1__JobSpec *job) {
     return false;
 }
 
+/* Sets hidden[i] if byte i of @line belongs to a password in @w. from[k] is the offset in @line of
+ * byte k of the word, or @from is NULL if the word is the line. */
+static void mark_passwords(const struct passwords_word *w, const size_t *from, bool *hidden) {
+    size_t at = 0;
+
+    for (struct slice p; (p = passwords_next(w, at)).len > 0;) {
+        const size_t start = (size_t) (p.data - w->text.data);
+
+        at = start + p.len;
+        for (size_t i = from ? from[start] : start; i <= (from ? from[at - 1] : at - 1); i++)
+            hidden[i] = true;
+    }
+}
+
+/* Unquotes each argument of @line and marks its passwords. Stops at any other shell syntax. @text
+ * and @from have the size of @line. */
+static void mark_arguments(const char *line, char *text, size_t *from, bool *hidden) {
+    struct passwords_word w = {0};
+
+    for (const char *p = line; *p; p += *p == ' ') {
+        size_t len = 0;
+
+        for (bool quoted = false; *p && (quoted || *p != ' '); p++) {
+            if (*p == '\'') {
+                quoted = !quoted;
+                continue;
+            }
+            if (!quoted && strchr("\"$`&|;<>()\n", *p))
+                return;
+            p += !quoted && *p == '\\' && p[1];
+            from[len] = (size_t) (p - line);
+            text[len++] = *p;
+        }
+        w = (struct passwords_word){slice_of(text, len),
+                                    w.program.data ? w.program : slice_of(text, len), w.text};
+        mark_passwords(&w, from, hidden);
+        text += len;
+    }
+}
+
+char *masked_command_line(const char *line, struct arena *arena) {
+    const size_t len = strlen(line);
+    bool *hidden = arena_zalloc(arena, len + 1);
+    size_t *from = arena_alloc(arena, (len + 1) * sizeof(*from));
+    char *out = arena_alloc(arena, (len + 1) * sizeof(MASKED_VALUE)), *end = out;
+
+    if (!hidden || !from || !out)
+        return NULL;
+    mark_passwords(&(struct passwords_word){.text = slice_of(line, len)}, NULL, hidden);
+    mark_arguments(line, out, from, hidden);
+    for (size_t i = 0; i <= len; i++) {
+        if (!hidden[i])
+            *end++ = line[i];
+        else if (!hidden[i + 1])
+            end = stpcpy(end, MASKED_VALUE);
+    }
+    return out;
+}
+
 int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) {
     struct maskable x;
     char **words;

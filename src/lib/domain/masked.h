@@ -14,6 +14,9 @@
 
 /* Returns true if the command of @job seems to contain a password. */
 bool masked_hides_password(const Chronos__V1__JobSpec *job);
+/* Returns a copy of @line with its passwords masked, or NULL if out of memory. @line is a shell
+ * line, or arguments that are quoted as a shell needs them. */
+char *masked_command_line(const char *line, struct arena *arena);
 /* Masks the values of @job, which may be NULL. Returns 0 or -ENOMEM. */
 int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) _must_check_;
 /* Returns true if @job has a masked value. @job may be NULL. */

@@ -1,6 +1,7 @@
 #include "worker/process/process_attempt.h"
 
 #include "base/units.h"
+#include "lib/domain/masked.h"
 #include "platform/os/clock.h"
 #include "platform/process/spawn.h"
 
@@ -189,10 +190,14 @@ static void explain_start(struct process_attempt *a) {
                                                   : spawn_step_to_string((enum spawn_step) s->step);
     const bool is_line = a->launch && s->step == SPAWN_STEP_EXEC && s->error == -ENOENT &&
                          strpbrk(a->launch->argv[0], " |;&$");
+    /* A command line that was given as the program may contain a password. */
+    const char *program = a->launch && !a->launch->container.name
+                              ? masked_command_line(a->launch->argv[0], &a->launch->arena)
+                              : NULL;
 
     (void) snprintf(a->message, sizeof(a->message), "could not start %.64s in %.120s: %s: %s%s",
-                    a->launch && !a->launch->container.name ? a->launch->argv[0] : "the program",
-                    a->launch ? a->launch->cwd : "its directory", step, err_name(s->error),
+                    program ? program : "the program", a->launch ? a->launch->cwd : "its directory",
+                    step, err_name(s->error),
                     is_line ? "; to run a command line, use --shell" : "");
     if (is_workers_fault(s)) {
         char why[160];

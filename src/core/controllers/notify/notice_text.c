@@ -244,7 +244,7 @@ static int begin_draft(struct draft *d) {
     else if (r == 0 && x->more > 0)
         d->words.headline =
             arena_printf(d->arena, "%s (%" PRIu64 " times)", d->words.headline, x->more + 1);
-    d->command = notice_one_line(x->command, d->arena);
+    d->command = r == 0 ? notice_one_line(d->words.command, d->arena) : NULL;
     return r == 0 && d->words.headline && d->command ? 0 : -ENOMEM;
 }
 

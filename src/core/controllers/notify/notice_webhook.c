@@ -180,7 +180,7 @@ static int put_place(struct buf *b, const struct notice_origin *origin, const no
     if (r == 0)
         r = put_text(b, "host", w->host);
     if (r == 0)
-        r = put_text(b, "command", x->command);
+        r = put_text(b, "command", w->command);
     return r == 0 ? put_text(b, "url", w->url) : r;
 }
 

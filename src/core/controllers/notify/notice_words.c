@@ -4,6 +4,7 @@
 #include "core/fsm/fsm.h"
 #include "lib/domain/health.h"
 #include "lib/domain/job_id.h"
+#include "lib/domain/masked.h"
 
 #include "chronos/v1/job.pb-c.h"
 
@@ -149,6 +150,19 @@ static const char *url_of(const char *base, const notice *x, struct arena *a) {
     return arena_printf(a, "%.*s/#/jobs/%s", len, base, id);
 }
 
+/* Returns the command of @x without its passwords, or NULL if out of memory. They are masked here
+ * and not in apply, because the heuristic may differ between the releases of the nodes. */
+static const char *command_of(const notice *x, struct arena *a) {
+    const size_t len = strlen(x->command);
+    const char *space = strrchr(x->command, ' '), *url = strstr(space ? space : x->command, "://");
+    /* A truncated URL may have lost the @ that identifies its password. */
+    const char *line = url && len > FSM_NOTICE_COMMAND_BYTES_MAX - 4
+                           ? arena_printf(a, "%.*s://...", (int) (url - x->command), x->command)
+                           : x->command;
+
+    return line ? masked_command_line(line, a) : NULL;
+}
+
 int notice_words(const struct notice_origin *origin, const notice *x, struct arena *a,
                  struct notice_words *ret) {
     const bool incomplete = x->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED ||
@@ -164,9 +178,10 @@ int notice_words(const struct notice_origin *origin, const notice *x, struct are
         .run_id = arena_strdup(a, run),
         .rerun = run[0] && incomplete ? arena_printf(a, "chronos workflow rerun %s", run) : "",
         .host = notice_one_line(host_of(x), a),
+        .command = command_of(x, a),
         .url = url_of(origin->public_url, x, a)};
     return ret->id && ret->headline && ret->why && ret->run_id && ret->rerun && ret->host &&
-                   ret->url
+                   ret->command && ret->url
                ? 0
                : -ENOMEM;
 }

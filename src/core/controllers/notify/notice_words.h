@@ -14,7 +14,8 @@ struct notice_words {
     const char *run_id;   /* of the workflow run to which the job belongs */
     const char *rerun;    /* the command that reruns it, if it did not complete */
     const char *host;
-    const char *url; /* of the page in the dashboard */
+    const char *command; /* without its passwords; it may have several lines */
+    const char *url;     /* of the page in the dashboard */
 };
 
 /* Describes @x, allocating in @a. Returns 0 or -ENOMEM. */

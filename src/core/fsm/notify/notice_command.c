@@ -1,6 +1,6 @@
 /* Adds the command line and the host to a notice. Nothing else is taken from the job's
- * specification, so the values of its environment variables never reach a receiver. Thread: the
- * loop. */
+ * specification, so the values of its environment variables never reach a receiver. Passwords
+ * in the command are masked when the notice is sent. Thread: the loop. */
 #include "core/fsm/notify/notices_internal.h"
 
 #include "core/fsm/store.h"

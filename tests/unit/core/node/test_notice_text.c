@@ -105,6 +105,39 @@ static void test_webhook(void **state) {
     arena_done(&a);
 }
 
+static void test_passwords_are_hidden(void **state) {
+    static const char *const cases[][2] = {
+        {"cd / && mysqldump -uann -ps3cret db", "cd / && mysqldump -uann -p(hidden) db"},
+        {"PGPASSWORD='s3cret b' pg_dump", "PGPASSWORD='(hidden)' pg_dump"},
+        {"mysqldump '-pa!'\\''s3cret' db", "mysqldump '-p(hidden)' db"},
+        {"sync '--password=a!' --token '$s3cret'", "sync '--password=(hidden)' --token '(hidden)'"},
+        {"sh -c 'curl -u ann:s3cret x'", "sh -c 'curl -u ann:(hidden) x'"},
+        {"sync --password $FROM_ENV", "sync --password $FROM_ENV"}};
+    Chronos__Internal__V1__NoticeRecord x = failed();
+    struct env_message m;
+    struct arena a;
+
+    (void) state;
+    arena_init(&a, 1 << 22);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        json_t *o;
+
+        x.command = text(cases[i][0]);
+        o = write_as(FORMAT(WEBHOOK), &x, &a, &m);
+        assert_string_equal(member(json_object_get(o, "data"), "command"), cases[i][1]);
+        json_decref(o);
+        json_decref(write_as(FORMAT(SLACK), &x, &a, &m));
+        assert_false(has(m.body, "s3cret"));
+    }
+    x.command = text(cases[0][0]);
+    json_decref(write_as(FORMAT(EMAIL), &x, &a, &m));
+    assert_true(has(m.body, "-p(hidden)") && !has(m.body, "s3cret"));
+    x.command = arena_printf(&a, "%*s", FSM_NOTICE_COMMAND_BYTES_MAX, "get ftp://ann:s3cret...");
+    json_decref(write_as(FORMAT(WEBHOOK), &x, &a, &m));
+    assert_true(has(m.body, "get ftp://...") && !has(m.body, "s3cret"));
+    arena_done(&a);
+}
+
 static void test_slack(void **state) {
     Chronos__Internal__V1__NoticeRecord x = failed();
     struct env_message m;
@@ -238,10 +271,13 @@ static void test_json_quote(void **state) {
 }
 
 int main(void) {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_webhook), cmocka_unit_test(test_slack),
-        cmocka_unit_test(test_mail),    cmocka_unit_test(test_chat_markup),
-        cmocka_unit_test(test_group),   cmocka_unit_test(test_json_quote)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_webhook),
+                                       cmocka_unit_test(test_slack),
+                                       cmocka_unit_test(test_mail),
+                                       cmocka_unit_test(test_chat_markup),
+                                       cmocka_unit_test(test_group),
+                                       cmocka_unit_test(test_json_quote),
+                                       cmocka_unit_test(test_passwords_are_hidden)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
