@@ -433,6 +433,9 @@ static void process(struct schedule_model *m, const Chronos__Internal__V1__Sched
             continue;
         if (last_s == t->tick_s && model_has_run(s, t->tick_s))
             reason = TICK_REASON(RAN_BEFORE);
+        if (m->level >= FSM_HOSTS_LEVEL && model_is_missed(reason) &&
+            model_paused(m, s, last_s * 1000))
+            reason = TICK_REASON(PAUSED);
         reason = model_calendar_tick(m, s, reason, t->tick_s, last_s);
         if (reason < TICK_REASON(WINDOW))
             model_decide(m, s, t->tick_s, 0, reason, false);

@@ -109,6 +109,14 @@ static void track_postponed(struct fsm *f, struct item_tick *t) {
         rec->postponed_s = 0;
 }
 
+/* Returns true if the late ticks @t would not have run in time either, because of a pause. */
+static bool is_missed_in_pause(const struct fsm *f, const struct item_tick *t) {
+    return f->feature_level >= FSM_HOSTS_LEVEL &&
+           (t->reason == (int32_t) REASON(WINDOW) || t->reason == (int32_t) REASON(MISSED) ||
+            t->reason == (int32_t) REASON(CAP)) &&
+           schedule_paused_at(f, &f->work->rec, t->last_tick_s * 1000);
+}
+
 static int process(struct fsm *f, struct apply *a, const struct item_ticks *s, struct slice raw,
                    struct fsm_result *res) {
     struct wire_reader reader = wire_reader_of(raw);
@@ -125,6 +133,8 @@ static int process(struct fsm *f, struct apply *a, const struct item_ticks *s, s
         }
         if (ran_has(f->work, t.tick_s) && t.count == 1) /* while the clock was ahead */
             t.reason = REASON(RAN_BEFORE);
+        if (is_missed_in_pause(f, &t))
+            t.reason = REASON(PAUSED);
         track_postponed(f, &t);
         if (t.reason < (int32_t) REASON_NOT_RUN_FIRST) {
             r = schedule_decide(f, a, t.tick_s, /* trigger= */ 0, t.reason, false);

@@ -574,6 +574,22 @@ static void test_cancelled_runs(void **state) {
     assert_string_equal(sent("s"), "M");
 }
 
+static void test_a_paused_schedule_misses_nothing(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+
+    (void) state;
+    assert_int_equal(steps_pause(&x, "s", true, 0), FSM_OK);
+    pass(DAY);
+    assert_int_equal(steps_tick_as(&x, s, 2000, R_(WINDOW)), FSM_OK);
+    assert_int_equal(steps_pause(&x, "s", false, 0), FSM_OK);
+    assert_int_equal(steps_tick_as(&x, s, 3000, R_(MISSED)), FSM_OK);
+    assert_health(s, NONE);
+    assert_string_equal(sent("s"), "");
+    pass(MINUTE);
+    assert_int_equal(steps_tick_as(&x, s, x.now_ms / 1000 - 10, R_(MISSED)), FSM_OK);
+    assert_health(s, MISSED);
+}
+
 static void test_paused_upstream_is_a_warning(void **state) {
     uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
     uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
@@ -776,6 +792,8 @@ int main(void) {
         TEST(test_missed_ticks_are_reported_once),
         TEST(test_multiple_has_a_floor),
         TEST(test_cancelled_runs),
+        cmocka_unit_test_setup_teardown(test_a_paused_schedule_misses_nothing, with_backstop,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_excused_attempts_are_failures, with_backstop,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_paused_upstream_is_a_warning, with_backstop,
