@@ -139,8 +139,8 @@ static int look_at_schedule(void *arg, const Chronos__V1__Schedule *s) {
     if (s->missed > 0) {
         c->missed += s->missed;
         add(c, status_of(HEALTH_REASON(MISSED)), about,
-            "%" PRIu64 " tick%s did not run; see \"chronos schedule missed\"", s->missed,
-            s->missed == 1 ? "" : "s");
+            "%" PRIu64 " tick%s did not run; see \"chronos schedule missed %s\"", s->missed,
+            s->missed == 1 ? "" : "s", s->spec->name);
     }
     return 0;
 }

@@ -131,27 +131,30 @@ static int status(struct mirror *x, const struct cron_values *v) {
     const struct row *rows = NULL;
     struct errtext why;
     int64_t now_ms;
+    bool fetched;
 
-    if (begin(x, v->data_dir, /* locks= */ compares, /* reads= */ compares, &why) ||
-        (compares && mirror_fetch(x, &why)))
+    if (begin(x, v->data_dir, /* locks= */ compares, /* reads= */ compares, &why))
         return cli_error("cron status: %s", why.s);
-    if (mode == CRON_MODE_WATCH) {
+    if (mode == CRON_MODE_WATCH)
         x->problems.len = 0; /* invalid lines concern only cron */
+    fetched = compares && mirror_fetch(x, &why) == 0;
+    if (compares && !fetched)
+        must_print(&x->problems, "the crontabs cannot be compared with the cluster: %s\n", why.s);
+    if (mode == CRON_MODE_WATCH && fetched)
         mirror_find_disagreements(x, /* is_switch= */ false);
-    }
-    if (mode == CRON_MODE_MIRROR && mirror_check(x, &now_ms, &why) != 0)
+    if (mode == CRON_MODE_MIRROR && fetched && mirror_check(x, &now_ms, &why) != 0)
         must_print(&x->problems, "%s\n", why.s);
     if (mode != CRON_MODE_MIRROR && !cron_runs)
         must_print(
             &x->problems,
             "cron is not running; run \"chronos cron enable\" or \"chronos cron disable\"\n");
-    if (mode == CRON_MODE_MIRROR)
+    if (mode == CRON_MODE_MIRROR && fetched)
         rows = rows_of(x, /* is_plan= */ false);
     if (mode == CRON_MODE_MIRROR && cron_runs)
         must_print(&x->problems,
                    "the cron daemon runs again; run \"chronos cron enable\" or \"chronos cron "
                    "disable\"\n");
-    else if (mode == CRON_MODE_MIRROR && differs(x))
+    else if (mode == CRON_MODE_MIRROR && fetched && differs(x))
         must_print(&x->problems,
                    "the schedules differ from the crontabs; if that lasts, see the worker's log\n");
     if (v->output == CLI_JSON) {
@@ -343,8 +346,9 @@ static int disable(struct mirror *x, const struct cron_values *v) {
     minute_ms = begin_handover();
     if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &why) : cron_daemon_start(&why))
         return cli_error("cron disable: %s%s", why.s,
-                         is_mirrored && cron_daemon_pid() == 0 ? "; Chronos still runs the entries"
-                                                               : "");
+                         is_mirrored && cron_daemon_pid() == 0
+                             ? "; Chronos still runs the entries until its worker stops"
+                             : "");
     r = is_mirrored ? restore_lines() : 0;
     printf(
         "Cron runs the entries from %s on. Schedules keep their history and settings, but a pause "
@@ -391,6 +395,7 @@ static const struct arg_option enable_options[] = {
 static const struct arg_option disable_options[] = {
     FLAG_OPTION("if-enabled", 0, AT(if_enabled),
                 "do not start cron unless this host mirrors its crontabs"),
+    FLAG_OPTION("yes", 0, AT(yes), "has no effect, because the command asks for no confirmation"),
     MIRROR_DATA_DIR_OPTION(AT(data_dir))};
 static const struct arg_option status_options[] = {MIRROR_DATA_DIR_OPTION(AT(data_dir)),
                                                    CLI_OUTPUT_OPTION_AT(AT(output))};

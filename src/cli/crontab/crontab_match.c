@@ -9,17 +9,12 @@
 #include "cli/specfile/crontab_name.h"
 
 #include <ctype.h>
+#include <stdlib.h>
 #include <string.h>
+#include <xxhash.h>
 
 /* The criteria by which an entry is paired with a schedule of the same file, strictest first. */
-enum likeness {
-    SAME_LINE,
-    SAME_USER_AND_COMMAND,
-    SAME_COMMAND,
-    SAME_TIME_AND_PROGRAM,
-    SAME_PROGRAM,
-    LIKENESSES
-};
+enum likeness { SAME_LINE, SAME_USER_AND_COMMAND, SAME_COMMAND, SAME_PROGRAM };
 
 #define EDIT_MS (10 * 60 * 1000LL) /* an entry that returns within this time was being edited */
 
@@ -190,8 +185,8 @@ static struct slice key_of(struct import *m, const Chronos__V1__ScheduleSpec *s,
 
     return slice_of_text(must_have(arena_printf(
         &m->arena, "%s\n%s\n%s\n%s", file_of(m, s), by == SAME_COMMAND ? "" : match_user(s),
-        (by == SAME_LINE || by == SAME_TIME_AND_PROGRAM) && s->n_cron > 0 ? s->cron[0] : "",
-        by >= SAME_TIME_AND_PROGRAM ? crontab_program_name(command, &m->arena) : command)));
+        by == SAME_LINE && s->n_cron > 0 ? s->cron[0] : "",
+        by == SAME_PROGRAM ? crontab_program_name(command, &m->arena) : command)));
 }
 
 static void pair_by_content(struct matching *x, enum likeness by) {
@@ -211,11 +206,137 @@ static void pair_by_content(struct matching *x, enum likeness by) {
     for (struct import_entry *e = m->entries; e < m->entries + m->count && heads.count > 0; e++) {
         struct candidate *c = e->stored ? NULL : bytesmap_get(&heads, key_of(m, e->spec, by));
 
-        if (!c || !c->spec || (by == SAME_PROGRAM && !may_replace(m, e, c->spec)))
+        if (!c || !c->spec)
             continue;
         pair(x, e, c->spec);
         *c = c->next ? *c->next : (struct candidate){0};
     }
+}
+
+/* An unpaired entry or schedule, in a list of those with the same file, user and program. */
+struct command {
+    Chronos__V1__ScheduleSpec *spec; /* NULL once it is paired */
+    struct import_entry *entry;      /* NULL for a schedule */
+    uint64_t *words;                 /* the sorted hashes of the runs of letters and digits */
+    size_t count;
+    struct command *next;
+};
+
+struct group {
+    struct command *entries, *schedules;
+};
+
+static int compare_hashes(const void *a, const void *b) {
+    const uint64_t x = *(const uint64_t *) a, y = *(const uint64_t *) b;
+
+    return (x > y) - (x < y);
+}
+
+/* Stores the hashes of the words of @text in @out, unless that is NULL. Returns their number. */
+static size_t hash_words(const char *text, uint64_t *out) {
+    size_t count = 0;
+
+    for (size_t len; *text; text += MAX(len, (size_t) 1), count += len > 0) {
+        for (len = 0; isalnum((unsigned char) text[len]) || (unsigned char) text[len] > 0x7f;)
+            len++;
+        if (out && len > 0)
+            out[count] = XXH3_64bits(text, len);
+    }
+    return count;
+}
+
+static void add_command(struct import *m, struct command c, struct command **io_list) {
+    const char *text = crontab_command_text(c.spec->job, &m->arena);
+
+    c.words = must_have(arena_alloc(&m->arena, (hash_words(text, NULL) + 1) * sizeof(*c.words)));
+    c.count = hash_words(text, c.words);
+    qsort(c.words, c.count, sizeof(*c.words), compare_hashes);
+    c.next = *io_list;
+    *io_list = must_have(arena_memdup(&m->arena, &c, sizeof(c)));
+}
+
+/* Returns a score that grows with the share of common words, or 0 if @e may not replace @s. The
+ * same time only breaks ties. */
+static size_t similarity(const struct import *m, const struct command *e, const struct command *s) {
+    const bool same_time = e->spec->n_cron > 0 && s->spec->n_cron > 0 &&
+                           strcmp(e->spec->cron[0], s->spec->cron[0]) == 0;
+    size_t common = 0;
+
+    if (!same_time && !may_replace(m, e->entry, s->spec))
+        return 0;
+    for (size_t i = 0, k = 0; i < e->count && k < s->count;) {
+        const int order = compare_hashes(&e->words[i], &s->words[k]);
+
+        common += order == 0;
+        i += order <= 0;
+        k += order >= 0;
+    }
+    return 1 + same_time + 2 * (1000 * common / (e->count + s->count + 1));
+}
+
+/* Returns the first unpaired member of @list that is most similar to @to, or NULL. */
+static struct command *most_similar(const struct import *m, const struct command *to,
+                                    struct command *list) {
+    struct command *best = NULL;
+    size_t highest = 0;
+
+    for (struct command *c = list; c; c = c->next) {
+        const size_t score = !c->spec ? 0 : to->entry ? similarity(m, to, c) : similarity(m, c, to);
+
+        best = score > highest ? c : best;
+        highest = MAX(highest, score);
+    }
+    return best;
+}
+
+/* Pairs an entry and a schedule if each is the other's best match. Every step of the search leads
+ * to a higher score or to an earlier member of a list, so the search ends. */
+static void pair_group(struct matching *x, const struct group *g) {
+    for (struct command *first = g->entries, *e = first; first;) {
+        struct command *s = e->spec ? most_similar(x->m, e, g->schedules) : NULL;
+        struct command *best = s ? most_similar(x->m, s, g->entries) : NULL;
+
+        if (best == e) {
+            pair(x, e->entry, s->spec);
+            e->spec = s->spec = NULL;
+        }
+        if (!best)
+            first = first->next;
+        e = best && best != e ? best : first;
+    }
+}
+
+/* Pairs the edited entries with the remaining schedules of the same file, user and program. */
+static void pair_by_similarity(struct matching *x) {
+    _cleanup_(bytesmap_done) struct bytesmap by_key = {0};
+    struct import *m = x->m;
+    struct group *groups = must_have(arena_zalloc(&m->arena, (m->count + 1) * sizeof(*groups)));
+    size_t count = 0;
+
+    for (size_t i = m->count; m->ours.count > 0 && i-- > 0;) {
+        struct import_entry *e = &m->entries[i];
+        struct slice key;
+        struct group *g;
+
+        if (e->stored)
+            continue;
+        key = key_of(m, e->spec, SAME_PROGRAM);
+        g = bytesmap_get(&by_key, key);
+        g = g ? g : &groups[count++];
+        must_do(bytesmap_put(&by_key, key, g));
+        add_command(m, (struct command){.spec = e->spec, .entry = e}, &g->entries);
+    }
+    for (size_t i = m->ours.count; count > 0 && i-- > 0;) {
+        Chronos__V1__ScheduleSpec *s = m->ours.items[i];
+        struct group *g = is_claimed(x, s->name) || !may_pair(m, s, SAME_PROGRAM)
+                              ? NULL
+                              : bytesmap_get(&by_key, key_of(m, s, SAME_PROGRAM));
+
+        if (g)
+            add_command(m, (struct command){.spec = s}, &g->schedules);
+    }
+    for (size_t i = 0; i < count; i++)
+        pair_group(x, &groups[i]);
 }
 
 /* Returns the start of generated names: by default, the first part of the host name and "-". */
@@ -270,8 +391,10 @@ int match_entries(struct import *m) {
         if (e->named)
             claim(&x, e->spec->name);
     }
-    for (int by = 0; r == 0 && by < LIKENESSES; by++)
+    for (int by = 0; r == 0 && by < SAME_PROGRAM; by++)
         pair_by_content(&x, (enum likeness) by);
+    if (r == 0)
+        pair_by_similarity(&x);
     for (struct import_entry *e = m->entries; r == 0 && e < end; e++)
         if (!e->stored && !e->named && !m->installation)
             r = pair_by_name(&x, e);

@@ -132,7 +132,7 @@ static ssize_t read_text(struct mirror *x, const char *path, const char **ret) {
 
 /* Describes a line that Debian's cron rejects without quoting it, since it may contain a password.
  */
-static const char *fault_of(const char *line) {
+static const char *fault_of(const char *line, const char *fault) {
     if (strncmp(line, "\xef\xbb\xbf", 3) == 0)
         return "starts with a byte order mark";
     if (line[strspn(line, " \t")] == '\r')
@@ -140,8 +140,7 @@ static const char *fault_of(const char *line) {
     if (line[strcspn(line, " \t=")] == '=')
         return "assigns a value that is empty or has unbalanced quotes; write NAME=\"\" for an "
                "empty one";
-    return "needs five valid time fields and a command of at most 998 bytes; abbreviate months and "
-           "weekdays to three letters";
+    return fault;
 }
 
 /* Returns why cron ignores all of @f because of its lines, or NULL. */
@@ -151,12 +150,14 @@ static const char *problem_of_lines(struct mirror *x, const struct crontab_file 
 
     for (unsigned number = 1; rest && rest[0]; number++) {
         const char *line = strsep(&rest, "\n");
+        const char *fault =
+            is_debian ? crontab_debian_fault(line, /* user_column= */ !f->user) : NULL;
 
         if (number > LINES_MAX)
             return "it has more than 10,000 lines";
-        if (is_debian && !crontab_debian_accepts(line, /* user_column= */ !f->user))
+        if (fault)
             return must_have(
-                arena_printf(&x->m.arena, "%s:%u %s", f->path, number, fault_of(line)));
+                arena_printf(&x->m.arena, "%s:%u %s", f->path, number, fault_of(line, fault)));
     }
     return NULL;
 }

@@ -13,10 +13,17 @@
 #define HISTORY_MS (30 * 24 * 3600 * 1000LL) /* the life of a schedule whose entry was removed */
 #define NUMBERS_TRIED 9                      /* later names end with a part of the entry's digest */
 #define NAMES_TRIED 12
+#define EDITED_LABEL CRONTAB_LABEL_PREFIX "edited" /* the command has changed during a pause */
 
 static int fail(const struct client_error *e, struct errtext *reterr) {
-    errtext_set(reterr, "%.400s",
-                e->code == RPC_UNIMPLEMENTED ? "upgrade all nodes first" : e->message);
+    if (e->code == RPC_DEADLINE_EXCEEDED)
+        errtext_set(reterr,
+                    "the cluster does not respond (%.300s); check that a majority of the nodes is "
+                    "running and reachable",
+                    e->message);
+    else
+        errtext_set(reterr, "%.400s",
+                    e->code == RPC_UNIMPLEMENTED ? "upgrade all nodes first" : e->message);
     return 1;
 }
 
@@ -30,6 +37,26 @@ static bool is_current(struct mirror *x, const struct import_entry *e) {
     wanted->job->mail_to = e->spec->job->mail_to;
     return !cron_entry_is_retired(e->stored) &&
            !schedule_spec_changes(e->stored, wanted, &x->m.arena);
+}
+
+/* Reports an entry that has inherited the pause of another command, because it may be a different
+ * job. A label keeps that fact until the pause ends or a comment names the schedule. */
+static void report_inherited_pause(struct mirror *x, const struct import_entry *e) {
+    struct arena *arena = &x->m.arena;
+
+    if (!e->stored || e->named || !cron_entry_is_mirrored(e->stored) ||
+        !match_is_paused(&x->m, e->stored) ||
+        (!schedule_spec_label(e->stored, EDITED_LABEL)[0] &&
+         strcmp(crontab_command_text(e->stored->job, arena),
+                crontab_command_text(e->spec->job, arena)) == 0))
+        return;
+    schedule_field_put(schedule_field_of("labels", /* job= */ false), &e->spec->base, EDITED_LABEL,
+                       "while-paused", arena);
+    must_print(&x->problems,
+               "%s: the command has changed, but does not run because its schedule is paused; run "
+               "\"chronos schedule resume %s\", or keep the pause with the comment \"# chronos: "
+               "%s\" above the entry\n",
+               e->place, e->stored->name, e->stored->name);
 }
 
 int mirror_fetch(struct mirror *x, struct errtext *reterr) {
@@ -50,8 +77,10 @@ int mirror_fetch(struct mirror *x, struct errtext *reterr) {
         req.page_token = must_have(arena_strdup(&x->m.arena, res->next_page_token));
     } while (req.page_token[0]);
     match_offline(&x->m);
-    for (struct import_entry *i = x->m.entries; i < x->m.entries + x->m.count; i++)
+    for (struct import_entry *i = x->m.entries; i < x->m.entries + x->m.count; i++) {
+        report_inherited_pause(x, i);
         i->is_current = i->stored && is_current(x, i);
+    }
     return 0;
 }
 

@@ -13,11 +13,13 @@
 static const struct field {
     long low, high;
     const char *names; /* three letters each */
-} fields[] = {{0, 59, ""},
-              {0, 23, ""},
-              {1, 31, ""},
-              {1, 12, "janfebmaraprmayjunjulaugsepoctnovdec"},
-              {0, 7, "sunmontuewedthufrisat"}};
+    const char *fault;
+} fields[] = {{0, 59, "", "has an invalid minute; use 0 to 59"},
+              {0, 23, "", "has an invalid hour; use 0 to 23"},
+              {1, 31, "", "has an invalid day of the month; use 1 to 31"},
+              {1, 12, "janfebmaraprmayjunjulaugsepoctnovdec",
+               "has an invalid month; use 1 to 12, or jan to dec"},
+              {0, 7, "sunmontuewedthufrisat", "has an invalid weekday; use 0 to 7, or sun to sat"}};
 
 /* Reads a number or a name. Returns its value, or -1. */
 static long take_number(const char **p, const struct field *f) {
@@ -92,27 +94,31 @@ static bool is_assignment(const char *p) {
     return end && !end[1 + strspn(end + 1, BLANKS "\r")];
 }
 
-bool crontab_debian_accepts(const char *line, bool user_column) {
+const char *crontab_debian_fault(const char *line, bool user_column) {
     const char *p = line + strspn(line, BLANKS);
     const bool is_word = *p == '@';
     bool reversed;
 
     if (!*p || *p == '#' || is_assignment(p))
-        return true;
+        return NULL;
     if (is_word &&
         !words_have("@reboot @yearly @annually @monthly @weekly @daily @midnight @hourly", ' ', p,
                     strcspn(p, BLANKS)))
-        return false;
+        return "starts with an unknown keyword; use one such as @daily, in lower case";
     for (size_t i = 0; i < (is_word ? 1 : ARRAY_LEN(fields)); i++) {
         for (bool more = !is_word; more; p += more) {
             if (!take_item(&p, &fields[i], &reversed))
-                return false;
+                return fields[i].fault;
             more = *p == ',';
         }
         p = after_word(p); /* cron skips any other characters at the end of a field */
     }
     if (*p == '*')
-        return false;
+        return "has more than five time fields";
     p = user_column ? after_word(p) : p;
-    return *p && strlen(p) <= COMMAND_BYTES_MAX;
+    if (!*p)
+        return user_column ? "needs a user and a command" : "has no command";
+    return strlen(p) > COMMAND_BYTES_MAX
+               ? "has a command of more than 998 bytes; move it to a script"
+               : NULL;
 }

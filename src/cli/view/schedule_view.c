@@ -74,7 +74,8 @@ const char *schedule_after_text(const Chronos__V1__ScheduleSpec *spec, char *out
 
 const char *schedule_next_text(const Chronos__V1__Schedule *s, char *out, size_t bytes) {
     char when[32];
-    const bool at_boot = s->spec->n_cron > 0 && cron_is_reboot(s->spec->cron[0]) && !s->paused;
+    const bool at_boot =
+        s->spec->n_cron > 0 && cron_is_reboot(s->spec->cron[0]) && !s->paused && !s->finished;
 
     if (s->spec->n_after > 0 && !s->finished)
         return schedule_after_text(s->spec, out, bytes);

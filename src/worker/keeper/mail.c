@@ -2,10 +2,12 @@
 #include "worker/keeper/keeper_impl.h"
 
 #include "base/words.h"
+#include "platform/os/clock.h"
 #include "platform/os/files.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/sendfile.h>
@@ -14,7 +16,7 @@
 
 #define SENDMAIL "/usr/sbin/sendmail"
 #define BODY_BYTES_MAX (8U << 20) /* below the default limits of Postfix and Exim */
-#define WAIT_MS 5000
+#define WAIT_S 30
 #define LOOK_MS 5
 
 /* Writes the message to @fd. Returns 0 or -errno. */
@@ -33,17 +35,26 @@ static int compose(const struct keeper *k, int fd) {
     return r == 0 && lseek(fd, 0, SEEK_SET) < 0 ? -errno : r;
 }
 
-/* A program that takes longer, because it delivers the message itself, is left running. */
+/* Waits up to WAIT_S, which allows for a program that delivers the message itself. Then kills its
+ * process group. */
 static void await_exit(struct keeper *k, const struct spawn_result *sendmail) {
     char said[100] = "", plain[sizeof(said)];
+    const struct mono end = mono_add_ms(clock_mono(), WAIT_S * 1000UL);
     int status = 0;
+    bool runs;
 
-    for (int ms = 0; ms < WAIT_MS && waitpid(sendmail->pid, &status, WNOHANG) == 0; ms += LOOK_MS)
+    while ((runs = waitpid(sendmail->pid, &status, WNOHANG) == 0) &&
+           !mono_reached(clock_mono(), end))
         (void) usleep(LOOK_MS * 1000);
+    if (runs)
+        (void) kill(-sendmail->pid, SIGKILL);
     (void) !read(sendmail->output_fd, said, sizeof(said) - 1);
     (void) close(sendmail->output_fd);
     said[strcspn(said, "\n")] = '\0';
-    if (status != 0)
+    if (runs)
+        (void) snprintf(k->mail_problem, sizeof(k->mail_problem),
+                        "sendmail did not exit within %d seconds, and was killed", WAIT_S);
+    else if (status != 0)
         (void) snprintf(k->mail_problem, sizeof(k->mail_problem),
                         "sendmail failed with status %d%s%s",
                         WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status),

@@ -57,6 +57,9 @@ class World(cron_host.Host):
         self.token_file.write_text(self.cluster.must("token", "create", "hosts", "--role", "worker"))
         self.worker = self.hidden = None
         self.start_worker()
+        # The time limit of sendmail passes during the other cases. Their mail would end the alarm of web1.
+        self.mailer = self.cluster.start_worker("mailer", "--token-file", str(self.token_file))
+        self.cluster.must("job", "submit", "--host", "mailer", "--mail-to", "hang", "--", "echo", "output")
 
     def start_worker(self):
         if self.worker:
@@ -80,7 +83,8 @@ class World(cron_host.Host):
         """Waits until the schedules match the files. Returns the status."""
         def status():
             found = json.loads(self.cron("status", "-o", "json")[1] or "{}")
-            return found if found and not any("differ" in p for p in found["problems"]) else None
+            pending = [p for p in found.get("problems", []) if "differ" in p or "be compared" in p]
+            return found if found and not pending else None
         return checks.wait_for(status, 20, 0.1)
 
     def visible_cron(self):
@@ -118,6 +122,14 @@ class World(cron_host.Host):
 
 
 BOTH = ["ann nightly", "root system"]
+
+
+def test_hanging_mail(c, w):
+    c.check("a sendmail that hangs raises the alarm",
+            checks.wait_for(lambda: "sendmail did not exit within" in w.alarms(), 60, 0.5), w.alarms())
+    c.check("and is killed", checks.wait_for(lambda: not processes.alive(int((OUT / "hanging").read_text())), 10))
+    w.mailer.terminate()
+    w.mailer.wait(30)
 
 
 def test_enable(c, w):
@@ -183,8 +195,8 @@ def test_edits(c, w):
         c.check(f"{what}: both run the same", runs["chronos"] == runs["hidden"] and len(runs["hidden"]) == count,
                 (runs, status))
         if "invalid" in what:
-            c.check("the alarm names the line", checks.wait_for(lambda: f"{APP}:2 needs five" in w.alarms(), 10),
-                    w.alarms())
+            c.check("the alarm names the line", checks.wait_for(
+                lambda: f"{APP}:2 has an invalid minute" in w.alarms(), 10), w.alarms())
             c.equal("and status fails", w.cron("status")[0], 1)
     w.hidden.terminate()
     w.hidden = None
@@ -199,7 +211,7 @@ def test_overrides(c, w):
     code, _, err = w.admin("schedule", "update", "web1-backup", "--shell", "true")
     c.check("the command cannot be changed in the cluster", code != 0 and f"{APP} on worker web1" in err, err)
     c.check("or the schedule deleted", "remove the entry there" in w.admin("schedule", "delete", "web1-backup")[2])
-    tab(APP, "30 4 * * * root /opt/backup --incremental")
+    tab(APP, "30 4 * * * root /opt/backup --incremental", "@reboot root /opt/warm")
     w.settle()
     spec = w.schedules()["web1-backup"]["spec"]
     c.equal("an edit keeps the timeout", (spec["cron"], spec["job"]["shell"], int(spec["job"]["run_timeout_ms"])),
@@ -207,6 +219,32 @@ def test_overrides(c, w):
     os.unlink(APP)
     w.settle()
     c.check("a removed entry keeps its schedule", int(w.schedules()["web1-backup"]["spec"]["end_ms"]) > 0)
+    c.check("which is finished, also for @reboot", checks.wait_for(lambda: w.schedules()["web1-warm"]["finished"], 10))
+
+
+def test_pause_follows_its_entry(c, w):
+    def paused():
+        return [s["spec"]["job"]["shell"] for s in w.schedules().values() if s["paused"]]
+    tab(APP, "0 2 31 1 * root rsync -a /srv/a /mnt/a", "0 4 31 1 * root rsync -a /srv/b /mnt/b")
+    w.settle()
+    w.cluster.must("schedule", "pause", "web1-rsync-2")
+    tab(APP, "0 2 31 1 * root rsync -a /srv/a /mnt/a", "0 5 31 1 * root rsync -a /srv/b /mnt/b")
+    c.equal("a new time is no problem", w.settle()["problems"], [])
+    tab(APP, "0 1 31 1 * root rsync -aH /srv/c /mnt/c", "0 2 31 1 * root rsync -aH /srv/b /mnt/b",
+        "0 5 31 1 * root rsync -aH /srv/a /mnt/a")
+    w.settle()
+    c.equal("the pause stays with the most similar command", paused(), ["rsync -aH /srv/b /mnt/b"])
+    c.check("an alarm reports the changed command",
+            checks.wait_for(lambda: f"{APP}:2: the command has changed" in w.alarms(), 10), w.alarms())
+    c.check("and so does status, after the update", "schedule resume web1-rsync-2" in w.cron("status")[1])
+    tab(APP, "# chronos: web1-rsync-2", "0 2 31 1 * root rsync -aH /srv/b /mnt/b")
+    c.equal("a comment confirms the pause", (w.settle()["problems"], len(paused())), ([], 1))
+    tab(APP, "0 2 31 1 * root rsync -aH /srv/d /mnt/d")
+    c.check("another job in its place is reported", "the command has changed" in str(w.settle()["problems"]))
+    w.cluster.must("schedule", "resume", "web1-rsync-2")
+    os.unlink(APP)
+    w.settle()
+    c.check("the alarm ends", checks.wait_for(lambda: "crontab" not in w.alarms(), 10), w.alarms())
 
 
 def test_credential(c, w):
@@ -298,7 +336,10 @@ def test_disable(c, w):
     os.unlink(f"{SPOOL}/john.doe")
     node = w.cluster.nodes[0]
     node.kill()
-    code, out, err = w.cron("disable")
+    code, out, _ = w.cron("status")
+    c.check("status shows the local state without the cluster",
+            code == 1 and "Chronos runs the crontabs" in out and "cannot be compared" in out, out)
+    code, out, err = w.cron("disable", "--yes")
     c.require("disable works without the cluster", code == 0 and w.visible_cron(), (out, err))
     node.start()
     c.check("the worker ends the schedules later",
@@ -334,7 +375,8 @@ def test_migrated_host(c, w):
 def main():
     cron_host.enter()
     w = World()
-    checks.run(*checks.bind(w, test_enable, test_edits, test_overrides, test_credential, test_cron_returns,
+    checks.run(*checks.bind(w, test_enable, test_edits, test_overrides, test_pause_follows_its_entry,
+                            test_credential, test_cron_returns, test_hanging_mail,
                             test_restore,
                             test_reinstall, test_disable, test_migrated_host),
                on_failure=lambda: print(pathlib.Path(f"{w.dir}.log").read_text()[-4000:]))

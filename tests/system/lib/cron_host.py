@@ -26,7 +26,9 @@ PROBE = """#!/bin/sh
 mv "/var/spool/out/.$1" "/var/spool/out/$1.$$"
 """
 SENDMAIL = """#!/bin/sh
-cat >"/var/spool/out/.mail.$$" && mv "/var/spool/out/.mail.$$" "/var/spool/mail/$$"
+cat >"/var/spool/out/.mail.$$" || exit
+if grep -q '^To: hang$' "/var/spool/out/.mail.$$"; then echo $$ >/var/spool/out/hanging; exec sleep 300; fi
+mv "/var/spool/out/.mail.$$" "/var/spool/mail/$$"
 """
 PAM = """auth required pam_permit.so
 account required pam_unix.so

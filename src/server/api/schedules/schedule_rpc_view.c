@@ -56,7 +56,10 @@ void schedule_rpc_next(struct api *a, const struct fsm_schedule *s,
     uint64_t hash = timetable_name_hash(rec->name);
     int64_t now_ms = replica_wall(a->replica).ms;
     int64_t at = first_second(s, spec, now_ms);
-    bool by_hand = spec->n_cron == 0 || cron_is_timeless(spec->cron[0]);
+    bool by_hand =
+        spec->n_cron == 0 ||
+        (cron_is_timeless(spec->cron[0]) &&
+         !(cron_is_reboot(spec->cron[0]) && spec->end_ms != 0 && spec->end_ms <= now_ms));
     struct calendar_walk walk = {
         .timetable = t, .calendars = fsm_calendars(f), .postponed_s = rec->postponed_s};
     uint32_t steps = 0;
