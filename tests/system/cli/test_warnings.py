@@ -63,6 +63,7 @@ def test_retries(c: checks.Checks, w: Warnings) -> None:
 def test_environment(c: checks.Checks, w: Warnings) -> None:
     has(c, "a timeout names its option", w.why("--timeout", "100ms", "--", "sleep", "60"), "--timeout")
     has(c, "a quoted command line suggests --shell", w.why("--", "echo hi"), "use --shell")
+    has(c, "its password is hidden", w.why("--", "mysqldump -ps3cret db"), "could not start mysqldump -p(hidden) db")
     for command in (("--", "no-such-program"), ("--shell", "no-such-program")):
         has(c, f"a missing program shows the PATH ({command[0]})", w.why(*command), "PATH was /usr/local/sbin:")
     lacks(c, "a job's own PATH and directory are not blamed",
