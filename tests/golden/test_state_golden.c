@@ -9,7 +9,7 @@
  *
  * With CHRONOS_GOLDEN_REWRITE=1 it writes a new DIR for a new release instead. It overwrites
  * nothing: a file that exists is an error. */
-#include "unit/core/fsm/schedule_fixture.h"
+#include "golden/state_writer.h"
 
 #include "base/codec.h"
 #include "core/fsm/index/find.h"
@@ -27,7 +27,6 @@
 #include "records.h"
 
 #define BODY(x) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##x
-#define O(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
 
 /* By name: the numbers are of one program only. */
 static const char *const answers[] = {
@@ -118,8 +117,7 @@ static void test_script(void **state) {
             fail_msg("%s: the digest is %s, it was %s", name, got, want);
     }
     (void) fclose(script);
-    /* Those of the first release. A later command is in the files of the release that brought it.
-     */
+    /* These are the commands of the first release. tests/lint/check_golden.py checks the others. */
     for (size_t i = BODY(SUBMIT_JOB); i <= BODY(SET_SCHEDULE_ALARM); i++)
         assert_true(seen[i] > 0);
     fsm_check_invariants(x.f);
@@ -186,14 +184,7 @@ static void test_records(void **state) {
 
 /* ---- writing -------------------- */
 
-struct writer {
-    struct fixture x;
-    FILE *script;
-    unsigned count;
-};
-
-/* Apply, and write the entry's file and its line. */
-static void put(struct writer *w, const char *name, bool is_config, struct bytes *b) {
+void put(struct writer *w, const char *name, bool is_config, struct bytes *b) {
     char file[128], digest[33];
     const char *answer;
     FILE *f;
@@ -467,8 +458,7 @@ static uint64_t write_run(struct writer *w, uint64_t seq, bool completes, int64_
     return seq;
 }
 
-/* Writes a command that creates a job, and returns that job. */
-static uint64_t put_job(struct writer *w, const char *name, struct bytes *b) {
+uint64_t put_job(struct writer *w, const char *name, struct bytes *b) {
     uint64_t seq = fsm_next_seq(w->x.f);
 
     put(w, name, false, b);
@@ -608,6 +598,7 @@ static void write_entries(struct writer *w) {
     write_level_2(w);
     write_level_3(w);
     write_level_4(w);
+    write_level_5(w);
 }
 
 static void write_records(struct kv *kv) {
