@@ -155,8 +155,8 @@ static void answer_from_end(struct rpc_stream *s, struct answer *a) {
         errtext_set(&a->text, "the server returned HTTP status %u", s->http_status);
     } else if (s->stream.closed && s->stream.error == NGHTTP2_INADEQUATE_SECURITY) {
         answer_set(a, code_of_reset(s),
-                   "the token was revoked, has expired or can no longer be verified by this node; "
-                   "retry, log in again or use another token");
+                   "authentication was enabled, or the token was revoked, has expired or can no "
+                   "longer be verified by this node; retry, log in or use another token");
     } else if (s->stream.closed && s->stream.error != NGHTTP2_NO_ERROR) {
         a->res.code = code_of_reset(s);
         a->res.unsent = s->stream.error == NGHTTP2_REFUSED_STREAM;

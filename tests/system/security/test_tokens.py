@@ -247,6 +247,21 @@ def test_closed_later(c):
     world.nodes[0].kill(signal.SIGTERM)
 
 
+def validates_alone(world):
+    """Returns True if a follower handles a write with a token while the other nodes are stopped."""
+    leader = world.leader()
+    follower = next(node for node in world.nodes if node is not leader)
+    others = [node for node in world.nodes if node is not follower]
+    client = rpc.Client(follower.address, token="unused")
+    code(lambda: client.submit(rpc.shell("true", queue="invalid name")))  # This call confirms the follower's state.
+    for node in others:
+        node.freeze()
+    result = code(lambda: client.submit(rpc.shell("true", queue="invalid name"), timeout=0.3))
+    for node in others:
+        node.thaw()
+    return result == grpc.StatusCode.INVALID_ARGUMENT
+
+
 def test_enabled_before_a_crash(c):
     """Node 2 applied `auth enable` before it crashed, and node 3 was down and missed it."""
     world = Cluster(3, workers=False)
@@ -254,6 +269,8 @@ def test_enabled_before_a_crash(c):
     # A node without the feature level would check each call again after a read barrier.
     c.require("node 3 has the feature level", checks.wait_for(
         lambda: (s := absent.status()) and s.feature_level >= 5, 10))
+    c.check("without authentication, a token does not cause a read barrier for each write",
+            checks.wait_for(lambda: validates_alone(world), 20))
     absent.kill(signal.SIGTERM)
     world.leader()
     status, token, err = cli("auth", "enable", address=first.address)

@@ -310,10 +310,12 @@ static const char *shown(const struct api_call *call) {
 }
 
 /* Returns true if the credentials of @call suggest that authentication is on, and this node may lag
- * behind. Reads are exempt, because a stale read must work without a quorum. */
+ * behind. Reads are exempt, because a stale read must work without a quorum. If authentication was
+ * enabled since a recent confirmation, access_reject_if_outdated() makes the client retry. */
 static bool may_have_missed_enabling(const struct api_call *call) {
     return !call->is_fresh && call->served->method->access == STATUS_WRITE &&
-           !replica_leads(call->api->replica) && shown(call);
+           !replica_leads(call->api->replica) && shown(call) &&
+           mono_diff_ns((struct mono){uv_hrtime()}, call->api->access->confirmed) > FRESH_NS;
 }
 
 enum access_verdict access_check(struct api_call *call) {
