@@ -29,8 +29,8 @@ export function camelMessage(message: string): string {
   return message.replace(/(?<=is not a field of \w+, which has )[\w, ]+/, (list) => list.split(', ').map(camelName).join(', '));
 }
 
-/** An integer with fewer digits always fits into a number. */
-const LONG_DIGITS = /\d{16}/;
+/** An integer with fewer digits always fits into a number. The digits of a fraction do not match. */
+const LONG_DIGITS = /(?:^|[\s,:[-])\d{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 /** Returns true if the integer's digits are the same after a conversion to a number. */

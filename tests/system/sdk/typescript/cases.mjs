@@ -376,6 +376,7 @@ withApp('integers of any size keep their digits', async ({ app, queue, task, sta
   seen.push((await job.wait()).result, (await job.info()).spec.task.input, ...(await inputs.call(null, { after: [job.id] })));
   assert.deepEqual(await Promise.all(seen), Array(7).fill(value));
   assert.equal(await app.client.call({ shell: `echo ${id} >"$CHRONOS_RESULT"`, name: queue }), id);
+  for (const only of [id, -id, [id], [0.1 + 0.2, id], { id }]) assert.deepEqual(await run(app, echo.request(only)), only);
 });
 
 test('jobs that replace each other are stored in the order of the calls', async () => {
