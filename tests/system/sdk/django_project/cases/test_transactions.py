@@ -1,6 +1,7 @@
 """Submits from transactions, against a real cluster and a running worker."""
 import contextvars
 import json
+import sqlite3
 import threading
 from decimal import Decimal
 from unittest import mock
@@ -8,6 +9,7 @@ from unittest import mock
 from django.core.management import CommandError, call_command
 from django.db import transaction
 from django.test import TestCase, TransactionTestCase
+from django.test.utils import CaptureQueriesContext
 
 from chronos_tasks import JobRequest, testing
 from chronos_tasks.django import _transactions, app, submit_on_commit, submit_via_outbox
@@ -159,6 +161,21 @@ class Submits(TransactionTestCase):
         OutboxJob.objects.exclude(error="").update(request=json.dumps({"spec": self.replacement(1).spec, "fields": {}}))
         relay()
         self.assertEqual((self.values(), OutboxJob.objects.count()), (["other", "c", "b", 1, 2, 3], 0))
+
+    def test_report_of_blocked_rows_is_linear(self):
+        """The query runs again in SQLite, which has no hash joins and can count its steps."""
+        with CaptureQueriesContext(transaction.get_connection()) as queries:
+            chronos_outbox._report_blocked(OutboxJob.objects.order_by("id"))
+        database, steps = sqlite3.connect(":memory:"), []
+        self.addCleanup(database.close)
+        database.executescript("""
+            CREATE TABLE chronos_tasks_outbox (id integer PRIMARY KEY, key, request, unique_key, created_at, retry_at,
+                                               error DEFAULT '');
+            CREATE INDEX by_key ON chronos_tasks_outbox (unique_key, id)""")
+        database.executemany("INSERT INTO chronos_tasks_outbox (unique_key) VALUES (?)", [["same"]] * 500)
+        database.set_progress_handler(lambda: steps.append(100), 100)
+        self.assertEqual(database.execute(queries[0]["sql"]).fetchall(), [])
+        self.assertLess(sum(steps), 100 * 500)
 
     def test_late_relay_does_not_replace_a_newer_job(self):
         for value in (1, 2):

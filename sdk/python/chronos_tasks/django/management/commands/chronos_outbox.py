@@ -89,7 +89,8 @@ def _ready(table: Any) -> Any:
 
 def _report_blocked(table: Any) -> int:
     """Logs the rows that wait for a rejected row, and returns their number."""
-    blocked = table.filter(has_earlier_row(error__gt=""))
+    # Without the list of keys, the database would compare all pairs of rows that have the same key.
+    blocked = table.filter(has_earlier_row(error__gt=""), unique_key__in=table.exclude(error="").values("unique_key"))
     if not (first := blocked.first()):
         return 0
     count: int = blocked.count()
