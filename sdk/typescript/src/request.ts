@@ -4,6 +4,10 @@ import { ChronosError } from './errors';
 import { encode, lostCollection, lostNumber } from './json';
 
 const INPUT_BYTES_MAX = 256 * 1024;
+const WARNINGS_MAX = 100;
+
+/** The lost numbers that have been reported. */
+const warned = new Set<string>();
 
 /** Converts job options to a JobSpec. Throws for NaN and Infinity, which JSON would turn into an unset field. */
 export function specOf(job: JobOptions): JobOptions {
@@ -42,8 +46,12 @@ export function replacedKey(job: JobOptions | undefined): string | undefined {
 export function checkInput(input: unknown, json: string): void {
   const lost = lostCollection(input, json);
   if (lost) throw new ChronosError('INVALID_ARGUMENT', `the input has a ${lost}, which JSON lacks; pass an array`);
-  const invalid = lostNumber(input, json);
-  if (invalid) throw new ChronosError('INVALID_ARGUMENT', `the input has ${invalid}, which JSON lacks; pass null instead`);
+  // Release 0.4.0 documents the conversion to null, so this is not an error.
+  const invalid = warned.size < WARNINGS_MAX ? lostNumber(input, json) : undefined;
+  if (invalid && !warned.has(invalid)) {
+    warned.add(invalid);
+    process.emitWarning(`chronos: an input has ${invalid}, which becomes null; pass null instead`);
+  }
   const bytes = json.length > 2 * INPUT_BYTES_MAX ? Buffer.byteLength(encode(input, 'the input')) : 0;
   if (bytes <= INPUT_BYTES_MAX) return;
   const remedy = 'store it elsewhere and pass a reference';

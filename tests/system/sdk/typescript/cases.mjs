@@ -105,9 +105,12 @@ withApp('the options of a submit or a wait are not silently dropped', async ({ a
   await assert.rejects(one.submit(null, { idempotencyKey: 5 }), /idempotencyKey must be a string/);
   await assert.rejects(one.submit(null, { delayMs: NaN }), /delayMs must be a finite number/);
   await assert.rejects(one.submit(null, { retry: { times: Infinity } }), /times must be a finite number/);
-  await assert.rejects(one.submit({ a: [{ b: NaN }] }), /the input has NaN in the field b/);
-  await assert.rejects(one.submit(-Infinity), /the input has -Infinity/);
-  await assert.rejects(one.submit({ at: new Date(''), id: 1n }), /an invalid Date in the field at/);
+  const warnings = [];
+  const listen = (warning) => warnings.push(/an input has (.*), which becomes null/.exec(warning.message)?.[1]);
+  process.on('warning', listen);
+  for (const input of [{ a: [{ b: NaN }] }, { b: NaN }, -Infinity, { at: new Date(''), id: 1n }]) await one.submit(input);
+  process.off('warning', listen);
+  assert.deepEqual(warnings.filter(Boolean), ['NaN in the field b', '-Infinity', 'an invalid Date in the field at']);
   await assert.rejects(one.submit(null, { attempts: 3 }), /attempts.*runTimeoutMs/);
   assert.match((await one.submitMany([1, 2], { attempts: 3 }).catch((error) => error)).message, /runTimeoutMs/);
   await assert.rejects(one.submit(null, { retry: NaN }), /retry must be a finite number/);
