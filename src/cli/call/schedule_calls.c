@@ -127,7 +127,7 @@ int schedule_try_delete(struct client *c, const char *name, uint64_t version, bo
     }
 }
 
-int schedule_try_pause(struct client *c, const char *name, bool paused,
+int schedule_try_pause(struct client *c, const char *name, bool paused, const char *reason,
                        struct client_error *reterr) {
     Chronos__V1__PauseScheduleRequest pause = CHRONOS__V1__PAUSE_SCHEDULE_REQUEST__INIT;
     Chronos__V1__ResumeScheduleRequest resume = CHRONOS__V1__RESUME_SCHEDULE_REQUEST__INIT;
@@ -135,6 +135,7 @@ int schedule_try_pause(struct client *c, const char *name, bool paused,
 
     ASSERT(name[0]); /* no name would mean all schedules */
     pause.name = resume.name = (char *) (uintptr_t) name;
+    pause.reason = (char *) (uintptr_t) reason;
     return cli_try(c, paused ? &pause.base : &resume.base, &reply, reterr);
 }
 

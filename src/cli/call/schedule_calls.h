@@ -27,7 +27,7 @@ int schedule_try_rename(struct client *c, const char *name, const char *new_name
                         struct client_error *reterr) _must_check_;
 
 /* Pause it until it is resumed, or resume it. As cli_try. */
-int schedule_try_pause(struct client *c, const char *name, bool paused,
+int schedule_try_pause(struct client *c, const char *name, bool paused, const char *reason,
                        struct client_error *reterr) _must_check_;
 /* Whether it has a pause of its own. UNSAID: the pause of the whole cluster hides that. */
 enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s);

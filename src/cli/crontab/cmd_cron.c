@@ -135,9 +135,9 @@ static int status(struct mirror *x, const struct cron_values *v) {
 
     if (begin(x, v->data_dir, /* locks= */ compares, /* reads= */ compares, &why))
         return cli_error("cron status: %s", why.s);
-    if (mode == CRON_MODE_WATCH)
-        x->problems.len = 0; /* invalid lines concern only cron */
     fetched = compares && mirror_fetch(x, &why) == 0;
+    if (mode == CRON_MODE_WATCH)
+        x->problems.len = 0; /* these problems concern only cron or the mirror */
     if (compares && !fetched)
         must_print(&x->problems, "the crontabs cannot be compared with the cluster: %s\n", why.s);
     if (mode == CRON_MODE_WATCH && fetched)

@@ -90,7 +90,8 @@ static void print_entries(struct import *m) {
                     e->spec->name,
                     e->stored && !match_is_paused(m, e->stored) && !cron_entry_is_retired(e->stored)
                         ? ", so it runs twice now"
-                        : "");
+                    : e->stored && match_is_held(m, e->stored) ? ", whose pause will end"
+                                                               : "");
         else if (!e->stored)
             fprintf(out, "%s\n    has no schedule and does not run now; it becomes %s\n", line,
                     e->spec->name);
@@ -170,6 +171,7 @@ static int preview(struct import *m, const struct migrate_values *v) {
     if (worst != 0)
         return worst;
     print_entries(m);
+    import_warn_about_pauses(m, /* creates_paused= */ false);
     r = import_carry_out(m,
                          (struct schedule_plan_options){.dry_run = v->dry_run, .only_print = true});
     if (r == 0 && m->count > 0)
@@ -182,7 +184,8 @@ static int pause_commented_out(struct import *m) {
     struct client_error e;
 
     for (size_t i = 0; m->o->keeps_removed && i < disabled.count; i++)
-        if (schedule_try_pause(m->client, disabled.items[i]->name, /* paused= */ true, &e) != 0)
+        if (schedule_try_pause(m->client, disabled.items[i]->name, /* paused= */ true,
+                               IMPORT_PAUSE_REASON, &e) != 0)
             return cli_fail(disabled.items[i]->name, &e);
     return 0;
 }

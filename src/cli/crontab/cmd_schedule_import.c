@@ -57,6 +57,8 @@ static int import_files(struct import *m, const struct import_values *v) {
     struct crontab_mail mail = {.dry_run = v->dry_run, .out = cli_prose(v->o.common.output)};
     int r = import_prepare(m);
 
+    if (r == 0)
+        import_warn_about_pauses(m, v->paused);
     /* Paused schedules leave time to configure the worker. */
     if (r == 0 && !import_users_allowed(m) && !v->paused && !v->dry_run)
         r = cli_usage("import: nothing was changed");

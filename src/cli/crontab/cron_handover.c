@@ -39,10 +39,15 @@ int64_t cron_handover_await(void) {
     }
 }
 
+/* A schedule that was already paused keeps its reason, so that the mirror does not resume it. */
 static int set_paused(const struct import *m, const char *name, bool paused) {
+    const char *reason = match_pause_reason(m, name);
     struct client_error e;
 
-    return schedule_try_pause(m->client, name, paused, &e) != 0 ? cli_fail(name, &e) : 0;
+    return schedule_try_pause(m->client, name, paused, reason ? reason : IMPORT_PAUSE_REASON, &e) !=
+                   0
+               ? cli_fail(name, &e)
+               : 0;
 }
 
 /* Changes the file @f for the handover or, if @reverts, changes it back. */
@@ -65,7 +70,8 @@ static void revert(struct import *m, const struct cron_handover *h, size_t sched
     for (size_t i = 0; i < files; i++)
         complete = edit(m, h, &m->files.items[i], /* reverts= */ true) == 0 && complete;
     while (schedules > 0 &&
-           set_paused(m, h->schedules.items[schedules - 1]->name, !h->to_cron) == 0)
+           set_paused(m, h->schedules.items[schedules - 1]->name,
+                      !h->to_cron || match_is_held(m, h->schedules.items[schedules - 1])) == 0)
         schedules--;
     if (complete && schedules == 0)
         cli_error("%s: the handover was reverted, and %s still runs the entries", m->command,

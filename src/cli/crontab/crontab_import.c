@@ -478,6 +478,17 @@ struct schedule_list import_deletions(struct import *m) {
     return l;
 }
 
+/* Records that the new schedules are paused only because cron still runs their entries. */
+static int explain_pauses(const struct import *m) {
+    struct client_error error;
+
+    for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++)
+        if (!e->stored && schedule_try_pause(m->client, e->spec->name, /* paused= */ true,
+                                             IMPORT_PAUSE_REASON, &error) != 0)
+            return cli_fail(e->spec->name, &error);
+    return 0;
+}
+
 int import_carry_out(struct import *m, struct schedule_plan_options o) {
     const char *label = must_have(arena_printf(&m->arena, CRONTAB_HOST_LABEL "=%s", m->host));
     const struct arg_list labels = {.items = &label, .count = 1};
@@ -493,6 +504,8 @@ int import_carry_out(struct import *m, struct schedule_plan_options o) {
     o.old_name = old_name;
     o.arg = &a;
     r = schedule_carry_out(&o, &list, &m->arena);
+    if (r == 0 && o.paused && !o.dry_run)
+        r = explain_pauses(m);
     bytesmap_done(&a.old_names);
     bytesmap_done(&a.doomed);
     return r;

@@ -29,14 +29,18 @@ struct import_options {
             NULL, NULL, offset, 0, 0                                                               \
     }
 
+/* The reason of a pause that only leaves an entry to cron. The mirror ends no other pause. */
+#define IMPORT_PAUSE_REASON "the entry is left to cron"
+
 /* One entry, or several lines that have the same name. */
 struct import_entry {
     Chronos__V1__ScheduleSpec *spec;
     const char *place;                 /* "FILE:LINE" */
     Chronos__V1__ScheduleSpec *stored; /* the schedule that it replaces, or NULL */
     bool named;                        /* it has a `# chronos:` comment */
-    bool is_current; /* for `chronos cron`: `stored` matches it, except perhaps in its name */
-    bool migrated;   /* its line is disabled for cron */
+    bool is_displaced; /* its comment is ignored, because that schedule has an unchanged entry */
+    bool is_current;   /* for `chronos cron`: `stored` matches it, except perhaps in its name */
+    bool migrated;     /* its line is disabled for cron */
 };
 
 struct import {
@@ -54,7 +58,8 @@ struct import {
     struct schedule_list others; /* the host's schedules that came from other files */
     struct schedule_list ours;   /* the schedules that came from these files */
     struct bytesmap stored;      /* those of `ours`, by name */
-    struct bytesmap paused;      /* the same for the paused ones */
+    struct bytesmap paused;      /* the names of the paused ones -> the reason */
+    bool hides_pauses;           /* the cluster is paused, so `paused` is unknown */
     /* For `chronos cron`, the start of the label crontab.entry on this host. Otherwise NULL. */
     const char *installation;
     struct job_hosts hosts;
@@ -87,13 +92,27 @@ struct schedule_list import_deletions(struct import *m);
  * delete are ignored. */
 int import_carry_out(struct import *m, struct schedule_plan_options o) _must_check_;
 
+/* ---- crontab_pause.c -------------------- */
+
+/* Adds a line to @out for each paused schedule whose entry has changed or may have been replaced.
+ * For `chronos cron`, it also labels the entries, so that later passes repeat the line. */
+void import_review_pauses(struct import *m, bool creates_paused, struct buf *out);
+/* Prints those lines. */
+void import_warn_about_pauses(struct import *m, bool creates_paused);
+
 /* ---- crontab_match.c -------------------- */
+
+#define MATCH_EDIT_MS (10 * 60 * 1000LL) /* changes within this time count as one edit */
 
 /* Reads the host's schedules into m->ours and m->others. */
 int match_fetch(struct import *m) _must_check_;
 /* Adds a copy of @s to m->ours, and returns the copy. */
 Chronos__V1__ScheduleSpec *match_add_stored(struct import *m, const Chronos__V1__Schedule *s);
 bool match_is_paused(const struct import *m, const Chronos__V1__ScheduleSpec *stored);
+/* Returns the reason of the pause of the schedule @name, or NULL if it is not paused. */
+const char *match_pause_reason(const struct import *m, const char *name);
+/* Returns true if @stored is paused for another reason than IMPORT_PAUSE_REASON. */
+bool match_is_held(const struct import *m, const Chronos__V1__ScheduleSpec *stored);
 /* Returns true if @stored is mirrored, but not by the current installation of this host. */
 bool match_is_foreign(const struct import *m, const Chronos__V1__ScheduleSpec *stored);
 /* Returns the active schedules that have no entry, because their lines are now comments. */
@@ -104,5 +123,7 @@ int match_entries(struct import *m) _must_check_;
 void match_offline(struct import *m);
 /* Replaces e->spec with a copy of e->stored that has the fields that a crontab determines. */
 void match_keep_overrides(struct import *m, struct import_entry *e);
+/* Returns the identity of the file that @spec came from. */
+const char *match_file(struct import *m, const Chronos__V1__ScheduleSpec *spec);
 /* Returns the user of the entry that @spec came from, or "". */
 const char *match_user(const Chronos__V1__ScheduleSpec *spec);

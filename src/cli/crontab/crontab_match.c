@@ -9,14 +9,14 @@
 #include "cli/specfile/crontab_name.h"
 
 #include <ctype.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
 
-/* The criteria by which an entry is paired with a schedule of the same file, strictest first. */
-enum likeness { SAME_LINE, SAME_USER_AND_COMMAND, SAME_COMMAND, SAME_PROGRAM };
-
-#define EDIT_MS (10 * 60 * 1000LL) /* an entry that returns within this time was being edited */
+/* The criteria by which an entry is paired with a schedule of the same file, strictest first. A job
+ * consists of the user, the command, its input and the variables. A line also has the times. */
+enum likeness { SAME_LINE, SAME_JOB, SAME_USER_AND_COMMAND, SAME_COMMAND, SAME_PROGRAM };
 
 /* A stored schedule that has no entry yet, in a list of those with the same key. */
 struct candidate {
@@ -34,7 +34,7 @@ const char *match_user(const Chronos__V1__ScheduleSpec *spec) {
     return spec->job->user[0] ? spec->job->user : schedule_spec_label(spec, CRONTAB_USER_LABEL);
 }
 
-static const char *file_of(struct import *m, const Chronos__V1__ScheduleSpec *spec) {
+const char *match_file(struct import *m, const Chronos__V1__ScheduleSpec *spec) {
     return crontab_files_identity(schedule_spec_label(spec, CRONTAB_FILE_LABEL), &m->arena);
 }
 
@@ -45,29 +45,41 @@ Chronos__V1__ScheduleSpec *match_add_stored(struct import *m, const Chronos__V1_
     schedule_list_add(&m->ours, spec, "", SCHEDULE_PAUSE_UNSAID, &m->arena);
     must_do(bytesmap_put(&m->stored, slice_of_text(spec->name), spec));
     if (schedule_own_pause(s) == SCHEDULE_PAUSE_ON)
-        must_do(bytesmap_put(&m->paused, slice_of_text(spec->name), spec));
+        must_do(bytesmap_put(&m->paused, slice_of_text(spec->name),
+                             must_have(arena_strdup(&m->arena, s->pause_reason))));
+    m->hides_pauses = m->hides_pauses || schedule_own_pause(s) == SCHEDULE_PAUSE_UNSAID;
     return spec;
 }
 
+const char *match_pause_reason(const struct import *m, const char *name) {
+    return bytesmap_get(&m->paused, slice_of_text(name));
+}
+
 bool match_is_paused(const struct import *m, const Chronos__V1__ScheduleSpec *stored) {
-    return bytesmap_get(&m->paused, slice_of_text(stored->name));
+    return match_pause_reason(m, stored->name);
+}
+
+bool match_is_held(const struct import *m, const Chronos__V1__ScheduleSpec *stored) {
+    const char *reason = match_pause_reason(m, stored->name);
+
+    return reason && strcmp(reason, IMPORT_PAUSE_REASON) != 0;
 }
 
 static int take_stored(void *arg, const Chronos__V1__Schedule *s) {
     struct import *m = arg;
     const Chronos__V1__ScheduleSpec *spec = s->spec;
-    bool is_ours = crontab_files_have(&m->files, file_of(m, spec));
+    bool is_ours = crontab_files_have(&m->files, match_file(m, spec));
 
     /* An import would either replace the steps or run the entry's command a second time. */
     if (is_ours && spec->n_steps > 0)
         return cli_usage(
             "schedule %.128s was imported from %.200s, but is now a workflow; remove its entry "
             "from that file, and remove the labels " CRONTAB_LABEL_PREFIX "* from the workflow",
-            spec->name, file_of(m, spec));
+            spec->name, match_file(m, spec));
     if (is_ours && cron_entry_is_mirrored(spec) && !cron_entry_is_retired(spec))
         return cli_usage(
             "%s: schedule %.128s mirrors %.200s; run \"chronos cron disable\" on that host first",
-            m->command, spec->name, file_of(m, spec));
+            m->command, spec->name, match_file(m, spec));
     if (is_ours)
         (void) match_add_stored(m, s);
     else if (!cron_entry_is_retired(spec))
@@ -132,7 +144,7 @@ static int pair_by_name(struct matching *x, struct import_entry *e) {
                                e->place, stored->name);
     host = schedule_spec_label(stored, CRONTAB_HOST_LABEL);
     if (!host[0] ||
-        (strcmp(host, m->host) == 0 && crontab_files_have(&m->files, file_of(m, stored))))
+        (strcmp(host, m->host) == 0 && crontab_files_have(&m->files, match_file(m, stored))))
         pair(x, e, stored);
     else if (e->named)
         return cli_usage(
@@ -169,9 +181,9 @@ static bool may_pair(const struct import *m, const Chronos__V1__ScheduleSpec *st
     if (m->installation && (by == SAME_COMMAND || !stored->job->user[0]))
         return false;
     if (match_is_foreign(m, stored))
-        return by == SAME_LINE;
+        return by == SAME_LINE || by == SAME_USER_AND_COMMAND; /* see similarity() */
     return !cron_entry_is_retired(stored) || by <= SAME_USER_AND_COMMAND ||
-           cli_now_ms() - stored->end_ms < EDIT_MS;
+           cli_now_ms() - stored->end_ms < MATCH_EDIT_MS;
 }
 
 /* A schedule that is kept without an entry is not replaced by a new line for the same program. */
@@ -180,16 +192,65 @@ static bool may_replace(const struct import *m, const struct import_entry *e,
     return e->migrated || (m->installation ? cron_entry_is_mirrored(stored) : !m->o->keeps_removed);
 }
 
-static struct slice key_of(struct import *m, const Chronos__V1__ScheduleSpec *s, enum likeness by) {
-    const char *command = crontab_command_text(s->job, &m->arena);
-
-    return slice_of_text(must_have(arena_printf(
-        &m->arena, "%s\n%s\n%s\n%s", file_of(m, s), by == SAME_COMMAND ? "" : match_user(s),
-        by == SAME_LINE && s->n_cron > 0 ? s->cron[0] : "",
-        by == SAME_PROGRAM ? crontab_program_name(command, &m->arena) : command)));
+static uint64_t hash_text(const char *text, uint64_t seed) {
+    return XXH3_64bits_withSeed(text, strlen(text), seed);
 }
 
-static void pair_by_content(struct matching *x, enum likeness by) {
+static uint64_t hash_variable(const Chronos__V1__JobSpec *job, size_t i) {
+    return hash_text(job->env[i]->value, hash_text(job->env[i]->key, 0));
+}
+
+static uint64_t hash_times(const Chronos__V1__ScheduleSpec *s) {
+    return hash_text(s->n_cron > 0 ? s->cron[0] : "", 0);
+}
+
+static struct slice key_of(struct import *m, const Chronos__V1__ScheduleSpec *s, enum likeness by) {
+    const char *command = crontab_command_text(s->job, &m->arena);
+    uint64_t rest =
+        by == SAME_LINE ? hash_text(s->time_zone[0] ? s->time_zone : "UTC", hash_times(s)) : 0;
+
+    if (by <= SAME_JOB)
+        rest = hash_text(crontab_input_text(s->job, &m->arena), rest);
+    for (size_t i = 0; by <= SAME_JOB && i < s->job->n_env; i++)
+        rest += hash_variable(s->job, i); /* their order has no meaning */
+    return slice_of_text(must_have(
+        arena_printf(&m->arena, "%s\n%s\n%" PRIx64 "\n%s", match_file(m, s),
+                     by == SAME_COMMAND ? "" : match_user(s), rest,
+                     by == SAME_PROGRAM ? crontab_program_name(command, &m->arena) : command)));
+}
+
+/* Returns true if @stored takes part in a round of pairing. Retired schedules have later rounds, so
+ * that they cannot displace a schedule that has just had the entry. */
+static bool is_available(const struct matching *x, const Chronos__V1__ScheduleSpec *stored,
+                         enum likeness by, bool retired) {
+    return cron_entry_is_retired(stored) == retired && !is_claimed(x, stored->name) &&
+           may_pair(x->m, stored, by);
+}
+
+/* A line that is inserted below a comment must not take the schedule of the entry that the comment
+ * was written for. Gives such a schedule back to its unchanged entry. */
+static void return_displaced(struct matching *x) {
+    _cleanup_(bytesmap_done) struct bytesmap takers = {0};
+    struct import *m = x->m;
+
+    for (struct import_entry *e = m->entries; e < m->entries + m->count; e++)
+        if (e->named && e->stored && !cron_entry_is_retired(e->stored) &&
+            !slice_equal(key_of(m, e->stored, SAME_JOB), key_of(m, e->spec, SAME_JOB)))
+            must_do(bytesmap_put(&takers, key_of(m, e->stored, SAME_LINE), e));
+    for (struct import_entry *e = m->entries; e < m->entries + m->count && takers.count > 0; e++) {
+        struct import_entry *taker =
+            e->stored || e->named ? NULL : bytesmap_get(&takers, key_of(m, e->spec, SAME_LINE));
+
+        if (!taker || taker->is_displaced)
+            continue;
+        pair(x, e, taker->stored);
+        taker->stored = NULL;
+        taker->named = false;
+        taker->is_displaced = true;
+    }
+}
+
+static void pair_by_content(struct matching *x, enum likeness by, bool retired) {
     _cleanup_(bytesmap_done) struct bytesmap heads = {0};
     struct import *m = x->m;
 
@@ -197,7 +258,7 @@ static void pair_by_content(struct matching *x, enum likeness by) {
         struct candidate c = {.spec = m->ours.items[i]};
         struct slice key;
 
-        if (is_claimed(x, c.spec->name) || !may_pair(m, c.spec, by))
+        if (!is_available(x, c.spec, by, retired))
             continue;
         key = key_of(m, c.spec, by);
         c.next = bytesmap_get(&heads, key);
@@ -213,11 +274,15 @@ static void pair_by_content(struct matching *x, enum likeness by) {
     }
 }
 
-/* An unpaired entry or schedule, in a list of those with the same file, user and program. */
+/* An unpaired entry or schedule, in a list of those with the same key. */
 struct command {
     Chronos__V1__ScheduleSpec *spec; /* NULL once it is paired */
     struct import_entry *entry;      /* NULL for a schedule */
-    uint64_t *words;                 /* the sorted hashes of the runs of letters and digits */
+    const char *text;
+    uint64_t *words; /* the sorted hashes of the variables, and of the words of command and input */
+    uint64_t times;
+    bool may_be_new; /* an entry that only shares the program; see may_replace() */
+    bool is_foreign; /* a schedule of an earlier installation */
     size_t count;
     struct command *next;
 };
@@ -246,24 +311,33 @@ static size_t hash_words(const char *text, uint64_t *out) {
 }
 
 static void add_command(struct import *m, struct command c, struct command **io_list) {
-    const char *text = crontab_command_text(c.spec->job, &m->arena);
+    const Chronos__V1__JobSpec *job = c.spec->job;
+    const char *input = crontab_input_text(job, &m->arena);
 
-    c.words = must_have(arena_alloc(&m->arena, (hash_words(text, NULL) + 1) * sizeof(*c.words)));
-    c.count = hash_words(text, c.words);
+    c.text = crontab_command_text(job, &m->arena);
+    c.times = hash_times(c.spec);
+    c.words = must_have(arena_alloc(
+        &m->arena,
+        (hash_words(c.text, NULL) + hash_words(input, NULL) + job->n_env + 1) * sizeof(*c.words)));
+    c.count = hash_words(c.text, c.words);
+    c.count += hash_words(input, c.words + c.count);
+    for (size_t i = 0; i < job->n_env; i++)
+        c.words[c.count++] = hash_variable(job, i);
     qsort(c.words, c.count, sizeof(*c.words), compare_hashes);
     c.next = *io_list;
     *io_list = must_have(arena_memdup(&m->arena, &c, sizeof(c)));
 }
 
 /* Returns a score that grows with the share of common words, or 0 if @e may not replace @s. The
- * same time only breaks ties. */
+ * same time, and then the length of the common start of the commands, only break ties. */
 static size_t similarity(const struct import *m, const struct command *e, const struct command *s) {
-    const bool same_time = e->spec->n_cron > 0 && s->spec->n_cron > 0 &&
-                           strcmp(e->spec->cron[0], s->spec->cron[0]) == 0;
-    size_t common = 0;
+    const bool same_time = e->times == s->times;
+    size_t common = 0, start = 0;
 
-    if (!same_time && !may_replace(m, e->entry, s->spec))
+    if (!same_time && (s->is_foreign || (e->may_be_new && !may_replace(m, e->entry, s->spec))))
         return 0;
+    while (start < 255 && e->text[start] && e->text[start] == s->text[start])
+        start++;
     for (size_t i = 0, k = 0; i < e->count && k < s->count;) {
         const int order = compare_hashes(&e->words[i], &s->words[k]);
 
@@ -271,7 +345,7 @@ static size_t similarity(const struct import *m, const struct command *e, const 
         i += order <= 0;
         k += order >= 0;
     }
-    return 1 + same_time + 2 * (1000 * common / (e->count + s->count + 1));
+    return 1 + start + 256 * (same_time + 2 * (100000 * common / (e->count + s->count + 1)));
 }
 
 /* Returns the first unpaired member of @list that is most similar to @to, or NULL. */
@@ -306,8 +380,8 @@ static void pair_group(struct matching *x, const struct group *g) {
     }
 }
 
-/* Pairs the edited entries with the remaining schedules of the same file, user and program. */
-static void pair_by_similarity(struct matching *x) {
+/* Pairs the edited entries with the remaining schedules that are alike by @by. */
+static void pair_by_similarity(struct matching *x, enum likeness by, bool retired) {
     _cleanup_(bytesmap_done) struct bytesmap by_key = {0};
     struct import *m = x->m;
     struct group *groups = must_have(arena_zalloc(&m->arena, (m->count + 1) * sizeof(*groups)));
@@ -320,20 +394,22 @@ static void pair_by_similarity(struct matching *x) {
 
         if (e->stored)
             continue;
-        key = key_of(m, e->spec, SAME_PROGRAM);
+        key = key_of(m, e->spec, by);
         g = bytesmap_get(&by_key, key);
         g = g ? g : &groups[count++];
         must_do(bytesmap_put(&by_key, key, g));
-        add_command(m, (struct command){.spec = e->spec, .entry = e}, &g->entries);
+        add_command(m,
+                    (struct command){.spec = e->spec, .entry = e, .may_be_new = by == SAME_PROGRAM},
+                    &g->entries);
     }
     for (size_t i = m->ours.count; count > 0 && i-- > 0;) {
         Chronos__V1__ScheduleSpec *s = m->ours.items[i];
-        struct group *g = is_claimed(x, s->name) || !may_pair(m, s, SAME_PROGRAM)
-                              ? NULL
-                              : bytesmap_get(&by_key, key_of(m, s, SAME_PROGRAM));
+        struct group *g =
+            is_available(x, s, by, retired) ? bytesmap_get(&by_key, key_of(m, s, by)) : NULL;
 
         if (g)
-            add_command(m, (struct command){.spec = s}, &g->schedules);
+            add_command(m, (struct command){.spec = s, .is_foreign = match_is_foreign(m, s)},
+                        &g->schedules);
     }
     for (size_t i = 0; i < count; i++)
         pair_group(x, &groups[i]);
@@ -391,10 +467,16 @@ int match_entries(struct import *m) {
         if (e->named)
             claim(&x, e->spec->name);
     }
-    for (int by = 0; r == 0 && by < SAME_PROGRAM; by++)
-        pair_by_content(&x, (enum likeness) by);
-    if (r == 0)
-        pair_by_similarity(&x);
+    for (int retired = 0; r == 0 && retired <= 1; retired++) {
+        pair_by_content(&x, SAME_LINE, retired);
+        if (m->installation && !retired)
+            return_displaced(&x);
+        pair_by_content(&x, SAME_JOB, retired);
+    }
+    for (int by = SAME_USER_AND_COMMAND; r == 0 && by <= SAME_PROGRAM; by++) {
+        pair_by_similarity(&x, (enum likeness) by, /* retired= */ false);
+        pair_by_similarity(&x, (enum likeness) by, /* retired= */ true);
+    }
     for (struct import_entry *e = m->entries; r == 0 && e < end; e++)
         if (!e->stored && !e->named && !m->installation)
             r = pair_by_name(&x, e);

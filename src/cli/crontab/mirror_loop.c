@@ -138,7 +138,7 @@ static void compare(struct loop *l, struct mirror *x, enum cron_mode mode) {
         cron_daemon_mark_booted();
     l->booted = false;
     l->failing_since_ms = 0;
-    l->compare_ms = steady_ms() + (l->rejected[0] ? READ_MS : COMPARE_MS);
+    l->compare_ms = steady_ms() + (l->rejected[0] || x->m.hides_pauses ? READ_MS : COMPARE_MS);
     if (mode == CRON_MODE_RETIRE && !l->rejected[0])
         (void) !worker_dir_set_cron_mode(l->dir, CRON_MODE_OFF); /* or the next pass tries again */
 }

@@ -13,7 +13,6 @@
 #define HISTORY_MS (30 * 24 * 3600 * 1000LL) /* the life of a schedule whose entry was removed */
 #define NUMBERS_TRIED 9                      /* later names end with a part of the entry's digest */
 #define NAMES_TRIED 12
-#define EDITED_LABEL CRONTAB_LABEL_PREFIX "edited" /* the command has changed during a pause */
 
 static int fail(const struct client_error *e, struct errtext *reterr) {
     if (e->code == RPC_DEADLINE_EXCEEDED)
@@ -39,26 +38,6 @@ static bool is_current(struct mirror *x, const struct import_entry *e) {
            !schedule_spec_changes(e->stored, wanted, &x->m.arena);
 }
 
-/* Reports an entry that has inherited the pause of another command, because it may be a different
- * job. A label keeps that fact until the pause ends or a comment names the schedule. */
-static void report_inherited_pause(struct mirror *x, const struct import_entry *e) {
-    struct arena *arena = &x->m.arena;
-
-    if (!e->stored || e->named || !cron_entry_is_mirrored(e->stored) ||
-        !match_is_paused(&x->m, e->stored) ||
-        (!schedule_spec_label(e->stored, EDITED_LABEL)[0] &&
-         strcmp(crontab_command_text(e->stored->job, arena),
-                crontab_command_text(e->spec->job, arena)) == 0))
-        return;
-    schedule_field_put(schedule_field_of("labels", /* job= */ false), &e->spec->base, EDITED_LABEL,
-                       "while-paused", arena);
-    must_print(&x->problems,
-               "%s: the command has changed, but does not run because its schedule is paused; run "
-               "\"chronos schedule resume %s\", or keep the pause with the comment \"# chronos: "
-               "%s\" above the entry\n",
-               e->place, e->stored->name, e->stored->name);
-}
-
 int mirror_fetch(struct mirror *x, struct errtext *reterr) {
     Chronos__V1__ListCronEntriesRequest req = CHRONOS__V1__LIST_CRON_ENTRIES_REQUEST__INIT;
     struct client_error e;
@@ -77,8 +56,13 @@ int mirror_fetch(struct mirror *x, struct errtext *reterr) {
         req.page_token = must_have(arena_strdup(&x->m.arena, res->next_page_token));
     } while (req.page_token[0]);
     match_offline(&x->m);
+    import_review_pauses(&x->m, /* creates_paused= */ false, &x->problems);
     for (struct import_entry *i = x->m.entries; i < x->m.entries + x->m.count; i++) {
-        report_inherited_pause(x, i);
+        if (i->is_displaced)
+            must_print(&x->problems,
+                       "%s: the comment names the schedule of another entry, and is ignored; move "
+                       "it above that entry, or remove it\n",
+                       i->place);
         i->is_current = i->stored && is_current(x, i);
     }
     return 0;
@@ -167,8 +151,8 @@ static int apply_entry(struct mirror *x, const struct import_entry *e,
     const enum mirror_action action = mirror_action_of(e);
     int r = action == MIRROR_KEEP ? 0 : put(x, e, reterr);
 
-    /* The schedule of an active line was paused only because cron ran that line. */
-    if (r == 0 && action == MIRROR_ADOPT && !e->migrated && match_is_paused(&x->m, e->stored))
+    if (r == 0 && action == MIRROR_ADOPT && match_is_paused(&x->m, e->stored) &&
+        !match_is_held(&x->m, e->stored))
         r = change(x, CHANGE(RESUME), e->spec->name, NULL, "resumed", reterr);
     if (r == 0 && x->runs_new_boots && cron_is_reboot(e->spec->cron[0]) &&
         (action == MIRROR_CREATE ||

@@ -567,7 +567,7 @@ static int take_step(struct plan *p, const struct step *s, struct client_error *
     case ACTION_UPDATE:
         r = redefine(p, s, e);
         if (r == 0 && s->pause != SCHEDULE_PAUSE_UNSAID)
-            r = schedule_try_pause(p->client, s->name, s->pause == SCHEDULE_PAUSE_ON, e);
+            r = schedule_try_pause(p->client, s->name, s->pause == SCHEDULE_PAUSE_ON, "", e);
         break;
     case ACTION_DELETE:
         r = schedule_try_delete(p->client, s->name, s->version, /* cancel_open_runs= */ false, e);

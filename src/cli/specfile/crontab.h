@@ -62,6 +62,8 @@ const char *crontab_mailto(const Chronos__V1__ScheduleSpec *spec);
 const char *crontab_recipients(const Chronos__V1__ScheduleSpec *spec);
 /* Returns the command of @job as one shell command, without its standard input. */
 const char *crontab_command_text(const Chronos__V1__JobSpec *job, struct arena *arena);
+/* Returns the standard input that the command of @job provides, or "". */
+const char *crontab_input_text(const Chronos__V1__JobSpec *job, struct arena *arena);
 
 /* Writes the schedules, not necessarily in the same order. If @user_column, @default_user is the
  * user of jobs that name none; it may be NULL. A schedule that a crontab cannot express is replaced

@@ -85,7 +85,7 @@ static struct slice without_version(struct slice name) {
 static bool is_number(struct slice word) {
     size_t digits = strspn((const char *) word.data, "0123456789.");
 
-    return digits > 0 && digits + 1 >= word.len; /* such as 19 or 30m */
+    return isdigit(word.data[0]) && digits + 1 >= word.len; /* such as 19 or 30m */
 }
 
 static bool is_redirection_or_assignment(struct slice word) {

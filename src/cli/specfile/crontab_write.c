@@ -198,6 +198,12 @@ const char *crontab_command_text(const Chronos__V1__JobSpec *job, struct arena *
     return command_of(arena, job).text;
 }
 
+const char *crontab_input_text(const Chronos__V1__JobSpec *job, struct arena *arena) {
+    const char *input = command_of(arena, job).input;
+
+    return input ? input : "";
+}
+
 /* Escapes percent signs, and writes the newlines of the input as percent signs. In a command, it
  * also doubles a backslash that cron would combine with the next character. */
 static void append_escaped(struct buf *out, const char *text, bool is_command) {

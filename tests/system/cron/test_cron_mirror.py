@@ -235,16 +235,39 @@ def test_pause_follows_its_entry(c, w):
     w.settle()
     c.equal("the pause stays with the most similar command", paused(), ["rsync -aH /srv/b /mnt/b"])
     c.check("an alarm reports the changed command",
-            checks.wait_for(lambda: f"{APP}:2: the command has changed" in w.alarms(), 10), w.alarms())
+            checks.wait_for(lambda: f"{APP}:2: the entry has changed" in w.alarms(), 10), w.alarms())
     c.check("and so does status, after the update", "schedule resume web1-rsync-2" in w.cron("status")[1])
     tab(APP, "# chronos: web1-rsync-2", "0 2 31 1 * root rsync -aH /srv/b /mnt/b")
     c.equal("a comment confirms the pause", (w.settle()["problems"], len(paused())), ([], 1))
     tab(APP, "0 2 31 1 * root rsync -aH /srv/d /mnt/d")
-    c.check("another job in its place is reported", "the command has changed" in str(w.settle()["problems"]))
+    c.check("another job in its place is reported", "the entry has changed" in str(w.settle()["problems"]))
+    tab(APP, "0 2 31 1 * root /opt/wrap rsync -aH /srv/d /mnt/d")
+    c.check("so is another program", f"but {APP}:1 (web1-wrap) runs" in str(w.settle()["problems"]), w.cron("status"))
     w.cluster.must("schedule", "resume", "web1-rsync-2")
     os.unlink(APP)
     w.settle()
     c.check("the alarm ends", checks.wait_for(lambda: "crontab" not in w.alarms(), 10), w.alarms())
+
+
+def test_adopted_pause(c, w):
+    """A restore of a backup from before `cron enable` also leaves ordinary schedules for active lines."""
+    lines = ["0 2 31 1 * root /opt/held", "0 2 31 1 * root /opt/waiting"]
+    w.worker.terminate()
+    w.worker.wait(30)
+    tab("/etc/cron.d/adopted", *lines)
+    w.cluster.must("schedule", "import", "/etc/cron.d/adopted", "--worker", "web1", "--paused")
+    w.cluster.must("schedule", "pause", "web1-held")
+    tab("/etc/cron.d/adopted", lines[0] + " --all", lines[1])
+    c.check("an import reports a changed paused entry", "because web1-held is paused" in
+            w.admin("schedule", "import", "/etc/cron.d/adopted", "--paused", "--dry-run")[2])
+    tab("/etc/cron.d/adopted", *lines)
+    w.start_worker()
+    problems = str(w.settle()["problems"])
+    c.equal("the mirror ends only the pause of the import",
+            [w.schedules()[name]["paused"] for name in ("web1-held", "web1-waiting")], [True, False])
+    c.check("and reports the other", "taken over, and does not run because web1-held" in problems, problems)
+    os.unlink("/etc/cron.d/adopted")
+    w.settle()
 
 
 def test_credential(c, w):
@@ -395,7 +418,7 @@ def main():
     cron_host.enter()
     w = World()
     checks.run(*checks.bind(w, test_enable, test_edits, test_overrides, test_pause_follows_its_entry,
-                            test_credential, test_cron_returns, test_hanging_mail,
+                            test_adopted_pause, test_credential, test_cron_returns, test_hanging_mail,
                             test_stale_boot_entry, test_restore,
                             test_reinstall, test_disable, test_migrated_host),
                on_failure=lambda: print(pathlib.Path(f"{w.dir}.log").read_text()[-4000:]))

@@ -226,6 +226,7 @@ static void test_program_names(void **state) {
         {"/usr/bin/flock -n /tmp/sync.lock -c 'sync-orders --all'", "sync-orders"},
         {"A=1 timeout -s KILL 30m sudo -u www php8.2 /srv/artisan -q queue:prune",
          "artisan-queue-prune"},
+        {". /etc/profile; /opt/report x1", "report"},
         {"cd /tmp && echo hello", "echo"},
         {"PGPASSWORD='a b' pg_dump shop", "pg_dump"},
         {"test \"$(date +%d)\" = 01 && perl -e 'sleep int(rand(9))' && certbot renew", "certbot"},
