@@ -64,14 +64,20 @@ def _with_key(error: ApiError, key: str) -> ApiError:
     return error
 
 
+def check_input_size(request: JobRequest[Any]) -> None:
+    """Raises ApiError if the input of a task exceeds the limit."""
+    task = request.spec.get("task")
+    if isinstance(task, dict) and (size := len(to_json(task.get("input")))) > INPUT_BYTES:
+        raise ApiError("INVALID_ARGUMENT", f"spec.task.input has {size} bytes, and the limit is 256 KiB; store it "
+                       "elsewhere and pass a reference")
+
+
 def _encode(request: JobRequest[Any], key: str, trace: dict[str, str]) -> bytes:
     """Returns the SubmitJobRequest. Raises ApiError for an input that could make a node drop the connection."""
     fields = request.fields if "traceparent" in request.fields else trace
     body = to_json({**fields, "spec": request.spec, "idempotency_key": key})
-    task = request.spec.get("task")
-    if len(body) > BATCH_WEIGHT and isinstance(task, dict) and (size := len(to_json(task.get("input")))) > INPUT_BYTES:
-        raise ApiError("INVALID_ARGUMENT", f"spec.task.input has {size} bytes, and the limit is 256 KiB; store it "
-                       "elsewhere and pass a reference")
+    if len(body) > BATCH_WEIGHT:
+        check_input_size(request)
     return body
 
 

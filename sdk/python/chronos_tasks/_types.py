@@ -310,7 +310,8 @@ def _encode_unchanged(hint: Any, value: Any, name: str, sparse_options: tuple[bo
         except (TypeError, ValueError, ArithmeticError, RecursionError) as error:
             problem = str(error)
             if hint is None and "convert=True" in problem:  # Conversion is on, so that advice would mislead.
-                problem = problem.partition(";")[0] + "; annotate the parameter with a type that exists at run time"
+                problem = problem.partition(";")[0] + (
+                    "; pass plain JSON, or use an annotation that exists at run time and that the SDK converts")
     return None, problem
 
 

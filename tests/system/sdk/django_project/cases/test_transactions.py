@@ -11,7 +11,7 @@ from django.db import transaction
 from django.test import TestCase, TransactionTestCase
 from django.test.utils import CaptureQueriesContext
 
-from chronos_tasks import JobRequest, testing
+from chronos_tasks import ApiError, JobRequest, testing
 from chronos_tasks.django import _transactions, app, submit_on_commit, submit_via_outbox
 from chronos_tasks.django.management.commands import chronos_outbox
 from chronos_tasks.django.models import OutboxJob
@@ -81,6 +81,14 @@ class Submits(TransactionTestCase):
             self.assertEqual(logs.output, [])
             store(then=lambda: None)
         self.assertIn("manage.py chronos_outbox --database default", logs.output[0])
+
+    def test_outbox_rejects_what_the_cluster_never_accepts(self):
+        for request, field in ((self.request("x" * 300_000), "input"),
+                               (echo.options(unique="é" * 65).request(1), "key"),
+                               (echo.options(unique="a\0b").request(1), "key")):
+            with self.assertRaisesRegex(ApiError, field):
+                submit_via_outbox(request)
+        self.assertFalse(OutboxJob.objects.exists())
 
     def test_only_commits_submit(self):
         for submit in (submit_on_commit, submit_via_outbox):
