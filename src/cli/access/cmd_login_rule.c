@@ -1,5 +1,6 @@
 /* `chronos login-rule`: creates, lists and deletes the rules of single sign-on. */
 #include "cli/commands.h"
+#include "base/patterns.h"
 #include "cli/access/cmd_token.h"
 #include "cli/call/field_options.h"
 #include "cli/must.h"
@@ -24,11 +25,73 @@ static bool admits_everyone(const struct arg_list *claims) {
     return true;
 }
 
+/* Returns true if the patterns @now allow a name that no pattern of @old does. An empty list allows
+ * every name. */
+static bool allows_more(char *const *old, size_t old_count, char *const *now, size_t count) {
+    for (size_t i = 0; old_count > 0 && i < MAX(count, (size_t) 1); i++) {
+        bool covered = false;
+
+        for (size_t k = 0; k < old_count; k++)
+            covered = covered || patterns_have(old[k], slice_of_text(count > 0 ? now[i] : "*"));
+        if (!covered)
+            return true;
+    }
+    return false;
+}
+
+/* Returns the kinds of job that @t may run, as a bit mask. */
+static uint32_t kinds_of(const Chronos__V1__Token *t) {
+    uint32_t mask = t->n_kinds == 0 ? UINT32_MAX : 0;
+
+    for (size_t i = 0; i < t->n_kinds; i++)
+        mask |= 1U << ((uint32_t) t->kinds[i] % 32);
+    return mask;
+}
+
+/* Prints the new @grant, and compares it with the rule of that name in @before, which may be NULL.
+ */
+static void report_grant(const Chronos__V1__CreateTokenRequest *grant,
+                         const Chronos__V1__ListLoginRulesResponse *before, uint32_t output) {
+    const Chronos__V1__Token now = {.role = grant->role,
+                                    .queues = grant->queues,
+                                    .n_queues = grant->n_queues,
+                                    .schedules = grant->schedules,
+                                    .n_schedules = grant->n_schedules,
+                                    .kinds = grant->kinds,
+                                    .n_kinds = grant->n_kinds};
+    const Chronos__V1__Token *old = NULL;
+
+    for (size_t i = 0; before && i < before->n_rules; i++)
+        if (before->rules[i]->grant && strcmp(before->rules[i]->grant->name, grant->name) == 0)
+            old = before->rules[i]->grant;
+    if (output == CLI_TABLE) {
+        printf("%s is %s: ", grant->name, old ? "replaced" : "created");
+        cmd_token_print_grant(&now);
+    }
+    if (old && (allows_more(old->queues, old->n_queues, now.queues, now.n_queues) ||
+                allows_more(old->schedules, old->n_schedules, now.schedules, now.n_schedules) ||
+                (kinds_of(&now) & ~kinds_of(old)) != 0))
+        text_warn(
+            "%s: this widens the scope of the rule; to keep a limit, repeat the command with "
+            "--queue, --schedules or --kind",
+            grant->name);
+}
+
+/* Reads the rules into *ret. Returns 0, or the exit code after printing the error. */
+static int read_rules(const struct cli_common *common, Chronos__V1__ListLoginRulesResponse **ret) {
+    const Chronos__V1__ListLoginRulesRequest req = CHRONOS__V1__LIST_LOGIN_RULES_REQUEST__INIT;
+    _cleanup_(client_freep) struct client *c = NULL;
+    const int r = cli_connect(common, &c);
+
+    return r != 0 ? r : cli_call(c, "login-rule create", &req.base, ret);
+}
+
 static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     const struct create_values *v = values;
     Chronos__V1__CreateLoginRuleRequest req = CHRONOS__V1__CREATE_LOGIN_RULE_REQUEST__INIT;
     Chronos__V1__CreateTokenRequest grant = CHRONOS__V1__CREATE_TOKEN_REQUEST__INIT;
     _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListLoginRulesResponse *before = NULL;
     _cleanup_(arena_done) struct arena arena;
     int r;
 
@@ -47,9 +110,11 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     req.issuer = (char *) (uintptr_t) (v->issuer ? v->issuer : "");
     req.audience = (char *) (uintptr_t) (v->audience ? v->audience : "");
     req.replace = v->replace;
-    r = cli_request(&v->fields.common, "login-rule create", &req.base, &res);
-    if (r == 0 && v->fields.common.output == CLI_TABLE)
-        printf("%s is created\n", rest[0]);
+    r = v->replace ? read_rules(&v->fields.common, &before) : 0;
+    if (r == 0)
+        r = cli_request(&v->fields.common, "login-rule create", &req.base, &res);
+    if (r == 0)
+        report_grant(&grant, before, v->fields.common.output);
     if (r == 0 && admits_everyone(&v->claims))
         fputs("warning: this rule admits everyone who can log in at the provider\n", stderr);
     return r;

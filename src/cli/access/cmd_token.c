@@ -206,6 +206,13 @@ static const char *rights_text(const Chronos__V1__Token *t, char out[LIST_BYTES]
     return out[0] ? out : "-";
 }
 
+void cmd_token_print_grant(const Chronos__V1__Token *token) {
+    char text[LIST_BYTES];
+
+    printf("role %s, scope %s\n", name_in(schedule_role_names, (int) token->role),
+           scope_text(token, text));
+}
+
 void cmd_token_add_grant(struct table *t, const Chronos__V1__Token *token) {
     char text[LIST_BYTES];
 

@@ -24,6 +24,7 @@ struct put {
     const struct put_values *v;
     struct arena arena;
     Chronos__V1__ScheduleSpec *spec; /* in the arena */
+    int64_t postponed_tick_ms;       /* of the stored schedule */
 };
 
 static Chronos__V1__JobSpec *new_job(struct arena *arena) {
@@ -129,6 +130,7 @@ static int fetch(struct put *p, struct client *c, const char *name, uint64_t *re
     if (schedule_try_get(c, name, &res, &e) != 0)
         return cli_fail(name, &e);
     p->spec = must_have(schedule_spec_copy(res->schedule->spec, &p->arena));
+    p->postponed_tick_ms = res->schedule->postponed_tick_ms;
     *ret_version = res->schedule->version;
     schedule_spec_strip(p->spec);
     if (!p->spec->job) /* the options need a job, even for a workflow */
@@ -207,6 +209,7 @@ static int update(struct put *p, char **rest, size_t rest_count) {
         return cli_fail(rest[0], &e);
     if (strcmp(done, "updated") == 0)
         source_warn_of_edit(before);
+    schedule_warn_of_dropped_run(p->spec, p->postponed_tick_ms);
     r = report(res->schedule, done, p->v->fields.common.output);
     if (p->v->fields.common.output == CLI_TABLE)
         schedule_print_changes(schedule_spec_changes(before, res->schedule->spec, &p->arena));

@@ -213,6 +213,7 @@ static int run_rollback(void *values, char **rest, _unused_ size_t rest_count) {
         return cli_fail_in_file(h.name, &e);
     if (after->schedule->revision != before->schedule->revision)
         source_warn_of_edit(before->schedule->spec);
+    schedule_warn_of_dropped_run(old->spec, before->schedule->postponed_tick_ms);
     if (common->output == CLI_JSON)
         return cli_print_message(&after->schedule->base);
     printf("%s has the definition of revision %" PRIu64 " as revision %" PRIu64 "; next run %s\n",

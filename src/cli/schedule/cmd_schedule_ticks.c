@@ -228,6 +228,15 @@ static int run_backfill(void *values, char **rest, _unused_ size_t rest_count) {
     if (cli_try(c, &req.base, &reply, &e) != 0)
         return fail_backfill(&req, &e);
     report_backfill(v, reply);
+    if (v->only_missed && reply->ticks == 0) {
+        (void) fflush(stdout);
+        fprintf(
+            stderr,
+            "No tick in this range is recorded as not run, other than on days that the schedule's "
+            "calendars skip, which a backfill omits. To start a run now, use \"chronos schedule "
+            "trigger %s\".\n",
+            rest[0]);
+    }
     if (!v->ignore_overlap && (!v->dry_run || v->common.output == CLI_TABLE))
         warn_of_overlap(c, rest[0], reply->ticks, v->dry_run);
     return EXIT_CODE_OK;

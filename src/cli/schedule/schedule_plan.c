@@ -30,6 +30,7 @@ struct step {
     uint64_t version;                /* of the stored one */
     const char *differences;         /* "cron, job.command" */
     int64_t run_before_ms, run_after_ms; /* next runs; 0 = none */
+    int64_t postponed_tick_ms;           /* of the stored one, if it is redefined */
     uint32_t depth;                      /* it comes after those of smaller ones */
     struct schedule_change *changes;
     enum schedule_pause pause; /* what it is to become; UNSAID = it stays */
@@ -107,8 +108,10 @@ static int preview(struct plan *p, struct step *s) {
     else
         req.spec = s->spec;
     req.count = 1;
-    if (cli_try(p->client, &req.base, &res, &e) != 0)
+    if (cli_try(p->client, &req.base, &res, &e) != 0) {
+        s->failed = e.code == RPC_FAILED_PRECONDITION; /* such as a missing secret or calendar */
         return fail(p, s, &e);
+    }
     for (size_t i = 0; s->run_after_ms == 0 && i < res->n_instants; i++) {
         if (res->instants[i]->fires)
             s->run_after_ms = res->instants[i]->start_ms;
@@ -211,6 +214,7 @@ static int compare(struct plan *p, struct step *s, const Chronos__V1__Schedule *
             must_have(arena_printf(p->arena, "%.*s", (int) b.len, (const char *) b.data));
     }
     s->hides_upstreams = p->o->dry_run && count_name(stored->spec, MASKED_VALUE) > 0;
+    s->postponed_tick_ms = s->redefined ? stored->postponed_tick_ms : 0;
     s->version = stored->version;
     s->run_before_ms = stored->next_run_ms;
     s->run_after_ms = s->action == ACTION_UPDATE ? 0 : stored->next_run_ms;
@@ -396,12 +400,14 @@ static int make_plan(struct plan *p) {
     struct client_error e;
     size_t refused = 0;
     uint32_t level = 0;
+    int code = 0;
     int r = client_feature_level(p->client, &level, &e) != 0 ? cli_fail("plan", &e) : 0;
 
     p->knows_sources = level >= FSM_HOSTS_LEVEL;
     for (size_t i = 0; r == 0 && i < p->wanted->count; i++) {
         r = plan_one(p, i);
-        if (r == EXIT_CODE_USAGE) {
+        if (r == EXIT_CODE_USAGE || p->steps[i].failed) {
+            code = code == EXIT_CODE_USAGE ? code : r;
             refused++;
             r = 0;
         }
@@ -409,7 +415,7 @@ static int make_plan(struct plan *p) {
     if (r == 0 && refused > 0) {
         fprintf(stderr, "chronos: %zu of %zu schedules were rejected; nothing was changed\n",
                 refused, p->wanted->count);
-        return EXIT_CODE_USAGE;
+        return code;
     }
     if (r == 0 && p->o->prune)
         r = schedule_each(p->client, &f, plan_prune, p);
@@ -452,6 +458,18 @@ void schedule_print_changes(const struct schedule_change *first) {
             printf("    %s: %s -> %s\n", key, before, after);
         }
     }
+}
+
+void schedule_warn_of_dropped_run(const Chronos__V1__ScheduleSpec *spec,
+                                  int64_t postponed_tick_ms) {
+    char tick[SCHEDULE_INSTANT_BYTES];
+
+    if (postponed_tick_ms != 0 &&
+        spec->on_skipped_day != CHRONOS__V1__SKIPPED_DAY_POLICY__SKIPPED_DAY_POLICY_NEXT)
+        text_warn(
+            "%s: this change drops the postponed run of %s; to make up for it, use \"chronos "
+            "schedule trigger %s\"",
+            spec->name, schedule_print_instant(postponed_tick_ms, tick), spec->name);
 }
 
 void schedule_changes_as_json(const struct schedule_change *first, struct buf *out) {
@@ -654,6 +672,8 @@ int schedule_carry_out(const struct schedule_plan_options *o, const struct sched
         print_plan(&p);
     if (r == 0)
         warn_of_zones(&p);
+    for (size_t i = 0; r == 0 && i < wanted.count; i++)
+        schedule_warn_of_dropped_run(p.steps[i].spec, p.steps[i].postponed_tick_ms);
     if (r == 0 && p.partly_hidden > 0)
         fprintf(
             stderr,

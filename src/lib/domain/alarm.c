@@ -105,7 +105,7 @@ static const struct alarm_type {
                            "set up the worker with its own id")}},
     [ALARM_TOKEN] = {"token", "node",
                      .advice = {MANUAL("Give its clients a new token, and then revoke this one")}},
-    [ALARM_CALENDAR] = {"calendar", "cluster",
+    [ALARM_CALENDAR] = {"calendar", "cluster", .related = "calendar",
                         .advice = {MANUAL("Add later dates with \"chronos calendar set\", or "
                                           "remove the calendar from its schedules")}},
     [ALARM_FORWARD_OUTPUT] = {"forward_output", "worker",

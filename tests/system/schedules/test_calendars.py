@@ -137,8 +137,16 @@ def test_holidays(c: checks.Checks, w: World) -> None:
     c.check("why explains the move", "moved from a skipped day" in w.cli("why", "weekly"), w.cli("why", "weekly"))
     w.cli("schedule", "resume", "paused-before")
     w.cli("schedule", "pause", "paused-after")
-    w.cli("schedule", "update", "retimed", "--cron", "0 11 * * fri")
-    w.cli("schedule", "update", "dropped", "--on-skipped-day", "skip")
+    edited = w.cli("schedule", "export", "dropped").replace("on_skipped_day: next", "on_skipped_day: skip").encode()
+    for args, warns in ((("update", "retimed", "--cron", "0 11 * * fri"), False),
+                        (("apply", "-f", "-", "--dry-run"), True),
+                        (("update", "dropped", "--on-skipped-day", "skip"), True)):
+        code, _, err = w.cluster.cli("schedule", *args, stdin=edited)
+        c.check(f"{args} warns only if it drops the postponed run",
+                code == 0 and ("schedule trigger" in err) == warns, err)
+    code, _, err = w.cluster.cli("schedule", "backfill", "dropped", "--only-missed", "--from", "2027-03-26T00:00:00Z",
+                                 "--until", "2027-03-26T08:00:00Z")
+    c.check("an empty backfill gives the reason", code == 0 and "which a backfill omits" in err, err)
     c.check("a trigger runs on a skipped day", w.call("TriggerSchedule", name="each").outcome.fired)
     for node in w.cluster.nodes:
         node.kill(15)

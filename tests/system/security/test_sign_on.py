@@ -214,6 +214,12 @@ def test_dangerous_rules(c: Checks, w: World) -> None:
         c.check(f"{' '.join(options[-2:])} is rejected", code != 0 and text in err, err)
     c.check("a rule for everyone has a warning", "admits everyone" in create("--claim", "sub=*")[2])
     c.check("another definition needs --replace", "replace" in create("--claim", "sub=u")[2])
+    for limits, scope, widens in (("-q a.*", "a.*", False), ("-q a.eu", "a.eu", False),
+                                  ("-q a.eu -q b", "a.eu,b", True), ("--schedules s", "s", True), ("", "all", True)):
+        code, out, err = create("--claim", "sub=u", "--replace", *limits.split())
+        c.check(f"--replace {limits} prints the grant, and warns only of a wider scope",
+                code == 0 and "x is replaced: role " in out and f"scope {scope}" in out and ("widens" in err) == widens,
+                out + err)
     w.must("login-rule", "delete", "x")
 
 

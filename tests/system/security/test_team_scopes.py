@@ -135,6 +135,34 @@ def test_calendars(c: checks.Checks, w: Billing) -> None:
     w.must("calendar", "delete", "billing.freeze", token=w.operator)
 
 
+def test_calendar_alarms(c: checks.Checks, w: Billing) -> None:
+    def reported(*args: str, **options: Any) -> list[str]:
+        out = w.attempt(*args, **options)[1]
+        return [team for team in teams if f"calendar {team}.old is in use" in out]
+
+    teams = ["billing", "shop"]
+    for team in teams:
+        w.must("calendar", "set", f"{team}.old", "-", stdin="1999-01-01\n")
+        w.must("schedule", "create", f"{team}-old", "-c", "@yearly", "-q", f"{team}.eu", "--skip-days", f"{team}.old",
+               "--", "true")
+    c.require("each calendar has an alarm", checks.wait_for(lambda: reported("status") == teams, 20, 0.1))
+    c.equal("a team sees only its own", reported("status", token=w.operator), ["billing"])
+    w.must("schedule", "delete", "billing-old")
+    code, out, _ = w.attempt("check", token=w.operator)
+    c.check("another team's calendar does not fail the check", code == 0 and "calendar" not in out, out)
+    w.must("schedule", "delete", "shop-old")
+
+
+def test_every_error(c: checks.Checks, w: Billing) -> None:
+    job = {"shell": "true"}
+    schedules = [{"name": "a", "cron": "@daily", "skip_days": ["no-calendar"], "job": job},
+                 {"name": "b", "cron": "@daily", "job": job | {"secrets": {"X": "no-secret"}}},
+                 {"name": "c", "cron": "@daily", "skip_days": ["no-calendar"], "job": job}]
+    code, _, err = w.attempt("schedule", "apply", "-f", "-", "--dry-run", stdin=json.dumps({"schedules": schedules}))
+    c.check("apply reports every missing calendar and secret",
+            code == 1 and err.count("no-calendar") == 2 and "no-secret" in err and "3 of 3" in err, err)
+
+
 def test_notify_warning(c: checks.Checks, w: Billing) -> None:
     def warns(*args: str) -> bool:
         code, _, err = w.attempt("schedule", *args)
@@ -204,5 +232,6 @@ def test_moved_schedule(c: checks.Checks, w: Billing) -> None:
 if __name__ == "__main__":
     world = Billing()
     checks.run(*checks.bind(world, test_jobs, test_nothing_wider, test_schedules, test_apply, test_calendars,
+                            test_calendar_alarms, test_every_error,
                             test_notify_warning, test_notifications, test_moved_schedule),
                on_failure=world.cluster.print_logs)

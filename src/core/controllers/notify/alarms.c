@@ -6,10 +6,12 @@
  * leader cannot observe an alarm, as for the disk of an unreachable node, the alarm keeps its
  * state. Thread: the loop. */
 #include "base/map.h"
+#include "core/controllers/calendar_expiry.h"
 #include "core/controllers/duties.h"
 #include "core/controllers/queues/queue_health.h"
 #include "core/controllers/workers/leases.h"
 #include "core/fsm/command.h"
+#include "lib/cron/calendar.h"
 #include "lib/cron/civil.h"
 
 #include <inttypes.h>
@@ -136,6 +138,8 @@ static void observe_node(struct look *k, const Chronos__V1__NodeStatus *n) {
         if (x->name[0] == '\0' || alarm_is(x, ALARM_NOTIFY) || (!n->is_alive && !dead) ||
             (alarm_is_of_cluster(x) && !self))
             continue;
+        if (x->kind == ALARM_CALENDAR) /* see observe_calendars() */
+            continue;
         if (x->kind == ALARM_BACKUP_FAILED) /* the node shows only one of the two */
             keep_state(k, ALARM_BACKUP_OVERDUE, "");
         observe(k, x, alarm_is_of_cluster(x) ? "" : subject,
@@ -200,6 +204,17 @@ static void observe_queue(struct look *k, const struct history_row *row) {
         keep_state(k, ALARM_QUEUE_STALLED, subject);
 }
 
+static void observe_calendars(struct look *k) {
+    char subject[FSM_ALARM_SUBJECT_BYTES_MAX + 1];
+    struct alarm alarm;
+
+    for (size_t pos = 0; calendar_expiry_next(k->replica, &pos, &alarm);) {
+        (void) snprintf(subject, sizeof(subject), "calendar %.*s", CALENDAR_NAME_BYTES_MAX,
+                        alarm.object);
+        observe(k, &alarm, subject, 0);
+    }
+}
+
 static void observe_all(struct look *k) {
     Chronos__V1__GetClusterStatusResponse s = CHRONOS__V1__GET_CLUSTER_STATUS_RESPONSE__INIT;
     struct replica *r = k->replica;
@@ -223,6 +238,7 @@ static void observe_all(struct look *k) {
     }
     for (size_t i = 0; i < s.n_nodes; i++)
         observe_node(k, s.nodes[i]);
+    observe_calendars(k);
     for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)
         observe_worker(k, w, now_ms);
     for (size_t pos = 0; queue_health_has_alarms(r) && (row = history_next(history_of(r), &pos));)

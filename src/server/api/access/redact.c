@@ -1,6 +1,8 @@
 #include "server/api/access/redact.h"
 
+#include "core/fsm/calendars/calendars.h"
 #include "core/fsm/record.h"
+#include "core/fsm/schedules/schedules.h"
 #include "lib/codec/wire.h"
 #include "lib/domain/alarm.h"
 #include "lib/domain/job_id.h"
@@ -16,6 +18,7 @@
 
 /* The characters of job ids and of the names of schedules. */
 #define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
+#define SCHEDULE_ARENA_BYTES (8UL * 1024 * 1024)
 
 static char *masked(void) {
     return (char *) (uintptr_t) MASKED_VALUE; /* packing only reads it */
@@ -211,6 +214,45 @@ static void hide_queue_alarms(struct api_call *call, Chronos__V1__GetClusterStat
     s->n_active_alarms = kept;
 }
 
+/* Removes the alarms of the calendars that no schedule in the caller's scope uses. If a schedule
+ * cannot be read, all alarms remain, which is safe because every token may read every calendar. */
+static void hide_calendar_alarms(struct api_call *call, Chronos__V1__GetClusterStatusResponse *s) {
+    struct fsm *f = replica_fsm(call->api->replica);
+    _cleanup_(arena_done) struct arena arena = {0};
+    const Chronos__V1__Alarm *hidden[CALENDARS_MAX];
+    size_t count = 0, kept = 0;
+
+    for (size_t i = 0; i < s->n_active_alarms && count < CALENDARS_MAX; i++)
+        if (strcmp(s->active_alarms[i]->name, alarm_kind_name(ALARM_CALENDAR)) == 0 &&
+            s->active_alarms[i]->n_related > 0)
+            hidden[count++] = s->active_alarms[i];
+    arena_init(&arena, SCHEDULE_ARENA_BYTES);
+    for (const struct fsm_schedule *x = fsm_schedule_first(f); x && count > 0; x = x->next) {
+        Chronos__Internal__V1__ScheduleRecord *rec;
+
+        if (!x->skips_days)
+            continue;
+        arena_clear(&arena);
+        if (fsm_read_schedule(f, x->seq, &arena, &rec) != 0)
+            return;
+        if (!access_sees_schedule(access_token(call), rec))
+            continue;
+        for (size_t i = count; i-- > 0;)
+            if (fsm_spec_names_calendar(slice_of(rec->spec.data, rec->spec.len),
+                                        hidden[i]->related[0]->id))
+                hidden[i] = hidden[--count];
+    }
+    for (size_t i = 0; i < s->n_active_alarms; i++) {
+        size_t k = 0;
+
+        while (k < count && hidden[k] != s->active_alarms[i])
+            k++;
+        if (k == count)
+            s->active_alarms[kept++] = s->active_alarms[i];
+    }
+    s->n_active_alarms = kept;
+}
+
 struct bytes *redact_status(struct api_call *call, struct slice status, struct arena *arena) {
     Chronos__V1__GetClusterStatusResponse *s =
         chronos__v1__get_cluster_status_response__unpack(arena_pb(arena), status.len, status.data);
@@ -218,5 +260,7 @@ struct bytes *redact_status(struct api_call *call, struct slice status, struct a
     if (!s || !alarms_upgrade(s, arena))
         return NULL;
     hide_queue_alarms(call, s);
+    if (is_scoped(call))
+        hide_calendar_alarms(call, s);
     return is_scoped(call) && !alarms_hide_jobs(s, arena) ? NULL : api_pack(&s->base);
 }
