@@ -15,7 +15,8 @@ from tests.system.lib.teams import Teams
 
 class Billing(Teams):
     def __init__(self) -> None:
-        super().__init__(1, workers=False, flags=["--notify.allow_addresses", "127.0.0.1"])
+        super().__init__(1, workers=False,
+                         flags=["--notify.allow_addresses", "127.0.0.1", "--notify.alarm_delay", "1s"])
         self.receiver = Receiver()
         self.operator = self.token("lead", "operator", "--queue", "billing.*")
         self.submitter = self.token("app", "submitter", "--queue", "billing.*")
@@ -147,6 +148,10 @@ def test_calendar_alarms(c: checks.Checks, w: Billing) -> None:
                "--", "true")
     c.require("each calendar has an alarm", checks.wait_for(lambda: reported("status") == teams, 20, 0.1))
     c.equal("a team sees only its own", reported("status", token=w.operator), ["billing"])
+    w.must("notify", "create", "alarms", "--webhook", f"{w.receiver.url}/alarms")
+    c.check("each is notified", checks.wait_for(lambda: all(
+        any(f"calendar {team}.old".encode() in r.body for r in w.receiver.of("/alarms")) for team in teams), 30, 0.1))
+    w.must("notify", "delete", "alarms")
     w.must("schedule", "delete", "billing-old")
     code, out, _ = w.attempt("check", token=w.operator)
     c.check("another team's calendar does not fail the check", code == 0 and "calendar" not in out, out)
