@@ -79,13 +79,34 @@ after_install() {
     fi
 }
 
+return_crontabs() {
+    "$PREFIX/bin/chronos" cron disable --if-enabled || warn 'nothing runs the crontabs now; install and start cron'
+}
+
+migrated_crontabs() { grep -rls '^#chronos# ' /etc/crontab /etc/cron.d /var/spool/cron | tr '\n' ' '; }
+
+# Runs before a release that cannot mirror crontabs replaces this one. The crontabs are not changed to match a backup,
+# because it is not known here which backup will be restored, if any.
+before_downgrade() {
+    return_crontabs
+    if [ -n "$(migrated_crontabs)" ]; then
+        warn 'if you restore a backup, the migrated crontab entries of this host may lack their schedules.' \
+            'After the restore, run: chronos migrate-cron'
+    elif has cron || has crond; then
+        warn 'if you restore a backup in which crontab entries of this host were migrated, they will run twice,' \
+            'under cron and as schedules. To prevent that, keep chronos-worker stopped during the restore, and then run:'
+        echo "  chronos schedule pause -l crontab.host=$(uname -n)" >&2
+        echo '  sleep 60; systemctl start chronos-worker' >&2
+    fi
+}
+
 # Runs while the files still exist, and not in an upgrade.
 before_removal() {
     # The worker is still needed to end the schedules of mirrored crontabs.
-    "$PREFIX/bin/chronos" cron disable --if-enabled || warn 'nothing runs the crontabs now; install and start cron'
+    return_crontabs
     services stop
     # The entries are not restored automatically, because their schedules may have moved or been deleted.
-    files=$(grep -rls '^#chronos# ' /etc/crontab /etc/cron.d /var/spool/cron | tr '\n' ' ')
+    files=$(migrated_crontabs)
     if [ -n "$files" ]; then
         warn 'cron does not run the entries that were migrated to Chronos. To enable them again, run:'
         echo "  sed -i --follow-symlinks 's/^#chronos# //' $files" >&2

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Goal: each download works with a real systemd (inside.sh), and so do the procedures of the manual (test_runbooks.py).
 # Method: Debian 12 and 13 boot in private namespaces. On Debian 12, the package replaces that of the previous release.
-# Usage: test_services.sh BUILD_DIR [RELEASE:KIND...|runbooks]
+# Usage: test_services.sh BUILD_DIR [RELEASE:KIND...|runbooks|downgrade]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/package/checks.sh
 need_root
 build=$1
 shift
-[[ $# -gt 0 ]] || set -- bookworm:deb trixie:deb bookworm:rpm trixie:tar runbooks
+[[ $# -gt 0 ]] || set -- bookworm:deb trixie:deb bookworm:rpm trixie:tar runbooks downgrade
 
 work=$(mktemp -d)
 root=$work/root
@@ -56,11 +56,25 @@ UNIT
     ok "the checks on the booted host pass" test -e "$root/test/passed"
 }
 
+downgrade() {
+    local previous shared=$CHRONOS_HOSTS/shared
+    previous=$(dirname "$(tools/previous_release.sh)")
+    "$previous/../tools/deb.sh" "$previous" "$work/old" >/dev/null
+    tools/hosts.sh init "$work"/old/*.deb cron
+    cp "$work"/new/*.deb tests/package/{checks,downgrade}.sh "$shared/"
+    tools/hosts.sh up 1
+    ok "the crontabs survive a downgrade" tools/hosts.sh run 1 'bash /shared/downgrade.sh /root/*.deb /shared/*.deb'
+    tools/hosts.sh down
+}
+
 for part; do
     echo "== $part"
     if [[ $part == runbooks ]]; then
         tools/hosts.sh init "$work"/new/*.deb
         ok "the procedures work" tools/hosts.sh outside tests/package/test_runbooks.py "$build/chronos"
+        tools/hosts.sh down
+    elif [[ $part == downgrade ]]; then
+        downgrade
     else
         prepare "${part%:*}" "${part#*:}"
         boot "${part#*:}"

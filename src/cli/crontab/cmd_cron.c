@@ -126,21 +126,24 @@ static bool differs(struct mirror *x) {
 static int status(struct mirror *x, const struct cron_values *v) {
     static const char *const names[] = {"off", "mirror", "migrated", "off"};
     const enum cron_mode mode = worker_dir_cron_mode(v->data_dir);
-    const bool compares = mode == CRON_MODE_MIRROR || mode == CRON_MODE_WATCH,
+    const bool is_in_use = mode == CRON_MODE_MIRROR || mode == CRON_MODE_WATCH,
                cron_runs = cron_daemon_pid() != 0;
     const struct row *rows = NULL;
     struct errtext why;
     int64_t now_ms;
     bool fetched;
 
-    if (begin(x, v->data_dir, /* locks= */ compares, /* reads= */ compares, &why))
+    if (begin(x, v->data_dir, /* locks= */ is_in_use, /* reads= */ is_in_use, &why))
         return cli_error("cron status: %s", why.s);
-    if (mode == CRON_MODE_WATCH)
+    /* In any mode, an import or a restore can create a schedule for an entry that cron runs. */
+    fetched = (is_in_use || mirror_read(x, &why) == 0) && mirror_fetch(x, &why) == 0;
+    if (mode != CRON_MODE_MIRROR)
         x->problems.len = 0; /* invalid lines concern only cron */
-    fetched = compares && mirror_fetch(x, &why) == 0;
-    if (compares && !fetched)
+    if (!fetched && is_in_use)
         must_print(&x->problems, "the crontabs cannot be compared with the cluster: %s\n", why.s);
-    if (mode == CRON_MODE_WATCH && fetched)
+    else if (!fetched)
+        fprintf(stderr, "The crontabs cannot be compared with the cluster: %s\n", why.s);
+    if (mode != CRON_MODE_MIRROR && fetched)
         mirror_find_disagreements(x, /* is_switch= */ false);
     if (mode == CRON_MODE_MIRROR && fetched && mirror_check(x, &now_ms, &why) != 0)
         must_print(&x->problems, "%s\n", why.s);
@@ -330,9 +333,30 @@ static int enable(struct mirror *x, const struct cron_values *v) {
     return r;
 }
 
+/* Describes the entries whose schedules are paused, because cron will run them. */
+static void describe_paused(struct mirror *x, const char *dir, struct buf *out) {
+    struct errtext why;
+
+    if (begin(x, dir, /* locks= */ false, /* reads= */ true, &why) || mirror_fetch(x, &why)) {
+        must_print(out, "Cron also runs any paused entries. They cannot be listed: %s\n", why.s);
+        return;
+    }
+    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++) {
+        _cleanup_(freep) char *place = text_line(e->place);
+
+        if (e->stored && match_is_paused(&x->m, e->stored))
+            must_print(out, "%s  %s  %s\n",
+                       out->len ? ""
+                                : "Cron also runs these paused entries, unless you comment them "
+                                  "out:\n",
+                       place, e->stored->name);
+    }
+}
+
 static int disable(struct mirror *x, const struct cron_values *v) {
     const enum cron_mode mode = worker_dir_cron_mode(v->data_dir);
     const bool is_mirrored = mode == CRON_MODE_MIRROR;
+    _cleanup_(buf_done) struct buf paused = {0};
     struct errtext why;
     int64_t minute_ms;
     char when[32];
@@ -343,6 +367,9 @@ static int disable(struct mirror *x, const struct cron_values *v) {
         fputs(v->if_enabled ? "" : "Cron already runs the entries.\n", stderr);
         return 0;
     }
+    buf_init(&paused, SCHEDULE_ARENA_BYTES);
+    if (is_mirrored)
+        describe_paused(x, v->data_dir, &paused);
     minute_ms = begin_handover();
     if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &why) : cron_daemon_start(&why))
         return cli_error("cron disable: %s%s", why.s,
@@ -350,10 +377,9 @@ static int disable(struct mirror *x, const struct cron_values *v) {
                              ? "; Chronos still runs the entries until its worker stops"
                              : "");
     r = is_mirrored ? restore_lines() : 0;
-    printf(
-        "Cron runs the entries from %s on. Schedules keep their history and settings, but a pause "
-        "does not apply to cron.\n",
-        text_time_zoned(minute_ms + MINUTE_MS, when));
+    printf("Cron runs the entries from %s on. Schedules keep their history and settings.\n%.*s",
+           text_time_zoned(minute_ms + MINUTE_MS, when), (int) paused.len,
+           paused.len ? (const char *) paused.data : "");
     return r;
 }
 

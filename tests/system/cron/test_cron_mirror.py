@@ -360,6 +360,7 @@ def test_disable(c, w):
             code == 1 and "Chronos runs the crontabs" in out and "cannot be compared" in out, out)
     code, out, err = w.cron("disable", "--yes")
     c.require("disable works without the cluster", code == 0 and w.visible_cron(), (out, err))
+    c.check("and says that it cannot list the paused entries", "cannot be listed" in out, out)
     node.start()
     c.check("the worker ends the schedules later",
             checks.wait_for(lambda: not pathlib.Path(w.dir, "cron/mode").read_text(), 30))
@@ -389,6 +390,15 @@ def test_migrated_host(c, w):
     c.check("the host can switch to mirroring", code == 0 and "taken over" in out, (out, err))
     c.equal("its lines are entries again", crontabs()["/etc/crontab"], original["/etc/crontab"])
     c.equal("and each runs once", w.minute(lambda r: len(r["chronos"]) >= 2), {"chronos": ["root app", "root system"]})
+    w.cluster.must("schedule", "pause", name)
+    out = w.cron("disable")[1]
+    c.check("disable lists the paused entry", out.endswith(f"comment them out:\n  {APP}:1  {name}\n"), out)
+    c.equal("ended schedules are no problem", w.cron("status")[0], 0)
+    tab("/etc/cron.d/imported", "0 0 1 1 * root /opt/yearly")
+    w.cluster.must("schedule", "import", "/etc/cron.d/imported")
+    code, out, _ = w.cron("status")
+    c.check("status reports an imported entry that cron also runs",
+            code == 1 and "imported:1: the entry runs twice" in out, out)
 
 
 def main():
