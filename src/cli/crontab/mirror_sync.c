@@ -253,10 +253,10 @@ void mirror_find_disagreements(struct mirror *x, bool is_switch) {
                        e->place, e->stored->name);
         else if (!is_switch && !e->migrated && is_scheduled && cron_runs &&
                  !match_is_paused(&x->m, e->stored))
-            must_print(
-                &x->problems,
-                "%s: the entry runs twice, under cron and as %s; run \"chronos migrate-cron\"\n",
-                e->place, e->stored->name);
+            must_print(&x->problems,
+                       "%s: the entry runs twice, under cron and as %s; run \"chronos "
+                       "migrate-cron\", or pause the schedule\n",
+                       e->place, e->stored->name);
     }
     for (size_t i = 0; i < disabled.count; i++)
         must_print(&x->problems,
