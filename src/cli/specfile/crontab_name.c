@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/words.h"
 #include "cli/must.h"
+#include "lib/domain/passwords.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -44,7 +45,7 @@ static const char *word_end(const char *p) {
 
     for (char before = '\0'; *p; before = *p++) {
         if (before == '=' && strchr("'\"", *p) && strchr(p + 1, *p))
-            p = strchr(p + 1, *p); /* a quoted value may be a password */
+            p = strchr(p + 1, *p); /* a quoted value is not a program */
         else if (before == '$' && strchr("({", *p))
             depth++;
         else if (depth > 0 && strchr("(){}", *p))
@@ -158,10 +159,23 @@ static const char *with_subcommand(const char *program, const char *p, struct ar
                : program;
 }
 
+/* Overwrites a value and the quotes around it, so that it reads as part of an assignment. */
+static void erase_value(void *arg, size_t start, size_t end) {
+    char *command = arg;
+
+    while (start > 0 && strchr("'\"\\", command[start - 1]))
+        start--;
+    end += strspn(command + end, "'\"\\");
+    memset(command + start, '=', end - start);
+}
+
 const char *crontab_program_name(const char *command, struct arena *arena) {
+    char *erased = must_have(arena_strdup(arena, command));
     struct slice fallback = {0};
 
-    for (const char *p = command; *p; p += strspn(p, SEPARATORS)) {
+    (void) passwords_find(&(struct passwords_word){.text = slice_of_text(command)},
+                          PASSWORDS_AND_ASSIGNMENTS, erase_value, erased);
+    for (const char *p = erased; *p; p += strspn(p, SEPARATORS)) {
         const struct slice name = program_of_command(&p, &fallback);
 
         if (name.len > 0)

@@ -36,32 +36,40 @@ static size_t command_words(const Chronos__V1__JobSpec *job, char ***ret) {
     return is_command ? job_payload_words(job, (char *const **) (uintptr_t) ret) : 0;
 }
 
+struct copy {
+    const char *text;
+    char *out;
+    size_t at, len; /* the bytes read and written */
+};
+
+static void copy_and_mask(void *arg, size_t start, size_t end) {
+    struct copy *c = arg;
+
+    if (c->out)
+        (void) stpcpy(mempcpy(c->out + c->len, c->text + c->at, start - c->at), MASKED_VALUE);
+    c->len += start - c->at + strlen(MASKED_VALUE);
+    c->at = end;
+}
+
 /* Writes word @i with its passwords masked to @out, unless that is NULL. Returns the length. */
 static size_t hide_passwords(char *const *words, size_t i, char *out) {
     const struct passwords_word w = passwords_word_of(words, i);
-    size_t at = 0, len = 0;
+    struct copy c = {.text = words[i], .out = out};
 
-    for (struct slice p; (p = passwords_next(&w, at)).len > 0;
-         at = (size_t) (p.data - w.text.data) + p.len) {
-        const size_t kept = (size_t) (p.data - w.text.data) - at;
-
-        if (out)
-            (void) stpcpy(mempcpy(out + len, words[i] + at, kept), MASKED_VALUE);
-        len += kept + strlen(MASKED_VALUE);
-    }
+    (void) passwords_find(&w, PASSWORDS_AND_EXPORTS, copy_and_mask, &c);
     if (out)
-        (void) stpcpy(out + len, words[i] + at);
-    return len + w.text.len - at;
+        (void) stpcpy(out + c.len, words[i] + c.at);
+    return c.len + w.text.len - c.at;
 }
 
-static bool has_password(char *const *words, size_t i) {
+static bool has_password(char *const *words, size_t i, enum passwords_scope scope) {
     const struct passwords_word w = passwords_word_of(words, i);
 
-    return passwords_next(&w, 0).len > 0;
+    return passwords_find(&w, scope, NULL, NULL) > 0;
 }
 
 static bool has_masked_password(char *const *words, size_t i) {
-    return strstr(words[i], MASKED_VALUE) && has_password(words, i);
+    return strstr(words[i], MASKED_VALUE) && has_password(words, i, PASSWORDS_AND_EXPORTS);
 }
 
 /* Returns true if masking the passwords of word @i of @real gives @text. */
@@ -75,67 +83,17 @@ bool masked_hides_password(const Chronos__V1__JobSpec *job) {
     char **words;
 
     for (size_t i = command_words(job, &words); i-- > 0;)
-        if (has_password(words, i))
+        if (has_password(words, i, PASSWORDS_ONLY))
             return true;
     return false;
 }
 
-/* Sets hidden[i] if byte i of @line belongs to a password in @w. from[k] is the offset in @line of
- * byte k of the word, or @from is NULL if the word is the line. */
-static void mark_passwords(const struct passwords_word *w, const size_t *from, bool *hidden) {
-    size_t at = 0;
-
-    for (struct slice p; (p = passwords_next(w, at)).len > 0;) {
-        const size_t start = (size_t) (p.data - w->text.data);
-
-        at = start + p.len;
-        for (size_t i = from ? from[start] : start; i <= (from ? from[at - 1] : at - 1); i++)
-            hidden[i] = true;
-    }
-}
-
-/* Unquotes each argument of @line and marks its passwords. Stops at any other shell syntax. @text
- * and @from have the size of @line. */
-static void mark_arguments(const char *line, char *text, size_t *from, bool *hidden) {
-    struct passwords_word w = {0};
-
-    for (const char *p = line; *p; p += *p == ' ') {
-        size_t len = 0;
-
-        for (bool quoted = false; *p && (quoted || *p != ' '); p++) {
-            if (*p == '\'') {
-                quoted = !quoted;
-                continue;
-            }
-            if (!quoted && strchr("\"$`&|;<>()\n", *p))
-                return;
-            p += !quoted && *p == '\\' && p[1];
-            from[len] = (size_t) (p - line);
-            text[len++] = *p;
-        }
-        w = (struct passwords_word){slice_of(text, len),
-                                    w.program.data ? w.program : slice_of(text, len), w.text};
-        mark_passwords(&w, from, hidden);
-        text += len;
-    }
-}
-
 char *masked_command_line(const char *line, struct arena *arena) {
-    const size_t len = strlen(line);
-    bool *hidden = arena_zalloc(arena, len + 1);
-    size_t *from = arena_alloc(arena, (len + 1) * sizeof(*from));
-    char *out = arena_alloc(arena, (len + 1) * sizeof(MASKED_VALUE)), *end = out;
+    char *const word = (char *) (uintptr_t) line;
+    char *out = arena_alloc(arena, hide_passwords(&word, 0, NULL) + 1);
 
-    if (!hidden || !from || !out)
-        return NULL;
-    mark_passwords(&(struct passwords_word){.text = slice_of(line, len)}, NULL, hidden);
-    mark_arguments(line, out, from, hidden);
-    for (size_t i = 0; i <= len; i++) {
-        if (!hidden[i])
-            *end++ = line[i];
-        else if (!hidden[i + 1])
-            end = stpcpy(end, MASKED_VALUE);
-    }
+    if (out)
+        (void) hide_passwords(&word, 0, out);
     return out;
 }
 
@@ -148,7 +106,7 @@ int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) {
     for (size_t i = command_words(job, &words); i-- > 0;) {
         char *hidden;
 
-        if (!has_password(words, i))
+        if (!has_password(words, i, PASSWORDS_AND_EXPORTS))
             continue;
         hidden = arena_alloc(arena, hide_passwords(words, i, NULL) + 1);
         if (!hidden)

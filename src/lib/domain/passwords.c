@@ -1,10 +1,56 @@
 #include "lib/domain/passwords.h"
 
+#include "lib/domain/masked.h"
+#include "lib/domain/shell_lexer.h"
+
 #include <ctype.h>
 #include <string.h>
 #include <strings.h>
 
-#define NAME_BYTES_MAX 64
+#define WORD_BYTES_MAX 160
+#define REFERENCE_BYTES_MAX 256
+#define BLANKS " \t\n"
+
+enum program { MYSQL = 1, MONGO = 2, REDIS = 4, LDAP = 8, SSHPASS = 16, CURL = 32 };
+
+/* The text that introduces a value. */
+enum key {
+    KEY_NONE,
+    KEY_NAME,         /* PASSWORD= */
+    KEY_QUERY,        /* ?token= */
+    KEY_VARIABLE,     /* NAME=, whose value is hidden even if it is a reference */
+    KEY_ATTACHED,     /* mysql -p, or curl -u USER: */
+    KEY_URL,          /* ://USER: */
+    KEY_SHORT_OPTION, /* the value is the next word */
+    KEY_LONG_OPTION   /* the same, unless that word is a path or an option */
+};
+
+/* The end of a word, without the quoting of any level. Only blanks separate these words. */
+struct word {
+    uint8_t data[WORD_BYTES_MAX];
+    size_t len;
+};
+
+struct words {
+    struct word current, previous;
+};
+
+struct value {
+    enum key key;
+    size_t level, depth; /* of the lexer, at the key */
+    size_t start, end;
+    bool is_started;
+};
+
+struct scan {
+    struct slice text;
+    enum passwords_scope scope;
+    bool has_exports;
+    unsigned programs; /* those that the current command mentions */
+    struct shell_lexer lexer;
+    struct words words, outer[SHELL_SUBSTITUTIONS_MAX];
+    struct value value;
+};
 
 static bool is_one_of(uint8_t c, const char *set) {
     return c != '\0' && strchr(set, c);
@@ -30,136 +76,277 @@ static bool names_password(struct slice name) {
     return false;
 }
 
-/* Returns the value at @at, without its quotes. An unquoted value also ends at one of @ends. */
-static struct slice value_at(struct slice s, size_t at, const char *ends) {
-    const bool is_quoted = at < s.len && is_one_of(s.data[at], "'\"");
-    const size_t start = at + is_quoted;
-    size_t end = start;
-
-    if (start >= s.len || (s.data[at] != '\'' && is_one_of(s.data[start], "$`/-")))
-        return (struct slice){0};
-    while (end < s.len &&
-           (is_quoted ? s.data[end] != s.data[at]
-                      : !is_one_of(s.data[end], " \t\n;&|<>'\"") && !is_one_of(s.data[end], ends)))
-        end++;
-    return slice_of(s.data + start, end - start);
+static struct slice text_of(const struct word *w) {
+    return slice_of(w->data, w->len);
 }
 
-/* Returns the password in "USER:PASSWORD" at @at. In a URL, an @ must follow. */
-static struct slice after_user(struct slice s, size_t at, bool in_url) {
-    struct slice value;
-
-    at += at < s.len && is_one_of(s.data[at], "'\"");
-    for (size_t n = 0; n < NAME_BYTES_MAX && at < s.len && !is_one_of(s.data[at], ":/ \t\n"); n++)
-        at++;
-    if (!has_at(s, at, ":"))
-        return (struct slice){0};
-    value = value_at(s, at + 1, in_url ? "@/" : "");
-    return !in_url || (value.data == s.data + at + 1 && has_at(s, at + 1 + value.len, "@"))
-               ? value
-               : (struct slice){0};
+static bool ends_with(struct slice s, const char *end) {
+    return s.len >= strlen(end) && has_at(s, s.len - strlen(end), end);
 }
 
-/* Returns true if the name of a program that contains @name comes shortly before @at. */
-static bool follows(struct slice s, size_t at, const char *name) {
-    size_t start = at;
-
-    while (start > 0 && at - start < 256 && !is_one_of(s.data[start - 1], ";|&\n"))
-        start--;
-    return memmem(s.data + start, at - start, name, strlen(name));
+static bool contains(struct slice s, const char *part) {
+    return memmem(s.data, s.len, part, strlen(part));
 }
 
-/* Returns true if the one-letter @option of the program before @at takes a password. */
-static bool takes_password(struct slice s, size_t at, uint8_t option) {
+/* Returns the key that the word @w is, if a blank follows it. */
+static enum key key_of_option(const struct scan *s, struct slice w) {
+    if ((slice_is(w, "-p") && (s->programs & (MONGO | SSHPASS))) ||
+        (slice_is(w, "-a") && (s->programs & REDIS)) ||
+        (slice_is(w, "-w") && (s->programs & LDAP)) ||
+        (slice_is(w, "Bearer") && ends_with(text_of(&s->words.previous), ":")))
+        return KEY_SHORT_OPTION;
+    return has_at(w, 0, "-") && !has_at(w, 0, "--no-") && !contains(w, "=") && names_password(w)
+               ? KEY_LONG_OPTION
+               : KEY_NONE;
+}
+
+/* Returns the key that the start of a word, @w, forms with the next byte @c. */
+static enum key key_in_word(const struct scan *s, struct slice w, uint8_t c) {
+    const struct slice previous = text_of(&s->words.previous);
+    size_t user = w.len;
+
+    if (c == '=' && w.len > 0 &&
+        ((s->scope == PASSWORDS_AND_ASSIGNMENTS &&
+          (isalnum(w.data[w.len - 1]) || w.data[w.len - 1] == '_')) ||
+         (s->has_exports && slice_is(previous, "export") &&
+          s->lexer.levels[0].quote == SHELL_UNQUOTED)))
+        return KEY_VARIABLE;
+    if (c == '=' && names_password(w))
+        return contains(w, "?") ? KEY_QUERY : KEY_NAME;
+    if (c == 'p' && slice_is(w, "-") && (s->programs & MYSQL))
+        return KEY_ATTACHED;
+    if (c != ':')
+        return KEY_NONE;
+    if ((s->programs & CURL) && (slice_is(previous, "-u") || slice_is(previous, "--user")))
+        return KEY_ATTACHED;
+    while (user > 0 && !is_one_of(w.data[user - 1], ":/"))
+        user--;
+    return ends_with(slice_of(w.data, user), "://") ? KEY_URL : KEY_NONE;
+}
+
+/* Adds @c to the current word. Returns the key that it completes. */
+static enum key add_byte(struct scan *s, uint8_t c) {
     static const struct {
-        const char *program;
-        uint8_t option;
-    } known[] = {{"mongo", 'p'}, {"redis-cli", 'a'}, {"ldap", 'w'}};
+        const char *name;
+        enum program program;
+    } known[] = {{"mysql", MYSQL}, {"mariadb", MYSQL},   {"mongo", MONGO}, {"redis-cli", REDIS},
+                 {"ldap", LDAP},   {"sshpass", SSHPASS}, {"curl", CURL}};
+    struct word *w = &s->words.current;
+    enum key key;
 
+    if (!is_one_of(c, BLANKS)) {
+        key = key_in_word(s, text_of(w), c);
+        if (w->len == WORD_BYTES_MAX) {
+            w->len /= 2;
+            memcpy(w->data, w->data + w->len, w->len);
+        }
+        w->data[w->len++] = c;
+        return key;
+    }
+    if (w->len == 0)
+        return KEY_NONE;
     for (size_t i = 0; i < ARRAY_LEN(known); i++)
-        if (option == known[i].option && follows(s, at, known[i].program))
-            return true;
-    return false;
+        if (contains(text_of(w), known[i].name))
+            s->programs |= known[i].program;
+    if (ends_with(text_of(w), "ssh")) /* its -p takes a port */
+        s->programs &= ~(unsigned) SSHPASS;
+    key = key_of_option(s, text_of(w));
+    s->words.previous = *w;
+    w->len = 0;
+    return key;
 }
 
-/* Returns the password that the option at @at introduces, or an empty slice. */
-static struct slice after_option(struct slice s, size_t at) {
-    size_t len = 0;
+/* Returns the deepest level that is known to be a script. */
+static size_t script_level(const struct scan *s, bool at_assignment) {
+    const struct shell_level *l = s->lexer.levels;
+    size_t i = 0;
 
-    if (has_at(s, at, "-p") && (follows(s, at, "mysql") || follows(s, at, "mariadb")))
-        return value_at(s, at + 2, "");
-    if (has_at(s, at, "-p ") && at >= 8 && has_at(s, at - 8, "sshpass "))
-        return value_at(s, at + 3, "");
-    if (at + 3 < s.len && s.data[at + 2] == ' ' && takes_password(s, at, s.data[at + 1]))
-        return value_at(s, at + 3, "");
-    if ((has_at(s, at, "-u ") || has_at(s, at, "--user ")) && follows(s, at, "curl"))
-        return after_user(s, at + (s.data[at + 1] == 'u' ? 3 : 7), /* in_url= */ false);
-    while (len < NAME_BYTES_MAX && at + len < s.len &&
-           (isalpha(s.data[at + len]) || s.data[at + len] == '-'))
-        len++;
-    if (has_at(s, at + len, " ") && !has_at(s, at, "--no-") &&
-        names_password(slice_of(s.data + at, len)))
-        return value_at(s, at + len + 1, "");
-    return (struct slice){0};
+    /* Other programs have -c too, so the word must also look like a script. */
+    while (i + 1 < SHELL_LEVELS && l[i].expects_script &&
+           (l[i + 1].has_blank || (at_assignment && l[i].quote != SHELL_UNQUOTED)))
+        i++;
+    return i;
+}
+
+/* Returns the number of open substitutions of @level and of the levels above it. */
+static size_t depth_at(const struct scan *s, size_t level) {
+    size_t count = 0;
+
+    for (size_t i = 0; i < s->lexer.depth; i++)
+        count += s->lexer.outer[i].level <= level;
+    return count;
+}
+
+static void expect_value(struct scan *s, enum key key) {
+    const struct slice w = text_of(&s->words.current);
+    const size_t level =
+        script_level(s, (key == KEY_NAME || key == KEY_VARIABLE) && !has_at(w, 0, "-"));
+
+    s->value = (struct value){.key = key, .level = level, .depth = depth_at(s, level)};
+}
+
+/* Returns true if the word that starts @s is only $NAME, ${NAME} or the contents of a file. */
+static bool is_expansion(struct slice s) {
+    const bool is_file = has_at(s, 0, "$(cat ") || has_at(s, 0, "$(<") || has_at(s, 0, "`cat ");
+    const bool has_braces = has_at(s, 0, "${");
+    size_t at = 1 + has_braces;
+
+    if (!is_file && s.data[0] != '$')
+        return false;
+    while (at < s.len &&
+           (is_file ? !is_one_of(s.data[at], ")`") : isalnum(s.data[at]) || s.data[at] == '_'))
+        at++;
+    if (at == 1 || ((is_file || has_braces) && (at == s.len || !is_one_of(s.data[at++], ")`}"))))
+        return false;
+    while (at < s.len && (is_one_of(s.data[at], "'\"") || has_at(s, at, "\\\"")))
+        at++;
+    return at == s.len || is_one_of(s.data[at], BLANKS ";&|<>)`@");
+}
+
+/* Returns true if the value that starts at @at is not a password itself. */
+static bool is_reference(const struct scan *s, size_t at) {
+    const struct shell_level *l = s->lexer.levels;
+    const enum key key = s->value.key;
+    const uint8_t c = s->text.data[at];
+    size_t i = s->value.level;
+
+    while (i + 1 < SHELL_LEVELS && l[i + 1].has_blank)
+        i++;
+    if (key == KEY_VARIABLE)
+        return false;
+    if (c == '/' || c == '-')
+        return l[i].quote != SHELL_SINGLE &&
+               (key == KEY_LONG_OPTION || (c == '/' && (key == KEY_NAME || key == KEY_QUERY)));
+    return (c == '`' ? l[i].closer == c : l[i].last == c) &&
+           is_expansion(
+               slice_of(s->text.data + at, MIN(s->text.len - at, (size_t) REFERENCE_BYTES_MAX)));
+}
+
+/* Adds the byte at @at to the value. Returns false if the value has ended before that byte. */
+static bool extend_value(struct scan *s, size_t at, struct shell_byte b) {
+    struct value *v = &s->value;
+    const uint8_t c = s->text.data[at];
+    const size_t depth = depth_at(s, v->level);
+    const bool is_nested = s->lexer.is_lost || depth > v->depth;
+
+    if (!is_nested && b.level <= v->level) {
+        if (b.role == SHELL_QUOTING)
+            return true;
+        if (b.role == SHELL_SEPARATOR)
+            return !v->is_started && v->key >= KEY_SHORT_OPTION && isblank(c);
+        if (depth < v->depth)
+            return false;
+    }
+    if (!is_nested && ((v->key == KEY_URL && c == '/') || (v->key == KEY_QUERY && c == '&')))
+        return false;
+    if (!v->is_started) {
+        if (is_reference(s, at))
+            return false;
+        v->start = v->end = at;
+        v->is_started = true;
+        if (has_at(s->text, at, MASKED_VALUE)) /* a masked URL may have lost its @ */
+            v->end += strlen(MASKED_VALUE);
+    }
+    if (v->key != KEY_URL || c == '@')
+        v->end = at + (v->key != KEY_URL);
+    return true;
+}
+
+/* Reads a byte that is not known to belong to a password. Returns the key that it completes. */
+static enum key find_key(struct scan *s, uint8_t c, struct shell_byte b) {
+    const size_t depth = s->lexer.depth;
+
+    if (b.role == SHELL_OPEN) {
+        s->outer[depth - 1] = s->words;
+        s->words.current.len = 0;
+    } else if (b.role == SHELL_CLOSE) {
+        s->words = s->outer[MIN(depth, (size_t) SHELL_SUBSTITUTIONS_MAX - 1)];
+    } else if (b.role != SHELL_QUOTING) {
+        const enum key key = add_byte(s, c);
+
+        if (is_one_of(c, ";|&\n") && depth == 0 && b.level <= script_level(s, false)) {
+            s->programs = 0;
+            s->words.current.len = 0;
+        }
+        return key;
+    }
+    return KEY_NONE;
+}
+
+/* Reads the end of another argument of the command. Returns the key that the argument is. */
+static enum key add_argument(struct scan *s, struct slice word) {
+    for (size_t i = word.len - MIN(word.len, (size_t) WORD_BYTES_MAX); i < word.len; i++)
+        (void) add_byte(s, is_one_of(word.data[i], BLANKS) ? '=' : word.data[i]);
+    return add_byte(s, ' ');
+}
+
+/* Returns true if @text is a script of crontab_escape(), which a notification may have cut off. */
+static bool has_exports(struct slice text) {
+    return has_at(text, 0, "export ") &&
+           (contains(text, "'; eval '") || contains(text, "'; exec '") || ends_with(text, "..."));
 }
 
 struct passwords_word passwords_word_of(char *const *words, size_t i) {
-    return (struct passwords_word){slice_of_text(words[i]), slice_of_text(words[0]),
+    return (struct passwords_word){slice_of_text(words[i]),
+                                   slice_of(words[0], i > 0 ? strnlen(words[0], 4096) : 0),
                                    slice_of_text(i > 0 ? words[i - 1] : "")};
 }
 
-/* Returns the password that only the other arguments reveal, or an empty slice. */
-static struct slice of_argument(const struct passwords_word *w) {
-    const struct slice option = w->previous, s = w->text;
+size_t passwords_find(const struct passwords_word *w, enum passwords_scope scope, passwords_fn *fn,
+                      void *arg) {
+    struct scan s = {.text = w->text, .scope = scope};
+    struct value *v = &s.value;
+    size_t count = 0;
 
-    if (option.len == 0 || s.len == 0)
-        return (struct slice){0};
-    if (has_at(s, 0, "-p") && (follows(w->program, w->program.len, "mysql") ||
-                               follows(w->program, w->program.len, "mariadb")))
-        return slice_of(s.data + 2, s.len - 2);
-    if ((slice_is(option, "-u") || slice_is(option, "--user")) &&
-        follows(w->program, w->program.len, "curl"))
-        return after_user(s, 0, /* in_url= */ false);
-    if (slice_is(option, "-p") && follows(w->program, w->program.len, "sshpass"))
-        return s;
-    if (option.len == 2 && option.data[0] == '-' &&
-        takes_password(w->program, w->program.len, option.data[1]))
-        return s;
-    return option.data[0] == '-' && !has_at(option, 0, "--no-") &&
-                   !memchr(option.data, '=', option.len) && names_password(option) &&
-                   !is_one_of(s.data[0], "/-")
-               ? s
-               : (struct slice){0};
+    if (w->text.len == 0)
+        return 0;
+    s.has_exports = scope == PASSWORDS_AND_EXPORTS && has_exports(w->text);
+    if (w->program.len > 0 && w->program.data != w->text.data) {
+        shell_lexer_start_argument(&s.lexer, w->previous);
+        (void) add_argument(&s, w->program);
+        expect_value(&s, add_argument(&s, w->previous));
+    }
+    for (size_t at = 0; at <= w->text.len; at++) {
+        const bool is_end = at == w->text.len;
+        const uint8_t c = is_end ? '\0' : w->text.data[at];
+        const struct shell_byte b = shell_lexer_read(&s.lexer, c);
+        enum key key;
+
+        if (v->key != KEY_NONE && (is_end || !extend_value(&s, at, b))) {
+            count += v->end > v->start;
+            if (fn && v->end > v->start)
+                fn(arg, v->start, v->end);
+            *v = (struct value){0};
+        }
+        if (v->is_started && v->key != KEY_URL)
+            continue;
+        key = find_key(&s, c, b);
+        if (key != KEY_NONE && !v->is_started)
+            expect_value(&s, key);
+        else if (key != KEY_NONE) /* the text after ://HOST: contains another key */
+            v->key = KEY_ATTACHED;
+    }
+    return count;
 }
 
-struct slice passwords_next(const struct passwords_word *w, size_t from) {
-    const struct slice text = w->text;
-    struct slice found = from == 0 ? of_argument(w) : (struct slice){0};
+struct search {
+    struct slice text;
+    const char *wanted;
+    size_t at;
+    bool is_found;
+};
 
-    for (size_t at = from; at < text.len && found.len == 0; at++) {
-        if (text.data[at] == '=' && names_password(slice_of(text.data, at)))
-            found = value_at(text, at + 1, "");
-        else if (text.data[at] == '-' && (at == 0 || isblank(text.data[at - 1])))
-            found = after_option(text, at);
-        else if (text.data[at] == ':' && has_at(text, at, "://"))
-            found = after_user(text, at + 3, /* in_url= */ true);
-        else if (text.data[at] == ':' && has_at(text, at, ": Bearer "))
-            found = value_at(text, at + strlen(": Bearer "), "");
-    }
-    return found;
+static void search_before(void *arg, size_t start, size_t end) {
+    struct search *s = arg;
+
+    s->is_found = s->is_found || contains(slice_of(s->text.data + s->at, start - s->at), s->wanted);
+    s->at = end;
 }
 
 bool passwords_search_around(const struct passwords_word *w, const char *wanted) {
-    const struct slice text = w->text;
+    struct search s = {.text = w->text, .wanted = wanted};
 
-    for (size_t at = 0;;) {
-        const struct slice p = passwords_next(w, at);
-        const size_t end = p.len > 0 ? (size_t) (p.data - text.data) : text.len;
-
-        if (memmem(text.data + at, end - at, wanted, strlen(wanted)))
-            return true;
-        if (p.len == 0)
-            return false;
-        at = end + p.len;
-    }
+    (void) passwords_find(w, PASSWORDS_AND_EXPORTS, search_before, &s);
+    search_before(&s, w->text.len, w->text.len);
+    return s.is_found;
 }

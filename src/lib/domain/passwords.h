@@ -10,8 +10,19 @@ struct passwords_word {
 };
 
 struct passwords_word passwords_word_of(char *const *words, size_t i);
-/* Returns the first password in w->text that starts at or after the offset @from, or an empty
- * slice. A value that starts with `$`, a backquote or `/` refers to a password and is not one. */
-struct slice passwords_next(const struct passwords_word *w, size_t from);
+
+enum passwords_scope {
+    PASSWORDS_ONLY,
+    PASSWORDS_AND_EXPORTS,    /* also the crontab variables that crontab_escape() exports */
+    PASSWORDS_AND_ASSIGNMENTS /* also every value in NAME=VALUE */
+};
+
+typedef void passwords_fn(void *arg, size_t start, size_t end);
+/* Calls @fn, unless it is NULL, with the offsets of each password in w->text, in order. Returns
+ * their number. A password extends to the end of its shell word. If that word is quoted inside
+ * another one that is not known to be a script, it extends to the end of the outer word. A path,
+ * $NAME or $(cat FILE) refers to a password and is not one. The time is linear. */
+size_t passwords_find(const struct passwords_word *w, enum passwords_scope scope, passwords_fn *fn,
+                      void *arg);
 /* Returns true if w->text contains @wanted outside its passwords. */
 bool passwords_search_around(const struct passwords_word *w, const char *wanted);
