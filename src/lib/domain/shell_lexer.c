@@ -18,7 +18,11 @@ static bool precedes_script(uint64_t word) {
         if (len == 0)
             return true;
     }
-    return (uint8_t) word == 'c' && (word >> 8 == '-' || word >> 16 == '-' || word >> 24 == '-');
+    if ((uint8_t) word != 'c')
+        return false;
+    while (word > UINT8_MAX && (uint8_t) word != '-')
+        word >>= 8;
+    return word == '-'; /* -c, or a group of options such as -euc */
 }
 
 void shell_lexer_start_argument(struct shell_lexer *x, struct slice previous) {
@@ -76,9 +80,11 @@ static enum shell_role read_byte(struct shell_level *l, uint8_t c) {
     const uint8_t last = l->last;
 
     l->last = 0;
-    if (l->is_escaped || l->quote == SHELL_ARGUMENT) {
-        l->is_escaped = false;
+    if (l->quote == SHELL_ARGUMENT)
         return SHELL_TEXT;
+    if (l->is_escaped) {
+        l->is_escaped = false;
+        return c == '\n' ? SHELL_QUOTING : SHELL_TEXT;
     }
     if (l->quote == SHELL_COMMENT || l->quote == SHELL_DOCUMENT)
         return c == '\n' ? end_word(l, c, last) : SHELL_TEXT;

@@ -36,6 +36,7 @@ static void test_forms(void **state) {
         {"su pg -c \"PGPASSWORD=\\\"a b\\\" psql\"",
          "su pg -c \"PGPASSWORD=\\\"(hidden)\\\" psql\""},
         {"PGPASSWORD=a\\&b$(echo \"c )\" d)`e f` psql", "PGPASSWORD=(hidden) psql"},
+        {"$(which mysql) -pa --token \\\n b", "$(which mysql) -p(hidden) --token \\\n (hidden)"},
         {"X_TOKEN=$'a\\' b'c run", "X_TOKEN=(hidden) run"},
         {"n=$(mysql -e 'a;b' -pa) && run", "n=$(mysql -e 'a;b' -p(hidden)) && run"},
         {"dump -c '--password=a b' 'host=h password=a&b'",
