@@ -300,7 +300,8 @@ def test_failover(c, w):
     (w.dir / "late").touch()
     c.equal("the other job completes", w.wait(late).state, rpc.COMPLETED)
     leader.kill()
-    c.require("there is a new leader", w.cluster.leader(20, other_than=leader))
+    c.require("the remaining node knows a new leader", checks.wait_for(
+        lambda: (view := w.node.status()) and view.leader_id not in (0, leader.id), 20))
     worker.address, worker.request["cursor"] = w.node.address, cursor
     c.equal("a repeated assignment is the same", (worker.finish("FAILED"), first["inputs"]), (first, {"early": 1}))
     c.equal("the next attempt has the newer result", worker.finish("COMPLETED")["inputs"], {"early": 1, "late": None})
