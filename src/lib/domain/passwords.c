@@ -260,7 +260,7 @@ static enum key find_key(struct scan *s, uint8_t c, struct shell_byte b) {
         s->outer[depth - 1] = s->words;
         s->words.current.len = 0;
     } else if (b.role == SHELL_CLOSE) {
-(void) add_byte(s, ' '); /* the last word may name a program */
+        (void) add_byte(s, ' '); /* the last word may name a program */
         s->words = s->outer[MIN(depth, (size_t) SHELL_SUBSTITUTIONS_MAX - 1)];
     } else if (b.role != SHELL_QUOTING) {
         const enum key key = add_byte(s, c);
