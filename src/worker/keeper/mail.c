@@ -19,9 +19,21 @@
 #define WAIT_S 30
 #define LOOK_MS 5
 
+/* Writes the end of the output to @fd if the body lacks it. Returns 0 or -errno. */
+static int append_tail(const struct output *o, int fd) {
+    static const char mark[] = "[chronos: the end of the output follows]\n";
+    static uint8_t tail[OUTPUT_TAIL_BYTES];
+    const uint64_t missing = o->total - MIN(o->kept, (uint64_t) BODY_BYTES_MAX);
+    const size_t len = output_tail(o, tail, (size_t) MIN(missing, (uint64_t) sizeof(tail)));
+    const int r = len > 0 ? files_write_all(fd, mark, strlen(mark)) : 0;
+
+    return r == 0 ? files_write_all(fd, tail, len) : r;
+}
+
 /* Writes the message to @fd. Returns 0 or -errno. */
 static int compose(const struct keeper *k, int fd) {
-    static const char cut[] = "\n[The rest of the output is not in this message.]\n";
+    static const char cut[] =
+        "\n[chronos: the output is cut here, because it is too long for a mail]\n";
     const int output = openat(k->output_dir_fd, k->plan.output, O_RDONLY | O_CLOEXEC);
     int r =
         output < 0 ? -errno : files_write_all(fd, k->plan.mail_header, strlen(k->plan.mail_header));
@@ -30,6 +42,8 @@ static int compose(const struct keeper *k, int fd) {
         r = -errno;
     if (r == 0 && k->output.stored > BODY_BYTES_MAX)
         r = files_write_all(fd, cut, strlen(cut));
+    if (r == 0)
+        r = append_tail(&k->output, fd);
     if (output >= 0)
         (void) close(output);
     return r == 0 && lseek(fd, 0, SEEK_SET) < 0 ? -errno : r;
