@@ -204,7 +204,8 @@ static uint64_t hash_times(const Chronos__V1__ScheduleSpec *s) {
     return hash_text(s->n_cron > 0 ? s->cron[0] : "", 0);
 }
 
-static struct slice key_of(struct import *m, const Chronos__V1__ScheduleSpec *s, enum likeness by) {
+static struct slice key_in(struct import *m, const char *file, const Chronos__V1__ScheduleSpec *s,
+                           enum likeness by) {
     const char *command = crontab_command_text(s->job, &m->arena);
     uint64_t rest =
         by == SAME_LINE ? hash_text(s->time_zone[0] ? s->time_zone : "UTC", hash_times(s)) : 0;
@@ -213,10 +214,13 @@ static struct slice key_of(struct import *m, const Chronos__V1__ScheduleSpec *s,
         rest = hash_text(crontab_input_text(s->job, &m->arena), rest);
     for (size_t i = 0; by <= SAME_JOB && i < s->job->n_env; i++)
         rest += hash_variable(s->job, i); /* their order has no meaning */
-    return slice_of_text(must_have(
-        arena_printf(&m->arena, "%s\n%s\n%" PRIx64 "\n%s", match_file(m, s),
-                     by == SAME_COMMAND ? "" : match_user(s), rest,
-                     by == SAME_PROGRAM ? crontab_program_name(command, &m->arena) : command)));
+    return slice_of_text(must_have(arena_printf(
+        &m->arena, "%s\n%s\n%" PRIx64 "\n%s", file, by == SAME_COMMAND ? "" : match_user(s), rest,
+        by == SAME_PROGRAM ? crontab_program_name(command, &m->arena) : command)));
+}
+
+static struct slice key_of(struct import *m, const Chronos__V1__ScheduleSpec *s, enum likeness by) {
+    return key_in(m, match_file(m, s), s, by);
 }
 
 /* Returns true if @stored takes part in a round of pairing. Retired schedules have later rounds, so
@@ -250,7 +254,8 @@ static void return_displaced(struct matching *x) {
     }
 }
 
-static void pair_by_content(struct matching *x, enum likeness by, bool retired) {
+/* With @moved, pairs mirrored schedules with the entries of any file. */
+static void pair_by_content(struct matching *x, enum likeness by, bool retired, bool moved) {
     _cleanup_(bytesmap_done) struct bytesmap heads = {0};
     struct import *m = x->m;
 
@@ -258,14 +263,17 @@ static void pair_by_content(struct matching *x, enum likeness by, bool retired) 
         struct candidate c = {.spec = m->ours.items[i]};
         struct slice key;
 
-        if (!is_available(x, c.spec, by, retired))
+        if (!is_available(x, c.spec, by, retired) || (moved && !cron_entry_is_mirrored(c.spec)))
             continue;
-        key = key_of(m, c.spec, by);
+        key = key_in(m, moved ? "" : match_file(m, c.spec), c.spec, by);
         c.next = bytesmap_get(&heads, key);
         must_do(bytesmap_put(&heads, key, must_have(arena_memdup(&m->arena, &c, sizeof(c)))));
     }
     for (struct import_entry *e = m->entries; e < m->entries + m->count && heads.count > 0; e++) {
-        struct candidate *c = e->stored ? NULL : bytesmap_get(&heads, key_of(m, e->spec, by));
+        struct candidate *c =
+            e->stored
+                ? NULL
+                : bytesmap_get(&heads, key_in(m, moved ? "" : match_file(m, e->spec), e->spec, by));
 
         if (!c || !c->spec)
             continue;
@@ -468,10 +476,12 @@ int match_entries(struct import *m) {
             claim(&x, e->spec->name);
     }
     for (int retired = 0; r == 0 && retired <= 1; retired++) {
-        pair_by_content(&x, SAME_LINE, retired);
+        pair_by_content(&x, SAME_LINE, retired, /* moved= */ false);
         if (m->installation && !retired)
             return_displaced(&x);
-        pair_by_content(&x, SAME_JOB, retired);
+        pair_by_content(&x, SAME_JOB, retired, /* moved= */ false);
+        for (int by = SAME_LINE; m->installation && by <= SAME_JOB; by++)
+            pair_by_content(&x, (enum likeness) by, retired, /* moved= */ true);
     }
     for (int by = SAME_USER_AND_COMMAND; r == 0 && by <= SAME_PROGRAM; by++) {
         pair_by_similarity(&x, (enum likeness) by, /* retired= */ false);

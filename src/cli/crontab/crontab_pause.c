@@ -1,4 +1,5 @@
-/* Reports the edits after which a pause may apply to the wrong job.
+/* Reports the edits after which a pause, or a setting that suppresses runs, may apply to the wrong
+ * job.
  *
  * No pairing can tell an edited entry from a replaced one, so a person must confirm the result. The
  * mirror overwrites the evidence when it updates the schedules, and therefore keeps it in labels.
@@ -12,9 +13,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Marks a paused schedule whose pause needs confirmation. It has one of the next two values. */
+/* Marks a schedule whose pause or restriction needs confirmation, with one of the next values. */
 #define EDITED_LABEL CRONTAB_LABEL_PREFIX "edited"
 #define WHILE_PAUSED "while-paused"
+#define WHILE_RESTRICTED "while-restricted"
 #define BEFORE_MIRRORING "before-mirroring"
 /* Marks an active schedule that may be the successor of a paused one. The value is a timestamp. */
 #define APPEARED_LABEL CRONTAB_LABEL_PREFIX "appeared"
@@ -23,20 +25,22 @@
 /* These variables do not select a job, even in a file that has only one entry. */
 static const char settings[] = "CONTENT_TYPE LANG LC_ALL MAILFROM MAILTO PATH SHELL";
 
-/* The entries and schedules of one user in one file. */
+/* The entries and schedules of one user in one file, or with one command. */
 struct owner {
     int64_t until_ms;    /* an entry that appears before this time may replace a paused one */
     int64_t appeared_ms; /* when the earliest such entry appeared */
     const char *running; /* a list of the first such entries */
     size_t count;
+    const char *file; /* for a command: the file that it has left, or "" if there are several */
 };
 
 enum sharing { SHARED_BY_SOME, SHARED_BY_ONLY_ENTRY, SHARED_BY_ALL };
 
 struct review {
     struct import *m;
-    struct bytesmap owners;  /* "FILE\nUSER" -> struct owner */
-    struct bytesmap sharing; /* "FILE\nVARIABLE" -> enum sharing */
+    struct bytesmap owners;   /* "FILE\nUSER" -> struct owner */
+    struct bytesmap commands; /* "USER\nCOMMAND" -> struct owner */
+    struct bytesmap sharing;  /* "FILE\nVARIABLE" -> enum sharing */
 };
 
 /* Returns the value for "@file\n@name" in @map. A new value is zeroed, and sets *ret_is_new. */
@@ -59,6 +63,13 @@ static struct owner *owner_of(struct review *v, const Chronos__V1__ScheduleSpec 
 
     return slot_of(v, &v->owners, match_file(v->m, s), match_user(s), sizeof(struct owner),
                    &is_new);
+}
+
+static struct owner *command_of(struct review *v, const Chronos__V1__ScheduleSpec *s) {
+    bool is_new;
+
+    return slot_of(v, &v->commands, match_user(s), crontab_command_text(s->job, &v->m->arena),
+                   sizeof(struct owner), &is_new);
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -146,13 +157,37 @@ static bool stays_paused(const struct import *m, const struct import_entry *e) {
                                                                  : match_is_paused(m, e->stored);
 }
 
-/* Returns the value of EDITED_LABEL for @e, or "" if it has no pause that needs confirmation. */
+/* Returns the name of a setting that suppresses some runs of @s, or NULL. */
+static const char *restriction_of(const Chronos__V1__ScheduleSpec *s) {
+    if (s->n_skip_days > 0)
+        return "skip_days";
+    if (s->n_exclude > 0)
+        return "exclude";
+    if (s->start_ms > cli_now_ms())
+        return "start";
+    if (s->day_match == CHRONOS__V1__DAY_MATCH__DAY_MATCH_AND)
+        return "day_match";
+    return s->max_runs > 0 ? "max_runs" : NULL;
+}
+
+/* Returns true if @e has changed, now or in an earlier pass, while its runs were suppressed. */
+static bool has_inherited_restriction(struct review *v, const struct import_entry *e) {
+    const char *label = v->m->installation ? schedule_spec_label(e->stored, EDITED_LABEL) : "";
+
+    return restriction_of(e->stored) &&
+           ((label[0] && strcmp(label, BEFORE_MIRRORING) != 0) || has_changed(v, e));
+}
+
+/* Returns the value of EDITED_LABEL for @e, or "" if nothing needs confirmation. */
 static const char *doubt_about(struct review *v, const struct import_entry *e) {
     const struct import *m = v->m;
 
-    if (!e->stored || e->named || !may_be_held(m, e->stored) ||
-        (!m->hides_pauses && !stays_paused(m, e)))
+    if (!e->stored || e->named)
         return "";
+    if (!may_be_held(m, e->stored) || (!m->hides_pauses && !stays_paused(m, e)))
+        return has_inherited_restriction(v, e) ? WHILE_RESTRICTED : "";
+    if (strcmp(schedule_spec_label(e->stored, EDITED_LABEL), WHILE_RESTRICTED) == 0)
+        return WHILE_PAUSED;
     if (has_changed(v, e))
         return WHILE_PAUSED;
     if (!m->installation)
@@ -166,6 +201,30 @@ static const char *doubt_about(struct review *v, const struct import_entry *e) {
 /* Returns the time until which a new entry may be the successor of @s, which has no entry. */
 static int64_t replaceable_until(const Chronos__V1__ScheduleSpec *s) {
     return cron_entry_is_retired(s) ? s->end_ms + MATCH_EDIT_MS : INT64_MAX;
+}
+
+static void add_running(struct import *m, struct owner *o, const struct import_entry *e) {
+    if (o->count++ < RUNNING_LISTED)
+        o->running = must_have(arena_printf(&m->arena, "%s%s%s (%s)", o->running ? o->running : "",
+                                            o->running ? ", " : "", e->place, e->spec->name));
+}
+
+/* Records that the paused schedule @s has no entry in its file. */
+static void note_departure(struct review *v, const Chronos__V1__ScheduleSpec *s) {
+    struct owner *o = command_of(v, s);
+    const char *file = match_file(v->m, s);
+
+    o->file = !o->file || strcmp(o->file, file) == 0 ? file : "";
+}
+
+/* Adds @e to the list of its command if it runs, and a paused entry with that command has left
+ * another file. The age of @e does not matter, because a line can be copied before it is deleted.
+ */
+static void note_copy(struct review *v, const struct import_entry *e) {
+    struct owner *o = command_of(v, e->spec);
+
+    if (o->file && strcmp(o->file, match_file(v->m, e->spec)) != 0 && !stays_paused(v->m, e))
+        add_running(v->m, o, e);
 }
 
 /* Adds @e to the list of its owner if it runs, and may be the successor of a paused entry. */
@@ -183,9 +242,7 @@ static void note_running(struct review *v, const struct import_entry *e) {
         return;
     set_label(m, e, APPEARED_LABEL, must_have(arena_printf(&m->arena, "%" PRId64, ms)));
     o->appeared_ms = o->count == 0 ? ms : MIN(o->appeared_ms, ms);
-    if (o->count++ < RUNNING_LISTED)
-        o->running = must_have(arena_printf(&m->arena, "%s%s%s (%s)", o->running ? o->running : "",
-                                            o->running ? ", " : "", e->place, e->spec->name));
+    add_running(m, o, e);
 }
 
 static void print_running(const struct owner *o, struct buf *out) {
@@ -196,8 +253,18 @@ static void print_running(const struct owner *o, struct buf *out) {
 
 static void report_entry(struct review *v, const struct import_entry *e, const char *doubt,
                          struct buf *out) {
-    const char *name = e->stored->name;
+    const char *name = e->stored->name, *setting = restriction_of(e->stored);
 
+    if (strcmp(doubt, WHILE_RESTRICTED) == 0) {
+        if (!setting) /* the start time has just passed */
+            return;
+        must_print(
+            out,
+            "%s: the entry has changed, and may not run because %s has the setting %s; remove "
+            "the setting, or keep it with the comment \"# chronos: %s\" above the entry\n",
+            e->place, name, setting, name);
+        return;
+    }
     must_print(out, "%s: the entry %s because %s is paused", e->place,
                strcmp(doubt, WHILE_PAUSED) == 0 ? "has changed, and does not run"
                                                 : "is taken over, and does not run",
@@ -213,6 +280,8 @@ static void report_removal(struct review *v, const Chronos__V1__ScheduleSpec *s,
     const struct owner *o = owner_of(v, s);
 
     if (o->count == 0 || o->appeared_ms >= replaceable_until(s))
+        o = command_of(v, s);
+    if (o->count == 0)
         return;
     must_print(out, "the paused schedule %s has lost its entry and does not run", s->name);
     print_running(o, out);
@@ -233,6 +302,8 @@ void import_review_pauses(struct import *m, bool creates_paused, struct buf *out
 
         if (o)
             o->until_ms = MAX(o->until_ms, replaceable_until(removed.items[i]));
+        if (o && m->installation && cron_entry_is_mirrored(removed.items[i]))
+            note_departure(&v, removed.items[i]);
     }
     for (size_t i = 0; i < m->count; i++) {
         doubts[i] = doubt_about(&v, &m->entries[i]);
@@ -244,6 +315,8 @@ void import_review_pauses(struct import *m, bool creates_paused, struct buf *out
     for (size_t i = 0; v.owners.count > 0 && i < m->count; i++)
         if (m->entries[i].stored || !creates_paused)
             note_running(&v, &m->entries[i]);
+    for (size_t i = 0; v.commands.count > 0 && i < m->count; i++)
+        note_copy(&v, &m->entries[i]);
     for (size_t i = 0; !m->hides_pauses && i < m->count; i++)
         if (doubts[i][0])
             report_entry(&v, &m->entries[i], doubts[i], out);
@@ -251,6 +324,7 @@ void import_review_pauses(struct import *m, bool creates_paused, struct buf *out
         if (match_is_held(m, removed.items[i]))
             report_removal(&v, removed.items[i], out);
     bytesmap_done(&v.owners);
+    bytesmap_done(&v.commands);
     bytesmap_done(&v.sharing);
 }
 

@@ -128,6 +128,19 @@ def test_hanging_mail(c, w):
     c.check("a sendmail that hangs raises the alarm",
             checks.wait_for(lambda: "sendmail did not exit within" in w.alarms(), 60, 0.5), w.alarms())
     c.check("and is killed", checks.wait_for(lambda: not processes.alive(int((OUT / "hanging").read_text())), 10))
+
+
+def test_long_mail(c, w):
+    def body(name, size, *options):
+        w.cluster.must("job", "submit", "--host", "mailer", "--mail-to", name, *options,
+                       "--shell", f"head -c {size} /dev/zero; echo last")
+        mails = checks.wait_for(lambda: [m for p in pathlib.Path("/var/spool/mail").iterdir()
+                                         if f"To: {name}\n".encode() in (m := p.read_bytes())], 30)
+        return mails[0].count(0), mails[0].endswith(b"last\n")
+    mib, tail = 1 << 20, 65536 - len("last\n")
+    c.equal("a mail has the output up to its limit, and its end", body("cut", 2 * mib), (mib + tail, True))
+    c.equal("without repeating a part", body("near", mib + 9), (mib + 9, True))
+    c.equal("and at most 8 MiB before the end", body("large", 9 * mib, "--output-limit", "16MiB"), (8 * mib + tail, True))
     w.mailer.terminate()
     w.mailer.wait(30)
 
@@ -216,6 +229,9 @@ def test_overrides(c, w):
     spec = w.schedules()["web1-backup"]["spec"]
     c.equal("an edit keeps the timeout", (spec["cron"], spec["job"]["shell"], int(spec["job"]["run_timeout_ms"])),
             (["30 4 * * *"], "/opt/backup --incremental", 7200000))
+    w.cluster.must("schedule", "update", "web1-backup", "--exclude", "* * 1 * *")
+    tab(APP, "30 4 * * * root /opt/backup --other", "@reboot root /opt/warm")
+    c.check("an edit under an exclusion is reported", "web1-backup has the setting exclude" in str(w.settle()["problems"]))
     os.unlink(APP)
     w.settle()
     c.check("a removed entry keeps its schedule", int(w.schedules()["web1-backup"]["spec"]["end_ms"]) > 0)
@@ -230,6 +246,12 @@ def test_pause_follows_its_entry(c, w):
     w.cluster.must("schedule", "pause", "web1-rsync-2")
     tab(APP, "0 2 31 1 * root rsync -a /srv/a /mnt/a", "0 5 31 1 * root rsync -a /srv/b /mnt/b")
     c.equal("a new time is no problem", w.settle()["problems"], [])
+    os.rename(APP, f"{APP}-renamed")
+    c.equal("the pause follows a renamed file",
+            (w.settle()["problems"], "web1-rsync-3" in w.schedules(), w.schedules()["web1-rsync-2"]["finished"]),
+            ([], False, False))
+    os.rename(f"{APP}-renamed", APP)
+    w.settle()
     tab(APP, "0 1 31 1 * root rsync -aH /srv/c /mnt/c", "0 2 31 1 * root rsync -aH /srv/b /mnt/b",
         "0 5 31 1 * root rsync -aH /srv/a /mnt/a")
     w.settle()
@@ -429,7 +451,7 @@ def main():
     w = World()
     checks.run(*checks.bind(w, test_enable, test_edits, test_overrides, test_pause_follows_its_entry,
                             test_adopted_pause, test_credential, test_cron_returns, test_hanging_mail,
-                            test_stale_boot_entry, test_restore,
+                            test_long_mail, test_stale_boot_entry, test_restore,
                             test_reinstall, test_disable, test_migrated_host),
                on_failure=lambda: print(pathlib.Path(f"{w.dir}.log").read_text()[-4000:]))
 

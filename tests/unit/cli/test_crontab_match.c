@@ -43,20 +43,30 @@ static void store(struct world *w, const struct import *m) {
     }
 }
 
+static void read_file(struct import *m, const char *path, const char *text, struct buf *notes) {
+    const struct crontab_file f = {.path = path,
+                                   .identity =
+                                       must_have(arena_printf(&m->arena, "/etc/cron.d/%s", path)),
+                                   .text = text};
+    const struct crontab_options o = import_reader_options(m, &f);
+    struct schedule_list list;
+
+    assert_int_equal(crontab_read(text, strlen(text), &o, &m->arena, &list, notes, NULL), 0);
+}
+
+/* A form feed in @text separates the files "tab" and "other". */
 static void pass(struct world *w, const char *text) {
     static const struct import_options options = {
         .host = "h", .time_zone = "UTC", .is_migration = true};
-    const struct crontab_file f = {.path = "tab", .identity = "/etc/cron.d/tab", .text = text};
+    char *rest = must_have(arena_strdup(&w->arena, text));
     _cleanup_(import_done) struct import m = {0};
     _cleanup_(buf_done) struct buf notes = {0};
-    struct crontab_options o;
-    struct schedule_list list;
 
     assert_int_equal(import_init(&m, &options, "cron"), 0);
     m.installation = "i";
-    o = import_reader_options(&m, &f);
     buf_init(&notes, 65536);
-    assert_int_equal(crontab_read(text, strlen(text), &o, &m.arena, &list, &notes, NULL), 0);
+    read_file(&m, "tab", strsep(&rest, "\f"), &notes);
+    read_file(&m, "other", rest ? rest : "", &notes);
     for (size_t i = 0; i < m.count; i++)
         schedule_field_put(schedule_field_of("labels", /* job= */ false), &m.entries[i].spec->base,
                            CRONTAB_ENTRY_LABEL, "i-t-j", &m.arena);
@@ -99,6 +109,12 @@ static void test_edits(void **state) {
         {LINE("rec a"), LINE("wrap rec a"), "r",
          "h-rec has lost its entry and does not run, but tab:1 (h-wrap) runs"},
         {LINE("rec a"), "0 2 * * * ann wrap rec a\n", "r", NULL},
+        {PROD STAGING, "\f" STAGING PROD, "rp", NULL},
+        {LINE("rec a") LINE("rec b"), LINE("rec c") "\f0 3 * * * root rec a\n", "rp", NULL},
+        {PROD, PROD "\f" PROD, "pr", NULL},
+        {PROD "\f" PROD, "\f" PROD, "r", "h-rec has lost its entry and does not run, but other:2"},
+        {PROD, "\fPATH=/bin\n" PROD, "r", "h-rec has lost its entry and does not run, but other:3"},
+        {LINE("rec a"), "\f" LINE("rec b") "0 2 * * * ann rec a\n", "rr", NULL},
     };
 
     (void) state;
@@ -119,6 +135,53 @@ static void test_edits(void **state) {
         w.schedules[0].paused = false;
         pass(&w, cases[i].after);
         assert_string_equal(w.report, "");
+        arena_done(&w.arena);
+    }
+}
+
+/* Goal: a schedule that has ended returns with its entry in another file. */
+static void test_move_in_two_steps(void **state) {
+    struct world w = {0};
+
+    (void) state;
+    arena_init(&w.arena, SCHEDULE_ARENA_BYTES);
+    pass(&w, PROD);
+    w.schedules[0].paused = true;
+    pass(&w, "");
+    pass(&w, "\f" PROD);
+    assert_int_equal(w.count, 1);
+    assert_string_equal(w.report, "");
+    arena_done(&w.arena);
+}
+
+/* Goal: a changed entry is reported while it has a setting that suppresses runs, until a comment
+ * confirms the setting. */
+static void test_restrictions(void **state) {
+    static const char *const names[] = {"skip_days", "exclude", "start", "day_match", "max_runs"};
+    static const char *const texts[] = {"0 3 * * * root rec a\n", LINE("rec b"), LINE("rec b"),
+                                        "# chronos: h-rec\n" LINE("rec b"), LINE("rec b")};
+    char word[] = "x", *words[] = {word};
+
+    (void) state;
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        struct world w = {0};
+
+        arena_init(&w.arena, SCHEDULE_ARENA_BYTES);
+        pass(&w, LINE("rec a"));
+        for (size_t step = 0; step < ARRAY_LEN(texts); step++) {
+            Chronos__V1__ScheduleSpec *s = w.schedules[0].spec;
+
+            s->skip_days = s->exclude = words;
+            s->n_skip_days = i == 0;
+            s->n_exclude = i == 1;
+            s->start_ms = cli_now_ms() + (i == 2 ? 3600000 : -3600000);
+            if (i == 3)
+                s->day_match = CHRONOS__V1__DAY_MATCH__DAY_MATCH_AND;
+            s->max_runs = i == 4;
+            pass(&w, texts[step]);
+            if (step == 1 || step == 2 ? !strstr(w.report, names[i]) : w.report[0] != '\0')
+                fail_msg("%s, step %zu: \"%s\"", names[i], step, w.report);
+        }
         arena_done(&w.arena);
     }
 }
@@ -184,6 +247,8 @@ static void test_random_edits(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_edits),
+        cmocka_unit_test(test_move_in_two_steps),
+        cmocka_unit_test(test_restrictions),
         cmocka_unit_test(test_random_edits),
     };
 
