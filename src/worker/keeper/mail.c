@@ -9,6 +9,7 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/sendfile.h>
 #include <sys/wait.h>
@@ -22,12 +23,16 @@
 /* Writes the end of the output to @fd if the body lacks it. Returns 0 or -errno. */
 static int append_tail(const struct output *o, int fd) {
     static const char mark[] = "[chronos: the end of the output follows]\n";
-    static uint8_t tail[OUTPUT_TAIL_BYTES];
     const uint64_t missing = o->total - MIN(o->kept, (uint64_t) BODY_BYTES_MAX);
-    const size_t len = output_tail(o, tail, (size_t) MIN(missing, (uint64_t) sizeof(tail)));
-    const int r = len > 0 ? files_write_all(fd, mark, strlen(mark)) : 0;
+    const size_t len = (size_t) MIN(missing, (uint64_t) o->tail_len);
+    _cleanup_(freep) uint8_t *tail = NULL;
+    int r;
 
-    return r == 0 ? files_write_all(fd, tail, len) : r;
+    if (len == 0)
+        return 0;
+    tail = malloc(len);
+    r = tail ? files_write_all(fd, mark, strlen(mark)) : -ENOMEM;
+    return r == 0 ? files_write_all(fd, tail, output_tail(o, tail, len)) : r;
 }
 
 /* Writes the message to @fd. Returns 0 or -errno. */

@@ -140,7 +140,8 @@ def test_long_mail(c, w):
     mib, tail = 1 << 20, 65536 - len("last\n")
     c.equal("a mail has the output up to its limit, and its end", body("cut", 2 * mib), (mib + tail, True))
     c.equal("without repeating a part", body("near", mib + 9), (mib + 9, True))
-    c.equal("and at most 8 MiB before the end", body("large", 9 * mib, "--output-limit", "16MiB"), (8 * mib + tail, True))
+    c.equal("and at most 8 MiB before the end", body("large", 9 * mib, "--output-limit", "16MiB"),
+            (8 * mib + tail, True))
     w.mailer.terminate()
     w.mailer.wait(30)
 
@@ -231,7 +232,8 @@ def test_overrides(c, w):
             (["30 4 * * *"], "/opt/backup --incremental", 7200000))
     w.cluster.must("schedule", "update", "web1-backup", "--exclude", "* * 1 * *")
     tab(APP, "30 4 * * * root /opt/backup --other", "@reboot root /opt/warm")
-    c.check("an edit under an exclusion is reported", "web1-backup has the setting exclude" in str(w.settle()["problems"]))
+    c.check("an edit under an exclusion is reported",
+            "web1-backup has the setting exclude" in str(w.settle()["problems"]))
     os.unlink(APP)
     w.settle()
     c.check("a removed entry keeps its schedule", int(w.schedules()["web1-backup"]["spec"]["end_ms"]) > 0)
