@@ -1,9 +1,10 @@
 /* The reader of crontabs on any bytes, with and without a user column: it refuses with a sentence
  * or accepts, and what it accepts is written as a crontab that is accepted again, with as many
- * schedules as were not left out. */
+ * schedules as were not left out. The same bytes are also searched for passwords. */
 #include "fuzz.h"
 
 #include "cli/specfile/crontab.h"
+#include "lib/domain/passwords.h"
 
 #include <string.h>
 
@@ -24,6 +25,24 @@ static int read_tab(const char *text, size_t len, bool user_column, struct arena
     return r;
 }
 
+/* Checks that the passwords are in order and not empty. @arg points to the end of the last one. */
+static void check_password(void *arg, size_t start, size_t end) {
+    size_t *last = arg;
+
+    ASSERT(*last <= start && start < end);
+    *last = end;
+}
+
+/* The bits of @mode select the scope, and whether @text is a shell line or an argument. */
+static void find_passwords(struct slice text, unsigned mode) {
+    const struct passwords_word w = {text, slice_of_text(mode & 1 ? "mysql" : ""),
+                                     slice_of_text(mode & 2 ? "-c" : "--password")};
+    size_t last = 0;
+
+    (void) passwords_find(&w, (enum passwords_scope)(mode / 4 % 3), check_password, &last);
+    ASSERT(last <= text.len);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct schedule_list l = {0}, again = {0};
     struct arena arena;
@@ -32,6 +51,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
 
     if (size < 1 || size > 16384)
         return 0;
+    find_passwords(slice_of(data + 1, size - 1), data[0] / 2U);
     user_column = data[0] & 1;
     arena_init(&arena, ARENA_BYTES);
     buf_init(&b, ARENA_BYTES);

@@ -267,7 +267,8 @@ static enum key find_key(struct scan *s, uint8_t c, struct shell_byte b) {
 
         if (is_one_of(c, ";|&\n") && depth == 0 && b.level <= script_level(s, false)) {
             s->programs = 0;
-            s->words.current.len = 0;
+            if (c != '&' || !contains(text_of(&s->words.current), "?")) /* an unquoted URL */
+                s->words.current.len = 0;
         }
         return key;
     }

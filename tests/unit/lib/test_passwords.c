@@ -28,6 +28,7 @@ static void test_forms(void **state) {
         {"sync --password s3 --api-key=k", "sync --password (hidden) --api-key=(hidden)"},
         {"wget 'https://ann:pw@db/?token=t&a=1'",
          "wget 'https://ann:(hidden)@db/?token=(hidden)&a=1'"},
+        {"wget http://db/?a=1&key=k", "wget http://db/?a=1&key=(hidden)"},
         {"curl -u ann:pw -H 'Authorization: Bearer t'",
          "curl -u ann:(hidden) -H 'Authorization: Bearer (hidden)'"},
         {"BORG_PASSPHRASE=x borg; redis-cli -a x save",
