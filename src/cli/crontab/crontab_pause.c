@@ -8,6 +8,7 @@
 
 #include "base/words.h"
 #include "cli/must.h"
+#include "cli/specfile/crontab_name.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -25,7 +26,7 @@
 /* These variables do not select a job, even in a file that has only one entry. */
 static const char settings[] = "CONTENT_TYPE LANG LC_ALL MAILFROM MAILTO PATH SHELL";
 
-/* The entries and schedules of one user in one file, or with one command. */
+/* The entries and schedules of one user in one file, or with one command or program. */
 struct owner {
     int64_t until_ms;    /* an entry that appears before this time may replace a paused one */
     int64_t appeared_ms; /* when the earliest such entry appeared */
@@ -40,6 +41,7 @@ struct review {
     struct import *m;
     struct bytesmap owners;   /* "FILE\nUSER" -> struct owner */
     struct bytesmap commands; /* "USER\nCOMMAND" -> struct owner */
+    struct bytesmap programs; /* "USER\nPROGRAM" -> struct owner */
     struct bytesmap sharing;  /* "FILE\nVARIABLE" -> enum sharing */
 };
 
@@ -69,6 +71,15 @@ static struct owner *command_of(struct review *v, const Chronos__V1__ScheduleSpe
     bool is_new;
 
     return slot_of(v, &v->commands, match_user(s), crontab_command_text(s->job, &v->m->arena),
+                   sizeof(struct owner), &is_new);
+}
+
+static struct owner *program_of(struct review *v, const Chronos__V1__ScheduleSpec *s) {
+    struct arena *arena = &v->m->arena;
+    bool is_new;
+
+    return slot_of(v, &v->programs, match_user(s),
+                   crontab_program_name(crontab_command_text(s->job, arena), arena),
                    sizeof(struct owner), &is_new);
 }
 
@@ -211,10 +222,11 @@ static void add_running(struct import *m, struct owner *o, const struct import_e
 
 /* Records that the paused schedule @s has no entry in its file. */
 static void note_departure(struct review *v, const Chronos__V1__ScheduleSpec *s) {
-    struct owner *o = command_of(v, s);
+    struct owner *o = command_of(v, s), *program = program_of(v, s);
     const char *file = match_file(v->m, s);
 
     o->file = !o->file || strcmp(o->file, file) == 0 ? file : "";
+    program->until_ms = MAX(program->until_ms, replaceable_until(s));
 }
 
 /* Adds @e to the list of its command if it runs, and a paused entry with that command has left
@@ -227,10 +239,9 @@ static void note_copy(struct review *v, const struct import_entry *e) {
         add_running(v->m, o, e);
 }
 
-/* Adds @e to the list of its owner if it runs, and may be the successor of a paused entry. */
-static void note_running(struct review *v, const struct import_entry *e) {
+/* Adds @e to the list of @o if it runs, and may be the successor of a paused entry. */
+static void note_running(struct review *v, const struct import_entry *e, struct owner *o) {
     struct import *m = v->m;
-    struct owner *o = owner_of(v, e->spec);
     int64_t ms;
 
     if (o->until_ms == 0 || stays_paused(m, e))
@@ -282,6 +293,8 @@ static void report_removal(struct review *v, const Chronos__V1__ScheduleSpec *s,
     if (o->count == 0 || o->appeared_ms >= replaceable_until(s))
         o = command_of(v, s);
     if (o->count == 0)
+        o = program_of(v, s);
+    if (o->count == 0 || o->appeared_ms >= replaceable_until(s))
         return;
     must_print(out, "the paused schedule %s has lost its entry and does not run", s->name);
     print_running(o, out);
@@ -314,9 +327,11 @@ void import_review_pauses(struct import *m, bool creates_paused, struct buf *out
     }
     for (size_t i = 0; v.owners.count > 0 && i < m->count; i++)
         if (m->entries[i].stored || !creates_paused)
-            note_running(&v, &m->entries[i]);
-    for (size_t i = 0; v.commands.count > 0 && i < m->count; i++)
+            note_running(&v, &m->entries[i], owner_of(&v, m->entries[i].spec));
+    for (size_t i = 0; v.commands.count > 0 && i < m->count; i++) {
         note_copy(&v, &m->entries[i]);
+        note_running(&v, &m->entries[i], program_of(&v, m->entries[i].spec));
+    }
     for (size_t i = 0; !m->hides_pauses && i < m->count; i++)
         if (doubts[i][0])
             report_entry(&v, &m->entries[i], doubts[i], out);
@@ -325,6 +340,7 @@ void import_review_pauses(struct import *m, bool creates_paused, struct buf *out
             report_removal(&v, removed.items[i], out);
     bytesmap_done(&v.owners);
     bytesmap_done(&v.commands);
+    bytesmap_done(&v.programs);
     bytesmap_done(&v.sharing);
 }
 

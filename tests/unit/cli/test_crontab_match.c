@@ -114,7 +114,10 @@ static void test_edits(void **state) {
         {PROD, PROD "\f" PROD, "pr", NULL},
         {PROD "\f" PROD, "\f" PROD, "r", "h-rec has lost its entry and does not run, but other:2"},
         {PROD, "\fPATH=/bin\n" PROD, "r", "h-rec has lost its entry and does not run, but other:3"},
-        {LINE("rec a"), "\f" LINE("rec b") "0 2 * * * ann rec a\n", "rr", NULL},
+        {LINE("rec a"), "\f" LINE("rec b") "0 2 * * * ann rec a\n", "rr",
+         "h-rec has lost its entry and does not run, but other:1 (h-rec-2) runs"},
+        {LINE("rec a"), "\f" LINE("sync a") "0 2 * * * ann rec a\n", "rr", NULL},
+        {LINE("rec a") "\f" LINE("rec b"), "\f" LINE("rec b"), "r", NULL},
     };
 
     (void) state;
