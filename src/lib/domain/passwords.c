@@ -117,7 +117,9 @@ static enum key key_in_word(const struct scan *s, struct slice w, uint8_t c) {
         return KEY_ATTACHED;
     if (c != ':')
         return KEY_NONE;
-    if ((s->programs & CURL) && (slice_is(previous, "-u") || slice_is(previous, "--user")))
+    if ((s->programs & CURL) &&
+        (has_at(w, 0, "-u") || slice_is(previous, "--user") ||
+         (has_at(previous, 0, "-") && !has_at(previous, 0, "--") && ends_with(previous, "u"))))
         return KEY_ATTACHED;
     while (user > 0 && !is_one_of(w.data[user - 1], ":/"))
         user--;

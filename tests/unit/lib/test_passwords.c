@@ -29,6 +29,8 @@ static void test_forms(void **state) {
         {"wget 'https://ann:pw@db/?token=t&a=1'",
          "wget 'https://ann:(hidden)@db/?token=(hidden)&a=1'"},
         {"wget http://db/?a=1&key=k", "wget http://db/?a=1&key=(hidden)"},
+        {"curl -uann:pw db; curl -su ann:pw db",
+         "curl -uann:(hidden) db; curl -su ann:(hidden) db"},
         {"curl -u ann:pw -H 'Authorization: Bearer t'",
          "curl -u ann:(hidden) -H 'Authorization: Bearer (hidden)'"},
         {"BORG_PASSPHRASE=x borg; redis-cli -a x save",
