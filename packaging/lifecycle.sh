@@ -96,7 +96,7 @@ before_downgrade() {
         warn 'if you restore a backup in which crontab entries of this host were migrated, they will run twice,' \
             'under cron and as schedules. To prevent that, keep chronos-worker stopped during the restore, and then run:'
         echo "  chronos schedule pause -l crontab.host=$(uname -n)" >&2
-        echo '  sleep 60; systemctl start chronos-worker' >&2
+        echo 'Wait 60 seconds, and then run: systemctl start chronos-worker' >&2
     fi
 }
 

@@ -98,7 +98,7 @@ def check_records(records: dict[bytes, bytes], level: int) -> Iterator[str]:
 
 def check_jobs(records: dict[bytes, bytes], level: int) -> Iterator[str]:
     jobs = [decode("JobRecord", value) for key, value in records.items() if key.startswith(b"j")]
-    present = {"JobRecord": {name for job in jobs for name in job}, "JobSpec": set()}
+    present: dict[str, set[str]] = {"JobRecord": {name for job in jobs for name in job}, "JobSpec": set()}
     for job in jobs:
         with contextlib.suppress(DecodeError, KeyError):  # Some jobs below level 5 have a placeholder as their spec.
             present["JobSpec"].update(decode("JobSpec", job.get("spec", b"")))

@@ -484,7 +484,10 @@ def test_retention(c, w):
     seen = set()
 
     def removed():
-        seen.add(len(w.client.list(schedule="kept")))
+        # A listing is not a snapshot, so it counts only if no entry was applied while it ran.
+        page = w.client.list_page(schedule="kept")
+        if not page.next_page_token and w.client.list_page(schedule="kept").index == page.index:
+            seen.add(len(page.jobs))
         return 3 in seen
     w.cli("cluster", "retention", "--ended", "24h")  # starts a scan, which otherwise takes up to a minute
     c.check("a run is removed as a whole", checks.wait_for(removed, 20) and seen <= {3, 6}, seen)
