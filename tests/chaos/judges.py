@@ -62,10 +62,12 @@ def real_time(ops):
         if o.d["index"] < before or (o.kind == "submit" and o.d["index"] == before):
             wrong.append((o.kind, o.client, o.node, o.d["index"], "after", before, o.begun))
         if o.kind == "submit":
-            if seen.setdefault(o.d["index"], o.d["job"]) != o.d["job"]:
-                twice.append((o.d["index"], o.d["job"], seen[o.d["index"]]))
+            # A node combines its own concurrent submits into one entry, but never those of other nodes.
+            node, job = seen.setdefault(o.d["index"], (o.node, o.d["job"]))
+            if job != o.d["job"] and node != o.node:
+                twice.append((o.d["index"], o.d["job"], job))
     return _few("calls that went back in time", wrong) + \
-        _few("two submits at one index", twice)
+        _few("submits to two nodes at one index", twice)
 
 
 def watches(events):

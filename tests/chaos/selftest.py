@@ -70,6 +70,10 @@ def run(histories=3000):
         [refused[0]._replace(outcome="unknown")], [Job("j", "k")]))
     _good("in order", judges.real_time(two))
     _bad("a later submit below", judges.real_time([two[0], _submit(6, 9, "l", "m", 2)]))
+    first, second = _submit(0, 5, "k", "j", 3), _submit(1, 6, "l", "m", 3)
+    _good("combined submits", judges.real_time([first, second]))
+    _bad("one index from two nodes", judges.real_time([first, second._replace(node=2)]))
+    _bad("one index for consecutive submits", judges.real_time([first, _submit(6, 9, "l", "m", 3)]))
     _bad("a read of the past", judges.real_time([two[1], _get(10, 12, "j", 3, 3)]))
     _good("a read beside", judges.real_time([two[1], _get(8, 12, "j", 3, 3)]))
     chain = [_event(3, "j", 1), _event(5, "j", 2, **{"from": 1}), _event(7, "j", 3, **{"from": 2})]
