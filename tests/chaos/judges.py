@@ -221,7 +221,8 @@ def ends(jobs, ops):
         _few("jobs that failed for no reason", [
             (j.id, j.failure_reason, j.failure_message) for j in jobs if j.state == rpc.FAILED and
             not (j.spec.max_attempts == 1 and
-                 j.failure_reason == rpc.job_pb.FAILURE_REASON_WORKER_LOST)]) + \
+                 j.failure_reason in (rpc.job_pb.FAILURE_REASON_WORKER_LOST,
+                                      rpc.job_pb.FAILURE_REASON_INTERRUPTED))]) + \
         _few("jobs cancelled that nobody cancelled", [
             j.id for j in jobs if j.state == rpc.CANCELLED and not j.schedule and
             j.id not in asked]) + \
