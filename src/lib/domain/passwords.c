@@ -52,10 +52,6 @@ struct scan {
     struct value value;
 };
 
-static bool is_one_of(uint8_t c, const char *set) {
-    return c != '\0' && strchr(set, c);
-}
-
 static bool has_at(struct slice s, size_t at, const char *word) {
     return strlen(word) <= s.len - at && memcmp(s.data + at, word, strlen(word)) == 0;
 }
@@ -100,6 +96,15 @@ static enum key key_of_option(const struct scan *s, struct slice w) {
                : KEY_NONE;
 }
 
+/* Returns true if @w starts with curl's option -u, alone or after options without a value. */
+static bool starts_with_curl_user(struct slice w) {
+    size_t at = 1;
+
+    while (at < w.len && is_one_of(w.data[at], "#046BGIJLNORSZfgijklnpqsv"))
+        at++;
+    return has_at(w, 0, "-") && has_at(w, at, "u");
+}
+
 /* Returns the key that the start of a word, @w, forms with the next byte @c. */
 static enum key key_in_word(const struct scan *s, struct slice w, uint8_t c) {
     const struct slice previous = text_of(&s->words.previous);
@@ -118,7 +123,7 @@ static enum key key_in_word(const struct scan *s, struct slice w, uint8_t c) {
     if (c != ':')
         return KEY_NONE;
     if ((s->programs & CURL) &&
-        (has_at(w, 0, "-u") || slice_is(previous, "--user") ||
+        (starts_with_curl_user(w) || slice_is(previous, "--user") ||
          (has_at(previous, 0, "-") && !has_at(previous, 0, "--") && ends_with(previous, "u"))))
         return KEY_ATTACHED;
     while (user > 0 && !is_one_of(w.data[user - 1], ":/"))
@@ -269,8 +274,9 @@ static enum key find_key(struct scan *s, uint8_t c, struct shell_byte b) {
 
         if (is_one_of(c, ";|&\n") && depth == 0 && b.level <= script_level(s, false)) {
             s->programs = 0;
-            if (c != '&' || !contains(text_of(&s->words.current), "?")) /* an unquoted URL */
-                s->words.current.len = 0;
+            s->words.current.len = 0;
+            if (c == '&') /* it may start a parameter of an unquoted URL */
+                (void) add_byte(s, c);
         }
         return key;
     }

@@ -2,10 +2,6 @@
 
 #include <string.h>
 
-static bool is_one_of(uint8_t c, const char *set) {
-    return c != '\0' && strchr(set, c);
-}
-
 /* Returns true if a script follows the word whose last bytes are @word. */
 static bool precedes_script(uint64_t word) {
     static const char *const ends[] = {"eval", "-command", "/bash"};

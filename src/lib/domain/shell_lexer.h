@@ -7,6 +7,8 @@
 
 #include "base/bytes.h"
 
+#include <string.h>
+
 #define SHELL_LEVELS 8
 #define SHELL_SUBSTITUTIONS_MAX 16
 
@@ -48,6 +50,10 @@ struct shell_byte {
     enum shell_role role;
     size_t level; /* SHELL_LEVELS for SHELL_TEXT */
 };
+
+static inline bool is_one_of(uint8_t c, const char *set) {
+    return c != '\0' && strchr(set, c);
+}
 
 struct shell_byte shell_lexer_read(struct shell_lexer *x, uint8_t c);
 /* Prepares a zeroed lexer for an argument of a program, which follows the argument @previous. */

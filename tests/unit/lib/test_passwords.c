@@ -12,6 +12,9 @@
 
 #define ARENA_BYTES (1U << 20)
 
+#define FORTY_BYTES "0123456789012345678901234567890123456789"
+#define LONG_WORD FORTY_BYTES FORTY_BYTES FORTY_BYTES FORTY_BYTES FORTY_BYTES
+
 static Chronos__V1__JobSpec shell_job(const char *line) {
     Chronos__V1__JobSpec job = CHRONOS__V1__JOB_SPEC__INIT;
 
@@ -29,6 +32,9 @@ static void test_forms(void **state) {
         {"wget 'https://ann:pw@db/?token=t&a=1'",
          "wget 'https://ann:(hidden)@db/?token=(hidden)&a=1'"},
         {"wget http://db/?a=1&key=k", "wget http://db/?a=1&key=(hidden)"},
+        {"wget http://db/?q=" LONG_WORD "&key=k", "wget http://db/?q=" LONG_WORD "&key=(hidden)"},
+        {"wget db/?a=1&&PGPASSWORD='a&b' psql", "wget db/?a=1&&PGPASSWORD='(hidden)' psql"},
+        {"curl -fsuann:pw -duser:ann db", "curl -fsuann:(hidden) -duser:ann db"},
         {"curl -uann:pw db; curl -su ann:pw db",
          "curl -uann:(hidden) db; curl -su ann:(hidden) db"},
         {"curl -u ann:pw -H 'Authorization: Bearer t'",
