@@ -261,6 +261,30 @@ static void write_for_each(struct writer *w) {
     "DAY\x12\x01"                                                                                  \
     "1\xa0\x0b\x01"
 
+/* A workflow is rerun with parameters. The next run terminates the rerun while an item runs. No
+ * DueJobs may follow, because it would finish the cancellation of the items. */
+static void write_terminated_items(struct writer *w) {
+    const struct put_args flow = {
+        .name = "swap", .steps = "a b@a", .job = "\x12\x04true", .overlap = P_(TERMINATE_OTHER)};
+    Chronos__Internal__V1__RerunWorkflow rerun = CHRONOS__INTERNAL__V1__RERUN_WORKFLOW__INIT;
+    uint64_t run;
+
+    put_ok(w, "put_terminating", cmd_put_schedule(&flow, w->now_ms));
+    rerun.version = w->x.out->results[0].version;
+    rerun.run = put_job(w, "trigger_terminating",
+                        cmd_run_schedule("swap", R_(TRIGGER), NULL, 0, false, "", "", w->now_ms));
+    write_attempt(w, rerun.run, NULL);
+    put_ok(w, "due", cmd_due(w->now_ms));
+    rerun.current_definition = true;
+    rerun.params = pb_binary(PARAMS);
+    run = put_job(w, "rerun_with_params", COMMAND(RERUN_WORKFLOW, rerun, w->now_ms));
+    write_attempt(w, run, "[1,2]");
+    put_ok(w, "due_items", cmd_due(w->now_ms));
+    (void) write_start(w, run + 2, "host");
+    put_ok(w, "trigger_terminates",
+           cmd_run_schedule("swap", R_(TRIGGER), NULL, 0, false, "", "", w->now_ms));
+}
+
 /* Creates or replaces a schedule that has a parameter and skips a calendar's days. */
 static void write_definition(struct writer *w, const char *name, bool create, bool required) {
     Chronos__Internal__V1__PutSchedule m = CHRONOS__INTERNAL__V1__PUT_SCHEDULE__INIT;
@@ -270,7 +294,8 @@ static void write_definition(struct writer *w, const char *name, bool create, bo
     uint8_t packed[256];
 
     param.name = pb_text("DAY");
-    param.default_value = pb_text("1");
+    param.required = required;
+    param.default_value = pb_text(required ? "" : "1");
     spec.name = m.name = pb_text(name);
     spec.description = pb_text(create ? "first" : "second");
     spec.source = pb_text("team");
@@ -283,7 +308,7 @@ static void write_definition(struct writer *w, const char *name, bool create, bo
     m.spec.len = chronos__v1__schedule_spec__pack(&spec, packed);
     m.job = pb_binary("\x12\x04true");
     m.params = pb_binary(PARAMS);
-    m.params_required = param.required = required;
+    m.params_required = required;
     m.create = create;
     m.max_attempts = 1;
     m.queue = pb_text("default");
@@ -449,6 +474,7 @@ void write_level_5(struct writer *w) {
     write_for_each(w);
     write_calendar(w);
     write_health(w);
+    write_terminated_items(w);
     write_logins(w);
     write_maintenance(w);
 }

@@ -34,7 +34,10 @@ SCHEDULES = """schedules:
     time_zone: Europe/Berlin
     skip_days: [holidays]
     on_skipped_day: next
-    params: [{name: LEVEL, type: integer, default: 6, min: 1, max: 9}]
+    params:
+      - {name: LEVEL, type: integer, default: 6, min: 1, max: 9}
+      - {name: REGION, description: The office, default: north, choices: [north, south]}
+      - {name: TAG, default: a, max_bytes: 8, chars: a-z}
     job: {shell: 'echo "$LEVEL"'}
   - {name: archive, after: payroll, job: {noop: true}}
   - {name: hosts, cron: "@manual", job: {command: ["true"], run_on: each}}
