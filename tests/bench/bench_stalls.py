@@ -48,9 +48,10 @@ VALID = {"SubmitJob": {"spec": NOOP},
          "TriggerSchedule": {"name": "small"},
          "SetQueue": {"name": "generated", "settings": {}},
          "CreateToken": {"name": "generated", "role": "ROLE_VIEWER"}}
+PAYLOADS = {field.name for field in rpc.job_pb.JobSpec.DESCRIPTOR.oneofs_by_name["payload"].fields}
 LAST = ("TransferLeader", "OpenCluster")  # they change how later requests are served
 MODULES = (rpc.service_pb, rpc.schedules_pb, rpc.queues_pb, rpc.notify_pb, rpc.cluster_pb,
-           rpc.access_pb, rpc.join_pb, rpc.worker_pb)
+           rpc.access_pb, rpc.join_pb, rpc.worker_pb, rpc.secret_pb, rpc.cron_pb, rpc.calendar_pb)
 METHODS = {m.name: m for module in MODULES
            for service in module.DESCRIPTOR.services_by_name.values() for m in service.methods}
 
@@ -180,7 +181,7 @@ def generated(name):
             request = at = copy.deepcopy(VALID.get(name, {}))
             for key in path[:-1]:
                 at = at.setdefault(key, {})
-            if "command" in path or "shell" in path:
+            if name in VALID and PAYLOADS.intersection(path[1:3]):
                 (request["spec"].get("job") or request["spec"]).pop("noop", None)
             at[path[-1]] = value()
             return request

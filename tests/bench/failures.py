@@ -1,9 +1,9 @@
 #!/usr/bin/env tools/python
 """Measures the CPU time of a node for failing tasks, and then for the views of their failures.
 
-    tests/bench/failures.py JOBS [--completed] [--no-views]
+    tests/bench/failures.py CHRONOS JOBS [--completed] [--no-views]
 
-CHRONOS_BIN selects the program, so two builds can be compared. One task in 100 has an error of its own.
+One task in 100 has an error of its own.
 """
 import argparse
 import base64
@@ -79,6 +79,7 @@ def measure_views(node: Node, probe: mmap.mmap) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("chronos")
     parser.add_argument("jobs", type=int)
     parser.add_argument("--completed", action="store_true", help="let the tasks complete")
     parser.add_argument("--no-views", action="store_true", help="measure only the tasks")

@@ -1,9 +1,11 @@
 #!/usr/bin/env tools/python
 """Measures the cost of the queue history.
 
-`views [JOBS]` fails that many tasks (1,000,000) of 1,000 names in 10 queues, and times the requests that show them.
-`instructions` runs three nodes under Callgrind, and prints the instructions that each spends on a task. To compare
-two programs, run it with each as CHRONOS_BIN.
+    tests/bench/queue_activity.py CHRONOS views [JOBS]
+    tests/bench/queue_activity.py CHRONOS instructions
+
+`views` fails JOBS tasks (1,000,000) of 1,000 names in 10 queues, and times the requests that show them.
+`instructions` runs three nodes under Callgrind, and prints the instructions that each spends on a task.
 """
 import pathlib
 import re
@@ -70,9 +72,9 @@ def instructions() -> None:
 
 
 if __name__ == "__main__":
-    if sys.argv[1:] == ["instructions"]:
+    if sys.argv[2:] == ["instructions"]:
         instructions()
-    elif sys.argv[1:2] == ["views"]:
-        views(int(sys.argv[2]) if sys.argv[2:] else 1000000)
+    elif sys.argv[2:3] == ["views"]:
+        views(int(sys.argv[3]) if sys.argv[3:] else 1000000)
     else:
         sys.exit(__doc__)
