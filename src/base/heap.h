@@ -26,8 +26,8 @@
         }                                                                                          \
         put(owner, i, item);                                                                       \
     }                                                                                              \
-    static inline void name##_sift(void *owner, type const *items, size_t count, size_t i,         \
-                                   type item) {                                                    \
+    _unused_ static inline void name##_sift(void *owner, type const *items, size_t count,          \
+                                            size_t i, type item) {                                 \
         for (; i > 0 && before(item, items[(i - 1) / 2]); i = (i - 1) / 2)                         \
             put(owner, i, items[(i - 1) / 2]);                                                     \
         name##_down(owner, items, count, i, item);                                                 \

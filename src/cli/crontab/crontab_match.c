@@ -529,7 +529,7 @@ static void read_comments(struct comments *c, const struct crontab_file *f) {
     while (rest) {
         const char *line = strsep(&rest, "\n"), *start = line + strspn(line, "# \t");
 
-        if (start > line && strncmp(start, CRONTAB_MIGRATED + 1, strlen(CRONTAB_MIGRATED) - 1) == 0)
+        if (start > line && strncmp(start, &CRONTAB_MIGRATED[1], strlen(CRONTAB_MIGRATED) - 1) == 0)
             start += strlen(CRONTAB_MIGRATED) - 1;
         must_print(&text, "%s\n", start + strspn(start, "# \t"));
     }

@@ -110,7 +110,7 @@ static int by_path(const void *a, const void *b) {
 
 /* Returns a hash of the valid JSON at @p that does not depend on the order of keys. */
 static uint64_t hash_input(const uint8_t *p) {
-    struct {
+    struct level {
         uint64_t path_hash, elements;
         bool is_object;
     } stack[JSON_DEPTH_MAX + 1] = {0}, *top = stack;
@@ -128,7 +128,7 @@ static uint64_t hash_input(const uint8_t *p) {
             top->is_object ? hash_token(top->path_hash, &p) : mix(top->path_hash, top->elements++);
         p += strspn((const char *) p, ": \t\r\n");
         if (*p == '{' || *p == '[')
-            *++top = (typeof(*top)){.path_hash = mix(hash, *p), .is_object = *p == '{'};
+            *++top = (struct level){.path_hash = mix(hash, *p), .is_object = *p == '{'};
         must_do(ARRAY_RESERVE(parts, cap, count + 1));
         parts[count] = (struct part){hash, hash_token(0, &p), count};
         count++;

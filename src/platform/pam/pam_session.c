@@ -33,7 +33,7 @@ static int converse(int count, const struct pam_message **messages, struct pam_r
 
 /* Returns the path of the host's PAM configuration for jobs, or NULL if there is none. */
 static const char *find_configuration(void) {
-    static const char *const paths[] = {"/etc/pam.d/" PAM_SESSION_SERVICE, "/etc/pam.d/cron",
+    static const char *const paths[] = {("/etc/pam.d/" PAM_SESSION_SERVICE), "/etc/pam.d/cron",
                                         "/etc/pam.d/crond"};
 
     for (size_t i = 0; i < ARRAY_LEN(paths); i++)

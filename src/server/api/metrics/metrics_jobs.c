@@ -105,27 +105,26 @@ static void put_events(const struct api *a, const struct metrics_schedules *all,
 /* ---- event counters of tasks, on all nodes --------------------------------------------------- */
 
 #define OR_OTHER(name) ((name)[0] ? (name) : OTHER_QUEUES)
-#define TASK_LABELS(row, ...)                                                                      \
-    METRICS_LABELS("queue", OR_OTHER((row)->queue), "task", OR_OTHER((row)->task), ##__VA_ARGS__)
+#define TASK_PAIRS(row) "queue", OR_OTHER((row)->queue), "task", OR_OTHER((row)->task)
 
 static void put_tasks(const struct fsm *f, struct metrics_text *t) {
     const struct fsm_task_tally *row;
 
     metrics_begin(t, "chronos_tasks_submitted_total");
     for (size_t i = 0; (row = fsm_task_tally_at(f, i)); i++)
-        metrics_value(t, TASK_LABELS(row), row->submitted);
+        metrics_value(t, METRICS_LABELS(TASK_PAIRS(row)), row->submitted);
     metrics_begin(t, "chronos_tasks_finished_total");
     for (size_t i = 0; (row = fsm_task_tally_at(f, i)); i++) {
-        metrics_value(t, TASK_LABELS(row, "outcome", "completed"), row->completed);
-        metrics_value(t, TASK_LABELS(row, "outcome", "cancelled"), row->cancelled);
-        metrics_value(t, TASK_LABELS(row, "outcome", "failed"), row->failed);
+        metrics_value(t, METRICS_LABELS(TASK_PAIRS(row), "outcome", "completed"), row->completed);
+        metrics_value(t, METRICS_LABELS(TASK_PAIRS(row), "outcome", "cancelled"), row->cancelled);
+        metrics_value(t, METRICS_LABELS(TASK_PAIRS(row), "outcome", "failed"), row->failed);
     }
     metrics_begin(t, "chronos_task_retries_total");
     for (size_t i = 0; (row = fsm_task_tally_at(f, i)); i++)
-        metrics_value(t, TASK_LABELS(row), row->retried);
+        metrics_value(t, METRICS_LABELS(TASK_PAIRS(row)), row->retried);
     metrics_begin(t, "chronos_task_run_seconds");
     for (size_t i = 0; (row = fsm_task_tally_at(f, i)); i++)
-        metrics_buckets(t, TASK_LABELS(row), &row->run, &buckets_late);
+        metrics_buckets(t, METRICS_LABELS(TASK_PAIRS(row)), &row->run, &buckets_late);
 }
 
 /* ---- gauges, on the leader only -------------------------------------------------------------- */
@@ -183,7 +182,9 @@ static void put_unhealthy(const struct api *a, bool tasks, struct metrics_text *
         const int64_t since_ms = queue_health_since_ms(a->replica, row);
 
         if (since_ms != 0 && tasks == (row->task[0] != '\0'))
-            metrics_ms(t, tasks ? TASK_LABELS(row) : METRICS_LABELS("queue", row->queue), since_ms);
+            metrics_ms(
+                t, tasks ? METRICS_LABELS(TASK_PAIRS(row)) : METRICS_LABELS("queue", row->queue),
+                since_ms);
     }
 }
 
