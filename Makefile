@@ -107,7 +107,7 @@ test-all:
 	@tools/run_tests.py all $(TESTS)
 
 release-check:
-	@$(INSTALL) test test-all dist release-check
+	@$(INSTALL) test test-all dist release-check fuzz
 	@$(CONFIGURE_STRICT)
 	@tools/run_tests.py release $(TESTS)
 

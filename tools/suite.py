@@ -38,7 +38,7 @@ MUTANT = "M1"
 OLDER_RELEASE = "0.3.0"
 # These stages are slow and rarely fail, so they run before a release and not in CI.
 RELEASE_CHECKS = ("date.", "coverage", "chaos.", "package.", "load.", "mutant.kill", "sim.scenarios",
-                  "upgrade.")
+                  "upgrade.", "compile.")
 LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck")
 
 
@@ -211,6 +211,8 @@ def all_tests() -> list[Task]:
         *(on_date(test, "later") for test in system if test.name in CALENDAR_SYSTEM),
         Task("model", ["model/run.sh"]),
         Task("coverage", ["tools/coverage.sh"]),
+        Task("compile.clang", ["sh", "-c", "cmake --preset clang && ninja -C build/clang"]),
+        Task("compile.libfuzzer", ["sh", "-c", "cmake --preset fuzz && ninja -C build/fuzz fuzz_targets"]),
         Task("mutant.kill", ["tools/mutate.py", "--only", MUTANT]),
         Task("mutant.entries", ["tools/mutate.py", "--check"]),
         simulator("campaign", SIM, "--seeds", "1-5000", "--stats", "--require-counters", "15"),
