@@ -101,6 +101,9 @@ def test_other_user(c):
 
 
 def test_compose(c):
+    version = run("docker-compose", "version", "--short")
+    c.require("docker-compose in PATH has version 2 or later, as in Debian 13 or conda-forge",
+              re.match(r"v?(?!1\.)\d+\.", version), version)
     service = processes.start(["podman", "system", "service", "--time=0", f"unix://{WORK}/podman.sock"])
     os.environ.update(DOCKER_HOST=f"unix://{WORK}/podman.sock", COMPOSE_PROJECT_NAME=NAME,
                       COMPOSE_FILE=str(ROOT / "packaging/container/compose.yaml"))
@@ -113,8 +116,9 @@ def test_compose(c):
         status = on("node2", "chronos", "status", "-o", "json")
         return "FAILED" not in status and [n.get("is_alive") for n in json.loads(status)["nodes"]] == [True] * 3
 
-    def runs_job(node):
-        return "it runs" in on(node, "chronos", "job", "submit", "--follow", "--", "echo", "it runs")
+    def check_job(name, node):
+        output = on(node, "chronos", "job", "submit", "--follow", "--", "echo", "it runs")
+        c.check(name, "it runs" in output and "FAILED" not in output, output)
 
     try:
         started = run("docker-compose", "up", "-d")
@@ -126,14 +130,14 @@ def test_compose(c):
                 ["401", "200"] * 3)
         c.equal("the worker has only its own credentials", on("worker", "ls", "/etc/chronos/credentials").split(),
                 ["ca.crt", "worker-token"])
-        c.check("a job runs", runs_job("node1"))
+        check_job("a job runs", "node1")
         run("docker-compose", "stop", "node1")
-        c.check("a job runs while a node is stopped", runs_job("node3"))
+        check_job("a job runs while a node is stopped", "node3")
         run("docker-compose", "down")
         run("docker-compose", "up", "-d")
         c.require("new containers resume the cluster", checks.wait_for(has_three_voters, 30, 0.5))
         c.check("with the same token and jobs", "it runs" in get(7400, "/v1/jobs", ca, token)[1])
-        c.check("and run jobs", runs_job("node1"))
+        check_job("and run jobs", "node1")
     finally:
         if c.failed:
             print(run("docker-compose", "logs", "--tail", "15"))
