@@ -100,7 +100,7 @@ static enum key key_of_option(const struct scan *s, struct slice w) {
 static bool starts_with_curl_user(struct slice w) {
     size_t at = 1;
 
-    while (at < w.len && is_one_of(w.data[at], "#046BGIJLNORSZfgijklnpqsv"))
+    while (at < w.len && is_one_of(w.data[at], "#012346BGIJLMNORSVZafgijklnpqsv"))
         at++;
     return has_at(w, 0, "-") && has_at(w, at, "u");
 }
@@ -273,9 +273,11 @@ static enum key find_key(struct scan *s, uint8_t c, struct shell_byte b) {
         const enum key key = add_byte(s, c);
 
         if (is_one_of(c, ";|&\n") && depth == 0 && b.level <= script_level(s, false)) {
+            const bool may_be_in_url = c == '&' && !ends_with(text_of(&s->words.current), "&&");
+
             s->programs = 0;
             s->words.current.len = 0;
-            if (c == '&') /* it may start a parameter of an unquoted URL */
+            if (may_be_in_url) /* "&key" names a password, and "key" does not */
                 (void) add_byte(s, c);
         }
         return key;

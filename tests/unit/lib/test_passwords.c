@@ -52,6 +52,8 @@ static void test_forms(void **state) {
          "dump -c '--password=(hidden)' 'host=h password=(hidden)'"},
         {"# it's\nPGPASSWORD='a b' psql", "# it's\nPGPASSWORD='(hidden)' psql"},
         {"export A='a'\\''b'; eval 'run'", "export A='(hidden)'; eval 'run'"},
+        {"export A='a'&&export B='b'; exec 'run'",
+         "export A='(hidden)'&&export B='(hidden)'; exec 'run'"},
         {"export A='a'; ssh h 'mysql -p$PW db'; X_TOKEN=\"${T}\" A_PASS=`cat f` run", NULL},
         {"mysql -p$PW; mkdir -pv a; pg_dump --no-password shop", NULL},
         {"run --password-file /etc/pw --token=$(cat t) http://db:8080/a@b", NULL},
