@@ -48,7 +48,8 @@ def test_identity(c, w):
 
 
 def test_copy(c, w):
-    shutil.copytree(w.dir / "w", w.dir / "copy", symlinks=True)
+    # The worker is running, and may rename a temporary file at any time.
+    shutil.copytree(w.dir / "w", w.dir / "copy", symlinks=True, ignore=shutil.ignore_patterns("*.new"))
     copy = w.boot("clone", "copy", 1)
     c.check("a copy on another node raises an alarm",
             checks.wait_for(lambda: "on host clone" in json.dumps(w.status()["alarms"]), 30), w.status()["alarms"])
