@@ -40,7 +40,7 @@ class World(Fixture):
 def test_identity(c, w):
     w.host = w.boot("web1", "w", 0, "--label", "zone=east")
     c.equal("the id comes from the host name", w.worker()["id"], "worker-web1")
-    # The cluster lists a worker before the worker receives the response, and only then can it report a stop.
+    # The cluster can list a worker that has not finished joining. Such a worker cannot report its shutdown.
     c.require("the worker has joined", checks.wait_for(lambda: "joined a node" in (w.dir / "w.log").read_text(), 30))
     w.shut_down(w.host)
     c.check("a shutdown is recorded at once", w.status()["workers"][0]["stopped"], w.status())
