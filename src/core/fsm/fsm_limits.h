@@ -2,7 +2,7 @@
 #pragma once
 
 #define FSM_COMMAND_VERSION 1
-#define FSM_FEATURE_LEVEL_MAX 5 /* newest level this program knows (SetFeatureLevel) */
+#define FSM_FEATURE_LEVEL_MAX 6 /* newest level this program knows (SetFeatureLevel) */
 #define FSM_ADMISSION_LEVEL 4   /* retries obey all rules, and keys can be scoped */
 #define FSM_REOPEN_LEVEL 4      /* apply decides the same whether or not the node was restarted */
 #define FSM_WORDING_LEVEL 4     /* stored messages use their current wording */
@@ -24,6 +24,7 @@
 #define FSM_TEAMS_LEVEL 5       /* queue patterns, and declared parameters (ADR-0096) */
 #define FSM_REVISIONS_LEVEL 5   /* schedules keep their earlier definitions (ADR-0097) */
 #define FSM_CALENDARS_LEVEL 5   /* calendars, and skipped and moved ticks (ADR-0098) */
+#define FSM_COMPAT_LEVEL 6      /* tasks have one deadline, and only reboots interrupt a job */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 

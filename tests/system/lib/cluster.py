@@ -27,7 +27,7 @@ BIN = os.environ.get("CHRONOS_BIN") or (
     str(ROOT / "build/release/chronos"))
 BIN = str(pathlib.Path(BIN).resolve())
 READY_S = 10
-FEATURE_LEVEL = 5  # The newest level that the program supports.
+FEATURE_LEVEL = 6  # The newest level that the program supports.
 
 _directories = []
 _reserved = []  # files that are locked
