@@ -18,6 +18,7 @@
 #
 # Before a release:
 #   make release-check  the slow stages that CI omits: other dates, chaos, scenarios, coverage, test-package
+#   make test-released  the tests of earlier releases against today's program and SDKs (ONLY=0.4.0.http)
 #   make test-upgrade  a rolling upgrade under load from the previous release (OLD=path/to/chronos)
 #   make test-package  installs, upgrades and removes the downloads on Debian 11, 12 and 13
 #   make test-image runs that image with Podman, alone and with the Compose file
@@ -67,7 +68,7 @@ CONFIGURE_STRICT = cmake --preset release >/dev/null
 INSTALL = tools/packages.sh build
 TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all help release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits dist deb test-package test-upgrade test-portable image test-image test-kubernetes docs format lint install clean
+.PHONY: all help release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits dist deb test-package test-released test-upgrade test-portable image test-image test-kubernetes docs format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
@@ -176,6 +177,11 @@ deb:
 test-package:
 	@$(INSTALL) test test-all dist release-check
 	@tools/run_tests.py release package
+
+test-released:
+	@$(INSTALL) test test-all dist
+	@$(CONFIGURE)
+	@tools/run_tests.py released $(TESTS)
 
 test-upgrade:
 	@$(INSTALL) test

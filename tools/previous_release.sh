@@ -4,12 +4,9 @@
 # its program. It exits with code 77 if the history does not contain that release.
 set -eu
 cd "$(dirname "$0")/.."
-release=${1:-0.4.0}
-case $release in
-0.4.0) commit=384bc7a3 ;;
-0.3.0) commit=8762fb75 ;;
-*) echo "The release '$release' is not known. Specify 0.4.0 or 0.3.0." >&2; exit 2 ;;
-esac
+release=${1:-$(awk '/^[0-9]/ { print $1; exit }' tools/releases.txt)}
+commit=$(awk -v release="$release" '/^[0-9]/ && $1 == release { print $2 }' tools/releases.txt)
+[ -n "$commit" ] || { echo "The release '$release' is not known. Specify one from tools/releases.txt." >&2; exit 2; }
 directory=$PWD/build/previous-$commit
 
 if [ ! -x "$directory/build/chronos" ]; then

@@ -65,7 +65,7 @@ def matching(tests: list[Task], pattern: str) -> list[Task]:
 def tier_of(test: Task) -> str:
     if test.name.startswith("lint."):
         return "lint"
-    return "release" if test.name.startswith(suite.RELEASE_CHECKS) else "all"
+    return "release" if test.before_release or test.name.startswith(suite.RELEASE_CHECKS) else "all"
 
 
 def select(tests: list[Task], tier: str, only: list[str]) -> list[Task]:
@@ -81,6 +81,8 @@ def select(tests: list[Task], tier: str, only: list[str]) -> list[Task]:
             if not found:
                 sys.exit(f"tests/quick.txt: no test matches {pattern}. Correct or remove it.")
             members += found
+    elif tier == "released":
+        members = [test for test in tests if test.name.startswith("released.")]
     else:
         members = [test for test in tests if tier_of(test) == tier]
     chosen = set() if only else set(members)
@@ -254,7 +256,7 @@ def print_total(results: list[Result]) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("tier", choices=("quick", "all", "lint", "release", "report"))
+    parser.add_argument("tier", choices=("quick", "all", "lint", "release", "released", "report"))
     parser.add_argument("only", nargs="*", help="test names or globs: unit.wal, tokens, 'fuzz.*'")
     parser.add_argument("--list", action="store_true", help="print the names and run nothing")
     args = parser.parse_intermixed_args()

@@ -9,8 +9,9 @@ import os
 import pathlib
 import re
 import shlex
+import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 RELEASE = ROOT / "build/release"
@@ -34,8 +35,13 @@ CALENDAR_UNITS = re.compile(
 CALENDAR_SYSTEM = ("system.golden", "system.schedules", "system.schedule_cli")
 # The mutant that shows that `make mutants` still builds and detects bugs.
 MUTANT = "M1"
-# The release before the previous one. A cluster can also be upgraded directly from it.
-OLDER_RELEASE = "0.3.0"
+# CI runs the released tests in these folders of tests/system, except for the slow ones that test no
+# interface for programs. The others run before a release.
+RELEASED_IN_CI = ("api", "cli", "sdk")
+RELEASED_NOT_IN_CI = ("pages", "bench_scripts")
+# The system tests that need Django 6, and the CMake targets that any system test can run.
+NEED_DJANGO6 = ("django6", "python_libraries")
+SYSTEM_TARGETS = ("chronos", "interop_server", "cron_next_lines")
 # These stages are slow and rarely fail, so they run before a release and not in CI.
 RELEASE_CHECKS = ("date.", "coverage", "chaos.", "package.", "load.", "mutant.kill", "sim.scenarios",
                   "upgrade.", "compile.")
@@ -62,6 +68,23 @@ class Task:
     cwd: pathlib.Path = ROOT
     is_test: bool = True
     timeout_s: int | None = None  # By default, the load determines the time limit.
+    before_release: bool = False  # It runs only before a release, like those in RELEASE_CHECKS.
+
+
+@dataclasses.dataclass(frozen=True)
+class Release:
+    """A line of tools/releases.txt."""
+
+    version: str
+    commit: str
+    has_suites: bool
+
+
+def releases() -> list[Release]:
+    """Returns the releases, newest first."""
+    lines = (ROOT / "tools/releases.txt").read_text(encoding="utf-8").splitlines()
+    rows = (line.split() for line in lines if line and not line.startswith("#"))
+    return [Release(version, commit, {"suites": True, "upgrade": False}[tests]) for version, commit, tests in rows]
 
 
 def build_step(name: str, preset: str, needs: tuple[Task, ...] = ()) -> Task:
@@ -139,29 +162,67 @@ def on_date(test: Task, date: str) -> Task:
     return dataclasses.replace(test, name=f"date.{date}.{test.name}", command=command)
 
 
-def system_tests(build: Task, web: Task) -> Iterator[Task]:
-    """Yields the system tests. Each gets the program as its argument, unless its first lines
-    mention CHRONOS_ADDRESSES: then it runs against a cluster that is started for it."""
+def system_scripts(paths: Iterable[str]) -> dict[str, str]:
+    """Returns the system tests among paths that are relative to the root, by name."""
+    found: dict[str, str] = {}
+    for path in paths:
+        if match := re.fullmatch(r"tests/system/[^/]+/(?:test_(\w+)\.(?:py|sh)|[^/]+/test_(\w+)\.js)", path):
+            name = match[1] or f"{match[2]}_js"
+            if found.setdefault(name, path) != path:
+                raise SystemExit(f"Two tests are named system.{name}. Rename one of their files.")
+    return found
+
+
+def needs_cluster(script: pathlib.Path) -> bool:
+    """Returns true if a system test runs against a cluster that is started for it. The others get
+    the program as their argument."""
+    return "CHRONOS_ADDRESSES" in "".join(script.read_text(encoding="utf-8").splitlines()[:20])
+
+
+def system_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
+    """Yields today's system tests."""
     port = 9600  # Below the range from which tests/system/lib/cluster.py draws.
     installs: dict[pathlib.Path, Task] = {}
-    django6 = django6_step()
-    for path in scripts("tests/system/*/test_*") + scripts("tests/system/*/*/test_*.js"):
-        name = "system." + path.stem.removeprefix("test_")
-        reads_web = name in ("system.pages", "system.proxies", "system.sign_on_browser", "system.tarball")
+    paths = scripts("tests/system/*/test_*") + scripts("tests/system/*/*/test_*.js")
+    for name, script in system_scripts(str(path.relative_to(ROOT)) for path in paths).items():
+        path = ROOT / script
+        reads_web = name in ("pages", "proxies", "sign_on_browser", "tarball")
         needs: tuple[Task, ...] = (build, web) if reads_web else (build,)
-        if name in ("system.django6", "system.python_libraries"):
+        if name in NEED_DJANGO6:
             needs += (django6,)
         if path.suffix == ".js":
-            name += "_js"
             npm = "timeout 300 npm ci --prefer-offline --no-audit --no-fund"
             needs += (installs.setdefault(path.parent, npm_step(path.parent, npm)),)
         command = [*script_command(path), CHRONOS]
-        if "CHRONOS_ADDRESSES" in "".join(path.read_text(encoding="utf-8").splitlines()[:20]):
+        if needs_cluster(path):
             port += 30
             command = ["env", f"BASE_PORT={port}", str(ROOT / "tools/with_cluster.sh"), CHRONOS,
                        *script_command(path)]
-        yield Task(name, command, Load.TIMED, needs,
-                   ("chronos", "interop_server", "cron_next_lines"))
+        yield Task(f"system.{name}", command, Load.TIMED, needs, SYSTEM_TARGETS)
+
+
+def released_scripts(release: Release) -> dict[str, str] | None:
+    """Returns the system tests of a release by name, or None if the git history lacks the release."""
+    if not shutil.which("git"):
+        return None
+    listed = subprocess.run(["git", "ls-tree", "-r", "--name-only", release.commit, "tests/system"], cwd=ROOT,
+                            capture_output=True, text=True, check=False)
+    return system_scripts(listed.stdout.splitlines()) or None
+
+
+def released_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
+    """Yields the system tests of the releases. A missing release has one test, which reports a skip."""
+    for release in (release for release in releases() if release.has_suites):
+        found = released_scripts(release)
+        if found is None:
+            skip = f"SKIPPED the git history lacks release {release.version} ({release.commit}); fetch it"
+            yield Task(f"released.{release.version}", ["sh", "-c", f"echo '{skip}'; exit {EXIT_SKIPPED}"])
+        for name, script in (found or {}).items():
+            needs = (build, web) if name == "tarball" else (build, django6) if name in NEED_DJANGO6 else (build,)
+            in_ci = script.split("/")[2] in RELEASED_IN_CI and name not in RELEASED_NOT_IN_CI
+            yield Task(f"released.{release.version}.{name}",
+                       [*script_command(ROOT / "tests/released/run.py"), CHRONOS, release.version, name],
+                       Load.TIMED, needs, SYSTEM_TARGETS, before_release=not in_ci)
 
 
 def chaos_tests(build: Task) -> Iterator[Task]:
@@ -193,7 +254,9 @@ def all_tests() -> list[Task]:
     previous_sdk = Task("previous_sdk", ["sh", "-c", 'old=$(tools/previous_release.sh) && '
                                          '"${old%/build/chronos}/sdk/typescript/build.sh" || true'],
                         needs=(previous,), is_test=False)
-    older = Task("older_release", [*previous.command, OLDER_RELEASE], is_test=False)
+    older = {release.version: Task(f"older_release.{release.version}", [*previous.command, release.version],
+                                   is_test=False) for release in releases()[1:]}
+    django6 = django6_step()
     web = npm_step(ROOT / "web", "./packages.sh all")
 
     def simulator(name: str, *command: str) -> Task:
@@ -205,9 +268,10 @@ def all_tests() -> list[Task]:
                     Load.EXCLUSIVE, (program, old, *needs), ("chronos",))
 
     units = list(cmake_tests(release))
-    system = list(system_tests(program, web))
+    system = list(system_tests(program, web, django6))
     return [
         *system,
+        *released_tests(program, web, django6),
         *(on_date(test, "later") for test in system if test.name in CALENDAR_SYSTEM),
         Task("model", ["model/run.sh"]),
         Task("coverage", ["tools/coverage.sh"]),
@@ -230,7 +294,7 @@ def all_tests() -> list[Task]:
         Task("load.batch", ["env", "MEMBERS=100000", *script_command(ROOT / "tests/system/sdk/test_large_batch.py"),
                             CHRONOS], Load.EXCLUSIVE, (program,), ("chronos",)),
         upgrade("upgrade", previous, previous_sdk),
-        upgrade(f"upgrade.{OLDER_RELEASE}", older),
+        *(upgrade(f"upgrade.{version}", step) for version, step in older.items()),
         *(Task(f"package.{path.stem.removeprefix('test_')}", [*script_command(path), "build/release"],
                Load.EXCLUSIVE, (program, previous), ("chronos",), timeout_s=3600)
           for path in scripts("tests/package/test_*.sh")),

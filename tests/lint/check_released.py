@@ -1,0 +1,109 @@
+#!/usr/bin/env tools/python
+"""Goal: `make test-released` accepts exactly the listed differences.
+
+Method: small scripts use today's checks.py and run under the real observer. Their output is compared with small lists.
+"""
+import json
+import pathlib
+import subprocess
+import sys
+import tempfile
+import unittest
+from typing import Any
+from unittest import mock
+
+from tests.released import compare, observe, run
+from tools import suite
+
+ENTRY = {"releases": ["1.0"], "part": "first", "check": "a: b", "class": "reworded text", "reason": "New wording."}
+SCRIPT = """import os, sys
+from tests.system.lib import checks
+def first(c):
+    {}
+def second(c):
+    c.check("last", True)
+checks.run(first, second)
+"""
+FAILS = "c.check('a: b', False, 'new text')"
+
+
+def entries(*changes: dict[str, Any]) -> list[compare.Difference]:
+    tables = ({key: value for key, value in (ENTRY | change).items() if value is not None} for change in changes)
+    text = "".join("[[x]]\n" + "".join(f"{k} = {json.dumps(v)}\n" for k, v in table.items()) for table in tables)
+    return compare.parse(text, {"1.0": ["x"], "2.0": ["y"]})
+
+
+def observed(body: str) -> tuple[str, int]:
+    with tempfile.TemporaryDirectory() as directory:
+        pathlib.Path(directory, "lib").symlink_to(suite.ROOT / "tests/system/lib")
+        script = pathlib.Path(directory, "api/test_x.py")
+        script.parent.mkdir()
+        script.write_text(SCRIPT.format(body), "utf-8")
+        done = subprocess.run([sys.executable, observe.__file__, script], capture_output=True, text=True, check=False)
+    return done.stdout, done.returncode
+
+
+class ComparisonTest(unittest.TestCase):
+    def expect(self, result: tuple[str, int], changes: list[dict[str, Any]], *words: str) -> None:
+        """Asserts that there is one problem for each of the words."""
+        found = compare.problems(*result, entries(*changes))
+        self.assertEqual(len(found), len(words), found)
+        for word, problem in zip(words, found):
+            self.assertIn(word, problem.splitlines()[0])
+
+    def test_an_entry_excuses_one_check(self) -> None:
+        result = observed(FAILS)
+        for change in ({}, {"shows": "new text"}, {"check": "a: {}"}):
+            self.expect(result, [change])
+        self.expect(result, [], "unexpected")
+        for change in ({"check": "a"}, {"part": "second"}, {"shows": "other"}, {"aborts": "Nothing."}):
+            self.expect(result, [change], "unexpected", "matches no failure")
+        self.expect(observed(f"{FAILS}; {FAILS}"), [{}], "unexpected")
+
+    def test_an_entry_must_match(self) -> None:
+        result = observed("pass")
+        self.expect(result, [])
+        self.expect(result, [{}], "matches no failure")
+        self.expect(result, [{"timing": True}])
+        self.expect(observed("raise checks.Skip('no root')"), [{}])
+
+    def test_an_abort_must_be_listed(self) -> None:
+        for body, check in (("c.require('a: b', False)", "a: b"), ("{}['key']", "KeyError at test_x.py:4"),
+                            ("raise checks.Abort('no cluster')", "Abort at test_x.py:4")):
+            result = observed(body)
+            self.expect(result, [{"check": check}], "aborts the rest", "matches no failure")
+            self.expect(result, [{"check": check, "aborts": "The rest."}])
+        self.expect(observed(f"{FAILS}; raise checks.Abort('no cluster')"), [{}], "Abort at")
+
+    def test_a_script_must_finish(self) -> None:
+        for ending in ("sys.exit(0)", "os._exit(1)", "os.kill(os.getpid(), 9)"):
+            self.expect(observed(f"{FAILS}; {ending}"), [{}], "stopped in part 1 of 2")
+        self.expect((observed("pass")[0], 124), [], "exit status 124")
+
+    def test_other_scripts(self) -> None:
+        self.expect(("ok a\n", 0), [])
+        for result in (("", 0), ("Traceback\n", 1), ("ok a\n", -9)):
+            self.expect(result, [], "exit status")
+        self.expect(("not ok a: b\n1 passed, 1 failed\n", 1), [{"part": None}])
+        self.expect(("not ok a: b\n", 1), [{"part": None}], "aborts the rest", "matches no failure")
+        self.expect(("not ok a: b\n", 1), [{"part": None, "aborts": "The rest."}])
+
+    def test_malformed_entries(self) -> None:
+        for change in ({"class": "break"}, {"reason": None}, {"reason": ""}, {"check": "{}"}, {"timing": "yes"},
+                       {"abort": "x"}, {"releases": ["2.0"]}, {"releases": ["3.0"]}):
+            with self.subTest(change), self.assertRaisesRegex(ValueError, "malformed"):
+                entries(change)
+
+    def test_the_list_is_well_formed(self) -> None:
+        run.differences()
+
+    def test_a_missing_release_is_a_skip(self) -> None:
+        step = suite.Task("step", [])
+        with mock.patch.object(suite, "releases", return_value=[suite.Release("1.0", "0" * 40, True)]):
+            test, = suite.released_tests(step, step, step)
+        done = subprocess.run(test.command, capture_output=True, text=True, check=False)
+        self.assertEqual((done.returncode, done.stdout[:7]), (suite.EXIT_SKIPPED, "SKIPPED"))
+
+
+if __name__ == "__main__":
+    unittest.main(argv=sys.argv[:1])

@@ -1,0 +1,72 @@
+#!/usr/bin/env tools/python
+"""Goal: a program that was written for a release keeps working.
+
+Method: one system test of that release runs unchanged against today's program and SDKs. It passes if its failures are
+exactly those that differences.toml lists. The script's own output is kept in build/released/VERSION/build/NAME.log.
+Usage: run.py PROGRAM VERSION NAME
+"""
+import os
+import pathlib
+import re
+import sys
+
+from tests.released import compare, tree
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN, free_base_port
+from tools import suite
+
+HERE = pathlib.Path(__file__).resolve().parent
+
+
+def differences() -> list[compare.Difference]:
+    tests = {release.version: suite.released_scripts(release) for release in suite.releases() if release.has_suites}
+    try:
+        return compare.parse((HERE / "differences.toml").read_text("utf-8"), tests)
+    except ValueError as error:
+        sys.exit(f"FAILED  tests/released/differences.toml: {error}")
+
+
+def run_script(root: pathlib.Path, script: pathlib.Path, log: pathlib.Path) -> int:
+    """Runs a script as the test runner of its release did, and returns its exit status."""
+    if script.suffix == ".js" and not tree.install_packages(script.parent):
+        checks.skip_script(f"the npm packages of {script.parent} could not be installed")
+    command = [sys.executable, str(HERE / "observe.py"), str(script)] if script.suffix == ".py" else \
+        suite.script_command(script)
+    command = [str(root / "tools/with_cluster.sh"), BIN, *command] if suite.needs_cluster(script) else [*command, BIN]
+    # SCENARIOS would select only some parts. A script with fixed ports gets a range that no other test can draw.
+    env = {name: value for name, value in os.environ.items() if name != "SCENARIOS"}
+    env.update(PYTHONPATH=str(root), BASE_PORT=str(free_base_port()))
+    if script.name == "test_interop.js":  # This script ignores its argument.
+        env["CHRONOS_BIN"] = BIN
+    log.unlink(missing_ok=True)
+    with open(log, "ab") as output:
+        return processes.start(command, cwd=root, env=env, stdout=output, stderr=output).wait()
+
+
+def main() -> int:
+    releases = {release.version: release for release in suite.releases() if release.has_suites}
+    if len(sys.argv) != 4 or sys.argv[2] not in releases:
+        sys.exit(f"Usage: run.py PROGRAM {'|'.join(releases)} NAME")
+    release, name = releases[sys.argv[2]], sys.argv[3]
+    scripts = suite.released_scripts(release) or {}
+    if name not in scripts:
+        sys.exit(f"Release {release.version} has no test {name}. `tools/run_tests.py released --list` lists them.")
+    expected = [entry for entry in differences() if entry.test == name and release.version in entry.releases]
+    root = tree.prepare(release.version, release.commit)
+    log = root / "build" / f"{name}.log"
+    print(f"The output of {scripts[name]} is in {log}", flush=True)
+    code = run_script(root, root / scripts[name], log)
+    output = log.read_text("utf-8", "replace")
+    print(*re.findall(r"^SKIPPED.*|^\d+ passed, .*", output, re.M), sep="\n")
+    if code == checks.EXIT_SKIPPED:
+        return code
+    for entry in expected:
+        print(f"expected: {entry.check}" + (f"; not run: {entry.aborts}" if entry.aborts else ""))
+    problems = compare.problems(output, code, expected)
+    for problem in problems:
+        print(f"FAILED  {problem}")
+    return 1 if problems else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
