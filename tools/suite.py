@@ -296,7 +296,7 @@ def all_tests() -> list[Task]:
         upgrade("upgrade", previous, previous_sdk),
         *(upgrade(f"upgrade.{version}", step) for version, step in older.items()),
         *(Task(f"package.{path.stem.removeprefix('test_')}", [*script_command(path), "build/release"],
-               Load.EXCLUSIVE, (program, previous), ("chronos",), timeout_s=3600)
+               Load.EXCLUSIVE, (program, previous, older["0.4.0"]), ("chronos",), timeout_s=3600)
           for path in scripts("tests/package/test_*.sh")),
         *(Task(f"lint.{name}", ["tools/lint.sh", name]) for name in LINTERS),
     ]

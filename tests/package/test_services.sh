@@ -24,7 +24,7 @@ prepare() { # RELEASE KIND
     cp -r "$work/new" tests/package/{checks,inside}.sh "$root/test/"
     if [[ $1:$2 == bookworm:deb ]]; then
         previous=$(dirname "$(tools/previous_release.sh)")
-        "$previous/../tools/deb.sh" "$previous" "$root/test/old" >/dev/null
+        "$previous/../tools/dist.py" --build "$previous" --out "$root/test/old" deb >/dev/null
     else
         tools/dist.py --build "$build" --out "$root/test/old" --version 0.0.1 "$2" >/dev/null
     fi
@@ -56,10 +56,11 @@ UNIT
     ok "the checks on the booted host pass" test -e "$root/test/passed"
 }
 
+# 0.4.0 is the last release that cannot mirror crontabs, so a downgrade to it must return them to cron.
 downgrade() {
-    local previous shared=$CHRONOS_HOSTS/shared
-    previous=$(dirname "$(tools/previous_release.sh)")
-    "$previous/../tools/deb.sh" "$previous" "$work/old" >/dev/null
+    local old shared=$CHRONOS_HOSTS/shared
+    old=$(dirname "$(tools/previous_release.sh 0.4.0)")
+    "$old/../tools/deb.sh" "$old" "$work/old" >/dev/null
     tools/hosts.sh init "$work"/old/*.deb cron
     cp "$work"/new/*.deb tests/package/{checks,downgrade}.sh "$shared/"
     tools/hosts.sh up 1
