@@ -4,7 +4,7 @@ import type { Context, Outcome } from './context';
 import { current } from './current';
 import { type StopCause, Stopped } from './errors';
 import { camelCase } from './json';
-import { LACKS_CHANNELS, Leftovers } from './leftovers';
+import { LACKS_CHANNELS, Leftovers, type Started } from './leftovers';
 import { encodeProgress, encodeResult, outcomeOfError } from './outcome';
 import type { Registry } from './registry';
 import type { Assignment, AttemptEvent } from './shared';
@@ -160,9 +160,9 @@ export class Attempt {
     });
   }
 
-  /** Ends the subprocesses and threads that the handler has left running. Returns true if there were any. */
-  endLeftovers(): boolean {
-    return this.started?.end(this.link.isIsolated) ?? false;
+  /** Ends the subprocesses and threads that the handler has left running, like `Leftovers.end`. */
+  endLeftovers(keeps?: (started: Started) => boolean): boolean {
+    return this.started?.end(keeps) ?? false;
   }
 
   /** Asks the handler to stop. */

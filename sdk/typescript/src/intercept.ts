@@ -8,7 +8,8 @@ import { channel } from 'node:diagnostics_channel';
 import { Worker as Thread } from 'node:worker_threads';
 import { sharedByCopies } from './copies';
 import { current } from './current';
-import { LACKS_CHANNELS, unreferenced } from './leftovers';
+import { observe } from './helpers';
+import { LACKS_CHANNELS, type Started, unreferenced } from './leftovers';
 import { describe } from './outcome';
 
 function interceptWrites(stream: NodeJS.WriteStream): void {
@@ -50,8 +51,10 @@ function interceptUnref(prototype: { ref: () => void; unref: () => void }): void
   };
 }
 
-function adopt(started: ChildProcess | Thread): void {
-  current.getStore()?.attempt?.leftovers?.add(started);
+function adopt(started: Started): void {
+  const leftovers = current.getStore()?.attempt?.leftovers;
+  leftovers?.add(started);
+  if (leftovers) observe(started);
 }
 
 /** Returns an object that must stay referenced, or Node.js can remove the subscriptions. */

@@ -2,7 +2,9 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { Attempt } from './attempt';
 import type { StopCause } from './errors';
+import { isHelper } from './helpers';
 import { intercept } from './intercept';
+import { Leftovers, unreferenced } from './leftovers';
 import { EXIT_HOOKS_MS, runExitHooks, settlesWithin } from './middleware';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
@@ -10,6 +12,8 @@ import type { Assignment } from './shared';
 
 export class LocalRunner implements Runner {
   private readonly running = new Map<number, Attempt>();
+  /** The helpers of stopped handlers. They end with the worker, because nothing else may be left to end them. */
+  private readonly helpers = new Leftovers();
   /** This promise is fulfilled when the start hooks have ended. */
   private readonly hooksEnded: Promise<void>;
   private isStarted = false;
@@ -38,7 +42,7 @@ export class LocalRunner implements Runner {
     attempt.run(this.registry, (outcome) => {
       // Other jobs and the application may use them, so by default they end only if the handler was interrupted.
       const kills = attempt.wasInterrupted || (this.killLeftovers === true && outcome.outcome === 'failed');
-      if (kills && this.killLeftovers !== false && attempt.endLeftovers()) {
+      if (kills && this.endLeftovers(attempt)) {
         const advice = 'start shared ones in onProcessStart, call their unref(), or set killLeftovers to false';
         this.host.log(`killed the subprocesses and threads that task ${assignment.task} left running; ${advice}`);
       }
@@ -54,7 +58,7 @@ export class LocalRunner implements Runner {
   abandon(serial: number, cause: StopCause): void {
     const attempt = this.running.get(serial);
     this.running.delete(serial);
-    if (this.killLeftovers !== false) attempt?.endLeftovers();
+    if (attempt) this.endLeftovers(attempt);
     attempt?.abandon(cause);
   }
 
@@ -64,6 +68,17 @@ export class LocalRunner implements Runner {
     await nextIteration();
     await settlesWithin(this.hooksEnded, EXIT_HOOKS_MS);
     if (this.isStarted) await runExitHooks(this.registry.exitHooks, this.host.log.bind(this.host));
+    this.helpers.end((started) => unreferenced.has(started));
+  }
+
+  /** Ends the attempt's own subprocesses and threads, as far as the option allows. Returns true if it ended any. */
+  private endLeftovers(attempt: Attempt): boolean {
+    return attempt.endLeftovers((started) => {
+      if (this.killLeftovers === false || unreferenced.has(started)) return true;
+      if (this.killLeftovers || !isHelper(started, attempt.context.task)) return false;
+      this.helpers.add(started);
+      return true;
+    });
   }
 
   private async runStartHooks(): Promise<void> {

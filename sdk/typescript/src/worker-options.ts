@@ -31,8 +31,9 @@ export interface WorkerOptions {
    */
   captureLogs?: boolean | undefined;
   /**
-   * Without `isolate`, the worker kills the subprocesses and threads of a handler that it stops. If this is true, it
-   * also kills those of a handler that throws. If it is false, it kills none, which suits lazily started shared ones.
+   * Without `isolate`, the worker kills the subprocesses and threads of a handler that it stops, except those that it
+   * recognizes as shared helpers. If this is true, it makes no such exception, and also kills those of a handler that
+   * throws. If it is false, it kills none.
    */
   killLeftovers?: boolean | undefined;
   /**

@@ -6,7 +6,8 @@ import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer as createWebServer } from 'node:http';
 import { createRequire } from 'node:module';
-import { createServer } from 'node:net';
+import { connect, createServer } from 'node:net';
+import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -449,6 +450,52 @@ withApp('a shared subprocess survives an exception, and with killLeftovers off a
     assert.deepEqual([await ping.call(''), isGone(cat.pid)], ['pong', false]);
     cat = void cat.kill();
     await worker.stop();
+  }
+});
+
+withApp('a stop spares the helpers that wait for requests, and nothing that works', async ({ app, task, start }) => {
+  const node = (code, stdio) => spawn(process.execPath, ['-e', code], { stdio });
+  const replied = async (child, input = child.stdin, output = child.stdout) => {
+    input.write('ping\n');
+    await once(output, 'data');
+    return child;
+  };
+  const launchers = {
+    input: () => replied(spawn('sh', ['-c', 'cat; true'])),
+    pipes() {
+      const child = spawn('sh', ['-c', 'cat <&3 >&4 & sleep 600'], { stdio: ['ignore', 'pipe', 'pipe', 'pipe', 'pipe'] });
+      return replied(child, child.stdio[3], child.stdio[4]);
+    },
+    async port() {
+      const child = node("net.createServer().listen(0, '127.0.0.1', function () { console.log('%d', this.address().port) })");
+      await once(connect(Number(await once(child.stdout, 'data')), '127.0.0.1').on('error', () => {}), 'connect');
+      return child;
+    },
+    thread: () => new Thread('setInterval(() => {}, 1000)', { eval: true }),
+    forked: () => node('setInterval(() => {}, 1000)', ['ignore', 'ignore', 'ignore', 'ipc']),
+    busy: () => replied(spawn('sh', ['-c', 'read line; echo; sleep 600'])),
+    pipeline: () => replied(spawn('sh', ['-c', 'cat | (head -n 1; sleep 600)'])),
+    piped: () => replied(spawn('cat')).then((child) => (new PassThrough().pipe(child.stdin), child)),
+    perJob: () => once(spawn('cat', ['/dev/null']), 'exit').then(() => replied(spawn('cat'))),
+  };
+  const started = {};
+  const tasks = Object.entries(launchers).map(([name, launch]) => task(name, async (_, { signal }) => {
+    started[name] = await launch();
+    await once(signal, 'abort');
+  }));
+  const borrow = task('borrow', () => void (started.thread.postMessage(1), started.forked.send(1)));
+  const isAlive = ({ pid, threadId }) => (pid ? !isGone(pid) : threadId > 0);
+  const alive = () => Object.keys(launchers).filter((name) => isAlive(started[name])).join();
+  for (const [killLeftovers, expected] of [[undefined, 'input,pipes,port,thread,forked'], [true, '']]) {
+    for (const name in started) delete started[name];
+    const worker = start({ killLeftovers });
+    const jobs = await app.client.submitMany(tasks.map((each) => each.request()));
+    await until(() => Object.keys(started).length === jobs.length);
+    await borrow.call();
+    await Promise.all(jobs.map((job) => job.cancel().then(() => job.wait())));
+    await until(() => alive() === expected);
+    await worker.stop();
+    await until(() => alive() === '');
   }
 });
 
