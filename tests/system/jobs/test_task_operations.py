@@ -11,7 +11,9 @@ import socket
 import subprocess
 import time
 
-from tests.system.lib import checks, processes
+import grpc
+
+from tests.system.lib import checks, processes, rpc
 from tests.system.lib.cluster import BIN
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.task_worker import TaskWorker, post
@@ -175,12 +177,37 @@ def test_batches(c, w):
     c.equal("an oversized body gets an API error", (problem["status"], problem["code"]), (413, "RESOURCE_EXHAUSTED"))
 
 
+def check_whole_batch(c, w, token):
+    def submit(*jobs, **headers):
+        status, answer = w.post("jobs/batch", {"jobs": jobs}, token, headers=headers)
+        return status, answer.get("field"), [r["code"] for r in answer.get("results", ())]
+
+    good, denied, malformed = request("whole", queue="mine"), request("whole"), request("whole", colour="red")
+    c.equal("a forbidden batch fails", submit(denied, denied), (403, "spec.queue", [7, 7]))
+    c.equal("a malformed batch fails", submit(denied, malformed), (400, "jobs[1].spec.colour", [7, 3]))
+    c.equal("other rejections are only results", submit({"spec": {"queue": "mine"}}), (200, None, [3]))
+    for name, value, status in (("Prefer", "handling=lenient", 200), ("Prefer", "return=minimal", 200),
+                                ("User-Agent", "chronos-python/0.5.0", 200),
+                                ("User-Agent", "chronos-python/0.4.0", 403)):
+        c.equal(f"the status with {value}", submit(denied, denied, **{name: value})[::2], (status, [7, 7]))
+    c.equal("strict handling rejects the valid jobs too",
+            [submit(good, bad, Prefer="handling=strict")[0] for bad in (denied, malformed)], [403, 400])
+    c.equal("and submits none", w.post("ListJobs", {"task": "whole"})[1]["jobs"], [])
+    jobs = rpc.service_pb.SubmitJobsRequest(jobs=[{"spec": rpc.noop()}])
+    with grpc.insecure_channel(w.node.address) as channel:
+        call = channel.unary_unary("/chronos.v1.JobService/SubmitJobs")
+        codes = [call.future(jobs.SerializeToString(), PATIENCE_S, [("authorization", f"Bearer {token}"), *more]).code()
+                 for more in ([], [("prefer", "handling=lenient")])]
+    c.equal("gRPC has the same rules", codes, [grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.OK])
+
+
 def test_scoped_token(c, w):
     w.cluster.token = w.cluster.must("auth", "enable").strip()
     token = w.token("app", "--role", "submitter", "--queue", "mine")
     foreign = w.submit_task("mail", "ORD-77", queue="theirs")
     same_errors(c, w, [request("mail", queue="theirs"), {"spec": {"shell": "true", "queue": "mine"}},
                        request("mail", queue="mine", after=[foreign])], token)
+    check_whole_batch(c, w, token)
     c.equal("no denied job was created", len(w.post("ListJobs", {"queue": "theirs"})[1]["jobs"]), 1)
     search = {"command_contains": "ORD-77", "search_inputs": True}
     c.equal("a search finds no input outside the scope",

@@ -42,6 +42,8 @@ struct web_call {
     bool watches;   /* the running call is the WatchJobs step of "?wait=" */
     uint64_t index; /* WatchJobs reports the events after this log index */
     char job_id[JOB_ID_BYTES_MAX];
+    /* If set, web_finish() adds its fields to the problem. Borrowed. */
+    const ProtobufCMessage *problem_extension;
     struct web_call *prev, *next_call; /* in api.web_calls */
 };
 

@@ -89,7 +89,18 @@ static unsigned status_of_code(const struct web_call *w, enum rpc_code code, con
 struct problem {
     unsigned status;
     const char *code, *reason, *detail, *job_id, *holder_id; /* omitted if empty */
+    const ProtobufCMessage *extension;                       /* further members, or NULL */
 };
+
+/* Adds the fields of @m to the object in @json. Returns 0 or a negative error. */
+static int extend_object(struct buf *json, const ProtobufCMessage *m) {
+    const size_t end = --json->len; /* the second object's "{" overwrites the first one's "}" */
+    const int r = json_write_message(json, m);
+
+    if (r == 0)
+        json->data[end] = ',';
+    return r;
+}
 
 /* Returns @p as JSON between @before and @after, or NULL if out of memory. */
 static struct bytes *problem_text(const struct problem *p, const char *before, const char *after) {
@@ -106,7 +117,8 @@ static struct bytes *problem_text(const struct problem *p, const char *before, c
                        ONLY_IF(p->reason[0], AS_STRING("reason", p->reason)),
                        ONLY_IF(field_len > 0, AS_SLICE("field", slice_of(p->detail, field_len))),
                        ONLY_IF(p->job_id[0], AS_STRING("job_id", p->job_id)),
-                       ONLY_IF(p->holder_id[0], AS_STRING("holder_id", p->holder_id)))) != 0)
+                       ONLY_IF(p->holder_id[0], AS_STRING("holder_id", p->holder_id)))) != 0 ||
+        (p->extension && extend_object(&json, p->extension) != 0))
         return NULL;
     b = bytes_new(strlen(before) + json.len + strlen(after));
     if (b)
@@ -132,7 +144,7 @@ void web_problem(struct http_answer *a, unsigned status, const char *detail) {
         if (codes[i].status == status)
             code = codes[i].name;
     }
-    put_problem(a, &(struct problem){status, code, "", detail, "", ""});
+    put_problem(a, &(struct problem){status, code, "", detail, "", "", NULL});
 }
 
 void web_reject(struct rpc_call *rpc, unsigned status, const char *detail) {
@@ -200,9 +212,13 @@ void web_finish(struct web_call *w, enum rpc_code code, const char *message,
     _cleanup_(http_answer_done) struct http_answer a = {0};
     const char *reason = find(md, count, RPC_REASON_KEY);
     /* The job exists even if the wait for it failed. */
-    const struct problem p = {
-        status_of_code(w, code, reason), codes[code].name, reason,
-        message ? message : "",          w->job_id,        find(md, count, RPC_HOLDER_KEY)};
+    const struct problem p = {.status = status_of_code(w, code, reason),
+                              .code = codes[code].name,
+                              .reason = reason,
+                              .detail = message ? message : "",
+                              .job_id = w->job_id,
+                              .holder_id = find(md, count, RPC_HOLDER_KEY),
+                              .extension = w->problem_extension};
 
     if (web_wait_takes_end(w, code))
         return;

@@ -2,12 +2,13 @@
  *
  * What it is: request -> checked -> one log entry -> answer once it is committed and applied here.
  * The hot path of the server: one decode, one encode (submit_encode.c).
- * An item of SubmitJobs that is refused fails alone; the others are submitted.
+ * An item of SubmitJobs that is refused fails alone; the others are submitted. See enum handling.
  * Thread: the loop's. */
 #include "server/api/api_impl.h"
 
 #include "server/api/access/access.h"
 #include "server/api/access/audit.h"
+#include "server/api/error_details.h"
 #include "server/api/http/web.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/jobs/placement_warning.h"
@@ -21,6 +22,7 @@
 #include "chronos/generated/field_numbers.h"
 
 #include <errno.h>
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -254,6 +256,61 @@ void handle_submit_job(struct api_call *call, void *request) {
 
 /* ---- SubmitJobs ------------------------------------------------------------------------------ */
 
+/* Specifies when a malformed or forbidden job fails the whole call, as it always did in release
+ * 0.4.0. The names are those of the header "Prefer: handling=..." (RFC 7240). */
+enum handling {
+    HANDLING_DEFAULT, /* if no job is accepted */
+    HANDLING_STRICT,  /* always, and no job is submitted */
+    HANDLING_LENIENT, /* never */
+};
+
+static const char *header_of(const struct api_call *call, const char *name) {
+    const struct http_request q = call->web ? rpc_call_http(call->rpc) : (struct http_request){0};
+    const char *value =
+        call->web ? http_request_header(&q, name) : rpc_call_metadata(call->rpc, name);
+
+    return value ? value : "";
+}
+
+/* The SDKs depend on lenient handling since release 0.5.0, and did not request it. The Python SDK
+ * is recognized by its user agent, and the TypeScript SDK by "return=minimal". */
+static enum handling handling_of(const struct api_call *call) {
+    const char *prefer = header_of(call, "prefer"), *agent = header_of(call, "user-agent");
+
+    if (strcasestr(prefer, "handling=strict"))
+        return HANDLING_STRICT;
+    if (strcasestr(prefer, "handling=lenient") || strcasestr(prefer, "return=minimal") ||
+        (fnmatch("chronos-python/*", agent, 0) == 0 && fnmatch("*/0.4.*", agent, 0) != 0))
+        return HANDLING_LENIENT;
+    return HANDLING_DEFAULT;
+}
+
+/* If one of the @count jobs is malformed or forbidden and the client has selected @handling, fails
+ * the call with that job's error and returns true. Over HTTP, the error includes the fields of
+ * @resp, which may be NULL. */
+static bool fail_whole(struct api_call *call, size_t count, enum handling handling,
+                       const ProtobufCMessage *resp) {
+    const struct item_error *e = NULL;
+    size_t i = 0;
+
+    while (call->web && i < count && !(e = item_errors_get(&call->web->invalid, i)))
+        i++;
+    for (size_t k = 0; k < count && !e; k++)
+        e = item_errors_get(&call->denied, k);
+    if (!e || handling_of(call) != handling)
+        return false;
+    if (call->web)
+        call->web->problem_extension = resp;
+    if (e->code == RPC_INVALID_ARGUMENT)
+        api_fail(call, e->code, "jobs[%zu]%s%s", i, error_details_field(e->text) > 0 ? "." : ": ",
+                 e->text);
+    else
+        api_fail(call, e->code, "%s", e->text);
+    if (call->web)
+        call->web->problem_extension = NULL;
+    return true;
+}
+
 /* What stands between the request and its answer: which items were refused here, and why. */
 struct batch {
     size_t count;
@@ -325,6 +382,7 @@ static void batch_answer(struct api_call *call, const struct batch *b,
                          const struct fsm_result *results, uint64_t index) {
     struct api *a = call->api;
     Chronos__V1__SubmitJobsResponse resp = CHRONOS__V1__SUBMIT_JOBS_RESPONSE__INIT;
+    bool accepted = false;
     size_t next = 0;
 
     arena_clear(&a->scratch);
@@ -335,13 +393,15 @@ static void batch_answer(struct api_call *call, const struct batch *b,
         resp.results[i] = batch_result(call, b->refused[i], res);
         if (!resp.results[i])
             resp.results = NULL;
+        else if (resp.results[i]->code == RPC_OK)
+            accepted = true;
     }
     resp.n_results = b->count;
     resp.index = index;
-    if (resp.results)
-        api_answer_directly(call, &resp.base);
-    else
+    if (!resp.results)
         api_fail_memory(call);
+    else if (accepted || !fail_whole(call, b->count, HANDLING_DEFAULT, &resp.base))
+        api_answer_directly(call, &resp.base);
 }
 
 static void on_jobs_done(struct api_call *call, const struct replica_proposed *res) {
@@ -455,6 +515,8 @@ void handle_submit_jobs(struct api_call *call, void *request) {
                  a->o.jobs_per_call_max, req->n_jobs);
         return;
     }
+    if (fail_whole(call, req->n_jobs, HANDLING_STRICT, NULL))
+        return;
     items = arena_alloc(&a->scratch, req->n_jobs * sizeof(*items));
     b = items ? calloc(1, sizeof(*b) + req->n_jobs * sizeof(b->refused[0])) : NULL;
     if (!b) {
