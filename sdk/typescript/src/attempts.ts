@@ -1,6 +1,7 @@
 // Tracks the attempts that a worker holds, enforces their time limits, and produces their reports. Thread: the poller.
 import type { Outcome } from './context';
 import { STOP_MESSAGES, type StopCause } from './errors';
+import { killGroup } from './leftovers';
 import { Log, outputFields } from './output';
 import { type Kill, refOf, refText } from './response';
 import type { Assignment, AttemptEvent, Progress, Shared, StopRequest, ToMain } from './shared';
@@ -20,6 +21,8 @@ interface Held {
   receivedAt: number;
   /** The poller noticed the start at this time, or 0. */
   startedAt: number;
+  /** The handler's process in isolated mode, or 0. */
+  pid: number;
   progress: Progress | undefined;
   log: Log | undefined;
   /** The handler has been waiting for another job since this time, or it is Infinity. */
@@ -33,6 +36,10 @@ interface Held {
 
 /** This limits the grace period after an urgent kill, and after a drain, when the process is about to be killed. */
 const SHORT_GRACE_MS = 2000;
+/** A cut-off handler must have ended at this fraction of `lost_after_ms`, like a command. The rest is a safety margin. */
+const ENDED_FRACTION = 0.9;
+/** It is asked to stop one grace period before that, but not before this fraction. */
+export const STOP_FRACTION = 0.775;
 const STOP_FIELDS: Record<StopCause, string> = {
   cancelled: '"outcome":"ATTEMPT_OUTCOME_CANCELLED"',
   timeout: '"outcome":"ATTEMPT_OUTCOME_FAILED","reason":"FAILURE_REASON_TIMEOUT"',
@@ -100,9 +107,9 @@ export class Attempts {
     return this.held.size - (this.nextSerial - this.shared.firstUnstarted(this.nextSerial));
   }
 
-  /** Passes the assignments of a poll response to the main thread. */
-  add(assignments: string[], response: string, now: number): void {
-    this.toMain({ type: 'assign', serial: this.nextSerial, response });
+  /** Passes the assignments of a poll response to the main thread, which may start them for `validMs`. */
+  add(assignments: string[], response: string, now: number, validMs: number): void {
+    this.toMain({ type: 'assign', serial: this.nextSerial, response, expiresAtS: process.uptime() + validMs / 1000 });
     for (const assignment of assignments) {
       const serial = this.nextSerial++;
       this.held.set(serial, {
@@ -111,6 +118,7 @@ export class Attempts {
         ref: refOf(assignment),
         receivedAt: now,
         startedAt: 0,
+        pid: 0,
         progress: undefined,
         log: undefined,
         waitingSince: Infinity,
@@ -160,6 +168,7 @@ export class Attempts {
     const held = this.held.get(event.serial);
     if (!held) return;
     if (event.type === 'progress') held.progress = event.progress;
+    else if (event.type === 'process') held.pid = event.pid;
     else if (event.type === 'output') (held.log ??= new Log()).add(event.text);
     else if (event.type === 'waiting') held.waitingSince = event.waiting ? now : Infinity;
     else this.release(held, "the handler's process ended before the job started");
@@ -226,8 +235,10 @@ export class Attempts {
       const { run_timeout_ms: timeoutMs = 0, kill_grace_ms: graceMs = 0, lost_after_ms: lostAfterMs = 0 } = limits;
       held.startedAt ||= now;
       if (timeoutMs > 0 && now - held.startedAt >= timeoutMs) this.stop(held, 'timeout', now + graceMs);
-      // The margin lets a cooperative handler stop before another worker can start the next attempt.
-      if (lostAfterMs > 0 && silentMs >= lostAfterMs * 0.9) this.stop(held, 'lost', now + graceMs);
+      const leftMs = lostAfterMs > 0 ? lostAfterMs * ENDED_FRACTION - silentMs : Infinity;
+      if (leftMs <= graceMs && silentMs >= lostAfterMs * STOP_FRACTION) this.stop(held, 'lost', now + leftMs);
+      // The main thread kills the process too, but it may be blocked.
+      if (leftMs <= 0 && held.pid) killGroup(held.pid);
       if (shutdown) this.stop(held, 'shutdown', now + Math.min(graceMs, SHORT_GRACE_MS));
       // If the event loop is blocked, any of the running handlers can be the cause, so none is charged with a timeout.
       const mayBeInnocent = held.stop === 'timeout' && this.running > 1 && respondedAt < held.abandonAt;

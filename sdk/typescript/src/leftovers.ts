@@ -26,6 +26,13 @@ export function killDescendants(pids: readonly number[]): void {
   for (const pid of familyOf(pids).keys()) if (!pids.includes(pid)) kill(pid);
 }
 
+/** Kills a running process that leads a group, with its descendants and the group. */
+export function killGroup(pid: number): void {
+  killDescendants([pid]);
+  kill(-pid);
+  kill(pid);
+}
+
 export class Leftovers {
   private readonly running = new Set<Started>();
 

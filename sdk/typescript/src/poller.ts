@@ -4,7 +4,7 @@
 // At most one poll and one report request are in progress. Reports are sent with the next poll if possible, because its
 // response then brings the jobs for the freed slots.
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { Attempts, outcomeFields, type Report } from './attempts';
+import { Attempts, outcomeFields, type Report, STOP_FRACTION } from './attempts';
 import { isFile } from './credentials';
 import { ChronosError, Final } from './errors';
 import { outcomeOfError } from './outcome';
@@ -125,6 +125,7 @@ class Poller {
   private receive(message: ToPoller): void {
     switch (message.type) {
       case 'progress':
+      case 'process':
       case 'output':
       case 'waiting':
         this.attempts.record(message, performance.now());
@@ -349,13 +350,15 @@ class Poller {
     this.leaseMs = response.lease_ms ?? this.leaseMs;
 
     if (assignments.length > 0) {
+      // No job has a `lost_after_ms` below the lease.
+      const validMs = this.leaseMs * STOP_FRACTION - (now - sentAt);
       if (this.drainEnd !== undefined || this.stalled || this.leaving) {
         this.attempts.decline(assignments, 'the worker is not accepting jobs');
-      } else if (now - sentAt > this.leaseMs) {
-        // The process was suspended, and other workers may have these jobs by now.
-        this.attempts.decline(assignments, 'the assignment arrived after the lease had expired');
+      } else if (validMs <= 0) {
+        // The response was delayed or the process was suspended, and other workers may soon have these jobs.
+        this.attempts.decline(assignments, 'the assignment arrived too late in the lease');
       } else {
-        this.attempts.add(assignments, text, now);
+        this.attempts.add(assignments, text, now, validMs);
         this.window.wasFull ||= this.attempts.count + this.attempts.reports.length >= slots;
         this.linger = setTimeout(() => {
           this.linger = undefined;

@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { Attempt } from './attempt';
 import { type StopCause, Stopped } from './errors';
 import { reencode } from './json';
-import { kill, killDescendants } from './leftovers';
+import { kill, killGroup } from './leftovers';
 import { EXIT_HOOKS_MS } from './middleware';
 import { describe } from './outcome';
 import { FROM_WORKER_FD, type FromProcess, MARKER, readLines, TO_WORKER_FD, type ToProcess } from './pipes';
@@ -50,11 +50,8 @@ function canStart({ state, child }: Member): boolean {
 function killTree(child: ChildProcess): void {
   const { pid } = child;
   if (!pid) return;
-  if (isAlive(child)) {
-    killDescendants([pid]);
-    kill(pid);
-  }
-  kill(-pid);
+  if (isAlive(child)) killGroup(pid);
+  else kill(-pid);
 }
 
 export class Pool implements Runner {
@@ -88,6 +85,7 @@ export class Pool implements Runner {
     if (!member) throw new Error('no handler process is idle');
     member.state = 'busy';
     member.job = { serial, assignment, hasStarted: false };
+    this.host.post({ type: 'process', serial, pid: member.child.pid ?? 0 });
     this.send(member, { type: 'run', serial, assignment });
   }
 

@@ -65,8 +65,11 @@ export interface StopRequest {
 }
 
 export type ToMain =
-  /** `response` is the text of a poll response, whose first assignment has the number `serial`. */
-  | { type: 'assign'; serial: number; response: string }
+  /**
+   * `response` is the text of a poll response, whose first assignment has the number `serial`. No assignment may start
+   * after `expiresAtS`, which is a value of `process.uptime`.
+   */
+  | { type: 'assign'; serial: number; response: string; expiresAtS: number }
   /** The handler did not stop within its grace period, and no longer counts toward the concurrency. */
   | { type: 'abandon'; serial: number; cause: StopCause }
   | { type: 'ping' }
@@ -77,6 +80,8 @@ export type ToMain =
 export type AttemptEvent =
   | { type: 'progress'; serial: number; progress: Progress }
   | { type: 'output'; serial: number; text: string }
+  /** The attempt runs in this process. */
+  | { type: 'process'; serial: number; pid: number }
   /** The attempt's process ended before it called the handler. */
   | { type: 'unstarted'; serial: number }
   /** The handler has started or stopped waiting for another job. */

@@ -2,13 +2,11 @@
 // even if a handler blocks the main thread.
 import { Socket } from 'node:net';
 import { type MessagePort, workerData } from 'node:worker_threads';
-import { kill, killDescendants } from './leftovers';
+import { killGroup } from './leftovers';
 import { FROM_WORKER_FD, readLines } from './pipes';
 
 const port = workerData as MessagePort;
 
 readLines(new Socket({ fd: FROM_WORKER_FD, writable: false }), port.postMessage.bind(port), () => {
-  killDescendants([process.pid]);
-  kill(-process.pid);
-  kill(process.pid);
+  killGroup(process.pid);
 });

@@ -35,7 +35,7 @@ export class Worker {
   readonly #thread: Thread;
   readonly #runner: Runner;
   /** The assignments that have not started. `serial` belongs to `assignments[next]`. */
-  readonly #batches: { serial: number; next: number; assignments: Assignment[] }[] = [];
+  readonly #batches: { serial: number; next: number; expiresAtS: number; assignments: Assignment[] }[] = [];
   /** This promise is fulfilled with the worker's id, or with undefined if the worker stops before it registers. */
   readonly #registered: Promise<string | undefined>;
   #failure: Error | undefined;
@@ -152,7 +152,7 @@ export class Worker {
   #receive(message: ToMain): void {
     if (message.type === 'assign') {
       const { assignments } = decode(message.response) as { assignments: Assignment[] };
-      this.#batches.push({ serial: message.serial, next: 0, assignments });
+      this.#batches.push({ serial: message.serial, next: 0, expiresAtS: message.expiresAtS, assignments });
     } else if (message.type === 'abandon') {
       this.#runner.abandon(message.serial, message.cause);
     } else {
@@ -172,7 +172,8 @@ export class Worker {
       const serial = batch.serial++;
       const assignment = batch.assignments[batch.next++];
       if (batch.next >= batch.assignments.length) this.#batches.shift();
-      if (!assignment || !this.#shared.claim(serial)) continue;
+      // After a suspension of the process, this thread can run before the poller has released the waiting jobs.
+      if (!assignment || process.uptime() > batch.expiresAtS || !this.#shared.claim(serial)) continue;
       const attempt = this.#runner.start(serial, assignment);
       // If the handler returns without waiting, its result is recorded before the next one can block the thread.
       if (attempt && !attempt.ended) await RESOLVED;

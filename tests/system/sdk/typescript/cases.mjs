@@ -14,14 +14,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker as Thread } from 'node:worker_threads';
 import { App, BatchError, Client, currentContext, Final, JobFailed, Snooze, Stopped, WaitTimeout } from 'chronos-tasks';
 import { capture, run, runBatch } from 'chronos-tasks/testing';
-import { blockUntil, cli, isGone, until, withApp } from './support.mjs';
+import { blockUntil, cli, isGone, listen, until, withApp } from './support.mjs';
 
 const TRACEPARENT = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
-/** Starts a local server that does not keep the process alive, and neither do its connections. */
-function listen(server) {
-  return once(server.on('connection', (socket) => socket.unref()).listen(0, '127.0.0.1').unref(), 'listening');
-}
-
 const jobNow = (id) => cli('job', 'get', id);
 
 test('require() and import load the same classes', () => {

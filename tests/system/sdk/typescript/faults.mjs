@@ -1,13 +1,28 @@
 // Tests that a faulty handler harms only its own job. Each case runs faulty.mjs as a separate process.
 import assert from 'node:assert/strict';
 import { rmSync, writeFileSync } from 'node:fs';
+import { createServer, request as forward } from 'node:http';
+import { text } from 'node:stream/consumers';
 import { describe } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isGone, until, withApp } from './support.mjs';
+import { isGone, listen, until, withApp } from './support.mjs';
 
 const ISOLATED = { isolate: true, concurrency: 1 };
 const BRIEF = { runTimeoutMs: 100, killGraceMs: 100 };
 const pidAfter = async (word, program) => Number((await until(() => program.output.match(`${word} (\\d+)`)))[1]);
+
+/** Starts a proxy for the node. If `edit` returns a text for a response's text, the proxy delivers it. */
+async function proxy(edit) {
+  const server = createServer((request, response) => {
+    const { url, method, headers } = request;
+    request.pipe(forward(`http://${process.env.CHRONOS_ADDRESS}${url}`, { method, headers }, async (reply) => {
+      const body = await edit(await text(reply));
+      if (body) response.writeHead(reply.statusCode).end(body);
+    }).on('error', () => response.destroy()));
+  });
+  await listen(server);
+  return `127.0.0.1:${server.address().port}`;
+}
 
 describe('faults', { concurrency: 4 }, () => {
   withApp('a worker that one handler blocks reports the timeout, explains it and exits', async ({ remote, launch }) => {
@@ -150,6 +165,34 @@ describe('faults', { concurrency: 4 }, () => {
     const pid = await pidAfter('backtracking', worker);
     worker.child.kill('SIGKILL');
     await until(() => isGone(pid));
+  });
+
+  for (const [options, task] of [[{}, 'subprocess'], [{ ...ISOLATED, isolate: 'faulty.mjs' }, 'backtrack']]) {
+    withApp(`a cut-off ${task} handler does not get its whole grace period`, async ({ remote, launch }) => {
+      let isCut = false;
+      const CHRONOS_ADDRESS = await proxy((body) => !isCut && body.replace(/(?<="lost_after_ms":)\d+/, '4000'));
+      const worker = launch(['faulty.mjs'], options, { CHRONOS_ADDRESS, EMBEDDED: '1' });
+      await remote(task).submit(null, { killGraceMs: 600_000 });
+      const pid = await pidAfter('(?:backtracking|spawned)', worker);
+      if (options.isolate) {
+        worker.child.kill('SIGHUP');
+        await pidAfter('blocked', worker);
+      }
+      isCut = true;
+      await until(() => isGone(pid));
+    });
+  }
+
+  withApp('an assignment that arrives late in the lease does not start', async ({ remote, launch }) => {
+    let isLate = true;
+    const CHRONOS_ADDRESS = await proxy(async (body) => {
+      if (!isLate || !body.includes('"fencing_token"')) return body;
+      isLate = false;
+      return sleep(800, body.replace(/(?<="lease_ms":)\d+/, '1000'));
+    });
+    const job = await remote('pid').submit();
+    launch(['faulty.mjs'], {}, { CHRONOS_ADDRESS });
+    assert.equal((await job.wait()).earlierAttempts[0]?.end, 'ATTEMPT_END_RELEASED');
   });
 
   withApp('a start hook that fails ends a new worker, and is retried later on', async ({ queue, remote, launch }) => {

@@ -31,6 +31,7 @@ app.task('exhaust', () => {
   for (;;) hoard.push(Array(1 << 20).fill(0.5));
 });
 app.task('daemon', () => spawn('sleep', ['600'], { detached: true, stdio: 'ignore' }).pid);
+app.task('subprocess', () => new Promise(() => say('spawned', spawn('sleep', ['600']).pid)));
 app.task('reject', () => void Promise.reject(new Error('forgotten')));
 app.task('throw', () => new Promise(() => setTimeout(() => JSON.parse('{'))));
 app.task('careless', async (path, { attempt, log, signal }) => {
@@ -68,6 +69,10 @@ if (process.env.LISTEN) process.on(process.env.LISTEN, (error) => console.log(`o
 process.on('SIGUSR2', () => {
   if (process.env.OWN_ERROR === 'throw') throw new Error('own error');
   void Promise.reject(new Error('own error'));
+});
+process.on('SIGHUP', () => {
+  say('blocked');
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
 });
 if (process.env.EMBEDDED && !isHandlerProcess) app.start(JSON.parse(process.env.WORKER));
 else await app.run(JSON.parse(process.env.WORKER ?? '{}'));

@@ -45,6 +45,11 @@ export function withApp(name, body) {
   });
 }
 
+/** Starts a local server that does not keep the process alive, and neither do its connections. */
+export function listen(server) {
+  return once(server.on('connection', (socket) => socket.unref()).listen(0, '127.0.0.1').unref(), 'listening');
+}
+
 /** Runs the CLI, and blocks the main thread meanwhile. */
 export function cli(...words) {
   return JSON.parse(execFileSync(process.env.CHRONOS_BIN, [...words, '-o', 'json'], { encoding: 'utf8' }));
