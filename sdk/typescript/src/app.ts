@@ -215,7 +215,7 @@ export class App {
     if (this.registry.handlers.size === 0) {
       throw new Error('the app has no tasks; register them before you start a worker');
     }
-    const worker = new Worker(this.client.settings, this.registry, options, isEmbedded);
+    const worker = new Worker(this.client, this.registry, options, isEmbedded);
     // The worker itself reports an unreachable cluster, and a submit reports an unusable token.
     this.#warnOfOutdatedSchedules(worker, options).catch(() => undefined);
     return worker;

@@ -3,7 +3,7 @@ import { format } from 'node:util';
 import type { Context, Outcome } from './context';
 import { current } from './current';
 import { type StopCause, Stopped } from './errors';
-import { camelCase } from './json';
+import { camelCase, toJSON } from './json';
 import { LACKS_CHANNELS, Leftovers, type Started } from './leftovers';
 import { encodeProgress, encodeResult, outcomeOfError } from './outcome';
 import type { Registry } from './registry';
@@ -72,6 +72,10 @@ class AttemptContext implements Context {
 
   get signal(): AbortSignal {
     return this.#owner.signal;
+  }
+
+  toJSON(): unknown {
+    return toJSON.call(this);
   }
 
   // These are properties, so that a handler can destructure its context.

@@ -25,10 +25,23 @@ export interface ClientOptions extends ConnectionOptions {
   callTimeoutMs?: number | undefined;
   /** Returns the trace context for a submit that has none of its own. */
   trace?: (() => TraceContext | undefined) | undefined;
+  /** If this is false, a large integer arrives as the nearest number instead of a bigint. */
+  useBigInt?: boolean | undefined;
+  /** If this is false, a Set or Map in an input becomes {} with a warning, instead of failing the submit. */
+  rejectCollections?: boolean | undefined;
 }
 
 /** @internal */
-export const CLIENT_OPTIONS = ['address', 'token', 'tokenFile', 'tls', 'callTimeoutMs', 'trace'] as const;
+export const CLIENT_OPTIONS = [
+  'address',
+  'token',
+  'tokenFile',
+  'tls',
+  'callTimeoutMs',
+  'trace',
+  'useBigInt',
+  'rejectCollections',
+] as const;
 
 /** The fields of a job's specification. `retry` can also be the number of retries, where 0 means none. */
 export type JobOptions = Omit<api.Input<api.JobSpec>, 'retry'> & { retry?: number | api.Input<api.Retry> | undefined };
@@ -178,6 +191,8 @@ function awaited<T>(promise: Promise<T>): Promise<T> {
 export class Client {
   /** @internal */
   readonly settings: Settings;
+  /** @internal Parses JSON text that can contain inputs or results. */
+  readonly decode: (text: string) => unknown;
   /** @internal If set, this function receives the submits instead of the cluster, and returns the job's id. */
   intercept: ((submit: string) => string) | undefined;
 
@@ -190,6 +205,7 @@ export class Client {
   readonly #submitter = new Submitter((path, body, deadline) => this.#send('POST', path, body, deadline));
   readonly #retryMs: number;
   readonly #trace: ClientOptions['trace'];
+  readonly #rejectsCollections: boolean;
   readonly #blocked = new Set<() => void>();
   readonly #sleepers = new Set<() => void>();
   #lastPrepared: Promise<unknown> | undefined;
@@ -202,6 +218,8 @@ export class Client {
     // With 0, a call still has time for one try.
     this.#retryMs = options.callTimeoutMs === 0 ? LAST_RESPONSE_MS : (options.callTimeoutMs ?? 30_000);
     this.#trace = options.trace;
+    this.decode = options.useBigInt === false ? JSON.parse : decode;
+    this.#rejectsCollections = options.rejectCollections !== false;
     if (!(this.#retryMs >= 0)) throw new RangeError('callTimeoutMs must be a number that is not negative');
   }
 
@@ -387,7 +405,7 @@ export class Client {
   /** @internal Sends a request with retries, and returns the response with names in camelCase. */
   async json<Response>(method: string, path: string, request?: object, deadline = this.#deadline()): Promise<Response> {
     const text = await this.#send(method, path, request ? encode(request, 'the request') : '', deadline);
-    return camelCase(decode(text)) as Response;
+    return camelCase(this.decode(text)) as Response;
   }
 
   /** Closes the idle connections. The client remains usable. */
@@ -427,7 +445,7 @@ export class Client {
     }
     const key = idempotencyKey?.length ? `"idempotency_key":${JSON.stringify(idempotencyKey)},` : '';
     const json = encode(specOf(spec), 'the job');
-    checkInput(input, json);
+    checkInput(input, json, this.#rejectsCollections);
     return `${key}"spec":${json}${this.#traceFields(traceparent, tracestate)}`;
   }
 
@@ -558,7 +576,7 @@ export class Client {
         const [wait, waitMs] = waitQuery(deadline, leftMs / 2);
         try {
           const text = await this.#transport.send(method, path + wait, body, Math.min(waitMs + tryMs, leftMs), signal);
-          const response = decode(text) as { job?: RawJob; job_id: string };
+          const response = this.decode(text) as { job?: RawJob; job_id: string };
           return response.job ?? response.job_id;
         } catch (error) {
           if (!(error instanceof Transient)) throw error;
@@ -599,7 +617,7 @@ export class Client {
       let job: RawJob | string = '';
       try {
         const read = async (url: string): Promise<RawJob> =>
-          (decode(await this.#send('GET', url, '', this.#deadline(deadline), signal)) as { job: RawJob }).job;
+          (this.decode(await this.#send('GET', url, '', this.#deadline(deadline), signal)) as { job: RawJob }).job;
         let found = await (this.#mayWait() ? this.#waiting('GET', path, '', deadline, signal) : read(path));
         // A request that waits follows replacements itself.
         while (typeof found !== 'string' && found.replaced_by) {

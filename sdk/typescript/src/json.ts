@@ -1,9 +1,28 @@
 // Converts between the SDK's values and the API's JSON. Requests need no renaming, because the API accepts camelCase.
 import { randomUUID } from 'node:crypto';
+import { sharedByCopies } from './copies';
 import { ChronosError } from './errors';
 import { OPAQUE_FIELDS } from './schema';
 
 const names = new Map<string, string>();
+
+/** `isActive` is true while the SDK writes JSON, which can represent a bigint as an integer. */
+const encoder = sharedByCopies('encoder', () => ({ isActive: false }));
+
+function hasBigint(value: unknown): boolean {
+  return typeof value === 'bigint' || (typeof value === 'object' && value !== null && Object.values(value).some(hasBigint));
+}
+
+/** The `toJSON` method of the SDK's objects. It converts each bigint to a string, which keeps its digits. */
+export function toJSON(this: object): unknown {
+  if (encoder.isActive) return this;
+  return JSON.parse(JSON.stringify({ ...this }, (_, item: unknown) => (typeof item === 'bigint' ? item.toString() : item)));
+}
+
+/** Makes `JSON.stringify` accept an object of the SDK that contains a bigint. */
+export function addToJSON(object: object): void {
+  Object.defineProperty(object, 'toJSON', { value: toJSON, writable: true, configurable: true });
+}
 
 function camelName(name: string): string {
   let found = names.get(name);
@@ -20,6 +39,7 @@ export function camelCase(value: unknown): unknown {
     // The parameters of a run are a map, but those of a schedule are a list of declarations.
     const isOpaque = OPAQUE_FIELDS.has(name) && !(name === 'params' && Array.isArray(item));
     renamed[camelName(name)] = isOpaque ? item : camelCase(item);
+    if (isOpaque && hasBigint(item)) addToJSON(renamed);
   }
   return renamed;
 }
@@ -65,10 +85,14 @@ function stringifyBigints(value: unknown, usesToJson: boolean): string {
 }
 
 function stringify(value: unknown): string {
+  const { isActive } = encoder;
+  encoder.isActive = true;
   try {
     return JSON.stringify(value);
   } catch {
     return stringifyBigints(value, true); // This throws again if the cause was not a bigint.
+  } finally {
+    encoder.isActive = isActive;
   }
 }
 

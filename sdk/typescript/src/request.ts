@@ -6,8 +6,14 @@ import { encode, lostCollection, lostNumber } from './json';
 const INPUT_BYTES_MAX = 256 * 1024;
 const WARNINGS_MAX = 100;
 
-/** The lost numbers that have been reported. */
+/** The lost values that have been reported. */
 const warned = new Set<string>();
+
+function warnOnce(problem: string): void {
+  if (warned.has(problem) || warned.size >= WARNINGS_MAX) return;
+  warned.add(problem);
+  process.emitWarning(`chronos: an input has ${problem}`);
+}
 
 /** Converts job options to a JobSpec. Throws for NaN and Infinity, which JSON would turn into an unset field. */
 export function specOf(job: JobOptions): JobOptions {
@@ -43,15 +49,16 @@ export function replacedKey(job: JobOptions | undefined): string | undefined {
 }
 
 /** Throws if the JSON text of a job has lost a part of its input, or is too large to be worth sending. */
-export function checkInput(input: unknown, json: string): void {
+export function checkInput(input: unknown, json: string, rejectsCollections: boolean): void {
   const lost = lostCollection(input, json);
-  if (lost) throw new ChronosError('INVALID_ARGUMENT', `the input has a ${lost}, which JSON lacks; pass an array`);
+  if (lost && rejectsCollections) {
+    const remedy = 'pass an array, or set rejectCollections to false to send {}';
+    throw new ChronosError('INVALID_ARGUMENT', `the input has a ${lost}, which JSON lacks; ${remedy}`);
+  }
+  if (lost) warnOnce(`a ${lost}, which becomes {}; pass an array instead`);
   // Release 0.4.0 documents the conversion to null, so this is not an error.
   const invalid = warned.size < WARNINGS_MAX ? lostNumber(input, json) : undefined;
-  if (invalid && !warned.has(invalid)) {
-    warned.add(invalid);
-    process.emitWarning(`chronos: an input has ${invalid}, which becomes null; pass null instead`);
-  }
+  if (invalid) warnOnce(`${invalid}, which becomes null; pass null instead`);
   const bytes = json.length > 2 * INPUT_BYTES_MAX ? Buffer.byteLength(encode(input, 'the input')) : 0;
   if (bytes <= INPUT_BYTES_MAX) return;
   const remedy = 'store it elsewhere and pass a reference';

@@ -5,7 +5,7 @@ import type { JobRequest } from './client';
 import type { Context } from './context';
 import { current } from './current';
 import { ChronosError } from './errors';
-import { camelCase, decode, encode } from './json';
+import { addToJSON, camelCase, encode } from './json';
 import { encodeProgress } from './outcome';
 import type { Member } from './schema';
 import { convert } from './validation';
@@ -17,13 +17,14 @@ export interface RunOptions extends Partial<Omit<Context, 'task' | 'input' | 'pr
   results?: readonly unknown[];
 }
 
-function memberOf(value: unknown, position: number): Member {
+function memberOf(app: App, value: unknown, position: number): Member {
   const member = { position, jobId: 'jtest', reused: false, exitCode: 0, termSignal: 0 };
   if (value instanceof Error) {
     return { ...member, state: 'JOB_STATE_FAILED', failureReason: 'FAILURE_REASON_ERROR', message: String(value) };
   }
-  const result: unknown = decode(encode(value, 'a result'));
-  return { ...member, state: 'JOB_STATE_COMPLETED', failureReason: 'FAILURE_REASON_UNSPECIFIED', message: '', result };
+  const result = app.client.decode(encode(value, 'a result'));
+  const outcome = { state: 'JOB_STATE_COMPLETED', failureReason: 'FAILURE_REASON_UNSPECIFIED', message: '', result };
+  return camelCase({ ...member, ...outcome }) as Member;
 }
 
 /**
@@ -34,7 +35,8 @@ export async function run<Result>(app: App, job: JobRequest<Result>, options: Ru
   const { onProgress, results, signal = new AbortController().signal, ...fields } = options;
   const task = job.task?.name ?? '';
   const isItem = fields.item !== undefined;
-  const members = results?.map(memberOf);
+  const { decode } = app.client;
+  const members = results?.map((value, position) => memberOf(app, value, position));
   const batch = members && { [LOCAL_ID]: { batch: LOCAL_ID, ...countsOf(members) } };
   const context: Context = {
     jobId: 'jtest',
@@ -68,6 +70,7 @@ export async function run<Result>(app: App, job: JobRequest<Result>, options: Ru
       onProgress?.(progress.done_milli / 1000, progress.text);
     },
   };
+  addToJSON(context);
   if (members) localMembers.set(context, members);
   const json = await current.run({ context }, () => app.registry.execute(context, (handler) => handler()));
   const schema = app.registry.schemas.get(task)?.result;
@@ -85,7 +88,7 @@ export async function capture(app: App, body: () => unknown): Promise<JobRequest
   let count = 0;
   const previous = app.client.intercept;
   app.client.intercept = (submit) => {
-    const { spec, ...fields } = camelCase(decode(submit)) as { spec: JobRequest };
+    const { spec, ...fields } = camelCase(app.client.decode(submit)) as { spec: JobRequest };
     if (spec.unique?.onConflict === 'UNIQUE_CONFLICT_REPLACE') {
       if (!spec.unique.key) throw new ChronosError('INVALID_ARGUMENT', 'spec.unique.key: is required');
       jobs = jobs.filter((job) => uniqueKeyOf(job) !== uniqueKeyOf(spec));

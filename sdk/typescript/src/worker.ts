@@ -2,11 +2,11 @@
 // cluster.
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
+import type { Client } from './client';
 import type { Outcome } from './context';
 import { Credentials, tokenSource } from './credentials';
 import { current } from './current';
 import { ChronosError } from './errors';
-import { decode } from './json';
 import { LocalRunner } from './local';
 import { runExitHooks } from './middleware';
 import { describe } from './outcome';
@@ -14,7 +14,6 @@ import { Pool } from './pool';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
 import { type Assignment, type PollerOptions, Shared, type StopRequest, type ToMain, type ToPoller } from './shared';
-import type { Settings } from './transport';
 import { resolveWorkerOptions, type WorkerOptions } from './worker-options';
 
 /** After starting handlers for this long, the worker lets the event loop process other events. */
@@ -31,6 +30,7 @@ export class Worker {
 
   readonly #drainTimeoutMs: number;
   readonly #onLog: (message: string) => unknown;
+  readonly #decode: (text: string) => unknown;
   readonly #shared = new Shared();
   readonly #thread: Thread;
   readonly #runner: Runner;
@@ -43,13 +43,14 @@ export class Worker {
   #notification: NodeJS.Immediate | undefined;
 
   /** @internal An embedded worker shares its process with other work, so it never ends the process. */
-  constructor(settings: Settings, registry: Registry, options: WorkerOptions, isEmbedded: boolean) {
+  constructor({ settings, decode }: Client, registry: Registry, options: WorkerOptions, isEmbedded: boolean) {
     const resolved = resolveWorkerOptions(options, isEmbedded);
     const { concurrency, prefetch, name, pool, capturesLogs, drainTimeoutMs } = resolved;
     const { queues, labels, killLeftovers } = options;
     const token = tokenSource(options) ?? settings.token;
     new Credentials({ ...settings, token }); // It throws if a file is unreadable.
     this.#drainTimeoutMs = drainTimeoutMs;
+    this.#decode = decode;
     this.#onLog = options.log ?? warn;
     const { port1: stops, port2 } = new MessageChannel();
     const workerData: PollerOptions = {
@@ -151,7 +152,7 @@ export class Worker {
 
   #receive(message: ToMain): void {
     if (message.type === 'assign') {
-      const { assignments } = decode(message.response) as { assignments: Assignment[] };
+      const { assignments } = this.#decode(message.response) as { assignments: Assignment[] };
       this.#batches.push({ serial: message.serial, next: 0, expiresAtS: message.expiresAtS, assignments });
     } else if (message.type === 'abandon') {
       this.#runner.abandon(message.serial, message.cause);

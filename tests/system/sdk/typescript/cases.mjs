@@ -378,6 +378,40 @@ withApp('integers of any size keep their digits', async ({ app, queue, task, sta
   for (const only of [id, -id, [id], [0.1 + 0.2, id], { id }]) assert.deepEqual(await run(app, echo.request(only)), only);
 });
 
+withApp("JSON.stringify accepts the SDK's objects, and the SDK still sends their integers", async ({ app, queue, task, start }) => {
+  const id = 1234567890123456789n;
+  const [echo, fail] = [task('echo', (input) => input), task('fail', () => JSON.parse('{'))];
+  const context = task('context', (_, all) => JSON.stringify(all));
+  const members = task('members', async () => JSON.stringify(await app.client.batch().members().next()));
+  start();
+  const batch = await app.client.submitBatch([echo.request({ id })], members.request());
+  const schedule = await app.client.schedule(queue, '@manual', [{ name: 'a', job: echo.request([id]) }]);
+  const info = await (await echo.submit(id)).wait();
+  const objects = [info, info.spec, schedule, await (await app.client.trigger(queue)).wait(), await batch.members().next(),
+    await fail.call({ id }).catch((error) => error), await capture(app, () => echo.submit(id))];
+  const texts = await Promise.all([context.call(id), run(app, context.request(id)), batch.callback.result(),
+    run(app, members.request(), { results: [id] })]);
+  for (const json of [...objects.map((each) => JSON.stringify(each)), ...texts]) assert.ok(json.includes(`"${id}"`), json);
+  assert.deepEqual([info.result, (await echo.call(info)).result], [id, id]);
+});
+
+withApp('options keep large integers as numbers, and accept a Set with a warning', async ({ queue, remote }) => {
+  const id = 1234567890123456789n;
+  const app = new App({ useBigInt: false, rejectCollections: false });
+  const echo = app.task('echo', { queue }, (input) => [JSON.stringify(input), id]);
+  const worker = app.start({ queues: [queue] });
+  try {
+    const warning = once(process, 'warning');
+    const job = await echo.submit(new Set([1]));
+    assert.match((await warning)[0].message, /an input has a Set/);
+    assert.deepEqual([await job.result(), (await job.info()).result], Array(2).fill(['{}', Number(id)]));
+    assert.deepEqual([await echo.call(id), await run(app, echo.request(id))], Array(2).fill([`${Number(id)}`, Number(id)]));
+    assert.deepEqual(await remote('echo').call(1), ['1', id]);
+  } finally {
+    await worker.stop();
+  }
+});
+
 test('jobs that replace each other are stored in the order of the calls', async () => {
   const stored = [];
   let requests = 0;
