@@ -387,8 +387,17 @@ def apply_beside_other_sources(c, w):
         return
     c.equal("and prunes only that one", (code, left, "upgrade the CLI" in err), (1, ["owned"], True))
     old_file.write_text(LABELLED.replace("@manual", "@yearly") % "owned", "ascii")
-    code, _, err = w.cluster.cli("schedule", "apply", "-f", old_file, program=OLD)
-    c.equal("it cannot take over the other", (code, "belongs to" in err, w.spec("owned").cron), (1, True, ["@manual"]))
+    source = w.spec("owned").source
+    w.run(OLD, "schedule", "apply", "-f", old_file)
+    c.equal("it changes the other, which keeps its owner", (w.spec("owned").cron, w.spec("owned").source),
+            (["@yearly"], source))
+    for file, name in ((directory / "b.yaml", "foreign"), (directory / "a.yaml", "removed")):
+        file.write_text(LABELLED % name, "ascii")
+        w.run(NEW, "schedule", "apply", "-f", file)
+    code, _, err = w.cluster.cli("schedule", "apply", "-f", old_file, "--prune", "-l", "team=a", program=OLD)
+    c.equal("it prunes the schedules of the same file, and fails for those of another",
+            (code, "foreign belongs to" in err, w.cluster.cli("schedule", "get", "removed")[0]), (1, True, 3))
+    w.run(OLD, "schedule", "delete", "foreign")
 
 
 def check_revisions(c, w):

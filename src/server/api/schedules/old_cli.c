@@ -1,13 +1,17 @@
 /* Protects schedules from the CLI of release 0.4.0 and earlier (ADR-0097).
  *
- * That CLI does not know who owns a schedule, so its `apply --prune` deletes the schedules of every
- * source, and its requests look like those of `schedule delete`. It also omits the fields that it
- * does not know. It is recognized by its user agent. Thread: the loop. */
+ * That CLI omits the fields that it does not know, and its `apply --prune` deletes the schedules of
+ * every owner. It is recognized by its user agent. Before a deletion, `schedule delete NAME` reads
+ * that schedule, and `apply` reads those that its files define. The CLI may therefore delete a
+ * schedule if the same connection has just read one with the same owner. Thread: the loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
 #include <string.h>
+#include <xxhash.h>
 
 #define OLD_CLI_LEVEL 4
+/* A read counts for this long after the last request, because ports are reused. */
+#define READ_VALID_MS 60000
 
 bool old_cli_is_caller(const struct api_call *call) {
     const char *agent = call->rpc && !call->web ? rpc_call_metadata(call->rpc, "user-agent") : NULL;
@@ -29,6 +33,45 @@ static bool drops_field(const Chronos__V1__ScheduleSpec *spec,
     return drops;
 }
 
+/* Returns the hash of the caller's connection and the owner of @spec. An address from a proxy has
+ * no port and does not identify a connection, so it is combined with only the schedule's name. */
+static uint64_t read_key(const struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
+    const char *peer = rpc_call_peer(call->rpc);
+    const char *owner = spec->source[0] ? spec->source : schedule_spec_label(spec, APP_LABEL);
+    const char *what = rpc_call_is_proxied(call->rpc) ? spec->name : owner;
+
+    return XXH3_64bits_withSeed(what, strlen(what), XXH3_64bits(peer, strlen(peer)));
+}
+
+/* Returns the entry for @key, or else the oldest entry. */
+static struct old_cli_read *find_read(struct api *a, uint64_t key) {
+    struct old_cli_read *oldest = a->old_cli_reads;
+
+    for (struct old_cli_read *r = oldest; r < a->old_cli_reads + OLD_CLI_READS_MAX; r++) {
+        if (r->key == key)
+            return r;
+        oldest = r->until.ns < oldest->until.ns ? r : oldest;
+    }
+    return oldest;
+}
+
+void old_cli_note_read(struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
+    uint64_t key;
+
+    if (!old_cli_is_caller(call))
+        return;
+    key = read_key(call, spec);
+    *find_read(call->api, key) =
+        (struct old_cli_read){key, mono_add_ms(replica_now(call->api->replica), READ_VALID_MS)};
+}
+
+static bool has_read(const struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
+    const uint64_t key = read_key(call, spec);
+    const struct old_cli_read *r = find_read(call->api, key);
+
+    return r->key == key && !mono_reached(replica_now(call->api->replica), r->until);
+}
+
 bool old_cli_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
                     const Chronos__Internal__V1__ScheduleRecord *rec) {
     const Chronos__V1__ScheduleSpec *stored;
@@ -43,20 +86,22 @@ bool old_cli_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec
         schedule_rpc_fail_read(call, "the schedule", ERR_CORRUPT);
         return false;
     }
-    app = schedule_spec_label(stored, APP_LABEL);
+    app = stored->source[0] ? "" : schedule_spec_label(stored, APP_LABEL);
     if (spec && drops_field(spec, stored, &field))
         api_fail(
             call, RPC_FAILED_PRECONDITION,
             "%s: this version of the CLI would remove this field from %s; upgrade the CLI, and "
             "export the schedule again",
             field.s, rec->name);
-    /* `schedule update` returns the source and the labels that it has read. `apply` does not. */
-    else if (stored->source[0] ? !spec || !spec->source[0]
-                               : app[0] && (!spec || !schedule_spec_label(spec, APP_LABEL)[0]))
+    /* An update keeps the source, but an app would lose its schedule together with the label. */
+    else if (spec ? app[0] && !schedule_spec_label(spec, APP_LABEL)[0]
+                  : (app[0] || stored->source[0]) && !has_read(call, stored))
         api_fail(call, RPC_FAILED_PRECONDITION,
                  "name: %s belongs to %s%s, and this version of the CLI does not check owners; "
-                 "upgrade the CLI to %s it",
-                 rec->name, stored->source[0] ? "" : "the app ",
-                 stored->source[0] ? stored->source : app, spec ? "replace" : "delete");
+                 "upgrade the CLI%s",
+                 rec->name, app[0] ? "the app " : "", app[0] ? app : stored->source,
+                 spec ? " to replace it" : ", or delete the schedule by its name alone");
+    else
+        old_cli_note_read(call, stored);
     return !call->ended;
 }

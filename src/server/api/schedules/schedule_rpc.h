@@ -189,6 +189,8 @@ bool cron_rpc_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spe
                      const Chronos__Internal__V1__ScheduleRecord *rec);
 /* Returns true if the caller is the CLI of release 0.4.0 or earlier. */
 bool old_cli_is_caller(const struct api_call *call);
+/* If that CLI is the caller, records that it has read the schedule @spec. */
+void old_cli_note_read(struct api_call *call, const Chronos__V1__ScheduleSpec *spec);
 /* Returns true unless that CLI would damage @rec by replacing it with the validated @spec, or by
  * deleting it if @spec is NULL. Otherwise fails the call. */
 bool old_cli_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,

@@ -34,6 +34,7 @@ static void get(struct api_call *call, void *request) {
         schedule_rpc_fail_read(call, "the schedule", r);
         return;
     }
+    old_cli_note_read(call, resp.schedule->spec);
     resp.index = call->index;
     api_answer(call, &resp.base);
 }
