@@ -439,9 +439,8 @@ struct applying {
     struct bytesmap doomed;    /* the names of the schedules that have no entry */
 };
 
-static bool may_prune(void *arg, const Chronos__V1__ScheduleSpec *stored,
-                      _unused_ bool knows_sources) {
-    return bytesmap_get(&((struct applying *) arg)->doomed, slice_of_text(stored->name));
+static bool may_prune(void *arg, const Chronos__V1__Schedule *stored, _unused_ bool knows_sources) {
+    return bytesmap_get(&((struct applying *) arg)->doomed, slice_of_text(stored->spec->name));
 }
 
 static const char *old_name(void *arg, const char *name) {

@@ -45,6 +45,7 @@ int schedule_print_agenda(const struct cli_common *common, const char *name,
 enum schedule_claim {
     SCHEDULE_CLAIM_OWN,       /* change it, and record the file as its source */
     SCHEDULE_CLAIM_TAKE_OVER, /* the same, but the plan shows that it had another owner */
+    SCHEDULE_CLAIM_MOVED,     /* change it; only a prune records the file's new path */
     SCHEDULE_CLAIM_EDIT,      /* change it with a warning; it keeps its owner */
     SCHEDULE_CLAIM_MATCH,     /* only equal it */
     SCHEDULE_CLAIM_NONE,
@@ -62,12 +63,18 @@ struct schedule_plan_options {
     bool paused;                   /* those that are created begin so */
     /* Which of those @prune may delete; NULL = all. @knows_sources is true if the cluster records
      * ScheduleSpec.source. */
-    bool (*may_prune)(void *arg, const Chronos__V1__ScheduleSpec *stored, bool knows_sources);
+    bool (*may_prune)(void *arg, const Chronos__V1__Schedule *stored, bool knows_sources);
+    /* These are called before and after the calls of may_prune, and may be NULL. They return 0, or
+     * the exit code after printing the error. */
+    int (*before_prune)(void *arg, struct client *client);
+    int (*after_prune)(void *arg);
     /* Returns the stored name of the schedule @name if it is to be renamed, or else NULL. May be
      * NULL. */
     const char *(*old_name)(void *arg, const char *name);
-    /* If NULL, the claim is SCHEDULE_CLAIM_OWN. */
-    enum schedule_claim (*claim)(void *arg, const Chronos__V1__ScheduleSpec *stored);
+    /* Returns what the file @source may do to @stored. If NULL, the claim is SCHEDULE_CLAIM_OWN.
+     * All calls precede those of may_prune. */
+    enum schedule_claim (*claim)(void *arg, const Chronos__V1__Schedule *stored,
+                                 const char *source);
     void *arg;
     size_t *ret_changes; /* if not NULL, receives the number of schedules that the plan changes */
 };

@@ -3,7 +3,7 @@
 
 #include "cli/call/field_options.h"
 #include "cli/must.h"
-#include "cli/schedule/schedule_source.h"
+#include "cli/schedule/schedule_claims.h"
 #include "cli/specfile/crontab.h"
 #include "lib/domain/masked.h"
 
@@ -23,61 +23,6 @@ struct apply_values {
     bool dry_run, check, prune, all, take_over;
 };
 
-struct applying {
-    const struct apply_values *v;
-    struct source_root *roots; /* one for each path */
-    size_t count;
-    bool has_prefix; /* there is a directory or --source */
-    bool is_loose;   /* there are only pipes and single files outside of repositories */
-    size_t kept;     /* the schedules without an owner that --prune skips */
-    size_t foreign;  /* those that it skips because they have another owner */
-};
-
-static bool is_own(const struct applying *a, const Chronos__V1__ScheduleSpec *stored) {
-    for (size_t i = 0; i < a->count; i++)
-        if (source_is_under(stored->source, &a->roots[i]))
-            return true;
-    return false;
-}
-
-/* Scripts apply temporary files, whose source is different every time. Such a file may therefore
- * edit the schedules of other local files. It may also repeat any definition, as an export does. */
-static enum schedule_claim claim(void *arg, const Chronos__V1__ScheduleSpec *stored) {
-    const struct applying *a = arg;
-
-    if (is_own(a, stored) ||
-        (!source_is_named(stored->source) && !schedule_spec_label(stored, APP_LABEL)[0]))
-        return SCHEDULE_CLAIM_OWN;
-    if (a->v->take_over)
-        return SCHEDULE_CLAIM_TAKE_OVER;
-    if (!a->is_loose)
-        return SCHEDULE_CLAIM_NONE;
-    return stored->source[0] && source_is_local(stored->source) ? SCHEDULE_CLAIM_EDIT
-                                                                : SCHEDULE_CLAIM_MATCH;
-}
-
-static bool may_prune(void *arg, const Chronos__V1__ScheduleSpec *stored, bool knows_sources) {
-    struct applying *a = arg;
-    const enum schedule_claim c = claim(a, stored);
-    const bool has_labels = a->v->labels.count > 0;
-
-    if (cron_entry_is_mirrored(stored))
-        return false;
-    if (is_own(a, stored)) /* For --check, the schedules of other pipes are not drift. */
-        return a->v->prune || source_is_named(stored->source);
-    /* A cluster that records no sources gets the behavior of the release that it runs. */
-    if (!knows_sources && a->v->prune && !a->has_prefix && c == SCHEDULE_CLAIM_OWN &&
-        !schedule_spec_label(stored, CRONTAB_FILE_LABEL)[0])
-        return true;
-    if (c == SCHEDULE_CLAIM_NONE || c == SCHEDULE_CLAIM_MATCH ||
-        (c == SCHEDULE_CLAIM_EDIT && !has_labels)) {
-        a->foreign++;
-        return false;
-    }
-    a->kept += !a->v->all && !has_labels;
-    return a->v->all || has_labels;
-}
-
 static int check_options(const struct apply_values *v, size_t paths) {
     static const char name_chars[] =
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
@@ -91,55 +36,55 @@ static int check_options(const struct apply_values *v, size_t paths) {
     return field_options_check_labels(&v->labels);
 }
 
-static int read_paths(struct applying *a, char **rest, struct arena *arena,
+static int read_paths(const struct apply_values *v, char **rest, struct claims *c,
                       struct schedule_list *ret) {
-    const struct arg_list *files = &a->v->files;
+    struct source_root *roots = must_have(arena_zalloc(c->arena, c->count * sizeof(*roots)));
     struct errtext why = {""};
 
-    a->roots = must_have(arena_zalloc(arena, a->count * sizeof(*a->roots)));
-    a->is_loose = true;
-    for (size_t i = 0; i < a->count; i++) {
-        const char *path = i < files->count ? files->items[i] : rest[i - files->count];
-        int r = source_read(path, a->v->source, arena, ret, &a->roots[i]);
+    c->roots = roots;
+    c->only_files = c->count == v->files.count;
+    for (size_t i = 0; i < c->count; i++) {
+        const char *path = i < v->files.count ? v->files.items[i] : rest[i - v->files.count];
+        int r = source_read(path, v->source, c->arena, ret, &roots[i]);
 
         if (r != 0)
             return r;
-        a->has_prefix |= a->roots[i].is_prefix;
-        a->is_loose &= !a->roots[i].is_prefix && source_is_local(a->roots[i].name);
+        c->only_files &= !roots[i].is_prefix;
     }
-    return schedule_list_check_names(ret, arena, &why) != 0 ? cli_usage("%s", why.s) : 0;
+    return schedule_list_check_names(ret, c->arena, &why) != 0 ? cli_usage("%s", why.s) : 0;
 }
 
 static int run_apply(void *values, char **rest, size_t rest_count) {
     const struct apply_values *v = values;
-    struct applying a = {.v = v, .count = v->files.count + rest_count};
     _cleanup_(arena_done) struct arena arena = {0};
+    struct claims claims = {.arena = &arena,
+                            .count = v->files.count + rest_count,
+                            .prune = v->prune,
+                            .all = v->all,
+                            .has_labels = v->labels.count > 0,
+                            .take_over = v->take_over,
+                            .has_source = v->source};
     struct schedule_list l = {0};
     size_t changes = 0;
     const struct schedule_plan_options o = {.common = &v->common,
                                             .dry_run = v->dry_run || v->check,
                                             .prune = v->prune || v->check,
                                             .labels = &v->labels,
-                                            .may_prune = may_prune,
-                                            .claim = claim,
-                                            .arg = &a,
+                                            .may_prune = claims_may_prune,
+                                            .before_prune = claims_before_prune,
+                                            .after_prune = claims_after_prune,
+                                            .claim = claims_claim,
+                                            .arg = &claims,
                                             .ret_changes = &changes};
-    int r = check_options(v, a.count);
+    int r = check_options(v, claims.count);
 
     arena_init(&arena, SCHEDULE_ARENA_BYTES);
     if (r == 0)
-        r = read_paths(&a, rest, &arena, &l);
+        r = read_paths(v, rest, &claims, &l);
     if (r == 0)
         r = schedule_carry_out(&o, &l, &arena);
-    if (v->prune && a.kept > 0)
-        fprintf(stderr, "Kept %zu other schedule%s. To delete %s too, add --all.\n", a.kept,
-                a.kept == 1 ? "" : "s", a.kept == 1 ? "it" : "them");
-    /* Other sources are normal, unless the command asked for more than its own schedules. */
-    if (v->prune && a.foreign > 0 && (v->all || v->labels.count > 0 || !a.has_prefix))
-        fprintf(stderr,
-                "Kept %zu schedule%s of other sources. To delete %s too, add %s--take-over.\n",
-                a.foreign, a.foreign == 1 ? "" : "s", a.foreign == 1 ? "it" : "them",
-                v->all || v->labels.count > 0 ? "" : "--all ");
+    if (r != EXIT_CODE_USAGE)
+        claims_print_kept(&claims);
     if (!v->check)
         return r;
     if (r != 0) /* With --check, only drift has the exit code 1. */

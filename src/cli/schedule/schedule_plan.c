@@ -27,6 +27,7 @@ struct step {
     const char *label;               /* "crontab:7: NAME": names made by an import are in no file */
     Chronos__V1__ScheduleSpec *spec; /* NULL: DELETE */
     const char *const *step_places;  /* of the steps of a workflow; otherwise NULL */
+    char *new_source;                /* to be recorded after the deletions; otherwise NULL */
     uint64_t version;                /* of the stored one */
     const char *differences;         /* "cron, job.command" */
     int64_t run_before_ms, run_after_ms; /* next runs; 0 = none */
@@ -35,7 +36,6 @@ struct step {
     struct schedule_change *changes;
     enum schedule_pause pause; /* what it is to become; UNSAID = it stays */
     bool redefined;            /* more than its pause changes */
-    bool lacks_source;         /* the stored schedule does not record its present file yet */
     bool hides_upstreams;      /* in a dry run: the token cannot see all its upstream schedules */
     bool failed;
 };
@@ -169,12 +169,15 @@ static const Chronos__V1__ScheduleSpec *as_visible(struct plan *p,
 }
 
 /* Decides which source the schedule gets. Returns 0, or the exit code after printing the error. */
-static int compare_owner(struct plan *p, struct step *s, const Chronos__V1__ScheduleSpec *stored,
+static int compare_owner(struct plan *p, struct step *s, const Chronos__V1__Schedule *schedule,
                          struct buf *keys) {
-    const enum schedule_claim claim =
-        p->o->claim && p->knows_sources ? p->o->claim(p->o->arg, stored) : SCHEDULE_CLAIM_OWN;
+    const Chronos__V1__ScheduleSpec *stored = schedule->spec;
     const char *owner = source_owner(stored, p->arena);
     char *source = s->spec->source;
+    const enum schedule_claim claim = p->o->claim && p->knows_sources
+                                          ? p->o->claim(p->o->arg, schedule, source)
+                                          : SCHEDULE_CLAIM_OWN;
+    bool lacks_source;
 
     if (claim == SCHEDULE_CLAIM_NONE || (claim == SCHEDULE_CLAIM_MATCH && keys->len > 0))
         return cli_usage(
@@ -185,11 +188,16 @@ static int compare_owner(struct plan *p, struct step *s, const Chronos__V1__Sche
         source = (char *) (uintptr_t) "";
     if (s->redefined && !source[0] && !p->o->dry_run && !p->o->check_only)
         source_warn_of_edit(stored);
-    s->lacks_source = source[0] && strcmp(source, stored->source) != 0;
-    if (s->lacks_source && !s->redefined) /* The file's notation would make a new revision. */
+    /* The old path identifies the removed schedules, so it stays until a prune deletes them. */
+    if (claim == SCHEDULE_CLAIM_MOVED && !p->o->prune)
+        source = (char *) (uintptr_t) "";
+    lacks_source = source[0] && strcmp(source, stored->source) != 0;
+    if (lacks_source && !s->redefined) /* The file's notation would make a new revision. */
         s->spec = schedule_spec_copy(stored, p->arena);
     s->spec->source = source;
-    if (s->lacks_source && claim == SCHEDULE_CLAIM_TAKE_OVER) {
+    if (lacks_source && claim != SCHEDULE_CLAIM_TAKE_OVER) {
+        s->new_source = source;
+    } else if (lacks_source) {
         s->redefined = true;
         add_change(p, s, (struct schedule_change){"source", owner, source, NULL}, keys);
     }
@@ -207,7 +215,7 @@ static int compare(struct plan *p, struct step *s, const Chronos__V1__Schedule *
     if (s->redefined)
         s->changes = schedule_spec_changes(stored->spec, visible, p->arena);
     compare_pause(p, s, schedule_own_pause(stored), &b);
-    r = compare_owner(p, s, stored->spec, &b);
+    r = compare_owner(p, s, stored, &b);
     if (b.len > 0) {
         s->action = ACTION_UPDATE;
         s->differences =
@@ -297,7 +305,7 @@ static int plan_prune(void *arg, const Chronos__V1__Schedule *stored) {
     struct step *s;
 
     if (schedule_list_find(p->wanted, stored->spec->name) != SIZE_MAX ||
-        (p->o->may_prune && !p->o->may_prune(p->o->arg, stored->spec, p->knows_sources)))
+        (p->o->may_prune && !p->o->may_prune(p->o->arg, stored, p->knows_sources)))
         return 0;
     if (stored->has_hidden_dependents)
         return cli_usage(
@@ -311,6 +319,15 @@ static int plan_prune(void *arg, const Chronos__V1__Schedule *stored) {
     s->version = stored->version;
     s->run_before_ms = stored->next_run_ms;
     return 0;
+}
+
+static int plan_deletions(struct plan *p) {
+    const struct schedule_plan_options *o = p->o;
+    int r = o->before_prune ? o->before_prune(o->arg, p->client) : 0;
+
+    if (r == 0)
+        r = schedule_each(p->client, &(struct schedule_filter){.labels = o->labels}, plan_prune, p);
+    return r == 0 && o->after_prune ? o->after_prune(o->arg) : r;
 }
 
 /* The node checks each definition alone. It cannot know which others the plan makes or deletes. */
@@ -396,7 +413,6 @@ static int order(struct plan *p) {
 
 /* All that are refused are told at once: nothing is done while there is one. */
 static int make_plan(struct plan *p) {
-    struct schedule_filter f = {.labels = p->o->labels};
     struct client_error e;
     size_t refused = 0;
     uint32_t level = 0;
@@ -418,7 +434,7 @@ static int make_plan(struct plan *p) {
         return code;
     }
     if (r == 0 && p->o->prune)
-        r = schedule_each(p->client, &f, plan_prune, p);
+        r = plan_deletions(p);
     for (size_t i = 0; r == 0 && i < p->wanted->count; i++)
         r = check_followed(p, &p->steps[i]);
     if (r == 0)
@@ -555,26 +571,45 @@ static void print_json(const struct plan *p) {
  */
 
 /* Returns the gRPC code. */
-static int redefine(struct plan *p, const struct step *s, struct client_error *e) {
+static int redefine(struct plan *p, struct step *s, struct client_error *e) {
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *renamed = NULL, *updated = NULL;
     int r = s->old_name ? schedule_try_rename(p->client, s->old_name, s->name, &renamed, e) : 0;
 
     if (r != 0 || !s->redefined)
         return r;
-    return schedule_try_update(p->client, s->spec,
-                               renamed ? renamed->schedule->version : s->version, &updated, e);
+    if (s->new_source && p->pruned.count > 0)
+        s->spec->source = (char *) (uintptr_t) ""; /* The node keeps the stored one. */
+    else
+        s->new_source = NULL;
+    r = schedule_try_update(p->client, s->spec, renamed ? renamed->schedule->version : s->version,
+                            &updated, e);
+    if (r == 0)
+        s->version = updated->schedule->version;
+    return r;
+}
+
+/* Records the files of the schedules that have been adopted or have moved. This comes after the
+ * deletions, because a repetition of a failed prune needs the old sources. The definitions are
+ * already right, so a failure is only a warning. */
+static void record_sources(struct plan *p) {
+    for (struct step *s = p->steps; s < p->steps + p->count; s++) {
+        _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
+        struct client_error e;
+
+        if (!s->new_source || s->failed || cron_entry_is_mirrored(s->spec))
+            continue;
+        s->spec->source = s->new_source;
+        if (schedule_try_update(p->client, s->spec, s->version, &res, &e) != 0)
+            text_warn("%s: this file was not recorded as its owner: %s", s->label, e.message);
+    }
 }
 
 /* The gRPC code. */
-static int take_step(struct plan *p, const struct step *s, struct client_error *e) {
+static int take_step(struct plan *p, struct step *s, struct client_error *e) {
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     char key[CLI_KEY_BYTES];
     int r = 0;
 
-    /* The definition is already right, so a failure to record its owner is only a warning. */
-    if (s->lacks_source && !s->redefined && !cron_entry_is_mirrored(s->spec) &&
-        schedule_try_update(p->client, s->spec, s->version, &res, e) != 0)
-        text_warn("%s: this file was not recorded as its owner: %s", s->label, e->message);
     switch (s->action) {
     case ACTION_NONE:
         break;
@@ -630,6 +665,8 @@ static void take_steps(struct plan *p) {
     }
     for (uint32_t depth = deepest + 1; depth > 0; depth--)
         failed += take_level(p, depth - 1, /* deletes= */ true);
+    if (failed == 0 || p->pruned.count == 0)
+        record_sources(p);
     if (failed > 0)
         fprintf(stderr, "chronos: %zu of the changes failed%s\n", failed,
                 failed < p->count - count_action(p, ACTION_NONE) ? "; the others were applied"

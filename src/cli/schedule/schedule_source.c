@@ -14,13 +14,17 @@
 #include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <xxhash.h>
 
 #define PIPE_SOURCE "standard input"
+#define LONG_SOURCE "long path " /* precedes the hash of a name that is too long */
+#define HASH_CHARS_MIN 7
 
 #define ENTRIES_MAX 100000
 #define LINE_BYTES 4096
@@ -111,8 +115,8 @@ static char *repository_at(const char *dir, struct arena *arena) {
 }
 
 /* Returns the prefix of the sources in the directory @dir, which is absolute and has no final
- * slash. */
-static const char *prefix_of(const char *dir, struct arena *arena) {
+ * slash. Sets the origin and the top of @root. */
+static const char *prefix_of(const char *dir, struct arena *arena, struct source_root *root) {
     char *top = TEXT(arena, "%s/", dir), host[HOST_NAME_MAX + 1] = "";
 
     for (char *slash; (slash = strrchr(top, '/'));) {
@@ -120,11 +124,16 @@ static const char *prefix_of(const char *dir, struct arena *arena) {
 
         *slash = '\0';
         repository = repository_at(top, arena);
-        if (repository)
-            return TEXT(arena, "%s:%s%s", repository, rest[0] ? rest + 1 : "", rest[0] ? "/" : "");
+        if (repository) {
+            root->origin = TEXT(arena, "%s:", repository);
+            root->top = TEXT(arena, "%s/", top);
+            return TEXT(arena, "%s%s%s", root->origin, rest[0] ? rest + 1 : "", rest[0] ? "/" : "");
+        }
     }
     (void) gethostname(host, sizeof(host) - 1);
-    return TEXT(arena, "%s:%s/", host, dir);
+    root->origin = TEXT(arena, "%s:", host);
+    root->top = "";
+    return TEXT(arena, "%s%s/", root->origin, dir);
 }
 
 /* Returns @text with every byte that is not printable ASCII written as %XX. */
@@ -147,7 +156,7 @@ bool source_is_under(const char *source, const struct source_root *root) {
     const size_t len = strlen(root->name);
 
     if (!root->is_prefix)
-        return len > 0 && strcmp(source, root->name) == 0;
+        return strcmp(source, root->name) == 0;
     if (strncmp(source, root->name, len) != 0)
         return false;
     if (!root->is_directory) /* --source does not own the local files of a host of that name. */
@@ -156,12 +165,125 @@ bool source_is_under(const char *source, const struct source_root *root) {
     return source[len] != '.' && !strstr(source + len, "/.") && is_schedule_file(source + len);
 }
 
+bool source_is_gone(const char *source, const struct source_root *root) {
+    char path[PATH_MAX];
+    struct stat st;
+
+    if (!root->origin || strstr(source, root->origin) != source)
+        return false;
+    source += strlen(root->origin);
+    /* A name with % may be escaped, and --source may have the name of the host. */
+    if (strchr(source, '%') || (!root->top[0] && source[0] != '/') ||
+        snprintf(path, sizeof(path), "%s%s", root->top, source) >= (int) sizeof(path))
+        return false;
+    return lstat(path, &st) < 0 && errno == ENOENT;
+}
+
+static size_t word_length(const char *text) {
+    size_t len = 0;
+
+    while (isalnum((unsigned char) text[len]))
+        len++;
+    return len;
+}
+
+static bool is_hash(const char *word) {
+    const size_t len = word_length(word);
+
+    return len >= HASH_CHARS_MIN && strspn(word, "0123456789abcdef") == len;
+}
+
+static bool is_version(const char *word) {
+    static const char *const prefixes[] = {"", "v", "r", "rel", "release", "build", "version"};
+
+    for (size_t i = 0; i < ARRAY_LEN(prefixes); i++)
+        if (strncasecmp(word, prefixes[i], strlen(prefixes[i])) == 0 &&
+            isdigit((unsigned char) word[strlen(prefixes[i])]))
+            return true;
+    return is_hash(word);
+}
+
+/* Returns the rest of @text after a start that equals the first @len bytes of @pattern, or NULL.
+ * Any two words for which @is_variable holds count as equal. */
+static const char *skip_similar(const char *text, const char *pattern, size_t len,
+                                bool (*is_variable)(const char *word)) {
+    for (const char *end = pattern + len; pattern < end;) {
+        const size_t a = MAX(word_length(text), (size_t) 1);
+        const size_t b = MAX(word_length(pattern), (size_t) 1);
+
+        if ((a != b || strncmp(text, pattern, a) != 0) &&
+            !(is_variable(text) && is_variable(pattern)))
+            return NULL;
+        text += a;
+        pattern += b;
+    }
+    return text;
+}
+
+/* Returns the length of the host or remote that @root starts with. The name of a repository without
+ * a remote is a path, and does not count. */
+static size_t host_length(const struct source_root *root) {
+    return root->name[0] == '/' ? 0 : strcspn(root->name, ":");
+}
+
+/* Returns true if @rest, which may be NULL, is what a source has after the name of @root. */
+static bool completes(const char *rest, const struct source_root *root) {
+    return rest && root->origin && (root->is_prefix ? is_schedule_file(rest) : !rest[0]);
+}
+
+bool source_is_other_version(const char *source, const struct source_root *root) {
+    const size_t len = host_length(root);
+    const char *path = root->name + len, *rest = skip_similar(source, root->name, len, is_hash);
+
+    return rest && strncmp(rest, path, strlen(path)) != 0 &&
+           completes(skip_similar(rest, path, strlen(path), is_version), root);
+}
+
+bool source_is_in_other_container(const char *source, const struct source_root *root) {
+    return source_is_local(root->name) && strncmp(source, root->name, host_length(root) + 1) != 0 &&
+           completes(skip_similar(source, root->name, strlen(root->name), is_hash), root);
+}
+
+/* Returns the length of @source without the name of its file. */
+static size_t directory_length(const char *source) {
+    size_t len = strlen(source);
+
+    while (len > 0 && source[len - 1] != '/' && source[len - 1] != ':')
+        len--;
+    return len;
+}
+
+static bool are_beside(const char *a, const char *b) {
+    const size_t len = directory_length(a);
+
+    return len > 0 && len == directory_length(b) && strncmp(a, b, len) == 0;
+}
+
+bool source_has_same_directory(const char *source, const struct source_root *root) {
+    return !root->is_prefix && are_beside(source, root->name);
+}
+
+bool source_has_same_file_name(const char *source, const struct source_root *root) {
+    return !root->is_prefix && strcmp(source + directory_length(source),
+                                      root->name + directory_length(root->name)) == 0;
+}
+
+const char *source_move(const char *source, const char *from, const char *to, struct arena *arena) {
+    const char *name = from + directory_length(from);
+
+    /* A file with another name may be a temporary one, whose neighbors are unrelated. */
+    if (!are_beside(source, from) || are_beside(from, to) ||
+        strcmp(name, to + directory_length(to)) != 0)
+        return NULL;
+    return TEXT(arena, "%.*s%s", (int) directory_length(to), to, source + (name - from));
+}
+
 bool source_is_local(const char *source) {
     return !source_is_named(source) || strstr(source, ":/");
 }
 
 bool source_is_named(const char *source) {
-    return source[0] && strcmp(source, PIPE_SOURCE) != 0;
+    return source[0] && strcmp(source, PIPE_SOURCE) != 0 && strstr(source, LONG_SOURCE) != source;
 }
 
 const char *source_owner(const Chronos__V1__ScheduleSpec *spec, struct arena *arena) {
@@ -284,6 +406,7 @@ static int read_directory(const char *path, const char *prefix, struct arena *ar
 int source_read(const char *path, const char *origin, struct arena *arena, struct schedule_list *io,
                 struct source_root *ret) {
     const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path, *prefix = "";
+    struct source_root root = {0};
     struct stat st = {0};
     char real[PATH_MAX];
     bool is_pipe;
@@ -299,16 +422,18 @@ int source_read(const char *path, const char *origin, struct arena *arena, struc
                       real))
             return cli_usage("%s: %s", path, strerror(errno));
         (void) cut_suffix(real, "/");
-        prefix = prefix_of(real, arena);
+        prefix = prefix_of(real, arena, &root);
     }
     name = TEXT(arena, "%s%s", prefix, !is_pipe ? name : origin ? "" : PIPE_SOURCE);
-    *ret = (struct source_root){.is_prefix = origin || S_ISDIR(st.st_mode),
-                                .is_directory = !origin && S_ISDIR(st.st_mode)};
-    ret->name = escaped(ret->is_prefix ? prefix : name, arena);
-    if (!ret->is_prefix && strlen(ret->name) > SCHEMA_SCHEDULE_SPEC_SOURCE_BYTES_MAX) {
-        text_warn("%s: the path is too long to own schedules; use --source NAME", path);
-        ret->name = name = "";
+    root.is_prefix = origin || S_ISDIR(st.st_mode);
+    root.is_directory = !origin && S_ISDIR(st.st_mode);
+    root.name = escaped(root.is_prefix ? prefix : name, arena);
+    if (!root.is_prefix && strlen(root.name) > SCHEMA_SCHEDULE_SPEC_SOURCE_BYTES_MAX) {
+        text_warn("%s: the path is too long to protect its schedules; use --source NAME", path);
+        root.name = name =
+            TEXT(arena, LONG_SOURCE "%016" PRIx64, (uint64_t) XXH3_64bits(name, strlen(name)));
     }
+    *ret = root;
     return S_ISDIR(st.st_mode) ? read_directory(path, prefix, arena, io)
                                : read_file(path, name, arena, io);
 }

@@ -268,6 +268,89 @@ def test_plain_files(c: checks.Checks, w: World) -> None:
            "not recorded as its owner", "--allow shell")
 
 
+# Each case has the earlier path of a file, its present path, what became of the earlier file, and the exit codes of a
+# prune if the file still defines one of its schedules, and if it defines only new ones.
+MOVES = [("v1/s.yaml", "v2/s.yaml", "kept", 0, 2),
+         ("app-1.9/etc/s.yaml", "app-1.10/etc/s.yaml", "kept", 0, 2),
+         ("3f2a9c1/s.yaml", "b07e44d/s.yaml", "kept", 0, 2),
+         ("tmp.abc/s.yaml", "tmp.xyz/s.yaml", "removed", 0, 2),
+         ("git/old.yaml", "git/new.yaml", "removed", 0, 2),
+         ("red/s.yaml", "blue/s.yaml", "kept", 2, 0),
+         ("team1.yaml", "team2.yaml", "kept", 2, 0),
+         ("s.yaml", "-", "kept", 2, 0),
+         ("-", "s.yaml", "kept", 2, 0)]
+
+
+def deploy(w: World, path: str, *names: str, options: tuple[str, ...] = ("--prune",), token: str = "") -> Result:
+    if path != "-":
+        w.write(path, document(*names))
+    return w.schedule("apply", "-f", path, *options, stdin=document(*names), token=token)
+
+
+def clear(w: World) -> None:
+    w.cli("schedule", "apply", "-f", "-", "--prune", "--all", "--take-over", stdin=document().encode())
+
+
+def test_moved_files(c: checks.Checks, w: World) -> None:
+    """A prune deletes the schedules that were removed from a moved file, or changes nothing and fails."""
+    w.git("init git")
+    for old, new, fate, *codes in MOVES:
+        for name, code in zip(("stays", "fresh"), codes, strict=True):
+            clear(w)
+            deploy(w, "other/team.yaml", "theirs")
+            deploy(w, old, "stays", "removed")
+            if fate == "removed":
+                (w.dir / old).unlink()
+            result = deploy(w, new, name)
+            left = {"stays", "removed"} if code else {"stays"} if name == "stays" else {"stays", "removed", "fresh"}
+            c.equal(f"{old} becomes {new} and defines {name}",
+                    (result[0], set(w.sources("")) - {"theirs"}, "theirs" in w.sources("")), (code, left, True))
+            c.check("and a rejection names the schedule", code == 0 or "removed (" in result[1], result)
+    clear(w)
+    deploy(w, "v1/s.yaml", "a", "b")
+    expect(c, "a moved file can be applied without --prune", deploy(w, "v2/s.yaml", "a", "c", options=()), 0)
+    expect(c, "its removed schedule is drift", deploy(w, "v2/s.yaml", "a", "c", options=("--check",)), 1, "- b")
+    expect(c, "and is pruned later", deploy(w, "v2/s.yaml", "a", "c"), 0, "- b")
+    expect(c, "the next version prunes again", deploy(w, "v3/s.yaml", "a"), 0, "- c")
+    deploy(w, "v3/emptied.yaml", "d")
+    deploy(w, "v3/separate.yaml", "e")
+    w.write("v4/emptied.yaml", document())
+    both = ("-f", "v4/emptied.yaml", "--prune")
+    expect(c, "a file that the new version lacks is in doubt", deploy(w, "v4/s.yaml", "a", options=both), 2, "e (")
+    w.write("v4/separate.yaml", document("e"))
+    expect(c, "an emptied file moves with its neighbor", deploy(w, "v4/s.yaml", "a", options=both), 0, "- d",
+           "1 to delete")
+    deploy(w, "v4/separate.yaml", "e")
+    (w.dir / "v4/separate.yaml").unlink()
+    expect(c, "a removed file is in doubt", deploy(w, "v4/s.yaml", "a"), 2, "e (")
+    expect(c, "--source ends the doubt",
+           deploy(w, "v4/s.yaml", "a", options=("--prune", "--source", "mine", "--take-over")), 0, "0 to delete")
+    for version, names in (("r1", ("f", "g")), ("r2", ("f",))):
+        w.write(f"{version}/all/s.yaml", document(*names))
+        expect(c, f"a directory is applied as {version}", w.schedule("apply", f"{version}/all", "--prune"), 0)
+    c.equal("and is pruned like a file", set(w.sources("")), {"a", "e", "f"})
+    for names, summary in ((("h", "i"), "2 to create"), (("h",), "- i")):
+        expect(c, f"a path that is too long for a source prunes: {summary}",
+               deploy(w, "/".join(["e" * 100] * 3), *names), 0, summary)
+
+
+def test_first_prune(c: checks.Checks, w: World) -> None:
+    """The schedules of release 0.4.0 have no owner, like those of `schedule create`."""
+    other = w.token("other-team", "--role", "operator")
+    for path in ("first.yaml", "-"):
+        clear(w)
+        for name, token in (("stays", ""), ("removed", ""), ("theirs", other)):
+            w.schedule("create", name, "--cron", NEVER, "--", "/bin/true", token=token)
+        expect(c, f"{path}: another caller's schedule is in doubt", deploy(w, path, "stays"), 2, "changed: theirs.")
+        deploy(w, "theirs.yaml", "theirs", options=(), token=other)
+        expect(c, "the first prune deletes the caller's other schedules", deploy(w, path, "stays"), 0, "- removed")
+        for name in ("adopted", "manual"):
+            w.schedule("create", name, "--cron", NEVER, "--", "/bin/true")
+        expect(c, "a later one keeps and names them", deploy(w, path, "adopted"), 0, "- stays", "schedule: manual.")
+        c.equal("the other team's schedule remains", set(w.sources("")), {"adopted", "manual", "theirs"})
+    clear(w)
+
+
 def test_recipe(c: checks.Checks, w: World) -> None:
     recipe = manual.section(GUIDE, "A CI recipe")
     review, deploy = (w.cli(*shlex.split(line)[1:]).strip() for line in manual.blocks(recipe, "sh")[0].splitlines())
@@ -321,4 +404,5 @@ def test_recipe(c: checks.Checks, w: World) -> None:
 
 if __name__ == "__main__":
     checks.run(*checks.bind(World(), test_revisions, test_all_keys, test_limit_and_restore, test_permissions,
-                            test_source_names, test_ownership, test_plain_files, test_recipe))
+                            test_source_names, test_ownership, test_plain_files, test_moved_files,
+                            test_first_prune, test_recipe))

@@ -1,0 +1,234 @@
+/* See schedule_claims.h.
+ *
+ * A deployment may apply its files from a new path every time, or may predate sources. Its earlier
+ * schedules are then recognized by those that the files still define. A schedule is deleted only on
+ * two independent pieces of evidence. With only one, the prune is rejected before anything changes,
+ * so that a repetition cannot succeed while a removed schedule keeps running. */
+#include "cli/schedule/schedule_claims.h"
+
+#include "cli/must.h"
+#include "lib/domain/cron_entry.h"
+
+#include <string.h>
+
+#define NAMES_MAX 10 /* of the schedules that one message lists */
+
+enum kept {
+    KEPT_UNOWNED = 1 << 0,
+    KEPT_FOREIGN = 1 << 1,
+    KEPT_IN_DOUBT = 1 << 2, /* it may have been removed from this deployment */
+};
+
+/* A member of a set of strings. */
+struct claims_note {
+    struct claims_note *next;
+    const char *key;
+    const char *source; /* the present source of a moved file, or the source of a kept schedule */
+    unsigned flags;     /* of enum kept */
+};
+
+static const struct claims_note *find_note(const struct claims_note *n, const char *key) {
+    while (n && strcmp(n->key, key) != 0)
+        n = n->next;
+    return n;
+}
+
+static void push_note(struct claims *c, struct claims_note **list, struct claims_note n) {
+    n.next = *list;
+    n.key = must_have(arena_strdup(c->arena, n.key));
+    n.source = must_have(arena_strdup(c->arena, n.source ? n.source : ""));
+    *list = must_have(arena_memdup(c->arena, &n, sizeof(n)));
+}
+
+static void add_once(struct claims *c, struct claims_note **list, const char *key,
+                     const char *source) {
+    if (!find_note(*list, key))
+        push_note(c, list, (struct claims_note){.key = key, .source = source});
+}
+
+/* Returns true if @test holds for @source and any of the paths. */
+static bool any_root(const struct claims *c, const char *source,
+                     bool (*test)(const char *source, const struct source_root *root)) {
+    for (size_t i = 0; i < c->count; i++)
+        if (test(source, &c->roots[i]))
+            return true;
+    return false;
+}
+
+static bool has_prefix(const struct claims *c) {
+    for (size_t i = 0; i < c->count; i++)
+        if (c->roots[i].is_prefix)
+            return true;
+    return false;
+}
+
+/* Returns true if there are only pipes and single files outside of repositories. */
+static bool is_loose(const struct claims *c) {
+    for (size_t i = 0; i < c->count; i++)
+        if (!source_is_local(c->roots[i].name))
+            return false;
+    return !has_prefix(c);
+}
+
+/* Returns the source that @source has become if its directory has moved, or NULL. */
+static const char *after_move(const struct claims *c, const char *source) {
+    for (const struct claims_note *m = c->moves; m; m = m->next) {
+        const char *moved = source_move(source, m->key, m->source, c->arena);
+
+        if (moved)
+            return moved;
+    }
+    return NULL;
+}
+
+/* Returns the claim to @stored if its file has not moved. Scripts apply temporary files, which may
+ * therefore edit the schedules of other local files, and repeat any definition, as an export does.
+ */
+static enum schedule_claim plain_claim(const struct claims *c,
+                                       const Chronos__V1__ScheduleSpec *stored) {
+    if (any_root(c, stored->source, source_is_under) ||
+        (!source_is_named(stored->source) && !schedule_spec_label(stored, APP_LABEL)[0]))
+        return SCHEDULE_CLAIM_OWN;
+    if (c->take_over)
+        return SCHEDULE_CLAIM_TAKE_OVER;
+    if (!is_loose(c))
+        return SCHEDULE_CLAIM_NONE;
+    return stored->source[0] && source_is_local(stored->source) ? SCHEDULE_CLAIM_EDIT
+                                                                : SCHEDULE_CLAIM_MATCH;
+}
+
+enum schedule_claim claims_claim(void *arg, const Chronos__V1__Schedule *stored,
+                                 const char *source) {
+    struct claims *c = arg;
+    const char *old = stored->spec->source;
+    const enum schedule_claim claim = plain_claim(c, stored->spec);
+
+    add_once(c, &c->creators, stored->created_by, NULL);
+    if (any_root(c, old, source_is_under)) {
+        c->owns = true;
+    } else if (!old[0]) {
+        c->adopts |= claim == SCHEDULE_CLAIM_OWN;
+    } else if (any_root(c, old, source_is_gone) || any_root(c, old, source_is_other_version) ||
+               any_root(c, old, source_is_in_other_container)) {
+        add_once(c, &c->moves, old, source);
+        return c->take_over ? claim : SCHEDULE_CLAIM_MOVED;
+    } else if (claim != SCHEDULE_CLAIM_TAKE_OVER) {
+        add_once(c, &c->shared, old, NULL);
+    }
+    return claim;
+}
+
+static int find_own(void *arg, const Chronos__V1__Schedule *stored) {
+    struct claims *c = arg;
+
+    c->owns |= any_root(c, stored->spec->source, source_is_under);
+    return 0;
+}
+
+int claims_before_prune(void *arg, struct client *client) {
+    const struct claims *c = arg;
+
+    return c->owns ? 0 : schedule_each(client, &(struct schedule_filter){0}, find_own, arg);
+}
+
+/* Returns true if @stored, which another source owns, may have been removed from this deployment.
+ */
+static bool is_in_doubt(const struct claims *c, const Chronos__V1__Schedule *stored) {
+    const char *source = stored->spec->source, *moved = after_move(c, source);
+    const bool is_beside = any_root(c, source, source_has_same_directory);
+    const bool has_same_name = any_root(c, source, source_has_same_file_name);
+
+    if (find_note(c->shared, source)) /* All pipes have one source, so it proves little. */
+        return source_is_named(source) || (c->only_files && !c->owns);
+    if (moved) /* If the file still exists, another command may apply it. */
+        return any_root(c, moved, source_is_gone);
+    if (c->owns) /* One of the deployment's files may have been removed. */
+        return is_beside && find_note(c->creators, stored->created_by) &&
+               any_root(c, source, source_is_gone);
+    if (any_root(c, source, source_is_other_version) || (c->shared && has_same_name))
+        return true;
+    /* The files define only new schedules, so they may have replaced all the earlier ones. */
+    return !c->creators && (any_root(c, source, source_is_in_other_container) ||
+                            ((is_beside || has_same_name) && any_root(c, source, source_is_gone)));
+}
+
+bool claims_may_prune(void *arg, const Chronos__V1__Schedule *stored, bool knows_sources) {
+    struct claims *c = arg;
+    const Chronos__V1__ScheduleSpec *spec = stored->spec;
+    const enum schedule_claim claim = plain_claim(c, spec);
+    const char *moved = after_move(c, spec->source);
+    const bool is_imported = schedule_spec_label(spec, CRONTAB_FILE_LABEL)[0];
+    struct claims_note kept = {.key = spec->name, .source = spec->source, .flags = KEPT_UNOWNED};
+
+    if (cron_entry_is_mirrored(spec))
+        return false;
+    if (any_root(c, spec->source, source_is_under)) /* For --check, other pipes are not drift. */
+        return c->prune || source_is_named(spec->source);
+    if (find_note(c->moves, spec->source) || (moved && any_root(c, moved, source_is_under)))
+        return true;
+    if (!c->prune)
+        return false;
+    if (claim == SCHEDULE_CLAIM_NONE || claim == SCHEDULE_CLAIM_MATCH ||
+        (claim == SCHEDULE_CLAIM_EDIT && !c->has_labels))
+        kept.flags = KEPT_FOREIGN;
+    else if (c->all || c->has_labels)
+        return true;
+    if (spec->source[0]) {
+        kept.flags |= !c->has_source && is_in_doubt(c, stored) ? KEPT_IN_DOUBT : 0;
+    } else if (claim == SCHEDULE_CLAIM_OWN && !is_imported) {
+        /* Until a deployment owns its schedules, it prunes as it did in release 0.4.0. */
+        if (!knows_sources && !has_prefix(c))
+            return true;
+        if (c->only_files && c->adopts && !c->owns && !c->moves && !c->shared) {
+            if (find_note(c->creators, stored->created_by))
+                return true;
+            kept.flags |= KEPT_IN_DOUBT;
+        }
+    }
+    push_note(c, &c->kept, kept);
+    return false;
+}
+
+/* Returns the number of kept schedules with one of @flags, and lists some of them in *ret_names. */
+static size_t list_kept(const struct claims *c, unsigned flags, const char **ret_names) {
+    const char *names = "";
+    size_t count = 0;
+
+    for (const struct claims_note *n = c->kept; n; n = n->next)
+        if ((n->flags & flags) && count++ < NAMES_MAX)
+            names = must_have(arena_printf(c->arena, "%s%s%s%s%s%s", n->key,
+                                           n->source[0] ? " (" : "", n->source,
+                                           n->source[0] ? ")" : "", names[0] ? ", " : "", names));
+    *ret_names = count > NAMES_MAX ? must_have(arena_printf(c->arena, "%s, ...", names)) : names;
+    return count;
+}
+
+int claims_after_prune(void *arg) {
+    const struct claims *c = arg;
+    const char *names;
+    const size_t count = list_kept(c, KEPT_IN_DOUBT, &names);
+
+    if (count == 0)
+        return 0;
+    return cli_usage(
+        "--prune cannot determine whether this deployment defined %zu schedule%s, so nothing was "
+        "changed: %s. If it did, use \"chronos schedule delete\" first. Otherwise, name this "
+        "deployment with --source NAME from now on, and add --take-over once",
+        count, count == 1 ? "" : "s", names);
+}
+
+void claims_print_kept(const struct claims *c) {
+    const bool is_wide = c->all || c->has_labels;
+    const char *names;
+    size_t count = list_kept(c, KEPT_UNOWNED, &names);
+
+    if (count > 0)
+        fprintf(stderr, "Kept %zu other schedule%s: %s. To delete %s too, add --all.\n", count,
+                count == 1 ? "" : "s", names, count == 1 ? "it" : "them");
+    count = list_kept(c, KEPT_FOREIGN, &names);
+    /* Other sources are normal, unless the command asked for more than its own schedules. */
+    if (count > 0 && (is_wide || !has_prefix(c)))
+        fprintf(stderr,
+                "Kept %zu schedule%s of other sources. To delete %s too, add %s--take-over.\n",
+                count, count == 1 ? "" : "s", count == 1 ? "it" : "them", is_wide ? "" : "--all ");
+}
