@@ -56,7 +56,9 @@ def relay(connection: psycopg.Connection[Any], client: Client) -> int:
         rows = connection.execute(READY).fetchall()
         results: Sequence[object]
         try:
-            results = client.submit_many(JobRequest(spec, {"idempotency_key": f"outbox:{key}"}) for key, spec in rows)
+            requests: list[JobRequest[Any]] = [
+                JobRequest(spec, {"idempotency_key": f"outbox:{key}"}) for key, spec in rows]
+            results = client.submit_many(requests, partial=True)
         except BatchError as error:
             logging.warning("%s", error)
             results = error.results

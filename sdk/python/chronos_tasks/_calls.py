@@ -16,7 +16,8 @@ import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar, Union
 
-from ._errors import ApiError, ChronosError, JobCancelled, JobFailed, ResultUnusable, Unavailable, WaitTimeout
+from ._errors import (ApiError, BatchTypeError, BatchValueError, ChronosError, JobCancelled, JobFailed, ResultUnusable,
+                      Unavailable, WaitTimeout)
 from ._handler import current
 from ._http import BATCH_WEIGHT, Endpoints, Request, Response, connection_error, is_transient, weight
 from ._jobs import JobInfo, JobRequest, State, parse_job, strings, to_json
@@ -210,20 +211,32 @@ class Calls:
         except ApiError as error:
             raise _with_key(error, key) from None
 
-    def submit_many(self, requests: Sequence[JobRequest[Any]],
-                    ordered: bool = False) -> Call[list[dict[str, Any] | ApiError]]:
-        """Returns the outcome of each job. If `ordered` is true, no request follows one that met a full queue."""
+    def submit_many(self, requests: Sequence[JobRequest[Any]], ordered: bool = False,
+                    partial: bool = True) -> Call[list[dict[str, Any] | ApiError]]:
+        """Returns the outcome of each job. If `ordered` is true, no request follows one that met a full queue.
+
+        If `partial` is false and a request is not JSON, this sends nothing and raises BatchError.
+        """
         self.before_submit(requests)
         keys, trace = _keys(requests), self._trace_context()
         results: dict[int, dict[str, Any] | ApiError] = {}
         items = []
+        unencodable: Exception | None = None
         for i, request in enumerate(requests):
             try:
                 items.append(_encode(request, keys[i], trace))
             except (ApiError, TypeError, ValueError, RecursionError) as error:
-                results[i] = error if isinstance(error, ApiError) else ApiError(
-                    "INVALID_ARGUMENT", f"the request is not JSON: {error}")
+                if isinstance(error, ApiError):
+                    results[i] = error
+                else:
+                    results[i] = ApiError("INVALID_ARGUMENT", f"the request is not JSON: {error}")
+                    unencodable = unencodable or error
                 items.append(b"{}")  # The node rejects this placeholder, which keeps the positions of the others.
+        if unencodable and not partial:
+            unsent = ApiError("ABORTED", "the job was not sent, because another request is not JSON; correct that "
+                              "request, or pass partial=True", "not-sent")
+            kind = BatchTypeError if isinstance(unencodable, TypeError) else BatchValueError
+            raise kind([results.get(i, unsent) for i in range(len(items))]) from unencodable
         batches, divisible = list(_batches(items))[::-1], not any(map(uses_positions, requests))
         if len(batches) > 1 and not divisible:
             raise ValueError('jobs that depend on positions such as "#0" must fit in one call: 1,000 jobs and 1 MiB')

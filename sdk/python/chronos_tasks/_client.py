@@ -69,12 +69,16 @@ class Client:
             response = self._run(self._calls.submit(prepared))
         return Job(self, response["job_id"], response["existing"], request.decode)
 
-    def submit_many(self, requests: Iterable[JobRequest[R]], *, idempotency_key: str | None = None) -> list[Job[R]]:
+    def submit_many(self, requests: Iterable[JobRequest[R]], *, idempotency_key: str | None = None,
+                    partial: bool = False) -> list[Job[R]]:
         """Submits jobs in as few calls as possible. Raises BatchError if any of them is not submitted.
 
-        For 24 hours, a call with the same `idempotency_key` and the same requests returns the same jobs."""
+        If a request is not JSON, no job is submitted, and the BatchError is also a TypeError or a ValueError. With
+        `partial`, only that request fails. For 24 hours, a call with the same `idempotency_key` and the same requests
+        returns the same jobs.
+        """
         with submitting(self._middleware, with_batch_key(requests, idempotency_key)) as prepared:
-            return _handles(prepared, self._run(self._calls.submit_many(prepared)), Job, self)
+            return _handles(prepared, self._run(self._calls.submit_many(prepared, partial=partial)), Job, self)
 
     def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,
                      name: str = "", idempotency_key: str | None = None) -> Batch[R]:
@@ -307,11 +311,11 @@ class AsyncClient:
             response = await self._run_in_order([prepared], self._calls.submit(prepared))
         return AsyncJob(self, response["job_id"], response["existing"], request.decode)
 
-    async def submit_many(self, requests: Iterable[JobRequest[R]], *,
-                          idempotency_key: str | None = None) -> list[AsyncJob[R]]:
+    async def submit_many(self, requests: Iterable[JobRequest[R]], *, idempotency_key: str | None = None,
+                          partial: bool = False) -> list[AsyncJob[R]]:
         """See Client.submit_many."""
         with submitting(self._middleware, with_batch_key(requests, idempotency_key)) as prepared:
-            results = await self._run_in_order(prepared, self._calls.submit_many(prepared))
+            results = await self._run_in_order(prepared, self._calls.submit_many(prepared, partial=partial))
             return _handles(prepared, results, AsyncJob, self)
 
     async def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,

@@ -45,7 +45,16 @@ class BatchError(ChronosError):
 
     def __str__(self) -> str:
         errors = [(i, result) for i, result in enumerate(self.results) if isinstance(result, ApiError)]
-        return f"{len(errors)} of {len(self.results)} submits failed; request {errors[0][0]}: {errors[0][1]}"
+        position, cause = min(errors, key=lambda item: item[1].reason == "not-sent")
+        return f"{len(errors)} of {len(self.results)} submits failed; request {position}: {cause}"
+
+
+class BatchTypeError(BatchError, TypeError):
+    """No job was submitted, because a request contains a type that JSON does not have."""
+
+
+class BatchValueError(BatchError, ValueError, RecursionError):
+    """No job was submitted, because a request contains a value that JSON cannot represent, or is nested too deeply."""
 
 
 class JobFailed(ChronosError):

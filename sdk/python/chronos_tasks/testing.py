@@ -160,8 +160,8 @@ class _Recorder(Calls):
         yield 0.0
         return self._record(request)
 
-    def submit_many(self, requests: Sequence[JobRequest[Any]],
-                    ordered: bool = False) -> Call[list[dict[str, Any] | ApiError]]:
+    def submit_many(self, requests: Sequence[JobRequest[Any]], ordered: bool = False,
+                    partial: bool = True) -> Call[list[dict[str, Any] | ApiError]]:
         yield 0.0
         return [self._record(request) for request in requests]
 

@@ -240,13 +240,19 @@ def test_schedules(c):
 
 
 def test_client(c):
-    try:
-        client.submit_many([sdk.JobRequest.task("none", {1}), sdk.JobRequest.task("none")])
-    except sdk.BatchError as error:
-        c.check("an input that is not JSON fails only its request",
-                "not JSON" in error.results[0].message and error.results[1].id)
-    else:
-        c.check("an input that is not JSON is reported", False)
+    def results(value, kind, **options):
+        try:
+            client.submit_many([sdk.JobRequest.task("none", v, queue="json") for v in (1, value)], **options)
+        except sdk.BatchError as error:
+            if isinstance(error, kind) and "request 1: INVALID_ARGUMENT: the request is not JSON" in str(error):
+                return [getattr(result, "code", "job") for result in error.results], len([*client.jobs(queue="json")])
+        return None
+
+    for value, kind in (({1}, TypeError), (float("nan"), ValueError)):
+        c.equal(f"an input that is not JSON raises {kind.__name__}, and nothing is submitted", results(value, kind),
+                (["ABORTED", "INVALID_ARGUMENT"], 0))
+    c.equal("with partial, it fails only its request", results({1}, sdk.BatchError, partial=True),
+            (["job", "INVALID_ARGUMENT"], 1))
 
     slow, timeouts = sdk.App(cluster.addresses, name="slow", token="", timeout=30), []
     send = slow.client._transport.send
