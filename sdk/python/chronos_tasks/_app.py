@@ -269,7 +269,7 @@ class App:
             labels: Mapping[str, str] | None = None, name: str = "python", prefetch: int = 256,
             drain_timeout: float = 20, token: str | None = None, token_file: Path | None = None,
             max_jobs: int | None = None, max_memory: float | None = None, capture_logs: bool = True,
-            reload: bool = False) -> None:
+            kill_leftovers: bool | None = None, reload: bool = False) -> None:
         """Runs a worker in the main thread until SIGTERM or SIGINT. Raises ChronosError if it cannot continue.
 
         Synchronous handlers run in `processes` processes, by default one for each CPU. Async handlers share one
@@ -277,6 +277,8 @@ class App:
         accepts up to `prefetch` jobs for each process. At shutdown, handlers have `drain_timeout` seconds to finish.
         The worker polls with `token` or `token_file` if one is given, while the app's clients keep the app's token.
         A process is replaced after `max_jobs` jobs, or after a job that leaves it with `max_memory` MiB.
+        The programs and threads that a handler leaves running are ended if it fails or is stopped. If `kill_leftovers`
+        is true, they are also ended after a success, and if it is false, only after a stop.
         With `reload`, the whole program is started again whenever its source files change.
         """
         from . import _reload, _worker  # Programs that only submit jobs need none of the worker's modules.
@@ -299,5 +301,5 @@ class App:
         endpoints = Endpoints(self._address, *credentials, self._tls)
         configure_default()
         self._warn_of_outdated_schedules(endpoints.token.get())
-        _worker.run(endpoints, settings,
-                    Program(self.tasks, self._hooks, max_jobs or math.inf, max_memory or math.inf, capture_logs))
+        _worker.run(endpoints, settings, Program(self.tasks, self._hooks, max_jobs or math.inf, max_memory or math.inf,
+                                                 capture_logs, kill_leftovers))

@@ -6,6 +6,8 @@ The parent and a child exchange marshalled tuples on a socket, each preceded by 
                        (number, "stop", reason)             a request to stop an async handler
     child to parent    (0, "ready", None)                   the start hooks have run
                        (0, "retire", cause)                 the child must be replaced
+                       (0, "kept", ids)                     the programs that are background work
+                       (0, "lingering", True or False)      the child starts or stops waiting for background work
                        (number, "progress", (milli, text))
                        (number, "log", bytes)
                        (number, "waiting", 1 or -1)         the handler starts or stops waiting for a job
@@ -13,20 +15,21 @@ The parent and a child exchange marshalled tuples on a socket, each preceded by 
                        (number, "end", ending)
                        (number, "starved", ending)          the end of an async attempt that ran out of memory
 
-A child runs its exit hooks and exits when the parent shuts down its side of the sockets.
+When the parent shuts down its side of the sockets, a child waits for its background work, runs its exit hooks and
+exits.
 
 A synchronous child starts an attempt only after it has read the attempt's number, its ticket, from a
 second socket. The parent holds the reading end too, so it can take back the tickets of unstarted
 attempts without any help from a busy child. The kernel gives each ticket to exactly one of them.
 
-If the app has stop hooks, a thread of the child reads the number of each attempt to stop from a third socket.
+If the app has stop hooks, a thread of the child reads the number of each attempt to stop from a third socket. The
+parent shuts that socket down if the child must not wait for background work.
 """
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import ctypes
-import fcntl
 import functools
 import inspect
 import marshal
@@ -39,8 +42,9 @@ import socket
 import struct
 import sys
 import threading
+import time
 import traceback
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -51,7 +55,7 @@ from ._errors import ChronosError
 from ._execute import execute, execute_async
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks
-from ._leftovers import Baseline, cancel_tasks, kill_trees, own_children, track_programs, track_tasks
+from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
@@ -61,6 +65,8 @@ STOP = struct.Struct("=Q16p")
 STOP_SIGNAL = signal.SIGUSR1
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
+LINGER_INTERVAL = 0.2
+ZOMBIES_MAX = 100
 LEFTOVERS = "left a thread, an asyncio task or a program running; start those that jobs share in on_process_start"
 Crash = tuple[dict[str, Any], str, str]  # An attempt's assignment, its stop reason, and a message.
 
@@ -74,6 +80,7 @@ class Program:
     max_jobs: float
     max_memory: float  # In MiB.
     capture_logs: bool
+    kill_leftovers: bool | None
 
 
 def frame(number: int, kind: str, body: Any) -> bytes:
@@ -94,17 +101,13 @@ def prctl(option: int, value: int) -> None:
         ctypes.CDLL(None).prctl(option, ctypes.c_ulong(value))
 
 
-def detach(parent: int, lifeline: tuple[int, int]) -> None:
+def detach(parent: int, tie: tuple[int, int]) -> None:
     """Gives a new child its own process group and signal handlers, and ties the group's life to the parent's.
 
-    The child keeps one end of the pipe `lifeline`, and the parent the other. If either closes, Linux kills the group.
+    The child keeps one end of the pipe `tie`, and the parent the other. If either closes, Linux kills the group.
     """
     os.setpgid(0, 0)
-    if sys.platform == "linux":
-        for end in lifeline:
-            fcntl.fcntl(end, fcntl.F_SETOWN, -os.getpid())
-            fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
-            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+    tie_group(os.getpid(), tie)
     signal.set_wakeup_fd(-1)
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -150,12 +153,14 @@ class _Process:
 
     def __init__(self, channel: socket.socket, alerts: socket.socket, program: Program) -> None:
         self._channel = channel
+        self._alerts = alerts
         self._program = program
+        self._is_lingering = False
         self._contexts: dict[int, Context] = {}  # The running attempts, by number.
         if program.hooks.stop:
             threading.Thread(target=self._call_stop_hooks, args=(alerts,), name="chronos-stop", daemon=True).start()
         self._lock = threading.RLock()  # Handlers may log and report progress from any thread.
-        self._baseline = Baseline()
+        self.leftovers = Leftovers()
         self._jobs = 0
         if program.capture_logs:
             _logs.Capture()
@@ -179,7 +184,31 @@ class _Process:
             return "reached max_jobs"
         if self._program.max_memory < math.inf and _memory() >= self._program.max_memory:
             return "reached max_memory"
+        if self.leftovers.zombies >= ZOMBIES_MAX:
+            return "has many background programs that have exited"
         return ""
+
+    def _keep(self, context: Context, ending: Ending) -> bool:
+        """Makes the leftovers of a finished attempt background work and returns True, unless they must end."""
+        kill = self._program.kill_leftovers
+        if kill is None:
+            kill = isinstance(ending, dict) and ending["outcome"] != "ATTEMPT_OUTCOME_SNOOZED"
+        if kill or context.stop_reason:
+            return False
+        if self.leftovers.keep(context):
+            self.send(0, "kept", set(self.leftovers.kept))
+        return True
+
+    def must_linger(self) -> bool:
+        """Returns True while the exit must wait for background work, and notifies the parent of each change."""
+        try:
+            is_allowed = bool(self._alerts.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT))
+        except BlockingIOError:
+            is_allowed = True
+        if self._is_lingering != (is_allowed and self.leftovers.has_background_work()):
+            self._is_lingering = not self._is_lingering
+            self.send(0, "lingering", self._is_lingering)
+        return self._is_lingering
 
 
 class _SyncProcess(_Process):
@@ -189,7 +218,7 @@ class _SyncProcess(_Process):
         self._number = 0
         self._running: Context | None = None  # It is None while Stopped must not be raised.
         self._pid = os.getpid()
-        _logs.track_threads()
+        self.was_interrupted = False
 
     def check_stop(self, *_: object) -> None:
         target, reason = STOP.unpack_from(self._stop)
@@ -231,11 +260,11 @@ class _SyncProcess(_Process):
             os._exit(1)
         current.reset(token)
         _logs.sole_attempt, self._contexts = None, {}
+        has_left = not self._keep(context, ending) and (self.leftovers.discard() or has_threads(context))
         cause = self._exhaustion(out_of_memory)
-        kill_trees(programs := self._baseline.new_programs())
-        if context.stop_reason:
-            cause = "was interrupted"  # The handler may have left locks or connections in any state.
-        elif programs or self._baseline.has_new_threads(daemons=False):
+        if context.stop_reason:  # The handler may have left locks, connections or shared pools in any state.
+            cause, self.was_interrupted = "was interrupted", True
+        elif has_left:
             cause = LEFTOVERS
         if cause:
             self.send(0, "retire", cause)
@@ -281,12 +310,13 @@ class _AsyncProcess(_Process):
         except BaseException as error:
             ending, out_of_memory = _ending(error)
         current.reset(token)
+        is_kept = self._keep(context, ending)
         # Tasks must not overlap a retry. The process is then replaced, because a library may have needed one of them.
-        had_tasks = not isinstance(ending, bytes) and await cancel_tasks(
+        had_tasks = not (is_kept or isinstance(ending, bytes)) and await cancel_tasks(
             context, lambda: self.send(number, "cancelled", None))
         del self._running[number], self._contexts[number]
         cause = self._exhaustion(out_of_memory)
-        if self._clean_up(context) or had_tasks:
+        if not is_kept and (self._clean_up(context) or had_tasks):
             cause = LEFTOVERS
         if cause:
             self.send(0, "retire", cause)
@@ -297,15 +327,9 @@ class _AsyncProcess(_Process):
 
         A thread ends only with its process. A program may serve other attempts too, unless its own was stopped.
         """
-        programs = {program.pid for program in context._programs if program.returncode is None}
-        if programs:
-            programs &= own_children()
-        if not self._running:
-            programs = self._baseline.new_programs()
-        elif not context.stop_reason:
-            return bool(programs)
-        kill_trees(programs)
-        return bool(programs) or self._baseline.has_new_threads(daemons=bool(context.stop_reason))
+        had_programs = self.leftovers.discard(context if self._running else None,
+                                              kill=bool(context.stop_reason) or not self._running)
+        return had_programs or has_threads(context)
 
 
 def _synchronous(hooks: list[Callable[[], object]]) -> list[Callable[[], object]]:
@@ -327,7 +351,10 @@ def run_sync(channel: socket.socket, tickets: socket.socket, alerts: socket.sock
         while number != wanted:  # The parent has taken back the attempts that are skipped here.
             number, _, assignment = marshal.loads(stream.read(LENGTH.unpack(stream.read(LENGTH.size))[0]))
         usable = process.run(number, assignment)
+    while not process.was_interrupted and process.must_linger():
+        time.sleep(LINGER_INTERVAL)
     _run_exit_hooks(program.hooks)
+    leave(0, process.leftovers.kept)
 
 
 def _run_exit_hooks(hooks: Hooks) -> None:
@@ -361,24 +388,27 @@ async def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mm
     for hook in program.hooks.process_start:
         if inspect.isawaitable(value := hook()):
             await value
-    track_programs()
-    track_tasks(asyncio.get_running_loop())
     process = _AsyncProcess(channel, alerts, program)
+    process.leftovers.track_tasks(asyncio.get_running_loop())
     signal.signal(STOP_SIGNAL, functools.partial(process.note_current, stop))
     asyncio.get_running_loop().add_reader(channel, process.receive)
     process.send(0, "ready", None)
     await process.closed.wait()
+    process.leftovers.discard()
+    while process.must_linger():
+        await asyncio.sleep(LINGER_INTERVAL)
     for hook in reversed(program.hooks.process_exit):
         with _logging_failure("on_process_exit"):
             if inspect.isawaitable(value := hook()):
                 await value
-    leave(0)  # asyncio.run() would wait for the threads that handlers have left.
+    leave(0, process.leftovers.kept)  # asyncio.run() would wait for the threads that handlers have left.
 
 
-def leave(code: int) -> None:
-    """Ends this process with all its threads and programs."""
+def leave(code: int, kept: Container[int] = ()) -> None:
+    """Ends this process with all its threads and programs, except the detached programs in `kept`."""
     try:
-        kill_trees(own_children())
+        if own_children():
+            kill_descendants(os.getpid(), kept)
         sys.stdout.flush()
         sys.stderr.flush()
     finally:

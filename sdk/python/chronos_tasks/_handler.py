@@ -14,7 +14,6 @@ from ._jobs import Duration, to_ms
 
 if TYPE_CHECKING:
     from asyncio import Future
-    from subprocess import Popen
 
 OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
 MESSAGE_BYTES = 1024
@@ -75,14 +74,14 @@ def _upstream_failure(item: dict[str, Any]) -> UpstreamFailure:
 class Context:
     """The attempt that the current handler runs."""
 
-    __slots__ = ("_assignment", "_notify", "_progress", "_programs", "_tasks", "_batch_names", "is_async",
+    __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_batch_names", "is_async",
                  "stop_reason")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool) -> None:
         self._assignment = assignment
         self._notify = notify  # It receives the messages "progress", "log" and "waiting" of _child.py.
         self._progress = (-1, "")
-        self._programs: list[Popen[Any]] = []
+        self._kept = False  # It is true if the attempt has ended, and its background work may continue.
         self._batch_names: set[str] = set()
         self._tasks: set[Future[Any]] = set()
         self.is_async = is_async  # It is true if the handler shares its event loop with other attempts.

@@ -1,8 +1,13 @@
-"""Finds the threads, tasks and programs that handlers leave behind, and kills process trees. Programs need /proc."""
+"""Finds the threads, tasks and programs that handlers leave behind, and kills process trees. Programs need /proc.
+
+When an attempt ends, the process either keeps its leftovers as background work, or discards them. A kept program
+that has left the handlers' process group is detached, and outlives the process and the worker.
+"""
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import fcntl
 import functools
 import os
 import signal
@@ -10,17 +15,28 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable
-from typing import Any
+from collections.abc import Callable, Container, Iterable
+from typing import Any, NamedTuple
 
 from ._handler import Context, current
+from ._logs import owner_of, thread_owner, track_threads
 
 
-def _children_by_parent() -> dict[int, list[int]]:
-    table: dict[int, list[int]] = {}
+class Process(NamedTuple):
+    pid: int
+    group: int
+    is_zombie: bool
+
+    def is_in(self, ids: Container[int]) -> bool:
+        return self.pid in ids or self.group in ids
+
+
+def _children_by_parent() -> dict[int, list[Process]]:
+    table: dict[int, list[Process]] = {}
     for name in filter(str.isdigit, os.listdir("/proc") if sys.platform == "linux" else ()):
-        with contextlib.suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
-            table.setdefault(int(file.read().rpartition(b")")[2].split()[1]), []).append(int(name))
+        with contextlib.suppress(OSError, ValueError), open(f"/proc/{name}/stat", "rb") as file:
+            state, parent, group = file.read().rpartition(b")")[2].split()[:3]
+            table.setdefault(int(parent), []).append(Process(int(name), int(group), state == b"Z"))
     return table
 
 
@@ -29,45 +45,57 @@ def own_children() -> set[int]:
     if sys.platform == "linux":
         with contextlib.suppress(ChildProcessError):
             os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-            return set(_children_by_parent().get(os.getpid(), ()))
+            with contextlib.suppress(OSError):  # A thread may exit meanwhile, and not every kernel has these files.
+                children: set[int] = set()
+                for thread in os.listdir("/proc/self/task"):
+                    with open(f"/proc/self/task/{thread}/children", "rb") as file:
+                        children.update(map(int, file.read().split()))
+                return children
+            return {child.pid for child in _children_by_parent().get(os.getpid(), ())}
     return set()
 
 
-def kill_trees(roots: Iterable[int]) -> None:
-    """Kills the processes and their descendants, including those in other sessions."""
-    if pids := list(roots):
-        table = _children_by_parent()
-        for pid in pids:
-            pids.extend(table.pop(pid, ()))
-            with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.kill(pid, signal.SIGKILL)
+def _kill(pids: Iterable[int]) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.kill(pid, signal.SIGKILL)
 
 
-def track_programs() -> None:
-    """Records each subprocess in the attempt that starts it, for a process that runs several attempts at a time."""
-    start = subprocess.Popen.__init__
-
-    @functools.wraps(start)
-    def start_tracked(program: subprocess.Popen[Any], *args: Any, **kwargs: Any) -> None:
-        start(program, *args, **kwargs)
-        if attempt := current.get(None):
-            attempt._programs = [*(p for p in attempt._programs if p.returncode is None), program]
-
-    setattr(subprocess.Popen, "__init__", start_tracked)
+def _trees(table: dict[int, list[Process]], roots: Iterable[Process],
+           omit: Callable[[Process], bool] = lambda _: False) -> list[Process]:
+    """Returns the processes and their descendants, except the trees of the processes that `omit` selects."""
+    found = [root for root in roots if not omit(root)]
+    for process in found:
+        found.extend(child for child in table.get(process.pid, ()) if not omit(child))
+    return found
 
 
-def track_tasks(loop: asyncio.AbstractEventLoop) -> None:
-    """Records each unfinished asyncio task in the attempt that creates it."""
-    factory: Any = loop.get_task_factory() or (lambda _, work, **options: asyncio.Task(work, loop=loop, **options))
+def kill_descendants(leader: int, kept: Container[int]) -> None:
+    """Kills the descendants of a handler process, also in other sessions. It spares the detached ones in `kept`."""
+    table = _children_by_parent()
+    _kill(p.pid for p in _trees(table, table.get(leader, ()), lambda p: p.group != leader and p.is_in(kept)))
 
-    def create_tracked(*args: Any, **options: Any) -> Any:
-        task = factory(*args, **options)
-        if attempt := current.get(None):
-            attempt._tasks.add(task)
-            task.add_done_callback(attempt._tasks.discard)
-        return task
 
-    loop.set_task_factory(create_tracked)
+def tie_group(group: int, pipe: tuple[int, int]) -> None:
+    """Makes Linux kill the process group when either end of the pipe is closed."""
+    if sys.platform == "linux":
+        for end in pipe:
+            fcntl.fcntl(end, fcntl.F_SETOWN, -group)
+            fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+
+
+def _group_exists(group: int) -> bool:
+    with contextlib.suppress(ProcessLookupError, PermissionError):
+        os.killpg(group, 0)
+        return True
+    return False
+
+
+def _library_helpers() -> set[int | None]:
+    """Returns the ids of the processes that multiprocessing starts on first use, and keeps for later pools."""
+    return {getattr(getattr(sys.modules.get(f"multiprocessing.{name}"), f"_{name}", None), attribute, None)
+            for name, attribute in (("resource_tracker", "_pid"), ("forkserver", "_forkserver_pid"))}
 
 
 async def cancel_tasks(attempt: Context, announce: Callable[[], None]) -> bool:
@@ -89,21 +117,113 @@ def _is_idle_in_pool(thread: threading.Thread) -> bool:
         "concurrent.futures.thread", "_worker")
 
 
-class Baseline:
-    """The threads and programs that a process has after its start hooks. They belong to no attempt."""
+def _busy_threads(is_owner: Callable[[Context], bool], daemons: bool) -> bool:
+    """Returns True if a thread of a selected attempt is at work. Libraries start daemon threads, and keep them."""
+    return any((owner := owner_of(thread)) and is_owner(owner) and (daemons or not thread.daemon)
+               and not _is_idle_in_pool(thread) for thread in threading.enumerate())
+
+
+def has_threads(attempt: Context) -> bool:
+    """Returns True if a thread still works for the attempt. Daemon threads count only after a request to stop."""
+    for delay in (0.001, 0.01, 0):  # A thread needs a moment to exit after it has delivered its result.
+        if not _busy_threads(lambda owner: owner is attempt, daemons=bool(attempt.stop_reason)):
+            return False
+        time.sleep(delay)
+    return True
+
+
+class Leftovers:
+    """The owners of a handler process's threads, tasks and programs. Create it after the start hooks.
+
+    Programs can start in any thread, so the methods iterate over copies.
+    """
 
     def __init__(self) -> None:
-        self._threads = {thread for thread in threading.enumerate() if not _is_idle_in_pool(thread)}
-        self._children = own_children()
+        self.kept: set[int] = set()  # The ids of the kept programs, and of their groups if they are detached.
+        self.zombies = 0  # This many kept programs have exited. Only their owner may collect their exit status.
+        self._pid = os.getpid()
+        self._baseline = self._seen = own_children()  # The programs of the start hooks belong to no attempt.
+        self._owners: dict[int, Context] = {}  # The attempt that started each subprocess.
+        self._ties: dict[int, tuple[int, int]] = {}  # These pipes end the groups of subprocesses if this process dies.
+        self._tasks: dict[asyncio.Future[Any], Context] = {}
+        track_threads()
+        self._track_programs()
 
-    def new_programs(self) -> set[int]:
-        return own_children() - self._children
+    def _track_programs(self) -> None:
+        start = subprocess.Popen.__init__
 
-    def has_new_threads(self, daemons: bool) -> bool:
-        """Returns True if a new thread is at work. Libraries start daemon threads on first use, and keep them."""
-        for delay in (0.001, 0.01, 0):  # A thread needs a moment to exit after it has delivered its result.
-            if not any(thread not in self._threads and (daemons or not thread.daemon) and not _is_idle_in_pool(thread)
-                       for thread in threading.enumerate()):
-                return False
-            time.sleep(delay)
+        @functools.wraps(start)
+        def start_tracked(program: subprocess.Popen[Any], *args: Any, **kwargs: Any) -> None:
+            start(program, *args, **kwargs)
+            if (attempt := thread_owner()) and os.getpid() == self._pid:
+                self._owners[program.pid] = attempt
+                self._untie(lambda group: not _group_exists(group))
+                if attempt._kept:
+                    self.kept.add(program.pid)
+                elif _group_exists(program.pid):
+                    tie_group(program.pid, self._ties.setdefault(program.pid, os.pipe()))
+
+        setattr(subprocess.Popen, "__init__", start_tracked)
+
+    def _untie(self, selected: Callable[[int], bool]) -> None:
+        for group in filter(selected, list(self._ties)):
+            for end in (pipe := self._ties.pop(group, ())):
+                fcntl.fcntl(end, fcntl.F_SETFL, 0)
+            for end in pipe:
+                os.close(end)
+
+    def track_tasks(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Records each unfinished asyncio task in the attempt that creates it."""
+        factory: Any = loop.get_task_factory() or (lambda _, work, **options: asyncio.Task(work, loop=loop, **options))
+
+        def create_tracked(*args: Any, **options: Any) -> Any:
+            task = factory(*args, **options)
+            if attempt := current.get(None):
+                attempt._tasks.add(task)
+                self._tasks[task] = attempt
+                task.add_done_callback(lambda done: self._tasks.pop(done)._tasks.discard(done))
+            return task
+
+        loop.set_task_factory(create_tracked)
+
+    def _programs(self, table: dict[int, list[Process]]) -> list[Process]:
+        """Returns the children that handlers have started."""
+        helpers = _library_helpers()
+        return [child for child in table.get(self._pid, ())
+                if child.pid not in self._baseline and (child.pid not in helpers or child.pid in table)]
+
+    def keep(self, attempt: Context) -> bool:
+        """Makes an attempt's leftovers background work. Returns True if `kept` has been updated."""
+        attempt._kept = True
+        if not self._owners and own_children() == self._seen:
+            return False
+        self._untie(lambda group: self._owners.get(group, attempt)._kept)
+        others = {pid for pid, owner in list(self._owners.items()) if not owner._kept}
+        self._seen = own_children()
+        table = _children_by_parent() if self._seen else {}
+        kept = _trees(table, self._programs(table), lambda program: program.is_in(others))
+        self.kept = {number for program in kept for number in (program.pid, program.group)} - {self._pid}
+        self.zombies = sum(program.is_zombie for program in kept)
+        for pid, owner in list(self._owners.items()):
+            if owner._kept:
+                self._owners.pop(pid, None)
         return True
+
+    def discard(self, attempt: Context | None = None, kill: bool = True) -> bool:
+        """Kills the subprocesses of an attempt, or else all programs that are not kept. Returns True if any ran."""
+        table = _children_by_parent() if own_children() else {}
+        own = {pid for pid, owner in list(self._owners.items()) if owner is attempt}
+        programs = _trees(table, (p for p in self._programs(table) if not attempt or p.is_in(own)),
+                          lambda program: program.is_zombie or program.is_in(self.kept))
+        if kill:
+            _kill(program.pid for program in programs)
+        for pid in list(self._owners) if not attempt else () if programs else own:
+            self._owners.pop(pid, None)
+        return bool(programs)
+
+    def has_background_work(self) -> bool:
+        """Returns True if the exit of this process would end a kept thread, task or program."""
+        return (any(owner._kept for owner in self._tasks.values())
+                or _busy_threads(lambda owner: owner._kept, daemons=False)
+                or any(p.pid in self.kept and p.group == self._pid and not p.is_zombie
+                       for p in self._programs(_children_by_parent() if self.kept else {})))

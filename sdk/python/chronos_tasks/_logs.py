@@ -21,12 +21,21 @@ from ._handler import Context, current
 sole_attempt: Context | None = None
 
 
+def owner_of(thread: threading.Thread) -> Context | None:
+    """Returns the attempt that started the thread, or that submitted the last call of a pool's thread."""
+    return getattr(thread, "_chronos_attempt", None)
+
+
+def thread_owner() -> Context | None:
+    """Returns the attempt for which this thread works, even if the attempt has ended."""
+    return current.get(None) or owner_of(threading.current_thread())
+
+
 def thread_attempt() -> Context | None:
     """Returns the attempt for which this thread works. A thread can outlive its attempt, and then has none."""
     if attempt := current.get(None):
         return attempt
-    owner = getattr(threading.current_thread(), "_chronos_attempt", None)
-    return sole_attempt if owner is sole_attempt else None
+    return sole_attempt if owner_of(threading.current_thread()) is sole_attempt else None
 
 
 def _assign(thread: threading.Thread, attempt: Context | None) -> None:
@@ -39,7 +48,7 @@ def track_threads() -> None:
 
     @functools.wraps(start)
     def start_tracked(thread: threading.Thread) -> None:
-        _assign(thread, thread_attempt())
+        _assign(thread, thread_owner())
         start(thread)
 
     def call(attempt: Context | None, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
@@ -50,7 +59,7 @@ def track_threads() -> None:
     def submit_tracked(pool: ThreadPoolExecutor, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         if type(pool) is not ThreadPoolExecutor:  # A subclass may pickle the arguments.
             return submit(pool, function, *args, **kwargs)
-        return submit(pool, call, thread_attempt(), function, *args, **kwargs)
+        return submit(pool, call, thread_owner(), function, *args, **kwargs)
 
     setattr(threading.Thread, "start", start_tracked)
     setattr(ThreadPoolExecutor, "submit", submit_tracked)

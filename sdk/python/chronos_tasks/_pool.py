@@ -31,12 +31,14 @@ from . import _child
 from ._calls import log
 from ._errors import ChronosError
 from ._handler import OUTPUT_BYTES, Ending, failure
-from ._leftovers import kill_trees
+from ._leftovers import kill_descendants
 
 BUSY_AFTER = 0.005  # A child whose handler has run for this many seconds gets no further attempts.
 START_TIMEOUT = 120.0
 SLOW_START = 2.0  # The worker takes no jobs for a process that needs longer than this to start.
 EXIT_TIMEOUT = 5.0
+LINGER_TIMEOUT = 300.0  # A replaced process waits this long for its background work.
+LINGERING_EXTRA = 8  # At most this many more processes than the pool's size can do so at a time.
 CRASH_HOOKS_TIMEOUT = 30.0
 RESTART_DELAY_MAX = 5.0
 GROUPS = 4  # The attempts of a process that died are divided into this many groups.
@@ -114,6 +116,9 @@ class Child:
         self.ready = bool(crashes)
         self.killed = False
         self.retiring = bool(crashes)  # The process takes no more attempts, and exits after its last one.
+        self.lingering: asyncio.TimerHandle | None = None  # The process has retired, and waits for background work.
+        self._may_linger = True
+        self._kept: set[int] = set()
         self.born = time.monotonic()
         # The deadline limits the start hooks, and later the exit hooks.
         self.deadline = self.born + (CRASH_HOOKS_TIMEOUT if crashes else START_TIMEOUT)
@@ -125,31 +130,31 @@ class Child:
         self._channel, channel = socket.socketpair()
         self._tickets_in, self._tickets_out = socket.socketpair()
         self._alerts, alerts = socket.socketpair()
-        lifeline, self._lifeline = os.pipe()
+        tie, self._tie = os.pipe()
         self._groups = itertools.cycle([pool.next_number() for _ in range(GROUPS)])
         self._stop = mmap.mmap(-1, _child.STOP.size)
         pool.descriptors.remember(
-            self._channel.fileno(), self._tickets_in.fileno(), self._alerts.fileno(), self._lifeline)
+            self._channel.fileno(), self._tickets_in.fileno(), self._alerts.fileno(), self._tie)
         sys.stdout.flush()
         parent = os.getpid()
         try:
             self.pid = os.fork()
             if self.pid == 0:
-                self._main(parent, channel, alerts, lifeline)
+                self._main(parent, channel, alerts, tie)
         except OSError:
-            os.close(self._lifeline)
+            os.close(self._tie)
             raise
         finally:
-            os.close(lifeline)
+            os.close(tie)
             alerts.close()
             channel.close()
         pool.descriptors.remember(self._tickets_out.fileno())
         self._channel.setblocking(False)
         self._loop.add_reader(self._channel, self._read)
 
-    def _main(self, parent: int, channel: socket.socket, alerts: socket.socket, lifeline: int) -> None:
+    def _main(self, parent: int, channel: socket.socket, alerts: socket.socket, tie: int) -> None:
         try:
-            _child.detach(parent, (lifeline, self._lifeline))
+            _child.detach(parent, (tie, self._tie))
             self.pool.descriptors.close_in_child()
             if self.crashes:
                 _child.report_crashes(self.crashes, self.pool.program.hooks)
@@ -246,16 +251,37 @@ class Child:
                     "replacing handler process %d, which %s", self.pid, cause)
         self.retiring = True
         self.pool.backlog.extendleft(reversed(self.take_back()))
-        if not self.attempts:
+        if not (self.attempts or self.lingering):
             self.deadline = min(self.deadline, time.monotonic() + EXIT_TIMEOUT)
             for end in (self._channel, self._tickets_in):
                 with contextlib.suppress(OSError):
                     end.shutdown(socket.SHUT_WR)
 
+    def _linger(self) -> None:
+        """Suspends the deadline of the exit while the process waits for background work."""
+        self.deadline = math.inf
+        self.lingering = self._loop.call_later(LINGER_TIMEOUT, self.stop_lingering, "it did not finish in time")
+        if len(lingering := [c for c in self.pool.children if c.lingering]) > self.pool.size + LINGERING_EXTRA:
+            lingering[0].stop_lingering("too many replaced processes have such work")
+
+    def stop_lingering(self, cause: str = "") -> None:
+        """Makes the process exit without its background work once it has retired. It logs `cause` if it has any."""
+        self._may_linger = False
+        with contextlib.suppress(OSError):
+            self._alerts.shutdown(socket.SHUT_WR)
+        if self.lingering:
+            if cause:
+                log.warning("ending the background work of handler process %d, because %s", self.pid, cause)
+            self.lingering.cancel()
+            self.lingering, self.deadline = None, time.monotonic() + EXIT_TIMEOUT
+            self.pool.changed()
+
     def kill(self) -> None:
-        """Kills the process and the processes that its handlers started."""
+        """Kills the process and the processes that its handlers started, except detached background work."""
         if not self.killed:
-            kill_trees([self.pid])
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.pid, signal.SIGSTOP)  # The handler must not react to the end of its programs.
+            kill_descendants(self.pid, self._kept)
         self._kill_group()
 
     def _kill_group(self) -> None:
@@ -309,6 +335,13 @@ class Child:
                 self.pool.started()
             elif kind == "retire":
                 self.retire(body)
+            elif kind == "kept":
+                self._kept = body
+            elif kind == "lingering":
+                if body and self._may_linger:
+                    self._linger()
+                else:
+                    self.stop_lingering()
             elif subject := self.attempts.get(number):
                 if kind == "log":
                     subject.add_log(body)
@@ -333,12 +366,13 @@ class Child:
         self._kill_group()
         while not block and self.receive():
             pass
+        self.stop_lingering()
         self.pool.backlog.extendleft(reversed(self.take_back()))
         self._loop.remove_reader(self._channel)
         self._loop.remove_writer(self._channel)
         for end in (self._channel, self._tickets_in, self._tickets_out, self._alerts):
             end.close()
-        os.close(self._lifeline)
+        os.close(self._tie)
         if self.pool.is_async:
             self.blocker = self.attempts.get(_child.STOP.unpack_from(self._stop)[0])
         self._stop.close()
@@ -389,7 +423,7 @@ class Pool:
 
     def is_settled(self) -> bool:
         """Returns True if no process is missing, starting or exiting."""
-        return self.ready() == self.size == len(self.children)
+        return self.ready() == self.size == sum(not child.lingering for child in self.children)
 
     def maintain(self) -> None:
         """Replaces the processes that have exited or are retiring. Raises ChronosError if none has ever started."""
@@ -533,6 +567,7 @@ class Pool:
         try:
             self._report_crashes()
             for child in self.children:
+                child.stop_lingering("the worker is stopping")
                 if child.ready and not child.attempts:
                     child.retire()
             while any(c.retiring and not (c.killed or c.attempts) and time.monotonic() < c.deadline

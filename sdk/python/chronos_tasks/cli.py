@@ -11,7 +11,7 @@ from ._schedules import describe
 __all__ = ["add_worker_arguments", "execute"]
 
 _RUN_OPTIONS = ("processes", "async_concurrency", "queues", "name", "prefetch", "drain_timeout", "token_file",
-                "max_jobs", "max_memory", "capture_logs", "reload")
+                "max_jobs", "max_memory", "capture_logs", "kill_leftovers", "reload")
 
 
 def _label(text: str) -> str:
@@ -39,6 +39,9 @@ def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
     add("--max-memory", type=float, metavar="MIB", help="replace a process that has this much memory after a job")
     add("--no-capture-logs", dest="capture_logs", action="store_false", default=None,
         help="do not store the log of a handler as the job's output")
+    add("--kill-leftovers", action=argparse.BooleanOptionalAction,
+        help="end the programs and threads that a handler leaves running also after a success, or only after a stop "
+             "(default: after a failure or a stop)")
     add("--reload", action="store_true", default=None, help="restart when a source file changes, for development")
     add("--sync-schedules", action="store_true", default=None,
         help="instead of running a worker, create, update and delete the app's schedules as it declares them")

@@ -35,7 +35,7 @@ def leftovers(c, s):
     def program_ends(job_id):
         return wait_for(lambda: not processes.alive(s.attempts(job_id, "child")[0]), WAIT_S)
 
-    s.worker(concurrency=2)
+    s.worker(concurrency=2, kill_leftovers=True)
     neighbour, job_id = s.started("hold"), s.gated("spawn")
     s.await_journal("child", job_id)
     s.client.call("cancel", id=job_id)
@@ -46,7 +46,8 @@ def leftovers(c, s):
         return
     job_id = s.gated("spawn")
     s.open_gate(job_id, 1)
-    c.check("the program of a handler that has returned ends too", s.result(job_id) == 1 and program_ends(job_id))
+    c.check("with kill_leftovers, the program of a handler that has returned ends too",
+            s.result(job_id) == 1 and program_ends(job_id))
 
 
 def recycling(c, s):

@@ -247,6 +247,49 @@ def in_background(path):
     os.system(f"sleep 600 & echo $! > {path}")
 
 
+def await_gate(path):
+    while not os.path.exists(path):
+        time.sleep(0.01)
+    mark(f"{path}.thread")
+
+
+@app.task
+def leave_work(path, fail=False):
+    """Leaves a thread and two programs that wait for a file. Returns the ids of its process and of the programs."""
+    threading.Thread(target=await_gate, args=(path,)).start()
+    script = 'until [ -e "$0" ]; do sleep 0.05; done; touch "$0.$1"'
+    pids = [subprocess.Popen(["sh", "-c", script, path, name], start_new_session=name == "detached").pid
+            for name in ("program", "detached")]
+    mark(f"{path}.pids", " ".join(map(str, pids)))
+    if fail:
+        raise KeyError
+    return [os.getpid(), *pids]
+
+
+@app.task
+async def leave_work_async(path, fail=False):
+    return leave_work(path, fail)
+
+
+@app.task
+async def leave_task(path):
+    async def work():
+        while not os.path.exists(path):
+            await asyncio.sleep(0.01)
+        mark(f"{path}.task")
+
+    asyncio.ensure_future(work())
+
+
+@app.task
+def with_closed_pool(method):
+    pool = multiprocessing.get_context(method).Pool(1)
+    pool.apply(abs, (1,))
+    pool.close()
+    pool.join()
+    return os.getpid()
+
+
 @app.task
 async def stuck_thread(path):
     mark(path, str(os.getpid()))

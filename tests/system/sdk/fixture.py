@@ -388,4 +388,5 @@ else:
     if config["extra"]:
         handler(extra)
     app.run(processes=config["concurrency"], async_concurrency=config["concurrency"], queues=[config["queue"]],
-            drain_timeout=config["drain_timeout_ms"] / 1000, max_jobs=config["max_jobs"] or None)
+            drain_timeout=config["drain_timeout_ms"] / 1000, max_jobs=config["max_jobs"] or None,
+            kill_leftovers=config.get("kill_leftovers"))

@@ -58,14 +58,17 @@ def ends(pid):
 
 
 def test_replacement(c):
-    worker = start("--max-memory", "150")
+    worker = start("--max-memory", "150", "--kill-leftovers")
     c.equal("a handler gets an event loop of its own", call("default_loop"), "done")
     pid = call("with_executor")
     c.equal("an idle thread pool does not cause a replacement", call("process")["pid"], pid)
+    c.equal("nor do the helper processes of multiprocessing",
+            [call("with_closed_pool", {"method": method}) for method in ("spawn", "forkserver")] + [
+                call("process")["pid"]], [pid] * 3)
     c.check("MemoryError fails the job", "MemoryError" in submit("no_memory").wait(WAIT_S).error)
     c.check("and its process is replaced", call("process")["pid"] != pid and ends(pid))
     c.check("a process above max_memory is replaced", ends(call("grow")))
-    c.check("a thread that a handler leaves ends with its process",
+    c.check("with --kill-leftovers, a thread that a handler leaves ends with its process",
             ends(call("with_thread")) and logged("left a thread"))
     call("in_background", {"path": str(directory / "background")})
     c.check("a program in the background ends", ends((directory / "background").read_text()))
@@ -89,6 +92,44 @@ def test_replacement(c):
     path.touch()
     c.equal("the blocking job completes in a process of its own", (blocker.wait(WAIT_S).state, stop(worker)),
             ("completed", 0))
+
+
+def test_background_work(c):
+    def finishes(path, *kinds):
+        path.touch()
+        return wait_for(lambda: all(os.path.exists(f"{path}.{kind}") for kind in kinds), WAIT_S)
+
+    def fail(task, name):
+        """Runs a handler that leaves work and fails. Returns the ids of its programs."""
+        submit(task, {"path": str(directory / name), "fail": True}).wait(WAIT_S)
+        return (directory / f"{name}.pids").read_text().split()
+
+    kinds = ("thread", "program", "detached")
+    worker = start("--max-jobs", "4")
+    for task, probe in (("leave_work", "process"), ("leave_work_async", "process_async")):
+        path = directory / task
+        pid = call(task, {"path": str(path)})[0]
+        c.equal(f"{task}: background work does not cause a replacement", call(probe)["pid"], pid)
+        c.check("the programs of a later handler that fails end", all(map(ends, fail(task, f"{task}-failed"))))
+        c.check("its process is replaced, and exits when the earlier job's work has finished",
+                call(probe)["pid"] != pid and finishes(path, *kinds) and ends(pid))
+    path = directory / "recycled"
+    call("leave_task", {"path": str(path)})
+    pids = [call("process_async")["pid"] for _ in range(3)]
+    c.check("an asyncio task outlasts max_jobs", pids[0] != pids[-1] and finishes(path, "task") and ends(pids[0]))
+    stop(worker)
+
+    worker = start("--no-kill-leftovers")
+    fail("leave_work", "tolerated")
+    c.check("with --no-kill-leftovers, work outlasts its handler's failure", finishes(directory / "tolerated", *kinds))
+    for event, cause in (
+            ("a timeout", lambda: submit("decorated", {"seconds": 600}, timeout=0.1).wait(WAIT_S)),
+            ("a kill", lambda: submit("stubborn", {"path": f"{path}.x"}, timeout=0.1, kill_grace=0.1).wait(WAIT_S)),
+            ("the worker's exit", lambda: stop(worker))):
+        path = directory / event
+        pid, program, _ = call("leave_work", {"path": str(path)})
+        cause()
+        c.check(f"only a detached program outlasts {event}", ends(pid) and ends(program) and finishes(path, "detached"))
 
 
 def test_failing_hook(c):
@@ -288,6 +329,6 @@ def test_client(c):
         answered.set()
 
 
-checks.run(test_replacement, test_failing_hook, test_logs, test_private_logs, test_crashes, test_async_leftovers,
-           test_shared_task, test_reload, test_schedules, test_client,
+checks.run(test_replacement, test_background_work, test_failing_hook, test_logs, test_private_logs, test_crashes,
+           test_async_leftovers, test_shared_task, test_reload, test_schedules, test_client,
            on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))
