@@ -9,6 +9,7 @@ import {
   type JobRequest,
   type ScheduleOptions,
   type Step,
+  type SubmitManyOptions,
   type SubmitOptions,
   type WaitOptions,
 } from './client';
@@ -76,9 +77,12 @@ export class Task<Input, Result> {
   }
 
   /** Submits one job for each input, like `Client.submitMany`. */
-  submitMany(inputs: Iterable<Input>, { idempotencyKey, ...options }: SubmitOptions = {}): Promise<Job<Result>[]> {
+  submitMany(
+    inputs: Iterable<Input>,
+    { idempotencyKey, partial, ...options }: SubmitOptions & SubmitManyOptions = {},
+  ): Promise<Job<Result>[]> {
     const requests = Array.from(inputs, (input) => this.request(input, options));
-    return this.#client.submitMany(requests, { idempotencyKey });
+    return this.#client.submitMany(requests, { idempotencyKey, partial });
   }
 
   /** Submits a job and returns its result, like `Client.call`. */

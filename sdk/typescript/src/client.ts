@@ -5,7 +5,7 @@ import { current } from './current';
 import { ChronosError, JobCancelled, JobFailed, ResultUnusable, WaitTimeout } from './errors';
 import { camelCase, decode, encode, query, reencode } from './json';
 import { around, type Middleware } from './middleware';
-import { checkInput, copyOf, isSteps, replacedKey, specOf, stepOf, usesPositions } from './request';
+import { checkInput, copyOf, encodeSpec, isEncodable, isSteps, replacedKey, specOf, stepOf, usesPositions } from './request';
 import { Run } from './run';
 import type * as api from './schema';
 import type { Job as JobInfo } from './schema';
@@ -53,6 +53,12 @@ export type SubmitOptions = JobOptions &
     idempotencyKey?: string | undefined;
   };
 
+/** The options of `submitMany` that apply to the whole call. */
+export interface SubmitManyOptions extends Pick<SubmitOptions, 'idempotencyKey'> {
+  /** If true, the other jobs are submitted even if a job cannot be converted to JSON. */
+  partial?: boolean | undefined;
+}
+
 declare const resultType: unique symbol;
 
 /** A job to submit. It needs one payload, such as `task`, `command`, `shell` or `http`. */
@@ -79,6 +85,9 @@ export type Step = Omit<api.Input<api.Step>, 'name' | 'job'> & { name: string; j
 
 export type TriggerOptions = Pick<api.Input<api.TriggerScheduleRequest>, 'ignoreOverlap' | 'idempotencyKey'>;
 
+/** The reason of a valid job that was not sent because of another job. */
+const NOT_SENT = 'not-sent';
+
 /** Some jobs of `submitMany` were rejected, or their outcome is unknown. `code` is that of the first error. */
 export class BatchError<Result = unknown> extends ChronosError {
   override name = 'BatchError';
@@ -86,7 +95,7 @@ export class BatchError<Result = unknown> extends ChronosError {
   /** `results` contains a handle or an error for each job, in the order of the call. */
   constructor(readonly results: (Job<Result> | ChronosError)[]) {
     const errors = results.filter((result) => result instanceof ChronosError);
-    const first = errors[0] ?? new ChronosError('UNKNOWN', '');
+    const first = errors.find((error) => error.reason !== NOT_SENT) ?? new ChronosError('UNKNOWN', '');
     const summary = `${errors.length} of ${results.length} submits failed`;
     super(first.code, `${summary}; the first is at index ${results.indexOf(first)}: ${first.message}`, first.reason);
   }
@@ -230,18 +239,19 @@ export class Client {
 
   /**
    * Submits any number of jobs, and returns their handles in the same order. If some are rejected, the others are still
-   * submitted, and the call throws BatchError. For 24 hours, a call with the same `idempotencyKey` and the same jobs
-   * returns the same handles. A large batch takes several requests, and the call timeout applies to each of them.
+   * submitted, and the call throws BatchError. If one is not JSON, none is submitted unless `partial` is set. For 24
+   * hours, a call with the same `idempotencyKey` and the same jobs returns the same handles. A large batch takes
+   * several requests, and the call timeout applies to each of them.
    */
   async submitMany<Result = unknown>(
     jobs: Iterable<JobRequest<Result>>,
-    { idempotencyKey: key }: Pick<SubmitOptions, 'idempotencyKey'> = {},
+    { idempotencyKey: key, partial = false }: SubmitManyOptions = {},
   ): Promise<Job<Result>[]> {
     const all = Array.from(jobs, (job, i) =>
       key && !job.idempotencyKey ? { ...job, idempotencyKey: batchKey(key, i) } : job,
     );
     return this.#around(all, async (requests) => {
-      const results = await this.#submitAll(requests);
+      const results = await this.#submitAll(requests, { partial });
       const handles = results.map((result) => (result instanceof ChronosError ? result : this.#handle<Result>(result)));
       if (handles.every((handle) => handle instanceof Job)) return handles;
       throw new BatchError(handles);
@@ -264,7 +274,8 @@ export class Client {
       this.#around([...members, ...(callback ? [callback] : [])], async (requests) => {
         const last = callback && requests.at(-1);
         if (last) await this.#prepare(last); // An invalid input must throw before any member runs.
-        const submit = new BatchSubmit(this, (jobs) => this.#submitAll(jobs, true), key, this.#retryMs, planner);
+        const send = (jobs: JobRequest[]): Promise<Submitted[]> => this.#submitAll(jobs, { isOrdered: true });
+        const submit = new BatchSubmit(this, send, key, this.#retryMs, planner);
         return submit.run<Result>(last ? requests.slice(0, -1) : requests, last, options.name);
       }),
     );
@@ -437,15 +448,9 @@ export class Client {
   }
 
   #encode({ idempotencyKey, traceparent, tracestate, ...spec }: JobRequest): string {
-    const input = spec.task?.input;
-    // JSON.stringify would omit these values silently.
-    if (typeof input === 'function' || typeof input === 'symbol') encode(input, 'the input');
-    if (typeof (idempotencyKey ?? '') !== 'string') {
-      throw new ChronosError('INVALID_ARGUMENT', 'idempotencyKey must be a string; convert it with String()');
-    }
+    const json = encodeSpec(spec, idempotencyKey);
     const key = idempotencyKey?.length ? `"idempotency_key":${JSON.stringify(idempotencyKey)},` : '';
-    const json = encode(specOf(spec), 'the job');
-    checkInput(input, json, this.#rejectsCollections);
+    checkInput(spec.task?.input, json, this.#rejectsCollections);
     return `${key}"spec":${json}${this.#traceFields(traceparent, tracestate)}`;
   }
 
@@ -500,10 +505,15 @@ export class Client {
     return prepared;
   }
 
-  /** Returns a job or an error for each request. A request that is invalid does not affect the others. */
-  async #submitAll(jobs: JobRequest[], isOrdered = false): Promise<Submitted[]> {
+  /** Returns a job or an error for each request. Unless `partial` is true, all requests must be JSON. */
+  async #submitAll(jobs: JobRequest[], { isOrdered = false, partial = true }): Promise<Submitted[]> {
     const replaces = jobs.some(replacedKey);
     const prepared = await (replaces ? this.#inOrder(this.#prepareAll(jobs)) : this.#prepareAll(jobs));
+    if (!partial && jobs.some((job, i) => prepared[i] instanceof ChronosError && !isEncodable(job))) {
+      const message = 'the job was not sent, because another one is not JSON; correct that job, or set partial to true';
+      const unsent = new ChronosError('ABORTED', message, NOT_SENT);
+      return prepared.map((each) => (typeof each === 'string' ? unsent : each));
+    }
     if (!this.intercept && jobs.some(usesPositions)) {
       // The node rejects an empty specification, which keeps the positions of the other jobs.
       const submits = prepared.map((each) => (typeof each === 'string' ? each : '"spec":{}'));

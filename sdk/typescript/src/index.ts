@@ -10,6 +10,7 @@ export type {
   JobRequest,
   ScheduleOptions,
   Step,
+  SubmitManyOptions,
   SubmitOptions,
   TraceContext,
   TriggerOptions,

@@ -29,6 +29,26 @@ export function specOf(job: JobOptions): JobOptions {
   return retry ? { ...job, retry: retry.times === 0 ? undefined : retry } : job;
 }
 
+/** Returns the JSON text of a job's specification. Throws if JSON cannot represent the job or its key. */
+export function encodeSpec(spec: JobOptions, idempotencyKey: unknown): string {
+  const input = spec.task?.input;
+  // JSON.stringify would omit these values silently.
+  if (typeof input === 'function' || typeof input === 'symbol') encode(input, 'the input');
+  if (typeof (idempotencyKey ?? '') !== 'string') {
+    throw new ChronosError('INVALID_ARGUMENT', 'idempotencyKey must be a string; convert it with String()');
+  }
+  return encode(specOf(spec), 'the job');
+}
+
+export function isEncodable(job: JobRequest): boolean {
+  try {
+    encodeSpec(job, job.idempotencyKey);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 export function stepOf(step: Step): Step {
   if (!(step.job as unknown)) throw new ChronosError('INVALID_ARGUMENT', 'each step must have a name and a job');
   return { ...step, job: specOf(step.job) };

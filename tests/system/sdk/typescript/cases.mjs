@@ -348,11 +348,17 @@ withApp('the test helpers run a batch, and misuse of a batch is rejected', async
   await assert.rejects(app.client.submitBatch([check.request(1, { idempotencyKey: 'k' })]), /its own idempotencyKey/);
 });
 
-withApp('a request that cannot be encoded fails alone, also among positions', async ({ app, task }) => {
+withApp('a request that is not JSON fails the whole call, or with partial only itself', async ({ app, queue, task }) => {
   const one = task('one', () => 1);
+  for (const invalid of [one.request(globalThis), one.request(() => 1), one.request(1, { delayMs: NaN })]) {
+    const { code, results } = await app.client.submitMany([one.request(), invalid]).catch((error) => error);
+    assert.deepEqual([code, results[0].reason], ['INVALID_ARGUMENT', 'not-sent']);
+  }
+  assert.ok((await app.client.jobs({ queue }).next()).done);
+  assert.ok((await one.submitMany([1, globalThis], { partial: true }).catch((error) => error)).results[0].id);
   const bad = [globalThis, { ids: new Set([1]) }, [new Map([[1, 2]])], 'x'.repeat(5e6)].map((input) => one.request(input));
   for (const last of [one.request(), one.request(null, { after: ['#0'] })]) {
-    const { results } = await app.client.submitMany([one.request(), ...bad, last]).catch((error) => error);
+    const { results } = await app.client.submitMany([one.request(), ...bad, last], { partial: true }).catch((error) => error);
     const alone = await Promise.all(bad.map((request) => app.client.submit(request).catch((error) => error)));
     assert.deepEqual(results.slice(1, -1), alone);
     assert.match(alone.join(), /circular[^]*has a Set.*has a Map.*5000002 bytes, and the limit is 256 KiB/);
