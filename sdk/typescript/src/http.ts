@@ -31,7 +31,7 @@ export function header(head: string, name: string): string | undefined {
 }
 
 /** Parses one response incrementally. */
-class Parser {
+export class Parser {
   head = '';
   private status = 0;
   private framing: 'length' | 'chunked' | 'close' = 'close';
@@ -170,14 +170,26 @@ export class Pool {
     timeoutMs: number,
     signal?: AbortSignal,
   ): Promise<Response> {
-    const content = body && `Content-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\n`;
-    const request = `${method} ${this.address.prefix}${path}${this.headers}${content}\r\n${body}`;
     const connection = this.take();
-    const response = await connection.exchange(request, timeoutMs, signal);
+    const response = await connection.exchange(this.format(method, path, body), timeoutMs, signal);
     connection.idleSince = performance.now();
     if (this.idle.push(connection) > IDLE_CONNECTIONS_MAX) this.idle.shift()?.socket.destroy();
     if (this.isRetired) this.close();
     return response;
+  }
+
+  /** Returns the text of a request. */
+  format(method: string, path: string, body: string): string {
+    const content = body && `Content-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\n`;
+    return `${method} ${this.address.prefix}${path}${this.headers}${content}\r\n${body}`;
+  }
+
+  /** Opens a connection, which belongs to the caller. */
+  connect(): net.Socket {
+    const { host, port, secure } = this.address;
+    if (!secure) return net.connect({ host, port });
+    const servername = net.isIP(host) ? undefined : host;
+    return tls.connect({ host, port, servername, secureContext: this.secureContext, ALPNProtocols: ['http/1.1'] });
   }
 
   /** Closes each connection as soon as it is idle. */
@@ -197,10 +209,6 @@ export class Pool {
       if (found.socket.writable && performance.now() - found.idleSince < IDLE_MS_MAX) return found;
       found.socket.destroy();
     }
-    const { host, port, secure } = this.address;
-    if (!secure) return new Connection(net.connect({ host, port }));
-    const servername = net.isIP(host) ? undefined : host;
-    const secureContext = this.secureContext;
-    return new Connection(tls.connect({ host, port, servername, secureContext, ALPNProtocols: ['http/1.1'] }));
+    return new Connection(this.connect());
   }
 }

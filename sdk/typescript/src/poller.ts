@@ -33,6 +33,8 @@ const DEADLOCK_MS = 1000;
 const REJECTED_MS = 60_000;
 /** After the drain timeout, the worker tries for this long to deliver its reports. */
 const EXIT_MS = 10_000;
+/** The worker waits for at most this long for a lifeline before it takes jobs. */
+const LIFELINE_MS = 1000;
 const REPORTS_MAX = 4096;
 const REPORT_CHARACTERS_MAX = 1 << 20;
 
@@ -65,6 +67,7 @@ class Poller {
   private linger: NodeJS.Timeout | undefined;
   private failures = 0;
   private pausedUntil = 0;
+  private awaitsLifelineUntil = 0;
   private lastWarning = '';
   /** If the token was rejected, this is the version of the credentials at that time. */
   private rejectedVersion: number | undefined;
@@ -150,6 +153,9 @@ class Poller {
         this.pongAt = performance.now();
         this.attempts.abandoned = undefined;
         this.warnedOfBlock = false;
+        break;
+      case 'lifeline':
+        this.awaitsLifelineUntil = 0;
         break;
       case 'drain':
         this.drainEnd = Math.min(this.drainEnd ?? Infinity, performance.now() + message.timeoutMs);
@@ -260,7 +266,7 @@ class Poller {
     const draining = this.drainEnd !== undefined;
     if (draining && !this.cursor) this.exit();
     if (this.mainResponded && attempts.running < this.capacity) this.stalled = false;
-    if (performance.now() < this.pausedUntil) return;
+    if (performance.now() < Math.max(this.pausedUntil, draining ? 0 : this.awaitsLifelineUntil)) return;
 
     // A worker cannot have 0 slots, so a stalled worker without attempts leaves, and registers again later.
     if (this.stalled && !this.cursor) return;
@@ -344,6 +350,9 @@ class Poller {
     if (this.cursor) {
       if (!this.workerId) this.post({ type: 'ready', workerId: (this.workerId = response.worker_id) });
       this.renewedAt = sentAt;
+    } else {
+      this.post({ type: 'cursor', cursor: response.cursor });
+      this.awaitsLifelineUntil = now + LIFELINE_MS;
     }
     this.cursor = response.cursor;
     this.heartbeatMs = response.heartbeat_interval_ms ?? this.heartbeatMs;
@@ -370,6 +379,7 @@ class Poller {
   }
 
   private left(): void {
+    this.post({ type: 'left' });
     if (this.drainEnd !== undefined) this.exit();
     this.post({ type: 'log', message: 'the worker left the cluster for a time because it could not start any job' });
     this.cursor = '';

@@ -73,6 +73,10 @@ export type ToMain =
   /** The handler did not stop within its grace period, and no longer counts toward the concurrency. */
   | { type: 'abandon'; serial: number; cause: StopCause }
   | { type: 'ping' }
+  /** The worker has received its first cursor, and needs lifelines. */
+  | { type: 'cursor'; cursor: string }
+  /** The cluster has removed the worker, and no longer has any attempt on it. */
+  | { type: 'left' }
   | { type: 'ready'; workerId: string }
   | { type: 'log'; message: string }
   | { type: 'exit'; error?: [code: string, message: string, reason: string] };
@@ -96,6 +100,8 @@ export type ToPoller =
   /** A completed outcome contains the JSON text of the result. */
   | { type: 'outcome'; serial: number; outcome: Outcome<string> }
   | { type: 'pong' }
+  /** A node has responded to a lifeline, or all lifelines have failed. */
+  | { type: 'lifeline' }
   | { type: 'drain'; timeoutMs: number };
 
 // The indexes of the 32-bit counters, which wrap around.

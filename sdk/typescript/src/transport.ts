@@ -104,7 +104,7 @@ export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 
 export class Transport {
   readonly credentials: Credentials;
-  private readonly addresses: Address[];
+  readonly addresses: Address[];
   private readonly isDefault: boolean;
   private pools: Pool[] = [];
   /** The pools use this version of the credentials. */
@@ -120,12 +120,9 @@ export class Transport {
   /** Sends a request once and returns the body of the response. After a failure, the next request uses another node. */
   async send(method: string, path: string, body: string, timeoutMs: number, signal?: AbortSignal): Promise<string> {
     signal?.throwIfAborted();
-    this.credentials.refresh();
-    if (this.version !== this.credentials.version) this.replacePools();
+    const pool = this.pool(this.current);
     const { current: index, version } = this;
-    const pool = this.pools[index];
     const startedAt = performance.now();
-    if (!pool) throw new ChronosError('INVALID_ARGUMENT', 'no address is configured');
     let error: ChronosError;
     try {
       const response = await pool.request(method, path, body, timeoutMs, signal);
@@ -149,6 +146,15 @@ export class Transport {
     }
     if (error instanceof Transient && error.status !== 429) this.skip(index);
     throw error;
+  }
+
+  /** Returns the pool of an address, with the current credentials. */
+  pool(index: number): Pool {
+    this.credentials.refresh();
+    if (this.version !== this.credentials.version) this.replacePools();
+    const pool = this.pools[index];
+    if (!pool) throw new ChronosError('INVALID_ARGUMENT', 'no address is configured');
+    return pool;
   }
 
   /** Moves on from a node, unless a concurrent request has already done so. */

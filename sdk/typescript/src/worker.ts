@@ -4,9 +4,10 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
 import type { Client } from './client';
 import type { Outcome } from './context';
-import { Credentials, tokenSource } from './credentials';
+import { tokenSource } from './credentials';
 import { current } from './current';
 import { ChronosError } from './errors';
+import { Lifelines } from './lifeline';
 import { LocalRunner } from './local';
 import { runExitHooks } from './middleware';
 import { describe } from './outcome';
@@ -14,6 +15,7 @@ import { Pool } from './pool';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
 import { type Assignment, type PollerOptions, Shared, type StopRequest, type ToMain, type ToPoller } from './shared';
+import { Transport } from './transport';
 import { resolveWorkerOptions, type WorkerOptions } from './worker-options';
 
 /** After starting handlers for this long, the worker lets the event loop process other events. */
@@ -33,11 +35,13 @@ export class Worker {
   readonly #decode: (text: string) => unknown;
   readonly #shared = new Shared();
   readonly #thread: Thread;
+  readonly #transport: Transport;
   readonly #runner: Runner;
   /** The assignments that have not started. `serial` belongs to `assignments[next]`. */
   readonly #batches: { serial: number; next: number; expiresAtS: number; assignments: Assignment[] }[] = [];
   /** This promise is fulfilled with the worker's id, or with undefined if the worker stops before it registers. */
   readonly #registered: Promise<string | undefined>;
+  #lifelines: Lifelines | undefined;
   #failure: Error | undefined;
   #starting = false;
   #notification: NodeJS.Immediate | undefined;
@@ -48,7 +52,7 @@ export class Worker {
     const { concurrency, prefetch, name, pool, capturesLogs, drainTimeoutMs } = resolved;
     const { queues, labels, killLeftovers } = options;
     const token = tokenSource(options) ?? settings.token;
-    new Credentials({ ...settings, token }); // It throws if a file is unreadable.
+    this.#transport = new Transport({ ...settings, token }); // It throws if a file is unreadable.
     this.#drainTimeoutMs = drainTimeoutMs;
     this.#decode = decode;
     this.#onLog = options.log ?? warn;
@@ -91,6 +95,7 @@ export class Worker {
     });
     this.done = exited.then(async (failure) => {
       stops.close();
+      this.#lifelines?.stop(false);
       onReady(undefined);
       this.#batches.length = 0;
       if (failure && isEmbedded) this.log(`the worker has stopped and takes no more jobs: ${failure.message}`);
@@ -156,6 +161,10 @@ export class Worker {
       this.#batches.push({ serial: message.serial, next: 0, expiresAtS: message.expiresAtS, assignments });
     } else if (message.type === 'abandon') {
       this.#runner.abandon(message.serial, message.cause);
+    } else if (message.type === 'cursor') {
+      this.#lifelines = new Lifelines(this.#transport, message.cursor, this.#post.bind(this, { type: 'lifeline' }));
+    } else if (message.type === 'left') {
+      this.#lifelines?.stop(true);
     } else {
       this.#post({ type: 'pong' });
     }

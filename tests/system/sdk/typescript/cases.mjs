@@ -134,6 +134,37 @@ withApp('a worker that the cluster rejects reports why', async ({ app, task }) =
   await assert.rejects(app.start({ name: 'not valid' }).ready(), { code: 'INVALID_ARGUMENT', message: /name/ });
 });
 
+test('a worker keeps a lifeline to each node, also if its poller has ended', { timeout: 60_000 }, async () => {
+  const replies = [[200, '{"accepted":true}'], [200, '{}'], [404, '{}'], undefined];
+  const lifelines = replies.map(() => []);
+  let pollStatus = 200;
+  const servers = replies.map((reply, i) => createWebServer({ keepAliveTimeout: 0 }, async (request, response) => {
+    const { socket, url } = request;
+    const { cursor, port } = JSON.parse(await text(request));
+    if (url.endsWith('/poll')) return response.writeHead(await sleep(20, pollStatus)).end('{"cursor":"c","worker_id":"w"}');
+    lifelines[i].push({ socket, isValid: cursor === 'c' && port === socket.remotePort });
+    if (reply) response.writeHead(reply[0]).end(reply[1]);
+  }));
+  await Promise.all(servers.map(listen));
+  const app = new App({ address: servers.map((server) => `127.0.0.1:${server.address().port}`) });
+  const logs = [];
+  const state = () => lifelines.map((all) => all.at(-1)?.isValid && (all.at(-1).socket.readable ? 'open' : 'closed')).join();
+  app.task('a', () => 1);
+  const orderly = app.start({ log: (message) => logs.push(message) });
+  await until(() => state() === 'open,closed,closed,open');
+  lifelines[0][0].socket.end();
+  await until(() => lifelines[0].length === 2);
+  await orderly.stop();
+  await until(() => state() === 'closed,closed,closed,closed');
+  assert.deepEqual(logs, []);
+  const rejected = app.start({ log: () => {} });
+  await until(() => state() === 'open,closed,closed,open');
+  pollStatus = 401;
+  await assert.rejects(rejected.done);
+  await sleep(200); // Nothing must happen.
+  assert.equal(state(), 'open,closed,closed,open');
+});
+
 withApp('a worker whose main thread is blocked releases its jobs, leaves and returns', async ({ queue, task, start }) => {
   const one = task('one', () => 1);
   const workerId = await start().ready();
