@@ -76,9 +76,9 @@ class Endpoints:
         addresses = address.split(",") if isinstance(address, str) else address
         self.nodes = [_parse_address(a.strip(), wants_tls) for a in addresses or [""]]
         for node in self.nodes:
-            if wants_tls and not node.tls:
+            if wants_tls and not node.tls and os.environ.get("CHRONOS_ALLOW_HTTP") != "1":
                 raise ValueError(f"the Chronos address http://{node.authority} is not encrypted, but TLS is "
-                                 "configured; use https://, or remove the TLS settings")
+                                 "configured; use https://, remove the TLS settings, or set CHRONOS_ALLOW_HTTP=1")
         self.tls = tls_source(tls, any(node.tls for node in self.nodes))
         self.token = token_source(token, token_file)
         self.current = self.nodes[0]

@@ -295,6 +295,10 @@ def test_client(c):
     c.equal("with partial, it fails only its request", results({1}, sdk.BatchError, partial=True),
             (["job", "INVALID_ARGUMENT"], 1))
 
+    with mock.patch.dict(os.environ, CHRONOS_TLS_CA="unused.pem", CHRONOS_ALLOW_HTTP="1"):
+        c.check("CHRONOS_ALLOW_HTTP permits an http:// address with TLS settings",
+                list(sdk.Client(f"http://{cluster.addresses}", token="").jobs(queue="json")))
+
     slow, timeouts = sdk.App(cluster.addresses, name="slow", token="", timeout=30), []
     send = slow.client._transport.send
     slow.client._transport.send = lambda request: timeouts.append(request.timeout) or send(request)
