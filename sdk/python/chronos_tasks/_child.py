@@ -68,6 +68,7 @@ PR_SET_CHILD_SUBREAPER = 36
 LINGER_INTERVAL = 0.2
 ZOMBIES_MAX = 100
 LEFTOVERS = "left a thread, an asyncio task or a program running; start those that jobs share in on_process_start"
+TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
 Crash = tuple[dict[str, Any], str, str]  # An attempt's assignment, its stop reason, and a message.
 
 
@@ -94,6 +95,11 @@ def unframe(buffer: bytearray) -> Iterator[tuple[int, str, Any]]:
         message = marshal.loads(buffer[LENGTH.size:end])
         del buffer[:end]
         yield message
+
+
+def lease_time() -> float:
+    """Returns the seconds of a clock that all processes share. Unlike time.monotonic(), it runs during a suspend."""
+    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 def prctl(option: int, value: int) -> None:
@@ -240,6 +246,9 @@ class _SyncProcess(_Process):
 
     def run(self, number: int, assignment: dict[str, Any]) -> bool:
         """Runs an attempt. Returns True if the process can take another one."""
+        if lease_time() > assignment["start_by"]:
+            self.send(number, "end", TOO_LATE)
+            return True
         context = _logs.sole_attempt = Context(assignment, functools.partial(self._notify, number), False)
         self._contexts = {number: context}
         token = current.set(context)
@@ -291,7 +300,9 @@ class _AsyncProcess(_Process):
             self.closed.set()
         self._buffer += data
         for number, kind, body in unframe(self._buffer):
-            if kind == "run":
+            if kind == "run" and lease_time() > body["start_by"]:
+                self.send(number, "end", TOO_LATE)
+            elif kind == "run":
                 context = self._contexts[number] = Context(body, functools.partial(self.send, number), True)
                 self._running[number] = loop.create_task(self._run(number, context))
             elif number in self._running:
@@ -314,6 +325,8 @@ class _AsyncProcess(_Process):
         # Tasks must not overlap a retry. The process is then replaced, because a library may have needed one of them.
         had_tasks = not (is_kept or isinstance(ending, bytes)) and await cancel_tasks(
             context, lambda: self.send(number, "cancelled", None))
+        if context.stop_reason == "lost":
+            had_tasks = await self._await_leftovers(context) or had_tasks
         del self._running[number], self._contexts[number]
         cause = self._exhaustion(out_of_memory)
         if not is_kept and (self._clean_up(context) or had_tasks):
@@ -321,6 +334,17 @@ class _AsyncProcess(_Process):
         if cause:
             self.send(0, "retire", cause)
         self.send(number, "starved" if out_of_memory else "end", ending)
+
+    async def _await_leftovers(self, context: Context) -> bool:
+        """Kills a lost attempt's programs and waits for its threads and tasks. Returns True if it had programs.
+
+        They would overlap the next attempt. If they outlast the grace period, the parent kills this process.
+        """
+        had_programs = self.leftovers.discard(context)
+        while context._tasks or has_threads(context):
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(LINGER_INTERVAL / 10)
+        return had_programs
 
     def _clean_up(self, context: Context) -> bool:
         """Kills an attempt's programs where that is safe. Returns True if the attempt may have left anything.

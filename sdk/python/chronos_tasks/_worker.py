@@ -15,7 +15,7 @@ import time
 from typing import Any
 
 from ._calls import backoff, log
-from ._child import Program
+from ._child import Program, lease_time
 from ._errors import ApiError, ChronosError
 from ._handler import OUTPUT_BYTES, Ending, failure
 from ._http import BATCH_WEIGHT, AsyncTransport, Endpoints, Request, connection_error, weight
@@ -29,6 +29,8 @@ PREFETCH_WINDOW = 0.02  # Each process prefetches at most this much work.
 STALL = 0.2  # An attempt that has waited this long is released, and prefetching pauses.
 PREFETCH_PAUSE = 1.0
 STALE_GRACE = 1.0  # A stale handler may overlap the next attempt, so it gets little time to clean up.
+LOST_STOP = 0.9  # Without contact, a handler is asked to stop after this fraction of lost_after.
+LOST_KILL = 0.975  # It is killed after this fraction, which leaves time for the timer and for the exit.
 LEAVE_TIMEOUT = 10.0
 DEADLOCK_AFTER = 1.0  # The worker warns if all its handlers have waited for other jobs this long.
 SLOTS_MAX = 10_000
@@ -64,7 +66,7 @@ def _encode_report(attempt: Attempt, ending: Ending) -> bytes:
         fields = b',%b' % to_json(_output(attempt, ""))[1:-1] if attempt.log else b""
         return (b'{"attempt":{"job_id":"%b","attempt":%d,"fencing_token":%d},"outcome":1,"started":true,"result":%b%b}'
                 % (ref["job_id"].encode(), ref["attempt"], ref["fencing_token"], ending, fields))
-    report = {**ending, "attempt": ref, "started": bool(attempt.started)}
+    report = {"started": bool(attempt.started), **ending, "attempt": ref}
     output = _output(attempt, report.pop("output", ""))
     return to_json({**report, **output})
 
@@ -106,7 +108,7 @@ class Session:
         self._cursor = ""
         self._heartbeat = 5.0
         self._lease = 15.0
-        self._confirmed = 0.0  # The last successful poll was sent at this time.
+        self._confirmed = 0.0  # The last successful poll was sent at this lease_time().
         self._failures = 0
         self._rejected: object = None  # The credentials for which the worker awaits a replacement.
         self._warned: set[str] = set()  # The tasks that have had a warning about a deadlock.
@@ -225,13 +227,16 @@ class Session:
             raise ChronosError(f"the cluster is unreachable; exiting with {len(self._reports)} unacknowledged reports")
         if sent - self.pool.last_end > PREFETCH_PAUSE:
             self._depth = 1
-        settings = self._settings
+        settings, lease_start = self._settings, lease_time()
+        # A waiting poll renews the lease only from its start, so two in a row can be too long for a short lease.
+        is_urgent = bool(self._attempts) and lease_start + self._heartbeat - self._confirmed > 0.75 * self._lease
         running = [{"attempt": a.assignment["attempt"],
                     "progress": a.progress and {"done_milli": a.progress[0], "text": a.progress[1]}}
                    for a in self.pool.running() if a.key not in self._stale and (a.progress or sent - a.started > TICK)]
         request = {"tasks": list(self.pool.program.tasks), "queues": settings.queues, "labels": settings.labels,
                    "name": settings.name, "version": f"python-{__version__}", "slots": self._slots, "running": running,
-                   "draining": self._is_draining(), "leaving": leaving, "no_wait": leaving or self._failures > 0}
+                   "draining": self._is_draining(), "leaving": leaving,
+                   "no_wait": leaving or is_urgent or self._failures > 0}
         keys = self._next_reports()
         if keys or leaving:
             response = await self._call("/v1/workers/poll", request, keys)
@@ -243,7 +248,7 @@ class Session:
         if response is None:
             await asyncio.sleep(min(backoff(self._failures, len(self._endpoints.nodes)), self._heartbeat))
         elif not leaving:
-            self._accept(response, sent)
+            self._accept(response, lease_start)
         return response is not None
 
     async def _report(self) -> None:
@@ -335,8 +340,13 @@ class Session:
         if self._rejected:
             log.info("the cluster accepts the token again")
             self._rejected = None
+        # If a response is delayed or a process is suspended, a job may move before its attempt starts.
+        start_by = sent + LOST_STOP * self._lease
+        for waiting in self.pool.backlog:
+            if lease_time() < waiting.assignment["start_by"]:  # The lease has not been interrupted.
+                waiting.assignment["start_by"] = start_by
         for assignment in response["assignments"]:
-            assignment["worker_id"] = response["worker_id"]
+            assignment["worker_id"], assignment["start_by"] = response["worker_id"], start_by
             attempt = Attempt(assignment, now)
             if attempt.key not in self._attempts and attempt.key not in self._reports:
                 self._attempts[attempt.key] = attempt
@@ -348,8 +358,7 @@ class Session:
                 else:
                     self._stale.add(victim.key)
                     self.pool.stop(victim, "lost", STALE_GRACE)
-        # If this process was suspended while the response was in transit, the attempts may have been reassigned.
-        if self._is_draining() or now - sent > self._lease:
+        if self._is_draining() or lease_time() > start_by:
             self._release(keep=0)
         self._grow_prefetch(now)
         self.pool.dispatch()
@@ -425,10 +434,10 @@ class Session:
             attempt.child.kill()
             return
         limit, lost_after = attempt.assignment["run_timeout_ms"] / 1000, attempt.assignment["lost_after_ms"] / 1000
-        silence = now - self._confirmed
-        # Two waiting polls in a row are normal, so a short lost_after must not stop a connected worker.
-        if lost_after > 0 and silence > max(0.9 * lost_after, 2.5 * self._heartbeat):
-            self.pool.stop(attempt, "lost", grace=0.1 * lost_after)
+        silence = lease_time() - self._confirmed
+        if 0 < LOST_STOP * lost_after < silence:
+            # If the whole time passed during a suspend, the handler is already stale.
+            self.pool.stop(attempt, "lost", STALE_GRACE if silence > lost_after else LOST_KILL * lost_after - silence)
         elif attempt.stop_reason:
             return
         elif 0 < limit <= now - attempt.started:

@@ -89,10 +89,30 @@ def with_pool():
 
 
 @app.task()
-def with_subprocess(path):
-    child = subprocess.Popen(["sleep", "600"])
+def with_subprocess(path, detached=False):
+    child = subprocess.Popen(["sleep", "600"], start_new_session=detached)
     mark(path, str(child.pid))
     child.wait()
+
+
+@app.task
+async def with_subprocess_async(path, detached):
+    await asyncio.to_thread(with_subprocess, path, detached)
+
+
+@app.task
+def ignore_stop(path):
+    """Records its process and a detached program in the first attempt, and then returns those that are still alive."""
+    if context().attempt > 1:
+        states = (pathlib.Path(f"/proc/{pid}/cmdline") for pid in pathlib.Path(path).read_text().split())
+        return [str(state) for state in states if state.exists() and state.read_bytes()]
+    mark(path, f"{os.getpid()} {subprocess.Popen(['sleep', '600'], start_new_session=True).pid}")
+    return stubborn(f"{path}.x")
+
+
+@app.task
+async def ignore_stop_async(path):
+    return await asyncio.to_thread(ignore_stop, path)
 
 
 @app.task()

@@ -5,15 +5,19 @@ Workers run the tasks of faulty_tasks.py against one node. SDK_PYTHON selects th
 """
 import os
 import pathlib
+import signal
 import socket
 import subprocess
 import sys
 import threading
+import time
 from unittest import mock
 
 from tests.system.lib import checks, processes
 from tests.system.lib.checks import wait_for
 from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+from tests.system.lib.http_proxy import HttpProxy
+from tests.system.lib.sdk_scenario import LEASE_S
 
 sys.path.insert(0, str(ROOT / "sdk/python"))
 
@@ -22,7 +26,7 @@ import chronos_tasks as sdk  # noqa: E402
 HERE = pathlib.Path(__file__).resolve().parent
 COMMAND = [os.environ.get("SDK_PYTHON", sys.executable), "-m", "chronos_tasks"]
 WAIT_S = 60
-cluster = Cluster(1, flags=("--worker.heartbeat_interval", "250ms"), workers=False)
+cluster = Cluster(1, flags=("--worker.heartbeat_interval", "250ms", "--worker.lease", f"{LEASE_S}s"), workers=False)
 client = sdk.Client(cluster.addresses, token="")
 directory = pathlib.Path(temporary_directory())
 log = directory / "log"
@@ -226,13 +230,45 @@ def test_async_leftovers(c):
     c.equal("a MemoryError in a shared process fails only the job that has it alone too",
             (hog.wait(WAIT_S).error, healthy.wait(WAIT_S).state, healthy.info().attempt),
             ("MemoryError", "completed", 2))
+    stop(worker)
 
-    path = directory / "orphan"
-    job = submit("with_subprocess", {"path": str(path)})
-    c.require("a handler starts a program", wait_for(path.exists, WAIT_S))
+
+def test_main_process_killed(c):
+    worker = start("--processes", "2")
+    paths = {(task, detached): directory / f"{task}{detached}"
+             for task in ("with_subprocess", "with_subprocess_async") for detached in (False, True)}
+    jobs = [submit(task, {"path": str(path), "detached": detached}) for (task, detached), path in paths.items()]
+    c.require("handlers start programs", wait_for(lambda: all(path.exists() for path in paths.values()), WAIT_S))
+    children = processes.descendants(worker.pid)
     worker.kill()
-    c.check("the program ends if the worker's main process is killed", ends(path.read_text()))
-    job.cancel()
+    c.check("all handlers and programs end if the main process is killed", all(map(ends, children)))
+    for job in jobs:
+        job.cancel()
+
+
+def test_cut_off(c):
+    proxy = HttpProxy(cluster.nodes[0].port)
+    worker = start(CHRONOS_ADDRESS=proxy.address)
+    pids = [call(task)["pid"] for task in ("process", "process_async")]
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    jobs = [submit(task, max_attempts=1) for task in ("process", "process_async")]
+    wait_for(lambda: all(job.info().state == "running" for job in jobs), WAIT_S)
+    time.sleep(LEASE_S)
+    for pid in pids:
+        os.kill(pid, signal.SIGCONT)
+    c.equal("an attempt that reaches its process after the lease is released without starting",
+            [(job.wait(WAIT_S).state, job.info().attempt) for job in jobs], [("completed", 2)] * 2)
+
+    paths = [directory / task for task in ("ignore_stop", "ignore_stop_async")]
+    jobs = [submit(path.name, {"path": str(path)}, lost_after=LEASE_S, kill_grace=600) for path in paths]
+    c.require("two handlers start", wait_for(lambda: all(path.exists() for path in paths), WAIT_S))
+    proxy.partitioned = True
+    successor = start()
+    c.equal("handlers that ignore the stop, their threads and their programs have ended before the next attempt",
+            [job.result(WAIT_S) for job in jobs], [[], []])
+    worker.kill()
+    stop(successor)
 
 
 def test_shared_task(c):
@@ -334,5 +370,5 @@ def test_client(c):
 
 
 checks.run(test_replacement, test_background_work, test_failing_hook, test_logs, test_private_logs, test_crashes,
-           test_async_leftovers, test_shared_task, test_reload, test_schedules, test_client,
-           on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))
+           test_async_leftovers, test_shared_task, test_reload, test_schedules, test_client, test_cut_off,
+           test_main_process_killed, on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))
