@@ -25,7 +25,7 @@ const BLOCKED_MS = 500;
 const STARTING_MS = 3000;
 /** The process is stuck if its event loop stays blocked for this long after a handler's grace period. */
 const STUCK_MS = 3000;
-/** If no handler is running, the process is stuck once its event loop has been blocked for this much longer. */
+/** If no handler is running, the process is stuck once a handler's callback has blocked it for this much longer. */
 const IDLE_BLOCKED_MS = 60_000;
 /** The worker warns if all its handlers have been waiting for other jobs for this long. */
 const DEADLOCK_MS = 1000;
@@ -202,15 +202,16 @@ class Poller {
   private checkStuck(now: number, graceEnds: Map<string, number>): void {
     const { pingedAt } = this;
     const isStuckSince = (time: number): boolean => now - Math.max(time, pingedAt) >= STUCK_MS;
-    const ends = graceEnds.size > 0 ? [...graceEnds.values()] : [pingedAt + IDLE_BLOCKED_MS];
-    if (ends.every(isStuckSince)) {
+    const isIdle = graceEnds.size === 0;
+    const ends = isIdle ? [pingedAt + IDLE_BLOCKED_MS] : [...graceEnds.values()];
+    if (ends.every(isStuckSince) && (!isIdle || this.options.isEmbedded)) {
       this.declareStuck(now);
     } else if (ends.some(isStuckSince) && !this.options.isEmbedded && now - this.probedAt >= STUCK_MS) {
-      // Only some handlers are overdue, so it matters which one blocks the loop.
+      // The cause can be a handler within its limits, or the application's own work.
       this.probedAt = Infinity;
       findBlockingJob((jobId) => {
         this.probedAt = performance.now();
-        const isGuilty = isStuckSince(graceEnds.get(jobId) ?? Infinity);
+        const isGuilty = isIdle ? jobId !== '' : isStuckSince(graceEnds.get(jobId) ?? Infinity);
         if (isGuilty && this.pingedAt === pingedAt && !this.warnedOfBlock) this.declareStuck(this.probedAt);
       });
     }

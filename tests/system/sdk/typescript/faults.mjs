@@ -52,6 +52,23 @@ describe('faults', { concurrency: 4 }, () => {
     assert.equal(await worker.exit, 'SIGINT');
   });
 
+  for (const isOwnWork of [true, false]) {
+    withApp(`an idle worker that is blocked for a minute is ${isOwnWork ? 'not ' : ''}killed`, async ({ queue, remote, launch }) => {
+      // The file advances the clock of the poller thread.
+      writeFileSync(`${queue}.cjs`, `const now = performance.now.bind(performance);
+        performance.now = () => now() + (require('fs').existsSync('${queue}.later') ? 70_000 : 0);`);
+      const worker = launch(['faulty.mjs'], {}, { NODE_OPTIONS: `--require ./${queue}.cjs`, GATE: queue });
+      await remote(isOwnWork ? 'pid' : 'listen').call();
+      worker.child.kill('SIGALRM');
+      await pidAfter('computing', worker);
+      const job = await remote('pid').submit();
+      await until(async () => (await job.info()).earlierAttempts?.length);
+      writeFileSync(`${queue}.later`, '');
+      if (isOwnWork) await sleep(2000).then(() => writeFileSync(queue, '')); // Nothing must happen meanwhile.
+      assert.equal(await Promise.race([worker.exit, ...(isOwnWork ? [job.result()] : [])]), isOwnWork ? worker.child.pid : 'SIGKILL');
+    });
+  }
+
   withApp('a handler may block the event loop within its limits while another is overdue', async ({ app, queue, remote, launch }) => {
     const [overdue, healthy] = await app.client.submitMany([
       remote('wait').request(null, { runTimeoutMs: 1000, killGraceMs: 100 }), remote('compute').request(queue)]);

@@ -1,4 +1,5 @@
 // A worker whose tasks misbehave, for faults.mjs. WORKER has its options. It prints events as "WORD PID" lines.
+import { AsyncResource } from 'node:async_hooks';
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -45,6 +46,13 @@ app.task('compute', (path) => {
   while (!existsSync(path));
   return 'computed';
 });
+// SIGALRM starts a computation, which belongs to the application unless the task `listen` has run.
+let compute = () => {
+  say('computing');
+  while (!existsSync(process.env.GATE));
+};
+process.on('SIGALRM', () => compute());
+app.task('listen', () => void (compute = AsyncResource.bind(compute)));
 app.task('late', () => void sleep(100).then(() => Promise.reject(new Error('too late'))));
 
 // Like a connection with a callback API, this timer belongs to the first job that uses it.
