@@ -20,6 +20,7 @@ from ._errors import ApiError, ChronosError
 from ._handler import OUTPUT_BYTES, Ending, failure
 from ._http import BATCH_WEIGHT, AsyncTransport, Endpoints, Request, connection_error, weight
 from ._jobs import to_json
+from ._lifeline import Lifelines
 from ._pool import RELEASED, Attempt, OwnDescriptors, Pool, key_of
 from ._version import __version__
 
@@ -31,6 +32,7 @@ PREFETCH_PAUSE = 1.0
 STALE_GRACE = 1.0  # A stale handler may overlap the next attempt, so it gets little time to clean up.
 LOST_STOP = 0.9  # Without contact, a handler is asked to stop after this fraction of lost_after.
 LOST_KILL = 0.975  # It is killed after this fraction, which leaves time for the timer and for the exit.
+LIFELINE_WAIT = 1.0  # The first poll that can receive jobs waits this long for a lifeline.
 LEAVE_TIMEOUT = 10.0
 DEADLOCK_AFTER = 1.0  # The worker warns if all its handlers have waited for other jobs this long.
 SLOTS_MAX = 10_000
@@ -106,6 +108,7 @@ class Session:
         self._suspects = 0  # This many reports are sent singly, to find the one that the node rejected.
         self._replaced: Key | None = None  # The last report that was replaced by a failure.
         self._cursor = ""
+        self._lifelines: Lifelines | None = None
         self._heartbeat = 5.0
         self._lease = 15.0
         self._confirmed = 0.0  # The last successful poll was sent at this lease_time().
@@ -134,6 +137,7 @@ class Session:
             if self._reporter:
                 self._reporter.cancel()
             await self.pool.close()
+            await self._close_lifelines()
             await self._transport.close()
 
     async def _register_and_poll(self) -> None:
@@ -145,9 +149,18 @@ class Session:
         while not self._is_draining() or self._attempts or self._reports:
             await self._linger()
             await self._poll()
+            if self._cursor and not (self._lifelines or self._is_draining()):
+                self._lifelines = Lifelines(self._endpoints, lambda: self._cursor, self._wake)
+                await self._sleep(LIFELINE_WAIT)
         while self._cursor and not await self._poll(leaving=True):
             pass
+        await self._close_lifelines()
         self._cursor = ""
+
+    async def _close_lifelines(self) -> None:
+        lifelines, self._lifelines = self._lifelines, None
+        if lifelines:
+            await lifelines.close()
 
     def _is_draining(self) -> bool:
         return self._pausing or self._drain_at is not None
@@ -201,10 +214,14 @@ class Session:
     async def _linger(self) -> None:
         """Waits briefly for a report, because a poll that carries it saves a request."""
         if self._attempts and not self._reports and self.pool.duration < PREFETCH_WINDOW and self._drain_at is None:
-            self._wakeup = self._loop.create_future()
-            timer = self._loop.call_later(TICK if self._is_full() else 0.002, self._wake)
-            await self._wakeup
-            timer.cancel()
+            await self._sleep(TICK if self._is_full() else 0.002)
+
+    async def _sleep(self, seconds: float) -> None:
+        """Waits until _wake() is called or the time has passed."""
+        self._wakeup = self._loop.create_future()
+        timer = self._loop.call_later(seconds, self._wake)
+        await self._wakeup
+        timer.cancel()
 
     def _next_reports(self) -> list[Key]:
         keys: list[Key] = []
