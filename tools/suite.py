@@ -222,7 +222,8 @@ def released_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
             in_ci = script.split("/")[2] in RELEASED_IN_CI and name not in RELEASED_NOT_IN_CI
             yield Task(f"released.{release.version}.{name}",
                        [*script_command(ROOT / "tests/released/run.py"), CHRONOS, release.version, name],
-                       Load.TIMED, needs, SYSTEM_TARGETS, before_release=not in_ci)
+                       Load.TIMED, needs, SYSTEM_TARGETS, before_release=not in_ci,
+                       timeout_s=1200)  # A check with an expected difference can wait until its time is up.
 
 
 def chaos_tests(build: Task) -> Iterator[Task]:

@@ -134,7 +134,7 @@ def problems(output: str, code: int, expected: list[Difference]) -> list[str]:
         if entry := next((entry for entry in unused if entry.matches(failure)), None):
             unused.remove(entry)
         else:
-            start = failure.output.rfind("FAILED  ") if failure.part and not failure.aborts else -1500
+            start = failure.output.rfind("\nFAILED  ") + 1 if failure.part and not failure.aborts else -1500
             found.append(f"unexpected: {failure}\n{failure.output[start:][:1500].rstrip()}")
     found += [f"the entry for part {entry.part!r}, check {entry.check!r} matches no failure; correct or remove it"
               for entry in unused if not entry.timing and entry.part not in outcome.skipped]
