@@ -28,16 +28,18 @@ if len(sys.argv) != 3 or not os.path.isfile(sys.argv[2]):
 
 from tests.system.lib import checks, processes, rpc  # noqa: E402
 from tests.system.lib.checks import wait_for  # noqa: E402
-from tests.system.lib.cluster import BIN as NEW, Cluster, cli  # noqa: E402
+from tests.system.lib.cluster import BIN as NEW, FEATURE_LEVEL as NEW_LEVEL, Cluster, cli  # noqa: E402
 from tests.system.lib.receiver import Receiver  # noqa: E402
 from tests.system.lib.task_worker import TaskWorker, post  # noqa: E402
 
 OLD = os.path.abspath(sys.argv[2])
 OLD_SDKS = pathlib.Path(OLD).parents[1] / "sdk"
+# Until its release, the new program has the version of the previous one.
 VERSIONS = {program: cli("--version", program=program)[1].split()[1] for program in (OLD, NEW)}
-version = VERSIONS.get
-OLD_LEVEL, NEW_LEVEL = {"0.3.0": 3, "0.4.0": 4}[version(OLD)], 5
+AGE = {OLD: "old", NEW: "new"}
+OLD_LEVEL = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5}[VERSIONS[OLD]]
 HAS_LEVEL_4 = OLD_LEVEL >= 4  # The old release has tasks, SDKs, workflows, secrets and HTTP jobs.
+HAS_LEVEL_5 = OLD_LEVEL >= 5  # It also has structured alarms, and owners, parameters and calendars for schedules.
 WORKER = "separate"
 QUEUE_LIMIT = 2
 ROUND_S = 0.8  # Each CLI submits at most one round of 10 jobs in this time.
@@ -192,10 +194,10 @@ class World:
         node.start()
 
         def alive():
-            return all(n.is_alive and n.version == version(self.cluster.node(n.id).program)
+            return all(n.is_alive and n.version == VERSIONS[self.cluster.node(n.id).program]
                        for n in self.status().nodes)
 
-        c.require(f"node {node.id} runs {version(program)} and all nodes are alive",
+        c.require(f"node {node.id} runs the {AGE[program]} program and all nodes are alive",
                   self.cluster.wait_ready(20) and wait_for(alive, 20, 0.1))
         self.work(c)
 
@@ -204,7 +206,7 @@ class World:
             self.cluster.cli("cluster", "transfer-leader", "--to", str(node.id), program=OLD)
             return self.cluster.leader() is node
 
-        c.require(f"node {node.id} ({version(node.program)}) leads", wait_for(transfer, 20, 0.1))
+        c.require(f"node {node.id} ({AGE[node.program]}) leads", wait_for(transfer, 20, 0.1))
 
 
 def start_old_cluster(c, w):
@@ -222,6 +224,8 @@ def start_old_cluster(c, w):
     if HAS_LEVEL_4:
         create_workflow(w, OLD)
         start_applications(c, w)
+    if HAS_LEVEL_5:
+        w.after_run = {name: w.run(OLD, *args) for name, args in level_5_features(w).items()}["waiting for a run"]
     for worker in (WORKER, *(n.worker_id for n in w.cluster.nodes)):
         w.long_jobs.append(w.run(OLD, "job", "submit", "--host", worker, "--no-timeout", "--shell", w.line(
             "long", f"until test -e {w.directory}/finish; do sleep 0.5; done")))
@@ -277,8 +281,8 @@ def repeatable_submits(w):
     return ids
 
 
-def new_features(w):
-    """Returns a command for each feature that needs the new level."""
+def level_5_features(w):
+    """Returns a command for each feature that needs level 5."""
     return {
         "a step that runs after a cancellation": ("schedule", "apply", "-f", w.cleanup_file),
         "waiting for a run": ("job", "submit", "--after-run", w.first_run, "--", "true"),
@@ -294,21 +298,26 @@ def new_features(w):
     }
 
 
+def new_features(w):
+    """Returns a command for each feature that the old release lacks."""
+    return {} if HAS_LEVEL_5 else level_5_features(w)
+
+
 def check_rejected(c, w):
     c.equal("the feature level is unchanged", w.status().feature_level, OLD_LEVEL)
     c.equal("a repeated submit returns the same jobs", repeatable_submits(w), w.made)
     for node in {n.program: n for n in w.cluster.nodes}.values():
         for name, args in new_features(w).items():
             code, out, err = cli(*args, address=node.address)
-            c.check(f"through a {version(node.program)} node, {name} is rejected with a reference to the upgrade",
+            c.check(f"through the {AGE[node.program]} program, {name} is rejected with a reference to the upgrade",
                     code != 0 and "upgrade" in err, (code, out, err))
 
 
 def check_forwarded_alarms(c, w, follower, stopped):
-    """An old node cannot redact structured alarms for a scoped token, so the new leader must not send them."""
+    """Before level 5, a node cannot redact structured alarms for a scoped token, so the leader must not send them."""
     stopped.kill(signal.SIGTERM)
     c.require("an old follower reports the alarm", wait_for(lambda: follower.status(local=False).alarms, 30, 0.1))
-    c.equal("only as text", list(follower.status(local=False).active_alarms), [])
+    c.equal("as data only if it supports that", bool(follower.status(local=False).active_alarms), HAS_LEVEL_5)
     stopped.start()
     c.require("the node returns", w.cluster.wait_ready(20))
 
@@ -345,7 +354,10 @@ def check_large_inputs(c, w):
 def use_new_features(c, w):
     if not HAS_LEVEL_4:
         create_workflow(w, NEW)
-    w.after_run = {name: w.run(NEW, *args) for name, args in new_features(w).items()}["waiting for a run"]
+    if HAS_LEVEL_5:
+        w.run(NEW, "schedule", "apply", "-f", w.cleanup_file, "--check")
+    outputs = {name: w.run(NEW, *args) for name, args in new_features(w).items()}
+    w.after_run = w.after_run or outputs["waiting for a run"]
     c.equal("the keys of the old release still name their jobs", repeatable_submits(w), w.made)
     if HAS_LEVEL_4:
         check_large_inputs(c, w)
@@ -360,6 +372,11 @@ def use_new_features(c, w):
             (w.spec("tidy").description, list(w.spec("tidy").steps)), ("edited", steps))
     exported = w.directory / "exported.yaml"
     exported.write_text(w.run(OLD, "schedule", "export", "tidy").replace("edited", "applied"), "ascii")
+    if HAS_LEVEL_5:
+        w.run(OLD, "schedule", "apply", "-f", exported, "--take-over")
+        c.equal("an apply by the old CLI keeps them too",
+                (w.spec("tidy").description, list(w.spec("tidy").steps)), ("applied", steps))
+        return
     code, out, err = w.cluster.cli("schedule", "apply", "-f", exported, program=OLD)
     remedy = "upgrade the CLI" if HAS_LEVEL_4 else "use a client that supports steps"
     c.check("an apply by the old CLI does not remove them",
@@ -367,7 +384,7 @@ def use_new_features(c, w):
 
 
 def apply_beside_other_sources(c, w):
-    """Both CLIs apply and prune their own files. Only a cluster with the new level records owners."""
+    """Both CLIs apply and prune their own files. Only a cluster with level 5 records owners."""
     old_file, directory = w.directory / "old.yaml", w.directory / "team"
     directory.mkdir(exist_ok=True)
     (directory / "a.yaml").write_text(LABELLED % "owned", "ascii")
@@ -377,9 +394,13 @@ def apply_beside_other_sources(c, w):
             "0 to delete" in w.run(NEW, "schedule", "apply", directory, "--prune"))
     w.run(NEW, "schedule", "apply", directory, "--check")
     old_file.write_text(LABELLED.replace("@manual", "@yearly") % "unowned", "ascii")
-    c.check("the old CLI changes a schedule without an owner",
+    c.check("the old CLI changes its own schedule",
             "1 to change" in w.run(OLD, "schedule", "apply", "-f", old_file))
     old_file.write_text("schedules: []", "ascii")
+    if HAS_LEVEL_5:
+        c.check("and prunes only its own", "1 to delete" in w.run(OLD, "schedule", "apply", "-f", old_file, "--prune"))
+        w.run(OLD, "schedule", "apply", directory, "--check")
+        return
     code, _, err = w.cluster.cli("schedule", "apply", "-f", old_file, "--prune", "-l", "team=a", program=OLD)
     left = [s.spec.name for s in w.cluster.leader().client.schedule("ListSchedules", labels={"team": "a"}).schedules]
     if w.status().feature_level == OLD_LEVEL:
@@ -411,7 +432,7 @@ def check_revisions(c, w):
     code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", program=OLD,
                                  stdin=w.run(OLD, "schedule", "export", "ping").replace("edited", "applied").encode())
     # A CLI without HTTP jobs exports an empty job, and rejects that file itself.
-    want_code, reason = (1, "no_result") if HAS_LEVEL_4 else (2, "job: must be a mapping")
+    want_code, reason = (0, "") if HAS_LEVEL_5 else (1, "no_result") if HAS_LEVEL_4 else (2, "job: must be a mapping")
     c.check("an apply by the old CLI cannot drop it",
             code == want_code and reason in err and w.spec("ping").job.http.no_result, (code, err))
     w.run(NEW, "calendar", "set", "days", "-", stdin=b"2099-01-01\n")
@@ -425,7 +446,8 @@ def check_revisions(c, w):
         code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", program=OLD,
                                      stdin=w.run(OLD, "schedule", "export", key).replace("edited", "applied").encode())
         c.equal(f"an apply by the old CLI cannot drop {key}",
-                (code, f"spec.{key}" in err, w.run(NEW, "schedule", "export", key)), (1, True, edited))
+                (code, f"spec.{key}" in err, w.run(NEW, "schedule", "export", key)),
+                (0, False, edited.replace("edited", "applied")) if HAS_LEVEL_5 else (1, True, edited))
 
 
 def upgrade_worker(c, w):
@@ -457,7 +479,7 @@ def finish_load(c, w):
         load.stopping.set()
     for load in w.loads:
         load.join()
-        c.equal(f"no call of the {version(load.program)} CLI failed", load.errors, [])
+        c.equal(f"no call of the {AGE[load.program]} CLI failed", load.errors, [])
     (w.directory / "finish-tasks").touch()
     wait_for(lambda: all(a.words()[-1] == "done" or a.process.poll() is not None for a in w.applications), 70)
     for application in w.applications:
