@@ -185,8 +185,9 @@ struct sim_node {
     uint32_t registered_running[SIM_WORKERS_MAX];
     uint64_t leads_term, leads_at;      /* 0 = it does not lead; of its clock */
     uint64_t heard_at[SIM_WORKERS_MAX]; /* by worker: as leader, of its clock */
-    struct sim_duty waits, hands_over, silent[SIM_WORKERS_MAX];
-    struct ghost_entry *chain; /* owned: its log as last looked at, by index */
+    struct sim_duty waits, hands_over, silent[SIM_WORKERS_MAX], exited[SIM_POLLERS];
+    struct sim_exit exits[SIM_POLLERS]; /* the last one of each polling worker */
+    struct ghost_entry *chain;          /* owned: its log as last looked at, by index */
     size_t chain_cap;
     uint64_t chain_last;
     struct atlas_node atlas;

@@ -2,6 +2,7 @@
 
 NEEDS = "src/core/fsm/workers/needs.c"
 CURSOR = "src/core/controllers/workers/poll_cursor.c"
+RESPONSE = "src/core/controllers/workers/poll_response.c"
 RETRIES = "src/core/fsm/jobs/retries.c"
 
 # The model disagrees about a result or a transition.
@@ -16,7 +17,7 @@ MUTANTS = [
     ("tasks-worker-gets-unknown-task", NEEDS,
      "words_have(w->tasks, ' ', word + TASK_LEN, needs.len - TASK_LEN);", "true;", caught(MODEL)),
     ("tasks-worker-gets-other-queue", NEEDS, "if (w->queues && j->lane &&", "if (false && j->lane &&", caught(MODEL)),
-    ("tasks-cursor-repeats-assignment", "src/core/controllers/workers/poll_response.c",
+    ("tasks-cursor-repeats-assignment", RESPONSE,
      "next.token = applied + 1;", "next.token = applied;", caught("a second time")),
     ("tasks-cursor-skips-assignment", CURSOR,
      "j->fencing_token == c->token && j->seq >= c->seq", "false", caught("has not received")),
@@ -25,4 +26,12 @@ MUTANTS = [
      caught(MODEL + "|counts for only 0 bytes")),
     ("tasks-leaving-loses-unseen-attempt", "src/core/fsm/workers/apply_lose_worker.c",
      "r = unseen ?", "r = unseen && false ?", caught(MODEL)),
+    ("tasks-handler-outlasts-deadline", RESPONSE, "lost_after_ms = fsm_job_stop_after_ms(j, &rec);",
+     "lost_after_ms = 2 * fsm_job_stop_after_ms(j, &rec);", caught("starts task .* while attempt")),
+    ("tasks-handler-stops-early", RESPONSE, "lost_after_ms = fsm_job_stop_after_ms(j, &rec);",
+     "lost_after_ms = MIN(fsm_job_stop_after_ms(j, &rec), 300);", caught("sooner than a command")),
+    ("tasks-exit-is-ignored", "src/core/controllers/workers/leases.c", "exits_has(r,", "false && exits_has(r,",
+     caught("keeps its tasks beyond its lease")),
+    ("tasks-late-assignment-keeps-timer", RESPONSE, "p->is_late && !p->restarted_timers", "false",
+     caught("starts task .* while attempt")),
 ]

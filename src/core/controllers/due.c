@@ -28,8 +28,8 @@ static void done(void *arg, const struct replica_proposed *res) {
 }
 
 /* Returns true if a task is about to time out although its worker fell silent before the time
- * limit. If that worker has crashed, the task must move when the lease expires, instead of failing.
- */
+ * limit. If that worker has crashed, the task must move instead of failing, so its timer must not
+ * fire before the lease has expired. */
 static bool awaits_lease(struct replica *r, struct wall now) {
     const struct fsm_job *jobs[FSM_DUE_MAX];
     const size_t n = fsm_due_jobs(replica_fsm(r), now.ms + 100, jobs); /* the entry is later */

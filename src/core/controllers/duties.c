@@ -6,6 +6,7 @@ const struct replica_duty *const duties_all[] = {
     &ticks_duty,
     &due_duty,
     &scheduler_duty,
+    &exits_duty,
     &leases_duty,
     &beats_duty,
     &sessions_duty,

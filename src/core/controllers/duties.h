@@ -14,6 +14,7 @@ extern const struct replica_duty rewinds_duty;
 extern const struct replica_duty ticks_duty;
 extern const struct replica_duty scheduler_duty;
 extern const struct replica_duty due_duty;
+extern const struct replica_duty exits_duty;
 extern const struct replica_duty leases_duty;
 extern const struct replica_duty beats_duty;
 extern const struct replica_duty sessions_duty;

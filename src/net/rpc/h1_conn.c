@@ -9,6 +9,7 @@
 
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 
@@ -149,6 +150,7 @@ static void drop_early(struct h2_conn *c) {
 
 void h1_conn_done(struct h2_conn *c) {
     (void) h1_free(c->h1);
+    free(c->lifeline);
     buf_done(&c->said);
     drop_early(c);
 }
@@ -160,6 +162,7 @@ void h1_conn_take(struct h2_conn *c, struct slice in) {
         h2_conn_close(c, "out of memory");
         return;
     }
+    free(TAKE_PTR(c->lifeline)); /* a lifeline must not be used */
     if (c->last)
         return;
     if (!c->busy)

@@ -107,6 +107,7 @@ struct h2_conn {
     /* For HTTP/1.1, `said` is output that precedes the next response, such as "100 Continue", and
      * `early` is pipelined input that is not parsed yet. */
     struct buf said, early;
+    char *lifeline;    /* owned; the tag of rpc_call_make_lifeline(), or NULL */
     struct tls *tls;   /* owned; NULL for plaintext */
     struct buf sealed; /* with TLS: encrypted output */
     uint8_t *rest;     /* owned; output that the kernel has not yet accepted, or NULL */
@@ -127,6 +128,7 @@ struct h2_conn {
     bool leaving; /* HTTP/1.1: close after the current response */
     bool last;    /* HTTP/1.1: ignore further input */
     bool heard;   /* some input has arrived */
+    bool ended;   /* the peer has closed its socket without a reset, and before this side did */
     bool refused; /* TLS failed, or the server requires it */
     bool connecting, lingering, closing;
     bool is_proxy; /* the peer is a trusted reverse proxy */

@@ -358,6 +358,7 @@ static bool conn_read(struct h2_conn *c) {
         return false;
     c->heard_ms = uv_now(c->hub->loop);
     c->pinged_ms = 0;
+    c->ended = n == 0 && !c->lingering;
     if (n <= 0)
         h2_conn_close(c, n < 0 ? strerror(errno) : "connection closed by peer");
     else if (c->tls && !c->heard && c->hub->role->is_server && isupper(c->hub->in[0]))
@@ -420,7 +421,8 @@ void h2_conn_sweep(struct h2_conn *c, uint64_t now_ms) {
     } else if (c->headers_ms > 0 && now_ms - c->headers_ms >= CONN_HEADERS_MS) {
         h2_conn_close(c, "timed out reading headers");
     } else if (c->h1) {
-        if (list_is_empty(&c->streams) && now_ms - c->heard_ms >= CONN_PAGES_IDLE_MS)
+        if (list_is_empty(&c->streams) && !c->lifeline &&
+            now_ms - c->heard_ms >= CONN_PAGES_IDLE_MS)
             h2_conn_close(c, "idle timeout");
     } else if (c->pinged_ms > 0) {
         if (now_ms - c->pinged_ms >= role->silence_ms)

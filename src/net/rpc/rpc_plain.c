@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define HEAD_BYTES_MAX ((size_t) 16 * 1024)
@@ -222,4 +223,16 @@ void rpc_plain_expire(struct rpc_call *c) {
     c->stream.expired = false;
     if (c->state == RPC_CALL_ARRIVING)
         refuse(c, 408, "timed out reading the request\n");
+}
+
+bool rpc_call_make_lifeline(struct rpc_call *c, unsigned client_port, const char *tag) {
+    struct h2_conn *conn = c->stream.conn;
+    const char *port = conn ? strrchr(h2_conn_peer(conn), ':') : NULL;
+
+    if (!port || !conn->h1 || conn->is_proxy || conn->early.len > 0 || h1_conn_ends(conn) ||
+        strtoul(port + 1, NULL, 10) != client_port)
+        return false;
+    free(conn->lifeline);
+    conn->lifeline = strdup(tag);
+    return conn->lifeline != NULL;
 }

@@ -27,6 +27,7 @@ struct rpc_server {
     bool ending; /* everything that was left has been cancelled */
     void (*on_stopped)(void *arg);
     void *on_stopped_arg;
+    void (*on_lifeline_end)(void *ctx, const char *tag);
 };
 
 int rpc_server_port(const struct rpc_server *s) {
@@ -39,6 +40,8 @@ static void on_conn_end(struct h2_conn *c, const char *why) {
     uint64_t now = uv_now(c->hub->loop);
 
     rpc_accept_left(&s->accept, c);
+    if (c->lifeline && c->ended)
+        s->on_lifeline_end(s->calls.ctx, c->lifeline);
     if (!c->refused || !s->log)
         return;
     s->refused++;
@@ -223,6 +226,7 @@ int rpc_server_new(uv_loop_t *loop, const struct rpc_server_options *o, struct r
     s->grace.data = s;
     s->handles = 1;
     s->log = o->log;
+    s->on_lifeline_end = o->on_lifeline_end;
     r = server_register(s, o, reterr);
     if (r == 0 && o->tls)
         r = h2_hub_set_tls(s->calls.hub, o->tls);

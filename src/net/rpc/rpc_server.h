@@ -59,6 +59,8 @@ struct rpc_server_options {
     /* Of the kind RPC_PLAIN, without a path: has all plain requests. Borrowed as `methods`; NULL:
      * they are answered with 404. */
     const struct rpc_method *plain;
+    /* Called with the tag of a lifeline that its client has closed. NULL if there are none. */
+    void (*on_lifeline_end)(void *ctx, const char *tag);
     void *ctx; /* for all callbacks */
 };
 
@@ -112,6 +114,10 @@ void rpc_call_finish(struct rpc_call *c, enum rpc_code code, const char *message
 /* End it although its handler has more to say: its client may not be here any more. The client sees
  * PERMISSION_DENIED; on_gone follows. */
 void rpc_call_cut(struct rpc_call *c);
+/* Makes the call's connection a lifeline, which has no idle timeout. If the client closes it
+ * without a reset and without sending anything more, on_lifeline_end gets a copy of @tag. Returns
+ * false unless this is a persistent HTTP/1.1 connection that comes directly from @client_port. */
+bool rpc_call_make_lifeline(struct rpc_call *c, unsigned client_port, const char *tag);
 /* ---- plain requests, of HTTP/1.1 and 2: instead of reply, finish and write ---- */
 
 /* Borrowed from the call. */

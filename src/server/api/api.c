@@ -93,6 +93,7 @@ static int serve(struct api *a, uv_loop_t *loop, const char *address, struct err
         .tls = a->o.tls,
         .proxies = &a->proxies,
         .plain = &a->plain,
+        .on_lifeline_end = task_rpc_lifeline_ended,
         .ctx = a,
     };
 

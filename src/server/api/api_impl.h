@@ -125,5 +125,6 @@ void logs_on_events(struct api *a);
 void logs_stop(struct api *a, enum replica_status why);
 void backup_stop(struct api *a, enum replica_status why);
 void worker_stream_stop(struct api *a);
+void task_rpc_lifeline_ended(void *api, const char *cursor);
 void health_tick(struct api *a);
 void health_stop(struct api *a);

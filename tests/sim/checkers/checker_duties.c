@@ -8,6 +8,7 @@
 #include "sim/checkers/checker_model.h"
 
 #include "lib/codec/wire.h"
+#include "core/controllers/workers/leases.h"
 #include "core/node/duty.h"
 
 #include <string.h>
@@ -180,6 +181,21 @@ static void check_leases(struct world *w, struct sim_node *n, uint64_t now) {
     }
 }
 
+/* J13: the tasks of a polling worker whose exit the leader has seen move when its lease expires. */
+static void check_exits(struct world *w, struct sim_node *n, uint64_t now) {
+    for (unsigned i = 0; i < SIM_POLLERS; i++) {
+        const struct sim_exit *x = &n->exits[i];
+        const struct fsm_worker *k = fsm_worker_find(replica_fsm(n->replica), x->worker_id);
+        const bool is_due =
+            k && k->running > 0 && x->life == n->life && now < x->at + w->lost_after_ns &&
+            (k->lost || leases_silent(n->replica, k, (int64_t) (w->lease_ns / NS_PER_MS)));
+
+        if (open_for(&n->exited[i], is_due ? x->at : 0, now, LEASE_SLACK_NS))
+            sim_fail(w, "leader %u: worker %s has exited, and keeps its tasks beyond its lease",
+                     n->slot + 1, k->id);
+    }
+}
+
 /* A voter that is not drained, has all of the log and was heard just now. */
 static bool successor_near(const struct world *w, const struct sim_node *n, uint64_t now) {
     const struct raft *r = replica_raft(n->replica);
@@ -216,12 +232,14 @@ void checker_duties(struct world *w, struct sim_node *n) {
         n->leads_at = now;
         n->waits = n->hands_over = (struct sim_duty){0};
         memset(n->silent, 0, sizeof(n->silent));
+        memset(n->exited, 0, sizeof(n->exited));
         return;
     }
     if (w->failed || raft_last_index(r) != replica_applied(n->replica))
         return;
     check_waiting(w, n, now);
     check_leases(w, n, now);
+    check_exits(w, n, now);
     check_hands_over(w, n, now);
 }
 

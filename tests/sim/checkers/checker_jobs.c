@@ -242,6 +242,7 @@ void checker_started(struct world *w, const struct sim_worker *wk, uint64_t seq,
 
     sim_count(w, SIM_STAT_ATTEMPTS);
     check_alone(w, wk, seq);
+    checker_task_alone(w, wk->id, seq, token);
     if (w->restored)
         return;
     if (!g || token > g->token)

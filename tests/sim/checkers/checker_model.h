@@ -154,6 +154,8 @@ void checker_inputs_received(struct world *w, uint64_t seq, const struct checker
 
 /* Checks an attempt that has received no kill, after a response at @index. */
 void checker_task_not_killed(struct world *w, uint64_t seq, uint64_t token, uint64_t index);
+/* Checks that no other handler of the job @seq is running in a polling worker. */
+void checker_task_alone(struct world *w, const char *worker, uint64_t seq, uint64_t token);
 void checker_task_started(struct world *w, const char *worker, uint64_t seq,
                           const Chronos__V1__TaskAssignment *a);
 /* @index is that of the response. */

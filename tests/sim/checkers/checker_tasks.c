@@ -1,6 +1,7 @@
 /* Checks the responses to polls against the job model: each attempt is delivered exactly once, to
  * the worker that it was assigned to. Every cancellation is delivered, and no kill is sent without
- * cause. Single-threaded. */
+ * cause. Handlers of one job do not overlap, and may outlast the same outages as commands.
+ * Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
 #include <inttypes.h>
@@ -15,6 +16,41 @@ static const struct job_model *model_with(const struct world *w, uint64_t index)
     const struct job_model *m = w->checker.model->jobs;
 
     return !w->restored && m->index >= index ? m : NULL;
+}
+
+/* J13: a task gets as much time without contact as a command, less the slack of its polls. */
+static void check_deadline(struct world *w, const struct job_model *m, uint64_t seq,
+                           const Chronos__V1__TaskAssignment *a) {
+    const int64_t least_ms = (int64_t) ((w->lost_after_ns - w->beat_ns / 4) / NS_PER_MS) - 1;
+    const struct jm_job *j = job_model_find(m, seq);
+
+    if (j->token == a->attempt->fencing_token && j->assigned_level >= JM_DEADLINE_LEVEL &&
+        j->spec.limits.lost_after_ms == 0 && a->lost_after_ms >= 0 && a->lost_after_ms < least_ms)
+        sim_fail(w,
+                 "task %" PRIu64 " must stop after %" PRId64
+                 " ms without contact, sooner than a command",
+                 seq, a->lost_after_ms);
+}
+
+/* Returns true if the cluster may end the attempt @t of @j while its handler is running. */
+static bool may_overlap(const struct world *w, const struct jm_job *j, const struct sim_task *t) {
+    const bool clock_moved =
+        w->result->stats[SIM_STAT_CLOCK_FAULTS] + w->result->stats[SIM_STAT_CLOCK_STEPS] > 0;
+
+    return j->forced_token >= t->token ||
+           (j->overdue_token >= t->token && (t->delayed || clock_moved));
+}
+
+void checker_task_alone(struct world *w, const char *worker, uint64_t seq, uint64_t token) {
+    const struct jm_job *j =
+        model_with(w, token) ? job_model_find(w->checker.model->jobs, seq) : NULL;
+
+    for (const struct sim_poller *p = w->pollers; j && p < w->pollers + SIM_POLLERS; p++)
+        for (const struct sim_task *t = p->tasks; t < p->tasks + p->tasks_count; t++)
+            if (t->seq == seq && t->token != token && sim_task_is_running(p, t) &&
+                j->forced_token < token && !may_overlap(w, j, t))
+                sim_fail(w, "worker %s starts task %" PRIu64 " while attempt %u runs at worker %s",
+                         worker, seq, t->attempt, p->id);
 }
 
 void checker_task_started(struct world *w, const char *worker, uint64_t seq,
@@ -35,6 +71,8 @@ void checker_task_started(struct world *w, const char *worker, uint64_t seq,
                  "worker %s receives task %s of job %" PRIu64 ", which entry %" PRIu64
                  " does not assign to it",
                  worker, a->task, seq, token);
+    else if (m)
+        check_deadline(w, m, seq, a);
 }
 
 void checker_task_killed(struct world *w, uint64_t seq, uint64_t token, bool cancelled,

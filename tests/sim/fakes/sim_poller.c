@@ -21,6 +21,11 @@ static bool has_fault(const struct sim_poller *p, uint32_t permille) {
     return !p->world->healing && rng_chance(&p->world->rng, permille);
 }
 
+static bool accepts_calls(const struct world *w, const struct sim_node *n) {
+    return n->up && !n->paused && n->joined && !n->broken && sim_level(n) >= FSM_TASKS_LEVEL &&
+           (!w->healing || sim_world_counts(w, n));
+}
+
 static void restart(struct sim_poller *p) {
     if (p->poll)
         poll_cancel(p->poll);
@@ -34,6 +39,50 @@ static void restart(struct sim_poller *p) {
                              .slots = 2 + p->slot,
                              .old_request = p->old_request};
     wake_in(p, rng_range(&p->world->rng, NS_PER_MS, 200 * NS_PER_MS));
+}
+
+/* Some nodes see the lifelines of the process end. It may also have had none. */
+static void crash(struct sim_poller *p) {
+    struct world *w = p->world;
+
+    for (struct sim_node *n = w->nodes; n < w->nodes + w->nodes_count; n++) {
+        struct sim_exit *x = &n->exits[p->slot];
+        const struct fsm_worker *k;
+
+        if (!accepts_calls(w, n) || sim_level(n) < FSM_COMPAT_LEVEL || rng_chance(&w->rng, 400))
+            continue;
+        k = fsm_worker_find(replica_fsm(n->replica), p->id);
+        *x = (struct sim_exit){.at = sim_clock_mono(n).ns, .life = n->life};
+        (void) snprintf(x->worker_id, sizeof(x->worker_id), "%s", k ? k->id : "");
+        polls_lifeline_ended(n->replica, p->cursor);
+        sim_node_turn(n);
+    }
+}
+
+/* ---- handlers -------------------------------------------------------------------------------- */
+
+/* Returns when the worker stops the handler of @t unless a poll succeeds, or UINT64_MAX. The margin
+ * covers the drift of the clocks. */
+static uint64_t contact_deadline(const struct sim_poller *p, const struct sim_task *t) {
+    return t->lost_after_ms < 0 ? UINT64_MAX
+                                : p->renewed_at + (uint64_t) t->lost_after_ms * NS_PER_MS / 20 * 19;
+}
+
+bool sim_task_is_running(const struct sim_poller *p, const struct sim_task *t) {
+    return t->obeys_stop && t->outcome == 0 && !p->leaving &&
+           p->world->now_ns < MIN(MIN(t->ends_at, t->limit_at), contact_deadline(p, t));
+}
+
+/* Releases the attempts whose handlers were stopped for lack of contact. */
+static void release_stopped(struct sim_poller *p) {
+    for (struct sim_task *t = p->tasks; t < p->tasks + p->tasks_count; t++) {
+        const uint64_t deadline = contact_deadline(p, t);
+
+        if (t->outcome != 0 || !t->obeys_stop || deadline > MIN(p->world->now_ns, t->ends_at))
+            continue;
+        t->outcome = OUTCOME(RELEASED);
+        sim_count(p->world, SIM_STAT_HANDLERS_STOPPED);
+    }
 }
 
 /* ---- responses ------------------------------------------------------------------------------- */
@@ -58,15 +107,23 @@ static void start(struct sim_poller *p, const Chronos__V1__TaskAssignment *a) {
     struct sim_task t = {.token = a->attempt->fencing_token,
                          .attempt = a->attempt->attempt,
                          .ends_at = w->now_ns + sim_worker_draw_duration_ns(w),
-                         .obeys_cancel = !has_fault(p, 300)};
+                         .limit_at = UINT64_MAX,
+                         .lost_after_ms = a->lost_after_ms,
+                         .obeys_stop = !has_fault(p, 300),
+                         .delayed =
+                             w->now_ns - p->responded_at > FSM_TASK_MARGIN_MS * NS_PER_MS / 4};
 
     ASSERT(p->tasks_count < ARRAY_LEN(p->tasks));
     if (job_id_parse(a->attempt->job_id, &t.seq) != 0)
         sim_fail(w, "worker %s got an invalid job id", p->id);
     checker_task_started(w, p->id, t.seq, a);
+    if (contact_deadline(p, &t) > w->now_ns && !t.delayed)
+        checker_task_alone(w, p->id, t.seq, t.token);
+    if (a->run_timeout_ms >= 0)
+        t.limit_at = w->now_ns + (uint64_t) (a->run_timeout_ms + a->kill_grace_ms) * NS_PER_MS;
     if (has_fault(p, 100))
         t.ends_at = UINT64_MAX; /* the handler hangs */
-    if (p->draining && rng_chance(&w->rng, 500))
+    if ((p->draining && rng_chance(&w->rng, 500)) || contact_deadline(p, &t) <= w->now_ns)
         t.outcome = OUTCOME(RELEASED);
     p->tasks[p->tasks_count++] = t;
 }
@@ -93,7 +150,7 @@ static void take_kill(struct sim_poller *p, const Chronos__V1__NodeKill *k, uint
     t->told_to_stop = true;
     if (!k->cancelled)
         forget(p, t);
-    else if (t->outcome == 0 && t->obeys_cancel)
+    else if (t->outcome == 0 && t->obeys_stop)
         t->outcome = OUTCOME(CANCELLED);
 }
 
@@ -150,7 +207,7 @@ static void deliver(struct sim_poller *p, const Chronos__V1__PollTasksResponse *
 
     wake_in(p, rng_range(&w->rng, 10 * NS_PER_US, (m ? 3 : 100) * NS_PER_MS));
     if (m && assigns_handler(m) && has_fault(p, 600)) /* it is sent again much later */
-        p->frozen_until = w->now_ns + rng_range(&w->rng, w->lease_ns / 8, w->lease_ns / 2);
+        p->cut_off_until = w->now_ns + rng_range(&w->rng, w->lease_ns / 8, w->lease_ns / 2);
     else if (m && has_fault(p, 80))
         sim_count(w, SIM_STAT_POLLS_LOST);
     else if (m)
@@ -164,6 +221,7 @@ static void polled(void *arg, enum replica_status status, const char *why,
     (void) status;
     (void) why;
     p->poll = NULL;
+    p->responded_at = p->world->now_ns;
     deliver(p, m, &p->response);
 }
 
@@ -260,8 +318,7 @@ static struct sim_node *draw_node(struct world *w) {
     for (unsigned i = 0; i < w->nodes_count; i++) {
         struct sim_node *n = &w->nodes[(first + i) % w->nodes_count];
 
-        if (n->up && !n->paused && n->joined && !n->broken && sim_level(n) >= FSM_TASKS_LEVEL &&
-            (!w->healing || sim_world_counts(w, n)))
+        if (accepts_calls(w, n))
             return n;
     }
     return NULL;
@@ -319,11 +376,12 @@ static bool draw_faults(struct sim_poller *p) {
     struct poll *unused;
 
     if (has_fault(p, FAULT_PERMILLE / 3)) {
+        crash(p);
         restart(p);
         return true;
     }
     if (has_fault(p, FAULT_PERMILLE / 3))
-        p->frozen_until = w->now_ns + rng_range(&w->rng, w->lease_ns / 2, 2 * w->lease_ns);
+        p->cut_off_until = w->now_ns + rng_range(&w->rng, w->lease_ns / 2, 2 * w->lost_after_ns);
     if (has_fault(p, FAULT_PERMILLE))
         p->slots = (uint32_t) rng_range(&w->rng, 1, 5);
     p->leaving =
@@ -344,13 +402,14 @@ void sim_poller_wake(struct sim_poller *p) {
     if (w->now_ns < p->wake_at)
         return; /* an earlier wakeup has replaced this one */
     if (w->healing)
-        p->frozen_until = 0;
+        p->cut_off_until = 0;
     arena_clear(&w->arena);
-    if (w->now_ns >= p->frozen_until) {
+    release_stopped(p);
+    if (w->now_ns >= p->cut_off_until) {
         receive(p, &p->results, take_results);
         receive(p, &p->response, take_response);
     }
-    if (w->now_ns >= p->frozen_until && !draw_faults(p)) {
+    if (w->now_ns >= p->cut_off_until && !draw_faults(p)) {
         finish_handlers(p);
         if (p->poll && w->now_ns > p->polled_at + 2 * w->beat_ns) { /* its node is frozen */
             poll_cancel(p->poll);

@@ -1,8 +1,8 @@
 /* A simulated application worker that talks to the node's real implementation of PollTasks.
  *
  * It follows docs/reference/worker-protocol.md, and polls a random node each time. Its responses
- * get lost, its old requests arrive again, its handlers ignore time limits, and its process
- * freezes, crashes, leaves, and changes its tasks and slots. Single-threaded. */
+ * get lost, its old requests arrive again, some of its handlers ignore every request to stop, and
+ * its process is cut off, crashes, leaves, and changes its tasks and slots. Single-threaded. */
 #pragma once
 
 #include "core/controllers/workers/polls.h"
@@ -17,8 +17,18 @@ struct sim_task {
     uint64_t seq, token;
     uint32_t attempt;
     uint64_t ends_at;
-    bool obeys_cancel, told_to_stop;
-    int outcome; /* AttemptOutcome; 0 while the handler runs */
+    uint64_t limit_at;     /* when its time limit and grace period are over, or UINT64_MAX */
+    int64_t lost_after_ms; /* from the assignment */
+    bool obeys_stop, told_to_stop;
+    bool delayed; /* the response was in transit for longer than the cluster allows for */
+    int outcome;  /* AttemptOutcome; 0 while the handler runs */
+};
+
+/* The end of a lifeline, as one node has seen it. */
+struct sim_exit {
+    char worker_id[65];
+    uint64_t at; /* by the node's clock */
+    uint64_t life;
 };
 
 struct sim_poller {
@@ -32,12 +42,15 @@ struct sim_poller {
     struct poll *reporting;           /* a ReportTasks call in progress, or NULL */
     struct bytes *response, *results; /* owned; their responses, until the process reads them */
     bool draining, leaving;
-    uint64_t polled_at, frozen_until;
+    uint64_t polled_at, responded_at;
+    uint64_t cut_off_until;
     uint64_t renewed_at;       /* when the last successful poll was sent */
     uint64_t wake_at;          /* of the pending wakeup */
     struct bytes *old_request; /* owned; an earlier request, which may arrive again */
 };
 
+/* Returns true if the handler of @t obeys requests to stop, and is running now. */
+bool sim_task_is_running(const struct sim_poller *p, const struct sim_task *t);
 void sim_pollers_start(struct world *w);
 void sim_poller_wake(struct sim_poller *p);
 void sim_pollers_free(struct world *w);

@@ -29,9 +29,10 @@
 #define JM_WHOLE_RUN_LEVEL                                                                         \
     5 /* indirect upstream steps, after_run, and triggers as separate ticks */
 #define JM_HTTP_LEVEL                                                                              \
-    5                   /* a 202 ends a series of failures, and an unusable response is recorded   \
-                         */
-#define JM_APPS_LEVEL 5 /* shared losses of tasks are excused, and steps use all slots */
+    5 /* a 202 ends a series of failures, and an unusable response is recorded                     \
+       */
+#define JM_DEADLINE_LEVEL 6 /* tasks wait for an unreachable worker as long as commands */
+#define JM_APPS_LEVEL 5     /* shared losses of tasks are excused, and steps use all slots */
 #define JM_BACKSTOP_LEVEL 5 /* a breaker excuses a limited number of failures */
 #define JM_HOSTS_LEVEL 5    /* interruptions, goodbyes and retired schedules */
 
@@ -299,6 +300,9 @@ struct jm_job {
     unsigned forgiven;       /* failures, excused or not, that were followed by the status 202 */
     bool bad_response;       /* it has completed with a result_error */
     unsigned excused_before; /* those of them below JM_BACKSTOP_LEVEL */
+    uint64_t overdue_token;  /* of the last attempt that the cluster ended at its time limit */
+    uint64_t forced_token;   /* the same below level 6, or of one that an operator declared lost */
+    uint32_t assigned_level; /* the feature level at its last assignment */
     int64_t attempt_ends_ms; /* of a running task: when the cluster ends the attempt */
     uint64_t result_hash;    /* 0 if it has no result */
     int64_t starts_ms;       /* PENDING, but not before; 0 = it is ready */

@@ -156,14 +156,22 @@ static int64_t next_of(const struct jm_job *j) {
     return ms;
 }
 
-/* The cluster reports the overdue task @j in place of its worker, unless the leader is new. */
+/* The cluster reports the overdue task @j in place of its worker, unless the leader is new or the
+ * worker is unreachable. */
 static void end_attempt(struct job_model *m, struct jm_job *j, int64_t wait_ms) {
     Chronos__Internal__V1__UpdateJobStatus report = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
 
+    if (m->level >= JM_DEADLINE_LEVEL && j->worker->lost && !j->cancel) {
+        j->attempt_ends_ms = 0;
+        return;
+    }
     if (wait_ms > 0) {
         j->attempt_ends_ms = m->now_ms + wait_ms;
         return;
     }
+    j->overdue_token = j->token;
+    if (j->assigned_level < JM_DEADLINE_LEVEL)
+        j->forced_token = j->token;
     report.job_seq = j->seq;
     report.fencing_token = j->token;
     report.outcome = j->cancel ? CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED

@@ -26,12 +26,15 @@ void jm_bear(const struct job_model *m, struct jm_job *j,
 
     j->borne_ms = j->over_ms = 0;
     j->last = false;
+    j->assigned_level = m->level;
     if (x->lost_after_ms == 0 || !j->worker->tells_gone)
         return;
     j->last = (j->lost + 1 >= j->max_attempts && !j->worker->tasks[0]) ||
               (own_ms < 0 && j->spec.limits.run_ms < 0);
     j->over_ms = j->last ? end_of(m, j) : 0;
-    j->borne_ms = own_ms > 0 || j->worker->tasks[0] ? own_ms : x->lost_after_ms;
+    j->borne_ms = own_ms > 0 || (j->worker->tasks[0] && m->level < JM_DEADLINE_LEVEL)
+                      ? own_ms
+                      : x->lost_after_ms;
     if (!j->last && own_ms < 0)
         j->borne_ms = (j->spec.limits.run_ms + j->spec.limits.grace_ms + MARGIN_MS) / 4 * 5;
     j->borne_ms = MAX(j->borne_ms, x->lease_ms);
@@ -128,11 +131,17 @@ struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseW
         return (struct jm_result){.code = FSM_REFUSED};
     if (w->incarnation != x->incarnation || (w->lost && w->running == 0 && !x->declared))
         return (struct jm_result){.code = FSM_WORKER_GONE};
-    for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq))
+    for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq)) {
+        j->forced_token = x->declared ? j->token : j->forced_token;
         if (x->unseen_token != 0)
             abandon(m, j, held, x);
-        else if (x->declared || costs(m, j, x->silent_ms))
+        else if (x->declared || x->exited || costs(m, j, x->silent_ms))
             lose(m, j, held);
+    }
+    if (x->exited && (m->level < JM_DEADLINE_LEVEL || !w->polls))
+        jm_wrong(m, "an exit of %s at feature level %u", w->id, m->level);
+    m->stats[SIM_STAT_EXITS_WITH_TASKS] += x->exited && held > 0;
+    m->stats[SIM_STAT_TASKS_AWAITED] += w->polls && !w->lost && w->running > 0;
     if (x->declared)
         fail_pinned(m, w);
     if (x->stopped && m->level < JM_HOSTS_LEVEL)
@@ -339,6 +348,9 @@ struct jm_result jm_register(struct job_model *m,
     take_from_old(m, w, x);
     if (!w->polls)
         settle(m, w, x);
+    for (struct jm_job *j = next_on(m, w, 0); j && m->level >= JM_DEADLINE_LEVEL;
+         j = next_on(m, w, j->seq))
+        jm_time_attempt(m, j);
     if (strcmp(w->tasks, x->tasks) != 0 || strcmp(w->queues, x->queues) != 0)
         w->work_index = m->index;
     (void) snprintf(w->tasks, sizeof(w->tasks), "%s", x->tasks);

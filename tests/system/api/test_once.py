@@ -407,7 +407,7 @@ NO_ROW = {
     "TestNotifier", "ChangeNotifierSecret", "RotateSecretKey",  # as their commands
     "CloseCluster", "OpenCluster", "CreateJoinToken",  # as their commands
     "ChangeCronEntry",  # never repeated; the next pass lists the schedules first
-    "Join", "Session", "PollTasks", "ReportTasks"}  # nodes and workers repeat them until they succeed
+    "Join", "Session", "PollTasks", "ReportTasks", "OpenLifeline"}  # nodes and workers repeat them until they succeed
 
 
 def test_table_is_whole(c):

@@ -59,22 +59,22 @@ def test_lost_tasks(c, w):
         taken = [worker.take() for _ in range(count)]
         return worker, ids(taken)
 
-    def lost(job_id):
-        c.require("a silent worker loses its job after the lease",
+    def lost(worker, job_id):
+        worker.crash()
+        c.require("a crashed worker loses its job after the lease",
                   checks.wait_for(lambda: w.job(job_id)["state"] != "JOB_STATE_RUNNING", 30))
 
-    crash_with(3)
-    lost(jobs[0])
+    lost(crash_with(3)[0], jobs[0])
     worker, taken = crash_with(1)
     c.equal("lost tasks are tried one by one", (taken, worker.received), (jobs[:1], []))
     c.check("and why explains the wait", "another lost task" in w.cluster.cli("why", jobs[1])[1])
-    lost(jobs[0])
+    lost(worker, jobs[0])
     c.equal("the first loss did not count", w.job(jobs[0])["state"], "JOB_STATE_PENDING")
     worker, taken = crash_with(1)
     fresh = w.submit_task("crash")
     worker.poll()
     c.equal("after two losses, a task runs alone", (taken, worker.received), (jobs[:1], []))
-    lost(jobs[0])
+    lost(worker, jobs[0])
     c.equal("and fails alone", w.job(jobs[0])["failure_reason"], "FAILURE_REASON_WORKER_LOST")
     with TaskWorker(w.node.address, ["crash"], slots=3) as worker:
         c.equal("the others complete", set(ids(worker.finish("COMPLETED") for _ in range(3))), {*jobs[1:], fresh})
@@ -102,7 +102,9 @@ def test_short_time_limit(c):
     w = World(("--worker.lease", "8s", *FLAGS[2:]))
     time.sleep(2)  # Otherwise the time limit would end during the first lease of the new leader.
     job_id = w.submit_task("short", run_timeout_ms=1000, kill_grace_ms=100)
-    TaskWorker(w.node.address, ["short"]).__enter__().take()
+    worker = TaskWorker(w.node.address, ["short"]).__enter__()
+    worker.take()
+    worker.crash()
     c.require("the attempt ends", checks.wait_for(lambda: w.job(job_id)["state"] != "JOB_STATE_RUNNING", PATIENCE_S))
     c.equal("the task of a crashed worker moves instead of timing out", w.job(job_id)["state"], "JOB_STATE_PENDING")
     w.cluster.stop()

@@ -1,4 +1,5 @@
 """An application worker that a test drives step by step, over the JSON API of a cluster."""
+import http.client
 import json
 import urllib.error
 import urllib.request
@@ -41,6 +42,22 @@ class TaskWorker:
         self.request["cursor"] = response["cursor"]
         self.id = response["worker_id"]
         self.received += response["assignments"]
+
+    def open_lifeline(self, port=0, headers=None):
+        """Returns the connection and the response. `port` replaces the connection's own port in the request."""
+        connection = http.client.HTTPConnection(self.address, timeout=60)
+        connection.connect()
+        body = {"cursor": self.request["cursor"], "port": port or connection.sock.getsockname()[1]}
+        connection.request("POST", "/v1/workers/lifeline", json.dumps(body),
+                           {"Content-Type": "application/json", **(headers or {})})
+        return connection, json.load(connection.getresponse())
+
+    def crash(self):
+        """Ends like a process that is killed while it has a lifeline."""
+        connection, response = self.open_lifeline()
+        if not response.get("accepted"):
+            raise checks.Abort(f"lifeline: {response}")
+        connection.close()
 
     def take(self):
         """Waits for an assignment and returns it."""

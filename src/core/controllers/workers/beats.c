@@ -153,6 +153,15 @@ void beats_report_copy(struct replica *r, const struct fsm_worker *w, char *host
         replica_tell_peer(r, replica_leader(r), FIELD_BEAT, &beat.base);
 }
 
+void beats_report_exit(struct replica *r, const struct fsm_worker *w) {
+    Chronos__Internal__V1__WorkerBeat beat = CHRONOS__INTERNAL__V1__WORKER_BEAT__INIT;
+
+    beat.worker_id = w->id;
+    beat.incarnation = w->incarnation;
+    beat.exited = true;
+    replica_tell_peer(r, replica_leader(r), FIELD_BEAT, &beat.base);
+}
+
 /* Frees the queue and resets the state, because on_confirmed() may still be called. */
 static void done(struct replica *r) {
     free(beats_of(r)->items);

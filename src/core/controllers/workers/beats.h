@@ -13,3 +13,5 @@ void beats_forward(struct replica *r, const char *worker_id, uint64_t incarnatio
                    const Chronos__V1__WorkerHeartbeat *h);
 /* On any node, informs the leader that a process on @host has tried to take over the id of @w. */
 void beats_report_copy(struct replica *r, const struct fsm_worker *w, char *host);
+/* On a follower, informs the leader that the process of @w has exited. */
+void beats_report_exit(struct replica *r, const struct fsm_worker *w);

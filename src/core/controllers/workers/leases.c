@@ -3,11 +3,12 @@
  * If a worker sends no heartbeat for a whole lease, the leader proposes LoseWorker. Only that entry
  * makes the worker lost; the passage of time alone does not. A lost worker keeps the attempts whose
  * lost-worker timeout is longer than the lease, and LoseWorker is proposed again each time one of
- * those timeouts expires. A new leader does not know the time of a worker's last heartbeat, so it
- * restarts all timeouts. Thread: the loop. */
+ * those timeouts expires. A worker that is known to have exited keeps none. A new leader does not
+ * know the time of a worker's last heartbeat, so it restarts all timeouts. Thread: the loop. */
 #include "core/controllers/workers/leases.h"
 
 #include "core/controllers/workers/beats.h"
+#include "core/controllers/workers/exits.h"
 
 #include "base/map.h"
 #include "base/utf8.h"
@@ -313,6 +314,11 @@ bool leases_silent(struct replica *r, const struct fsm_worker *w, int64_t ms) {
            mono_reached(replica_turn_at(r), mono_add_ms(l->last_beat, (uint64_t) ms));
 }
 
+void leases_check(struct replica *r) {
+    if (replica_is_leader(r))
+        leases_of(r)->check_at = mono_min(leases_of(r)->check_at, replica_turn_at(r));
+}
+
 void leases_drain(struct replica *r, const char *worker_id) {
     struct lease *l = lease_find(r, worker_id);
 
@@ -380,6 +386,7 @@ static int lose_propose(struct replica *r, const struct lease *l) {
     item.incarnation = l->incarnation;
     if (fsm_feature_level(replica_fsm(r)) >= 2)
         item.silent_ms = silent_ms(r, l);
+    item.exited = exits_has(r, l->worker_id, l->incarnation);
     body.items = items;
     body.n_items = 1;
     rc = command_encode(&cmd, &command);
@@ -427,7 +434,7 @@ static struct mono due_at(struct replica *r, const struct lease *l, const struct
     struct mono end = mono_add_ns(l->last_beat, lease_ns(r));
     int64_t left_ms;
 
-    if (!w->lost || !mono_reached(replica_turn_at(r), end))
+    if (!w->lost || !mono_reached(replica_turn_at(r), end) || exits_has(r, w->id, w->incarnation))
         return end;
     left_ms = fsm_worker_patience_ms(replica_fsm(r), w, silent_ms(r, l), replica_wall(r).ms);
     return mono_add_ms(replica_turn_at(r), (uint64_t) MIN(left_ms, LOOK_AGAIN_MS));
@@ -467,8 +474,8 @@ static void leases_begin(struct replica *r) {
 
         if (!w || (w->lost && w->running == 0) || w->incarnation != l->incarnation || l->losing)
             continue;
-        /* A task moves as soon as the lease expires, so a frozen leader must not blame its worker.
-         * One extension is enough, and an overloaded leader still detects a crash. */
+        /* A task's timeout can be as short as the lease, so a frozen leader must not blame its
+         * worker. One extension is enough, and an overloaded leader still detects a crash. */
         if (stalled && w->tasks && !w->lost && !l->extended) {
             l->last_beat = replica_turn_at(r);
             l->extended = true;
@@ -496,6 +503,8 @@ static void leases_message(struct replica *r, uint64_t from,
     for (size_t i = 0; i < m->n_worker_beats; i++) {
         const Chronos__Internal__V1__WorkerBeat *b = m->worker_beats[i];
 
+        if (b->exited)
+            continue; /* see exits.c */
         leases_beat(r, b);
         if (!b->copy[0])
             beats_take(r, from, b->worker_id, b->incarnation, b->sequence, b->draining);

@@ -15,6 +15,8 @@ size_t leases_alarms(struct replica *r, const struct fsm_worker *w,
 /* On the leader, adds the numbers of attempts whose output @w has not forwarded to the sums. */
 void leases_add_unforwarded(struct replica *r, const struct fsm_worker *w, uint64_t *waiting,
                             uint64_t *lost);
+/* On the leader, examines all leases in the next event-loop iteration. */
+void leases_check(struct replica *r);
 /* On the leader, marks a worker as stopping. The worker must hold a lease. */
 void leases_drain(struct replica *r, const char *worker_id);
 /* Returns true if this node is the leader, the worker is registered, and its lease is not being

@@ -33,7 +33,7 @@ static bool read_number(const char **text, uint64_t *ret) {
     return true;
 }
 
-bool poll_cursor_parse(const struct replica *r, const char *text, struct poll_cursor *ret) {
+static bool parse(const struct replica *r, const char *text, struct poll_cursor *ret) {
     size_t len = strspn(text, ID_CHARS);
     uint64_t cluster;
 
@@ -50,6 +50,22 @@ bool poll_cursor_parse(const struct replica *r, const char *text, struct poll_cu
         ret->seq = 0;
     }
     return *text == '\0' && ret->incarnation != 0 && ret->token != 0;
+}
+
+/* Returns true if another process has the id in @c. Ids are visible to every viewer, so a made-up
+ * cursor must not disturb that worker's polls or report its progress. */
+static bool is_forged(const struct replica *r, const struct poll_cursor *c) {
+    const struct fsm_worker *w = fsm_worker_find(replica_fsm(r), c->worker_id);
+
+    return w && (w->poll_hash == 0 || w->incarnation != c->incarnation);
+}
+
+int poll_cursor_read(const struct replica *r, const char *text, struct poll_cursor *ret,
+                     struct errtext *reterr) {
+    if (parse(r, text, ret) && !is_forged(r, ret))
+        return 0;
+    errtext_set(reterr, "cursor: must be the cursor of the last response, unchanged");
+    return WORKER_WORK_INVALID;
 }
 
 void poll_cursor_format(const struct replica *r, const struct poll_cursor *c,

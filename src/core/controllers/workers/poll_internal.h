@@ -40,10 +40,12 @@ struct poll {
     const char *why; /* with REPLICA_REFUSED */
     bool is_first;   /* the request had no cursor */
     bool draining, leaving, left;
-    bool collected;      /* the response is complete once the proposals have been applied */
-    bool renewed;        /* the leader has confirmed the worker's lease */
-    bool due;            /* something has changed, so the next turn must examine the poll */
-    uint64_t first_beat; /* the sequence number of its first heartbeat, or 0 */
+    bool is_late;          /* fsm_task_is_late() is true of an assignment for the response */
+    bool restarted_timers; /* it has registered the worker again for that reason */
+    bool collected;        /* the response is complete once the proposals have been applied */
+    bool renewed;          /* the leader has confirmed the worker's lease */
+    bool due;              /* something has changed, so the next turn must examine the poll */
+    uint64_t first_beat;   /* the sequence number of its first heartbeat, or 0 */
     struct mono started;
     struct mono beat_at;    /* when to send the next heartbeat, unless it is renewed */
     struct mono wait_until; /* when to respond without assignments */
@@ -55,8 +57,10 @@ struct poll {
 
 /* Creates the identity of a new worker process. */
 void poll_cursor_new(struct replica *r, const char *name, struct poll_cursor *ret);
-/* Returns false if @text is malformed. The position of another cluster's cursor is ignored. */
-bool poll_cursor_parse(const struct replica *r, const char *text, struct poll_cursor *ret);
+/* Returns 0, or WORKER_WORK_INVALID if @text is malformed or names another process. The position of
+ * another cluster's cursor is ignored. */
+int poll_cursor_read(const struct replica *r, const char *text, struct poll_cursor *ret,
+                     struct errtext *reterr) _must_check_;
 void poll_cursor_format(const struct replica *r, const struct poll_cursor *c,
                         char out[POLL_CURSOR_BYTES_MAX]);
 /* Returns true if the running job @j is at or after the position of @c. */
@@ -68,7 +72,8 @@ bool poll_cursor_misses(const struct poll_cursor *c, const struct fsm_job *j);
  * no round trip to the leader of their own. Responses subtract it from the lease. */
 uint64_t poll_slack_ns(const struct replica *r);
 /* Adds the assignments and kills of @w since the cursor to the response. If there are any, it
- * advances the cursor and sets p->collected. It may propose a command. Returns 0 or a negative
+ * advances the cursor and sets p->collected. It may propose a command. If an assignment is late, it
+ * only registers the worker again, and must be called again afterwards. Returns 0 or a negative
  * error. */
 int poll_collect(struct poll *p, const struct fsm_worker *w) _must_check_;
 

@@ -105,14 +105,6 @@ static int check_reports(const Chronos__V1__PollTasksRequest *m, struct errtext 
     return 0;
 }
 
-/* Returns true if another process has the id in the cursor. Ids are visible to every viewer, so a
- * made-up cursor must not disturb that worker's polls or report its progress. */
-static bool is_forged(const struct poll *p) {
-    const struct fsm_worker *w = fsm_worker_find(replica_fsm(p->replica), p->cursor.worker_id);
-
-    return w && (w->poll_hash == 0 || w->incarnation != p->cursor.incarnation);
-}
-
 int poll_read(struct poll *p, const Chronos__V1__PollTasksRequest *m, const char *scope,
               struct errtext *reterr) {
     int r = check_reports(m, reterr);
@@ -120,14 +112,12 @@ int poll_read(struct poll *p, const Chronos__V1__PollTasksRequest *m, const char
     if (r != 0)
         return r;
     p->is_first = m->cursor[0] == '\0' && m->n_reports == 0;
-    if (p->is_first) {
+    if (p->is_first)
         poll_cursor_new(p->replica, m->name[0] != '\0' ? m->name : "app", &p->cursor);
-    } else if (!poll_cursor_parse(p->replica, m->cursor, &p->cursor) || is_forged(p)) {
-        errtext_set(reterr, "cursor: must be the cursor of the last response, unchanged");
-        return WORKER_WORK_INVALID;
-    }
-    if (p->o.reports_only)
-        return 0;
+    else
+        r = poll_cursor_read(p->replica, m->cursor, &p->cursor, reterr);
+    if (r != 0 || p->o.reports_only)
+        return r;
     p->draining = m->draining;
     p->leaving = m->leaving;
     r = describe(p, m, scope, reterr);
@@ -245,6 +235,8 @@ static void registered(void *arg, const struct replica_proposed *res) {
     struct poll *p = arg;
 
     /* After FSM_STALE, this node has caught up, and the poll registers again if it must. */
+    if (result && result->code == FSM_STALE)
+        p->restarted_timers = false;
     if (!result || result->code != FSM_REFUSED) {
         poll_proposal_done(p, res->status);
         return;

@@ -93,6 +93,7 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes
     if (record_decode(&record_shape_job_spec, rec.spec, &spec, &at) < 0 ||
         record_decode(&record_shape_task, spec.task, &task, &at) < 0)
         return ERR_CORRUPT;
+    p->is_late |= fsm_task_is_late(replica_fsm(p->replica), &rec, replica_wall(p->replica).ms);
     chronos__v1__task_assignment__init(a);
     a->attempt = ref_of(arena, j);
     r = a->attempt ? inputs_build(replica_fsm(p->replica), &rec, arena, &inputs) : -ENOMEM;
@@ -118,8 +119,7 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes
         spec.run_timeout_ms != 0 ? spec.run_timeout_ms : SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT;
     a->kill_grace_ms =
         spec.kill_grace_ms != 0 ? spec.kill_grace_ms : SCHEMA_JOB_SPEC_KILL_GRACE_MS_DEFAULT;
-    lost_after_ms = fsm_job_stop_after_ms(
-        j, &rec, (int64_t) (replica_settings(p->replica)->worker_lost_after_ns / NS_PER_MS));
+    lost_after_ms = fsm_job_stop_after_ms(j, &rec);
     a->lost_after_ms =
         lost_after_ms > 0
             ? MAX(lost_after_ms - (int64_t) (poll_slack_ns(p->replica) / NS_PER_MS), 1)
@@ -231,6 +231,11 @@ int poll_collect(struct poll *p, const struct fsm_worker *w) {
         kills += is_stale(p, w, &p->running[i]);
     if (missed > 0)
         r = add_assignments(p, w, missed, &next);
+    if (r == 0 && p->is_late && !p->restarted_timers) {
+        p->restarted_timers = true;
+        p->response.n_assignments = 0;
+        return poll_propose_registration(p);
+    }
     if (r == 0 && kills > 0) {
         p->response.kill = arena_alloc(&p->arena, kills * sizeof(*p->response.kill));
         r = p->response.kill ? add_cancelled(p, w, &next) : -ENOMEM;

@@ -3,6 +3,7 @@
 
 #include "base/map.h"
 #include "core/controllers/workers/beats.h"
+#include "core/controllers/workers/exits.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -324,6 +325,19 @@ void poll_cancel(struct poll *p) {
         send_beat(p, "it closed its connection during a poll");
     }
     end(p);
+}
+
+int polls_check_cursor(const struct replica *r, const char *cursor, struct errtext *reterr) {
+    struct poll_cursor c;
+
+    return poll_cursor_read(r, cursor, &c, reterr);
+}
+
+void polls_lifeline_ended(struct replica *r, const char *cursor) {
+    struct poll_cursor c;
+
+    if (poll_cursor_read(r, cursor, &c, NULL) == 0)
+        exits_add(r, c.worker_id, c.incarnation);
 }
 
 void polls_stop(struct replica *r) {

@@ -39,6 +39,11 @@ int poll_start(struct replica *r, const Chronos__V1__PollTasksRequest *request,
 /* Abandons a poll whose client has disconnected. `done` is not called. The worker receives no new
  * jobs until it polls again, because its process has probably died. */
 void poll_cancel(struct poll *p);
+/* Returns 0 if @cursor is one that a poll has returned, or WORKER_WORK_INVALID with a message. */
+int polls_check_cursor(const struct replica *r, const char *cursor,
+                       struct errtext *reterr) _must_check_;
+/* Notes that the process that has received @cursor has exited. */
+void polls_lifeline_ended(struct replica *r, const char *cursor);
 /* Fails all polls with REPLICA_STOPPING. Their owner must call this before the replica closes. */
 void polls_stop(struct replica *r);
 

@@ -169,8 +169,7 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
     a->tracestate = binary_of(rec.tracestate);
     a->tick_ms = rec.tick_s * 1000;
     a->schedule_generation = rec.schedule_generation;
-    a->lost_after_ms = fsm_job_stop_after_ms(
-        j, &rec, (int64_t) (replica_settings(s->replica)->worker_lost_after_ns / NS_PER_MS));
+    a->lost_after_ms = fsm_job_stop_after_ms(j, &rec);
     if (sealing_fill_assignment(s->replica, rec.queue, &s->arena, a) < 0 ||
         inputs_build(replica_fsm(s->replica), &rec, &s->arena, &inputs) < 0 ||
         add_run(&rec, &s->arena, a) < 0 || (fsm_job_is_http(j) && add_http(s, j, &rec, a) < 0))

@@ -10,6 +10,7 @@
  * user specified is fixed, so setting the clock changes how long the job waits for it. Ties are
  * broken by job number, so that all nodes process timers in the same order. Thread: the loop. */
 #include "core/fsm/schedules/schedules_shared.h"
+#include "core/fsm/workers/workers_shared.h"
 
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/batch_internal.h"
@@ -226,6 +227,29 @@ static int end_all(struct fsm *f, struct apply *a, struct fsm_job *j, struct rec
     return jobs_transition(f, a, j, rec, e, JOB_EVENT_CANCEL);
 }
 
+static int set_attempt_until(struct fsm *f, struct fsm_job *j, struct record_job *rec,
+                             struct overlay_entry *e, int64_t until_ms) {
+    int r;
+
+    rec->attempt_until_ms = until_ms;
+    r = due_follow(f, j, rec);
+    return r < 0 ? r : jobs_put_unfinished(f, rec, e);
+}
+
+int due_restart_tasks(struct fsm *f, struct apply *a, const struct fsm_worker *w) {
+    int r = 0;
+
+    for (struct fsm_job *j = w->first_job; j && r == 0; j = j->worker_next) {
+        struct overlay_entry *e;
+        struct record_job rec;
+
+        r = jobs_load(f, a, j, &rec, &e);
+        if (r == 0)
+            r = set_attempt_until(f, j, &rec, e, patience_task_deadline(f, a, &rec));
+    }
+    return r;
+}
+
 /* Ends the attempt of a task whose worker has not reported it in time, as if the worker had. If
  * @wait_ms is positive, the worker gets that much more time instead. */
 static int end_attempt(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
@@ -239,13 +263,12 @@ static int end_attempt(struct fsm *f, struct apply *a, struct fsm_job *j, struct
         .started = true};
     struct fsm_result ignored = {0};
 
-    if (wait_ms > 0) {
-        int r;
-
-        rec->attempt_until_ms = due_in(f, a, MIN(wait_ms, FSM_RETRY_AFTER_MS_MAX));
-        r = due_follow(f, j, rec);
-        return r < 0 ? r : jobs_put_unfinished(f, rec, e);
-    }
+    /* An unreachable worker may have a result, or may have crashed. The attempt waits until it is
+     * lost, or until the worker registers again. */
+    if (j->worker->lost && !j->cancel_requested && f->feature_level >= FSM_COMPAT_LEVEL)
+        return set_attempt_until(f, j, rec, e, 0);
+    if (wait_ms > 0)
+        return set_attempt_until(f, j, rec, e, due_in(f, a, MIN(wait_ms, FSM_RETRY_AFTER_MS_MAX)));
     if (!j->cancel_requested) {
         report.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED;
         report.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TIMEOUT;

@@ -93,6 +93,8 @@ int jobs_skip_if_not_needed(struct fsm *f, struct apply *a, uint64_t seq) _must_
 
 /* Adjusts the timers for calendar times after the clock was stepped by @by_ms. */
 void due_step(struct fsm *f, int64_t by_ms);
+/* Restarts the timers that end the overdue attempts of the application worker @w. */
+int due_restart_tasks(struct fsm *f, struct apply *a, const struct fsm_worker *w) _must_check_;
 
 /* ---- tally.c -------------------- */
 

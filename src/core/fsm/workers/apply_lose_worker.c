@@ -4,8 +4,8 @@
  * attempt number and a new fencing token, or Failed (worker_lost) at max_attempts." "Lease expiry
  * only by log entry". From level 2 on it loses those for which such a silence is not borne
  * (patience.c), and the entry comes again when the next one is due; or an operator says that
- * nothing runs there any more. The incarnation keeps a late entry from hitting the worker's
- * successor. */
+ * nothing runs there any more, or its process is known to have exited. The incarnation keeps a late
+ * entry from hitting the worker's successor. */
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/workers/workers_shared.h"
 
@@ -18,6 +18,7 @@ static int lose_due(struct fsm *f, struct apply *a, struct fsm_worker *w, const 
                     "its worker is unreachable, and its timeout expired without a result");
     const char *declared_message = NULL;
     const bool shared = w->running > 1;
+    const bool exited = s->exited && f->feature_level >= FSM_COMPAT_LEVEL;
     struct fsm_job *next;
 
     if (s->declared) {
@@ -28,11 +29,11 @@ static int lose_due(struct fsm *f, struct apply *a, struct fsm_worker *w, const 
             return -ENOMEM;
     }
     for (struct fsm_job *j = w->first_job; j; j = next) {
-        const char *why = j->lost_not_before_ms != 0 ? limit_message : NULL;
+        const char *why = j->lost_not_before_ms != 0 && !exited ? limit_message : NULL;
         int r;
 
         next = j->worker_next;
-        if (!s->declared && fsm_job_patience_ms(f, j, s->silent_ms, a->now_ms) > 0)
+        if (!s->declared && !exited && fsm_job_patience_ms(f, j, s->silent_ms, a->now_ms) > 0)
             continue;
         r = jobs_lose(f, a, j, shared, s->declared ? declared_message : why);
         if (r < 0)

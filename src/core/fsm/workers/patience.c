@@ -10,10 +10,9 @@
  * could have been delivered. If it has no time limit, it is never declared lost automatically.
  *
  * An application worker has no keeper, and a process that crashed never returns under the same id.
- * Its attempts are therefore lost with its lease unless the job asks for more, and the cluster
- * itself ends an attempt that outlasts its time limit. The worker cannot distinguish an outage of
- * the cluster from its own isolation, and the attempts of a task may overlap anyway, so it is told
- * to keep running them as long as a command.
+ * Even its last attempt is therefore lost after lost_after, although the worker keeps running it in
+ * case the whole cluster is down. The cluster itself ends an attempt that outlasts its time limit,
+ * unless the worker is unreachable. Below feature level 6, a task's default timeout is the lease.
  *
  * The timeouts of an attempt are recorded when the job is assigned. Times are stored minus the sum
  * of all clock steps, so setting the clock does not expire a timeout. Pure. */
@@ -66,9 +65,10 @@ void patience_fix(const struct fsm *f, const struct apply *a, const struct item_
     if (s->lost_after_ms <= 0 || !w->tells_gone)
         return;
     l = limits_of(rec->spec);
-    rec->lost_after_ms = l.lost_after_ms > 0 ? l.lost_after_ms
-                         : w->tasks          ? s->lease_ms
-                                             : s->lost_after_ms;
+    if (l.lost_after_ms > 0)
+        rec->lost_after_ms = l.lost_after_ms;
+    else if (!w->tasks || f->feature_level >= FSM_COMPAT_LEVEL)
+        rec->lost_after_ms = s->lost_after_ms;
     if (rec->lost_attempts + 1 >= rec->max_attempts && !w->tasks)
         rec->lost_not_before_ms = not_before(f, a, &l);
     else if (l.lost_after_ms < 0 && longest_life_ms(&l) == 0)
@@ -131,13 +131,17 @@ int64_t fsm_job_lost_after_ms(const struct fsm_job *j) {
     return j->lost_not_before_ms != 0 ? -1 : j->lost_after_ms;
 }
 
-int64_t fsm_job_stop_after_ms(const struct fsm_job *j, const struct record_job *rec,
-                              int64_t default_ms) {
+int64_t fsm_job_stop_after_ms(const struct fsm_job *j, const struct record_job *rec) {
     const int64_t lost_after_ms = fsm_job_lost_after_ms(j);
+    const bool is_last = rec->lost_attempts + 1 >= rec->max_attempts;
 
-    if (!j->worker->tasks || lost_after_ms <= 0)
-        return lost_after_ms;
-    if (rec->lost_attempts + 1 >= rec->max_attempts)
-        return -1;
-    return limits_of(rec->spec).lost_after_ms == 0 ? MAX(lost_after_ms, default_ms) : lost_after_ms;
+    return j->worker->tasks && lost_after_ms > 0 && is_last ? -1 : lost_after_ms;
+}
+
+bool fsm_task_is_late(const struct fsm *f, const struct record_job *rec, int64_t now_ms) {
+    const struct record_job_spec l = limits_of(rec->spec);
+    const int64_t needed_ms = l.run_timeout_ms + l.kill_grace_ms + FSM_TASK_MARGIN_MS / 2;
+
+    return f->feature_level >= FSM_COMPAT_LEVEL && rec->attempt_until_ms != 0 &&
+           !rec->cancel_requested && rec->attempt_until_ms < now_ms - f->clock_steps_ms + needed_ms;
 }

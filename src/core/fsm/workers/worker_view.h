@@ -54,11 +54,13 @@ int64_t fsm_job_patience_ms(const struct fsm *f, const struct fsm_job *j, int64_
 /* How long its worker may be out of reach until it must have ended the attempt of @j, as
  * Assignment.lost_after_ms says it: 0 = its lease, -1 = as long as it likes. */
 int64_t fsm_job_lost_after_ms(const struct fsm_job *j);
-/* Returns the value to send in the assignment of @j, whose record is @rec. It exceeds the one above
- * for a task. @default_ms is the setting worker.lost_after. */
+/* Returns the value to send in the assignment of @j, whose record is @rec. It differs from the one
+ * above only for the last attempt of a task, which no other attempt follows. */
 struct record_job;
-int64_t fsm_job_stop_after_ms(const struct fsm_job *j, const struct record_job *rec,
-                              int64_t default_ms);
+int64_t fsm_job_stop_after_ms(const struct fsm_job *j, const struct record_job *rec);
+/* Returns true if the cluster could end the running task @rec before the time limit of a handler
+ * that starts at @now_ms. A new registration of its worker restarts the cluster's timer. */
+bool fsm_task_is_late(const struct fsm *f, const struct record_job *rec, int64_t now_ms);
 
 /* Workers that may get work as far as all agree: neither lost nor draining. No more than it takes
  * to answer fsm_untried(): of so many one has not tried. */

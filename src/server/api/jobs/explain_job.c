@@ -97,7 +97,8 @@ static void add_drain(struct explanation *x, const struct fsm_worker *w,
 }
 
 /* Describes what happens to @j, whose worker has been unreachable since @since_ms. */
-static void add_unreachable(struct explanation *x, const struct fsm_job *j, int64_t since_ms) {
+static void add_unreachable(struct explanation *x, const struct fsm_job *j,
+                            const Chronos__Internal__V1__JobRecord *rec, int64_t since_ms) {
     struct replica *r = x->call->api->replica;
     int64_t now_ms = replica_wall(r).ms;
     int64_t left_ms =
@@ -112,7 +113,8 @@ static void add_unreachable(struct explanation *x, const struct fsm_job *j, int6
     else
         explain_detail(x, "The attempt will be declared lost in %s, and the job then %s",
                        explain_duration(x, left_ms / 1000 * 1000),
-                       fsm_job_lost_after_ms(j) < 0 ? "fails" : "restarts elsewhere");
+                       rec->lost_attempts + 1 >= rec->max_attempts ? "fails"
+                                                                   : "restarts elsewhere");
     explain_suggest(x, "If the worker's host is permanently down", ACTION(DECLARE_WORKER_LOST),
                     j->worker->id);
 }
@@ -137,7 +139,7 @@ static void explain_running(struct explanation *x, const struct fsm_job *j,
                       rec->kill ? "killed" : "stopped");
     add_drain(x, j->worker, rec);
     if (unreachable_ms != 0)
-        add_unreachable(x, j, unreachable_ms);
+        add_unreachable(x, j, rec, unreachable_ms);
     if (is_task(rec))
         explain_suggest(x, "To see its progress", ACTION(SHOW_JOB), x->subject);
     else

@@ -1,5 +1,5 @@
-/* PollTasks and ReportTasks. The protocol itself is in core/controllers/workers/polls.h. Thread:
- * the loop. */
+/* PollTasks, ReportTasks and OpenLifeline. The protocol itself is in
+ * core/controllers/workers/polls.h. Thread: the loop. */
 #include "server/api/api_impl.h"
 
 #include "core/controllers/workers/polls.h"
@@ -102,4 +102,24 @@ void handle_report_tasks(struct api_call *call, void *request) {
     poll.reports = req->reports;
     poll.n_reports = req->n_reports;
     start(call, &poll, reported);
+}
+
+void handle_open_lifeline(struct api_call *call, void *request) {
+    Chronos__V1__OpenLifelineResponse response = CHRONOS__V1__OPEN_LIFELINE_RESPONSE__INIT;
+    const Chronos__V1__OpenLifelineRequest *req = request;
+    struct errtext why;
+
+    if (polls_check_cursor(call->api->replica, req->cursor, &why) != 0) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", why.s);
+        return;
+    }
+    response.accepted = rpc_call_make_lifeline(call->rpc, req->port, req->cursor);
+    api_answer(call, &response.base);
+}
+
+void task_rpc_lifeline_ended(void *api, const char *cursor) {
+    const struct api *a = api;
+
+    if (!a->stopping)
+        polls_lifeline_ended(a->replica, cursor);
 }
