@@ -18,4 +18,8 @@ function(chronos_test_program name source)
   set_target_properties(${name} PROPERTIES EXCLUDE_FROM_ALL ${T_EXCLUDE_FROM_ALL})
   list(TRANSFORM T_DEPS PREPEND chronos_)
   target_link_libraries(${name} PRIVATE chronos_warnings chronos_fixtures ${T_DEPS})
+  # Optimizing a test's own code takes longer than running it. Benchmarks and libFuzzer need the speed.
+  if(NOT T_EXCLUDE_FROM_ALL AND NOT CHRONOS_FUZZ)
+    target_compile_options(${name} PRIVATE $<$<CONFIG:RelWithDebInfo>:-Og -g1>)
+  endif()
 endfunction()
