@@ -157,13 +157,13 @@ def worker_killed(c, s):
     c.check("no handler process outlives the worker", wait_for(lambda: not any(map(processes.alive, children)), WAIT_S))
     s.open_gate(job_id, 2)
     s.worker()
-    c.equal("another worker completes the job", s.result(job_id), 2)
+    c.equal("another worker completes the job without waiting for lost_after", s.result(job_id), 2)
     c.equal("the first attempt was lost", ends(s.get(job_id)), [pb.ATTEMPT_END_LOST])
 
 
 def worker_frozen(c, s):
     worker = s.worker(concurrency=2)
-    finishing, holding = s.started("hold"), s.started("hold")
+    finishing, holding = s.started_with_short_timeout(), s.started_with_short_timeout()
     signal_tree(worker, signal.SIGSTOP)
     for _ in range(2):  # The cluster keeps lost jobs on separate workers.
         s.worker()
@@ -185,16 +185,30 @@ def worker_frozen(c, s):
 def worker_partitioned(c, s):
     proxy = HttpProxy(s.world.cluster.nodes[0].port)
     s.worker({"CHRONOS_ADDRESS": proxy.address})
-    job_id = s.world.cli("job", "submit", "--task", "hold", "--input", json.dumps({"path": str(s.directory / "gate")}),
-                         "--queue", s.queue, "--lost-after", f"{LEASE_S}s")
-    s.gates[job_id] = s.directory / "gate"
-    s.await_journal("start", job_id)
+    job_id = s.started_with_short_timeout()
     proxy.partitioned = True
     s.await_journal("stopped", job_id)
     c.equal("a worker without contact stops its handler after lost_after", s.attempts(job_id, "stopped"), [1])
     s.open_gate(job_id, 2, 3)  # The lease expires at about this time, which can cost the second attempt too.
     proxy.partitioned = False
     c.check("a later attempt completes after the partition", s.finished(job_id).result in ("2", "3"), s.get(job_id))
+
+
+def relay_closed(c, s):
+    """A relay's end of a connection does not prove that the worker has exited."""
+    cluster = Cluster(1, flags=(*FLAGS, "--worker.lost_after", f"{2 * LEASE_S}s"), workers=False)
+    try:
+        relay, env = HttpProxy(cluster.nodes[0].port), {"CHRONOS_ADDRESS": cluster.addresses, "CHRONOS_TOKEN": ""}
+        s.worker({**env, "CHRONOS_ADDRESS": relay.address})
+        job_id = Client(s, env).call("submit", job=s.job("hold", {"path": str(s.directory / "gate")}))
+        c.require("the handler starts", wait_for(lambda: s.attempts(job_id), WAIT_S))
+        s.worker(env)
+        relay.close()
+        c.require("the job moves", wait_for(lambda: s.attempts(job_id) == [1, 2], WAIT_S))
+        c.equal("with default job settings, the first handler has stopped before the second one starts",
+                [word for word in s.journal_words() if word in ("start", "stopped")], ["start", "stopped", "start"])
+    finally:
+        cluster.nodes[0].kill()
 
 
 def lost_responses(c, s):
@@ -474,8 +488,8 @@ def outage(c, s):
 
 
 SCENARIOS = (basics, bulk, failures, invalid_data, cancel_and_progress, replacements,
-             time_limits, cpu_bound, worker_killed,
-             worker_frozen, worker_partitioned, lost_responses, rolling_deploy, drain, long_job_among_short_ones,
+             time_limits, cpu_bound, worker_killed, worker_frozen, worker_partitioned, relay_closed,
+             lost_responses, rolling_deploy, drain, long_job_among_short_ones,
              schedules, workflows, *conformance_isolation.SCENARIOS, *conformance_application.SCENARIOS, tokens,
              token_rotation, transport, tls, *conformance_batches.SCENARIOS, node_frozen, leader_killed, outage)
 

@@ -28,6 +28,7 @@ class HttpProxy:
         self.interim = b""  # These bytes precede each response.
         self.requests = 0
         self._holds = []
+        self._connections = [self._listener]
         threading.Thread(target=self._accept, daemon=True).start()
 
     def lose(self, field):
@@ -42,6 +43,13 @@ class HttpProxy:
         arrived, released = threading.Event(), threading.Event()
         self._holds.append((text.encode(), arrived, released))
         return arrived, released
+
+    def close(self):
+        """Closes all connections in both directions, and refuses new ones."""
+        self.partitioned = True
+        for connection in self._connections:
+            with contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
 
     def _await_release(self, request):
         for text, arrived, released in list(self._holds):
@@ -58,12 +66,14 @@ class HttpProxy:
         return False
 
     def _accept(self):
-        while True:
-            threading.Thread(target=self._serve, args=(self._listener.accept()[0],), daemon=True).start()
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self._serve, args=(self._listener.accept()[0],), daemon=True).start()
 
     def _serve(self, client):
         with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self._node_port)) as node, \
                 client.makefile("rb") as requests, node.makefile("rb") as responses:
+            self._connections += client, node
             while True:
                 request = _read_message(requests)
                 self.requests += 1

@@ -12,7 +12,8 @@ from tests.system.lib.cluster import Cluster, temporary_directory
 
 # A busy machine needs a longer lease, or it would lose healthy workers.
 LEASE_S = round(min(1 + checks.patience(), 6))
-FLAGS = ("--worker.heartbeat_interval", "250ms", "--worker.lease", f"{LEASE_S}s", "--worker.lost_after", "2m")
+FLAGS = ("--worker.heartbeat_interval", "250ms", "--worker.lease", f"{LEASE_S}s")
+LOST_AFTER = "1h"  # No test waits this long, so a job that moves has not waited for it.
 WAIT_S = 20
 pb = rpc.job_pb
 
@@ -27,7 +28,7 @@ class SdkCluster:
     def __init__(self, command, env, isolated):
         self.command = command
         self.isolated = isolated
-        self.cluster = Cluster(3, flags=FLAGS, workers=False)
+        self.cluster = Cluster(3, flags=(*FLAGS, "--worker.lost_after", LOST_AFTER), workers=False)
         self.cluster.token = wait_for(lambda: self.cluster.cli("auth", "enable")[1].strip(), WAIT_S)
         for node in self.cluster.nodes:
             node.forget_client()
@@ -132,6 +133,15 @@ class Scenario:
         self.await_journal("start", job_id)
         return job_id
 
+    def started_with_short_timeout(self):
+        """Starts the task `hold` in a job whose lost_after is the lease."""
+        path = str(self.directory / f"gate{len(self.gates)}")
+        job_id = self.world.cli("job", "submit", "--task", "hold", "--input", json.dumps({"path": path}),
+                                "--queue", self.queue, "--lost-after", f"{LEASE_S}s")
+        self.gates[job_id] = path
+        self.await_journal("start", job_id)
+        return job_id
+
     def open_gate(self, job_id, *attempts):
         for attempt in attempts:
             pathlib.Path(f"{self.gates[job_id]}.{attempt}").touch()
@@ -140,6 +150,10 @@ class Scenario:
         """Returns the (job id, attempt) of each journal line with this word."""
         lines = (line.split() for line in self._journal.read_text(encoding="ascii").split("\n")[:-1])
         return [(job_id, int(attempt)) for first, job_id, attempt in lines if first == word]
+
+    def journal_words(self):
+        """Returns the first word of each journal line."""
+        return self._journal.read_text(encoding="ascii").split()[::3]
 
     def attempts(self, job_id, word="start"):
         return [attempt for other, attempt in self.journal(word) if other == job_id]
