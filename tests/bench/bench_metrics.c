@@ -1,7 +1,7 @@
 /* How much processor time a page of metrics takes, in a state of so many waiting jobs and
  * schedules. Not a test; run it by hand: bench_metrics [jobs] [schedules] Method: a node that leads
  * itself; its state is filled past the log, and the node makes no turn behind that. */
-#include "unit/server/api_world.h"
+#include "unit/server/api/api_world.h"
 
 #include "server/api/metrics/metrics.h"
 #include "core/node/duty.h"

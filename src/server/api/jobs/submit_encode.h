@@ -2,7 +2,7 @@
  *
  * What it is: the hot half of SubmitJob. The specification is packed straight into the command's
  * buffer; going through core/fsm/command.h command_encode would pack it twice and copy it twice.
- * The bytes are the same: tests/unit/server/test_api_submit.c compares them.
+ * The bytes are the same: tests/unit/server/api/jobs/test_api_submit.c compares them.
  * Pure. Thread: any. */
 #pragma once
 

@@ -6,7 +6,7 @@
 #pragma once
 
 #include "unit/lib/cron/fake_zones.h"
-#include "unit/worker/held_jobs.h"
+#include "unit/core/node/held_jobs.h"
 #include "core/node/replica.h"
 #include "sim/fakes/sim_disk.h"
 

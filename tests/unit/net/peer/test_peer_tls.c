@@ -2,7 +2,7 @@
  *
  * Method: nets in one loop, with certificates made here. */
 #include "unit/platform/os_test.h"
-#include "unit/platform/tls_fixture.h"
+#include "unit/platform/crypto/tls_fixture.h"
 
 #include "base/codec.h"
 #include "net/peer/peer_net.h"
