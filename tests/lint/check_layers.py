@@ -4,7 +4,8 @@
 Every #include of src/ and tests/sim/ is compared with USES, and every third-party header with
 WRAPPERS. The sources of the PURE folders are searched for calls to clock, random, socket, file and
 thread functions. The undefined symbols of their objects are checked too, because a macro cannot
-hide a call there. The folders of src/cli must not include each other in a cycle.
+hide a call there. The folders of src/cli must not include each other in a cycle, and the folders
+of tests/unit must mirror the source.
 Usage: check_layers.py [BUILD_DIR]
 """
 import glob
@@ -79,7 +80,7 @@ def strip(text):
 
 
 def sources(folder):
-    top = os.path.join(ROOT, "tests" if folder == "sim" else "src", folder)
+    top = os.path.join(ROOT, "tests" if folder.split("/")[0] == "sim" else "src", folder)
     return sorted(glob.glob(os.path.join(top, "**", "*.[ch]"), recursive=True))
 
 
@@ -146,6 +147,15 @@ def check_folder_sizes(problems):
                             (os.path.relpath(folder, ROOT), folders.count(folder)))
 
 
+def check_test_folders(problems):
+    """Reports each folder of tests/unit that has no counterpart in src, or in tests/sim for the simulator."""
+    top = os.path.join(ROOT, "tests", "unit")
+    paths = glob.glob(os.path.join(top, "*", "**", "*.[ch]"), recursive=True)
+    for folder in sorted({os.path.relpath(os.path.dirname(path), top) for path in paths}):
+        if not sources(folder):
+            problems.append("tests/unit/%s has no source folder; move its tests to the path of their code" % folder)
+
+
 def check_tokens(problems):
     seen = 0
     call = re.compile(r"(?<![\w.>])([A-Za-z_]\w*)\s*\(")
@@ -206,6 +216,7 @@ def main():
     includes = check_includes(problems)
     check_cycles("cli", problems)
     check_folder_sizes(problems)
+    check_test_folders(problems)
     files = check_tokens(problems)
     symbols = check_symbols(build, problems)
     check_duplicates(build, problems)
