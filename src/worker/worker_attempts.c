@@ -1,6 +1,7 @@
 /* What the worker does with assignments, and with the ends of attempts. */
 #include "base/chain.h"
 #include "platform/os/clock.h"
+#include "platform/os/host_state.h"
 #include "worker/worker_impl.h"
 #include "base/patterns.h"
 #include "lib/domain/cron_entry.h"
@@ -14,6 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#define HOST_STATE_MS 1000
 #define MAIL_PROBLEM_MS (24ULL * 3600 * 1000) /* the alarm ends earlier if a message is sent */
 
 /* --- reporting --- */
@@ -331,6 +333,18 @@ void worker_on_runs(void *arg, struct attempt *a, pid_t pid, uint64_t start_tick
     a->executor->contact(a, session_lease(w->session)->renewed);
 }
 
+/* Returns true if the host is known not to be shutting down. A shutdown can signal a keeper before
+ * the worker, so host_stops is not enough. The result is cached, because attempts end together. */
+static bool host_continues(struct worker *w) {
+    if (w->host_stops)
+        return false;
+    if (mono_reached(clock_mono(), w->host_continues_end)) {
+        w->host_continues = host_state_read() == HOST_RUNNING;
+        w->host_continues_end = mono_add_ms(clock_mono(), HOST_STATE_MS);
+    }
+    return w->host_continues;
+}
+
 static void report_ended(struct worker *w, const struct held *h) {
     Chronos__V1__AttemptReport pb = CHRONOS__V1__ATTEMPT_REPORT__INIT;
     const struct attempt *a = h->attempt;
@@ -343,8 +357,10 @@ static void report_ended(struct worker *w, const struct held *h) {
         a->executor->report(a, &pb);
     }
     if (a->cause == KEEPER_CAUSE_RELEASED && !w->drained &&
-        pb.outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED)
+        pb.outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED) {
         pb.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
+        pb.host_continues = host_continues(w);
+    }
     forward_end(w->forward, &a->ref, &pb);
     if (pb.output_tail.len > tail_max) {
         pb.output_tail.data += pb.output_tail.len - tail_max;

@@ -92,6 +92,8 @@ struct worker {
     struct cron_mirror *mirror; /* owned; NULL unless the worker runs as root */
     char mail_problem[256];     /* why the last message could not be sent, or "" */
     struct mono mail_problem_end;
+    bool host_continues; /* the cached result of host_continues() */
+    struct mono host_continues_end;
     struct executor_env env;
 
     struct bytesmap by_ref; /* struct held by its attempt's ref */

@@ -1,5 +1,7 @@
 #include "platform/os/host_state.h"
 
+#include "base/words.h"
+
 #include <fcntl.h>
 #include <poll.h>
 #include <spawn.h>
@@ -7,11 +9,12 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include <utmp.h>
 
 #define ANSWER_MS 1000
 
-/* Returns true if `systemctl is-system-running` prints "stopping". */
-static bool systemd_says_stopping(void) {
+/* Runs `systemctl is-system-running`, which can fail during a shutdown. */
+static enum host_state ask_systemd(void) {
     static const char *const argv[] = {"systemctl", "is-system-running", NULL};
     extern char **environ;
     posix_spawn_file_actions_t actions;
@@ -20,7 +23,7 @@ static bool systemd_says_stopping(void) {
     pid_t pid;
 
     if (pipe2(fds, O_CLOEXEC) < 0)
-        return false;
+        return HOST_UNKNOWN;
     r = posix_spawn_file_actions_init(&actions);
     if (r == 0) {
         (void) posix_spawn_file_actions_adddup2(&actions, fds[1], STDOUT_FILENO);
@@ -36,14 +39,34 @@ static bool systemd_says_stopping(void) {
         (void) waitpid(pid, NULL, WNOHANG);
     }
     (void) close(fds[0]);
-    return strncmp(word, "stopping", strlen("stopping")) == 0;
+    word[strcspn(word, "\n")] = '\0';
+    if (strcmp(word, "stopping") == 0)
+        return HOST_STOPPING;
+    return words_have("initializing starting running degraded maintenance", ' ', word, strlen(word))
+               ? HOST_RUNNING
+               : HOST_UNKNOWN;
 }
 
-bool host_is_stopping(void) {
+/* Reads the run level that other init systems record. Levels 0 and 6 are a halt and a reboot. */
+static enum host_state read_run_level(void) {
+    const int fd = open(UTMP_FILE, O_RDONLY | O_CLOEXEC);
+    struct utmp entry;
+    int level = 0;
+
+    if (fd < 0)
+        return HOST_RUNNING;
+    while (read(fd, &entry, sizeof(entry)) == (ssize_t) sizeof(entry))
+        if (entry.ut_type == RUN_LVL)
+            level = entry.ut_pid % 256;
+    (void) close(fd);
+    return level == '0' || level == '6' ? HOST_STOPPING : HOST_RUNNING;
+}
+
+enum host_state host_state_read(void) {
     struct stat first, own;
 
     if (getpid() == 1 || (stat("/proc/1/exe", &first) == 0 && stat("/proc/self/exe", &own) == 0 &&
                           first.st_dev == own.st_dev && first.st_ino == own.st_ino))
-        return true;
-    return access("/run/systemd/system", F_OK) == 0 && systemd_says_stopping();
+        return HOST_STOPPING;
+    return access("/run/systemd/system", F_OK) == 0 ? ask_systemd() : read_run_level();
 }

@@ -3,7 +3,12 @@
 
 #include "base/defs.h"
 
-/* Returns true if systemd reports a shutdown. Also returns true if process 1 runs this program,
- * because that indicates a container, which stops when process 1 exits. Returns false if no
- * shutdown can be detected. */
-bool host_is_stopping(void);
+enum host_state {
+    HOST_RUNNING,
+    HOST_STOPPING,
+    HOST_UNKNOWN, /* systemd did not respond */
+};
+
+/* Returns the state that the init system reports. Returns HOST_STOPPING if process 1 runs this
+ * program, because that indicates a container, which stops when process 1 exits. */
+enum host_state host_state_read(void);

@@ -382,6 +382,14 @@ static bool is_interruption(const struct job_model *m,
            x->reason == REASON_IS(INTERRUPTED);
 }
 
+/* J15: a restart of the worker alone counts only against a job that may start once. */
+static bool is_counted(const struct job_model *m, const struct jm_job *j,
+                       const Chronos__Internal__V1__UpdateJobStatus *x) {
+    const bool is_restart = m->level >= FSM_COMPAT_LEVEL && x->host_continues;
+
+    return is_interruption(m, x) && !(is_restart && j->max_attempts != 1);
+}
+
 /* J15: returns the number of interruptions at which @j fails. */
 static uint32_t interruptions_max(const struct jm_job *j) {
     return j->max_attempts == 1 ? 1 : MAX(j->max_attempts, INTERRUPTIONS_MAX);
@@ -444,7 +452,7 @@ static int report_leads_to(const struct job_model *m, const struct jm_job *j,
         *ret_reason = REASON_IS(SIGNAL); /* nobody asked: somebody else killed it */
         return JM_STATE(FAILED);
     }
-    if (is_interruption(m, x) && j->interruptions + 1 >= interruptions_max(j)) {
+    if (is_counted(m, j, x) && j->interruptions + 1 >= interruptions_max(j)) {
         *ret_reason = REASON_IS(INTERRUPTED);
         return JM_STATE(FAILED);
     }
@@ -481,7 +489,7 @@ struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__Upd
     to = is_known ? report_leads_to(m, j, x, &reason) : 0;
     if (to == 0)
         return note_report(m, x, FSM_REFUSED);
-    if (is_interruption(m, x))
+    if (is_counted(m, j, x))
         count_interruption(m, j);
     if (to == JM_STATE(COMPLETED))
         jm_circuit_note(m, j, /* failed= */ false);

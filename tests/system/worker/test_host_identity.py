@@ -9,6 +9,7 @@ import os
 import shutil
 import signal
 import socket
+import struct
 
 from tests.system.lib import checks, processes
 from tests.system.lib.cluster import BIN
@@ -116,6 +117,34 @@ def test_reboots(c, w):
     c.check("a clean reboot logs no damage", "truncated" not in (w.dir / "w.log").read_text())
 
 
+def test_restarts(c, w):
+    """The worker has a private /run, in which the test plays the init system."""
+    def run_level(level):
+        return struct.pack("hi376x", 1, ord(level))
+
+    def stop_five_times(name, files):
+        run, starts = w.dir / name, w.dir / f"{name}.starts"
+        starts.touch()
+        for path, content in files.items():
+            (run / path).parent.mkdir(parents=True, exist_ok=True)
+            (run / path).write_bytes(content)
+            (run / path).chmod(0o755)
+        job = w.cli("job", "submit", "--require", f"init={name}", "--shell", f"echo >>{starts}; sleep 600").strip()
+        for count in range(1, 6):
+            worker = w.cluster.start_worker(name, "--drain", "100ms", "--label", f"init={name}", prefix=[
+                "unshare", "--mount", "sh", "-c", 'mount --bind "$0" /run && PATH=/run:$PATH exec "$@"', str(run)])
+            c.require(f"{name}: attempt {count} starts", checks.wait_for(lambda n=count: starts.stat().st_size == n, 30))
+            worker.terminate()
+            worker.wait(30)
+        return w.json("job", "get", job)["state"].removeprefix("JOB_STATE_")
+
+    for name, files, state in (
+            ("running", {"systemd/system/x": b"", "systemctl": b"#!/bin/sh\necho degraded"}, "PENDING"),
+            ("silent", {"systemd/system/x": b"", "systemctl": b"#!/bin/sh\nexit 1"}, "FAILED"),
+            ("level2", {"utmp": run_level("2")}, "PENDING"), ("level6", {"utmp": run_level("6")}, "FAILED")):
+        c.equal(f"{name}: only a possible shutdown of the host counts", stop_five_times(name, files), state)
+
+
 def test_service_status(c, w):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(w.dir / "notify"))
@@ -134,7 +163,8 @@ def test_service_status(c, w):
 def main():
     checks.need_root("to create namespaces")
     w = World()
-    checks.run(*checks.bind(w, test_identity, test_copy, test_warnings, test_exit_codes, test_reboots,
+    checks.run(*checks.bind(w, test_identity, test_copy, test_warnings, test_exit_codes, test_reboots, test_restarts,
+                            
                             test_service_status),
                on_failure=lambda: print((w.dir / "w.log").read_text()[-3000:]))
 

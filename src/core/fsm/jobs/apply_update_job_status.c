@@ -41,6 +41,14 @@ static bool is_interruption(const struct fsm *f, const struct item_update *s) {
            s->reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
 }
 
+/* Returns true if @s counts toward the limit of interruptions, which exists to end a job that
+ * reboots its own host. A restart of the worker alone counts only for a job that may start once. */
+static bool counts_as_interruption(const struct fsm *f, const struct item_update *s,
+                                   const struct record_job *rec) {
+    return is_interruption(f, s) &&
+           (f->feature_level < FSM_COMPAT_LEVEL || !s->host_continues || rec->max_attempts == 1);
+}
+
 /* Returns true if @s reports that the worker has cancelled the job instead of starting it. */
 static bool is_withdrawal(const struct fsm *f, const struct item_update *s) {
     return f->feature_level >= FSM_HOSTS_LEVEL && !s->started &&
@@ -69,8 +77,7 @@ static enum job_event take_outcome(const struct fsm *f, const struct item_update
         /* Given back after it was cancelled is as good as gone. */
         if (rec->cancel_requested)
             return JOB_EVENT_REPORT_CANCELLED;
-        /* The limit ends a job that reboots its own host. */
-        if (is_interruption(f, s) &&
+        if (counts_as_interruption(f, s, rec) &&
             (++rec->interruptions >= MAX(rec->max_attempts, (uint32_t) FSM_INTERRUPTIONS_MAX) ||
              rec->max_attempts == 1)) {
             rec->lost_attempts++;

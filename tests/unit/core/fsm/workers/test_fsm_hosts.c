@@ -125,6 +125,36 @@ static void test_interruption_limit(void **state) {
     }
 }
 
+/* Goal: from level 6 on, a restart of the worker fails only a job that may start once. */
+static void test_worker_restarts(void **state) {
+    Chronos__Internal__V1__UpdateJobStatus u = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
+    static const struct {
+        uint32_t level, max_attempts, restarts, counted;
+    } cases[] = {
+        {FSM_HOSTS_LEVEL, 2, 5, 5}, {FSM_COMPAT_LEVEL, 1, 1, 1}, {FSM_COMPAT_LEVEL, 2, 9, 0}};
+
+    (void) state;
+    begin(FSM_HOSTS_LEVEL);
+    u.outcome = O(RELEASED);
+    u.reason = FAILURE(INTERRUPTED);
+    u.started = u.host_continues = true;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        if (fsm_feature_level(x.f) < cases[i].level)
+            apply(cmd_set_feature_level(cases[i].level, x.now_ms));
+        u.job_seq = submit(cases[i].max_attempts);
+        for (uint32_t k = 0; k < cases[i].restarts; k++) {
+            u.fencing_token = steps_run_job(&x, u.job_seq);
+            apply(COMMAND(UPDATE_JOB_STATUS, u, x.now_ms));
+        }
+        if (cases[i].counted > 0)
+            (void) assert_job(u.job_seq, S(FAILED), FAILURE(INTERRUPTED), cases[i].counted);
+        else
+            (void) assert_job(u.job_seq, S(PENDING), 0, 0);
+    }
+    interrupt(u.job_seq, 5);
+    (void) assert_job(u.job_seq, S(FAILED), FAILURE(INTERRUPTED), 5);
+}
+
 /* Goal: at level 4 an interruption is an ordinary release, which does not count later either. */
 static void test_interruption_at_level_4(void **state) {
     uint64_t once, job, token;
@@ -297,6 +327,7 @@ static void test_retire_at_level_4(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(test_interruption_limit, end),
+        cmocka_unit_test_teardown(test_worker_restarts, end),
         cmocka_unit_test_teardown(test_interruption_at_level_4, end),
         cmocka_unit_test_teardown(test_cancel_precedes_interruption, end),
         cmocka_unit_test_teardown(test_interrupted_run, end),
