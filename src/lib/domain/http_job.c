@@ -96,6 +96,8 @@ static const char *other_problem(const Chronos__V1__Http *http) {
         return "send_inputs: cannot be combined with body, because the inputs are the body";
     if (http->send_inputs && strcmp(method, "HEAD") == 0)
         return "send_inputs: cannot be combined with the method HEAD, which has no body";
+    if (http->require_result && http->no_result)
+        return "require_result: cannot be combined with no_result";
     if (http->sign_with[0] != '\0' && !is_secret_name(http->sign_with))
         return "sign_with: " NOT_A_NAME;
     for (size_t i = 0; i < http->n_ok_status; i++)
@@ -186,4 +188,26 @@ enum http_body http_job_read_body(struct slice tail, uint64_t total_bytes, struc
     else
         return HTTP_BODY_TEXT;
     return HTTP_BODY_UNUSABLE;
+}
+
+bool http_job_is_document(struct slice tail, uint64_t total_bytes) {
+    struct slice text = utf8_without_bom(tail);
+    size_t first = 0;
+    uint8_t last;
+
+    while (text.len > 0 && json_is_space(text.data[text.len - 1]))
+        text.len--;
+    if (text.len == 0)
+        return false;
+    last = text.data[text.len - 1];
+    if (total_bytes > tail.len) /* a JSON string cannot contain a line break */
+        return total_bytes > SCHEMA_ATTEMPT_REPORT_OUTPUT_TAIL_BYTES_MAX && last != '}' &&
+               last != ']' && (last != '"' || memchr(text.data, '\n', text.len));
+    if (text.len >= 2 && memcmp(text.data, "\x1f\x8b", 2) == 0) /* gzip can contain JSON */
+        return false;
+    /* UTF-16 adds a byte order mark and zeros. */
+    while (first + 1 < text.len &&
+           (json_is_space(text.data[first]) || text.data[first] == 0 || text.data[first] >= 0xfe))
+        first++;
+    return text.data[first] != '{' && text.data[first] != '[' && text.data[first] != '"';
 }

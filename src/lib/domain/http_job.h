@@ -31,3 +31,6 @@ enum http_body { HTTP_BODY_EMPTY, HTTP_BODY_JSON, HTTP_BODY_TEXT, HTTP_BODY_UNUS
  * order mark in *ret_text, or for HTTP_BODY_UNUSABLE, the reason in *ret_why. */
 enum http_body http_job_read_body(struct slice tail, uint64_t total_bytes, struct slice *ret_text,
                                   struct errtext *ret_why);
+/* Returns true if the body, given as for http_job_read_body(), is clearly not meant as JSON, such
+ * as a page or an image. Only the end of a large body is known. */
+bool http_job_is_document(struct slice tail, uint64_t total_bytes);

@@ -261,6 +261,18 @@ def test_dependents(c, w):
         late = w.wait(w.node.client.submit(dependent(alone.id)).job_id)
         c.check("and a later dependent does not start", late.failure_reason == PB.FAILURE_REASON_START and
                 why in late.failure_message and alone.id in late.failure_message, late)
+    page = b"<html>" + b"x" * 70_000 + b"</html>\n"
+    for body, fields in ((page, {}), (b'"a","b"\n' * 9000, {}), (b"\x89PNG\r\n", {}), (b"pin 12345678", signed)):
+        first, second = pair(body, **fields)
+        c.equal(f"the document {body[:12]!r} is omitted, with a reason",
+                (first.state, bool(first.result_error), second.output_tail), (rpc.COMPLETED, True, b"{}\n"))
+        c.equal("unless the result is required", [j.state for j in pair(body, require_result=True, **fields)],
+                [rpc.FAILED, rpc.CANCELLED])
+    for strict, state in ((False, rpc.COMPLETED), (True, rpc.FAILED)):
+        alone = w.run("/alone", (200, page), http_fields={"require_result": strict})
+        c.equal(f"a page and its later dependent, with require_result {strict}",
+                (bool(alone.result_error), w.wait(w.node.client.submit(dependent(alone.id)).job_id).state),
+                (strict, state))
     c.check("job get says that there is no result",
             "no result" in w.cluster.cli("job", "get", w.run("/alone", (200, large)).id)[1])
     cleanup = dependent(w.run("/alone", (200, large)).id, when=PB.DEPENDENCY_RULE_ALL_DONE)

@@ -60,6 +60,19 @@ static bool takes_results(const struct record_job *rec) {
            !read_http(&spec, &http) || http.send_inputs;
 }
 
+/* Returns true if dependents can start without the unusable response of the HTTP job @rec. An item
+ * cannot be omitted from the array of its step. */
+static bool is_optional(const struct record_job *rec) {
+    struct record_job_spec spec;
+    struct record_http http;
+    size_t at;
+
+    return rec->item_run == 0 &&
+           record_decode(&record_shape_job_spec, rec->spec, &spec, &at) == 0 &&
+           read_http(&spec, &http) && !http.require_result &&
+           http_job_is_document(rec->output_tail, rec->output_bytes);
+}
+
 /* Stores the result of the completed job @seq, with the record @rec, in *ret. Returns like
  * fsm_job_result(). */
 static int take_result(struct builder *b, uint64_t seq, const struct record_job *rec,
@@ -69,7 +82,7 @@ static int take_result(struct builder *b, uint64_t seq, const struct record_job 
     int r = fsm_job_result(rec, &b->record, ret, &why);
 
     job_id_format(seq, id);
-    if (r == FSM_RESULT_UNUSABLE)
+    if (r == FSM_RESULT_UNUSABLE && !is_optional(rec))
         errtext_set(&b->unusable, "the result of the dependency %s is unusable: %.200s; %s%s%.*s",
                     id, why.s, HTTP_JOB_RESULT_REMEDY,
                     rec->step.len > 0 ? ", and then rerun with --current --from " : "",
