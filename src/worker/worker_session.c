@@ -1,5 +1,6 @@
 /* Builds the worker's messages to the nodes and handles the messages from them. session.c manages
  * the connection itself. */
+#include "worker/keeper/plan.h"
 #include "worker/worker_impl.h"
 #include "lib/domain/field_rules.h"
 
@@ -118,6 +119,8 @@ static char *abilities(struct worker *w, struct arena *a) {
     if (r == 0)
         r = buf_printf(&words, "secrets workflows for_each params mail place:%" PRIx64 " ",
                        w->place);
+    if (r == 0 && access(SENDMAIL, X_OK) < 0)
+        r = buf_append_str(&words, "no_sendmail ");
     if (r == 0 && machine != 0)
         r = buf_printf(&words, "machine:%" PRIx64 " ", machine);
     if (r == 0 && identity_is_copy(w->data_path))

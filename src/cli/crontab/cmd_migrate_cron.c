@@ -124,7 +124,7 @@ static void print_differences(const struct import *m) {
         "  - Cron keeps running, and runs the entries that are added later, until you repeat this\n"
         "    command. To keep editing the crontabs instead, use \"chronos cron enable\".\n\n",
         import_worker(m)->slots,
-        m->has_sendmail && !m->o->mail_domain
+        m->has_sendmail && !m->o->mail_domain && !import_worker(m)->lacks_sendmail
             ? ""
             : "  - Mail has another subject and sender, and at most the last 64 KiB of the "
               "output.\n"

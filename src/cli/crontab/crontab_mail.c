@@ -226,6 +226,46 @@ static void use_sendmail(const struct import_entry *e) {
     e->spec->job->mail_to = (char *) (uintptr_t) now;
 }
 
+/* Returns true if the host of @e would have to mail an address from MAILTO, but has no sendmail.
+ * Recipients that the user has set since the import are not replaced. */
+static bool needs_cluster(const struct import *m, const struct import_entry *e) {
+    const char *now = crontab_recipients(e->spec), *set = e->spec->job->mail_to;
+    const bool changed = !e->stored || strcmp(now, crontab_recipients(e->stored)) != 0;
+
+    return import_worker(m)->lacks_sendmail && strchr(now, '@') &&
+           (changed || !set[0] || strcmp(set, now) == 0);
+}
+
+/* Chooses between the host's sendmail and the cluster's mail server for each entry. */
+static void take_preferring_host(struct receivers *r) {
+    Chronos__V1__ListNotifiersRequest req = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
+    struct client_error e = {.message = "the cluster has no mail server (notify.smtp)"};
+    struct import *m = r->m;
+    bool has_asked = false, is_unsent = false;
+
+    for (const struct import_entry *x = m->entries; x < m->entries + m->count; x++) {
+        const bool is_needed = needs_cluster(m, x);
+
+        if (is_needed && !has_asked) {
+            has_asked = true;
+            is_unsent =
+                cli_try(m->client, &req.base, &r->there, &e) != 0 || !r->there->has_mail_server;
+        }
+        if (is_needed && !is_unsent)
+            take(r, x);
+        /* If there is no notifier, the entry keeps mail_to, so that its runs raise an alarm. */
+        if (is_needed && !is_unsent && x->spec->notify && x->spec->notify->n_output_to > 0)
+            x->spec->job->mail_to = (char *) (uintptr_t) "";
+        else if (!is_needed || !x->spec->notify || x->spec->notify->n_output_to == 0)
+            use_sendmail(x);
+    }
+    if (is_unsent && r->io->out)
+        fprintf(stderr,
+                "chronos: MAILTO: the host has no sendmail, and the cluster cannot send the mail "
+                "instead: %s. Fix either, and repeat this command.\n",
+                e.message);
+}
+
 void crontab_mail_revert(struct import *m, const struct crontab_mail *mail) {
     for (size_t i = 0; i < mail->created.count; i++) {
         Chronos__V1__DeleteNotifierRequest req = CHRONOS__V1__DELETE_NOTIFIER_REQUEST__INIT;
@@ -236,25 +276,30 @@ void crontab_mail_revert(struct import *m, const struct crontab_mail *mail) {
     }
 }
 
-void crontab_mail_take(struct import *m, struct crontab_mail *io) {
-    struct receivers r = {.m = m, .io = io, .domain = m->o->mail_domain};
+/* Lets the cluster mail the output of all entries. */
+static void take_all(struct receivers *r) {
+    struct import *m = r->m;
 
-    if (m->has_sendmail && !r.domain) {
-        for (size_t i = 0; i < m->count; i++)
-            use_sendmail(&m->entries[i]);
-        return;
-    }
-    io->created.items = must_have(arena_alloc(&m->arena, CREATED_MAX * sizeof(char *)));
-    if (!r.domain && m->is_local)
-        r.domain = local_mail_domain(&m->arena);
+    if (!r->domain && m->is_local)
+        r->domain = local_mail_domain(&m->arena);
     for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++) {
         if (!crontab_recipients(e->spec)[0] && !(e->stored && crontab_recipients(e->stored)[0]))
             continue;
-        if (!r.there && !fetch(&r))
+        if (!r->there && !fetch(r))
             break;
         e->spec->job->mail_to = (char *) (uintptr_t) "";
-        take(&r, e);
+        take(r, e);
     }
+}
+
+void crontab_mail_take(struct import *m, struct crontab_mail *io) {
+    struct receivers r = {.m = m, .io = io, .domain = m->o->mail_domain};
+
+    io->created.items = must_have(arena_alloc(&m->arena, CREATED_MAX * sizeof(char *)));
+    if (m->has_sendmail && !r.domain)
+        take_preferring_host(&r);
+    else
+        take_all(&r);
     if (io->lacks_server && io->out)
         fputs(
             "Cron mails the output of entries, but the cluster has no mail server. Set this in "

@@ -15,7 +15,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define SENDMAIL "/usr/sbin/sendmail"
 #define BODY_BYTES_MAX (8U << 20) /* below the default limits of Postfix and Exim */
 #define WAIT_S 30
 #define LOOK_MS 5

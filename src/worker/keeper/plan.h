@@ -11,6 +11,8 @@
 #include "platform/process/cgroup.h"
 #include "platform/process/spawn.h"
 
+#define SENDMAIL "/usr/sbin/sendmail"
+
 /* This variable lists the declared parameters, separated by spaces. */
 #define KEEPER_ENV_PARAMS "CHRONOS_PARAMS"
 

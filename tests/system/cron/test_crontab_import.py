@@ -11,15 +11,16 @@ import socket
 
 from tests.system.lib import checks
 from tests.system.lib.fixture import Fixture
-from tests.system.lib.receiver import Receiver
+from tests.system.lib.receiver import MailServer, Receiver
 
 ROOT = os.geteuid() == 0
 NEVER = "0 0 1 1 *"
 
 
 class Imports(Fixture):
-    def __init__(self):
+    def __init__(self, *flags):
         super().__init__(1, workers=False, flags=(
+            *flags,
             "--worker.lease", "3s", "--worker.heartbeat_interval", "500ms", "--notify.allow_addresses", "127.0.0.1"))
         self.tab = self.dir / "tab"
         self.worker = None
@@ -263,11 +264,34 @@ def test_export(c, w):
     w.clear()
 
 
+def test_without_sendmail(c):
+    if os.path.exists("/usr/sbin/sendmail"):
+        c.skip("mail through the cluster", "this host has sendmail")
+        return
+    smtp, tab = MailServer(), f"MAILTO=ops@example.test\n# chronos: loud\n{NEVER} echo disk full\n"
+    w = Imports("--notify.smtp", smtp.url, "--notify.mail_from", "chronos@example.test")
+    w.imports(tab)
+    w.run("loud")
+    c.require("the cluster sends the mail", checks.wait_for(lambda: smtp.mails, 20))
+    c.equal("with the output", [(to, b"disk full" in text) for _, to, text in smtp.mails], [(["ops@example.test"], True)])
+    spec = w.specs()["loud"]
+    c.equal("and the host does not", spec["job"].get("mail_to", ""), "")
+    c.check("a repeated import changes nothing", "1 unchanged" in w.imports(tab)[1])
+    w.imports(tab.replace("ops@example.test", "root"))
+    c.equal("a local user is left to the host", (w.specs()["loud"]["job"]["mail_to"], w.specs()["loud"].get("notify")),
+            ("root", None))
+    w.ok("schedule", "update", "loud", "--mail-to", "ops@example.test", "-l", "crontab.mailto=ops@example.test")
+    w.imports(tab)
+    c.equal("an import converts a schedule of release 0.5.0", w.specs()["loud"], spec)
+    w.cluster.stop()
+
+
 def main():
     w = Imports()
     checks.run(*checks.bind(w, test_standard_input, test_users, test_overrides, test_odd_entries, test_many_recipients,
                             test_earlier_release, test_rename, test_hosts, test_missed, test_background, test_reboot,
-                            test_output_event, test_environment, test_export), on_failure=w.cluster.print_logs)
+                            test_output_event, test_environment, test_export), test_without_sendmail,
+               on_failure=w.cluster.print_logs)
 
 
 if __name__ == "__main__":

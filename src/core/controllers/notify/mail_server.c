@@ -1,8 +1,13 @@
 /* Raises an alarm on a follower that could not send the cluster's email if it became the leader. A
- * leader reports its failed deliveries instead. Thread: the loop. */
+ * leader reports its failed deliveries instead. Also marks the workers that cannot send mail in the
+ * cluster status. Thread: the loop. */
 #include "core/controllers/duties.h"
 
+#include "base/words.h"
+
 #include "chronos/v1/notify_service.pb-c.h"
+
+#include <string.h>
 
 #define ARENA_BYTES_MAX ((size_t) 1024 * 1024)
 
@@ -52,6 +57,19 @@ static const struct alarm *alarm_of(const struct replica *r) {
     return &mail_server_of(r)->alarm;
 }
 
+/* The controller of leases has listed the workers, because it comes earlier in the table. */
+static bool status(struct replica *r, _unused_ struct arena *a,
+                   Chronos__V1__GetClusterStatusResponse *s) {
+    for (size_t i = 0; i < s->n_workers; i++) {
+        const struct fsm_worker *w = fsm_worker_find(replica_fsm(r), s->workers[i]->id);
+
+        s->workers[i]->lacks_sendmail =
+            w && w->abilities &&
+            words_have(w->abilities, ' ', "no_sendmail", strlen("no_sendmail"));
+    }
+    return true;
+}
+
 const struct replica_duty mail_server_duty = {
     .state_bytes = sizeof(struct mail_server),
     .kept_bytes = sizeof(struct mail_server), /* only a follower uses it */
@@ -59,4 +77,5 @@ const struct replica_duty mail_server_duty = {
     .applied = applied,
     .led = changed,
     .jumped = changed,
-    .alarm = alarm_of};
+    .alarm = alarm_of,
+    .status = status};
