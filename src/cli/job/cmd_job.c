@@ -2,6 +2,7 @@
 #include "cli/job/cli_job.h"
 
 #include "cli/commands.h"
+#include "lib/domain/job_id.h"
 
 #include "chronos/v1/schedule_service.pb-c.h"
 
@@ -47,7 +48,7 @@ int cli_job_fetch_newest(struct client *c, const char *id, Chronos__V1__GetJobRe
     }
     if (r != 0)
         return r;
-    if (strcmp(reply->job->id, id) != 0)
+    if (!job_id_same(reply->job->id, id))
         fprintf(stderr, "%s%s was replaced by %s\n", isatty(STDERR_FILENO) ? "\r\x1b[K" : "", id,
                 reply->job->id);
     *ret = TAKE_PTR(reply);

@@ -2,6 +2,7 @@
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
+#include "lib/domain/job_id.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -41,7 +42,7 @@ static bool all_shown(const struct watcher *w) {
 
 static void note_end(struct watcher *w, const Chronos__V1__JobEvent *ev) {
     for (size_t i = 0; i < w->ids_count; i++)
-        if (job_state_is_terminal(ev->to) && strcmp(w->ids[i], ev->job_id) == 0)
+        if (job_state_is_terminal(ev->to) && job_id_same(w->ids[i], ev->job_id))
             w->watched[i] = WATCHED_SHOWN;
 }
 

@@ -70,7 +70,7 @@ static int run(void *values, char **rest, _unused_ size_t rest_count) {
     if (r != 0 && !v->job && !v->schedule && names_nothing(&e))
         r = ask(c, NULL, rest[0], &res, &e);
     if (r != 0) {
-        if (names_nothing(&e) && !v->job && !v->schedule && job_id_parse(rest[0], &seq) == 0)
+        if (names_nothing(&e) && !v->job && !v->schedule && job_id_parse_any(rest[0], &seq) == 0)
             e = of_job; /* this error reports whether retention removed the job */
         else if (names_nothing(&e) && !v->job && !v->schedule)
             (void) snprintf(e.message, sizeof(e.message), "there is no such job or schedule");

@@ -28,7 +28,7 @@ int workflow_fetch(struct client *c, const char *name, Chronos__V1__RunResponse 
     Chronos__V1__GetRunRequest by_id = CHRONOS__V1__GET_RUN_REQUEST__INIT, by_name = by_id;
     struct client_error e, ignored;
     uint64_t seq;
-    bool is_id = job_id_parse(name, &seq) == 0;
+    bool is_id = job_id_parse_any(name, &seq) == 0;
     int r;
 
     by_id.id = by_name.schedule = (char *) (uintptr_t) name;
@@ -87,11 +87,11 @@ void workflow_warn_if_run(struct client *c, const char *id) {
 
     req.id = (char *) (uintptr_t) id;
     /* The call fails for a job that is not a step, and on a node that predates workflows. */
-    if (try_call(c, &req.base, &res, &e) != 0 || strcmp(res->run->id, id) != 0)
+    if (try_call(c, &req.base, &res, &e) != 0 || !job_id_same(res->run->id, id))
         return;
     for (size_t i = 0; i < res->run->n_steps; i++) {
         jobs += !res->run->steps[i]->reused;
-        if (strcmp(res->run->steps[i]->job_id, id) == 0)
+        if (job_id_same(res->run->steps[i]->job_id, id))
             step = res->run->steps[i]->name;
     }
     if (step && jobs > 1)

@@ -1,5 +1,6 @@
 #include "lib/domain/job_id.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #define DIGITS_MAX 13 /* 32^13 > 2^64 */
@@ -53,4 +54,20 @@ int job_id_parse(const char *s, uint64_t *ret_seq) {
         return 1;
     *ret_seq = seq;
     return 0;
+}
+
+int job_id_parse_any(const char *s, uint64_t *ret_seq) {
+    char id[JOB_ID_BYTES_MAX];
+    int len = 0;
+
+    if (sscanf(s, JOB_WEBHOOK_ID_PREFIX "%15[0-9a-z]_%*[0-9]_%*16[0-9a-f]%n", id, &len) == 1 &&
+        len > 0 && s[len] == '\0')
+        return job_id_parse(id, ret_seq);
+    return job_id_parse(s, ret_seq);
+}
+
+bool job_id_same(const char *a, const char *b) {
+    uint64_t x, y;
+
+    return job_id_parse_any(a, &x) == 0 && job_id_parse_any(b, &y) == 0 && x == y;
 }

@@ -15,3 +15,13 @@ void job_id_format(uint64_t seq, char ret[JOB_ID_BYTES_MAX]);
 /* 0 with *ret_seq; 1 when @s is no well-formed id (canonical form only, so parse-print is
  * identity). */
 int job_id_parse(const char *s, uint64_t *ret_seq) _must_check_;
+
+/* The webhook-id of an HTTP job, "msg_ID_TIME_CLUSTER", can be used in place of its id. */
+#define JOB_WEBHOOK_ID_PREFIX "msg_"
+#define JOB_WEBHOOK_ID_BYTES_MAX 64
+
+/* Like job_id_parse(), but also accepts a webhook-id. Only a node can verify that such a value
+ * belongs to its cluster. */
+int job_id_parse_any(const char *s, uint64_t *ret_seq) _must_check_;
+/* Returns true if @a and @b, each an id or a webhook-id, contain the same id. */
+bool job_id_same(const char *a, const char *b);

@@ -21,6 +21,7 @@ import grpc
 from tests.system.lib import certificates, checks, processes, rpc
 from tests.system.lib.cluster import BIN, Cluster, silent_address, temporary_directory
 from tests.system.lib.fixture import Fixture
+from tests.system.lib.task_worker import post
 
 PB = rpc.job_pb
 QUICK = {"times": 2, "delay_ms": 10}
@@ -296,6 +297,26 @@ def test_dependents(c, w):
         c.equal(f"{name} needs no result", [j.state for j in pair(large, second)], [rpc.COMPLETED, state])
 
 
+def test_webhook_id(c, w):
+    job_id = w.submit("/named", hang)
+    name = checks.wait_for(lambda: w.of("/named"), 15)[0]["headers"]["webhook-id"]
+    c.equal("a receiver finds the job by its webhook-id", w.node.client.get(name).id, job_id)
+    prefix, created, cluster = name.rsplit("_", 2)
+    for other in (f"{prefix}_{created}_{int(cluster, 16) ^ 1:016x}", f"{prefix}_{int(created) + 1}_{cluster}"):
+        c.equal("the value of another cluster finds nothing",
+                [post(w.node.address, path, {"job_id": other})[0] for path in ("GetJob", "CancelJob")], [404, 404])
+    results = w.node.client.submit_many([rpc.noop(after=[name]), rpc.noop(after=[other])]).results
+    c.equal("it names a dependency", (list(w.node.client.get(results[0].job_id).after), results[1].code), ([job_id], 3))
+    with processes.start([BIN, "job", "watch", "-a", w.node.address, name], stdout=subprocess.DEVNULL) as watch:
+        c.equal("job cancel accepts it", w.cluster.cli("job", "cancel", name)[0], 0)
+        c.equal("job watch ends with the job", watch.wait(30), 0)
+    for command in (("job", "get"), ("job", "logs"), ("job", "logs", "-f"), ("job", "wait"), ("why",)):
+        expected, found = (w.cluster.cli(*command, x) for x in (job_id, name))
+        c.equal(f"{command} accepts it", (found[0], "replaced" in found[2]), (expected[0], False))
+    w.server.scripts["/named"] = [200]
+    c.equal("job retry accepts it", w.cluster.cli("job", "retry", name)[0], 0)
+
+
 def test_waiting(c, w):
     later = w.submit("/later", (429, b"", {"Retry-After": 1}), 200, retry=QUICK)
     date = email.utils.formatdate(time.time() + 3600, usegmt=True)
@@ -525,6 +546,6 @@ def test_lease(c):
 
 if __name__ == "__main__":
     checks.run(*checks.bind(HttpJobs(), test_request, test_statuses, test_one_request, test_trace_context,
-                            test_dependents,
+                            test_dependents, test_webhook_id,
                             test_waiting, test_limits, test_tls, test_bad_input, test_schedules, test_helper),
                test_guard, test_ids, test_lease)

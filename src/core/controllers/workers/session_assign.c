@@ -5,15 +5,14 @@
 #include "core/controllers/workers/session_internal.h"
 
 #include "core/controllers/workers/inputs.h"
+#include "core/controllers/workers/webhook_id.h"
 #include "core/controllers/secrets/sealing.h"
 #include "lib/domain/field_rules.h"
 #include "lib/domain/job_id.h"
 #include "core/fsm/record.h"
 #include "base/array.h"
-#include "base/codec.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -114,25 +113,18 @@ static int add_run(const struct record_job *rec, struct arena *arena,
     return 0;
 }
 
-/* Adds the fields that only the HTTP job @rec needs. Returns 0 or a negative error.
- *
- * Clusters with the same name and members share an id, so the webhook-id also has the job's time of
- * creation. A job from before a restore keeps its id, because its receiver may have seen it. */
+/* Adds the fields that only the HTTP job @rec needs. Returns 0 or a negative error. */
 static int add_http(struct worker_session *s, const struct fsm_job *j, const struct record_job *rec,
                     Chronos__Internal__V1__AssignmentBytes *a) {
     struct fsm *f = replica_fsm(s->replica);
-    const uint64_t cluster = rec->created_index <= fsm_begun_index(f)
-                                 ? fsm_earlier_cluster(f)
-                                 : get_be64(replica_cluster_id(s->replica));
     uint8_t *state = arena_alloc(&s->arena, rec->tracestate.len + 1);
     int r = rec->unique_id ? inputs_are_awaited(f, rec->item_run > 0 ? rec->member_of : j->seq) : 0;
 
     if (r < 0)
         return r;
     a->result_needed = r;
-    if (rec->unique_id)
-        a->webhook_id = arena_printf(&s->arena, "msg_%s_%" PRId64 "_%016" PRIx64,
-                                     a->attempt->job_id, rec->created_at_ms, cluster);
+    if (rec->unique_id && (a->webhook_id = arena_alloc(&s->arena, JOB_WEBHOOK_ID_BYTES_MAX)))
+        webhook_id_format(s->replica, j->seq, rec, a->webhook_id);
     if (!state || !a->webhook_id)
         return -ENOMEM;
     /* A worker of release 0.4.0 rejects a tab, which is equivalent to a space in this header. */

@@ -1,0 +1,113 @@
+#include "server/api/jobs/webhook_ids.h"
+
+#include "base/words.h"
+#include "core/controllers/workers/webhook_id.h"
+#include "server/api/api_impl.h"
+
+#include <string.h>
+
+#define LOOKUPS_MAX 1000 /* each reads a record, and the call cannot yield */
+
+/* The fields of requests and of JobSpec that contain job ids. */
+#define REQUEST_FIELDS "job_id job_ids id"
+#define SPEC_FIELDS "after after_run in_batch"
+
+struct resolver {
+    struct api_call *call;
+    enum access_verdict verdict;
+    size_t lookups;
+};
+
+/* Returns 0 if @text is the webhook-id of the job @seq, a positive value if not, or a negative
+ * error. */
+static int verify(struct replica *replica, uint64_t seq, const char *text) {
+    _cleanup_(arena_done) struct arena arena = {0};
+    char expected[JOB_WEBHOOK_ID_BYTES_MAX];
+    struct record_job rec;
+    int r;
+
+    arena_init(&arena, API_SCRATCH_BYTES_MAX);
+    r = fsm_read_job_flat(replica_fsm(replica), seq, &arena, &rec);
+    if (r != 0)
+        return r;
+    webhook_id_format(replica, seq, &rec, expected);
+    return !rec.unique_id || strcmp(text, expected) != 0;
+}
+
+/* Overwrites @text, the value of @field, with the job's id if it is a webhook-id. */
+static enum access_verdict resolve(struct resolver *x, const char *field, char *text,
+                                   bool in_spec) {
+    struct api_call *call = x->call;
+    uint64_t seq;
+    int r;
+
+    if (job_id_parse(text, &seq) == 0 || job_id_parse_any(text, &seq) != 0)
+        return ACCESS_YES;
+    if (++x->lookups > LOOKUPS_MAX) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "%s: a request may contain at most %d webhook-ids; use job ids", field,
+                 LOOKUPS_MAX);
+        return ACCESS_NO;
+    }
+    r = verify(call->api->replica, seq, text);
+    if (r == 0)
+        job_id_format(seq, text); /* the id is a part of the text, so it fits */
+    else if (r < 0)
+        api_fail_read(call, "a job", r);
+    else if (!call->is_fresh)
+        return ACCESS_ASK;
+    else if (!in_spec)
+        api_fail(call, RPC_NOT_FOUND, "%s: there is no job with the webhook-id %.64s", field, text);
+    return call->ended ? ACCESS_NO : ACCESS_YES;
+}
+
+static void resolve_fields(struct resolver *x, ProtobufCMessage *m) {
+    const bool in_spec = m && m->descriptor == &chronos__v1__job_spec__descriptor;
+
+    for (unsigned i = 0; m && i < m->descriptor->n_fields; i++) {
+        const ProtobufCFieldDescriptor *f = &m->descriptor->fields[i];
+        void *value = (char *) m + f->offset;
+        const void *quantifier = (char *) m + f->quantifier_offset;
+        const bool is_list = f->label == PROTOBUF_C_LABEL_REPEATED;
+
+        if (f->type != PROTOBUF_C_TYPE_STRING ||
+            !words_have(in_spec ? SPEC_FIELDS : REQUEST_FIELDS, ' ', f->name, strlen(f->name)))
+            continue;
+        for (size_t k = 0;
+             x->verdict == ACCESS_YES && k < (is_list ? *(const size_t *) quantifier : 1); k++)
+            x->verdict =
+                resolve(x, f->name, is_list ? (*(char ***) value)[k] : *(char **) value, in_spec);
+    }
+}
+
+enum access_verdict webhook_ids_resolve(struct api_call *call, ProtobufCMessage *request) {
+    const Chronos__V1__SubmitJobsRequest *many = (const void *) request;
+    const Chronos__V1__SubmitJobRequest *one = (const void *) request;
+    struct resolver x = {.call = call, .verdict = ACCESS_YES};
+    struct bytes *encoded;
+
+    if (call->request.len == 0 ||
+        !memmem(call->request.data, call->request.len, JOB_WEBHOOK_ID_PREFIX "j",
+                strlen(JOB_WEBHOOK_ID_PREFIX "j")))
+        return ACCESS_YES;
+    if (request->descriptor == &chronos__v1__submit_jobs_request__descriptor) {
+        for (size_t i = 0; i < many->n_jobs; i++)
+            resolve_fields(&x, (ProtobufCMessage *) many->jobs[i]->spec);
+    } else if (request->descriptor == &chronos__v1__submit_job_request__descriptor) {
+        resolve_fields(&x, (ProtobufCMessage *) one->spec);
+    } else {
+        resolve_fields(&x, request);
+    }
+    if (x.verdict != ACCESS_YES || x.lookups == 0)
+        return x.verdict;
+    /* The request is decoded again after a wait. */
+    encoded = api_pack(request);
+    if (!encoded) {
+        api_fail_memory(call);
+        return ACCESS_NO;
+    }
+    (void) bytes_unref(call->kept);
+    call->kept = encoded;
+    call->request = bytes_slice(encoded);
+    return ACCESS_YES;
+}
