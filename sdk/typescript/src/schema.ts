@@ -102,8 +102,10 @@ export interface Http {
   pollMs: number;
   /** If true, the body is the JSON object {"inputs": ..., "params": ...} with the results of the job's dependencies and the parameters of its run. With the rule ALL_DONE or ANY_FAILED, it also has "upstreamFailures", and with Step.forEach, "item". It cannot be combined with body. */
   sendInputs: boolean;
-  /** If true, the job has no result, and its dependents receive null. Otherwise, a job with dependents fails if the body of its response cannot be passed on, for example because it exceeds 64 KiB. It requires feature level 5. */
+  /** If true, the job has no result, and its dependents receive null. Otherwise, a job with dependents fails if its response looks like JSON and cannot be passed on, for example because it exceeds 64 KiB. It requires feature level 5. */
   noResult: boolean;
+  /** If true, a job with dependents fails for any response that cannot be passed on. Otherwise, their inputs omit such a response unless it looks like JSON. It requires feature level 6. */
+  requireResult: boolean;
 }
 
 /** Batch is a job that stands for a group of other jobs, its members. No worker receives it. It is PENDING until it has been closed and all members have finished. It then completes if all members have completed, and fails otherwise. Of the other fields of JobSpec, a batch can have only name, queue and labels. */

@@ -219,8 +219,13 @@ static void use_sendmail(const struct import_entry *e) {
 
     if (!changed && e->spec->job->mail_to[0])
         return;
-    if (rule && !e->spec->job->mail_to[0])
+    if (rule && !e->spec->job->mail_to[0]) {
+        /* The previous addresses in MAILTO also received the failures. */
+        if (changed && rule->n_output_to > 0 && e->stored &&
+            strchr(crontab_recipients(e->stored), '@'))
+            rule->n_to = 0;
         rule->n_output_to = 0;
+    }
     if (rule && chronos__v1__notify_rule__get_packed_size(rule) == 0)
         e->spec->notify = NULL;
     e->spec->job->mail_to = (char *) (uintptr_t) now;

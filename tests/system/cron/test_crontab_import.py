@@ -273,7 +273,8 @@ def test_without_sendmail(c):
     w.imports(tab)
     w.run("loud")
     c.require("the cluster sends the mail", checks.wait_for(lambda: smtp.mails, 20))
-    c.equal("with the output", [(to, b"disk full" in text) for _, to, text in smtp.mails], [(["ops@example.test"], True)])
+    c.equal("with the output", [(to, b"disk full" in text) for _, to, text in smtp.mails],
+            [(["ops@example.test"], True)])
     spec = w.specs()["loud"]
     c.equal("and the host does not", spec["job"].get("mail_to", ""), "")
     c.check("a repeated import changes nothing", "1 unchanged" in w.imports(tab)[1])

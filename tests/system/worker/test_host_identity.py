@@ -133,7 +133,8 @@ def test_restarts(c, w):
         for count in range(1, 6):
             worker = w.cluster.start_worker(name, "--drain", "100ms", "--label", f"init={name}", prefix=[
                 "unshare", "--mount", "sh", "-c", 'mount --bind "$0" /run && PATH=/run:$PATH exec "$@"', str(run)])
-            c.require(f"{name}: attempt {count} starts", checks.wait_for(lambda n=count: starts.stat().st_size == n, 30))
+            c.require(f"{name}: attempt {count} starts",
+                      checks.wait_for(lambda n=count: starts.stat().st_size == n, 30))
             worker.terminate()
             worker.wait(30)
         return w.json("job", "get", job)["state"].removeprefix("JOB_STATE_")
@@ -164,7 +165,6 @@ def main():
     checks.need_root("to create namespaces")
     w = World()
     checks.run(*checks.bind(w, test_identity, test_copy, test_warnings, test_exit_codes, test_reboots, test_restarts,
-                            
                             test_service_status),
                on_failure=lambda: print((w.dir / "w.log").read_text()[-3000:]))
 
