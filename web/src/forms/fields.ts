@@ -126,6 +126,7 @@ const labels: Texts = {
   'job.http_poll': 'Poll interval',
   'job.http_send_inputs': 'Send inputs',
   'job.http_no_result': 'No result',
+  'job.http_require_result': 'Require result',
   'job.name': 'Job name',
   'job.labels': 'Job labels',
   'job.env': 'Environment',
