@@ -32,10 +32,12 @@ def run_script(root: pathlib.Path, script: pathlib.Path, log: pathlib.Path) -> i
         checks.skip_script(f"the npm packages of {script.parent} could not be installed")
     command = [sys.executable, str(HERE / "observe.py"), str(script)] if script.suffix == ".py" else \
         suite.script_command(script)
-    command = [str(root / "tools/with_cluster.sh"), BIN, *command] if suite.needs_cluster(script) else [*command, BIN]
-    # SCENARIOS would select only some parts. A script with fixed ports gets a range that no other test can draw.
-    env = {name: value for name, value in os.environ.items() if name != "SCENARIOS"}
-    env.update(PYTHONPATH=str(root), BASE_PORT=str(free_base_port()))
+    needs_cluster = suite.needs_cluster(script)
+    command = [str(root / "tools/with_cluster.sh"), BIN, *command] if needs_cluster else [*command, BIN]
+    # SCENARIOS would select only some parts.
+    env = {name: value for name, value in os.environ.items() if name != "SCENARIOS"} | {"PYTHONPATH": str(root)}
+    if needs_cluster or script.suffix == ".sh":  # The other scripts reserve their own ports.
+        env["BASE_PORT"] = str(free_base_port())
     if script.name == "test_interop.js":  # This script ignores its argument.
         env["CHRONOS_BIN"] = BIN
     log.unlink(missing_ok=True)
