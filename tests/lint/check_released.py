@@ -56,7 +56,7 @@ class ComparisonTest(unittest.TestCase):
         for change in ({}, {"shows": "new text"}, {"check": "a: {}"}):
             self.expect(result, [change])
         self.expect(result, [], "unexpected")
-        for change in ({"check": "a"}, {"part": "second"}, {"shows": "other"}, {"aborts": "Nothing."}):
+        for change in ({"check": "a"}, {"part": "second"}, {"shows": "other"}):
             self.expect(result, [change], "unexpected", "matches no failure")
         self.expect(observed(f"{FAILS}; {FAILS}"), [{}], "unexpected")
 

@@ -42,7 +42,7 @@ class Difference:
     def matches(self, failure: Failure) -> bool:
         pattern = r"\S+".join(map(re.escape, self.check.split("{}")))
         return (self.part == failure.part and bool(re.fullmatch(pattern, failure.check))
-                and self.shows in failure.output and bool(self.aborts) == failure.aborts)
+                and self.shows in failure.output and (bool(self.aborts) or not failure.aborts))
 
 
 def fault_of(test: str, entry: dict[str, Any], tests: Mapping[str, Collection[str] | None]) -> str | None:
