@@ -3,6 +3,7 @@
 #include "core/fsm/secrets/secrets.h"
 
 #include "core/fsm/fsm_state.h"
+#include "lib/domain/job_id.h"
 #include "sim/checkers/reopen.h"
 
 #include "chronos/internal/v1/raft.pb-c.h"
@@ -23,7 +24,8 @@ static void open_fsm(struct fixture *x) {
 }
 
 void fixture_init(struct fixture *x, const struct fsm_options *o) {
-    *x = (struct fixture){.now_ms = 1000000, .term = 1};
+    *x = (struct fixture){.now_ms = 1000000, .term = 1, .queue = "default"};
+    arena_init(&x->arena, SIZE_MAX / 2);
     if (o)
         x->options = *o;
     assert_int_equal(kv_mem_new(0, &x->kv), 0);
@@ -48,6 +50,7 @@ static void close_fsm(struct fixture *x) {
 void fixture_done(struct fixture *x) {
     close_fsm(x);
     x->kv->ops->close(x->kv);
+    arena_done(&x->arena);
 }
 
 void fixture_reopen(struct fixture *x) {
@@ -59,6 +62,34 @@ void fixture_crash(struct fixture *x, size_t keep_unflushed) {
     close_fsm(x);
     kv_mem_crash(x->kv, keep_unflushed);
     open_fsm(x);
+}
+
+void fixture_begin(struct fixture *x, struct fixture_setup setup) {
+    fixture_init(x, &setup.options);
+    if (setup.now_ms > 0)
+        x->now_ms = setup.now_ms;
+    if (setup.term > 0)
+        x->term = setup.term;
+    if (setup.queue)
+        x->queue = setup.queue;
+    if (setup.node_level > 0)
+        fixture_form_cluster(x, setup.node_level);
+    if (setup.level > 1)
+        fixture_set_level(x, setup.level);
+    if (setup.slots > 0)
+        assert_int_equal(fixture_register(x, "w1", 7, setup.slots), FSM_OK);
+}
+
+void fixture_end(struct fixture *x) {
+    fsm_check_invariants(x->f);
+    fixture_done(x);
+}
+
+void fixture_restart(struct fixture *x) {
+    fsm_check_invariants(x->f);
+    assert_int_equal(fsm_write_back(x->f), 0);
+    fixture_reopen(x);
+    fsm_check_invariants(x->f);
 }
 
 int fixture_apply(struct fixture *x, const struct bytes *command) {
@@ -89,10 +120,7 @@ struct bytes *cmd_submit(const char *spec, const char *key, const char *hash, ui
 
 struct bytes *cmd_submit_spec(const Chronos__V1__JobSpec *spec, uint32_t max_attempts,
                               int64_t now_ms) {
-    Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
-    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
     Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
-    Chronos__Internal__V1__SubmitJobItem *items[] = {&item};
     char queue[] = "default";
     uint8_t packed[32768];
 
@@ -105,25 +133,14 @@ struct bytes *cmd_submit_spec(const Chronos__V1__JobSpec *spec, uint32_t max_att
     item.on_each = spec->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH;
     item.idempotency_key = pb_text(spec->name); /* for tests that repeat it */
     item.request_hash = pb_binary(spec->name);
-    body.items = items;
-    body.n_items = 1;
-    c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
-    c.submit_job = &body;
-    return fixture_encode(&c, now_ms);
+    return COMMAND_OF(SUBMIT_JOB, SubmitJob, item, now_ms);
 }
 
 struct bytes *cmd_retry(uint64_t seq, int64_t now_ms) {
-    Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
-    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
     Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
-    Chronos__Internal__V1__SubmitJobItem *items[] = {&item};
 
     item.retry_of = seq;
-    body.items = items;
-    body.n_items = 1;
-    c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
-    c.submit_job = &body;
-    return fixture_encode(&c, now_ms);
+    return COMMAND_OF(SUBMIT_JOB, SubmitJob, item, now_ms);
 }
 
 struct bytes *cmd_due(int64_t now_ms) {
@@ -511,6 +528,108 @@ enum fsm_code fixture_do(struct fixture *x, struct bytes *command) {
     (void) bytes_unref(command);
     assert_int_equal(x->out->results_count, 1);
     return x->out->results[0].code;
+}
+
+void fixture_set_level(struct fixture *x, uint32_t level) {
+    fixture_ok(x, cmd_set_feature_level(level, x->now_ms));
+}
+
+void fixture_form_cluster(struct fixture *x, uint32_t node_level) {
+    fixture_config(x, config_of((const uint64_t[]){1}, 1));
+    fixture_ok(x, cmd_set_node(1, 0xd1, "", "", node_level, x->now_ms));
+}
+
+#define SPEC_BYTES_MAX 4096
+
+/* Encodes the JobSpec of @job into @out, and returns its length. */
+static size_t pack_job(const struct job_args *job, uint8_t out[SPEC_BYTES_MAX]) {
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
+    Chronos__V1__Retry retry = CHRONOS__V1__RETRY__INIT;
+    char ids[FSM_AFTER_MAX + 1][JOB_ID_BYTES_MAX], *after[FSM_AFTER_MAX + 1];
+
+    spec.after = after;
+    spec.n_after = job->after > 0 ? 1 : job->upstreams_count;
+    assert_true(spec.n_after <= ARRAY_LEN(after));
+    for (size_t i = 0; i < spec.n_after; i++) {
+        job_id_format(job->after > 0 ? job->after : job->upstreams[i], ids[i]);
+        after[i] = ids[i];
+    }
+    spec.when = (Chronos__V1__DependencyRule) job->when;
+    unique.key = pb_text(job->unique);
+    unique.on_conflict = job->on_conflict;
+    spec.unique = job->unique ? &unique : NULL;
+    spec.retry = job->retry ? &retry : NULL;
+    spec.queue = pb_text(job->queue);
+    spec.limit_key = pb_text(job->limit_key);
+    spec.host = pb_text(job->host);
+    spec.require = pb_text(job->require);
+    spec.run_at_ms = job->run_at_ms;
+    spec.delay_ms = job->delay_ms;
+    spec.max_delay_ms = job->max_delay_ms;
+    spec.head_start_ms = job->head_start_ms;
+    spec.queue_timeout_ms = job->queue_timeout_ms;
+    spec.run_timeout_ms = job->run_timeout_ms;
+    spec.total_timeout_ms = job->total_timeout_ms;
+    spec.kill_grace_ms = job->kill_grace_ms;
+    spec.lost_after_ms = job->lost_after_ms;
+    assert_true(chronos__v1__job_spec__get_packed_size(&spec) <= SPEC_BYTES_MAX);
+    return chronos__v1__job_spec__pack(&spec, out);
+}
+
+const struct fsm_result *fixture_try_job(struct fixture *x, struct job_args job) {
+    Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
+    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
+    Chronos__Internal__V1__Caller caller = CHRONOS__INTERNAL__V1__CALLER__INIT;
+    Chronos__Internal__V1__LogCommand c = LOG_COMMAND(SUBMIT_JOB, submit_job, &body);
+    Chronos__Internal__V1__SubmitJobItem *items[] = {&item};
+    uint8_t packed[SPEC_BYTES_MAX];
+
+    assert_true(x->caller || !job.scoped);
+    if (!job.queue)
+        job.queue = x->queue;
+    item.spec = (ProtobufCBinaryData){.len = pack_job(&job, packed), .data = packed};
+    item.queue = pb_text(job.queue);
+    item.max_attempts = job.max_attempts;
+    item.idempotency_key = pb_text(job.idempotency_key);
+    if (job.idempotency_key)
+        item.request_hash = item.spec;
+    body.items = items;
+    body.n_items = 1;
+    caller.name = pb_text(x->caller);
+    caller.scoped = job.scoped;
+    c.caller = x->caller ? &caller : NULL;
+    (void) fixture_do(x, fixture_encode(&c, x->now_ms));
+    return x->out->results;
+}
+
+uint64_t fixture_add_job(struct fixture *x, struct job_args job) {
+    assert_int_equal(fixture_try_job(x, job)->code, FSM_OK);
+    return x->out->results[0].job_seq;
+}
+
+Chronos__Internal__V1__JobRecord *fixture_read_job(struct fixture *x, uint64_t seq) {
+    Chronos__Internal__V1__JobRecord *rec = NULL;
+
+    assert_int_equal(fsm_read_job(x->f, seq, &x->arena, &rec), 0);
+    return rec;
+}
+
+uint64_t fixture_newest_job(const struct fixture *x) {
+    return fsm_next_seq(x->f) - 1;
+}
+
+enum fsm_code fixture_submit_spec(struct fixture *x, const Chronos__V1__JobSpec *spec) {
+    return fixture_do(x, cmd_submit_spec(spec, 3, x->now_ms));
+}
+
+uint64_t fixture_add_spec(struct fixture *x, const Chronos__V1__JobSpec *spec) {
+    assert_int_equal(fixture_submit_spec(x, spec), FSM_OK);
+    return x->out->results[0].job_seq;
+}
+
+enum fsm_code fixture_submit_key(struct fixture *x, const char *key, const char *hash) {
+    return fixture_do(x, cmd_submit("a spec", key, hash, 1, x->now_ms));
 }
 
 enum fsm_code fixture_submit(struct fixture *x, uint32_t max_attempts) {

@@ -1,12 +1,19 @@
 /* A state machine over kv_mem and short ways to build and apply commands. Tests only. */
 #pragma once
 
+#include "base/arena.h"
 #include "core/fsm/command.h"
 #include "core/fsm/fsm.h"
 #include "unit/core/fsm/log_commands.h"
 #include "sim/fakes/kv_mem.h"
 
 #include "chronos/v1/notify.pb-c.h"
+
+#define O(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
+#define S(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
+#define FAILURE_REASON(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
+#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
+#define CONFLICT(x) CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_##x
 
 struct fixture {
     struct kv *kv;
@@ -16,7 +23,40 @@ struct fixture {
     uint64_t term;
     const struct fsm_output *out; /* of the last apply */
     struct errtext err;
+    struct arena arena; /* for the records that a test reads */
+    const char *queue;  /* of a job whose job_args name no queue */
+    const char *caller; /* the name of the token that submits job_args, or NULL */
 };
+
+/* The initial state of a test. A field that is 0 keeps the default of fixture_init(). */
+struct fixture_setup {
+    struct fsm_options options;
+    int64_t now_ms;
+    uint64_t term;
+    const char *queue;
+    uint32_t node_level; /* forms a cluster of node 1, which supports this feature level */
+    uint32_t level;      /* the feature level */
+    uint32_t slots;      /* registers the worker w1, in incarnation 7 */
+};
+
+/* A job to submit. The fields are those of JobSpec and SubmitJobItem, unless a comment says
+ * otherwise. */
+struct job_args {
+    const char *queue, *idempotency_key, *limit_key, *host, *require;
+    const char *unique; /* the unique key */
+    Chronos__V1__UniqueConflict on_conflict;
+    uint64_t after; /* the only upstream job; use `upstreams` for several */
+    const uint64_t *upstreams;
+    size_t upstreams_count;
+    int when;
+    uint32_t max_attempts;
+    bool retry;  /* the job has the default retry policy */
+    bool scoped; /* the token of fixture.caller has a scope */
+    int64_t run_at_ms, delay_ms, max_delay_ms, head_start_ms;
+    int64_t queue_timeout_ms, run_timeout_ms, total_timeout_ms, kill_grace_ms, lost_after_ms;
+};
+
+#define JOB(...) ((struct job_args){__VA_ARGS__})
 
 void fixture_init(struct fixture *x, const struct fsm_options *o);
 /* Fails the test if a reopened state machine would differ from the live one (reopen.h). The three
@@ -26,6 +66,14 @@ void fixture_done(struct fixture *x);
 /* Close, optionally cut the power keeping @keep batches, open again. */
 void fixture_reopen(struct fixture *x);
 void fixture_crash(struct fixture *x, size_t keep_unflushed);
+
+/* Calls fixture_init(), and applies the commands that @setup describes. */
+void fixture_begin(struct fixture *x, struct fixture_setup setup);
+/* Checks the invariants, and calls fixture_done(). */
+void fixture_end(struct fixture *x);
+/* Writes the state back and reopens it, like a node that restarts. Checks the invariants before and
+ * after. */
+void fixture_restart(struct fixture *x);
 
 /* Apply ready-made bytes at the next index; returns fsm_apply's result. */
 int fixture_apply(struct fixture *x, const struct bytes *command);
@@ -107,6 +155,25 @@ struct kv *fixture_copy_store(struct kv *from, uint64_t installed_index, uint64_
 
 /* Apply and free; the result must be 0. Returns the code of the only item. */
 enum fsm_code fixture_do(struct fixture *x, struct bytes *command);
+/* Like fixture_do(), but fails the test unless the code is FSM_OK. */
+#define fixture_ok(x, command) assert_int_equal(fixture_do(x, command), FSM_OK)
+void fixture_set_level(struct fixture *x, uint32_t level);
+/* Makes node 1, which supports feature levels up to @node_level, the only voter. */
+void fixture_form_cluster(struct fixture *x, uint32_t node_level);
+
+/* Submits @job and returns the result, which is valid until the next command. */
+const struct fsm_result *fixture_try_job(struct fixture *x, struct job_args job);
+/* Submits @job, which must be accepted, and returns its number. */
+uint64_t fixture_add_job(struct fixture *x, struct job_args job);
+/* Returns the record of the job @seq, which must exist. It is allocated from x->arena. */
+Chronos__Internal__V1__JobRecord *fixture_read_job(struct fixture *x, uint64_t seq);
+/* Returns the number of the job that was created last. */
+uint64_t fixture_newest_job(const struct fixture *x);
+enum fsm_code fixture_submit_spec(struct fixture *x, const Chronos__V1__JobSpec *spec);
+/* Submits @spec, which must be accepted, and returns the number of the job. */
+uint64_t fixture_add_spec(struct fixture *x, const Chronos__V1__JobSpec *spec);
+/* These two submit a spec that cannot be decoded. */
+enum fsm_code fixture_submit_key(struct fixture *x, const char *key, const char *hash);
 enum fsm_code fixture_submit(struct fixture *x, uint32_t max_attempts);
 /* Worker @id of node 1, holding nothing. */
 enum fsm_code fixture_register(struct fixture *x, const char *id, uint64_t incarnation,

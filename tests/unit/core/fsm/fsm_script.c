@@ -6,8 +6,6 @@
 
 #include <cmocka.h>
 
-#define O(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
-
 static void add(struct fsm_script *s, struct bytes *b) {
     assert_true(s->count < ARRAY_LEN(s->commands));
     s->commands[s->count++] = b;

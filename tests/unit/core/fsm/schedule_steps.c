@@ -15,6 +15,18 @@ void steps_begin(struct fixture *x) {
     assert_int_equal(fixture_do(x, cmd_register(WORKER, 1, 5000, 1, NULL, 0, x->now_ms)), FSM_OK);
 }
 
+void steps_begin_at(struct fixture *x, uint32_t level) {
+    steps_begin(x);
+    if (level > 1)
+        fixture_set_level(x, level);
+}
+
+void steps_begin_cluster(struct fixture *x) {
+    steps_begin(x);
+    fixture_form_cluster(x, 2);
+    fixture_set_level(x, 2);
+}
+
 void steps_end(struct fixture *x) {
     fsm_check_invariants(x->f);
     fixture_reopen(x); /* nothing written: an empty store */
@@ -84,6 +96,12 @@ void steps_end_job(struct fixture *x, uint64_t job, enum ending how) {
     }
     assert_null(fsm_job_find(x->f, job));
     fsm_check_invariants(x->f);
+}
+
+uint64_t steps_run_to_end(struct fixture *x, uint64_t job, enum ending how) {
+    (void) steps_run_job(x, job);
+    steps_end_job(x, job, how);
+    return job;
 }
 
 Chronos__Internal__V1__ScheduleRecord *steps_record(struct fixture *x, uint64_t seq,

@@ -5,14 +5,16 @@
 
 #include <stddef.h>
 
-#define O(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
-#define S(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 #define WORKER "w1"
 
 enum ending { SUCCESS, FAILURE, CANCEL, LOSS, ENDINGS };
 
 /* A state machine with a worker of many slots; the clock is at 1,000 s. */
 void steps_begin(struct fixture *x);
+/* The same at the feature level @level. */
+void steps_begin_at(struct fixture *x, uint32_t level);
+/* The same at level 2, in a cluster of one node. */
+void steps_begin_cluster(struct fixture *x);
 void steps_end(struct fixture *x);
 uint64_t steps_put(struct fixture *x, const struct put_args *p);
 /* The clock to @tick_s, and that tick decided. */
@@ -23,6 +25,8 @@ void steps_assert_waits(const struct fsm_tick *t, int64_t tick_s, uint64_t behin
 uint64_t steps_run_job(struct fixture *x, uint64_t job);
 /* The running @job ends; what that started is in x->out. */
 void steps_end_job(struct fixture *x, uint64_t job, enum ending how);
+/* Starts and finishes @job, and returns it. */
+uint64_t steps_run_to_end(struct fixture *x, uint64_t job, enum ending how);
 Chronos__Internal__V1__ScheduleRecord *steps_record(struct fixture *x, uint64_t seq,
                                                     struct arena *arena);
 enum fsm_code steps_pause(struct fixture *x, const char *name, bool on, int64_t until_ms);

@@ -14,8 +14,6 @@
 
 #include <cmocka.h>
 
-#define O(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
-
 #define SAMPLES 22
 
 static void samples(struct bytes *ret[SAMPLES]) {

@@ -12,10 +12,6 @@
 
 #include "core/fsm/record.h"
 
-#define S(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
-#define O(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
-#define R(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
-
 /* Goal: the ordinary life of a job, with its events, counters and record. */
 static void test_life(void **state) {
     Chronos__Internal__V1__JobRecord *rec;
@@ -95,8 +91,7 @@ static void test_assign_refusals(void **state) {
     assert_int_equal(x.out->events_count, 0);
     fsm_digest(x.f, after);
     assert_memory_equal(before, after, 16);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: what is stale, repeated or meaningless changes nothing: equal digest, no event. */
@@ -143,9 +138,9 @@ static void test_outcomes(void **state) {
     } cases[] = {
         {O(COMPLETED), false, S(COMPLETED), 0},
         {O(COMPLETED), true, S(COMPLETED), 0},
-        {O(FAILED), false, S(FAILED), R(EXIT_CODE)},
-        {O(FAILED), true, S(FAILED), R(EXIT_CODE)},
-        {O(CANCELLED), false, S(FAILED), R(SIGNAL)},
+        {O(FAILED), false, S(FAILED), FAILURE_REASON(EXIT_CODE)},
+        {O(FAILED), true, S(FAILED), FAILURE_REASON(EXIT_CODE)},
+        {O(CANCELLED), false, S(FAILED), FAILURE_REASON(SIGNAL)},
         {O(CANCELLED), true, S(CANCELLED), 0},
         {O(RELEASED), false, S(PENDING), 0},
         {O(RELEASED), true, S(CANCELLED), 0}, /* J19: no new attempt */
@@ -173,8 +168,7 @@ static void test_outcomes(void **state) {
         assert_int_equal(x.out->events[0].failure_reason, cases[i].reason);
         assert_int_equal(fsm_jobs_count(x.f, cases[i].to), 1);
         assert_int_equal(fsm_worker_find(x.f, "w1")->running, 0);
-        fsm_check_invariants(x.f);
-        fixture_done(&x);
+        fixture_end(&x);
     }
 }
 
@@ -208,10 +202,9 @@ static void test_release_and_loss(void **state) {
     assert_int_equal(fixture_assign(&x, 1, "w1", 8), FSM_OK);
     assert_int_equal(fixture_do(&x, cmd_lose("w1", 8, x.now_ms)), FSM_OK); /* the second loss */
     assert_int_equal(x.out->events[0].to, S(FAILED));
-    assert_int_equal(x.out->events[0].failure_reason, R(WORKER_LOST));
+    assert_int_equal(x.out->events[0].failure_reason, FAILURE_REASON(WORKER_LOST));
     assert_int_equal(x.out->events[0].attempt, 7);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: an attempt that may be the only one is not repeated once it was started (J14); one that was
@@ -224,7 +217,7 @@ static void test_release_at_most_once(void **state) {
         Chronos__V1__JobState to;
         Chronos__V1__FailureReason reason;
     } cases[] = {
-        {false, false, 1, S(PENDING), 0},  {true, false, 1, S(FAILED), R(WORKER_LOST)},
+        {false, false, 1, S(PENDING), 0},  {true, false, 1, S(FAILED), FAILURE_REASON(WORKER_LOST)},
         {true, false, 2, S(PENDING), 0},   {true, true, 1, S(CANCELLED), 0},
         {false, true, 1, S(CANCELLED), 0},
     };
@@ -255,8 +248,7 @@ static void test_release_at_most_once(void **state) {
             assert_int_equal(fixture_do(&x, cmd_release(1, token, true, x.now_ms)), FSM_OK);
             assert_int_equal(x.out->events_count, 0);
         }
-        fsm_check_invariants(x.f);
-        fixture_done(&x);
+        fixture_end(&x);
     }
 }
 
@@ -275,8 +267,7 @@ static void test_idempotency(void **state) {
     assert_int_equal(x.out->events_count, 0);
     assert_int_equal(fixture_do(&x, cmd_submit("a", key, "g", 1, x.now_ms)), FSM_KEY_CONFLICT);
     assert_int_equal(x.out->results[0].job_seq, 1);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     x.now_ms += FSM_IDEMPOTENCY_KEEP_MS - 1;
     assert_int_equal(fixture_do(&x, cmd_submit("a", key, "h", 1, x.now_ms)), FSM_EXISTING);
     x.now_ms += 1;
@@ -313,8 +304,7 @@ static void test_idempotency_stale_queue(void **state) {
         assert_int_equal(fixture_do(&x, cmd_submit("a", key, "h", 1, x.now_ms)),
                          fixture_do(&y, cmd_submit("a", key, "h", 1, y.now_ms)));
         assert_int_equal(x.out->results[0].job_seq, y.out->results[0].job_seq);
-        assert_int_equal(fsm_write_back(y.f), 0);
-        fixture_reopen(&y);
+        fixture_restart(&y);
         fsm_digest(x.f, dx);
         fsm_digest(y.f, dy);
         assert_memory_equal(dx, dy, 16);

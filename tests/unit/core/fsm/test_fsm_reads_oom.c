@@ -307,8 +307,7 @@ static void test_reads(void **state) {
     assert_int_equal(fsm_write_back(r.x.f), 0);
     fsm_digest(r.x.f, r.digest);
     assert_true(nth_memory_loop(reads_scenario, &r) >= 5);
-    fsm_check_invariants(r.x.f);
-    fixture_done(&r.x);
+    fixture_end(&r.x);
 }
 
 /* ---- parts -------------------------------------------------------------------------------------

@@ -14,17 +14,7 @@
 
 #include <cmocka.h>
 
-#define OUTCOME(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
 #define HELLO_INIT CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT
-
-static void run(struct fixture *x, struct bytes *command) {
-    assert_int_equal(fixture_do(x, command), FSM_OK);
-}
-
-static void start(struct fixture *x) {
-    fixture_init(x, NULL);
-    run(x, cmd_set_feature_level(FSM_FEATURE_LEVEL_MAX, x->now_ms));
-}
 
 /* ---- the check itself ------------------------------------------------------------------------ */
 
@@ -72,7 +62,7 @@ static void test_rejected_registration(void **state) {
     (void) state;
     fixture_world(&x, 1, 1, 3);
     x.f->begun_index = item.applied_index = fsm_applied_index(x.f);
-    run(&x, cmd_set_feature_level(FSM_FEATURE_LEVEL_MAX, x.now_ms));
+    fixture_set_level(&x, FSM_FEATURE_LEVEL_MAX);
     item.incarnation = 8;
     assert_int_equal(fixture_do(&x, hello(&x, "w1", item)), FSM_STALE);
     assert_false(fsm_worker_find(x.f, "w1")->lost);
@@ -83,12 +73,12 @@ static void submit_key(struct fixture *x, int number) {
     char key[16];
 
     (void) snprintf(key, sizeof(key), "k%d", number);
-    run(x, cmd_submit("spec", key, "hash", 1, x->now_ms));
+    fixture_ok(x, cmd_submit("spec", key, "hash", 1, x->now_ms));
 }
 
 /* Moves the time back by @ms, although the clocks of the cluster claim to have moved ahead. */
 static void turn_back(struct fixture *x, int64_t ms) {
-    run(x, cmd_step_clock(ms, x->now_ms));
+    fixture_ok(x, cmd_step_clock(ms, x->now_ms));
 }
 
 /* A reused idempotency key leaves a stale entry in the live queue only. If time moves back, that
@@ -101,7 +91,7 @@ static void test_stale_key_entry(void **state) {
     for (int reopen = 0; reopen < 2; reopen++) {
         struct fixture x;
 
-        start(&x);
+        fixture_begin(&x, (struct fixture_setup){.level = FSM_FEATURE_LEVEL_MAX});
         for (int i = 1; i <= REUSED; i++)
             submit_key(&x, i);
         turn_back(&x, 10000);
@@ -128,24 +118,24 @@ static void test_late_abilities(void **state) {
     uint64_t generation;
 
     (void) state;
-    start(&x);
+    fixture_begin(&x, (struct fixture_setup){.level = FSM_FEATURE_LEVEL_MAX});
     item.incarnation = item.hello = 1;
-    run(&x, hello(&x, "w1", item));
-    run(&x, hello(&x, "w2", item));
+    fixture_ok(&x, hello(&x, "w1", item));
+    fixture_ok(&x, hello(&x, "w2", item));
     spec.user = pb_text("backup");
-    run(&x, cmd_submit_spec(&spec, 1, x.now_ms));
+    fixture_ok(&x, cmd_submit_spec(&spec, 1, x.now_ms));
     generation = fsm_workers_generation(x.f);
     item.directory = item.start = 1;
     item.abilities = pb_text("user:backup");
-    run(&x, hello(&x, "w2", item));
+    fixture_ok(&x, hello(&x, "w2", item));
     assert_int_not_equal(fsm_workers_generation(x.f), generation);
     fixture_done(&x);
 }
 
 static void fail_to_start(struct fixture *x, const char *worker) {
     assert_int_equal(fixture_assign(x, 1, worker, 1), FSM_OK);
-    run(x, cmd_update(1, fsm_applied_index(x->f), OUTCOME(FAILED),
-                      CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START, x->now_ms));
+    fixture_ok(x, cmd_update(1, fsm_applied_index(x->f), O(FAILED),
+                             CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START, x->now_ms));
     assert_non_null(fsm_job_find(x->f, 1));
 }
 
@@ -155,17 +145,17 @@ static void test_repeated_start_failure(void **state) {
     struct fixture x;
 
     (void) state;
-    start(&x);
+    fixture_begin(&x, (struct fixture_setup){.level = FSM_FEATURE_LEVEL_MAX});
     for (size_t i = 0; i < ARRAY_LEN(workers); i++)
         assert_int_equal(fixture_register(&x, workers[i], 1, 1), FSM_OK);
     assert_int_equal(fixture_submit(&x, 3), FSM_OK);
     fail_to_start(&x, "w1");
     fail_to_start(&x, "w2");
-    run(&x, cmd_drain(0, "w3", true, 1000, x.now_ms));
+    fixture_ok(&x, cmd_drain(0, "w3", true, 1000, x.now_ms));
     assert_int_equal(fixture_assign(&x, 1, "w1", 1), FSM_OK);
-    run(&x, cmd_drain(0, "w3", false, 0, x.now_ms));
-    run(&x, cmd_update(1, fsm_job_find(x.f, 1)->fencing_token, OUTCOME(FAILED),
-                       CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START, x.now_ms));
+    fixture_ok(&x, cmd_drain(0, "w3", false, 0, x.now_ms));
+    fixture_ok(&x, cmd_update(1, fsm_job_find(x.f, 1)->fencing_token, O(FAILED),
+                              CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START, x.now_ms));
     assert_int_equal(fsm_job_find(x.f, 1)->refusals->count, 2);
     fixture_done(&x);
 }
@@ -177,18 +167,18 @@ static void test_superseded_worker(void **state) {
     struct fixture x;
 
     (void) state;
-    start(&x);
+    fixture_begin(&x, (struct fixture_setup){.level = FSM_FEATURE_LEVEL_MAX});
     item.incarnation = item.directory = item.start = 1;
     item.tells_gone = true;
-    run(&x, hello(&x, "w1", item));
+    fixture_ok(&x, hello(&x, "w1", item));
     assert_int_equal(fixture_submit(&x, 3), FSM_OK);
     assign.job_seq = assign.worker_incarnation = 1;
     assign.worker_id = pb_text("w1");
     assign.lease_ms = 15000;
     assign.lost_after_ms = 120000;
-    run(&x, COMMAND_OF(ASSIGN_JOB, AssignJob, assign, x.now_ms));
-    run(&x, cmd_lose("w1", 1, x.now_ms));
-    run(&x, cmd_hello_from("w1", 2, 2, 1, x.now_ms));
+    fixture_ok(&x, COMMAND_OF(ASSIGN_JOB, AssignJob, assign, x.now_ms));
+    fixture_ok(&x, cmd_lose("w1", 1, x.now_ms));
+    fixture_ok(&x, cmd_hello_from("w1", 2, 2, 1, x.now_ms));
     assert_true(fsm_job_find(x.f, 1)->worker->apart);
     fixture_done(&x);
 }
@@ -198,9 +188,9 @@ static void test_audit_after_clock_step(void **state) {
     struct fixture x;
 
     (void) state;
-    start(&x);
+    fixture_begin(&x, (struct fixture_setup){.level = FSM_FEATURE_LEVEL_MAX});
     turn_back(&x, 10000);
-    run(&x, cmd_asked(cmd_pause_queue("mail", 0), "ann", "", "PauseQueue", x.now_ms));
+    fixture_ok(&x, cmd_asked(cmd_pause_queue("mail", 0), "ann", "", "PauseQueue", x.now_ms));
     assert_int_equal(x.f->audit.oldest_ms, x.now_ms - 10000);
     fixture_done(&x);
 }

@@ -15,100 +15,85 @@
 
 #define DAY_MS (24LL * 3600 * 1000)
 
-struct trail {
-    struct fixture x;
-    struct arena arena;
-};
-
-static void begin_with(struct trail *t, uint32_t level, size_t audit_max) {
+static void begin_with(struct fixture *x, uint32_t level, size_t audit_max) {
     const struct fsm_options o = {.audit_max = audit_max, .feature_level_max = 4};
 
-    *t = (struct trail){0};
-    arena_init(&t->arena, 1 << 20);
-    fixture_init(&t->x, &o);
-    assert_int_equal(fixture_do(&t->x, cmd_set_feature_level(level, t->x.now_ms)), FSM_OK);
-    assert_int_equal(fixture_register(&t->x, "w1", 7, 100), FSM_OK);
-}
-
-static void done(struct trail *t) {
-    fsm_check_invariants(t->x.f);
-    arena_done(&t->arena);
-    fixture_done(&t->x);
+    fixture_begin(x, (struct fixture_setup){.options = o, .level = level, .slots = 100});
 }
 
 /* Apply @command, asked for by @name at @address with @method; it is released. */
-static enum fsm_code ask(struct trail *t, struct bytes *command, const char *name,
+static enum fsm_code ask(struct fixture *x, struct bytes *command, const char *name,
                          const char *address, const char *method) {
-    struct bytes *b = cmd_asked(command, name, address, method, t->x.now_ms);
+    struct bytes *b = cmd_asked(command, name, address, method, x->now_ms);
     struct errtext why;
 
     assert_int_equal(command_check(bytes_slice(b), &why), 0);
-    return fixture_do(&t->x, b);
+    return fixture_do(x, b);
 }
 
-static uint64_t count(struct trail *t) {
+static uint64_t count(struct fixture *x) {
     uint64_t first, last;
 
-    return fsm_audit_range(t->x.f, &first, &last) ? last - first + 1 : 0;
+    return fsm_audit_range(x->f, &first, &last) ? last - first + 1 : 0;
 }
 
-static const Chronos__Internal__V1__AuditRecord *record(struct trail *t, uint64_t number) {
+static const Chronos__Internal__V1__AuditRecord *record(struct fixture *x, uint64_t number) {
     Chronos__Internal__V1__AuditRecord *rec = NULL;
 
-    arena_clear(&t->arena);
-    assert_int_equal(fsm_read_audit(t->x.f, number, &t->arena, &rec), 0);
+    arena_clear(&x->arena);
+    assert_int_equal(fsm_read_audit(x->f, number, &x->arena, &rec), 0);
     return rec;
 }
 
-static const Chronos__Internal__V1__AuditRecord *newest(struct trail *t) {
+static const Chronos__Internal__V1__AuditRecord *newest(struct fixture *x) {
     uint64_t first, last;
 
-    assert_true(fsm_audit_range(t->x.f, &first, &last));
-    return record(t, last);
+    assert_true(fsm_audit_range(x->f, &first, &last));
+    return record(x, last);
 }
 
-static void expect(struct trail *t, const char *method, const char *kind, const char *object,
+static void expect(struct fixture *x, const char *method, const char *kind, const char *object,
                    const char *refused) {
-    const Chronos__Internal__V1__AuditRecord *rec = newest(t);
+    const Chronos__Internal__V1__AuditRecord *rec = newest(x);
 
     assert_string_equal(rec->method, method);
     assert_string_equal(rec->kind, kind);
     assert_string_equal(rec->object, object);
     assert_string_equal(rec->refused, refused);
-    assert_int_equal(rec->index, fsm_applied_index(t->x.f));
-    assert_int_equal(rec->at_ms, t->x.now_ms);
+    assert_int_equal(rec->index, fsm_applied_index(x->f));
+    assert_int_equal(rec->at_ms, x->now_ms);
 }
 
 /* What is asked for is written down with who asked and what came of it; what a node does by itself
  * is not. */
 static void test_records(void **state) {
     const struct put_args report = {.name = "report"};
-    struct trail t;
+    struct fixture x;
 
     (void) state;
-    begin_with(&t, 3, 0);
-    assert_int_equal(fixture_do(&t.x, cmd_drain(0, "w1", true, 1000, t.x.now_ms)), FSM_OK);
-    assert_int_equal(count(&t), 0);
-    t.x.now_ms += 5;
-    assert_int_equal(ask(&t, cmd_drain(0, "w1", false, 0, 0), "ann", "10.0.0.7:4711", "SetDrain"),
+    begin_with(&x, 3, 0);
+    assert_int_equal(fixture_do(&x, cmd_drain(0, "w1", true, 1000, x.now_ms)), FSM_OK);
+    assert_int_equal(count(&x), 0);
+    x.now_ms += 5;
+    assert_int_equal(ask(&x, cmd_drain(0, "w1", false, 0, 0), "ann", "10.0.0.7:4711", "SetDrain"),
                      FSM_OK);
-    expect(&t, "SetDrain", "worker", "w1", "");
-    assert_string_equal(newest(&t)->name, "ann");
-    assert_string_equal(newest(&t)->address, "10.0.0.7:4711");
-    assert_int_equal(ask(&t, cmd_put_schedule(&report, 0), "ann", "", "CreateSchedule"), FSM_OK);
-    expect(&t, "CreateSchedule", "schedule", "report", "");
-    assert_int_equal(ask(&t, cmd_put_schedule(&report, 0), "bob", "", "CreateSchedule"),
+    expect(&x, "SetDrain", "worker", "w1", "");
+    assert_string_equal(newest(&x)->name, "ann");
+    assert_string_equal(newest(&x)->address, "10.0.0.7:4711");
+    assert_int_equal(ask(&x, cmd_put_schedule(&report, 0), "ann", "", "CreateSchedule"), FSM_OK);
+    expect(&x, "CreateSchedule", "schedule", "report", "");
+    assert_int_equal(ask(&x, cmd_put_schedule(&report, 0), "bob", "", "CreateSchedule"),
                      FSM_NAME_TAKEN);
-    expect(&t, "CreateSchedule", "schedule", "report", "there is one of this name");
-    assert_int_equal(ask(&t, cmd_pause_queue("mail", 0), "ann", "", "PauseQueue"), FSM_OK);
-    expect(&t, "PauseQueue", "queue", "mail", "");
-    assert_int_equal(ask(&t, cmd_pause_work(true, "a\nb", 0), "ann", "", "SetWorkPause"), FSM_OK);
-    expect(&t, "SetWorkPause", "work", "", "");
-    assert_string_equal(newest(&t)->detail, "on");
-    assert_int_equal(ask(&t, cmd_cancel(99, 0), "bob", "", "CancelJob"), FSM_NOT_FOUND);
-    expect(&t, "CancelJob", "job", "j233", "there is none");
-    assert_int_equal(count(&t), 6);
-    done(&t);
+    expect(&x, "CreateSchedule", "schedule", "report", "there is one of this name");
+    assert_int_equal(ask(&x, cmd_pause_queue("mail", 0), "ann", "", "PauseQueue"), FSM_OK);
+    expect(&x, "PauseQueue", "queue", "mail", "");
+    assert_int_equal(ask(&x, cmd_pause_work(true, "a\nb", 0), "ann", "", "SetWorkPause"), FSM_OK);
+    expect(&x, "SetWorkPause", "work", "", "");
+    assert_string_equal(newest(&x)->detail, "on");
+    assert_int_equal(ask(&x, cmd_cancel(99, 0), "bob", "", "CancelJob"), FSM_NOT_FOUND);
+    expect(&x, "CancelJob", "job", "j233", "there is none");
+    assert_int_equal(count(&x), 6);
+    fixture_end(&x);
 }
 
 /* A job names who submitted, cancelled and retried it, and a schedule who made and changed it. A
@@ -117,36 +102,36 @@ static void test_jobs(void **state) {
     struct put_args report = {.name = "report"};
     Chronos__Internal__V1__ScheduleRecord *schedule;
     Chronos__Internal__V1__JobRecord *job;
-    struct trail t;
+    struct fixture x;
 
     (void) state;
-    begin_with(&t, 3, 0);
-    assert_int_equal(ask(&t, cmd_submit("x", "", "", 3, 0), "ann", "", ""), FSM_OK);
-    assert_int_equal(count(&t), 0);
-    assert_int_equal(ask(&t, cmd_cancel(1, 0), "", "10.0.0.7:4711", "CancelJob"), FSM_OK);
-    (void) ask(&t, cmd_cancel(1, 0), "", "10.0.0.7:4711", "CancelJob");
-    assert_int_equal(count(&t), 1);
-    assert_int_equal(fsm_read_job(t.x.f, 1, &t.arena, &job), 0);
+    begin_with(&x, 3, 0);
+    assert_int_equal(ask(&x, cmd_submit("x", "", "", 3, 0), "ann", "", ""), FSM_OK);
+    assert_int_equal(count(&x), 0);
+    assert_int_equal(ask(&x, cmd_cancel(1, 0), "", "10.0.0.7:4711", "CancelJob"), FSM_OK);
+    (void) ask(&x, cmd_cancel(1, 0), "", "10.0.0.7:4711", "CancelJob");
+    assert_int_equal(count(&x), 1);
+    assert_int_equal(fsm_read_job(x.f, 1, &x.arena, &job), 0);
     assert_string_equal(job->submitted_by, "ann");
     assert_string_equal(job->cancelled_by, "10.0.0.7");
-    assert_int_equal(ask(&t, cmd_retry(1, 0), "bob", "", "RetryJobs"), FSM_OK);
-    expect(&t, "RetryJobs", "job", "j11", "");
-    assert_int_equal(ask(&t, cmd_retry(1, 0), "bob", "", "RetryJobs"), FSM_EXISTING);
-    assert_int_equal(count(&t), 2);
-    assert_int_equal(fsm_read_job(t.x.f, 2, &t.arena, &job), 0);
+    assert_int_equal(ask(&x, cmd_retry(1, 0), "bob", "", "RetryJobs"), FSM_OK);
+    expect(&x, "RetryJobs", "job", "j11", "");
+    assert_int_equal(ask(&x, cmd_retry(1, 0), "bob", "", "RetryJobs"), FSM_EXISTING);
+    assert_int_equal(count(&x), 2);
+    assert_int_equal(fsm_read_job(x.f, 2, &x.arena, &job), 0);
     assert_string_equal(job->submitted_by, "bob");
     assert_string_equal(job->cancelled_by, "");
 
-    assert_int_equal(ask(&t, cmd_put_schedule(&report, 0), "ann", "", "CreateSchedule"), FSM_OK);
+    assert_int_equal(ask(&x, cmd_put_schedule(&report, 0), "ann", "", "CreateSchedule"), FSM_OK);
     report.replace = true;
-    assert_int_equal(ask(&t, cmd_put_schedule(&report, 0), "bob", "", "UpdateSchedule"), FSM_OK);
-    assert_int_equal(fsm_read_schedule(t.x.f, 1, &t.arena, &schedule), 0);
+    assert_int_equal(ask(&x, cmd_put_schedule(&report, 0), "bob", "", "UpdateSchedule"), FSM_OK);
+    assert_int_equal(fsm_read_schedule(x.f, 1, &x.arena, &schedule), 0);
     assert_string_equal(schedule->created_by, "ann");
     assert_string_equal(schedule->updated_by, "bob");
-    done(&t);
+    fixture_end(&x);
 }
 
-static void cancel_both(struct trail *t) {
+static void cancel_both(struct fixture *x) {
     Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
     Chronos__Internal__V1__CancelJobItem items[2], *pointers[] = {&items[0], &items[1]};
@@ -160,8 +145,8 @@ static void cancel_both(struct trail *t) {
     body.n_items = ARRAY_LEN(items);
     c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_CANCEL_JOB;
     c.cancel_job = &body;
-    command = cmd_asked(fixture_encode(&c, 1), "bob", "", "CancelJobs", t->x.now_ms);
-    assert_int_equal(fixture_apply(&t->x, command), 0);
+    command = cmd_asked(fixture_encode(&c, 1), "bob", "", "CancelJobs", x->now_ms);
+    assert_int_equal(fixture_apply(x, command), 0);
     bytes_unref(command);
 }
 
@@ -169,12 +154,12 @@ static void cancel_both(struct trail *t) {
 static void test_wording(void **state) {
     (void) state;
     for (uint32_t level = 3; level <= 4; level++) {
-        struct trail t;
+        struct fixture x;
 
-        begin_with(&t, level, 0);
-        assert_int_equal(ask(&t, cmd_cancel(99, 0), "bob", "", "CancelJob"), FSM_NOT_FOUND);
-        expect(&t, "CancelJob", "job", "j233", level == 3 ? "there is none" : "not found");
-        done(&t);
+        begin_with(&x, level, 0);
+        assert_int_equal(ask(&x, cmd_cancel(99, 0), "bob", "", "CancelJob"), FSM_NOT_FOUND);
+        expect(&x, "CancelJob", "job", "j233", level == 3 ? "there is none" : "not found");
+        fixture_end(&x);
     }
 }
 
@@ -183,111 +168,109 @@ static void test_wording(void **state) {
 static void test_cancel_of_several(void **state) {
     (void) state;
     for (uint32_t level = 3; level <= 4; level++) {
-        struct trail t;
+        struct fixture x;
 
-        begin_with(&t, level, 0);
+        begin_with(&x, level, 0);
         for (int i = 0; i < 2; i++)
-            assert_int_equal(ask(&t, cmd_submit("x", "", "", 3, 0), "ann", "", ""), FSM_OK);
-        assert_int_equal(fixture_do(&t.x, cmd_cancel(1, t.x.now_ms)), FSM_OK);
+            assert_int_equal(ask(&x, cmd_submit("x", "", "", 3, 0), "ann", "", ""), FSM_OK);
+        assert_int_equal(fixture_do(&x, cmd_cancel(1, x.now_ms)), FSM_OK);
         for (int i = 0; i < 2; i++) {
-            cancel_both(&t);
-            assert_int_equal(count(&t), level == 4 ? 1 : 0);
+            cancel_both(&x);
+            assert_int_equal(count(&x), level == 4 ? 1 : 0);
         }
-        done(&t);
+        fixture_end(&x);
     }
 }
 
 /* Before all members know callers an entry that has one leaves what it always left. */
 static void test_level_below(void **state) {
     uint8_t with[16], without[16];
-    struct trail a, b;
+    struct fixture a, b;
 
     (void) state;
     begin_with(&a, 2, 0);
     begin_with(&b, 2, 0);
     (void) ask(&a, cmd_submit("x", "", "", 3, 0), "ann", "", "");
     (void) ask(&a, cmd_cancel(1, 0), "ann", "", "CancelJob");
-    (void) fixture_do(&b.x, cmd_submit("x", "", "", 3, b.x.now_ms));
-    (void) fixture_do(&b.x, cmd_cancel(1, b.x.now_ms));
-    fsm_digest(a.x.f, with);
-    fsm_digest(b.x.f, without);
+    (void) fixture_do(&b, cmd_submit("x", "", "", 3, b.now_ms));
+    (void) fixture_do(&b, cmd_cancel(1, b.now_ms));
+    fsm_digest(a.f, with);
+    fsm_digest(b.f, without);
     assert_memory_equal(with, without, sizeof(with));
-    done(&a);
-    done(&b);
+    fixture_end(&a);
+    fixture_end(&b);
 }
 
 /* The oldest records go when there are too many, and when a year has passed; a state that was read
  * from its records removes the same ones. */
 static void test_bounded(void **state) {
     uint64_t first, last, now;
-    struct trail t;
+    struct fixture x;
 
     (void) state;
-    begin_with(&t, 3, 10);
+    begin_with(&x, 3, 10);
     for (unsigned i = 0; i < 30; i++) {
-        t.x.now_ms += DAY_MS;
-        (void) ask(&t, cmd_pause_work(i % 2 == 0, "", 0), "ann", "", "SetWorkPause");
-        assert_in_range(count(&t), 1, 10);
+        x.now_ms += DAY_MS;
+        (void) ask(&x, cmd_pause_work(i % 2 == 0, "", 0), "ann", "", "SetWorkPause");
+        assert_in_range(count(&x), 1, 10);
         if (i % 7 == 0) {
-            fsm_check_invariants(t.x.f);
-            assert_int_equal(fsm_write_back(t.x.f), 0);
-            fixture_reopen(&t.x);
+            fixture_restart(&x);
         }
     }
-    assert_true(fsm_audit_range(t.x.f, &first, &last));
+    assert_true(fsm_audit_range(x.f, &first, &last));
     assert_int_equal(first, 21);
     assert_int_equal(last, 30);
-    t.x.now_ms += FSM_AUDIT_KEEP_MS - 8 * DAY_MS; /* days 21 and 22 are a year ago */
-    assert_int_equal(fixture_submit(&t.x, 3), FSM_OK);
-    assert_true(fsm_audit_range(t.x.f, &first, &last));
+    x.now_ms += FSM_AUDIT_KEEP_MS - 8 * DAY_MS; /* days 21 and 22 are a year ago */
+    assert_int_equal(fixture_submit(&x, 3), FSM_OK);
+    assert_true(fsm_audit_range(x.f, &first, &last));
     assert_int_equal(first, 23);
-    t.x.now_ms += FSM_AUDIT_KEEP_MS;
+    x.now_ms += FSM_AUDIT_KEEP_MS;
     for (unsigned i = 0; i < 2; i++)
-        assert_int_equal(fixture_submit(&t.x, 3), FSM_OK);
-    assert_false(fsm_audit_range(t.x.f, &first, &now));
+        assert_int_equal(fixture_submit(&x, 3), FSM_OK);
+    assert_false(fsm_audit_range(x.f, &first, &now));
     assert_int_equal(now, last);
-    (void) ask(&t, cmd_pause_work(true, "", 0), "ann", "", "SetWorkPause");
-    assert_int_equal(count(&t), 1); /* numbers are not given again */
-    assert_int_equal(record(&t, last + 1)->at_ms, t.x.now_ms);
-    done(&t);
+    (void) ask(&x, cmd_pause_work(true, "", 0), "ann", "", "SetWorkPause");
+    assert_int_equal(count(&x), 1); /* numbers are not given again */
+    assert_int_equal(record(&x, last + 1)->at_ms, x.now_ms);
+    fixture_end(&x);
 }
 
 /* A copy of the records, as a snapshot or backup is one, has the same trail and digest; what is
  * asked for by time or by entry is found in it, after a step of the clock too. */
 static void test_found_in_copy(void **state) {
     uint8_t here[16], there[16];
-    struct trail t, copy;
+    struct fixture x, copy;
     uint64_t at;
 
     (void) state;
-    begin_with(&t, 3, 0);
+    begin_with(&x, 3, 0);
     for (unsigned i = 0; i < 20; i++) {
-        t.x.now_ms += 1000;
-        (void) ask(&t, cmd_pause_work(i % 2 == 0, "", 0), "ann", "", "SetWorkPause");
+        x.now_ms += 1000;
+        (void) ask(&x, cmd_pause_work(i % 2 == 0, "", 0), "ann", "", "SetWorkPause");
     }
-    assert_int_equal(fsm_find_audit(t.x.f, t.x.now_ms - 4000, 0, &t.arena, &at), 0);
+    assert_int_equal(fsm_find_audit(x.f, x.now_ms - 4000, 0, &x.arena, &at), 0);
     assert_int_equal(at, 16);
-    assert_int_equal(fsm_find_audit(t.x.f, 0, record(&t, 12)->index, &t.arena, &at), 0);
+    assert_int_equal(fsm_find_audit(x.f, 0, record(&x, 12)->index, &x.arena, &at), 0);
     assert_int_equal(at, 13);
-    t.x.now_ms -= DAY_MS; /* the clock was a day ahead: so were the records */
-    (void) fixture_do(&t.x, cmd_step_clock(-DAY_MS, t.x.now_ms));
-    assert_int_equal(fsm_find_audit(t.x.f, t.x.now_ms - 4000, 0, &t.arena, &at), 0);
+    x.now_ms -= DAY_MS; /* the clock was a day ahead: so were the records */
+    (void) fixture_do(&x, cmd_step_clock(-DAY_MS, x.now_ms));
+    assert_int_equal(fsm_find_audit(x.f, x.now_ms - 4000, 0, &x.arena, &at), 0);
     assert_int_equal(at, 16);
-    assert_int_equal(fsm_find_audit(t.x.f, t.x.now_ms + 1, 0, &t.arena, &at), 0);
+    assert_int_equal(fsm_find_audit(x.f, x.now_ms + 1, 0, &x.arena, &at), 0);
     assert_int_equal(at, 21);
 
-    assert_int_equal(fsm_write_back(t.x.f), 0);
-    copy = (struct trail){.x = {.options = t.x.options}};
+    assert_int_equal(fsm_write_back(x.f), 0);
+    copy = (struct fixture){.options = x.options};
     arena_init(&copy.arena, 1 << 20);
-    copy.x.kv = fixture_copy_store(t.x.kv, fsm_applied_index(t.x.f), fsm_applied_term(t.x.f));
-    assert_int_equal(fsm_open(copy.x.kv, &copy.x.options, &copy.x.f, &copy.x.err), 0);
-    fsm_digest(t.x.f, here);
-    fsm_digest(copy.x.f, there);
+    copy.kv = fixture_copy_store(x.kv, fsm_applied_index(x.f), fsm_applied_term(x.f));
+    assert_int_equal(fsm_open(copy.kv, &copy.options, &copy.f, &copy.err), 0);
+    fsm_digest(x.f, here);
+    fsm_digest(copy.f, there);
     assert_memory_equal(here, there, sizeof(here));
     assert_int_equal(count(&copy), 20);
     assert_string_equal(record(&copy, 20)->name, "ann");
-    done(&copy);
-    done(&t);
+    fixture_end(&copy);
+    fixture_end(&x);
 }
 
 /* A change of members is begun by a configuration that says who asked. */
@@ -295,10 +278,10 @@ static void test_members(void **state) {
     Chronos__Internal__V1__Caller caller = CHRONOS__INTERNAL__V1__CALLER__INIT;
     Chronos__Internal__V1__RaftConfig *c;
     struct bytes *plain = config_of((uint64_t[]){1, 2}, 2), *b;
-    struct trail t;
+    struct fixture x;
 
     (void) state;
-    begin_with(&t, 3, 0);
+    begin_with(&x, 3, 0);
     c = chronos__internal__v1__raft_config__unpack(NULL, plain->len, plain->data);
     assert_non_null(c);
     caller.name = pb_text("ann");
@@ -310,11 +293,11 @@ static void test_members(void **state) {
     (void) chronos__internal__v1__raft_config__pack(c, b->data);
     c->caller = NULL;
     chronos__internal__v1__raft_config__free_unpacked(c, NULL);
-    fixture_config(&t.x, b);
-    expect(&t, "AddNode", "node", "2", "");
-    fixture_config(&t.x, plain); /* what nodes go on with by themselves */
-    assert_int_equal(count(&t), 1);
-    done(&t);
+    fixture_config(&x, b);
+    expect(&x, "AddNode", "node", "2", "");
+    fixture_config(&x, plain); /* what nodes go on with by themselves */
+    assert_int_equal(count(&x), 1);
+    fixture_end(&x);
 }
 
 static struct bytes *access(const char *name, const char *revoke) {
@@ -336,26 +319,26 @@ static void test_tokens(void **state) {
     Chronos__Internal__V1__PutJoinToken join = CHRONOS__INTERNAL__V1__PUT_JOIN_TOKEN__INIT;
     Chronos__Internal__V1__UseJoinToken use = CHRONOS__INTERNAL__V1__USE_JOIN_TOKEN__INIT;
     uint8_t hash[FSM_JOIN_HASH_BYTES] = {2}, key[FSM_JOIN_KEY_BYTES] = {3};
-    struct trail t;
+    struct fixture x;
 
     (void) state;
-    begin_with(&t, 3, 0);
-    assert_int_equal(ask(&t, access("bob", ""), "ann", "", "CreateToken"), FSM_OK);
-    expect(&t, "CreateToken", "token", "bob", "");
-    assert_int_equal(ask(&t, access(NULL, "0123456789ab"), "ann", "", "RevokeToken"), FSM_OK);
-    expect(&t, "RevokeToken", "token", "bob", "");
+    begin_with(&x, 3, 0);
+    assert_int_equal(ask(&x, access("bob", ""), "ann", "", "CreateToken"), FSM_OK);
+    expect(&x, "CreateToken", "token", "bob", "");
+    assert_int_equal(ask(&x, access(NULL, "0123456789ab"), "ann", "", "RevokeToken"), FSM_OK);
+    expect(&x, "RevokeToken", "token", "bob", "");
     join.hash = use.hash = (ProtobufCBinaryData){.len = sizeof(hash), .data = hash};
     join.kind = use.kind = FSM_JOIN_NODE;
     join.ttl_ms = 1000;
     join.uses = 1;
     use.key = (ProtobufCBinaryData){.len = sizeof(key), .data = key};
     use.node_id = 4;
-    assert_int_equal(ask(&t, COMMAND(PUT_JOIN_TOKEN, join, 0), "ann", "", "CreateJoinToken"),
+    assert_int_equal(ask(&x, COMMAND(PUT_JOIN_TOKEN, join, 0), "ann", "", "CreateJoinToken"),
                      FSM_OK);
-    expect(&t, "CreateJoinToken", "join token", "node", "");
-    assert_int_equal(ask(&t, COMMAND(USE_JOIN_TOKEN, use, 0), "", "10.0.0.9:1", "Join"), FSM_OK);
-    expect(&t, "Join", "node", "4", "");
-    done(&t);
+    expect(&x, "CreateJoinToken", "join token", "node", "");
+    assert_int_equal(ask(&x, COMMAND(USE_JOIN_TOKEN, use, 0), "", "10.0.0.9:1", "Join"), FSM_OK);
+    expect(&x, "Join", "node", "4", "");
+    fixture_end(&x);
 }
 
 /* A caller that no node writes does not come into the log. */

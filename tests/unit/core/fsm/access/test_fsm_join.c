@@ -44,7 +44,7 @@ static bool says(const struct fixture *x, const char *word) {
     return strstr(x->out->results[0].reason, word) != NULL;
 }
 
-static void begin(struct fixture *x) {
+static void begin_two_nodes(struct fixture *x) {
     static const uint64_t ids[] = {1, 4};
 
     fixture_init(x, NULL);
@@ -56,7 +56,7 @@ static void test_uses(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_two_nodes(&x);
     assert_int_equal(use(&x, 7, FSM_JOIN_NODE, 'a', 0), FSM_NOT_FOUND);
     assert_int_equal(fixture_do(&x, cmd_put_join_token(7, FSM_JOIN_NODE, 2, x.now_ms)), FSM_OK);
     assert_int_equal(fixture_do(&x, cmd_put_join_token(7, FSM_JOIN_NODE, 9, x.now_ms)),
@@ -65,8 +65,7 @@ static void test_uses(void **state) {
     assert_true(says(&x, "for nodes"));
     assert_int_equal(use(&x, 7, FSM_JOIN_NODE, 'a', 0), FSM_OK);
     assert_int_equal(given_id(&x), 5);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(use(&x, 7, FSM_JOIN_NODE, 'b', 0), FSM_OK);
     assert_int_equal(given_id(&x), 6); /* 5 is on its way */
     assert_int_equal(use(&x, 7, FSM_JOIN_NODE, 'c', 0), FSM_REFUSED);
@@ -77,8 +76,7 @@ static void test_uses(void **state) {
     assert_int_equal(use(&x, 8, FSM_JOIN_NODE, 'a', 0), FSM_REFUSED);
     assert_int_equal(use(&x, 8, FSM_JOIN_WORKER, 'a', 0), FSM_OK);
     assert_int_equal(given_id(&x), 0);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 static void test_time(void **state) {
@@ -86,7 +84,7 @@ static void test_time(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_two_nodes(&x);
     assert_int_equal(fixture_do(&x, cmd_put_join_token(7, FSM_JOIN_NODE, 5, x.now_ms)), FSM_OK);
     x.now_ms += TTL_MS - 1;
     assert_int_equal(use(&x, 7, FSM_JOIN_NODE, 'a', 9), FSM_OK);
@@ -110,7 +108,7 @@ static void test_room(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_two_nodes(&x);
     for (uint8_t i = 0; i < FSM_JOIN_TOKENS_MAX; i++)
         assert_int_equal(fixture_do(&x, cmd_put_join_token(i, FSM_JOIN_WORKER, 1, x.now_ms)),
                          FSM_OK);
@@ -121,8 +119,7 @@ static void test_room(void **state) {
     assert_int_equal(use(&x, 3, FSM_JOIN_WORKER, 'a', 0), FSM_NOT_FOUND);
     assert_int_equal(use(&x, 50, FSM_JOIN_WORKER, 'a', 0), FSM_OK);
     assert_int_equal(use(&x, 31, FSM_JOIN_WORKER, 'a', 0), FSM_OK);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 static void test_refused(void **state) {
@@ -131,7 +128,7 @@ static void test_refused(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_two_nodes(&x);
     assert_int_equal(fixture_do(&x, cmd_put_join_token(1, FSM_JOIN_NODE, 0, x.now_ms)),
                      FSM_REFUSED);
     assert_int_equal(fixture_do(&x, cmd_put_join_token(1, FSM_JOIN_NODE, 51, x.now_ms)),

@@ -17,7 +17,7 @@
 static uint8_t secret[FSM_TOKEN_SECRET_BYTES];
 static uint64_t matched_index; /* for the next login */
 
-static void begin(struct fixture *x) {
+static void begin_logins(struct fixture *x) {
     fixture_init(x, NULL);
     x->now_ms = 1000;
     matched_index = UINT32_MAX;
@@ -93,7 +93,7 @@ static void test_rules_end_sessions(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_logins(&x);
     assert_int_equal(start(&x, "s1", "ann", ""), FSM_REFUSED);
     assert_int_equal(set_rule(&x, "a", FSM_ROLE_WORKER, 0, false), FSM_REFUSED);
     assert_int_equal(set_rule(&x, "a", FSM_ROLE_VIEWER, 0, false), FSM_OK);
@@ -101,8 +101,7 @@ static void test_rules_end_sessions(void **state) {
     assert_int_equal(start(&x, "s1", "bob", ""), FSM_REFUSED);
     assert_int_equal(set_rule(&x, "a", FSM_ROLE_VIEWER, 0, true), FSM_OK); /* a repetition */
     assert_int_equal(set_rule(&x, "a", FSM_ROLE_OPERATOR, 0, false), FSM_NAME_TAKEN);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(session(&x, "s1")->role, FSM_ROLE_VIEWER);
     assert_string_equal(session(&x, "s1")->queues, "a");
     assert_int_equal(set_rule(&x, "a", FSM_ROLE_OPERATOR, 0, true), FSM_OK);
@@ -119,7 +118,7 @@ static void test_only_matched_rules(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_logins(&x);
     assert_int_equal(set_rule(&x, "c", FSM_ROLE_OPERATOR, 0, false), FSM_OK);
     assert_int_equal(set_rule(&x, "a", FSM_ROLE_VIEWER, 0, false), FSM_OK);
     assert_int_equal(set_rule(&x, "b", FSM_ROLE_SUBMITTER, 5000, false), FSM_OK);
@@ -142,7 +141,7 @@ static void test_copies(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_logins(&x);
     assert_int_equal(set_rule(&x, "a", FSM_ROLE_VIEWER, 0, false), FSM_OK);
     assert_int_equal(start(&x, "s1", "ann", ""), FSM_OK);
     x.now_ms = 5000;
@@ -167,15 +166,14 @@ static void test_copies_follow_original(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_logins(&x);
     assert_int_equal(set_rule(&x, "a", FSM_ROLE_VIEWER, 0, false), FSM_OK);
     assert_int_equal(set_rule(&x, "b", FSM_ROLE_VIEWER, 5000, false), FSM_OK);
     assert_int_equal(start(&x, "s1", "ann", ""), FSM_OK);
     assert_int_equal(start(&x, "copy", "ann", "s1"), FSM_OK);
     assert_int_equal(start(&x, "s2", "ann", ""), FSM_OK);
     assert_int_equal(switch_to(&x, "s1", "b"), FSM_OK);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     assert_string_equal(session(&x, "copy")->login_rule, "a");
     assert_int_equal(session(&x, "copy")->expires_ms, 6000);
     assert_int_equal(session(&x, "s2")->expires_ms, 11000);
@@ -191,7 +189,7 @@ static void test_session_limit(void **state) {
     char name[16];
 
     (void) state;
-    begin(&x);
+    begin_logins(&x);
     assert_int_equal(set_rule(&x, "a", FSM_ROLE_VIEWER, 0, false), FSM_OK);
     assert_int_equal(start(&x, "first", "ann", ""), FSM_OK);
     rec = logins_record_of(fsm_session_find(x.f, slice_of_text("first")));
@@ -218,7 +216,7 @@ static void test_limits(void **state) {
     char name[16];
 
     (void) state;
-    begin(&x);
+    begin_logins(&x);
     assert_int_equal(set_rule(&x, "a", FSM_ROLE_VIEWER, 0, false), FSM_OK);
     for (int i = 1; i <= FSM_LOGIN_RULES_MAX; i++) {
         (void) snprintf(name, sizeof(name), "r%d", i);
@@ -242,7 +240,7 @@ static void test_cookies(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_logins(&x);
     rec.id = rec.name = TEXT("t");
     rec.role = FSM_ROLE_VIEWER;
     rec.secret = (ProtobufCBinaryData){.data = secret, .len = sizeof(secret)};
@@ -252,8 +250,7 @@ static void test_cookies(void **state) {
     assert_false(fsm_token_logged_out(fsm_token_first(x.f), 499));
     for (int i = 1; i <= 100; i++) /* the even numbers up to 200, out of order */
         end(&x, "t", "", 2 * (i * 37 % 101));
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     t = fsm_token_first(x.f);
     for (int ms = 2; ms <= 200; ms += 2)
         assert_true(fsm_token_logged_out(t, ms));
@@ -283,8 +280,8 @@ static void test_audit_limit(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(FSM_LOGINS_LEVEL, x.now_ms)), FSM_OK);
+    begin_logins(&x);
+    fixture_set_level(&x, FSM_LOGINS_LEVEL);
     for (unsigned i = 1; i <= 25; i++)
         assert_int_equal(audited_switch(&x, "ann"), MIN(i, 20U));
     assert_int_equal(audited_switch(&x, "bob"), 21);

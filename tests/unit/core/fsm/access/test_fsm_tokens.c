@@ -4,7 +4,7 @@
  * cluster that asks for tokens cannot lose its last admin; the table stays bounded; all of it
  * survives a restart, and no description of a command shows a secret. Method: commands against a
  * state machine over the store in memory, which recounts itself after each step. */
-#include "unit/core/fsm/fsm_fixture.h"
+#include "unit/core/fsm/schedule_fixture.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -106,8 +106,7 @@ static void test_expiry_and_restart(void **state) {
     assert_int_equal(set(&x, 0, "t2", "", FSM_ROLE_SUBMITTER, 0), FSM_REFUSED);
     assert_int_equal(set(&x, 0, "t2", "nobody", 0, 0), FSM_REFUSED);
     assert_int_equal(set(&x, 0, "t2", "long", 1, FSM_TOKEN_TTL_MS_MAX + 1), FSM_REFUSED);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     t = find(&x, "t1");
     assert_non_null(t);
     assert_string_equal(t->name, "ci");
@@ -121,16 +120,13 @@ static void test_expiry_and_restart(void **state) {
     x.now_ms = 6000;
     assert_int_equal(set(&x, 0, "t2", "ci", FSM_ROLE_SUBMITTER, 0), FSM_OK); /* its name is free */
     assert_int_equal(revoke(&x, "t2"), FSM_OK);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     assert_false(fsm_token_good(x.f, find(&x, "t2"), 6000));
     fixture_done(&x);
 }
 
 /* Goal: setting the clock back makes no token good again. */
 static void test_clock_set_back(void **state) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
-    Chronos__Internal__V1__StepClock step = CHRONOS__INTERNAL__V1__STEP_CLOCK__INIT;
     struct fixture x;
 
     (void) state;
@@ -138,10 +134,7 @@ static void test_clock_set_back(void **state) {
     x.now_ms = 50000;
     assert_int_equal(set(&x, 0, "t1", "ci", FSM_ROLE_SUBMITTER, 1000), FSM_OK);
     x.now_ms = 52000 - 40000;
-    step.by_ms = -40000;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK;
-    cmd.step_clock = &step;
-    assert_int_equal(fixture_do(&x, fixture_encode(&cmd, x.now_ms)), FSM_OK);
+    fixture_ok(&x, cmd_step_clock(-40000, x.now_ms));
     assert_false(fsm_token_good(x.f, find(&x, "t1"), x.now_ms));
     fixture_done(&x);
 }

@@ -20,15 +20,6 @@
 #define AHEAD_MS (3 * DAY_MS)
 #define AHEAD_S (AHEAD_MS / 1000)
 
-static void begin(struct fixture *x) {
-    static const uint64_t one[] = {1};
-
-    steps_begin(x);
-    fixture_config(x, config_of(one, 1));
-    assert_int_equal(fixture_do(x, cmd_set_node(1, 0xd1, "", "", 2, x->now_ms)), FSM_OK);
-    assert_int_equal(fixture_do(x, cmd_set_feature_level(2, x->now_ms)), FSM_OK);
-}
-
 static void step(struct fixture *x, int64_t by_ms) {
     x->now_ms += by_ms;
     assert_int_equal(fixture_do(x, cmd_step_clock(by_ms, x->now_ms)), FSM_OK);
@@ -74,7 +65,7 @@ static void check_policy(int policy, bool open) {
     struct fixture x;
     uint64_t seq, made;
 
-    begin(&x);
+    steps_begin_cluster(&x);
     seq = steps_put(&x, &(struct put_args){.name = "s", .overlap = policy});
     if (open)
         (void) steps_run_job(&x, steps_tick(&x, seq, 1010)->job_seq);
@@ -120,7 +111,7 @@ static void test_dropped(void **state) {
     uint64_t seq, made;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     seq = steps_put(&x, &(struct put_args){.name = "s", .overlap = P_(CANCEL_OTHER)});
     (void) steps_run_job(&x, steps_tick(&x, seq, 1010)->job_seq);
     step(&x, AHEAD_MS);
@@ -149,7 +140,7 @@ static void test_ranges(void **state) {
 
     (void) state;
     arena_init(&arena, 1 << 20);
-    begin(&x);
+    steps_begin_cluster(&x);
     seq = steps_put(&x, &(struct put_args){.name = "s"});
     step(&x, AHEAD_MS);
     x.now_ms += 20000;
@@ -201,7 +192,7 @@ static void test_many_gaps(void **state) {
     uint64_t seq, made;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     seq = steps_put(&x, &(struct put_args){.name = "s", .overlap = P_(ALLOW)});
     step(&x, AHEAD_MS);
     for (int64_t i = 0; i < 40; i++)
@@ -233,7 +224,7 @@ static void test_many_dropped(void **state) {
     uint64_t seq, made;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     seq = steps_put(&x, &(struct put_args){.name = "s", .overlap = P_(BUFFER_ALL)});
     (void) steps_run_job(&x, steps_tick(&x, seq, 1010)->job_seq);
     step(&x, AHEAD_MS);
@@ -256,7 +247,7 @@ static void test_keys(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     assert_int_equal(fixture_do(&x, cmd_submit("a", "early", "h", 1, x.now_ms)), FSM_OK);
     step(&x, AHEAD_MS);
     assert_int_equal(fixture_do(&x, cmd_submit("a", "early", "h", 1, x.now_ms)), FSM_EXISTING);
@@ -265,8 +256,7 @@ static void test_keys(void **state) {
     x.now_ms += DAY_MS - 1;
     assert_int_equal(fixture_do(&x, cmd_submit("a", "early", "h", 1, x.now_ms)), FSM_EXISTING);
     assert_int_equal(fixture_do(&x, cmd_submit("a", "ahead", "h", 1, x.now_ms)), FSM_EXISTING);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     x.now_ms += 1;
     assert_int_equal(fixture_do(&x, cmd_submit("a", "early", "h", 1, x.now_ms)), FSM_OK);
     assert_int_equal(fixture_do(&x, cmd_submit("a", "ahead", "h", 1, x.now_ms)), FSM_OK);
@@ -278,7 +268,7 @@ static void test_drains(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     assert_int_equal(fixture_do(&x, cmd_drain(0, WORKER, true, 30000, x.now_ms)), FSM_OK);
     assert_int_equal(fixture_do(&x, cmd_drain(1, "", true, 40000, x.now_ms)), FSM_OK);
     for (int i = 0; i < 2; i++) {
@@ -296,7 +286,7 @@ static void test_pauses(void **state) {
     uint64_t until, by_hand;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     until = steps_put(&x, &(struct put_args){.name = "until", .overlap = P_(ALLOW)});
     by_hand = steps_put(&x, &(struct put_args){.name = "by_hand", .overlap = P_(ALLOW)});
     assert_int_equal(steps_pause(&x, "until", true, x.now_ms + DAY_MS), FSM_OK);
@@ -324,10 +314,10 @@ static void test_calendar_edits(void **state) {
     int64_t before_ms;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     assert_int_equal(fixture_do(&x, cmd_set_node(1, 0xd1, "", "", FSM_CALENDARS_LEVEL, x.now_ms)),
                      FSM_OK);
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(FSM_CALENDARS_LEVEL, x.now_ms)), FSM_OK);
+    fixture_set_level(&x, FSM_CALENDARS_LEVEL);
     before_ms = x.now_ms;
     assert_int_equal(fixture_do(&x, cmd_set_calendar("a", 1, x.now_ms)), FSM_OK);
     step(&x, AHEAD_MS + 1000);
@@ -344,7 +334,7 @@ static void test_refused(void **state) {
     uint64_t seq;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     seq = steps_put(&x, &(struct put_args){.name = "s"});
     assert_int_equal(fixture_do(&x, cmd_step_clock(INT64_MAX, x.now_ms)), FSM_REFUSED);
     assert_int_equal(fixture_do(&x, cmd_step_clock(INT64_MIN, x.now_ms)), FSM_REFUSED);

@@ -10,7 +10,6 @@
 
 #include <cmocka.h>
 
-#define S(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 #define LEVELS (FSM_FEATURE_LEVEL_MAX + 1) /* what the program under test is told to know */
 
 static const uint64_t three[] = {1, 2, 3};
@@ -48,8 +47,7 @@ static void reopen_same(struct fixture *x) {
     uint8_t before[16], after[16];
 
     digest_of(x, before);
-    assert_int_equal(fsm_write_back(x->f), 0);
-    fixture_reopen(x);
+    fixture_restart(x);
     digest_of(x, after);
     assert_memory_equal(before, after, 16);
     fsm_check_invariants(x->f);
@@ -301,8 +299,7 @@ static void test_drain_assign(void **state) {
         assert_true(fsm_job_find(x.f, 1)->fencing_token > token);
         assert_int_equal(drain(&x, 1, "", true, 100), FSM_OK);
     }
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: what cannot be drained is refused with a reason and changes nothing; the time cannot
@@ -334,8 +331,7 @@ static void test_drain_refused(void **state) {
     x.now_ms = INT64_MAX - 5;
     assert_int_equal(drain(&x, 0, "w1", true, FSM_DRAIN_TIMEOUT_MS_MAX), FSM_OK);
     assert_true(fsm_worker_find(x.f, "w1")->drain_until_ms == INT64_MAX);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: a level goes up only, and only when every member has said that it knows it; a removed one

@@ -19,7 +19,6 @@
 #include <cmocka.h>
 
 #define BODY(x) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##x
-#define STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 #define JOBS (3 * FIND_SET_JOBS + 500)
 #define BATCH 500
 #define LABELS 12 /* kinds of labels; a job with more than 8 is found another way */
@@ -131,9 +130,9 @@ static void act(struct world *w) {
 
     if (rng_chance(&w->rng, 50))
         apply(w, cmd_cancel(seq, w->x.now_ms));
-    else if (k->state == STATE(PENDING))
+    else if (k->state == S(PENDING))
         apply(w, cmd_assign(seq, worker_name(rng_below(&w->rng, WORKERS)), 7, w->x.now_ms));
-    else if (k->state == STATE(RUNNING))
+    else if (k->state == S(RUNNING))
         apply(w, cmd_update(seq, k->token, outcomes[rng_below(&w->rng, 3)],
                             CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE, w->x.now_ms));
 }

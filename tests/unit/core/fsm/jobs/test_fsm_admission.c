@@ -1,7 +1,6 @@
 /* The rules that every new job must pass: unique keys, dependencies, queue limits and overlap.
  * Method: commands are applied one by one. The state machine is reopened from its store at the
  * points where a restarted node must decide like the others. */
-#include "lib/domain/job_id.h"
 #include "unit/core/fsm/schedule_steps.h"
 
 #include <setjmp.h>
@@ -10,40 +9,29 @@
 
 #include <cmocka.h>
 
-#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
 #define ITEMS_MAX 4
 
 typedef Chronos__Internal__V1__SubmitJobItem Item;
 
 static struct fixture x;
 
-static void set_level(uint32_t level) {
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(level, x.now_ms)), FSM_OK);
-}
-
 static int at_level_3(void **state) {
     (void) state;
-    steps_begin(&x);
-    set_level(3);
+    steps_begin_at(&x, 3);
+    x.queue = "q";
+    x.caller = "team";
     return 0;
 }
 
 static int at_level_4(void **state) {
     (void) at_level_3(state);
-    set_level(4);
+    fixture_set_level(&x, 4);
     return 0;
-}
-
-static void reopen(void) {
-    fsm_check_invariants(x.f);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
-    fsm_check_invariants(x.f);
 }
 
 static int tear_down(void **state) {
     (void) state;
-    reopen();
+    fixture_restart(&x);
     fixture_done(&x);
     return 0;
 }
@@ -52,7 +40,7 @@ static const struct fsm_result *apply(Chronos__Internal__V1__LogCommand *c, bool
     Chronos__Internal__V1__Caller caller = CHRONOS__INTERNAL__V1__CALLER__INIT;
     struct bytes *b;
 
-    caller.name = pb_text("team");
+    caller.name = pb_text(x.caller);
     caller.scoped = scoped;
     c->caller = &caller;
     b = fixture_encode(c, x.now_ms);
@@ -76,41 +64,6 @@ static const struct fsm_result *apply_items(Item *items, size_t count, bool scop
     return apply(&c, scoped);
 }
 
-struct job {
-    const char *queue, *unique, *key;
-    bool refuse, scoped;
-    uint64_t after;
-    int when;
-};
-
-static const struct fsm_result *submit_result(struct job j) {
-    Item item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
-    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
-    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
-    char id[JOB_ID_BYTES_MAX], *after[] = {id};
-    uint8_t packed[256];
-
-    unique.key = pb_text(j.unique ? j.unique : "");
-    unique.on_conflict = (Chronos__V1__UniqueConflict) j.refuse;
-    spec.unique = j.unique ? &unique : NULL;
-    spec.queue = item.queue = pb_text(j.queue ? j.queue : "q");
-    if (j.after > 0) {
-        job_id_format(j.after, id);
-        spec.after = after;
-        spec.n_after = 1;
-        spec.when = (Chronos__V1__DependencyRule) j.when;
-    }
-    item.spec = (ProtobufCBinaryData){chronos__v1__job_spec__pack(&spec, packed), packed};
-    item.idempotency_key = pb_text(j.key ? j.key : "");
-    item.request_hash = item.spec;
-    return apply_items(&item, 1, j.scoped);
-}
-
-static uint64_t submit(struct job j) {
-    assert_int_equal(submit_result(j)->code, FSM_OK);
-    return x.out->results[0].job_seq;
-}
-
 static Item retry_item(uint64_t seq) {
     Item item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
 
@@ -131,12 +84,6 @@ static enum fsm_code retry_code(uint64_t seq) {
 static uint64_t retry(uint64_t seq) {
     assert_int_equal(retry_code(seq), FSM_OK);
     return x.out->results[0].job_seq;
-}
-
-static uint64_t run(uint64_t job, enum ending how) {
-    (void) steps_run_job(&x, job);
-    steps_end_job(&x, job, how);
-    return job;
 }
 
 static bool is_held(uint64_t seq) {
@@ -163,18 +110,19 @@ static void set_max_pending(uint64_t most) {
 /* ---- unique and idempotency keys ------------------------------------------------------------- */
 
 static void test_retry_obeys_unique_key(void **state) {
-    uint64_t lenient = run(submit((struct job){.unique = "K"}), FAILURE);
-    uint64_t strict = run(submit((struct job){.unique = "K", .refuse = true}), FAILURE);
-    uint64_t holder = submit((struct job){.unique = "K"});
+    uint64_t lenient = steps_run_to_end(&x, fixture_add_job(&x, JOB(.unique = "K")), FAILURE);
+    uint64_t strict = steps_run_to_end(
+        &x, fixture_add_job(&x, JOB(.unique = "K", .on_conflict = CONFLICT(REFUSE))), FAILURE);
+    uint64_t holder = fixture_add_job(&x, JOB(.unique = "K"));
 
     (void) state;
     assert_names(retry_both(lenient, strict), FSM_EXISTING, holder);
     assert_true(x.out->results[0].unique_held);
     assert_names(&x.out->results[1], FSM_UNIQUE_TAKEN, holder);
-    (void) run(holder, SUCCESS);
+    (void) steps_run_to_end(&x, holder, SUCCESS);
     assert_names(retry_both(lenient, strict), FSM_OK, holder + 1);
     assert_names(&x.out->results[1], FSM_UNIQUE_TAKEN, holder + 1);
-    assert_names(submit_result((struct job){.unique = "K"}), FSM_EXISTING, holder + 1);
+    assert_names(fixture_try_job(&x, JOB(.unique = "K")), FSM_EXISTING, holder + 1);
 }
 
 /* Goal: duplicates that level 3 admitted all hold the key after the upgrade, whether or not the
@@ -183,17 +131,17 @@ static void test_duplicates_upgrade_alike(void **state) {
     uint8_t digests[2][16];
 
     for (int restart = 0; restart < 2; restart++) {
-        uint64_t failed = run(submit((struct job){.unique = "K"}), FAILURE);
-        uint64_t holder = submit((struct job){.unique = "K"});
+        uint64_t failed = steps_run_to_end(&x, fixture_add_job(&x, JOB(.unique = "K")), FAILURE);
+        uint64_t holder = fixture_add_job(&x, JOB(.unique = "K"));
         uint64_t duplicate = retry(failed);
 
-        (void) run(holder, SUCCESS);
+        (void) steps_run_to_end(&x, holder, SUCCESS);
         if (restart)
-            reopen();
-        set_level(4);
-        assert_names(submit_result((struct job){.unique = "K"}), FSM_EXISTING, duplicate);
-        (void) run(duplicate, SUCCESS);
-        (void) submit((struct job){.unique = "K"});
+            fixture_restart(&x);
+        fixture_set_level(&x, 4);
+        assert_names(fixture_try_job(&x, JOB(.unique = "K")), FSM_EXISTING, duplicate);
+        (void) steps_run_to_end(&x, duplicate, SUCCESS);
+        (void) fixture_add_job(&x, JOB(.unique = "K"));
         fsm_digest(x.f, digests[restart]);
         (void) tear_down(state);
         (void) at_level_3(state);
@@ -202,40 +150,41 @@ static void test_duplicates_upgrade_alike(void **state) {
 }
 
 static void test_scoped_unique_keys(void **state) {
-    uint64_t b = submit((struct job){.queue = "b", .unique = "K", .scoped = true});
-    uint64_t a = submit((struct job){.queue = "a", .unique = "K", .scoped = true});
+    uint64_t b = fixture_add_job(&x, JOB(.queue = "b", .unique = "K", .scoped = true));
+    uint64_t a = fixture_add_job(&x, JOB(.queue = "a", .unique = "K", .scoped = true));
 
     (void) state;
-    reopen();
-    assert_names(submit_result((struct job){.queue = "a", .unique = "K", .scoped = true}),
+    fixture_restart(&x);
+    assert_names(fixture_try_job(&x, JOB(.queue = "a", .unique = "K", .scoped = true)),
                  FSM_EXISTING, a);
-    assert_names(submit_result((struct job){.queue = "c", .unique = "K"}), FSM_EXISTING, b);
+    assert_names(fixture_try_job(&x, JOB(.queue = "c", .unique = "K")), FSM_EXISTING, b);
     /* The key keeps its scope when an unscoped caller retries the job. */
-    (void) retry(run(a, FAILURE));
+    (void) retry(steps_run_to_end(&x, a, FAILURE));
 }
 
 static void test_scoped_idempotency_keys(void **state) {
-    struct job a = {.queue = "a", .key = "order", .scoped = true}, b = a, early = a;
+    struct job_args a = {.queue = "a", .idempotency_key = "order", .scoped = true}, b = a,
+                    early = a;
     uint64_t first, of_a, of_b;
 
     (void) state;
     b.queue = "b";
-    early.key = "early";
-    first = submit(early);
-    set_level(4);
-    assert_names(submit_result(early), FSM_EXISTING, first); /* repeated across the upgrade */
+    early.idempotency_key = "early";
+    first = fixture_add_job(&x, early);
+    fixture_set_level(&x, 4);
+    assert_names(fixture_try_job(&x, early), FSM_EXISTING, first); /* repeated across the upgrade */
     early.queue = "b";
-    (void) submit(early);
-    of_a = submit(a);
-    of_b = submit(b);
-    reopen();
-    assert_names(submit_result(a), FSM_EXISTING, of_a);
-    assert_names(submit_result(b), FSM_EXISTING, of_b);
+    (void) fixture_add_job(&x, early);
+    of_a = fixture_add_job(&x, a);
+    of_b = fixture_add_job(&x, b);
+    fixture_restart(&x);
+    assert_names(fixture_try_job(&x, a), FSM_EXISTING, of_a);
+    assert_names(fixture_try_job(&x, b), FSM_EXISTING, of_b);
     a.unique = "another request";
-    assert_names(submit_result(a), FSM_KEY_CONFLICT, of_a);
-    first = submit((struct job){.queue = "a", .key = "global"});
-    assert_names(submit_result((struct job){.queue = "b", .key = "global"}), FSM_KEY_CONFLICT,
-                 first);
+    assert_names(fixture_try_job(&x, a), FSM_KEY_CONFLICT, of_a);
+    first = fixture_add_job(&x, JOB(.queue = "a", .idempotency_key = "global"));
+    assert_names(fixture_try_job(&x, JOB(.queue = "b", .idempotency_key = "global")),
+                 FSM_KEY_CONFLICT, first);
 }
 
 static enum fsm_code trigger_with_key(const char *name, bool scoped) {
@@ -263,35 +212,36 @@ static void test_scoped_keys_of_triggers(void **state) {
 /* ---- dependencies and limits ----------------------------------------------------------------- */
 
 static void test_retry_keeps_dependencies(void **state) {
-    uint64_t a = submit((struct job){0}), b = submit((struct job){.after = a});
+    uint64_t a = fixture_add_job(&x, JOB(0)), b = fixture_add_job(&x, JOB(.after = a));
 
     (void) state;
-    (void) run(a, FAILURE);
+    (void) steps_run_to_end(&x, a, FAILURE);
     assert_int_equal(retry_code(b), FSM_REFUSED);
     for (int round = 0; round < 3; round++) {
         a = retry_both(a, b)->job_seq;
         b = x.out->results[1].job_seq;
-        reopen();
+        fixture_restart(&x);
         assert_true(is_held(b));
-        (void) run(a, FAILURE);
+        (void) steps_run_to_end(&x, a, FAILURE);
         assert_null(fsm_job_find(x.f, b));
     }
-    (void) run(retry(run(retry(a), FAILURE)), SUCCESS);
+    (void) steps_run_to_end(&x, retry(steps_run_to_end(&x, retry(a), FAILURE)), SUCCESS);
     assert_false(is_held(retry(b)));
 }
 
 static void test_retry_obeys_max_pending(void **state) {
-    uint64_t a = submit((struct job){0});
-    uint64_t cleanup = submit((struct job){.queue = "other", .after = a, .when = RULE(ALL_DONE)});
-    uint64_t waiting = submit((struct job){0});
+    uint64_t a = fixture_add_job(&x, JOB(0));
+    uint64_t cleanup =
+        fixture_add_job(&x, JOB(.queue = "other", .after = a, .when = RULE(ALL_DONE)));
+    uint64_t waiting = fixture_add_job(&x, JOB(0));
 
     (void) state;
-    (void) run(a, FAILURE);
-    (void) run(cleanup, FAILURE);
+    (void) steps_run_to_end(&x, a, FAILURE);
+    (void) steps_run_to_end(&x, cleanup, FAILURE);
     set_max_pending(1);
     assert_int_equal(retry_both(a, cleanup)->code, FSM_QUEUE_FULL);
     assert_int_equal(x.out->results[1].code, FSM_REFUSED); /* it would overtake its upstream job */
-    (void) run(waiting, SUCCESS);
+    (void) steps_run_to_end(&x, waiting, SUCCESS);
     assert_int_equal(retry_both(a, cleanup)->code, FSM_OK);
     assert_true(is_held(x.out->results[1].job_seq));
 }
@@ -309,18 +259,19 @@ static void test_retries_wait_for_open_runs(void **state) {
         const char name[] = {(char) ('a' + policy), '\0'};
         uint64_t s = steps_put(&x, &(struct put_args){.name = name, .overlap = policy});
         int64_t t = x.now_ms / 1000;
-        uint64_t first = run(tick(s, t + 1), FAILURE), second = run(tick(s, t + 2), FAILURE);
+        uint64_t first = steps_run_to_end(&x, tick(s, t + 1), FAILURE),
+                 second = steps_run_to_end(&x, tick(s, t + 2), FAILURE);
         uint64_t open = tick(s, t + 3);
 
         first = retry_both(first, second)->job_seq;
         second = x.out->results[1].job_seq;
-        reopen();
+        fixture_restart(&x);
         assert_int_equal(is_held(first), policy != P_(ALLOW));
-        (void) run(open, SUCCESS);
+        (void) steps_run_to_end(&x, open, SUCCESS);
         assert_false(is_held(first));
         assert_int_equal(is_held(second), policy != P_(ALLOW));
-        (void) run(first, FAILURE);
-        (void) run(second, SUCCESS);
+        (void) steps_run_to_end(&x, first, FAILURE);
+        (void) steps_run_to_end(&x, second, SUCCESS);
         assert_int_equal(fsm_schedule_by_seq(x.f, s)->open_runs, 0);
     }
 }
@@ -329,15 +280,15 @@ static void test_ticks_see_a_retry_as_open(void **state) {
     uint64_t skip = steps_put(&x, &(struct put_args){.name = "skip"});
     uint64_t buffer = steps_put(&x, &(struct put_args){.name = "b", .overlap = P_(BUFFER_ONE)});
     uint64_t cancel = steps_put(&x, &(struct put_args){.name = "c", .overlap = P_(CANCEL_OTHER)});
-    uint64_t job = retry(run(tick(skip, 1001), FAILURE));
+    uint64_t job = retry(steps_run_to_end(&x, tick(skip, 1001), FAILURE));
 
     (void) state;
     steps_assert_tick(steps_tick(&x, skip, 1002), 1002, R_(OVERLAP), job);
-    job = retry(run(tick(buffer, 1003), FAILURE));
+    job = retry(steps_run_to_end(&x, tick(buffer, 1003), FAILURE));
     steps_assert_waits(steps_tick(&x, buffer, 1004), 1004, job);
-    (void) run(job, FAILURE);
+    (void) steps_run_to_end(&x, job, FAILURE);
     steps_assert_tick(&x.out->ticks[0], 1004, R_(BUFFERED), job + 1);
-    job = retry(run(tick(cancel, 1005), FAILURE));
+    job = retry(steps_run_to_end(&x, tick(cancel, 1005), FAILURE));
     (void) tick(cancel, 1006);
     assert_null(fsm_job_find(x.f, job));
     assert_non_null(fsm_job_find(x.f, job + 1));
@@ -345,8 +296,8 @@ static void test_ticks_see_a_retry_as_open(void **state) {
 
 static void test_ignore_overlap_and_deletion(void **state) {
     uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
-    Item items[] = {retry_item(run(tick(s, 1001), FAILURE)),
-                    retry_item(run(tick(s, 1002), FAILURE))};
+    Item items[] = {retry_item(steps_run_to_end(&x, tick(s, 1001), FAILURE)),
+                    retry_item(steps_run_to_end(&x, tick(s, 1002), FAILURE))};
     uint64_t open = tick(s, 1003);
 
     (void) state;
@@ -356,17 +307,13 @@ static void test_ignore_overlap_and_deletion(void **state) {
     assert_true(is_held(open + 2));
     assert_int_equal(fixture_do(&x, cmd_delete_schedule("s", 0, false, x.now_ms)), FSM_OK);
     assert_null(fsm_job_find(x.f, open + 2));
-    (void) run(open + 1, SUCCESS);
+    (void) steps_run_to_end(&x, open + 1, SUCCESS);
 }
 
 /* ---- dependent schedules --------------------------------------------------------------------- */
 
 static uint32_t open_runs(uint64_t schedule) {
     return fsm_schedule_by_seq(x.f, schedule)->open_runs;
-}
-
-static uint64_t newest_job(void) {
-    return fsm_next_seq(x.f) - 1;
 }
 
 /* Goal: a -> b -> d and c -> d. After the retry of a, b runs and then d, both for the same tick. A
@@ -378,24 +325,25 @@ static void test_retry_runs_skipped_dependents(void **state) {
     uint64_t d = steps_put(&x, &(struct put_args){.name = "d", .after = {"b", "c"}});
     uint64_t done = steps_put(
         &x, &(struct put_args){.name = "done", .after = {"b", "c"}, .when = RULE(ALL_DONE)});
-    uint64_t failed = run(tick(a, 1001), FAILURE);
+    uint64_t failed = steps_run_to_end(&x, tick(a, 1001), FAILURE);
 
     (void) state;
-    (void) run(tick(c, 1001), SUCCESS);
+    (void) steps_run_to_end(&x, tick(c, 1001), SUCCESS);
     assert_int_equal(open_runs(done), 1);
-    (void) run(newest_job(), SUCCESS);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
     for (int64_t t = 1002; t < 1002 + FSM_SCHEDULE_RUNS_MAX + 5; t++)
-        (void) run(tick(c, t), SUCCESS); /* its run for the tick is no longer among the newest */
-    reopen();
-    failed = run(retry(failed), FAILURE);
+        (void) steps_run_to_end(&x, tick(c, t),
+                                SUCCESS); /* its run for the tick is no longer among the newest */
+    fixture_restart(&x);
+    failed = steps_run_to_end(&x, retry(failed), FAILURE);
     assert_int_equal(open_runs(b), 0);
-    (void) run(retry(failed), SUCCESS);
-    steps_assert_tick(&x.out->ticks[0], 1001, R_(FOLLOWED), newest_job());
+    (void) steps_run_to_end(&x, retry(failed), SUCCESS);
+    steps_assert_tick(&x.out->ticks[0], 1001, R_(FOLLOWED), fixture_newest_job(&x));
     assert_int_equal(open_runs(b), 1);
     assert_int_equal(open_runs(d), 0);
-    reopen();
-    (void) run(newest_job(), SUCCESS);
-    steps_assert_tick(&x.out->ticks[0], 1001, R_(FOLLOWED), newest_job());
+    fixture_restart(&x);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
+    steps_assert_tick(&x.out->ticks[0], 1001, R_(FOLLOWED), fixture_newest_job(&x));
     assert_int_equal(open_runs(d), 1);
     assert_int_equal(open_runs(done), 0);
 }
@@ -409,22 +357,23 @@ static void test_fan_in_after_retries(void **state) {
     uint64_t of_a = tick(a, 1001), of_b = tick(b, 1001);
 
     (void) state;
-    (void) run(retry(run(of_a, FAILURE)), SUCCESS);
+    (void) steps_run_to_end(&x, retry(steps_run_to_end(&x, of_a, FAILURE)), SUCCESS);
     assert_int_equal(open_runs(d), 0);
-    (void) run(of_b, SUCCESS);
+    (void) steps_run_to_end(&x, of_b, SUCCESS);
     assert_int_equal(open_runs(d), 1);
-    (void) run(newest_job(), SUCCESS);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
 
-    of_a = run(tick(a, 1002), FAILURE);
-    of_b = run(tick(b, 1002), FAILURE);
-    (void) run(retry(of_a), SUCCESS);
+    of_a = steps_run_to_end(&x, tick(a, 1002), FAILURE);
+    of_b = steps_run_to_end(&x, tick(b, 1002), FAILURE);
+    (void) steps_run_to_end(&x, retry(of_a), SUCCESS);
     assert_int_equal(open_runs(d), 0);
-    (void) run(retry(of_b), SUCCESS);
+    (void) steps_run_to_end(&x, retry(of_b), SUCCESS);
     assert_int_equal(open_runs(d), 1);
-    (void) run(newest_job(), SUCCESS);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
 
-    (void) run(retry(run(tick(a, 1003), FAILURE)), SUCCESS); /* before b has the tick */
-    (void) run(tick(b, 1003), SUCCESS);
+    (void) steps_run_to_end(&x, retry(steps_run_to_end(&x, tick(a, 1003), FAILURE)),
+                            SUCCESS); /* before b has the tick */
+    (void) steps_run_to_end(&x, tick(b, 1003), SUCCESS);
     assert_int_equal(open_runs(d), 1);
 }
 
@@ -433,24 +382,24 @@ static uint64_t backfill(int64_t tick_s) {
     assert_int_equal(
         fixture_do(&x, cmd_run_schedule("a", R_(BACKFILL), &tick_s, 1, false, "", "", x.now_ms)),
         FSM_OK);
-    return newest_job();
+    return fixture_newest_job(&x);
 }
 
 static void test_dependents_that_do_not_run(void **state) {
     uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
     uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
-    Item item = retry_item(run(tick(a, 1001), FAILURE));
+    Item item = retry_item(steps_run_to_end(&x, tick(a, 1001), FAILURE));
     uint64_t failed;
 
     (void) state;
     item.skip_dependents = true;
-    (void) run(apply_items(&item, 1, false)->job_seq, SUCCESS);
+    (void) steps_run_to_end(&x, apply_items(&item, 1, false)->job_seq, SUCCESS);
     assert_int_equal(open_runs(b), 0);
 
-    failed = run(tick(a, 1002), FAILURE);
-    (void) run(backfill(1002), SUCCESS);
-    (void) run(newest_job(), SUCCESS); /* b has run for this tick now */
-    (void) run(retry(failed), SUCCESS);
+    failed = steps_run_to_end(&x, tick(a, 1002), FAILURE);
+    (void) steps_run_to_end(&x, backfill(1002), SUCCESS);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS); /* b has run for this tick now */
+    (void) steps_run_to_end(&x, retry(failed), SUCCESS);
     assert_int_equal(open_runs(b), 0);
 }
 
@@ -459,7 +408,7 @@ static void test_dependents_that_do_not_run(void **state) {
 static void test_no_rerun_under_new_definition(void **state) {
     uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
     uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
-    uint64_t failed = run(tick(a, 1001), FAILURE);
+    uint64_t failed = steps_run_to_end(&x, tick(a, 1001), FAILURE);
 
     (void) state;
     (void) steps_put(&x, &(struct put_args){.name = "b",
@@ -467,7 +416,7 @@ static void test_no_rerun_under_new_definition(void **state) {
                                             .when = RULE(ALL_DONE),
                                             .replace = true,
                                             .new_generation = true});
-    (void) run(retry(failed), SUCCESS);
+    (void) steps_run_to_end(&x, retry(failed), SUCCESS);
     assert_int_equal(open_runs(b), 0);
 }
 
@@ -476,13 +425,13 @@ static void test_no_rerun_under_new_definition(void **state) {
 static void test_retry_during_backfill_of_same_tick(void **state) {
     uint64_t a = steps_put(&x, &(struct put_args){.name = "a", .overlap = P_(ALLOW)});
     uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
-    uint64_t failed = run(tick(a, 1001), FAILURE), second = backfill(1001);
+    uint64_t failed = steps_run_to_end(&x, tick(a, 1001), FAILURE), second = backfill(1001);
 
     (void) state;
-    (void) run(retry(failed), SUCCESS);
+    (void) steps_run_to_end(&x, retry(failed), SUCCESS);
     assert_int_equal(open_runs(b), 1);
-    (void) run(newest_job(), SUCCESS);
-    (void) run(second, SUCCESS);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
+    (void) steps_run_to_end(&x, second, SUCCESS);
     assert_int_equal(open_runs(b), 1);
 }
 
@@ -492,13 +441,13 @@ static void test_fan_in_with_incomplete_backfill(void **state) {
     uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
     uint64_t b = steps_put(&x, &(struct put_args){.name = "b"});
     uint64_t d = steps_put(&x, &(struct put_args){.name = "d", .after = {"a", "b"}});
-    uint64_t failed = run(tick(b, 1001), FAILURE);
+    uint64_t failed = steps_run_to_end(&x, tick(b, 1001), FAILURE);
 
     (void) state;
-    (void) run(tick(a, 1001), SUCCESS);
-    (void) run(backfill(1001), SUCCESS);
+    (void) steps_run_to_end(&x, tick(a, 1001), SUCCESS);
+    (void) steps_run_to_end(&x, backfill(1001), SUCCESS);
     assert_int_equal(open_runs(d), 0);
-    (void) run(retry(failed), SUCCESS);
+    (void) steps_run_to_end(&x, retry(failed), SUCCESS);
     assert_int_equal(open_runs(d), 1);
 }
 
@@ -518,22 +467,22 @@ static void test_each_worker(void **state) {
     (void) state;
     assert_int_equal(fixture_register(&x, "w2", 1, 10), FSM_OK);
     first = tick(a, 1001);
-    again = retry(run(first, FAILURE));
+    again = retry(steps_run_to_end(&x, first, FAILURE));
     assert_false(is_held(again));
-    (void) run(again, SUCCESS);
+    (void) steps_run_to_end(&x, again, SUCCESS);
     assert_int_equal(open_runs(b), 0);
     end_on("w2", first + 1, O(COMPLETED));
     assert_int_equal(open_runs(b), 1);
-    (void) run(newest_job(), SUCCESS);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
 
-    first = run(tick(a, 1002), FAILURE);
+    first = steps_run_to_end(&x, tick(a, 1002), FAILURE);
     assert_int_equal(fixture_do(&x, cmd_cancel(first + 1, x.now_ms)), FSM_OK);
     (void) tick(a, 1003);
     again = retry_both(first, first + 1)->job_seq;
-    (void) run(first + 2, FAILURE);
+    (void) steps_run_to_end(&x, first + 2, FAILURE);
     assert_false(is_held(again));
     assert_true(is_held(again + 1));
-    (void) run(again, SUCCESS);
+    (void) steps_run_to_end(&x, again, SUCCESS);
     end_on("w2", first + 3, O(COMPLETED));
     assert_int_equal(open_runs(b), 0);
     end_on("w2", again + 1, O(COMPLETED));
@@ -550,33 +499,33 @@ static void test_old_run_on_each_worker(void **state) {
 
     (void) state;
     assert_int_equal(fixture_register(&x, "w2", 1, 10), FSM_OK);
-    first = run(tick(a, 1001), FAILURE);
+    first = steps_run_to_end(&x, tick(a, 1001), FAILURE);
     assert_int_equal(fixture_do(&x, cmd_cancel(first + 1, x.now_ms)), FSM_OK);
     put.on_each = false;
     put.replace = true;
     (void) steps_put(&x, &put);
     for (int64_t t = 1002; t < 1002 + FSM_SCHEDULE_RUNS_MAX; t++)
-        (void) run(tick(a, t), FAILURE);
-    (void) run(retry(first), SUCCESS);
+        (void) steps_run_to_end(&x, tick(a, t), FAILURE);
+    (void) steps_run_to_end(&x, retry(first), SUCCESS);
     assert_int_equal(open_runs(b), 0);
 }
 
 /* Goal: level 3 decides as release 0.3.0 does, because old nodes apply the same entries. */
 static void test_level_3_is_unchanged(void **state) {
-    uint64_t a = submit((struct job){0}), b = submit((struct job){.after = a});
+    uint64_t a = fixture_add_job(&x, JOB(0)), b = fixture_add_job(&x, JOB(.after = a));
     uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
     uint64_t dependent = steps_put(&x, &(struct put_args){.name = "d", .after = {"s"}});
-    uint64_t failed = run(tick(s, 1001), FAILURE), theirs;
+    uint64_t failed = steps_run_to_end(&x, tick(s, 1001), FAILURE), theirs;
 
     (void) state;
-    (void) run(a, FAILURE);
-    theirs = submit((struct job){.queue = "b", .unique = "K", .scoped = true});
-    assert_names(submit_result((struct job){.unique = "K", .scoped = true}), FSM_EXISTING, theirs);
+    (void) steps_run_to_end(&x, a, FAILURE);
+    theirs = fixture_add_job(&x, JOB(.queue = "b", .unique = "K", .scoped = true));
+    assert_names(fixture_try_job(&x, JOB(.unique = "K", .scoped = true)), FSM_EXISTING, theirs);
     set_max_pending(1);
     assert_false(is_held(retry(b)));
     (void) retry(a);
     (void) tick(s, 1002);
-    (void) run(retry(failed), SUCCESS);
+    (void) steps_run_to_end(&x, retry(failed), SUCCESS);
     assert_int_equal(open_runs(dependent), 0);
 }
 

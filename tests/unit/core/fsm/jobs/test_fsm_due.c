@@ -11,26 +11,7 @@
 
 #define HOUR_MS 3600000LL
 
-static void begin(struct fixture *x, uint32_t level) {
-    fixture_init(x, NULL);
-    if (level > 1)
-        assert_int_equal(fixture_do(x, cmd_set_feature_level(level, x->now_ms)), FSM_OK);
-    assert_int_equal(fixture_register(x, "w1", 7, 1000), FSM_OK);
-}
-
-static void done(struct fixture *x) {
-    fsm_check_invariants(x->f);
-    fixture_done(x);
-}
-
-static uint64_t submit(struct fixture *x, int64_t run_at_ms, int64_t delay_ms) {
-    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
-
-    spec.run_at_ms = run_at_ms;
-    spec.delay_ms = delay_ms;
-    assert_int_equal(fixture_do(x, cmd_submit_spec(&spec, 3, x->now_ms)), FSM_OK);
-    return x->out->results[0].job_seq;
-}
+static const struct fixture_setup setup = {.level = 2, .slots = 1000};
 
 /* DueJobs at @now_ms; whether something was due. */
 static bool due(struct fixture *x, int64_t now_ms) {
@@ -38,11 +19,6 @@ static bool due(struct fixture *x, int64_t now_ms) {
     assert_int_equal(fixture_do(x, cmd_due(now_ms)), FSM_OK);
     fsm_check_invariants(x->f);
     return x->out->results[0].changed;
-}
-
-static void restart(struct fixture *x) {
-    assert_int_equal(fsm_write_back(x->f), 0);
-    fixture_reopen(x);
 }
 
 /* Goal: a job with a time is given to nobody before it, also by an assignment that is made too
@@ -54,14 +30,14 @@ static void test_waits(void **state) {
     uint64_t at, later, now;
 
     (void) state;
-    begin(&x, 2);
+    fixture_begin(&x, setup);
     t = x.now_ms;
     assert_true(fsm_due_ms(x.f) == INT64_MAX);
-    later = submit(&x, 0, 2 * HOUR_MS);
-    at = submit(&x, t + HOUR_MS, 0);
-    now = submit(&x, t - HOUR_MS, 0); /* an instant that is over */
+    later = fixture_add_job(&x, JOB(.delay_ms = 2 * HOUR_MS));
+    at = fixture_add_job(&x, JOB(.run_at_ms = t + HOUR_MS));
+    now = fixture_add_job(&x, JOB(.run_at_ms = t - HOUR_MS)); /* an instant that is over */
     assert_true(fsm_due_ms(x.f) == t + HOUR_MS);
-    restart(&x);
+    fixture_restart(&x);
     assert_true(fsm_due_ms(x.f) == t + HOUR_MS);
     assert_int_equal(fsm_ready_first(x.f)->seq, now);
     assert_null(fsm_ready_after(fsm_ready_first(x.f)));
@@ -73,13 +49,13 @@ static void test_waits(void **state) {
     assert_int_equal(x.out->events_count, 0);
     assert_int_equal(fsm_ready_first(x.f)->seq, at);
     assert_int_equal(fsm_ready_after(fsm_ready_first(x.f))->seq, now);
-    restart(&x);
+    fixture_restart(&x);
     assert_int_equal(fixture_assign(&x, at, "w1", 7), FSM_OK);
     assert_int_equal(fixture_assign(&x, later, "w1", 7), FSM_NOT_PENDING);
     assert_true(due(&x, t + 2 * HOUR_MS));
     assert_int_equal(fixture_assign(&x, later, "w1", 7), FSM_OK);
     assert_true(fsm_due_ms(x.f) == INT64_MAX);
-    done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: when the clock is set, a delay is as long as it was, and an instant is what it was. */
@@ -89,13 +65,13 @@ static void test_clock_is_set(void **state) {
     uint64_t at, delayed;
 
     (void) state;
-    begin(&x, 2);
+    fixture_begin(&x, setup);
     t = x.now_ms;
-    delayed = submit(&x, 0, 2 * HOUR_MS);
-    at = submit(&x, t + 3 * HOUR_MS, 0);
+    delayed = fixture_add_job(&x, JOB(.delay_ms = 2 * HOUR_MS));
+    at = fixture_add_job(&x, JOB(.run_at_ms = t + 3 * HOUR_MS));
     x.now_ms = t + HOUR_MS; /* no time has passed */
     assert_int_equal(fixture_do(&x, cmd_step_clock(HOUR_MS, x.now_ms)), FSM_OK);
-    restart(&x);
+    fixture_restart(&x);
     assert_true(fsm_due_ms(x.f) == t + 3 * HOUR_MS); /* both now */
     x.now_ms = t - HOUR_MS;
     assert_int_equal(fixture_do(&x, cmd_step_clock(-2 * HOUR_MS, x.now_ms)), FSM_OK);
@@ -105,7 +81,7 @@ static void test_clock_is_set(void **state) {
     assert_null(fsm_ready_after(fsm_ready_first(x.f)));
     assert_true(due(&x, t + 3 * HOUR_MS));
     assert_int_equal(fsm_ready_after(fsm_ready_first(x.f))->seq, at);
-    done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: one entry does a bounded part of what is due, the earliest first, and the next goes on. */
@@ -114,17 +90,17 @@ static void test_many_at_once(void **state) {
     int64_t t;
 
     (void) state;
-    begin(&x, 2);
+    fixture_begin(&x, setup);
     t = x.now_ms;
     for (int i = 0; i <= FSM_DUE_MAX; i++)
-        (void) submit(&x, t + HOUR_MS - i, 0);
+        (void) fixture_add_job(&x, JOB(.run_at_ms = t + HOUR_MS - i));
     assert_true(due(&x, t + 2 * HOUR_MS));
     assert_int_equal(fsm_ready_first(x.f)->seq, 2); /* the first job is the last that is due */
     assert_true(fsm_due_ms(x.f) == t + HOUR_MS);
     assert_true(due(&x, t + 2 * HOUR_MS));
     assert_int_equal(fsm_ready_first(x.f)->seq, 1);
     assert_false(due(&x, t + 2 * HOUR_MS));
-    done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: a held job is cancelled at once, like any other that waits; the one that is left is found
@@ -134,17 +110,19 @@ static void test_cancel(void **state) {
     uint64_t kept;
 
     (void) state;
-    begin(&x, 2);
-    kept = submit(&x, 0, HOUR_MS);
+    fixture_begin(&x, setup);
+    kept = fixture_add_job(&x, JOB(.delay_ms = HOUR_MS));
     for (int i = 0; i < 50; i++)
-        assert_int_equal(fixture_do(&x, cmd_cancel(submit(&x, 0, 2 + i % 7), x.now_ms)), FSM_OK);
+        assert_int_equal(
+            fixture_do(&x, cmd_cancel(fixture_add_job(&x, JOB(.delay_ms = 2 + i % 7)), x.now_ms)),
+            FSM_OK);
     assert_int_equal(x.out->events[0].to, CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
     assert_true(fsm_due_ms(x.f) == x.now_ms + HOUR_MS);
-    restart(&x);
+    fixture_restart(&x);
     assert_non_null(fsm_job_find(x.f, kept));
     assert_true(due(&x, x.now_ms + HOUR_MS));
     assert_int_equal(fsm_ready_first(x.f)->seq, kept);
-    done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: while an older release may be a member, nothing of this is in the state. */
@@ -152,11 +130,11 @@ static void test_level_one(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 1);
-    assert_int_equal(submit(&x, x.now_ms + HOUR_MS, 0), 1);
+    fixture_begin(&x, (struct fixture_setup){.level = 1, .slots = 1000});
+    assert_int_equal(fixture_add_job(&x, JOB(.run_at_ms = x.now_ms + HOUR_MS)), 1);
     assert_int_equal(fsm_ready_first(x.f)->seq, 1);
     assert_true(fsm_due_ms(x.f) == INT64_MAX);
-    done(&x);
+    fixture_end(&x);
 }
 
 int main(void) {

@@ -18,19 +18,14 @@ static Chronos__V1__JobSpec for_each(const char *require, const char *name) {
     return s;
 }
 
-static void begin(struct fixture *x, size_t workers) {
-    fixture_init(x, NULL);
-    assert_int_equal(fixture_do(x, cmd_set_feature_level(2, x->now_ms)), FSM_OK);
+static void begin_with_workers(struct fixture *x, size_t workers) {
+    fixture_begin(x, (struct fixture_setup){.level = 2});
     for (size_t i = 1; i <= workers; i++) {
         char id[16];
 
         (void) snprintf(id, sizeof(id), "w%04zu", i);
         assert_int_equal(fixture_register(x, id, i, 4), FSM_OK);
     }
-}
-
-static enum fsm_code submit(struct fixture *x, const Chronos__V1__JobSpec *s) {
-    return fixture_do(x, cmd_submit_spec(s, 3, x->now_ms));
 }
 
 /* The record says that it is a job for @host alone; "": for anyone. */
@@ -57,10 +52,10 @@ static void test_one_for_each(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 5);
+    begin_with_workers(&x, 5);
     assert_int_equal(fixture_do(&x, cmd_drain(0, "w0002", true, 0, x.now_ms)), FSM_OK);
     assert_int_equal(fixture_do(&x, cmd_lose("w0005", 5, x.now_ms)), FSM_OK);
-    assert_int_equal(submit(&x, &s), FSM_OK);
+    assert_int_equal(fixture_submit_spec(&x, &s), FSM_OK);
     assert_int_equal(x.out->results[0].job_seq, 1);
     assert_int_equal(x.out->results[0].more_jobs, 1);
     assert_int_equal(x.out->events_count, 2);
@@ -69,9 +64,8 @@ static void test_one_for_each(void **state) {
     assert_false(fsm_fits(fsm_worker_find(x.f, "w0003"), fsm_job_find(x.f, 1)));
     assert_int_equal(fixture_assign(&x, 1, "w0001", 1), FSM_OK);
     assert_int_equal(fixture_assign(&x, 2, "w0003", 3), FSM_OK);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
-    assert_int_equal(submit(&x, &s), FSM_EXISTING);
+    fixture_restart(&x);
+    assert_int_equal(fixture_submit_spec(&x, &s), FSM_EXISTING);
     assert_int_equal(x.out->results[0].job_seq, 1);
     assert_int_equal(x.out->results[0].more_jobs, 1);
     assert_int_equal(x.out->events_count, 0);
@@ -85,8 +79,8 @@ static void test_nobody_fits(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 2);
-    assert_int_equal(submit(&x, &s), FSM_OK);
+    begin_with_workers(&x, 2);
+    assert_int_equal(fixture_submit_spec(&x, &s), FSM_OK);
     assert_int_equal(x.out->results[0].more_jobs, 0);
     assert_int_equal(x.out->events_count, 1);
     check_host(&x, 1, "");
@@ -100,12 +94,12 @@ static void test_limits(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, FSM_EACH_MAX + 1);
-    assert_int_equal(submit(&x, &s), FSM_REFUSED);
+    begin_with_workers(&x, FSM_EACH_MAX + 1);
+    assert_int_equal(fixture_submit_spec(&x, &s), FSM_REFUSED);
     assert_string_equal(x.out->results[0].reason, "spec.run_on: more than 1,000 workers match");
     assert_int_equal(x.out->events_count, 0);
     s.require = pb_text("worker != w0007");
-    assert_int_equal(submit(&x, &s), FSM_OK);
+    assert_int_equal(fixture_submit_spec(&x, &s), FSM_OK);
     assert_int_equal(x.out->results[0].more_jobs, FSM_EACH_MAX - 1);
     fixture_done(&x);
 }
@@ -135,7 +129,7 @@ static void test_is_followed(void **state) {
     uint64_t first;
 
     (void) state;
-    begin(&x, 3);
+    begin_with_workers(&x, 3);
     both = submit_both(&x);
     assert_int_equal(fixture_apply(&x, both), 0);
     (void) bytes_unref(both);
@@ -154,15 +148,15 @@ static void test_followers(void **state) {
     uint64_t first;
 
     (void) state;
-    begin(&x, 600);
-    assert_int_equal(submit(&x, &one), FSM_OK);
+    begin_with_workers(&x, 600);
+    assert_int_equal(fixture_submit_spec(&x, &one), FSM_OK);
     job_id_format(1, id);
     s.after = after;
     s.n_after = 1;
-    assert_int_equal(submit(&x, &s), FSM_OK);
+    assert_int_equal(fixture_submit_spec(&x, &s), FSM_OK);
     assert_int_equal(fsm_after_open(x.f, 2, &first), 1);
     assert_int_equal(fsm_after_open(x.f, 601, &first), 1);
-    assert_int_equal(submit(&x, &s), FSM_REFUSED); /* 1,200 in all */
+    assert_int_equal(fixture_submit_spec(&x, &s), FSM_REFUSED); /* 1,200 in all */
     assert_int_equal(fixture_do(&x, cmd_cancel(1, x.now_ms)), FSM_OK);
     assert_int_equal(x.out->events_count, 601);
     fixture_done(&x);

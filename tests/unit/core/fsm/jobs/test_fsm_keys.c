@@ -14,21 +14,11 @@
 #define KEYS_MAX 8
 #define NEWEST 2
 
-static void set_level(struct fixture *x, uint32_t level) {
-    assert_int_equal(fixture_do(x, cmd_set_feature_level(level, x->now_ms)), FSM_OK);
-}
-
-static void begin(struct fixture *x, uint32_t level) {
-    static const uint64_t one[] = {1};
-
-    fixture_init(x, &(struct fsm_options){.idempotency_max = KEYS_MAX, .automatic_newest = NEWEST});
-    fixture_config(x, config_of(one, 1));
-    assert_int_equal(fixture_do(x, cmd_set_node(1, 0xd1, "", "", 5, x->now_ms)), FSM_OK);
-    set_level(x, level);
-}
-
-static enum fsm_code submit(struct fixture *x, const char *key, const char *hash) {
-    return fixture_do(x, cmd_submit("a spec", key, hash, 1, x->now_ms));
+static struct fixture_setup at_level(uint32_t level) {
+    return (struct fixture_setup){
+        .options = {.idempotency_max = KEYS_MAX, .automatic_newest = NEWEST},
+        .node_level = 5,
+        .level = level};
 }
 
 /* Submits @count jobs, whose keys are @prefix and a number. Each must have the result @code. */
@@ -37,7 +27,7 @@ static void submit_many(struct fixture *x, const char *prefix, int count, enum f
         char key[64];
 
         (void) snprintf(key, sizeof(key), "%s%d", prefix, i);
-        assert_int_equal(submit(x, key, "h"), code);
+        assert_int_equal(fixture_submit_key(x, key, "h"), code);
     }
 }
 
@@ -52,14 +42,13 @@ static void test_automatic_keys_evict_only_each_other(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 5);
-    assert_int_equal(submit(&x, "order-1", "h"), FSM_OK);
+    fixture_begin(&x, at_level(5));
+    assert_int_equal(fixture_submit_key(&x, "order-1", "h"), FSM_OK);
     submit_many(&x, "~auto:a", 10 * KEYS_MAX, FSM_OK);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
-    assert_int_equal(submit(&x, "order-1", "h"), FSM_EXISTING);
+    fixture_restart(&x);
+    assert_int_equal(fixture_submit_key(&x, "order-1", "h"), FSM_EXISTING);
     assert_int_equal(count_of(&x, true), KEYS_MAX);
-    assert_int_equal(submit(&x, "~auto:a0", "h"), FSM_OK);
+    assert_int_equal(fixture_submit_key(&x, "~auto:a0", "h"), FSM_OK);
     fixture_done(&x);
 }
 
@@ -68,10 +57,10 @@ static void test_level_4_has_one_table(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 4);
-    assert_int_equal(submit(&x, "order-1", "h"), FSM_OK);
+    fixture_begin(&x, at_level(4));
+    assert_int_equal(fixture_submit_key(&x, "order-1", "h"), FSM_OK);
     submit_many(&x, "~auto:a/", KEYS_MAX, FSM_OK);
-    assert_int_equal(submit(&x, "order-1", "h"), FSM_OK);
+    assert_int_equal(fixture_submit_key(&x, "order-1", "h"), FSM_OK);
     fixture_done(&x);
 }
 
@@ -79,20 +68,21 @@ static void test_lifetimes(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 5);
-    assert_int_equal(submit(&x, "order-1", "h"), FSM_OK);
+    fixture_begin(&x, at_level(5));
+    assert_int_equal(fixture_submit_key(&x, "order-1", "h"), FSM_OK);
     submit_many(&x, "~auto:a", NEWEST + 1, FSM_OK);
     x.now_ms += FSM_AUTOMATIC_KEEP_MS - 1;
     submit_many(&x, "~auto:a", NEWEST + 1, FSM_EXISTING);
     x.now_ms++;
-    assert_int_equal(submit(&x, "~auto:a1", "h"), FSM_EXISTING); /* it is among the newest */
-    assert_int_equal(submit(&x, "~auto:a0", "h"), FSM_OK);
+    assert_int_equal(fixture_submit_key(&x, "~auto:a1", "h"),
+                     FSM_EXISTING); /* it is among the newest */
+    assert_int_equal(fixture_submit_key(&x, "~auto:a0", "h"), FSM_OK);
     x.now_ms += FSM_IDEMPOTENCY_KEEP_MS - FSM_AUTOMATIC_KEEP_MS - 1;
-    assert_int_equal(submit(&x, "order-1", "h"), FSM_EXISTING);
-    assert_int_equal(submit(&x, "~auto:a2", "h"), FSM_EXISTING);
+    assert_int_equal(fixture_submit_key(&x, "order-1", "h"), FSM_EXISTING);
+    assert_int_equal(fixture_submit_key(&x, "~auto:a2", "h"), FSM_EXISTING);
     x.now_ms++;
-    assert_int_equal(submit(&x, "order-1", "h"), FSM_OK);
-    assert_int_equal(submit(&x, "~auto:a2", "h"), FSM_OK);
+    assert_int_equal(fixture_submit_key(&x, "order-1", "h"), FSM_OK);
+    assert_int_equal(fixture_submit_key(&x, "~auto:a2", "h"), FSM_OK);
     fixture_done(&x);
 }
 
@@ -100,30 +90,30 @@ static void test_batch_is_one_key(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 5);
+    fixture_begin(&x, at_level(5));
     submit_many(&x, "~auto:b/", 100, FSM_OK);
     assert_int_equal(count_of(&x, true), 1);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     submit_many(&x, "~auto:b/", 100, FSM_EXISTING);
     assert_int_equal(x.out->results[0].job_seq, 100);
-    assert_int_equal(submit(&x, "~auto:b/7", "another request"), FSM_KEY_CONFLICT);
-    assert_int_equal(submit(&x, "~auto:b/100", "h"), FSM_OK); /* it was rejected the first time */
-    assert_int_equal(submit(&x, "~auto:b/07", "h"), FSM_OK);  /* this is a key of its own */
+    assert_int_equal(fixture_submit_key(&x, "~auto:b/7", "another request"), FSM_KEY_CONFLICT);
+    assert_int_equal(fixture_submit_key(&x, "~auto:b/100", "h"),
+                     FSM_OK); /* it was rejected the first time */
+    assert_int_equal(fixture_submit_key(&x, "~auto:b/07", "h"),
+                     FSM_OK); /* this is a key of its own */
     assert_int_equal(count_of(&x, true), 2);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 static void test_batch_is_repeated_after_upgrade(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 4);
+    fixture_begin(&x, at_level(4));
     submit_many(&x, "~auto:b/", 3, FSM_OK);
-    set_level(&x, 5);
+    fixture_set_level(&x, 5);
     submit_many(&x, "~auto:b/", 3, FSM_EXISTING);
-    assert_int_equal(submit(&x, "~auto:b/3", "h"), FSM_OK);
+    assert_int_equal(fixture_submit_key(&x, "~auto:b/3", "h"), FSM_OK);
     submit_many(&x, "~auto:b/", 4, FSM_EXISTING);
     fixture_done(&x);
 }
@@ -136,9 +126,9 @@ static void test_older_form_of_a_batch(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 4);
+    fixture_begin(&x, at_level(4));
     submit_many(&x, older[0], 3, FSM_OK);
-    set_level(&x, 5);
+    fixture_set_level(&x, 5);
     submit_many(&x, older[1], 3, FSM_OK);
     submit_many(&x, "~auto:00000000000000000000000000000004/", 3, FSM_EXISTING);
     submit_many(&x, "~auto:00000000000000000000000000000005/", 3, FSM_EXISTING);
@@ -156,7 +146,7 @@ static void test_limit_is_a_setting(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 5);
+    fixture_begin(&x, at_level(5));
     set_limit(&x, 1500);
     submit_many(&x, "order-", 1500, FSM_OK);
     submit_many(&x, "order-", 1500, FSM_EXISTING);
@@ -164,8 +154,8 @@ static void test_limit_is_a_setting(void **state) {
     assert_true(count_of(&x, false) > 1400);
     submit_many(&x, "late-", 100, FSM_OK);
     assert_int_equal(count_of(&x, false), 1000);
-    assert_int_equal(submit(&x, "order-600", "h"), FSM_EXISTING);
-    assert_int_equal(submit(&x, "order-599", "h"), FSM_OK);
+    assert_int_equal(fixture_submit_key(&x, "order-600", "h"), FSM_EXISTING);
+    assert_int_equal(fixture_submit_key(&x, "order-599", "h"), FSM_OK);
     fixture_done(&x);
 }
 
@@ -176,7 +166,7 @@ static void test_runs_without_a_key_are_removed(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 5);
+    fixture_begin(&x, at_level(5));
     assert_int_equal(fixture_do(&x, cmd_retention(&rules, x.now_ms)), FSM_OK);
     (void) steps_put(&x, &(struct put_args){.name = "s"});
     for (uint64_t i = 0; i < ARRAY_LEN(keys); i++) {

@@ -19,16 +19,12 @@ static uint8_t submitted[INPUT_BYTES + 100];
 static size_t submitted_len;
 
 /* Starts a cluster at @level, and submits a task with fields before and after its input. */
-static void begin(struct fixture *x, uint32_t level) {
+static void begin_with_task(struct fixture *x, uint32_t level) {
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
     Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
-    static const uint64_t one[] = {1};
     static char input[INPUT_BYTES + 1];
 
-    fixture_init(x, NULL);
-    fixture_config(x, config_of(one, 1));
-    assert_int_equal(fixture_do(x, cmd_set_node(1, 0xd1, "", "", 5, x->now_ms)), FSM_OK);
-    assert_int_equal(fixture_do(x, cmd_set_feature_level(level, x->now_ms)), FSM_OK);
+    fixture_begin(x, (struct fixture_setup){.node_level = 5, .level = level});
     task.name = pb_text("add");
     task.input = memset(input, '7', INPUT_BYTES);
     spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
@@ -79,7 +75,7 @@ static void test_stored_apart_from_level_5(void **state) {
         struct fsm_retention totals;
         struct fixture x;
 
-        begin(&x, level);
+        begin_with_task(&x, level);
         assert_int_equal(check_jobs(&x, 1) > INPUT_BYTES, level == 4);
         fsm_retention(x.f, &totals);
         assert_int_equal(totals.bytes, FSM_RETENTION_JOB_BYTES + submitted_len);
@@ -91,7 +87,7 @@ static void test_retry(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 5);
+    begin_with_task(&x, 5);
     assert_int_equal(fixture_do(&x, cmd_retry(1, x.now_ms)), FSM_OK);
     assert_in_range(check_jobs(&x, 2), 1, 200);
     fixture_reopen(&x);
@@ -104,12 +100,11 @@ static void test_removal(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 5);
+    begin_with_task(&x, 5);
     assert_int_equal(fixture_do(&x, cmd_retention(&rules, x.now_ms)), FSM_OK);
     (void) check_jobs(&x, 1);
     assert_int_equal(fixture_do(&x, cmd_remove(1, x.now_ms + 1000)), FSM_OK);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 int main(void) {

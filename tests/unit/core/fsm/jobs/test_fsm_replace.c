@@ -2,7 +2,6 @@
  * reaches. Method: commands are applied one by one at chosen times, and the state machine is
  * reopened from its store after each submit. */
 #include "core/fsm/record.h"
-#include "lib/domain/job_id.h"
 #include "unit/core/fsm/schedule_steps.h"
 
 #include <setjmp.h>
@@ -12,74 +11,35 @@
 
 #define HOUR_MS (3600LL * 1000)
 
-struct job {
-    const char *key, *queue, *idempotency_key;
-    bool plain; /* it has the default conflict rule */
-    int64_t delay_ms, max_delay_ms, queue_timeout_ms, total_timeout_ms;
-    uint64_t after;
-};
-
 static struct fixture x;
 
 static int at_level_4(void **state) {
     (void) state;
-    steps_begin(&x);
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(4, x.now_ms)), FSM_OK);
+    steps_begin_at(&x, 4);
+    x.queue = "q";
     return 0;
 }
 
 static int at_level_5(void **state) {
     (void) at_level_4(state);
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(5, x.now_ms)), FSM_OK);
+    fixture_set_level(&x, 5);
     return 0;
 }
 
 static int tear_down(void **state) {
     (void) state;
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
     return 0;
 }
 
-static enum fsm_code try_submit(struct job j) {
-    Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
-    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
-    Chronos__Internal__V1__LogCommand c = LOG_COMMAND(SUBMIT_JOB, submit_job, &body);
-    Chronos__Internal__V1__SubmitJobItem *items[] = {&item};
-    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
-    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
-    char id[JOB_ID_BYTES_MAX], *after[] = {id};
-    uint8_t packed[256];
+/* A job that replaces the holder of the unique key @key. */
+#define REPLACING(key, ...) JOB(.unique = (key), .on_conflict = CONFLICT(REPLACE), __VA_ARGS__)
 
-    unique.key = pb_text(j.key ? j.key : "");
-    if (!j.plain)
-        unique.on_conflict = CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE;
-    spec.unique = j.key ? &unique : NULL;
-    spec.queue = item.queue = pb_text(j.queue ? j.queue : "q");
-    spec.delay_ms = j.delay_ms;
-    spec.max_delay_ms = j.max_delay_ms;
-    spec.queue_timeout_ms = j.queue_timeout_ms;
-    spec.total_timeout_ms = j.total_timeout_ms;
-    if (j.after > 0) {
-        job_id_format(j.after, id);
-        spec.after = after;
-        spec.n_after = 1;
-    }
-    item.spec = (ProtobufCBinaryData){chronos__v1__job_spec__pack(&spec, packed), packed};
-    item.idempotency_key = pb_text(j.idempotency_key ? j.idempotency_key : "");
-    body.items = items;
-    body.n_items = 1;
-    return fixture_do(&x, fixture_encode(&c, x.now_ms));
-}
+/* Submits @j, restarts the state machine, and returns the number of the job. */
+static uint64_t add_and_restart(struct job_args j) {
+    const uint64_t seq = fixture_add_job(&x, j);
 
-static uint64_t submit(struct job j) {
-    uint64_t seq;
-
-    assert_int_equal(try_submit(j), FSM_OK);
-    seq = x.out->results[0].job_seq;
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
-    fsm_check_invariants(x.f);
+    fixture_restart(&x);
     return seq;
 }
 
@@ -100,99 +60,94 @@ static unsigned holds_of(uint64_t seq) {
 static void test_successor_starts_after_any_end(void **state) {
     (void) state;
     for (enum ending how = SUCCESS; how <= CANCEL; how++) {
-        uint64_t started = submit((struct job){.key = "K"}), first, second;
+        uint64_t started = add_and_restart(REPLACING("K")), first, second;
 
         (void) steps_run_job(&x, started);
-        first = submit((struct job){.key = "K"});
-        second = submit((struct job){.key = "K"});
+        first = add_and_restart(REPLACING("K"));
+        second = add_and_restart(REPLACING("K"));
         assert_int_equal(record_of(first).replaced_by, second);
         assert_int_equal(record_of(second).replaces, first);
         assert_int_equal(holds_of(second), FSM_HOLD_KEY);
         steps_end_job(&x, started, how);
         assert_true(x.out->jobs_released);
-        (void) steps_run_job(&x, second);
-        steps_end_job(&x, second, SUCCESS);
+        (void) steps_run_to_end(&x, second, SUCCESS);
     }
 }
 
 static void test_delay_restarts_up_to_the_limit(void **state) {
-    const struct job j = {.key = "K", .delay_ms = 1000, .max_delay_ms = 2500};
+    const struct job_args j = REPLACING("K", .delay_ms = 1000, .max_delay_ms = 2500);
     const int64_t start_ms = x.now_ms, ends_ms[] = {1000, 1900, 2500};
 
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(ends_ms); i++) {
         x.now_ms = start_ms + (int64_t) i * 900;
-        assert_int_equal(record_of(submit(j)).wait_until_ms, start_ms + ends_ms[i]);
+        assert_int_equal(record_of(add_and_restart(j)).wait_until_ms, start_ms + ends_ms[i]);
     }
     x.now_ms = start_ms + 2499;
-    assert_int_equal(holds_of(submit(j)), FSM_HOLD_TIME);
+    assert_int_equal(holds_of(add_and_restart(j)), FSM_HOLD_TIME);
     x.now_ms++;
-    (void) steps_run_job(&x, submit(j));
-    assert_int_equal(record_of(submit(j)).wait_until_ms, x.now_ms + 1000); /* a new chain */
+    (void) steps_run_job(&x, add_and_restart(j));
+    assert_int_equal(record_of(add_and_restart(j)).wait_until_ms,
+                     x.now_ms + 1000); /* a new chain */
 }
 
 static void test_replacement_keeps_its_place(void **state) {
     uint64_t newest;
 
     (void) state;
-    (void) submit((struct job){.key = "K"});
+    (void) add_and_restart(REPLACING("K"));
     x.now_ms++;
-    (void) submit((struct job){0});
+    (void) add_and_restart(JOB(0));
     x.now_ms++;
-    (void) submit((struct job){.key = "K"});
-    newest = submit((struct job){.key = "K"});
+    (void) add_and_restart(REPLACING("K"));
+    newest = add_and_restart(REPLACING("K"));
     assert_int_equal(fsm_ready_first(x.f)->seq, newest);
 }
 
 static void test_assignment_reaches_the_replacement(void **state) {
     const uint64_t incarnation = fsm_worker_find(x.f, WORKER)->incarnation;
-    const uint64_t planned = submit((struct job){.key = "K"});
+    const uint64_t planned = add_and_restart(REPLACING("K"));
     uint64_t newest;
 
     (void) state;
-    (void) submit((struct job){.key = "K", .delay_ms = 1000});
+    (void) add_and_restart(REPLACING("K", .delay_ms = 1000));
     assert_int_equal(fixture_assign(&x, planned, WORKER, incarnation), FSM_NOT_PENDING);
-    newest = submit((struct job){.key = "K"});
+    newest = add_and_restart(REPLACING("K"));
     assert_int_equal(fixture_assign(&x, planned, WORKER, incarnation), FSM_OK);
     assert_int_equal(fsm_job_find(x.f, newest)->state, S(RUNNING));
-    (void) submit((struct job){.key = "K"});
+    (void) add_and_restart(REPLACING("K"));
     assert_int_equal(fixture_assign(&x, planned, WORKER, incarnation), FSM_NOT_PENDING);
 }
 
 static void test_rejections(void **state) {
-    const uint64_t plain = submit((struct job){.key = "K", .plain = true});
-    const uint64_t dependent = submit((struct job){.after = plain});
+    const uint64_t plain = add_and_restart(JOB(.unique = "K"));
+    const uint64_t dependent = add_and_restart(JOB(.after = plain));
     uint64_t newest;
 
     (void) state;
-    assert_int_equal(try_submit((struct job){.key = "K"}), FSM_UNIQUE_TAKEN);
+    assert_int_equal(fixture_try_job(&x, REPLACING("K"))->code, FSM_UNIQUE_TAKEN);
     assert_int_equal(fixture_do(&x, cmd_cancel(dependent, x.now_ms)), FSM_OK);
-    assert_int_equal(try_submit((struct job){.key = "K", .queue = "other"}), FSM_UNIQUE_TAKEN);
-    newest = submit((struct job){.key = "K"});
-    assert_int_equal(try_submit((struct job){.after = plain}), FSM_REFUSED);
-    assert_int_equal(try_submit((struct job){.after = newest}), FSM_REFUSED);
+    assert_int_equal(fixture_try_job(&x, REPLACING("K", .queue = "other"))->code, FSM_UNIQUE_TAKEN);
+    newest = add_and_restart(REPLACING("K"));
+    assert_int_equal(fixture_try_job(&x, JOB(.after = plain))->code, FSM_REFUSED);
+    assert_int_equal(fixture_try_job(&x, JOB(.after = newest))->code, FSM_REFUSED);
     assert_int_equal(fixture_do(&x, cmd_retry(plain, x.now_ms)), FSM_REFUSED);
 }
 
 /* A manual retry has an old input, so it must not displace a newer one. */
 static void test_retry_replaces_nothing(void **state) {
-    const uint64_t failed = submit((struct job){.key = "K"});
+    const uint64_t failed = add_and_restart(REPLACING("K"));
     uint64_t newest;
 
     (void) state;
-    (void) steps_run_job(&x, failed);
-    steps_end_job(&x, failed, FAILURE);
-    newest = submit((struct job){.key = "K"});
+    (void) steps_run_to_end(&x, failed, FAILURE);
+    newest = add_and_restart(REPLACING("K"));
     assert_int_equal(fixture_do(&x, cmd_retry(failed, x.now_ms)), FSM_EXISTING);
     assert_non_null(fsm_job_find(x.f, newest));
 }
 
-static uint64_t run(struct job j, enum ending how) {
-    const uint64_t seq = submit(j);
-
-    (void) steps_run_job(&x, seq);
-    steps_end_job(&x, seq, how);
-    return seq;
+static uint64_t run(struct job_args j, enum ending how) {
+    return steps_run_to_end(&x, add_and_restart(j), how);
 }
 
 static enum fsm_code retry(uint64_t seq) {
@@ -200,15 +155,15 @@ static enum fsm_code retry(uint64_t seq) {
 }
 
 static void test_only_the_last_input_is_retried(void **state) {
-    const uint64_t first = run((struct job){.key = "K"}, FAILURE);
-    const uint64_t second = run((struct job){.key = "K"}, FAILURE);
-    const uint64_t cancelled = run((struct job){.key = "C"}, CANCEL);
-    const uint64_t recovered = run((struct job){.key = "R"}, FAILURE);
+    const uint64_t first = run(REPLACING("K"), FAILURE);
+    const uint64_t second = run(REPLACING("K"), FAILURE);
+    const uint64_t cancelled = run(REPLACING("C"), CANCEL);
+    const uint64_t recovered = run(REPLACING("R"), FAILURE);
 
     (void) state;
-    (void) run((struct job){.key = "K", .queue = "other"}, SUCCESS);
-    (void) run((struct job){.key = "C"}, SUCCESS);
-    (void) run((struct job){.key = "R", .plain = true}, SUCCESS);
+    (void) run(REPLACING("K", .queue = "other"), SUCCESS);
+    (void) run(REPLACING("C"), SUCCESS);
+    (void) run(JOB(.unique = "R"), SUCCESS);
     assert_true(record_of(first).dismissed && record_of(recovered).dismissed);
     assert_false(record_of(second).dismissed);
     assert_int_equal(retry(first), FSM_REFUSED);
@@ -218,66 +173,63 @@ static void test_only_the_last_input_is_retried(void **state) {
 }
 
 static void test_cancelled_successor_hides_no_failure(void **state) {
-    const uint64_t started = submit((struct job){.key = "K"});
+    const uint64_t started = add_and_restart(REPLACING("K"));
     uint64_t successor;
 
     (void) state;
     (void) steps_run_job(&x, started);
-    successor = submit((struct job){.key = "K"});
+    successor = add_and_restart(REPLACING("K"));
     assert_int_equal(fixture_do(&x, cmd_cancel(successor, x.now_ms)), FSM_OK);
     steps_end_job(&x, started, FAILURE);
     assert_false(record_of(started).dismissed);
     assert_int_equal(retry(successor), FSM_OK);
     successor = x.out->results[0].job_seq;
-    (void) steps_run_job(&x, successor);
-    steps_end_job(&x, successor, SUCCESS);
+    (void) steps_run_to_end(&x, successor, SUCCESS);
     assert_true(record_of(started).dismissed);
     assert_int_equal(retry(started), FSM_REFUSED);
 }
 
 static void test_cancelled_replacement_hides_no_failure(void **state) {
-    const uint64_t failed = run((struct job){.key = "K"}, FAILURE);
-    const uint64_t cancelled = run((struct job){.key = "K"}, CANCEL);
+    const uint64_t failed = run(REPLACING("K"), FAILURE);
+    const uint64_t cancelled = run(REPLACING("K"), CANCEL);
 
     (void) state;
-    (void) submit((struct job){.key = "K"});
-    assert_int_equal(fixture_do(&x, cmd_cancel(submit((struct job){.key = "K"}), x.now_ms)),
-                     FSM_OK);
+    (void) add_and_restart(REPLACING("K"));
+    assert_int_equal(fixture_do(&x, cmd_cancel(add_and_restart(REPLACING("K")), x.now_ms)), FSM_OK);
     assert_false(record_of(failed).dismissed);
     assert_int_equal(retry(cancelled), FSM_REFUSED);
     assert_int_equal(retry(failed), FSM_OK);
 }
 
 static void test_retry_of_older_input_keeps_the_newer(void **state) {
-    const uint64_t failed = run((struct job){.key = "K"}, FAILURE);
-    const uint64_t cancelled = run((struct job){.key = "K"}, CANCEL);
+    const uint64_t failed = run(REPLACING("K"), FAILURE);
+    const uint64_t cancelled = run(REPLACING("K"), CANCEL);
     uint64_t again;
 
     (void) state;
     assert_int_equal(retry(failed), FSM_OK);
     again = x.out->results[0].job_seq;
-    (void) steps_run_job(&x, again);
-    steps_end_job(&x, again, SUCCESS);
+    (void) steps_run_to_end(&x, again, SUCCESS);
     assert_int_equal(retry(cancelled), FSM_OK);
 }
 
 static void test_other_timeouts_start_again(void **state) {
-    struct job j = {.key = "K", .queue_timeout_ms = HOUR_MS};
+    struct job_args j = REPLACING("K", .queue_timeout_ms = HOUR_MS);
 
     (void) state;
-    (void) submit(j);
+    (void) add_and_restart(j);
     x.now_ms += 3000;
     j.queue_timeout_ms = j.total_timeout_ms = 2000;
-    (void) submit(j);
+    (void) add_and_restart(j);
     assert_int_equal(fsm_due_ms(x.f), x.now_ms + 2000);
     j.delay_ms = 5000; /* the timeouts of a delayed job have not started */
-    (void) submit(j);
+    (void) add_and_restart(j);
     assert_int_equal(fsm_due_ms(x.f), x.now_ms + 5000);
 }
 
 static void test_replacement_keeps_its_timeouts(void **state) {
-    const struct job jobs[] = {{.key = "Q", .queue_timeout_ms = 2500},
-                               {.key = "T", .total_timeout_ms = 2500}};
+    const struct job_args jobs[] = {REPLACING("Q", .queue_timeout_ms = 2500),
+                                    REPLACING("T", .total_timeout_ms = 2500)};
 
     (void) state;
     for (size_t k = 0; k < ARRAY_LEN(jobs); k++) {
@@ -285,7 +237,7 @@ static void test_replacement_keeps_its_timeouts(void **state) {
         uint64_t seq = 0;
 
         for (int i = 0; i < 3; i++, x.now_ms += 1000)
-            seq = submit(jobs[k]);
+            seq = add_and_restart(jobs[k]);
         assert_int_equal(fsm_due_ms(x.f), start_ms + 2500);
         assert_int_equal(fixture_do(&x, cmd_due(x.now_ms)), FSM_OK);
         assert_int_equal(record_of(seq).state, S(FAILED));
@@ -303,17 +255,17 @@ static void test_only_pending_is_cancelled(void **state) {
     body.items = items;
     body.n_items = 1;
     item.only_pending = true;
-    item.job_seq = submit((struct job){.key = "K"});
+    item.job_seq = add_and_restart(REPLACING("K"));
     (void) steps_run_job(&x, item.job_seq);
     assert_int_equal(fixture_do(&x, fixture_encode(&c, x.now_ms)), FSM_NOT_PENDING);
     assert_false(record_of(item.job_seq).cancel_requested);
-    item.job_seq = submit((struct job){.key = "K"});
+    item.job_seq = add_and_restart(REPLACING("K"));
     assert_int_equal(fixture_do(&x, fixture_encode(&c, x.now_ms)), FSM_OK);
 }
 
 /* The next job of the key would otherwise find a record that names a missing job. */
 static void test_removal_forgets_the_last_input(void **state) {
-    const uint64_t failed = run((struct job){.key = "K"}, FAILURE);
+    const uint64_t failed = run(REPLACING("K"), FAILURE);
     Chronos__Internal__V1__SetRetention rules = CHRONOS__INTERNAL__V1__SET_RETENTION__INIT;
 
     (void) state;
@@ -321,7 +273,7 @@ static void test_removal_forgets_the_last_input(void **state) {
     assert_int_equal(fixture_do(&x, cmd_retention(&rules, x.now_ms)), FSM_OK);
     x.now_ms += HOUR_MS;
     assert_int_equal(fixture_do(&x, cmd_remove(failed, x.now_ms)), FSM_OK);
-    assert_int_equal(retry(run((struct job){.key = "K"}, FAILURE)), FSM_OK);
+    assert_int_equal(retry(run(REPLACING("K"), FAILURE)), FSM_OK);
 }
 
 static void test_replacement_keeps_the_ready_time(void **state) {
@@ -330,10 +282,10 @@ static void test_replacement_keeps_the_ready_time(void **state) {
 
     (void) state;
     for (int i = 0; i < 3; i++, x.now_ms += 1000) {
-        seq = submit((struct job){.key = "K"});
+        seq = add_and_restart(REPLACING("K"));
         assert_int_equal(fsm_job_find(x.f, seq)->ready_ms, start_ms);
     }
-    seq = submit((struct job){.key = "K", .delay_ms = 1000});
+    seq = add_and_restart(REPLACING("K", .delay_ms = 1000));
     x.now_ms += 1000;
     assert_int_equal(fixture_do(&x, cmd_due(x.now_ms)), FSM_OK);
     assert_int_equal(fsm_job_find(x.f, seq)->ready_ms, x.now_ms);
@@ -348,9 +300,9 @@ static size_t count_removable(void) {
 }
 
 static void test_replaced_job_is_kept_for_an_hour(void **state) {
-    const uint64_t keyed = submit((struct job){.key = "K", .idempotency_key = "mine"});
-    const uint64_t replaced = submit((struct job){.key = "K"});
-    const uint64_t cancelled = submit((struct job){.key = "K"});
+    const uint64_t keyed = add_and_restart(REPLACING("K", .idempotency_key = "mine"));
+    const uint64_t replaced = add_and_restart(REPLACING("K"));
+    const uint64_t cancelled = add_and_restart(REPLACING("K"));
 
     (void) state;
     assert_int_equal(fixture_do(&x, cmd_cancel(cancelled, x.now_ms)), FSM_OK);
@@ -366,11 +318,11 @@ static void test_replaced_job_is_kept_for_an_hour(void **state) {
 
 /* Release 0.4.0 treats an unknown conflict rule as the default. */
 static void test_level_4_is_unchanged(void **state) {
-    const uint64_t holder = submit((struct job){.key = "K"});
+    const uint64_t holder = add_and_restart(REPLACING("K"));
 
     (void) state;
-    assert_int_equal(try_submit((struct job){.key = "K"}), FSM_EXISTING);
-    assert_int_equal(try_submit((struct job){.after = holder}), FSM_OK);
+    assert_int_equal(fixture_try_job(&x, REPLACING("K"))->code, FSM_EXISTING);
+    assert_int_equal(fixture_try_job(&x, JOB(.after = holder))->code, FSM_OK);
 }
 
 int main(void) {

@@ -20,20 +20,6 @@
 #define HOUR_MS (3600LL * 1000)
 #define DAY_MS (24 * HOUR_MS)
 
-static void raise_level(struct fixture *x) {
-    static const uint64_t one[] = {1};
-
-    fixture_config(x, config_of(one, 1));
-    assert_int_equal(fixture_do(x, cmd_set_node(1, 0xd1, "", "", 2, x->now_ms)), FSM_OK);
-    assert_int_equal(fixture_do(x, cmd_set_feature_level(2, x->now_ms)), FSM_OK);
-}
-
-/* A new cluster. */
-static void begin(struct fixture *x) {
-    steps_begin(x);
-    raise_level(x);
-}
-
 static void set_rules(struct fixture *x, Chronos__Internal__V1__SetRetention t) {
     assert_int_equal(fixture_do(x, cmd_retention(&t, x->now_ms)), FSM_OK);
 }
@@ -63,8 +49,7 @@ static uint64_t ended_job(struct fixture *x, enum ending how, const char *key) {
     assert_int_equal(fixture_do(x, cmd_submit("a spec", key, key[0] ? "h" : "", 1, x->now_ms)),
                      FSM_OK);
     seq = x->out->results[0].job_seq;
-    (void) steps_run_job(x, seq);
-    steps_end_job(x, seq, how);
+    (void) steps_run_to_end(x, seq, how);
     return seq;
 }
 
@@ -96,7 +81,7 @@ static void test_default(void **state) {
     int64_t ended_ms;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     fsm_retention(x.f, &t);
     assert_true(t.ended_ms == 7 * DAY_MS && t.failed_ms == 30 * DAY_MS);
     assert_true(t.runs_ms == 30 * DAY_MS && t.last_runs == 100);
@@ -129,7 +114,8 @@ static void test_older_cluster(void **state) {
     ended_ms = x.now_ms;
     live_until(&x, ended_ms + 100 * DAY_MS);
     keyed = ended_job(&x, SUCCESS, "k");
-    raise_level(&x);
+    fixture_form_cluster(&x, 2);
+    fixture_set_level(&x, 2);
     fsm_retention(x.f, &t);
     assert_true(t.ended_ms == 0 && t.failed_ms == 0 && t.runs_ms == 0 && t.max_jobs == 0);
     assert_false(fsm_retention_is_on(x.f));
@@ -150,7 +136,7 @@ static void test_keys(void **state) {
     uint64_t seq;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     set_rules(&x, (Chronos__Internal__V1__SetRetention){.ended_ms = HOUR_MS});
     seq = ended_job(&x, SUCCESS, "k");
     x.now_ms += DAY_MS - 1;
@@ -174,7 +160,7 @@ static void test_clock(void **state) {
         uint64_t old, young, later;
         int64_t ended_ms;
 
-        begin(&x);
+        steps_begin_cluster(&x);
         x.now_ms = 1000 * DAY_MS;
         set_rules(&x, (Chronos__Internal__V1__SetRetention){.ended_ms = 2 * DAY_MS});
         old = ended_job(&x, SUCCESS, "");
@@ -198,7 +184,7 @@ static void test_silence(void **state) {
     uint64_t seq;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     set_rules(&x, (Chronos__Internal__V1__SetRetention){.ended_ms = HOUR_MS});
     seq = ended_job(&x, SUCCESS, "");
     x.now_ms += 60 * DAY_MS;
@@ -210,8 +196,7 @@ static void test_silence(void **state) {
 static uint64_t run_tick(struct fixture *x, uint64_t schedule, int64_t tick_s) {
     uint64_t seq = steps_tick(x, schedule, tick_s)->job_seq;
 
-    (void) steps_run_job(x, seq);
-    steps_end_job(x, seq, SUCCESS);
+    (void) steps_run_to_end(x, seq, SUCCESS);
     return seq;
 }
 
@@ -221,7 +206,7 @@ static void test_last_runs(void **state) {
     uint64_t s, runs[6];
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     set_rules(&x, (Chronos__Internal__V1__SetRetention){.runs_ms = HOUR_MS, .last_runs = 3});
     s = steps_put(&x, &(struct put_args){.name = "s"});
     for (size_t i = 0; i < 5; i++)
@@ -259,7 +244,7 @@ static void test_own_runs(void **state) {
     uint64_t s, runs[6], bytes;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     s = steps_put(&x, &p);
     assert_true(x.out->retention_changed);
     for (size_t i = 0; i < 6; i++)
@@ -295,15 +280,14 @@ static void test_queue(void **state) {
     uint64_t jobs[6];
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     jobs[0] = ended_job(&x, FAILURE, "");
     keep(&x, 0, 2, 0);
     jobs[1] = ended_job(&x, SUCCESS, "");
     assert_int_equal(try_remove(&x, jobs[0]), FSM_REFUSED);
     for (size_t i = 2; i < 6; i++)
         jobs[i] = ended_job(&x, i % 2 ? SUCCESS : FAILURE, "");
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     for (size_t i = 6; i > 2; i--)
         assert_int_equal(try_remove(&x, jobs[i - 1]), i > 4 ? FSM_REFUSED : FSM_OK);
     assert_int_equal(try_remove(&x, jobs[0]), FSM_OK);
@@ -331,15 +315,14 @@ static void test_second_key(void **state) {
     uint64_t seq;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     set_rules(&x, (Chronos__Internal__V1__SetRetention){.ended_ms = HOUR_MS});
     assert_int_equal(fixture_do(&x, cmd_submit(spec, "", "", 1, x.now_ms)), FSM_OK);
     seq = x.out->results[0].job_seq;
     x.now_ms += 30 * HOUR_MS;
     assert_int_equal(fixture_do(&x, cmd_submit(spec, "k", "h", 1, x.now_ms)), FSM_EXISTING);
     assert_int_equal(x.out->results[0].job_seq, seq);
-    (void) steps_run_job(&x, seq);
-    steps_end_job(&x, seq, SUCCESS);
+    (void) steps_run_to_end(&x, seq, SUCCESS);
     x.now_ms += DAY_MS - HOUR_MS;
     assert_int_equal(try_remove(&x, seq), FSM_REFUSED);
     fsm_check_invariants(x.f);
@@ -354,14 +337,13 @@ static void test_retried(void **state) {
     uint64_t old, made;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     set_rules(&x, (Chronos__Internal__V1__SetRetention){.ended_ms = HOUR_MS, .failed_ms = HOUR_MS});
     old = ended_job(&x, FAILURE, "");
     x.now_ms += 2 * HOUR_MS;
     assert_int_equal(fixture_do(&x, cmd_retry(old, x.now_ms)), FSM_OK);
     made = x.out->results[0].job_seq;
-    (void) steps_run_job(&x, made);
-    steps_end_job(&x, made, SUCCESS);
+    (void) steps_run_to_end(&x, made, SUCCESS);
     x.now_ms += DAY_MS - HOUR_MS;
     assert_int_equal(try_remove(&x, old), FSM_REFUSED);
     assert_int_equal(try_remove(&x, made), FSM_REFUSED);
@@ -381,7 +363,7 @@ static void test_bounds(void **state) {
     uint64_t seqs[5];
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     for (size_t i = 0; i < 5; i++)
         seqs[i] = ended_job(&x, SUCCESS, "");
     assert_false(fsm_retention_excess(x.f).jobs > 0);
@@ -406,7 +388,7 @@ static void test_not_ended(void **state) {
     uint64_t seq;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     set_rules(&x,
               (Chronos__Internal__V1__SetRetention){.ended_ms = 1, .failed_ms = 1, .max_jobs = 1});
     assert_int_equal(fixture_submit(&x, 1), FSM_OK);
@@ -429,7 +411,7 @@ static void test_followed(void **state) {
     uint64_t first;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     set_rules(&x, (Chronos__Internal__V1__SetRetention){.ended_ms = HOUR_MS});
     first = ended_job(&x, SUCCESS, "");
     assert_int_equal(first, 1);
@@ -437,8 +419,7 @@ static void test_followed(void **state) {
     assert_int_equal(fixture_do(&x, cmd_submit(spec, "", "", 1, x.now_ms)), FSM_OK);
     x.now_ms += 2 * HOUR_MS;
     assert_int_equal(try_remove(&x, first), FSM_REFUSED);
-    (void) steps_run_job(&x, 2);
-    steps_end_job(&x, 2, SUCCESS);
+    (void) steps_run_to_end(&x, 2, SUCCESS);
     assert_int_equal(try_remove(&x, first), FSM_OK);
     steps_end(&x);
 }
@@ -447,7 +428,7 @@ static void test_bad_rules(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     assert_int_equal(
         fixture_do(
             &x, cmd_retention(&(Chronos__Internal__V1__SetRetention){.failed_ms = -2}, x.now_ms)),
@@ -502,7 +483,7 @@ static void test_look(void **state) {
     size_t removed = 0;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     set_rules(&x, (Chronos__Internal__V1__SetRetention){
                       .ended_ms = 5 * DAY_MS, .failed_ms = 9 * DAY_MS, .last_runs = 20});
     set_rules(&x, (Chronos__Internal__V1__SetRetention){.runs_ms = 6 * DAY_MS});
@@ -540,7 +521,7 @@ static void test_forget(void **state) {
     uint64_t seq;
 
     (void) state;
-    begin(&x);
+    steps_begin_cluster(&x);
     assert_int_equal(fixture_do(&x, cmd_forget("nobody", x.now_ms)), FSM_NOT_FOUND);
     assert_int_equal(fixture_do(&x, cmd_forget(WORKER, x.now_ms)), FSM_REFUSED);
     assert_int_equal(fixture_submit(&x, 1), FSM_OK);

@@ -10,53 +10,21 @@
 
 #include <cmocka.h>
 
-#define JS(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
-#define AO(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
-#define FR(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
 #define AE(x) CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_##x
 #define MINUTE_MS 60000LL
 
 struct bench {
     struct fixture x;
-    struct arena arena;
     Chronos__V1__JobSpec spec;
     Chronos__V1__Retry retry;
 };
 
-static void begin(struct bench *b) {
+static void bench_init(struct bench *b) {
     *b = (struct bench){0};
-    arena_init(&b->arena, 1 << 20);
-    fixture_init(&b->x, NULL);
-    assert_int_equal(fixture_do(&b->x, cmd_set_feature_level(2, b->x.now_ms)), FSM_OK);
-    assert_int_equal(fixture_register(&b->x, "w1", 7, 100), FSM_OK);
+    fixture_begin(&b->x, (struct fixture_setup){.level = 2, .slots = 100});
     chronos__v1__job_spec__init(&b->spec);
     chronos__v1__retry__init(&b->retry);
     b->spec.retry = &b->retry;
-}
-
-static void done(struct bench *b) {
-    fsm_check_invariants(b->x.f);
-    arena_done(&b->arena);
-    fixture_done(&b->x);
-}
-
-static void restart(struct bench *b) {
-    fsm_check_invariants(b->x.f);
-    assert_int_equal(fsm_write_back(b->x.f), 0);
-    fixture_reopen(&b->x);
-}
-
-static uint64_t submit(struct bench *b) {
-    assert_int_equal(fixture_do(&b->x, cmd_submit_spec(&b->spec, 3, b->x.now_ms)), FSM_OK);
-    return b->x.out->results[0].job_seq;
-}
-
-static const Chronos__Internal__V1__JobRecord *record(struct bench *b, uint64_t seq) {
-    Chronos__Internal__V1__JobRecord *rec = NULL;
-
-    arena_clear(&b->arena);
-    assert_int_equal(fsm_read_job(b->x.f, seq, &b->arena, &rec), 0);
-    return rec;
 }
 
 static void start(struct bench *b, uint64_t seq) {
@@ -66,7 +34,6 @@ static void start(struct bench *b, uint64_t seq) {
 static enum fsm_code report(struct bench *b, uint64_t seq, uint64_t token,
                             Chronos__V1__AttemptOutcome outcome, Chronos__V1__FailureReason reason,
                             int exit_code) {
-    Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__UpdateJobStatus u = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
 
     u.job_seq = seq;
@@ -76,16 +43,14 @@ static enum fsm_code report(struct bench *b, uint64_t seq, uint64_t token,
     u.exit_code = exit_code;
     u.started = true;
     u.output_bytes = 5;
-    c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_UPDATE_JOB_STATUS;
-    c.update_job_status = &u;
-    return fixture_do(&b->x, fixture_encode(&c, b->x.now_ms));
+    return fixture_do(&b->x, COMMAND(UPDATE_JOB_STATUS, u, b->x.now_ms));
 }
 
 /* Its attempt begins and fails so. */
 static void fail_by(struct bench *b, uint64_t seq, Chronos__V1__FailureReason reason, int code) {
     start(b, seq);
     assert_int_equal(
-        report(b, seq, fsm_job_find(b->x.f, seq)->fencing_token, AO(FAILED), reason, code), FSM_OK);
+        report(b, seq, fsm_job_find(b->x.f, seq)->fencing_token, O(FAILED), reason, code), FSM_OK);
 }
 
 /* The next instant comes. */
@@ -109,32 +74,33 @@ static void test_tries(void **state) {
     uint64_t seq;
 
     (void) state;
-    begin(&b);
+    bench_init(&b);
     b.retry.times = ARRAY_LEN(waits_ms);
-    seq = submit(&b);
+    seq = fixture_add_spec(&b.x, &b.spec);
     for (size_t i = 0; i < ARRAY_LEN(waits_ms); i++) {
-        fail_by(&b, seq, FR(EXIT_CODE), (int) i + 1);
-        assert_int_equal(b.x.out->events[0].to, JS(PENDING));
-        restart(&b);
+        fail_by(&b, seq, FAILURE_REASON(EXIT_CODE), (int) i + 1);
+        assert_int_equal(b.x.out->events[0].to, S(PENDING));
+        fixture_restart(&b.x);
         assert_int_equal(fixture_assign(&b.x, seq, "w1", 7), FSM_NOT_PENDING);
         assert_near(fsm_due_ms(b.x.f) - b.x.now_ms, waits_ms[i]);
-        assert_int_equal(record(&b, seq)->failures, i + 1);
-        assert_int_equal(record(&b, seq)->failure_reason, 0);
+        assert_int_equal(fixture_read_job(&b.x, seq)->failures, i + 1);
+        assert_int_equal(fixture_read_job(&b.x, seq)->failure_reason, 0);
         wait(&b);
     }
-    fail_by(&b, seq, FR(EXIT_CODE), 9);
+    fail_by(&b, seq, FAILURE_REASON(EXIT_CODE), 9);
     assert_null(fsm_job_find(b.x.f, seq));
-    assert_int_equal(record(&b, seq)->state, JS(FAILED));
-    assert_int_equal(record(&b, seq)->exit_code, 9);
-    assert_int_equal(record(&b, seq)->failures, ARRAY_LEN(waits_ms) + 1);
-    assert_int_equal(record(&b, seq)->lost_attempts, 0);
-    assert_int_equal(record(&b, seq)->earlier->n_items, ARRAY_LEN(waits_ms));
-    assert_int_equal(record(&b, seq)->earlier->items[2]->end, AE(FAILED));
-    assert_int_equal(record(&b, seq)->earlier->items[2]->failure_reason, FR(EXIT_CODE));
-    assert_int_equal(record(&b, seq)->earlier->items[2]->exit_code, 3);
-    assert_int_equal(record(&b, seq)->earlier->items[2]->output_bytes, 5);
+    assert_int_equal(fixture_read_job(&b.x, seq)->state, S(FAILED));
+    assert_int_equal(fixture_read_job(&b.x, seq)->exit_code, 9);
+    assert_int_equal(fixture_read_job(&b.x, seq)->failures, ARRAY_LEN(waits_ms) + 1);
+    assert_int_equal(fixture_read_job(&b.x, seq)->lost_attempts, 0);
+    assert_int_equal(fixture_read_job(&b.x, seq)->earlier->n_items, ARRAY_LEN(waits_ms));
+    assert_int_equal(fixture_read_job(&b.x, seq)->earlier->items[2]->end, AE(FAILED));
+    assert_int_equal(fixture_read_job(&b.x, seq)->earlier->items[2]->failure_reason,
+                     FAILURE_REASON(EXIT_CODE));
+    assert_int_equal(fixture_read_job(&b.x, seq)->earlier->items[2]->exit_code, 3);
+    assert_int_equal(fixture_read_job(&b.x, seq)->earlier->items[2]->output_bytes, 5);
     assert_true(fsm_due_ms(b.x.f) == INT64_MAX);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: who asks for retries and says nothing of them has three tries; with its own waits, up to
@@ -155,20 +121,20 @@ static void test_defaults(void **state) {
         struct bench b;
         uint64_t seq;
 
-        begin(&b);
+        bench_init(&b);
         b.retry.delay_ms = cases[i].delay_ms;
         b.retry.max_delay_ms = cases[i].max_delay_ms;
         b.retry.factor_milli = cases[i].factor_milli;
-        seq = submit(&b);
-        fail_by(&b, seq, FR(EXIT_CODE), 1);
+        seq = fixture_add_spec(&b.x, &b.spec);
+        fail_by(&b, seq, FAILURE_REASON(EXIT_CODE), 1);
         assert_near(fsm_due_ms(b.x.f) - b.x.now_ms, cases[i].first_ms);
         wait(&b);
-        fail_by(&b, seq, FR(EXIT_CODE), 1);
+        fail_by(&b, seq, FAILURE_REASON(EXIT_CODE), 1);
         assert_near(fsm_due_ms(b.x.f) - b.x.now_ms, cases[i].second_ms);
         wait(&b);
-        fail_by(&b, seq, FR(EXIT_CODE), 1);
-        assert_int_equal(record(&b, seq)->state, JS(FAILED));
-        done(&b);
+        fail_by(&b, seq, FAILURE_REASON(EXIT_CODE), 1);
+        assert_int_equal(fixture_read_job(&b.x, seq)->state, S(FAILED));
+        fixture_end(&b.x);
     }
 }
 
@@ -179,19 +145,19 @@ static void test_spread(void **state) {
     unsigned other = 0;
 
     (void) state;
-    begin(&b);
+    bench_init(&b);
     for (int i = 0; i < 20; i++) {
-        uint64_t seq = submit(&b);
+        uint64_t seq = fixture_add_spec(&b.x, &b.spec);
         int64_t ms;
 
-        fail_by(&b, seq, FR(SIGNAL), 0);
-        ms = record(&b, seq)->wait_until_ms - b.x.now_ms;
+        fail_by(&b, seq, FAILURE_REASON(SIGNAL), 0);
+        ms = fixture_read_job(&b.x, seq)->wait_until_ms - b.x.now_ms;
         assert_near(ms, 10000);
         first_ms = first_ms ? first_ms : ms;
         other += ms != first_ms;
     }
     assert_true(other > 10);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: who is tried again and who is not, after one failure. */
@@ -203,16 +169,20 @@ static void test_which(void **state) {
         int exit_code;
         Chronos__V1__JobState to;
     } cases[] = {
-        {false, {0}, FR(EXIT_CODE), 1, JS(FAILED)},
-        {false, {0}, FR(EXIT_CODE), 75, JS(FAILED)}, /* it means nothing without retries */
-        {true, {0}, FR(EXIT_CODE), 1, JS(PENDING)},
-        {true, {2, 200}, FR(EXIT_CODE), 1, JS(PENDING)},
-        {true, {2, 200}, FR(EXIT_CODE), 200, JS(FAILED)},
-        {true, {75, 2}, FR(EXIT_CODE), 75, JS(PENDING)},
-        {true, {0}, FR(SIGNAL), 0, JS(PENDING)},
-        {true, {0}, FR(TIMEOUT), 0, JS(PENDING)},
-        {true, {0}, FR(START), 0, JS(FAILED)},
-        {true, {0}, FR(OUT_OF_MEMORY), 0, JS(FAILED)},
+        {false, {0}, FAILURE_REASON(EXIT_CODE), 1, S(FAILED)},
+        {false,
+         {0},
+         FAILURE_REASON(EXIT_CODE),
+         75,
+         S(FAILED)}, /* it means nothing without retries */
+        {true, {0}, FAILURE_REASON(EXIT_CODE), 1, S(PENDING)},
+        {true, {2, 200}, FAILURE_REASON(EXIT_CODE), 1, S(PENDING)},
+        {true, {2, 200}, FAILURE_REASON(EXIT_CODE), 200, S(FAILED)},
+        {true, {75, 2}, FAILURE_REASON(EXIT_CODE), 75, S(PENDING)},
+        {true, {0}, FAILURE_REASON(SIGNAL), 0, S(PENDING)},
+        {true, {0}, FAILURE_REASON(TIMEOUT), 0, S(PENDING)},
+        {true, {0}, FAILURE_REASON(START), 0, S(FAILED)},
+        {true, {0}, FAILURE_REASON(OUT_OF_MEMORY), 0, S(FAILED)},
     };
 
     (void) state;
@@ -220,15 +190,16 @@ static void test_which(void **state) {
         struct bench b;
         uint64_t seq;
 
-        begin(&b);
+        bench_init(&b);
         b.spec.retry = cases[i].asked ? &b.retry : NULL;
         b.retry.final_exit_codes = (uint32_t *) (uintptr_t) cases[i].final;
         b.retry.n_final_exit_codes = cases[i].final[0] ? 2 : 0;
-        seq = submit(&b);
+        seq = fixture_add_spec(&b.x, &b.spec);
         fail_by(&b, seq, cases[i].reason, cases[i].exit_code);
-        if (record(&b, seq)->state != cases[i].to)
-            fail_msg("case %zu: state %d, must be %d", i, record(&b, seq)->state, cases[i].to);
-        done(&b);
+        if (fixture_read_job(&b.x, seq)->state != cases[i].to)
+            fail_msg("case %zu: state %d, must be %d", i, fixture_read_job(&b.x, seq)->state,
+                     cases[i].to);
+        fixture_end(&b.x);
     }
 }
 
@@ -238,24 +209,24 @@ static void test_counts_apart(void **state) {
     uint64_t seq;
 
     (void) state;
-    begin(&b);
-    seq = submit(&b);
+    bench_init(&b);
+    seq = fixture_add_spec(&b.x, &b.spec);
     start(&b, seq);
     assert_int_equal(fixture_do(&b.x, cmd_lose("w1", 7, b.x.now_ms)), FSM_OK);
     assert_int_equal(fixture_register(&b.x, "w1", 7, 100), FSM_OK);
-    fail_by(&b, seq, FR(EXIT_CODE), 1);
+    fail_by(&b, seq, FAILURE_REASON(EXIT_CODE), 1);
     wait(&b);
-    fail_by(&b, seq, FR(EXIT_CODE), 1);
-    assert_int_equal(record(&b, seq)->lost_attempts, 1);
-    assert_int_equal(record(&b, seq)->failures, 2);
+    fail_by(&b, seq, FAILURE_REASON(EXIT_CODE), 1);
+    assert_int_equal(fixture_read_job(&b.x, seq)->lost_attempts, 1);
+    assert_int_equal(fixture_read_job(&b.x, seq)->failures, 2);
     wait(&b);
     start(&b, seq);
     assert_int_equal(fixture_do(&b.x, cmd_cancel(seq, b.x.now_ms)), FSM_OK);
-    assert_int_equal(
-        report(&b, seq, fsm_job_find(b.x.f, seq)->fencing_token, AO(FAILED), FR(EXIT_CODE), 1),
-        FSM_OK);
-    assert_int_equal(record(&b, seq)->state, JS(FAILED));
-    done(&b);
+    assert_int_equal(report(&b, seq, fsm_job_find(b.x.f, seq)->fencing_token, O(FAILED),
+                            FAILURE_REASON(EXIT_CODE), 1),
+                     FSM_OK);
+    assert_int_equal(fixture_read_job(&b.x, seq)->state, S(FAILED));
+    fixture_end(&b.x);
 }
 
 /* Goal: who waits too long for a worker fails with a reason of its own; the time before it may
@@ -266,26 +237,26 @@ static void test_queue_timeout(void **state) {
     int64_t t;
 
     (void) state;
-    begin(&b);
+    bench_init(&b);
     b.spec.queue_timeout_ms = MINUTE_MS;
     b.spec.delay_ms = 5 * MINUTE_MS;
     t = b.x.now_ms;
-    seq = submit(&b);
-    restart(&b);
+    seq = fixture_add_spec(&b.x, &b.spec);
+    fixture_restart(&b.x);
     wait(&b);
     assert_true(b.x.now_ms == t + 5 * MINUTE_MS);
     assert_true(fsm_due_ms(b.x.f) == t + 6 * MINUTE_MS);
-    fail_by(&b, seq, FR(EXIT_CODE), 1);
+    fail_by(&b, seq, FAILURE_REASON(EXIT_CODE), 1);
     assert_near(fsm_due_ms(b.x.f) - b.x.now_ms, 10000);
     wait(&b);
-    restart(&b);
+    fixture_restart(&b.x);
     assert_true(fsm_due_ms(b.x.f) == b.x.now_ms + MINUTE_MS);
     wait(&b);
-    assert_int_equal(record(&b, seq)->state, JS(FAILED));
-    assert_int_equal(record(&b, seq)->failure_reason, FR(QUEUE_TIMEOUT));
-    assert_non_null(strstr(record(&b, seq)->failure_message, "queue_timeout"));
+    assert_int_equal(fixture_read_job(&b.x, seq)->state, S(FAILED));
+    assert_int_equal(fixture_read_job(&b.x, seq)->failure_reason, FAILURE_REASON(QUEUE_TIMEOUT));
+    assert_non_null(strstr(fixture_read_job(&b.x, seq)->failure_message, "queue_timeout"));
     assert_true(fsm_due_ms(b.x.f) == INT64_MAX);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: when the whole time is over what runs is asked to end, and its end is a failure with a
@@ -297,10 +268,10 @@ static void test_total_timeout(void **state) {
         Chronos__V1__JobState to;
         Chronos__V1__FailureReason reason;
     } cases[] = {
-        {false, AO(CANCELLED), JS(FAILED), FR(TOTAL_TIMEOUT)},
-        {false, AO(RELEASED), JS(FAILED), FR(TOTAL_TIMEOUT)},
-        {true, AO(CANCELLED), JS(FAILED), FR(TOTAL_TIMEOUT)},
-        {false, AO(COMPLETED), JS(COMPLETED), FR(UNSPECIFIED)},
+        {false, O(CANCELLED), S(FAILED), FAILURE_REASON(TOTAL_TIMEOUT)},
+        {false, O(RELEASED), S(FAILED), FAILURE_REASON(TOTAL_TIMEOUT)},
+        {true, O(CANCELLED), S(FAILED), FAILURE_REASON(TOTAL_TIMEOUT)},
+        {false, O(COMPLETED), S(COMPLETED), FAILURE_REASON(UNSPECIFIED)},
     };
 
     (void) state;
@@ -309,25 +280,25 @@ static void test_total_timeout(void **state) {
         uint64_t seq, token;
         int64_t t;
 
-        begin(&b);
+        bench_init(&b);
         b.spec.total_timeout_ms = MINUTE_MS;
         t = b.x.now_ms;
-        seq = submit(&b);
+        seq = fixture_add_spec(&b.x, &b.spec);
         start(&b, seq);
         token = fsm_job_find(b.x.f, seq)->fencing_token;
-        restart(&b);
+        fixture_restart(&b.x);
         wait(&b);
         assert_true(b.x.now_ms == t + MINUTE_MS);
         assert_true(b.x.out->events[0].cancel_requested);
         assert_true(fsm_due_ms(b.x.f) == INT64_MAX);
-        restart(&b);
+        fixture_restart(&b.x);
         if (cases[i].lost)
             assert_int_equal(fixture_do(&b.x, cmd_lose("w1", 7, b.x.now_ms)), FSM_OK);
         assert_int_equal(report(&b, seq, token, cases[i].outcome, 0, 0), FSM_OK);
         assert_int_equal(report(&b, seq, token, cases[i].outcome, 0, 0), FSM_OK); /* repeated */
-        assert_int_equal(record(&b, seq)->state, cases[i].to);
-        assert_int_equal(record(&b, seq)->failure_reason, cases[i].reason);
-        done(&b);
+        assert_int_equal(fixture_read_job(&b.x, seq)->state, cases[i].to);
+        assert_int_equal(fixture_read_job(&b.x, seq)->failure_reason, cases[i].reason);
+        fixture_end(&b.x);
     }
 }
 
@@ -338,18 +309,19 @@ static void test_total_over_tries(void **state) {
     uint64_t seq, waiting;
 
     (void) state;
-    begin(&b);
+    bench_init(&b);
     b.spec.total_timeout_ms = 25000;
-    seq = submit(&b);
-    waiting = submit(&b);
-    fail_by(&b, seq, FR(EXIT_CODE), 3);
+    seq = fixture_add_spec(&b.x, &b.spec);
+    waiting = fixture_add_spec(&b.x, &b.spec);
+    fail_by(&b, seq, FAILURE_REASON(EXIT_CODE), 3);
     wait(&b);
-    fail_by(&b, seq, FR(EXIT_CODE), 4); /* 20 s more would be too late */
-    assert_int_equal(record(&b, seq)->state, JS(FAILED));
-    assert_int_equal(record(&b, seq)->failure_reason, FR(EXIT_CODE));
+    fail_by(&b, seq, FAILURE_REASON(EXIT_CODE), 4); /* 20 s more would be too late */
+    assert_int_equal(fixture_read_job(&b.x, seq)->state, S(FAILED));
+    assert_int_equal(fixture_read_job(&b.x, seq)->failure_reason, FAILURE_REASON(EXIT_CODE));
     wait(&b);
-    assert_int_equal(record(&b, waiting)->failure_reason, FR(TOTAL_TIMEOUT));
-    done(&b);
+    assert_int_equal(fixture_read_job(&b.x, waiting)->failure_reason,
+                     FAILURE_REASON(TOTAL_TIMEOUT));
+    fixture_end(&b.x);
 }
 
 /* Goal: a job that failed is run again once, however often it is asked for; both say so. What has
@@ -359,35 +331,34 @@ static void test_by_hand(void **state) {
     uint64_t seq, again, good;
 
     (void) state;
-    begin(&b);
+    bench_init(&b);
     b.spec.retry = NULL;
     b.spec.delay_ms = MINUTE_MS;
-    seq = submit(&b);
+    seq = fixture_add_spec(&b.x, &b.spec);
     assert_int_equal(fixture_do(&b.x, cmd_retry(seq, b.x.now_ms)), FSM_REFUSED);
     wait(&b);
-    fail_by(&b, seq, FR(EXIT_CODE), 1);
+    fail_by(&b, seq, FAILURE_REASON(EXIT_CODE), 1);
     assert_int_equal(fixture_do(&b.x, cmd_retry(seq, b.x.now_ms)), FSM_OK);
     again = b.x.out->results[0].job_seq;
     assert_true(again > seq);
-    restart(&b);
+    fixture_restart(&b.x);
     b.x.now_ms += 48 * 60 * MINUTE_MS;
     assert_int_equal(fixture_do(&b.x, cmd_retry(seq, b.x.now_ms)), FSM_EXISTING);
     assert_int_equal(b.x.out->results[0].job_seq, again);
-    assert_int_equal(record(&b, seq)->retried_as, again);
-    assert_int_equal(record(&b, again)->retry_of, seq);
-    assert_string_equal(record(&b, again)->queue, "default");
-    assert_int_equal(record(&b, again)->max_attempts, 3);
+    assert_int_equal(fixture_read_job(&b.x, seq)->retried_as, again);
+    assert_int_equal(fixture_read_job(&b.x, again)->retry_of, seq);
+    assert_string_equal(fixture_read_job(&b.x, again)->queue, "default");
+    assert_int_equal(fixture_read_job(&b.x, again)->max_attempts, 3);
     assert_int_equal(fsm_ready_first(b.x.f)->seq, again); /* the delay was for the first time */
-    fail_by(&b, again, FR(EXIT_CODE), 1);
+    fail_by(&b, again, FAILURE_REASON(EXIT_CODE), 1);
     assert_int_equal(fixture_do(&b.x, cmd_retry(again, b.x.now_ms)), FSM_OK);
     good = b.x.out->results[0].job_seq;
     start(&b, good);
     assert_int_equal(
-        fixture_update(&b.x, good, fsm_job_find(b.x.f, good)->fencing_token, AO(COMPLETED)),
-        FSM_OK);
+        fixture_update(&b.x, good, fsm_job_find(b.x.f, good)->fencing_token, O(COMPLETED)), FSM_OK);
     assert_int_equal(fixture_do(&b.x, cmd_retry(good, b.x.now_ms)), FSM_REFUSED);
     assert_int_equal(fixture_do(&b.x, cmd_retry(77, b.x.now_ms)), FSM_NOT_FOUND);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 int main(void) {

@@ -15,46 +15,15 @@
 #define EXIT_CODE CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE
 #define HOUR_MS (3600LL * 1000)
 
-static void begin(struct fixture *x, uint32_t level) {
-    fixture_init(x, NULL);
-    x->term = 5;
-    x->now_ms = 1000000;
-    assert_int_equal(fixture_do(x, cmd_set_feature_level(level, x->now_ms)), FSM_OK);
-    assert_int_equal(fixture_register(x, "w1", 7, 10000), FSM_OK);
+static void begin_counting(struct fixture *x, uint32_t level) {
+    fixture_begin(x, (struct fixture_setup){.term = 5, .level = level, .slots = 10000});
     fsm_tally_term(x->f, 5);
-}
-
-static uint64_t submit(struct fixture *x, const char *queue, int64_t delay_ms) {
-    Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
-    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
-    Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
-    Chronos__Internal__V1__SubmitJobItem *items[] = {&item};
-    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
-    uint8_t packed[256];
-
-    spec.delay_ms = delay_ms;
-    item.spec.data = packed;
-    item.spec.len = chronos__v1__job_spec__pack(&spec, packed);
-    item.queue = (char *) (uintptr_t) queue;
-    body.items = items;
-    body.n_items = 1;
-    c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
-    c.submit_job = &body;
-    assert_int_equal(fixture_do(x, fixture_encode(&c, x->now_ms)), FSM_OK);
-    return x->out->results[0].job_seq;
 }
 
 /* Its fencing token. */
 static uint64_t start(struct fixture *x, uint64_t seq) {
     assert_int_equal(fixture_assign(x, seq, "w1", 7), FSM_OK);
     return fsm_applied_index(x->f);
-}
-
-static void reopen(struct fixture *x) {
-    fsm_check_invariants(x->f);
-    assert_int_equal(fsm_write_back(x->f), 0);
-    fixture_reopen(x);
-    fsm_check_invariants(x->f);
 }
 
 /* NULL: it has no row. */
@@ -74,10 +43,10 @@ static void test_events(void **state) {
     uint64_t a, b, c;
 
     (void) state;
-    begin(&x, 3);
-    a = submit(&x, "mail", 0);
-    b = submit(&x, "mail", 0);
-    c = submit(&x, "other", 0);
+    begin_counting(&x, 3);
+    a = fixture_add_job(&x, JOB(.queue = "mail"));
+    b = fixture_add_job(&x, JOB(.queue = "mail"));
+    c = fixture_add_job(&x, JOB(.queue = "other"));
     x.now_ms += 2000;
     a = start(&x, a);
     x.now_ms += 700;
@@ -98,8 +67,7 @@ static void test_events(void **state) {
     assert_int_equal(t->pending + t->running, 0);
     assert_int_equal(row(&x, "other")->cancelled, 1);
     assert_int_equal(buckets_count(&row(&x, "other")->run), 0);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: what another node counts, as it leads, is not counted here; what is, is known all the same.
@@ -108,17 +76,17 @@ static void test_terms(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 3);
-    (void) submit(&x, "q", 0);
+    begin_counting(&x, 3);
+    (void) fixture_add_job(&x, JOB(.queue = "q"));
     x.term = 6;
-    (void) submit(&x, "q", 0);
+    (void) fixture_add_job(&x, JOB(.queue = "q"));
     assert_int_equal(row(&x, "q")->submitted, 1);
     assert_int_equal(row(&x, "q")->ready, 2);
     fsm_tally_term(x.f, 6);
-    (void) submit(&x, "q", 0);
+    (void) fixture_add_job(&x, JOB(.queue = "q"));
     assert_int_equal(row(&x, "q")->submitted, 2);
     fsm_tally_term(x.f, 0);
-    (void) submit(&x, "q", 0);
+    (void) fixture_add_job(&x, JOB(.queue = "q"));
     assert_int_equal(row(&x, "q")->submitted, 2);
     fixture_done(&x);
 }
@@ -130,10 +98,10 @@ static void test_oldest(void **state) {
     uint64_t first, second;
 
     (void) state;
-    begin(&x, 3);
-    first = submit(&x, "q", 50000);
+    begin_counting(&x, 3);
+    first = fixture_add_job(&x, JOB(.queue = "q", .delay_ms = 50000));
     x.now_ms += 1000;
-    second = submit(&x, "q", 0);
+    second = fixture_add_job(&x, JOB(.queue = "q"));
     t = row(&x, "q");
     assert_int_equal(t->pending, 2);
     assert_int_equal(t->ready, 1);
@@ -141,7 +109,7 @@ static void test_oldest(void **state) {
     x.now_ms += 60000;
     assert_int_equal(fixture_do(&x, cmd_due(x.now_ms)), FSM_OK);
     assert_int_equal(t->ready, 2);
-    reopen(&x); /* the jobs come by number: the younger one that waits first */
+    fixture_restart(&x); /* the jobs come by number: the younger one that waits first */
     t = row(&x, "q");
     assert_int_equal(fsm_queue_find(x.f, "q")->commands.first->seq, second);
     assert_int_equal(fsm_tally_oldest_ms(x.f, t), 1001000);
@@ -150,7 +118,7 @@ static void test_oldest(void **state) {
     assert_int_equal(fsm_tally_oldest_ms(x.f, t), 1061000);
     (void) start(&x, first);
     assert_int_equal(fsm_tally_oldest_ms(x.f, t), 0);
-    reopen(&x);
+    fixture_restart(&x);
     fixture_done(&x);
 }
 
@@ -159,12 +127,12 @@ static void test_level_2(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x, 2);
-    (void) submit(&x, "q", 50000);
+    begin_counting(&x, 2);
+    (void) fixture_add_job(&x, JOB(.queue = "q", .delay_ms = 50000));
     x.now_ms += 60000;
     assert_int_equal(fixture_do(&x, cmd_due(x.now_ms)), FSM_OK);
     assert_int_equal(fsm_tally_oldest_ms(x.f, row(&x, "q")), 1000000);
-    reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(fsm_tally_oldest_ms(x.f, row(&x, "q")), 1000000);
     fixture_done(&x);
 }
@@ -176,10 +144,10 @@ static void test_many_queues(void **state) {
     uint64_t seq;
 
     (void) state;
-    begin(&x, 3);
+    begin_counting(&x, 3);
     for (int i = 0; i < FSM_TALLY_QUEUES_MAX + 50; i++) {
         (void) snprintf(name, sizeof(name), "q%d", i);
-        seq = submit(&x, name, 0);
+        seq = fixture_add_job(&x, JOB(.queue = name));
         if (i % 2 == 0)
             assert_int_equal(fixture_do(&x, cmd_cancel(seq, x.now_ms)), FSM_OK);
     }
@@ -188,12 +156,12 @@ static void test_many_queues(void **state) {
     assert_int_equal(row(&x, "")->submitted, 50);
     assert_int_equal(row(&x, "")->ready, 25);
     x.now_ms += HOUR_MS;
-    (void) submit(&x, "late", 0);
+    (void) fixture_add_job(&x, JOB(.queue = "late"));
     assert_int_equal(row(&x, "late")->submitted, 1);
     assert_null(row(&x, "q0"));     /* idle, and the first of those */
     assert_non_null(row(&x, "q1")); /* still has its job */
     assert_int_equal(row(&x, "")->submitted, 50);
-    reopen(&x);
+    fixture_restart(&x);
     fixture_done(&x);
 }
 

@@ -13,7 +13,6 @@
 
 #include <cmocka.h>
 
-#define OUTCOME(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
 #define SECOND 1000LL
 #define HOUR (3600 * SECOND)
 
@@ -35,18 +34,10 @@ static uint64_t waiting(const struct fixture *x, const char *name) {
     return n->next - n->first;
 }
 
-static void begin(struct fixture *x) {
-    fixture_init(x, NULL);
-    x->now_ms = 1000 * HOUR;
-    assert_int_equal(fixture_do(x, cmd_set_feature_level(3, x->now_ms)), FSM_OK);
-    assert_int_equal(fixture_register(x, "w1", 7, 100), FSM_OK);
-}
+static const struct fixture_setup setup = {.now_ms = 1000 * HOUR, .level = 3, .slots = 100};
 
-static void done(struct fixture *x) {
-    fsm_check_invariants(x->f);
-    assert_int_equal(fsm_write_back(x->f), 0);
-    fixture_reopen(x);
-    fsm_check_invariants(x->f);
+static void restart_and_end(struct fixture *x) {
+    fixture_restart(x);
     fixture_done(x);
 }
 
@@ -64,7 +55,7 @@ static uint64_t run(struct fixture *x, const char *queue, uint64_t retry_of, boo
     assert_int_equal(fixture_assign(x, seq, "w1", 7), FSM_OK);
     end.job_seq = seq;
     end.fencing_token = fsm_applied_index(x->f);
-    end.outcome = fails ? OUTCOME(FAILED) : OUTCOME(COMPLETED);
+    end.outcome = fails ? O(FAILED) : O(COMPLETED);
     end.reason = fails ? CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE : 0;
     end.exit_code = fails ? 7 : 0;
     end.output_tail = pb_binary(output);
@@ -93,7 +84,7 @@ static void test_broken_and_fixed(void **state) {
 
     (void) state;
     arena_init(&a, 1 << 20);
-    begin(&x);
+    fixture_begin(&x, setup);
     (void) run(&x, "default", 0, true, ""); /* nobody wants to know */
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK);
     (void) run(&x, "default", 0, false, "");
@@ -113,7 +104,7 @@ static void test_broken_and_fixed(void **state) {
     assert_int_equal(settle(&x, "ops", FSM_NOTICE_DELIVERED, 0), FSM_OK);
     assert_int_equal(oldest(&x, "ops", &a)->event, FSM_NOTICE_FIXED);
     arena_done(&a);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* The last 20 lines, and never very much. */
@@ -125,7 +116,7 @@ static void test_output(void **state) {
 
     (void) state;
     arena_init(&a, 1 << 20);
-    begin(&x);
+    fixture_begin(&x, setup);
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK);
     for (unsigned i = 1; i <= 100; i++)
         len += (size_t) snprintf(lines + len, sizeof(lines) - len, "line %u\n", i);
@@ -137,7 +128,7 @@ static void test_output(void **state) {
     (void) run(&x, "default", 0, true, lines);
     assert_int_equal(oldest(&x, "ops", &a)->output.len, FSM_NOTICE_OUTPUT_BYTES_MAX);
     arena_done(&a);
-    done(&x);
+    restart_and_end(&x);
 }
 
 static Chronos__V1__NotifyRule rule_of(char **to, size_t to_count, char **when, size_t when_count) {
@@ -169,7 +160,7 @@ static void test_rules(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    fixture_begin(&x, setup);
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK);
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "team", NULL), FSM_OK);
     assert_int_equal(set(&x, FSM_NOTIFIER_RULE, "", &rule), FSM_OK);
@@ -191,7 +182,7 @@ static void test_rules(void **state) {
     assert_int_equal(waiting(&x, "ops"), 2);
     rule = rule_of(ops, 1, ops, 1); /* no event */
     assert_int_equal(set(&x, FSM_NOTIFIER_RULE, "", &rule), FSM_REFUSED);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* Goal: a queue whose rule has no output_to inherits it from the cluster's rule. */
@@ -202,8 +193,8 @@ static void test_output_to_is_inherited(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(4, x.now_ms)), FSM_OK);
+    fixture_begin(&x, setup);
+    fixture_set_level(&x, 4);
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK);
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "team", NULL), FSM_OK);
     cluster.output_to = ops;
@@ -213,7 +204,7 @@ static void test_output_to_is_inherited(void **state) {
     (void) run(&x, "billing", 0, false, "report\n");
     assert_int_equal(waiting(&x, "ops"), 1);
     assert_int_equal(waiting(&x, "team"), 0);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* One that is told only where it is named. */
@@ -239,7 +230,7 @@ static void test_only_named(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    fixture_begin(&x, setup);
     assert_int_equal(fixture_do(&x, only_named("ann", x.now_ms)), FSM_OK);
     assert_int_equal(fixture_do(&x, only_named("ann", x.now_ms)), FSM_OK); /* asked twice */
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ann", NULL), FSM_NAME_TAKEN);
@@ -257,7 +248,7 @@ static void test_only_named(void **state) {
     (void) run(&x, "hers", 0, true, "");
     assert_int_equal(waiting(&x, "ops"), 2);
     assert_int_equal(waiting(&x, "ann"), 0);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* A run of the tick that comes @after_s later, which ends at once. What is told of it; 0: nothing.
@@ -270,8 +261,7 @@ static int tick(struct fixture *x, uint64_t seq, int64_t after_s, enum ending ho
     struct arena a;
     int event = 0;
 
-    (void) steps_run_job(x, job);
-    steps_end_job(x, job, how);
+    (void) steps_run_to_end(x, job, how);
     if (waiting(x, "ops") == before)
         return 0;
     assert_int_equal(waiting(x, "ops"), before + 1);
@@ -294,8 +284,7 @@ static void test_schedule(void **state) {
     uint64_t seq;
 
     (void) state;
-    steps_begin(&x);
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(3, x.now_ms)), FSM_OK);
+    steps_begin_at(&x, 3);
     seq = steps_put(&x, &p);
     rule.after = 2;
     rule.remind_ms = HOUR;
@@ -314,12 +303,10 @@ static void test_schedule(void **state) {
     (void) steps_tick_as(&x, seq, x.now_ms / 1000 + 60,
                          CHRONOS__V1__TICK_REASON__TICK_REASON_MISSED);
     assert_int_equal(waiting(&x, "ops"), 4);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* ---- each reason ----------------------------------------------------------------------------- */
-
-#define FR(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
 
 static enum fsm_code again_and_again(struct fixture *x, struct bytes *command) {
     enum fsm_code first = fixture_do(x, bytes_ref(command));
@@ -335,24 +322,24 @@ static void fail_by(struct fixture *x, Chronos__V1__FailureReason reason) {
     uint64_t seq;
 
     spec.shell = pb_text("true");
-    spec.queue_timeout_ms = reason == FR(QUEUE_TIMEOUT) ? HOUR : 0;
-    spec.total_timeout_ms = reason == FR(TOTAL_TIMEOUT) ? HOUR : 0;
+    spec.queue_timeout_ms = reason == FAILURE_REASON(QUEUE_TIMEOUT) ? HOUR : 0;
+    spec.total_timeout_ms = reason == FAILURE_REASON(TOTAL_TIMEOUT) ? HOUR : 0;
     assert_int_equal(fixture_do(x, cmd_submit_spec(&spec, 1, x->now_ms)), FSM_OK);
     seq = x->out->results[0].job_seq;
-    if (reason == FR(QUEUE_TIMEOUT) || reason == FR(TOTAL_TIMEOUT)) {
+    if (reason == FAILURE_REASON(QUEUE_TIMEOUT) || reason == FAILURE_REASON(TOTAL_TIMEOUT)) {
         x->now_ms += HOUR;
         assert_int_equal(again_and_again(x, cmd_due(x->now_ms)), FSM_OK);
         return;
     }
     assert_int_equal(fixture_assign(x, seq, WORKER, 1), FSM_OK);
-    if (reason == FR(WORKER_LOST)) {
+    if (reason == FAILURE_REASON(WORKER_LOST)) {
         assert_int_equal(again_and_again(x, cmd_lose(WORKER, 1, x->now_ms)), FSM_OK);
         assert_int_equal(fixture_register(x, WORKER, 2, 100), FSM_OK);
         return;
     }
     end.job_seq = seq;
     end.fencing_token = fsm_applied_index(x->f);
-    end.outcome = OUTCOME(FAILED);
+    end.outcome = O(FAILED);
     end.reason = reason;
     assert_int_equal(again_and_again(x, COMMAND(UPDATE_JOB_STATUS, end, x->now_ms)), FSM_OK);
 }
@@ -361,8 +348,9 @@ static void fail_by(struct fixture *x, Chronos__V1__FailureReason reason) {
  * that was lost had proposed the same already. */
 static void test_each_reason(void **state) {
     static const Chronos__V1__FailureReason failures[] = {
-        FR(EXIT_CODE),     FR(SIGNAL),        FR(TIMEOUT),       FR(START),
-        FR(OUT_OF_MEMORY), FR(QUEUE_TIMEOUT), FR(TOTAL_TIMEOUT), FR(WORKER_LOST),
+        FAILURE_REASON(EXIT_CODE),     FAILURE_REASON(SIGNAL),        FAILURE_REASON(TIMEOUT),
+        FAILURE_REASON(START),         FAILURE_REASON(OUT_OF_MEMORY), FAILURE_REASON(QUEUE_TIMEOUT),
+        FAILURE_REASON(TOTAL_TIMEOUT), FAILURE_REASON(WORKER_LOST),
     };
     static const int not_run[] = {R_(WINDOW), R_(MISSED), R_(CAP), R_(OVERLAP)};
     const struct put_args p = {.name = "s", .start_within_ms = HOUR};
@@ -374,8 +362,7 @@ static void test_each_reason(void **state) {
 
     (void) state;
     arena_init(&a, 1 << 20);
-    steps_begin(&x);
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(3, x.now_ms)), FSM_OK);
+    steps_begin_at(&x, 3);
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK);
     assert_int_equal(set(&x, FSM_NOTIFIER_RULE, "", &rule), FSM_OK);
     for (size_t i = 0; i < ARRAY_LEN(failures); i++) {
@@ -410,7 +397,7 @@ static void test_each_reason(void **state) {
     }
     assert_int_equal(told, 12);
     arena_done(&a);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* ---- what becomes of messages ---------------------------------------------------------------- */
@@ -421,7 +408,7 @@ static void test_pauses(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    fixture_begin(&x, setup);
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK);
     (void) run(&x, "default", 0, true, "");
     n = fsm_notifier_find(x.f, "ops");
@@ -442,7 +429,7 @@ static void test_pauses(void **state) {
     x.now_ms += FSM_NOTICE_KEEP_MS;
     assert_int_equal(settle(&x, "ops", FSM_NOTICE_FAILED, 0), FSM_OK); /* given up */
     assert_int_equal(waiting(&x, "ops"), 2);
-    done(&x);
+    restart_and_end(&x);
 }
 
 static void test_bound(void **state) {
@@ -453,7 +440,7 @@ static void test_bound(void **state) {
 
     (void) state;
     arena_init(&a, 1 << 20);
-    begin(&x);
+    fixture_begin(&x, setup);
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK);
     for (unsigned i = 0; i < FSM_NOTICES_MAX + 5; i++) {
         uint64_t job = run(&x, "default", 0, true, "");
@@ -466,14 +453,14 @@ static void test_bound(void **state) {
     assert_int_equal(fsm_read_notifier(x.f, fsm_notifier_find(x.f, "ops")->number, &a, &rec), 0);
     assert_int_equal(rec->lost, 5);
     arena_done(&a);
-    done(&x);
+    restart_and_end(&x);
 }
 
 static void test_refused_and_gone(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    fixture_begin(&x, setup);
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK);
     (void) run(&x, "default", 0, true, "");
     (void) run(&x, "default", 0, true, "");
@@ -487,7 +474,7 @@ static void test_refused_and_gone(void **state) {
     assert_int_equal(waiting(&x, "ops"), 0);
     assert_int_equal(set(&x, FSM_NOTIFIER_TEST, "ops", NULL), FSM_OK);
     assert_int_equal(waiting(&x, "ops"), 1);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* ---- notifiers ------------------------------------------------------------------------------- */
@@ -500,7 +487,7 @@ static void test_notifiers(void **state) {
 
     (void) state;
     arena_init(&a, 1 << 20);
-    begin(&x);
+    fixture_begin(&x, setup);
     assert_int_equal(set(&x, FSM_NOTIFIER_TEST, "ops", NULL), FSM_NOT_FOUND);
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK);
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK); /* the same again */
@@ -514,7 +501,7 @@ static void test_notifiers(void **state) {
         (void) snprintf(name, sizeof(name), "n%u", i);
         if (i == FSM_NOTIFIERS_MAX_BEFORE_LEVEL_4) {
             assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, name, NULL), FSM_REFUSED);
-            assert_int_equal(fixture_do(&x, cmd_set_feature_level(4, x.now_ms)), FSM_OK);
+            fixture_set_level(&x, 4);
         }
         assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, name, NULL), FSM_OK);
     }
@@ -524,7 +511,7 @@ static void test_notifiers(void **state) {
     assert_null(fsm_notifier_find(x.f, "n1"));
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "", NULL), FSM_REFUSED);
     arena_done(&a);
-    done(&x);
+    restart_and_end(&x);
 }
 
 int main(void) {

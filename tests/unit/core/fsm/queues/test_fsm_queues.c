@@ -20,73 +20,17 @@
 #define PAUSE FIELD(9)
 #define BREAKER FIELD(20)
 
-struct job {
-    const char *queue, *key, *unique, *idempotency_key;
-    int64_t head_start_ms;
-    bool refuse, retry;
-};
+static const struct fixture_setup setup = {.queue = "q", .level = 2, .slots = SLOTS};
 
-static char *text(const char *s) {
-    return (char *) (uintptr_t) (s ? s : "");
-}
-
-static void begin(struct fixture *x) {
-    fixture_init(x, NULL);
-    x->now_ms = 1000000;
-    assert_int_equal(fixture_do(x, cmd_set_feature_level(2, x->now_ms)), FSM_OK);
-    assert_int_equal(fixture_register(x, "w1", 7, SLOTS), FSM_OK);
-}
-
-static void reopen(struct fixture *x) {
-    fsm_check_invariants(x->f);
-    assert_int_equal(fsm_write_back(x->f), 0);
-    fixture_reopen(x);
-    fsm_check_invariants(x->f);
-}
-
-static void done(struct fixture *x) {
-    reopen(x);
+static void restart_and_end(struct fixture *x) {
+    fixture_restart(x);
     fixture_done(x);
 }
 
-static enum fsm_code submit_as(struct fixture *x, struct job j) {
-    Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
-    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
-    Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
-    Chronos__Internal__V1__SubmitJobItem *items[] = {&item};
-    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
-    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
-    Chronos__V1__Retry retry = CHRONOS__V1__RETRY__INIT;
-    uint8_t packed[256];
-
-    spec.limit_key = text(j.key);
-    spec.head_start_ms = j.head_start_ms;
-    unique.key = text(j.unique);
-    unique.on_conflict = j.refuse ? CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REFUSE
-                                  : CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_EXISTING;
-    spec.unique = j.unique ? &unique : NULL;
-    spec.retry = j.retry ? &retry : NULL;
-    item.spec.data = packed;
-    item.spec.len = chronos__v1__job_spec__pack(&spec, packed);
-    item.queue = text(j.queue ? j.queue : "q");
-    item.idempotency_key = text(j.idempotency_key);
-    body.items = items;
-    body.n_items = 1;
-    c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
-    c.submit_job = &body;
-    return fixture_do(x, fixture_encode(&c, x->now_ms));
-}
-
-static uint64_t submit(struct fixture *x, struct job j) {
-    assert_int_equal(submit_as(x, j), FSM_OK);
-    return x->out->results[0].job_seq;
-}
-
 static enum fsm_code set(struct fixture *x, uint32_t fields, struct fsm_queue_limits l) {
-    Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SetQueue m = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
 
-    m.name = text("q");
+    m.name = pb_text("q");
     m.fields = fields;
     m.max_running = l.max_running;
     m.max_running_per_key = l.max_running_per_key;
@@ -98,9 +42,7 @@ static enum fsm_code set(struct fixture *x, uint32_t fields, struct fsm_queue_li
     m.breaker_cooldown_ms = l.breaker_cooldown_ms;
     m.paused = l.paused;
     m.paused_until_ms = l.paused_until_ms;
-    c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_QUEUE;
-    c.set_queue = &m;
-    return fixture_do(x, fixture_encode(&c, x->now_ms));
+    return fixture_do(x, COMMAND(SET_QUEUE, m, x->now_ms));
 }
 
 static void limit(struct fixture *x, struct fsm_queue_limits l) {
@@ -149,19 +91,19 @@ static void test_head_start(void **state) {
     uint64_t want[5];
 
     (void) state;
-    begin(&x);
-    want[1] = submit(&x, (struct job){0});
+    fixture_begin(&x, setup);
+    want[1] = fixture_add_job(&x, JOB(0));
     x.now_ms += 1000;
-    want[4] = submit(&x, (struct job){.head_start_ms = -5000});
+    want[4] = fixture_add_job(&x, JOB(.head_start_ms = -5000));
     x.now_ms += 1000;
-    want[0] = submit(&x, (struct job){.queue = "other", .head_start_ms = 3000});
-    want[2] = submit(&x, (struct job){.head_start_ms = 1000});
+    want[0] = fixture_add_job(&x, JOB(.queue = "other", .head_start_ms = 3000));
+    want[2] = fixture_add_job(&x, JOB(.head_start_ms = 1000));
     x.now_ms += 2000;
-    want[3] = submit(&x, (struct job){.queue = "other"});
-    reopen(&x);
+    want[3] = fixture_add_job(&x, JOB(.queue = "other"));
+    fixture_restart(&x);
     for (size_t i = 0; i < ARRAY_LEN(want); i++)
         assert_int_equal(start(&x), want[i]);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* Goal: in a fair queue keys take turns, whoever submitted how much; urgent jobs go first within
@@ -171,12 +113,12 @@ static void test_fair(void **state) {
     uint64_t a[4], b[2], c;
 
     (void) state;
-    begin(&x);
+    fixture_begin(&x, setup);
     for (int i = 0; i < 3; i++)
-        a[i] = submit(&x, (struct job){.key = "a"});
+        a[i] = fixture_add_job(&x, JOB(.limit_key = "a"));
     for (int i = 0; i < 2; i++)
-        b[i] = submit(&x, (struct job){.key = "b"});
-    a[3] = submit(&x, (struct job){.key = "a", .head_start_ms = 60000});
+        b[i] = fixture_add_job(&x, JOB(.limit_key = "b"));
+    a[3] = fixture_add_job(&x, JOB(.limit_key = "a", .head_start_ms = 60000));
     assert_int_equal(next(&x), a[3]);
     limit(&x, (struct fsm_queue_limits){.fair = true, .max_running = 1});
     assert_int_equal(start(&x), a[3]);
@@ -190,11 +132,11 @@ static void test_fair(void **state) {
     }
     limit(&x, (struct fsm_queue_limits){.fair = true});
     assert_int_equal(start(&x), a[2]);
-    a[0] = submit(&x, (struct job){.key = "a"});
-    c = submit(&x, (struct job){.key = "c"});
+    a[0] = fixture_add_job(&x, JOB(.limit_key = "a"));
+    c = fixture_add_job(&x, JOB(.limit_key = "c"));
     assert_int_equal(start(&x), c); /* it has nothing running, a has */
     assert_int_equal(start(&x), a[0]);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* ---- limits ---------------------------------------------------------------------------------- */
@@ -207,14 +149,14 @@ static void test_max_running(void **state) {
     uint64_t j[4], other;
 
     (void) state;
-    begin(&x);
+    fixture_begin(&x, setup);
     limit(&x, (struct fsm_queue_limits){.max_running = 2});
     for (size_t i = 0; i < ARRAY_LEN(j); i++)
-        j[i] = submit(&x, (struct job){0});
-    other = submit(&x, (struct job){.queue = "other"});
+        j[i] = fixture_add_job(&x, JOB(0));
+    other = fixture_add_job(&x, JOB(.queue = "other"));
     assert_int_equal(start(&x), j[0]);
     assert_int_equal(start(&x), j[1]);
-    reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(fixture_assign(&x, j[2], "w1", 7), FSM_QUEUE_CLOSED);
     assert_int_equal(start(&x), other);
     assert_int_equal(start(&x), 0);
@@ -224,7 +166,7 @@ static void test_max_running(void **state) {
     limit(&x, (struct fsm_queue_limits){0});
     assert_int_equal(start(&x), j[3]);
     assert_int_equal(fsm_queue_find(x.f, "q")->running, 3);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* Goal: a key has no more running than it may, others pass it, and jobs without a key have no such
@@ -234,25 +176,25 @@ static void test_per_key(void **state) {
     uint64_t a[2], b, none[2];
 
     (void) state;
-    begin(&x);
+    fixture_begin(&x, setup);
     limit(&x, (struct fsm_queue_limits){.max_running_per_key = 1});
-    a[0] = submit(&x, (struct job){.key = "a"});
-    a[1] = submit(&x, (struct job){.key = "a"});
-    b = submit(&x, (struct job){.key = "b"});
-    none[0] = submit(&x, (struct job){0});
-    none[1] = submit(&x, (struct job){0});
+    a[0] = fixture_add_job(&x, JOB(.limit_key = "a"));
+    a[1] = fixture_add_job(&x, JOB(.limit_key = "a"));
+    b = fixture_add_job(&x, JOB(.limit_key = "b"));
+    none[0] = fixture_add_job(&x, JOB(0));
+    none[1] = fixture_add_job(&x, JOB(0));
     assert_int_equal(start(&x), a[0]);
     assert_int_equal(start(&x), b);
     assert_int_equal(start(&x), none[0]);
     assert_int_equal(start(&x), none[1]);
     assert_int_equal(start(&x), 0);
-    reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(fixture_assign(&x, a[1], "w1", 7), FSM_QUEUE_CLOSED);
     end(&x, b);
     assert_int_equal(start(&x), 0);
     end(&x, a[0]);
     assert_int_equal(start(&x), a[1]);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* Goal: within any period no more start than the rate says, and what may start does, nearly as many
@@ -270,10 +212,10 @@ static void test_rate(void **state) {
         struct fixture x;
         size_t n = 0;
 
-        begin(&x);
+        fixture_begin(&x, setup);
         limit(&x, (struct fsm_queue_limits){.rate_starts = starts, .rate_period_ms = period_ms});
         for (size_t i = 0; i < ARRAY_LEN(at); i++)
-            (void) submit(&x, (struct job){0});
+            (void) fixture_add_job(&x, JOB(0));
         began_ms = x.now_ms;
         while (n < ARRAY_LEN(at)) {
             while (n < ARRAY_LEN(at) && start(&x) > 0) {
@@ -282,12 +224,12 @@ static void test_rate(void **state) {
                 n++;
             }
             if (rng_chance(&rng, 20))
-                reopen(&x);
+                fixture_restart(&x);
             x.now_ms += (int64_t) rng_range(&rng, 1, (uint64_t) MAX(period_ms / 20, 1));
         }
         assert_true(x.now_ms - began_ms <=
                     ((int64_t) (ARRAY_LEN(at) / starts) + 1) * (period_ms + period_ms / 8 + 34));
-        done(&x);
+        restart_and_end(&x);
     }
 }
 
@@ -303,10 +245,10 @@ static void test_wakes(void **state) {
     size_t n = 0;
 
     (void) state;
-    begin(&x);
+    fixture_begin(&x, setup);
     limit(&x, (struct fsm_queue_limits){.rate_starts = 1, .rate_period_ms = 10000});
-    (void) submit(&x, (struct job){0});
-    (void) submit(&x, (struct job){0});
+    (void) fixture_add_job(&x, JOB(0));
+    (void) fixture_add_job(&x, JOB(0));
     assert_int_equal(start(&x), 1);
     assert_int_equal(sched_new(&s), 0);
     for (int i = 0; i < 2; i++) {
@@ -326,7 +268,7 @@ static void test_wakes(void **state) {
     }
     assert_int_equal(start(&x), 2);
     (void) sched_free(s);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* Goal: a pause holds until it is lifted, and leaves the other settings alone. */
@@ -334,18 +276,18 @@ static void test_pause(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    fixture_begin(&x, setup);
     limit(&x, (struct fsm_queue_limits){.max_running = 1});
-    (void) submit(&x, (struct job){0});
-    (void) submit(&x, (struct job){0});
+    (void) fixture_add_job(&x, JOB(0));
+    (void) fixture_add_job(&x, JOB(0));
     assert_int_equal(set(&x, PAUSE, (struct fsm_queue_limits){.paused = true}), FSM_OK);
-    reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(start(&x), 0);
     assert_int_equal(fixture_assign(&x, 1, "w1", 7), FSM_QUEUE_CLOSED);
     assert_int_equal(set(&x, PAUSE, (struct fsm_queue_limits){0}), FSM_OK);
     assert_int_equal(start(&x), 1);
     assert_int_equal(start(&x), 0);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* Goal: a full queue takes no submit, others do; it takes one again when one has started. */
@@ -353,17 +295,17 @@ static void test_max_pending(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    fixture_begin(&x, setup);
     limit(&x, (struct fsm_queue_limits){.max_pending = 2});
-    (void) submit(&x, (struct job){0});
-    (void) submit(&x, (struct job){0});
-    reopen(&x);
-    assert_int_equal(submit_as(&x, (struct job){0}), FSM_QUEUE_FULL);
-    (void) submit(&x, (struct job){.queue = "other"});
+    (void) fixture_add_job(&x, JOB(0));
+    (void) fixture_add_job(&x, JOB(0));
+    fixture_restart(&x);
+    assert_int_equal(fixture_try_job(&x, JOB(0))->code, FSM_QUEUE_FULL);
+    (void) fixture_add_job(&x, JOB(.queue = "other"));
     assert_int_equal(start(&x), 1);
-    (void) submit(&x, (struct job){0});
-    assert_int_equal(submit_as(&x, (struct job){0}), FSM_QUEUE_FULL);
-    done(&x);
+    (void) fixture_add_job(&x, JOB(0));
+    assert_int_equal(fixture_try_job(&x, JOB(0))->code, FSM_QUEUE_FULL);
+    restart_and_end(&x);
 }
 
 /* Goal: a queue of which nothing is left to know has no record, settings that cannot be are
@@ -372,14 +314,14 @@ static void test_settings(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    fixture_begin(&x, setup);
     limit(&x, (struct fsm_queue_limits){.max_running = 1, .fair = true});
     assert_int_equal(set(&x, FIELD(3), (struct fsm_queue_limits){0}), FSM_OK);
     assert_true(fsm_queue_find(x.f, "q")->limits.fair);
     assert_int_equal(set(&x, FIELD(7), (struct fsm_queue_limits){.rate_starts = 1}), FSM_REFUSED);
     assert_int_equal(set(&x, FIELD(5), (struct fsm_queue_limits){0}), FSM_OK);
     assert_null(fsm_queue_find(x.f, "q"));
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* ---- unique ---------------------------------------------------------------------------------- */
@@ -391,24 +333,25 @@ static void test_unique(void **state) {
     uint64_t first;
 
     (void) state;
-    begin(&x);
-    first = submit(&x, (struct job){.unique = "backup"});
-    reopen(&x);
-    assert_int_equal(submit_as(&x, (struct job){.unique = "backup", .refuse = true}),
-                     FSM_UNIQUE_TAKEN);
+    fixture_begin(&x, setup);
+    first = fixture_add_job(&x, JOB(.unique = "backup"));
+    fixture_restart(&x);
+    assert_int_equal(
+        fixture_try_job(&x, JOB(.unique = "backup", .on_conflict = CONFLICT(REFUSE)))->code,
+        FSM_UNIQUE_TAKEN);
     assert_int_equal(x.out->results[0].job_seq, first);
-    assert_int_equal(submit_as(&x, (struct job){.unique = "backup", .idempotency_key = "call"}),
+    assert_int_equal(fixture_try_job(&x, JOB(.unique = "backup", .idempotency_key = "call"))->code,
                      FSM_EXISTING);
     assert_int_equal(x.out->results[0].job_seq, first);
     assert_int_equal(start(&x), first);
-    assert_int_equal(submit_as(&x, (struct job){.unique = "backup"}), FSM_EXISTING);
+    assert_int_equal(fixture_try_job(&x, JOB(.unique = "backup"))->code, FSM_EXISTING);
     end(&x, first);
-    reopen(&x);
-    assert_int_equal(submit_as(&x, (struct job){.unique = "backup", .idempotency_key = "call"}),
+    fixture_restart(&x);
+    assert_int_equal(fixture_try_job(&x, JOB(.unique = "backup", .idempotency_key = "call"))->code,
                      FSM_EXISTING);
     assert_int_equal(x.out->results[0].job_seq, first);
-    assert_true(submit(&x, (struct job){.unique = "backup"}) > first);
-    done(&x);
+    assert_true(fixture_add_job(&x, JOB(.unique = "backup")) > first);
+    restart_and_end(&x);
 }
 
 /* ---- against a slow planner ------------------------------------------------------------------ */
@@ -464,7 +407,7 @@ static void test_against_all(void **state) {
         struct fixture x;
         uint64_t count = 0;
 
-        begin(&x);
+        fixture_begin(&x, setup);
         while (count < JOBS_MAX) {
             uint64_t what = rng_below(&rng, 100), want, seq;
 
@@ -477,9 +420,9 @@ static void test_against_all(void **state) {
                                     .queue = (int) rng_below(&rng, 2),
                                     .key = (int) rng_below(&rng, KEYS),
                                     .state = 1};
-                assert_int_equal(submit(&x, (struct job){.queue = queue_names[j->queue],
-                                                         .key = key_names[j->key],
-                                                         .head_start_ms = head_ms}),
+                assert_int_equal(fixture_add_job(&x, JOB(.queue = queue_names[j->queue],
+                                                         .limit_key = key_names[j->key],
+                                                         .head_start_ms = head_ms)),
                                  count);
             } else if (what < 75) {
                 want = best(jobs, count, &l);
@@ -497,10 +440,10 @@ static void test_against_all(void **state) {
                 l.max_running_per_key = (uint32_t) rng_below(&rng, 3);
                 limit(&x, l);
             } else {
-                reopen(&x);
+                fixture_restart(&x);
             }
         }
-        done(&x);
+        restart_and_end(&x);
     }
 }
 
@@ -517,11 +460,11 @@ static void test_offers(void **state) {
     uint64_t first, second;
 
     (void) state;
-    begin(&x);
-    first = submit(&x, (struct job){0});
+    fixture_begin(&x, setup);
+    first = fixture_add_job(&x, JOB(0));
     assert_int_equal(offer(&x, 1), 0); /* nodes of level 2 would see no job in it */
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(3, x.now_ms)), FSM_OK);
-    second = submit(&x, (struct job){0});
+    fixture_set_level(&x, 3);
+    second = fixture_add_job(&x, JOB(0));
     assert_int_equal(offer(&x, 1), 0); /* the first waits ahead */
     assert_int_equal(offer(&x, 3), 0);
     assert_int_equal(offer(&x, UINT32_MAX), 0);
@@ -529,22 +472,22 @@ static void test_offers(void **state) {
     assert_int_equal(offer(&x, 1), second);
     assert_int_equal(offer(&x, 1), 0);
 
-    first = submit(&x, (struct job){0});
-    second = submit(&x, (struct job){.head_start_ms = 1});
+    first = fixture_add_job(&x, JOB(0));
+    second = fixture_add_job(&x, JOB(.head_start_ms = 1));
     assert_int_equal(offer(&x, 2), 0);
     assert_int_equal(start(&x), second);
     assert_int_equal(start(&x), first);
 
     limit(&x, (struct fsm_queue_limits){.fair = true, .max_running = 5});
-    first = submit(&x, (struct job){.key = "a"});
-    second = submit(&x, (struct job){.key = "b"});
+    first = fixture_add_job(&x, JOB(.limit_key = "a"));
+    second = fixture_add_job(&x, JOB(.limit_key = "b"));
     assert_int_equal(offer(&x, 2), 0);
     assert_int_equal(fixture_assign(&x, first, "w1", 7), FSM_OK);
     assert_int_equal(offer(&x, 1), 0); /* five run */
     limit(&x, (struct fsm_queue_limits){0});
-    reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(offer(&x, 1), second);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* ---- the circuit breaker --------------------------------------------------------------------- */
@@ -552,10 +495,10 @@ static void test_offers(void **state) {
 static void begin_with_breaker(struct fixture *x, uint32_t failures) {
     const struct fsm_queue_limits l = {.breaker_failures = failures, .breaker_cooldown_ms = 1000};
 
-    begin(x);
+    fixture_begin(x, setup);
     assert_int_equal(set(x, BREAKER, l), FSM_OK);
     assert_null(fsm_queue_find(x->f, "q")); /* it is ignored below its feature level */
-    assert_int_equal(fixture_do(x, cmd_set_feature_level(FSM_BREAKER_LEVEL, x->now_ms)), FSM_OK);
+    fixture_set_level(x, FSM_BREAKER_LEVEL);
     assert_int_equal(set(x, BREAKER, l), FSM_OK);
 }
 
@@ -574,13 +517,13 @@ static void test_probes(void **state) {
     (void) state;
     begin_with_breaker(&x, 1);
     for (size_t i = 0; i < ARRAY_LEN(a); i++) {
-        a[i] = submit(&x, (struct job){.key = "a", .retry = true});
+        a[i] = fixture_add_job(&x, JOB(.limit_key = "a", .retry = true));
         assert_int_equal(start(&x), a[i]);
     }
     fail_attempt(&x, a[0]);
     fail_attempt(&x, a[1]);
     end(&x, a[2]);
-    b = submit(&x, (struct job){.key = "b"});
+    b = fixture_add_job(&x, JOB(.limit_key = "b"));
     assert_int_equal(start(&x), b);
     for (size_t probe = 0; probe < 10; probe++) { /* more often than the policy would allow */
         x.now_ms += 999;
@@ -590,7 +533,7 @@ static void test_probes(void **state) {
         x.now_ms++;
         assert_int_equal(start(&x), a[probe % 2]);
         if (probe % 3 == 0)
-            reopen(&x);
+            fixture_restart(&x);
         x.now_ms += 5000;
         assert_int_equal(start(&x), 0);
         assert_int_equal(fixture_assign(&x, a[1 - probe % 2], "w1", 7), FSM_QUEUE_CLOSED);
@@ -601,7 +544,7 @@ static void test_probes(void **state) {
     end(&x, a[0]);
     assert_int_equal(fsm_queue_find(x.f, "q")->open_circuits, 0);
     assert_int_equal(start(&x), a[1]);
-    done(&x);
+    restart_and_end(&x);
 }
 
 /* Fails @seq until it is final, and returns the number of its attempts. With @others, another job
@@ -616,7 +559,7 @@ static unsigned attempts_until_final(struct fixture *x, uint64_t seq, bool other
         assert_int_equal(fixture_assign(x, seq, "w1", 7), FSM_OK);
         fail_attempt(x, seq);
         if (others) {
-            uint64_t other = submit(x, (struct job){0});
+            uint64_t other = fixture_add_job(x, JOB(0));
 
             x->now_ms += 1000;
             assert_int_equal(fixture_assign(x, other, "w1", 7), FSM_OK);
@@ -632,10 +575,10 @@ static void test_excuses_are_bounded(void **state) {
 
     (void) state;
     begin_with_breaker(&x, 1);
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(FSM_BACKSTOP_LEVEL, x.now_ms)), FSM_OK);
-    assert_int_equal(attempts_until_final(&x, submit(&x, (struct job){.retry = true}), true), 4);
-    assert_int_equal(attempts_until_final(&x, submit(&x, (struct job){.retry = true}), false), 103);
-    done(&x);
+    fixture_set_level(&x, FSM_BACKSTOP_LEVEL);
+    assert_int_equal(attempts_until_final(&x, fixture_add_job(&x, JOB(.retry = true)), true), 4);
+    assert_int_equal(attempts_until_final(&x, fixture_add_job(&x, JOB(.retry = true)), false), 103);
+    restart_and_end(&x);
 }
 
 /* Goal: failures are counted although their jobs are gone, for a bounded number of keys. */
@@ -650,19 +593,19 @@ static void test_circuits_are_bounded(void **state) {
         uint64_t seq;
 
         (void) snprintf(key, sizeof(key), "%05u", i);
-        seq = submit(&x, (struct job){.key = key});
+        seq = fixture_add_job(&x, JOB(.limit_key = key));
         assert_int_equal(fixture_assign(&x, seq, "w1", 7), FSM_OK);
         fail_attempt(&x, seq);
         assert_null(fsm_job_find(x.f, seq)); /* it has no retry policy */
     }
-    reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(fsm_queue_find(x.f, "q")->open_circuits, FSM_CIRCUITS_MAX);
     assert_int_equal(fsm_circuits_list(fsm_queue_find(x.f, "q"), listed, 2), 2);
     assert_string_equal(listed[0]->key, "00001");
     assert_string_equal(listed[1]->key, "00002");
     assert_int_equal(set(&x, BREAKER, (struct fsm_queue_limits){0}), FSM_OK);
     assert_null(fsm_queue_find(x.f, "q"));
-    done(&x);
+    restart_and_end(&x);
 }
 
 int main(void) {

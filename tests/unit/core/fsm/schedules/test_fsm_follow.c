@@ -12,13 +12,6 @@
 
 #include <cmocka.h>
 
-#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
-
-static void begin(struct fixture *x) {
-    steps_begin(x);
-    assert_int_equal(fixture_do(x, cmd_set_feature_level(2, x->now_ms)), FSM_OK);
-}
-
 static void assert_line(struct fixture *x, uint64_t seq, uint64_t ordinal, int64_t tick_s,
                         int reason, uint64_t job, const char *after) {
     Chronos__Internal__V1__TickRecord *t = NULL;
@@ -43,17 +36,6 @@ static uint64_t lines(struct fixture *x, uint64_t seq) {
     return n;
 }
 
-static void reopen(struct fixture *x) {
-    assert_int_equal(fsm_write_back(x->f), 0);
-    fixture_reopen(x);
-    fsm_check_invariants(x->f);
-}
-
-static void run(struct fixture *x, uint64_t job, enum ending how) {
-    (void) steps_run_job(x, job);
-    steps_end_job(x, job, how);
-}
-
 /* Goal: the next run is made by the entry that ends the one before it, for the same tick, once. */
 static void test_follows(void **state) {
     const struct put_args backup = {.name = "backup"};
@@ -63,16 +45,16 @@ static void test_follows(void **state) {
     uint64_t b, seq;
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     b = steps_put(&x, &backup);
     seq = steps_put(&x, &verify);
     v = fsm_schedule_by_seq(x.f, seq);
     (void) steps_tick(&x, b, 1010);
     assert_int_equal(v->open_runs, 0);
-    reopen(&x);
+    fixture_restart(&x);
     v = fsm_schedule_by_seq(x.f, seq);
     x.now_ms = 1500 * 1000;
-    run(&x, 1, SUCCESS);
+    (void) steps_run_to_end(&x, 1, SUCCESS);
     assert_int_equal(x.out->ticks_count, 1);
     steps_assert_tick(x.out->ticks, 1010, R_(FOLLOWED), 2);
     assert_int_equal(x.out->ticks->schedule_seq, seq);
@@ -80,14 +62,14 @@ static void test_follows(void **state) {
     assert_int_equal(v->watermark_s, 0);
     /* What failed is followed by nothing, at once, and the line says by whose fault. */
     (void) steps_tick(&x, b, 1510);
-    run(&x, 3, FAILURE);
+    (void) steps_run_to_end(&x, 3, FAILURE);
     steps_assert_tick(x.out->ticks, 1510, R_(NOT_FOLLOWED), 3);
     assert_line(&x, seq, 2, 1510, R_(NOT_FOLLOWED), 3, "backup");
     /* Its own overlap policy holds. */
     (void) steps_tick(&x, b, 1520);
-    run(&x, 4, SUCCESS);
+    (void) steps_run_to_end(&x, 4, SUCCESS);
     steps_assert_tick(x.out->ticks, 1520, R_(OVERLAP), 2);
-    run(&x, 2, SUCCESS);
+    (void) steps_run_to_end(&x, 2, SUCCESS);
     steps_end(&x);
 }
 
@@ -100,26 +82,26 @@ static void test_for_each_worker(void **state) {
     uint64_t s, seq;
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     assert_int_equal(fixture_do(&x, cmd_register("w2", 2, 10, 1, NULL, 0, x.now_ms)), FSM_OK);
     s = steps_put(&x, &sweep);
     seq = steps_put(&x, &report);
     (void) steps_tick(&x, s, 1010);
     (void) steps_tick(&x, s, 1020); /* beside the first */
     assert_int_equal(fsm_schedule_by_seq(x.f, s)->open_runs, 4);
-    reopen(&x);
-    run(&x, 1, SUCCESS);
+    fixture_restart(&x);
+    (void) steps_run_to_end(&x, 1, SUCCESS);
     assert_int_equal(x.out->ticks_count, 0);
     assert_int_equal(fixture_assign(&x, 2, "w2", 2), FSM_OK);
     steps_end_job(&x, 2, SUCCESS);
     steps_assert_tick(x.out->ticks, 1010, R_(FOLLOWED), 5);
-    run(&x, 3, FAILURE);
-    reopen(&x);
+    (void) steps_run_to_end(&x, 3, FAILURE);
+    fixture_restart(&x);
     assert_int_equal(lines(&x, seq), 1);
     assert_int_equal(fixture_assign(&x, 4, "w2", 2), FSM_OK);
     steps_end_job(&x, 4, SUCCESS);
     assert_line(&x, seq, 2, 1020, R_(NOT_FOLLOWED), 3, "sweep");
-    run(&x, 5, SUCCESS);
+    (void) steps_run_to_end(&x, 5, SUCCESS);
     steps_end(&x);
 }
 
@@ -131,7 +113,7 @@ static void test_retries(void **state) {
     uint64_t b;
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     b = steps_put(&x, &backup);
     (void) steps_put(&x, &verify);
     (void) steps_tick(&x, b, 1010);
@@ -140,7 +122,7 @@ static void test_retries(void **state) {
     assert_non_null(fsm_job_find(x.f, 1));
     assert_int_equal(x.out->ticks_count, 0);
     assert_int_equal(fixture_do(&x, cmd_register(WORKER, 1, 5000, 1, NULL, 0, x.now_ms)), FSM_OK);
-    run(&x, 1, SUCCESS);
+    (void) steps_run_to_end(&x, 1, SUCCESS);
     steps_assert_tick(x.out->ticks, 1010, R_(FOLLOWED), 2);
     steps_end(&x);
 }
@@ -156,7 +138,7 @@ static void test_not_run(void **state) {
     uint64_t a, b, c;
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     a = steps_put(&x, &first);
     b = steps_put(&x, &second);
     c = steps_put(&x, &third);
@@ -193,27 +175,27 @@ static void test_own_bounds(void **state) {
     uint64_t a, b;
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     a = steps_put(&x, &first);
     b = steps_put(&x, &second);
     for (int64_t at = 1010; at <= 1060; at += 10)
         (void) steps_tick(&x, a, at);
-    run(&x, 1, SUCCESS);
+    (void) steps_run_to_end(&x, 1, SUCCESS);
     assert_int_equal(x.out->ticks_count, 0); /* before its start */
-    run(&x, 6, SUCCESS);
+    (void) steps_run_to_end(&x, 6, SUCCESS);
     assert_int_equal(x.out->ticks_count, 0); /* at its end */
     assert_int_equal(steps_pause(&x, "b", true, 0), FSM_OK);
-    run(&x, 2, SUCCESS);
+    (void) steps_run_to_end(&x, 2, SUCCESS);
     steps_assert_tick(x.out->ticks, 1020, R_(PAUSED), 0);
     assert_int_equal(steps_pause(&x, "b", false, 0), FSM_OK);
-    run(&x, 3, SUCCESS);
+    (void) steps_run_to_end(&x, 3, SUCCESS);
     steps_assert_tick(x.out->ticks, 1030, R_(FOLLOWED), 7);
-    run(&x, 7, FAILURE);
+    (void) steps_run_to_end(&x, 7, FAILURE);
     assert_true(fsm_schedule_by_seq(x.f, b)->paused);
     assert_int_equal(steps_pause(&x, "b", false, 0), FSM_OK);
-    run(&x, 4, SUCCESS);
+    (void) steps_run_to_end(&x, 4, SUCCESS);
     steps_assert_tick(x.out->ticks, 1040, R_(FOLLOWED), 8);
-    run(&x, 5, SUCCESS);
+    (void) steps_run_to_end(&x, 5, SUCCESS);
     steps_assert_tick(x.out->ticks, 1050, R_(EXPIRED), 0);
     steps_end(&x);
 }
@@ -226,21 +208,21 @@ static void test_by_hand(void **state) {
     uint64_t a;
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     a = steps_put(&x, &first);
     (void) steps_put(&x, &second);
     for (unsigned i = 0; i < 2; i++) {
         assert_int_equal(fixture_do(&x, cmd_run_schedule("a", R_(BACKFILL), past, 1, false, NULL,
                                                          NULL, x.now_ms)),
                          FSM_OK);
-        run(&x, 1 + i * 2, SUCCESS);
+        (void) steps_run_to_end(&x, 1 + i * 2, SUCCESS);
         steps_assert_tick(x.out->ticks, 900, R_(FOLLOWED), 2 + i * 2);
-        run(&x, 2 + i * 2, SUCCESS);
+        (void) steps_run_to_end(&x, 2 + i * 2, SUCCESS);
     }
     assert_int_equal(
         fixture_do(&x, cmd_run_schedule("a", R_(TRIGGER), NULL, 0, false, NULL, NULL, x.now_ms)),
         FSM_OK);
-    run(&x, 5, SUCCESS);
+    (void) steps_run_to_end(&x, 5, SUCCESS);
     steps_assert_tick(x.out->ticks, 1000, R_(FOLLOWED), 6);
     (void) a;
     steps_end(&x);
@@ -270,7 +252,7 @@ static void test_rules(void **state) {
             uint64_t seq[3], job = 1, jobs[2] = {0};
             struct fixture x;
 
-            begin(&x);
+            steps_begin_at(&x, 2);
             for (size_t i = 0; i < 3; i++) {
                 p[i].paused = i < 2 && ends[i] == NONE_;
                 seq[i] = steps_put(&x, &p[i]);
@@ -283,9 +265,9 @@ static void test_rules(void **state) {
             for (size_t k = 0; k < 2; k++) {
                 size_t i = n % 2 ? 1 - k : k;
 
-                reopen(&x);
+                fixture_restart(&x);
                 if (jobs[i] > 0)
-                    run(&x, jobs[i], ends[i] == OK_ ? SUCCESS : FAILURE);
+                    (void) steps_run_to_end(&x, jobs[i], ends[i] == OK_ ? SUCCESS : FAILURE);
             }
             assert_int_equal(lines(&x, seq[2]), 1);
             assert_int_equal(fsm_schedule_by_seq(x.f, seq[2])->open_runs, must_run(when, ends));
@@ -304,23 +286,23 @@ static void test_common_ticks(void **state) {
     uint64_t a, b, c;
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     a = steps_put(&x, &hourly);
     b = steps_put(&x, &daily);
     c = steps_put(&x, &both);
     for (int64_t at = 1010; at <= 1030; at += 10) {
         (void) steps_tick(&x, a, at);
-        run(&x, (uint64_t) (at - 1000) / 10, SUCCESS);
+        (void) steps_run_to_end(&x, (uint64_t) (at - 1000) / 10, SUCCESS);
     }
     (void) steps_tick(&x, b, 1030);
-    run(&x, 4, SUCCESS);
+    (void) steps_run_to_end(&x, 4, SUCCESS);
     steps_assert_tick(x.out->ticks, 1030, R_(FOLLOWED), 5);
     assert_int_equal(lines(&x, c), 1);
     (void) steps_tick(&x, a, 1040);
     (void) steps_tick(&x, b, 1040);
-    run(&x, 6, FAILURE);
+    (void) steps_run_to_end(&x, 6, FAILURE);
     assert_line(&x, c, 2, 1040, R_(NOT_FOLLOWED), 6, "a");
-    run(&x, 7, SUCCESS);
+    (void) steps_run_to_end(&x, 7, SUCCESS);
     assert_int_equal(lines(&x, c), 2);
     steps_end(&x);
 }
@@ -333,19 +315,19 @@ static void test_backfilled(void **state) {
     uint64_t seq[3];
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     for (size_t i = 0; i < 3; i++)
         seq[i] = steps_put(&x, &p[i]);
     for (uint64_t i = 0; i < 2; i++) {
         assert_int_equal(fixture_do(&x, cmd_run_schedule(p[i].name, R_(BACKFILL), past, 1, false,
                                                          NULL, NULL, x.now_ms)),
                          FSM_OK);
-        run(&x, 1 + i * 3, SUCCESS);
+        (void) steps_run_to_end(&x, 1 + i * 3, SUCCESS);
         if (i == 1)
             break;
         for (uint64_t k = 0; k < 2; k++) {
             (void) steps_tick(&x, seq[k], 1010);
-            run(&x, 2 + k, FAILURE);
+            (void) steps_run_to_end(&x, 2 + k, FAILURE);
         }
     }
     steps_assert_tick(x.out->ticks, 900, R_(FOLLOWED), 5);
@@ -366,19 +348,19 @@ static void test_spans(void **state) {
 
     (void) state;
     for (int late = 0; late < 2; late++) {
-        begin(&x);
+        steps_begin_at(&x, 2);
         for (size_t i = 0; i < 3; i++)
             seq[i] = steps_put(&x, &p[i]);
         (void) steps_tick(&x, seq[0], 1010);
         if (!late)
-            run(&x, 1, SUCCESS);
+            (void) steps_run_to_end(&x, 1, SUCCESS);
         x.now_ms = 1100 * 1000;
         assert_int_equal(fixture_do(&x, cmd_ticks(seq[1], 1, 1095, &span, 1, x.now_ms)), FSM_OK);
         assert_line(&x, seq[2], 1, 1010, R_(NOT_FOLLOWED), 0, "b");
         if (late)
-            run(&x, 1, SUCCESS);
+            (void) steps_run_to_end(&x, 1, SUCCESS);
         (void) steps_tick(&x, seq[0], 1020);
-        run(&x, 2, SUCCESS);
+        (void) steps_run_to_end(&x, 2, SUCCESS);
         assert_int_equal(lines(&x, seq[2]), 1);
         assert_int_equal(fixture_do(&x, cmd_ticks(seq[0], 1, 1095, &rest, 1, x.now_ms)), FSM_OK);
         assert_int_equal(lines(&x, seq[2]), 1);
@@ -394,7 +376,7 @@ static void test_bound(void **state) {
     uint64_t seq[3], n = 0;
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     for (size_t i = 0; i < 3; i++)
         seq[i] = steps_put(&x, &p[i]);
     for (; n < FSM_SCHEDULE_OPEN_TICKS_MAX; n++)
@@ -429,7 +411,7 @@ static void test_refusals(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     assert_int_equal(fixture_do(&x, cmd_put_schedule(&b, x.now_ms)), FSM_NOT_FOUND);
     assert_string_equal(x.out->results[0].reason, "a");
     (void) steps_put(&x, &a);
@@ -466,7 +448,7 @@ static void test_group(void **state) {
     uint64_t first = 0;
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     for (unsigned i = 0; i < FSM_SCHEDULE_GROUP_MAX; i++) {
         char before[16];
 
@@ -485,7 +467,7 @@ static void test_group(void **state) {
     (void) steps_put(&x, &p);
     /* All of them hear of one failure, each once. */
     (void) steps_tick(&x, first, 1010);
-    run(&x, 1, FAILURE);
+    (void) steps_run_to_end(&x, 1, FAILURE);
     assert_int_equal(x.out->ticks_count, FSM_SCHEDULE_GROUP_MAX - 1);
     steps_end(&x);
 }
@@ -501,7 +483,7 @@ static void test_level_1(void **state) {
     seq = steps_put(&x, &a);
     (void) steps_put(&x, &b);
     (void) steps_tick(&x, seq, 1010);
-    run(&x, 1, SUCCESS);
+    (void) steps_run_to_end(&x, 1, SUCCESS);
     assert_int_equal(x.out->ticks_count, 0);
     steps_end(&x);
 }
@@ -515,12 +497,12 @@ static void test_clock_ahead(void **state) {
     uint64_t seq[3];
 
     (void) state;
-    begin(&x);
+    steps_begin_at(&x, 2);
     for (size_t i = 0; i < 3; i++)
         seq[i] = steps_put(&x, &p[i]);
     (void) steps_tick(&x, seq[0], 1010);
-    run(&x, 1, SUCCESS); /* job 2 follows it */
-    run(&x, 2, SUCCESS); /* and job 3 that */
+    (void) steps_run_to_end(&x, 1, SUCCESS); /* job 2 follows it */
+    (void) steps_run_to_end(&x, 2, SUCCESS); /* and job 3 that */
     assert_int_equal(steps_pause(&x, "a", true, 0), FSM_OK);
     (void) steps_tick(&x, seq[0], 1020); /* right */
     (void) steps_tick(&x, seq[0], 5000); /* ahead */

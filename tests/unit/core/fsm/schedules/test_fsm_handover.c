@@ -1,6 +1,6 @@
 /* An edit of a schedule that knows of ticks without outcome: what is recorded, from where it goes
  * on, and that it is taken only by the schedule that it was computed from. */
-#include "unit/core/fsm/schedule_fixture.h"
+#include "unit/core/fsm/schedule_steps.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -16,20 +16,15 @@ typedef Chronos__Internal__V1__ScheduleHandover Handover;
 static const Handover NONE = CHRONOS__INTERNAL__V1__SCHEDULE_HANDOVER__INIT;
 
 /* The clock is at 1,000 s; a schedule whose watermark is there. */
-static uint64_t begin(struct fixture *x, int overlap) {
-    const struct put_args p = {.name = "s", .overlap = overlap};
-
+static uint64_t begin_with_schedule(struct fixture *x, int overlap) {
     fixture_init(x, NULL);
-    x->now_ms = 1000 * 1000;
-    assert_int_equal(fixture_do(x, cmd_put_schedule(&p, x->now_ms)), FSM_OK);
-    return x->out->results[0].schedule_seq;
+    return steps_put(x, &(struct put_args){.name = "s", .overlap = overlap});
 }
 
 static void end(struct fixture *x) {
     fsm_check_invariants(x->f);
     fixture_reopen(x);
-    fsm_check_invariants(x->f);
-    fixture_done(x);
+    fixture_end(x);
 }
 
 static enum fsm_code edit(struct fixture *x, int overlap, Handover *h) {
@@ -37,14 +32,6 @@ static enum fsm_code edit(struct fixture *x, int overlap, Handover *h) {
         .name = "s", .overlap = overlap, .replace = true, .new_generation = true, .handover = h};
 
     return fixture_do(x, cmd_put_schedule(&p, x->now_ms));
-}
-
-static enum fsm_code tick(struct fixture *x, uint64_t seq, int64_t tick_s) {
-    const struct fsm_schedule *s = fsm_schedule_by_seq(x->f, seq);
-    struct tick_args t = {.tick_s = tick_s, .reason = R_(ON_TIME)};
-
-    x->now_ms = MAX(x->now_ms, tick_s * 1000);
-    return fixture_do(x, cmd_ticks(seq, s->generation, tick_s, &t, 1, x->now_ms));
 }
 
 /* Goal: what had no outcome gets one, of the old generation; what is still to come fires in the
@@ -56,7 +43,7 @@ static void test_outcomes(void **state) {
     uint64_t seq;
 
     (void) state;
-    seq = begin(&x, P_(ALLOW));
+    seq = begin_with_schedule(&x, P_(ALLOW));
     s = fsm_schedule_by_seq(x.f, seq);
     x.now_ms = 1060500;
     h.at_ms = 1060400;
@@ -75,7 +62,8 @@ static void test_outcomes(void **state) {
     assert_false(x.out->ticks[0].fired);
     assert_int_equal(s->generation, 2);
     assert_int_equal(s->watermark_s, 1049);
-    assert_int_equal(tick(&x, seq, 1050), FSM_OK); /* before the edit, and still to come */
+    assert_int_equal(steps_tick_as(&x, seq, 1050, R_(ON_TIME)),
+                     FSM_OK); /* before the edit, and still to come */
     assert_true(x.out->ticks[0].fired);
     assert_int_equal(x.out->ticks[0].generation, 2);
     end(&x);
@@ -98,7 +86,7 @@ static void test_guards(void **state) {
     struct fixture x;
 
     (void) state;
-    (void) begin(&x, P_(ALLOW));
+    (void) begin_with_schedule(&x, P_(ALLOW));
     x.now_ms = 1060500;
     h.at_ms = 1060400;
     h.from_s = 1000;
@@ -128,13 +116,13 @@ static void test_tick_first(void **state) {
     uint64_t seq;
 
     (void) state;
-    seq = begin(&x, P_(ALLOW));
+    seq = begin_with_schedule(&x, P_(ALLOW));
     h.at_ms = 1011000;
     h.from_s = 1000;
     h.watermark_s = 1011;
     h.first_s = h.last_s = 1010;
     h.count = 1;
-    assert_int_equal(tick(&x, seq, 1010), FSM_OK);
+    assert_int_equal(steps_tick_as(&x, seq, 1010, R_(ON_TIME)), FSM_OK);
     x.now_ms = 1011000;
     assert_int_equal(edit(&x, P_(ALLOW), &h), FSM_VERSION_MISMATCH);
     assert_int_equal(x.out->ticks_count, 0);
@@ -154,10 +142,10 @@ static void test_waiting(void **state) {
     uint64_t seq;
 
     (void) state;
-    seq = begin(&x, P_(BUFFER_ALL));
+    seq = begin_with_schedule(&x, P_(BUFFER_ALL));
     s = fsm_schedule_by_seq(x.f, seq);
-    assert_int_equal(tick(&x, seq, 1010), FSM_OK);
-    assert_int_equal(tick(&x, seq, 1020), FSM_OK);
+    assert_int_equal(steps_tick_as(&x, seq, 1010, R_(ON_TIME)), FSM_OK);
+    assert_int_equal(steps_tick_as(&x, seq, 1020, R_(ON_TIME)), FSM_OK);
     assert_int_equal(s->buffered, 1);
     x.now_ms = h.at_ms = 1100000;
     h.from_s = 1020;

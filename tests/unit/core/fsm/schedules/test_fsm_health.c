@@ -15,32 +15,20 @@
 
 struct bench {
     struct fixture x;
-    struct arena arena;
     uint64_t seq; /* of the schedule */
     int64_t tick_s;
 };
 
-static void begin(struct bench *b, uint32_t level, const struct put_args *p) {
+static void bench_init(struct bench *b, uint32_t level, const struct put_args *p) {
     *b = (struct bench){.tick_s = 2000};
-    arena_init(&b->arena, 1 << 24);
-    steps_begin(&b->x);
-    if (level > 1)
-        assert_int_equal(fixture_do(&b->x, cmd_set_feature_level(level, b->x.now_ms)), FSM_OK);
+    steps_begin_at(&b->x, level);
     b->seq = steps_put(&b->x, p);
 }
 
-static void done(struct bench *b) {
-    fsm_check_invariants(b->x.f);
-    arena_done(&b->arena);
-    fixture_done(&b->x);
-}
-
 static const Chronos__Internal__V1__ScheduleRecord *record(struct bench *b) {
-    arena_clear(&b->arena);
-    fsm_check_invariants(b->x.f);
-    assert_int_equal(fsm_write_back(b->x.f), 0);
-    fixture_reopen(&b->x);
-    return steps_record(&b->x, b->seq, &b->arena);
+    arena_clear(&b->x.arena);
+    fixture_restart(&b->x);
+    return steps_record(&b->x, b->seq, &b->x.arena);
 }
 
 /* How it stands, and that it is listed as broken when it is. */
@@ -106,7 +94,7 @@ static void test_in_a_row(void **state) {
     uint64_t job;
 
     (void) state;
-    begin(&b, 3, &p);
+    bench_init(&b, 3, &p);
     assert_health(&b, 0, 0, 0);
     (void) run(&b, SUCCESS);
     assert_health(&b, 0, 0, 0);
@@ -126,7 +114,7 @@ static void test_in_a_row(void **state) {
     assert_int_equal(fixture_register(&b.x, WORKER, 1, 10), FSM_OK);
     (void) run(&b, SUCCESS);
     assert_health(&b, 0, 0, 0);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: a job that is tried again counts once, from the start of its first try to the end of the
@@ -140,7 +128,7 @@ static void test_tries(void **state) {
     int64_t began_ms;
 
     (void) state;
-    begin(&b, 3, &p);
+    bench_init(&b, 3, &p);
     job = fire(&b);
     token = steps_run_job(&b.x, job);
     b.x.now_ms += 1000;
@@ -164,7 +152,7 @@ static void test_tries(void **state) {
     assert_int_equal(count, 1);
     assert_int_equal(r.began_ms, began_ms + 3600000);
     assert_int_equal(r.ended_ms - r.began_ms, 20000 + RUN_MS);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: 20 runs are known, the newest; what is usual is told by those that completed. */
@@ -175,7 +163,7 @@ static void test_known(void **state) {
     size_t n;
 
     (void) state;
-    begin(&b, 3, &p);
+    bench_init(&b, 3, &p);
     for (int i = 0; i < 2; i++)
         (void) run(&b, SUCCESS);
     n = fsm_schedule_runs(record(&b), runs);
@@ -188,7 +176,7 @@ static void test_known(void **state) {
         assert_int_equal(runs[i].tick_s, runs[i - 1].tick_s + 60);
     assert_int_equal(runs[n - 1].tick_s, b.tick_s);
     assert_int_equal(fsm_schedule_usual_ms(runs, n), RUN_MS);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: a failed run that is run again and completes has completed; who fails again has not failed
@@ -200,7 +188,7 @@ static void test_run_again(void **state) {
     struct bench b;
 
     (void) state;
-    begin(&b, 3, &p);
+    bench_init(&b, 3, &p);
     first = run(&b, FAILURE);
     second = run(&b, FAILURE);
     second_ms = b.x.now_ms;
@@ -217,7 +205,7 @@ static void test_run_again(void **state) {
     assert_int_equal(newest(&b, NULL).job_seq, made);
     assert_int_equal(newest(&b, NULL).first_job, third);
     assert_int_equal(newest(&b, NULL).state, S(COMPLETED));
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: a run on several workers counts once, when the last has ended, and has failed when one job
@@ -230,7 +218,7 @@ static void test_each(void **state) {
     size_t count;
 
     (void) state;
-    begin(&b, 3, &p);
+    bench_init(&b, 3, &p);
     assert_int_equal(fixture_register(&b.x, "w2", 2, 10), FSM_OK);
     assert_int_equal(fixture_register(&b.x, "w3", 3, 10), FSM_OK);
     job = fire(&b);
@@ -257,7 +245,7 @@ static void test_each(void **state) {
     assert_int_equal(fixture_assign(&b.x, job + 4, "w2", 2), FSM_OK);
     steps_end_job(&b.x, job + 4, SUCCESS);
     assert_health(&b, 0, 0, 0);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: ticks that were to run and did not are counted until a run completes; those that were not
@@ -267,7 +255,7 @@ static void test_missed(void **state) {
     struct bench b;
 
     (void) state;
-    begin(&b, 3, &p);
+    bench_init(&b, 3, &p);
     b.x.now_ms = 3000 * 1000;
     assert_int_equal(steps_tick_as(&b.x, b.seq, 2100, R_(MISSED)), FSM_OK);
     assert_int_equal(steps_tick_as(&b.x, b.seq, 2200, R_(WINDOW)), FSM_OK);
@@ -285,7 +273,7 @@ static void test_missed(void **state) {
     assert_int_equal(fixture_do(&b.x, cmd_step_clock(-4000 * 1000, b.x.now_ms)), FSM_OK);
     assert_int_equal(fixture_do(&b.x, cmd_rewind(b.seq, b.x.now_ms)), FSM_OK);
     assert_health(&b, 0, 0, 0);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: the last line with anything in it is kept, of the newest run. */
@@ -327,7 +315,7 @@ static void test_older_level(void **state) {
     uint64_t job;
 
     (void) state;
-    begin(&b, 2, &p);
+    bench_init(&b, 2, &p);
     b.x.now_ms = 3000 * 1000;
     assert_int_equal(steps_tick_as(&b.x, b.seq, 2100, R_(MISSED)), FSM_OK);
     b.tick_s = 3000;
@@ -336,14 +324,14 @@ static void test_older_level(void **state) {
     assert_int_equal(rec->n_runs + rec->consecutive_failures + rec->missed + rec->last_line.len, 0);
     job = fire(&b);
     (void) steps_run_job(&b.x, job);
-    assert_int_equal(fixture_do(&b.x, cmd_set_feature_level(3, b.x.now_ms)), FSM_OK);
+    fixture_set_level(&b.x, 3);
     assert_health(&b, 0, 0, 0);
     b.x.now_ms += RUN_MS;
     steps_end_job(&b.x, job, SUCCESS);
     assert_int_equal(newest(&b, NULL).ended_ms - newest(&b, NULL).began_ms, RUN_MS);
     (void) run(&b, FAILURE);
     assert_health(&b, 1, b.x.now_ms, 0);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 int main(void) {

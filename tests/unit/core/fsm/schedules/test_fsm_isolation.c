@@ -10,22 +10,16 @@
 
 #include <cmocka.h>
 
-#define JOB "\x12\x04true"
+#define TRUE_SPEC "\x12\x04true"
 #define PLAN_MAX 16
 
 static struct fixture x;
-static struct arena arena;
-
-static void ok(struct bytes *command) {
-    assert_int_equal(fixture_do(&x, command), FSM_OK);
-}
 
 static int at_level_3(void **state) {
     (void) state;
-    arena_init(&arena, 1 << 24);
     fixture_init(&x, NULL);
     x.now_ms = 1000 * 1000;
-    ok(cmd_set_feature_level(3, x.now_ms));
+    fixture_set_level(&x, 3);
     assert_int_equal(fixture_register(&x, "w1", 1, 4), FSM_OK);
     assert_int_equal(fixture_register(&x, "w2", 1, 4), FSM_OK);
     return 0;
@@ -33,29 +27,20 @@ static int at_level_3(void **state) {
 
 static int at_level_4(void **state) {
     (void) at_level_3(state);
-    ok(cmd_set_feature_level(4, x.now_ms));
+    fixture_set_level(&x, 4);
     return 0;
 }
 
 static int tear_down(void **state) {
     (void) state;
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
-    arena_done(&arena);
+    fixture_end(&x);
     return 0;
-}
-
-static Chronos__Internal__V1__JobRecord *job(uint64_t seq) {
-    Chronos__Internal__V1__JobRecord *rec = NULL;
-
-    assert_int_equal(fsm_read_job(x.f, seq, &arena, &rec), 0);
-    return rec;
 }
 
 static Chronos__Internal__V1__TickRecord *line(uint64_t schedule, uint64_t ordinal) {
     Chronos__Internal__V1__TickRecord *rec = NULL;
 
-    assert_int_equal(fsm_read_tick(x.f, schedule, ordinal, &arena, &rec), 0);
+    assert_int_equal(fsm_read_tick(x.f, schedule, ordinal, &x.arena, &rec), 0);
     return rec;
 }
 
@@ -72,10 +57,8 @@ static void start(uint64_t seq, const char *worker) {
 }
 
 static void finish(uint64_t seq, Chronos__V1__AttemptOutcome outcome) {
-    ok(cmd_update(seq, fsm_job_find(x.f, seq)->fencing_token, outcome,
-                  outcome == O(FAILED) ? CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE
-                                       : CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_UNSPECIFIED,
-                  x.now_ms));
+    assert_int_equal(fixture_update(&x, seq, fsm_job_find(x.f, seq)->fencing_token, outcome),
+                     FSM_OK);
 }
 
 static void run(uint64_t seq, const char *worker) {
@@ -92,8 +75,9 @@ static bool waits(uint64_t seq) {
 /* Creates a schedule whose first run has completed on w1 (job 1) and hangs on w2 (job 2). */
 static uint64_t hang_on_w2(int overlap) {
     uint64_t s = steps_put(
-        &x, &(struct put_args){
-                .name = "s", .on_each = true, .job = JOB, .max_attempts = 3, .overlap = overlap});
+        &x,
+        &(struct put_args){
+            .name = "s", .on_each = true, .job = TRUE_SPEC, .max_attempts = 3, .overlap = overlap});
 
     assert_int_equal(tick(s), 2);
     run(1, "w1");
@@ -161,8 +145,9 @@ static void test_buffer_all(void **state) {
     assert_true(waits(6) && waits(8));
     assert_int_equal(steps_pause(&x, "s", true, 0), FSM_OK);
     finish(4, O(COMPLETED));
-    assert_int_equal(job(6)->state, S(CANCELLED));
-    assert_string_equal(job(8)->failure_message, "its schedule was paused before it could start");
+    assert_int_equal(fixture_read_job(&x, 6)->state, S(CANCELLED));
+    assert_string_equal(fixture_read_job(&x, 8)->failure_message,
+                        "its schedule was paused before it could start");
 }
 
 static void test_cancel_other(void **state) {
@@ -170,10 +155,10 @@ static void test_cancel_other(void **state) {
 
     (void) state;
     assert_int_equal(tick(s), 2);
-    assert_true(job(2)->cancel_requested && waits(4));
+    assert_true(fixture_read_job(&x, 2)->cancel_requested && waits(4));
     run(3, "w1");
     assert_int_equal(tick(s), 2);
-    assert_int_equal(job(4)->state, S(CANCELLED));
+    assert_int_equal(fixture_read_job(&x, 4)->state, S(CANCELLED));
     assert_true(waits(6));
     finish(2, O(CANCELLED));
     run(6, "w2");
@@ -184,11 +169,11 @@ static void test_buffered_without_workers(void **state) {
     uint64_t s = hang_on_w2(P_(BUFFER_ONE));
 
     (void) state;
-    ok(cmd_drain(0, "w1", true, 1000, x.now_ms));
-    ok(cmd_lose("w2", 1, x.now_ms));
+    fixture_ok(&x, cmd_drain(0, "w1", true, 1000, x.now_ms));
+    fixture_ok(&x, cmd_lose("w2", 1, x.now_ms));
     assert_int_equal(tick(s), 0);
     assert_true(line(s, 2)->waiting);
-    ok(cmd_drain(0, "w1", false, 0, x.now_ms));
+    fixture_ok(&x, cmd_drain(0, "w1", false, 0, x.now_ms));
     assert_int_equal(tick(s), 2);
     assert_true(waits(4));
     run(3, "w1");
@@ -207,16 +192,6 @@ static void test_deciding_job(void **state) {
 
 /* ---- pinned jobs ----------------------------------------------------------------------------- */
 
-static uint64_t submit(const char *host, const char *require, int64_t delay_ms) {
-    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
-
-    spec.host = pb_text(host);
-    spec.require = pb_text(require);
-    spec.delay_ms = delay_ms;
-    ok(cmd_submit_spec(&spec, 3, x.now_ms));
-    return fsm_next_seq(x.f) - 1;
-}
-
 static struct bytes *cmd_declare(const char *worker) {
     Chronos__Internal__V1__LoseWorker body = CHRONOS__INTERNAL__V1__LOSE_WORKER__INIT;
     Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
@@ -233,38 +208,40 @@ static struct bytes *cmd_declare(const char *worker) {
  * jobs that no other worker may run. */
 static void test_declared_lost(void **state) {
     uint64_t s = hang_on_w2(P_(SKIP));
-    const uint64_t pinned[] = {2, submit("w2", "", 0), submit("w2", "", 60000),
-                               submit("", "worker = w2,!spot", 0)};
-    const uint64_t others[] = {submit("w1", "", 0), submit("", "", 0),
-                               submit("", "worker in (w2,w3)", 0), submit("", "worker!=w2", 0)};
+    const uint64_t pinned[] = {2, fixture_add_job(&x, JOB(.host = "w2")),
+                               fixture_add_job(&x, JOB(.host = "w2", .delay_ms = 60000)),
+                               fixture_add_job(&x, JOB(.require = "worker = w2,!spot"))};
+    const uint64_t others[] = {fixture_add_job(&x, JOB(.host = "w1")), fixture_add_job(&x, JOB(0)),
+                               fixture_add_job(&x, JOB(.require = "worker in (w2,w3)")),
+                               fixture_add_job(&x, JOB(.require = "worker!=w2"))};
 
     (void) state;
-    ok(cmd_lose("w2", 1, x.now_ms));
+    fixture_ok(&x, cmd_lose("w2", 1, x.now_ms));
     assert_int_equal(fsm_jobs_count(x.f, S(FAILED)), 0);
-    ok(cmd_declare("w2"));
+    fixture_ok(&x, cmd_declare("w2"));
     assert_int_equal(x.out->results[0].pinned_jobs, ARRAY_LEN(pinned));
     for (size_t i = 0; i < ARRAY_LEN(pinned); i++) {
-        assert_int_equal(job(pinned[i])->failure_reason,
+        assert_int_equal(fixture_read_job(&x, pinned[i])->failure_reason,
                          CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST);
-        assert_string_equal(job(pinned[i])->failure_message,
+        assert_string_equal(fixture_read_job(&x, pinned[i])->failure_message,
                             "it may run only on worker w2, which was declared lost");
-        assert_int_equal(job(others[i])->state, S(PENDING));
+        assert_int_equal(fixture_read_job(&x, others[i])->state, S(PENDING));
     }
-    assert_int_equal(steps_record(&x, s, &arena)->consecutive_failures, 1);
+    assert_int_equal(steps_record(&x, s, &x.arena)->consecutive_failures, 1);
 }
 
 /* Goal: one command fails a bounded number of jobs, and the worker is kept until none is left. */
 static void test_forgotten(void **state) {
     (void) state;
     for (size_t i = 0; i <= FSM_PINNED_MAX; i++)
-        (void) submit("w2", "", 0);
-    ok(cmd_lose("w2", 1, x.now_ms));
+        (void) fixture_add_job(&x, JOB(.host = "w2"));
+    fixture_ok(&x, cmd_lose("w2", 1, x.now_ms));
     assert_int_equal(fixture_do(&x, cmd_forget("w2", x.now_ms)), FSM_PARTIAL);
     assert_non_null(fsm_worker_find(x.f, "w2"));
-    assert_int_equal(job(FSM_PINNED_MAX + 1)->state, S(PENDING));
-    ok(cmd_forget("w2", x.now_ms));
+    assert_int_equal(fixture_read_job(&x, FSM_PINNED_MAX + 1)->state, S(PENDING));
+    fixture_ok(&x, cmd_forget("w2", x.now_ms));
     assert_null(fsm_worker_find(x.f, "w2"));
-    assert_string_equal(job(FSM_PINNED_MAX + 1)->failure_message,
+    assert_string_equal(fixture_read_job(&x, FSM_PINNED_MAX + 1)->failure_message,
                         "it may run only on worker w2, which was forgotten");
 }
 
@@ -274,7 +251,7 @@ static void test_forgotten(void **state) {
 static uint64_t backlog(struct put_args *put, unsigned jobs) {
     uint64_t s;
 
-    *put = (struct put_args){.name = "s", .job = JOB, .overlap = P_(ALLOW)};
+    *put = (struct put_args){.name = "s", .job = TRUE_SPEC, .overlap = P_(ALLOW)};
     s = steps_put(&x, put);
     put->replace = true;
     while (jobs-- > 0)
@@ -322,9 +299,9 @@ static void test_slot_limit(void **state) {
     (void) state;
     assert_int_equal(sched_new(&s), 0);
     (void) backlog(&put, 20);
-    other = submit("", "", 0);
+    other = fixture_add_job(&x, JOB(0));
     assert_int_equal(plan(s), 3 + 3 + 1);
-    assert_int_equal(job(other)->state, S(RUNNING));
+    assert_int_equal(fixture_read_job(&x, other)->state, S(RUNNING));
     finish(other, O(COMPLETED));
     assert_int_equal(plan(s), 0);
     assert_null(fsm_ready_first(x.f)); /* the backlog is parked, and costs later plans nothing */
@@ -332,7 +309,7 @@ static void test_slot_limit(void **state) {
 
     finish(1, O(COMPLETED));
     assert_int_equal(plan(s), 1);
-    assert_int_equal(job(7)->state, S(RUNNING));
+    assert_int_equal(fixture_read_job(&x, 7)->state, S(RUNNING));
     assert_int_equal(plan(s), 0);
 
     put.max_per_worker = 4;
@@ -343,7 +320,8 @@ static void test_slot_limit(void **state) {
 
 /* Goal: the limit does not hold up other jobs that have the same requirement. */
 static void test_slot_limit_on_one_host(void **state) {
-    const struct put_args put = {.name = "s", .job = JOB "\xf2\x01\x02w1", .overlap = P_(ALLOW)};
+    const struct put_args put = {
+        .name = "s", .job = TRUE_SPEC "\xf2\x01\x02w1", .overlap = P_(ALLOW)};
     _cleanup_(sched_freep) struct sched *s = NULL;
     uint64_t schedule = steps_put(&x, &put), other;
 
@@ -351,9 +329,9 @@ static void test_slot_limit_on_one_host(void **state) {
     assert_int_equal(sched_new(&s), 0);
     for (int i = 0; i < 5; i++)
         (void) tick(schedule);
-    other = submit("w1", "", 0);
+    other = fixture_add_job(&x, JOB(.host = "w1"));
     assert_int_equal(plan(s), 3 + 1);
-    assert_int_equal(job(other)->state, S(RUNNING));
+    assert_int_equal(fixture_read_job(&x, other)->state, S(RUNNING));
 }
 
 /* Goal: level 3 decides as before, because old nodes apply the same entries. */
@@ -362,11 +340,11 @@ static void test_level_3_is_unchanged(void **state) {
 
     (void) state;
     assert_int_equal(tick(each), 0);
-    ok(cmd_lose("w2", 1, x.now_ms));
-    ok(cmd_declare("w2"));
-    ok(cmd_forget("w2", x.now_ms));
-    assert_int_equal(job(2)->state, S(PENDING));
-    s = steps_put(&x, &(struct put_args){.name = "t", .job = JOB, .overlap = P_(ALLOW)});
+    fixture_ok(&x, cmd_lose("w2", 1, x.now_ms));
+    fixture_ok(&x, cmd_declare("w2"));
+    fixture_ok(&x, cmd_forget("w2", x.now_ms));
+    assert_int_equal(fixture_read_job(&x, 2)->state, S(PENDING));
+    s = steps_put(&x, &(struct put_args){.name = "t", .job = TRUE_SPEC, .overlap = P_(ALLOW)});
     for (uint64_t seq = 3; seq < 3 + 4; seq++) {
         (void) tick(s);
         start(seq, "w1");

@@ -20,36 +20,21 @@
 
 struct bench {
     struct fixture x;
-    struct arena arena;
     uint64_t seq;
     unsigned judged; /* DueJobs that were asked for */
 };
 
-static void begin(struct bench *b, const struct put_args *p) {
+static void bench_init(struct bench *b, const struct put_args *p) {
     *b = (struct bench){0};
-    arena_init(&b->arena, 1 << 24);
-    steps_begin(&b->x);
-    assert_int_equal(fixture_do(&b->x, cmd_set_feature_level(3, b->x.now_ms)), FSM_OK);
+    steps_begin_at(&b->x, 3);
     b->seq = steps_put(&b->x, p);
-}
-
-static void done(struct bench *b) {
-    fsm_check_invariants(b->x.f);
-    arena_done(&b->arena);
-    fixture_done(&b->x);
-}
-
-static void reopen(struct bench *b) {
-    fsm_check_invariants(b->x.f);
-    assert_int_equal(fsm_write_back(b->x.f), 0);
-    fixture_reopen(&b->x);
 }
 
 /* The clock goes on to @ms after the tick; what is due on the way is done when it is due. */
 static void wait_until(struct bench *b, int64_t ms) {
     int64_t to_ms = TICK_S * 1000 + ms;
 
-    reopen(b);
+    fixture_restart(&b->x);
     while (fsm_due_ms(b->x.f) <= to_ms) {
         int64_t due_ms = fsm_due_ms(b->x.f);
 
@@ -57,7 +42,7 @@ static void wait_until(struct bench *b, int64_t ms) {
         assert_int_equal(fixture_do(&b->x, cmd_due(b->x.now_ms)), FSM_OK);
         assert_true(fsm_due_ms(b->x.f) > due_ms);
         b->judged++;
-        reopen(b);
+        fixture_restart(&b->x);
     }
     b->x.now_ms = to_ms;
 }
@@ -66,11 +51,11 @@ static const Chronos__Internal__V1__TickRecord *line(struct bench *b, int back) 
     const Chronos__Internal__V1__ScheduleRecord *rec;
     Chronos__Internal__V1__TickRecord *t = NULL;
 
-    reopen(b);
-    arena_clear(&b->arena);
-    rec = steps_record(&b->x, b->seq, &b->arena);
+    fixture_restart(&b->x);
+    arena_clear(&b->x.arena);
+    rec = steps_record(&b->x, b->seq, &b->x.arena);
     assert_int_equal(
-        fsm_read_tick(b->x.f, b->seq, rec->next_ordinal - 1 - (uint64_t) back, &b->arena, &t), 0);
+        fsm_read_tick(b->x.f, b->seq, rec->next_ordinal - 1 - (uint64_t) back, &b->x.arena, &t), 0);
     return t;
 }
 
@@ -87,8 +72,8 @@ static void assert_promises(struct bench *b, int back, int start, int finish, in
 static size_t late(struct bench *b) {
     struct fsm_run runs[10];
 
-    arena_clear(&b->arena);
-    return fsm_schedule_late(steps_record(&b->x, b->seq, &b->arena), runs, ARRAY_LEN(runs));
+    arena_clear(&b->x.arena);
+    return fsm_schedule_late(steps_record(&b->x, b->seq, &b->x.arena), runs, ARRAY_LEN(runs));
 }
 
 /* Goal: for all ways in which a run can go, each promise has the outcome that it should have, and
@@ -116,7 +101,7 @@ static void test_outcomes(void **state) {
         struct bench b;
         uint64_t job;
 
-        begin(&b, &p);
+        bench_init(&b, &p);
         job = steps_tick(&b.x, b.seq, TICK_S)->job_seq;
         wait_until(&b, cases[i].begins * MINUTE_MS);
         assert_int_equal(late(&b), cases[i].begins > 10);
@@ -126,7 +111,7 @@ static void test_outcomes(void **state) {
         assert_promises(&b, 0, cases[i].start, cases[i].finish, cases[i].length);
         assert_true(fsm_due_ms(b.x.f) == INT64_MAX);
         assert_int_equal(late(&b), 0);
-        done(&b);
+        fixture_end(&b.x);
     }
 }
 
@@ -141,7 +126,7 @@ static void test_never_begun(void **state) {
     uint64_t job;
 
     (void) state;
-    begin(&b, &p);
+    bench_init(&b, &p);
     job = steps_tick(&b.x, b.seq, TICK_S)->job_seq;
     wait_until(&b, 10 * MINUTE_MS);
     assert_promises(&b, 0, NONE, NONE, NONE);
@@ -153,7 +138,7 @@ static void test_never_begun(void **state) {
     assert_int_equal(b.judged, 2);
     assert_int_equal(fixture_do(&b.x, cmd_cancel(job, b.x.now_ms)), FSM_OK);
     assert_promises(&b, 0, BROKEN, BROKEN, NONE);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: ticks that wait for an open run are judged while they wait, also when they never run; an
@@ -164,15 +149,15 @@ static void test_not_run(void **state) {
     uint64_t job;
 
     (void) state;
-    begin(&b, &p);
+    bench_init(&b, &p);
     job = steps_tick(&b.x, b.seq, TICK_S)->job_seq;
     (void) steps_run_job(&b.x, job);
     (void) steps_tick(&b.x, b.seq, TICK_S + 60);  /* waits */
     (void) steps_tick(&b.x, b.seq, TICK_S + 120); /* there is no room for it */
     assert_promises(&b, 0, BROKEN, NONE, NONE);
     assert_promises(&b, 1, NONE, NONE, NONE);
-    arena_clear(&b.arena);
-    assert_int_equal(steps_record(&b.x, b.seq, &b.arena)->missed, 1);
+    arena_clear(&b.x.arena);
+    assert_int_equal(steps_record(&b.x, b.seq, &b.x.arena)->missed, 1);
     wait_until(&b, 11 * MINUTE_MS + 1);
     assert_promises(&b, 1, BROKEN, NONE, NONE);
     assert_promises(&b, 2, KEPT, NONE, NONE);
@@ -182,7 +167,7 @@ static void test_not_run(void **state) {
     assert_int_equal(steps_pause(&b.x, "s", true, 0), FSM_OK);
     assert_int_equal(steps_tick_as(&b.x, b.seq, TICK_S + 5000, R_(ON_TIME)), FSM_OK);
     assert_promises(&b, 0, NONE, NONE, NONE);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: what counts is the instant at which a run is due, with its spread; runs by hand are judged
@@ -198,15 +183,14 @@ static void test_moments(void **state) {
 
     (void) state;
     assert_true(delay > MINUTE_MS);
-    begin(&b, &p);
+    bench_init(&b, &p);
     b.x.now_ms = TICK_S * 1000 + delay;
     job = steps_tick(&b.x, b.seq, TICK_S)->job_seq;
     assert_true(fsm_due_ms(b.x.f) == TICK_S * 1000 + delay + MINUTE_MS + 1);
     b.x.now_ms += 1000 * MINUTE_MS;
     assert_int_equal(fixture_do(&b.x, cmd_step_clock(1000 * MINUTE_MS, b.x.now_ms)), FSM_OK);
     assert_true(fsm_due_ms(b.x.f) == TICK_S * 1000 + delay + 1001 * MINUTE_MS + 1);
-    (void) steps_run_job(&b.x, job);
-    steps_end_job(&b.x, job, SUCCESS);
+    (void) steps_run_to_end(&b.x, job, SUCCESS);
     assert_promises(&b, 0, KEPT, NONE, KEPT);
     assert_int_equal(
         fixture_do(&b.x, cmd_run_schedule("s", R_(TRIGGER), NULL, 0, false, "", "", b.x.now_ms)),
@@ -219,7 +203,7 @@ static void test_moments(void **state) {
     assert_int_equal(fixture_do(&b.x, cmd_due(b.x.now_ms)), FSM_OK);
     assert_promises(&b, 0, NONE, NONE, BROKEN);
     steps_end_job(&b.x, job, SUCCESS);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: "3x" is three times what is usual, and nothing before that is known; an edit changes only
@@ -230,7 +214,7 @@ static void test_usual(void **state) {
     uint64_t job;
 
     (void) state;
-    begin(&b, &p);
+    bench_init(&b, &p);
     for (int i = 0; i < FSM_SCHEDULE_RUNS_USUAL; i++) {
         job = steps_tick(&b.x, b.seq, TICK_S + i * 600)->job_seq;
         (void) steps_run_job(&b.x, job);
@@ -248,7 +232,7 @@ static void test_usual(void **state) {
     b.x.now_ms += 6 * MINUTE_MS + 1;
     steps_end_job(&b.x, job, SUCCESS); /* before DueJobs was applied */
     assert_promises(&b, 0, NONE, NONE, BROKEN);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: a tick that waited and did not run keeps a line of its own. It may have broken a promise
@@ -259,7 +243,7 @@ static void test_waiting_tick_keeps_its_line(void **state) {
     uint64_t job;
 
     (void) state;
-    begin(&b, &p);
+    bench_init(&b, &p);
     job = steps_tick(&b.x, b.seq, TICK_S)->job_seq;
     (void) steps_run_job(&b.x, job);
     (void) steps_tick(&b.x, b.seq, TICK_S + 60);
@@ -269,7 +253,7 @@ static void test_waiting_tick_keeps_its_line(void **state) {
     assert_int_equal(line(&b, 0)->reason, R_(PAUSED));
     assert_int_equal(line(&b, 0)->count, 1);
     assert_int_equal(line(&b, 1)->reason, R_(PAUSED));
-    done(&b);
+    fixture_end(&b.x);
 }
 
 /* Goal: if the history drops the line of a waiting tick, its new line shows the broken promise. */
@@ -279,7 +263,7 @@ static void test_waiting_tick_outlives_its_line(void **state) {
     uint64_t job;
 
     (void) state;
-    begin(&b, &p);
+    bench_init(&b, &p);
     job = steps_tick(&b.x, b.seq, TICK_S)->job_seq;
     (void) steps_run_job(&b.x, job);
     (void) steps_tick(&b.x, b.seq, TICK_S + 1);
@@ -293,7 +277,7 @@ static void test_waiting_tick_outlives_its_line(void **state) {
     steps_end_job(&b.x, job, SUCCESS);
     assert_int_equal(line(&b, 0)->tick_s, TICK_S + 1);
     assert_promises(&b, 0, BROKEN, NONE, NONE);
-    done(&b);
+    fixture_end(&b.x);
 }
 
 int main(void) {

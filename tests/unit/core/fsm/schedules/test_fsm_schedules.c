@@ -160,14 +160,11 @@ static void test_create(void **state) {
     assert_int_equal(fixture_do(&x, cmd_put_schedule(&p, x.now_ms)), FSM_REFUSED);
     p = (struct put_args){.name = "u", .job_bytes = FSM_SCHEDULE_BYTES_MAX};
     assert_int_equal(fixture_do(&x, cmd_put_schedule(&p, x.now_ms)), FSM_REFUSED);
-    fsm_check_invariants(x.f);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(fsm_schedules_count(x.f), 2);
     p = (struct put_args){.name = "s", .key = "k", .hash = "h"};
     assert_int_equal(fixture_do(&x, cmd_put_schedule(&p, x.now_ms)), FSM_EXISTING);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: by hand: overlap is honoured unless told not to, the watermark stays, a key answers the
@@ -355,8 +352,7 @@ static void test_reads(void **state) {
     assert_false(fsm_schedule_by_seq(x.f, 2)->alarmed);
     assert_int_equal(fixture_do(&x, cmd_schedule_alarm(9, "x", x.now_ms)), FSM_NOT_FOUND);
     arena_done(&arena);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: 10,000 open runs of one schedule and no more. */

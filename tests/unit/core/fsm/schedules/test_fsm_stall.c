@@ -9,7 +9,6 @@
 
 #include <cmocka.h>
 
-#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
 #define MINUTE 60
 #define HOUR 3600
 #define DAY 86400
@@ -17,38 +16,31 @@
 static struct fixture x;
 static char events[64]; /* one letter for each notification */
 
-static void apply(struct bytes *command) {
-    assert_int_equal(fixture_do(&x, command), FSM_OK);
-}
-
 static int without_notifier(void **state) {
     (void) state;
-    steps_begin(&x);
-    apply(cmd_set_feature_level(4, x.now_ms));
+    steps_begin_at(&x, 4);
     return 0;
 }
 
 static int set_up(void **state) {
     (void) without_notifier(state);
-    apply(cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, x.now_ms));
+    fixture_ok(&x, cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, x.now_ms));
     return 0;
 }
 
 static int tear_down(void **state) {
     (void) state;
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
     return 0;
 }
 
 static void pass(int64_t seconds) {
     const int64_t until_ms = x.now_ms + seconds * 1000;
 
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     while (fsm_due_ms(x.f) <= until_ms) {
         x.now_ms = MAX(x.now_ms, fsm_due_ms(x.f));
-        apply(cmd_due(x.now_ms));
+        fixture_ok(&x, cmd_due(x.now_ms));
     }
     x.now_ms = until_ms;
 }
@@ -62,14 +54,6 @@ static uint64_t tick_in(uint64_t schedule, int64_t seconds) {
 static uint64_t start(uint64_t job) {
     (void) steps_run_job(&x, job);
     return job;
-}
-
-static void run(uint64_t job, enum ending how) {
-    steps_end_job(&x, start(job), how);
-}
-
-static uint64_t newest_job(void) {
-    return fsm_next_seq(x.f) - 1;
 }
 
 #define assert_health(seq, reason)                                                                 \
@@ -104,7 +88,7 @@ static void set_rule(uint32_t after, int64_t remind_ms, const char *event) {
     rule.remind_ms = remind_ms;
     rule.when = when;
     rule.n_when = event != NULL;
-    apply(cmd_set_notifier(FSM_NOTIFIER_RULE, "", &rule, x.now_ms));
+    fixture_ok(&x, cmd_set_notifier(FSM_NOTIFIER_RULE, "", &rule, x.now_ms));
 }
 
 /* ---- a schedule's own runs ------------------------------------------------------------------- */
@@ -122,7 +106,7 @@ static void test_grace_period(void **state) {
     pass(1);
     assert_health(daily, WAITING);
     (void) tick_in(daily, DAY);
-    run(job, SUCCESS);
+    (void) steps_run_to_end(&x, job, SUCCESS);
     assert_health(daily, NONE);
     assert_string_equal(sent("daily"), "FR");
 
@@ -160,10 +144,10 @@ static void test_hanging_runs(void **state) {
 
             assert_int_equal(fsm_schedule_by_seq(x.f, s)->broken, i >= 4);
             (void) tick_in(s, HOUR);
-            for (uint64_t seq = 1; seq <= newest_job(); seq++)
+            for (uint64_t seq = 1; seq <= fixture_newest_job(&x); seq++)
                 if ((j = fsm_job_find(x.f, seq)) && j->cancel_requested)
                     assert_int_equal(fixture_update(&x, seq, j->fencing_token, O(CANCELLED)), 0);
-            if ((j = fsm_job_find(x.f, newest_job())) && j->state == S(PENDING))
+            if ((j = fsm_job_find(x.f, fixture_newest_job(&x))) && j->state == S(PENDING))
                 (void) start(j->seq);
         }
         if (policy == P_(BUFFER_ALL))
@@ -205,9 +189,9 @@ static void test_attempts_keep_failing(void **state) {
     (void) state;
     for (uint64_t life = 1; life <= 3; life++) {
         assert_health(s, NONE);
-        apply(cmd_assign(job, WORKER, life, x.now_ms));
+        fixture_ok(&x, cmd_assign(job, WORKER, life, x.now_ms));
         pass(10 * MINUTE - 1);
-        apply(cmd_register(WORKER, life + 1, 1, 1, NULL, 0, x.now_ms));
+        fixture_ok(&x, cmd_register(WORKER, life + 1, 1, 1, NULL, 0, x.now_ms));
     }
     pass(MINUTE);
     assert_health(s, RETRYING);
@@ -223,7 +207,7 @@ static void test_missed_tick(void **state) {
     assert_int_equal(steps_tick_as(&x, caught, 2000, R_(MISSED)), FSM_OK);
     assert_int_equal(steps_tick_as(&x, caught, 3000, R_(CATCH_UP)), FSM_OK);
     pass(5);
-    run(newest_job(), SUCCESS);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
     assert_health(lost, MISSED);
     pass(15 * MINUTE);
     assert_health(lost, NOT_RUN);
@@ -234,9 +218,9 @@ static void test_cannot_fire(void **state) {
     uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
 
     (void) state;
-    apply(cmd_schedule_alarm(s, "unknown zone", x.now_ms));
+    fixture_ok(&x, cmd_schedule_alarm(s, "unknown zone", x.now_ms));
     pass(HOUR);
-    apply(cmd_schedule_alarm(s, "", x.now_ms));
+    fixture_ok(&x, cmd_schedule_alarm(s, "", x.now_ms));
     pass(HOUR);
     assert_health(s, NONE);
     assert_string_equal(sent("s"), "FR");
@@ -252,13 +236,13 @@ static void test_growing_backlog(void **state) {
         (void) tick_in(s, MINUTE);
         (void) tick_in(s, MINUTE);
         steps_end_job(&x, job, SUCCESS);
-        job = start(newest_job());
+        job = start(fixture_newest_job(&x));
     }
     assert_health(s, WAITING);
     assert_string_equal(sent("s"), "F");
     while (fsm_schedule_by_seq(x.f, s)->buffered > 0) {
         steps_end_job(&x, job, SUCCESS);
-        job = start(newest_job());
+        job = start(fixture_newest_job(&x));
     }
     assert_string_equal(sent("s"), "FR");
 }
@@ -271,7 +255,7 @@ static void limit_queue(uint32_t max_running, int64_t rate_period_ms) {
     body.max_running = max_running;
     body.rate_starts = rate_period_ms > 0;
     body.rate_period_ms = rate_period_ms;
-    apply(COMMAND(SET_QUEUE, body, x.now_ms));
+    fixture_ok(&x, COMMAND(SET_QUEUE, body, x.now_ms));
 }
 
 /* Goal: a rate limit is never a failure, and a concurrency limit only after 15 minutes. */
@@ -281,11 +265,11 @@ static void test_queue_limits(void **state) {
 
     (void) state;
     limit_queue(0, HOUR * 1000);
-    run(tick_in(s, MINUTE), SUCCESS);
+    (void) steps_run_to_end(&x, tick_in(s, MINUTE), SUCCESS);
     for (int i = 0; i < 59; i++)
         (void) tick_in(s, MINUTE);
     limit_queue(1, 0);
-    run(newest_job(), SUCCESS);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
 
     (void) start(tick_in(hog, 1));
     for (int i = 0; i < 15; i++)
@@ -303,11 +287,11 @@ static void test_last_failure_is_reported(void **state) {
 
     (void) state;
     set_rule(3, 0, NULL);
-    run(tick_in(pauses, MINUTE), FAILURE);
+    (void) steps_run_to_end(&x, tick_in(pauses, MINUTE), FAILURE);
     assert_string_equal(sent("p"), "F");
-    run(tick_in(twice, MINUTE), FAILURE);
+    (void) steps_run_to_end(&x, tick_in(twice, MINUTE), FAILURE);
     assert_string_equal(sent("twice"), "");
-    run(tick_in(twice, MINUTE), FAILURE);
+    (void) steps_run_to_end(&x, tick_in(twice, MINUTE), FAILURE);
     assert_string_equal(sent("twice"), "F");
     (void) tick_in(waits, MINUTE);
     pass(15 * MINUTE);
@@ -320,21 +304,21 @@ static void test_deliberate_causes(void **state) {
     uint64_t slow = steps_put(&x, &(struct put_args){.name = "slow", .start_within_ms = 7200000});
 
     (void) state;
-    apply(cmd_cancel(tick_in(s, DAY), x.now_ms));
+    fixture_ok(&x, cmd_cancel(tick_in(s, DAY), x.now_ms));
     (void) tick_in(s, DAY);
-    apply(cmd_pause_work(true, "", x.now_ms));
+    fixture_ok(&x, cmd_pause_work(true, "", x.now_ms));
     pass(HOUR - 1);
-    apply(cmd_pause_work(false, "", x.now_ms));
+    fixture_ok(&x, cmd_pause_work(false, "", x.now_ms));
     pass(MINUTE);
     assert_health(s, NONE);
-    run(newest_job(), SUCCESS);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
 
     (void) tick_in(slow, 1);
     pass(2 * HOUR - 1);
     assert_health(slow, NONE);
-    run(newest_job(), SUCCESS);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
 
-    apply(cmd_pause_queue("default", x.now_ms));
+    fixture_ok(&x, cmd_pause_queue("default", x.now_ms));
     for (int i = 0; i < 10; i++)
         (void) tick_in(s, HOUR);
     assert_string_equal(sent("s"), "");
@@ -348,7 +332,7 @@ static void test_paused_queue_of_a_step(void **state) {
         steps_put(&x, &(struct put_args){.name = "s", .steps = "a", .job = in_other_queue});
 
     (void) state;
-    apply(cmd_pause_queue("other", x.now_ms));
+    fixture_ok(&x, cmd_pause_queue("other", x.now_ms));
     for (int i = 0; i < 10; i++)
         (void) tick_in(s, HOUR);
     assert_health(s, NONE);
@@ -358,13 +342,12 @@ static void test_not_below_level_4(void **state) {
     uint64_t s;
 
     (void) state;
-    steps_begin(&x);
-    apply(cmd_set_feature_level(3, x.now_ms));
+    steps_begin_at(&x, 3);
     s = steps_put(&x, &(struct put_args){.name = "s"});
     for (int i = 0; i < 10; i++)
         (void) tick_in(s, HOUR);
     assert_health(s, NONE);
-    apply(cmd_set_feature_level(4, x.now_ms));
+    fixture_set_level(&x, 4);
     (void) tick_in(s, HOUR);
     pass(15 * MINUTE);
     assert_health(s, WAITING);
@@ -381,12 +364,12 @@ static void test_failed_upstream(void **state) {
     uint64_t failed = tick_in(a, DAY);
 
     (void) state;
-    run(failed, FAILURE);
+    (void) steps_run_to_end(&x, failed, FAILURE);
     assert_health(b, UPSTREAM);
     assert_health(c, UPSTREAM);
-    apply(cmd_retry(failed, x.now_ms));
+    fixture_ok(&x, cmd_retry(failed, x.now_ms));
     for (int i = 0; i < 3; i++)
-        run(newest_job(), SUCCESS);
+        (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
     pass(DAY);
     assert_string_equal(sent("c"), "FR");
     assert_health(cleanup, NONE);
@@ -401,7 +384,7 @@ static void test_slow_stalled_and_paused_upstream(void **state) {
     pass(5 * HOUR);
     steps_end_job(&x, job, SUCCESS);
     pass(MINUTE);
-    run(newest_job(), SUCCESS);
+    (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
     assert_int_equal(steps_pause(&x, "a", true, 0), FSM_OK);
     for (int i = 0; i < 10; i++)
         (void) tick_in(a, DAY);
@@ -436,18 +419,18 @@ static void test_fan_in(void **state) {
 
     (void) state;
     for (int hour = 1; hour <= 96; hour++) { /* hourly and daily */
-        run(tick_in(a, HOUR), SUCCESS);
+        (void) steps_run_to_end(&x, tick_in(a, HOUR), SUCCESS);
         if (hour % 24 != 0)
             continue;
-        run(tick_in(b, 0), SUCCESS);
-        run(newest_job(), SUCCESS);
+        (void) steps_run_to_end(&x, tick_in(b, 0), SUCCESS);
+        (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
     }
     assert_string_equal(sent("d"), "");
     e = steps_put(&x, &(struct put_args){.name = "e", .after = {"d"}});
     last = steps_put(&x, &(struct put_args){.name = "last", .after = {"e"}});
     for (int day = 0; day < 5; day++) {
-        run(tick_in(a, 23 * HOUR), SUCCESS);
-        run(tick_in(b, HOUR), SUCCESS);
+        (void) steps_run_to_end(&x, tick_in(a, 23 * HOUR), SUCCESS);
+        (void) steps_run_to_end(&x, tick_in(b, HOUR), SUCCESS);
     }
     assert_health(d, NO_SHARED_TICK);
     assert_health(e, UPSTREAM);
@@ -464,11 +447,11 @@ static void test_notifier_added_during_a_failure(void **state) {
 
     (void) state;
     (void) tick_in(stalled, DAY);
-    run(tick_in(failing, DAY), FAILURE);
-    apply(cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, x.now_ms));
+    (void) steps_run_to_end(&x, tick_in(failing, DAY), FAILURE);
+    fixture_ok(&x, cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, x.now_ms));
     assert_string_equal(sent("stalled"), "F");
-    run(tick_in(failing, DAY), FAILURE);
-    run(tick_in(failing, DAY), SUCCESS);
+    (void) steps_run_to_end(&x, tick_in(failing, DAY), FAILURE);
+    (void) steps_run_to_end(&x, tick_in(failing, DAY), SUCCESS);
     assert_string_equal(sent("failing"), "FR");
 }
 
@@ -478,14 +461,14 @@ static void test_rule_changed_during_a_failure(void **state) {
     (void) state;
     set_rule(5, 0, NULL);
     for (int i = 0; i < 3; i++)
-        run(tick_in(s, DAY), FAILURE);
+        (void) steps_run_to_end(&x, tick_in(s, DAY), FAILURE);
     assert_string_equal(sent("s"), "");
     set_rule(2, 0, NULL);
     assert_string_equal(sent("s"), "F");
     set_rule(4, 0, NULL);
-    run(tick_in(s, DAY), FAILURE);
+    (void) steps_run_to_end(&x, tick_in(s, DAY), FAILURE);
     set_rule(9, 0, NULL);
-    run(tick_in(s, DAY), SUCCESS);
+    (void) steps_run_to_end(&x, tick_in(s, DAY), SUCCESS);
     assert_string_equal(sent("s"), "FR");
 }
 
@@ -500,7 +483,7 @@ static void test_threshold_and_reminders_of_a_stall(void **state) {
     assert_string_equal(sent("s"), "");
     for (int i = 0; i < 50; i++)
         (void) tick_in(s, HOUR);
-    run(job, FAILURE);
+    (void) steps_run_to_end(&x, job, FAILURE);
     assert_health(s, FAILED);
     assert_string_equal(sent("s"), "FSS");
 }
@@ -513,7 +496,7 @@ static void test_missed_ticks_are_reported_once(void **state) {
     for (int round = 0; round < 2; round++) {
         for (int i = 0; i < 5; i++)
             assert_int_equal(steps_tick_as(&x, s, x.now_ms / 1000 + 1, R_(MISSED)), FSM_OK);
-        run(tick_in(s, 1), SUCCESS);
+        (void) steps_run_to_end(&x, tick_in(s, 1), SUCCESS);
     }
     assert_string_equal(sent("s"), "MM");
 }
@@ -523,7 +506,7 @@ static void test_multiple_has_a_floor(void **state) {
 
     (void) state;
     for (int i = 0; i < 3; i++)
-        run(tick_in(s, HOUR), SUCCESS);
+        (void) steps_run_to_end(&x, tick_in(s, HOUR), SUCCESS);
     (void) start(tick_in(s, HOUR));
     pass(10);
     assert_health(s, NONE);
@@ -535,7 +518,7 @@ static void test_multiple_has_a_floor(void **state) {
 
 static int with_backstop(void **state) {
     (void) set_up(state);
-    apply(cmd_set_feature_level(FSM_BACKSTOP_LEVEL, x.now_ms));
+    fixture_set_level(&x, FSM_BACKSTOP_LEVEL);
     return 0;
 }
 
@@ -555,12 +538,12 @@ static void test_cancelled_runs(void **state) {
     int64_t success_ms;
 
     (void) state;
-    run(tick_in(s, DAY), SUCCESS);
+    (void) steps_run_to_end(&x, tick_in(s, DAY), SUCCESS);
     success_ms = x.now_ms;
-    apply(cmd_set_feature_level(FSM_BACKSTOP_LEVEL, x.now_ms));
+    fixture_set_level(&x, FSM_BACKSTOP_LEVEL);
     set_rule(0, 0, "missed");
     for (int i = 1; i <= FSM_SCHEDULE_RUNS_MAX + 1; i++) {
-        apply(cmd_cancel(tick_in(s, DAY), x.now_ms));
+        fixture_ok(&x, cmd_cancel(tick_in(s, DAY), x.now_ms));
         assert_int_equal(fsm_schedule_by_seq(x.f, s)->health == HEALTH_REASON(NO_SUCCESS), i >= 3);
     }
     assert_int_equal(last_success_ms(s), success_ms);
@@ -568,7 +551,7 @@ static void test_cancelled_runs(void **state) {
     assert_health(s, NONE);
     assert_int_equal(steps_pause(&x, "s", false, 0), FSM_OK);
     assert_health(s, NO_SUCCESS);
-    run(tick_in(s, DAY), SUCCESS);
+    (void) steps_run_to_end(&x, tick_in(s, DAY), SUCCESS);
     assert_health(s, NONE);
     assert_int_equal(last_success_ms(s), x.now_ms);
     assert_string_equal(sent("s"), "M");
@@ -654,7 +637,7 @@ static void test_limits_excuse_only_a_few_ticks(void **state) {
     uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
 
     (void) state;
-    apply(cmd_pause_queue("default", x.now_ms));
+    fixture_ok(&x, cmd_pause_queue("default", x.now_ms));
     for (int i = 0; i < 4; i++) {
         assert_health(s, NONE);
         (void) tick_in(s, HOUR);
@@ -670,7 +653,7 @@ static void test_deadline_excuses_only_a_running_job(void **state) {
 
     (void) state;
     (void) start(tick_in(busy, 60));
-    apply(cmd_pause_queue("default", x.now_ms));
+    fixture_ok(&x, cmd_pause_queue("default", x.now_ms));
     for (int i = 0; i < 4; i++) {
         assert_health(held, NONE);
         (void) tick_in(held, 60);
@@ -690,14 +673,14 @@ static uint64_t start_items(uint64_t schedule) {
     w.incarnation = w.node_id = w.directory = w.start = 1;
     w.slots = 1;
     w.abilities = pb_text("workflows for_each");
-    apply(COMMAND_OF(REGISTER_WORKER, RegisterWorker, w, x.now_ms));
+    fixture_ok(&x, COMMAND_OF(REGISTER_WORKER, RegisterWorker, w, x.now_ms));
     u.job_seq = start(tick_in(schedule, DAY));
     u.fencing_token = fsm_job_find(x.f, u.job_seq)->fencing_token;
     u.outcome = O(COMPLETED);
     u.result = pb_text("[1,2,3]");
-    apply(fixture_encode(&c, x.now_ms));
+    fixture_ok(&x, fixture_encode(&c, x.now_ms));
     pass(0);
-    assert_int_equal(newest_job(), u.job_seq + 4);
+    assert_int_equal(fixture_newest_job(&x), u.job_seq + 4);
     return u.job_seq + 2;
 }
 
@@ -731,7 +714,7 @@ static void test_deadline_excuses_only_running_items(void **state) {
     uint64_t s = steps_put(&x, &args), item = start(start_items(s));
 
     (void) state;
-    apply(cmd_pause_queue("default", x.now_ms));
+    fixture_ok(&x, cmd_pause_queue("default", x.now_ms));
     for (int i = 0; i < 4; i++)
         (void) tick_in(s, 60);
     assert_health(s, NONE);
@@ -746,7 +729,7 @@ static void test_rate_limit_becomes_a_failure(void **state) {
 
     (void) state;
     limit_queue(0, HOUR * 1000);
-    run(tick_in(s, MINUTE), SUCCESS);
+    (void) steps_run_to_end(&x, tick_in(s, MINUTE), SUCCESS);
     for (int i = 0; i < 59; i++)
         (void) tick_in(s, MINUTE);
     assert_string_equal(sent("s"), "F");
@@ -762,7 +745,7 @@ static void test_excused_attempts_are_failures(void **state) {
     breaker.fields = 1U << 20;
     breaker.breaker_failures = 1;
     breaker.breaker_cooldown_ms = 1000;
-    apply(COMMAND(SET_QUEUE, breaker, x.now_ms));
+    fixture_ok(&x, COMMAND(SET_QUEUE, breaker, x.now_ms));
     job = tick_in(s, DAY);
     for (int i = 0; i < 4; i++) {
         assert_int_equal(fixture_update(&x, job, steps_run_job(&x, job), O(FAILED)), FSM_OK);

@@ -382,13 +382,11 @@ static void test_pause_on_failure(void **state) {
     steps_begin(&x);
     seq = steps_put(&x, &p);
     (void) steps_tick(&x, seq, 1010);
-    (void) steps_run_job(&x, 1);
-    steps_end_job(&x, 1, CANCEL);
+    (void) steps_run_to_end(&x, 1, CANCEL);
     assert_false(fsm_schedule_by_seq(x.f, seq)->paused);
     (void) steps_tick(&x, seq, 1020);
     steps_assert_waits(steps_tick(&x, seq, 1030), 1030, 2);
-    (void) steps_run_job(&x, 2);
-    steps_end_job(&x, 2, FAILURE);
+    (void) steps_run_to_end(&x, 2, FAILURE);
     steps_assert_tick(x.out->ticks, 1030, R_(PAUSED), 0);
     assert_true(fsm_schedule_by_seq(x.f, seq)->paused);
     assert_string_equal(steps_record(&x, seq, &arena)->pause_reason, "run j12 failed");

@@ -11,37 +11,19 @@
 
 #include <cmocka.h>
 
-#define FAILURE(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
 #define OLD_LEVEL (FSM_HOSTS_LEVEL - 1)
 #define WITH_RETRY "\xa2\x01\x02\x08\x01" /* an encoded JobSpec with one retry */
 
 static struct fixture x;
-static struct arena arena;
-
-static void apply(struct bytes *command) {
-    assert_int_equal(fixture_do(&x, command), FSM_OK);
-}
-
-static void begin(uint32_t level) {
-    steps_begin(&x);
-    arena_init(&arena, 1 << 20);
-    apply(cmd_set_feature_level(level, x.now_ms));
-}
 
 static int end(void **state) {
     (void) state;
     steps_end(&x);
-    arena_done(&arena);
     return 0;
 }
 
-static void restart(void) {
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
-}
-
 static void add_notifier(void) {
-    apply(cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, x.now_ms));
+    fixture_ok(&x, cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, x.now_ms));
 }
 
 /* Checks all notifications so far, written as B for broken, F for fixed and ? for any other. */
@@ -53,7 +35,7 @@ static void assert_notices(const char *expected) {
     for (uint64_t i = n->first; i < n->next; i++) {
         Chronos__Internal__V1__NoticeRecord *m;
 
-        assert_int_equal(fsm_read_notice(x.f, n->number, i, &arena, &m), 0);
+        assert_int_equal(fsm_read_notice(x.f, n->number, i, &x.arena, &m), 0);
         text[i - n->first] = (char) (m->event == FSM_NOTICE_BROKEN  ? 'B'
                                      : m->event == FSM_NOTICE_FIXED ? 'F'
                                                                     : '?');
@@ -68,20 +50,15 @@ static uint64_t tick(uint64_t seq) {
 
 /* ---- interruptions --------------------------------------------------------------------------- */
 
-static uint64_t submit(uint32_t max_attempts) {
-    assert_int_equal(fixture_submit(&x, max_attempts), FSM_OK);
-    return x.out->results[0].job_seq;
-}
-
 static void report_interruption(uint64_t job, uint64_t token, bool started) {
     Chronos__Internal__V1__UpdateJobStatus u = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
 
     u.job_seq = job;
     u.fencing_token = token;
     u.outcome = O(RELEASED);
-    u.reason = FAILURE(INTERRUPTED);
+    u.reason = FAILURE_REASON(INTERRUPTED);
     u.started = started;
-    apply(COMMAND(UPDATE_JOB_STATUS, u, x.now_ms));
+    fixture_ok(&x, COMMAND(UPDATE_JOB_STATUS, u, x.now_ms));
 }
 
 /* Starts and interrupts @count attempts of @job. */
@@ -95,7 +72,7 @@ static const Chronos__Internal__V1__JobRecord *assert_job(uint64_t job, Chronos_
                                                           uint32_t interruptions) {
     Chronos__Internal__V1__JobRecord *rec;
 
-    assert_int_equal(fsm_read_job(x.f, job, &arena, &rec), 0);
+    assert_int_equal(fsm_read_job(x.f, job, &x.arena, &rec), 0);
     assert_int_equal(rec->state, state);
     assert_int_equal(rec->failure_reason, reason);
     assert_int_equal(rec->interruptions, interruptions);
@@ -109,18 +86,18 @@ static void test_interruption_limit(void **state) {
     } cases[] = {{1, 1}, {2, 5}, {5, 5}, {7, 7}};
 
     (void) state;
-    begin(FSM_HOSTS_LEVEL);
+    steps_begin_at(&x, FSM_HOSTS_LEVEL);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        const uint64_t job = submit(cases[i].max_attempts);
+        const uint64_t job = fixture_add_job(&x, JOB(.max_attempts = cases[i].max_attempts));
         const uint32_t limit = cases[i].limit;
         uint64_t token;
 
         report_interruption(job, steps_run_job(&x, job), /* started= */ false);
         interrupt(job, limit - 1);
-        restart();
+        fixture_restart(&x);
         assert_int_equal(assert_job(job, S(PENDING), 0, limit - 1)->lost_attempts, 0);
         interrupt(job, 1);
-        token = assert_job(job, S(FAILED), FAILURE(INTERRUPTED), limit)->fencing_token;
+        token = assert_job(job, S(FAILED), FAILURE_REASON(INTERRUPTED), limit)->fencing_token;
         report_interruption(job, token, /* started= */ true);
     }
 }
@@ -134,25 +111,25 @@ static void test_worker_restarts(void **state) {
         {FSM_HOSTS_LEVEL, 2, 5, 5}, {FSM_COMPAT_LEVEL, 1, 1, 1}, {FSM_COMPAT_LEVEL, 2, 9, 0}};
 
     (void) state;
-    begin(FSM_HOSTS_LEVEL);
+    steps_begin_at(&x, FSM_HOSTS_LEVEL);
     u.outcome = O(RELEASED);
-    u.reason = FAILURE(INTERRUPTED);
+    u.reason = FAILURE_REASON(INTERRUPTED);
     u.started = u.host_continues = true;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         if (fsm_feature_level(x.f) < cases[i].level)
-            apply(cmd_set_feature_level(cases[i].level, x.now_ms));
-        u.job_seq = submit(cases[i].max_attempts);
+            fixture_set_level(&x, cases[i].level);
+        u.job_seq = fixture_add_job(&x, JOB(.max_attempts = cases[i].max_attempts));
         for (uint32_t k = 0; k < cases[i].restarts; k++) {
             u.fencing_token = steps_run_job(&x, u.job_seq);
-            apply(COMMAND(UPDATE_JOB_STATUS, u, x.now_ms));
+            fixture_ok(&x, COMMAND(UPDATE_JOB_STATUS, u, x.now_ms));
         }
         if (cases[i].counted > 0)
-            (void) assert_job(u.job_seq, S(FAILED), FAILURE(INTERRUPTED), cases[i].counted);
+            (void) assert_job(u.job_seq, S(FAILED), FAILURE_REASON(INTERRUPTED), cases[i].counted);
         else
             (void) assert_job(u.job_seq, S(PENDING), 0, 0);
     }
     interrupt(u.job_seq, 5);
-    (void) assert_job(u.job_seq, S(FAILED), FAILURE(INTERRUPTED), 5);
+    (void) assert_job(u.job_seq, S(FAILED), FAILURE_REASON(INTERRUPTED), 5);
 }
 
 /* Goal: at level 4 an interruption is an ordinary release, which does not count later either. */
@@ -160,14 +137,14 @@ static void test_interruption_at_level_4(void **state) {
     uint64_t once, job, token;
 
     (void) state;
-    begin(OLD_LEVEL);
-    once = submit(1);
+    steps_begin_at(&x, OLD_LEVEL);
+    once = fixture_add_job(&x, JOB(.max_attempts = 1));
     interrupt(once, 1);
-    token = assert_job(once, S(FAILED), FAILURE(WORKER_LOST), 0)->fencing_token;
-    job = submit(2);
+    token = assert_job(once, S(FAILED), FAILURE_REASON(WORKER_LOST), 0)->fencing_token;
+    job = fixture_add_job(&x, JOB(.max_attempts = 2));
     interrupt(job, 6);
     (void) assert_job(job, S(PENDING), 0, 0);
-    apply(cmd_set_feature_level(FSM_HOSTS_LEVEL, x.now_ms));
+    fixture_set_level(&x, FSM_HOSTS_LEVEL);
     report_interruption(once, token, /* started= */ true);
     interrupt(job, 1);
     (void) assert_job(job, S(PENDING), 0, 1);
@@ -177,10 +154,10 @@ static void test_cancel_precedes_interruption(void **state) {
     uint64_t job, token;
 
     (void) state;
-    begin(FSM_HOSTS_LEVEL);
-    job = submit(1);
+    steps_begin_at(&x, FSM_HOSTS_LEVEL);
+    job = fixture_add_job(&x, JOB(.max_attempts = 1));
     token = steps_run_job(&x, job);
-    apply(cmd_cancel(job, x.now_ms));
+    fixture_ok(&x, cmd_cancel(job, x.now_ms));
     report_interruption(job, token, /* started= */ true);
     (void) assert_job(job, S(CANCELLED), 0, 0);
 }
@@ -192,17 +169,17 @@ static void test_interrupted_run(void **state) {
     uint64_t s, job;
 
     (void) state;
-    begin(FSM_HOSTS_LEVEL);
+    steps_begin_at(&x, FSM_HOSTS_LEVEL);
     add_notifier();
     breaker.name = pb_text("default");
     breaker.fields = 1U << 20; /* QueueSettings.breaker */
     breaker.breaker_failures = 1;
     breaker.breaker_cooldown_ms = 60000;
-    apply(COMMAND(SET_QUEUE, breaker, x.now_ms));
+    fixture_ok(&x, COMMAND(SET_QUEUE, breaker, x.now_ms));
     s = steps_put(&x, &(struct put_args){.name = "s", .job = WITH_RETRY});
     job = tick(s);
     interrupt(job, 1);
-    assert_int_equal(assert_job(job, S(FAILED), FAILURE(INTERRUPTED), 1)->failures, 0);
+    assert_int_equal(assert_job(job, S(FAILED), FAILURE_REASON(INTERRUPTED), 1)->failures, 0);
     assert_true(fsm_schedule_by_seq(x.f, s)->broken);
     assert_notices("B");
     (void) steps_run_job(&x, tick(s)); /* an open circuit would reject this assignment */
@@ -215,15 +192,15 @@ static void test_stopped_worker(void **state) {
     Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
 
     (void) state;
-    begin(OLD_LEVEL);
+    steps_begin_at(&x, OLD_LEVEL);
     item.worker_id = pb_text(WORKER);
     item.stopped = true;
     for (uint32_t level = OLD_LEVEL; level <= FSM_HOSTS_LEVEL; level++) {
         if (level > OLD_LEVEL)
-            apply(cmd_set_feature_level(level, x.now_ms));
+            fixture_set_level(&x, level);
         item.incarnation++;
-        apply(COMMAND_OF(LOSE_WORKER, LoseWorker, item, x.now_ms));
-        restart();
+        fixture_ok(&x, COMMAND_OF(LOSE_WORKER, LoseWorker, item, x.now_ms));
+        fixture_restart(&x);
         assert_true(fsm_worker_find(x.f, WORKER)->lost);
         assert_int_equal(fsm_worker_find(x.f, WORKER)->stopped, level == FSM_HOSTS_LEVEL);
         assert_int_equal(fixture_register(&x, WORKER, item.incarnation + 1, 1), FSM_OK);
@@ -233,18 +210,11 @@ static void test_stopped_worker(void **state) {
 
 /* ---- retired schedules ----------------------------------------------------------------------- */
 
-static void run(uint64_t seq, enum ending how) {
-    const uint64_t job = tick(seq);
-
-    (void) steps_run_job(&x, job);
-    steps_end_job(&x, job, how);
-}
-
 /* Returns the number of a new schedule whose only run has failed. */
 static uint64_t failing_schedule(void) {
     const uint64_t seq = steps_put(&x, &(struct put_args){.name = "s"});
 
-    run(seq, FAILURE);
+    (void) steps_run_to_end(&x, tick(seq), FAILURE);
     return seq;
 }
 
@@ -268,18 +238,18 @@ static void test_retire_and_revive(void **state) {
     uint64_t s;
 
     (void) state;
-    begin(FSM_HOSTS_LEVEL);
+    steps_begin_at(&x, FSM_HOSTS_LEVEL);
     add_notifier();
     s = failing_schedule();
     set_retired(true);
     assert_failing(s, false);
-    restart();
+    fixture_restart(&x);
     assert_failing(s, false);
     set_retired(false);
     assert_failing(s, true);
-    run(s, FAILURE);
+    (void) steps_run_to_end(&x, tick(s), FAILURE);
     assert_notices("B");
-    run(s, SUCCESS);
+    (void) steps_run_to_end(&x, tick(s), SUCCESS);
     assert_failing(s, false);
     assert_notices("BF");
 }
@@ -287,7 +257,7 @@ static void test_retire_and_revive(void **state) {
 /* Goal: a new notifier learns of the failure of a retired schedule only when it is revived. */
 static void test_revival_reports_the_failure(void **state) {
     (void) state;
-    begin(FSM_HOSTS_LEVEL);
+    steps_begin_at(&x, FSM_HOSTS_LEVEL);
     (void) failing_schedule();
     set_retired(true);
     add_notifier();
@@ -301,7 +271,7 @@ static void test_failure_after_retirement(void **state) {
     uint64_t job;
 
     (void) state;
-    begin(FSM_HOSTS_LEVEL);
+    steps_begin_at(&x, FSM_HOSTS_LEVEL);
     add_notifier();
     job = tick(steps_put(&x, &(struct put_args){.name = "s"}));
     (void) steps_run_job(&x, job);
@@ -317,10 +287,10 @@ static void test_retire_at_level_4(void **state) {
     uint64_t s;
 
     (void) state;
-    begin(OLD_LEVEL);
+    steps_begin_at(&x, OLD_LEVEL);
     s = failing_schedule();
     set_retired(true);
-    assert_false(steps_record(&x, s, &arena)->retired);
+    assert_false(steps_record(&x, s, &x.arena)->retired);
     assert_failing(s, true);
 }
 

@@ -12,8 +12,6 @@
 
 #include <cmocka.h>
 
-#define S(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
-#define O(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
 #define REASON_LOST CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST
 
 #define LEASE_MS 15000
@@ -85,42 +83,19 @@ static enum fsm_code lose(struct fixture *x, const char *worker, uint64_t incarn
     return fixture_do(x, COMMAND_OF(LOSE_WORKER, LoseWorker, item, x->now_ms));
 }
 
-static void submit(struct fixture *x, uint32_t max_attempts, int64_t run_timeout_ms,
-                   int64_t lost_after_ms) {
-    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
-    char packed[64] = "";
-
-    spec.run_timeout_ms = run_timeout_ms;
-    spec.kill_grace_ms = GRACE_MS;
-    spec.lost_after_ms = lost_after_ms;
-    assert_true(chronos__v1__job_spec__get_packed_size(&spec) < sizeof(packed));
-    (void) chronos__v1__job_spec__pack(&spec, (uint8_t *) packed); /* no byte of it is 0 */
-    assert_int_equal(fixture_do(x, cmd_submit(packed, "", "", max_attempts, x->now_ms)), FSM_OK);
-}
-
 /* Worker w1 of directory 5, and at it job 1, which may run three times, and job 2, which may once.
  */
-static void begin(struct fixture *x) {
-    static const uint64_t one[] = {1};
+static void begin_with_attempts(struct fixture *x) {
     const struct hello h = {.incarnation = 7, .directory = 5, .start = 1};
 
-    fixture_init(x, NULL);
-    x->now_ms = 1000000;
-    fixture_config(x, config_of(one, 1));
-    assert_int_equal(fixture_do(x, cmd_set_node(1, 0xd1, "", "", 2, x->now_ms)), FSM_OK);
-    assert_int_equal(fixture_do(x, cmd_set_feature_level(2, x->now_ms)), FSM_OK);
-    submit(x, 3, LIMIT_MS - GRACE_MS, 0);
-    submit(x, 1, LIMIT_MS - GRACE_MS, 0);
+    fixture_begin(x, (struct fixture_setup){.node_level = 2, .level = 2});
+    (void) fixture_add_job(x, JOB(.max_attempts = 3, .run_timeout_ms = LIMIT_MS - GRACE_MS,
+                                  .kill_grace_ms = GRACE_MS));
+    (void) fixture_add_job(x, JOB(.max_attempts = 1, .run_timeout_ms = LIMIT_MS - GRACE_MS,
+                                  .kill_grace_ms = GRACE_MS));
     assert_int_equal(say_hello(x, "w1", &h), FSM_OK);
     assert_int_equal(assign(x, 1, "w1", 7), FSM_OK);
     assert_int_equal(assign(x, 2, "w1", 7), FSM_OK);
-}
-
-static void reopen(struct fixture *x) {
-    fsm_check_invariants(x->f);
-    assert_int_equal(fsm_write_back(x->f), 0);
-    fixture_reopen(x);
-    fsm_check_invariants(x->f);
 }
 
 static uint64_t token(const struct fixture *x, uint64_t seq) {
@@ -149,18 +124,18 @@ static void test_silence(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_with_attempts(&x);
     assert_int_equal(fsm_job_lost_after_ms(fsm_job_find(x.f, 1)), LOST_AFTER_MS);
     assert_int_equal(fsm_job_lost_after_ms(fsm_job_find(x.f, 2)), -1);
     x.now_ms += LEASE_MS;
     assert_int_equal(lose(&x, "w1", 7, LEASE_MS, false), FSM_OK);
     assert_int_equal(x.out->events_count, 0);
-    reopen(&x);
+    fixture_restart(&x);
     w = fsm_worker_find(x.f, "w1");
     assert_true(w->lost);
     assert_int_equal(w->running, 2);
     assert_int_equal(w->silent_since_ms, 1000000);
-    submit(&x, 3, 0, 0);
+    (void) fixture_add_job(&x, JOB(.max_attempts = 3, .kill_grace_ms = GRACE_MS));
     assert_int_equal(assign(&x, 3, "w1", 7), FSM_WORKER_GONE);
     assert_int_equal(fsm_worker_patience_ms(x.f, w, LEASE_MS, x.now_ms), LOST_AFTER_MS - LEASE_MS);
     assert_int_equal(lose(&x, "w1", 7, LOST_AFTER_MS - 1, false), FSM_OK);
@@ -168,7 +143,7 @@ static void test_silence(void **state) {
     assert_int_equal(lose(&x, "w1", 7, LOST_AFTER_MS, false), FSM_OK);
     assert_int_equal(x.out->events_count, 1);
     assert_int_equal(fsm_job_find(x.f, 1)->state, S(PENDING));
-    reopen(&x);
+    fixture_restart(&x);
     w = fsm_worker_find(x.f, "w1");
     x.now_ms = 1000000 + once_ms - 1;
     assert_int_equal(fsm_worker_patience_ms(x.f, w, LOST_AFTER_MS, x.now_ms), 1);
@@ -181,8 +156,7 @@ static void test_silence(void **state) {
     assert_int_equal(lose(&x, "w1", 7, LOST_AFTER_MS, false), FSM_OK);
     assert_ended(&x, 2, S(FAILED), REASON_LOST);
     assert_int_equal(lose(&x, "w1", 7, once_ms, false), FSM_WORKER_GONE); /* it has nothing left */
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: what a job says of silences counts instead of the default, but never less than a lease; -1
@@ -205,11 +179,13 @@ static void test_own_patience(void **state) {
     uint64_t seq = 2;
 
     (void) state;
-    begin(&x);
+    begin_with_attempts(&x);
     assert_int_equal(say_hello(&x, "w2", &h), FSM_OK);
     w = fsm_worker_find(x.f, "w2");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        submit(&x, rows[i].max_attempts, rows[i].run_timeout_ms, rows[i].lost_after_ms);
+        (void) fixture_add_job(
+            &x, JOB(.max_attempts = rows[i].max_attempts, .run_timeout_ms = rows[i].run_timeout_ms,
+                    .kill_grace_ms = GRACE_MS, .lost_after_ms = rows[i].lost_after_ms));
         assert_int_equal(assign(&x, ++seq, "w2", 9), FSM_OK);
         assert_int_equal(fsm_job_lost_after_ms(fsm_job_find(x.f, seq)), rows[i].told_ms);
         assert_true(fsm_worker_patience_ms(x.f, w, 0, x.now_ms) == rows[i].left_ms);
@@ -233,7 +209,7 @@ static void test_comes_back(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_with_attempts(&x);
     first = token(&x, 1);
     second = token(&x, 2);
     assert_int_equal(lose(&x, "w1", 7, LOST_AFTER_MS - 1, false), FSM_OK);
@@ -249,11 +225,12 @@ static void test_comes_back(void **state) {
     assert_int_equal(token(&x, 1), first);
     assert_int_equal(fsm_worker_find(x.f, "w1")->running, 2);
     assert_int_equal(fsm_worker_find(x.f, "w1")->silent_since_ms, 0);
-    reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(fixture_update(&x, 2, second, O(COMPLETED)), FSM_OK);
     assert_ended(&x, 2, S(COMPLETED), 0);
 
-    submit(&x, 1, -1, 0);
+    (void) fixture_add_job(&x,
+                           JOB(.max_attempts = 1, .run_timeout_ms = -1, .kill_grace_ms = GRACE_MS));
     assert_int_equal(assign(&x, 3, "w1", 7), FSM_OK);
     h = (struct hello){.incarnation = 8, .directory = 5, .start = 2};
     h.gone[0][0] = 1;
@@ -272,8 +249,7 @@ static void test_comes_back(void **state) {
     h.gone[0][1] = token(&x, 3);
     assert_int_equal(say_hello(&x, "w1", &h), FSM_OK);
     assert_ended(&x, 3, S(FAILED), REASON_LOST);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: a program that does not tell what is gone has what the release before promised: its silence
@@ -284,9 +260,10 @@ static void test_older_workers(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_with_attempts(&x);
     assert_int_equal(say_hello(&x, "w2", &old), FSM_OK);
-    submit(&x, 3, 0, 100000);
+    (void) fixture_add_job(
+        &x, JOB(.max_attempts = 3, .kill_grace_ms = GRACE_MS, .lost_after_ms = 100000));
     assert_int_equal(assign(&x, 3, "w2", 9), FSM_OK);
     assert_int_equal(fsm_job_lost_after_ms(fsm_job_find(x.f, 3)), 0);
     assert_int_equal(lose(&x, "w2", 9, LEASE_MS, false), FSM_OK);
@@ -304,7 +281,7 @@ static void test_declared(void **state) {
     struct fixture x;
 
     (void) state;
-    begin(&x);
+    begin_with_attempts(&x);
     assert_int_equal(lose(&x, "nobody", 0, 0, true), FSM_NOT_FOUND);
     assert_int_equal(lose(&x, "w1", 0, 0, true), FSM_REFUSED);
     assert_non_null(x.out->results[0].reason);
@@ -317,8 +294,7 @@ static void test_declared(void **state) {
     assert_ended(&x, 2, S(FAILED), REASON_LOST);
     assert_int_equal(lose(&x, "w1", 0, 0, true), FSM_OK);
     assert_false(x.out->results[0].changed);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: a host that is set up anew gets its id as soon as the old process is lost, and none of that
@@ -332,7 +308,7 @@ static void test_set_apart(void **state) {
     char name[32];
 
     (void) state;
-    begin(&x);
+    begin_with_attempts(&x);
     old.held[0][0] = 1;
     old.held[0][1] = token(&x, 1);
     old.held[1][0] = 2;
@@ -341,7 +317,7 @@ static void test_set_apart(void **state) {
     assert_int_equal(lose(&x, "w1", 7, LEASE_MS, false), FSM_OK);
     assert_int_equal(say_hello(&x, "w1", &newcomer), FSM_OK);
     assert_int_equal(x.out->events_count, 0);
-    reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(fsm_worker_find(x.f, "w1")->running, 0);
     apart = fsm_worker_apart(x.f, "w1", 5);
     assert_non_null(apart);
@@ -354,7 +330,7 @@ static void test_set_apart(void **state) {
     /* It comes back, ends one, and gets nothing new. */
     assert_int_equal(say_hello(&x, name, &old), FSM_OK);
     assert_false(fsm_worker_find(x.f, name)->lost);
-    submit(&x, 3, 0, 0);
+    (void) fixture_add_job(&x, JOB(.max_attempts = 3, .kill_grace_ms = GRACE_MS));
     assert_int_equal(assign(&x, 3, name, 7), FSM_WORKER_GONE);
     assert_int_equal(fixture_update(&x, 1, token(&x, 1), O(COMPLETED)), FSM_OK);
     assert_int_equal(fsm_worker_find(x.f, name)->running, 1);
@@ -372,7 +348,7 @@ static void test_set_apart(void **state) {
     assert_int_equal(fsm_worker_find(x.f, "w1")->running, 1);
     apart = fsm_worker_apart(x.f, "w1", 6);
     assert_non_null(apart);
-    reopen(&x);
+    fixture_restart(&x);
     apart = fsm_worker_apart(x.f, "w1", 6);
     (void) snprintf(name, sizeof(name), "%s", apart->id);
 
@@ -381,7 +357,7 @@ static void test_set_apart(void **state) {
     assert_int_equal(fsm_job_find(x.f, 3)->state, S(PENDING));
     assert_null(fsm_worker_find(x.f, name));
     assert_int_equal(say_hello(&x, name, &newcomer), FSM_STALE);
-    reopen(&x);
+    fixture_restart(&x);
     assert_null(fsm_worker_find(x.f, name));
     fixture_done(&x);
 }

@@ -8,8 +8,6 @@
 
 #include <cmocka.h>
 
-#define S(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
-
 /* Goal: a registration that comes late or twice changes nothing: not what was assigned since, not
  * the slots, not a loss; one without a count is taken as ever. Method: the hellos of one process
  * out of order, then those of another; after each, what runs and whose the worker is; also after a
@@ -38,8 +36,7 @@ static void test_register_order(void **state) {
                      FSM_STALE);
     assert_int_equal(w->node_id, 1);
     assert_int_equal(w->running, 1);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     assert_int_equal(fixture_do(&x, cmd_hello("w1", 7, 4, 2, 1, seen, NULL, 0, x.now_ms)),
                      FSM_STALE);
     /* A newer one counts, although its node was behind. */
@@ -75,8 +72,7 @@ static void test_register_order(void **state) {
     assert_int_equal(fixture_do(&x, cmd_hello("w1", 8, 4, 1, 0, seen, NULL, 0, x.now_ms)),
                      FSM_STALE);
     assert_int_equal(fsm_worker_find(x.f, "w1")->slots, 3);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: from feature level 2 on a process takes over from another only when that is dead for
@@ -96,7 +92,7 @@ static void test_register_directories(void **state) {
     assert_int_equal(fsm_worker_find(x.f, "w1")->directory, 0);
     assert_int_equal(fixture_do(&x, cmd_hello_from("w1", 21, 6, 1, x.now_ms)), FSM_OK);
     assert_int_equal(fixture_do(&x, cmd_set_node(1, 0xd1, "", "", 2, x.now_ms)), FSM_OK);
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(2, x.now_ms)), FSM_OK);
+    fixture_set_level(&x, 2);
 
     /* The same hello again tells it later, and changes nothing else. */
     assert_int_equal(fixture_do(&x, cmd_hello_from("w1", 21, 6, 1, x.now_ms)), FSM_OK);
@@ -108,8 +104,7 @@ static void test_register_directories(void **state) {
     assert_int_equal(fixture_assign(&x, 1, "w1", 22), FSM_OK);
     assert_int_equal(fixture_do(&x, cmd_hello_from("w1", 23, 6, 9, x.now_ms)), FSM_REFUSED);
     assert_int_equal(fixture_do(&x, cmd_hello_from("w1", 20, 5, 2, x.now_ms)), FSM_STALE);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
+    fixture_restart(&x);
     w = fsm_worker_find(x.f, "w1");
     assert_int_equal(fixture_do(&x, cmd_hello_from("w1", 23, 6, 9, x.now_ms)), FSM_REFUSED);
     assert_int_equal(fixture_do(&x, cmd_hello_from("w1", 20, 5, 2, x.now_ms)), FSM_STALE);
@@ -125,8 +120,7 @@ static void test_register_directories(void **state) {
     /* A program of the release before does not tell: it is taken as ever. */
     assert_int_equal(fixture_register(&x, "w1", 26, 3), FSM_OK);
     assert_int_equal(fsm_worker_find(x.f, "w1")->incarnation, 26);
-    fsm_check_invariants(x.f);
-    fixture_done(&x);
+    fixture_end(&x);
 }
 
 /* Goal: a registration keeps exactly the attempts it holds; slots may shrink below what runs. */
@@ -192,10 +186,7 @@ static void test_workers_bounded(void **state) {
     assert_int_equal(fixture_register(&x, "new", 1, 1), FSM_OK);
     assert_null(fsm_worker_find(x.f, "w99")); /* registered before w77 */
     assert_non_null(fsm_worker_find(x.f, "w77"));
-    fsm_check_invariants(x.f);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
-    fsm_check_invariants(x.f);
+    fixture_restart(&x);
     fixture_done(&x);
 }
 
@@ -209,7 +200,7 @@ static void test_hello_from_before_the_upgrade(void **state) {
     fixture_world(&x, 4, 4, 3);
     assert_int_equal(fixture_assign(&x, 1, "w1", 7), FSM_OK);
     seen = fsm_applied_index(x.f);
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(3, x.now_ms)), FSM_OK);
+    fixture_set_level(&x, 3);
     assert_int_equal(fixture_do(&x, cmd_hello("w1", 8, 4, 1, 1, seen, NULL, 0, x.now_ms)),
                      FSM_STALE);
     assert_int_equal(fsm_worker_find(x.f, "w1")->running, 1);

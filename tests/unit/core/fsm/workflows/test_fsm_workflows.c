@@ -14,15 +14,7 @@
 #define DAY_MS (24LL * 3600 * 1000)
 
 static struct fixture x;
-static struct arena arena;
 static uint64_t schedule;
-
-static void reopen(void) {
-    fsm_check_invariants(x.f);
-    assert_int_equal(fsm_write_back(x.f), 0);
-    fixture_reopen(&x);
-    fsm_check_invariants(x.f);
-}
 
 static int set_up(void **state) {
     Chronos__Internal__V1__RegisterWorkerItem worker =
@@ -31,8 +23,7 @@ static int set_up(void **state) {
     (void) state;
     fixture_init(&x, NULL);
     x.now_ms = 1000LL * 1000;
-    arena_init(&arena, SIZE_MAX / 2);
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(4, x.now_ms)), FSM_OK);
+    fixture_set_level(&x, 4);
     worker.worker_id = pb_text(WORKER);
     worker.incarnation = worker.node_id = 1;
     worker.slots = 5000;
@@ -44,23 +35,22 @@ static int set_up(void **state) {
 
 static int tear_down(void **state) {
     (void) state;
-    reopen();
+    fixture_restart(&x);
     fixture_done(&x);
-    arena_done(&arena);
     return 0;
 }
 
 static Chronos__Internal__V1__JobRecord *job(uint64_t seq) {
     Chronos__Internal__V1__JobRecord *rec = NULL;
 
-    assert_true(fsm_read_job(x.f, seq, &arena, &rec) >= 0);
+    assert_true(fsm_read_job(x.f, seq, &x.arena, &rec) >= 0);
     return rec;
 }
 
 static Chronos__Internal__V1__RunSteps *steps_of(uint64_t run) {
     ProtobufCBinaryData b = job(run)->run_steps;
 
-    return chronos__internal__v1__run_steps__unpack(arena_pb(&arena), b.len, b.data);
+    return chronos__internal__v1__run_steps__unpack(arena_pb(&x.arena), b.len, b.data);
 }
 
 static uint64_t step(uint64_t run, char name) {
@@ -77,7 +67,7 @@ static uint64_t step(uint64_t run, char name) {
  * = (reused), F(ailed), C(ancelled), U(pstream failed) or N(ot needed). */
 static const char *states(uint64_t run) {
     const Chronos__Internal__V1__RunSteps *all = steps_of(run);
-    char *text = arena_zalloc(&arena, 3 * all->n_steps), *p = text;
+    char *text = arena_zalloc(&x.arena, 3 * all->n_steps), *p = text;
 
     for (size_t i = 0; i < all->n_steps; i++, p += 3) {
         const Chronos__Internal__V1__JobRecord *j = job(all->steps[i]->job_seq);
@@ -105,13 +95,13 @@ static void finish(uint64_t run, const char *script) {
     for (const char *s = script; *s; s += 2) {
         (void) steps_run_job(&x, step(run, s[0]));
         steps_end_job(&x, step(run, s[0]), s[1] == '+' ? SUCCESS : FAILURE);
-        reopen();
+        fixture_restart(&x);
     }
 }
 
 /* Checks that the run's summary and the schedule's newest run both have @state. */
 static void assert_outcome(uint64_t run, Chronos__V1__JobState state) {
-    const Chronos__Internal__V1__ScheduleRecord *rec = steps_record(&x, schedule, &arena);
+    const Chronos__Internal__V1__ScheduleRecord *rec = steps_record(&x, schedule, &x.arena);
     struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
     size_t count = fsm_schedule_runs(rec, runs);
 
@@ -128,7 +118,7 @@ static uint64_t rerun(uint64_t run, bool current_definition, const char *from) {
     assert_int_equal(fixture_do(&x, cmd_rerun(run, current_definition, from, false, x.now_ms)),
                      FSM_OK);
     created = x.out->results[0].job_seq;
-    reopen();
+    fixture_restart(&x);
     return created;
 }
 
@@ -242,7 +232,7 @@ static void test_skip_starts_buffered_tick_and_dependent_schedule(void **state) 
     (void) steps_tick(&x, schedule, 1002);
     finish(run, "aF");
     assert_string_equal(states(run + 2), "ar bw");
-    assert_int_equal(steps_record(&x, next, &arena)->fired, 1);
+    assert_int_equal(steps_record(&x, next, &x.arena)->fired, 1);
 }
 
 static void test_rerun_reuses_completed_steps(void **state) {
@@ -263,10 +253,10 @@ static void test_rerun_reuses_completed_steps(void **state) {
     finish(second, "b+cFd+");
     third = rerun(second, false, "");
     assert_string_equal(states(third), "a= hN k= b= cr dw e=");
-    assert_int_equal(steps_record(&x, next, &arena)->fired, 0);
+    assert_int_equal(steps_record(&x, next, &x.arena)->fired, 0);
     finish(third, "c+d+");
     assert_outcome(third, S(COMPLETED));
-    assert_int_equal(steps_record(&x, next, &arena)->fired, 1);
+    assert_int_equal(steps_record(&x, next, &x.arena)->fired, 1);
     assert_refused(cmd_rerun(third, false, "", false, x.now_ms), "no step has failed");
     assert_refused(cmd_rerun(third, false, "b x ", false, x.now_ms), "no step named x");
     assert_string_equal(states(rerun(third, false, "c e ")), "a= hN k= b= cr dw er");
@@ -320,18 +310,6 @@ static enum fsm_code remove_job(uint64_t seq) {
     return fixture_do(&x, cmd_remove(seq, x.now_ms));
 }
 
-static uint64_t submit_after(uint64_t upstream, Chronos__V1__DependencyRule when) {
-    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
-    char id[JOB_ID_BYTES_MAX], *after[] = {id};
-
-    job_id_format(upstream, id);
-    spec.after = after;
-    spec.n_after = 1;
-    spec.when = when;
-    assert_int_equal(fixture_do(&x, cmd_submit_spec(&spec, 1, x.now_ms)), FSM_OK);
-    return x.out->results[0].job_seq;
-}
-
 /* Goal: a job is not retried on its own if the same command fails to retry its upstream step. */
 static void test_retry_of_a_step_and_its_dependent(void **state) {
     Chronos__Internal__V1__SubmitJobItem first = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
@@ -341,8 +319,9 @@ static void test_retry_of_a_step_and_its_dependent(void **state) {
 
     (void) state;
     first.retry_of = start((struct put_args){.steps = "a"});
-    second.retry_of =
-        submit_after(first.retry_of, CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_DONE);
+    second.retry_of = fixture_add_job(
+        &x, JOB(.after = first.retry_of,
+                .when = CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_DONE, .max_attempts = 1));
     assert_int_equal(fixture_do(&x, cmd_cancel(second.retry_of, x.now_ms)), FSM_OK);
     finish(first.retry_of, "aF");
     body.items = items;
@@ -365,13 +344,14 @@ static void test_run_is_removed_as_a_whole(void **state) {
     assert_int_equal(fixture_do(&x, cmd_delete_schedule("flow", 0, false, x.now_ms)), FSM_OK);
     finish(second, "b+c+");
     reader =
-        submit_after(step(second, 'c'), CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS);
+        fixture_add_job(&x, JOB(.after = step(second, 'c'),
+                                .when = CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS,
+                                .max_attempts = 1));
     let_expire();
-    reopen();
+    fixture_restart(&x);
     assert_int_equal(remove_job(run), FSM_REFUSED);
     assert_int_equal(remove_job(second), FSM_REFUSED);
-    (void) steps_run_job(&x, reader);
-    steps_end_job(&x, reader, SUCCESS);
+    (void) steps_run_to_end(&x, reader, SUCCESS);
     assert_int_equal(remove_job(second + 1), FSM_REFUSED);
     assert_int_equal(remove_job(second), FSM_OK);
     assert_int_equal(remove_job(run), FSM_OK);
@@ -381,15 +361,9 @@ static void test_run_is_removed_as_a_whole(void **state) {
 
 /* ---- a run as a whole ------------------------------------------------------------------------ */
 
-#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
-
-static void raise_level(void) {
-    assert_int_equal(fixture_do(&x, cmd_set_feature_level(FSM_WHOLE_RUN_LEVEL, x.now_ms)), FSM_OK);
-}
-
 static void cancel(uint64_t seq) {
     assert_int_equal(fixture_do(&x, cmd_cancel(seq, x.now_ms)), FSM_OK);
-    reopen();
+    fixture_restart(&x);
 }
 
 /* Goal: a step waits for its indirect upstream steps, but only from feature level 5 on. */
@@ -397,7 +371,7 @@ static void test_cleanup_waits_behind_a_cancelled_step(void **state) {
     uint64_t old = start((struct put_args){.steps = "a b<a c*b h!b", .overlap = P_(ALLOW)}), run;
 
     (void) state;
-    raise_level();
+    fixture_set_level(&x, FSM_WHOLE_RUN_LEVEL);
     run = steps_tick(&x, schedule, 1002)->job_seq;
     cancel(step(old, 'b'));
     assert_string_equal(states(old), "ar bC cr hr");
@@ -412,7 +386,7 @@ static void test_step_after_a_handler_waits_for_its_upstream(void **state) {
     uint64_t run;
 
     (void) state;
-    raise_level();
+    fixture_set_level(&x, FSM_WHOLE_RUN_LEVEL);
     run = start((struct put_args){.steps = "a b h!ab z<h"});
     finish(run, "aFh+");
     assert_string_equal(states(run), "aF br h+ zw");
@@ -425,7 +399,7 @@ static void test_cleanup_survives_all_but_termination(void **state) {
     uint64_t run;
 
     (void) state;
-    raise_level();
+    fixture_set_level(&x, FSM_WHOLE_RUN_LEVEL);
     run = start(p);
     steps_assert_waits(steps_tick(&x, schedule, 1002), 1002, run);
     assert_string_equal(states(run), "aC cC kr");
@@ -460,7 +434,7 @@ static void test_after_run(void **state) {
     uint64_t run, success, done, failure, second;
 
     (void) state;
-    raise_level();
+    fixture_set_level(&x, FSM_WHOLE_RUN_LEVEL);
     run = start((struct put_args){.steps = "a b h!a"});
     success = created_by(cmd_after_run(run + 1, RULE(ALL_SUCCESS)));
     done = created_by(cmd_after_run(run, RULE(ALL_DONE)));
@@ -497,7 +471,7 @@ static void test_runs_in_the_same_second(void **state) {
     uint64_t runs[3], next;
 
     (void) state;
-    raise_level();
+    fixture_set_level(&x, FSM_WHOLE_RUN_LEVEL);
     runs[0] = start((struct put_args){.steps = "a"});
     next =
         steps_put(&x, &(struct put_args){.name = "next", .after = {"flow"}, .overlap = P_(ALLOW)});
@@ -507,10 +481,10 @@ static void test_runs_in_the_same_second(void **state) {
     finish(runs[1], "a+");
     finish(runs[2], "aF");
     for (size_t i = 0; i < 2; i++) {
-        assert_int_equal(steps_record(&x, next, &arena)->fired, i + 1);
+        assert_int_equal(steps_record(&x, next, &x.arena)->fired, i + 1);
         finish(rerun(runs[2 * i], false, ""), "a+");
     }
-    assert_int_equal(steps_record(&x, next, &arena)->fired, 3);
+    assert_int_equal(steps_record(&x, next, &x.arena)->fired, 3);
 }
 
 int main(void) {
