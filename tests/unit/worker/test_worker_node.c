@@ -2,7 +2,6 @@
  * Method: as in test_worker_jobs.c. */
 #include "unit/worker/worker_node.h"
 
-#include "worker/session.h"
 #include "worker/worker_main.h"
 
 #include <setjmp.h>
@@ -84,51 +83,23 @@ static void test_report_repeated(void **state) {
     node_finish(&n, &p);
 }
 
-static bool refused_once(void *arg) {
-    return ((struct node *) arg)->refuse <= 1;
+static bool has_third_hello(void *arg) {
+    return ((struct node *) arg)->hello == 3;
 }
 
-static bool refused_twice(void *arg) {
-    return ((struct node *) arg)->refuse == 0;
-}
-
-static bool deadline_over(void *arg) {
-    return uv_hrtime() >= *(const uint64_t *) arg;
-}
-
-/* Goal: a worker whose id another process uses tries once more soon, since it may be its own dead
- * predecessor's stream, and then waits long, at the same node; one that is evicted waits long too.
- * Method: refused twice, then nothing for longer than the longest usual delay, also at the second
- * node. */
+/* Goal: if another process uses its id, a worker retries at the same node and counts every hello.
+ * Method: the first of two nodes rejects two hellos. test_worker_reconnect.c checks the delays. */
 static void test_id_in_use(void **state) {
     struct worker_process p;
     struct node n, second;
-    uint64_t end;
-    int ports[2];
 
     (void) state;
     node_start(&n, uv_default_loop());
     node_start(&second, uv_default_loop());
     n.refuse = 2;
-    ports[0] = n.port;
-    ports[1] = second.port;
-    worker_start(&p, NULL, ports, 2, NULL);
-    end = uv_hrtime() + 4000 * NS_PER_MS;
-    node_wait(n.loop, refused_once, &n, "the first hello");
-    node_wait(n.loop, refused_twice, &n, "the second hello");
-    assert_true(uv_hrtime() < end);
-    end = uv_hrtime() + 2 * SESSION_BACKOFF_MS_MAX * NS_PER_MS;
-    node_wait(n.loop, deadline_over, &end, "time goes by");
-    assert_int_equal(n.calls, 2);
-    assert_int_equal(n.hello, 2); /* each is counted, welcome or not */
-    assert_int_equal(second.calls, 0);
-    node_wait_active(&n); /* the third one is welcome */
-    assert_int_equal(n.calls, 3);
-    assert_int_equal(n.hello, 3);
-    rpc_call_finish(n.call, RPC_ALREADY_EXISTS, "the id is in use", NULL, 0);
-    n.call = NULL;
-    end = uv_hrtime() + 2 * SESSION_BACKOFF_MS_MAX * NS_PER_MS;
-    node_wait(n.loop, deadline_over, &end, "time goes by");
+    worker_start(&p, NULL, (const int[]){n.port, second.port}, 2, NULL);
+    node_wait(n.loop, has_third_hello, &n, "the third hello");
+    assert_non_null(n.call); /* it was accepted */
     assert_int_equal(n.calls, 3);
     assert_int_equal(second.calls, 0);
     worker_end(&p);

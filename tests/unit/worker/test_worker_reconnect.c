@@ -2,10 +2,15 @@
  *
  * Goal: nothing that belonged to one stream affects the next. Method: the first test compares all
  * bytes of the session after a first welcome and after a troubled stream, so it also covers fields
- * that are added later. The others run a real worker, as in test_worker_jobs.c. */
+ * that are added later. The second records the delays between streams. The others run a real
+ * worker, as in test_worker_jobs.c. */
 #include "unit/worker/worker_node.h"
 
+static int start_session_timer(uv_timer_t *timer, uv_timer_cb cb, uint64_t ms, uint64_t repeat_ms);
+
+#define uv_timer_start start_session_timer
 #include "worker/session.c" /* NOLINT(bugprone-suspicious-include): struct session is private */
+#undef uv_timer_start
 
 #include <fcntl.h>
 #include <setjmp.h>
@@ -28,6 +33,8 @@ struct owner {
     bool draining;
     size_t welcomes;
     struct session at_welcome[2];
+    size_t delays;
+    uint64_t delay_ms[3]; /* before each reconnection */
 };
 
 static struct bytes *owner_hello(void *arg) {
@@ -91,6 +98,31 @@ static void owner_taken(void *arg, const char *node) {
     (void) node;
 }
 
+static const struct session_callbacks callbacks = {.hello = owner_hello,
+                                                   .running = owner_running,
+                                                   .draining = owner_draining,
+                                                   .describe = owner_describe,
+                                                   .on_welcome = owner_welcome,
+                                                   .on_message = owner_message,
+                                                   .on_writable = owner_event,
+                                                   .on_lost = owner_event,
+                                                   .on_taken = owner_taken};
+
+/* Starts a timer of a session. If a struct owner owns the session, a delay before a reconnection is
+ * recorded and skipped. The sessions of real workers are not affected. */
+static int start_session_timer(uv_timer_t *timer, uv_timer_cb cb, uint64_t ms, uint64_t repeat_ms) {
+    const struct session *s = timer->data;
+
+    if (s->cb.hello == owner_hello && s->state == SESSION_BACKOFF) {
+        struct owner *o = s->arg;
+
+        assert_true(o->delays < ARRAY_LEN(o->delay_ms));
+        o->delay_ms[o->delays++] = ms;
+        ms = 0;
+    }
+    return uv_timer_start(timer, cb, ms, repeat_ms);
+}
+
 static bool is_welcomed(void *arg) {
     return session_state(((struct owner *) arg)->session) == SESSION_ACTIVE;
 }
@@ -104,15 +136,6 @@ static bool is_drain_known(void *arg) {
 }
 
 static void test_session_is_reset(void **state) {
-    static const struct session_callbacks callbacks = {.hello = owner_hello,
-                                                       .running = owner_running,
-                                                       .draining = owner_draining,
-                                                       .describe = owner_describe,
-                                                       .on_welcome = owner_welcome,
-                                                       .on_message = owner_message,
-                                                       .on_writable = owner_event,
-                                                       .on_lost = owner_event,
-                                                       .on_taken = owner_taken};
     struct owner o = {.draining = true};
     const uint8_t *first = (uint8_t *) &o.at_welcome[0], *second = (uint8_t *) &o.at_welcome[1];
     char address[32];
@@ -138,6 +161,42 @@ static void test_session_is_reset(void **state) {
         if (first[at] != second[at])
             fail_msg("the field at offset %zu of struct session is not reset", at);
     (void) session_free(o.session);
+    node_stop(&n);
+}
+
+/* If its id is in use, a session retries once after the usual delay, because the other stream may
+ * belong to its dead predecessor. After a second rejection or an eviction, it waits much longer. It
+ * never moves to another node. */
+static void test_delays_if_id_in_use(void **state) {
+    struct owner o = {0};
+    char addresses[2][32];
+    struct node n, second;
+    struct errtext e;
+
+    (void) state;
+    node_start(&n, uv_default_loop());
+    node_start(&second, uv_default_loop());
+    n.heartbeat_ms = 30000;
+    n.refuse = 2;
+    (void) snprintf(addresses[0], sizeof(addresses[0]), "127.0.0.1:%d", n.port);
+    (void) snprintf(addresses[1], sizeof(addresses[1]), "127.0.0.1:%d", second.port);
+    assert_int_equal(session_new(n.loop, NULL, (const char *[]){addresses[0], addresses[1]}, 2, 1,
+                                 &callbacks, &o, &o.session, &e),
+                     0);
+    session_start(o.session);
+    node_wait(n.loop, is_welcomed, &o, "the first welcome");
+    assert_int_equal(n.calls, 3);
+    rpc_call_finish(n.call, RPC_ALREADY_EXISTS, "the id is in use", NULL, 0);
+    n.call = NULL;
+    node_wait(n.loop, is_welcomed_again, &o, "the welcome after the eviction");
+    assert_int_equal(o.delays, 3);
+    assert_in_range(o.delay_ms[0], SESSION_BACKOFF_MS_MIN / 2, SESSION_BACKOFF_MS_MIN);
+    assert_in_range(o.delay_ms[1], SESSION_TAKEN_MS_MIN, SESSION_TAKEN_MS_MAX);
+    assert_in_range(o.delay_ms[2], SESSION_TAKEN_MS_MIN, SESSION_TAKEN_MS_MAX);
+    assert_int_equal(n.calls, 4);
+    assert_int_equal(second.calls, 0);
+    (void) session_free(o.session);
+    node_stop(&second);
     node_stop(&n);
 }
 
@@ -213,6 +272,7 @@ static void test_full_stream_ends(void **state) {
 int main(int argc, char **argv) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_session_is_reset),
+        cmocka_unit_test(test_delays_if_id_in_use),
         cmocka_unit_test(test_log_request_ends),
         cmocka_unit_test(test_full_stream_ends),
     };
