@@ -90,6 +90,7 @@ class ComparisonTest(unittest.TestCase):
 
     def test_malformed_entries(self) -> None:
         for change in ({"class": "break"}, {"reason": None}, {"reason": ""}, {"check": "{}"}, {"timing": "yes"},
+                       {"class": "releases disagree"}, {"way_back": "x"},
                        {"abort": "x"}, {"releases": ["2.0"]}, {"releases": ["3.0"]}):
             with self.subTest(change), self.assertRaisesRegex(ValueError, "malformed"):
                 entries(change)

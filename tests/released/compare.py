@@ -8,9 +8,9 @@ from typing import Any
 
 from tests.released.observe import MARK
 
-CLASSES = ("reworded text", "internal detail", "corrected wrong result")
+CLASSES = ("reworded text", "internal detail", "corrected wrong result", "releases disagree")
 REQUIRED = {"releases": list, "check": str, "class": str, "reason": str}
-OPTIONAL = {"part": str, "shows": str, "aborts": str, "timing": bool}
+OPTIONAL = {"part": str, "shows": str, "aborts": str, "timing": bool, "way_back": str}
 TOTAL = re.compile(r"^\d+ passed, (\d+) failed", re.M)
 # The failures of a script that does not use checks.py. The last form is an uncaught assertion in Node.js.
 PLAIN_FAILURE = re.compile(r"^(?:not ok|FAILED) +(.*)|^(AssertionError\b.*)", re.M)
@@ -54,6 +54,8 @@ def fault_of(test: str, entry: dict[str, Any], tests: Mapping[str, Collection[st
             return f"{key} is unknown, empty or of the wrong type"
     if entry["class"] not in CLASSES:
         return f"its class must be one of: {', '.join(CLASSES)}"
+    if (entry["class"] == "releases disagree") != ("way_back" in entry):
+        return 'way_back is required for the class "releases disagree", and only for that class'
     if not entry["check"].replace("{}", "").strip():
         return "it must name one check"
     for release in map(str, entry["releases"]):

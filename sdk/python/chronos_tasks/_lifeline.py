@@ -20,7 +20,6 @@ from ._jobs import to_json
 RECONNECT_MIN = 0.2
 RECONNECT_MAX = 5.0
 RETRY_AFTER_ERROR = 10.0  # The node or the cluster's feature level may be too old.
-RETRY_AFTER_REJECTION = 60.0  # A proxy is in between.
 KEEPALIVE = {"TCP_KEEPIDLE": 30, "TCP_KEEPINTVL": 10}
 
 
@@ -43,10 +42,9 @@ class Lifelines:
         delay = RECONNECT_MIN
         while True:
             try:
-                if await self._hold(node):
-                    delay = pause = RECONNECT_MIN
-                else:
-                    pause = RETRY_AFTER_REJECTION
+                if not await self._hold(node):
+                    return  # A proxy is in between. If this were repeated, its port would match by chance some day.
+                delay = pause = RECONNECT_MIN
             except ApiError as error:
                 log.debug("node %s does not support a lifeline: %s", node.authority, error)
                 pause = RETRY_AFTER_ERROR

@@ -10,8 +10,6 @@ const KEEPALIVE_MS = 30_000;
 const RECONNECT_MS_MAX = 5000;
 /** The delay after an error status, such as that of an older node. */
 const UNSUPPORTED_MS = 10_000;
-/** The delay after a node has declined, because a proxy is in between. */
-const DECLINED_MS = 60_000;
 
 export class Lifelines {
   private readonly sockets = new Set<Socket>();
@@ -42,6 +40,7 @@ export class Lifelines {
     const socket = pool.connect().unref();
     let parser: Parser | undefined = new Parser();
     let delayMs = 0;
+    let isDeclined = false; // A proxy is in between. If this were repeated, its port would match by chance some day.
     this.sockets.add(socket);
     socket.on('connect', () => {
       const body = JSON.stringify({ cursor: this.cursor, port: socket.localPort });
@@ -52,12 +51,12 @@ export class Lifelines {
         const response = parser?.push(data);
         if (!response) return;
         if (response.status !== 200) delayMs = UNSUPPORTED_MS;
-        else if (!(JSON.parse(response.body) as { accepted?: boolean }).accepted) delayMs = DECLINED_MS;
+        else isDeclined = !(JSON.parse(response.body) as { accepted?: boolean }).accepted;
       } catch {
         delayMs = UNSUPPORTED_MS; // The response is not from a node.
       }
       [parser, failures] = [undefined, 0];
-      if (delayMs) socket.destroy();
+      if (delayMs || isDeclined) socket.destroy();
       this.settle();
     });
     socket.on('error', () => undefined);
@@ -65,7 +64,7 @@ export class Lifelines {
       this.sockets.delete(socket);
       this.untried.delete(index);
       if (this.untried.size === 0) this.settle();
-      if (this.isStopped) return;
+      if (this.isStopped || isDeclined) return;
       delayMs ||= backoffMs(failures + 5, RECONNECT_MS_MAX);
       this.timers[index] = setTimeout(this.connect.bind(this, index, failures + 1), delayMs).unref();
     });

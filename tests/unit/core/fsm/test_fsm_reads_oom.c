@@ -416,6 +416,8 @@ static int codec_scenario(void *arg) {
     if (rc == 0)
         rc = job_id_parse("j11", &seq);
     if (rc == 0)
+        rc = job_id_parse_any("j11", &seq);
+    if (rc == 0)
         rc = numbers_begin(&(struct numbers_known){.greatest = 1},
                            (struct wall){.ms = NUMBERS_FIRST_MS + 1}, false, &seq);
     return rc;
