@@ -13,7 +13,7 @@ MUTANTS = [
      " || !fsm_is_preferred(w, j))", ")",
      {"says": "transitions after|must be"}),
     ("queue-rate-forgets-at-a-restart", "src/core/fsm/queues/queue_record.c",
-     "        q->rate.starts[i] = get_le32(rec->rate_parts.data + 4 * i);", "        q->rate.starts[i] = 0;",
+     "        q->rate.starts[i] = get_le32(rec.rate_parts.data + 4 * i);", "        q->rate.starts[i] = 0;",
      {"says": "transitions after|must be|assertion queues_match|after a reopen .*rate.starts differs",
       "else": ["test_fsm_queues"]}),
     ("queue-turn-not-taken", "src/core/fsm/queues/lines.c",

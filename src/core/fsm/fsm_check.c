@@ -5,17 +5,14 @@
  * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
-#include "core/fsm/access/access_internal.h"
 #include "core/fsm/cluster/cluster_internal.h"
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/replace_internal.h"
 #include "core/fsm/jobs/keys_internal.h"
-#include "core/fsm/calendars/calendars_shared.h"
-#include "core/fsm/notify/notices_internal.h"
 #include "core/fsm/queues/queues_internal.h"
-#include "core/fsm/secrets/secrets_internal.h"
+#include "core/fsm/record_kinds.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_shared.h"
 #include "base/array.h"
@@ -26,18 +23,9 @@ struct recount {
     uint64_t inputs; /* a checksum that the large inputs and their jobs must cancel out */
     fsm_u128 digest;
     uint64_t counts[JOB_STATE_COUNT];
-    uint64_t keys;
-    uint64_t bytes; /* of ended jobs */
-    uint64_t workers;
-    uint64_t nodes;
-    uint64_t queues, circuits;
-    uint64_t tokens, logins;
-    uint64_t notifiers, notices;
-    uint64_t secrets, secret_keys;
-    uint64_t calendars;
-    uint64_t audits;
-    uint64_t slot_records;
-    uint64_t *batches; /* owned; their numbers */
+    uint64_t records[UINT8_MAX + 1]; /* by the prefix of their kind */
+    uint64_t bytes;                  /* of ended jobs */
+    uint64_t *batches;               /* owned; their numbers */
     size_t batches_count, batches_cap;
     struct schedules_recount schedules;
 };
@@ -111,20 +99,31 @@ static void check_node_record(const struct fsm *f, uint64_t id, const struct rec
     ASSERT(n->removed == rec->removed);
 }
 
+static const struct record_kind *kind_of(uint8_t prefix) {
+    size_t i = 0;
+
+    while (i < record_kinds_count && record_kinds[i].prefix != prefix)
+        i++;
+    ASSERT(i < record_kinds_count);
+    return &record_kinds[i];
+}
+
 /* @hashed: key, 0x00, value. */
 static void count_record(const struct fsm *f, struct recount *c, struct slice key,
                          struct slice hashed) {
     struct slice value = slice_of(hashed.data + key.len + 1, hashed.len - key.len - 1);
+    const struct record_kind *kind = kind_of(key.data[0]);
     struct record_job job;
     struct record_worker worker;
     struct record_node node;
-    struct record_queue queue;
     size_t at;
     int r;
 
     if (key.data[0] == 'm' || key.data[0] == FSM_LOCAL_KEY)
         return;
     c->digest += store_digest(hashed);
+    c->records[kind->prefix] += key.len >= kind->counted_key_bytes_min;
+    ASSERT(!kind->match || kind->match(f, key, value));
     if (key.data[0] == 'j') {
         r = record_decode(&record_shape_job, value, &job, &at);
         ASSERT(r == 0);
@@ -140,8 +139,6 @@ static void count_record(const struct fsm *f, struct recount *c, struct slice ke
         ASSERT(r >= 0);
         if (job.batch.len > 0)
             c->batches[c->batches_count++] = get_be64(key.data + 1);
-    } else if (key.data[0] == BATCH_SLOTS_KEY) {
-        c->slot_records++;
     } else if (key.data[0] == LAST_INPUT_KEY) {
         ASSERT(value.len == LAST_INPUT_BYTES);
         for (size_t i = 0; i < value.len; i += sizeof(uint64_t))
@@ -152,56 +149,14 @@ static void count_record(const struct fsm *f, struct recount *c, struct slice ke
     } else if (key.data[0] == 'w') {
         r = record_decode(&record_shape_worker, value, &worker, &at);
         ASSERT(r == 0);
-        c->workers++;
         check_worker(f, slice_of(key.data + 1, key.len - 1), &worker);
     } else if (key.data[0] == 'n') {
         r = record_decode(&record_shape_node, value, &node, &at);
         ASSERT(r == 0);
-        c->nodes++;
         check_node_record(f, get_be64(key.data + 1), &node);
-    } else if (key.data[0] == 'q') {
-        r = record_decode(&record_shape_queue, value, &queue, &at);
-        ASSERT(r == 0);
-        c->queues++;
-        ASSERT(queues_match(f, slice_of(key.data + 1, key.len - 1), &queue));
-    } else if (key.data[0] == CIRCUITS_KEY) {
-        c->circuits++;
-        ASSERT(circuits_match(f, value));
-    } else if (key.data[0] == TOKENS_KEY) {
-        c->tokens += key.len > 1;
-        ASSERT(tokens_match(f, slice_of(key.data + 1, key.len - 1), value));
-    } else if (key.data[0] == LOGINS_KEY) {
-        c->logins++;
-        ASSERT(logins_match(f, key, value));
-    } else if (key.data[0] == 'o') {
-        c->notifiers += key.len == NOTIFIER_KEY_BYTES;
-        ASSERT(notifiers_match(f, key, value));
-    } else if (key.data[0] == SECRETS_KEY) {
-        c->secrets++;
-        ASSERT(secrets_match(f, slice_of(key.data + 1, key.len - 1), value));
-    } else if (key.data[0] == CALENDARS_KEY) {
-        c->calendars++;
-        ASSERT(calendars_match(f, slice_of(key.data + 1, key.len - 1), value));
-    } else if (key.data[0] == SECRET_KEYS_KEY) {
-        c->secret_keys++;
-        ASSERT(secret_keys_match(f, value));
-    } else if (key.data[0] == 'x') {
-        c->notices++;
-        ASSERT(notices_match(f, key));
-    } else if (key.data[0] == NOTICE_SUBJECTS_KEY) {
-        ASSERT(notice_subjects_match(f, key, value));
-    } else if (key.data[0] == 'a') {
-        c->audits++;
-        ASSERT(key.len == RECORD_AUDIT_KEY_BYTES);
-        ASSERT(get_be64(key.data + 1) > f->audit.removed);
-        ASSERT(get_be64(key.data + 1) <= f->audit.last);
     } else if (key.data[0] == 's' || key.data[0] == 'i' || key.data[0] == 't' ||
                key.data[0] == REVISIONS_KEY) {
         schedules_check_record(f, &c->schedules, key, value);
-    } else if (key.data[0] != 'p' && key.data[0] != ALARMS_KEY) {
-        /* Nothing is derived from join tokens or raised alarms. */
-        ASSERT(key.data[0] == 'k');
-        c->keys++;
     }
 }
 
@@ -331,26 +286,17 @@ void fsm_check_invariants(struct fsm *f) {
     recount_all(f, &c);
     ASSERT(c.digest == f->digest);
     ASSERT(memcmp(c.counts, f->counts, sizeof(c.counts)) == 0);
-    ASSERT(c.keys == f->keys_count);
-    ASSERT(c.keys == f->keys.tables[0].count + f->keys.tables[1].count);
+    for (const struct record_kind *k = record_kinds; k < record_kinds + record_kinds_count; k++) {
+        ASSERT(kind_of(k->prefix) == k); /* no two kinds share a prefix */
+        ASSERT(!k->count || k->count(f) == c.records[k->prefix]);
+    }
+    ASSERT(f->keys_count == f->keys.tables[0].count + f->keys.tables[1].count);
     ASSERT(c.inputs == 0);
     for (size_t i = 0; i < c.batches_count; i++)
-        c.slot_records -= batch_check(f, c.batches[i]);
+        c.records[BATCH_SLOTS_KEY] -= batch_check(f, c.batches[i]);
     free(c.batches);
-    ASSERT(c.slot_records == 0);
-    ASSERT(f->feature_level >= FSM_KEYS_LEVEL || c.keys <= f->options.idempotency_max);
-    ASSERT(c.workers == f->workers.count);
-    ASSERT(c.nodes == f->nodes_count);
-    ASSERT(c.queues == f->queues_kept_count);
-    ASSERT(c.circuits == f->circuits.count);
-    ASSERT(c.tokens == f->tokens.by_id.count);
-    ASSERT(c.logins == f->logins.rules.count + f->logins.sessions.count);
-    ASSERT(c.notifiers == f->notify.count);
-    ASSERT(c.secrets == f->secrets.by_name.count);
-    ASSERT(c.secret_keys == f->secrets.keys_count);
-    ASSERT(c.calendars == f->calendars.count);
-    ASSERT(c.notices == notices_count(f));
-    ASSERT(c.audits == f->audit.last - f->audit.removed);
+    ASSERT(c.records[BATCH_SLOTS_KEY] == 0);
+    ASSERT(f->feature_level >= FSM_KEYS_LEVEL || f->keys_count <= f->options.idempotency_max);
     ASSERT(lines_check(f) + f->held == f->counts[S_PENDING]);
     tally_check(f);
     check_workers(f);

@@ -12,9 +12,8 @@
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/calendars/calendars_shared.h"
-#include "core/fsm/notify/notices_internal.h"
 #include "core/fsm/queues/queues_internal.h"
-#include "core/fsm/secrets/secrets_internal.h"
+#include "core/fsm/record_kinds.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_internal.h"
 #include "base/array.h"
@@ -31,6 +30,7 @@ struct loader {
     struct fsm *f;
     struct kv_iter *it;
     struct errtext *err;
+    const struct record_kind *kind; /* for load_by_kind() */
     uint64_t first_active_seq;
     uint64_t expected_keys;
     uint64_t expected_schedules;
@@ -258,71 +258,13 @@ static int load_worker(struct loader *l, struct slice key, struct slice value) {
     return r < 0 ? r : workers_set_abilities(w, rec.abilities);
 }
 
-static int load_queue(struct loader *l, struct slice key, struct slice value) {
-    struct record_queue rec;
-    size_t at = 0;
-    int r;
+static int load_by_kind(struct loader *l, struct slice key, struct slice value) {
+    int r = l->kind->load(l->f, key, value);
 
-    ASSERT(key.data[0] == 'q');
-    if (record_decode(&record_shape_queue, value, &rec, &at) < 0)
-        return corrupt(l, "a queue's record is malformed at byte", at);
-    r = queues_load(l->f, slice_of(key.data + 1, key.len - 1), &rec);
-    return r == ERR_CORRUPT
-               ? corrupt(l, "invalid fields in a queue's record; name bytes", key.len - 1)
-               : r;
-}
-
-static int load_circuit(struct loader *l, struct slice key, struct slice value) {
-    int r = circuits_load(l->f, key, value);
-
-    return r == ERR_CORRUPT ? corrupt(l, "invalid fields in a circuit's record; key bytes", key.len)
-                            : r;
-}
-
-static int load_access(struct loader *l, struct slice key, struct slice value) {
-    int r = tokens_load(l->f, slice_of(key.data + 1, key.len - 1), value);
-
-    return r == ERR_CORRUPT
-               ? corrupt(l, "invalid fields in a token's record; id bytes", key.len - 1)
-               : r;
-}
-
-static int load_login(struct loader *l, struct slice key, struct slice value) {
-    int r = logins_load(l->f, key, value);
-
-    return r == ERR_CORRUPT
-               ? corrupt(l, "invalid fields in a login rule or a session; key bytes", key.len)
-               : r;
-}
-
-static int load_calendar(struct loader *l, struct slice key, struct slice value) {
-    int r = calendars_load(l->f, slice_of(key.data + 1, key.len - 1), value);
-
-    return r == ERR_CORRUPT ? corrupt(l, "invalid fields in a calendar's record; bytes", value.len)
-                            : r;
-}
-
-static int load_secret_key(struct loader *l, struct slice key, struct slice value) {
-    int r = secret_keys_load(l->f, key, value);
-
-    return r == ERR_CORRUPT ? corrupt(l, "invalid fields in a data key's record; bytes", value.len)
-                            : r;
-}
-
-static int load_secret(struct loader *l, struct slice key, struct slice value) {
-    int r = secrets_load(l->f, slice_of(key.data + 1, key.len - 1), value);
-
-    return r == ERR_CORRUPT
-               ? corrupt(l, "invalid fields in a secret's record; name bytes", key.len - 1)
-               : r;
-}
-
-static int load_notify(struct loader *l, struct slice key, struct slice value) {
-    int r = notifiers_load(l->f, key, value);
-
-    return r == ERR_CORRUPT
-               ? corrupt(l, "invalid fields in a notifier's record; key bytes", key.len)
-               : r;
+    if (r == ERR_CORRUPT)
+        errtext_set(l->err, "state store: the record of %s is invalid; key bytes (%zu)",
+                    l->kind->noun, key.len);
+    return r;
 }
 
 static int load_job(struct loader *l, struct slice key, struct slice value) {
@@ -587,22 +529,9 @@ static int load_all(struct loader *l) {
         r = scan_prefix(l, slice_of("n", 1), load_node);
     if (r == 0)
         r = scan_prefix(l, slice_of("w", 1), load_worker);
-    if (r == 0)
-        r = scan_prefix(l, slice_of("q", 1), load_queue);
-    if (r == 0)
-        r = scan_prefix(l, slice_of("c", 1), load_circuit);
-    if (r == 0)
-        r = scan_prefix(l, slice_of("u", 1), load_access);
-    if (r == 0)
-        r = scan_prefix(l, slice_of("U", 1), load_login);
-    if (r == 0)
-        r = scan_prefix(l, slice_of("e", 1), load_secret_key);
-    if (r == 0)
-        r = scan_prefix(l, slice_of("v", 1), load_secret);
-    if (r == 0)
-        r = scan_prefix(l, slice_of("C", 1), load_calendar);
-    if (r == 0)
-        r = scan_prefix(l, slice_of("o", 1), load_notify);
+    for (l->kind = record_kinds; r == 0 && l->kind < record_kinds + record_kinds_count; l->kind++)
+        if (l->kind->load)
+            r = scan_prefix(l, slice_of(&l->kind->prefix, 1), load_by_kind);
     if (r == 0)
         r = load_jobs(l);
     backlogs_loaded(f);

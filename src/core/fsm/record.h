@@ -126,6 +126,11 @@ static inline struct slice record_name_key(char prefix, struct slice name,
     return slice_of(out, 1 + name.len);
 }
 
+/* Returns the name in a key that record_name_key() has built. */
+static inline struct slice record_key_name(struct slice key) {
+    return slice_of(key.data + 1, key.len - 1);
+}
+
 /* Returns the steady time of the job's submit or, for a replacement, of the first replaced job. */
 static inline int64_t record_job_first_submit_ms(const struct record_job *rec) {
     return rec->replaces > 0 ? rec->first_submit_ms : rec->created_at_ms - rec->created_steps_ms;

@@ -13,9 +13,9 @@ int tokens_put(struct fsm *f, const struct record_token *rec) _must_check_;
 int tokens_set_access(struct fsm *f, enum fsm_access access) _must_check_;
 void tokens_free_all(struct fsm *f);
 /* Loads one record for fsm_open. Returns 0, ERR_CORRUPT or -ENOMEM. */
-int tokens_load(struct fsm *f, struct slice id, struct slice value) _must_check_;
+int tokens_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
 /* Returns true if the state in memory matches the record. */
-bool tokens_match(const struct fsm *f, struct slice id, struct slice value);
+bool tokens_match(const struct fsm *f, struct slice key, struct slice value);
 
 /* Builds a token from @rec in one allocation. Returns NULL if out of memory. */
 struct fsm_token *tokens_new(const struct record_token *rec);

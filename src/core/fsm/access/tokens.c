@@ -213,7 +213,8 @@ static bool decode(struct slice id, struct slice value, struct record_token *ret
            ret->id.len == id.len && memcmp(ret->id.data, id.data, id.len) == 0;
 }
 
-int tokens_load(struct fsm *f, struct slice id, struct slice value) {
+int tokens_load(struct fsm *f, struct slice key, struct slice value) {
+    const struct slice id = record_key_name(key);
     struct record_access access;
     struct record_token rec;
     size_t at;
@@ -231,7 +232,8 @@ static bool same(const char *text, struct slice s) {
     return strlen(text) == s.len && (s.len == 0 || memcmp(text, s.data, s.len) == 0);
 }
 
-bool tokens_match(const struct fsm *f, struct slice id, struct slice value) {
+bool tokens_match(const struct fsm *f, struct slice key, struct slice value) {
+    const struct slice id = record_key_name(key);
     const struct fsm_token *t = fsm_token_find(f, id);
     struct record_access access;
     struct record_token rec;

@@ -141,7 +141,8 @@ void calendars_free_all(struct fsm *f) {
         forget(&f->calendars, f->calendars.count - 1);
 }
 
-int calendars_load(struct fsm *f, struct slice name, struct slice value) {
+int calendars_load(struct fsm *f, struct slice key, struct slice value) {
+    const struct slice name = record_key_name(key);
     struct record_calendar rec;
     size_t at;
 
@@ -149,7 +150,8 @@ int calendars_load(struct fsm *f, struct slice name, struct slice value) {
                                                                        : remember(f, name, &rec);
 }
 
-bool calendars_match(const struct fsm *f, struct slice name, struct slice value) {
+bool calendars_match(const struct fsm *f, struct slice key, struct slice value) {
+    const struct slice name = record_key_name(key);
     const struct calendar *c = calendars_find(&f->calendars, name);
     struct record_calendar rec;
     size_t at;

@@ -16,7 +16,7 @@ void calendars_count_user(struct fsm *f, const struct record_schedule *rec, bool
 int calendars_step_clock(struct fsm *f, int64_t now_ms) _must_check_;
 
 /* Adds a stored calendar to memory. Returns 0, ERR_CORRUPT or -ENOMEM. */
-int calendars_load(struct fsm *f, struct slice name, struct slice value) _must_check_;
+int calendars_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
 /* Returns true if memory agrees with the stored calendar. */
-bool calendars_match(const struct fsm *f, struct slice name, struct slice value);
+bool calendars_match(const struct fsm *f, struct slice key, struct slice value);
 void calendars_free_all(struct fsm *f);

@@ -127,6 +127,6 @@ int notifiers_load(struct fsm *f, struct slice key, struct slice value) _must_ch
  * notice_subjects_match() checks the same for the notice that the subject record @value refers to.
  * notices_count() returns the number of queued notices. */
 bool notifiers_match(const struct fsm *f, struct slice key, struct slice value);
-bool notices_match(const struct fsm *f, struct slice key);
+bool notices_match(const struct fsm *f, struct slice key, struct slice value);
 bool notice_subjects_match(const struct fsm *f, struct slice key, struct slice value);
 uint64_t notices_count(const struct fsm *f);

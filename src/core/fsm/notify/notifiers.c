@@ -236,7 +236,7 @@ bool notifiers_match(const struct fsm *f, struct slice key, struct slice value) 
            want.only_named == n->only_named;
 }
 
-bool notices_match(const struct fsm *f, struct slice key) {
+bool notices_match(const struct fsm *f, struct slice key, _unused_ struct slice value) {
     const struct fsm_notifier *n =
         key.len == NOTICE_KEY_BYTES ? notifiers_by_number(f, get_be64(key.data + 1)) : NULL;
 

@@ -145,7 +145,7 @@ int circuits_load(struct fsm *f, struct slice key, struct slice value) {
     return 0;
 }
 
-bool circuits_match(const struct fsm *f, struct slice value) {
+bool circuits_match(const struct fsm *f, _unused_ struct slice key, struct slice value) {
     struct record_circuit rec, own;
     const struct order_node *n;
     size_t at;

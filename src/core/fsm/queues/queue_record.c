@@ -95,39 +95,50 @@ void queue_unkeep(struct fsm *f, struct fsm_queue *q) {
     f->queues_kept_count--;
 }
 
-int queues_load(struct fsm *f, struct slice name, const struct record_queue *rec) {
-    struct fsm_queue_limits l = queue_limits_of(rec);
+int queues_load(struct fsm *f, struct slice key, struct slice value) {
+    const struct slice name = record_key_name(key);
+    struct fsm_queue_limits l;
+    struct record_queue rec;
     struct fsm_queue *q;
+    size_t at;
 
+    if (record_decode(&record_shape_queue, value, &rec, &at) < 0)
+        return ERR_CORRUPT;
+    l = queue_limits_of(&rec);
     if (name.len == 0 || name.len > FSM_QUEUE_BYTES_MAX || memchr(name.data, 0, name.len) ||
-        !queue_limits_ok(&l) || !queue_limits_any(&l) || rec->rate_part < 0 ||
-        !fsm_notify_rule_ok(rec->notify) ||
-        rec->rate_parts.len != (l.rate_starts > 0 ? 4 * FSM_QUEUE_RATE_SLOTS : 0))
+        !queue_limits_ok(&l) || !queue_limits_any(&l) || rec.rate_part < 0 ||
+        !fsm_notify_rule_ok(rec.notify) ||
+        rec.rate_parts.len != (l.rate_starts > 0 ? 4 * FSM_QUEUE_RATE_SLOTS : 0))
         return ERR_CORRUPT;
     q = queues_of(f, name);
     if (!q)
         return -ENOMEM;
     q->limits = l;
-    q->rate.slot = rec->rate_part;
-    for (size_t i = 0; i < rec->rate_parts.len / 4; i++)
-        q->rate.starts[i] = get_le32(rec->rate_parts.data + 4 * i);
+    q->rate.slot = rec.rate_part;
+    for (size_t i = 0; i < rec.rate_parts.len / 4; i++)
+        q->rate.starts[i] = get_le32(rec.rate_parts.data + 4 * i);
     q->ended = (struct fsm_queue_ended){
-        .counted_index = rec->counted_index, .jobs = rec->ended, .bytes = rec->ended_bytes};
+        .counted_index = rec.counted_index, .jobs = rec.ended, .bytes = rec.ended_bytes};
     retention_learn_queue(f, &l);
     queue_keep(f, q);
     return 0;
 }
 
-bool queues_match(const struct fsm *f, struct slice name, const struct record_queue *rec) {
-    const struct fsm_queue *q = bytesmap_get(&f->queues, name);
-    struct fsm_queue_limits l = queue_limits_of(rec);
+bool queues_match(const struct fsm *f, struct slice key, struct slice value) {
+    const struct fsm_queue *q = bytesmap_get(&f->queues, record_key_name(key));
+    struct fsm_queue_limits l;
+    struct record_queue rec;
+    size_t at;
 
-    if (!q || !q->kept || rec->rate_part != (l.rate_starts > 0 ? q->rate.slot : 0) ||
-        rec->counted_index != q->ended.counted_index || rec->ended != q->ended.jobs ||
-        rec->ended_bytes != q->ended.bytes)
+    if (record_decode(&record_shape_queue, value, &rec, &at) < 0)
         return false;
-    for (size_t i = 0; i < rec->rate_parts.len / 4; i++)
-        if (q->rate.starts[i] != get_le32(rec->rate_parts.data + 4 * i))
+    l = queue_limits_of(&rec);
+    if (!q || !q->kept || rec.rate_part != (l.rate_starts > 0 ? q->rate.slot : 0) ||
+        rec.counted_index != q->ended.counted_index || rec.ended != q->ended.jobs ||
+        rec.ended_bytes != q->ended.bytes)
+        return false;
+    for (size_t i = 0; i < rec.rate_parts.len / 4; i++)
+        if (q->rate.starts[i] != get_le32(rec.rate_parts.data + 4 * i))
             return false;
     return l.max_running == q->limits.max_running &&
            l.max_running_per_key == q->limits.max_running_per_key && l.fair == q->limits.fair &&

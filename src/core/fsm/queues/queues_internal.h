@@ -12,7 +12,7 @@ int circuits_reset(struct fsm *f, const struct fsm_queue *q) _must_check_;
 /* Loads a record for fsm_open, after the queues and before the jobs. Returns 0, ERR_CORRUPT or
  * -ENOMEM. */
 int circuits_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
-bool circuits_match(const struct fsm *f, struct slice value);
+bool circuits_match(const struct fsm *f, struct slice key, struct slice value);
 
 /* ---- queues.c -------------------- */
 
@@ -52,8 +52,8 @@ int queue_record_put(struct fsm *f, const struct fsm_queue *q, struct record_que
 void queue_keep(struct fsm *f, struct fsm_queue *q);
 void queue_unkeep(struct fsm *f, struct fsm_queue *q);
 /* Loads a queue's record for fsm_open. Returns 0, ERR_CORRUPT or -ENOMEM. */
-int queues_load(struct fsm *f, struct slice name, const struct record_queue *rec) _must_check_;
-bool queues_match(const struct fsm *f, struct slice name, const struct record_queue *rec);
+int queues_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
+bool queues_match(const struct fsm *f, struct slice key, struct slice value);
 
 /* ---- lines.c -------------------- */
 

@@ -96,7 +96,7 @@ int secret_keys_load(struct fsm *f, struct slice key, struct slice value) {
     return remember(f, &rec);
 }
 
-bool secret_keys_match(const struct fsm *f, struct slice value) {
+bool secret_keys_match(const struct fsm *f, _unused_ struct slice key, struct slice value) {
     const struct fsm_secret_key *k;
     struct record_secret_key rec;
     size_t at;

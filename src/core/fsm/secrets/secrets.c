@@ -218,13 +218,15 @@ static bool decode(const struct fsm *f, struct slice name, struct slice value,
            secrets_record_ok(name, ret) && fsm_secret_key_find(f, fsm_sealed_key_id(ret->sealed));
 }
 
-int secrets_load(struct fsm *f, struct slice name, struct slice value) {
+int secrets_load(struct fsm *f, struct slice key, struct slice value) {
+    const struct slice name = record_key_name(key);
     struct record_secret rec;
 
     return decode(f, name, value, &rec) ? remember(f, name, &rec) : ERR_CORRUPT;
 }
 
-bool secrets_match(const struct fsm *f, struct slice name, struct slice value) {
+bool secrets_match(const struct fsm *f, struct slice key, struct slice value) {
+    const struct slice name = record_key_name(key);
     const struct fsm_secret *s = fsm_secret_find(f, name);
     struct record_secret rec;
 

@@ -15,14 +15,14 @@ int secrets_read(struct fsm *f, const struct fsm_secret *s, struct record_secret
 int secrets_put(struct fsm *f, struct slice name, const struct record_secret *rec) _must_check_;
 int secrets_delete(struct fsm *f, struct slice name) _must_check_;
 /* Loads one record for fsm_open. Returns 0, ERR_CORRUPT or -ENOMEM. */
-int secrets_load(struct fsm *f, struct slice name, struct slice value) _must_check_;
+int secrets_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
 /* Returns true if the state in memory matches the record. */
-bool secrets_match(const struct fsm *f, struct slice name, struct slice value);
+bool secrets_match(const struct fsm *f, struct slice key, struct slice value);
 void secrets_free_all(struct fsm *f);
 
 /* ---- secret_keys.c -------------------- */
 
 /* Loads one record for fsm_open, oldest first. Returns 0, ERR_CORRUPT or -ENOMEM. */
 int secret_keys_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
-bool secret_keys_match(const struct fsm *f, struct slice value);
+bool secret_keys_match(const struct fsm *f, struct slice key, struct slice value);
 void secret_keys_free_all(struct fsm *f);
