@@ -31,6 +31,7 @@ OUTPUTS: dict[str, Callable[[Schema], str]] = {
     "route_table.h": methods.route_table,
     "call_rule_table.h": methods.call_rules,
     "spec_option_tables.h": spec_options.tables,
+    "cli_names.h": spec_options.cli_names,
     "label_names.h": labels.declarations,
     "label_functions.h": labels.functions,
     "openapi.json": openapi.document,

@@ -84,6 +84,12 @@ def handlers(schema: Schema) -> str:
     return c.header("".join(sorted(lines)))
 
 
+def consistency_offset(method: Method) -> str:
+    if "barrier" in method.tags and any(field.name == "consistency" for field in method.input.fields):
+        return f"offsetof({c.struct_type(method.input.full_name)}, consistency)"
+    return ""
+
+
 def method_row(method: Method) -> str:
     size, _, long_field = method.tag("max_request").partition(" ")
     if size and not long_field:
@@ -95,6 +101,7 @@ def method_row(method: Method) -> str:
         scope=scope(method), level=method.level,
         rules="" if method.client_streaming else "&" + rules_name(method.input),
         kind="RPC_" + kind, on_call=handler(method),
+        barrier="barrier" in method.tags, consistency_offset=consistency_offset(method),
         or_run="or_run" in method.tags, while_stopping="while_stopping" in method.tags,
         without_contact="without_quorum" in method.tags,
         request_bytes_max=size and quantity(method, "max_request", size).value, long_field=c.string(long_field))
@@ -105,13 +112,21 @@ def method_table(schema: Schema) -> str:
                     c.array("const struct api_method api_methods[]", [method_row(method) for method in schema.methods]))
 
 
+def filter_field(schema: Schema, method: Method) -> str:
+    """Returns the value of @filter. A write with pages changes all objects that match, so it must have one."""
+    names = [field.name for message in schema.reachable([method.input]) for field in message.fields]
+    if "write" in method.tags and "page_token" in names and "filter" not in method.tags:
+        method.fail("a write with a page_token needs @filter")
+    return method.choice("filter", ["*", *names]) if "filter" in method.tags else ""
+
+
 def route_table(schema: Schema) -> str:
     """The first matching row wins, so a literal path precedes a path with a parameter in the same place."""
     ordered = sorted(routes(schema), key=lambda route: (len(route.parameters), VERBS.index(route.verb)))
     rows = [c.initializer(verb=c.string(r.verb), path=c.string(r.path), service=service_descriptor(r.method),
                           method=c.string(r.method.name), content=c.string(r.method.tag("content")),
                           resume=c.string(r.method.tag("resume")), is_login=r.name == "Login",
-                          is_logout=r.name == "Logout",
+                          is_logout=r.name == "Logout", filter=c.string(filter_field(schema, r.method)),
                           get_by_name=r.method.server_streaming or r.method.package == HEALTH)
             for r in ordered]
     return c.header(c.includes({r.method.file for r in ordered}), c.array("const struct route routes[]", rows))

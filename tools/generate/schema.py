@@ -17,11 +17,11 @@ INTERNAL = "chronos.internal.v1."
 # The annotations that each kind of declaration accepts. Those after the bar take no value.
 ANNOTATIONS = {
     "service": "verify |",
-    "method": "write role scope level http resume content verify max_request label | "
-              "read or_run while_stopping without_quorum",
+    "method": "write role scope level http resume content verify max_request label filter | "
+              "read barrier or_run while_stopping without_quorum",
     "message": "max_bytes | checked_separately defaults_not_stored",
     "field": "default initial min max allow max_bytes max_key_bytes max_items chars like level since option "
-             "schedule_option option_type option_choices option_unset yaml label not_for | json required "
+             "schedule_option option_type option_choices option_unset yaml label not_for cli_name | json required "
              "checked_separately submit_only not_in_files reject_empty_option reject_zero_option option_has_no_default",
     "command": "level summary apply | check",
     "value": "label because command target severity option_word |",

@@ -159,3 +159,16 @@ def tables(schema: Schema) -> str:
     names = [c.array(f"const char *const {choices_name(enum)}[]",
                      [*map(c.string, words(enum)[first_choice(enum):]), "NULL"]) for enum in enums.values()]
     return c.header(*names, *parts)
+
+
+def cli_names(schema: Schema) -> str:
+    """Returns the tables with which src/cli/call/failure.c finds the user's name for a field."""
+    found = [(m, field) for m in schema.package(PUBLIC) for field in m.fields if "cli_name" in field.tags]
+    owners = {name: schema.messages[PUBLIC + spec] for name, spec in TABLES.items()}
+    return c.header(
+        c.includes({message.file for message in [*owners.values(), *(m for m, _ in found)]}),
+        c.array("static const struct cli_name cli_names[]",
+                [f"{{{c.descriptor(m.full_name)}, {field.number}, {c.string(field.tag('cli_name'))}}}"
+                 for m, field in found]),
+        c.array("static const struct message_table message_tables[]",
+                [f"{{{c.descriptor(m.full_name)}, &{name}_table}}" for name, m in owners.items()]))

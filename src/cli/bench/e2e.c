@@ -10,6 +10,7 @@
 #include "base/map.h"
 #include "lib/codec/wire.h"
 
+#include "chronos/generated/field_numbers.h"
 #include "chronos/v1/job.pb-c.h"
 
 #include <inttypes.h>
@@ -153,15 +154,14 @@ static void on_accepted(struct e2e *e, struct slice id, uint64_t start_ns) {
         note_failure(e, "could not record a job id: duplicate, too long, or out of memory", "");
 }
 
-/* One SubmitJobResult: code = 1, message = 2, job_id = 3. */
 static bool read_result(struct e2e *e, struct slice result, uint64_t start_ns) {
     struct wire_reader w = wire_reader_of(result);
     struct wire_field f;
 
     while (wire_next(&w, &f) == 0) {
-        if (f.number == 1 && f.value != 0)
+        if (f.number == FIELD_SUBMIT_JOB_RESULT_CODE && f.value != 0)
             return false;
-        if (f.number == 3 && f.type == WIRE_LEN) {
+        if (f.number == FIELD_SUBMIT_JOB_RESULT_JOB_ID && f.type == WIRE_LEN) {
             on_accepted(e, f.bytes, start_ns);
             return true;
         }
@@ -175,7 +175,8 @@ static void read_results(struct e2e *e, struct slice reply, uint64_t start_ns) {
     uint32_t accepted = 0;
 
     while (wire_next(&w, &f) == 0) {
-        if (f.number == 1 && f.type == WIRE_LEN && read_result(e, f.bytes, start_ns))
+        if (f.number == FIELD_SUBMIT_JOBS_RESPONSE_RESULTS && f.type == WIRE_LEN &&
+            read_result(e, f.bytes, start_ns))
             accepted++;
     }
     if (accepted == e->spec->batch)
@@ -264,16 +265,15 @@ static void on_end_of_job(struct e2e *e, struct slice id, uint64_t to, uint64_t 
     e->strangers++;
 }
 
-/* One JobEvent: job_id = 2, to = 4. */
 static void read_event(struct e2e *e, struct slice event, uint64_t now) {
     struct wire_reader w = wire_reader_of(event);
     struct slice id = {0};
     struct wire_field f;
 
     while (wire_next(&w, &f) == 0) {
-        if (f.number == 2 && f.type == WIRE_LEN)
+        if (f.number == FIELD_JOB_EVENT_JOB_ID && f.type == WIRE_LEN)
             id = f.bytes;
-        if (f.number != 4)
+        if (f.number != FIELD_JOB_EVENT_TO)
             continue;
         if (f.value >= CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && id.len > 0)
             on_end_of_job(e, id, f.value, now);
@@ -290,7 +290,7 @@ static void on_watch_message(void *arg, struct rpc_stream *s, struct slice messa
     (void) s;
     e->watching = true;
     while (wire_next(&w, &f) == 0) {
-        if (f.number == 2 && f.type == WIRE_LEN)
+        if (f.number == FIELD_WATCH_JOBS_RESPONSE_EVENTS && f.type == WIRE_LEN)
             read_event(e, f.bytes, now);
     }
     fill_window(e);

@@ -7,6 +7,8 @@
 #include "cli/bench/requests.h"
 #include "lib/codec/wire.h"
 
+#include "chronos/generated/field_numbers.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -83,12 +85,13 @@ static uint32_t count_refused(struct load *l, struct slice reply) {
     while (wire_next(&w, &f) == 0) {
         struct wire_reader inner;
 
-        if (f.number != 1 || f.type != WIRE_LEN)
+        if (f.number != FIELD_SUBMIT_JOBS_RESPONSE_RESULTS || f.type != WIRE_LEN)
             continue;
         results++;
         inner = wire_reader_of(f.bytes);
         /* code = 1 comes first when it is not 0, and is left out when it is. */
-        if (wire_next(&inner, &in) == 0 && in.number == 1 && in.value != 0)
+        if (wire_next(&inner, &in) == 0 && in.number == FIELD_SUBMIT_JOB_RESULT_CODE &&
+            in.value != 0)
             bad++;
     }
     return bad + (results < l->spec->batch ? l->spec->batch - results : 0);

@@ -4,6 +4,8 @@
 #include "lib/codec/wire.h"
 #include "cli/bench/requests.h"
 
+#include "chronos/generated/field_numbers.h"
+
 #include <stdlib.h>
 
 #define JOBS 10000U
@@ -16,7 +18,6 @@ struct read_load {
     size_t count;
 };
 
-/* SubmitJobsResponse: results = 1 of SubmitJobResult: job_id = 3. */
 static void add_ids(struct read_load *r, struct slice reply) {
     struct wire_reader w = wire_reader_of(reply);
     struct wire_field f, in;
@@ -24,11 +25,12 @@ static void add_ids(struct read_load *r, struct slice reply) {
     while (wire_next(&w, &f) == 0) {
         struct wire_reader inner;
 
-        if (f.number != 1 || f.type != WIRE_LEN)
+        if (f.number != FIELD_SUBMIT_JOBS_RESPONSE_RESULTS || f.type != WIRE_LEN)
             continue;
         inner = wire_reader_of(f.bytes);
         while (wire_next(&inner, &in) == 0) {
-            if (in.number == 3 && in.type == WIRE_LEN && r->count < JOBS)
+            if (in.number == FIELD_SUBMIT_JOB_RESULT_JOB_ID && in.type == WIRE_LEN &&
+                r->count < JOBS)
                 r->requests[r->count++] = request_get_job(in.bytes);
         }
     }

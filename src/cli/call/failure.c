@@ -17,45 +17,25 @@
 
 /* The place of a field in a request, and the way in which the user has set it. */
 struct origin {
-    const struct field_table *table; /* may be NULL */
+    const ProtobufCMessageDescriptor *message; /* has the field */
+    const struct field_table *table;           /* may be NULL */
     bool in_schedule, in_file;
 };
 
-/* Fields that have no row in a table. */
-static const struct {
-    const char *path, *option, *key;
-} other_fields[] = {
-    {"command", "the command", "command"},
-    {"shell", "--shell", "shell"},
-    {"task.input", "--input", "input"},
-    {"task", "--task", "task"},
-    {"steps", "steps", "steps"},
-    {"run_if_cancelled", "run_if_cancelled", "run_if_cancelled"},
-    {"for_each", "for_each", "for_each"},
-    {"batch", "--batch", NULL},
-    {"idempotency_key", "--idempotency-key", NULL},
-    {"args", "the arguments", NULL},
-    {"from_ms", "--from", NULL},
-    {"until_ms", "--until", NULL},
-    {"from", "--from", NULL},
-    {"attempt", "--attempt", NULL},
-    {"reason", "--reason", NULL},
-    {"env", "--env", NULL},
-    {"params", "--param", NULL},
-    {"labels", "--label", NULL},
-    {"queue", "--queue", NULL},
-    {"queues", "--queue", NULL},
-    {"states", "--state", NULL},
-    {"ttl_ms", "--ttl", NULL},
-    {"uses", "--uses", NULL},
-    {"claims", "--claim", NULL},
-    {"issuer", "--issuer", NULL},
-    {"audience", "--audience", NULL},
-    {"to", "--to", NULL},
-    {"client_address", "--client", NULL},
-    {"secret", "--secret-file", NULL},
-    {"after_index", "--after", NULL},
+/* A field with the annotation @cli_name. */
+struct cli_name {
+    const ProtobufCMessageDescriptor *message;
+    uint32_t number;
+    const char *name;
 };
+
+/* A message whose fields have options. */
+struct message_table {
+    const ProtobufCMessageDescriptor *message;
+    const struct field_table *table;
+};
+
+#include "chronos/generated/cli_names.h"
 
 /* Phrases that are written for callers of the API, and their replacements. */
 static const char *const api_phrases[][2] = {
@@ -79,31 +59,63 @@ static bool is_within(const char *path, const char *field) {
     return skip(&path, field) && strchr(".[:", path[0]);
 }
 
-/* Skips the components of *io that lead to the fields of one table, and returns that table. */
-static struct origin origin_of(const char *request, const char **io, bool in_file) {
-    struct origin o = {.in_file = in_file};
+/* Returns the field of @message at the start of @path, or NULL. @message may be NULL. */
+static const ProtobufCFieldDescriptor *field_at(const ProtobufCMessageDescriptor *message,
+                                                const char *path) {
+    char name[64];
 
-    if (skip(io, "spec.")) {
-        o.in_schedule = strstr(request, "Schedule") != NULL;
-        if (skip(io, "steps[")) {
-            *io += strspn(*io, DIGITS "].");
-            o.in_file = true; /* steps have no options */
-        }
-        o.table = !o.in_schedule || skip(io, "job.") ? &schedule_job_table : &schedule_table;
-    } else if (skip(io, "settings.")) {
-        o.table = &queue_table;
-    } else if (strcmp(request, "SetRetentionRequest") == 0) {
-        o.table = &retention_table;
-    } else if (strcmp(request, "SetNotifyRuleRequest") == 0) {
-        o.table = &notify_rule_table;
-    } else if (strcmp(request, "CreateTokenRequest") == 0 || skip(io, "grant.")) {
-        o.table = &token_table;
+    (void) snprintf(name, sizeof(name), "%.*s", (int) strcspn(path, ".[:"), path);
+    return message ? protobuf_c_message_descriptor_get_field_by_name(message, name) : NULL;
+}
+
+/* Returns the type of @f if it is a message, and otherwise NULL. @f may be NULL. */
+static const ProtobufCMessageDescriptor *message_in(const ProtobufCFieldDescriptor *f) {
+    return f && f->type == PROTOBUF_C_TYPE_MESSAGE ? f->descriptor : NULL;
+}
+
+/* Returns the @cli_name of the field @f of @message, or NULL. @f may be NULL. */
+static const char *cli_name_of(const ProtobufCMessageDescriptor *message,
+                               const ProtobufCFieldDescriptor *f) {
+    for (size_t i = 0; f && i < ARRAY_LEN(cli_names); i++)
+        if (cli_names[i].message == message && cli_names[i].number == f->id)
+            return cli_names[i].name;
+    return NULL;
+}
+
+static const struct field_table *table_of(const ProtobufCMessageDescriptor *message) {
+    for (size_t i = 0; i < ARRAY_LEN(message_tables); i++)
+        if (message_tables[i].message == message)
+            return message_tables[i].table;
+    return NULL;
+}
+
+/* Skips the components of *io that lead to the fields of one table, and returns that table. */
+static struct origin origin_of(const ProtobufCMessageDescriptor *request, const char **io,
+                               bool in_file) {
+    struct origin o = {.message = request, .table = table_of(request), .in_file = in_file};
+
+    while (true) {
+        const ProtobufCMessageDescriptor *inner = message_in(field_at(o.message, *io));
+        const bool is_step = inner == &chronos__v1__step__descriptor;
+        const char *rest = *io + strspn(*io, NAME_CHARS);
+
+        if (is_step ? *rest != '[' : *rest != '.' || !table_of(inner))
+            return o;
+        *io = rest + strspn(rest, DIGITS "[].");
+        o.message = inner;
+        o.table = is_step ? o.table : table_of(inner);
+        o.in_schedule = o.in_schedule || o.table == &schedule_table;
+        o.in_file = o.in_file || is_step; /* steps have no options */
     }
-    return o;
 }
 
 /* Appends the option or key of the field at the start of @path. Returns false if it has none. */
 static bool put_name(const struct origin *o, const char *path, struct buf *out) {
+    const ProtobufCFieldDescriptor *field = field_at(o->message, path);
+    const char *rest = path + strspn(path, NAME_CHARS), *name = cli_name_of(o->message, field);
+    const ProtobufCFieldDescriptor *inner =
+        *rest == '.' ? field_at(message_in(field), rest + 1) : NULL;
+
     for (size_t i = 0; o->table && i < o->table->count; i++) {
         const struct schedule_field *f = &o->table->rows[i];
         const char *flag = o->in_schedule && f->schedule_flag ? f->schedule_flag : f->flag.name;
@@ -113,15 +125,14 @@ static bool put_name(const struct origin *o, const char *path, struct buf *out) 
             return true;
         }
     }
-    for (size_t i = 0; i < ARRAY_LEN(other_fields); i++) {
-        const char *name = o->in_file ? other_fields[i].key : other_fields[i].option;
-
-        if (name && is_within(path, other_fields[i].path)) {
-            must_print(out, "%s", name);
-            return true;
-        }
+    if (cli_name_of(message_in(field), inner)) {
+        name = cli_name_of(message_in(field), inner);
+        field = inner;
     }
-    return false;
+    if (!name || (o->in_file && !o->table))
+        return false;
+    must_print(out, "%s", o->in_file ? field->name : name);
+    return true;
 }
 
 /* Like put_name(), for a field that the problem with the field @path mentions. */
@@ -215,11 +226,11 @@ static void put_message(const struct client_error *e, bool in_file, struct buf *
     char field[64];
 
     if (stale) {
-        must_print(out, "%.*s%s", (int) (stale - path), path,
-                   words_have("ListJobsRequest ListSchedulesRequest ListTicksRequest", ' ', request,
-                              strlen(request))
-                       ? ", or use --stale"
-                       : "");
+        const char *option = cli_name_of(e->request, field_at(e->request, "consistency"));
+
+        must_print(out, "%.*s", (int) (stale - path), path);
+        if (option)
+            must_print(out, ", or use %s", option);
         return;
     }
     (void) snprintf(field, sizeof(field), "%.*s", (int) word, path);
@@ -228,8 +239,7 @@ static void put_message(const struct client_error *e, bool in_file, struct buf *
         return;
     }
     if (!e->request || !end || path[word] == ' ' ||
-        !(is_within(path, "name") ||
-          protobuf_c_message_descriptor_get_field_by_name(e->request, field))) {
+        !(is_within(path, "name") || field_at(e->request, path))) {
         must_print(out, "%s", path[0] ? path : "the request failed");
         return;
     }
@@ -237,7 +247,7 @@ static void put_message(const struct client_error *e, bool in_file, struct buf *
         must_print(out, "%s", path + strlen("spec."));
         return;
     }
-    o = origin_of(e->request->short_name, &path, in_file);
+    o = origin_of(e->request, &path, in_file);
     if (put_name(&o, path, out)) {
         put_element(path, end, out);
         must_print(out, ": ");

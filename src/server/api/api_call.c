@@ -186,6 +186,14 @@ static bool validate(struct api_call *call, ProtobufCMessage *request) {
     return api_supports_fields(call, m->rules, request, "");
 }
 
+static Chronos__V1__Consistency consistency_of(const struct api_method *m, const void *request) {
+    const void *field = (const uint8_t *) request + m->consistency_offset;
+
+    ASSERT(request); /* a client stream has no barrier */
+    return m->consistency_offset > 0 ? *(const Chronos__V1__Consistency *) field
+                                     : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
+}
+
 /* Authenticates the call, reads its request and runs its handler. @message is NULL unless the
  * request is already decoded. After each wait the call starts here again, because the node may be
  * stopping or the token may have been revoked. */
@@ -218,7 +226,10 @@ static void start(struct api_call *call, void *message) {
     if (verdict != ACCESS_YES || (m->rules && !validate(call, message)))
         return;
     call->begun = true;
-    m->on_call(call, message);
+    if (m->barrier)
+        api_read(call, consistency_of(m, message), message, m->on_call);
+    else
+        m->on_call(call, message);
 }
 
 void api_call_run(struct api_call *call, struct slice request) {

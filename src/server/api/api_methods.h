@@ -53,11 +53,13 @@ struct api_method {
     const struct message_rules *rules; /* of the request; NULL for a client stream */
     enum rpc_kind kind;
     api_handler *on_call;
-    bool or_run;              /* a viewer with the right to run may also call it */
-    bool while_stopping;      /* a node that is stopping still responds */
-    bool without_contact;     /* a node that cannot reach the others still responds */
-    size_t request_bytes_max; /* a limit below that of the transport, or 0 */
-    const char *long_field;   /* the field to name if a request exceeds that limit */
+    bool barrier;              /* api_read() runs the handler */
+    size_t consistency_offset; /* in the request; if 0, the barrier is linearizable */
+    bool or_run;               /* a viewer with the right to run may also call it */
+    bool while_stopping;       /* a node that is stopping still responds */
+    bool without_contact;      /* a node that cannot reach the others still responds */
+    size_t request_bytes_max;  /* a limit below that of the transport, or 0 */
+    const char *long_field;    /* the field to name if a request exceeds that limit */
 };
 
 extern const struct api_method api_methods[];

@@ -82,7 +82,7 @@ static ProtobufCBinaryData binary_of(struct slice s) {
  * without its limits. So it gets a job with a name and nothing to run. It refuses to start that,
  * and another worker has its turn. */
 static ProtobufCBinaryData spec_for(const struct worker_session *s, struct slice spec) {
-    static const uint8_t nothing[] = {12 << 3 | WIRE_LEN, 1, '-'};
+    static const uint8_t nothing[] = {FIELD_JOB_SPEC_NAME << 3 | WIRE_LEN, 1, '-'};
 
     if (field_rules_encoded_job_is_newer(spec, s->level))
         spec = slice_of(nothing, sizeof(nothing));

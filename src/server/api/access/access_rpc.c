@@ -357,7 +357,7 @@ static bool has_sessions(const struct api *a, const char *name) {
     return false;
 }
 
-static void revoke_named(struct api_call *call, void *request) {
+void handle_revoke_token(struct api_call *call, void *request) {
     const Chronos__V1__RevokeTokenRequest *req = request;
     Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
     const struct fsm_token *t = token_named(call->api, req->token);
@@ -372,10 +372,6 @@ static void revoke_named(struct api_call *call, void *request) {
     }
     body.revoke = t ? (char *) (uintptr_t) t->id : req->token; /* packing only reads it */
     propose(call, &body, on_revoked);
-}
-
-void handle_revoke_token(struct api_call *call, void *request) {
-    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, revoke_named);
 }
 
 /* ---- CloseCluster, OpenCluster --------------------------------------------------------------- */

@@ -22,7 +22,8 @@ struct route {
     /* For streams: the request field that holds the position from which a client resumes, or NULL
      * if the stream cannot be resumed. */
     const char *resume;
-    bool is_login; /* browser login: takes the token in the body and sets a cookie */
+    const char *filter; /* the field that must not be null, "*" for all fields, or NULL */
+    bool is_login;      /* browser login: takes the token in the body and sets a cookie */
     bool is_logout;
     bool get_by_name; /* /v1/METHOD takes GET instead of POST */
 };

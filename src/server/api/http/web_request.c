@@ -45,8 +45,8 @@ static bool has_field(const struct reading *r, const char *name) {
     return protobuf_c_message_descriptor_get_field_by_name(r->type, name) != NULL;
 }
 
-static bool is_method(const struct reading *r, const char *name) {
-    return strcmp(r->w->route->method, name) == 0;
+static bool is_batch(const struct reading *r) {
+    return r->type == &chronos__v1__submit_jobs_request__descriptor;
 }
 
 /* Converts the result of json_tree_parse() or json_to_message() to 0 or an HTTP error status. */
@@ -177,7 +177,8 @@ static unsigned read_wait(struct reading *r, const char *value) {
     struct errtext e = {""};
     uint64_t ms = 0;
 
-    if (!is_method(r, "SubmitJob") && !is_method(r, "GetJob"))
+    if (r->type != &chronos__v1__submit_job_request__descriptor &&
+        r->type != &chronos__v1__get_job_request__descriptor)
         return refuse(r, 400, "wait", "is supported only when submitting or reading one job");
     if (units_parse_duration(value, &ms, &e) != 0 || ms == 0 || ms > WAIT_MS_MAX)
         return refuse(r, 400, "wait", "must be a duration of at most 1h, such as 30s");
@@ -261,7 +262,7 @@ static unsigned set_batch_keys(struct reading *r, const char *key) {
 
 /* Some clients send the header with every request, so a method that has no key ignores it. */
 static unsigned read_idempotency_key(struct reading *r, const char *key) {
-    if (is_method(r, "SubmitJobs") && !json_tree_get(r->fields, "idempotency_key"))
+    if (is_batch(r) && !json_tree_get(r->fields, "idempotency_key"))
         return key[0] != '\0' ? set_batch_keys(r, key) : 0;
     return has_field(r, "idempotency_key") ? set(r, "idempotency_key", key) : 0;
 }
@@ -309,9 +310,9 @@ static unsigned read_trace(struct reading *r, const struct http_request *q) {
     if (t.parent.len == 0)
         return 0;
     state = t.state.len > 0 ? state : NULL;
-    if (is_method(r, "SubmitJob"))
+    if (r->type == &chronos__v1__submit_job_request__descriptor)
         return set_trace(r, r->fields, parent, state);
-    jobs = is_method(r, "SubmitJobs") ? json_tree_get(r->fields, "jobs") : NULL;
+    jobs = is_batch(r) ? json_tree_get(r->fields, "jobs") : NULL;
     for (struct json_node *job = jobs ? jobs->first : NULL; job && status == 0; job = job->next)
         status = set_trace(r, job, parent, state);
     return status;
@@ -374,11 +375,13 @@ static unsigned read_body(struct reading *r, const struct http_request *q, struc
     return status_of_error(r, e);
 }
 
-static const ProtobufCFieldDescriptor *null_filter(const struct json_node *object, bool pauses) {
+static const ProtobufCFieldDescriptor *null_filter(const struct json_node *object,
+                                                   const char *filter) {
     for (const struct json_node *n = object->first; n; n = n->next) {
         const ProtobufCFieldDescriptor *f = n->kind == JSON_KIND_NULL ? n->field : NULL;
 
-        if (f && (pauses ? strcmp(f->name, "name") == 0 : strncmp(f->name, "page_", 5) != 0))
+        if (f &&
+            (filter[0] == '*' ? strncmp(f->name, "page_", 5) != 0 : strcmp(f->name, filter) == 0))
             return f;
     }
     return NULL;
@@ -387,16 +390,15 @@ static const ProtobufCFieldDescriptor *null_filter(const struct json_node *objec
 /* Rejects null where a missing field would select more objects for a change. Such a null usually
  * comes from an unset variable, like the empty string that these methods also reject. */
 static unsigned check_null_filters(struct reading *r) {
-    bool pauses = is_method(r, "PauseSchedule") || is_method(r, "ResumeSchedule");
+    const char *filter = r->w->route->filter;
     const ProtobufCFieldDescriptor *f;
 
-    if (!pauses && !is_method(r, "CancelJobs") && !is_method(r, "CancelMatchingJobs") &&
-        !is_method(r, "DismissJobs"))
+    if (!filter)
         return 0;
-    f = null_filter(r->fields, pauses);
+    f = null_filter(r->fields, filter);
     for (const struct json_node *n = r->fields->first; !f && n; n = n->next)
         if (n->kind == JSON_KIND_OBJECT) /* a nested message with further filters */
-            f = null_filter(n, pauses);
+            f = null_filter(n, filter);
     return f ? refuse(r, 400, f->name, "must not be null in this request; omit the field instead")
              : 0;
 }
@@ -460,7 +462,7 @@ static int convert(struct reading *r) {
     int e = json_to_message(r->fields, r->type, &r->w->request, r->why);
     size_t i = 0;
 
-    if (e != ERR_PROTO || !is_method(r, "SubmitJobs") || !jobs)
+    if (e != ERR_PROTO || !is_batch(r) || !jobs)
         return e;
     for (struct json_node *n = jobs->first; n && i < r->w->jobs_max; n = n->next, i++) {
         struct errtext why = {""};

@@ -214,8 +214,10 @@ struct bytes *convert_job_response(struct slice job, uint64_t index) {
         bytes_new(2 + wire_varint_bytes(job.len) + job.len + wire_varint_bytes(index));
 
     if (b)
-        (void) wire_put_varint(wire_field_tag(wire_put_bytes(b->data, 1, job), 2, WIRE_VARINT),
-                               index);
+        (void) wire_put_varint(
+            wire_field_tag(wire_put_bytes(b->data, FIELD_GET_JOB_RESPONSE_JOB, job),
+                           FIELD_GET_JOB_RESPONSE_INDEX, WIRE_VARINT),
+            index);
     return b;
 }
 

@@ -16,16 +16,8 @@
 #include <string.h>
 #include <xxhash.h>
 
-/* The protobuf field numbers of JobSpec and Command (v1/job.proto), and of a map entry. */
-enum {
-    SPEC_COMMAND = 1,
-    SPEC_SHELL = 2,
-    SPEC_LABELS = 7,
-    SPEC_NAME = 12,
-    COMMAND_ARGV = 1,
-    MAP_KEY = 1,
-    MAP_VALUE = 2,
-};
+/* The field numbers of a protobuf map entry. */
+enum { MAP_KEY = 1, MAP_VALUE = 2 };
 
 static int take_text(const char *value, char **ret) {
     *ret = value[0] != '\0' ? strdup(value) : NULL;
@@ -185,7 +177,7 @@ static bool contains(struct slice s, const char *text) {
     return memmem(s.data, s.len, text, strlen(text)) != NULL;
 }
 
-STATIC_ASSERT(FIELD_HTTP_URL == COMMAND_ARGV, "argv_contains() also searches the URL");
+STATIC_ASSERT(FIELD_HTTP_URL == FIELD_COMMAND_ARGV, "argv_contains() also searches the URL");
 
 static bool word_contains(const struct passwords_word *w, const char *text, bool skips_passwords) {
     return skips_passwords ? passwords_search_around(w, text) : contains(w->text, text);
@@ -197,7 +189,7 @@ static bool argv_contains(struct slice command, const char *text, bool skips_pas
     struct wire_field f;
 
     while (wire_next(&r, &f) == 0) {
-        if (f.number != COMMAND_ARGV || f.type != WIRE_LEN)
+        if (f.number != FIELD_COMMAND_ARGV || f.type != WIRE_LEN)
             continue;
         w = (struct passwords_word){f.bytes, w.program.data ? w.program : f.bytes, w.text};
         if (word_contains(&w, text, skips_passwords))
@@ -219,10 +211,10 @@ static bool spec_contains(struct slice spec, const struct job_filter *filter) {
     while (wire_next(&r, &f) == 0) {
         if (f.type != WIRE_LEN)
             continue;
-        if ((f.number == SPEC_SHELL || f.number == SPEC_NAME) &&
+        if ((f.number == FIELD_JOB_SPEC_SHELL || f.number == FIELD_JOB_SPEC_NAME) &&
             word_contains(&(struct passwords_word){.text = f.bytes}, text, skips_passwords))
             return true;
-        if ((f.number == SPEC_COMMAND || f.number == FIELD_JOB_SPEC_HTTP) &&
+        if ((f.number == FIELD_JOB_SPEC_COMMAND || f.number == FIELD_JOB_SPEC_HTTP) &&
             argv_contains(f.bytes, text, skips_passwords))
             return true;
     }
@@ -302,7 +294,7 @@ static bool spec_has_label(struct slice spec, const struct fsm_label *l) {
     struct wire_field f;
 
     while (wire_next(&r, &f) == 0)
-        if (f.number == SPEC_LABELS && f.type == WIRE_LEN && is_label(f.bytes, l))
+        if (f.number == FIELD_JOB_SPEC_LABELS && f.type == WIRE_LEN && is_label(f.bytes, l))
             return true;
     return false;
 }

@@ -258,7 +258,7 @@ void handle_resume_queue(struct api_call *call, void *request) {
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
-static void get(struct api_call *call, void *request) {
+void handle_get_queue(struct api_call *call, void *request) {
     const Chronos__V1__GetQueueRequest *req = request;
     Chronos__V1__GetQueueResponse resp = CHRONOS__V1__GET_QUEUE_RESPONSE__INIT;
     struct view v;
@@ -276,12 +276,6 @@ static void get(struct api_call *call, void *request) {
     resp.queue = &v.queue;
     resp.index = call->index;
     api_answer(call, &resp.base);
-}
-
-void handle_get_queue(struct api_call *call, void *request) {
-    const Chronos__V1__GetQueueRequest *req = request;
-
-    api_read(call, req->consistency, request, get);
 }
 
 /* Finds at most @most queues that sort after @after and are visible to the caller. Returns their
@@ -354,7 +348,7 @@ static int fill_page(struct api_call *call, const Chronos__V1__ListQueuesRequest
     }
 }
 
-static void list(struct api_call *call, void *request) {
+void handle_list_queues(struct api_call *call, void *request) {
     const Chronos__V1__ListQueuesRequest *req = request;
     Chronos__V1__ListQueuesResponse resp = CHRONOS__V1__LIST_QUEUES_RESPONSE__INIT;
     struct activity_reader *x = req->period ? queue_activity_begin(call->api, req->period) : NULL;
@@ -369,10 +363,4 @@ static void list(struct api_call *call, void *request) {
     }
     resp.index = call->index;
     api_answer(call, &resp.base);
-}
-
-void handle_list_queues(struct api_call *call, void *request) {
-    const Chronos__V1__ListQueuesRequest *req = request;
-
-    api_read(call, req->consistency, request, list);
 }

@@ -120,11 +120,11 @@ static struct bytes *encode_reply(const struct fsm_result *res, uint64_t index) 
     char id[JOB_ID_BYTES_MAX];
 
     job_id_format(res->job_seq, id);
-    p = wire_put_bytes(p, 1, slice_of(id, strlen(id)));
-    *p++ = 2 << 3 | WIRE_VARINT;
+    p = wire_put_bytes(p, FIELD_SUBMIT_JOB_RESPONSE_JOB_ID, slice_of(id, strlen(id)));
+    *p++ = FIELD_SUBMIT_JOB_RESPONSE_INDEX << 3 | WIRE_VARINT;
     p = wire_put_varint(p, index);
     if (res->code == FSM_EXISTING) {
-        *p++ = 3 << 3 | WIRE_VARINT;
+        *p++ = FIELD_SUBMIT_JOB_RESPONSE_EXISTING << 3 | WIRE_VARINT;
         *p++ = 1;
     }
     ASSERT(p <= raw + sizeof(raw));

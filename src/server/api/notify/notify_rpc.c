@@ -323,7 +323,7 @@ static int view_of(struct api *a, const struct fsm_notifier *n, Chronos__V1__Not
     return 0;
 }
 
-static void get(struct api_call *call, void *request) {
+void handle_get_notifier(struct api_call *call, void *request) {
     const Chronos__V1__GetNotifierRequest *req = request;
     Chronos__V1__GetNotifierResponse resp = CHRONOS__V1__GET_NOTIFIER_RESPONSE__INIT;
     const struct fsm_notifier *n = fsm_notifier_find(replica_fsm(call->api->replica), req->name);
@@ -343,13 +343,7 @@ static void get(struct api_call *call, void *request) {
     api_answer(call, &resp.base);
 }
 
-void handle_get_notifier(struct api_call *call, void *request) {
-    const Chronos__V1__GetNotifierRequest *req = request;
-
-    api_read(call, req->consistency, request, get);
-}
-
-static void list(struct api_call *call, void *request) {
+void handle_list_notifiers(struct api_call *call, void *request) {
     Chronos__V1__ListNotifiersResponse resp = CHRONOS__V1__LIST_NOTIFIERS_RESPONSE__INIT;
     Chronos__V1__Notifier *all[FSM_NOTIFIERS_MAX];
     struct api *a = call->api;
@@ -374,10 +368,4 @@ static void list(struct api_call *call, void *request) {
         api_fail_read(call, "a notifier", r);
     else
         api_answer(call, &resp.base);
-}
-
-void handle_list_notifiers(struct api_call *call, void *request) {
-    const Chronos__V1__ListNotifiersRequest *req = request;
-
-    api_read(call, req->consistency, request, list);
 }

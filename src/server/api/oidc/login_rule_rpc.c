@@ -112,7 +112,7 @@ static Chronos__V1__LoginRule *view_of(struct api *a, const struct fsm_login_rul
     return out;
 }
 
-static void list(struct api_call *call, _unused_ void *request) {
+void handle_list_login_rules(struct api_call *call, _unused_ void *request) {
     Chronos__V1__ListLoginRulesResponse resp = CHRONOS__V1__LIST_LOGIN_RULES_RESPONSE__INIT;
     const struct fsm_login_rule *rules[FSM_LOGIN_RULES_MAX];
     Chronos__V1__LoginRule *views[FSM_LOGIN_RULES_MAX];
@@ -128,10 +128,6 @@ static void list(struct api_call *call, _unused_ void *request) {
     resp.rules = views;
     resp.index = call->index;
     api_answer(call, &resp.base);
-}
-
-void handle_list_login_rules(struct api_call *call, _unused_ void *request) {
-    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, list);
 }
 
 /* ---- DeleteLoginRule ------------------------------------------------------------------------- */

@@ -114,19 +114,13 @@ static void reply(struct api_call *call, const char *name, bool with_days, uint6
         api_answer(call, &resp.base);
 }
 
-static void get(struct api_call *call, void *request) {
+void handle_get_calendar(struct api_call *call, void *request) {
     const Chronos__V1__GetCalendarRequest *req = request;
 
     reply(call, req->name, /* with_days= */ true, call->index);
 }
 
-void handle_get_calendar(struct api_call *call, void *request) {
-    const Chronos__V1__GetCalendarRequest *req = request;
-
-    api_read(call, req->consistency, request, get);
-}
-
-static void list(struct api_call *call, _unused_ void *request) {
+void handle_list_calendars(struct api_call *call, _unused_ void *request) {
     Chronos__V1__ListCalendarsResponse resp = CHRONOS__V1__LIST_CALENDARS_RESPONSE__INIT;
     const struct calendars *set = fsm_calendars(fsm_of(call));
     Chronos__V1__Calendar *views[CALENDARS_MAX];
@@ -140,12 +134,6 @@ static void list(struct api_call *call, _unused_ void *request) {
     resp.n_calendars = set->count;
     resp.index = call->index;
     api_answer(call, &resp.base);
-}
-
-void handle_list_calendars(struct api_call *call, void *request) {
-    const Chronos__V1__ListCalendarsRequest *req = request;
-
-    api_read(call, req->consistency, NULL, list);
 }
 
 /* ---- writes ---------------------------------------------------------------------------------- */
@@ -268,7 +256,7 @@ static bool take_days(struct api_call *call, Chronos__V1__SetCalendarRequest *re
     return true;
 }
 
-static api_handler set, delete_calendar;
+static api_handler set;
 
 static void on_set(struct api_call *call, const struct replica_proposed *res) {
     if (succeeded(call, res, set))
@@ -309,19 +297,15 @@ static void on_deleted(struct api_call *call, const struct replica_proposed *res
     Chronos__V1__DeleteCalendarResponse resp = CHRONOS__V1__DELETE_CALENDAR_RESPONSE__INIT;
 
     resp.index = res->index;
-    if (succeeded(call, res, delete_calendar))
+    if (succeeded(call, res, handle_delete_calendar))
         api_answer(call, &resp.base);
 }
 
-static void delete_calendar(struct api_call *call, void *request) {
+void handle_delete_calendar(struct api_call *call, void *request) {
     const Chronos__V1__DeleteCalendarRequest *req = request;
     Chronos__Internal__V1__SetCalendar body = CHRONOS__INTERNAL__V1__SET_CALENDAR__INIT;
 
     body.name = req->name;
     body.remove = true;
     propose(call, &body, on_deleted);
-}
-
-void handle_delete_calendar(struct api_call *call, void *request) {
-    api_read(call, LINEARIZABLE, request, delete_calendar);
 }

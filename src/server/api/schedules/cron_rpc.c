@@ -53,7 +53,7 @@ static const char *obstacle(struct replica *r, const struct fsm_worker *w) {
     return pause.paused ? "the cluster is paused" : NULL;
 }
 
-static void check_host(struct api_call *call, void *request) {
+void handle_check_cron_host(struct api_call *call, void *request) {
     Chronos__V1__CheckCronHostResponse resp = CHRONOS__V1__CHECK_CRON_HOST_RESPONSE__INIT;
     const Chronos__V1__CronHost *host = ((const Chronos__V1__CheckCronHostRequest *) request)->host;
     const char *why;
@@ -69,10 +69,6 @@ static void check_host(struct api_call *call, void *request) {
     resp.now_ms = replica_wall(call->api->replica).ms;
     resp.index = call->index;
     api_answer(call, &resp.base);
-}
-
-void handle_check_cron_host(struct api_call *call, void *request) {
-    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, check_host);
 }
 
 void handle_list_cron_entries(struct api_call *call, void *request) {
@@ -94,15 +90,14 @@ void handle_list_cron_entries(struct api_call *call, void *request) {
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-static api_handler change;
-
 static void on_changed(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__ChangeCronEntryResponse resp = CHRONOS__V1__CHANGE_CRON_ENTRY_RESPONSE__INIT;
 
     /* A tick or another change came first. */
     if (res->output->results_count == 1 && res->output->results[0].code == FSM_VERSION_MISMATCH &&
         call->tries++ < TRIES_MAX) {
-        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, change);
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL,
+                 handle_change_cron_entry);
         return;
     }
     resp.index = res->index;
@@ -162,7 +157,7 @@ static void act(struct api_call *call, Chronos__V1__CronChange what,
     api_propose(call, &commands[what], 0, on_changed);
 }
 
-static void change(struct api_call *call, void *request) {
+void handle_change_cron_entry(struct api_call *call, void *request) {
     const Chronos__V1__ChangeCronEntryRequest *req = request;
     Chronos__Internal__V1__ScheduleRecord *rec = NULL;
     Chronos__V1__ScheduleSpec *stored = NULL;
@@ -187,10 +182,6 @@ static void change(struct api_call *call, void *request) {
         put(call, req, stored, s, rec);
     else
         act(call, req->change, rec);
-}
-
-void handle_change_cron_entry(struct api_call *call, void *request) {
-    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, change);
 }
 
 /* ---- the other methods ----------------------------------------------------------------------- */

@@ -24,7 +24,7 @@ static int view(struct api_call *call, const Chronos__Internal__V1__ScheduleReco
     return redact_definition(call, out->spec, arena);
 }
 
-static void list(struct api_call *call, void *request) {
+void handle_list_revisions(struct api_call *call, void *request) {
     Chronos__V1__ListRevisionsResponse resp = CHRONOS__V1__LIST_REVISIONS_RESPONSE__INIT;
     Chronos__V1__Revision items[FSM_REVISIONS_MAX], *pointers[FSM_REVISIONS_MAX];
     const Chronos__V1__ListRevisionsRequest *req = request;
@@ -60,10 +60,4 @@ static void list(struct api_call *call, void *request) {
     resp.next_before = n >= oldest ? n + 1 : 0;
     resp.index = call->index;
     api_answer(call, &resp.base);
-}
-
-void handle_list_revisions(struct api_call *call, void *request) {
-    const Chronos__V1__ListRevisionsRequest *req = request;
-
-    api_read(call, req->consistency, request, list);
 }

@@ -17,7 +17,7 @@
 
 /* ---- GetSchedule ----------------------------------------------------------------------------- */
 
-static void get(struct api_call *call, void *request) {
+void handle_get_schedule(struct api_call *call, void *request) {
     const Chronos__V1__GetScheduleRequest *req = request;
     Chronos__V1__ScheduleResponse resp = CHRONOS__V1__SCHEDULE_RESPONSE__INIT;
     Chronos__Internal__V1__ScheduleRecord *rec;
@@ -37,12 +37,6 @@ static void get(struct api_call *call, void *request) {
     old_cli_note_read(call, resp.schedule->spec);
     resp.index = call->index;
     api_answer(call, &resp.base);
-}
-
-void handle_get_schedule(struct api_call *call, void *request) {
-    const Chronos__V1__GetScheduleRequest *req = request;
-
-    api_read(call, req->consistency, request, get);
 }
 
 /* ---- ListTicks ------------------------------------------------------------------------------- */
@@ -118,7 +112,7 @@ static int ticks_fill(struct api_call *call, const Chronos__V1__ListTicksRequest
     return 0;
 }
 
-static void ticks(struct api_call *call, void *request) {
+void handle_list_ticks(struct api_call *call, void *request) {
     const Chronos__V1__ListTicksRequest *req = request;
     Chronos__V1__ListTicksResponse resp = CHRONOS__V1__LIST_TICKS_RESPONSE__INIT;
     Chronos__Internal__V1__ScheduleRecord *rec;
@@ -152,12 +146,6 @@ static void ticks(struct api_call *call, void *request) {
     }
     resp.index = call->index;
     api_answer(call, &resp.base);
-}
-
-void handle_list_ticks(struct api_call *call, void *request) {
-    const Chronos__V1__ListTicksRequest *req = request;
-
-    api_read(call, req->consistency, request, ticks);
 }
 
 /* ---- PreviewSchedule ------------------------------------------------------------------------- */

@@ -164,7 +164,7 @@ static void on_rotated(struct api_call *call, const struct replica_proposed *res
         api_fail_memory(call);
 }
 
-static void rotate(struct api_call *call, void *request) {
+void handle_rotate_secret_key(struct api_call *call, void *request) {
     const Chronos__V1__RotateSecretKeyRequest *req = request;
     const struct fsm_secret_key *current = fsm_secret_key_current(fsm_of(call));
 
@@ -177,10 +177,6 @@ static void rotate(struct api_call *call, void *request) {
                  replica_settings(call->api->replica)->id);
     else
         propose_key(call, FSM_SECRET_KEY_ROTATE, !req->without_key_file, on_rotated);
-}
-
-void handle_rotate_secret_key(struct api_call *call, void *request) {
-    api_read(call, LINEARIZABLE, request, rotate);
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -330,7 +326,7 @@ static void on_deleted(struct api_call *call, const struct replica_proposed *res
         api_answer(call, &resp.base);
 }
 
-static void delete_secret(struct api_call *call, void *request) {
+void handle_delete_secret(struct api_call *call, void *request) {
     const Chronos__V1__DeleteSecretRequest *req = request;
     Chronos__Internal__V1__SetSecret body = CHRONOS__INTERNAL__V1__SET_SECRET__INIT;
 
@@ -339,13 +335,9 @@ static void delete_secret(struct api_call *call, void *request) {
     propose(call, &body, slice_of("", 0), on_deleted);
 }
 
-void handle_delete_secret(struct api_call *call, void *request) {
-    api_read(call, LINEARIZABLE, request, delete_secret);
-}
-
 /* ---- ListSecrets ----------------------------------------------------------------------------- */
 
-static void list(struct api_call *call, void *request) {
+void handle_list_secrets(struct api_call *call, void *request) {
     Chronos__V1__ListSecretsResponse resp = CHRONOS__V1__LIST_SECRETS_RESPONSE__INIT;
     Chronos__V1__SecretKey *keys[FSM_SECRET_KEYS_MAX];
     uint64_t ids[FSM_SECRET_KEYS_MAX];
@@ -378,10 +370,4 @@ static void list(struct api_call *call, void *request) {
         api_answer(call, &resp.base);
     else
         api_fail_memory(call);
-}
-
-void handle_list_secrets(struct api_call *call, void *request) {
-    const Chronos__V1__ListSecretsRequest *req = request;
-
-    api_read(call, req->consistency, request, list);
 }
