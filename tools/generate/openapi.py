@@ -30,6 +30,8 @@ PROBLEM = {
             "reason": "If the code has several causes, this word identifies the cause.",
             "field": "This field of the request is invalid.",
             "holder_id": "If the unique key is in use, this job holds it.",
+            "existing_job_id": "If the idempotency key was used with a different request, it created this job.",
+            "missing": "An object of this kind, such as a schedule, does not exist.",
             "job_id": "If set, this job was submitted, but waiting for it failed."}.items()}},
     "examples": [{"status": 404, "title": "Not Found", "detail": "there is no such job", "code": "NOT_FOUND"}]}
 # status: (name, description)

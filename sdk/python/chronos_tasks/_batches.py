@@ -122,6 +122,12 @@ class _Backoff:
         return True
 
 
+def _existing_job_of_older_node(error: ApiError) -> str:
+    """Returns the job that a node of release 0.5.0 names only in its message. No other message is parsed."""
+    found = error.code == "ALREADY_EXISTS" and re.search(r"created job (j\w+)", error.message)
+    return found[1] if found else ""
+
+
 def _claim(calls: Calls, send: Callable[[JobRequest[Any]], Call[dict[str, Any]]],
            request: JobRequest[Any]) -> Call[dict[str, Any]]:
     """Submits a job. If its key has already created a job, returns that one, even if the requests differ."""
@@ -130,8 +136,8 @@ def _claim(calls: Calls, send: Callable[[JobRequest[Any]], Call[dict[str, Any]]]
         try:
             return (yield from send(request))
         except ApiError as error:
-            if error.code == "ALREADY_EXISTS" and (found := re.search(r"created job (j\w+)", error.message)):
-                return {"job_id": found[1], "existing": True}
+            if job_id := error.existing_job_id or _existing_job_of_older_node(error):
+                return {"job_id": job_id, "existing": True}
             if not (yield from delays.wait(error)):
                 raise
 

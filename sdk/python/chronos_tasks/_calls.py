@@ -90,6 +90,7 @@ def _batch_result(result: dict[str, Any]) -> dict[str, Any] | ApiError:
     error = ApiError(code, result["message"], result.get("reason", implied))
     error.retry_after = result.get("retry_after_ms", 0) / 1000
     error.holder_id = result.get("holder_id", "")
+    error.existing_job_id = result.get("existing_job_id", "")
     return error
 
 

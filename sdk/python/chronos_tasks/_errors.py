@@ -16,6 +16,7 @@ class ApiError(ChronosError):
 
     retry_after = 0.0  # The node asks the client to wait this many seconds before a retry. It is 0 if not specified.
     holder_id = ""  # If a unique key is in use, this job holds it.
+    existing_job_id = ""  # If the idempotency key was used with a different request, it created this job.
 
     def __init__(self, code: str, message: str, reason: str = "") -> None:
         super().__init__(code, message, reason)

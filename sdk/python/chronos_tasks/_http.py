@@ -192,6 +192,7 @@ class Response:
             if isinstance(value.get("code"), str):
                 error = ApiError(value["code"], value.get("detail", ""), value.get("reason", ""))
                 error.holder_id = value.get("holder_id", "")
+                error.existing_job_id = value.get("existing_job_id", "")
                 if (delay := self.headers.get("retry-after", "")).isdecimal():
                     error.retry_after = float(delay)
                 raise error

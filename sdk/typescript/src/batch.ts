@@ -369,9 +369,14 @@ export class BatchSubmit {
     const idempotencyKey = this.key && `fan-out-${hash.digest('hex').slice(0, 32)}`;
     for (const delays = new Backoff(this.timeoutMs); ; ) {
       const [result] = await this.send([{ ...job, idempotencyKey }]);
-      const id = hasCode(result, 'ALREADY_EXISTS') && /created job (j\w+)/.exec(result.message)?.[1];
+      const id = hasCode(result, 'ALREADY_EXISTS') && (result.existingJobId || existingJobOfOlderNode(result));
       if (id) return { job_id: id, existing: true };
       if (!(result instanceof ChronosError && (await delays.wait(result)))) return accepted(result);
     }
   }
+}
+
+/** Returns the job that a node of release 0.5.0 names only in its message. No other decision depends on a message. */
+function existingJobOfOlderNode(error: ChronosError): string | undefined {
+  return /created job (j\w+)/.exec(error.message)?.[1];
 }

@@ -14,6 +14,8 @@ export class ChronosError extends Error {
     readonly status = 0,
     /** If a unique key is in use, this job holds it. */
     readonly holderId = '',
+    /** If the idempotency key was used with a different request, it created this job. */
+    readonly existingJobId = '',
   ) {
     super(message);
   }

@@ -64,6 +64,9 @@ export type HealthReason = 'HEALTH_REASON_NONE' | 'HEALTH_REASON_FAILED' | 'HEAL
 /** TickReason explains why a tick ran or did not run. Values from 16 up mean that it did not run. */
 export type TickReason = 'TICK_REASON_UNSPECIFIED' | 'TICK_REASON_ON_TIME' | 'TICK_REASON_FAILOVER' | 'TICK_REASON_CATCH_UP' | 'TICK_REASON_TRIGGER' | 'TICK_REASON_BACKFILL' | 'TICK_REASON_BUFFERED' | 'TICK_REASON_FOLLOWED' | 'TICK_REASON_BOOT' | 'TICK_REASON_RERUN' | 'TICK_REASON_MOVED' | 'TICK_REASON_WINDOW' | 'TICK_REASON_MISSED' | 'TICK_REASON_OVERLAP' | 'TICK_REASON_PAUSED' | 'TICK_REASON_CAP' | 'TICK_REASON_EXPIRED' | 'TICK_REASON_DELETED' | 'TICK_REASON_WITHDRAWN' | 'TICK_REASON_RAN_BEFORE' | 'TICK_REASON_NOT_FOLLOWED' | 'TICK_REASON_SKIPPED_DAY' | 'TICK_REASON_POSTPONED';
 
+/** A pause applies to one schedule or to the whole cluster. */
+export type PauseScope = 'PAUSE_SCOPE_UNSPECIFIED' | 'PAUSE_SCOPE_SCHEDULE' | 'PAUSE_SCOPE_ALL_SCHEDULES' | 'PAUSE_SCOPE_ALL_WORK';
+
 /** Command runs a program directly, without a shell. */
 export interface Command {
   /** The first element is the program, either an absolute path or a name to look up in PATH. The others are its arguments. The size limit is that of Linux (MAX_ARG_STRLEN). Limits: at most 10,000 elements; at most 131,071 bytes each. */
@@ -210,7 +213,7 @@ export interface JobSpec {
   tasks: number;
   /** If true, the job may also start on a host that cannot enforce memoryBytes, cpuMilli or tasks. At least one of these limits must be set. It requires feature level 2. */
   limitsOptional: boolean;
-  /** If the worker is unreachable for this many milliseconds, the attempt is declared lost and the job starts on another worker. The last allowed attempt is not declared lost until its time limit has passed. The default is the cluster's worker.lostAfter setting. By default, a task moves after worker.lease instead, although its unreachable worker keeps running it as long as a command. Limits: 0 to 31,536,000,000 (365 days), or -1 (wait until the time limit). */
+  /** If the worker is unreachable for this many milliseconds, the attempt is declared lost and the job starts on another worker. The last allowed attempt of a command is not declared lost until its time limit has passed. The default is the cluster's worker.lostAfter setting. Limits: 0 to 31,536,000,000 (365 days), or -1 (wait until the time limit). */
   lostAfterMs: number;
   /** This is the retry policy. If it is absent, a failed job is not retried. It requires feature level 2. */
   retry?: Retry;
@@ -744,6 +747,8 @@ export interface Schedule {
   pausedUntilMs: number;
   /** This is the human-readable reason for the pause. */
   pauseReason: string;
+  /** This is the pause that pauseReason describes. */
+  pauseScope: PauseScope;
   /** Every tick up to this timestamp has a recorded outcome. */
   watermarkMs: number;
   /** This is the timestamp of the next tick, even during a pause, or 0 if there is none. After very long exclusions it may be only a lower bound. */
@@ -1018,6 +1023,8 @@ export interface SubmitJobResult {
   retryAfterMs: number;
   /** If the job was rejected because of its unique key, this job holds the key. It is empty if the caller may not see it. */
   holderId: string;
+  /** If the idempotency key was already used with a different request, that request created this job. */
+  existingJobId: string;
 }
 
 /** RetryJobsResponse contains the results of the retries. */

@@ -13,7 +13,14 @@ export interface Accepted {
 
 export type Submitted = Accepted | ChronosError;
 
-type BatchResult = Accepted & { code?: number; message: string; reason?: string; retry_after_ms?: number; holder_id?: string };
+type BatchResult = Accepted & {
+  code?: number;
+  message: string;
+  reason?: string;
+  retry_after_ms?: number;
+  holder_id?: string;
+  existing_job_id?: string;
+};
 
 /** Sends a POST request with retries until the deadline, and returns the body of the response. */
 type Post = (path: string, body: string, deadline: number) => Promise<string>;
@@ -51,7 +58,9 @@ export function submittedOf(result: BatchResult): Submitted {
   // A node of release 0.4.0 sends no reason, and uses this code only for a full queue.
   const reason = result.reason ?? (code === 'RESOURCE_EXHAUSTED' ? 'queue-full' : '');
   const isTransient = ['503', '504'].includes(status) || (status === '429' && reason !== 'queue-full');
-  if (!isTransient) return new ChronosError(code, camelMessage(result.message), reason, Number(status), result.holder_id);
+  if (!isTransient) {
+    return new ChronosError(code, camelMessage(result.message), reason, Number(status), result.holder_id, result.existing_job_id);
+  }
   const error = new Transient(code, result.message, reason, Number(status));
   error.retryAfterMs = result.retry_after_ms ?? 0;
   return error;

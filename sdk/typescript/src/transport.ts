@@ -67,7 +67,7 @@ export class Transient extends ChronosError {
 }
 
 function errorOf({ status, head, body }: Response, address: Address): ChronosError {
-  let problem: { code?: string; detail?: string; reason?: string; job_id?: string; holder_id?: string } = {};
+  let problem: Partial<Record<'code' | 'detail' | 'reason' | 'job_id' | 'holder_id' | 'existing_job_id', string>> = {};
   try {
     if (header(head, 'content-type')?.includes('json')) problem = { ...(JSON.parse(body) as object) };
   } catch {
@@ -83,7 +83,7 @@ function errorOf({ status, head, body }: Response, address: Address): ChronosErr
   const isTransient = status >= 500 ? status !== 501 : status === 408 || (status === 429 && reason !== 'guessing');
   const code = problem.code ?? (isTransient ? 'UNAVAILABLE' : 'UNKNOWN');
   if (!isTransient || reason === 'queue-full') {
-    return new ChronosError(code, camelMessage(detail), reason, status, problem.holder_id);
+    return new ChronosError(code, camelMessage(detail), reason, status, problem.holder_id, problem.existing_job_id);
   }
   const error = new Transient(code, detail, reason, status);
   if (status === 429) error.retryAfterMs = 1000 * Number(header(head, 'retry-after')) || 0;

@@ -6,6 +6,7 @@
 #include "cli/call/common.h"
 
 #include "base/words.h"
+#include "cli/call/older_nodes.h"
 #include "cli/must.h"
 #include "cli/specfile/schedule_text.h"
 
@@ -287,18 +288,15 @@ static const char *advice(const struct client_error *e) {
     return "";
 }
 
-/* Returns the command group that lists the kind of object that @message reports missing, or NULL.
- */
-static const char *list_command(const char *message) {
-    static const char *const groups[][2] = {{"schedule ", "schedule"}, {"job ", "job"},
-                                            {"run ", "workflow"},      {"secret ", "secret"},
-                                            {"notifier ", "notify"},   {"token ", "token"},
-                                            {"calendar ", "calendar"}};
+/* Returns the command group that lists the kind of object that @e reports missing, or NULL. */
+static const char *list_command(const struct client_error *e) {
+    static const char *const groups[][2] = {{"schedule", "schedule"}, {"job", "job"},
+                                            {"run", "workflow"},      {"secret", "secret"},
+                                            {"notifier", "notify"},   {"calendar", "calendar"}};
 
-    if (strchr(message, ';') || !skip(&message, "there is no "))
-        return NULL;
     for (size_t i = 0; i < ARRAY_LEN(groups); i++)
-        if (skip(&message, groups[i][0]))
+        if (e->missing[0] ? strcmp(e->missing, groups[i][0]) == 0
+                          : older_nodes_is_missing(e, groups[i][0]))
             return groups[i][1];
     return NULL;
 }
@@ -315,7 +313,8 @@ static int fail(const char *what, const struct client_error *e, bool in_file) {
     replace_api_phrases(&b);
     message = text_line((const char *) b.data); /* it may repeat what another user wrote */
     last_word = strrchr(message, ' ');
-    list = list_command(message);
+    /* A message that names an option, or has its own remedy, is long enough. */
+    list = strpbrk(message, ":;") ? NULL : list_command(e);
     if (list && strcmp(last_word + 1, what) == 0)
         fprintf(stderr, "chronos: %s", message);
     else

@@ -1,6 +1,7 @@
 /* Calls of ScheduleService. */
 #include "cli/call/schedule_calls.h"
 
+#include "cli/call/older_nodes.h"
 #include "cli/call/field_options.h"
 #include "cli/call/job_level.h"
 #include "lib/cron/cron.h"
@@ -139,14 +140,14 @@ int schedule_try_pause(struct client *c, const char *name, bool paused, const ch
     return cli_try(c, paused ? &pause.base : &resume.base, &reply, reterr);
 }
 
-/* Only the reason tells whose pause it is: see schedule_rpc_pause_of. */
 enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s) {
-    static const char work[] = "all work is paused", all[] = "all schedules are paused";
+    const Chronos__V1__PauseScope scope =
+        s->pause_scope ? s->pause_scope : older_nodes_pause_scope(s);
 
-    if (!s->paused || strncmp(s->pause_reason, all, strlen(all)) == 0)
+    if (!s->paused || scope == CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_SCHEDULES)
         return SCHEDULE_PAUSE_OFF;
-    return strncmp(s->pause_reason, work, strlen(work)) == 0 ? SCHEDULE_PAUSE_UNSAID
-                                                             : SCHEDULE_PAUSE_ON;
+    return scope == CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_WORK ? SCHEDULE_PAUSE_UNSAID
+                                                                   : SCHEDULE_PAUSE_ON;
 }
 
 /* ---- lists ------------------------------------------------------------------------------------

@@ -73,7 +73,9 @@ static int run(void *values, char **rest, _unused_ size_t rest_count) {
         if (names_nothing(&e) && !v->job && !v->schedule && job_id_parse_any(rest[0], &seq) == 0)
             e = of_job; /* this error reports whether retention removed the job */
         else if (names_nothing(&e) && !v->job && !v->schedule)
-            (void) snprintf(e.message, sizeof(e.message), "there is no such job or schedule");
+            e = (struct client_error){.code = e.code,
+                                      .message = "there is no such job or schedule",
+                                      .shows_code = e.shows_code};
         r = cli_fail(rest[0], &e);
         return names_nothing(&e) ? EXIT_CODE_NOT_FOUND : r;
     }

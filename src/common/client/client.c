@@ -194,6 +194,8 @@ static void read_trailing(struct outcome *o, const struct rpc_result *res) {
         }
         if (strcmp(key, RPC_REASON_KEY) == 0)
             o->error->reason = rpc_reason_from_word(value);
+        if (strcmp(key, RPC_MISSING_KEY) == 0)
+            (void) snprintf(o->error->missing, sizeof(o->error->missing), "%s", value);
     }
 }
 

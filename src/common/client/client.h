@@ -24,6 +24,7 @@ struct client_error {
     enum rpc_code code;
     char message[1024];
     enum rpc_reason reason;
+    char missing[16]; /* the kind of object that does not exist, such as "job", or "" */
     bool shows_code;  /* see client_show_codes() */
     bool has_hint;    /* the node said how long to wait */
     bool is_unclear;  /* the call changes something, and may have done so */

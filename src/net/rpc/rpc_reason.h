@@ -11,6 +11,8 @@
 
 #define RPC_REASON_KEY "chronos-reason"
 #define RPC_HOLDER_KEY "chronos-holder-id"
+#define RPC_EXISTING_JOB_KEY "chronos-existing-job-id"
+#define RPC_MISSING_KEY "chronos-missing"
 
 enum rpc_reason {
     RPC_REASON_NONE,        /* no detail is needed, or the node is too old to send one */

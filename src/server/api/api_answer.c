@@ -157,10 +157,23 @@ void api_fail_because(struct api_call *call, enum rpc_code code, enum rpc_reason
     end(call, code, text, &md, 1);
 }
 
-void api_fail_key_held(struct api_call *call, const char *holder_id, const char *text) {
-    const struct rpc_metadata md = {.key = RPC_HOLDER_KEY, .value = holder_id};
+void api_fail_with(struct api_call *call, enum rpc_code code, const char *key, const char *value,
+                   const char *fmt, ...) {
+    const struct rpc_metadata md = {.key = key, .value = value};
+    char text[FAIL_TEXT_BYTES];
+    va_list ap;
 
-    end(call, RPC_ALREADY_EXISTS, text, &md, holder_id[0] ? 1 : 0);
+    va_start(ap, fmt);
+    (void) vsnprintf(text, sizeof(text), fmt, ap);
+    va_end(ap);
+    utf8_repair(text, strlen(text));
+    end(call, code, text, &md, value[0] ? 1 : 0);
+}
+
+void api_fail_missing(struct api_call *call, const char *field, const char *kind,
+                      const char *name) {
+    api_fail_with(call, RPC_NOT_FOUND, RPC_MISSING_KEY, kind, "%s: there is no %s %s", field, kind,
+                  name ? name : "with this name");
 }
 
 /* Sets two metadata entries in @md to @wait_ms: "retry-after-ms", and the equivalent key for gRPC

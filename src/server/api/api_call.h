@@ -147,9 +147,12 @@ void api_finish(struct api_call *call);
 /* Fails the call with @code and a message. For a code that requires an enum rpc_reason, use
  * api_fail_because() instead. */
 void api_fail(struct api_call *call, enum rpc_code code, const char *fmt, ...) _printf_(3, 4);
-/* Fails the call with ALREADY_EXISTS, and names the job that holds the unique key unless
- * @holder_id is empty. */
-void api_fail_key_held(struct api_call *call, const char *holder_id, const char *text);
+/* Like api_fail(), but also sends @value as the metadata @key, unless @value is empty. */
+void api_fail_with(struct api_call *call, enum rpc_code code, const char *key, const char *value,
+                   const char *fmt, ...) _printf_(5, 6);
+/* Fails the call with NOT_FOUND, because the object of @kind, such as "job", that @field names does
+ * not exist. @name is NULL if the message must not repeat it. */
+void api_fail_missing(struct api_call *call, const char *field, const char *kind, const char *name);
 /* Fails the call with a temporary error and a hint about when to retry. */
 void api_fail_for_now(struct api_call *call, enum rpc_code code, enum rpc_reason reason,
                       const char *text);

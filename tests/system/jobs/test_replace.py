@@ -98,6 +98,15 @@ def test_errors(c: Checks, w: Cluster) -> None:
     except grpc.RpcError as e:
         metadata = dict(e.trailing_metadata())
     c.equal("and over gRPC in the metadata", metadata.get("chronos-holder-id"), holder)
+    first = post(node.address, "jobs", {"spec": {"noop": {}}, "idempotency_key": "used"})[1]["job_id"]
+    request = {"spec": {"noop": {}, "name": "different"}, "idempotency_key": "used"}
+    for error in (post(node.address, "jobs", request)[1],
+                  post(node.address, "jobs/batch", {"jobs": [request]})[1]["results"][0]):
+        c.equal("a used idempotency key has its job in another field",
+                (error["existing_job_id"], error.get("holder_id", "")), (first, ""))
+    c.equal("the kind of a missing object is in a field",
+            [post(node.address, path, {})[1].get("missing") for path in ("jobs/j3zzz/cancel", "schedules/no/pause")],
+            ["job", "schedule"])
     w.must("queue", "set", "default", "--max-pending", "1")
     c.equal("a full queue accepts a replacement", get(w, submit(w, "errors", "true"))["replaces"], holder)
     w.must("queue", "set", "default", "--max-pending", "none")

@@ -188,7 +188,7 @@ static enum access_verdict schedule_verdict(struct api_call *call, const char *n
     if (r < 0)
         api_fail_read(call, "a schedule", r);
     else
-        api_fail(call, RPC_NOT_FOUND, "%s: there is no schedule %s", field, name);
+        api_fail_missing(call, field, "schedule", name);
     return ACCESS_NO;
 }
 

@@ -88,8 +88,9 @@ static unsigned status_of_code(const struct web_call *w, enum rpc_code code, con
 
 struct problem {
     unsigned status;
-    const char *code, *reason, *detail, *job_id, *holder_id; /* omitted if empty */
-    const ProtobufCMessage *extension;                       /* further members, or NULL */
+    const char *code, *reason, *detail;                         /* omitted if empty */
+    const char *job_id, *holder_id, *existing_job_id, *missing; /* omitted if NULL or empty */
+    const ProtobufCMessage *extension;                          /* further members, or NULL */
 };
 
 /* Adds the fields of @m to the object in @json. Returns 0 or a negative error. */
@@ -100,6 +101,10 @@ static int extend_object(struct buf *json, const ProtobufCMessage *m) {
     if (r == 0)
         json->data[end] = ',';
     return r;
+}
+
+static bool is_set(const char *text) {
+    return text && text[0];
 }
 
 /* Returns @p as JSON between @before and @after, or NULL if out of memory. */
@@ -116,8 +121,11 @@ static struct bytes *problem_text(const struct problem *p, const char *before, c
                        ONLY_IF(p->code[0], AS_STRING("code", p->code)),
                        ONLY_IF(p->reason[0], AS_STRING("reason", p->reason)),
                        ONLY_IF(field_len > 0, AS_SLICE("field", slice_of(p->detail, field_len))),
-                       ONLY_IF(p->job_id[0], AS_STRING("job_id", p->job_id)),
-                       ONLY_IF(p->holder_id[0], AS_STRING("holder_id", p->holder_id)))) != 0 ||
+                       ONLY_IF(is_set(p->job_id), AS_STRING("job_id", p->job_id)),
+                       ONLY_IF(is_set(p->holder_id), AS_STRING("holder_id", p->holder_id)),
+                       ONLY_IF(is_set(p->existing_job_id),
+                               AS_STRING("existing_job_id", p->existing_job_id)),
+                       ONLY_IF(is_set(p->missing), AS_STRING("missing", p->missing)))) != 0 ||
         (p->extension && extend_object(&json, p->extension) != 0))
         return NULL;
     b = bytes_new(strlen(before) + json.len + strlen(after));
@@ -144,7 +152,8 @@ void web_problem(struct http_answer *a, unsigned status, const char *detail) {
         if (codes[i].status == status)
             code = codes[i].name;
     }
-    put_problem(a, &(struct problem){status, code, "", detail, "", "", NULL});
+    put_problem(a,
+                &(struct problem){.status = status, .code = code, .reason = "", .detail = detail});
 }
 
 void web_reject(struct rpc_call *rpc, unsigned status, const char *detail) {
@@ -218,6 +227,8 @@ void web_finish(struct web_call *w, enum rpc_code code, const char *message,
                               .detail = message ? message : "",
                               .job_id = w->job_id,
                               .holder_id = find(md, count, RPC_HOLDER_KEY),
+                              .existing_job_id = find(md, count, RPC_EXISTING_JOB_KEY),
+                              .missing = find(md, count, RPC_MISSING_KEY),
                               .extension = w->problem_extension};
 
     if (web_wait_takes_end(w, code))

@@ -314,7 +314,7 @@ void convert_fail_read(struct api_call *call, uint64_t seq, int r) {
     if (r == FSM_READ_NOT_FOUND && convert_removed(replica_fsm(call->api->replica), seq, &removed))
         api_fail(call, RPC_NOT_FOUND, "job_id: %s", removed.s);
     else if (r == FSM_READ_NOT_FOUND)
-        api_fail(call, RPC_NOT_FOUND, "job_id: there is no job %s", id);
+        api_fail_missing(call, "job_id", "job", id);
     else
         api_fail_read(call, id, r);
 }

@@ -32,6 +32,14 @@
 
 /* ---- what the state machine said ------------------------------------------------------------- */
 
+/* Returns in @out the job that a conflicting idempotency key has created, or "". */
+static const char *existing_job_id(const struct fsm_result *res, char out[JOB_ID_BYTES_MAX]) {
+    out[0] = '\0';
+    if (res->code == FSM_KEY_CONFLICT && res->job_seq > 0)
+        job_id_format(res->job_seq, out);
+    return out;
+}
+
 /* The status of one item; @ret_text is set unless it is OK. */
 static enum rpc_code result_code(const struct fsm_result *res, struct errtext *ret_text) {
     char id[JOB_ID_BYTES_MAX];
@@ -42,15 +50,9 @@ static enum rpc_code result_code(const struct fsm_result *res, struct errtext *r
     case FSM_EXISTING:
         return RPC_OK;
     case FSM_KEY_CONFLICT:
-        if (res->job_seq > 0) {
-            job_id_format(res->job_seq, id);
-            errtext_set(
-                ret_text,
-                "idempotency_key: was already used with a different request, which created job %s",
-                id);
-        } else {
-            errtext_set(ret_text, "idempotency_key: was already used with a different request");
-        }
+        /* The SDKs of release 0.5.0 parse this message. */
+        errtext_set(ret_text, "idempotency_key: was already used with a different request%s%s",
+                    res->job_seq > 0 ? ", which created job " : "", existing_job_id(res, id));
         return RPC_ALREADY_EXISTS;
     case FSM_UNIQUE_TAKEN:
         job_id_format(res->job_seq, id);
@@ -150,6 +152,7 @@ static void on_job_done(struct api_call *call, const struct replica_proposed *re
     const struct fsm_result *item = api_result(call, res);
     struct errtext text;
     const char *holder_id;
+    char id[JOB_ID_BYTES_MAX];
     enum rpc_code code;
 
     if (!item)
@@ -158,7 +161,9 @@ static void on_job_done(struct api_call *call, const struct replica_proposed *re
     if (code == RPC_RESOURCE_EXHAUSTED)
         api_fail_for_now(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_QUEUE_FULL, text.s);
     else if (item->code == FSM_UNIQUE_TAKEN && (holder_id = convert_holder_id(call, item)))
-        api_fail_key_held(call, holder_id, text.s);
+        api_fail_with(call, code, RPC_HOLDER_KEY, holder_id, "%s", text.s);
+    else if (item->code == FSM_KEY_CONFLICT)
+        api_fail_with(call, code, RPC_EXISTING_JOB_KEY, existing_job_id(item, id), "%s", text.s);
     else if (code != RPC_OK)
         api_fail(call, code, "%s", text.s);
     else
@@ -359,9 +364,12 @@ static Chronos__V1__SubmitJobResult *batch_result(struct api_call *call, struct 
         out->retry_after_ms = (uint32_t) a->o.retry_after_ms;
     }
     if (out->code != RPC_OK) {
+        char id[JOB_ID_BYTES_MAX];
+
         out->message = arena_strdup(arena, text.s);
         out->holder_id = convert_holder_id(call, res);
-        return out->message && out->holder_id ? out : NULL;
+        out->existing_job_id = arena_strdup(arena, existing_job_id(res, id));
+        return out->message && out->holder_id && out->existing_job_id ? out : NULL;
     }
     out->existing = res->code == FSM_EXISTING;
     out->job_id = id_in(arena, res->job_seq);

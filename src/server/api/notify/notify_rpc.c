@@ -44,7 +44,7 @@ static const struct fsm_result *result_of(struct api_call *call,
     if (result->code == FSM_NAME_TAKEN)
         api_fail(call, RPC_ALREADY_EXISTS, "name: a notifier with this name already exists");
     else if (result->code == FSM_NOT_FOUND)
-        api_fail(call, RPC_NOT_FOUND, "name: there is no notifier with this name");
+        api_fail_missing(call, "name", "notifier", NULL);
     else
         api_fail(call, RPC_FAILED_PRECONDITION, "%s",
                  result->reason ? result->reason : "the request was rejected");
@@ -331,7 +331,7 @@ void handle_get_notifier(struct api_call *call, void *request) {
     int r = n ? view_of(call->api, n, &view) : 0;
 
     if (!n) {
-        api_fail(call, RPC_NOT_FOUND, "name: there is no notifier with this name");
+        api_fail_missing(call, "name", "notifier", NULL);
         return;
     }
     if (r < 0) {

@@ -26,7 +26,7 @@ static const struct calendar *find(const struct api_call *call, const char *name
 }
 
 static void fail_missing(struct api_call *call, const char *name) {
-    api_fail(call, RPC_NOT_FOUND, "name: there is no calendar %s", name);
+    api_fail_missing(call, "name", "calendar", name);
 }
 
 bool calendar_rpc_check_spec(struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {

@@ -177,7 +177,7 @@ void handle_change_cron_entry(struct api_call *call, void *request) {
         api_fail_memory(call);
     else if (!cron_entry_is_of(stored, req->host->worker_id) ||
              (req->change != CHANGE(PUT) && !cron_entry_is_mirrored(stored)))
-        api_fail(call, RPC_NOT_FOUND, "name: there is no schedule %s", req->name);
+        api_fail_missing(call, "name", "schedule", req->name);
     else if (req->change == CHANGE(PUT))
         put(call, req, stored, s, rec);
     else

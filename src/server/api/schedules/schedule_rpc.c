@@ -41,7 +41,7 @@ int schedule_rpc_find(struct api_call *call, const char *name, const struct fsm_
     if (r == 0)
         return 0;
     if (r == FSM_READ_NOT_FOUND) {
-        api_fail(call, RPC_NOT_FOUND, "name: there is no schedule %s", name);
+        api_fail_missing(call, "name", "schedule", name);
         return 1;
     }
     (void) snprintf(what, sizeof(what), "schedule %s", name);
@@ -91,7 +91,7 @@ static int fail_result(struct api_call *call, const struct fsm_result *res, cons
             schedule_rpc_fail_after(call, res->reason);
             return 1;
         }
-        api_fail(call, RPC_NOT_FOUND, "%s: there is no schedule with this name", field);
+        api_fail_missing(call, field, "schedule", NULL);
         return 1;
     case FSM_NAME_TAKEN:
         api_fail(call, RPC_ALREADY_EXISTS,

@@ -66,6 +66,7 @@ void schedule_rpc_next(struct api *a, const struct fsm_schedule *s,
 /* Whether it is paused now, by itself or with all others. @ret_until_ms: 0 = until resumed. */
 struct schedule_rpc_pause {
     bool paused;
+    Chronos__V1__PauseScope scope;
     int64_t until_ms;
     char *reason; /* in @arena; "" */
 };

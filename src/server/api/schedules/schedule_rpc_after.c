@@ -59,7 +59,8 @@ void schedule_rpc_fail_after(struct api_call *call, const char *name) {
                                &records, add_name, n) >= 0)
             near = args_suggest(name, n->items, n->count);
     }
-    api_fail(call, RPC_NOT_FOUND, "spec.after: there is no schedule %s%s%s%s", name,
-             near ? "; did you mean " : "", near ? near : "", near ? "?" : "");
+    api_fail_with(call, RPC_NOT_FOUND, RPC_MISSING_KEY, "schedule",
+                  "spec.after: there is no schedule %s%s%s%s", name, near ? "; did you mean " : "",
+                  near ? near : "", near ? "?" : "");
     arena_done(&records);
 }

@@ -122,13 +122,16 @@ int schedule_rpc_pause_of(struct api *a, const struct fsm_schedule *s,
     if (!ret->paused) {
         ret->reason = arena_strdup(arena, "");
     } else if (work.paused) { /* it holds whatever the others say */
+        ret->scope = CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_WORK;
         ret->reason =
             arena_printf(arena, "all work is paused%s%s", work.reason[0] ? ": " : "", work.reason);
     } else if (s->paused && (s->paused_until_ms == 0 || s->paused_until_ms > now_ms)) {
         ret->until_ms = schedule_rpc_pause_end_ms(f, s, now_ms);
+        ret->scope = CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_SCHEDULE;
         ret->reason = arena_strdup(arena, rec->pause_reason);
     } else {
         ret->until_ms = schedule_rpc_pause_end_ms(f, s, now_ms);
+        ret->scope = CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_SCHEDULES;
         ret->reason = arena_printf(arena, "all schedules are paused%s%s", all.reason[0] ? ": " : "",
                                    all.reason);
     }
@@ -222,6 +225,7 @@ static int view_state(struct api *a, const struct fsm_schedule *s,
     out->paused = pause.paused;
     out->paused_until_ms = pause.until_ms;
     out->pause_reason = pause.reason;
+    out->pause_scope = pause.scope;
     out->watermark_ms = s->watermark_s * 1000;
     out->buffered = s->buffered;
     out->postponed_tick_ms = rec->postponed_s * 1000;

@@ -201,8 +201,8 @@ static bool succeeded(struct api_call *call, const struct replica_proposed *res,
     if (!result || result->code == FSM_OK)
         return result;
     if (result->code == FSM_NOT_FOUND)
-        api_fail(call, RPC_NOT_FOUND, "name: there is no secret %s%s", (const char *) call->data,
-                 if_missing);
+        api_fail_with(call, RPC_NOT_FOUND, RPC_MISSING_KEY, "secret",
+                      "name: there is no secret %s%s", (const char *) call->data, if_missing);
     else if (result->schedule_seq > 0)
         fail_in_use(call, result->schedule_seq);
     else

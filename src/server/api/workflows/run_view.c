@@ -66,7 +66,7 @@ void run_view_fail(struct api_call *call, uint64_t seq, int r) {
     else if (convert_removed(replica_fsm(call->api->replica), seq, &removed))
         api_fail(call, RPC_NOT_FOUND, "id: %s", removed.s);
     else
-        api_fail(call, RPC_NOT_FOUND, "id: there is no run %s", id);
+        api_fail_missing(call, "id", "run", id);
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
