@@ -182,19 +182,9 @@ static void look_at_all(struct check *c) {
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
 static void look_at_workers(struct check *c, const Chronos__V1__GetClusterStatusResponse *s) {
-    char about[160], when[32];
-
     c->workers = s->n_workers;
-    for (size_t i = 0; i < s->n_workers; i++) {
-        const Chronos__V1__WorkerStatus *w = s->workers[i];
-
-        c->workers_alive += w->is_alive != 0;
-        (void) snprintf(about, sizeof(about), "worker %.128s", w->id);
-        if (strcmp(w->state, "lost") == 0 &&
-            !(w->stopped && cli_now_ms() - w->silent_since_ms < ALARM_REBOOT_MS))
-            add(c, WARNING, about, "%s since %s", w->stopped ? "shut down" : "lost",
-                text_time(w->silent_since_ms, when));
-    }
+    for (size_t i = 0; i < s->n_workers; i++)
+        c->workers_alive += s->workers[i]->is_alive != 0;
     if (c->workers_alive == 0)
         add(c, CRITICAL, "cluster", "no worker is available to run jobs");
 }
@@ -204,14 +194,17 @@ static void look_at_alarms(struct check *c, const Chronos__V1__GetClusterStatusR
     _cleanup_(arena_done) struct arena a = {0};
 
     arena_init(&a, SIZE_MAX);
-    must_do(alarms_upgrade(&s, &a) ? 0 : -ENOMEM);
-    for (size_t i = 0; i < s.n_alarms; i++) {
-        const Chronos__V1__Alarm *x = i < s.n_active_alarms ? s.active_alarms[i] : NULL;
-        const bool of_queue =
-            x && x->subject && (x->subject->queue[0] || strcmp(x->subject->kind, "queue") == 0);
+    must_do(alarms_upgrade(&s, cli_now_ms(), &a) ? 0 : -ENOMEM);
+    for (size_t i = 0; i < s.n_active_alarms; i++) {
+        const Chronos__V1__Alarm *x = s.active_alarms[i];
+        const enum status status = x->severity == SEVERITY(CRITICAL) ? CRITICAL : WARNING;
 
-        add(c, x && x->severity == SEVERITY(CRITICAL) ? CRITICAL : WARNING,
-            of_queue ? "queues" : "cluster", "%s", s.alarms[i]);
+        if (alarm_is_of_idle_worker(x))
+            add(c, status, must_have(arena_printf(&a, "worker %s", x->subject->id)), "%s",
+                x->cause);
+        else
+            add(c, status, alarm_queue(x)[0] ? "queues" : "cluster", "%s",
+                (char *) must_have(alarm_line(x, &a)));
     }
 }
 

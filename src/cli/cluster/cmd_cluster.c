@@ -2,10 +2,13 @@
 #include "cli/cluster/cmd_cluster.h"
 #include "cli/commands.h"
 #include "cli/call/common.h"
+#include "cli/must.h"
 #include "cli/view/schedule_view.h"
+#include "lib/domain/alarm.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
+#include <errno.h>
 #include <inttypes.h>
 
 #define DIGEST_SHOWN 12
@@ -195,18 +198,22 @@ static void print_unhealthy(const Chronos__V1__ListSchedulesResponse *list) {
 }
 
 /* @unhealthy is NULL if the schedules could not be read. */
-static void print_health(const Chronos__V1__GetClusterStatusResponse *s,
+static void print_health(const Chronos__V1__GetClusterStatusResponse *received,
                          const Chronos__V1__ListSchedulesResponse *unhealthy) {
+    Chronos__V1__GetClusterStatusResponse upgraded = *received, *s = &upgraded;
+    _cleanup_(arena_done) struct arena a = {0};
     const bool is_leaders = s->leader_id == s->answered_by; /* only the leader knows who is alive */
     size_t nodes = 0, workers = 0;
     char when[32];
     bool ok;
 
+    arena_init(&a, SIZE_MAX);
+    must_do(alarms_upgrade(s, cli_now_ms(), &a) ? 0 : -ENOMEM);
     for (size_t i = 0; i < s->n_nodes; i++)
         nodes += s->nodes[i]->is_alive || !is_leaders;
     for (size_t i = 0; i < s->n_workers; i++)
         workers += s->workers[i]->is_alive || !is_leaders;
-    ok = s->leader_id > 0 && !s->work_paused && s->n_alarms == 0 && nodes == s->n_nodes &&
+    ok = s->leader_id > 0 && !s->work_paused && s->n_active_alarms == 0 && nodes == s->n_nodes &&
          workers > 0 &&
          (!unhealthy || (unhealthy->n_schedules == 0 && !unhealthy->next_page_token[0]));
     text_field_coloured("Health", ok ? "32" : "31", ok ? "OK" : "needs attention",
@@ -226,8 +233,8 @@ static void print_health(const Chronos__V1__GetClusterStatusResponse *s,
             "since %s: no jobs start and no schedules fire until \"chronos cluster resume\"",
             text_time(s->work_paused_ms, when));
     text_field("Reason", s->work_paused ? s->work_pause_reason : "");
-    for (size_t i = 0; i < s->n_alarms; i++)
-        text_field("Alarm", s->alarms[i]);
+    for (size_t i = 0; i < s->n_active_alarms; i++)
+        text_field("Alarm", must_have(alarm_line(s->active_alarms[i], &a)));
     if (unhealthy)
         print_unhealthy(unhealthy);
     if (!ok)

@@ -69,8 +69,10 @@ static void heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *fac
 
 /* ---- status and alarm ------------------------------------------------------------------------ */
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &backups_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, backups_alarm(r));
+    if (backups_alarm(r)->kind == ALARM_BACKUP_FAILED) /* the node sets only one of the two */
+        alarm_emit_unknown(out, ALARM_BACKUP_OVERDUE, "");
 }
 
 static bool status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s) {
@@ -95,5 +97,5 @@ const struct replica_duty backups_duty = {.state_bytes = sizeof(struct backups),
                                           .kept_bytes = sizeof(struct backups),
                                           .tell = tell,
                                           .heard = heard,
-                                          .alarm = alarm_of,
+                                          .alarms = alarms,
                                           .status = status};

@@ -14,10 +14,10 @@ struct alarm *certificates_alarm(struct replica *r) {
     return &certificates_of(r)->alarm;
 }
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &certificates_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, &certificates_of(r)->alarm);
 }
 
 const struct replica_duty certificates_duty = {.state_bytes = sizeof(struct certificates),
                                                .kept_bytes = sizeof(struct certificates),
-                                               .alarm = alarm_of};
+                                               .alarms = alarms};

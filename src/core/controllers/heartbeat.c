@@ -86,8 +86,8 @@ static void led(struct replica *r) {
     alarm_clear(&h->alarm);
 }
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &heartbeat_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, &heartbeat_of(r)->alarm);
 }
 
 const struct replica_duty heartbeat_duty = {.state_bytes = sizeof(struct heartbeat),
@@ -95,4 +95,4 @@ const struct replica_duty heartbeat_duty = {.state_bytes = sizeof(struct heartbe
                                             .turn = turn,
                                             .deadline = deadline,
                                             .led = led,
-                                            .alarm = alarm_of};
+                                            .alarms = alarms};

@@ -65,12 +65,12 @@ static struct mono deadline(const struct replica *r) {
     return replica_leads(r) ? keys_full_of(r)->look_at : MONO_NEVER;
 }
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &keys_full_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, &keys_full_of(r)->alarm);
 }
 
 const struct replica_duty keys_full_duty = {.state_bytes = sizeof(struct keys_full),
                                             .turn = turn,
                                             .deadline = deadline,
                                             .led = forget,
-                                            .alarm = alarm_of};
+                                            .alarms = alarms};

@@ -417,8 +417,8 @@ static void update_alarm(struct replica *r, bool caught_up) {
                   (uint64_t) (mono_diff_ns(now, t->behind_since) / (60 * NS_PER_S)));
 }
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &retention_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, &retention_of(r)->alarm);
 }
 
 /* ---- the controller -------------------------------------------------------------------------- */
@@ -479,5 +479,5 @@ const struct replica_duty retention_duty = {.state_bytes = sizeof(struct retenti
                                             .applied = applied,
                                             .led = led,
                                             .jumped = led,
-                                            .alarm = alarm_of,
+                                            .alarms = alarms,
                                             .status = status};

@@ -61,8 +61,8 @@ static void turn(struct replica *r) {
         *s = (struct settings){0};
 }
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &settings_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, &settings_of(r)->alarm);
 }
 
 const struct replica_duty settings_duty = {.state_bytes = sizeof(struct settings),
@@ -70,4 +70,4 @@ const struct replica_duty settings_duty = {.state_bytes = sizeof(struct settings
                                            .turn = turn,
                                            .tell = tell,
                                            .heard = heard,
-                                           .alarm = alarm_of};
+                                           .alarms = alarms};

@@ -60,12 +60,12 @@ static struct mono deadline(const struct replica *r) {
     return expiry_of(r)->alarm.kind == ALARM_NONE ? MONO_NEVER : expiry_of(r)->look_at;
 }
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &expiry_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, &expiry_of(r)->alarm);
 }
 
 const struct replica_duty token_expiry_duty = {.state_bytes = sizeof(struct token_expiry),
                                                .kept_bytes = sizeof(struct token_expiry),
                                                .turn = turn,
                                                .deadline = deadline,
-                                               .alarm = alarm_of};
+                                               .alarms = alarms};

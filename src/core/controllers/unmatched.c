@@ -106,8 +106,8 @@ static struct mono deadline(const struct replica *r) {
     return replica_leads(r) && !idle ? u->look_at : MONO_NEVER;
 }
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &unmatched_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, &unmatched_of(r)->alarm);
 }
 
 const struct replica_duty unmatched_duty = {.state_bytes = sizeof(struct unmatched),
@@ -116,4 +116,4 @@ const struct replica_duty unmatched_duty = {.state_bytes = sizeof(struct unmatch
                                             .deadline = deadline,
                                             .led = forget,
                                             .jumped = forget,
-                                            .alarm = alarm_of};
+                                            .alarms = alarms};

@@ -27,7 +27,7 @@ int duties_init(struct replica *r) {
         struct duty_slot *s = &r->duty_slots[slot_of(r, r->o.duties[i])];
 
         *s = (struct duty_slot){.duty = r->o.duties[i],
-                                .state = calloc(1, r->o.duties[i]->state_bytes)};
+                                .state = calloc(1, MAX(r->o.duties[i]->state_bytes, 1UL))};
         if (!s->state)
             return -ENOMEM;
     }
@@ -127,22 +127,10 @@ void duties_heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *fac
             r->o.duties[i]->heard(r, facts);
 }
 
-size_t replica_alarms(const struct replica *r, const struct alarm *ret[REPLICA_ALARMS_MAX]) {
-    const struct alarm *own[] = {&r->divergence.alarm, &r->disk_space.alarm, &r->scrub.alarm,
-                                 &r->clock.alarm};
-    size_t n = 0;
-
-    for (size_t i = 0; i < ARRAY_LEN(own); i++)
-        if (own[i]->kind != ALARM_NONE)
-            ret[n++] = own[i];
-    for (size_t i = 0; i < r->duties_count; i++) {
-        const struct alarm *x = r->o.duties[i]->alarm ? r->o.duties[i]->alarm(r) : NULL;
-
-        ASSERT(!x || n < REPLICA_ALARMS_MAX);
-        if (x && x->kind != ALARM_NONE)
-            ret[n++] = x;
-    }
-    return n;
+void duties_alarms(struct replica *r, const struct alarm_sink *out) {
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->alarms)
+            r->o.duties[i]->alarms(r, out);
 }
 
 bool duties_status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s) {

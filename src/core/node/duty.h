@@ -17,9 +17,6 @@
 #include "chronos/internal/v1/peer.pb-c.h"
 #include "chronos/v1/cluster_service.pb-c.h"
 
-/* The alarms that a node raises, and two that the leader raises about it. */
-#define MEMBER_ALARMS_MAX (REPLICA_ALARMS_MAX + 2)
-
 /* The hooks of one controller. Any of them may be NULL. */
 struct replica_duty {
     size_t state_bytes; /* size of replica_duty_state(), which is initially zero-filled */
@@ -72,8 +69,8 @@ struct replica_duty {
      * data must stay valid until the next call. */
     void (*tell)(struct replica *r, Chronos__Internal__V1__NodeFacts *facts);
     void (*heard)(struct replica *r, const Chronos__Internal__V1__NodeFacts *facts);
-    /* Returns the controller's alarm, whose kind is ALARM_NONE if there is no problem. */
-    const struct alarm *(*alarm)(const struct replica *r);
+    /* Passes each of the controller's current alarms to alarm_emit(). */
+    void (*alarms)(struct replica *r, const struct alarm_sink *out);
     /* Adds to the cluster status. Data must be allocated in @a or stay valid until the response is
      * packed. Returns false if out of memory. */
     bool (*status)(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s);
@@ -121,11 +118,12 @@ struct slice replica_command_at(const struct replica *r, uint64_t index);
 /* Returns the best node to take over leadership, or 0 if there is none. The node is live, caught up
  * and not drained, and has a correct clock if any candidate does. */
 uint64_t replica_successor(struct replica *r);
-/* Fills in s->nodes, without their alarms, using @a. Returns false if out of memory. */
-bool replica_status_nodes(struct replica *r, struct arena *a,
-                          Chronos__V1__GetClusterStatusResponse *s) _must_check_;
-/* Stores the alarms of the member @id in @ret, as this node sees them, and returns their count. */
-size_t replica_member_alarms(struct replica *r, uint64_t id, struct alarm ret[MEMBER_ALARMS_MAX]);
+/* Passes the alarms of the whole cluster to @out, as this node sees them. Only the leader's list is
+ * complete. The status, the notifications and the metrics are filters of this list. An entry of
+ * kind ALARM_NONE means that all alarms of its node that are not listed are unknown. */
+void replica_alarms(struct replica *r, const struct alarm_sink *out);
+/* Passes the alarms that this node raises about itself or the cluster to @out. */
+void replica_own_alarms(struct replica *r, const struct alarm_sink *out);
 /* Adds a field to the message that is sent to node @to at the end of this event-loop iteration.
  * Delivery is not guaranteed. */
 void replica_tell_peer(struct replica *r, uint64_t to, uint32_t field, const ProtobufCMessage *m);

@@ -3,7 +3,6 @@
 #pragma once
 
 #include "base/buckets.h"
-#include "lib/domain/alarm.h"
 
 struct replica;
 
@@ -23,8 +22,3 @@ struct replica_figures {
 };
 
 void replica_figures(const struct replica *r, struct replica_figures *ret);
-
-#define REPLICA_ALARMS_MAX 17 /* one for each source in the node and its controllers */
-/* Stores this node's alarms in @ret, and returns their count. They are borrowed until the next
- * event-loop iteration. */
-size_t replica_alarms(const struct replica *r, const struct alarm *ret[REPLICA_ALARMS_MAX]);

@@ -95,7 +95,7 @@ static void peer_drop(struct replica *r, struct peer *p) {
              (unsigned long long) id);
     if (r->env.peers.remove_peer)
         r->env.peers.remove_peer(r->env.peers.ctx, id);
-    buf_done(&p->outbox);
+    peer_done(p);
     *p = r->peers[--r->peers_count];
     peer_calls_link_down(r, id); /* may look for peers: the array is in order again */
 }

@@ -5,6 +5,7 @@
  * were framed and checksummed below; their content is still not trusted. Thread: the loop. */
 #include "core/node/replica_internal.h"
 
+#include "base/array.h"
 #include "base/codec.h"
 #include "lib/codec/wire.h"
 #include "core/node/raft_wire.h"
@@ -18,6 +19,7 @@
 
 #define OUTBOX_BYTES_MAX (48UL * 1024 * 1024)
 #define FACTS_INTERVAL_MS 1000
+#define ALARMS_MAX 1000 /* in the report of one node */
 #define FIELD_VERSION 1
 #define FIELD_RAFT 2
 #define FIELD_WALL_MS 12
@@ -27,9 +29,14 @@ void peer_init(struct peer *p, uint64_t id) {
     buf_init(&p->outbox, OUTBOX_BYTES_MAX);
 }
 
+void peer_done(struct peer *p) {
+    buf_done(&p->outbox);
+    free(TAKE_PTR(p->alarms));
+}
+
 void peers_free(struct replica *r) {
     for (size_t i = 0; i < r->peers_count; i++)
-        buf_done(&r->peers[i].outbox);
+        peer_done(&r->peers[i]);
     r->peers_count = 0;
 }
 
@@ -38,6 +45,13 @@ struct peer *peer_find(struct replica *r, uint64_t id) {
         if (r->peers[i].id == id)
             return &r->peers[i];
     return NULL;
+}
+
+bool peer_is_alive(const struct replica *r, uint64_t id) {
+    struct raft_peer_status st;
+
+    return id == r->o.id || (raft_peer_status(r->raft, id, &st) == 0 && st.contacted &&
+                             mono_diff_ns(r->now, st.last_contact) < r->o.peer_liveness_ns);
 }
 
 /* ---- out ------------------------------------------------------------------------------------- */
@@ -99,31 +113,32 @@ void peers_queue_field(struct replica *r, uint64_t to, uint32_t field,
 
 /* The storage of the alarms in NodeFacts. */
 struct alarms_report {
-    Chronos__Internal__V1__AlarmFacts facts[REPLICA_ALARMS_MAX], *pointers[REPLICA_ALARMS_MAX];
-    char text[REPLICA_ALARMS_MAX][ALARM_TEXT_BYTES], *lines[REPLICA_ALARMS_MAX];
+    struct arena arena;
+    Chronos__Internal__V1__AlarmFacts *facts[ALARMS_MAX];
+    char *lines[ALARMS_MAX];
+    size_t count;
+    bool failed; /* out of memory */
 };
 
-static void report_alarms(const struct replica *r, struct alarms_report *out,
-                          Chronos__Internal__V1__NodeFacts *f) {
-    const struct alarm *own[REPLICA_ALARMS_MAX];
+static void report_alarm(void *arg, const struct alarm *x) {
+    struct alarms_report *out = arg;
+    Chronos__Internal__V1__AlarmFacts f = CHRONOS__INTERNAL__V1__ALARM_FACTS__INIT;
+    char text[ALARM_TEXT_BYTES];
 
-    f->n_alarms = f->n_alarm_facts = replica_alarms(r, own);
-    f->alarms = out->lines;
-    f->alarm_facts = out->pointers;
-    for (size_t i = 0; i < f->n_alarms; i++) {
-        (void) alarm_text(own[i], out->text[i]);
-        out->lines[i] = out->text[i];
-        out->pointers[i] = &out->facts[i];
-        chronos__internal__v1__alarm_facts__init(&out->facts[i]);
-        out->facts[i].kind = own[i]->kind;
-        out->facts[i].object = (char *) (uintptr_t) own[i]->object; /* packing reads only */
-        out->facts[i].cause = (char *) (uintptr_t) own[i]->cause;
-    }
+    if (x->state == ALARM_UNKNOWN || out->count == ALARMS_MAX)
+        return;
+    f.kind = x->kind;
+    f.object = arena_strdup(&out->arena, x->object);
+    f.cause = arena_strdup(&out->arena, x->cause);
+    out->facts[out->count] = arena_memdup(&out->arena, &f, sizeof(f));
+    out->lines[out->count] = arena_strdup(&out->arena, alarm_text(x, text));
+    out->failed |= !f.object || !f.cause || !out->facts[out->count] || !out->lines[out->count];
+    out->count++;
 }
 
 static void send_facts_to(struct replica *r, struct peer *p) {
     Chronos__Internal__V1__NodeFacts f = CHRONOS__INTERNAL__V1__NODE_FACTS__INIT;
-    struct alarms_report alarms;
+    struct alarms_report alarms = {0};
     struct divergence_report divergence;
     uint8_t digest[16];
 
@@ -139,13 +154,19 @@ static void send_facts_to(struct replica *r, struct peer *p) {
     f.disk.data = r->disk;
     f.disk.len = sizeof(r->disk);
     f.peer_address = r->peer_address;
-    report_alarms(r, &alarms, &f);
+    arena_init(&alarms.arena, OUTBOX_BYTES_MAX);
+    replica_own_alarms(r, &(struct alarm_sink){.take = report_alarm, .arg = &alarms});
+    f.n_alarms = f.n_alarm_facts = alarms.count;
+    f.alarms = alarms.lines;
+    f.alarm_facts = alarms.facts;
     f.disk_free_bytes = r->disk_space.free_bytes;
     f.feature_max = features_max(r);
     f.wall_ms = cluster_clock_own(r);
     f.divergence = divergence_report(r, &divergence);
     duties_tell(r, &f);
-    peers_queue_field(r, p->id, 9, &f.base);
+    if (!alarms.failed) /* like any message to a peer, the report may be lost */
+        peers_queue_field(r, p->id, 9, &f.base);
+    arena_done(&alarms.arena);
     p->send_facts = false;
 }
 
@@ -242,7 +263,11 @@ static bool open_envelope(struct replica *r, struct slice payload, struct envelo
 }
 
 static void take_alarms(struct peer *p, const Chronos__Internal__V1__NodeFacts *f) {
-    p->alarms_count = MIN(f->n_alarms, ARRAY_LEN(p->alarms));
+    const size_t count = MIN(f->n_alarms, (size_t) ALARMS_MAX);
+
+    if (ARRAY_RESERVE(p->alarms, p->alarms_cap, count) < 0)
+        return; /* the previous report stays valid until the next one */
+    p->alarms_count = count;
     for (size_t i = 0; i < p->alarms_count; i++) {
         const Chronos__Internal__V1__AlarmFacts *x =
             i < f->n_alarm_facts ? f->alarm_facts[i] : NULL;

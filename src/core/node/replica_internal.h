@@ -184,8 +184,8 @@ struct peer {
     uint32_t feature_max;
     int64_t clock_ms;     /* how far its wall clock is ahead of this node's monotonic one, */
     struct mono clock_at; /* as it told then; 0 = never */
-    struct alarm alarms[REPLICA_ALARMS_MAX]; /* from its last report */
-    size_t alarms_count;
+    struct alarm *alarms; /* owned; from its last report */
+    size_t alarms_count, alarms_cap;
     uint64_t disk_free_bytes;
     struct peer_divergence divergence;
     bool send_facts;
@@ -340,6 +340,7 @@ bool duties_call(struct replica *r, uint64_t from, const Chronos__Internal__V1__
 void duties_link_down(struct replica *r, uint64_t peer);
 void duties_tell(struct replica *r, Chronos__Internal__V1__NodeFacts *facts);
 void duties_heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *facts);
+void duties_alarms(struct replica *r, const struct alarm_sink *out);
 bool duties_status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s);
 
 /* duty_files.c */
@@ -416,7 +417,11 @@ bool apply_is_long(const struct replica *r);
 
 /* peers.c */
 void peer_init(struct peer *p, uint64_t id);
+void peer_done(struct peer *p);
 void peers_free(struct replica *r);
+/* Returns true if @id is this node, or if this node is the leader and has recently heard from it.
+ */
+bool peer_is_alive(const struct replica *r, uint64_t id);
 struct peer *peer_find(struct replica *r, uint64_t id);
 void peers_queue_raft(struct replica *r, const struct raft_message *m);
 void peers_queue_packed_raft(struct replica *r, uint64_t to, const uint8_t *data, size_t len);

@@ -2,9 +2,7 @@
  * Thread: the loop; only the log listing reads on the disk thread. */
 #include "core/node/replica_internal.h"
 
-#include "base/units.h"
 #include "core/fsm/command.h"
-#include "lib/cron/civil.h"
 #include "base/hex.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -33,73 +31,25 @@ static char *unconst(const char *s) {
 
 /* ---- alarms ---------------------------------------------------------------------------------- */
 
-/* Returns true, and sets @ret, if the clock of the member @id differs from the others. */
-static bool is_clock_off(struct replica *r, uint64_t id, struct alarm *ret) {
-    char amount[CLOCK_AMOUNT_BYTES];
-    int64_t off_ms = 0;
+struct filling {
+    Chronos__V1__GetClusterStatusResponse *status;
+    struct arena *arena;
+    bool ok;
+};
 
-    if (!cluster_clock_is_off(r, id, &off_ms))
-        return false;
-    cluster_clock_amount(off_ms, amount);
-    alarm_set(ret, ALARM_CLOCK_SUSPECT, "", "the node's clock is %s %s the other nodes' clocks%s",
-              amount, off_ms > 0 ? "ahead of" : "behind",
-              id == raft_leader(r->raft)
-                  ? "; it remains the leader because no node with a correct clock can take over"
-                  : "");
-    return true;
+static void add_alarm(void *arg, const struct alarm *x) {
+    struct filling *f = arg;
+
+    f->ok = f->ok && alarms_add(f->status, x, f->arena);
 }
 
-/* Returns true, and sets @ret, if the member @id no longer responds to this leader. A member that
- * has never connected is an open membership change, not an alarm. */
-static bool is_dead(struct replica *r, uint64_t id, struct alarm *ret) {
-    const struct fsm_node *rec = fsm_node_find(r->fsm, id);
-    const struct peer *p = peer_find(r, id);
-    char took[UNITS_TEXT_BYTES_MAX], since[CIVIL_TEXT_BYTES], node[24];
-    struct raft_peer_status st;
-    uint64_t age_ms;
-
-    if (id == r->o.id || !rec || !rec->bound || raft_peer_status(r->raft, id, &st) != 0)
-        return false;
-    age_ms = mono_diff_ns(r->now, st.contacted || !p ? st.last_contact : p->heard_at) / NS_PER_MS;
-    if (age_ms * NS_PER_MS < r->o.peer_liveness_ns)
-        return false;
-    (void) civil_print_utc((r->env.clock.wall(r->env.clock.ctx).ms - (int64_t) age_ms) / 1000,
-                           since);
-    (void) snprintf(node, sizeof(node), "%llu", (unsigned long long) id);
-    alarm_set(ret, ALARM_DEAD, node, "unreachable since %s (%s)", since,
-              units_print_duration(age_ms / 1000 * 1000, took));
-    return true;
-}
-
-size_t replica_member_alarms(struct replica *r, uint64_t id, struct alarm ret[MEMBER_ALARMS_MAX]) {
-    const struct alarm *own[REPLICA_ALARMS_MAX];
-    const struct peer *p = peer_find(r, id);
-    size_t count = id == r->o.id ? replica_alarms(r, own) : p ? p->alarms_count : 0;
-
-    for (size_t i = 0; i < count; i++)
-        ret[i] = id == r->o.id ? *own[i] : p->alarms[i];
-    count += is_clock_off(r, id, &ret[count]);
-    return count + is_dead(r, id, &ret[count]);
-}
-
-/* Adds the alarms of the nodes, then the status and alarms of the controllers, then the alarms of
- * the workers. Returns false if memory is exhausted. */
+/* Returns false if memory is exhausted. */
 static bool fill_alarms(struct replica *r, struct arena *a,
                         Chronos__V1__GetClusterStatusResponse *s) {
-    struct alarm alarms[MEMBER_ALARMS_MAX];
+    struct filling f = {.status = s, .arena = a, .ok = true};
 
-    for (size_t i = 0; i < s->n_nodes; i++) {
-        const size_t count = replica_member_alarms(r, s->nodes[i]->id, alarms);
-
-        for (size_t k = 0; k < count; k++) {
-            /* A node that is down cannot withdraw its alarms about the cluster. */
-            if (!s->nodes[i]->is_alive && alarm_is_of_cluster(&alarms[k]))
-                continue;
-            if (!alarms_add(s, &alarms[k], s->nodes[i]->id, a))
-                return false;
-        }
-    }
-    return duties_status(r, a, s) && alarms_add_workers(s, a) && alarms_render(s, a);
+    replica_alarms(r, &(struct alarm_sink){.take = add_alarm, .arg = &f});
+    return f.ok && alarms_render(s, a);
 }
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
@@ -171,7 +121,7 @@ static void fill_node(struct replica *r, struct arena *a, const struct raft_memb
             uint64_t age_ns = mono_diff_ns(r->now, st.last_contact);
 
             n->last_contact_ms = (int64_t) (age_ns / NS_PER_MS);
-            n->is_alive = age_ns < r->o.peer_liveness_ns;
+            n->is_alive = peer_is_alive(r, m->id);
         }
         if (!n->is_alive)
             n->role = unconst("unknown");
@@ -186,8 +136,8 @@ static void fill_node(struct replica *r, struct arena *a, const struct raft_memb
     }
 }
 
-bool replica_status_nodes(struct replica *r, struct arena *a,
-                          Chronos__V1__GetClusterStatusResponse *s) {
+static bool fill_nodes(struct replica *r, struct arena *a,
+                       Chronos__V1__GetClusterStatusResponse *s) {
     const struct raft_config *config = raft_config_latest(r->raft);
 
     s->nodes = arena_alloc(a, (config->count + 1) * sizeof(*s->nodes));
@@ -215,9 +165,8 @@ static void fill_pause(const struct replica *r, Chronos__V1__GetClusterStatusRes
     s->work_pause_reason = unconst(pause.reason);
 }
 
-/* Returns this node's view, packed, or NULL if out of memory. An older peer would pass on
- * active_alarms without redacting them, so they are omitted if @for_older. */
-static struct bytes *status_pack(struct replica *r, bool for_older) {
+/* Returns this node's view, packed, or NULL if out of memory. */
+static struct bytes *status_pack(struct replica *r, bool for_peer) {
     Chronos__V1__GetClusterStatusResponse s = CHRONOS__V1__GET_CLUSTER_STATUS_RESPONSE__INIT;
     struct bytes *packed = NULL;
     char open_change[300];
@@ -252,8 +201,12 @@ static struct bytes *status_pack(struct replica *r, bool for_older) {
     s.jobs_completed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED);
     s.jobs_failed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED);
     s.jobs_cancelled = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
-    if (s.cluster_id && s.digest && replica_status_nodes(r, &a, &s) && fill_alarms(r, &a, &s)) {
-        s.n_active_alarms = for_older ? 0 : s.n_active_alarms;
+    if (s.cluster_id && s.digest && fill_nodes(r, &a, &s) && duties_status(r, &a, &s) &&
+        fill_alarms(r, &a, &s)) {
+        /* A peer of release 0.4.0 would not redact active_alarms, and one of 0.5.0 would render a
+         * line for each. A newer peer restores the omitted ones with alarms_upgrade(). */
+        if (for_peer && s.feature_level < ALARMS_LIST_LEVEL)
+            s.n_active_alarms = s.feature_level < ALARMS_DATA_LEVEL ? 0 : s.n_alarms;
         packed = bytes_new(chronos__v1__get_cluster_status_response__get_packed_size(&s));
     }
     if (packed)
@@ -271,7 +224,7 @@ struct status_query {
 };
 
 static void answer_locally(struct replica *r, replica_bytes_fn done, void *arg) {
-    struct bytes *packed = status_pack(r, /* for_older= */ false);
+    struct bytes *packed = status_pack(r, /* for_peer= */ false);
 
     done(arg, packed ? REPLICA_OK : REPLICA_REFUSED, bytes_slice(packed));
     bytes_unref(packed);
@@ -289,7 +242,7 @@ static void status_reply(void *arg, uint32_t code, struct slice body, bool more)
 }
 
 void status_serve(struct replica *r, uint64_t from, uint64_t call_id) {
-    struct bytes *packed = status_pack(r, fsm_feature_level(r->fsm) < 5);
+    struct bytes *packed = status_pack(r, /* for_peer= */ true);
 
     peer_calls_reply(r, from, call_id, packed ? 0 : 13, "", bytes_slice(packed), false);
     bytes_unref(packed);

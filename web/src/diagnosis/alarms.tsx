@@ -23,7 +23,7 @@ function alarmText({ subject, cause }: Alarm): string {
   return withLocalTimes(capitalized(subject.id ? `${subject.kind} ${subject.id}${place}: ${cause}` : cause));
 }
 
-const isOfQueue = ({ subject }: Alarm): boolean => subject.kind === 'queue' || subject.kind === 'task';
+const isOfQueue = ({ subject }: Alarm): boolean => subject.kind === 'queue' || Boolean(subject.queue);
 
 /* Reports the first unhealthy queue or task. It has its own line, so that a cluster alarm does not hide it. */
 function QueueBanner({ alarms: [first, ...more] }: { alarms: Alarm[] }) {

@@ -1,18 +1,13 @@
 /* Turns cluster alarms into notifications.
  *
- * The leader periodically compares the alarms that it observes with those that the state records as
+ * The leader periodically compares replica_alarms() with the alarms that the state records as
  * reported. If a difference lasts for notify.alarm_delay, the leader proposes SetAlarms. A restart
  * is shorter than that, so it causes no notification. A new leader starts all delays again. If the
  * leader cannot observe an alarm, as for the disk of an unreachable node, the alarm keeps its
  * state. Thread: the loop. */
 #include "base/map.h"
-#include "core/controllers/calendar_expiry.h"
 #include "core/controllers/duties.h"
-#include "core/controllers/queues/queue_health.h"
-#include "core/controllers/workers/leases.h"
 #include "core/fsm/command.h"
-#include "lib/cron/calendar.h"
-#include "lib/cron/civil.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,13 +17,8 @@
 #define LOOK_EACH_NS NS_PER_S
 #define CHANGES_MAX 100 /* in one command */
 #define LOOK_ARENA_BYTES_MAX ((size_t) 64 * 1024 * 1024)
-/* A drained node is expected to be down for maintenance, but not for longer than this. */
-#define DRAINED_DELAY_NS (NS_PER_S * 30 * 60)
 /* A new leader needs this long to find the alarms that only a leader raises, such as no_worker. */
 #define NEW_LEADER_NS (90 * NS_PER_S)
-/* A worker that has been lost for longer than this, in addition to the delay, is not reported. It
- * was lost before there was a notifier. */
-#define LOST_NEWS_MS (24LL * 3600 * 1000)
 
 /* The name and the subject of an alarm. Unused bytes are zero. */
 struct alarm_key {
@@ -44,7 +34,6 @@ struct tracked {
     /* The remaining fields are valid during one look. */
     bool reported, unknown;
     const char *text; /* NULL if it is not observed */
-    uint64_t delay_ns;
 };
 
 struct alarms {
@@ -91,25 +80,6 @@ static struct tracked *find(struct look *k, const char *name, const char *subjec
 
 /* ---- observing ------------------------------------------------------------------------------- */
 
-static void observe(struct look *k, const struct alarm *alarm, const char *subject,
-                    uint64_t delay_ns) {
-    struct tracked *x = find(k, alarm->name, subject, /* create= */ true);
-    char text[ALARM_TEXT_BYTES];
-
-    if (!x)
-        return;
-    x->text = arena_strdup(&k->arena, alarm_describe(alarm, text));
-    x->delay_ns = delay_ns;
-    k->failed = k->failed || !x->text;
-}
-
-static void keep_state(struct look *k, enum alarm_kind kind, const char *subject) {
-    struct tracked *x = find(k, alarm_kind_name(kind), subject, /* create= */ false);
-
-    if (x)
-        x->unknown = true;
-}
-
 static void keep_all_of(struct look *k, const char *subject) {
     const struct bytesmap_slot *slot;
 
@@ -120,110 +90,45 @@ static void keep_all_of(struct look *k, const char *subject) {
     }
 }
 
-static void observe_node(struct look *k, const Chronos__V1__NodeStatus *n) {
-    const bool self = n->id == replica_settings(k->replica)->id;
-    char subject[FSM_ALARM_SUBJECT_BYTES_MAX + 1];
-    struct alarm alarms[MEMBER_ALARMS_MAX];
-    const size_t count = replica_member_alarms(k->replica, n->id, alarms);
+/* Returns @out, which receives the subject of @x, shortened to the length that the state stores. */
+static const char *subject_of(const struct alarm *x, char out[ALARM_TEXT_BYTES]) {
+    const char *queue = x->queue[0] ? x->queue : x->object;
+    const char *task = x->queue[0] && x->kind != ALARM_QUEUE_STALLED ? x->object : "";
 
-    (void) snprintf(subject, sizeof(subject), "node %" PRIu64, n->id);
-    k->failed = k->failed || !n->digest;
-    /* A node's digest arrives together with its alarms. */
-    if (!n->is_alive || !n->digest || !n->digest[0])
-        keep_all_of(k, subject);
-    for (const struct alarm *x = alarms; x < alarms + count; x++) {
-        const bool dead = x->kind == ALARM_DEAD;
-
-        /* A report about a failing notifier could itself keep that notifier failing. */
-        if (x->name[0] == '\0' || alarm_is(x, ALARM_NOTIFY) || (!n->is_alive && !dead) ||
-            (alarm_is_of_cluster(x) && !self))
-            continue;
-        if (x->kind == ALARM_CALENDAR) /* see observe_calendars() */
-            continue;
-        if (x->kind == ALARM_BACKUP_FAILED) /* the node shows only one of the two */
-            keep_state(k, ALARM_BACKUP_OVERDUE, "");
-        observe(k, x, alarm_is_of_cluster(x) ? "" : subject,
-                dead && n->draining ? DRAINED_DELAY_NS : 0);
-    }
-}
-
-static void observe_worker(struct look *k, const struct fsm_worker *w, int64_t now_ms) {
-    int64_t delay_ms = (int64_t) (replica_settings(k->replica)->alarm_delay_ns / NS_PER_MS);
-    const char *trouble = w->lost ? NULL : leases_trouble(k->replica, w);
-    char subject[FSM_ALARM_SUBJECT_BYTES_MAX + 1], since[CIVIL_TEXT_BYTES];
-    struct alarm alarm, of_host[LEASES_ALARMS_MAX];
-
-    /* Application workers come and go with each deployment. Tasks that no worker takes have their
-     * own alarm. */
-    if (w->apart || w->tasks)
-        return;
-    (void) snprintf(subject, sizeof(subject), "worker %s", w->id);
-    for (size_t i = leases_alarms(k->replica, w, of_host); i-- > 0;)
-        observe(k, &of_host[i], subject, 0);
-    if (!w->lost && !trouble)
-        return;
-    if (trouble) {
-        alarm_set(&alarm, ALARM_WORKER, w->id, "cannot start jobs: %s", trouble);
-        observe(k, &alarm, subject, 0);
-        return;
-    }
-    keep_state(k, ALARM_WORKER, subject);
-    keep_state(k, ALARM_CRONTAB, subject);
-    keep_state(k, ALARM_FORWARD_OUTPUT, subject);
-    /* An operator drains a worker in order to stop it. */
-    if ((w->draining && w->running == 0) ||
-        (w->stopped && now_ms - w->silent_since_ms < ALARM_REBOOT_MS) ||
-        now_ms - w->silent_since_ms > LOST_NEWS_MS + delay_ms) {
-        keep_state(k, ALARM_WORKER_LOST, subject);
-        return;
-    }
-    alarm_set(&alarm, w->running > 0 ? ALARM_WORKER_LOST : ALARM_IDLE_WORKER_LOST, w->id,
-              "%s since %s", w->stopped ? "shut down" : "unreachable",
-              civil_print_utc(w->silent_since_ms / 1000, since));
-    observe(k, &alarm, subject, 0);
-}
-
-static void observe_queue(struct look *k, const struct history_row *row) {
-    char subject[2 * FSM_QUEUE_BYTES_MAX + 16];
-    struct alarm alarm;
-    const bool raised = queue_health_alarm(k->replica, row, &alarm);
-    int len;
-
-    if (!raised && !queue_health_is_undecided(row))
-        return;
-    len = row->task[0]
-              ? snprintf(subject, sizeof(subject), "task %s in queue %s", row->task, row->queue)
-              : snprintf(subject, sizeof(subject), "queue %s", row->queue);
     /* The hash keeps truncated subjects distinct. */
-    if (len > FSM_ALARM_SUBJECT_BYTES_MAX)
-        (void) snprintf(subject + FSM_ALARM_SUBJECT_BYTES_MAX - 11, 12, "...%08" PRIx32,
-                        (uint32_t) row->hash);
-    if (raised)
-        observe(k, &alarm, subject, 0);
-    else
-        keep_state(k, ALARM_QUEUE_STALLED, subject);
+    if (strlen(alarm_subject(x, out)) > FSM_ALARM_SUBJECT_BYTES_MAX)
+        (void) snprintf(out + FSM_ALARM_SUBJECT_BYTES_MAX - 11, 12, "...%08" PRIx32,
+                        (uint32_t) fsm_backlog_hash(queue, slice_of_text(task)));
+    return out;
 }
 
-static void observe_calendars(struct look *k) {
-    char subject[FSM_ALARM_SUBJECT_BYTES_MAX + 1];
-    struct alarm alarm;
+static void observe(void *arg, const struct alarm *alarm) {
+    char subject[ALARM_TEXT_BYTES], text[ALARM_TEXT_BYTES];
+    const bool raised = alarm->state == ALARM_RAISED;
+    struct look *k = arg;
+    struct tracked *x;
 
-    for (size_t pos = 0; calendar_expiry_next(k->replica, &pos, &alarm);) {
-        (void) snprintf(subject, sizeof(subject), "calendar %.*s", CALENDAR_NAME_BYTES_MAX,
-                        alarm.object);
-        observe(k, &alarm, subject, 0);
+    (void) subject_of(alarm, subject);
+    if (alarm->kind == ALARM_NONE)
+        keep_all_of(k, subject);
+    x = alarm->name[0] ? find(k, alarm->name, subject, /* create= */ raised) : NULL;
+    if (x && raised) {
+        x->text = arena_strdup(&k->arena, alarm_describe(alarm, text));
+        k->failed = k->failed || !x->text;
+    } else if (x) {
+        x->unknown = true;
     }
 }
 
 static void observe_all(struct look *k) {
-    Chronos__V1__GetClusterStatusResponse s = CHRONOS__V1__GET_CLUSTER_STATUS_RESPONSE__INIT;
+    const struct alarm_sink sink = {.take = observe, .arg = k};
     struct replica *r = k->replica;
+    const bool is_new =
+        !mono_reached(replica_turn_at(r), mono_add_ns(k->all->leads_since, NEW_LEADER_NS));
     Chronos__Internal__V1__AlarmsRecord *reported;
-    const struct history_row *row;
-    int64_t now_ms = replica_wall(r).ms;
     int rc = fsm_read_alarms(replica_fsm(r), &k->arena, &reported);
 
-    k->failed = rc < 0 || !replica_status_nodes(r, &k->arena, &s);
+    k->failed = rc < 0;
     for (size_t i = 0; rc == 0 && i < reported->n_alarms; i++) {
         struct tracked *x =
             find(k, reported->alarms[i]->name, reported->alarms[i]->subject, /* create= */ true);
@@ -231,25 +136,17 @@ static void observe_all(struct look *k) {
         if (x)
             x->reported = true;
     }
-    if (!mono_reached(replica_turn_at(r), mono_add_ns(k->all->leads_since, NEW_LEADER_NS))) {
-        keep_state(k, ALARM_NO_WORKER, "");
-        keep_state(k, ALARM_BACKUP_FAILED, "");
-        keep_state(k, ALARM_BACKUP_OVERDUE, "");
-    }
-    for (size_t i = 0; i < s.n_nodes; i++)
-        observe_node(k, s.nodes[i]);
-    observe_calendars(k);
-    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)
-        observe_worker(k, w, now_ms);
-    for (size_t pos = 0; queue_health_has_alarms(r) && (row = history_next(history_of(r), &pos));)
-        observe_queue(k, row);
+    for (enum alarm_kind kind = ALARM_NONE; is_new && kind < ALARM_KINDS; kind++)
+        if (alarm_kind_is_slow(kind))
+            alarm_emit_unknown(&sink, kind, "");
+    replica_alarms(r, &sink);
 }
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
 /* Updates the timer of @x. Returns true if its change of state is due to be reported. */
 static bool is_due(struct replica *r, struct tracked *x, bool wanted) {
-    uint64_t delay_ns = MAX(replica_settings(r)->alarm_delay_ns, x->text ? x->delay_ns : 0);
+    const uint64_t delay_ns = replica_settings(r)->alarm_delay_ns;
     bool differs = x->reported ? !x->text && !x->unknown : x->text != NULL;
 
     if (!differs)

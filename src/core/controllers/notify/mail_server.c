@@ -53,8 +53,8 @@ static void applied(struct replica *r, const struct fsm_output *out) {
         changed(r);
 }
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &mail_server_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, &mail_server_of(r)->alarm);
 }
 
 /* The controller of leases has listed the workers, because it comes earlier in the table. */
@@ -77,5 +77,5 @@ const struct replica_duty mail_server_duty = {
     .applied = applied,
     .led = changed,
     .jumped = changed,
-    .alarm = alarm_of,
+    .alarms = alarms,
     .status = status};

@@ -186,8 +186,8 @@ static void look(struct replica *r) {
     arena_done(&a);
 }
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &notices_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, &notices_of(r)->alarm);
 }
 
 /* ---- controller hooks ------------------------------------------------------------------------ */
@@ -252,4 +252,4 @@ const struct replica_duty notices_duty = {.state_bytes = sizeof(struct notices),
                                           .applied = applied,
                                           .led = changed,
                                           .jumped = changed,
-                                          .alarm = alarm_of};
+                                          .alarms = alarms};

@@ -28,9 +28,9 @@ static void turn(struct replica *r) {
                   "notifier %s has lost events (%" PRIu64 " since its creation)", n->name, n->lost);
 }
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &notices_lost_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, &notices_lost_of(r)->alarm);
 }
 
 const struct replica_duty notices_lost_duty = {
-    .state_bytes = sizeof(struct notices_lost), .turn = turn, .led = turn, .alarm = alarm_of};
+    .state_bytes = sizeof(struct notices_lost), .turn = turn, .led = turn, .alarms = alarms};

@@ -11,7 +11,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define ALARMS_LEVEL 5
 #define MINUTE_MS (60 * 1000LL)
 
 /* The weights are halved this often, as long as they add up to more than KEPT_JOBS. */
@@ -276,9 +275,7 @@ bool queue_health_is_undecided(const struct history_row *row) {
 bool queue_health_alarm(struct replica *r, const struct history_row *row, struct alarm *ret) {
     const int64_t since_ms = queue_health_since_ms(r, row);
     const struct task_health *x = &row->health;
-    const struct fsm_queue *q;
     char since[CIVIL_TEXT_BYTES];
-    uint64_t ready;
 
     if (since_ms == 0)
         return false;
@@ -287,36 +284,39 @@ bool queue_health_alarm(struct replica *r, const struct history_row *row, struct
         alarm_set(ret, ALARM_TASK_FAILING, row->task,
                   "failing since %s; %" PRId64 "%% of its recent jobs have failed", since,
                   100 * x->failed / MAX(x->failed + x->completed, 1));
-        (void) snprintf(ret->queue, sizeof(ret->queue), "%s", row->queue);
-        return true;
+    } else {
+        const struct fsm_queue *q = fsm_queue_find(replica_fsm(r), row->queue);
+        const uint64_t ready = q ? fsm_backlog_total(q).ready : 0;
+
+        alarm_set(ret, ALARM_QUEUE_STALLED, row->queue,
+                  "its backlog has not drained since %s; %" PRIu64 " job%s ready and %" PRIu32
+                  " running",
+                  since, ready, ready == 1 ? " is" : "s are", q ? q->running : 0);
     }
-    q = fsm_queue_find(replica_fsm(r), row->queue);
-    ready = q ? fsm_backlog_total(q).ready : 0;
-    alarm_set(ret, ALARM_QUEUE_STALLED, row->queue,
-              "its backlog has not drained since %s; %" PRIu64 " job%s ready and %" PRIu32
-              " running",
-              since, ready, ready == 1 ? " is" : "s are", q ? q->running : 0);
+    (void) snprintf(ret->queue, sizeof(ret->queue), "%s", row->queue);
     return true;
 }
 
-bool queue_health_has_alarms(const struct replica *r) {
-    return fsm_feature_level(replica_fsm(r)) >= ALARMS_LEVEL;
-}
-
-static bool add_alarms(struct replica *r, struct arena *a,
-                       Chronos__V1__GetClusterStatusResponse *s) {
+static void alarms(struct replica *r, const struct alarm_sink *out) {
     const struct history_row *rows[2 * HISTORY_ROWS_MAX];
-    const size_t count = queue_health_has_alarms(r) ? history_sorted(history_of(r), rows) : 0;
     struct alarm x;
+    size_t count;
 
-    for (size_t i = 0; i < count; i++)
-        if (queue_health_alarm(r, rows[i], &x) && !alarms_add(s, &x, 0, a))
-            return false;
-    return true;
+    /* A node of an older release would show these alarms to tokens for other queues and, as the
+     * leader, report that they have cleared. */
+    if (out->local_only || fsm_feature_level(replica_fsm(r)) < ALARMS_DATA_LEVEL)
+        return;
+    count = history_sorted(history_of(r), rows);
+    for (size_t i = 0; i < count; i++) {
+        if (queue_health_alarm(r, rows[i], &x))
+            alarm_emit(out, &x);
+        else if (queue_health_is_undecided(rows[i]))
+            alarm_emit_unknown(out, ALARM_QUEUE_STALLED, rows[i]->queue);
+    }
 }
 
 /* It needs no deadline, because a node sends its status, and so has a turn, every second. */
 const struct replica_duty queue_health_duty = {.state_bytes = sizeof(struct queue_health),
                                                .kept_bytes = sizeof(struct queue_health),
                                                .turn = turn,
-                                               .status = add_alarms};
+                                               .alarms = alarms};

@@ -21,7 +21,3 @@ int64_t queue_health_since_ms(struct replica *r, const struct history_row *row);
 bool queue_health_is_undecided(const struct history_row *row);
 /* Sets *ret and returns true if the task or queue of @row is unhealthy. */
 bool queue_health_alarm(struct replica *r, const struct history_row *row, struct alarm *ret);
-/* Returns true if those alarms appear in the status and in notifications. A node of an older
- * release would show them to tokens for other queues and, as the leader, report that they have
- * cleared. */
-bool queue_health_has_alarms(const struct replica *r);

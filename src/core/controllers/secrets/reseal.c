@@ -194,8 +194,8 @@ static void check_keys(struct replica *r) {
                   "secrets.key_file is set, but does not protect the data key yet");
 }
 
-static const struct alarm *alarm_of(const struct replica *r) {
-    return &reseal_of(r)->alarm;
+static void alarms(struct replica *r, const struct alarm_sink *out) {
+    alarm_emit(out, &reseal_of(r)->alarm);
 }
 
 /* ---- controller hooks ------------------------------------------------------------------------ */
@@ -255,4 +255,4 @@ const struct replica_duty reseal_duty = {.state_bytes = sizeof(struct reseal),
                                          .applied = applied,
                                          .led = changed,
                                          .jumped = changed,
-                                         .alarm = alarm_of};
+                                         .alarms = alarms};

@@ -2,16 +2,11 @@
 #pragma once
 
 #include "core/node/replica.h"
-#include "lib/domain/alarm.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
 
 /* On the leader, records a worker's heartbeat. It is ignored unless the worker holds a lease. */
 void leases_beat(struct replica *r, const Chronos__Internal__V1__WorkerBeat *b);
-/* On the leader, stores the alarms about the host of @w in @ret. Returns their number. */
-#define LEASES_ALARMS_MAX 4
-size_t leases_alarms(struct replica *r, const struct fsm_worker *w,
-                     struct alarm ret[LEASES_ALARMS_MAX]);
 /* On the leader, adds the numbers of attempts whose output @w has not forwarded to the sums. */
 void leases_add_unforwarded(struct replica *r, const struct fsm_worker *w, uint64_t *waiting,
                             uint64_t *lost);

@@ -205,8 +205,7 @@ static void hide_queue_alarms(struct api_call *call, Chronos__V1__GetClusterStat
     size_t kept = 0;
 
     for (size_t i = 0; i < s->n_active_alarms; i++) {
-        const Chronos__V1__ObjectRef *x = s->active_alarms[i]->subject;
-        const char *queue = strcmp(x->kind, "queue") == 0 ? x->id : x->queue;
+        const char *queue = alarm_queue(s->active_alarms[i]);
 
         if (!queue[0] || access_sees_queue(access_token(call), queue))
             s->active_alarms[kept++] = s->active_alarms[i];
@@ -257,7 +256,7 @@ struct bytes *redact_status(struct api_call *call, struct slice status, struct a
     Chronos__V1__GetClusterStatusResponse *s =
         chronos__v1__get_cluster_status_response__unpack(arena_pb(arena), status.len, status.data);
 
-    if (!s || !alarms_upgrade(s, arena))
+    if (!s || !alarms_upgrade(s, replica_wall(call->api->replica).ms, arena))
         return NULL;
     hide_queue_alarms(call, s);
     if (is_scoped(call))

@@ -64,21 +64,45 @@ static void put_storage(struct metrics_text *t, const struct replica_figures *f)
 
 /* ---- alarms and certificates ----------------------------------------------------------------- */
 
+/* The numbers of alarms, indexed by the first kind that has their name. */
+struct alarm_counts {
+    uint64_t node_id;
+    uint64_t own[ALARM_KINDS], all[ALARM_KINDS];
+};
+
+/* Returns the first kind that is called @name, or ALARM_NONE. */
+static enum alarm_kind kind_named(const char *name) {
+    for (enum alarm_kind kind = ALARM_DEAD; kind < ALARM_KINDS; kind++)
+        if (strcmp(alarm_kind_name(kind), name) == 0)
+            return kind;
+    return ALARM_NONE;
+}
+
+static void count_alarm(void *arg, const struct alarm *x) {
+    struct alarm_counts *c = arg;
+    enum alarm_kind kind;
+
+    if (x->state == ALARM_UNKNOWN)
+        return;
+    kind = kind_named(x->name);
+    c->all[kind]++;
+    c->own[kind] += x->node_id == c->node_id;
+}
+
 static void put_alarms(const struct api *a, struct metrics_text *t) {
-    const struct alarm *alarms[REPLICA_ALARMS_MAX];
-    const size_t count = replica_alarms(a->replica, alarms);
+    struct alarm_counts c = {.node_id = replica_settings(a->replica)->id};
 
+    replica_alarms(a->replica, &(struct alarm_sink){.take = count_alarm, .arg = &c});
     metrics_begin(t, "chronos_alarm");
-    for (enum alarm_kind kind = ALARM_NONE; kind < ALARM_KINDS; kind++) {
-        bool listed = !alarm_kind_is_local(kind), raised = false;
-
-        for (enum alarm_kind earlier = ALARM_NONE; earlier < kind; earlier++)
-            listed = listed || strcmp(alarm_kind_name(earlier), alarm_kind_name(kind)) == 0;
-        for (size_t i = 0; i < count; i++)
-            raised = raised || alarm_is(alarms[i], kind);
-        if (!listed)
-            metrics_value(t, METRICS_LABELS("name", alarm_kind_name(kind)), raised);
-    }
+    for (enum alarm_kind kind = ALARM_DEAD; kind < ALARM_KINDS; kind++)
+        if (alarm_kind_is_local(kind) && kind_named(alarm_kind_name(kind)) == kind)
+            metrics_value(t, METRICS_LABELS("name", alarm_kind_name(kind)), c.own[kind] > 0);
+    if (!replica_is_leader(a->replica))
+        return;
+    metrics_begin(t, "chronos_cluster_alarms");
+    for (enum alarm_kind kind = ALARM_DEAD; kind < ALARM_KINDS; kind++)
+        if (kind_named(alarm_kind_name(kind)) == kind)
+            metrics_value(t, METRICS_LABELS("name", alarm_kind_name(kind)), c.all[kind]);
 }
 
 static void put_certificates(const struct api *a, struct metrics_text *t) {

@@ -121,6 +121,8 @@ const struct metric metrics_table[] = {
      "(lost). Each worker counts its losses from its start."},
     {"chronos_nodes", "state", "gauge", METRIC_LEADER,
      "Members that the leader can reach (up) or cannot reach (down)."},
+    {"chronos_cluster_alarms", "name", "gauge", METRIC_LEADER,
+     "Alarms that \"chronos status\" lists, including those of workers, queues and tasks."},
     {"chronos_notifications_waiting", "notifier", "gauge", METRIC_LEADER,
      "Notifications that have not been delivered yet. A group of events counts as one."},
     {"chronos_notifications_lost_total", "notifier", "counter", METRIC_LEADER,

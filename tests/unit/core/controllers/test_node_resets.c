@@ -78,12 +78,6 @@ static void run_with_heartbeats(struct scene *s, unsigned seconds) {
     }
 }
 
-static size_t alarms_of(const struct replica *r) {
-    const struct alarm *alarms[REPLICA_ALARMS_MAX];
-
-    return replica_alarms(r, alarms);
-}
-
 static void scene_begin(struct scene *s) {
     *s = (struct scene){0};
     node_world_init(&s->w, NODES);
@@ -133,10 +127,10 @@ static void test_alarms_and_timers(void **state) {
     pause.paused = true;
     pause.paused_until_ms = replica_wall(s.leader).ms + 3600000;
     propose(&s, COMMAND(SET_QUEUE, pause, 0));
-    submit(&s, &plain);                       /* the scheduler waits for the end of the pause */
-    assert_int_equal(alarms_of(s.leader), 3); /* no_worker, heartbeat and notify */
+    submit(&s, &plain); /* the scheduler waits for the end of the pause */
+    assert_int_equal(node_alarms_count(s.leader), 3); /* no_worker, heartbeat and notify */
     depose(&s);
-    assert_int_equal(alarms_of(s.leader), 0);
+    assert_int_equal(node_alarms_count(s.leader), 0);
     scene_end(&s);
 }
 
@@ -148,7 +142,7 @@ static void test_late_failure(void **state) {
     scene_begin(&s);
     depose(&s);
     fail_sends(&s);
-    assert_int_equal(alarms_of(s.leader), 0);
+    assert_int_equal(node_alarms_count(s.leader), 0);
     scene_end(&s);
 }
 

@@ -84,10 +84,10 @@ static uint64_t stored(void) {
                           CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
 }
 
-static const char *alarm_of(const struct replica_duty *duty) {
+static const char *alarm_of(enum alarm_kind kind) {
     static char text[ALARM_TEXT_BYTES];
 
-    return alarm_text(duty->alarm(w.nodes[0].replica), text);
+    return alarm_text(node_alarm(w.nodes[0].replica, kind), text);
 }
 
 /* Finishes @per_second jobs per second in 100 batches. Time alone pays for 25,000 per second. */
@@ -156,12 +156,12 @@ static void test_alarm_for_a_limit_that_cannot_be_met(void **state) {
     commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 100}, 0));
     finish_jobs(BATCH_MAX, true);
     node_world_run(&w, 110000);
-    assert_string_equal(alarm_of(&retention_duty), "");
+    assert_string_equal(alarm_of(ALARM_RETENTION_BEHIND), "");
     node_world_run(&w, 60000);
-    assert_non_null(strstr(alarm_of(&retention_duty), "exceed the limit by 900 jobs"));
+    assert_non_null(strstr(alarm_of(ALARM_RETENTION_BEHIND), "exceed the limit by 900 jobs"));
     commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 20000}, 0));
     node_world_run(&w, 1000);
-    assert_string_equal(alarm_of(&retention_duty), "");
+    assert_string_equal(alarm_of(ALARM_RETENTION_BEHIND), "");
 }
 
 /* The store accepts removals only for a moment now and then. */
@@ -171,17 +171,17 @@ static void test_alarm_for_falling_behind(void **state) {
         finish_jobs(BATCH_MAX, false);
     commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 100}, 0));
     for (int i = 0; i < 3; i++) {
-        assert_string_equal(alarm_of(&retention_duty), "");
+        assert_string_equal(alarm_of(ALARM_RETENTION_BEHIND), "");
         store_is_busy = false;
         node_world_run(&w, 5);
         store_is_busy = true;
         node_world_run(&w, 45000);
     }
-    assert_non_null(strstr(alarm_of(&retention_duty), "has been behind for 2 minutes"));
+    assert_non_null(strstr(alarm_of(ALARM_RETENTION_BEHIND), "has been behind for 2 minutes"));
     store_is_busy = false;
     node_world_run(&w, 2000);
     assert_int_equal(stored(), 100);
-    assert_string_equal(alarm_of(&retention_duty), "");
+    assert_string_equal(alarm_of(ALARM_RETENTION_BEHIND), "");
 }
 
 static void test_alarm_for_keys(void **state) {
@@ -189,14 +189,14 @@ static void test_alarm_for_keys(void **state) {
     commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_keys = 1000}, 0));
     finish_jobs(999, true);
     node_world_run(&w, 35000);
-    assert_string_equal(alarm_of(&keys_full_duty), "");
+    assert_string_equal(alarm_of(ALARM_KEYS_FULL), "");
     finish_jobs(2, true);
     node_world_run(&w, 1000);
-    assert_non_null(strstr(alarm_of(&keys_full_duty), "keys_full: idempotency keys last only 3"));
-    assert_non_null(strstr(alarm_of(&keys_full_duty), "--max-keys"));
+    assert_non_null(strstr(alarm_of(ALARM_KEYS_FULL), "keys_full: idempotency keys last only 3"));
+    assert_non_null(strstr(alarm_of(ALARM_KEYS_FULL), "--max-keys"));
     commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_keys = 2000}, 0));
     node_world_run(&w, 1000);
-    assert_string_equal(alarm_of(&keys_full_duty), "");
+    assert_string_equal(alarm_of(ALARM_KEYS_FULL), "");
 }
 
 int main(void) {

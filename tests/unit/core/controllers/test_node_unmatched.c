@@ -15,7 +15,7 @@
 static const uint8_t wants_gpu[] = {0xe2, 0x01, 3, 'g', 'p', 'u'};
 
 static const char *alarm_at(const struct node_world *w, unsigned slot) {
-    return unmatched_duty.alarm(w->nodes[slot].replica)->cause;
+    return node_alarm(w->nodes[slot].replica, ALARM_NO_WORKER)->cause;
 }
 
 static void submit_picky(struct node_world *w, unsigned slot) {

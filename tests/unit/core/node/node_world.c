@@ -584,3 +584,34 @@ int node_world_submit(struct node_world *w, unsigned slot, const char *key, unsi
     return node_world_propose(w, slot, log_submit(slice_of(spec, sizeof(spec)), key), flags,
                               deadline, a);
 }
+
+struct alarm_search {
+    enum alarm_kind kind;
+    struct alarm found;
+    size_t count;
+};
+
+static void search_alarm(void *arg, const struct alarm *x) {
+    struct alarm_search *s = arg;
+
+    if (x->state == ALARM_UNKNOWN)
+        return;
+    s->count++;
+    if (alarm_is(x, s->kind))
+        s->found = *x;
+}
+
+size_t node_alarms_count(struct replica *r) {
+    struct alarm_search s = {0};
+
+    replica_own_alarms(r, &(struct alarm_sink){.take = search_alarm, .arg = &s});
+    return s.count;
+}
+
+const struct alarm *node_alarm(struct replica *r, enum alarm_kind kind) {
+    static struct alarm_search s;
+
+    s = (struct alarm_search){.kind = kind};
+    replica_own_alarms(r, &(struct alarm_sink){.take = search_alarm, .arg = &s});
+    return &s.found;
+}

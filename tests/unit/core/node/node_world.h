@@ -8,6 +8,7 @@
 #include "unit/lib/cron/fake_zones.h"
 #include "unit/core/node/held_jobs.h"
 #include "core/node/replica.h"
+#include "lib/domain/alarm.h"
 #include "sim/fakes/sim_disk.h"
 
 #define NODE_WORLD_MAX 10
@@ -98,6 +99,11 @@ unsigned node_world_lead(struct node_world *w);
 unsigned node_world_begin(struct node_world *w, unsigned count);
 /* Nothing from node @slot or to it arrives; with @cut false everything of it does again. */
 void node_world_cut_off(struct node_world *w, unsigned slot, bool cut);
+
+/* Returns the number of alarms that @r raises about itself or the cluster. */
+size_t node_alarms_count(struct replica *r);
+/* Returns the one that has the name of @kind, or an empty alarm. Valid until the next call. */
+const struct alarm *node_alarm(struct replica *r, enum alarm_kind kind);
 
 /* What an answer was. */
 struct answer {

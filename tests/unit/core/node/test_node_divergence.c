@@ -59,9 +59,7 @@ static void hold_in_quarantine(unsigned slot) {
 }
 
 static bool has_alarm(unsigned slot, enum alarm_kind kind) {
-    const struct alarm *alarms[REPLICA_ALARMS_MAX];
-
-    return replica_alarms(node(slot), alarms) > 0 && alarms[0]->kind == kind;
+    return node_alarm(node(slot), kind)->kind == kind;
 }
 
 static uint64_t repairs(unsigned slot) {

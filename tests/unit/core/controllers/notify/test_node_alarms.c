@@ -9,7 +9,8 @@
 
 #include "core/controllers/backups.h"
 #include "core/controllers/certificates.h"
-#include "core/node/figures.h"
+
+#include "chronos/v1/cluster_service.pb-c.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -19,6 +20,7 @@
 #include <cmocka.h>
 
 #define NODES 3
+#define NAMES_BYTES 256
 #define DELAY_MS 30000 /* the default */
 
 static struct replica *leader(struct node_world *w) {
@@ -60,6 +62,27 @@ static void assert_queue(struct node_world *w, const char *expected) {
     assert_string_equal(text, expected);
 }
 
+static void list_names(void *arg, enum replica_status status, struct slice bytes) {
+    Chronos__V1__GetClusterStatusResponse *s =
+        chronos__v1__get_cluster_status_response__unpack(NULL, bytes.len, bytes.data);
+    char *text = arg;
+
+    assert_int_equal(status, REPLICA_OK);
+    text[0] = '\0';
+    for (size_t i = 0; i < s->n_active_alarms; i++)
+        (void) snprintf(text + strlen(text), NAMES_BYTES - strlen(text), "%s;",
+                        s->active_alarms[i]->name);
+    chronos__v1__get_cluster_status_response__free_unpacked(s, NULL);
+}
+
+/* Checks the alarms in the cluster status, each written as "NAME;". */
+static void assert_listed(struct node_world *w, const char *expected) {
+    char text[NAMES_BYTES] = "no response";
+
+    assert_int_equal(replica_cluster_status(leader(w), true, MONO_NEVER, list_names, text), 0);
+    assert_string_equal(text, expected);
+}
+
 static void start(struct node_world *w, unsigned slot) {
     struct errtext why;
 
@@ -97,6 +120,7 @@ static void test_failover(void **state) {
     node_world_stop(&w, first);
     node_world_run(&w, 3 * (uint64_t) DELAY_MS);
     assert_queue(&w, "+certificate;+dead;");
+    assert_listed(&w, "certificate;dead;");
     start(&w, first);
     alarm_set(certificates_alarm(w.nodes[first].replica), ALARM_CERTIFICATE, "", "expires soon");
     node_world_run(&w, DELAY_MS - 1000);
@@ -125,6 +149,43 @@ static void test_alarm_of_the_cluster(void **state) {
     node_world_close(&w);
 }
 
+/* Only a follower has the backup settings, so the leader does not raise the alarm itself. */
+static void test_alarm_of_a_follower(void **state) {
+    struct node_world w;
+    unsigned follower;
+
+    (void) state;
+    follower = (begin(&w) + 1) % NODES;
+    alarm_set(backups_alarm(w.nodes[follower].replica), ALARM_BACKUP_OVERDUE, "", "too old");
+    node_world_run(&w, 2 * (uint64_t) DELAY_MS);
+    assert_listed(&w, "backup_overdue;");
+    assert_queue(&w, "+backup_overdue;");
+    node_world_close(&w);
+}
+
+/* A drained worker is listed but never notified, and a drained node only after 30 minutes. */
+static void test_maintenance(void **state) {
+    struct node_world w;
+    struct stream worker;
+    unsigned follower;
+
+    (void) state;
+    follower = (begin(&w) + 1) % NODES;
+    stream_open(&worker, leader(&w));
+    stream_hello(&worker, "w", 1, 4);
+    node_world_settle(&w);
+    propose(&w, cmd_drain(0, "w", true, 0, 0));
+    propose(&w, cmd_drain(follower + 1, "", true, 0, 0));
+    stream_close(&worker);
+    node_world_stop(&w, follower);
+    node_world_run(&w, (uint64_t) 29 * 60 * 1000);
+    assert_listed(&w, "dead;worker_lost;");
+    assert_queue(&w, "");
+    node_world_run(&w, (uint64_t) 2 * 60 * 1000);
+    assert_queue(&w, "+dead;");
+    node_world_close(&w);
+}
+
 static void test_lost_worker(void **state) {
     struct node_world w;
     struct stream worker;
@@ -137,6 +198,7 @@ static void test_lost_worker(void **state) {
     stream_close(&worker);
     node_world_run(&w, 2 * (uint64_t) DELAY_MS);
     assert_queue(&w, "+worker_lost;");
+    assert_listed(&w, "worker_lost;");
     stream_open(&worker, leader(&w));
     stream_hello(&worker, "w", 2, 4);
     for (unsigned i = 1; i < 40; i++) {
@@ -144,12 +206,12 @@ static void test_lost_worker(void **state) {
         stream_beat(&worker, i);
     }
     assert_queue(&w, "+worker_lost;-worker_lost;");
+    assert_listed(&w, "");
     stream_close(&worker);
     node_world_close(&w);
 }
 
 static void test_loss_raises_an_alarm(void **state) {
-    const struct alarm *alarms[REPLICA_ALARMS_MAX];
     const struct fsm_notifier *n;
     struct node_world w;
 
@@ -160,11 +222,10 @@ static void test_loss_raises_an_alarm(void **state) {
     alarm_clear(certificates_alarm(leader(&w)));
     n = fsm_notifier_first(replica_fsm(leader(&w)));
     propose(&w, cmd_settle(n->number, n->first, FSM_NOTICE_GONE, 0, 0));
-    assert_int_equal(replica_alarms(leader(&w), alarms), 2);
-    assert_int_equal(alarms[1]->kind, ALARM_NOTIFY_LOST);
-    assert_string_equal(alarms[1]->object, "ops");
+    assert_listed(&w, "notify;notify_lost;");
+    assert_string_equal(node_alarm(leader(&w), ALARM_NOTIFY_LOST)->object, "ops");
     propose(&w, cmd_set_notifier(FSM_NOTIFIER_TEST, "ops", NULL, 0));
-    assert_int_equal(replica_alarms(leader(&w), alarms), 1); /* only notify */
+    assert_listed(&w, "notify;");
     node_world_close(&w);
 }
 
@@ -172,7 +233,8 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_rolling_restart),      cmocka_unit_test(test_failover),
         cmocka_unit_test(test_alarm_of_the_cluster), cmocka_unit_test(test_lost_worker),
-        cmocka_unit_test(test_loss_raises_an_alarm),
+        cmocka_unit_test(test_loss_raises_an_alarm), cmocka_unit_test(test_alarm_of_a_follower),
+        cmocka_unit_test(test_maintenance),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -7,9 +7,6 @@
 #include "unit/core/node/node_stream.h"
 #include "unit/core/node/node_world.h"
 
-#include "core/node/figures.h"
-#include "lib/domain/alarm.h"
-
 #include "chronos/v1/notify_service.pb-c.h"
 
 #include <setjmp.h>
@@ -20,6 +17,7 @@
 
 #define NODES 3
 #define CODE_ABORTED 10
+#define REBOOT_MS 600000
 #define ALARM_AFTER_MS 60000 /* longer than the lease and the alarm delay together */
 
 static struct node_world w;
@@ -94,7 +92,7 @@ static void test_goodbye(void **state) {
     assert_true(worker()->lost && worker()->stopped);
     node_world_run(&w, ALARM_AFTER_MS);
     assert_int_equal(notices(), 0);
-    node_world_run(&w, ALARM_REBOOT_MS);
+    node_world_run(&w, REBOOT_MS);
     assert_int_equal(notices(), 1);
     node_world_close(&w);
 }
@@ -161,11 +159,8 @@ static struct bytes *cmd_email_notifier(const char *name) {
 /* Checks that all followers have the alarm if @raised is true, and that no other node has it. */
 static void assert_mail_alarms(bool raised) {
     for (unsigned slot = 0; slot < NODES; slot++) {
-        const struct alarm *alarms[REPLICA_ALARMS_MAX];
-        bool found = false;
+        const bool found = node_alarm(w.nodes[slot].replica, ALARM_MAIL_SERVER)->kind != ALARM_NONE;
 
-        for (size_t i = replica_alarms(w.nodes[slot].replica, alarms); i-- > 0;)
-            found = found || alarms[i]->kind == ALARM_MAIL_SERVER;
         assert_int_equal(found, raised && slot != node_world_lead(&w));
     }
 }

@@ -1,0 +1,119 @@
+/* The list of a cluster's alarms. See replica_alarms() in duty.h.
+ *
+ * The list is not stored. Each call collects it from the parts of this node, its controllers and
+ * the latest reports of the other members. Thread: the loop. */
+#include "core/node/replica_internal.h"
+
+#include "base/units.h"
+#include "lib/cron/civil.h"
+
+#include <stdio.h>
+
+/* A drained node is expected to be down for maintenance, but not for longer than this. */
+#define MAINTENANCE_MS (30ULL * 60 * 1000)
+
+/* Passes on the alarms that belong under the node @node_id, or under no node if that is 0. */
+struct section {
+    const struct alarm_sink *out;
+    uint64_t node_id;
+    bool is_down;  /* the alarms are from the last report of an unreachable node */
+    bool is_mixed; /* an older leader would report the end of a follower's cluster alarms */
+};
+
+static void add_to_section(void *arg, const struct alarm *x) {
+    const struct section *s = arg;
+    struct alarm copy;
+
+    /* A node that is down cannot withdraw its alarms about the cluster. */
+    if (alarm_has_node(x) != (s->node_id != 0) || (s->is_down && alarm_is_of_cluster(x)))
+        return;
+    copy = *x;
+    copy.node_id = s->node_id;
+    if (x->state == ALARM_RAISED && (s->is_down || (s->is_mixed && alarm_is_of_cluster(x))))
+        copy.state = ALARM_QUIET;
+    alarm_emit(s->out, &copy);
+}
+
+void replica_own_alarms(struct replica *r, const struct alarm_sink *out) {
+    struct section s = {.out = out, .node_id = r->o.id};
+    const struct alarm_sink own = {.take = add_to_section, .arg = &s, .local_only = true};
+
+    alarm_emit(&own, &r->divergence.alarm);
+    alarm_emit(&own, &r->disk_space.alarm);
+    alarm_emit(&own, &r->scrub.alarm);
+    alarm_emit(&own, &r->clock.alarm);
+    duties_alarms(r, &own);
+}
+
+/* Returns true, and sets @ret, if the clock of the member @id differs from the others. */
+static bool is_clock_off(struct replica *r, uint64_t id, struct alarm *ret) {
+    char amount[CLOCK_AMOUNT_BYTES];
+    int64_t off_ms = 0;
+
+    if (!cluster_clock_is_off(r, id, &off_ms))
+        return false;
+    cluster_clock_amount(off_ms, amount);
+    alarm_set(ret, ALARM_CLOCK_SUSPECT, "", "the node's clock is %s %s the other nodes' clocks%s",
+              amount, off_ms > 0 ? "ahead of" : "behind",
+              id == raft_leader(r->raft)
+                  ? "; it remains the leader because no node with a correct clock can take over"
+                  : "");
+    return true;
+}
+
+/* Returns true, and sets @ret, if the member @id no longer responds to this leader. A member that
+ * has never connected is an open membership change, not an alarm. */
+static bool is_dead(struct replica *r, uint64_t id, struct alarm *ret) {
+    const struct fsm_node *rec = fsm_node_find(r->fsm, id);
+    const struct peer *p = peer_find(r, id);
+    char took[UNITS_TEXT_BYTES_MAX], since[CIVIL_TEXT_BYTES], node[24];
+    struct raft_peer_status st;
+    uint64_t age_ms;
+
+    if (id == r->o.id || !rec || !rec->bound || raft_peer_status(r->raft, id, &st) != 0)
+        return false;
+    age_ms = mono_diff_ns(r->now, st.contacted || !p ? st.last_contact : p->heard_at) / NS_PER_MS;
+    if (age_ms * NS_PER_MS < r->o.peer_liveness_ns)
+        return false;
+    (void) civil_print_utc((r->env.clock.wall(r->env.clock.ctx).ms - (int64_t) age_ms) / 1000,
+                           since);
+    (void) snprintf(node, sizeof(node), "%llu", (unsigned long long) id);
+    alarm_set(ret, ALARM_DEAD, node, "unreachable since %s (%s)", since,
+              units_print_duration(age_ms / 1000 * 1000, took));
+    if (rec->draining && age_ms + r->o.alarm_delay_ns / NS_PER_MS < MAINTENANCE_MS)
+        ret->state = ALARM_QUIET;
+    return true;
+}
+
+static void list_member(struct replica *r, uint64_t id, const struct alarm_sink *out) {
+    const struct peer *p = peer_find(r, id);
+    struct section s = {.out = out,
+                        .node_id = id,
+                        .is_down = !peer_is_alive(r, id),
+                        .is_mixed = fsm_feature_level(r->fsm) < ALARMS_LIST_LEVEL};
+    struct alarm x;
+
+    if (id == r->o.id)
+        replica_own_alarms(r, out);
+    else if (s.is_down || !p || !p->facts_known)
+        out->take(out->arg, &(struct alarm){.state = ALARM_UNKNOWN, .node_id = id});
+    for (size_t i = 0; p && i < p->alarms_count; i++)
+        add_to_section(&s, &p->alarms[i]);
+    if (is_clock_off(r, id, &x))
+        add_to_section(&s, &x);
+    if (is_dead(r, id, &x)) {
+        x.node_id = id;
+        alarm_emit(out, &x);
+    }
+}
+
+void replica_alarms(struct replica *r, const struct alarm_sink *out) {
+    const struct raft_config *config = raft_config_latest(r->raft);
+    struct section others = {.out = out};
+
+    for (size_t i = 0; i < config->count; i++)
+        list_member(r, config->members[i].id, out);
+    if (!raft_config_find(config, r->o.id)) /* it is joining or leaving */
+        replica_own_alarms(r, out);
+    duties_alarms(r, &(struct alarm_sink){.take = add_to_section, .arg = &others});
+}
