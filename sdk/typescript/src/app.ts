@@ -1,22 +1,12 @@
 // The registry of an application's tasks.
 import { isDeepStrictEqual } from 'node:util';
-import {
-  Client,
-  CLIENT_OPTIONS,
-  type ClientOptions,
-  type Job,
-  type JobOptions,
-  type JobRequest,
-  type ScheduleOptions,
-  type Step,
-  type SubmitManyOptions,
-  type SubmitOptions,
-  type WaitOptions,
-} from './client';
+import { Client, CLIENT_OPTIONS, type ClientOptions, type ScheduleOptions, type SubmitManyOptions } from './client';
 import type { Context, Handler } from './context';
 import { tokenSource } from './credentials';
+import type { Job, WaitOptions } from './job';
 import type { Hook, Middleware } from './middleware';
 import { Registry } from './registry';
+import type { JobOptions, JobRequest, Step, SubmitOptions } from './request';
 import { type Declaration, outdated, type ScheduleChanges, synchronize } from './schedules';
 import { isHandlerProcess, serve } from './serve';
 import { checkOptions } from './settings';

@@ -4,11 +4,13 @@
 // can be repeated. A batch's callback and the batch that replaces it have the same idempotency key, so overlapping
 // calls create only one of the two. A batch is cancelled only after its replacement exists, so it never has a callback.
 import { createHash } from 'node:crypto';
-import type { Client, Job, JobRequest, WaitOptions } from './client';
+import type { Client } from './client';
 import type { Context } from './context';
 import { sharedByCopies } from './copies';
 import { currentContext } from './current';
 import { ChronosError, Final } from './errors';
+import type { Job, WaitOptions } from './job';
+import type { JobRequest } from './request';
 import type * as api from './schema';
 import { type Accepted, batchKey, isFull, type Submitted, submittedOf } from './submitter';
 import { backoffMs, sleep } from './transport';

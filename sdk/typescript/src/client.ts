@@ -3,9 +3,11 @@ import { Batch, type BatchOptions, BatchSubmit, upstreamBatch, withBatchKey } fr
 import { matchAcrossCopies } from './copies';
 import { current } from './current';
 import { ChronosError, JobCancelled, JobFailed, ResultUnusable, WaitTimeout } from './errors';
+import { Job, type WaitOptions } from './job';
 import { camelCase, decode, encode, query, reencode } from './json';
 import { around, type Middleware } from './middleware';
 import { checkInput, copyOf, encodeSpec, isEncodable, isSteps, replacedKey, specOf, stepOf, usesPositions } from './request';
+import type { JobOptions, JobRequest, Step, SubmitOptions, TraceContext } from './request';
 import { Run } from './run';
 import type * as api from './schema';
 import type { Job as JobInfo } from './schema';
@@ -13,12 +15,6 @@ import { checkOptions, type ConnectionOptions } from './settings';
 import { type Accepted, batchKey, type Submitted, Submitter } from './submitter';
 import { backoffMs, resolveSettings, type Settings, Transient, Transport } from './transport';
 import { convert, type TaskSchemas } from './validation';
-
-/** A W3C trace context. */
-export interface TraceContext {
-  traceparent?: string | undefined;
-  tracestate?: string | undefined;
-}
 
 export interface ClientOptions extends ConnectionOptions {
   /** A call fails if the cluster has not responded this long after it was made. The default is 30 seconds. */
@@ -43,35 +39,10 @@ export const CLIENT_OPTIONS = [
   'rejectCollections',
 ] as const;
 
-/** The fields of a job's specification. `retry` can also be the number of retries, where 0 means none. */
-export type JobOptions = Omit<api.Input<api.JobSpec>, 'retry'> & { retry?: number | api.Input<api.Retry> | undefined };
-
-/** The options of one submit. */
-export type SubmitOptions = JobOptions &
-  TraceContext & {
-    /** For 24 hours, a submit with the same key returns the same job. By default, each submit has a new key. */
-    idempotencyKey?: string | undefined;
-  };
-
 /** The options of `submitMany` that apply to the whole call. */
 export interface SubmitManyOptions extends Pick<SubmitOptions, 'idempotencyKey'> {
   /** If true, the other jobs are submitted even if a job cannot be converted to JSON. */
   partial?: boolean | undefined;
-}
-
-declare const resultType: unique symbol;
-
-/** A job to submit. It needs one payload, such as `task`, `command`, `shell` or `http`. */
-export type JobRequest<Result = unknown> = SubmitOptions & { readonly [resultType]?: Result };
-
-export interface WaitOptions {
-  /**
-   * If the job has not finished after this long, the call throws WaitTimeout. By default there is no limit. If the
-   * node does not respond, the call can take one more second.
-   */
-  timeoutMs?: number | undefined;
-  /** Ends the wait, but does not cancel the job. */
-  signal?: AbortSignal | undefined;
 }
 
 /** The filters of a job list. */
@@ -79,9 +50,6 @@ export type JobFilter = Omit<api.Input<api.ListJobsRequest>, 'pageToken'>;
 
 /** The other fields of a schedule's definition, such as `timeZone` and `overlap`. */
 export type ScheduleOptions = Omit<api.Input<api.ScheduleSpec>, 'name' | 'cron' | 'job' | 'steps'>;
-
-/** One job of a workflow. It starts when the steps named in `after` have finished as `when` requires. */
-export type Step = Omit<api.Input<api.Step>, 'name' | 'job'> & { name: string; job: JobOptions };
 
 export type TriggerOptions = Pick<api.Input<api.TriggerScheduleRequest>, 'ignoreOverlap' | 'idempotencyKey'>;
 
@@ -101,45 +69,6 @@ export class BatchError<Result = unknown> extends ChronosError {
   }
 }
 matchAcrossCopies({ BatchError });
-
-/** A reference to a job in the cluster. */
-export class Job<Result = unknown> {
-  readonly #client: Client;
-
-  /** @internal */
-  constructor(client: Client, id: string, existing: boolean, ids?: readonly string[]) {
-    this.#client = client;
-    this.id = id;
-    this.existing = existing;
-    this.ids = ids?.length ? ids : undefined;
-  }
-
-  readonly id: string;
-  /** This is true if an idempotency key or a unique key matched an existing job, also in an automatic retry. */
-  readonly existing: boolean;
-  /** If RUN_ON_EACH created several jobs, these are all their ids. */
-  readonly ids: readonly string[] | undefined;
-
-  /** Returns the job's current state. */
-  info(): Promise<JobInfo> {
-    return this.#client.info(this.id);
-  }
-
-  /** Waits until the job, or the job that replaces it, has completed, failed or been cancelled, and returns it. */
-  wait(options?: WaitOptions): Promise<JobInfo> {
-    return this.#client.wait(this.id, options);
-  }
-
-  /** Waits for the job and returns its result. Throws JobFailed, JobCancelled, ResultUnusable or WaitTimeout. */
-  result(options?: WaitOptions): Promise<Result> {
-    return this.#client.result(this.id, options);
-  }
-
-  /** Requests cancellation. Throws FAILED_PRECONDITION if the job has already completed or failed. */
-  cancel(): Promise<JobInfo> {
-    return this.#client.cancel(this.id);
-  }
-}
 
 /** The fields of a job that the client reads before it renames them. */
 interface RawJob {

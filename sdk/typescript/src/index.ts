@@ -2,20 +2,7 @@
 export { App, type AppOptions, type RemoteTaskOptions, type Task, type TaskOptions } from './app';
 export type { Batch, BatchOptions, BatchProgress } from './batch';
 export { BatchError, Client } from './client';
-export type {
-  ClientOptions,
-  Job,
-  JobFilter,
-  JobOptions,
-  JobRequest,
-  ScheduleOptions,
-  Step,
-  SubmitManyOptions,
-  SubmitOptions,
-  TraceContext,
-  TriggerOptions,
-  WaitOptions,
-} from './client';
+export type { ClientOptions, JobFilter, ScheduleOptions, SubmitManyOptions, TriggerOptions } from './client';
 export type { Context, Handler } from './context';
 export { currentContext } from './current';
 export {
@@ -30,8 +17,10 @@ export {
   WaitTimeout,
 } from './errors';
 export type { StopCause } from './errors';
+export type { Job, WaitOptions } from './job';
 export type { Hook, Middleware } from './middleware';
 export { useOpenTelemetry } from './opentelemetry';
+export type { JobOptions, JobRequest, Step, SubmitOptions, TraceContext } from './request';
 export type { RerunOptions, Run } from './run';
 export type { ScheduleChanges } from './schedules';
 export type { FailureReason, Job as JobInfo, JobState, Run as RunInfo, RunStep, Schedule } from './schema';

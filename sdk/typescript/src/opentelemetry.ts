@@ -1,10 +1,10 @@
 // Creates OpenTelemetry spans for submits and attempts. The application passes the library, so the SDK does not depend
 // on it.
 import type { App } from './app';
-import type { JobRequest, TraceContext } from './client';
 import type { Context } from './context';
 import { settlesWithin } from './middleware';
 import { describe, failureOf } from './outcome';
+import type { JobRequest, TraceContext } from './request';
 import { isHandlerProcess } from './serve';
 
 type Attributes = Record<string, string | number>;

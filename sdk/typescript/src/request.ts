@@ -1,7 +1,31 @@
-// Checks the description of a job, and converts it to the form of the API.
-import type { JobOptions, JobRequest, Step } from './client';
+// The description of a job: its types, its checks, and its conversion to the form of the API.
 import { ChronosError } from './errors';
 import { encode, lostCollection, lostNumber } from './json';
+import type * as api from './schema';
+
+/** A W3C trace context. */
+export interface TraceContext {
+  traceparent?: string | undefined;
+  tracestate?: string | undefined;
+}
+
+/** The fields of a job's specification. `retry` can also be the number of retries, where 0 means none. */
+export type JobOptions = Omit<api.Input<api.JobSpec>, 'retry'> & { retry?: number | api.Input<api.Retry> | undefined };
+
+/** The options of one submit. */
+export type SubmitOptions = JobOptions &
+  TraceContext & {
+    /** For 24 hours, a submit with the same key returns the same job. By default, each submit has a new key. */
+    idempotencyKey?: string | undefined;
+  };
+
+declare const resultType: unique symbol;
+
+/** A job to submit. It needs one payload, such as `task`, `command`, `shell` or `http`. */
+export type JobRequest<Result = unknown> = SubmitOptions & { readonly [resultType]?: Result };
+
+/** One job of a workflow. It starts when the steps named in `after` have finished as `when` requires. */
+export type Step = Omit<api.Input<api.Step>, 'name' | 'job'> & { name: string; job: JobOptions };
 
 const INPUT_BYTES_MAX = 256 * 1024;
 const WARNINGS_MAX = 100;

@@ -1,5 +1,6 @@
 // The handle for one run of a workflow.
-import type { Client, WaitOptions } from './client';
+import type { Client } from './client';
+import type { WaitOptions } from './job';
 import type * as api from './schema';
 
 /** Selects the steps and the definition of a rerun. */

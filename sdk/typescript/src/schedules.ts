@@ -1,8 +1,8 @@
 // Makes the cluster's schedules match those that an app declares.
-import type { Client, JobOptions, ScheduleOptions, Step } from './client';
+import type { Client, ScheduleOptions } from './client';
 import { ChronosError } from './errors';
 import { query } from './json';
-import { isSteps } from './request';
+import { isSteps, type JobOptions, type Step } from './request';
 import type * as api from './schema';
 
 /** The names of the schedules that a synchronization has changed. */

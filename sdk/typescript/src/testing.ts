@@ -1,12 +1,12 @@
 // Helpers for the unit tests of applications. They need no cluster.
 import type { App } from './app';
 import { countsOf, LOCAL_ID, localMembers } from './batch';
-import type { JobRequest } from './client';
 import type { Context } from './context';
 import { current } from './current';
 import { ChronosError } from './errors';
 import { addToJSON, camelCase, encode } from './json';
 import { encodeProgress } from './outcome';
+import type { JobRequest } from './request';
 import type { Member } from './schema';
 import { convert } from './validation';
 

@@ -1,0 +1,52 @@
+// The handle for one job.
+import type { Client } from './client';
+import type { Job as JobInfo } from './schema';
+
+export interface WaitOptions {
+  /**
+   * If the job has not finished after this long, the call throws WaitTimeout. By default there is no limit. If the
+   * node does not respond, the call can take one more second.
+   */
+  timeoutMs?: number | undefined;
+  /** Ends the wait, but does not cancel the job. */
+  signal?: AbortSignal | undefined;
+}
+
+/** A reference to a job in the cluster. */
+export class Job<Result = unknown> {
+  readonly #client: Client;
+
+  /** @internal */
+  constructor(client: Client, id: string, existing: boolean, ids?: readonly string[]) {
+    this.#client = client;
+    this.id = id;
+    this.existing = existing;
+    this.ids = ids?.length ? ids : undefined;
+  }
+
+  readonly id: string;
+  /** This is true if an idempotency key or a unique key matched an existing job, also in an automatic retry. */
+  readonly existing: boolean;
+  /** If RUN_ON_EACH created several jobs, these are all their ids. */
+  readonly ids: readonly string[] | undefined;
+
+  /** Returns the job's current state. */
+  info(): Promise<JobInfo> {
+    return this.#client.info(this.id);
+  }
+
+  /** Waits until the job, or the job that replaces it, has completed, failed or been cancelled, and returns it. */
+  wait(options?: WaitOptions): Promise<JobInfo> {
+    return this.#client.wait(this.id, options);
+  }
+
+  /** Waits for the job and returns its result. Throws JobFailed, JobCancelled, ResultUnusable or WaitTimeout. */
+  result(options?: WaitOptions): Promise<Result> {
+    return this.#client.result(this.id, options);
+  }
+
+  /** Requests cancellation. Throws FAILED_PRECONDITION if the job has already completed or failed. */
+  cancel(): Promise<JobInfo> {
+    return this.#client.cancel(this.id);
+  }
+}
