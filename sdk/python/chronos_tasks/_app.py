@@ -63,6 +63,10 @@ class Task(Generic[P, R, C]):
         self._types = TaskTypes(name, function, convert)
         self._set_options(options)
 
+    @property
+    def _hooks(self) -> Hooks:
+        return self.app._hooks
+
     def _set_options(self, options: Options) -> None:
         self._options = options
         self._spec, self._fields = convert(options)

@@ -49,10 +49,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from . import _logs
-from ._app import Task
 from ._calls import log
 from ._errors import ChronosError
-from ._execute import execute, execute_async
+from ._execute import Executable, execute, execute_async
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks
 from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group
@@ -76,7 +75,7 @@ Crash = tuple[dict[str, Any], str, str]  # An attempt's assignment, its stop rea
 class Program:
     """The code that a handler process runs, and its limits."""
 
-    tasks: Mapping[str, Task[Any, Any, Any]]
+    tasks: Mapping[str, Executable]
     hooks: Hooks
     max_jobs: float
     max_memory: float  # In MiB.

@@ -4,19 +4,32 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any, Protocol
 
 from ._handler import Context, Final, Stopped
-from ._hooks import enter, enter_async
+from ._hooks import Hooks, enter, enter_async
 from ._jobs import to_json
-
-if TYPE_CHECKING:
-    from ._app import Task
+from ._types import TaskTypes
 
 RESULT_BYTES = 64 << 10
 
 
-def _arguments(task: Task[Any, Any, Any], context: Context) -> dict[str, Any]:
+class Executable(Protocol):
+    """The attributes of a Task that are needed to call its handler."""
+
+    name: str
+    function: Callable[..., Any]
+    _signature: inspect.Signature
+    _positional: list[str]
+    _types: TaskTypes
+
+    @property
+    def _hooks(self) -> Hooks:
+        ...
+
+
+def _arguments(task: Executable, context: Context) -> dict[str, Any]:
     arguments = context.input
     if context.member_of and context.step:  # The item is the input, unless the step has its own.
         if not task._signature.parameters:
@@ -35,7 +48,7 @@ def _arguments(task: Task[Any, Any, Any], context: Context) -> dict[str, Any]:
         raise Final(str(error)) from error
 
 
-def _result(task: Task[Any, Any, Any], context: Context, value: object) -> bytes:
+def _result(task: Executable, context: Context, value: object) -> bytes:
     if context.stop_reason:  # The handler caught the request to stop, so its work may be incomplete.
         raise Stopped(context.stop_reason)
     try:
@@ -48,16 +61,16 @@ def _result(task: Task[Any, Any, Any], context: Context, value: object) -> bytes
     return result
 
 
-def _call(task: Task[Any, Any, Any], context: Context) -> bytes:
+def _call(task: Executable, context: Context) -> bytes:
     value = task.function(**_arguments(task, context))
     if inspect.iscoroutine(value):  # A synchronous decorator wraps an async function.
         value = asyncio.run(value)
     return _result(task, context, value)
 
 
-def execute(task: Task[Any, Any, Any], context: Context) -> bytes:
+def execute(task: Executable, context: Context) -> bytes:
     """Runs a synchronous handler and returns its JSON result. Raises Final for an invalid input or result."""
-    if not (chain := task.app._hooks.around_task):
+    if not (chain := task._hooks.around_task):
         return _call(task, context)
     with contextlib.ExitStack() as stack:
         enter(stack, chain, context)
@@ -65,10 +78,10 @@ def execute(task: Task[Any, Any, Any], context: Context) -> bytes:
     return result
 
 
-async def execute_async(task: Task[Any, Any, Any], context: Context) -> bytes:
+async def execute_async(task: Executable, context: Context) -> bytes:
     """Does the same as execute() on the running event loop."""
     async with contextlib.AsyncExitStack() as stack:
-        await enter_async(stack, task.app._hooks.around_task, context)
+        await enter_async(stack, task._hooks.around_task, context)
         value = task.function(**_arguments(task, context))
         result = _result(task, context, await value if inspect.iscoroutine(value) else value)
     return result

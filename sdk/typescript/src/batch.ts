@@ -4,12 +4,11 @@
 // can be repeated. A batch's callback and the batch that replaces it have the same idempotency key, so overlapping
 // calls create only one of the two. A batch is cancelled only after its replacement exists, so it never has a callback.
 import { createHash } from 'node:crypto';
-import type { Client } from './client';
 import type { Context } from './context';
 import { sharedByCopies } from './copies';
 import { currentContext } from './current';
 import { ChronosError, Final } from './errors';
-import type { Job, WaitOptions } from './job';
+import type { Job, JobCalls, WaitOptions } from './job';
 import type { JobRequest } from './request';
 import type * as api from './schema';
 import { type Accepted, batchKey, isFull, type Submitted, submittedOf } from './submitter';
@@ -24,6 +23,15 @@ export interface BatchOptions {
 
 /** The counts of a batch. The members that have not completed, failed or been cancelled are unfinished. */
 export type BatchProgress = Pick<api.BatchProgress, (typeof COUNTS)[number]>;
+
+/** The members of the client that are needed to submit and read a batch. */
+interface BatchCalls extends JobCalls {
+  /** This is set while the testing helpers capture the submits. */
+  readonly intercept: unknown;
+  job<Result>(id: string): Job<Result>;
+  jobs(filter: { labels: Record<string, string> }): AsyncIterable<api.Job>;
+  json<Response>(method: string, path: string, request: object): Promise<Response>;
+}
 
 const COUNTS = ['total', 'completed', 'failed', 'cancelled'] as const;
 const MEMBERS_MAX = 100_000;
@@ -47,11 +55,11 @@ export function countsOf(members: readonly api.Member[]): BatchProgress {
 
 /** A reference to a batch, or to a step with `forEach`. `Result` is the type of the callback's result. */
 export class Batch<Result = unknown> {
-  readonly #client: Client;
+  readonly #client: BatchCalls;
   readonly #callback: Job<Result> | ChronosError | undefined;
 
   /** @internal */
-  constructor(client: Client, id: string, existing: boolean, callback?: Job<Result> | ChronosError) {
+  constructor(client: BatchCalls, id: string, existing: boolean, callback?: Job<Result> | ChronosError) {
     this.#client = client;
     this.#callback = callback;
     this.id = id;
@@ -239,7 +247,7 @@ function check(members: JobRequest[], callback: JobRequest | undefined): void {
 /** @internal One submit of a batch. `send` submits jobs in order, without middleware, until a queue is full. */
 export class BatchSubmit {
   constructor(
-    private readonly client: Client,
+    private readonly client: BatchCalls,
     private readonly send: (jobs: JobRequest[]) => Promise<Submitted[]>,
     private readonly key: string,
     private readonly timeoutMs: number,

@@ -1,13 +1,24 @@
 // Associates asynchronous code with the attempt that started it.
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Attempt } from './attempt';
 import type { Context } from './context';
 import { sharedByCopies } from './copies';
+import type { Leftovers } from './leftovers';
+
+/** @internal The members of `Attempt` that are available to the code that runs in its asynchronous context. */
+export interface CurrentAttempt {
+  readonly context: Context;
+  readonly link: { readonly isIsolated: boolean; readonly capturesLogs: boolean; log(message: string): void };
+  readonly isRunning: boolean;
+  readonly leftovers: Leftovers | undefined;
+  fail(error: unknown): boolean;
+  write(text: string): void;
+  waitFor<T>(promise: Promise<T>): Promise<T>;
+}
 
 /** @internal `attempt` is absent in the test helpers, which leave the process's output and errors alone. */
 export const current = sharedByCopies(
   'current',
-  () => new AsyncLocalStorage<{ context: Context; attempt?: Attempt } | undefined>(),
+  () => new AsyncLocalStorage<{ context: Context; attempt?: CurrentAttempt } | undefined>(),
 );
 
 /** Returns the context of the handler that is calling, for example to add the job's id to log records. */

@@ -1,5 +1,4 @@
 // The handle for one job.
-import type { Client } from './client';
 import type { Job as JobInfo } from './schema';
 
 export interface WaitOptions {
@@ -12,12 +11,20 @@ export interface WaitOptions {
   signal?: AbortSignal | undefined;
 }
 
+/** @internal The methods of the client that a job's handle calls. */
+export interface JobCalls {
+  info(id: string): Promise<JobInfo>;
+  wait(id: string, options?: WaitOptions): Promise<JobInfo>;
+  result<Result>(id: string, options?: WaitOptions): Promise<Result>;
+  cancel(id: string): Promise<JobInfo>;
+}
+
 /** A reference to a job in the cluster. */
 export class Job<Result = unknown> {
-  readonly #client: Client;
+  readonly #client: JobCalls;
 
   /** @internal */
-  constructor(client: Client, id: string, existing: boolean, ids?: readonly string[]) {
+  constructor(client: JobCalls, id: string, existing: boolean, ids?: readonly string[]) {
     this.#client = client;
     this.id = id;
     this.existing = existing;

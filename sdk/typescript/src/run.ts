@@ -1,17 +1,22 @@
 // The handle for one run of a workflow.
-import type { Client } from './client';
 import type { WaitOptions } from './job';
 import type * as api from './schema';
 
 /** Selects the steps and the definition of a rerun. */
 export type RerunOptions = Omit<api.Input<api.RerunWorkflowRequest>, 'id'>;
 
+/** The methods of the client that a run's handle calls. */
+interface RunCalls {
+  runCall(method: 'GetRun' | 'RerunWorkflow' | 'CancelRun', request: { id: string }): Promise<api.Run>;
+  waitForRun(id: string, options?: WaitOptions): Promise<api.Run>;
+}
+
 /** A reference to a run of a workflow. */
 export class Run {
-  readonly #client: Client;
+  readonly #client: RunCalls;
 
   /** @internal */
-  constructor(client: Client, id: string) {
+  constructor(client: RunCalls, id: string) {
     this.#client = client;
     this.id = id;
   }

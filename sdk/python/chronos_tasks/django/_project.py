@@ -1,6 +1,7 @@
 """The project's App, which the setting CHRONOS configures, and the discovery of its tasks."""
 from __future__ import annotations
 
+import abc
 import importlib
 from typing import Any
 
@@ -29,6 +30,14 @@ def _read_settings() -> dict[str, Any]:
     return {**_DEFAULTS, **given}
 
 
+class TaskSource(abc.ABC):
+    """A backend of django.tasks whose tasks the project's worker runs."""
+
+    @abc.abstractmethod
+    def _register_tasks(self) -> None:
+        """Adds a handler to the app for each Django task, whichever backend it has."""
+
+
 class _ProjectApp(App):
     _time_zone = settings.TIME_ZONE or "UTC"
     _sdk = "Django"
@@ -37,8 +46,9 @@ class _ProjectApp(App):
     def run(self, **options: Any) -> None:
         discover()
         if django.VERSION >= (6, 0):
-            from .backend import register_tasks
-            register_tasks()
+            from django.tasks import task_backends
+            if sources := [backend for backend in task_backends.all() if isinstance(backend, TaskSource)]:
+                sources[0]._register_tasks()
         _connections.install(self)
         options.setdefault("async_concurrency", ASYNC_CONCURRENCY)
         super().run(**options)

@@ -17,7 +17,7 @@ from typing import Any
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
-from django.tasks import Task, TaskContext, TaskResult, TaskResultStatus, task_backends
+from django.tasks import Task, TaskContext, TaskResult, TaskResultStatus
 from django.tasks.backends.base import BaseTaskBackend
 from django.tasks.base import TaskError
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
@@ -27,7 +27,7 @@ from django.utils.timezone import now
 
 from .. import ApiError, Final, JobInfo, JobRequest, Snooze, context
 from .._jobs import convert
-from ._project import app, discover
+from ._project import TaskSource, app, discover
 
 __all__ = ["ChronosBackend", "job_request"]
 
@@ -40,7 +40,7 @@ _VALID_PATH = re.compile(r"[A-Za-z0-9._]{1,128}")
 _tasks: dict[str, Task] = {}
 
 
-class ChronosBackend(BaseTaskBackend):
+class ChronosBackend(BaseTaskBackend, TaskSource):
     """Runs Django's tasks as Chronos jobs. OPTIONS contains job options, such as `retry` and `timeout`."""
 
     supports_async_task = True
@@ -86,6 +86,11 @@ class ChronosBackend(BaseTaskBackend):
             raise TaskResultDoesNotExist(f"The job {result_id} is not a task of this project.")
         return _stored_result(_tasks[job.task], job)
 
+    def _register_tasks(self) -> None:
+        _find_tasks()
+        for path, task in _tasks.items():
+            app.task(path, convert=False)(_handler(task))
+
 
 def job_request(task: Task, /, *args: Any, **kwargs: Any) -> JobRequest[Any]:
     """Describes a call of a Django task without enqueuing it, for the outbox, a schedule or a workflow."""
@@ -99,14 +104,6 @@ def job_request(task: Task, /, *args: Any, **kwargs: Any) -> JobRequest[Any]:
         options["run_at"] = task.run_after.astimezone(timezone.utc)  # Django makes TIME_ZONE the local time zone.
         call["run_after"] = options["run_at"].isoformat()
     return JobRequest.task(task.module_path, call, **options)
-
-
-def register_tasks() -> None:
-    """Adds a handler for each Django task to the app, if the project has a ChronosBackend."""
-    if any(isinstance(backend, ChronosBackend) for backend in task_backends.all()):
-        _find_tasks()
-        for path, task in _tasks.items():
-            app.task(path, convert=False)(_handler(task))
 
 
 def _find_tasks() -> None:
