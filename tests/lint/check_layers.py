@@ -4,16 +4,18 @@
 Every #include of src/ and tests/sim/ is compared with USES, and every third-party header with
 WRAPPERS. The sources of the PURE folders are searched for calls to clock, random, socket, file and
 thread functions. The undefined symbols of their objects are checked too, because a macro cannot
-hide a call there. The folders of src/cli must not include each other in a cycle, and the folders
-of tests/unit must mirror the source.
+hide a call there. Neither the folders of src/cli nor the files of an SDK may depend on each other
+in a cycle, and the folders of tests/unit must mirror the source.
 Usage: check_layers.py [BUILD_DIR]
 """
+import ast
 import glob
 import graphlib
 import os
 import re
 import subprocess
 import sys
+from pathlib import Path
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 # The folders that each folder may include, besides itself and base. The longest matching key applies.
@@ -122,21 +124,52 @@ def check_includes(problems):
     return seen
 
 
+def report_cycle(subject, places, problems):
+    """Reports one cycle. `places` maps each pair of a user and its dependency to a description of the use."""
+    sorter = graphlib.TopologicalSorter()
+    for user, used in places:
+        sorter.add(user, used)
+    try:
+        sorter.prepare()
+    except graphlib.CycleError as error:
+        cycle = error.args[1]
+        problems.append("%s each other: %s" % (subject, "; ".join(places[edge] for edge in zip(cycle[1:], cycle))))
+
+
 def check_cycles(top, problems):
     """Reports a cycle of includes between the folders of `top`, whose own files count as one folder."""
-    uses, places = {}, {}
+    places = {}
     for path in sources(top):
         folder = os.path.relpath(os.path.dirname(path), os.path.join(ROOT, "src"))
         for header in re.findall(r'^\s*#\s*include\s+"(%s/[^"]+)"' % top, open(path, encoding="utf-8").read(), re.M):
             if os.path.dirname(header) != folder:
-                uses.setdefault(folder, set()).add(os.path.dirname(header))
                 places[folder, os.path.dirname(header)] = "%s includes %s" % (os.path.relpath(path, ROOT), header)
-    try:
-        graphlib.TopologicalSorter(uses).prepare()
-    except graphlib.CycleError as error:
-        cycle = error.args[1]
-        problems.append("the folders of src/%s include each other: %s" %
-                        (top, "; ".join(places[edge] for edge in zip(cycle[1:], cycle))))
+    report_cycle("the folders of src/%s include" % top, places, problems)
+
+
+def python_imports(path):
+    """Yields the file of each relative import, including those in functions and under TYPE_CHECKING."""
+    for node in ast.walk(ast.parse(path.read_bytes())):
+        if isinstance(node, ast.ImportFrom) and node.level:
+            base = path.parents[node.level - 1].joinpath(*(node.module or "").split("."))
+            for alias in node.names:
+                files = (base / (alias.name + ".py"), base / alias.name / "__init__.py", base / "__init__.py")
+                yield next(filter(Path.exists, files), base.with_suffix(".py"))
+
+
+def typescript_imports(path):
+    """Yields the file of each relative import or export, including those of types."""
+    for name in re.findall(r"""\b(?:from|import)\s*\(?['"](\.[^'"]+)""", path.read_text(encoding="utf-8")):
+        yield (path.parent / (name + ".ts")).resolve()
+
+
+def check_sdk_cycles(top, pattern, imports, problems):
+    folder = Path(ROOT, top).resolve()
+    places = {(path, used): "%s imports %s" % (path.relative_to(folder), os.path.relpath(used, folder))
+              for path in sorted(folder.rglob(pattern)) for used in imports(path)}
+    if not places:
+        problems.append("no imports were found in %s; correct its path in check_layers.py" % top)
+    report_cycle("the files of %s import" % top, places, problems)
 
 
 def check_folder_sizes(problems):
@@ -215,6 +248,8 @@ def main():
     problems = []
     includes = check_includes(problems)
     check_cycles("cli", problems)
+    check_sdk_cycles("sdk/python/chronos_tasks", "*.py", python_imports, problems)
+    check_sdk_cycles("sdk/typescript/src", "*.ts", typescript_imports, problems)
     check_folder_sizes(problems)
     check_test_folders(problems)
     files = check_tokens(problems)
