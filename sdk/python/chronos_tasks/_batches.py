@@ -15,10 +15,10 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 
-from ._calls import BATCH_JOBS, Call, Calls, backoff, is_full, log
+from ._calls import BULK_JOBS, Call, Calls, backoff, is_full, log
 from ._errors import ApiError, ChronosError
 from ._handler import Final, context, current
-from ._jobs import JobRequest, State, strings, to_json, with_batch_key
+from ._jobs import JobRequest, State, strings, to_json, with_bulk_key
 
 MEMBERS_MAX = 100_000
 COUNTS = ("total", "completed", "failed", "cancelled")
@@ -79,7 +79,7 @@ def upstream_batch() -> str:
 @contextlib.contextmanager
 def planner(key: str | None, name: str) -> Iterator[str | None]:
     """Yields the id of the running job if the batch's key must be derived from it, or else None."""
-    with_batch_key((), key)  # This checks the type.
+    with_bulk_key((), key)  # This checks the type.
     job = current.get(None)
     if key or not job:
         yield None
@@ -144,12 +144,12 @@ def _claim(calls: Calls, send: Callable[[JobRequest[Any]], Call[dict[str, Any]]]
 
 def _fill(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], key: str | None, known: int) -> Call[bool]:
     """Adds the members to a batch that has `known` of them. Returns False if it has others, or in another order."""
-    requests: list[JobRequest[Any]] = with_batch_key(
+    requests: list[JobRequest[Any]] = with_bulk_key(
         (JobRequest({**m.spec, "in_batch": batch_id}, m.fields) for m in members), key and f"{batch_id} {key}")
-    previous, position, size, delays = "", 0, BATCH_JOBS, _Backoff(calls)
+    previous, position, size, delays = "", 0, BULK_JOBS, _Backoff(calls)
     while (start := position) < len(requests):
         # The known members are compared first, so that nothing is added to a batch of other members.
-        end = min(start + size, start - start % BATCH_JOBS + BATCH_JOBS, known if start < known else len(requests))
+        end = min(start + size, start - start % BULK_JOBS + BULK_JOBS, known if start < known else len(requests))
         error = None
         for result in (yield from calls.submit_many(requests[start:end], ordered=True)):
             if isinstance(result, ApiError):
@@ -161,7 +161,7 @@ def _fill(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], key: 
         if position > start:
             delays = _Backoff(calls)
         # Rejected members also pass through the log, so a full queue gets small requests.
-        size = max(2 * (position - start), 16) if error else min(2 * size, BATCH_JOBS)
+        size = max(2 * (position - start), 16) if error else min(2 * size, BULK_JOBS)
         if error and not (yield from delays.wait(error)):
             if key and (error.code == "ALREADY_EXISTS" or error.code == "FAILED_PRECONDITION"
                         and (yield from _batch_of(calls, batch_id))["closed"]):

@@ -2,7 +2,7 @@
 
 A call is a generator. It yields a Request to send or a number of seconds to sleep, and receives the
 Response or the OSError. Client and AsyncClient run the same generators. Every request here is safe
-to repeat. The timeout applies to each request of a batch, and to each schedule of a synchronization.
+to repeat. The timeout applies to each request of a bulk submit, and to each schedule of a synchronization.
 The requests of any other call share one deadline.
 """
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import Any, TypeVar, Union
 from ._errors import (ApiError, BatchTypeError, BatchValueError, ChronosError, JobCancelled, JobFailed, ResultUnusable,
                       Unavailable, WaitTimeout)
 from ._handler import current
-from ._http import BATCH_WEIGHT, Endpoints, Request, Response, connection_error, is_transient, weight
+from ._http import BODY_WEIGHT, Endpoints, Request, Response, connection_error, is_transient, weight
 from ._jobs import JobInfo, JobRequest, State, parse_job, strings, to_json
 from ._runs import RunInfo, parse_run
 from ._schedules import OWNER_LABEL, SDK_LABEL, ScheduleChanges
@@ -32,7 +32,7 @@ TRY_TIMEOUT = 6.0  # A node responds within its commit timeout, which is 5 secon
 WAIT_MAX = 10.0
 WAIT_SLACK = 1.0  # After the timeout of a wait, the last response has this long to arrive.
 CHECK_TIMEOUT = 2.0  # The comparison of schedules delays the start of a worker by at most this long.
-BATCH_JOBS = 1000
+BULK_JOBS = 1000
 INPUT_BYTES = 256 << 10
 _CODES = ("OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED "
           "RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS "
@@ -46,11 +46,11 @@ def backoff(failures: int, nodes: int) -> float:
     return 0.0 if failures < nodes else random.uniform(0.5, 1) * min(0.02 * 1.5 ** min(failures - nodes, 20), 1.0)
 
 
-def _batches(items: Sequence[bytes]) -> Iterator[range]:
+def _parts(items: Sequence[bytes]) -> Iterator[range]:
     start = total = 0
     for i, item in enumerate(items):
         size = weight(item)
-        if i > start and (i - start == BATCH_JOBS or total + size > BATCH_WEIGHT):
+        if i > start and (i - start == BULK_JOBS or total + size > BODY_WEIGHT):
             yield range(start, i)
             start, total = i, 0
         total += size
@@ -77,12 +77,12 @@ def _encode(request: JobRequest[Any], key: str, trace: dict[str, str]) -> bytes:
     """Returns the SubmitJobRequest. Raises ApiError for an input that could make a node drop the connection."""
     fields = request.fields if "traceparent" in request.fields else trace
     body = to_json({**fields, "spec": request.spec, "idempotency_key": key})
-    if len(body) > BATCH_WEIGHT:
+    if len(body) > BODY_WEIGHT:
         check_input_size(request)
     return body
 
 
-def _batch_result(result: dict[str, Any]) -> dict[str, Any] | ApiError:
+def _outcome(result: dict[str, Any]) -> dict[str, Any] | ApiError:
     if not result["code"]:
         return result
     code = _CODES[result["code"]]
@@ -130,7 +130,7 @@ def _new_key() -> str:
 
 def _keys(requests: Sequence[JobRequest[Any]]) -> list[str]:
     prefix = _new_key()  # The cluster stores the keys that differ only after the slash in one record.
-    return [r.fields.get("idempotency_key") or f"{prefix}{i // BATCH_JOBS}/{i % BATCH_JOBS}"
+    return [r.fields.get("idempotency_key") or f"{prefix}{i // BULK_JOBS}/{i % BULK_JOBS}"
             for i, r in enumerate(requests)]
 
 
@@ -238,30 +238,30 @@ class Calls:
                               "request, or pass partial=True", "not-sent")
             kind = BatchTypeError if isinstance(unencodable, TypeError) else BatchValueError
             raise kind([results.get(i, unsent) for i in range(len(items))]) from unencodable
-        batches, divisible = list(_batches(items))[::-1], not any(map(uses_positions, requests))
-        if len(batches) > 1 and not divisible:
+        parts, divisible = list(_parts(items))[::-1], not any(map(uses_positions, requests))
+        if len(parts) > 1 and not divisible:
             raise ValueError('jobs that depend on positions such as "#0" must fit in one call: 1,000 jobs and 1 MiB')
-        while batches:
-            batch = batches.pop()
+        while parts:
+            part = parts.pop()
             try:
-                outcomes = yield from self._send_batch(items[batch.start:batch.stop], divisible)
+                outcomes = yield from self._send_bulk(items[part.start:part.stop], divisible)
             except ApiError as error:
-                outcomes = [_with_key(error, key) for key in keys[batch.start:]]
-                batches.clear()
+                outcomes = [_with_key(error, key) for key in keys[part.start:]]
+                parts.clear()
             if outcomes is None:
-                batches += batch[len(batch) // 2:], batch[:len(batch) // 2]
-            elif ordered and batches and (full := next(filter(is_full, outcomes), None)):
-                outcomes += [full] * (len(items) - batch.stop)
-                batches.clear()
-            for i, outcome in enumerate(outcomes or (), batch.start):
+                parts += part[len(part) // 2:], part[:len(part) // 2]
+            elif ordered and parts and (full := next(filter(is_full, outcomes), None)):
+                outcomes += [full] * (len(items) - part.stop)
+                parts.clear()
+            for i, outcome in enumerate(outcomes or (), part.start):
                 results.setdefault(i, outcome)
         return [results[i] for i in range(len(items))]
 
-    def _send_batch(self, items: list[bytes], divisible: bool) -> Call[list[dict[str, Any] | ApiError] | None]:
-        """Returns the outcome of each job, or None if the batch must be divided to find the job that was rejected.
+    def _send_bulk(self, items: list[bytes], divisible: bool) -> Call[list[dict[str, Any] | ApiError] | None]:
+        """Returns the outcome of each job, or None if the list must be divided to find the job that was rejected.
 
         A node rejects a whole body that it cannot parse. In release 0.4.0, it also does so for one job with a wrong
-        type or a forbidden queue. Raises ApiError for an error that no other batch would avoid.
+        type or a forbidden queue. Raises ApiError for an error that no other request would avoid.
         """
         try:
             response = yield from self._send("POST", "/v1/jobs/batch", b'{"jobs":[%b]}' % b",".join(items))
@@ -272,7 +272,7 @@ class Calls:
             if error.code == "PERMISSION_DENIED":  # This raises again if the token cannot submit at all.
                 yield from self._tolerate("INVALID_ARGUMENT", "/v1/jobs/batch", {"jobs": []})
             return [error] if len(items) == 1 else None
-        return list(map(_batch_result, response["results"]))
+        return list(map(_outcome, response["results"]))
 
     def _tolerate(self, code: str, path: str, request: object,
                   deadline: float = math.inf) -> Call[dict[str, Any] | None]:
@@ -315,7 +315,7 @@ class Calls:
 
     def retry(self, job_ids: Sequence[str]) -> Call[list[dict[str, Any] | ApiError]]:
         results = (yield from self._send("POST", "/v1/RetryJobs", to_json({"job_ids": job_ids})))["results"]
-        return list(map(_batch_result, results))
+        return list(map(_outcome, results))
 
     def create_batch(self, request: JobRequest[Any]) -> Call[dict[str, Any]]:
         return self.submit(request)

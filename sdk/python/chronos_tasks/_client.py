@@ -14,7 +14,7 @@ from ._credentials import Path
 from ._errors import ApiError, BatchError, Unavailable
 from ._hooks import Middleware, submitting
 from ._http import AsyncTransport, Endpoints, Request, Response, Transport
-from ._jobs import JobInfo, JobRequest, State, replaced_key, with_batch_key
+from ._jobs import JobInfo, JobRequest, State, replaced_key, with_bulk_key
 from ._runs import RunInfo, Step
 from ._schedules import Overlap, schedule_spec
 
@@ -77,7 +77,7 @@ class Client:
         `partial`, only that request fails. For 24 hours, a call with the same `idempotency_key` and the same requests
         returns the same jobs.
         """
-        with submitting(self._middleware, with_batch_key(requests, idempotency_key)) as prepared:
+        with submitting(self._middleware, with_bulk_key(requests, idempotency_key)) as prepared:
             return _handles(prepared, self._run(self._calls.submit_many(prepared, partial=partial)), Job, self)
 
     def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,
@@ -314,7 +314,7 @@ class AsyncClient:
     async def submit_many(self, requests: Iterable[JobRequest[R]], *, idempotency_key: str | None = None,
                           partial: bool = False) -> list[AsyncJob[R]]:
         """See Client.submit_many."""
-        with submitting(self._middleware, with_batch_key(requests, idempotency_key)) as prepared:
+        with submitting(self._middleware, with_bulk_key(requests, idempotency_key)) as prepared:
             results = await self._run_in_order(prepared, self._calls.submit_many(prepared, partial=partial))
             return _handles(prepared, results, AsyncJob, self)
 

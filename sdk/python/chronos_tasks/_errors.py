@@ -38,7 +38,7 @@ class Unavailable(ApiError):
 
 
 class BatchError(ChronosError):
-    """Some jobs of a batch were not submitted. `results` has a job or an ApiError for each request."""
+    """Some jobs of a bulk submit were not submitted. `results` has a job or an ApiError for each request."""
 
     def __init__(self, results: list[Any]) -> None:
         super().__init__(results)

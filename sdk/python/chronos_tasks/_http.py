@@ -24,12 +24,12 @@ from ._version import __version__
 
 CONNECT_TIMEOUT = 3.0
 IDLE_MAX = 16  # Idle connections that a transport keeps for each node.
-BATCH_WEIGHT = 1 << 20
+BODY_WEIGHT = 1 << 20
 _PLAIN_CODES = {401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED", 400: "INVALID_ARGUMENT"}
 
 
 def weight(item: bytes) -> int:
-    """Returns the share of BATCH_WEIGHT that a JSON item uses. A body may contain only 50,000 objects and arrays."""
+    """Returns the share of BODY_WEIGHT that a JSON item uses. A body may contain only 50,000 objects and arrays."""
     return len(item) + 24 * (item.count(b"{") + item.count(b"["))
 
 

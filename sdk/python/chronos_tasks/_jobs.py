@@ -225,7 +225,7 @@ def replaced_key(request: JobRequest[Any]) -> str:
     return key if key and request.spec["unique"].get("on_conflict") == "UNIQUE_CONFLICT_REPLACE" else ""
 
 
-def with_batch_key(requests: Iterable[JobRequest[R]], key: str | None) -> list[JobRequest[R]]:
+def with_bulk_key(requests: Iterable[JobRequest[R]], key: str | None) -> list[JobRequest[R]]:
     """Derives a key from `key` for each request that has none. The cluster stores a thousand of them as one key."""
     result = list(requests)
     if key is not None and not (isinstance(key, str) and key):

@@ -18,7 +18,7 @@ from ._calls import backoff, log
 from ._child import Program, lease_time
 from ._errors import ApiError, ChronosError
 from ._handler import OUTPUT_BYTES, Ending, failure
-from ._http import BATCH_WEIGHT, AsyncTransport, Endpoints, Request, connection_error, weight
+from ._http import BODY_WEIGHT, AsyncTransport, Endpoints, Request, connection_error, weight
 from ._jobs import to_json
 from ._lifeline import Lifelines
 from ._pool import RELEASED, Attempt, OwnDescriptors, Pool, key_of
@@ -230,7 +230,7 @@ class Session:
             if key in self._reporting:
                 continue
             total += weight(report)
-            if keys and (total > BATCH_WEIGHT or self._suspects):
+            if keys and (total > BODY_WEIGHT or self._suspects):
                 break
             keys.append(key)
         return keys

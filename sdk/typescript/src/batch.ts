@@ -11,7 +11,7 @@ import { ChronosError, Final } from './errors';
 import type { Job, JobCalls, WaitOptions } from './job';
 import type { JobRequest } from './request';
 import type * as api from './schema';
-import { type Accepted, batchKey, isFull, type Submitted, submittedOf } from './submitter';
+import { type Accepted, bulkKey, isFull, type Submitted, submittedOf } from './submitter';
 import { backoffMs, sleep } from './transport';
 
 export interface BatchOptions {
@@ -309,7 +309,7 @@ export class BatchSubmit {
       // The known members are compared first, so that nothing is added to a batch of other members.
       const end = Math.min(start + size, start - offset + PAGE_SIZE, start < known ? known : Infinity);
       // The keys of one page differ only in the number at their end, so the hash is computed once.
-      const prefix = this.key && batchKey(`${inBatch} ${this.key}`, start - offset).slice(0, -1);
+      const prefix = this.key && bulkKey(`${inBatch} ${this.key}`, start - offset).slice(0, -1);
       const page = members.slice(start, end);
       const jobs = page.map((job, i) => ({ ...job, inBatch, idempotencyKey: prefix && `${prefix}${offset + i}` }));
       let error: ChronosError | undefined;

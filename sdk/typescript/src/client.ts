@@ -12,7 +12,7 @@ import { Run } from './run';
 import type * as api from './schema';
 import type { Job as JobInfo } from './schema';
 import { checkOptions, type ConnectionOptions } from './settings';
-import { type Accepted, batchKey, type Submitted, Submitter } from './submitter';
+import { type Accepted, bulkKey, type Submitted, Submitter } from './submitter';
 import { backoffMs, resolveSettings, type Settings, Transient, Transport } from './transport';
 import { convert, type TaskSchemas } from './validation';
 
@@ -169,15 +169,15 @@ export class Client {
   /**
    * Submits any number of jobs, and returns their handles in the same order. If some are rejected, the others are still
    * submitted, and the call throws BatchError. If one is not JSON, none is submitted unless `partial` is set. For 24
-   * hours, a call with the same `idempotencyKey` and the same jobs returns the same handles. A large batch takes
-   * several requests, and the call timeout applies to each of them.
+   * hours, a call with the same `idempotencyKey` and the same jobs returns the same handles. A large bulk submit
+   * takes several requests, and the call timeout applies to each of them.
    */
   async submitMany<Result = unknown>(
     jobs: Iterable<JobRequest<Result>>,
     { idempotencyKey: key, partial = false }: SubmitManyOptions = {},
   ): Promise<Job<Result>[]> {
     const all = Array.from(jobs, (job, i) =>
-      key && !job.idempotencyKey ? { ...job, idempotencyKey: batchKey(key, i) } : job,
+      key && !job.idempotencyKey ? { ...job, idempotencyKey: bulkKey(key, i) } : job,
     );
     return this.#around(all, async (requests) => {
       const results = await this.#submitAll(requests, { partial });

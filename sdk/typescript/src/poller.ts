@@ -71,7 +71,7 @@ class Poller {
   private lastWarning = '';
   /** If the token was rejected, this is the version of the credentials at that time. */
   private rejectedVersion: number | undefined;
-  /** The size of the next batch of reports. It shrinks to isolate a report that the node rejects. */
+  /** The number of reports in the next poll. It shrinks to isolate a report that the node rejects. */
   private reportsMax = REPORTS_MAX;
   private readonly replaced = new WeakSet<Report>();
 

@@ -82,7 +82,7 @@ export function isSteps(job: JobOptions | readonly Step[]): job is readonly Step
   return Array.isArray(job);
 }
 
-/** Returns true if the job names an upstream job by its position in the batch. */
+/** Returns true if the job names an upstream job by its position in a bulk submit. */
 export function usesPositions(job: JobOptions): boolean {
   return Array.isArray(job.after) && job.after.some((id) => typeof id === 'string' && id.startsWith('#'));
 }

@@ -1,4 +1,4 @@
-// Sends submits in batches. A submit is the JSON text of a SubmitJobRequest's fields, without braces. If it has an
+// Sends jobs in bulk submits. A submit is the JSON text of a SubmitJobRequest's fields, without braces. If it has an
 // idempotency key, that is its first field.
 import { createHash, randomBytes } from 'node:crypto';
 import { ChronosError } from './errors';
@@ -13,7 +13,7 @@ export interface Accepted {
 
 export type Submitted = Accepted | ChronosError;
 
-type BatchResult = Accepted & {
+type BulkResult = Accepted & {
   code?: number;
   message: string;
   reason?: string;
@@ -41,9 +41,9 @@ interface Caller {
   resolve: (result: Submitted) => void;
 }
 
-const BATCH_JOBS_MAX = 1000;
-const BATCH_CHARACTERS_MAX = 1 << 20;
-const CONCURRENT_BATCHES_MAX = 4;
+const BULK_JOBS_MAX = 1000;
+const BULK_CHARACTERS_MAX = 1 << 20;
+const CONCURRENT_REQUESTS_MAX = 4;
 /** The name and the HTTP status of each numeric code. */
 const CODES = (
   'OK:200 CANCELLED:499 UNKNOWN:500 INVALID_ARGUMENT:400 DEADLINE_EXCEEDED:504 NOT_FOUND:404 ALREADY_EXISTS:409 ' +
@@ -52,7 +52,7 @@ const CODES = (
 ).split(' ');
 
 /** Returns the job, or the error that a single submit would have thrown. */
-export function submittedOf(result: BatchResult): Submitted {
+export function submittedOf(result: BulkResult): Submitted {
   if (!result.code) return result;
   const [code = 'UNKNOWN', status = '500'] = CODES[result.code]?.split(':') ?? [];
   // A node of release 0.4.0 sends no reason, and uses this code only for a full queue.
@@ -70,20 +70,20 @@ export function isFull(result: Submitted): boolean {
   return result instanceof ChronosError && result.reason === 'queue-full';
 }
 
-/** Returns the index after the last submit that fits into a batch that begins at `start`. */
-function batchEnd(submits: readonly string[], start: number): number {
+/** Returns the index after the last submit that fits into a request that begins at `start`. */
+function requestEnd(submits: readonly string[], start: number): number {
   let end = start;
-  for (let size = 0; end < submits.length && end - start < BATCH_JOBS_MAX; end++) {
+  for (let size = 0; end < submits.length && end - start < BULK_JOBS_MAX; end++) {
     size += submits[end]?.length ?? 0;
-    if (size > BATCH_CHARACTERS_MAX && end > start) break;
+    if (size > BULK_CHARACTERS_MAX && end > start) break;
   }
   return end;
 }
 
-/** Returns the key of the job at `index` in a batch with `key`. The cluster stores a thousand of them as one key. */
-export function batchKey(key: string, index: number): string {
-  const hash = createHash('sha256').update(`${Math.floor(index / BATCH_JOBS_MAX)}:${key}`);
-  return `batch-${hash.digest('hex').slice(0, 32)}-${index % BATCH_JOBS_MAX}`;
+/** Returns the key of the job at `index` in a bulk submit with `key`. The cluster stores 1,000 of them as one. */
+export function bulkKey(key: string, index: number): string {
+  const hash = createHash('sha256').update(`${Math.floor(index / BULK_JOBS_MAX)}:${key}`);
+  return `batch-${hash.digest('hex').slice(0, 32)}-${index % BULK_JOBS_MAX}`;
 }
 
 export class Submitter {
@@ -131,7 +131,7 @@ export class Submitter {
       }
       this.waiting.push(submit);
       this.callers.push({ limit: { deadline }, resolve });
-      if (this.waiting.length % BATCH_JOBS_MAX === 1 && this.senders < CONCURRENT_BATCHES_MAX) {
+      if (this.waiting.length % BULK_JOBS_MAX === 1 && this.senders < CONCURRENT_REQUESTS_MAX) {
         this.senders++;
         queueMicrotask(() => void this.sendWaiting());
       }
@@ -173,7 +173,7 @@ export class Submitter {
 
   private async deliverAll(submits: readonly string[], callers: readonly Caller[]): Promise<void> {
     for (let start = 0, end; start < submits.length; start = end) {
-      end = batchEnd(submits, start);
+      end = requestEnd(submits, start);
       await this.deliver(submits.slice(start, end), callers.slice(start, end));
     }
   }
@@ -184,7 +184,7 @@ export class Submitter {
     return submits.map((submit, i) => this.request(submit, `${key}/${i}`));
   }
 
-  /** Sends a batch, and repeats each job that failed temporarily until its own deadline. The earliest comes first. */
+  /** Sends a bulk submit, and repeats each job that failed temporarily until its deadline. The earliest is first. */
   private async deliver(submits: readonly string[], callers: Caller[]): Promise<void> {
     let requests = this.requests(submits);
     for (let failures = 1; callers[0]; failures++) {
@@ -239,14 +239,14 @@ export class Submitter {
   private async exchange(requests: readonly string[], deadline: number): Promise<Submitted[]> {
     if (requests.length === 1) return [JSON.parse(await this.post('/v1/jobs', requests.join(), deadline)) as Accepted];
     const text = await this.post('/v1/jobs/batch', `{"jobs":[${requests.join()}]}`, deadline);
-    const { results } = JSON.parse(text) as { results: BatchResult[] };
+    const { results } = JSON.parse(text) as { results: BulkResult[] };
     if (results.length !== requests.length) throw new Error('the response does not have a result for each job');
     return results.map(submittedOf);
   }
 
   private async sendWaiting(): Promise<void> {
     while (this.waiting.length > 0) {
-      const count = batchEnd(this.waiting, 0);
+      const count = requestEnd(this.waiting, 0);
       await this.deliver(this.waiting.splice(0, count), this.callers.splice(0, count));
     }
     this.senders--;

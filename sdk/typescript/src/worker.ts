@@ -38,7 +38,7 @@ export class Worker {
   readonly #transport: Transport;
   readonly #runner: Runner;
   /** The assignments that have not started. `serial` belongs to `assignments[next]`. */
-  readonly #batches: { serial: number; next: number; expiresAtS: number; assignments: Assignment[] }[] = [];
+  readonly #deliveries: { serial: number; next: number; expiresAtS: number; assignments: Assignment[] }[] = [];
   /** This promise is fulfilled with the worker's id, or with undefined if the worker stops before it registers. */
   readonly #registered: Promise<string | undefined>;
   #lifelines: Lifelines | undefined;
@@ -97,7 +97,7 @@ export class Worker {
       stops.close();
       this.#lifelines?.stop(false);
       onReady(undefined);
-      this.#batches.length = 0;
+      this.#deliveries.length = 0;
       if (failure && isEmbedded) this.log(`the worker has stopped and takes no more jobs: ${failure.message}`);
       await this.#runner.close();
       await runExitHooks(registry.flushes, host.log.bind(host));
@@ -158,7 +158,7 @@ export class Worker {
   #receive(message: ToMain): void {
     if (message.type === 'assign') {
       const { assignments } = this.#decode(message.response) as { assignments: Assignment[] };
-      this.#batches.push({ serial: message.serial, next: 0, expiresAtS: message.expiresAtS, assignments });
+      this.#deliveries.push({ serial: message.serial, next: 0, expiresAtS: message.expiresAtS, assignments });
     } else if (message.type === 'abandon') {
       this.#runner.abandon(message.serial, message.cause);
     } else if (message.type === 'cursor') {
@@ -172,18 +172,18 @@ export class Worker {
   }
 
   #wake(): void {
-    if (!this.#starting && this.#batches.length > 0) void this.#startHandlers();
+    if (!this.#starting && this.#deliveries.length > 0) void this.#startHandlers();
   }
 
   async #startHandlers(): Promise<void> {
     this.#starting = true;
     let sliceEnd = performance.now() + TIME_SLICE_MS;
-    for (let batch; this.#runner.isFree && (batch = this.#batches[0]); ) {
-      const serial = batch.serial++;
-      const assignment = batch.assignments[batch.next++];
-      if (batch.next >= batch.assignments.length) this.#batches.shift();
+    for (let delivery; this.#runner.isFree && (delivery = this.#deliveries[0]); ) {
+      const serial = delivery.serial++;
+      const assignment = delivery.assignments[delivery.next++];
+      if (delivery.next >= delivery.assignments.length) this.#deliveries.shift();
       // After a suspension of the process, this thread can run before the poller has released the waiting jobs.
-      if (!assignment || process.uptime() > batch.expiresAtS || !this.#shared.claim(serial)) continue;
+      if (!assignment || process.uptime() > delivery.expiresAtS || !this.#shared.claim(serial)) continue;
       const attempt = this.#runner.start(serial, assignment);
       // If the handler returns without waiting, its result is recorded before the next one can block the thread.
       if (attempt && !attempt.ended) await RESOLVED;
@@ -201,7 +201,7 @@ export class Worker {
       this.#post({ type: 'outcome', serial, outcome });
     }
     // While more handlers are running or about to run, their reports can share a request.
-    if (this.#batches.length > 0 || !this.#runner.isIdle) this.#notification ??= setImmediate(this.#notify);
+    if (this.#deliveries.length > 0 || !this.#runner.isIdle) this.#notification ??= setImmediate(this.#notify);
     else this.#notify();
     this.#wake();
   }

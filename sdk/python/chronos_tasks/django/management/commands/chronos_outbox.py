@@ -33,7 +33,7 @@ from ..._project import app
 from ..._transactions import reject_positions
 from ...models import OutboxJob, has_earlier_row
 
-BATCH_ROWS = 500
+PAGE_ROWS = 500
 POLL_INTERVAL = 0.2
 RETRY_MIN = timedelta(seconds=1)
 RETRY_MAX = timedelta(seconds=30)
@@ -119,7 +119,7 @@ class Command(BaseCommand):
         failures, candidates = 0, _ready(table)
         while candidates.exists():
             last = 0
-            while rows := list(candidates.filter(id__gt=last)[:BATCH_ROWS]):
+            while rows := list(candidates.filter(id__gt=last)[:PAGE_ROWS]):
                 failures += _relay(table, rows)
                 last = rows[-1].id
             candidates = _ready(table).filter(error="")  # These rows have waited for a row of this pass.
@@ -137,7 +137,7 @@ class Command(BaseCommand):
                 if time.monotonic() >= next_report:
                     next_report = time.monotonic() + RETRY_MAX.total_seconds()
                     _report_blocked(table)
-                if rows := list(_ready(table).filter(Q(retry_at=None) | Q(retry_at__lte=timezone.now()))[:BATCH_ROWS]):
+                if rows := list(_ready(table).filter(Q(retry_at=None) | Q(retry_at__lte=timezone.now()))[:PAGE_ROWS]):
                     _relay(table, rows)
                 else:
                     time.sleep(POLL_INTERVAL)
