@@ -1,0 +1,94 @@
+/* Follows the output of an attempt. The text is appended to the DOM directly, because it can be too large to render repeatedly. */
+import type { RefObject } from 'preact';
+import { useEffect, useRef, useState } from 'preact/hooks';
+import { ansiDecoder, type Run } from '../ui/ansi';
+import { followLogs } from '../api/api';
+
+/* The page shows only the end of longer output. The download has all of it. */
+const SHOWN_BYTES = 1024 * 1024;
+const SHOWN_CHARACTERS = 2 * SHOWN_BYTES;
+const SHOWN_RUNS = 30000;
+const SHOWN_LINES = 10000; // The browser needs seconds to lay out 1 MiB of short lines.
+
+export interface Source {
+  jobId: string;
+  attempt: number;
+  bytes: number; // the size of the output, if the job has reported it
+  onEnd: () => void;
+}
+
+function nodeOf({ text, style }: Run): Node {
+  return style ? Object.assign(document.createElement('span'), { className: style, textContent: text }) : new Text(text);
+}
+
+const countLines = (text: string): number => text.split('\n').length - 1;
+
+/* Fills @box with the output. Returns `seen`, which changes with each part that arrives, and the state of the connection. */
+export function useOutput(box: RefObject<HTMLPreElement | null>, { jobId, attempt, bytes, onEnd }: Source, isSearching: boolean) {
+  const [seen, setSeen] = useState({ bytes: 0, isCut: false, isTail: false, hasEnded: false });
+  const [isBroken, setBroken] = useState(false);
+  const latest = useRef({ onEnd, isSearching });
+  latest.current = { onEnd, isSearching };
+
+  useEffect(() => {
+    const start = Math.max(0, bytes - SHOWN_BYTES);
+    const utf8 = new TextDecoder();
+    const decode = ansiDecoder();
+    let characters = 0;
+    let nodes = 0;
+    let lines = 0;
+    let frame = 0;
+    let isCut = start > 0;
+    let total = start;
+    box.current?.replaceChildren();
+    setSeen({ bytes: 0, isCut, isTail: false, hasEnded: false });
+    return followLogs(
+      jobId,
+      attempt,
+      start,
+      (part, data) => {
+        const pre = box.current;
+        if (!pre) return;
+        // Reading or setting the scroll position forces a layout, so it is done once for each frame and not for each part.
+        if (!frame) {
+          // If the user has scrolled up or is searching, the position does not change.
+          const isAtEnd = !latest.current.isSearching && pre.scrollHeight - pre.scrollTop - pre.clientHeight < 40;
+          frame = requestAnimationFrame(() => {
+            frame = 0;
+            if (isAtEnd) pre.scrollTop = pre.scrollHeight;
+          });
+        }
+        for (const run of decode(utf8.decode(data, { stream: !part.end }), part.end)) {
+          pre.append(nodeOf(run));
+          characters += run.text.length;
+          lines += countLines(run.text);
+          nodes++;
+        }
+        total += data.length;
+        while (pre.firstChild && (lines > SHOWN_LINES || ((characters > SHOWN_CHARACTERS || nodes > SHOWN_RUNS) && nodes > 1))) {
+          const text = pre.firstChild.textContent ?? '';
+          const kept =
+            lines > SHOWN_LINES
+              ? text
+                  .split('\n')
+                  .slice(lines - SHOWN_LINES)
+                  .join('\n')
+              : '';
+          characters -= text.length - kept.length;
+          lines -= countLines(text) - countLines(kept);
+          isCut = true;
+          if (kept) pre.firstChild.textContent = kept;
+          else {
+            pre.firstChild.remove();
+            nodes--;
+          }
+        }
+        setSeen({ bytes: total, isCut, isTail: part.tail_only, hasEnded: part.end });
+        if (part.end) latest.current.onEnd();
+      },
+      setBroken,
+    );
+  }, [jobId, attempt]);
+
+  return { seen, isBroken };
+}
