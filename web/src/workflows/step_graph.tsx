@@ -1,7 +1,7 @@
 /* Draws the steps of a workflow or run as buttons that are joined by edges. */
-import type { ComponentChildren } from 'preact';
+import type { ComponentChildren, RefObject } from 'preact';
 import { useId, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { asColumn, BOX_HEIGHT, layOut, type Vertex } from './layout';
+import { asColumn, BOX_HEIGHT, layOut, type Layout, type Vertex } from './layout';
 import { plain } from '../ui/words';
 
 export interface Node extends Vertex {
@@ -9,6 +9,12 @@ export interface Node extends Vertex {
   style?: string; // a CSS class
   source?: string; // the name of the step whose result lists this step's items
   detail: ComponentChildren; // the second line
+}
+
+interface Fitted extends Layout {
+  boxWidth: number;
+  isVertical: boolean;
+  isList: boolean;
 }
 
 const PHONE_WIDTH = 600;
@@ -21,19 +27,13 @@ const directions: Record<string, [number, number] | undefined> = {
   ArrowDown: [0, 1],
 };
 
-/* @children appear next to the graph if there is enough space, and otherwise below it. */
-export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id: string) => void; children?: ComponentChildren }) {
-  const { nodes, selected } = props;
-  const frame = useRef<HTMLDivElement>(null);
-  const view = useRef<HTMLDivElement>(null);
-  const prefix = useId();
+/* Returns the layout that suits the current width of @frame. */
+function useFittedLayout(nodes: Node[], frame: RefObject<HTMLDivElement | null>): Fitted {
   const [available, setAvailable] = useState(innerWidth);
-  const [focused, setFocused] = useState<string>();
-  const byId = new Map(nodes.map((n) => [n.id, n]));
   const nameWidth = Math.min(260, Math.max(...nodes.map((n) => Math.max(n.source ? 224 : 168, 24 + 8 * n.name.length))));
   // Vertical scrolling is the more convenient kind, so a graph that is too wide takes the narrower orientation.
   // If that does not fit a phone either, the steps are listed with the names of their upstream steps instead of edges.
-  const { width, height, boxes, segments, boxWidth, isVertical, isList } = useMemo(() => {
+  const fitted = useMemo(() => {
     const oriented = (vertical: boolean) => ({
       ...layOut(nodes, nameWidth, vertical),
       boxWidth: nameWidth,
@@ -57,6 +57,62 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
       removeEventListener('resize', measure);
     };
   }, []);
+  return fitted;
+}
+
+/* Returns the index of the nearest step in the direction of an arrow key, of the first or last step for Home or End, or else -1. */
+function targetOfKey({ boxes, isVertical }: Fitted, key: string, from: { x: number; y: number }): number {
+  const [dx, dy] = directions[key] ?? [0, 0];
+  const distances = boxes.map((b) => {
+    const [along, across] = [(b.x - from.x) * dx + (b.y - from.y) * dy, Math.abs((b.x - from.x) * dy + (b.y - from.y) * dx)];
+    const isAcrossLayers = isVertical === (dy !== 0);
+    return along <= 0 ? Infinity : isAcrossLayers ? along * 1e6 + across : across * 1e6 + along;
+  });
+  const nearest = Math.min(...distances);
+  return key === 'Home' ? 0 : key === 'End' ? boxes.length - 1 : nearest < Infinity ? distances.indexOf(nearest) : -1;
+}
+
+function Edges({ layout, selected }: { layout: Fitted; selected: string | undefined }) {
+  const { width, height, boxes, segments, isVertical } = layout;
+  const isMarked = (s: (typeof segments)[number]): boolean =>
+    selected !== undefined && (s.from === selected || s.to.includes(selected));
+  return (
+    <svg class="edges" width={width} height={height} aria-hidden="true">
+      {/* Where edges share a line, marked ones are drawn over the others, and solid ones over dashed ones. */}
+      {[false, true].map((marked) =>
+        [...new Set(segments.map((s) => s.rule))]
+          .sort()
+          .reverse()
+          .map((rule) => {
+            const d = segments
+              .filter((s) => s.rule === rule && isMarked(s) === marked)
+              .map((s) => s.path)
+              .join('');
+            return (
+              d && <path key={`${rule} ${String(marked)}`} class={`${rule.replace(' ', '_')} ${marked ? 'marked' : ''}`} d={d} />
+            );
+          }),
+      )}
+      <path
+        class="heads"
+        d={boxes
+          .map(({ entry }) => (entry ? `M${String(entry.x)} ${String(entry.y)}${isVertical ? 'l-4-7h8z' : 'l-7-4v8z'}` : ''))
+          .join('')}
+      />
+    </svg>
+  );
+}
+
+/* @children appear next to the graph if there is enough space, and otherwise below it. */
+export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id: string) => void; children?: ComponentChildren }) {
+  const { nodes, selected } = props;
+  const frame = useRef<HTMLDivElement>(null);
+  const view = useRef<HTMLDivElement>(null);
+  const prefix = useId();
+  const [focused, setFocused] = useState<string>();
+  const byId = new Map(nodes.map((n) => [n.id, n]));
+  const layout = useFittedLayout(nodes, frame);
+  const { width, height, boxes, boxWidth, isVertical, isList } = layout;
 
   // Scrolls the graph, but not the page, to the selected step or else to the first that has failed or is running.
   const shown = boxes.find((b) => b.id === (selected ?? nodes.find((n) => n.style === 'bad' || n.style === 'run')?.id));
@@ -68,55 +124,20 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
       v.scrollTo(shown.x + (boxWidth - v.clientWidth) / 2, shown.y + (BOX_HEIGHT - v.clientHeight) / 2);
   }, [shown?.id, shown?.x, shown?.y]);
 
-  /* Moves the focus to the nearest step in the direction of an arrow key, or to the first or last step. */
-  const move = (event: KeyboardEvent, from: { x: number; y: number }): void => {
-    const [dx, dy] = directions[event.key] ?? [0, 0];
-    const distances = boxes.map((b) => {
-      const [along, across] = [(b.x - from.x) * dx + (b.y - from.y) * dy, Math.abs((b.x - from.x) * dy + (b.y - from.y) * dx)];
-      const isAcrossLayers = isVertical === (dy !== 0);
-      return along <= 0 ? Infinity : isAcrossLayers ? along * 1e6 + across : across * 1e6 + along;
-    });
-    const nearest = Math.min(...distances);
-    const index =
-      event.key === 'Home' ? 0 : event.key === 'End' ? boxes.length - 1 : nearest < Infinity ? distances.indexOf(nearest) : -1;
+  const moveFocus = (event: KeyboardEvent, from: { x: number; y: number }): void => {
+    const index = targetOfKey(layout, event.key, from);
     if (index < 0 || event.altKey || event.metaKey) return;
     event.preventDefault();
     view.current?.querySelectorAll('button')[index]?.focus();
   };
   // The graph is one tab stop.
   const stop = [focused, shown?.id, boxes[0]?.id].find((id) => id !== undefined && byId.has(id));
-  const isMarked = (s: (typeof segments)[number]): boolean =>
-    selected !== undefined && (s.from === selected || s.to.includes(selected));
 
   return (
     <div class="steps" ref={frame}>
       <div class={isVertical ? 'canvas vertical' : 'canvas'} ref={view} role="group" aria-label="Steps">
         <div style={{ width: `${String(width)}px`, height: `${String(height)}px` }}>
-          <svg class="edges" width={width} height={height} aria-hidden="true">
-            {/* Where edges share a line, marked ones are drawn over the others, and solid ones over dashed ones. */}
-            {[false, true].map((marked) =>
-              [...new Set(segments.map((s) => s.rule))]
-                .sort()
-                .reverse()
-                .map((rule) => {
-                  const d = segments
-                    .filter((s) => s.rule === rule && isMarked(s) === marked)
-                    .map((s) => s.path)
-                    .join('');
-                  return (
-                    d && (
-                      <path key={`${rule} ${String(marked)}`} class={`${rule.replace(' ', '_')} ${marked ? 'marked' : ''}`} d={d} />
-                    )
-                  );
-                }),
-            )}
-            <path
-              class="heads"
-              d={boxes
-                .map(({ entry }) => (entry ? `M${String(entry.x)} ${String(entry.y)}${isVertical ? 'l-4-7h8z' : 'l-7-4v8z'}` : ''))
-                .join('')}
-            />
-          </svg>
+          <Edges layout={layout} selected={selected} />
           {boxes.map((box, i) => {
             const node = byId.get(box.id);
             if (!node) return null;
@@ -151,7 +172,7 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
                     setFocused(node.id);
                   }}
                   onKeyDown={(event) => {
-                    move(event, box);
+                    moveFocus(event, box);
                   }}
                 >
                   <strong>{plain(node.name)}</strong>{' '}
