@@ -339,8 +339,12 @@ void worker_drain(struct worker *w, bool on, int64_t timeout_ms) {
 
 void worker_stop(struct worker *w) {
     w->forward_until.ns = 0;
-    if (w->phase == WORKER_RUNNING)
-        w->host_stops = host_state_read() == HOST_STOPPING;
+    if (w->phase == WORKER_RUNNING) {
+        const enum host_state state = host_state_read();
+
+        w->host_stops = state == HOST_STOPPING || state == HOST_CONTAINER;
+        w->host_continues = state == HOST_RUNNING || state == HOST_CONTAINER;
+    }
     if (w->phase == WORKER_RUNNING && w->o.keep_jobs && !w->host_stops) {
         leave(w);
     } else if (w->phase == WORKER_RUNNING) {

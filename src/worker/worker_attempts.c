@@ -333,13 +333,14 @@ void worker_on_runs(void *arg, struct attempt *a, pid_t pid, uint64_t start_tick
     a->executor->contact(a, session_lease(w->session)->renewed);
 }
 
-/* Returns true if the host is known not to be shutting down. A shutdown can signal a keeper before
- * the worker, so host_stops is not enough. The result is cached, because attempts end together. */
+/* Returns true if the host is known not to be shutting down, even if the worker's container is. A
+ * shutdown can signal a keeper before the worker, so host_stops is not enough. The result is
+ * cached, because attempts end together. */
 static bool host_continues(struct worker *w) {
-    if (w->host_stops)
-        return false;
-    if (mono_reached(clock_mono(), w->host_continues_end)) {
-        w->host_continues = host_state_read() == HOST_RUNNING;
+    if (!w->host_stops && mono_reached(clock_mono(), w->host_continues_end)) {
+        const enum host_state state = host_state_read();
+
+        w->host_continues = state == HOST_RUNNING || state == HOST_CONTAINER;
         w->host_continues_end = mono_add_ms(clock_mono(), HOST_STATE_MS);
     }
     return w->host_continues;

@@ -32,6 +32,6 @@ MUTANTS = [
      "lost_after_ms = MIN(fsm_job_stop_after_ms(j, &rec), 300);", caught("sooner than a command")),
     ("tasks-exit-is-ignored", "src/core/controllers/workers/leases.c", "exits_has(r,", "false && exits_has(r,",
      caught("keeps its tasks beyond its lease")),
-    ("tasks-late-assignment-keeps-timer", RESPONSE, "p->is_late && !p->restarted_timers", "false",
+    ("tasks-late-assignment-keeps-timer", RESPONSE, "p->is_late && p->registration.late_token == 0", "false",
      caught("starts task .* while attempt")),
 ]

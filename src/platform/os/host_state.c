@@ -67,6 +67,6 @@ enum host_state host_state_read(void) {
 
     if (getpid() == 1 || (stat("/proc/1/exe", &first) == 0 && stat("/proc/self/exe", &own) == 0 &&
                           first.st_dev == own.st_dev && first.st_ino == own.st_ino))
-        return HOST_STOPPING;
+        return HOST_CONTAINER;
     return access("/run/systemd/system", F_OK) == 0 ? ask_systemd() : read_run_level();
 }

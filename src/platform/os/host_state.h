@@ -6,9 +6,9 @@
 enum host_state {
     HOST_RUNNING,
     HOST_STOPPING,
-    HOST_UNKNOWN, /* systemd did not respond */
+    HOST_CONTAINER, /* process 1 runs this program, so its container stops when it exits */
+    HOST_UNKNOWN,   /* systemd did not respond */
 };
 
-/* Returns the state that the init system reports. Returns HOST_STOPPING if process 1 runs this
- * program, because that indicates a container, which stops when process 1 exits. */
+/* Returns the state that the init system reports, or HOST_CONTAINER. */
 enum host_state host_state_read(void);

@@ -350,7 +350,8 @@ struct jm_result jm_register(struct job_model *m,
         settle(m, w, x);
     for (struct jm_job *j = next_on(m, w, 0); j && m->level >= JM_DEADLINE_LEVEL;
          j = next_on(m, w, j->seq))
-        jm_time_attempt(m, j);
+        if (w->lost || !w->polls || (x->late_token != 0 && j->token >= x->late_token))
+            jm_time_attempt(m, j);
     if (strcmp(w->tasks, x->tasks) != 0 || strcmp(w->queues, x->queues) != 0)
         w->work_index = m->index;
     (void) snprintf(w->tasks, sizeof(w->tasks), "%s", x->tasks);

@@ -2,7 +2,7 @@
 """A worker keeps its identity through renaming, copying and rebooting, and mistakes in naming it are reported.
 
 A UTS namespace stands for a host name, and a PID namespace for a boot. A worker that is process 1
-takes SIGTERM as the shutdown of its host.
+takes SIGTERM as the end of its container, which it announces like a shutdown.
 """
 import json
 import os
@@ -104,7 +104,7 @@ def test_exit_codes(c, w):
     c.equal("other jobs have no guards", run("--shell", "[ -d /nonexistent ] && true"), ("FAILED", 1))
 
 
-def test_reboots(c, w):
+def test_container_stops(c, w):
     def started():
         return len((w.dir / "starts").read_text()) if (w.dir / "starts").exists() else 0
     job = w.cli("job", "submit", "--shell", f"echo >>{w.dir}/starts; sleep 600").strip()
@@ -112,8 +112,8 @@ def test_reboots(c, w):
         c.require(f"attempt {count} starts", checks.wait_for(lambda n=count: started() == n, 30))
         w.shut_down(w.host)
         w.host = w.boot("web1", "w")
-    c.equal("a job that never survives a boot fails", w.json("job", "get", job)["failure_reason"],
-            "FAILURE_REASON_INTERRUPTED")
+    c.check("a job outlasts five stops of its worker's container", checks.wait_for(lambda: started() == 6, 30))
+    w.cli("job", "cancel", job)
     c.check("a clean reboot logs no damage", "truncated" not in (w.dir / "w.log").read_text())
 
 
@@ -164,8 +164,8 @@ def test_service_status(c, w):
 def main():
     checks.need_root("to create namespaces")
     w = World()
-    checks.run(*checks.bind(w, test_identity, test_copy, test_warnings, test_exit_codes, test_reboots, test_restarts,
-                            test_service_status),
+    checks.run(*checks.bind(w, test_identity, test_copy, test_warnings, test_exit_codes, test_container_stops,
+                            test_restarts, test_service_status),
                on_failure=lambda: print((w.dir / "w.log").read_text()[-3000:]))
 
 

@@ -40,12 +40,11 @@ struct poll {
     const char *why; /* with REPLICA_REFUSED */
     bool is_first;   /* the request had no cursor */
     bool draining, leaving, left;
-    bool is_late;          /* fsm_task_is_late() is true of an assignment for the response */
-    bool restarted_timers; /* it has registered the worker again for that reason */
-    bool collected;        /* the response is complete once the proposals have been applied */
-    bool renewed;          /* the leader has confirmed the worker's lease */
-    bool due;              /* something has changed, so the next turn must examine the poll */
-    uint64_t first_beat;   /* the sequence number of its first heartbeat, or 0 */
+    bool is_late;        /* fsm_task_is_late() is true of an assignment for the response */
+    bool collected;      /* the response is complete once the proposals have been applied */
+    bool renewed;        /* the leader has confirmed the worker's lease */
+    bool due;            /* something has changed, so the next turn must examine the poll */
+    uint64_t first_beat; /* the sequence number of its first heartbeat, or 0 */
     struct mono started;
     struct mono beat_at;    /* when to send the next heartbeat, unless it is renewed */
     struct mono wait_until; /* when to respond without assignments */

@@ -236,7 +236,7 @@ static void registered(void *arg, const struct replica_proposed *res) {
 
     /* After FSM_STALE, this node has caught up, and the poll registers again if it must. */
     if (result && result->code == FSM_STALE)
-        p->restarted_timers = false;
+        p->registration.late_token = 0;
     if (!result || result->code != FSM_REFUSED) {
         poll_proposal_done(p, res->status);
         return;

@@ -231,8 +231,8 @@ int poll_collect(struct poll *p, const struct fsm_worker *w) {
         kills += is_stale(p, w, &p->running[i]);
     if (missed > 0)
         r = add_assignments(p, w, missed, &next);
-    if (r == 0 && p->is_late && !p->restarted_timers) {
-        p->restarted_timers = true;
+    if (r == 0 && p->is_late && p->registration.late_token == 0) {
+        p->registration.late_token = p->cursor.token;
         p->response.n_assignments = 0;
         return poll_propose_registration(p);
     }

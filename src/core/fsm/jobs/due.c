@@ -236,13 +236,16 @@ static int set_attempt_until(struct fsm *f, struct fsm_job *j, struct record_job
     return r < 0 ? r : jobs_put_unfinished(f, rec, e);
 }
 
-int due_restart_tasks(struct fsm *f, struct apply *a, const struct fsm_worker *w) {
+int due_restart_tasks(struct fsm *f, struct apply *a, const struct fsm_worker *w,
+                      uint64_t first_token) {
     int r = 0;
 
     for (struct fsm_job *j = w->first_job; j && r == 0; j = j->worker_next) {
         struct overlay_entry *e;
         struct record_job rec;
 
+        if (first_token == 0 || j->fencing_token < first_token)
+            continue;
         r = jobs_load(f, a, j, &rec, &e);
         if (r == 0)
             r = set_attempt_until(f, j, &rec, e, patience_task_deadline(f, a, &rec));

@@ -93,8 +93,10 @@ int jobs_skip_if_not_needed(struct fsm *f, struct apply *a, uint64_t seq) _must_
 
 /* Adjusts the timers for calendar times after the clock was stepped by @by_ms. */
 void due_step(struct fsm *f, int64_t by_ms);
-/* Restarts the timers that end the overdue attempts of the application worker @w. */
-int due_restart_tasks(struct fsm *f, struct apply *a, const struct fsm_worker *w) _must_check_;
+/* Restarts the timers that end the overdue attempts of the application worker @w, from the fencing
+ * token @first_token on. 0 restarts none. */
+int due_restart_tasks(struct fsm *f, struct apply *a, const struct fsm_worker *w,
+                      uint64_t first_token) _must_check_;
 
 /* ---- tally.c -------------------- */
 

@@ -263,8 +263,10 @@ static int register_item(struct fsm *f, struct apply *a, const struct item_regis
      * reported them to the old cluster, and will not do so again. */
     if (r == 0 && (w->poll_hash == 0 || w->registered_index < f->begun_index))
         r = settle_attempts(f, a, w, tells_gone, n);
+    /* A polling worker also registers whenever its slots change, which must extend no time limit.
+     */
     if (r == 0 && w->tasks && f->feature_level >= FSM_COMPAT_LEVEL)
-        r = due_restart_tasks(f, a, w);
+        r = due_restart_tasks(f, a, w, w->lost || w->poll_hash == 0 ? 1 : s->late_token);
     if (r == 0 && f->feature_level >= FSM_TASKS_LEVEL)
         r = workers_set_work(w, s->tasks, s->queues, s->poll_hash);
     if (r == 0)

@@ -59,7 +59,7 @@ int64_t fsm_job_lost_after_ms(const struct fsm_job *j);
 struct record_job;
 int64_t fsm_job_stop_after_ms(const struct fsm_job *j, const struct record_job *rec);
 /* Returns true if the cluster could end the running task @rec before the time limit of a handler
- * that starts at @now_ms. A new registration of its worker restarts the cluster's timer. */
+ * that starts at @now_ms. RegisterWorkerItem.late_token restarts the cluster's timer. */
 bool fsm_task_is_late(const struct fsm *f, const struct record_job *rec, int64_t now_ms);
 
 /* Workers that may get work as far as all agree: neither lost nor draining. No more than it takes
