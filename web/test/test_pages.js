@@ -245,6 +245,29 @@ async function copyLosesNothing() {
   await see(page.getByRole('region', { name: 'Definition' }).getByText(hostile[0], { exact: true }));
 }
 
+/* A copy has no owner, whatever the original's is. */
+async function copyHasNoOwner() {
+  const owners = [
+    [{ 'chronos.app': 'shop', 'chronos.sdk': 'Python' }, 'declared by the app shop'],
+    [{ 'crontab.file': '/etc/crontab', 'crontab.host': 'web1' }, 'imported from /etc/crontab on web1'],
+    [{ 'managed-by': 'tool' }, 'managed by tool'],
+  ];
+  for (const [marks, warning] of owners) {
+    await create('owned', { labels: { ...marks, team: 'a' } });
+    await open('schedules/owned');
+    await see(text(warning));
+    await link('Copy').click();
+    await button('Review and save').click();
+    await confirm('Create');
+    await see(heading('owned-copy'));
+    await see(page.getByRole('region', { name: 'Definition' })); // The page has no request left for the deletion to fail.
+    const { spec, owner } = (await api('GetSchedule', { name: 'owned-copy' })).schedule;
+    assert.deepEqual([spec.labels, owner.kind], [{ team: 'a' }, 'OWNER_KIND_NONE']);
+    await open('');
+    await chronos('schedule', 'delete', 'owned', 'owned-copy');
+  }
+}
+
 async function schedulePage() {
   await create('last', { cron: [], after: ['check'], labels: { 'crontab.file': hostile[1], 'crontab.host': hostile[2] } });
   await open('schedules/check');
@@ -910,6 +933,7 @@ await runSteps(async () => {
   await step('a schedule is created in the form and in YAML', createSchedule);
   await step('it is edited despite a concurrent change, renamed and deleted', editSchedule);
   await step('a copy keeps every field, and the CLI accepts its YAML', copyLosesNothing);
+  await step('a copy has no owner', copyHasNoOwner);
   await step('a schedule shows its definition, source and dependencies', schedulePage);
   await step('a manual run asks first, and a range is backfilled', runAndBackfill);
   await step('a job is submitted, and its coloured output is searched', submitAndReadLogs);

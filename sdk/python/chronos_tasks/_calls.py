@@ -22,7 +22,7 @@ from ._handler import current
 from ._http import BODY_WEIGHT, Endpoints, Request, Response, connection_error, is_transient, weight
 from ._jobs import JobInfo, JobRequest, State, parse_job, strings, to_json
 from ._runs import RunInfo, parse_run
-from ._schedules import OWNER_LABEL, SDK_LABEL, ScheduleChanges
+from ._schedules import OWNER_LABEL, SDK_LABEL, ScheduleChanges, owner_of
 
 T = TypeVar("T")
 Call = Generator[Union[Request, float], Union[Response, OSError, None], T]
@@ -358,20 +358,23 @@ class Calls:
         while True:
             request = to_json({"labels": {OWNER_LABEL: app}, "page_size": 1000, "page_token": token})
             page = yield from self._send("POST", "/v1/ListSchedules", request)
-            for stored in (item["spec"] for item in page["schedules"] if not item["spec"].get("source")):
-                if (other := stored["labels"].get(SDK_LABEL, sdk)) != sdk:
-                    raise ChronosError(f"schedule {stored['name']} belongs to a {other} app that is also named {app}; "
+            for item in page["schedules"]:
+                name, owner = item["spec"]["name"], owner_of(item)
+                if owner.kind != "app":  # A file can take a schedule over or copy it together with its labels.
+                    continue
+                if owner.sdk not in ("", sdk):
+                    raise ChronosError(f"schedule {name} belongs to a {owner.sdk} app that is also named {app}; "
                                        "give each program its own name, or delete the schedules of the other app")
-                existing.add(stored["name"])
+                existing.add(name)
             if not (token := page["next_page_token"]):
                 break
         for name in specs.keys() - existing:
             if found := (yield from self._tolerate("NOT_FOUND", "/v1/GetSchedule", {"name": name})):
-                stored = found["schedule"]["spec"]
-                if stored.get("source") or stored["labels"].get(OWNER_LABEL, app) != app:
-                    owner = stored.get("source") or f"the app {stored['labels'][OWNER_LABEL]}"
-                    raise ChronosError(f"schedule {name} belongs to {owner}; delete it, or declare another name")
-                if OWNER_LABEL not in stored["labels"] and not _runs_same_task(stored, specs[name]):
+                owner = owner_of(found["schedule"])
+                if owner.kind in ("file", "pipe") or (owner.kind == "app" and owner.name != app):
+                    raise ChronosError(f"schedule {name} belongs to {'the app ' if owner.kind == 'app' else ''}"
+                                       f"{owner.name}; delete it, or declare another name")
+                if owner.kind != "app" and not _runs_same_task(found["schedule"]["spec"], specs[name]):
                     raise ChronosError(f"schedule {name} exists and runs another job; delete it, or declare another "
                                        "name")
                 existing.add(name)

@@ -22,6 +22,24 @@ class ScheduleChanges:
     deleted: list[str]
 
 
+@dataclass(frozen=True)
+class Owner:
+    """The owner of a schedule. The kind is an OwnerKind of the HTTP API in lower case, such as "app" or "file"."""
+
+    kind: str
+    name: str
+    sdk: str
+
+
+def owner_of(schedule: Mapping[str, Any]) -> Owner:
+    """Returns the owner of a Schedule of the HTTP API."""
+    if owner := schedule.get("owner"):
+        return Owner(owner["kind"].removeprefix("OWNER_KIND_").lower(), owner["name"], owner["sdk"])
+    source, labels = schedule["spec"].get("source"), schedule["spec"]["labels"]  # The node is 0.5.0 or older.
+    kind = "file" if source else "app" if OWNER_LABEL in labels else "none"
+    return Owner(kind, source or labels.get(OWNER_LABEL, ""), labels.get(SDK_LABEL, ""))
+
+
 def describe(changes: ScheduleChanges, dry_run: bool) -> list[str]:
     """Returns the lines that a command prints after a synchronization."""
     return [f"{'would have ' if dry_run else ''}{change} {name}"

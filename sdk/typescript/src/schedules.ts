@@ -28,16 +28,25 @@ const SDK = 'TypeScript';
 /** The comparison of schedules at the start of a worker ends after this long. */
 const CHECK_MS = 5000;
 
+/** Returns the owner that the node reports, or derives it if the node is 0.5.0 or older. */
+function ownerOf({ owner, spec }: api.Schedule): Pick<api.ScheduleOwner, 'kind' | 'name' | 'sdk'> {
+  const app = spec.labels[OWNER_LABEL];
+  const kind = spec.source ? 'OWNER_KIND_FILE' : app ? 'OWNER_KIND_APP' : 'OWNER_KIND_NONE';
+  return owner ?? { kind, name: spec.source || (app ?? ''), sdk: spec.labels[SDK_LABEL] ?? '' };
+}
+
 async function ownedBy(client: Client, app: string): Promise<Set<string>> {
   const names = new Set<string>();
   let pageToken: string | undefined;
   do {
     const path = `/v1/schedules?${query({ labels: { [OWNER_LABEL]: app }, pageToken })}`;
     const page = await client.json<{ schedules: api.Schedule[]; nextPageToken: string }>('GET', path);
-    // A schedule that a file has taken over belongs to that file, even if it still has the label.
-    for (const { spec } of page.schedules.filter((schedule) => !schedule.spec.source)) {
-      const sdk = spec.labels[SDK_LABEL] ?? SDK;
-      if (sdk !== SDK) {
+    for (const schedule of page.schedules) {
+      const { spec } = schedule;
+      const { kind, sdk } = ownerOf(schedule);
+      // A file can take a schedule over or copy it together with its labels.
+      if (kind !== 'OWNER_KIND_APP') continue;
+      if (sdk && sdk !== SDK) {
         const problem = `schedule ${spec.name} belongs to a ${sdk} app that is also named ${app}`;
         const remedy = 'give each program its own name, or delete the schedules of the other app';
         throw new ChronosError('FAILED_PRECONDITION', `${problem}; ${remedy}`);
@@ -54,19 +63,19 @@ async function ownedBy(client: Client, app: string): Promise<Set<string>> {
  * not exist. Otherwise, it throws.
  */
 async function canAdopt(client: Client, app: string, name: string, { job }: Declaration): Promise<boolean> {
-  let spec: api.ScheduleSpec;
+  let schedule: api.Schedule;
   try {
-    ({ spec } = (await client.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name })).schedule);
+    ({ schedule } = await client.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name }));
   } catch (error) {
     if (error instanceof ChronosError && error.code === 'NOT_FOUND') return false;
     throw error;
   }
-  const owner = spec.labels[OWNER_LABEL];
+  const owner = ownerOf(schedule);
   const task = isSteps(job) ? undefined : job.task?.name;
-  let problem = 'exists and runs another job';
-  if (spec.source) problem = `belongs to the source ${spec.source}`;
-  else if (owner === app || (owner === undefined && task && task === spec.job?.task?.name)) return true;
-  else if (owner !== undefined) problem = `belongs to the app ${owner}`;
+  const isApp = owner.kind === 'OWNER_KIND_APP';
+  const isFree = !isApp && owner.kind !== 'OWNER_KIND_FILE' && owner.kind !== 'OWNER_KIND_PIPE';
+  if (isApp ? owner.name === app : isFree && task && task === schedule.spec.job?.task?.name) return true;
+  const problem = isFree ? 'exists and runs another job' : `belongs to ${isApp ? 'the app ' : ''}${owner.name}`;
   throw new ChronosError('FAILED_PRECONDITION', `schedule ${name} ${problem}; delete it, or declare another name`);
 }
 

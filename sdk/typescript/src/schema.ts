@@ -61,6 +61,9 @@ export type HealthStatus = 'HEALTH_STATUS_OK' | 'HEALTH_STATUS_WARNING' | 'HEALT
 /** HealthReason identifies a schedule's most important problem. With the values from FAILED to NO_SHARED_TICK, the schedule is failing until a run completes. */
 export type HealthReason = 'HEALTH_REASON_NONE' | 'HEALTH_REASON_FAILED' | 'HEALTH_REASON_WAITING' | 'HEALTH_REASON_UNREACHABLE' | 'HEALTH_REASON_RETRYING' | 'HEALTH_REASON_NO_PROGRESS' | 'HEALTH_REASON_NOT_RUN' | 'HEALTH_REASON_UPSTREAM' | 'HEALTH_REASON_NO_SHARED_TICK' | 'HEALTH_REASON_CANNOT_FIRE' | 'HEALTH_REASON_LATE' | 'HEALTH_REASON_LONG' | 'HEALTH_REASON_MISSED' | 'HEALTH_REASON_NO_SUCCESS';
 
+/** OwnerKind is the kind of writer that defines a schedule, and that may overwrite or delete it. */
+export type OwnerKind = 'OWNER_KIND_NONE' | 'OWNER_KIND_FILE' | 'OWNER_KIND_PIPE' | 'OWNER_KIND_APP' | 'OWNER_KIND_IMPORT' | 'OWNER_KIND_MIRROR' | 'OWNER_KIND_EXTERNAL';
+
 /** TickReason explains why a tick ran or did not run. Values from 16 up mean that it did not run. */
 export type TickReason = 'TICK_REASON_UNSPECIFIED' | 'TICK_REASON_ON_TIME' | 'TICK_REASON_FAILOVER' | 'TICK_REASON_CATCH_UP' | 'TICK_REASON_TRIGGER' | 'TICK_REASON_BACKFILL' | 'TICK_REASON_BUFFERED' | 'TICK_REASON_FOLLOWED' | 'TICK_REASON_BOOT' | 'TICK_REASON_RERUN' | 'TICK_REASON_MOVED' | 'TICK_REASON_WINDOW' | 'TICK_REASON_MISSED' | 'TICK_REASON_OVERLAP' | 'TICK_REASON_PAUSED' | 'TICK_REASON_CAP' | 'TICK_REASON_EXPIRED' | 'TICK_REASON_DELETED' | 'TICK_REASON_WITHDRAWN' | 'TICK_REASON_RAN_BEFORE' | 'TICK_REASON_NOT_FOLLOWED' | 'TICK_REASON_SKIPPED_DAY' | 'TICK_REASON_POSTPONED';
 
@@ -727,6 +730,20 @@ export interface ScheduleHealth {
   failingSinceMs: number;
 }
 
+/** ScheduleOwner is the owner of a schedule. The node derives it from the source and the labels of the definition. */
+export interface ScheduleOwner {
+  /** This is the kind of the owner. */
+  kind: OwnerKind;
+  /** This name identifies the owner among those of its kind. */
+  name: string;
+  /** A crontab is on this host. */
+  host: string;
+  /** An application uses this SDK, if known. */
+  sdk: string;
+  /** These labels of the schedule mark an owner, now or earlier. A copy must omit them and the source, or that owner may delete it. */
+  labels: string[];
+}
+
 /** Schedule is a schedule with its current state. The fields from lastRun to lateRuns cover only the runs that finished at feature level 3 or higher. */
 export interface Schedule {
   /** This is the current definition, with defaults filled in. */
@@ -807,6 +824,8 @@ export interface Schedule {
   postponedTickMs: number;
   /** This is true if a schedule outside the caller's scope depends on this one, which therefore cannot be deleted. */
   hasHiddenDependents: boolean;
+  /** This is the owner. Releases up to 0.5.0 do not set it. */
+  owner?: ScheduleOwner;
 }
 
 /** ScheduleResponse contains one schedule. */

@@ -451,7 +451,8 @@ static void find_changes(struct applying *a) {
     const struct import *m = a->m;
 
     for (size_t i = 0; i < m->ours.count; i++)
-        must_do(bytesmap_put(&a->doomed, slice_of_text(m->ours.items[i]->name), a));
+        if (!match_has_other_owner(m->ours.items[i]))
+            must_do(bytesmap_put(&a->doomed, slice_of_text(m->ours.items[i]->name), a));
     for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++) {
         const bool is_renamed = e->stored && strcmp(e->stored->name, e->spec->name) != 0;
 

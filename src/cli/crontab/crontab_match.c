@@ -7,6 +7,7 @@
 #include "cli/must.h"
 #include "cli/specfile/crontab.h"
 #include "cli/specfile/crontab_name.h"
+#include "lib/domain/schedule_owner.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -49,6 +50,12 @@ Chronos__V1__ScheduleSpec *match_add_stored(struct import *m, const Chronos__V1_
                              must_have(arena_strdup(&m->arena, s->pause_reason))));
     m->hides_pauses = m->hides_pauses || schedule_own_pause(s) == SCHEDULE_PAUSE_UNSAID;
     return spec;
+}
+
+bool match_has_other_owner(const Chronos__V1__ScheduleSpec *stored) {
+    const Chronos__V1__OwnerKind kind = schedule_owner_derive(stored).kind;
+
+    return kind == OWNER_KIND(FILE) || kind == OWNER_KIND(PIPE) || kind == OWNER_KIND(APP);
 }
 
 const char *match_pause_reason(const struct import *m, const char *name) {
@@ -189,6 +196,8 @@ static bool may_pair(const struct import *m, const Chronos__V1__ScheduleSpec *st
 /* A schedule that is kept without an entry is not replaced by a new line for the same program. */
 static bool may_replace(const struct import *m, const struct import_entry *e,
                         const Chronos__V1__ScheduleSpec *stored) {
+    if (match_has_other_owner(stored))
+        return false;
     return e->migrated || (m->installation ? cron_entry_is_mirrored(stored) : !m->o->keeps_removed);
 }
 
@@ -460,11 +469,33 @@ static int generate_name(struct matching *x, struct import_entry *e) {
     return r;
 }
 
+/* Moves the schedules of other owners to the end, because the first of two equal ones is paired. */
+static void put_other_owners_last(struct import *m) {
+    struct schedule_list sorted = {0};
+
+    for (int other = 0; other <= 1; other++)
+        for (size_t i = 0; i < m->ours.count; i++)
+            if (match_has_other_owner(m->ours.items[i]) == other)
+                schedule_list_add(&sorted, m->ours.items[i], "", SCHEDULE_PAUSE_UNSAID, &m->arena);
+    m->ours = sorted;
+}
+
+static void warn_of_other_owners(const struct matching *x) {
+    for (size_t i = 0; !x->m->installation && i < x->m->ours.count; i++) {
+        const Chronos__V1__ScheduleSpec *s = x->m->ours.items[i];
+
+        if (match_has_other_owner(s) && !is_claimed(x, s->name))
+            text_warn("%s has no entry, but keeps running because it belongs to %s", s->name,
+                      schedule_owner_derive(s).name);
+    }
+}
+
 int match_entries(struct import *m) {
     struct import_entry *const end = m->entries + m->count;
     struct matching x = {.m = m};
     int r = 0;
 
+    put_other_owners_last(m);
     for (struct import_entry *e = m->entries; r == 0 && e < end; e++) {
         if (!e->named)
             continue;
@@ -493,6 +524,8 @@ int match_entries(struct import *m) {
     for (struct import_entry *e = m->entries; r == 0 && e < end; e++)
         if (!e->stored && !e->named)
             r = generate_name(&x, e);
+    if (r == 0)
+        warn_of_other_owners(&x);
     bytesmap_done(&x.claimed);
     bytesmap_done(&x.numbers);
     return r;

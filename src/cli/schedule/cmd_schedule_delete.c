@@ -2,7 +2,7 @@
 #include "cli/schedule/cli_schedule.h"
 
 #include "cli/call/field_options.h"
-#include "cli/schedule/schedule_source.h"
+#include "cli/schedule/owner_edits.h"
 
 #include <errno.h>
 #include <string.h>
@@ -21,7 +21,7 @@ struct delete_values {
 struct match {
     struct match *next;
     const char *name;
-    const Chronos__V1__ScheduleSpec *spec; /* NULL if it has no owner */
+    Chronos__V1__Schedule owned; /* its spec is NULL unless its owner would recreate it */
     uint64_t version;
 };
 
@@ -32,9 +32,9 @@ struct matches {
 };
 
 static void report_deleted(const struct delete_values *v, const char *name,
-                           const Chronos__V1__ScheduleSpec *spec) {
-    if (spec)
-        source_warn_of_deletion(spec);
+                           const Chronos__V1__Schedule *s) {
+    if (s && s->spec)
+        owner_warn_of_deletion(s);
     if (v->common.output == CLI_TABLE)
         printf("%s deleted\n", name);
     else
@@ -51,7 +51,7 @@ static int delete_one(struct client *c, const struct delete_values *v, const cha
     if (r == RPC_UNAVAILABLE || r == RPC_DEADLINE_EXCEEDED ||
         schedule_try_delete(c, name, version, v->cancel, &e) != 0)
         return cli_fail(name, &e);
-    report_deleted(v, name, r == 0 ? before->schedule->spec : NULL);
+    report_deleted(v, name, r == 0 ? before->schedule : NULL);
     return 0;
 }
 
@@ -63,8 +63,8 @@ static int add_match(void *arg, const Chronos__V1__Schedule *s) {
     if (!m || !name)
         return cli_fail_errno(-ENOMEM);
     *m = (struct match){.name = name, .version = s->version};
-    if (source_owner(s->spec, &all->arena))
-        m->spec = schedule_spec_copy(s->spec, &all->arena);
+    if (owner_text(s, &all->arena))
+        m->owned.spec = schedule_spec_copy(s->spec, &all->arena);
     *all->end = m;
     all->end = &m->next;
     all->count++;
@@ -105,7 +105,7 @@ static int delete_matches(struct client *c, const struct delete_values *v, struc
             }
             if (r != 0)
                 return cli_fail((*at)->name, &e);
-            report_deleted(v, (*at)->name, (*at)->spec);
+            report_deleted(v, (*at)->name, &(*at)->owned);
             *at = (*at)->next;
             all->count--;
         }

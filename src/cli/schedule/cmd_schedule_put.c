@@ -6,7 +6,7 @@
 #include "cli/call/field_options.h"
 #include "cli/call/job_host.h"
 #include "cli/must.h"
-#include "cli/schedule/schedule_source.h"
+#include "cli/schedule/owner_edits.h"
 #include "cli/specfile/crontab.h"
 #include "lib/domain/masked.h"
 
@@ -138,20 +138,6 @@ static int fetch(struct put *p, struct client *c, const char *name, uint64_t *re
     return 0;
 }
 
-/* --label replaces all labels. Without those of the import, the next import would not recognize the
- * schedule and would create a second one for its entry. */
-static void keep_origin(struct put *p, const Chronos__V1__ScheduleSpec *before) {
-    const struct schedule_field *labels = schedule_field_of("labels", /* job= */ false);
-
-    for (size_t i = 0; i < before->n_labels; i++) {
-        const char *key = before->labels[i]->key;
-
-        if (strncmp(key, CRONTAB_LABEL_PREFIX, strlen(CRONTAB_LABEL_PREFIX)) == 0 &&
-            !schedule_spec_label(p->spec, key)[0])
-            schedule_field_put(labels, &p->spec->base, key, before->labels[i]->value, &p->arena);
-    }
-}
-
 #define EDIT_STEPS                                                                                 \
     "to change the job of a step, edit the output of \"chronos schedule export %s\" and apply it"
 
@@ -174,7 +160,7 @@ static int change(struct put *p, char **argv, size_t argc) {
     }
     before = schedule_spec_copy(p->spec, &p->arena);
     r = set_fields(p, argv, argc);
-    keep_origin(p, before);
+    owner_keep_marks(p->spec, before, &p->arena); /* --label replaces all labels */
     return r;
 }
 
@@ -208,7 +194,7 @@ static int update(struct put *p, char **rest, size_t rest_count) {
     if (schedule_try_update(c, p->spec, version, &res, &e) != 0)
         return cli_fail(rest[0], &e);
     if (strcmp(done, "updated") == 0)
-        source_warn_of_edit(before);
+        owner_warn_of_edit(res->schedule);
     schedule_warn_of_dropped_run(p->spec, p->postponed_tick_ms);
     r = report(res->schedule, done, p->v->fields.common.output);
     if (p->v->fields.common.output == CLI_TABLE)

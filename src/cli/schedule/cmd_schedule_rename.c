@@ -1,6 +1,6 @@
 /* `chronos schedule rename`. */
 #include "cli/schedule/cli_schedule.h"
-#include "cli/schedule/schedule_source.h"
+#include "cli/schedule/owner_edits.h"
 
 #include <string.h>
 
@@ -53,7 +53,7 @@ static int run_rename(void *values, char **rest, _unused_ size_t rest_count) {
                             ? rest[1]
                             : rest[0],
                         &e);
-    source_warn_of_rename(res->schedule->spec);
+    owner_warn_of_rename(res->schedule);
     if (common->output == CLI_JSON)
         return cli_print_message(&res->schedule->base);
     printf("%s renamed to %s; next run %s\n", rest[0], rest[1],

@@ -4,7 +4,7 @@
 #include "cli/schedule/cli_schedule.h"
 
 #include "cli/must.h"
-#include "cli/schedule/schedule_source.h"
+#include "cli/schedule/owner_edits.h"
 #include "core/fsm/fsm.h"
 
 #include <inttypes.h>
@@ -207,12 +207,14 @@ static int run_rollback(void *values, char **rest, _unused_ size_t rest_count) {
         r = history_find(&h, rest[1], 0, &old);
     if (r != 0 || !old)
         return r;
+    if (schedule_try_get(h.client, h.name, &before, &e) != 0)
+        return cli_fail_in_file(h.name, &e);
     old->spec->name = rest[0];
-    if (schedule_try_get(h.client, h.name, &before, &e) != 0 ||
-        schedule_try_update(h.client, old->spec, before->schedule->version, &after, &e) != 0)
+    owner_keep_marks(old->spec, before->schedule->spec, &h.arena);
+    if (schedule_try_update(h.client, old->spec, before->schedule->version, &after, &e) != 0)
         return cli_fail_in_file(h.name, &e);
     if (after->schedule->revision != before->schedule->revision)
-        source_warn_of_edit(before->schedule->spec);
+        owner_warn_of_edit(before->schedule);
     schedule_warn_of_dropped_run(old->spec, before->schedule->postponed_tick_ms);
     if (common->output == CLI_JSON)
         return cli_print_message(&after->schedule->base);

@@ -7,7 +7,7 @@
 #include "cli/schedule/schedule_claims.h"
 
 #include "cli/must.h"
-#include "lib/domain/cron_entry.h"
+#include "lib/domain/schedule_owner.h"
 
 #include <string.h>
 
@@ -85,29 +85,48 @@ static const char *after_move(const struct claims *c, const char *source) {
  * therefore edit the schedules of other local files, and repeat any definition, as an export does.
  */
 static enum schedule_claim plain_claim(const struct claims *c,
-                                       const Chronos__V1__ScheduleSpec *stored) {
-    if (any_root(c, stored->source, source_is_under) ||
-        (!source_is_named(stored->source) && !schedule_spec_label(stored, APP_LABEL)[0]))
+                                       const Chronos__V1__ScheduleOwner *owner) {
+    const bool is_file = owner->kind == OWNER_KIND(FILE);
+
+    if (is_file ? any_root(c, owner->name, source_is_under) : owner->kind != OWNER_KIND(APP))
         return SCHEDULE_CLAIM_OWN;
     if (c->take_over)
         return SCHEDULE_CLAIM_TAKE_OVER;
     if (!is_loose(c))
         return SCHEDULE_CLAIM_NONE;
-    return stored->source[0] && source_is_local(stored->source) ? SCHEDULE_CLAIM_EDIT
-                                                                : SCHEDULE_CLAIM_MATCH;
+    return is_file && source_is_local(owner->name) ? SCHEDULE_CLAIM_EDIT : SCHEDULE_CLAIM_MATCH;
+}
+
+/* Returns the source that owns the schedule, or "". */
+static const char *source_of(const Chronos__V1__ScheduleOwner *owner) {
+    return owner->kind == OWNER_KIND(FILE) || owner->kind == OWNER_KIND(PIPE) ? owner->name : "";
+}
+
+/* Returns a key that is equal for the schedules that one deployment has created. */
+static const char *creator_of(const struct claims *c, const Chronos__V1__Schedule *s) {
+    const Chronos__V1__ScheduleOwner owner = schedule_owner_of(s);
+
+    if (owner.kind != OWNER_KIND(EXTERNAL))
+        return s->created_by;
+    return must_have(arena_printf(c->arena, "%s\n%s", s->created_by, owner.name));
 }
 
 enum schedule_claim claims_claim(void *arg, const Chronos__V1__Schedule *stored,
                                  const char *source) {
     struct claims *c = arg;
-    const char *old = stored->spec->source;
-    const enum schedule_claim claim = plain_claim(c, stored->spec);
+    const Chronos__V1__ScheduleOwner owner = schedule_owner_of(stored);
+    const char *old = source_of(&owner);
+    const enum schedule_claim claim = plain_claim(c, &owner);
 
-    add_once(c, &c->creators, stored->created_by, NULL);
+    /* An export that is edited in a pipe does not take an entry away from its crontab. */
+    if (owner.kind == OWNER_KIND(MIRROR) ||
+        (owner.kind == OWNER_KIND(IMPORT) && !schedule_source_is_named(source)))
+        return SCHEDULE_CLAIM_EDIT;
+    add_once(c, &c->creators, creator_of(c, stored), NULL);
     if (any_root(c, old, source_is_under)) {
         c->owns = true;
     } else if (!old[0]) {
-        c->adopts |= claim == SCHEDULE_CLAIM_OWN;
+        c->adopts |= owner.kind == OWNER_KIND(NONE) || owner.kind == OWNER_KIND(EXTERNAL);
     } else if (any_root(c, old, source_is_gone) || any_root(c, old, source_is_other_version) ||
                any_root(c, old, source_is_in_other_container)) {
         add_once(c, &c->moves, old, source);
@@ -120,8 +139,9 @@ enum schedule_claim claims_claim(void *arg, const Chronos__V1__Schedule *stored,
 
 static int find_own(void *arg, const Chronos__V1__Schedule *stored) {
     struct claims *c = arg;
+    const Chronos__V1__ScheduleOwner owner = schedule_owner_of(stored);
 
-    c->owns |= any_root(c, stored->spec->source, source_is_under);
+    c->owns |= any_root(c, source_of(&owner), source_is_under);
     return 0;
 }
 
@@ -133,13 +153,14 @@ int claims_before_prune(void *arg, struct client *client) {
 
 /* Returns true if @stored, which another source owns, may have been removed from this deployment.
  */
-static bool is_in_doubt(const struct claims *c, const Chronos__V1__Schedule *stored) {
-    const char *source = stored->spec->source, *moved = after_move(c, source);
+static bool is_in_doubt(const struct claims *c, const Chronos__V1__Schedule *stored,
+                        const char *source) {
+    const char *moved = after_move(c, source);
     const bool is_beside = any_root(c, source, source_has_same_directory);
     const bool has_same_name = any_root(c, source, source_has_same_file_name);
 
     if (find_note(c->shared, source)) /* All pipes have one source, so it proves little. */
-        return source_is_named(source) || (c->only_files && !c->owns);
+        return schedule_source_is_named(source) || (c->only_files && !c->owns);
     if (moved) /* If the file still exists, another command may apply it. */
         return any_root(c, moved, source_is_gone);
     if (c->owns) /* One of the deployment's files may have been removed. */
@@ -154,17 +175,16 @@ static bool is_in_doubt(const struct claims *c, const Chronos__V1__Schedule *sto
 
 bool claims_may_prune(void *arg, const Chronos__V1__Schedule *stored, bool knows_sources) {
     struct claims *c = arg;
-    const Chronos__V1__ScheduleSpec *spec = stored->spec;
-    const enum schedule_claim claim = plain_claim(c, spec);
-    const char *moved = after_move(c, spec->source);
-    const bool is_imported = schedule_spec_label(spec, CRONTAB_FILE_LABEL)[0];
-    struct claims_note kept = {.key = spec->name, .source = spec->source, .flags = KEPT_UNOWNED};
+    const Chronos__V1__ScheduleOwner owner = schedule_owner_of(stored);
+    const enum schedule_claim claim = plain_claim(c, &owner);
+    const char *source = source_of(&owner), *moved = after_move(c, source);
+    struct claims_note kept = {.key = stored->spec->name, .source = source, .flags = KEPT_UNOWNED};
 
-    if (cron_entry_is_mirrored(spec))
+    if (owner.kind == OWNER_KIND(MIRROR))
         return false;
-    if (any_root(c, spec->source, source_is_under)) /* For --check, other pipes are not drift. */
-        return c->prune || source_is_named(spec->source);
-    if (find_note(c->moves, spec->source) || (moved && any_root(c, moved, source_is_under)))
+    if (any_root(c, source, source_is_under)) /* For --check, other pipes are not drift. */
+        return c->prune || owner.kind == OWNER_KIND(FILE);
+    if (find_note(c->moves, source) || (moved && any_root(c, moved, source_is_under)))
         return true;
     if (!c->prune)
         return false;
@@ -173,14 +193,14 @@ bool claims_may_prune(void *arg, const Chronos__V1__Schedule *stored, bool knows
         kept.flags = KEPT_FOREIGN;
     else if (c->all || c->has_labels)
         return true;
-    if (spec->source[0]) {
-        kept.flags |= !c->has_source && is_in_doubt(c, stored) ? KEPT_IN_DOUBT : 0;
-    } else if (claim == SCHEDULE_CLAIM_OWN && !is_imported) {
+    if (source[0]) {
+        kept.flags |= !c->has_source && is_in_doubt(c, stored, source) ? KEPT_IN_DOUBT : 0;
+    } else if (owner.kind == OWNER_KIND(NONE) || owner.kind == OWNER_KIND(EXTERNAL)) {
         /* Until a deployment owns its schedules, it prunes as it did in release 0.4.0. */
         if (!knows_sources && !has_prefix(c))
             return true;
         if (c->only_files && c->adopts && !c->owns && !c->moves && !c->shared) {
-            if (find_note(c->creators, stored->created_by))
+            if (find_note(c->creators, creator_of(c, stored)))
                 return true;
             kept.flags |= KEPT_IN_DOUBT;
         }

@@ -4,9 +4,8 @@
 #include "cli/call/job_host.h"
 #include "cli/call/job_level.h"
 #include "cli/must.h"
-#include "cli/schedule/schedule_source.h"
+#include "cli/schedule/owner_edits.h"
 #include "core/fsm/fsm.h"
-#include "lib/domain/cron_entry.h"
 #include "lib/domain/masked.h"
 
 #include <stdlib.h>
@@ -172,7 +171,7 @@ static const Chronos__V1__ScheduleSpec *as_visible(struct plan *p,
 static int compare_owner(struct plan *p, struct step *s, const Chronos__V1__Schedule *schedule,
                          struct buf *keys) {
     const Chronos__V1__ScheduleSpec *stored = schedule->spec;
-    const char *owner = source_owner(stored, p->arena);
+    const char *owner = owner_text(schedule, p->arena);
     char *source = s->spec->source;
     const enum schedule_claim claim = p->o->claim && p->knows_sources
                                           ? p->o->claim(p->o->arg, schedule, source)
@@ -186,8 +185,8 @@ static int compare_owner(struct plan *p, struct step *s, const Chronos__V1__Sche
             s->label, owner);
     if (claim == SCHEDULE_CLAIM_EDIT || claim == SCHEDULE_CLAIM_MATCH)
         source = (char *) (uintptr_t) "";
-    if (s->redefined && !source[0] && !p->o->dry_run && !p->o->check_only)
-        source_warn_of_edit(stored);
+    if (s->redefined && (!p->o->claim || !source[0]) && !p->o->dry_run && !p->o->check_only)
+        owner_warn_of_edit(schedule);
     /* The old path identifies the removed schedules, so it stays until a prune deletes them. */
     if (claim == SCHEDULE_CLAIM_MOVED && !p->o->prune)
         source = (char *) (uintptr_t) "";
@@ -596,7 +595,7 @@ static void record_sources(struct plan *p) {
         _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
         struct client_error e;
 
-        if (!s->new_source || s->failed || cron_entry_is_mirrored(s->spec))
+        if (!s->new_source || s->failed)
             continue;
         s->spec->source = s->new_source;
         if (schedule_try_update(p->client, s->spec, s->version, &res, &e) != 0)

@@ -7,7 +7,7 @@
 #include "cli/call/schedule_calls.h"
 #include "cli/must.h"
 #include "cli/text.h"
-#include "lib/domain/cron_entry.h"
+#include "lib/domain/schedule_owner.h"
 
 #include "chronos/generated/schema_limits.h"
 
@@ -22,8 +22,6 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#define PIPE_SOURCE "standard input"
-#define LONG_SOURCE "long path " /* precedes the hash of a name that is too long */
 #define HASH_CHARS_MIN 7
 
 #define ENTRIES_MAX 100000
@@ -279,44 +277,7 @@ const char *source_move(const char *source, const char *from, const char *to, st
 }
 
 bool source_is_local(const char *source) {
-    return !source_is_named(source) || strstr(source, ":/");
-}
-
-bool source_is_named(const char *source) {
-    return source[0] && strcmp(source, PIPE_SOURCE) != 0 && strstr(source, LONG_SOURCE) != source;
-}
-
-const char *source_owner(const Chronos__V1__ScheduleSpec *spec, struct arena *arena) {
-    const char *app = schedule_spec_label(spec, APP_LABEL);
-
-    if (source_is_named(spec->source))
-        return escaped(spec->source, arena);
-    return app[0] ? TEXT(arena, "the app %s", escaped(app, arena)) : NULL;
-}
-
-static void warn(const Chronos__V1__ScheduleSpec *spec, const char *effect) {
-    _cleanup_(arena_done) struct arena arena = {0};
-    const char *owner;
-
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
-    owner = source_owner(spec, &arena);
-    if (owner)
-        fprintf(stderr, "warning: %s belongs to %s; its next %s will %s there\n", spec->name, owner,
-                spec->source[0] ? "apply" : "deployment", effect);
-}
-
-void source_warn_of_edit(const Chronos__V1__ScheduleSpec *spec) {
-    warn(spec, "undo this change unless you also make it");
-}
-
-void source_warn_of_rename(const Chronos__V1__ScheduleSpec *spec) {
-    warn(spec,
-         "create a new schedule with the old name, without this one's pause or history, and "
-         "delete this one if it prunes, unless it has the new name");
-}
-
-void source_warn_of_deletion(const Chronos__V1__ScheduleSpec *spec) {
-    warn(spec, "recreate the schedule unless you also remove it");
+    return !schedule_source_is_named(source) || strstr(source, ":/");
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */

@@ -40,13 +40,3 @@ bool source_has_same_file_name(const char *source, const struct source_root *roo
 const char *source_move(const char *source, const char *from, const char *to, struct arena *arena);
 /* Returns true if @source is empty or names a local file. */
 bool source_is_local(const char *source);
-
-/* Returns true if @source names a file or a --source. Pipes share one source, which lets --prune
- * find their schedules, but does not keep a file from adopting them. */
-bool source_is_named(const char *source);
-/* These warn that a manual change is temporary, if a file or an application owns @spec. */
-void source_warn_of_edit(const Chronos__V1__ScheduleSpec *spec);
-void source_warn_of_rename(const Chronos__V1__ScheduleSpec *spec);
-void source_warn_of_deletion(const Chronos__V1__ScheduleSpec *spec);
-/* Returns the owner of @spec for a message, in @arena, or NULL if it has none. */
-const char *source_owner(const Chronos__V1__ScheduleSpec *spec, struct arena *arena);

@@ -6,7 +6,6 @@
 
 #include "chronos/v1/schedule.pb-c.h"
 
-#define APP_LABEL "chronos.app" /* names the application that declares a schedule in an SDK */
 #define CRONTAB_LABEL_PREFIX "crontab."
 #define CRONTAB_USER_LABEL "crontab.user"
 #define CRONTAB_MAILTO_LABEL "crontab.mailto"

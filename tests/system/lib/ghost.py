@@ -10,6 +10,7 @@ class Ghost:
         hello = rpc.worker_pb.WorkerHello(
             worker_id=worker_id, incarnation=random.getrandbits(63) | 1, slots=slots, hello=1,
             directory=directory or random.getrandbits(63) | 1, start=1, tells_gone=True)
+        self.incarnation = hello.incarnation
         self._out = queue.SimpleQueue()
         self._out.put(rpc.worker_pb.WorkerMessage(hello=hello))
         self.stream = client.channel.stream_stream(

@@ -9,7 +9,8 @@ import { errorsOf, messageFrom, ofJob, ofOwnJob, ofSchedule, ofWorkflow, type Te
 import { Checkbox, focusError, FormDialog, newJob, Problem, Sections } from '../forms/form';
 import { useLoad } from '../api/load';
 import { link, param } from '../ui/route';
-import { Instants, Managed } from '../schedules/schedule';
+import { copyOf, Managed } from '../schedules/owner';
+import { Instants } from '../schedules/schedule';
 import { StepEditor } from './step_editor';
 import type { JobSpec, PreviewScheduleResponse, Schedule, ScheduleSpec } from '../api/types';
 import { Empty, Heading, Shown, tell } from '../ui/ui';
@@ -161,7 +162,7 @@ function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }
   return (
     <>
       {draft.restored && <Restored />}
-      {base && <Managed spec={base.spec} />}
+      {base && <Managed s={base} />}
       <form
         class="beside editor"
         onSubmit={(event) => {
@@ -251,7 +252,7 @@ function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }
             </div>
           )}
           <Changes before={before} after={after} />
-          {base && <Managed spec={base.spec} />}
+          {base && <Managed s={base} />}
           {!base && <Checkbox label="Create the schedule paused" value={paused} set={setPaused} />}
         </FormDialog>
       )}
@@ -263,11 +264,8 @@ function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }
 export function EditSchedule({ name, isCopy }: { name: string; isCopy: boolean }) {
   const loaded = useLoad(name, async () => (name ? (await call('GetSchedule', { name })).schedule : null), 0);
   const initial = useMemo(() => {
-    const spec = loaded.data?.spec;
-    if (!spec) return { ...newJob(), time_zone: browserZone };
-    // A copy does not belong to the original's crontab or file, whose next import would otherwise delete it.
-    const labels = Object.fromEntries(Object.entries(spec.labels).filter(([k]) => !k.startsWith('crontab.') && k !== 'managed-by'));
-    return textsOfSpec(isCopy ? { ...spec, name: `${name}-copy`, labels } : spec);
+    if (!loaded.data) return { ...newJob(), time_zone: browserZone };
+    return textsOfSpec(isCopy ? copyOf(loaded.data) : loaded.data.spec);
   }, [loaded.data, caller.value]);
   return (
     <>

@@ -2,6 +2,7 @@
 import { useState } from 'preact/hooks';
 import { call, may } from '../api/api';
 import { useLoad } from '../api/load';
+import { withOwnerOf } from './owner';
 import type { Revision, Schedule, ScheduleSpec } from '../api/types';
 import { Changes } from '../editor/changes';
 import { textsOfSpec } from '../editor/definition';
@@ -46,7 +47,7 @@ export function Revisions({ s, reload, children }: { s: Schedule; reload: () => 
                   <button
                     type="button"
                     onClick={() => {
-                      choose({ base: s, spec: { ...spec, name }, revision });
+                      choose({ base: s, spec: withOwnerOf(s, spec), revision });
                     }}
                   >
                     Roll back to this revision

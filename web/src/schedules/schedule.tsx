@@ -19,6 +19,7 @@ import { NewestRun } from '../workflows/run';
 import { RunGrid } from '../workflows/run_grid';
 import { LastSuccess } from './schedules';
 import { placeText } from '../ui/status';
+import { Managed } from './owner';
 import type { JobSpec, PreviewInstant, Schedule, ScheduleSpec, TickOutcome } from '../api/types';
 import { Act, Empty, Facts, Heading, Shown, State, tell, Time } from '../ui/ui';
 import { Variables } from '../ui/variables';
@@ -49,22 +50,6 @@ const REFRESH_MS = 5000;
 const TICKS = 60;
 const NEXT = 20;
 const CHANGES = 10;
-
-/* Warns that a crontab or a file is the source of the definition. */
-export function Managed({ spec: { labels, source } }: { spec: ScheduleSpec }) {
-  const crontab = labels['crontab.file'];
-  const file = source || labels['managed-by'];
-  if (crontab && !source)
-    return (
-      <p class="why warn">
-        This schedule was imported from {plain(crontab)} on {plain(labels['crontab.host'] ?? 'an unknown host')}. Importing that
-        crontab again overwrites its times, time zone, command, environment, user and directory, and keeps the other settings.
-      </p>
-    );
-  return file ? (
-    <p class="why warn">This schedule is managed by {plain(file)}. Applying that file again overwrites changes made here.</p>
-  ) : null;
-}
 
 const rangeLabels: Record<string, string> = { from_ms: 'From', until_ms: 'Until' };
 
@@ -150,7 +135,7 @@ function Delete({ s, onClose }: { s: Schedule; onClose: () => void }) {
   return (
     <FormDialog title={`Delete ${name}?`} label="Delete schedule" isDanger submit={submit} onClose={onClose}>
       <p>The schedule and its history of ticks are removed. This cannot be undone.</p>
-      <Managed spec={s.spec} />
+      <Managed s={s} />
       {s.open_job_ids.length > 0 && (
         <Checkbox
           label={`Also cancel ${countText(s.open_job_ids.length, 'active job')}`}
@@ -546,7 +531,7 @@ export function SchedulePage({ name }: { name: string }) {
             {why && <ScheduleProblem s={s} why={why} reload={loaded.reload} />}
             {s.spec.description && <p class="lines">{plain(s.spec.description, false)}</p>}
             {s.consecutive_failures === 0 && <LastError s={s} ticks={ticks.ticks} />}
-            <Managed spec={s.spec} />
+            <Managed s={s} />
             {isWorkflow(s.spec) && <NewestRun s={s} showStep={showStep} />}
             {isWorkflow(s.spec) && <RunGrid s={s} />}
             <Definition s={s} />
@@ -568,7 +553,7 @@ export function SchedulePage({ name }: { name: string }) {
             </div>
             {s.revision > 1 && (
               <Revisions s={s} reload={loaded.reload}>
-                <Managed spec={s.spec} />
+                <Managed s={s} />
               </Revisions>
             )}
             {may('ListAudit') && <Changes s={s} />}

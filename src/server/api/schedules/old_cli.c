@@ -37,8 +37,8 @@ static bool drops_field(const Chronos__V1__ScheduleSpec *spec,
  * no port and does not identify a connection, so it is combined with only the schedule's name. */
 static uint64_t read_key(const struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
     const char *peer = rpc_call_peer(call->rpc);
-    const char *owner = spec->source[0] ? spec->source : schedule_spec_label(spec, APP_LABEL);
-    const char *what = rpc_call_is_proxied(call->rpc) ? spec->name : owner;
+    const char *what =
+        rpc_call_is_proxied(call->rpc) ? spec->name : schedule_owner_derive(spec).name;
 
     return XXH3_64bits_withSeed(what, strlen(what), XXH3_64bits(peer, strlen(peer)));
 }
@@ -76,7 +76,8 @@ bool old_cli_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec
                     const Chronos__Internal__V1__ScheduleRecord *rec) {
     const Chronos__V1__ScheduleSpec *stored;
     struct errtext field;
-    const char *app;
+    Chronos__V1__ScheduleOwner owner;
+    bool is_app;
 
     if (!old_cli_is_caller(call))
         return true;
@@ -86,7 +87,8 @@ bool old_cli_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec
         schedule_rpc_fail_read(call, "the schedule", ERR_CORRUPT);
         return false;
     }
-    app = stored->source[0] ? "" : schedule_spec_label(stored, APP_LABEL);
+    owner = schedule_owner_derive(stored);
+    is_app = owner.kind == OWNER_KIND(APP);
     if (spec && drops_field(spec, stored, &field))
         api_fail(
             call, RPC_FAILED_PRECONDITION,
@@ -94,12 +96,13 @@ bool old_cli_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec
             "export the schedule again",
             field.s, rec->name);
     /* An update keeps the source, but an app would lose its schedule together with the label. */
-    else if (spec ? app[0] && !schedule_spec_label(spec, APP_LABEL)[0]
-                  : (app[0] || stored->source[0]) && !has_read(call, stored))
+    else if (spec ? is_app && schedule_owner_derive(spec).kind != OWNER_KIND(APP)
+                  : (is_app || owner.kind == OWNER_KIND(FILE) || owner.kind == OWNER_KIND(PIPE)) &&
+                        !has_read(call, stored))
         api_fail(call, RPC_FAILED_PRECONDITION,
                  "name: %s belongs to %s%s, and this version of the CLI does not check owners; "
                  "upgrade the CLI%s",
-                 rec->name, app[0] ? "the app " : "", app[0] ? app : stored->source,
+                 rec->name, is_app ? "the app " : "", owner.name,
                  spec ? " to replace it" : ", or delete the schedule by its name alone");
     else
         old_cli_note_read(call, stored);

@@ -18,6 +18,7 @@
 #pragma once
 
 #include "lib/domain/cron_entry.h"
+#include "lib/domain/schedule_owner.h"
 #include "server/api/api_impl.h"
 #include "server/api/validate/validate_schedule.h"
 #include "core/controllers/ticks.h"

@@ -273,6 +273,20 @@ static int view_dependents(struct api_call *call, uint64_t seq, Chronos__V1__Sch
     return r > 0 ? ERR_CORRUPT : r;
 }
 
+static int view_owner(struct arena *arena, Chronos__V1__Schedule *out) {
+    const Chronos__V1__ScheduleSpec *spec = out->spec;
+    Chronos__V1__ScheduleOwner owner = schedule_owner_derive(spec);
+
+    owner.labels = arena_alloc(arena, (spec->n_labels + 1) * sizeof(*owner.labels));
+    if (!owner.labels)
+        return -ENOMEM;
+    for (size_t i = 0; i < spec->n_labels; i++)
+        if (schedule_owner_is_mark(spec->labels[i]->key))
+            owner.labels[owner.n_labels++] = spec->labels[i]->key;
+    out->owner = arena_memdup(arena, &owner, sizeof(owner));
+    return out->owner ? 0 : -ENOMEM;
+}
+
 int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
                       const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
                       Chronos__V1__Schedule **ret) {
@@ -289,6 +303,8 @@ int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
     if (!out->spec)
         return ERR_CORRUPT;
     r = view_state(a, s, rec, arena, out);
+    if (r == 0)
+        r = view_owner(arena, out);
     if (r == 0)
         r = view_runs(rec, arena, out);
     if (r == 0)

@@ -1,0 +1,56 @@
+#include "cli/schedule/owner_edits.h"
+
+#include "cli/call/schedule_calls.h"
+#include "cli/must.h"
+#include "cli/text.h"
+#include "lib/domain/cron_entry.h"
+
+const char *owner_text(const Chronos__V1__Schedule *s, struct arena *arena) {
+    const Chronos__V1__ScheduleOwner owner = schedule_owner_of(s);
+    const bool is_app = owner.kind == OWNER_KIND(APP);
+    _cleanup_(freep) char *name = text_line(owner.name);
+
+    if (!is_app && owner.kind != OWNER_KIND(FILE))
+        return NULL;
+    return must_have(arena_printf(arena, "%s%s", is_app ? "the app " : "", name));
+}
+
+static void warn(const Chronos__V1__Schedule *s, const char *effect) {
+    _cleanup_(arena_done) struct arena arena = {0};
+    const char *owner;
+
+    arena_init(&arena, SCHEDULE_ARENA_BYTES);
+    owner = owner_text(s, &arena);
+    if (owner)
+        fprintf(stderr, "warning: %s belongs to %s; its next %s will %s there\n", s->spec->name,
+                owner, schedule_owner_of(s).kind == OWNER_KIND(APP) ? "deployment" : "apply",
+                effect);
+}
+
+void owner_warn_of_edit(const Chronos__V1__Schedule *s) {
+    warn(s, "undo this change unless you also make it");
+}
+
+void owner_warn_of_rename(const Chronos__V1__Schedule *s) {
+    warn(s,
+         "create a new schedule with the old name, without this one's pause or history, and "
+         "delete this one if it prunes, unless it has the new name");
+}
+
+void owner_warn_of_deletion(const Chronos__V1__Schedule *s) {
+    warn(s, "recreate the schedule unless you also remove it");
+}
+
+void owner_keep_marks(Chronos__V1__ScheduleSpec *spec, const Chronos__V1__ScheduleSpec *stored,
+                      struct arena *arena) {
+    const struct schedule_field *labels = schedule_field_of("labels", /* job= */ false);
+
+    if (schedule_owner_derive(stored).kind == OWNER_KIND(EXTERNAL))
+        return; /* The user maintains that label. */
+    for (size_t i = 0; i < stored->n_labels; i++) {
+        const char *key = stored->labels[i]->key;
+
+        if (schedule_owner_is_mark(key) && !schedule_spec_label(spec, key)[0])
+            schedule_field_put(labels, &spec->base, key, stored->labels[i]->value, arena);
+    }
+}

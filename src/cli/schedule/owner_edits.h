@@ -1,0 +1,16 @@
+/* Manual changes of schedules that have an owner. Thread: the caller's. */
+#pragma once
+
+#include "base/arena.h"
+#include "lib/domain/schedule_owner.h"
+
+/* Returns the owner of @s for a message, in @arena, or NULL unless it is a file or an app. */
+const char *owner_text(const Chronos__V1__Schedule *s, struct arena *arena);
+/* These warn that a manual change is temporary, if a file or an app owns @s. */
+void owner_warn_of_edit(const Chronos__V1__Schedule *s);
+void owner_warn_of_rename(const Chronos__V1__Schedule *s);
+void owner_warn_of_deletion(const Chronos__V1__Schedule *s);
+/* Adds the labels by which the owner of @stored recognizes it to @spec, unless @spec has them.
+ * Without them, an import would create a second schedule, and an app could not delete this one. */
+void owner_keep_marks(Chronos__V1__ScheduleSpec *spec, const Chronos__V1__ScheduleSpec *stored,
+                      struct arena *arena);

@@ -1,0 +1,22 @@
+/* The owner of a schedule, which follows from its source and its labels (ADR-0097). Pure.
+ * Thread: any. */
+#pragma once
+
+#include "chronos/v1/schedule.pb-c.h"
+
+#include <stdbool.h>
+
+#define OWNER_KIND(x) CHRONOS__V1__OWNER_KIND__OWNER_KIND_##x
+
+/* The sources that name no file. */
+#define PIPE_SOURCE "standard input"
+#define LONG_SOURCE "long path " /* precedes the hash of a name that is too long */
+
+/* Returns the owner of @spec, without its labels. The strings are borrowed from @spec. */
+Chronos__V1__ScheduleOwner schedule_owner_derive(const Chronos__V1__ScheduleSpec *spec);
+/* Returns the owner that the node reported for @s. Derives it if the node is too old for that. */
+Chronos__V1__ScheduleOwner schedule_owner_of(const Chronos__V1__Schedule *s);
+/* Returns true if the label @key marks a schedule as belonging to some owner. */
+bool schedule_owner_is_mark(const char *key);
+/* Returns true if @source names a file or a --source. */
+bool schedule_source_is_named(const char *source);

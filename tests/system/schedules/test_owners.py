@@ -1,0 +1,208 @@
+#!/usr/bin/env tools/python
+"""Every kind of owner of a schedule against every kind of writer.
+
+Goal: the node, the CLI and both SDKs agree on the owner, and no writer takes or deletes a schedule by accident.
+Method: for each cell of TABLE, the real owner creates a schedule on an empty cluster, and one writer acts on it. A
+worker's stream stands in for the host of the mirrored crontab. web/test/test_pages.js covers the dashboard.
+"""
+import json
+import shutil
+import sys
+from collections.abc import Callable
+from typing import Any
+
+from tests.system.lib import checks, node_sdk, processes, rpc
+from tests.system.lib.cluster import ROOT
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.ghost import Ghost
+
+sys.path.insert(0, str(ROOT / "sdk/python"))
+
+import chronos_tasks as sdk  # noqa: E402
+
+NAME, COPY = "nightly", "a-copy"  # The copy comes first in a listing.
+NEVER = "0 3 29 2 *"
+ENTRY = f"# chronos: {NAME}\n{NEVER} /bin/work\n"
+SYNC_JS = """
+const [, library, name, ...schedules] = process.argv;
+const app = new (require(library).App)({ name });
+for (const schedule of schedules) app.schedule(schedule, '0 3 29 2 *', { task: { name: 'work' } });
+app.syncSchedules().catch((error) => { console.log(error.code); process.exitCode = 2; });
+"""
+
+# A cell is the owner after the writer has acted. "=" is the same owner, "no" a rejection and "gone" a deletion. For a
+# copy, it is the copy's owner after the original's owner has removed the original.
+TABLE = """
+writer           none   file   pipe   app    import mirror external
+edit             =      =      =      =      =      =      none
+rename           =      =      =      =      =      =      =
+rollback         =      =      =      =      =      =      none
+copy_by_api      none   none   none   none   none   none   none
+copy_by_file     file   file   file   file   file   no     file
+copy_by_pipe     pipe   pipe   gone   pipe   pipe   no     pipe
+apply            file   no     file   no     file   =      file
+apply_by_pipe    pipe   =      =      =      =      =      pipe
+take_over        file   file   file   file   file   =      file
+prune            =      =      =      =      =      =      =
+prune_all        gone   =      gone   =      gone   =      gone
+prune_everything gone   gone   gone   gone   gone   =      gone
+import_name      import =      =      =      no     no     import
+import_nothing   =      =      =      =      =      =      =
+sync_name        app    no     no     no     no     no     app
+sync_nothing     =      =      =      =      =      =      =
+"""
+
+
+class World(Fixture):
+    def __init__(self) -> None:
+        super().__init__(1, flags=("--worker.lease", "10m"), workers=False)  # The host sends no heartbeats.
+        self.host = Ghost(self.client, "web1")
+        self.host.until("welcome")
+        self.sync: Callable[..., bool] = self.sync_python
+
+    def schedule(self, *args: str, stdin: str = "") -> bool:
+        """Returns false if the command is rejected."""
+        code, _, err = self.cluster.cli("schedule", *args, cwd=self.dir, stdin=stdin.encode())
+        if code not in (0, 1, 2):
+            raise checks.Abort(f"schedule {args}: {err}")
+        return bool(code == 0)
+
+    def stored(self) -> dict[str, Any]:
+        return {s.spec.name: s for s in self.client.schedule("ListSchedules").schedules}
+
+    def apply_file(self, source: str, text: str, *options: str) -> bool:
+        (self.dir / "a.yaml").write_text(text, encoding="utf-8")
+        return self.schedule("apply", "a.yaml", "--source", source, *options)
+
+    def import_crontab(self, host: str, text: str) -> bool:
+        return self.schedule("import", "-", "--anywhere", "--host", host, "-u", "root", "--allow-empty", stdin=text)
+
+    def sync_python(self, name: str, *schedules: str) -> bool:
+        app = sdk.App(name=name, address=self.cluster.addresses)
+        for schedule in schedules:
+            app.schedule(schedule, NEVER, sdk.JobRequest({"task": {"name": "work"}}))
+        try:
+            app.sync_schedules()
+        except sdk.ChronosError as error:
+            if "declare another name" not in str(error):
+                raise
+            return False
+        return True
+
+    def sync_typescript(self, name: str, *schedules: str) -> bool:
+        code, out, err = processes.run(
+            [str(shutil.which("node")), "-e", SYNC_JS, str(node_sdk.SDK / "dist/index.cjs"), name, *schedules],
+            env={"CHRONOS_ADDRESS": self.cluster.addresses, "HOME": str(self.dir)})
+        if code != 0 and "FAILED_PRECONDITION" not in out:
+            raise checks.Abort(out + err)
+        return bool(code == 0)
+
+    def mirror(self, **fields: Any) -> bool:
+        request = rpc.cron_pb.ChangeCronEntryRequest(
+            host={"worker_id": "web1", "incarnation": self.host.incarnation}, **fields)
+        self.client.call("CronService", "ChangeCronEntry", request, rpc.cron_pb.ChangeCronEntryResponse, 10)
+        return True
+
+    def deploy(self, kind: str, defines: bool) -> bool:
+        """Lets the owner create the schedule, or remove it."""
+        text = json.dumps({"schedules": [{"name": NAME, "cron": NEVER, "job": {"task": "work"}}] * defines})
+        if kind == "file":
+            return self.apply_file("ours", text, "--prune")
+        if kind == "pipe":
+            return self.schedule("apply", "-f", "-", "--prune", stdin=text)
+        if kind == "app":
+            return self.sync("shop", *[NAME] * defines)
+        if kind == "import":
+            return self.import_crontab("web2", ENTRY * defines)
+        if kind == "mirror":
+            labels = {"crontab.host": "web1", "crontab.file": "/etc/crontab", "crontab.entry": "1-2-3"}
+            entry = {"name": NAME, "cron": [NEVER], "labels": labels, "job": {"shell": "/bin/work"}}
+            return self.mirror(change="CRON_CHANGE_PUT", entry=entry) if defines else self.mirror(
+                change="CRON_CHANGE_DELETE", name=NAME)
+        options = ["-l", "managed-by=tool"] * (kind == "external")
+        return self.schedule(*(["create", NAME, "--cron", NEVER, "--task", "work", *options] if defines
+                               else ["delete", NAME]))
+
+    def export(self, name: str = NAME) -> str:
+        return str(self.cli("schedule", "export", NAME)).replace(f"name: {NAME}", f"name: {name}")
+
+    def copy_by_api(self) -> bool:
+        original = self.stored()[NAME]
+        original.spec.name, original.spec.source = COPY, ""
+        for key in original.owner.labels:
+            del original.spec.labels[key]
+        return bool(self.client.schedule("CreateSchedule", spec=original.spec, response="ScheduleResponse"))
+
+    def roll_back(self) -> bool:
+        """Returns to a revision that has no labels, as the one before an adoption. A mirror cannot have one."""
+        spec = self.stored()[NAME].spec
+        labels = dict(spec.labels)
+        for version in (labels if "crontab.entry" in labels else {}, {**labels, "k": "v"}):
+            spec.ClearField("labels")
+            spec.labels.update(version)
+            self.client.schedule("UpdateSchedule", spec=spec, response="ScheduleResponse")
+        return self.schedule("rollback", NAME, str(self.stored()[NAME].revision - 1))
+
+    def writers(self) -> dict[str, Callable[[], bool]]:
+        empty = "schedules: []"
+        return {
+            "edit": lambda: self.schedule("update", NAME, "-l", "k=v"),
+            "rename": lambda: self.schedule("rename", NAME, COPY) and self.schedule("rename", COPY, NAME),
+            "rollback": self.roll_back,
+            "copy_by_api": self.copy_by_api,
+            "copy_by_file": lambda: self.apply_file("theirs", self.export(COPY)),
+            "copy_by_pipe": lambda: self.schedule("apply", "-f", "-", stdin=self.export(COPY)),
+            "apply": lambda: self.apply_file("theirs", self.export()),
+            "apply_by_pipe": lambda: self.schedule("apply", "-f", "-", stdin=self.export()),
+            "take_over": lambda: self.apply_file("theirs", self.export(), "--take-over"),
+            "prune": lambda: self.apply_file("theirs", empty, "--prune"),
+            "prune_all": lambda: self.apply_file("theirs", empty, "--prune", "--all"),
+            "prune_everything": lambda: self.apply_file("theirs", empty, "--prune", "--all", "--take-over"),
+            "import_name": lambda: self.import_crontab("web3", ENTRY),
+            "import_nothing": lambda: self.import_crontab("web3", ""),
+            "sync_name": lambda: self.sync("blog", NAME),
+            "sync_nothing": lambda: self.sync("blog"),
+        }
+
+
+def kind_of(schedule: Any) -> str:
+    return str(rpc.schedule_pb.OwnerKind.Name(schedule.owner.kind)).removeprefix("OWNER_KIND_").lower()
+
+
+def outcome(w: World, kind: str, writer: str) -> str:
+    """Returns the cell of the table."""
+    for name in w.stored():
+        w.client.schedule("PauseSchedule", name=name)  # Only then can a mirrored schedule be deleted.
+        w.client.schedule("DeleteSchedule", name=name)
+    if not w.deploy(kind, True) or kind_of(before := w.stored()[NAME]) != kind:
+        return "not created"
+    if not w.writers()[writer]():
+        return "no" if [s.spec for s in w.stored().values()] == [before.spec] else "rejected, but changed"
+    if writer.startswith("copy"):
+        if (kind in ("app", "import") and not w.deploy(kind, True)) or not w.deploy(kind, False):
+            return "the owner failed"
+        return "original remains" if NAME in w.stored() else kind_of(w.stored()[COPY]) if w.stored() else "gone"
+    if not (after := w.stored().get(NAME)):
+        return "gone"
+    return "=" if (after.owner.kind, after.owner.name) == (before.owner.kind, before.owner.name) else kind_of(after)
+
+
+def check_cells(c: checks.Checks, w: World, is_wanted: Callable[[str, str], bool]) -> None:
+    (_, *kinds), *rows = (line.split() for line in TABLE.strip().splitlines())
+    for writer, *cells in rows:
+        wanted = {kind: cell for kind, cell in zip(kinds, cells, strict=True) if is_wanted(kind, writer)}
+        c.equal(f"{writer}, with {w.sync.__name__}", {kind: outcome(w, kind, writer) for kind in wanted}, wanted)
+
+
+def test_table(c: checks.Checks, w: World) -> None:
+    check_cells(c, w, lambda _kind, _writer: True)
+
+
+def test_typescript(c: checks.Checks, w: World) -> None:
+    node_sdk.build()
+    w.sync = w.sync_typescript
+    check_cells(c, w, lambda kind, writer: kind == "app" or writer.startswith("sync"))
+
+
+if __name__ == "__main__":
+    checks.run(*checks.bind(World(), test_table, test_typescript))
