@@ -8,7 +8,6 @@ import type { Leftovers } from './leftovers';
 export interface CurrentAttempt {
   readonly context: Context;
   readonly link: { readonly isIsolated: boolean; readonly capturesLogs: boolean; log(message: string): void };
-  readonly isRunning: boolean;
   readonly leftovers: Leftovers | undefined;
   fail(error: unknown): boolean;
   write(text: string): void;

@@ -4,19 +4,43 @@
 import { ChildProcess } from 'node:child_process';
 import type { Socket } from 'node:net';
 import { sharedByCopies } from './copies';
-import { current } from './current';
-import type { Started } from './leftovers';
+import { current, type CurrentAttempt } from './current';
+import { Leftovers, type Started, unreferenced } from './leftovers';
 import { isConnectedTo, waitsForInput } from './proc';
 
 const PROGRAMS_MAX = 1000;
 
+interface Program {
+  /** The job and the number of the first attempt that started it. */
+  readonly starter: string;
+  /** This is true once another attempt has started it too. */
+  isPerJob: boolean;
+  /** Its subprocesses that were kept only because they wait for requests. */
+  readonly presumed: Leftovers;
+}
+
 /** The subprocesses and threads that have received a request from another attempt than the one that started them. */
 const borrowed = sharedByCopies('borrowed', () => new WeakSet<Started>());
-/** The programs that a task starts for each job. An attempt of the task has started them and seen them exit. */
-const ownPrograms = sharedByCopies('ownPrograms', () => new Set<string>());
+/** The programs that tasks have started most recently, by task, executable and first operand. */
+const programs = sharedByCopies('programs', () => new Map<string, Program>());
+const programOf = sharedByCopies('programOf', () => new WeakMap<Started, Program>());
 
-function programOf(task: string, child: ChildProcess): string {
-  return `${task} ${child.spawnfile}`;
+/** Records a start. A task that starts a program in a second attempt does not share it, so its presumed helpers end. */
+function recordStart(child: ChildProcess, { context, link }: CurrentAttempt): void {
+  // The operand distinguishes the scripts of an interpreter. Options often contain temporary names.
+  const operand = child.spawnargs.slice(1).find((argument) => !argument.startsWith('-'));
+  const key = `${context.task} ${child.spawnfile} ${operand ?? ''}`;
+  const starter = `${context.jobId} ${context.attempt}`;
+  const program = programs.get(key) ?? { starter, isPerJob: false, presumed: new Leftovers() };
+  programs.delete(key);
+  programs.set(key, program);
+  if (programs.size > PROGRAMS_MAX) programs.delete(programs.keys().next().value ?? key);
+  programOf.set(child, program);
+  if (program.starter === starter) return;
+  program.isPerJob = true;
+  if (program.presumed.end((started) => borrowed.has(started) || unreferenced.has(started))) {
+    link.log(`killed the kept subprocess ${child.spawnfile}, because task ${context.task} has started another one`);
+  }
 }
 
 /** Records the use of a subprocess or thread that the calling attempt has just started. */
@@ -36,18 +60,21 @@ export function observe(started: Started): void {
   started.once('spawn', () => {
     watch(started, 'send');
     for (const pipe of started.stdio) watch(pipe, 'write');
-  });
-  started.once('exit', () => {
-    if (!owner?.isRunning || ownPrograms.size >= PROGRAMS_MAX) return;
-    ownPrograms.add(programOf(owner.context.task, started));
+    if (owner) recordStart(started, owner);
   });
 }
 
-/** Returns true if a subprocess or thread that an attempt of the task has started is a helper. */
-export function isHelper(started: Started, task: string): boolean {
+/** Returns true if a subprocess or thread is a helper, or is presumed to be one until its program is started again. */
+export function keepAsHelper(started: Started): boolean {
   if (borrowed.has(started)) return true;
-  if (!(started instanceof ChildProcess) || !started.pid || ownPrograms.has(programOf(task, started))) return false;
-  const { pid, stdin, stdio } = started;
+  const program = programOf.get(started);
+  if (!(started instanceof ChildProcess) || !program || program.isPerJob || !waitsForRequests(started)) return false;
+  program.presumed.add(started);
+  return true;
+}
+
+function waitsForRequests({ pid, stdin, stdio }: ChildProcess): boolean {
+  if (!pid) return false;
   // A stream that is piped to the process continues to supply it without the handler.
   if (stdin?.writable && stdin.listenerCount('unpipe') === 0 && waitsForInput(pid)) return true;
   // A browser is controlled through additional pipes or through a port.

@@ -2,7 +2,7 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { Attempt } from './attempt';
 import type { StopCause } from './errors';
-import { isHelper } from './helpers';
+import { keepAsHelper } from './helpers';
 import { intercept } from './intercept';
 import { Leftovers, unreferenced } from './leftovers';
 import { EXIT_HOOKS_MS, runExitHooks, settlesWithin } from './middleware';
@@ -75,8 +75,11 @@ export class LocalRunner implements Runner {
   private endLeftovers(attempt: Attempt): boolean {
     return attempt.endLeftovers((started) => {
       if (this.killLeftovers === false || unreferenced.has(started)) return true;
-      if (this.killLeftovers || !isHelper(started, attempt.context.task)) return false;
+      if (this.killLeftovers || !keepAsHelper(started)) return false;
       this.helpers.add(started);
+      const name = 'spawnfile' in started ? `subprocess ${started.pid} (${started.spawnfile})` : 'a thread';
+      const advice = 'if jobs do not share it, end it when the signal aborts, or set killLeftovers to true';
+      this.host.log(`kept ${name} of the stopped task ${attempt.context.task} as a shared helper; ${advice}`);
       return true;
     });
   }

@@ -542,7 +542,6 @@ withApp('a stop spares the helpers that wait for requests, and nothing that work
     busy: () => replied(spawn('sh', ['-c', 'read line; echo; sleep 600'])),
     pipeline: () => replied(spawn('sh', ['-c', 'cat | (head -n 1; sleep 600)'])),
     piped: () => replied(spawn('cat')).then((child) => (new PassThrough().pipe(child.stdin), child)),
-    perJob: () => once(spawn('cat', ['/dev/null']), 'exit').then(() => replied(spawn('cat'))),
   };
   const started = {};
   const tasks = Object.entries(launchers).map(([name, launch]) => task(name, async (_, { signal }) => {
@@ -563,6 +562,39 @@ withApp('a stop spares the helpers that wait for requests, and nothing that work
     await worker.stop();
     await until(() => alive() === '');
   }
+});
+
+withApp('a presumed helper ends when another attempt starts the same program', async ({ task, start, logs }) => {
+  const started = [];
+  const session = task('session', async ({ script, hangs }, { signal }) => {
+    const child = spawn('sh', ['-c', script]);
+    child.stdin.write('ping\n');
+    await once(child.stdout, 'data');
+    started.push(child);
+    if (hangs) await once(signal, 'abort');
+    else await once(child.stdin.end() && child, 'exit');
+  });
+  const borrow = task('borrow', () => void started.at(-1).stdin.write('ping\n'));
+  const interrupt = async (script, meanwhile) => {
+    const count = started.length;
+    const job = await session.submit({ script, hangs: true });
+    await until(() => started.length > count);
+    await meanwhile?.();
+    await job.cancel().then(() => job.wait());
+    return started[count];
+  };
+  start();
+  const first = await interrupt('cat');
+  const borrowed = await interrupt('cat -u');
+  await borrow.call();
+  await session.call({ script: 'cat -u' });
+  assert.deepEqual([isGone(first.pid), isGone(borrowed.pid)], [false, false]);
+  assert.ok(logs.some((message) => message.includes(`kept subprocess ${first.pid} (sh)`)));
+  await session.call({ script: 'cat' });
+  await until(() => isGone(first.pid));
+  const later = await interrupt('cat');
+  const concurrent = await interrupt('cat -', () => session.call({ script: 'cat -' }));
+  await until(() => isGone(later.pid) && isGone(concurrent.pid));
 });
 
 withApp('with killLeftovers, a failed handler loses its referenced subprocesses and threads', async ({ task, start, logs }) => {
