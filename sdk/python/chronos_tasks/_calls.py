@@ -34,6 +34,8 @@ WAIT_SLACK = 1.0  # After the timeout of a wait, the last response has this long
 CHECK_TIMEOUT = 2.0  # The comparison of schedules delays the start of a worker by at most this long.
 BULK_JOBS = 1000
 INPUT_BYTES = 256 << 10
+# A database can store JSON with a lone surrogate or with deep nesting, and encoding it again raises these errors.
+STORED_JSON_ERRORS = (UnicodeEncodeError, RecursionError)
 _CODES = ("OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED "
           "RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS "
           "UNAUTHENTICATED").split()
@@ -216,13 +218,15 @@ class Calls:
                     partial: bool = True) -> Call[list[dict[str, Any] | ApiError]]:
         """Returns the outcome of each job. If `ordered` is true, no request follows one that met a full queue.
 
-        If `partial` is false and a request is not JSON, this sends nothing and raises BatchError.
+        If `partial` is false and a request is not JSON, this sends nothing and raises BatchError. Requests that may
+        come from an outbox are exempt, because one row would block all others. Their keys make a repetition safe.
         """
         self.before_submit(requests)
         keys, trace = _keys(requests), self._trace_context()
         results: dict[int, dict[str, Any] | ApiError] = {}
         items = []
         unencodable: Exception | None = None
+        has_keys = all(request.fields.get("idempotency_key") for request in requests)
         for i, request in enumerate(requests):
             try:
                 items.append(_encode(request, keys[i], trace))
@@ -230,8 +234,11 @@ class Calls:
                 if isinstance(error, ApiError):
                     results[i] = error
                 else:
-                    results[i] = ApiError("INVALID_ARGUMENT", f"the request is not JSON: {error}")
-                    unencodable = unencodable or error
+                    results[i] = rejection = ApiError("INVALID_ARGUMENT", f"the request is not JSON: {error}")
+                    if has_keys and isinstance(error, STORED_JSON_ERRORS):
+                        rejection.__cause__ = error
+                    else:
+                        unencodable = unencodable or error
                 items.append(b"{}")  # The node rejects this placeholder, which keeps the positions of the others.
         if unencodable and not partial:
             unsent = ApiError("ABORTED", "the job was not sent, because another request is not JSON; correct that "

@@ -9,9 +9,9 @@ from typing import Any, Generic, TypeVar, cast
 
 from . import _batches
 from ._batches import BatchProgress, Member
-from ._calls import Call, Calls, TraceHook, list_filter, result_of
+from ._calls import STORED_JSON_ERRORS, Call, Calls, TraceHook, list_filter, result_of
 from ._credentials import Path
-from ._errors import ApiError, BatchError, Unavailable
+from ._errors import ApiError, BatchError, BatchValueError, Unavailable
 from ._hooks import Middleware, submitting
 from ._http import AsyncTransport, Endpoints, Request, Response, Transport
 from ._jobs import JobInfo, JobRequest, State, replaced_key, with_bulk_key
@@ -26,8 +26,9 @@ def _handles(requests: list[JobRequest[Any]], results: list[dict[str, Any] | Api
              make: Callable[..., T], client: object) -> list[T]:
     jobs = [r if isinstance(r, ApiError) else make(client, r["job_id"], r["existing"], request.decode)
             for request, r in zip(requests, results)]
-    if any(isinstance(job, ApiError) for job in jobs):
-        raise BatchError(jobs)
+    if errors := [job for job in jobs if isinstance(job, ApiError)]:
+        is_value_error = any(isinstance(error.__cause__, STORED_JSON_ERRORS) for error in errors)
+        raise (BatchValueError if is_value_error else BatchError)(jobs)
     return cast("list[T]", jobs)
 
 
@@ -74,8 +75,8 @@ class Client:
         """Submits jobs in as few calls as possible. Raises BatchError if any of them is not submitted.
 
         If a request is not JSON, no job is submitted, and the BatchError is also a TypeError or a ValueError. With
-        `partial`, only that request fails. For 24 hours, a call with the same `idempotency_key` and the same requests
-        returns the same jobs.
+        `partial`, only that request fails, as does one with a lone surrogate or too deep nesting if all requests have
+        idempotency keys. For 24 hours, a call with the same `idempotency_key` and requests returns the same jobs.
         """
         with submitting(self._middleware, with_bulk_key(requests, idempotency_key)) as prepared:
             return _handles(prepared, self._run(self._calls.submit_many(prepared, partial=partial)), Job, self)

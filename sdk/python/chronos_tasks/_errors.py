@@ -55,7 +55,7 @@ class BatchTypeError(BatchError, TypeError):
 
 
 class BatchValueError(BatchError, ValueError, RecursionError):
-    """No job was submitted, because a request contains a value that JSON cannot represent, or is nested too deeply."""
+    """A request contains a value that JSON cannot represent, or is nested too deeply."""
 
 
 class JobFailed(ChronosError):

@@ -50,13 +50,14 @@ def test_outbox(c):
                 admin.execute("SELECT count(*) FROM chronos_outbox").fetchone(), (10,))
 
         outbox.enqueue(application, JobRequest.task("invalid name"))
+        outbox.enqueue(application, JobRequest.task("add", "\ud800"))  # PostgreSQL stores this, but UTF-8 cannot.
         for i in range(10, 1200):
             outbox.enqueue(application, add.request(i, 1))
         application.commit()
         relays = [start("outbox.py", dsn) for _ in range(2)]
-        c.check("two new relays leave only the invalid row, with its error", wait_for(
+        c.check("two new relays leave only the invalid rows, with their errors", wait_for(
             lambda: [str(error)[:16] for error, in admin.execute("SELECT error FROM chronos_outbox")]
-            == ["INVALID_ARGUMENT"], 30, 0.1))
+            == ["INVALID_ARGUMENT"] * 2, 30, 0.1))
         c.equal("each committed row became one job, and the rolled back row none", submitted(), list(range(1200)))
         for relay in relays:
             relay.kill()

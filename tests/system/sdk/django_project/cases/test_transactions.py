@@ -205,14 +205,14 @@ class Submits(TransactionTestCase):
     def test_unusable_rows_do_not_stop_the_relay(self):
         large = "x" * 200_000
         submit_via_outbox(self.request(large))
-        specs = (self.request(1, after=["#0"]).spec, [], {"task": large * 6}, {"a\0b": 1})
+        specs = (self.request(1, after=["#0"]).spec, [], {"task": large * 6}, {"a\0b": 1}, {"task": "\ud800"})
         texts = ["{", "[]", "{}", *(json.dumps({"spec": spec, "fields": {}}) for spec in specs)]
         OutboxJob.objects.bulk_create(OutboxJob(request=text) for text in texts)
         for _ in range(5):
             submit_via_outbox(self.request(large))
-        with self.assertRaisesRegex(CommandError, "remain in the outbox: 7"), self.assertLogs("chronos_tasks", "ERROR"):
+        with self.assertRaisesRegex(CommandError, "remain in the outbox: 8"), self.assertLogs("chronos_tasks", "ERROR"):
             relay()
-        self.assertEqual([row.error[:16] for row in OutboxJob.objects.all()], ["INVALID_ARGUMENT"] * 7)
+        self.assertEqual([row.error[:16] for row in OutboxJob.objects.all()], ["INVALID_ARGUMENT"] * 8)
         self.assertEqual(len(self.jobs()), 6)
 
     def test_rejected_row_stays(self):
