@@ -273,7 +273,7 @@ class App:
             labels: Mapping[str, str] | None = None, name: str = "python", prefetch: int = 256,
             drain_timeout: float = 20, token: str | None = None, token_file: Path | None = None,
             max_jobs: int | None = None, max_memory: float | None = None, capture_logs: bool = True,
-            kill_leftovers: bool | None = None, reload: bool = False) -> None:
+            kill_leftovers: bool | None = None, complete_after_stop: bool = False, reload: bool = False) -> None:
         """Runs a worker in the main thread until SIGTERM or SIGINT. Raises ChronosError if it cannot continue.
 
         Synchronous handlers run in `processes` processes, by default one for each CPU. Async handlers share one
@@ -283,6 +283,7 @@ class App:
         A process is replaced after `max_jobs` jobs, or after a job that leaves it with `max_memory` MiB.
         The programs and threads that a handler leaves running are ended if it fails or is stopped. If `kill_leftovers`
         is true, they are also ended after a success, and if it is false, only after a stop.
+        With `complete_after_stop`, a handler that returns after a stop completes its job, unless it timed out.
         With `reload`, the whole program is started again whenever its source files change.
         """
         from . import _reload, _worker  # Programs that only submit jobs need none of the worker's modules.
@@ -306,4 +307,4 @@ class App:
         configure_default()
         self._warn_of_outdated_schedules(endpoints.token.get())
         _worker.run(endpoints, settings, Program(self.tasks, self._hooks, max_jobs or math.inf, max_memory or math.inf,
-                                                 capture_logs, kill_leftovers))
+                                                 capture_logs, kill_leftovers, complete_after_stop))

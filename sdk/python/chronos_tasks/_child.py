@@ -54,7 +54,7 @@ from ._errors import ChronosError
 from ._execute import Executable, execute, execute_async
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks
-from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group
+from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, may_continue, own_children, tie_group
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
@@ -81,6 +81,7 @@ class Program:
     max_memory: float  # In MiB.
     capture_logs: bool
     kill_leftovers: bool | None
+    complete_after_stop: bool
 
 
 def frame(number: int, kind: str, body: Any) -> bytes:
@@ -223,7 +224,7 @@ class _SyncProcess(_Process):
         self._number = 0
         self._running: Context | None = None  # It is None while Stopped must not be raised.
         self._pid = os.getpid()
-        self.was_interrupted = False
+        self.must_exit = False  # It is true if only the exit can end the work of an interrupted handler.
 
     def check_stop(self, *_: object) -> None:
         target, reason = STOP.unpack_from(self._stop)
@@ -248,7 +249,8 @@ class _SyncProcess(_Process):
         if lease_time() > assignment["start_by"]:
             self.send(number, "end", TOO_LATE)
             return True
-        context = _logs.sole_attempt = Context(assignment, functools.partial(self._notify, number), False)
+        context = _logs.sole_attempt = Context(assignment, functools.partial(self._notify, number), False,
+                                               self._program.complete_after_stop)
         self._contexts = {number: context}
         token = current.set(context)
         ending: Ending
@@ -260,8 +262,7 @@ class _SyncProcess(_Process):
                 ending = execute(self._program.tasks[assignment["task"]], context)
             finally:
                 self._running = None
-            if context.stop_reason:  # Middleware caught the request to stop.
-                raise Stopped(context.stop_reason)
+            context._reject_late_result()
         except BaseException as error:
             ending, out_of_memory = _ending(error)
         if os.getpid() != self._pid:  # The handler forked, and its copy must not take jobs.
@@ -270,8 +271,11 @@ class _SyncProcess(_Process):
         _logs.sole_attempt, self._contexts = None, {}
         has_left = not self._keep(context, ending) and (self.leftovers.discard() or has_threads(context))
         cause = self._exhaustion(out_of_memory)
-        if context.stop_reason:  # The handler may have left locks, connections or shared pools in any state.
-            cause, self.was_interrupted = "was interrupted", True
+        if context.stop_reason:  # The handler may have left locks or connections in any state.
+            cause, self.must_exit = "was interrupted", may_continue(context)
+            if self.must_exit and self.leftovers.has_background_work():
+                log.warning("ending the background work of handler process %d, because a thread or a pool may still "
+                            "work for the stopped job %s", self._pid, context.job_id)
         elif has_left:
             cause = LEFTOVERS
         if cause:
@@ -302,7 +306,8 @@ class _AsyncProcess(_Process):
             if kind == "run" and lease_time() > body["start_by"]:
                 self.send(number, "end", TOO_LATE)
             elif kind == "run":
-                context = self._contexts[number] = Context(body, functools.partial(self.send, number), True)
+                context = self._contexts[number] = Context(body, functools.partial(self.send, number), True,
+                                                           self._program.complete_after_stop)
                 self._running[number] = loop.create_task(self._run(number, context))
             elif number in self._running:
                 self._contexts[number].stop_reason = body
@@ -315,14 +320,13 @@ class _AsyncProcess(_Process):
         out_of_memory = False
         try:
             ending = await execute_async(self._program.tasks[context.task], context)
-            if context.stop_reason:  # Middleware caught the request to stop.
-                raise Stopped(context.stop_reason)
+            context._reject_late_result()
         except BaseException as error:
             ending, out_of_memory = _ending(error)
         current.reset(token)
         is_kept = self._keep(context, ending)
         # Tasks must not overlap a retry. The process is then replaced, because a library may have needed one of them.
-        had_tasks = not (is_kept or isinstance(ending, bytes)) and await cancel_tasks(
+        had_tasks = not is_kept and bool(context.stop_reason or isinstance(ending, dict)) and await cancel_tasks(
             context, lambda: self.send(number, "cancelled", None))
         if context.stop_reason == "lost":
             had_tasks = await self._await_leftovers(context) or had_tasks
@@ -374,7 +378,7 @@ def run_sync(channel: socket.socket, tickets: socket.socket, alerts: socket.sock
         while number != wanted:  # The parent has taken back the attempts that are skipped here.
             number, _, assignment = marshal.loads(stream.read(LENGTH.unpack(stream.read(LENGTH.size))[0]))
         usable = process.run(number, assignment)
-    while not process.was_interrupted and process.must_linger():
+    while not process.must_exit and process.must_linger():
         time.sleep(LINGER_INTERVAL)
     _run_exit_hooks(program.hooks)
     leave(0, process.leftovers.kept)

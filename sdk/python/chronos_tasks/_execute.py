@@ -7,7 +7,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from ._handler import Context, Final, Stopped
+from ._handler import Context, Final
 from ._hooks import Hooks, enter, enter_async
 from ._jobs import to_json
 from ._types import TaskTypes
@@ -49,8 +49,7 @@ def _arguments(task: Executable, context: Context) -> dict[str, Any]:
 
 
 def _result(task: Executable, context: Context, value: object) -> bytes:
-    if context.stop_reason:  # The handler caught the request to stop, so its work may be incomplete.
-        raise Stopped(context.stop_reason)
+    context._reject_late_result()
     try:
         result = b"null" if value is None else to_json(task._types.encode_result(value))
     except (TypeError, ValueError, RecursionError) as error:

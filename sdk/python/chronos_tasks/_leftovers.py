@@ -16,6 +16,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Container, Iterable
+from multiprocessing.process import BaseProcess
 from typing import Any, NamedTuple
 
 from ._handler import Context, current
@@ -132,6 +133,21 @@ def has_threads(attempt: Context) -> bool:
     return True
 
 
+def _belongs_to_pool(runner: threading.Thread | BaseProcess) -> bool:
+    """Returns True for the threads and processes of a multiprocessing pool or a ProcessPoolExecutor."""
+    code = getattr(runner, "_target", None) or runner
+    return getattr(code, "__module__", "") in ("multiprocessing.pool", "concurrent.futures.process")
+
+
+def may_continue(attempt: Context) -> bool:
+    """Cancels a stopped attempt's queued calls in thread pools. Returns True if a thread or pool may still work for it.
+
+    The calls in a process pool have no known owner.
+    """
+    running = [call for call in list(attempt._calls) if not (call.cancel() or call.done())]
+    return bool(running) or has_threads(attempt) or any(map(_belongs_to_pool, threading.enumerate()))
+
+
 class Leftovers:
     """The owners of a handler process's threads, tasks and programs. Create it after the start hooks.
 
@@ -150,20 +166,32 @@ class Leftovers:
         self._track_programs()
 
     def _track_programs(self) -> None:
-        start = subprocess.Popen.__init__
+        start_program, start_process = subprocess.Popen.__init__, BaseProcess.start
 
-        @functools.wraps(start)
-        def start_tracked(program: subprocess.Popen[Any], *args: Any, **kwargs: Any) -> None:
-            start(program, *args, **kwargs)
-            if (attempt := thread_owner()) and os.getpid() == self._pid:
-                self._owners[program.pid] = attempt
-                self._untie(lambda group: not _group_exists(group))
-                if attempt._kept:
-                    self.kept.add(program.pid)
-                elif _group_exists(program.pid):
-                    tie_group(program.pid, self._ties.setdefault(program.pid, os.pipe()))
+        @functools.wraps(start_program)
+        def start_tracked_program(program: subprocess.Popen[Any], *args: Any, **kwargs: Any) -> None:
+            start_program(program, *args, **kwargs)
+            self._adopt(program.pid)
 
-        setattr(subprocess.Popen, "__init__", start_tracked)
+        @functools.wraps(start_process)
+        def start_tracked_process(process: BaseProcess) -> None:
+            is_shared = _belongs_to_pool(process)  # A pool can start its processes during any attempt's call.
+            start_process(process)
+            if process.pid and not is_shared:
+                self._adopt(process.pid)
+
+        setattr(subprocess.Popen, "__init__", start_tracked_program)
+        setattr(BaseProcess, "start", start_tracked_process)
+
+    def _adopt(self, pid: int) -> None:
+        """Assigns a new process to the calling attempt."""
+        if (attempt := thread_owner()) and os.getpid() == self._pid:
+            self._owners[pid] = attempt
+            self._untie(lambda group: not _group_exists(group))
+            if attempt._kept:
+                self.kept.add(pid)
+            elif _group_exists(pid):
+                tie_group(pid, self._ties.setdefault(pid, os.pipe()))
 
     def _untie(self, selected: Callable[[int], bool]) -> None:
         for group in filter(selected, list(self._ties)):
@@ -212,8 +240,10 @@ class Leftovers:
     def discard(self, attempt: Context | None = None, kill: bool = True) -> bool:
         """Kills the subprocesses of an attempt, or else all programs that are not kept. Returns True if any ran."""
         table = _children_by_parent() if own_children() else {}
-        own = {pid for pid, owner in list(self._owners.items()) if owner is attempt}
-        programs = _trees(table, (p for p in self._programs(table) if not attempt or p.is_in(own)),
+        own = {pid for pid, owner in list(self._owners.items()) if owner is attempt or not (attempt or owner._kept)}
+        children = self._programs(table)
+        owned = [p for p in _trees(table, children) if p.is_in(own)]  # The parent can be a fork server that is kept.
+        programs = _trees(table, owned if attempt else owned + children,
                           lambda program: program.is_zombie or program.is_in(self.kept))
         if kill:
             _kill(program.pid for program in programs)

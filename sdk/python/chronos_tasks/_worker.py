@@ -79,7 +79,7 @@ def _after_stop(attempt: Attempt, ending: Ending) -> Ending:
     if attempt.stop_reason == "timeout":
         return failure(f"the task exceeded its time limit of {attempt.assignment['run_timeout_ms'] / 1000:g}s",
                        reason="FAILURE_REASON_TIMEOUT", output=output)
-    if isinstance(ending, bytes):  # The handler had returned before the request reached it.
+    if isinstance(ending, bytes):  # The handler returned before the request, or complete_after_stop is set.
         return ending
     if attempt.stop_reason == "cancelled":
         return {"outcome": "ATTEMPT_OUTCOME_CANCELLED", "output": output}

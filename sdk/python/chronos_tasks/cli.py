@@ -11,7 +11,7 @@ from ._schedules import describe
 __all__ = ["add_worker_arguments", "execute"]
 
 _RUN_OPTIONS = ("processes", "async_concurrency", "queues", "name", "prefetch", "drain_timeout", "token_file",
-                "max_jobs", "max_memory", "capture_logs", "kill_leftovers", "reload")
+                "max_jobs", "max_memory", "capture_logs", "kill_leftovers", "complete_after_stop", "reload")
 
 
 def _label(text: str) -> str:
@@ -42,6 +42,8 @@ def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
     add("--kill-leftovers", action=argparse.BooleanOptionalAction,
         help="end the programs and threads that a handler leaves running also after a success, or only after a stop "
              "(default: after a failure or a stop)")
+    add("--complete-after-stop", action="store_true", default=None,
+        help="complete the job of a handler that catches a request to stop and returns, unless it timed out")
     add("--reload", action="store_true", default=None, help="restart when a source file changes, for development")
     add("--sync-schedules", action="store_true", default=None,
         help="instead of running a worker, create, update and delete the app's schedules as it declares them")

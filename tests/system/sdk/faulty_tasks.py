@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 
-from chronos_tasks import App, context
+from chronos_tasks import App, Stopped, context
 
 app = App()
 hooks = []
@@ -299,6 +299,57 @@ async def leave_task(path):
         mark(f"{path}.task")
 
     asyncio.ensure_future(work())
+
+
+@app.task
+def leave_call(path):
+    executor.submit(await_gate, path)
+    return os.getpid()
+
+
+@app.task
+def leave_pool():
+    shared.append(multiprocessing.get_context("fork").Pool(1))
+
+
+@app.task
+def wait_in(place, path):
+    """Waits for work in the executor, in a thread or in the pool of leave_pool."""
+    if place == "executor":
+        executor.submit(mark, path).result()
+    elif place == "thread":
+        threading.Thread(target=time.sleep, args=(600,), daemon=True).start()
+        time.sleep(600)
+    else:
+        shared[0].apply(time.sleep, (600,))
+
+
+@app.task
+async def with_process(path, method):
+    process = multiprocessing.get_context(method).Process(target=time.sleep, args=(600,))
+    process.start()
+    mark(path, str(process.pid))
+    await asyncio.sleep(600)
+
+
+@app.task
+def finish_after_stop(path):
+    try:
+        mark(path)
+        time.sleep(600)
+    except Stopped:
+        pass
+    return "finished"
+
+
+@app.task
+async def finish_after_stop_async(path):
+    try:
+        mark(path)
+        await asyncio.sleep(600)
+    except asyncio.CancelledError:
+        pass
+    return "finished"
 
 
 @app.task

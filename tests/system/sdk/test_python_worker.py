@@ -127,13 +127,59 @@ def test_background_work(c):
     fail("leave_work", "tolerated")
     c.check("with --no-kill-leftovers, work outlasts its handler's failure", finishes(directory / "tolerated", *kinds))
     for event, cause in (
-            ("a timeout", lambda: submit("decorated", {"seconds": 600}, timeout=0.1).wait(WAIT_S)),
             ("a kill", lambda: submit("stubborn", {"path": f"{path}.x"}, timeout=0.1, kill_grace=0.1).wait(WAIT_S)),
             ("the worker's exit", lambda: stop(worker))):
         path = directory / event
         pid, program, _ = call("leave_work", {"path": str(path)})
         cause()
         c.check(f"only a detached program outlasts {event}", ends(pid) and ends(program) and finishes(path, "detached"))
+
+
+def test_stop_with_background_work(c):
+    def time_out(place):
+        submit("wait_in", {"place": place, "path": str(directory / "queued")}, timeout=0.5).wait(WAIT_S)
+
+    worker = start()
+    path = directory / "upload"
+    pid = call("leave_call", {"path": str(path)})
+    time_out("executor")
+    call("process")
+    path.touch()
+    c.equal("background work outlasts the timeout of a later job, whose queued call never starts",
+            (ends(pid), os.path.exists(f"{path}.thread"), (directory / "queued").exists()), (True, True, False))
+    for place in ("thread", "pool"):
+        pid = call("leave_call", {"path": f"{path}.never"})
+        if place == "pool":
+            call("leave_pool")
+        time_out(place)
+        c.check(f"it ends with a warning if the stopped job may still work in a {place}",
+                ends(pid) and logged(f"ending the background work of handler process {pid}"))
+    stop(worker)
+
+
+def test_stop_with_process(c):
+    worker = start()
+    for method in ("fork", "forkserver"):
+        paths = [directory / f"{method}{i}" for i in range(2)]
+        jobs = [submit("with_process", {"path": str(path), "method": method}) for path in paths]
+        c.require("two handlers start processes", wait_for(lambda: all(path.exists() for path in paths), WAIT_S))
+        call("process_async")
+        for job, path in zip(jobs, paths):
+            was_alive = processes.alive(int(path.read_text()))
+            job.cancel()
+            c.check(f"{method}: a process ends with its own handler, although another job has succeeded meanwhile",
+                    was_alive and ends(path.read_text()))
+    stop(worker)
+
+
+def test_complete_after_stop(c):
+    worker = start("--complete-after-stop", "--drain-timeout", "0.1")
+    paths = [directory / task for task in ("finish_after_stop", "finish_after_stop_async")]
+    jobs = [submit(path.name, {"path": str(path)}) for path in paths]
+    c.require("two handlers start", wait_for(lambda: all(path.exists() for path in paths), WAIT_S))
+    stop(worker)
+    c.equal("with --complete-after-stop, a handler that returns at shutdown completes its job",
+            [job.info().result for job in jobs], ["finished"] * 2)
 
 
 def test_failing_hook(c):
@@ -317,19 +363,23 @@ def test_schedules(c):
 
 
 def test_client(c):
-    def results(value, kind, **options):
+    def results(value, kind, keys=("", ""), **options):
         try:
-            client.submit_many([sdk.JobRequest.task("none", v, queue="json") for v in (1, value)], **options)
+            client.submit_many([sdk.JobRequest.task("none", v, queue="json", idempotency_key=key or None)
+                                for v, key in zip((1, value), keys)], **options)
         except sdk.BatchError as error:
             if isinstance(error, kind) and "request 1: INVALID_ARGUMENT: the request is not JSON" in str(error):
                 return [getattr(result, "code", "job") for result in error.results], len([*client.jobs(queue="json")])
         return None
 
-    for value, kind in (({1}, TypeError), (float("nan"), ValueError)):
-        c.equal(f"an input that is not JSON raises {kind.__name__}, and nothing is submitted", results(value, kind),
+    for value, kind, keys in (({1}, TypeError, "ab"), (float("nan"), ValueError, "ab"),
+                              ("\ud800", ValueError, ("", "b"))):
+        c.equal(f"the input {value!r} raises {kind.__name__}, and nothing is submitted", results(value, kind, keys),
                 (["ABORTED", "INVALID_ARGUMENT"], 0))
     c.equal("with partial, it fails only its request", results({1}, sdk.BatchError, partial=True),
             (["job", "INVALID_ARGUMENT"], 1))
+    c.equal("so does a lone surrogate if all requests have keys", results("\ud800", ValueError, "ab"),
+            (["job", "INVALID_ARGUMENT"], 2))
 
     with mock.patch.dict(os.environ, CHRONOS_TLS_CA="unused.pem", CHRONOS_ALLOW_HTTP="1"):
         c.check("CHRONOS_ALLOW_HTTP permits an http:// address with TLS settings",
@@ -369,6 +419,7 @@ def test_client(c):
         answered.set()
 
 
-checks.run(test_replacement, test_background_work, test_failing_hook, test_logs, test_private_logs, test_crashes,
+checks.run(test_replacement, test_background_work, test_stop_with_background_work, test_stop_with_process,
+           test_complete_after_stop, test_failing_hook, test_logs, test_private_logs, test_crashes,
            test_async_leftovers, test_shared_task, test_reload, test_schedules, test_client, test_cut_off,
            test_main_process_killed, on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))
