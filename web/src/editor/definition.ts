@@ -190,3 +190,5 @@ export function merged(base: Texts, mine: Texts, theirs: Texts): Texts {
     steps: [...new Set(order)].join(' '),
   };
 }
+
+export const isEmpty = (texts: Texts): boolean => Object.keys(texts).length === 0;

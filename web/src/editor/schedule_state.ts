@@ -1,0 +1,160 @@
+/* The state of the schedule form: its texts, their validation by the node, and saving. */
+import { useEffect, useMemo, useState } from 'preact/hooks';
+import { ApiError, call, freshKey, messageOf } from '../api/api';
+import { changesOf, errorsOfSpec, isEmpty, merged, missingInSpec, specFrom, stepIds, textsOfSpec } from './definition';
+import { useDraft } from '../forms/draft';
+import type { Texts } from '../forms/fields';
+import { focusError } from '../forms/form';
+import { link } from '../ui/route';
+import type { PreviewScheduleResponse, Schedule, ScheduleSpec } from '../api/types';
+import { tell } from '../ui/ui';
+import { fromYaml, toYaml } from './yaml';
+
+const PREVIEW_DELAY_MS = 200;
+
+interface Checked {
+  errors: Texts;
+  preview?: PreviewScheduleResponse;
+}
+
+/* Validates an unfinished definition on the node. The preview depends only on the timing fields, so it survives other errors. */
+async function check(texts: Texts): Promise<Checked> {
+  const { spec: whole, errors } = specFrom(texts);
+  const timing: Partial<ScheduleSpec> = { ...whole, job: undefined, steps: undefined };
+  if (!timing.cron && !timing.after) return { errors };
+  const isComplete = isEmpty(missingInSpec(texts, ['name'])) && isEmpty(errors);
+  let found = errors;
+  for (const spec of isComplete ? [whole, timing] : [timing]) {
+    try {
+      return { errors: found, preview: await call('PreviewSchedule', { spec, count: 5 }) };
+    } catch (e) {
+      found = { ...errorsOfSpec(texts, e), ...found };
+    }
+  }
+  return { errors: found };
+}
+
+/* @stored is the schedule that is edited, or undefined for a new one. */
+export function useScheduleEditor(initial: Texts, stored: Schedule | undefined) {
+  const draft = useDraft<{ base: Schedule | undefined; texts: Texts; source: string | undefined; sourceError: string }>();
+  const [base, setBase] = useState(draft.restored?.base ?? stored); // the version that a save replaces
+  const [texts, setTexts] = useState(draft.restored?.texts ?? initial);
+  const [source, setSource] = useState(draft.restored?.source); // the text of the YAML tab, while it is shown
+  const [sourceError, setSourceError] = useState(draft.restored?.sourceError ?? '');
+  const [checked, setChecked] = useState<Checked>();
+  const [rejected, setRejected] = useState<Texts>({}); // errors of the last attempt to save
+  const [isReviewing, setReviewing] = useState(false);
+  const [conflict, setConflict] = useState<Texts>(); // the definition before a concurrent edit
+  const [paused, setPaused] = useState(false);
+  const key = useMemo(freshKey, [texts, paused]);
+  const { spec, errors: syntaxErrors } = useMemo(() => specFrom(texts), [texts]);
+  const before = useMemo(() => (base ? textsOfSpec(base.spec) : {}), [base]);
+  const after = useMemo(() => textsOfSpec(spec, stepIds(texts)), [spec]);
+  const errors = { ...checked?.errors, ...rejected };
+  if (texts !== initial || sourceError) draft.keep({ base, texts, source, sourceError });
+
+  useEffect(() => {
+    let isStale = false;
+    const timer = setTimeout(
+      () =>
+        void check(texts).then((c) => {
+          if (!isStale) setChecked(c);
+        }),
+      PREVIEW_DELAY_MS,
+    );
+    return () => {
+      isStale = true;
+      clearTimeout(timer);
+    };
+  }, [texts]);
+
+  const edit = (change: (old: Texts) => Texts): void => {
+    setTexts(change);
+    setRejected({});
+  };
+  const reject = (found: Texts): void => {
+    setRejected(found);
+    setReviewing(false);
+    focusError();
+  };
+  const review = async (): Promise<void> => {
+    if (sourceError) return;
+    const result = await check(texts);
+    setChecked(result);
+    const found = { ...result.errors, ...missingInSpec(texts, texts['after']?.trim() ? ['name'] : ['name', 'cron']) };
+    if (!isEmpty(found)) reject(found);
+    else if (base && changesOf(before, after).length === 0) tell('Nothing has changed.');
+    else setReviewing(true);
+  };
+  /* Applies the user's changes to the newest version, so that the other user's changes to other fields are kept. */
+  const merge = async (name: string): Promise<void> => {
+    const { schedule } = await call('GetSchedule', { name });
+    const next = merged(before, after, textsOfSpec(schedule.spec));
+    setConflict(before);
+    setBase(schedule);
+    setTexts(next);
+    if (source !== undefined) setSource(toYaml(next));
+  };
+  const save = async (): Promise<void> => {
+    const name = base?.spec.name ?? spec.name;
+    let warnings: string[] = [];
+    try {
+      if (!base) ({ warnings } = await call('CreateSchedule', { spec, paused, idempotency_key: key }));
+      else if (changesOf(before, after).some((c) => c.key !== 'name')) {
+        const saved = await call('UpdateSchedule', { spec: { ...spec, name }, version: base.version });
+        warnings = saved.warnings;
+        setBase(saved.schedule);
+        setTexts(textsOfSpec(spec)); // The ids of the steps must match those of the new base.
+        setConflict(undefined);
+      }
+    } catch (e) {
+      if (e instanceof ApiError && e.field === 'version') await merge(name);
+      else reject(errorsOfSpec(texts, e));
+      return;
+    }
+    try {
+      if (name !== spec.name) await call('RenameSchedule', { name, new_name: spec.name });
+    } catch (e) {
+      reject({ name: `The schedule was not renamed, but any other changes were saved. ${messageOf(e)}` });
+      return;
+    }
+    draft.drop();
+    location.hash = link('schedules', spec.name);
+    tell([`${spec.name} was ${base ? 'saved' : 'created'}.`, ...warnings].join(' '), { isError: warnings.length > 0 });
+  };
+  const showYaml = (): void => {
+    if (source !== undefined) return;
+    if (isEmpty(syntaxErrors)) setSource(toYaml(after));
+    else reject(syntaxErrors);
+  };
+  const editYaml = (text: string): void => {
+    setSource(text);
+    try {
+      const next = fromYaml(text);
+      edit(() => next);
+      setSourceError('');
+    } catch (e) {
+      setSourceError(messageOf(e));
+    }
+  };
+  const showForm = (): void => {
+    if (sourceError) focusError();
+    else setSource(undefined);
+  };
+  const endReview = (): void => {
+    setReviewing(false);
+  };
+
+  return {
+    definition: { texts, errors, rejected, source, sourceError, edit, editYaml, showForm, showYaml },
+    saving: { spec, before, conflict, paused, setPaused, save, endReview },
+    draft,
+    base,
+    after,
+    checked,
+    isReviewing,
+    review,
+  };
+}
+
+export type ScheduleEditor = ReturnType<typeof useScheduleEditor>;
