@@ -25,6 +25,7 @@ struct claims_note {
     const char *key;
     const char *source; /* the present source of a moved file, or the source of a kept schedule */
     unsigned flags;     /* of enum kept */
+    bool is_version;    /* of a move: the whole directory is another version, and may still exist */
 };
 
 static const struct claims_note *find_note(const struct claims_note *n, const char *key) {
@@ -40,10 +41,9 @@ static void push_note(struct claims *c, struct claims_note **list, struct claims
     *list = must_have(arena_memdup(c->arena, &n, sizeof(n)));
 }
 
-static void add_once(struct claims *c, struct claims_note **list, const char *key,
-                     const char *source) {
+static void add_once(struct claims *c, struct claims_note **list, const char *key) {
     if (!find_note(*list, key))
-        push_note(c, list, (struct claims_note){.key = key, .source = source});
+        push_note(c, list, (struct claims_note){.key = key});
 }
 
 /* Returns true if @test holds for @source and any of the paths. */
@@ -75,7 +75,7 @@ static const char *after_move(const struct claims *c, const char *source) {
     for (const struct claims_note *m = c->moves; m; m = m->next) {
         const char *moved = source_move(source, m->key, m->source, c->arena);
 
-        if (moved)
+        if (moved && (m->is_version || any_root(c, source, source_is_gone)))
             return moved;
     }
     return NULL;
@@ -117,22 +117,25 @@ enum schedule_claim claims_claim(void *arg, const Chronos__V1__Schedule *stored,
     const Chronos__V1__ScheduleOwner owner = schedule_owner_of(stored);
     const char *old = source_of(&owner);
     const enum schedule_claim claim = plain_claim(c, &owner);
+    const bool is_version =
+        any_root(c, old, source_is_other_version) || any_root(c, old, source_is_in_other_container);
 
     /* An export that is edited in a pipe does not take an entry away from its crontab. */
     if (owner.kind == OWNER_KIND(MIRROR) ||
         (owner.kind == OWNER_KIND(IMPORT) && !schedule_source_is_named(source)))
         return SCHEDULE_CLAIM_EDIT;
-    add_once(c, &c->creators, creator_of(c, stored), NULL);
+    add_once(c, &c->creators, creator_of(c, stored));
     if (any_root(c, old, source_is_under)) {
         c->owns = true;
     } else if (!old[0]) {
         c->adopts |= owner.kind == OWNER_KIND(NONE) || owner.kind == OWNER_KIND(EXTERNAL);
-    } else if (any_root(c, old, source_is_gone) || any_root(c, old, source_is_other_version) ||
-               any_root(c, old, source_is_in_other_container)) {
-        add_once(c, &c->moves, old, source);
+    } else if (is_version || any_root(c, old, source_is_gone)) {
+        if (!find_note(c->moves, old))
+            push_note(c, &c->moves,
+                      (struct claims_note){.key = old, .source = source, .is_version = is_version});
         return c->take_over ? claim : SCHEDULE_CLAIM_MOVED;
     } else if (claim != SCHEDULE_CLAIM_TAKE_OVER) {
-        add_once(c, &c->shared, old, NULL);
+        add_once(c, &c->shared, old);
     }
     return claim;
 }

@@ -191,9 +191,16 @@ static bool is_hash(const char *word) {
     return len >= HASH_CHARS_MIN && strspn(word, "0123456789abcdef") == len;
 }
 
+/* A short number alone is no version, because it can also name a tenant or a region. @word is not
+ * the first character of its path. */
 static bool is_version(const char *word) {
-    static const char *const prefixes[] = {"", "v", "r", "rel", "release", "build", "version"};
+    static const char *const prefixes[] = {"v", "r", "rel", "release", "build", "version"};
+    const char *after = word + word_length(word);
 
+    if (isdigit((unsigned char) word[0]) &&
+        ((after[0] == '.' && isdigit((unsigned char) after[1])) ||
+         (word[-1] == '.' && isdigit((unsigned char) word[-2]))))
+        return true;
     for (size_t i = 0; i < ARRAY_LEN(prefixes); i++)
         if (strncasecmp(word, prefixes[i], strlen(prefixes[i])) == 0 &&
             isdigit((unsigned char) word[strlen(prefixes[i])]))
@@ -233,7 +240,8 @@ bool source_is_other_version(const char *source, const struct source_root *root)
     const size_t len = host_length(root);
     const char *path = root->name + len, *rest = skip_similar(source, root->name, len, is_hash);
 
-    return rest && strncmp(rest, path, strlen(path)) != 0 &&
+    /* The paths in a repository with a remote are the same in every checkout. */
+    return rest && !(root->top[0] && len > 0) && strncmp(rest, path, strlen(path)) != 0 &&
            completes(skip_similar(rest, path, strlen(path), is_version), root);
 }
 

@@ -276,6 +276,8 @@ MOVES = [("v1/s.yaml", "v2/s.yaml", "kept", 0, 2),
          ("tmp.abc/s.yaml", "tmp.xyz/s.yaml", "removed", 0, 2),
          ("git/old.yaml", "git/new.yaml", "removed", 0, 2),
          ("red/s.yaml", "blue/s.yaml", "kept", 2, 0),
+         ("tenants/1001/s.yaml", "tenants/1002/s.yaml", "kept", 2, 0),
+         ("us-east-1/s.yaml", "us-east-2/s.yaml", "kept", 2, 0),
          ("team1.yaml", "team2.yaml", "kept", 2, 0),
          ("s.yaml", "-", "kept", 2, 0),
          ("-", "s.yaml", "kept", 2, 0)]
@@ -329,6 +331,11 @@ def test_moved_files(c: checks.Checks, w: World) -> None:
         w.write(f"{version}/all/s.yaml", document(*names))
         expect(c, f"a directory is applied as {version}", w.schedule("apply", f"{version}/all", "--prune"), 0)
     c.equal("and is pruned like a file", set(w.sources("")), {"a", "e", "f"})
+    for path, name in (("one/moves.yaml", "j"), ("one/remains.yaml", "k")):
+        deploy(w, path, name)
+    (w.dir / "two").mkdir()
+    (w.dir / "one/moves.yaml").rename(w.dir / "two/moves.yaml")
+    expect(c, "a file moves without its former neighbor", w.schedule("apply", "two", "--prune"), 0, "0 to delete")
     for names, summary in ((("h", "i"), "2 to create"), (("h",), "- i")):
         expect(c, f"a path that is too long for a source prunes: {summary}",
                deploy(w, "/".join(["e" * 100] * 3), *names), 0, summary)
