@@ -9,11 +9,12 @@ target_include_directories(chronos_net SYSTEM PUBLIC ${CURL_INCLUDE_DIRS}) # The
 chronos_library(common DEPS net core)
 chronos_library(worker DEPS common)
 chronos_library(cli DEPS common)
+chronos_library(crontab DEPS cli)
 chronos_library(server DEPS worker common)
 
-add_executable(chronos main/chronos.c)
+add_executable(chronos main/chronos.c main/cmd_schedule_group.c)
 set_target_properties(chronos PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
-target_link_libraries(chronos PRIVATE chronos_warnings chronos_cli chronos_server chronos_worker)
+target_link_libraries(chronos PRIVATE chronos_warnings chronos_crontab chronos_server chronos_worker)
 install(TARGETS chronos RUNTIME DESTINATION bin)
 include(../cmake/rocksdb.cmake)
 
@@ -36,7 +37,7 @@ endif()
 file(GLOB keeper_sources CONFIGURE_DEPENDS worker/keeper/*.c)
 add_library(keeper_objects OBJECT ${keeper_sources} platform/os/clock.c platform/os/files.c
   platform/process/cgroup.c platform/process/descendants.c platform/process/procstat.c platform/process/spawn.c
-  base/array.c base/buf.c base/defs.c base/err.c base/words.c lib/codec/json_valid.c lib/domain/lease.c)
+  base/array.c base/buf.c base/defs.c base/err.c base/words.c lib/codec/json_valid.c lib/job/lease.c)
 target_link_libraries(keeper_objects PUBLIC chronos_warnings chronos_options)
 target_include_directories(keeper_objects SYSTEM PUBLIC ${CMAKE_BINARY_DIR}/proto) # generated constants only
 add_dependencies(keeper_objects chronos_proto)

@@ -24,8 +24,6 @@ extern const struct arg_command cmd_login;
 extern const struct arg_command cmd_logout;
 extern const struct arg_command cmd_setup;
 extern const struct arg_command cmd_credentials;
-extern const struct arg_command cmd_cron;
-extern const struct arg_command cmd_migrate_cron;
 extern const struct arg_command cmd_version;
 extern const struct arg_command cmd_dev;
 extern const struct arg_command *const cmd_worker_children[]; /* NULL-terminated */

@@ -114,7 +114,7 @@ struct executor {
     /* Terminates the attempt immediately. @cause is CANCELLED or DISCARDED. */
     void (*kill)(struct attempt *a, enum keeper_cause cause);
     /* Renews the lease as of @at. The executor must have terminated the attempt, with the cause
-     * SILENCE, by lost_after_ms after the last contact. See lib/domain/lease.h. */
+     * SILENCE, by lost_after_ms after the last contact. See lib/job/lease.h. */
     void (*contact)(struct attempt *a, struct mono at);
     /* Fills in all fields of the report except `attempt`. The strings and output_tail are borrowed
      * from @a. The worker shortens output_tail as needed. */

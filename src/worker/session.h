@@ -18,7 +18,7 @@
  * only in HELLO_SENT and ACTIVE. Thread: the loop. */
 #pragma once
 
-#include "lib/domain/lease.h"
+#include "lib/job/lease.h"
 #include "base/log.h"
 #include "base/rand.h"
 #include "net/rpc/rpc_client.h"

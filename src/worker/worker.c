@@ -4,7 +4,7 @@
 #include "platform/os/host_state.h"
 #include "worker/worker_impl.h"
 #include "platform/os/files.h"
-#include "lib/domain/queue_list.h"
+#include "lib/job/queue_list.h"
 
 #include <errno.h>
 #include <fcntl.h>

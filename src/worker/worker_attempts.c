@@ -4,7 +4,7 @@
 #include "platform/os/host_state.h"
 #include "worker/worker_impl.h"
 #include "base/patterns.h"
-#include "lib/domain/cron_entry.h"
+#include "lib/schedule/cron_entry.h"
 #include "worker/keeper/exchange.h"
 #include "worker/keeper/secrets.h"
 

@@ -2,7 +2,7 @@
  * the connection itself. */
 #include "worker/keeper/plan.h"
 #include "worker/worker_impl.h"
-#include "lib/domain/field_rules.h"
+#include "lib/schema/field_rules.h"
 
 #include "base/arena.h"
 #include "base/words.h"

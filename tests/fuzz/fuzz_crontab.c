@@ -4,7 +4,7 @@
 #include "fuzz.h"
 
 #include "cli/specfile/crontab.h"
-#include "lib/domain/passwords.h"
+#include "lib/secrets/passwords.h"
 
 #include <string.h>
 

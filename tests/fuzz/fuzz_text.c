@@ -9,7 +9,7 @@
 #include "common/config/config.h"
 #include "cli/specfile/schedule_text.h"
 #include "cli/call/common.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "lib/cron/civil.h"
 
 #include <stdlib.h>

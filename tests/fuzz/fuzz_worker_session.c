@@ -9,7 +9,7 @@
 
 #include "chronos/internal/v1/peer.pb-c.h"
 #include "core/controllers/workers/worker_session.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <stdio.h>
 #include <stdlib.h>

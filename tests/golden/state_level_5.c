@@ -3,7 +3,7 @@
 
 #include "base/codec.h"
 #include "core/fsm/secrets/secrets.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

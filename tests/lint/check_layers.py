@@ -35,7 +35,8 @@ USES = {
     "worker": ("common", "net", "platform", "lib"),
     "cli": ("common", "net", "platform", "core", "lib"),
     "server": ("worker", "common", "net", "platform", "core", "lib"),
-    "main": ("cli", "server", "worker", "common", "net", "platform", "core", "lib"),
+    "crontab": ("cli", "common", "net", "platform", "core", "lib"),
+    "main": ("crontab", "cli", "server", "worker", "common", "net", "platform", "core", "lib"),
     "sim": ("core", "lib", "server/api/validate"),
 }
 # The only folders that may include the headers of each third-party library.
@@ -45,7 +46,7 @@ WRAPPERS = {
 }
 # A workflow is a schedule whose runs consist of jobs, so its code may include the private headers of both.
 EXTENDED_BY = {"core/fsm/jobs": "core/fsm/workflows", "core/fsm/schedules": "core/fsm/workflows"}
-PURE = ("core", "lib/cron", "lib/domain")
+PURE = ("core", "lib/cron", "lib/diagnosis", "lib/job", "lib/schedule", "lib/schema", "lib/secrets")
 FILES_PER_FOLDER_MAX = 55
 
 # Written by the build, into no folder.

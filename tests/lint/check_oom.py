@@ -30,7 +30,7 @@ def public_functions():
     found = {}
     for pattern in HEADERS:
         for path in sorted(glob.glob(pattern, recursive=True)):
-            if path.endswith(("_internal.h", "_shared.h", "fsm/store.h", "fsm_state.h")) or path.startswith(("src/cli", "src/worker")):
+            if path.endswith(("_internal.h", "_shared.h", "fsm/store.h", "fsm_state.h")) or path.startswith(("src/cli", "src/crontab", "src/worker")):
                 continue
             for match in DECLARATION.finditer(read(path)):
                 found[match.group(1)] = path

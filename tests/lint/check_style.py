@@ -22,7 +22,7 @@ TOKEN_COLUMNS_MAX = 70
 BANNED = {"strcpy", "strcat", "sprintf", "vsprintf", "strtok", "gets", "atoi", "atol", "atoll",
           "atof", "alloca", "setjmp", "longjmp", "tmpnam", "mktemp"}
 LIBRARIES = ("src/libchronos_%s.a" % name for name in
-             ("base", "lib", "core", "platform", "net", "common", "worker", "cli", "server"))
+             ("base", "lib", "core", "platform", "net", "common", "worker", "cli", "crontab", "server"))
 # A longer table is data, not logic: the line before the function says so.
 TABLE_MARK = "style: table"
 

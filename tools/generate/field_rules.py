@@ -1,4 +1,4 @@
-"""Generates the constants and the validation tables that src/lib/domain/field_rules.h uses."""
+"""Generates the constants and the validation tables that src/lib/schema/field_rules.h uses."""
 import c_text as c
 from limits import CHARACTER_CLASSES, NUMBER_TYPES, Limits, Quantity, quantity
 from schema import PUBLIC, Field, Message, Schema, snake_case

@@ -134,7 +134,7 @@ MUTANTS = [
     ("after-cancelled-is-no-failure", "src/core/fsm/jobs/after.c",
      "    if (completed(rec->state))\n        return AFTER_COMPLETED;", "    if (rec->state != (int32_t) S_FAILED)\n        return AFTER_COMPLETED;",
      {"says": "transitions after|must be job|waits next"}),
-    ("require-not-in-wants-a-value", "src/lib/domain/require.c",
+    ("require-not-in-wants-a-value", "src/lib/job/require.c",
      "        return !value || !is_in(t->values, value);", "        return value && !is_in(t->values, value);",
      {"says": "waiting beside a free worker|which waits for longer"}),
     ("each-for-workers-that-get-no-work", "src/core/fsm/jobs/each.c", "!w->apart && !w->draining &&", "!w->apart &&",

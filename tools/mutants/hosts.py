@@ -42,7 +42,7 @@ MUTANTS = [
     ("hosts-goodbye-at-level-4", SESSION,
      " || fsm_feature_level(f) < FSM_HOSTS_LEVEL)", ")",
      workload("a goodbye of .* at feature level|test_goodbye_is_ignored", "test_node_hosts")),
-    ("hosts-goodbye-raises-an-alarm", "src/lib/domain/alarm.c",
+    ("hosts-goodbye-raises-an-alarm", "src/lib/diagnosis/alarm.c",
      "w->stopped && now_ms - w->silent_since_ms < REBOOT_MS;", "w->stopped && now_ms < REBOOT_MS;",
      # The simulator does not check the delay of an alarm.
      {"says": "test_goodbye", "by": ["test_node_hosts"]}),

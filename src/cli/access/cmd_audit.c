@@ -3,7 +3,7 @@
 #include "cli/commands.h"
 #include "cli/call/common.h"
 #include "base/words.h"
-#include "lib/domain/labels.h"
+#include "lib/schema/labels.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 

@@ -3,7 +3,7 @@
 #include "cli/bench/workflow.h"
 
 #include "cli/bench/requests.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include "chronos/v1/job_service.pb-c.h"
 #include "chronos/v1/schedule_service.pb-c.h"

@@ -2,7 +2,7 @@
 
 #include "cli/call/common.h"
 #include "core/fsm/fsm_limits.h"
-#include "lib/domain/field_rules.h"
+#include "lib/schema/field_rules.h"
 
 #include <stdio.h>
 #include <string.h>

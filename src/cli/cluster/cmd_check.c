@@ -7,8 +7,8 @@
 #include "cli/view/schedule_view.h"
 #include "cli/commands.h"
 #include "cli/must.h"
-#include "lib/domain/alarm.h"
-#include "lib/domain/health.h"
+#include "lib/diagnosis/alarm.h"
+#include "lib/schedule/health.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 #include "base/array.h"

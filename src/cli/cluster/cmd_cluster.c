@@ -4,7 +4,7 @@
 #include "cli/call/common.h"
 #include "cli/must.h"
 #include "cli/view/schedule_view.h"
-#include "lib/domain/alarm.h"
+#include "lib/diagnosis/alarm.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 

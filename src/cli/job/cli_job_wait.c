@@ -2,7 +2,7 @@
  * falls between. Declared in cli_job.h. */
 #include "cli/job/cli_job.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <string.h>
 #include <unistd.h>

@@ -2,7 +2,7 @@
 #include "cli/job/cli_job.h"
 
 #include "cli/commands.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include "chronos/v1/schedule_service.pb-c.h"
 

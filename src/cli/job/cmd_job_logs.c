@@ -6,7 +6,7 @@
 #include "cli/workflow/cli_workflow.h"
 
 #include "base/units.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <inttypes.h>

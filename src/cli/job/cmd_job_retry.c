@@ -5,7 +5,7 @@
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "base/array.h"
 
 #include <inttypes.h>

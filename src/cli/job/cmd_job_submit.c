@@ -5,7 +5,7 @@
 #include "cli/call/job_host.h"
 #include "cli/call/job_level.h"
 #include "cli/workflow/cli_workflow.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <stdlib.h>
 #include <string.h>

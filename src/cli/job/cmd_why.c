@@ -2,7 +2,7 @@
 #include "cli/call/schedule_calls.h"
 
 #include "cli/commands.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 struct why_values {
     struct cli_common common;

@@ -23,7 +23,6 @@ extern const struct arg_command cmd_schedule_diff;
 extern const struct arg_command cmd_schedule_rollback;
 extern const struct arg_command cmd_schedule_apply;
 extern const struct arg_command cmd_schedule_export;
-extern const struct arg_command cmd_schedule_import;
 
 /* Print "key: old -> new" for each change, indented. */
 void schedule_print_changes(const struct schedule_change *first);

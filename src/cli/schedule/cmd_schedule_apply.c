@@ -5,7 +5,7 @@
 #include "cli/must.h"
 #include "cli/schedule/schedule_claims.h"
 #include "cli/specfile/crontab.h"
-#include "lib/domain/masked.h"
+#include "lib/secrets/masked.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -8,7 +8,7 @@
 #include "cli/must.h"
 #include "cli/schedule/owner_edits.h"
 #include "cli/specfile/crontab.h"
-#include "lib/domain/masked.h"
+#include "lib/secrets/masked.h"
 
 struct put_values {
     struct field_options fields;

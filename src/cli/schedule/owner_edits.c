@@ -3,7 +3,7 @@
 #include "cli/call/schedule_calls.h"
 #include "cli/must.h"
 #include "cli/text.h"
-#include "lib/domain/cron_entry.h"
+#include "lib/schedule/cron_entry.h"
 
 const char *owner_text(const Chronos__V1__Schedule *s, struct arena *arena) {
     const Chronos__V1__ScheduleOwner owner = schedule_owner_of(s);

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "base/arena.h"
-#include "lib/domain/schedule_owner.h"
+#include "lib/schedule/schedule_owner.h"
 
 /* Returns the owner of @s for a message, in @arena, or NULL unless it is a file or an app. */
 const char *owner_text(const Chronos__V1__Schedule *s, struct arena *arena);

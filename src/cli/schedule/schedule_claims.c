@@ -7,7 +7,7 @@
 #include "cli/schedule/schedule_claims.h"
 
 #include "cli/must.h"
-#include "lib/domain/schedule_owner.h"
+#include "lib/schedule/schedule_owner.h"
 
 #include <string.h>
 

@@ -4,7 +4,7 @@
 
 #include "base/map.h"
 #include "cli/must.h"
-#include "lib/domain/masked.h"
+#include "lib/secrets/masked.h"
 
 #define DEPTH_MAX 100 /* the longest dependency chain that the cluster allows */
 #define GROUP_MAX 100 /* the most schedules that it allows dependencies to connect */

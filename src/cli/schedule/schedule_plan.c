@@ -6,7 +6,7 @@
 #include "cli/must.h"
 #include "cli/schedule/owner_edits.h"
 #include "core/fsm/fsm.h"
-#include "lib/domain/masked.h"
+#include "lib/secrets/masked.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -7,7 +7,7 @@
 #include "cli/call/schedule_calls.h"
 #include "cli/must.h"
 #include "cli/text.h"
-#include "lib/domain/schedule_owner.h"
+#include "lib/schedule/schedule_owner.h"
 
 #include "chronos/generated/schema_limits.h"
 

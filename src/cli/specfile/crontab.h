@@ -8,7 +8,7 @@
  *
  * A line `# chronos: NAME` names the entry below it, and several entries with one name are one
  * schedule. Other entries get the name that releases before 0.3.0 gave them, which the import
- * replaces (cli/crontab/crontab_match.c). Thread: any. */
+ * replaces (crontab/crontab_match.c). Thread: any. */
 #pragma once
 
 #include "cli/specfile/schedule_yaml.h"

@@ -3,7 +3,7 @@
 #include "base/utf8.h"
 #include "cli/must.h"
 #include "cli/specfile/crontab.h"
-#include "lib/domain/job_payload.h"
+#include "lib/job/job_payload.h"
 
 #include <string.h>
 

@@ -5,7 +5,7 @@
 #include "base/bytes.h"
 #include "base/words.h"
 #include "cli/must.h"
-#include "lib/domain/passwords.h"
+#include "lib/secrets/passwords.h"
 
 #include <ctype.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 #include "base/words.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
-#include "lib/domain/job_path.h"
+#include "lib/job/job_path.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -4,7 +4,7 @@
 #include "cli/specfile/schedule_text.h"
 #include "cli/specfile/task_input.h"
 #include "lib/cron/cron.h"
-#include "lib/domain/job_payload.h"
+#include "lib/job/job_payload.h"
 
 #include <stdlib.h>
 #include <string.h>

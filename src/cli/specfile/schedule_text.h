@@ -12,7 +12,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
-#include "lib/domain/cron_entry.h"
+#include "lib/schedule/cron_entry.h"
 
 #include "chronos/v1/schedule.pb-c.h"
 

@@ -7,7 +7,7 @@
 #include "cli/must.h"
 #include "cli/specfile/schedule_day.h"
 #include "cli/specfile/task_input.h"
-#include "lib/domain/step_graph.h"
+#include "lib/schedule/step_graph.h"
 #include "lib/yaml/yaml_tree.h"
 
 #include "chronos/generated/schema_limits.h"

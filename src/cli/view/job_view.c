@@ -2,7 +2,7 @@
 
 #include "base/units.h"
 #include "cli/call/field_options.h"
-#include "lib/domain/http_job.h"
+#include "lib/job/http_job.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "cli/call/common.h"
-#include "lib/domain/labels.h"
+#include "lib/schema/labels.h"
 #include "core/fsm/jobs/job_state.h"
 
 #include "chronos/v1/job_service.pb-c.h"

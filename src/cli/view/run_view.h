@@ -7,7 +7,7 @@
  * A run must have at most STEP_GRAPH_MAX steps. All text from it is escaped. Thread: any. */
 #pragma once
 
-#include "lib/domain/step_graph.h"
+#include "lib/schedule/step_graph.h"
 
 #include <stdio.h>
 

@@ -6,7 +6,7 @@
 
 #include "base/words.h"
 #include "lib/cron/cron.h"
-#include "lib/domain/health.h"
+#include "lib/schedule/health.h"
 
 #include "chronos/generated/schema_limits.h"
 

@@ -3,7 +3,7 @@
 #include "cli/view/schedule_view.h"
 
 #include "base/words.h"
-#include "lib/domain/health.h"
+#include "lib/schedule/health.h"
 
 #include <inttypes.h>
 

@@ -4,7 +4,7 @@
 #pragma once
 
 #include "cli/call/common.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include "chronos/v1/schedule_service.pb-c.h"
 

@@ -8,7 +8,7 @@
 #include "platform/crypto/join_token.h"
 #include "net/outbound/sender.h"
 #include "net/outbound/sender_guard.h"
-#include "lib/domain/queue_list.h"
+#include "lib/job/queue_list.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>

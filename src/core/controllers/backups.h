@@ -6,7 +6,7 @@
 #pragma once
 
 #include "core/node/replica.h"
-#include "lib/domain/alarm.h"
+#include "lib/diagnosis/alarm.h"
 
 struct backup_known {
     uint64_t number; /* greater than that of every earlier backup; never 0 */

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "core/node/replica.h"
-#include "lib/domain/alarm.h"
+#include "lib/diagnosis/alarm.h"
 
 /* Returns this node's alarm, which the caller sets or clears. */
 struct alarm *certificates_alarm(struct replica *r);

@@ -5,7 +5,7 @@
  * the alarm is raised and names the oldest such job. Thread: the loop. */
 #include "base/words.h"
 #include "core/controllers/duties.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <inttypes.h>
 #include <stdio.h>

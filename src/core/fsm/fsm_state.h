@@ -19,7 +19,7 @@
 #include "base/map.h"
 #include "base/seqmap.h"
 #include "lib/cron/calendar.h"
-#include "lib/domain/batch_key.h"
+#include "lib/job/batch_key.h"
 
 #include "chronos/internal/v1/raft.pb-c.h"
 

@@ -6,7 +6,7 @@
 #pragma once
 
 #include "core/node/clock_agree.h"
-#include "lib/domain/alarm.h"
+#include "lib/diagnosis/alarm.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
 

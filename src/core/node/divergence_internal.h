@@ -6,7 +6,7 @@
 #include "core/node/digest_history.h"
 #include "core/node/local_record.h"
 #include "core/node/snapshot_internal.h"
-#include "lib/domain/alarm.h"
+#include "lib/diagnosis/alarm.h"
 
 /* What a peer last reported. */
 struct peer_divergence {

@@ -12,7 +12,7 @@
 #include "base/arena.h"
 #include "core/node/figures.h"
 #include "core/node/replica.h"
-#include "lib/domain/alarm.h"
+#include "lib/diagnosis/alarm.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
 #include "chronos/v1/cluster_service.pb-c.h"

@@ -7,7 +7,7 @@
 #include "core/node/local_record.h"
 #include "core/node/replica.h"
 #include "core/storage/snapshot_format.h"
-#include "lib/domain/alarm.h"
+#include "lib/diagnosis/alarm.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
 

@@ -1,7 +1,7 @@
 /* Compiled definitions. See timetable.h. */
 #include "lib/cron/timetable_internal.h"
 
-#include "lib/domain/delay.h"
+#include "lib/schedule/delay.h"
 
 #include <errno.h>
 #include <stdlib.h>

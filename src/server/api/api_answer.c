@@ -7,7 +7,7 @@
 #include "server/api/http/web.h"
 #include "server/api/message_check.h"
 #include "base/utf8.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -7,7 +7,7 @@
 
 #include "server/api/status.h"
 #include "base/bytes.h"
-#include "lib/domain/field_rules.h"
+#include "lib/schema/field_rules.h"
 #include "net/rpc/rpc_server.h"
 
 #include <protobuf-c/protobuf-c.h>

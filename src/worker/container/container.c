@@ -1,8 +1,8 @@
 #include "worker/container/container.h"
 
 #include "base/array.h"
-#include "lib/domain/container_rules.h"
-#include "lib/domain/job_path.h"
+#include "lib/job/container_rules.h"
+#include "lib/job/job_path.h"
 #include "worker/container/leftovers.h"
 #include "worker/container/podman_env.h"
 #include "worker/keeper/exchange.h"

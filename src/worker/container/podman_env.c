@@ -1,6 +1,6 @@
 #include "worker/container/podman_env.h"
 
-#include "lib/domain/job_path.h"
+#include "lib/job/job_path.h"
 
 #include <stdlib.h>
 #include <unistd.h>

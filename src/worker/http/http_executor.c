@@ -6,8 +6,8 @@
 #include "worker/http/http.h"
 
 #include "base/map.h"
-#include "lib/domain/http_job.h"
-#include "lib/domain/lease.h"
+#include "lib/job/http_job.h"
+#include "lib/job/lease.h"
 #include "platform/os/clock.h"
 #include "worker/http/frame.h"
 #include "worker/http/http_message.h"

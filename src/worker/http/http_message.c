@@ -4,7 +4,7 @@
 #include "lib/codec/json_valid.h"
 #include "lib/codec/json_write.h"
 #include "lib/cron/civil.h"
-#include "lib/domain/http_job.h"
+#include "lib/job/http_job.h"
 #include "net/outbound/sender_reply.h"
 #include "platform/crypto/sender_sign.h"
 #include "worker/executor.h"

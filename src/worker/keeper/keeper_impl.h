@@ -2,7 +2,7 @@
  * worker) supervise one attempt. life.c moves from one attempt to the next. */
 #pragma once
 
-#include "lib/domain/lease.h"
+#include "lib/job/lease.h"
 #include "worker/keeper/env_file.h"
 #include "worker/keeper/keeper.h"
 #include "worker/keeper/output.h"

@@ -3,7 +3,7 @@
 #include "worker/keeper/plan.h"
 #include "lib/codec/json_tree.h"
 #include "lib/cron/civil.h"
-#include "lib/domain/job_path.h"
+#include "lib/job/job_path.h"
 #include "worker/keeper/exchange.h"
 
 #include <errno.h>

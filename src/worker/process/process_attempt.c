@@ -1,7 +1,7 @@
 #include "worker/process/process_attempt.h"
 
 #include "base/units.h"
-#include "lib/domain/masked.h"
+#include "lib/secrets/masked.h"
 #include "platform/os/clock.h"
 #include "platform/process/spawn.h"
 

@@ -2,7 +2,7 @@
  * compared after every entry that has changed it. Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <string.h>
 

@@ -2,7 +2,7 @@
  * Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <inttypes.h>
 #include <string.h>

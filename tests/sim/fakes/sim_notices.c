@@ -6,7 +6,7 @@
 #include "sim/checkers/checker_model.h"
 #include "sim/models/schedule_model.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <stdlib.h>
 #include <string.h>

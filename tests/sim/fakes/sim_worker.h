@@ -7,8 +7,8 @@
  * does not report attempts that are gone. Single-threaded. */
 #pragma once
 
-#include "lib/domain/lease.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/lease.h"
+#include "lib/job/job_id.h"
 #include "sim/world.h"
 
 #include "chronos/v1/worker_service.pb-c.h"

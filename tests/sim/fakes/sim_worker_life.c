@@ -30,7 +30,7 @@ void sim_worker_draw(struct world *w) {
 
 /* ---- loss of contact ------------------------------------------------------------------------- */
 
-/* Returns the lease that applies to @a, with the attempt's own timeout (lib/domain/lease.h). */
+/* Returns the lease that applies to @a, with the attempt's own timeout (lib/job/lease.h). */
 static struct lease lease_of(const struct sim_worker *wk, const struct sim_attempt *a) {
     struct lease l = {.lease_ms = wk->lease.lease_ms,
                       .renewed = wk->lease.renewed,

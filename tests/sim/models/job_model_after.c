@@ -5,7 +5,7 @@
  * rest are left for the next DueJobs, and their upstream jobs count as unfinished until then. */
 #include "sim/models/job_model.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* Job model: batches and steps with for_each. See job_model_batches.h. */
 #include "sim/models/job_model.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <inttypes.h>
 #include <stdio.h>

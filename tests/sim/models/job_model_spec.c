@@ -1,7 +1,7 @@
 /* Reads the parts of a JobSpec that the model needs, with the defaults that job.proto documents. */
 #include "sim/models/job_model.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <ctype.h>
 #include <stdio.h>

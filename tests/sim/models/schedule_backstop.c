@@ -5,7 +5,7 @@
  * the limit, and must not have the warning before the upper bound has. */
 #include "sim/models/schedule_model.h"
 
-#include "lib/domain/health.h"
+#include "lib/schedule/health.h"
 
 #include <inttypes.h>
 

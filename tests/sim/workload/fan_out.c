@@ -5,7 +5,7 @@
  * is retried. The model judges every result. */
 #include "sim/checkers/checker_model.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #define ITEMS_MAX 8
 #define RECENT_BATCHES 6

@@ -1,7 +1,7 @@
 /* Actors that change the limits of queues, pause queues, and pause all work. */
 #include "sim/sim_internal.h"
 
-#include "lib/domain/field_rules.h"
+#include "lib/schema/field_rules.h"
 
 #include "chronos/v1/queue_service.pb-c.h"
 

@@ -4,7 +4,7 @@
 #include "core/controllers/ticks.h"
 #include "core/fsm/command.h"
 #include "core/scheduler/handover.h"
-#include "lib/domain/cron_entry.h"
+#include "lib/schedule/cron_entry.h"
 #include "server/api/validate/validate_params.h"
 #include "server/api/validate/validate_schedule.h"
 

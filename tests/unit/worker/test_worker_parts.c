@@ -1,7 +1,7 @@
 /* Goal: the worker's parts keep their promises one by one: the attempt's table, the session's
  * table, lease arithmetic, output and its limits, retention, reports, the journal under every torn
  * byte. */
-#include "lib/domain/lease.h"
+#include "lib/job/lease.h"
 #include "worker/keeper/output.h"
 #include "worker/keeper/phase.h"
 #include "worker/keeper/plan.h"

@@ -5,7 +5,7 @@
 #include "core/fsm/fsm.h"
 #include "lib/codec/json_quote.h"
 #include "lib/cron/civil.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include "chronos/v1/notify_service.pb-c.h"
 

@@ -7,7 +7,7 @@
 #include "core/fsm/fsm.h"
 #include "lib/codec/json_quote.h"
 #include "lib/cron/civil.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include "chronos/v1/job.pb-c.h"
 #include "chronos/v1/schedule.pb-c.h"

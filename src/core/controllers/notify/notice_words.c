@@ -2,9 +2,9 @@
 
 #include "base/hex.h"
 #include "core/fsm/fsm.h"
-#include "lib/domain/health.h"
-#include "lib/domain/job_id.h"
-#include "lib/domain/masked.h"
+#include "lib/schedule/health.h"
+#include "lib/job/job_id.h"
+#include "lib/secrets/masked.h"
 
 #include "chronos/v1/job.pb-c.h"
 

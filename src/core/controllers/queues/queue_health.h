@@ -3,7 +3,7 @@
 #pragma once
 
 #include "core/controllers/queues/history.h"
-#include "lib/domain/alarm.h"
+#include "lib/diagnosis/alarm.h"
 
 /* Adds the outcome of a job to the health of its task. */
 void queue_health_count(struct task_health *x, bool failed, int64_t now_ms);

@@ -1,7 +1,7 @@
 #include "core/controllers/secrets/sealing.h"
 
 #include "base/url.h"
-#include "lib/domain/secret_uses.h"
+#include "lib/secrets/secret_uses.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -2,8 +2,8 @@
 
 #include "core/controllers/workers/upstream_failures.h"
 #include "lib/codec/json_write.h"
-#include "lib/domain/http_job.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/http_job.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -5,7 +5,7 @@
 #include "core/controllers/workers/progress.h"
 #include "core/controllers/workers/reports.h"
 #include "core/fsm/command.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <string.h>

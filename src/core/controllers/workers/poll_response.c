@@ -3,7 +3,7 @@
 
 #include "core/controllers/workers/inputs.h"
 #include "core/fsm/record.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include "chronos/generated/schema_limits.h"
 

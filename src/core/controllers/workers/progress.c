@@ -5,7 +5,7 @@
 #include "core/controllers/duties.h"
 #include "base/utf8.h"
 #include "core/fsm/command.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 #include "core/fsm/command.h"
 #include "core/fsm/fsm.h"
 #include "lib/codec/json_valid.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <string.h>

@@ -7,8 +7,8 @@
 #include "core/controllers/workers/inputs.h"
 #include "core/controllers/workers/webhook_id.h"
 #include "core/controllers/secrets/sealing.h"
-#include "lib/domain/field_rules.h"
-#include "lib/domain/job_id.h"
+#include "lib/schema/field_rules.h"
+#include "lib/job/job_id.h"
 #include "core/fsm/record.h"
 #include "base/array.h"
 

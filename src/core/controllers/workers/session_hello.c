@@ -8,7 +8,7 @@
 #include "core/controllers/workers/leases.h"
 #include "core/controllers/workers/worker_work.h"
 #include "core/fsm/command.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <string.h>

@@ -2,7 +2,7 @@
 
 #include "base/utf8.h"
 #include "lib/codec/json_write.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include "chronos/v1/worker_service.pb-c.h"
 

@@ -3,7 +3,7 @@
 
 #include "core/fsm/record.h"
 #include "core/node/replica.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 /* Writes the webhook-id of the job @seq, whose record @rec has unique_id set. */
 void webhook_id_format(struct replica *r, uint64_t seq, const struct record_job *rec,

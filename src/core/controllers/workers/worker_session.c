@@ -9,7 +9,7 @@
 #include "core/controllers/workers/polls.h"
 #include "core/controllers/workers/progress.h"
 #include "core/fsm/command.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -6,7 +6,7 @@
  * failover. Thread: the loop. */
 #include "core/fsm/access/access_internal.h"
 #include "core/fsm/store.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "core/fsm/index/find.h"
-#include "lib/domain/error_line.h"
+#include "lib/diagnosis/error_line.h"
 
 #define FAILURES_PIECE_JOBS 512 /* consecutive job numbers that share a key */
 

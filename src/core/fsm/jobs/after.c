@@ -20,7 +20,7 @@
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/replace_internal.h"
 #include "core/fsm/store.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "base/array.h"
 #include "base/heap.h"
 

@@ -7,7 +7,7 @@
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/keys_internal.h"
-#include "lib/domain/trace_context.h"
+#include "lib/job/trace_context.h"
 
 #define REQUEST_HASH_BYTES_MAX 64
 

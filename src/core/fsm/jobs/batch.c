@@ -11,7 +11,7 @@
 #include "core/fsm/jobs/batch_internal.h"
 
 #include "core/fsm/store.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <inttypes.h>

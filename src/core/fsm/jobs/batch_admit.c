@@ -3,7 +3,7 @@
 
 #include "core/fsm/jobs/replace_internal.h"
 #include "core/fsm/store.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include "chronos/v1/access_service.pb-c.h"
 

@@ -5,7 +5,7 @@
 
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/store.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #define SEQ_BYTES sizeof(uint64_t)
 

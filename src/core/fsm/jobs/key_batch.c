@@ -1,4 +1,4 @@
-/* Stores the idempotency keys of a batch in one record (lib/domain/batch_key.h, ADR-0076).
+/* Stores the idempotency keys of a batch in one record (lib/job/batch_key.h, ADR-0076).
  *
  * Each job keeps the meaning of its own key, so a batch can be repeated whole, in parts or job by
  * job, and a job that was rejected is tried again. The record is written for the first job. The

@@ -13,7 +13,7 @@
 
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/store.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <stdio.h>
 

@@ -4,7 +4,7 @@
 #include "core/fsm/notify/notices_internal.h"
 
 #include "core/fsm/store.h"
-#include "lib/domain/http_job.h"
+#include "lib/job/http_job.h"
 
 #include "chronos/generated/schema_limits.h"
 

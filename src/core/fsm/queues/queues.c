@@ -5,7 +5,7 @@
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/queues/queues_internal.h"
 
-#include "lib/domain/http_job.h"
+#include "lib/job/http_job.h"
 
 #include <errno.h>
 #include <stdlib.h>

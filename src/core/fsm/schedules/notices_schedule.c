@@ -12,7 +12,7 @@
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/notify/notify_shared.h"
 #include "core/fsm/store.h"
-#include "lib/domain/step_graph.h"
+#include "lib/schedule/step_graph.h"
 
 #include <errno.h>
 

@@ -17,7 +17,7 @@
 
 #include "core/fsm/store.h"
 
-#include "lib/domain/delay.h"
+#include "lib/schedule/delay.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -13,7 +13,7 @@
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/schedules/schedule_follow_internal.h"
-#include "lib/domain/health.h"
+#include "lib/schedule/health.h"
 
 #define REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 #define OVERLAP(x) CHRONOS__V1__OVERLAP_POLICY__OVERLAP_POLICY_##x

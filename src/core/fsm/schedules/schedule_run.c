@@ -8,7 +8,7 @@
 
 #include "core/fsm/jobs/jobs_shared.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -8,7 +8,7 @@
 
 #include "base/patterns.h"
 #include "core/fsm/schedules/schedules_shared.h"
-#include "lib/domain/secret_uses.h"
+#include "lib/secrets/secret_uses.h"
 
 #include "chronos/generated/schema_limits.h"
 

@@ -5,7 +5,7 @@
 #include "base/crc32c.h"
 #include "base/patterns.h"
 #include "core/fsm/store.h"
-#include "lib/domain/secret_uses.h"
+#include "lib/secrets/secret_uses.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -7,7 +7,7 @@
 #include "base/patterns.h"
 #include "base/words.h"
 #include "core/fsm/workers/workers_shared.h"
-#include "lib/domain/secret_uses.h"
+#include "lib/secrets/secret_uses.h"
 
 #include "chronos/generated/schema_limits.h"
 

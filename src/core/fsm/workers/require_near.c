@@ -1,7 +1,7 @@
 /* Explains briefly why no worker has the labels that a job requires. The message considers the
  * workers that fail exactly one term of the selector, and names the term that most of them fail. */
 #include "core/fsm/fsm_state.h"
-#include "lib/domain/require.h"
+#include "lib/job/require.h"
 
 #include <stdio.h>
 

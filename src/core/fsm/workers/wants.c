@@ -11,7 +11,7 @@
  * matching worker joins. The same applies to its needs (needs.c). Thread: the loop. */
 #include "base/words.h"
 #include "core/fsm/workers/workers_shared.h"
-#include "lib/domain/require.h"
+#include "lib/job/require.h"
 
 #include <errno.h>
 #include <stdio.h>

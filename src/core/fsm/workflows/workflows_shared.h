@@ -2,7 +2,7 @@
 #pragma once
 
 #include "core/fsm/fsm_state.h"
-#include "lib/domain/step_graph.h"
+#include "lib/schedule/step_graph.h"
 
 struct admission;
 

@@ -98,7 +98,7 @@ bool access_sees_name(struct api *a, const struct fsm_token *t, const char *sche
  * masked copy is allocated in @arena. Returns 0, ERR_CORRUPT or -ENOMEM. */
 int access_hide_values(const struct fsm_token *t, struct slice *spec,
                        struct arena *arena) _must_check_;
-/* Returns true if @t may see the values that lib/domain/masked.h hides. */
+/* Returns true if @t may see the values that lib/secrets/masked.h hides. */
 bool access_sees_values(const struct fsm_token *t);
 bool access_has_right(const struct fsm_token *t, Chronos__V1__ExtraRight right);
 /* Returns true if @t is a viewer with the right to run schedules. */

@@ -19,8 +19,8 @@
 #include "server/api/workflows/run_view.h"
 #include "server/api/validate/validate_schedule.h"
 #include "base/patterns.h"
-#include "lib/domain/masked.h"
-#include "lib/domain/secret_uses.h"
+#include "lib/secrets/masked.h"
+#include "lib/secrets/secret_uses.h"
 
 #include "chronos/v1/schedule_service.pb-c.h"
 

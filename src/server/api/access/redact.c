@@ -4,9 +4,9 @@
 #include "core/fsm/record.h"
 #include "core/fsm/schedules/schedules.h"
 #include "lib/codec/wire.h"
-#include "lib/domain/alarm.h"
-#include "lib/domain/job_id.h"
-#include "lib/domain/masked.h"
+#include "lib/diagnosis/alarm.h"
+#include "lib/job/job_id.h"
+#include "lib/secrets/masked.h"
 #include "server/api/access/access.h"
 #include "server/api/api_impl.h"
 

@@ -10,7 +10,7 @@
 #include "server/api/api_call.h"
 #include "server/api/http/routes.h"
 #include "base/buf.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "net/rpc/http.h"
 
 struct page;

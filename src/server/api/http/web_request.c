@@ -6,8 +6,8 @@
 #include "server/api/message_check.h"
 #include "base/units.h"
 #include "lib/codec/json_read.h"
-#include "lib/domain/batch_key.h"
-#include "lib/domain/trace_context.h"
+#include "lib/job/batch_key.h"
+#include "lib/job/trace_context.h"
 #include "net/rpc/rpc_wire.h"
 
 #include "chronos/v1/job_service.pb-c.h"

@@ -4,9 +4,9 @@
  * Thread: the loop's. */
 #include "server/api/api_impl.h"
 
-#include "lib/domain/labels.h"
+#include "lib/schema/labels.h"
 #include "server/api/jobs/convert.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 static void answer(struct api_call *call, uint64_t index, bool was_terminal) {
     struct api *a = call->api;

@@ -6,7 +6,7 @@
  * cancelled before their cancellation could release it. Likewise, members come before their batch,
  * which is skipped if it would cancel a member that the filter excludes. Thread: the loop's. */
 #include "base/array.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "server/api/jobs/job_listing.h"
 
 #include <stdlib.h>

@@ -5,7 +5,7 @@
 #pragma once
 
 #include "core/fsm/fsm.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "core/fsm/record.h"
 #include "net/rpc/rpc_server.h"
 #include "core/fsm/jobs/job_state.h"

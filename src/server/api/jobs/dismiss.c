@@ -3,7 +3,7 @@
  * As in CancelJobs, a sliced scan finds the page, and one command changes it (ADR-0051). The scan
  * runs from the newest job to the oldest, so jobs that are created later are not dismissed.
  * Thread: the loop. */
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/jobs/job_listing.h"

@@ -3,8 +3,8 @@
 
 #include "base/units.h"
 #include "lib/cron/civil.h"
-#include "lib/domain/job_id.h"
-#include "lib/domain/masked.h"
+#include "lib/job/job_id.h"
+#include "lib/secrets/masked.h"
 #include "server/api/access/redact.h"
 #include "server/api/message_check.h"
 

@@ -17,7 +17,7 @@
  * Thread: the event loop. */
 #pragma once
 
-#include "lib/domain/diagnosis.h"
+#include "lib/diagnosis/diagnosis.h"
 #include "server/api/api_impl.h"
 
 #include "chronos/v1/schedule_service.pb-c.h"

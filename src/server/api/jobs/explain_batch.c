@@ -1,7 +1,7 @@
 /* Explains batches, steps with for_each, and their members. See explain.h. */
 #include "server/api/jobs/explain.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "server/api/access/access.h"
 
 #include <inttypes.h>

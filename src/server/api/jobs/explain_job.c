@@ -3,8 +3,8 @@
 
 #include "base/words.h"
 #include "core/controllers/workers/leases.h"
-#include "lib/domain/job_path.h"
-#include "lib/domain/labels.h"
+#include "lib/job/job_path.h"
+#include "lib/schema/labels.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/validate/validate_job.h"
 

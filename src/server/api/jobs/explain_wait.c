@@ -5,7 +5,7 @@
 #include "server/api/jobs/placement_warning.h"
 
 #include "core/controllers/workers/leases.h"
-#include "lib/domain/masked.h"
+#include "lib/secrets/masked.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -6,7 +6,7 @@
  * is being built, it reads every candidate's record. At the end, it reads the example of each
  * group. All text in the response comes from a record that the caller may see. Thread: the loop. */
 #include "core/fsm/index/failures.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/job_listing.h"
 #include "server/api/message_check.h"

@@ -4,8 +4,8 @@
 #include "base/err.h"
 #include "base/hex.h"
 #include "core/fsm/index/failures.h"
-#include "lib/domain/input_search.h"
-#include "lib/domain/passwords.h"
+#include "lib/job/input_search.h"
+#include "lib/secrets/passwords.h"
 #include "lib/codec/wire.h"
 
 #include "chronos/generated/field_numbers.h"

@@ -3,7 +3,7 @@
 #include "base/url.h"
 #include "base/words.h"
 #include "lib/args/args.h"
-#include "lib/domain/require.h"
+#include "lib/job/require.h"
 #include "net/outbound/sender_guard.h"
 #include "server/api/access/access.h"
 

@@ -1,7 +1,7 @@
 /* QueueService: the settings and job counts of queues. Thread: the event loop. */
 #include "server/api/api_impl.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/queue_activity.h"
 #include "server/api/notify/notify_rule.h"

@@ -5,7 +5,7 @@
  * the client may safely repeat the request. Thread: the event loop. */
 #include "server/api/api_impl.h"
 
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/convert.h"
 

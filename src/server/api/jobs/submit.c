@@ -15,8 +15,8 @@
 #include "server/api/jobs/submit_encode.h"
 #include "server/api/secrets/secret_check.h"
 #include "server/api/validate/validate_job.h"
-#include "lib/domain/batch_key.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/batch_key.h"
+#include "lib/job/job_id.h"
 #include "lib/codec/wire.h"
 
 #include "chronos/generated/field_numbers.h"

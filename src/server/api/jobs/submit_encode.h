@@ -8,7 +8,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
-#include "lib/domain/trace_context.h"
+#include "lib/job/trace_context.h"
 
 #include "chronos/v1/job.pb-c.h"
 

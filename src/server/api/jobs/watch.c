@@ -11,7 +11,7 @@
 #include "server/api/access/access.h"
 #include "server/api/jobs/convert.h"
 #include "base/chain.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "lib/codec/wire.h"
 #include "base/array.h"
 

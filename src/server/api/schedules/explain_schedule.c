@@ -4,7 +4,7 @@
 
 #include "base/words.h"
 #include "core/fsm/record.h"
-#include "lib/domain/health.h"
+#include "lib/schedule/health.h"
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
 #include "server/api/message_check.h"

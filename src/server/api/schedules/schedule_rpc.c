@@ -14,7 +14,7 @@
 #include "server/api/notify/notify_rule.h"
 #include "server/api/secrets/secret_check.h"
 #include "core/scheduler/handover.h"
-#include "lib/domain/masked.h"
+#include "lib/secrets/masked.h"
 
 #include <errno.h>
 #include <inttypes.h>

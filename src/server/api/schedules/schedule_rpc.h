@@ -17,8 +17,8 @@
  * Thread: the loop's. */
 #pragma once
 
-#include "lib/domain/cron_entry.h"
-#include "lib/domain/schedule_owner.h"
+#include "lib/schedule/cron_entry.h"
+#include "lib/schedule/schedule_owner.h"
 #include "server/api/api_impl.h"
 #include "server/api/validate/validate_schedule.h"
 #include "core/controllers/ticks.h"

@@ -3,7 +3,7 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "lib/cron/civil.h"
-#include "lib/domain/health.h"
+#include "lib/schedule/health.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/explain.h"
 #include "server/api/jobs/placement_warning.h"

@@ -5,7 +5,7 @@
 
 #include "server/api/access/access.h"
 #include "server/api/schedules/schedule_page.h"
-#include "lib/domain/job_payload.h"
+#include "lib/job/job_payload.h"
 
 #include <stdlib.h>
 #include <string.h>

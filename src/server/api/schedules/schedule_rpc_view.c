@@ -3,7 +3,7 @@
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
 #include "lib/cron/civil.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <stdio.h>

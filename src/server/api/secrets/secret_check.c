@@ -2,8 +2,8 @@
 
 #include "base/utf8.h"
 #include "core/controllers/secrets/sealing.h"
-#include "lib/domain/http_job.h"
-#include "lib/domain/secret_uses.h"
+#include "lib/job/http_job.h"
+#include "lib/secrets/secret_uses.h"
 #include "platform/crypto/sender_sign.h"
 #include "server/api/access/access.h"
 #include "server/api/api_impl.h"

@@ -1,10 +1,10 @@
 #include "server/api/validate/validate_job.h"
 
 #include "base/words.h"
-#include "lib/domain/container_rules.h"
-#include "lib/domain/http_job.h"
-#include "lib/domain/job_id.h"
-#include "lib/domain/require.h"
+#include "lib/job/container_rules.h"
+#include "lib/job/http_job.h"
+#include "lib/job/job_id.h"
+#include "lib/job/require.h"
 
 #include <errno.h>
 #include <string.h>

@@ -9,7 +9,7 @@
  * encoding and hash, and nothing unchecked reaches a worker. Pure. Thread: any. */
 #pragma once
 
-#include "lib/domain/field_rules.h"
+#include "lib/schema/field_rules.h"
 
 enum { VALIDATE_BAD = FIELD_RULES_BAD };
 

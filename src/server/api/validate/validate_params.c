@@ -6,7 +6,7 @@
 #include "base/words.h"
 #include "core/fsm/fsm_limits.h"
 #include "lib/cron/civil.h"
-#include "lib/domain/cron_entry.h"
+#include "lib/schedule/cron_entry.h"
 
 #include "chronos/generated/schema_limits.h"
 

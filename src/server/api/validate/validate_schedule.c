@@ -2,9 +2,9 @@
 
 #include "server/api/validate/validate_params.h"
 #include "core/fsm/fsm.h"
-#include "lib/domain/cron_entry.h"
-#include "lib/domain/masked.h"
-#include "lib/domain/step_graph.h"
+#include "lib/schedule/cron_entry.h"
+#include "lib/secrets/masked.h"
+#include "lib/schedule/step_graph.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -3,7 +3,7 @@
  * These functions only add to an explanation. If a record cannot be read, they omit that part. */
 #include "server/api/jobs/explain.h"
 
-#include "lib/domain/step_graph.h"
+#include "lib/schedule/step_graph.h"
 #include "server/api/access/access.h"
 #include "server/api/workflows/run_view.h"
 #include "server/api/schedules/schedule_rpc.h"

@@ -4,9 +4,9 @@
  * scope. Thread: the event loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
-#include "lib/domain/step_graph.h"
+#include "lib/schedule/step_graph.h"
 #include "server/api/access/access.h"
-#include "lib/domain/labels.h"
+#include "lib/schema/labels.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/validate/validate_params.h"
 #include "server/api/workflows/run_view.h"

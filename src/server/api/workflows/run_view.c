@@ -1,7 +1,7 @@
 #include "server/api/workflows/run_view.h"
 
-#include "lib/domain/masked.h"
-#include "lib/domain/step_graph.h"
+#include "lib/secrets/masked.h"
+#include "lib/schedule/step_graph.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/jobs/explain.h"

@@ -3,7 +3,7 @@
 #include "core/fsm/secrets/secrets.h"
 
 #include "core/fsm/fsm_state.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "sim/checkers/reopen.h"
 
 #include "chronos/internal/v1/raft.pb-c.h"

@@ -15,7 +15,7 @@
 #include "core/fsm/index/failures.h"
 #include "core/fsm/index/find.h"
 #include "core/fsm/jobs/idem.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "core/fsm/calendars/calendars.h"
 #include "core/fsm/cluster/numbers.h"
 #include "core/fsm/overlay.h"

@@ -8,7 +8,7 @@
 #include "unit/lib/cron/fake_zones.h"
 #include "unit/core/node/held_jobs.h"
 #include "core/node/replica.h"
-#include "lib/domain/alarm.h"
+#include "lib/diagnosis/alarm.h"
 #include "sim/fakes/sim_disk.h"
 
 #define NODE_WORLD_MAX 10

@@ -3,7 +3,7 @@
 #include "base/base64.h"
 #include "lib/codec/json_read.h"
 #include "lib/codec/json_write.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "unit/lib/json_message.h"
 
 #include "chronos/v1/worker_service.pb-c.h"

@@ -6,7 +6,7 @@
 #include "unit/server/api/api_world.h"
 
 #include "core/node/replica_internal.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "server/api/api_impl.h"
 
 /* ---- tests ---- */

@@ -16,7 +16,7 @@
 #include "server/api/jobs/submit_encode.h"
 #include "server/api/validate/validate_job.h"
 #include "server/api/validate/validate_schedule.h"
-#include "lib/domain/require.h"
+#include "lib/job/require.h"
 #include "unit/lib/cron/fake_zones.h"
 #include "core/fsm/fsm.h"
 #include "core/fsm/command.h"

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "lib/domain/field_rules.h"
+#include "lib/schema/field_rules.h"
 #include "server/api/jobs/job_filter.h"
 #include "server/api/page_token.h"
 #include "server/api/status.h"

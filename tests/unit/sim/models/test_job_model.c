@@ -6,7 +6,7 @@
 #include "unit/core/fsm/fsm_fixture.h"
 
 #include "base/rand.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "sim/models/job_model.h"
 #include "unit/seed.h"
 

@@ -14,7 +14,7 @@
 #include "core/node/replica_internal.h"
 
 #include "unit/core/fsm/log_commands.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 #define MSG(kind) CHRONOS__V1__NODE_MESSAGE__BODY_##kind
 #define LEASE_MS 15000

@@ -1,6 +1,6 @@
 /* One submit that makes a job for each worker.
  * Method: that of test_fsm.c. */
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "unit/core/fsm/fsm_fixture.h"
 
 #include <setjmp.h>

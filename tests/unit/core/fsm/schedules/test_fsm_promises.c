@@ -1,7 +1,7 @@
 /* What a schedule promises of its runs: judged once each, at the right moment.
  * Method: runs that begin and end at chosen instants, a DueJobs whenever the state machine asks for
  * one, the state opened anew after each step; then the history says what was kept. */
-#include "lib/domain/delay.h"
+#include "lib/schedule/delay.h"
 #include "unit/core/fsm/schedule_steps.h"
 
 #include <setjmp.h>

@@ -1,7 +1,7 @@
 /* A schedule whose due runs do not succeed is failing, and is reported exactly once.
  * Method: commands are applied one by one, and timers fire as the leader would fire them. The state
  * machine is reopened from its store before time passes. */
-#include "lib/domain/health.h"
+#include "lib/schedule/health.h"
 #include "unit/core/fsm/schedule_steps.h"
 
 #include <setjmp.h>

@@ -2,7 +2,7 @@
  * Method: commands are applied one by one, and the state machine is reopened from its store after
  * each step has finished. */
 #include "core/fsm/record.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "unit/core/fsm/schedule_steps.h"
 
 #include <setjmp.h>

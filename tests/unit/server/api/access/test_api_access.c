@@ -9,7 +9,7 @@
 
 #include "server/api/api_methods.h"
 #include "server/api/access/guesses.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 #include "core/fsm/access/tokens.h"
 
 #include "chronos/v1/access_service.pb-c.h"

@@ -12,7 +12,7 @@
 
 #include "core/controllers/workers/progress.h"
 #include "chronos/v1/job_service.pb-c.h"
-#include "lib/domain/job_id.h"
+#include "lib/job/job_id.h"
 
 static char *mutable(const char *s) {
     return (char *) (uintptr_t) s; /* protobuf-c has no const strings */

@@ -1,0 +1,74 @@
+/* Makes the schedules of a host follow its crontabs (ADR-0088).
+ *
+ * A pass reads the files, compares them with the cluster, and applies the differences. The worker's
+ * child process (mirror_loop.c) and `chronos cron` use the same passes, with the worker's
+ * credential. Functions with @reterr print nothing, and return 0 or 1. Thread: the caller's. */
+#pragma once
+
+#include "crontab/crontab_import.h"
+#include "common/client/worker_dir.h"
+
+#include "chronos/v1/cron_service.pb-c.h"
+
+#define MIRROR_DATA_DIR_OPTION(offset)                                                             \
+    STRING_OPTION("data-dir", 0, "DIR", offset,                                                    \
+                  "data directory of this host's worker (default: the service's)")
+
+enum mirror_action { MIRROR_KEEP, MIRROR_CREATE, MIRROR_UPDATE, MIRROR_ADOPT };
+
+struct mirror {
+    struct import m; /* its client is NULL, so that matching makes no calls */
+    struct import_options o;
+    const char *dir; /* the worker's data directory */
+    struct worker_facts worker;
+    Chronos__V1__CronHost host;
+    struct client *client;    /* owned */
+    int lock_fd;              /* owned; -1 unless the pass holds the lock */
+    struct buf problems;      /* one on each line, with the file and the line number */
+    struct errtext rejection; /* the first entry that the cluster has rejected, or "" */
+    bool users_missing;       /* worker.users lacks the user of an entry */
+    bool runs_new_boots;      /* run the @reboot entries whose schedules were missing at the boot */
+    void (*on_change)(const char *what, const char *name); /* may be NULL */
+};
+
+/* ---- mirror_read.c -------------------- */
+
+/* Sets *io_dir to the data directory of the packaged worker, unless it is set. Returns 0, or the
+ * exit code after printing the error. */
+int mirror_find_directory(const char **io_dir, struct arena *arena) _must_check_;
+/* Starts a pass. Call mirror_done() even if this fails. */
+int mirror_init(struct mirror *x, const char *dir, struct errtext *reterr) _must_check_;
+void mirror_done(struct mirror *x);
+/* Waits until no other pass holds the lock, and holds it until mirror_done(). */
+int mirror_lock(struct mirror *x, struct errtext *reterr) _must_check_;
+/* Reads the host's crontabs into x->m.entries. Invalid lines are added to x->problems. */
+int mirror_read(struct mirror *x, struct errtext *reterr) _must_check_;
+/* Lets the worker run exactly these entries from now on. Earlier entries may still run for the
+ * ticks that have passed, unless @at_once is true. Sets *ret_changed, if that is not NULL. */
+int mirror_allow(struct mirror *x, bool at_once, bool *ret_changed,
+                 struct errtext *reterr) _must_check_;
+/* Makes the worker in @dir report disagreements between migrated crontabs and their schedules, if
+ * its id is @worker. Returns 0, or the exit code after printing the error. */
+int mirror_watch(const char *dir, const char *worker) _must_check_;
+
+/* ---- mirror_sync.c -------------------- */
+
+/* Connects, reads the host's schedules, and pairs them with the entries. */
+int mirror_fetch(struct mirror *x, struct errtext *reterr) _must_check_;
+enum mirror_action mirror_action_of(const struct import_entry *e);
+/* Returns the mirrored schedules that still run although they have no entry. */
+struct schedule_list mirror_removed(struct mirror *x);
+/* Checks that the host's entries could run, and stores the cluster's time in *ret_ms. */
+int mirror_check(struct mirror *x, int64_t *ret_ms, struct errtext *reterr) _must_check_;
+/* Applies the differences. An entry that the cluster rejects is added to x->problems. Migrated
+ * lines are skipped unless @with_migrated is true. */
+int mirror_apply(struct mirror *x, bool with_migrated, struct errtext *reterr) _must_check_;
+/* Adds the migrated entries that disagree with their schedules to x->problems. If @is_switch is
+ * true, these are the entries that mirroring would double or revert. */
+void mirror_find_disagreements(struct mirror *x, bool is_switch);
+
+/* ---- mirror_loop.c -------------------- */
+
+/* Runs the worker's child process until the worker exits or the mode is off. Returns the exit code.
+ */
+int mirror_main(const char *dir);

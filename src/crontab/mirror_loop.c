@@ -1,0 +1,224 @@
+/* The worker's child process, which makes a pass whenever a crontab changes.
+ *
+ * It polls the files' metadata. Unlike inotify, that also sees the targets of symbolic links, and
+ * cannot run out of watches. */
+#include "crontab/mirror.h"
+
+#include "base/utf8.h"
+#include "crontab/cron_daemon.h"
+#include "cli/must.h"
+
+#include <poll.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+#include <xxhash.h>
+
+#define MINUTE_MS 60000
+#define LOOK_MS 1000
+#define LAST_LOOKS_MS 100 /* at the end of a minute, when a late edit must still count */
+#define READ_MS 20000     /* users from a directory service appear without a change of a file */
+#define COMPARE_MS 600000 /* a mirrored schedule rarely changes except through this process */
+#define WATCH_MS 60000
+#define RETRY_MS 2000
+#define OUT_OF_DATE_MS 30000 /* a shorter failure, as in a change of leader, raises no alarm */
+
+struct loop {
+    const char *dir;
+    uint64_t files;     /* the hash of the metadata at the last pass */
+    uint64_t names;     /* the hash of the names in comments at the last pass */
+    int64_t read_ms;    /* the time of the next pass; like the next two, on the monotonic clock */
+    int64_t compare_ms; /* the time from which a pass also contacts the cluster */
+    int64_t failing_since_ms; /* 0 unless the last comparison has failed */
+    bool has_read, booted;
+    char rejected[CRON_MIRROR_PACKET_BYTES]; /* the problem of the last comparison */
+};
+
+static int64_t steady_ms(void) {
+    struct timespec t;
+
+    (void) clock_gettime(CLOCK_MONOTONIC, &t);
+    return t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+static void tell(char type, const char *text) {
+    char packet[CRON_MIRROR_PACKET_BYTES] = {type};
+    const size_t len = MIN(strlen(text), sizeof(packet) - 1);
+    size_t at = 0;
+
+    /* A message that quotes a crontab can contain any bytes. */
+    for (size_t n; at < len; at += MAX(n, (size_t) 1)) {
+        n = (unsigned char) text[at] < ' '
+                ? 0
+                : utf8_decode((const uint8_t *) text + at, len - at, NULL);
+        memcpy(packet + 1 + at, n > 0 ? text + at : "?", MAX(n, (size_t) 1));
+    }
+    (void) send(STDIN_FILENO, packet, 1 + len, MSG_NOSIGNAL);
+}
+
+static void log_change(const char *what, const char *name) {
+    char text[256];
+
+    (void) snprintf(text, sizeof(text), "%s %s", what, name);
+    tell(CRON_MIRROR_LOG, text);
+}
+
+static uint64_t hash_file(const char *path, uint64_t seed) {
+    struct stat st = {0}, link = {0};
+
+    (void) stat(path, &st);
+    (void) lstat(path, &link);
+    return XXH3_64bits_withSeed((int64_t[]){(int64_t) st.st_ino, st.st_size, st.st_ctim.tv_sec,
+                                            st.st_ctim.tv_nsec, (int64_t) link.st_ino},
+                                5 * sizeof(int64_t), seed);
+}
+
+/* Returns a hash that changes when a pass could have another result. */
+static uint64_t hash_files(const char *dir) {
+    _cleanup_(arena_done) struct arena arena = {0};
+    struct crontab_files files;
+    char path[PATH_MAX];
+    uint64_t h = hash_file(worker_dir_cron_path(dir, "mode", path), (uint64_t) cron_daemon_pid());
+
+    h = hash_file("/etc/passwd", hash_file("/etc/localtime", h));
+    arena_init(&arena, SCHEDULE_ARENA_BYTES);
+    if (crontab_files_of_host(&arena, &files) != 0)
+        return h;
+    for (size_t i = 0; i < files.count; i++)
+        h = hash_file(files.items[i].path, h);
+    return h;
+}
+
+static uint64_t hash_names(const struct import *m) {
+    uint64_t h = 0;
+
+    for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++)
+        h = XXH3_64bits_withSeed(e->spec->name, strlen(e->spec->name), h);
+    return h;
+}
+
+/* Writes the first of the lines in @problems from @from on, and the number of the others. */
+static void summarize(const struct buf *problems, size_t from, char out[CRON_MIRROR_PACKET_BYTES]) {
+    size_t count = 0, first = 0;
+
+    for (size_t i = from; i < problems->len; i++)
+        if (problems->data[i] == '\n' && count++ == 0)
+            first = MIN(i - from, (size_t) 340);
+    out[0] = '\0';
+    if (count > 0)
+        (void) snprintf(out, CRON_MIRROR_PACKET_BYTES, count > 1 ? "%.*s (and %zu more)" : "%.*s",
+                        (int) first, (const char *) problems->data + from, count - 1);
+}
+
+static void note_failure(struct loop *l, const char *why) {
+    l->failing_since_ms = l->failing_since_ms ? l->failing_since_ms : steady_ms();
+    l->read_ms = l->compare_ms = steady_ms() + RETRY_MS;
+    if (steady_ms() - l->failing_since_ms >= OUT_OF_DATE_MS)
+        (void) snprintf(l->rejected, sizeof(l->rejected), "the schedules are out of date: %.300s",
+                        why);
+}
+
+static void compare(struct loop *l, struct mirror *x, enum cron_mode mode) {
+    const size_t before = x->problems.len;
+    struct errtext why = {""};
+
+    x->runs_new_boots = l->booted;
+    x->on_change = log_change;
+    if (mirror_fetch(x, &why) != 0 || mirror_apply(x, /* with_migrated= */ true, &why) != 0) {
+        note_failure(l, why.s);
+        return;
+    }
+    summarize(&x->problems, before, l->rejected);
+    x->problems.len = before;
+    if (l->booted)
+        cron_daemon_mark_booted();
+    l->booted = false;
+    l->failing_since_ms = 0;
+    l->compare_ms = steady_ms() + (l->rejected[0] || x->m.hides_pauses ? READ_MS : COMPARE_MS);
+    if (mode == CRON_MODE_RETIRE && !l->rejected[0])
+        (void) !worker_dir_set_cron_mode(l->dir, CRON_MODE_OFF); /* or the next pass tries again */
+}
+
+static void watch(struct loop *l, struct mirror *x) {
+    struct errtext why;
+
+    l->read_ms = steady_ms() + WATCH_MS;
+    /* An unreachable cluster has other alarms. */
+    if (mirror_read(x, &why) == 0 && mirror_fetch(x, &why) == 0) {
+        x->problems.len = 0; /* invalid lines concern only cron */
+        mirror_find_disagreements(x, /* is_switch= */ false);
+        summarize(&x->problems, 0, l->rejected);
+    }
+    tell(CRON_MIRROR_PROBLEM, l->rejected);
+}
+
+/* Returns false if the mode is off. */
+static bool pass(struct loop *l) {
+    _cleanup_(mirror_done) struct mirror x = {0};
+    const uint64_t names_before = l->names;
+    char problem[CRON_MIRROR_PACKET_BYTES] = "";
+    struct errtext why = {""};
+    bool changed = false;
+    int r = mirror_init(&x, l->dir, &why) || mirror_lock(&x, &why);
+    const enum cron_mode mode = worker_dir_cron_mode(l->dir);
+
+    l->read_ms = steady_ms() + READ_MS;
+    if (r == 0 && mode == CRON_MODE_WATCH)
+        watch(l, &x);
+    if (mode == CRON_MODE_OFF || (r == 0 && mode == CRON_MODE_WATCH))
+        return mode != CRON_MODE_OFF;
+    if (r == 0 && mode == CRON_MODE_MIRROR && cron_daemon_pid() != 0)
+        must_print(
+            &x.problems,
+            "the cron daemon runs again, so Chronos leaves the entries to it; on that host, run "
+            "\"chronos cron enable\" or \"chronos cron disable\"\n");
+    else if (r == 0 && mode == CRON_MODE_MIRROR)
+        r = mirror_read(&x, &why);
+    if (r == 0)
+        r = mirror_allow(&x, /* at_once= */ !l->has_read, &changed, &why);
+    l->names = hash_names(&x.m);
+    if (r != 0)
+        note_failure(l, why.s);
+    else if (l->has_read && (changed || l->names != names_before || steady_ms() >= l->compare_ms))
+        compare(l, &x, mode);
+    if (!l->has_read) /* the worker connects after the first pass */
+        l->read_ms = steady_ms() + RETRY_MS;
+    l->has_read = true;
+    summarize(&x.problems, 0, problem);
+    tell(CRON_MIRROR_PROBLEM, l->rejected[0] ? l->rejected : problem);
+    return true;
+}
+
+/* Waits for the next look at the files. Returns false if the worker has exited. */
+static bool await(struct loop *l) {
+    const int64_t left_ms = MINUTE_MS - cli_now_ms() % MINUTE_MS;
+    struct pollfd p = {.fd = STDIN_FILENO, .events = POLLIN};
+    char type;
+
+    if (poll(&p, 1, left_ms <= LOOK_MS + LAST_LOOKS_MS ? LAST_LOOKS_MS : LOOK_MS) <= 0)
+        return true;
+    if (recv(p.fd, &type, 1, 0) <= 0)
+        return false;
+    l->booted = l->booted || type == CRON_MIRROR_BOOTED;
+    l->read_ms = l->compare_ms = 0; /* the cluster may have been restored */
+    return true;
+}
+
+int mirror_main(const char *dir) {
+    struct loop l = {.dir = dir};
+
+    (void) prctl(PR_SET_PDEATHSIG, SIGKILL);
+    (void) prctl(PR_SET_NAME, "chronos-cron");
+    do {
+        const uint64_t files = hash_files(dir);
+
+        if ((files != l.files || steady_ms() >= l.read_ms) && !pass(&l))
+            break;
+        l.files = files;
+    } while (await(&l));
+    return EXIT_CODE_OK;
+}

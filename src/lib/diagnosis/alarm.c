@@ -1,0 +1,510 @@
+#include "lib/diagnosis/alarm.h"
+
+#include "base/utf8.h"
+#include "lib/cron/civil.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+/* A host that was shut down cleanly is expected back within this time. */
+#define REBOOT_MS (10 * 60 * 1000LL)
+#define ADVICE_MAX 2
+#define MANUAL(text)                                                                               \
+    { ACTION(UNSPECIFIED), text }
+
+struct advice {
+    Chronos__V1__ActionKind kind;
+    const char *text;
+};
+
+/* Monitoring depends on the names, so they never change. */
+static const struct alarm_type {
+    const char *name;
+    const char *subject; /* the kind of object that has the problem */
+    const char *related; /* the kind of alarm.object, if that is not the subject */
+    bool critical;
+    bool quiet;      /* it is never sent as a notification */
+    bool slow;       /* see alarm_kind_is_slow() */
+    bool per_object; /* each related object has its own notification */
+    struct advice advice[ADVICE_MAX];
+} types[ALARM_KINDS] = {
+    [ALARM_NONE] = {.name = "", .subject = "node"},
+    [ALARM_FOREIGN] = {.name = "", .subject = "node"},
+    [ALARM_DEAD] =
+        {"dead", "node",
+         .advice = {{ACTION(INVITE_REPLACEMENT), "If the node is permanently lost, replace it"},
+                    {ACTION(REPLACE_NODE), "Without automatic certificates, replace it"}}},
+    [ALARM_DISK_FULL] =
+        {"disk_full", "node", .critical = true,
+         .advice = {MANUAL(
+             "Free disk space on that host, but delete nothing in the data directory")}},
+    [ALARM_SCRUB] = {"scrub", "node", .advice = {MANUAL("Check the disk of that host")}},
+    [ALARM_DIVERGED] = {"diverged", "node", .critical = true,
+                        .advice = {MANUAL("If the alarm persists, read the node's log")}},
+    [ALARM_NO_MAJORITY] = {"diverged_no_majority", "node", "node", .critical = true,
+                           .advice = {MANUAL("Choose the state to keep, as 'No state has a "
+                                             "majority' in the troubleshooting guide describes")}},
+    [ALARM_REPAIRED] = {"state_repaired", "node", "node",
+                        .advice = {{ACTION(INSPECT_SAVED_STATE),
+                                    "Report the bug, with the output of this command"}}},
+    [ALARM_CLOCK_SUSPECT] = {"clock_suspect", "node",
+                             .advice = {MANUAL("Check the time synchronization of that host")}},
+    [ALARM_CERTIFICATE] = {"certificate", "node",
+                           .advice = {MANUAL(
+                               "Replace it, send SIGHUP, and check the log for reload errors")}},
+    [ALARM_BACKUP_FAILED] =
+        {"backup_failed", "cluster", .slow = true,
+         .advice = {MANUAL("Check that the directory is mounted, is writable and has free space"),
+                    {ACTION(CREATE_BACKUP), "Until then, take backups manually"}}},
+    [ALARM_BACKUP_OVERDUE] = {"backup_overdue", "cluster", .slow = true,
+                              .advice = {MANUAL("Check that every node has the backup settings"),
+                                         {ACTION(CREATE_BACKUP), "To take a backup now"}}},
+    [ALARM_WORKER] = {"worker", "worker",
+                      .advice = {MANUAL(
+                          "Fix the cause on that host, and the worker resumes automatically")}},
+    [ALARM_WORKER_LOST] = {"worker_lost", "worker",
+                           .advice = {{ACTION(DECLARE_WORKER_LOST),
+                                       "If its host is permanently lost"}}},
+    [ALARM_IDLE_WORKER_LOST] = {"worker_lost", "worker",
+                                .advice = {{ACTION(FORGET_WORKER),
+                                            "If its host is permanently lost"}}},
+    [ALARM_NO_WORKER] = {"no_worker", "cluster", "job", .slow = true,
+                         .advice = {MANUAL("Start a matching worker"),
+                                    {ACTION(CANCEL_JOB), "To cancel the job instead"}}},
+    [ALARM_KEYS_FULL] = {"keys_full", "cluster",
+                         .advice = {{ACTION(RAISE_MAX_KEYS), "To raise the limit"},
+                                    MANUAL("Give each batch one key instead of one per job")}},
+    [ALARM_KEYS_SHARED] =
+        {"keys_full", "cluster",
+         .advice = {MANUAL("Finish the upgrade, after which automatic keys have their own limit")}},
+    [ALARM_RETENTION_EXCEEDED] = {"retention", "cluster",
+                                  .advice = {{ACTION(CHANGE_RETENTION),
+                                              "Use fewer keys, or raise the limit"}}},
+    [ALARM_RETENTION_BEHIND] =
+        {"retention", "cluster",
+         .advice = {MANUAL("Unless a rule was just tightened, check the load and the disks")}},
+    /* A report about a failing notifier could itself keep that notifier failing. */
+    [ALARM_NOTIFY] = {"notify", "node", "notifier", .quiet = true,
+                      .advice = {{ACTION(TEST_NOTIFIER), "After fixing the receiver, test it"}}},
+    [ALARM_NOTIFY_LOST] = {"notify_lost", "cluster", "notifier",
+                           .advice = {{ACTION(TEST_NOTIFIER),
+                                       "Check its receiver, and clear this alarm with a test"}}},
+    [ALARM_HEARTBEAT] = {.name = "heartbeat", .subject = "cluster"},
+    [ALARM_SECRET_KEY] = {"secret_key", "node",
+                          .advice = {MANUAL("Give every node the same key file")}},
+    [ALARM_SECRET_KEY_UNUSED] = {"secret_key", "node",
+                                 .advice = {{ACTION(ROTATE_DATA_KEY),
+                                             "When all nodes have the file, rotate the key"}}},
+    [ALARM_MAIL_SERVER] = {"mail_server", "node", "notifier",
+                           .advice = {MANUAL(
+                               "Copy the notify settings of the other nodes, and restart it")}},
+    [ALARM_CRONTAB] = {"crontab", "worker",
+                       .advice = {MANUAL("For details, run \"chronos cron status\" on that host")}},
+    [ALARM_SENDMAIL] = {"sendmail", "worker",
+                        .advice = {MANUAL("Check the mail server of that host")}},
+    [ALARM_WORKER_COPY] =
+        {"worker_copy", "worker",
+         .advice = {MANUAL("On the host that is the copy, delete the worker's data directory and "
+                           "set up the worker with its own id")}},
+    [ALARM_TOKEN] = {"token", "node",
+                     .advice = {MANUAL("Give its clients a new token, and then revoke this one")}},
+    [ALARM_CALENDAR] = {"calendar", "cluster", .related = "calendar", .per_object = true,
+                        .advice = {MANUAL("Add later dates with \"chronos calendar set\", or "
+                                          "remove the calendar from its schedules")}},
+    [ALARM_FORWARD_OUTPUT] = {"forward_output", "worker",
+                              .advice = {MANUAL(
+                                  "Check the log collector and the free disk space of that host")}},
+    [ALARM_TASK_FAILING] = {"task_failing", "task",
+                            .advice = {{ACTION(LIST_TASK_FAILURES), "To see the errors"}}},
+    [ALARM_QUEUE_STALLED] = {"queue_stalled", "queue",
+                             .advice = {{ACTION(SHOW_QUEUE), "Check its workers and limits"}}},
+    [ALARM_SETTINGS] = {"settings", "node",
+                        .advice = {MANUAL("Copy the settings to this node, and restart it")}},
+};
+
+/* Returns the row for the name, severity and subject of @x. */
+static const struct alarm_type *type_of(const struct alarm *x) {
+    for (size_t i = 0; x->kind == ALARM_FOREIGN && i < ALARM_KINDS; i++)
+        if (strcmp(types[i].name, x->name) == 0)
+            return &types[i];
+    return &types[x->kind];
+}
+
+void alarm_set(struct alarm *x, enum alarm_kind kind, const char *object, const char *fmt, ...) {
+    va_list ap;
+
+    ASSERT(kind > ALARM_NONE && kind < ALARM_KINDS);
+    *x = (struct alarm){.kind = kind, .state = types[kind].quiet ? ALARM_QUIET : ALARM_RAISED};
+    (void) snprintf(x->name, sizeof(x->name), "%s", types[kind].name);
+    (void) snprintf(x->object, sizeof(x->object), "%s", object);
+    va_start(ap, fmt);
+    (void) vsnprintf(x->cause, sizeof(x->cause), fmt, ap);
+    va_end(ap);
+    utf8_repair(x->cause, strlen(x->cause)); /* truncation may have split a character */
+}
+
+void alarm_clear(struct alarm *x) {
+    if (x->kind != ALARM_NONE)
+        memset(x, 0, sizeof(*x));
+}
+
+void alarm_parse(struct alarm *x, const char *text) {
+    const size_t len = strcspn(text, ":");
+
+    alarm_set(x, ALARM_FOREIGN, "", "%s", text + len + strspn(text + len, ": "));
+    (void) snprintf(x->name, sizeof(x->name), "%.*s", (int) len, text);
+    x->state = type_of(x)->quiet ? ALARM_QUIET : ALARM_RAISED;
+}
+
+bool alarm_of_worker(const Chronos__V1__WorkerStatus *w, int64_t now_ms, struct alarm *ret) {
+    const bool is_rebooting = w->stopped && now_ms - w->silent_since_ms < REBOOT_MS;
+    char since[CIVIL_TEXT_BYTES];
+
+    if (strcmp(w->state, "unreachable") == 0) {
+        alarm_set(ret, ALARM_WORKER_LOST, w->id,
+                  "unreachable since %s, %" PRIu32 " job%s still assigned to it",
+                  civil_print_utc(w->silent_since_ms / 1000, since), w->running,
+                  w->running == 1 ? " is" : "s are");
+        ret->state = is_rebooting ? ALARM_QUIET : ALARM_RAISED;
+    } else if (strcmp(w->state, "lost") == 0) {
+        alarm_set(ret, ALARM_IDLE_WORKER_LOST, w->id, "%s since %s",
+                  w->stopped ? "shut down" : "unreachable",
+                  civil_print_utc(w->silent_since_ms / 1000, since));
+        ret->state = is_rebooting ? ALARM_UNKNOWN : ALARM_RAISED;
+    } else if (w->trouble[0] && w->n_tasks == 0) { /* applications stop in every deployment */
+        alarm_set(ret, ALARM_WORKER, w->id, "cannot start jobs: %s", w->trouble);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+void alarm_emit(const struct alarm_sink *out, const struct alarm *x) {
+    if (x->kind != ALARM_NONE)
+        out->take(out->arg, x);
+}
+
+void alarm_emit_unknown(const struct alarm_sink *out, enum alarm_kind kind, const char *object) {
+    struct alarm x;
+
+    alarm_set(&x, kind, object, "unknown");
+    x.state = ALARM_UNKNOWN;
+    alarm_emit(out, &x);
+}
+
+const char *alarm_kind_name(enum alarm_kind kind) {
+    return types[kind].name;
+}
+
+bool alarm_kind_is_slow(enum alarm_kind kind) {
+    return types[kind].slow;
+}
+
+bool alarm_kind_is_local(enum alarm_kind kind) {
+    return kind > ALARM_DEAD && kind < ALARM_KINDS &&
+           (strcmp(types[kind].subject, "node") == 0 ||
+            strcmp(types[kind].subject, "cluster") == 0);
+}
+
+bool alarm_is(const struct alarm *x, enum alarm_kind kind) {
+    return strcmp(x->name, types[kind].name) == 0;
+}
+
+bool alarm_is_of_cluster(const struct alarm *x) {
+    return strcmp(type_of(x)->subject, "cluster") == 0;
+}
+
+bool alarm_has_node(const struct alarm *x) {
+    return alarm_is_of_cluster(x) || strcmp(type_of(x)->subject, "node") == 0;
+}
+
+/* Returns the queue of @x, unless that queue is itself the subject. */
+static const char *place_of(const struct alarm *x) {
+    return strcmp(type_of(x)->subject, "queue") == 0 ? "" : x->queue;
+}
+
+static bool is_of_task(const struct alarm *x) {
+    return x->queue[0] && strcmp(type_of(x)->subject, "task") == 0;
+}
+
+/* ---- text ------------------------------------------------------------------------------------ */
+
+/* Appends an action to @line, which has ALARM_TEXT_BYTES. */
+static void append_action(char *line, const char *text, const char *command) {
+    const size_t used = strlen(line);
+
+    (void) snprintf(line + used, ALARM_TEXT_BYTES - used, "; %c%s%s%s%s",
+                    tolower((unsigned char) text[0]), text + 1, command[0] ? ": \"" : "", command,
+                    command[0] ? "\"" : "");
+}
+
+/* Returns the arguments that select the object of @x in a command. */
+static const char *operand_of(const struct alarm *x, char out[ALARM_TEXT_BYTES]) {
+    if (!is_of_task(x))
+        return x->object;
+    (void) snprintf(out, ALARM_TEXT_BYTES, "--queue %s --task %s", x->queue, x->object);
+    return out;
+}
+
+static const char *describe(const struct alarm *x, const char *name, char out[ALARM_TEXT_BYTES]) {
+    const struct advice *advice = types[x->kind].advice;
+    char command[ALARM_TEXT_BYTES], operand[ALARM_TEXT_BYTES];
+
+    (void) snprintf(out, ALARM_TEXT_BYTES, "%s%s%s", name, name[0] ? ": " : "", x->cause);
+    for (size_t i = 0; i < ADVICE_MAX && advice[i].text; i++)
+        append_action(out, advice[i].text,
+                      labels_fill(action_kind_command(advice[i].kind), operand_of(x, operand),
+                                  command, sizeof(command)));
+    return out;
+}
+
+const char *alarm_subject(const struct alarm *x, char out[ALARM_TEXT_BYTES]) {
+    const struct alarm_type *type = type_of(x);
+
+    if (type->per_object || !alarm_has_node(x))
+        (void) snprintf(out, ALARM_TEXT_BYTES, "%s %s%s%s",
+                        type->per_object ? type->related : type->subject, x->object,
+                        place_of(x)[0] ? " in queue " : "", place_of(x));
+    else if (alarm_is_of_cluster(x))
+        out[0] = '\0';
+    else
+        (void) snprintf(out, ALARM_TEXT_BYTES, "node %" PRIu64, x->node_id);
+    return out;
+}
+
+const char *alarm_describe(const struct alarm *x, char out[ALARM_TEXT_BYTES]) {
+    return describe(x, "", out);
+}
+
+const char *alarm_text(const struct alarm *x, char out[ALARM_TEXT_BYTES]) {
+    return describe(x, x->name, out);
+}
+
+/* ---- the cluster status ---------------------------------------------------------------------- */
+
+/* An Alarm message with its lists. */
+struct message {
+    Chronos__V1__Alarm alarm;
+    Chronos__V1__ObjectRef *related[1];
+    Chronos__V1__SuggestedAction *actions[ADVICE_MAX];
+};
+
+static Chronos__V1__Alarm *message_of(const struct alarm *x, struct arena *a) {
+    const struct alarm_type *type = type_of(x), *own = &types[x->kind];
+    struct message *m = arena_alloc(a, sizeof(*m));
+    char node[24], operand[ALARM_TEXT_BYTES];
+    bool ok;
+
+    if (!m)
+        return NULL;
+    (void) snprintf(node, sizeof(node), "%" PRIu64, x->node_id);
+    chronos__v1__alarm__init(&m->alarm);
+    m->alarm.name = arena_strdup(a, x->name);
+    m->alarm.severity = type->critical ? SEVERITY(CRITICAL) : SEVERITY(WARNING);
+    m->alarm.subject = diagnosis_object(a, type->subject,
+                                        x->node_id == 0          ? x->object
+                                        : alarm_is_of_cluster(x) ? ""
+                                                                 : node);
+    m->alarm.node_id = x->node_id;
+    m->alarm.cause = arena_strdup(a, x->cause);
+    m->alarm.related = m->related;
+    m->alarm.actions = m->actions;
+    ok = m->alarm.name && m->alarm.subject && m->alarm.cause;
+    if (ok && place_of(x)[0]) {
+        m->alarm.subject->queue = arena_strdup(a, x->queue);
+        ok = m->alarm.subject->queue;
+    }
+    if (ok && own->related) {
+        m->related[0] = diagnosis_object(a, own->related, x->object);
+        ok = m->related[m->alarm.n_related++];
+    }
+    for (size_t i = 0; ok && i < ADVICE_MAX && own->advice[i].text; i++) {
+        m->actions[i] = diagnosis_action(a, own->advice[i].kind, own->advice[i].text,
+                                         operand_of(x, operand), 0);
+        ok = m->actions[m->alarm.n_actions++];
+        if (ok && is_of_task(x))
+            m->actions[i]->target = m->alarm.subject;
+    }
+    return ok ? &m->alarm : NULL;
+}
+
+/* s->active_alarms must be empty or have been allocated by this function. */
+static bool append(Chronos__V1__GetClusterStatusResponse *s, Chronos__V1__Alarm *m,
+                   struct arena *a) {
+    const size_t count = s->n_active_alarms;
+
+    /* The capacity is the lowest power of two that holds the elements. */
+    if ((count & (count - 1)) == 0) {
+        Chronos__V1__Alarm **larger =
+            arena_alloc(a, MAX(2 * count, (size_t) 1) * sizeof(Chronos__V1__Alarm *));
+
+        if (!larger)
+            return false;
+        for (size_t i = 0; i < count; i++)
+            larger[i] = s->active_alarms[i];
+        s->active_alarms = larger;
+    }
+    s->active_alarms[count] = m;
+    s->n_active_alarms += m != NULL;
+    return m;
+}
+
+bool alarms_add(Chronos__V1__GetClusterStatusResponse *s, const struct alarm *x, struct arena *a) {
+    return x->state == ALARM_UNKNOWN || append(s, message_of(x, a), a);
+}
+
+const char *alarm_queue(const Chronos__V1__Alarm *m) {
+    return strcmp(m->subject->kind, "queue") == 0 ? m->subject->id : m->subject->queue;
+}
+
+bool alarm_is_of_idle_worker(const Chronos__V1__Alarm *m) {
+    const struct alarm_type *type = &types[ALARM_IDLE_WORKER_LOST];
+
+    return strcmp(m->name, type->name) == 0 && m->n_actions > 0 &&
+           m->actions[0]->kind == type->advice[0].kind;
+}
+
+/* Returns @m as a line: "NAME: ..." for the alarm of a node, and otherwise one such as "worker ID:
+ * ...". */
+static char *line_of(const Chronos__V1__Alarm *m, struct arena *a) {
+    char line[ALARM_TEXT_BYTES];
+
+    if (m->node_id == 0)
+        (void) snprintf(line, sizeof(line), "%s %s%s%s: %s", m->subject->kind, m->subject->id,
+                        m->subject->queue[0] ? " in queue " : "", m->subject->queue, m->cause);
+    else
+        (void) snprintf(line, sizeof(line), "%s: %s", m->name, m->cause);
+    for (size_t i = 0; i < m->n_actions; i++)
+        append_action(line, m->actions[i]->text, m->actions[i]->command);
+    return arena_strdup(a, line);
+}
+
+char *alarm_line(const Chronos__V1__Alarm *m, struct arena *a) {
+    char *line = line_of(m, a);
+
+    return line && m->node_id != 0 ? arena_printf(a, "node %" PRIu64 ": %s", m->node_id, line)
+                                   : line;
+}
+
+bool alarms_render(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) {
+    const size_t list_bytes = (s->n_active_alarms + 1) * sizeof(char *);
+
+    s->n_alarms = 0;
+    s->alarms = arena_alloc(a, list_bytes);
+    if (!s->alarms)
+        return false;
+    for (size_t k = 0; k < s->n_nodes; k++) {
+        s->nodes[k]->n_alarms = 0;
+        s->nodes[k]->alarms = arena_alloc(a, list_bytes);
+        if (!s->nodes[k]->alarms)
+            return false;
+    }
+    for (size_t i = 0; i < s->n_active_alarms; i++) {
+        Chronos__V1__Alarm *m = s->active_alarms[i];
+        char *line;
+
+        if (alarm_is_of_idle_worker(m))
+            continue;
+        line = alarm_line(m, a);
+        if (!line)
+            return false;
+        s->active_alarms[i] = s->active_alarms[s->n_alarms];
+        s->active_alarms[s->n_alarms] = m;
+        s->alarms[s->n_alarms++] = line;
+        for (size_t k = 0; k < s->n_nodes; k++) /* a node's list omits the prefix "node N: " */
+            if (s->nodes[k]->id == m->node_id)
+                s->nodes[k]->alarms[s->nodes[k]->n_alarms++] = strchr(line, ':') + 2;
+    }
+    return true;
+}
+
+/* ---- the status of older releases ------------------------------------------------------------ */
+
+static bool add_node_lines(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) {
+    for (size_t k = 0; k < s->n_nodes; k++)
+        for (size_t i = 0; i < s->nodes[k]->n_alarms; i++) {
+            struct alarm x;
+
+            alarm_parse(&x, s->nodes[k]->alarms[i]);
+            x.node_id = s->nodes[k]->id;
+            if (!alarms_add(s, &x, a))
+                return false;
+        }
+    return true;
+}
+
+/* Adds @line if it has the form "worker ID: ..." and is not listed yet. Such a line does not
+ * contain the name of its alarm, so that name is "worker". */
+static bool add_worker_line(Chronos__V1__GetClusterStatusResponse *s, const char *line,
+                            struct arena *a) {
+    const char *cause = strstr(line, ": ");
+    struct alarm x;
+
+    if (!cause || strncmp(line, "worker ", strlen("worker ")) != 0)
+        return true;
+    line += strlen("worker ");
+    alarm_set(&x, ALARM_FOREIGN, "", "%s", cause + 2);
+    (void) snprintf(x.name, sizeof(x.name), "%s", types[ALARM_WORKER].name);
+    (void) snprintf(x.object, sizeof(x.object), "%.*s", (int) (cause - line), line);
+    for (size_t i = 0; i < s->n_active_alarms; i++) {
+        const Chronos__V1__Alarm *m = s->active_alarms[i];
+
+        if (m->node_id == 0 && strcmp(m->subject->id, x.object) == 0 &&
+            strncmp(m->cause, x.cause, strlen(m->cause)) == 0)
+            return true;
+    }
+    return alarms_add(s, &x, a);
+}
+
+bool alarms_upgrade(Chronos__V1__GetClusterStatusResponse *s, int64_t now_ms, struct arena *a) {
+    Chronos__V1__Alarm **received = s->active_alarms;
+    const size_t count = s->n_active_alarms;
+    const bool is_text = count == 0 && s->n_alarms > 0;
+    bool ok = true;
+
+    if (s->feature_level >= ALARMS_LIST_LEVEL ||
+        (count > 0 && alarm_is_of_idle_worker(received[count - 1])))
+        return true;
+    s->n_active_alarms = 0;
+    for (size_t i = 0; ok && i < count; i++)
+        ok = append(s, received[i], a);
+    ok = ok && (!is_text || add_node_lines(s, a));
+    for (size_t i = 0; ok && is_text && i < s->n_workers; i++) {
+        struct alarm x;
+
+        if (alarm_of_worker(s->workers[i], now_ms, &x) && x.kind != ALARM_IDLE_WORKER_LOST)
+            ok = alarms_add(s, &x, a);
+    }
+    for (size_t i = 0; ok && s->feature_level < ALARMS_DATA_LEVEL && i < s->n_alarms; i++)
+        ok = add_worker_line(s, s->alarms[i], a);
+    for (size_t i = 0; ok && i < s->n_workers; i++) {
+        struct alarm x;
+
+        if (alarm_of_worker(s->workers[i], now_ms, &x) && x.kind == ALARM_IDLE_WORKER_LOST)
+            ok = alarms_add(s, &x, a);
+    }
+    return ok;
+}
+
+/* ---- scoped tokens --------------------------------------------------------------------------- */
+
+bool alarms_hide_jobs(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) {
+    for (size_t i = 0; i < s->n_active_alarms; i++) {
+        Chronos__V1__Alarm *m = s->active_alarms[i];
+
+        if (strcmp(m->name, types[ALARM_TOKEN].name) == 0)
+            m->cause = (char *) (uintptr_t) "a token that is in use expires soon";
+        if (strcmp(m->name, types[ALARM_NO_WORKER].name) != 0)
+            continue;
+        m->n_related = m->n_actions = 0;
+        m->cause = arena_strdup(a,
+                                "some jobs, possibly of other queues, need a task or labels that "
+                                "no connected worker has");
+        if (!m->cause)
+            return false;
+    }
+    return alarms_render(s, a);
+}

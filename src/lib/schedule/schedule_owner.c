@@ -1,0 +1,51 @@
+#include "lib/schedule/schedule_owner.h"
+
+#include "lib/schedule/cron_entry.h"
+
+#include <string.h>
+
+#define APP_LABEL "chronos.app"
+#define SDK_LABEL "chronos.sdk"
+#define EXTERNAL_LABEL "managed-by"
+
+/* The cast is safe because nothing modifies an owner's strings. */
+static char *label(const Chronos__V1__ScheduleSpec *spec, const char *key) {
+    return (char *) (uintptr_t) schedule_spec_label(spec, key);
+}
+
+/* A file outranks the labels, because it can take a schedule over or copy it together with them.
+ * Only a mirrored crontab, whose labels the node protects, outranks a file. */
+Chronos__V1__ScheduleOwner schedule_owner_derive(const Chronos__V1__ScheduleSpec *spec) {
+    Chronos__V1__ScheduleOwner o = CHRONOS__V1__SCHEDULE_OWNER__INIT;
+    const bool is_mirrored = cron_entry_is_mirrored(spec);
+
+    if (!is_mirrored && spec->source[0]) {
+        o.kind = schedule_source_is_named(spec->source) ? OWNER_KIND(FILE) : OWNER_KIND(PIPE);
+        o.name = spec->source;
+    } else if (!is_mirrored && label(spec, APP_LABEL)[0]) {
+        o.kind = OWNER_KIND(APP);
+        o.name = label(spec, APP_LABEL);
+        o.sdk = label(spec, SDK_LABEL);
+    } else if (is_mirrored || label(spec, CRONTAB_FILE_LABEL)[0]) {
+        o.kind = is_mirrored ? OWNER_KIND(MIRROR) : OWNER_KIND(IMPORT);
+        o.name = label(spec, CRONTAB_FILE_LABEL);
+        o.host = label(spec, CRONTAB_HOST_LABEL);
+    } else if (label(spec, EXTERNAL_LABEL)[0]) {
+        o.kind = OWNER_KIND(EXTERNAL);
+        o.name = label(spec, EXTERNAL_LABEL);
+    }
+    return o;
+}
+
+Chronos__V1__ScheduleOwner schedule_owner_of(const Chronos__V1__Schedule *s) {
+    return s->owner ? *s->owner : schedule_owner_derive(s->spec);
+}
+
+bool schedule_owner_is_mark(const char *key) {
+    return strstr(key, CRONTAB_LABEL_PREFIX) == key || strcmp(key, APP_LABEL) == 0 ||
+           strcmp(key, SDK_LABEL) == 0 || strcmp(key, EXTERNAL_LABEL) == 0;
+}
+
+bool schedule_source_is_named(const char *source) {
+    return source[0] && strcmp(source, PIPE_SOURCE) != 0 && strstr(source, LONG_SOURCE) != source;
+}
