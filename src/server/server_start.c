@@ -6,7 +6,7 @@
 #include "server/server_backup.h"
 #include "server/server_internal.h"
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "platform/os/clock.h"
 #include "platform/rocks/kv_rocks.h"
 #include "platform/crypto/pki_dir.h"
@@ -212,7 +212,7 @@ static int start_replica(struct server *s, const struct env *env) {
 
     replica_options_default(&o, s->config.node.id, random_os_next(&s->random));
     options_from_config(s, &o);
-    o.duties = duties_all;
+    o.controllers = controllers_all;
     raft_options_from_config(&s->config, &o.raft);
     memcpy(o.cluster_id, s->cluster_id, sizeof(o.cluster_id));
     o.bootstrap = s->forming ? &s->members : NULL;

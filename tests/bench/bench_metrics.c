@@ -4,7 +4,7 @@
 #include "unit/server/api/api_world.h"
 
 #include "server/api/metrics/metrics.h"
-#include "core/node/duty.h"
+#include "core/node/controller.h"
 #include "unit/core/fsm/schedule_fixture.h"
 
 #include <stdlib.h>

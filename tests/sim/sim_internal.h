@@ -194,7 +194,7 @@ struct sim_node {
     struct divergence_watch divergence;
     uint64_t seen_durable, durable_at; /* of its clock: when that last changed, or was all */
     uint64_t durable_paused_ns;
-    uint64_t reopen_index, duties_at_ns; /* when checker_memory() checks it next */
+    uint64_t reopen_index, controllers_at_ns; /* when checker_memory() checks it next */
 };
 
 struct ghost_entry {

@@ -3,7 +3,7 @@
 #include "sim/models/schedule_model.h"
 #include "sim/faults/topology.h"
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include <errno.h>
 #include <stdarg.h>
@@ -246,7 +246,7 @@ static void draw_node_options(struct world *w, bool swarm) {
     bool small = rng_chance(&w->rng, 500);
 
     replica_options_default(o, 1, 0);
-    o->duties = duties_all;
+    o->controllers = controllers_all;
     memset(o->cluster_id, 0x51, sizeof(o->cluster_id));
     o->wal.spare_segments = 1;
     o->watch_events_max = 8192;

@@ -1,7 +1,7 @@
 """Bugs of what becomes of jobs whose worker nobody hears of."""
 
 MUTANTS = [
-    ("outage-ends-a-last-attempt", "src/core/fsm/workers/patience.c",
+    ("outage-ends-a-last-attempt", "src/core/fsm/workers/lost_timeout.c",
      "    if (rec->lost_attempts + 1 >= rec->max_attempts && !w->tasks)\n        rec->lost_not_before_ms = not_before(f, a, &l);\n    else if",
      "    if",
      {"says": "may not run again and is given up, although|transitions after|must be job"}),
@@ -17,9 +17,9 @@ MUTANTS = [
     ("outage-new-leader-forgets-lost-workers", "src/core/controllers/workers/leases.c",
      "        if ((!w->lost || w->running > 0) && !lease_start(r, w))", "        if (!w->lost && !lease_start(r, w))",
      {"says": "ms and not lost, its lease is|liveness: not settled|test_new_leader", "else": ["test_node_silence"]}),
-    ("outage-clock-ends-a-patience", "src/core/fsm/workers/patience.c",
+    ("outage-clock-ends-a-patience", "src/core/fsm/workers/lost_timeout.c",
      "j->lost_not_before_ms - (now_ms - f->clock_steps_ms));", "j->lost_not_before_ms - now_ms);",
-     {"says": "transitions after|must be job|test_own_patience", "else": ["test_fsm_patience"]}),
+     {"says": "transitions after|must be job|test_own_patience", "else": ["test_fsm_lost_timeout"]}),
     # To the worker it makes no difference who begins the job again.
     ("outage-worker-told-nothing", "src/core/controllers/workers/session_assign.c",
      "a->lost_after_ms = fsm_job_stop_after_ms(", "a->lost_after_ms = 0 * fsm_job_stop_after_ms(",

@@ -16,7 +16,7 @@ MUTANTS = [
      "        q->rate.starts[i] = get_le32(rec.rate_parts.data + 4 * i);", "        q->rate.starts[i] = 0;",
      {"says": "transitions after|must be|assertion queues_match|after a reopen .*rate.starts differs",
       "else": ["test_fsm_queues"]}),
-    ("queue-turn-not-taken", "src/core/fsm/queues/lines.c",
+    ("queue-turn-not-taken", "src/core/fsm/queues/ready_queues.c",
      "        l->turn = ++f->turns;", "        l->turn = f->turns;",
      {"says": "test_fair|order_before.* in hang_below", "by": ["test_fsm_queues"]}),
     # About one world in 100,000 has nothing else that wakes the scheduler.

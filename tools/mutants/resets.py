@@ -1,4 +1,4 @@
-"""State that survives a change of leader (tests/sim/checkers/stale_duties.h) or a worker's reconnect."""
+"""State that survives a change of leader (tests/sim/checkers/stale_controllers.h) or a worker's reconnect."""
 
 CONTROLLERS = "src/core/controllers/"
 SESSION = "src/worker/session.c"
@@ -18,10 +18,10 @@ MUTANTS = [
     ("reset-notifier-alarm-is-kept", CONTROLLERS + "notify/notices.c", ".led = changed,", "", NODE_TEST),
     ("reset-lost-due-proposal-stays-in-flight", CONTROLLERS + "due.c",
      "    due_of(r)->in_flight = false;", "    due_of(r)->in_flight = res->status != REPLICA_OK;", NODE_TEST),
-    ("reset-follower-goes-on-counting-jobs", CONTROLLERS + "figures.c",
+    ("reset-follower-goes-on-counting-jobs", CONTROLLERS + "tick_metrics.c",
      "replica_is_leader(r) ? raft_term(replica_raft(r)) : 0", "raft_term(replica_raft(r))", NODE_TEST),
-    ("reset-commit-timings-are-kept", "src/core/node/figures.c",
-     "    if (raft_role(r->raft) != RAFT_LEADER)\n        r->figures.count = 0;", "", NODE_TEST),
+    ("reset-commit-timings-are-kept", "src/core/node/node_metrics.c",
+     "    if (raft_role(r->raft) != RAFT_LEADER)\n        r->metrics.count = 0;", "", NODE_TEST),
     ("reset-forward-is-not-repeated", "src/core/node/proposals.c",
      "if (p->state == PROPOSAL_FORWARDED && p->flags & REPLICA_RETRY_SAFE) {", "if (false) {", NODE_TEST),
     ("reset-new-process-inherits-trouble", CONTROLLERS + "workers/leases.c",

@@ -17,7 +17,7 @@ MUTANTS = [
      {"says": "runs job .* while attempt .* runs at|^test_new_cluster", "sim": ["--scenario", "restore"], "else": ["test_new_cluster"]}),
     ("restore-gives-what-old-workers-run", "src/core/controllers/workers/leases.c",
      "return leases_of(r)->before_over.ns == MONO_NEVER.ns ? 0 : fsm_begun_index(replica_fsm(r));",
-     "return 0 * replica_turn_at(r).ns;",
+     "return 0 * replica_iteration_at(r).ns;",
      {"says": "runs job .* while attempt .* runs at|test_old_jobs_wait_after_restore", "sim": ["--scenario", "restore"],
       "else": ["test_node_scheduler"]}),
     ("pause-assigns-what-was-planned", "src/core/fsm/jobs/apply_assign_job.c",

@@ -1,7 +1,7 @@
 """Bugs in the parts that keep a lasting load cheap: keys, retention, the start, and the paths of a short task."""
 
 KEYS = "src/core/fsm/jobs/keys.c"
-BATCH = "src/core/fsm/jobs/key_batch.c"
+BATCH = "src/core/fsm/jobs/bulk_keys.c"
 # The model disagrees about a result or about the jobs that exist.
 MODEL = "result|answered|transitions|counts [0-9]+ jobs|idempotency keys|J80"
 

@@ -1,6 +1,6 @@
 """Bugs in the matching of tasks, in polls, and in the reports of application workers."""
 
-NEEDS = "src/core/fsm/workers/needs.c"
+NEEDS = "src/core/fsm/workers/eligibility.c"
 CURSOR = "src/core/controllers/workers/poll_cursor.c"
 RESPONSE = "src/core/controllers/workers/poll_response.c"
 RETRIES = "src/core/fsm/jobs/retries.c"

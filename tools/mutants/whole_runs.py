@@ -11,7 +11,7 @@ MUTANTS = [
     ("whole-step-ignores-indirect-upstream", "src/core/fsm/workflows/workflow.c",
      "ret[count++] = (uint8_t) (seqs[k] - first);", "ret[count] = (uint8_t) (seqs[k] - first);",
      caught(MODEL + "|starts before its upstream step")),
-    ("whole-indirect-failure-skips-step", AFTER, "if (!is_direct(x, leader))", "if (!is_direct(x, leader) && false)",
+    ("whole-indirect-failure-skips-step", AFTER, "if (!is_direct(x, upstream))", "if (!is_direct(x, upstream) && false)",
      caught(MODEL + "|the reason for skipping")),
     ("whole-after-run-does-not-wait-for-all", AFTER,
      "    if (w->after_run && w->open > 0)\n        return false;\n    if (w->when == (int32_t) RULE(ANY_FAILED))\n"
@@ -34,7 +34,7 @@ MUTANTS = [
     ("whole-handler-is-told-of-skipped-step", FAILURES, " || rec.skipped ||", " ||",
      caught("receives the wrong failures")),
     ("whole-backstop-ignores-cancelled-runs", BACKSTOP,
-     "return raise_to(f, a, TICKS_MAX);", "return raise_to(f, a, 0);", caught(TICKS)),
+     "return raise_unsuccessful_ticks(f, a, TICKS_MAX);", "return raise_unsuccessful_ticks(f, a, 0);", caught(TICKS)),
     ("whole-backstop-ignores-paused-upstream", BACKSTOP,
      "schedule_paused_at(f, &upstream, o->last_tick_s * 1000) ||", "false ||", caught(TICKS)),
     ("whole-backstop-outlasts-success", BACKSTOP, "    f->work->rec.unsuccessful_ticks = 0;\n", "", caught(TICKS)),

@@ -22,7 +22,7 @@ MUTANTS = [
     ("workload-starvation-behind-a-backlog", "src/core/scheduler/sched.c",
      "/* with_limits= */ true, &best);\n",
      "/* with_limits= */ true, &best);\n"
-     "        if (!best.seat && fsm_ready_count(f) > 500)\n            break;\n",
+     "        if (!best.entry && fsm_ready_count(f) > 500)\n            break;\n",
      {"says": "waiting beside a free worker", "sim": ["--scenario", "backlog"]}),
     ("workload-retry-ignores-unique-key", ADMISSION,
      "x->run_of || is_unchecked(f, x) ? NULL", "x->run_of || x->job.retry_of > 0 ? NULL",

@@ -5,7 +5,7 @@
 #include "base/hex.h"
 #include "base/units.h"
 #include "cli/specfile/schedule_text.h"
-#include "lib/job/batch_key.h"
+#include "lib/job/bulk_key.h"
 
 #include "chronos/v1/access_service.pb-c.h"
 #include "chronos/v1/calendar_service.pb-c.h"

@@ -3,7 +3,7 @@
 #include "cli/commands.h"
 #include "cli/call/field_options.h"
 #include "cli/call/job_level.h"
-#include "cli/job/queue_figures.h"
+#include "cli/job/queue_metrics.h"
 #include "cli/must.h"
 
 #include <inttypes.h>
@@ -66,7 +66,7 @@ static const char *state_text(const Chronos__V1__Queue *q, char out[64]) {
     if (!q->paused && q->activity && q->activity->unhealthy_since_ms != 0)
         return "stalled";
     if (!q->paused)
-        return queue_figures_failing(q) > 0 ? "failing" : "active";
+        return queue_metrics_failing(q) > 0 ? "failing" : "active";
     if (q->paused_until_ms == 0)
         return "paused";
     (void) snprintf(out, 64, "paused until %s", text_time(q->paused_until_ms, at));
@@ -152,7 +152,7 @@ static int show(struct client *c, const ProtobufCMessage *response, const Chrono
         return cli_print_message(response);
     print_queue(q);
     if (q)
-        queue_figures_print(q, period);
+        queue_metrics_print(q, period);
     note_if_unused(c, q);
     return EXIT_CODE_OK;
 }
@@ -350,7 +350,7 @@ static const struct table_column columns[] = {
     {"RUNNING", TABLE_RIGHT, false}, {"MAX RUNNING", TABLE_RIGHT, false},
     {"WAITING", TABLE_RIGHT, false}, {"MAX WAITING", TABLE_RIGHT, false},
     {"PER KEY", TABLE_RIGHT, false}, {"RATE", TABLE_RIGHT, false},
-    {"FAIR", TABLE_LEFT, false},     QUEUE_FIGURES_COLUMNS,
+    {"FAIR", TABLE_LEFT, false},     QUEUE_METRICS_COLUMNS,
 };
 
 static void add_row(struct table *t, struct table *tasks, const Chronos__V1__Queue *q) {
@@ -369,8 +369,8 @@ static void add_row(struct table *t, struct table *tasks, const Chronos__V1__Que
     table_add(t, NULL, "%s", limit_text(s->max_running_per_key, text));
     table_add(t, NULL, "%s", rate_text(s->rate, text));
     table_add(t, NULL, "%s", s->fair ? "yes" : "-");
-    queue_figures_add(t, q->activity);
-    queue_figures_tasks_add(tasks, q);
+    queue_metrics_add(t, q->activity);
+    queue_metrics_tasks_add(tasks, q);
 }
 
 /* Adds the queues of both lists of @page, in the order of their names. */
@@ -401,7 +401,7 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
     req.omit_task_intervals = common->output != CLI_JSON;
     table_init(&t, columns, ARRAY_LEN(columns));
     t.spare = "FAIR,PER KEY,RATE,MAX WAITING,AVG WAIT,MAX RUNNING,WORKERS";
-    queue_figures_tasks_init(&tasks);
+    queue_metrics_tasks_init(&tasks);
     while ((res = cli_next_page(&pages))) {
         if (common->output == CLI_JSON)
             cli_print_message(&res->base);
@@ -410,7 +410,7 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
     }
     if (pages.exit_code == 0 && common->output != CLI_JSON) {
         table_print(&t, stdout);
-        queue_figures_tasks_print(&tasks);
+        queue_metrics_tasks_print(&tasks);
     }
     return pages.exit_code;
 }

@@ -1,6 +1,6 @@
 #include "core/controllers/backups.h"
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -12,7 +12,7 @@ struct backups {
 };
 
 static struct backups *backups_of(const struct replica *r) {
-    return replica_duty_state(r, &backups_duty);
+    return controller_state(r, &backups_controller);
 }
 
 static bool is_newer(const struct backup_known *a, const struct backup_known *b) {
@@ -93,9 +93,9 @@ static bool status(struct replica *r, struct arena *a, Chronos__V1__GetClusterSt
     return true;
 }
 
-const struct replica_duty backups_duty = {.state_bytes = sizeof(struct backups),
-                                          .kept_bytes = sizeof(struct backups),
-                                          .tell = tell,
-                                          .heard = heard,
-                                          .alarms = alarms,
-                                          .status = status};
+const struct controller backups_controller = {.state_bytes = sizeof(struct backups),
+                                              .kept_bytes = sizeof(struct backups),
+                                              .tell = tell,
+                                              .heard = heard,
+                                              .alarms = alarms,
+                                              .status = status};

@@ -1,6 +1,6 @@
 /* Raises an alarm on the leader for each calendar that is in use and has no date after the next 30
  * days. Thread: the loop. */
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/fsm/calendars/calendars.h"
 #include "lib/cron/civil.h"
 
@@ -23,4 +23,4 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     }
 }
 
-const struct replica_duty calendar_expiry_duty = {.alarms = alarms};
+const struct controller calendar_expiry_controller = {.alarms = alarms};

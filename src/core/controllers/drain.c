@@ -6,7 +6,7 @@
  * assigning jobs to drained workers. Thread: the loop. */
 #include "core/controllers/drain.h"
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #define DRAIN_RETRY_MS 500
 
@@ -17,7 +17,7 @@ struct drain {
 };
 
 static struct drain *drain_of(const struct replica *r) {
-    return replica_duty_state(r, &drain_duty);
+    return controller_state(r, &drain_controller);
 }
 
 int64_t drain_timeout_ms(const struct replica *r) {
@@ -29,7 +29,7 @@ static int drain_init(struct replica *r) {
     return 0;
 }
 
-static void drain_turn(struct replica *r) {
+static void drain_iterate(struct replica *r) {
     const struct fsm_node *self = fsm_node_find(replica_fsm(r), replica_settings(r)->id);
     struct drain *d = drain_of(r);
     uint64_t to;
@@ -38,9 +38,9 @@ static void drain_turn(struct replica *r) {
         d->retry_at = MONO_NEVER;
         return;
     }
-    if (d->retry_at.ns != MONO_NEVER.ns && !mono_reached(replica_turn_at(r), d->retry_at))
+    if (d->retry_at.ns != MONO_NEVER.ns && !mono_reached(replica_iteration_at(r), d->retry_at))
         return;
-    d->retry_at = mono_add_ms(replica_turn_at(r), DRAIN_RETRY_MS);
+    d->retry_at = mono_add_ms(replica_iteration_at(r), DRAIN_RETRY_MS);
     to = replica_successor(r);
     if (to == 0)
         return; /* no node can take over, so remain the leader */
@@ -53,7 +53,7 @@ static struct mono drain_deadline(const struct replica *r) {
     return drain_of(r)->retry_at;
 }
 
-const struct replica_duty drain_duty = {.state_bytes = sizeof(struct drain),
-                                        .init = drain_init,
-                                        .turn = drain_turn,
-                                        .deadline = drain_deadline};
+const struct controller drain_controller = {.state_bytes = sizeof(struct drain),
+                                            .init = drain_init,
+                                            .iterate = drain_iterate,
+                                            .deadline = drain_deadline};

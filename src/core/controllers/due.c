@@ -2,7 +2,7 @@
  *
  * The entry's own timestamp determines which timers have expired when it is applied. A duplicate
  * entry, or one from a former leader, is therefore harmless. Thread: the loop. */
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include "core/controllers/workers/leases.h"
 #include "core/fsm/command.h"
@@ -16,7 +16,7 @@ struct due {
 };
 
 static struct due *due_of(const struct replica *r) {
-    return replica_duty_state(r, &due_duty);
+    return controller_state(r, &due_controller);
 }
 
 static void done(void *arg, const struct replica_proposed *res) {
@@ -24,7 +24,7 @@ static void done(void *arg, const struct replica_proposed *res) {
 
     (void) res; /* if the proposal failed, the timers are still due */
     due_of(r)->in_flight = false;
-    replica_want_turn(r);
+    replica_want_iteration(r);
 }
 
 /* Returns true if a task is about to time out although its worker fell silent before the time
@@ -50,8 +50,9 @@ static int propose(struct replica *r, struct wall now) {
 
     /* Workers could not report without a leader. Give them one lease to reach the new one. */
     if (fsm_feature_level(replica_fsm(r)) >= FSM_TASKS_LEVEL &&
-        !mono_reached(replica_turn_at(r), settled))
-        body.task_wait_ms = (int64_t) (mono_diff_ns(settled, replica_turn_at(r)) / NS_PER_MS) + 1;
+        !mono_reached(replica_iteration_at(r), settled))
+        body.task_wait_ms =
+            (int64_t) (mono_diff_ns(settled, replica_iteration_at(r)) / NS_PER_MS) + 1;
     else if (awaits_lease(r, now))
         body.task_wait_ms = SILENT_WAIT_MS;
     rc = command_encode(&cmd, &command);
@@ -61,7 +62,7 @@ static int propose(struct replica *r, struct wall now) {
     return rc;
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     int64_t due_ms = fsm_due_ms(replica_fsm(r));
     struct due *d = due_of(r);
     struct wall now;
@@ -94,12 +95,12 @@ static int init(struct replica *r) {
 }
 
 static void led(struct replica *r) {
-    due_of(r)->led_at = replica_turn_at(r);
+    due_of(r)->led_at = replica_iteration_at(r);
 }
 
-const struct replica_duty due_duty = {.state_bytes = sizeof(struct due),
-                                      .kept_bytes = offsetof(struct due, in_flight),
-                                      .led = led,
-                                      .init = init,
-                                      .turn = turn,
-                                      .deadline = deadline};
+const struct controller due_controller = {.state_bytes = sizeof(struct due),
+                                          .kept_bytes = offsetof(struct due, in_flight),
+                                          .led = led,
+                                          .init = init,
+                                          .iterate = iterate,
+                                          .deadline = deadline};

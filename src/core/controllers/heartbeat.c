@@ -3,7 +3,7 @@
  *
  * Before each request, the leader proves that it has a quorum by committing one log entry. The
  * entry is a DueJobs command, which changes nothing if no timer has expired. Thread: the loop. */
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include "core/fsm/command.h"
 
@@ -17,7 +17,7 @@ struct heartbeat {
 };
 
 static struct heartbeat *heartbeat_of(const struct replica *r) {
-    return replica_duty_state(r, &heartbeat_duty);
+    return controller_state(r, &heartbeat_controller);
 }
 
 static void sent(void *arg, const struct env_sent *res) {
@@ -40,8 +40,8 @@ static void committed(void *arg, const struct replica_proposed *res) {
 
     h->busy = res->status == REPLICA_OK && sender->send(sender->ctx, &m, sent, r) == 0;
     if (replica_is_leader(r))
-        h->at = mono_add_ms(replica_turn_at(r), h->busy ? EACH_MS : AGAIN_MS);
-    replica_want_turn(r);
+        h->at = mono_add_ms(replica_iteration_at(r), h->busy ? EACH_MS : AGAIN_MS);
+    replica_want_iteration(r);
 }
 
 static int propose(struct replica *r) {
@@ -61,14 +61,14 @@ static bool is_on(const struct replica *r) {
            fsm_feature_level(replica_fsm(r)) >= 2; /* DueJobs needs level 2 */
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct heartbeat *h = heartbeat_of(r);
 
-    if (!is_on(r) || h->busy || !mono_reached(replica_turn_at(r), h->at))
+    if (!is_on(r) || h->busy || !mono_reached(replica_iteration_at(r), h->at))
         return;
     h->busy = propose(r) == 0;
     if (!h->busy)
-        h->at = mono_add_ms(replica_turn_at(r), AGAIN_MS);
+        h->at = mono_add_ms(replica_iteration_at(r), AGAIN_MS);
 }
 
 static struct mono deadline(const struct replica *r) {
@@ -90,9 +90,9 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     alarm_emit(out, &heartbeat_of(r)->alarm);
 }
 
-const struct replica_duty heartbeat_duty = {.state_bytes = sizeof(struct heartbeat),
-                                            .kept_bytes = offsetof(struct heartbeat, at),
-                                            .turn = turn,
-                                            .deadline = deadline,
-                                            .led = led,
-                                            .alarms = alarms};
+const struct controller heartbeat_controller = {.state_bytes = sizeof(struct heartbeat),
+                                                .kept_bytes = offsetof(struct heartbeat, at),
+                                                .iterate = iterate,
+                                                .deadline = deadline,
+                                                .led = led,
+                                                .alarms = alarms};

@@ -3,7 +3,7 @@
  * Jobs that were stored by an older release or received in a snapshot are not indexed at first.
  * They are added about 100 at a time, so that the event loop does not stall. Until a job is
  * indexed, list queries find it by scanning the job records. Thread: the loop. */
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include "core/fsm/index/find.h"
 
@@ -16,27 +16,27 @@ struct indexing {
     struct mono at; /* time of the next step */
 };
 
-static void turn(struct replica *r) {
-    struct indexing *x = replica_duty_state(r, &indexing_duty);
+static void iterate(struct replica *r) {
+    struct indexing *x = controller_state(r, &indexing_controller);
     int rc;
 
-    if (fsm_index_complete(replica_fsm(r)) || !mono_reached(replica_turn_at(r), x->at))
+    if (fsm_index_complete(replica_fsm(r)) || !mono_reached(replica_iteration_at(r), x->at))
         return;
     rc = fsm_index_step(replica_fsm(r));
-    x->at = mono_add_ms(replica_turn_at(r), EACH_MS);
+    x->at = mono_add_ms(replica_iteration_at(r), EACH_MS);
     if (rc == -ENOSPC || rc == -EDQUOT)
-        x->at = mono_add_ms(replica_turn_at(r), DISK_FULL_MS);
+        x->at = mono_add_ms(replica_iteration_at(r), DISK_FULL_MS);
     else if (rc < 0)
         replica_fail(r, rc, "reading the state: job index: %s", err_name(rc));
 }
 
 static struct mono deadline(const struct replica *r) {
-    const struct indexing *x = replica_duty_state(r, &indexing_duty);
+    const struct indexing *x = controller_state(r, &indexing_controller);
 
     return fsm_index_complete(replica_fsm(r)) ? MONO_NEVER : x->at;
 }
 
-const struct replica_duty indexing_duty = {.state_bytes = sizeof(struct indexing),
-                                           .kept_bytes = sizeof(struct indexing),
-                                           .turn = turn,
-                                           .deadline = deadline};
+const struct controller indexing_controller = {.state_bytes = sizeof(struct indexing),
+                                               .kept_bytes = sizeof(struct indexing),
+                                               .iterate = iterate,
+                                               .deadline = deadline};

@@ -1,7 +1,7 @@
 /* Raises an alarm while idempotency keys are dropped early, because their table is full.
  * Thread: the loop. */
 #include "base/units.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include <inttypes.h>
 
@@ -13,7 +13,7 @@ struct keys_full {
 };
 
 static struct keys_full *keys_full_of(const struct replica *r) {
-    return replica_duty_state(r, &keys_full_duty);
+    return controller_state(r, &keys_full_controller);
 }
 
 static void forget(struct replica *r) {
@@ -22,8 +22,8 @@ static void forget(struct replica *r) {
 
 /* Returns true if the table is full although its oldest key is younger than @wanted_ms. Then
  * writes that age, which is the effective lifetime of a key, to @age. */
-static bool is_short(struct replica *r, bool automatic, int64_t wanted_ms, uint64_t *ret_max,
-                     char age[UNITS_TEXT_BYTES_MAX]) {
+static bool drops_keys_early(struct replica *r, bool automatic, int64_t wanted_ms,
+                             uint64_t *ret_max, char age[UNITS_TEXT_BYTES_MAX]) {
     struct fsm_keys keys;
     int64_t age_ms, unit_ms;
 
@@ -37,16 +37,16 @@ static bool is_short(struct replica *r, bool automatic, int64_t wanted_ms, uint6
     return age_ms < wanted_ms;
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct keys_full *k = keys_full_of(r);
     char age[UNITS_TEXT_BYTES_MAX];
     uint64_t max = 0;
 
-    if (!replica_leads(r) || !mono_reached(replica_turn_at(r), k->look_at))
+    if (!replica_leads(r) || !mono_reached(replica_iteration_at(r), k->look_at))
         return;
-    k->look_at = mono_add_ms(replica_turn_at(r), LOOK_EACH_MS);
+    k->look_at = mono_add_ms(replica_iteration_at(r), LOOK_EACH_MS);
     alarm_clear(&k->alarm);
-    if (is_short(r, /* automatic= */ false, FSM_IDEMPOTENCY_KEEP_MS, &max, age))
+    if (drops_keys_early(r, /* automatic= */ false, FSM_IDEMPOTENCY_KEEP_MS, &max, age))
         alarm_set(&k->alarm,
                   fsm_feature_level(replica_fsm(r)) < FSM_KEYS_LEVEL ? ALARM_KEYS_SHARED
                                                                      : ALARM_KEYS_FULL,
@@ -54,7 +54,7 @@ static void turn(struct replica *r) {
                   "idempotency keys last only %s instead of 24 hours, because the limit of %" PRIu64
                   " keys is reached",
                   age, max);
-    else if (is_short(r, /* automatic= */ true, FSM_AUTOMATIC_KEEP_MS, &max, age))
+    else if (drops_keys_early(r, /* automatic= */ true, FSM_AUTOMATIC_KEEP_MS, &max, age))
         alarm_set(&k->alarm, ALARM_KEYS_FULL, "",
                   "automatic idempotency keys last only %s instead of 15 minutes, because the "
                   "limit of %" PRIu64 " keys is reached",
@@ -69,8 +69,8 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     alarm_emit(out, &keys_full_of(r)->alarm);
 }
 
-const struct replica_duty keys_full_duty = {.state_bytes = sizeof(struct keys_full),
-                                            .turn = turn,
-                                            .deadline = deadline,
-                                            .led = forget,
-                                            .alarms = alarms};
+const struct controller keys_full_controller = {.state_bytes = sizeof(struct keys_full),
+                                                .iterate = iterate,
+                                                .deadline = deadline,
+                                                .led = forget,
+                                                .alarms = alarms};

@@ -8,7 +8,7 @@
  * Scanning and removing cost credit. Each finished job earns more than its own removal costs, so
  * removal keeps up with any load, and takes a fixed share of it. Time earns the credit for catching
  * up. Thread: the loop. */
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include "core/fsm/command.h"
 
@@ -74,7 +74,7 @@ struct retention {
 };
 
 static struct retention *retention_of(const struct replica *r) {
-    return replica_duty_state(r, &retention_duty);
+    return controller_state(r, &retention_controller);
 }
 
 static int begin(struct replica *r) {
@@ -91,7 +91,7 @@ static int begin(struct replica *r) {
 /* Restarts the scan, for example after a leadership change. */
 static void led(struct replica *r) {
     (void) begin(r);
-    replica_want_turn(r);
+    replica_want_iteration(r);
 }
 
 /* ---- ranges ---------------------------------------------------------------------------------- */
@@ -222,7 +222,7 @@ static void applied(struct replica *r, const struct fsm_output *out) {
     t->credit = MIN(t->credit + (int64_t) count * CREDIT_PER_FINISHED_JOB, CREDIT_MAX);
     if (count > 0 || ends_waits)
         t->next_at =
-            mono_min(t->next_at, mono_add_ms(replica_turn_at(r),
+            mono_min(t->next_at, mono_add_ms(replica_iteration_at(r),
                                              t->credit >= 3 * CREDIT_FOR_SCAN ? 0 : PAUSE_MS));
 }
 
@@ -242,7 +242,7 @@ static void done(void *arg, const struct replica_proposed *res) {
         insert(t, (struct range){.first = x->first,
                                  .last = x->last,
                                  .due = FSM_REMOVABLE_AT(again_ms, again_ms)});
-        t->next_at = mono_min(t->next_at, mono_add_ms(replica_turn_at(r), RETRY_MS));
+        t->next_at = mono_min(t->next_at, mono_add_ms(replica_iteration_at(r), RETRY_MS));
     }
     *x = (struct removal){0};
 }
@@ -322,7 +322,7 @@ static bool scan(struct replica *r, size_t i, struct fsm_excess excess, int64_t 
         return false;
     t->credit -= SCAN_COST + (int64_t) o.looked_at + (int64_t) o.size.jobs * REMOVAL_COST;
     if (o.count > 0)
-        t->removed_at = replica_turn_at(r);
+        t->removed_at = replica_iteration_at(r);
     backoff_ms = backoff_after(replica_fsm(r), x, o.count > 0);
     x->first = o.next_seq;
     x->jobs -= MIN(x->jobs, o.looked_at);
@@ -340,7 +340,7 @@ static bool scan(struct replica *r, size_t i, struct fsm_excess excess, int64_t 
                              .jobs = o.kept,
                              .due = o.kept_due,
                              .backoff_ms = backoff_ms,
-                             .sweep_at = mono_add_ms(replica_turn_at(r), backoff_ms)});
+                             .sweep_at = mono_add_ms(replica_iteration_at(r), backoff_ms)});
     return true;
 }
 
@@ -363,8 +363,9 @@ static bool catch_up(struct replica *r, int64_t now_ms, int64_t *ret_wait_ms) {
                 sweep_at = mono_min(sweep_at, t->ranges[i].sweep_at);
         }
         if (sweep_at.ns != MONO_NEVER.ns)
-            next_ms = MIN(next_ms, now_ms + (int64_t) (mono_diff_ns(sweep_at, replica_turn_at(r)) /
-                                                       NS_PER_MS));
+            next_ms =
+                MIN(next_ms, now_ms + (int64_t) (mono_diff_ns(sweep_at, replica_iteration_at(r)) /
+                                                 NS_PER_MS));
         *ret_wait_ms = MAX(next_ms - now_ms, PAUSE_MS);
         if (i == t->count)
             return true;
@@ -388,7 +389,7 @@ static bool lasts(struct mono *since, bool holds, struct mono now) {
 
 static void update_alarm(struct replica *r, bool caught_up) {
     struct retention *t = retention_of(r);
-    struct mono now = replica_turn_at(r);
+    struct mono now = replica_iteration_at(r);
     struct fsm_excess e = excess_of(r);
     struct fsm_retention rules;
     bool too_many, too_large;
@@ -423,10 +424,10 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
 
 /* ---- the controller -------------------------------------------------------------------------- */
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct retention *t = retention_of(r);
     const struct fsm *f = replica_fsm(r);
-    struct mono now = replica_turn_at(r);
+    struct mono now = replica_iteration_at(r);
     int64_t wait_ms = PAUSE_MS, earned;
 
     if (!replica_leads(r) || !mono_reached(now, t->next_at))
@@ -472,12 +473,12 @@ static bool status(struct replica *r, struct arena *a, Chronos__V1__GetClusterSt
     return true;
 }
 
-const struct replica_duty retention_duty = {.state_bytes = sizeof(struct retention),
-                                            .init = begin,
-                                            .turn = turn,
-                                            .deadline = deadline,
-                                            .applied = applied,
-                                            .led = led,
-                                            .jumped = led,
-                                            .alarms = alarms,
-                                            .status = status};
+const struct controller retention_controller = {.state_bytes = sizeof(struct retention),
+                                                .init = begin,
+                                                .iterate = iterate,
+                                                .deadline = deadline,
+                                                .applied = applied,
+                                                .led = led,
+                                                .jumped = led,
+                                                .alarms = alarms,
+                                                .status = status};

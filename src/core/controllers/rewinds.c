@@ -5,7 +5,7 @@
  * The leader scans the schedules in batches and proposes RewindSchedules for a few at a time.
  * Applied rewinds are durable, so a new leader scans again and finds only the remainder. Thread:
  * the loop. */
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include "core/controllers/ticks_internal.h"
 #include "core/fsm/command.h"
@@ -25,7 +25,7 @@ struct rewinds {
 };
 
 static struct rewinds *rewinds_of(const struct replica *r) {
-    return replica_duty_state(r, &rewinds_duty);
+    return controller_state(r, &rewinds_controller);
 }
 
 /* Restarts the scan after a clock step or a leadership change. Only the leader scans. */
@@ -35,7 +35,7 @@ static void look(struct replica *r) {
     w->looking = replica_is_leader(r);
     w->found = false;
     w->at = 0;
-    replica_want_turn(r);
+    replica_want_iteration(r);
 }
 
 static void applied(struct replica *r, const struct fsm_output *out) {
@@ -57,7 +57,7 @@ static void done(void *arg, const struct replica_proposed *res) {
     (void) res; /* the next pass finds any schedule that was not rewound */
     ticker_plan_done(ticks_of(r)->ticker, a->plan, replica_wall(r), NULL, NULL);
     rewinds_of(r)->in_flight--;
-    replica_want_turn(r);
+    replica_want_iteration(r);
     free(a);
 }
 
@@ -91,7 +91,7 @@ static int propose(struct replica *r, const uint64_t *seqs, size_t count, uint64
     return rc;
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct rewinds *w = rewinds_of(r);
     uint64_t seqs[ITEMS_MAX], plan = 0;
     size_t count = 0;
@@ -110,8 +110,8 @@ static void turn(struct replica *r) {
     w->found = w->found || count > 0;
     w->looking = w->at > 0 || w->found;
     if ((count == 0 || propose(r, seqs, count, plan) == 0) && w->looking)
-        replica_want_turn(r); /* if the proposal failed, the next pass retries it */
+        replica_want_iteration(r); /* if the proposal failed, the next pass retries it */
 }
 
-const struct replica_duty rewinds_duty = {
-    .state_bytes = sizeof(struct rewinds), .turn = turn, .applied = applied, .led = look};
+const struct controller rewinds_controller = {
+    .state_bytes = sizeof(struct rewinds), .iterate = iterate, .applied = applied, .led = look};

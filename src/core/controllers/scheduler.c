@@ -11,7 +11,7 @@
  * completed jobs as soon as their reports are appended. Thread: the loop. */
 #include "core/controllers/scheduler.h"
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/controllers/workers/leases.h"
 #include "core/fsm/command.h"
 #include "core/fsm/record.h"
@@ -23,7 +23,7 @@
 #define PLAN_ITEMS_MAX 500
 
 struct scheduler *scheduler_of(const struct replica *r) {
-    return replica_duty_state(r, &scheduler_duty);
+    return controller_state(r, &scheduler_controller);
 }
 
 void scheduler_wake(struct replica *r) {
@@ -44,7 +44,7 @@ static void scheduler_reset(struct replica *r) {
     scheduler_of(r)->seen_index = scheduler_of(r)->unoffered_index = 0;
     scheduler_of(r)->wake_at = MONO_NEVER;
     scheduler_wake(r);
-    replica_want_turn(r);
+    replica_want_iteration(r);
 }
 
 /* Wakes the scheduler if the applied entry may make a new assignment possible, for example because
@@ -81,7 +81,7 @@ static void plan_done(void *arg, const struct replica_proposed *res) {
     sched_plan_done(scheduler_of(r)->sched, a->plan);
     scheduler_of(r)->plans_in_flight--;
     scheduler_wake(r);
-    replica_want_turn(r);
+    replica_want_iteration(r);
     free(a);
 }
 
@@ -91,7 +91,7 @@ static bool worker_takes_work(void *ctx, const struct fsm_worker *w) {
 }
 
 /* Stores this leader's lease duration and lost-worker timeout in an assignment. The attempt keeps
- * these values even if the settings change later (core/fsm/workers/patience.c). */
+ * these values even if the settings change later (core/fsm/workers/lost_timeout.c). */
 static void say_patience(const struct replica *r, Chronos__Internal__V1__AssignJobItem *item) {
     if (fsm_feature_level(replica_fsm(r)) < 2)
         return;
@@ -138,10 +138,10 @@ static void look_later(struct replica *r, struct scheduler *s, int64_t now_ms) {
 
     s->dirty = !full && sched_has_more(s->sched);
     if (s->dirty)
-        replica_want_turn(r);
+        replica_want_iteration(r);
     s->wake_at = MONO_NEVER;
     if (!full && wake_ms != INT64_MAX)
-        s->wake_at = mono_add_ms(replica_turn_at(r), (uint64_t) MAX(wake_ms - now_ms, 1));
+        s->wake_at = mono_add_ms(replica_iteration_at(r), (uint64_t) MAX(wake_ms - now_ms, 1));
 }
 
 static struct sched_liveness liveness_of(struct replica *r) {
@@ -261,7 +261,7 @@ static void offer_to_new(struct replica *r, struct scheduler *s, const struct su
         s->unoffered_index = s->seen_index;
 }
 
-static void scheduler_turn(struct replica *r) {
+static void scheduler_iterate(struct replica *r) {
     struct scheduler *s = scheduler_of(r);
     struct submitted new = {0};
 
@@ -269,7 +269,7 @@ static void scheduler_turn(struct replica *r) {
         return;
     sched_applied(s->sched, replica_applied(r));
     read_appended(r, s, &new);
-    if (s->dirty || replica_turn_at(r).ns >= s->wake_at.ns)
+    if (s->dirty || replica_iteration_at(r).ns >= s->wake_at.ns)
         plan_waiting(r, s);
     if (fsm_feature_level(replica_fsm(r)) >= FSM_OFFERS_LEVEL)
         offer_to_new(r, s, &new);
@@ -279,12 +279,12 @@ static struct mono scheduler_deadline(const struct replica *r) {
     return replica_leads(r) ? scheduler_of(r)->wake_at : MONO_NEVER;
 }
 
-const struct replica_duty scheduler_duty = {.state_bytes = sizeof(struct scheduler),
-                                            .kept_bytes = offsetof(struct scheduler, dirty),
-                                            .init = scheduler_init,
-                                            .free = scheduler_free,
-                                            .turn = scheduler_turn,
-                                            .deadline = scheduler_deadline,
-                                            .applied = scheduler_applied,
-                                            .led = scheduler_reset,
-                                            .jumped = scheduler_reset};
+const struct controller scheduler_controller = {.state_bytes = sizeof(struct scheduler),
+                                                .kept_bytes = offsetof(struct scheduler, dirty),
+                                                .init = scheduler_init,
+                                                .free = scheduler_free,
+                                                .iterate = scheduler_iterate,
+                                                .deadline = scheduler_deadline,
+                                                .applied = scheduler_applied,
+                                                .led = scheduler_reset,
+                                                .jumped = scheduler_reset};

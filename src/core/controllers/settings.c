@@ -2,7 +2,7 @@
  * only on the leader. After a failover, the cluster would silently behave differently. Values are
  * not compared, because they may differ between sites. Thread: the loop. */
 #include "base/words.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -17,7 +17,7 @@ struct settings {
 };
 
 static struct settings *settings_of(const struct replica *r) {
-    return replica_duty_state(r, &settings_duty);
+    return controller_state(r, &settings_controller);
 }
 
 static bool is_member(struct replica *r, uint64_t id) {
@@ -54,7 +54,7 @@ static void heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *fac
                   s->other, names);
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct settings *s = settings_of(r);
 
     if (s->other != 0 && !is_member(r, s->other))
@@ -65,9 +65,9 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     alarm_emit(out, &settings_of(r)->alarm);
 }
 
-const struct replica_duty settings_duty = {.state_bytes = sizeof(struct settings),
-                                           .kept_bytes = sizeof(struct settings),
-                                           .turn = turn,
-                                           .tell = tell,
-                                           .heard = heard,
-                                           .alarms = alarms};
+const struct controller settings_controller = {.state_bytes = sizeof(struct settings),
+                                               .kept_bytes = sizeof(struct settings),
+                                               .iterate = iterate,
+                                               .tell = tell,
+                                               .heard = heard,
+                                               .alarms = alarms};

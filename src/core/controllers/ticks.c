@@ -5,7 +5,7 @@
  * clock was set (replica_on_clock_changed), have it read again. Thread: the loop. */
 #include "core/controllers/ticks_internal.h"
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/fsm/calendars/calendars.h"
 #include "core/fsm/command.h"
 
@@ -20,7 +20,7 @@
 /* ---- life ------------------------------------------------------------------------------------ */
 
 struct ticks *ticks_of(const struct replica *r) {
-    return replica_duty_state(r, &ticks_duty);
+    return controller_state(r, &ticks_controller);
 }
 
 static int ticks_init(struct replica *r) {
@@ -34,7 +34,7 @@ static int ticks_init(struct replica *r) {
     rc = zones_new(&replica_env(r)->zones, &t->zones);
     if (rc == 0)
         rc = ticker_new(t->zones, &t->ticker);
-    t->zones_at = mono_add_ms(replica_turn_at(r), ZONES_LOOK_MS);
+    t->zones_at = mono_add_ms(replica_iteration_at(r), ZONES_LOOK_MS);
     return rc;
 }
 
@@ -115,7 +115,7 @@ static int load_more(struct replica *r) {
     if (t->load_from == TICKS_LOADED)
         return 0;
     if (ticker_share_used(t->ticker)) {
-        replica_want_turn(r);
+        replica_want_iteration(r);
         return 0;
     }
     rc = fsm_load_schedules(replica_fsm(r), t->load_from, &t->arena, load_one, r);
@@ -125,7 +125,7 @@ static int load_more(struct replica *r) {
     if (rc == 0 && !ticker_share_used(t->ticker))
         t->load_from = TICKS_LOADED;
     else
-        replica_want_turn(r);
+        replica_want_iteration(r);
     return rc;
 }
 
@@ -188,8 +188,8 @@ static int look_at_zones(struct replica *r) {
     struct ticks *t = ticks_of(r);
     int rc;
 
-    if (mono_reached(replica_turn_at(r), t->zones_at)) {
-        t->zones_at = mono_add_ms(replica_turn_at(r), ZONES_LOOK_MS);
+    if (mono_reached(replica_iteration_at(r), t->zones_at)) {
+        t->zones_at = mono_add_ms(replica_iteration_at(r), ZONES_LOOK_MS);
         rc = zones_refresh(t->zones);
         if (rc < 0)
             return rc;
@@ -201,7 +201,7 @@ static int look_at_zones(struct replica *r) {
     }
     rc = ticker_refresh(t->ticker);
     if (rc > 0)
-        replica_want_turn(r); /* in slices, so that messages are not kept waiting */
+        replica_want_iteration(r); /* in slices, so that messages are not kept waiting */
     return rc < 0 ? rc : load_more(r);
 }
 
@@ -225,7 +225,7 @@ static void plan_done(void *arg, const struct replica_proposed *res) {
 
     read_clocks(r);
     t->plans_in_flight--;
-    replica_want_turn(r);
+    replica_want_iteration(r);
     ticker_plan_done(t->ticker, a->plan, t->wall, res->status == REPLICA_OK ? count_lateness : NULL,
                      r);
     free(a);
@@ -280,7 +280,7 @@ static void alarm_done(void *arg, const struct replica_proposed *res) {
 
     (void) res;
     t->alarms_in_flight--;
-    replica_want_turn(a->replica);
+    replica_want_iteration(a->replica);
     ticker_alarm_done(t->ticker, a->plan);
     free(a);
 }
@@ -325,7 +325,7 @@ static int lead(struct replica *r) {
     while (rc == 0 && more && !replica_is_low(r) && t->plans_in_flight < TICKS_PLANS_MAX)
         rc = plan(r, &more);
     if (ticker_share_used(t->ticker))
-        replica_want_turn(r); /* there may be more, also alarms */
+        replica_want_iteration(r); /* there may be more, also alarms */
     return rc;
 }
 
@@ -345,7 +345,7 @@ static void ticks_begin(struct replica *r) {
     ticker_turn(ticks_of(r)->ticker); /* what is decided in a turn has a share of work */
 }
 
-static void ticks_turn(struct replica *r) {
+static void ticks_iterate(struct replica *r) {
     const struct ticks *t = ticks_of(r);
     int rc;
 
@@ -400,14 +400,14 @@ static bool ticks_status(struct replica *r, struct arena *a,
     return s->tzdata_version && s->lateness;
 }
 
-const struct replica_duty ticks_duty = {.state_bytes = sizeof(struct ticks),
-                                        .kept_bytes = offsetof(struct ticks, plans_in_flight),
-                                        .init = ticks_init,
-                                        .free = ticks_free,
-                                        .begin = ticks_begin,
-                                        .turn = ticks_turn,
-                                        .deadline = ticks_deadline,
-                                        .applied = ticks_applied,
-                                        .led = ticks_led,
-                                        .jumped = ticks_jumped,
-                                        .status = ticks_status};
+const struct controller ticks_controller = {.state_bytes = sizeof(struct ticks),
+                                            .kept_bytes = offsetof(struct ticks, plans_in_flight),
+                                            .init = ticks_init,
+                                            .free = ticks_free,
+                                            .begin = ticks_begin,
+                                            .iterate = ticks_iterate,
+                                            .deadline = ticks_deadline,
+                                            .applied = ticks_applied,
+                                            .led = ticks_led,
+                                            .jumped = ticks_jumped,
+                                            .status = ticks_status};

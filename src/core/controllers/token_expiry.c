@@ -2,7 +2,7 @@
  * Thread: the loop. */
 #include "core/controllers/token_expiry.h"
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "lib/cron/civil.h"
 
 #include <stdio.h>
@@ -21,7 +21,7 @@ struct token_expiry {
 };
 
 static struct token_expiry *expiry_of(const struct replica *r) {
-    return replica_duty_state(r, &token_expiry_duty);
+    return controller_state(r, &token_expiry_controller);
 }
 
 void token_expiry_note(struct replica *r, const struct fsm_token *t) {
@@ -43,16 +43,16 @@ void token_expiry_note(struct replica *r, const struct fsm_token *t) {
         x->unused_at = mono_add_ms(replica_now(r), (uint64_t) MIN(warn_ms / 2, UNUSED_MS_MAX));
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct token_expiry *x = expiry_of(r);
     const struct fsm_token *t;
 
-    if (x->alarm.kind == ALARM_NONE || !mono_reached(replica_turn_at(r), x->look_at))
+    if (x->alarm.kind == ALARM_NONE || !mono_reached(replica_iteration_at(r), x->look_at))
         return;
-    x->look_at = mono_add_ms(replica_turn_at(r), LOOK_EACH_MS);
+    x->look_at = mono_add_ms(replica_iteration_at(r), LOOK_EACH_MS);
     /* An expired token keeps its alarm until then too, because its clients are now failing. */
     t = fsm_token_find(replica_fsm(r), slice_of_text(x->id));
-    if (!t || t->revoked_ms != 0 || mono_reached(replica_turn_at(r), x->unused_at))
+    if (!t || t->revoked_ms != 0 || mono_reached(replica_iteration_at(r), x->unused_at))
         alarm_clear(&x->alarm);
 }
 
@@ -64,8 +64,8 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     alarm_emit(out, &expiry_of(r)->alarm);
 }
 
-const struct replica_duty token_expiry_duty = {.state_bytes = sizeof(struct token_expiry),
-                                               .kept_bytes = sizeof(struct token_expiry),
-                                               .turn = turn,
-                                               .deadline = deadline,
-                                               .alarms = alarms};
+const struct controller token_expiry_controller = {.state_bytes = sizeof(struct token_expiry),
+                                                   .kept_bytes = sizeof(struct token_expiry),
+                                                   .iterate = iterate,
+                                                   .deadline = deadline,
+                                                   .alarms = alarms};

@@ -4,7 +4,7 @@
  * complete scan is a "round". If every round for a minute has found a job that no worker matches,
  * the alarm is raised and names the oldest such job. Thread: the loop. */
 #include "base/words.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "lib/job/job_id.h"
 
 #include <inttypes.h>
@@ -26,7 +26,7 @@ struct unmatched {
 };
 
 static struct unmatched *unmatched_of(const struct replica *r) {
-    return replica_duty_state(r, &unmatched_duty);
+    return controller_state(r, &unmatched_controller);
 }
 
 static void begin_round(struct unmatched *u) {
@@ -58,7 +58,7 @@ static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job 
     if (u->count > 1)
         (void) snprintf(more, sizeof(more), "; %" PRIu64 " other job%s no worker", u->count - 1,
                         u->count == 2 ? " also has" : "s also have");
-    if (!all || fsm_job_needs(j).len > 0)
+    if (!all || fsm_job_eligibility(j).len > 0)
         (void) fsm_needed_worker(j, needed, sizeof(needed));
     alarm_set(&u->alarm, ALARM_NO_WORKER, id, "job %s needs %s%s%s%s: %s%s", id, needed,
               all ? " with '" : "", words_plain(all ? all : "", asked, sizeof(asked)),
@@ -67,7 +67,7 @@ static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job 
 
 static void end_round(struct unmatched *u, struct replica *r) {
     const struct fsm_job *j = u->count > 0 ? fsm_job_find(replica_fsm(r), u->first) : NULL;
-    struct mono now = replica_turn_at(r);
+    struct mono now = replica_iteration_at(r);
 
     alarm_clear(&u->alarm);
     if (!j)
@@ -79,15 +79,15 @@ static void end_round(struct unmatched *u, struct replica *r) {
     begin_round(u);
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct unmatched *u = unmatched_of(r);
     const struct fsm *f = replica_fsm(r);
     const struct fsm_job *j = NULL;
     char near[256];
 
-    if (!replica_leads(r) || !mono_reached(replica_turn_at(r), u->look_at))
+    if (!replica_leads(r) || !mono_reached(replica_iteration_at(r), u->look_at))
         return;
-    u->look_at = mono_add_ms(replica_turn_at(r), LOOK_EACH_MS);
+    u->look_at = mono_add_ms(replica_iteration_at(r), LOOK_EACH_MS);
     for (size_t i = 0; i < LOOK_REQUIREMENTS && (j = fsm_unmatched_next(f, &u->cursor)); i++) {
         if (!fsm_nobody_fits(f, j, near, sizeof(near)))
             continue;
@@ -110,10 +110,10 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     alarm_emit(out, &unmatched_of(r)->alarm);
 }
 
-const struct replica_duty unmatched_duty = {.state_bytes = sizeof(struct unmatched),
-                                            .init = init,
-                                            .turn = turn,
-                                            .deadline = deadline,
-                                            .led = forget,
-                                            .jumped = forget,
-                                            .alarms = alarms};
+const struct controller unmatched_controller = {.state_bytes = sizeof(struct unmatched),
+                                                .init = init,
+                                                .iterate = iterate,
+                                                .deadline = deadline,
+                                                .led = forget,
+                                                .jumped = forget,
+                                                .alarms = alarms};

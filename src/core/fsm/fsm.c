@@ -53,7 +53,7 @@ struct fsm *fsm_free(struct fsm *f) {
     buf_done(&f->read);
     buf_done(&f->weighed);
     buf_done(&f->encode);
-    buf_done(&f->wants);
+    buf_done(&f->requirements_text);
     buf_done(&f->earlier);
     free(f->ops);
     index_done(&f->index);

@@ -110,7 +110,7 @@ static int apply_command(struct fsm *f, struct apply *a, struct slice command) {
     if (r == 0)
         r = apply_items(f, a, &v);
     if (r == 0)
-        r = key_batch_close(f, a);
+        r = bulk_keys_close(f, a);
     if (r == 0)
         r = audit_command(f, a, &v);
     if (r == 0)

@@ -49,7 +49,7 @@
 #define FSM_MESSAGE_BYTES_MAX 1024  /* of a report; the excess is cut off */
 #define FSM_MAX_ATTEMPTS_DEFAULT 3  /* for a submit that carries 0 */
 #define FSM_INTERRUPTIONS_MAX 5     /* of one job, unless max_attempts is greater */
-#define FSM_LIMIT_MARGIN_MS 30000LL /* see patience.c */
+#define FSM_LIMIT_MARGIN_MS 30000LL /* see lost_timeout.c */
 #define FSM_ADDRESS_BYTES_MAX 127   /* of a node, as text */
 #define FSM_EARLIER_MAX 16          /* attempts that did not end their job, kept in its record */
 #define FSM_EARLIER_MESSAGE_BYTES_MAX 200
@@ -58,9 +58,10 @@
 #define FSM_REFUSALS_MAX 8 /* workers that try in vain to start a job before it fails */
 #define FSM_DUE_MAX 256   /* jobs that one DueJobs goes on with; what is left comes with the next */
 #define FSM_AFTER_MAX 100 /* jobs that one job follows */
-#define FSM_FOLLOWERS_MAX 1000 /* jobs that wait for one; and told by one command that it ended */
-#define FSM_EACH_MAX 1000      /* workers that one job can be for */
-#define FSM_PINNED_MAX 1000    /* jobs that one command fails because their worker is gone */
+#define FSM_DEPENDENTS_MAX 1000 /* jobs that wait for one; and told by one command that it ended   \
+                                 */
+#define FSM_EACH_MAX 1000       /* workers that one job can be for */
+#define FSM_PINNED_MAX 1000     /* jobs that one command fails because their worker is gone */
 #define FSM_REQUIRE_BYTES_MAX 1200 /* what a job asks of labels, with its host */
 #define FSM_DRAIN_TIMEOUT_MS_MAX (7LL * 24 * 3600 * 1000)
 

@@ -284,7 +284,7 @@ static int load_job(struct loader *l, struct slice key, struct slice value) {
     if (record_decode(&record_shape_job, value, &rec, &at) < 0)
         return corrupt(l, "the record of this job is malformed", seq);
     if (job_state_is_terminal((Chronos__V1__JobState) rec.state))
-        return rec.after_untold ? after_load_untold(f, seq, &rec) : 0;
+        return rec.after_untold ? after_load_unprocessed(f, seq, &rec) : 0;
     if (rec.state != (int32_t) S_PENDING && rec.state != (int32_t) S_RUNNING)
         return corrupt(l, "this job has an unknown state", seq);
     j = jobs_new(f, seq);
@@ -364,7 +364,7 @@ static int load_schedule(struct loader *l, struct slice key, struct slice value)
     calendars_count_user(l->f, &rec, /* add= */ true);
     r = schedules_list(l->f, s);
     if (r == 0)
-        r = promises_follow(l->f, &rec);
+        r = deadlines_follow(l->f, &rec);
     if (r < 0)
         return r;
     if (!health_record_ok(&rec))
@@ -602,7 +602,7 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
     buf_init(&f->read, FSM_RECORD_BYTES_MAX);
     buf_init(&f->weighed, FSM_RECORD_BYTES_MAX);
     buf_init(&f->encode, FSM_RECORD_BYTES_MAX);
-    buf_init(&f->wants, FSM_RECORD_BYTES_MAX);
+    buf_init(&f->requirements_text, FSM_RECORD_BYTES_MAX);
     buf_init(&f->requirements.key, FSM_RECORD_BYTES_MAX);
     buf_init(&f->earlier, FSM_RECORD_BYTES_MAX);
     buf_init(&f->config, FSM_RECORD_BYTES_MAX);

@@ -19,7 +19,7 @@
 #include "base/map.h"
 #include "base/seqmap.h"
 #include "lib/cron/calendar.h"
-#include "lib/job/batch_key.h"
+#include "lib/job/bulk_key.h"
 
 #include "chronos/internal/v1/raft.pb-c.h"
 
@@ -70,11 +70,11 @@ struct due_heap {
 /* The job dependency graph (jobs/after.c). A "leader" is an upstream job, and a "follower" is a
  * dependent job. */
 struct after {
-    struct u64map followers; /* seq -> struct after_follower, for waiting dependents */
-    struct u64map leaders;   /* seq -> struct after_leader, for their upstream jobs */
-    struct u64map inputs;    /* seq -> the number of unfinished jobs that depend on it */
-    uint64_t *untold;        /* heap of finished upstream jobs that are deferred to DueJobs */
-    size_t untold_count, untold_cap;
+    struct u64map dependents; /* seq -> struct after_dependent, for waiting dependents */
+    struct u64map upstreams;  /* seq -> struct after_upstream, for their upstream jobs */
+    struct u64map inputs;     /* seq -> the number of unfinished jobs that depend on it */
+    uint64_t *unprocessed;    /* heap of finished upstream jobs that are deferred to DueJobs */
+    size_t unprocessed_count, unprocessed_cap;
     uint64_t *ended; /* upstream jobs that finished in this command, in order */
     size_t ended_count, ended_cap;
     struct u64map finished; /* cache for one command: seq -> enum after_outcome */
@@ -99,22 +99,22 @@ struct key_table {
     uint64_t last_number; /* of the newest record, or 0 */
 };
 
-/* The batch whose keys the current command is using (jobs/key_batch.c). */
-struct key_batch {
+/* The bulk submit whose keys the current command is using (jobs/bulk_keys.c). */
+struct bulk_keys {
     uint8_t name[RECORD_NAME_BYTES_MAX];
-    size_t name_len; /* 0 if no batch is open */
+    size_t name_len; /* 0 if no bulk submit is open */
     struct key_member {
         uint64_t job_seq;
         uint32_t hash; /* of its request */
         uint16_t position, more_jobs;
-    } members[BATCH_KEY_JOBS_MAX];
-    size_t count, stored_count;             /* the record has the first `stored_count` members */
-    uint16_t member_at[BATCH_KEY_JOBS_MAX]; /* by position; 1-based, and 0 if there is none */
+    } members[BULK_KEY_JOBS_MAX];
+    size_t count, stored_count;            /* the record has the first `stored_count` members */
+    uint16_t member_at[BULK_KEY_JOBS_MAX]; /* by position; 1-based, and 0 if there is none */
 };
 
 struct keys {
     struct key_table tables[2]; /* the users' keys, and the automatic keys */
-    struct key_batch batch;
+    struct bulk_keys bulk;
 };
 
 /* The access tokens, and whether authentication is on (tokens.c). */
@@ -184,7 +184,7 @@ struct requirements {
 /* The circuits of all queues (circuits.c). */
 struct circuits {
     struct order_tree by_age;
-    struct order_tree cooling; /* by probe_ms; see lines.c */
+    struct order_tree cooling; /* by probe_ms; see ready_queues.c */
     size_t count;
 };
 
@@ -276,7 +276,8 @@ struct fsm {
     struct buf weighed;         /* a key and its record, read by store_weigh() */
     struct buf encode;          /* a record being written */
     struct buf earlier;         /* its list of earlier attempts, built by attempts_keep() */
-    struct buf wants;           /* fsm_job.wants of a new job, until it has its requirement */
+    struct buf
+        requirements_text; /* fsm_job.requirements of a new job, until it has its requirement */
     struct fsm_result *results;
     size_t results_cap;
     struct fsm_event *events;

@@ -30,8 +30,8 @@ struct record_shape {
 
 #include "chronos/generated/records.h"
 
-/* Fields of a JobSpec from this number on are its options: wants, times, its place in the line.
- * Most jobs have none, and their readers need not walk through the rest. */
+/* Fields of a JobSpec from this number on are its options: requirements, times, its place in the
+ * line. Most jobs have none, and their readers need not walk through the rest. */
 #define RECORD_OPTIONS_FIELD FIELD_JOB_SPEC_USER
 
 static inline struct slice record_job_options(const struct record_job *rec) {

@@ -233,7 +233,7 @@ int store_read_record(struct fsm *f, struct slice key, const ProtobufCMessageDes
 
 /* The least number of a job that a start must read. This looks at each job in memory. */
 static uint64_t least_active_seq(const struct fsm *f) {
-    uint64_t least = MIN(f->next_seq, after_first_untold(f));
+    uint64_t least = MIN(f->next_seq, after_first_unprocessed(f));
     struct seqmap_pos pos = {0};
     const struct fsm_job *j;
 
@@ -242,12 +242,12 @@ static uint64_t least_active_seq(const struct fsm *f) {
     return least;
 }
 
-/* Where fsm_open begins to read: the oldest job that has not ended, or whose end its followers have
- * not been told, or one before it. Each number is passed once, and only a few in one call, so that
- * no call is long when very many jobs have ended behind an old one. */
+/* Where fsm_open begins to read: the oldest job that has not ended, or whose end its dependents
+ * have not been told, or one before it. Each number is passed once, and only a few in one call, so
+ * that no call is long when very many jobs have ended behind an old one. */
 static uint64_t first_active_seq(struct fsm *f) {
     for (unsigned i = 0; i < OLDEST_STEPS_MAX && f->oldest_seq < f->next_seq; i++) {
-        if (seqmap_get(&f->jobs, f->oldest_seq) || after_is_untold(f, f->oldest_seq))
+        if (seqmap_get(&f->jobs, f->oldest_seq) || after_is_unprocessed(f, f->oldest_seq))
             return f->oldest_seq;
         f->oldest_seq++;
     }

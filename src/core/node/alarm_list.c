@@ -1,4 +1,4 @@
-/* The list of a cluster's alarms. See replica_alarms() in duty.h.
+/* The list of a cluster's alarms. See replica_alarms() in controller.h.
  *
  * The list is not stored. Each call collects it from the parts of this node, its controllers and
  * the latest reports of the other members. Thread: the loop. */
@@ -42,7 +42,7 @@ void replica_own_alarms(struct replica *r, const struct alarm_sink *out) {
     alarm_emit(&own, &r->disk_space.alarm);
     alarm_emit(&own, &r->scrub.alarm);
     alarm_emit(&own, &r->clock.alarm);
-    duties_alarms(r, &own);
+    controllers_alarms(r, &own);
 }
 
 /* Returns true, and sets @ret, if the clock of the member @id differs from the others. */
@@ -115,5 +115,5 @@ void replica_alarms(struct replica *r, const struct alarm_sink *out) {
         list_member(r, config->members[i].id, out);
     if (!raft_config_find(config, r->o.id)) /* it is joining or leaving */
         replica_own_alarms(r, out);
-    duties_alarms(r, &(struct alarm_sink){.take = add_to_section, .arg = &others});
+    controllers_alarms(r, &(struct alarm_sink){.take = add_to_section, .arg = &others});
 }

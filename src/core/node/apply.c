@@ -35,7 +35,7 @@ static void apply_output(struct replica *r, uint64_t index, const struct fsm_out
         r->events.added = true; /* listeners must check their streams */
     }
     weigh(r, out);
-    duties_applied(r, out);
+    controllers_applied(r, out);
 }
 
 static int apply_entry(struct replica *r, const struct raft_entry *e) {

@@ -332,7 +332,7 @@ static void hand_over(struct replica *r) {
     (void) replica_step(r, &ev, NULL);
 }
 
-void cluster_clock_turn(struct replica *r) {
+void cluster_clock_iterate(struct replica *r) {
     if (!replica_leads(r))
         return;
     look(r);

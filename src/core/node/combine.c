@@ -1,8 +1,8 @@
 /* Combines the single submits of one event-loop iteration into one log entry (REPLICA_COMBINE).
  *
  * Much of a small submit's cost is per entry, on every node. Submits that differ only in their item
- * wait here until the turn at the end of the iteration, so combining adds no latency. Each caller
- * gets the result of its own item. Thread: the loop. */
+ * wait here until replica_turn() at the end of the iteration, so combining adds no latency. Each
+ * caller gets the result of its own item. Thread: the loop. */
 #include "core/node/replica_internal.h"
 
 #include "base/array.h"

@@ -124,7 +124,7 @@ static void on_blocks(void *arg, int rc, struct slice blocks, bool last) {
     r->env.bulk_queue.submit(r->env.bulk_queue.ctx, &c->job);
 }
 
-/* Returns true if the copy has started. Otherwise a later turn tries again. */
+/* Returns true if the copy has started. Otherwise a later iteration tries again. */
 static bool start(struct replica *r) {
     struct diverged_copy *c = &r->divergence.copy;
     int rc = write_mark(r);
@@ -138,7 +138,7 @@ static bool start(struct replica *r) {
     return rc == 0;
 }
 
-void diverged_copy_turn(struct replica *r) {
+void diverged_copy_iterate(struct replica *r) {
     struct diverged_copy *c = &r->divergence.copy;
 
     if (c->busy || (!c->view && !start(r)))

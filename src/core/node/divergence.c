@@ -121,7 +121,7 @@ static void judge(struct replica *r, const struct digest_history *subject,
     digest_history_judge(subject, config, members, ret);
 }
 
-/* Sends the facts in the next turn instead of within the next second. */
+/* Sends the facts in the next iteration instead of within the next second. */
 static void announce(struct replica *r) {
     for (size_t i = 0; i < r->peers_count; i++)
         r->peers[i].send_facts = true;
@@ -365,7 +365,7 @@ void divergence_installed(struct replica *r) {
     announce(r);
 }
 
-void divergence_turn(struct replica *r) {
+void divergence_iterate(struct replica *r) {
     struct divergence *d = &r->divergence;
 
     if (r->failed || snapshots_installing(&r->snapshots))
@@ -377,5 +377,5 @@ void divergence_turn(struct replica *r) {
     if (d->record.quarantine.copy_finished)
         choose_source(r);
     else
-        diverged_copy_turn(r);
+        diverged_copy_iterate(r);
 }

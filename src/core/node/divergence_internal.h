@@ -71,8 +71,8 @@ Chronos__Internal__V1__DivergenceFacts *divergence_report(struct replica *r,
 void divergence_heard(struct replica *r, struct peer *p,
                       const Chronos__Internal__V1__DivergenceFacts *facts);
 /* Compares the digests if that is due, and advances a repair. It needs no deadline of its own,
- * because sending the facts causes a turn every second. */
-void divergence_turn(struct replica *r);
+ * because sending the facts causes an iteration every second. */
+void divergence_iterate(struct replica *r);
 /* Ends a quarantine, if there is one, after a received state has replaced the old one. */
 void divergence_installed(struct replica *r);
 /* Returns true if a snapshot from @leader may replace this node's state. */
@@ -86,5 +86,5 @@ bool divergence_is_quarantined(const struct replica *r, uint64_t id);
 
 /* Makes the quarantine mark durable and saves the state, one piece per call. Sets copy_finished in
  * the quarantine record when it is done. */
-void diverged_copy_turn(struct replica *r);
+void diverged_copy_iterate(struct replica *r);
 void diverged_copy_free(struct replica *r);

@@ -277,7 +277,7 @@ static void commit_done(struct replica *r) {
     if (!p->wants_prepare) /* or all steps of the next spare would be due at once */
         p->prepare_debt = 0;
     if (p->sync_ns > 0)
-        buckets_add(&r->figures.sync, &buckets_short, p->sync_ns / NS_PER_US);
+        buckets_add(&r->metrics.sync, &buckets_short, p->sync_ns / NS_PER_US);
     batches_free(p->running);
     p->running = NULL;
     p->durable_seq = ev.persisted_seq;
@@ -509,11 +509,11 @@ void replica_note_leadership(struct replica *r) {
     r->was_leader = leads;
     if (leads)
         cluster_clock_led(r);
-    duties_led(r);
+    controllers_led(r);
 }
 
 static void note_role(struct replica *r) {
-    figures_role(r);
+    node_metrics_role(r);
     log_info(r->env.log, "role changed", "node=%llu role=%s term=%llu leader=%llu",
              (unsigned long long) r->o.id, raft_role_to_string(raft_role(r->raft)),
              (unsigned long long) raft_term(r->raft), (unsigned long long) raft_leader(r->raft));
@@ -547,8 +547,8 @@ static int replica_handle_effects(struct replica *r, const struct raft_effects *
     ASSERT(eff->apply_index >= r->apply_target);
     r->apply_target = eff->apply_index;
     if (eff->append_count > 0 && raft_role(r->raft) == RAFT_LEADER)
-        figures_appended(r, eff->append[eff->append_count - 1].index);
-    figures_committed(r, eff->apply_index);
+        node_metrics_appended(r, eff->append[eff->append_count - 1].index);
+    node_metrics_committed(r, eff->apply_index);
     for (size_t i = 0; i < eff->reads_count; i++)
         reads_on_result(r, &eff->reads[i]);
     for (size_t i = 0; i < eff->loads_count; i++) {

@@ -97,7 +97,7 @@ void peer_calls_on_call(struct replica *r, uint64_t from,
         removed_serve(r, from, call->id, body);
         return;
     default:
-        if (!duties_call(r, from, call))
+        if (!controllers_call(r, from, call))
             peer_calls_reply(r, from, call->id, CODE_UNIMPLEMENTED, "unknown call",
                              slice_of(NULL, 0), false);
         return;
@@ -143,7 +143,7 @@ static void end_calls(struct replica *r, uint64_t peer) {
 
 void peer_calls_link_down(struct replica *r, uint64_t peer) {
     end_calls(r, peer);
-    duties_link_down(r, peer);
+    controllers_link_down(r, peer);
 }
 
 void peer_calls_free(struct replica *r) {

@@ -163,7 +163,7 @@ static void send_facts_to(struct replica *r, struct peer *p) {
     f.feature_max = features_max(r);
     f.wall_ms = cluster_clock_own(r);
     f.divergence = divergence_report(r, &divergence);
-    duties_tell(r, &f);
+    controllers_tell(r, &f);
     if (!alarms.failed) /* like any message to a peer, the report may be lost */
         peers_queue_field(r, p->id, 9, &f.base);
     arena_done(&alarms.arena);
@@ -296,7 +296,7 @@ static void on_facts(struct replica *r, struct peer *p, const Chronos__Internal_
     p->disk_free_bytes = f->disk_free_bytes;
     take_alarms(p, f);
     divergence_heard(r, p, f->divergence);
-    duties_heard(r, f);
+    controllers_heard(r, f);
     r->membership.facts_changed = true;
 }
 
@@ -329,7 +329,7 @@ void replica_on_peer_message(struct replica *r, uint64_t from, struct slice payl
         forwards_on_proposal(r, from, m->proposals[i]);
     for (size_t i = 0; i < m->n_results; i++)
         proposals_on_forward_result(r, m->results[i]);
-    duties_message(r, from, m);
+    controllers_message(r, from, m);
     for (size_t i = 0; i < m->n_calls; i++)
         peer_calls_on_call(r, from, m->calls[i]);
     for (size_t i = 0; i < m->n_replies; i++)

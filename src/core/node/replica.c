@@ -418,7 +418,7 @@ int replica_open(const struct replica_options *o, const struct env *env, struct 
     cluster_clock_init(r);
     rc = r->version && r->client_address && r->peer_address ? 0 : -ENOMEM;
     if (rc == 0)
-        rc = duties_init(r);
+        rc = controllers_init(r);
     if (rc == 0)
         rc = proposals_init(r);
     if (rc == 0)
@@ -426,7 +426,7 @@ int replica_open(const struct replica_options *o, const struct env *env, struct 
     if (rc == 0)
         rc = events_init(r, o->watch_events_max);
     if (rc == 0)
-        rc = duty_files_load(r, reterr);
+        rc = controller_files_load(r, reterr);
     if (rc < 0) {
         (void) replica_free(r);
         return rc;
@@ -445,7 +445,7 @@ struct replica *replica_free(struct replica *r) {
     reads_free(r);
     proposals_free(r);
     forwards_free(r);
-    duties_free(r);
+    controllers_free(r);
     events_free(r);
     diverged_copy_free(r);
     transfers_free(r);
@@ -480,7 +480,7 @@ static void fire_timeouts(struct replica *r) {
     proposals_expire(r);
     reads_expire(r);
     peer_calls_expire(r);
-    duties_begin(r);
+    controllers_begin(r);
     peers_send_facts(r);
 }
 
@@ -503,9 +503,9 @@ void replica_turn(struct replica *r) {
     combine_flush(r, /* stopping= */ false);
     fire_timeouts(r);
     snapshots_turn(r);
-    divergence_turn(r);
+    divergence_iterate(r);
     receive_turn(r);
-    /* Each round may give the next one work: an apply frees a slot, a duty proposes, raft
+    /* Each round may give the next one work: an apply frees a slot, a controller proposes, raft
      * appends. A few rounds settle it; what is left waits for the next turn. */
     for (int round = 0; round < TURN_ROUNDS_MAX; round++) {
         proposals_drain(r);
@@ -516,9 +516,9 @@ void replica_turn(struct replica *r) {
         if (r->failed)
             return; /* damage met by apply: the state may be asked nothing any more */
         reads_answer(r);
-        cluster_clock_turn(r);
+        cluster_clock_iterate(r);
         membership_turn(r);
-        duties_turn(r);
+        controllers_iterate(r);
         if (r->failed)
             return;
         if (!r->proposals.internal.head && r->forwards.inbox_count == 0)
@@ -549,7 +549,7 @@ struct mono replica_deadline(const struct replica *r) {
     d = mono_min(d, transfers_deadline(r));
     d = mono_min(d, scrub_deadline(r));
     d = mono_min(d, persist_deadline(r));
-    d = mono_min(d, duties_deadline(r));
+    d = mono_min(d, controllers_deadline(r));
     if (r->reads.unasked > 0 && raft_leader(r->raft) != 0)
         d = mono_min(d, r->reads.retry_at);
     return mono_min(d, membership_deadline(r));

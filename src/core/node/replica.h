@@ -2,13 +2,13 @@
  *
  * What it is: the production node without a single system call. server/ gives it the real world
  * (src/platform), sim/ a simulated one; both call the same functions. What the node does about the
- * state are duties, which both hand to it (duty.h). persist-before-send is visible in one function,
- * replica_handle_effects() in core/node/effects.c. What it is not: a server. It knows no gRPC and
- * no socket; api/ turns calls into the functions below.
+ * state are controllers, which both hand to it (controller.h). persist-before-send is visible in
+ * one function, replica_handle_effects() in core/node/effects.c. What it is not: a server. It knows
+ * no gRPC and no socket; api/ turns calls into the functions below.
  *
  * How it runs: anything may call the functions below during a loop turn; they only note what is to
  * be done. At the end of the turn the host calls replica_turn() once: it drains proposals and reads
- * into raft, executes the effects, applies what is committed, answers, has the duties act, and
+ * into raft, executes the effects, applies what is committed, answers, has the controllers act, and
  * hands one message per peer to the network. Callbacks given to it are only ever called from inside
  * replica_turn(), replica_close() or (where said so) never synchronously from the call itself.
  * The host must look at replica_failed() after each turn and stop the process when it is set.
@@ -21,7 +21,7 @@
 #include "core/storage/wal.h"
 
 struct replica;
-struct replica_duty;
+struct controller;
 
 struct replica_options {
     uint64_t id;
@@ -63,9 +63,9 @@ struct replica_options {
     const char *settings_set, *settings_omitted;
     uint64_t task_delay_ns;  /* 30 s: how long the events of a task are collected at first */
     uint64_t alarm_delay_ns; /* 30 s: how long an alarm must last, or be gone, to be reported */
-    /* What this node does with the state, ending with NULL (core/controllers/duties.h); borrowed
-     * for life. NULL (the default): nothing. */
-    const struct replica_duty *const *duties;
+    /* What this node does with the state, ending with NULL (core/controllers/controllers.h);
+     * borrowed for life. NULL (the default): nothing. */
+    const struct controller *const *controllers;
     /* Told of each step of raft, before its effects are executed; for the simulator's checkers.
      * NULL (the default): nobody looks. */
     void (*on_step)(void *ctx, const struct raft *raft, const struct raft_event *ev,

@@ -6,8 +6,8 @@
 #include "base/timer_heap.h"
 #include "core/node/cluster_clock.h"
 #include "core/node/divergence_internal.h"
-#include "core/node/duty.h"
-#include "core/node/figures.h"
+#include "core/node/controller.h"
+#include "core/node/node_metrics.h"
 #include "core/node/membership_internal.h"
 #include "core/node/peer_calls.h"
 #include "core/node/replica.h"
@@ -150,19 +150,20 @@ struct persist {
     struct errtext error;
 };
 
-/* ---- figures (figures.c) --------------------------------------------------------------------- */
+/* ---- metrics (node_metrics.c)
+ * --------------------------------------------------------------------- */
 
-#define FIGURES_UNDER_WAY_MAX 64
+#define METRICS_UNDER_WAY_MAX 64
 
-struct figures_batch {
+struct node_metrics_batch {
     uint64_t last_index;
     struct mono at; /* when it was appended */
 };
 
-struct figures {
+struct node_metrics {
     struct buckets commit, sync;
-    uint64_t elections, stood_in;                          /* the newest term in which it stood */
-    struct figures_batch under_way[FIGURES_UNDER_WAY_MAX]; /* a ring; of this leader */
+    uint64_t elections, stood_in; /* the newest term in which it stood */
+    struct node_metrics_batch under_way[METRICS_UNDER_WAY_MAX]; /* a ring; of this leader */
     size_t first, count;
 };
 
@@ -245,10 +246,10 @@ struct events {
     bool added;
 };
 
-#define DUTY_SLOTS 64
+#define CONTROLLER_SLOTS 64
 
-struct duty_slot {
-    const struct replica_duty *duty;
+struct controller_slot {
+    const struct controller *controller;
     void *state;     /* owned */
     struct buf file; /* the content to write; the bulk thread uses it during a flush */
 };
@@ -256,9 +257,10 @@ struct duty_slot {
 struct replica {
     struct replica_options o;
     struct env env;
-    struct kv *kv;                           /* borrowed */
-    struct duty_slot duty_slots[DUTY_SLOTS]; /* of o.duties, hashed by their address */
-    size_t duties_count;
+    struct kv *kv; /* borrowed */
+    struct controller_slot
+        controller_slots[CONTROLLER_SLOTS]; /* of o.controllers, hashed by their address */
+    size_t controllers_count;
     char *version;
     char *client_address;
     struct raft *raft;
@@ -285,7 +287,7 @@ struct replica {
     struct reads reads;
     struct events events;
     struct cluster_clock clock;
-    struct figures figures;
+    struct node_metrics metrics;
     size_t disk_jobs; /* in flight beside persist: loads, log listings */
 
     struct peer peers[PEERS_MAX];
@@ -310,7 +312,7 @@ struct replica {
 
 /* effects.c */
 int replica_step(struct replica *r, const struct raft_event *ev, const struct raft_effects **ret);
-/* Notifies the duties if this node has started or stopped acting as the leader. */
+/* Notifies the controllers if this node has started or stopped acting as the leader. */
 void replica_note_leadership(struct replica *r);
 void persist_start(struct replica *r);
 struct mono persist_deadline(const struct replica *r);
@@ -318,39 +320,42 @@ struct mono persist_deadline(const struct replica *r);
 int persist_settle(struct replica *r, struct errtext *reterr) _must_check_;
 void persist_free(struct replica *r);
 
-/* figures.c */
+/* node_metrics.c */
 /* This leader has appended entries up to @last_index. */
-void figures_appended(struct replica *r, uint64_t last_index);
+void node_metrics_appended(struct replica *r, uint64_t last_index);
 /* Those up to @index are committed, and durable here. */
-void figures_committed(struct replica *r, uint64_t index);
-void figures_role(struct replica *r);
+void node_metrics_committed(struct replica *r, uint64_t index);
+void node_metrics_role(struct replica *r);
 
-/* duty.c: each calls the function of its name in all rows. */
-int duties_init(struct replica *r) _must_check_;
-void duties_free(struct replica *r);
-void duties_begin(struct replica *r);
-void duties_turn(struct replica *r);
-struct mono duties_deadline(const struct replica *r); /* the earliest */
-void duties_applied(struct replica *r, const struct fsm_output *out);
-void duties_led(struct replica *r);
-void duties_jumped(struct replica *r);
-void duties_message(struct replica *r, uint64_t from, const Chronos__Internal__V1__PeerMessage *m);
-/* False: it is no duty's. */
-bool duties_call(struct replica *r, uint64_t from, const Chronos__Internal__V1__PeerCall *call);
-void duties_link_down(struct replica *r, uint64_t peer);
-void duties_tell(struct replica *r, Chronos__Internal__V1__NodeFacts *facts);
-void duties_heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *facts);
-void duties_alarms(struct replica *r, const struct alarm_sink *out);
-bool duties_status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s);
+/* controller.c: each calls the function of its name in all rows. */
+int controllers_init(struct replica *r) _must_check_;
+void controllers_free(struct replica *r);
+void controllers_begin(struct replica *r);
+void controllers_iterate(struct replica *r);
+struct mono controllers_deadline(const struct replica *r); /* the earliest */
+void controllers_applied(struct replica *r, const struct fsm_output *out);
+void controllers_led(struct replica *r);
+void controllers_jumped(struct replica *r);
+void controllers_message(struct replica *r, uint64_t from,
+                         const Chronos__Internal__V1__PeerMessage *m);
+/* False: it is no controller's. */
+bool controllers_call(struct replica *r, uint64_t from,
+                      const Chronos__Internal__V1__PeerCall *call);
+void controllers_link_down(struct replica *r, uint64_t peer);
+void controllers_tell(struct replica *r, Chronos__Internal__V1__NodeFacts *facts);
+void controllers_heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *facts);
+void controllers_alarms(struct replica *r, const struct alarm_sink *out);
+bool controllers_status(struct replica *r, struct arena *a,
+                        Chronos__V1__GetClusterStatusResponse *s);
 
-/* duty_files.c */
+/* controller_files.c */
 /* Passes the files of the controllers to their `load` hooks. Returns 0 or a negative error. */
-int duty_files_load(struct replica *r, struct errtext *reterr) _must_check_;
+int controller_files_load(struct replica *r, struct errtext *reterr) _must_check_;
 /* Collects the content of the files. Thread: the loop. */
-void duty_files_prepare(struct replica *r);
+void controller_files_prepare(struct replica *r);
 /* Writes and frees that content. A file is skipped if the disk is full. Returns 0 or a negative
  * error. Thread: the bulk thread, or the loop while the replica is idle. */
-int duty_files_write(struct replica *r) _must_check_;
+int controller_files_write(struct replica *r) _must_check_;
 
 /* proposals.c */
 /* combine.c: takes over a proposal with REPLICA_COMBINE and its reference, or returns false. */

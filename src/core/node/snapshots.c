@@ -83,7 +83,7 @@ static void flush_run(struct disk_job *job) {
     struct snapshots *s = CONTAINER_OF(job, struct snapshots, job);
     struct kv *kv = s->replica->kv;
 
-    s->result = duty_files_write(s->replica);
+    s->result = controller_files_write(s->replica);
     if (s->result == 0)
         s->result = kv->ops->flush(kv);
 }
@@ -135,7 +135,7 @@ static void flush_start(struct replica *r) {
     }
     s->flush_index = fsm_written_index(r->fsm);
     s->flushing = true;
-    duty_files_prepare(r);
+    controller_files_prepare(r);
     s->job = (struct disk_job){.run = flush_run, .done = flush_done};
     r->disk_jobs++;
     r->env.bulk_queue.submit(r->env.bulk_queue.ctx, &s->job);
@@ -322,7 +322,7 @@ static void adopt(struct replica *r) {
     divergence_installed(r);
     events_reset(r);
     cluster_clock_forget(r);
-    duties_jumped(r);
+    controllers_jumped(r);
     membership_applied(r);
     proposals_skipped(r, s->install.index, s->install.term);
     r->wants_turn = true;
@@ -359,8 +359,8 @@ int replica_settle(struct replica *r, struct errtext *reterr) {
     /* The old state machine of an install that is not adopted yet has nothing to add. */
     rc = snapshots_installing(&r->snapshots) ? 0 : fsm_write_back(r->fsm);
     if (rc == 0) {
-        duty_files_prepare(r);
-        rc = duty_files_write(r);
+        controller_files_prepare(r);
+        rc = controller_files_write(r);
     }
     if (rc == 0)
         rc = r->kv->ops->flush(r->kv);

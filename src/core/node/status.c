@@ -201,7 +201,7 @@ static struct bytes *status_pack(struct replica *r, bool for_peer) {
     s.jobs_completed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED);
     s.jobs_failed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED);
     s.jobs_cancelled = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
-    if (s.cluster_id && s.digest && fill_nodes(r, &a, &s) && duties_status(r, &a, &s) &&
+    if (s.cluster_id && s.digest && fill_nodes(r, &a, &s) && controllers_status(r, &a, &s) &&
         fill_alarms(r, &a, &s)) {
         /* A peer of release 0.4.0 would not redact active_alarms, and one of 0.5.0 would render a
          * line for each. A newer peer restores the omitted ones with alarms_upgrade(). */

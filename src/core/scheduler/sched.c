@@ -1,14 +1,14 @@
 #include "core/scheduler/sched.h"
 
 #include "base/array.h"
-#include "core/scheduler/seats_internal.h"
+#include "core/scheduler/worker_loads_internal.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
-/* A plan stops after this much work (seats.work), so that it never blocks the loop for long. The
- * next plan continues. */
+/* A plan stops after this much work (worker_loads.work), so that it never blocks the loop for long.
+ * The next plan continues. */
 #define WORK_MAX 20000
 #define MOVE_WORK 10 /* units for parking or unparking one group, or for holding back one job */
 /* The groups of a requirement that return to their lanes when a suitable slot becomes free. Lanes
@@ -18,7 +18,7 @@
 struct plan_item {
     uint64_t job_seq;      /* 0: an offer */
     uint64_t schedule_seq; /* 0 if the job has no schedule */
-    struct seat *seat;
+    struct worker_load *entry;
     bool is_trial;
 };
 
@@ -32,12 +32,12 @@ struct plan {
 /* The reports of one worker in one log entry. */
 struct finishing {
     uint64_t index;
-    struct seat *seat;
+    struct worker_load *entry;
     uint32_t count;
 };
 
 struct sched {
-    struct seats seats;
+    struct worker_loads loads;
     struct plan *plans; /* owned, newest first */
     size_t plans_count;
     size_t in_flight;      /* jobs of the plans */
@@ -63,10 +63,10 @@ int sched_new(struct sched **ret) {
 /* Its jobs go back into their lines when the next plan begins: until then nobody looks there. */
 static void return_plan(struct sched *s, struct plan *p) {
     for (size_t i = 0; i < p->items_count; i++) {
-        ASSERT(p->items[i].seat->in_flight > 0);
-        p->items[i].seat->in_flight--;
-        fsm_slot_use_remove(&p->items[i].seat->scheduled, p->items[i].schedule_seq);
-        p->items[i].seat = NULL;
+        ASSERT(p->items[i].entry->in_flight > 0);
+        p->items[i].entry->in_flight--;
+        fsm_slot_use_remove(&p->items[i].entry->scheduled, p->items[i].schedule_seq);
+        p->items[i].entry = NULL;
     }
     ASSERT(s->in_flight >= p->items_count);
     s->in_flight -= p->items_count;
@@ -82,7 +82,7 @@ void sched_reset(struct sched *s) {
         s->plans = p->next;
         return_plan(s, p);
     }
-    seats_clear(&s->seats);
+    worker_loads_clear(&s->loads);
     /* last_plan continues, so that a late sched_plan_done() cannot hit a new plan. */
     s->plans_count = s->finishing_count = 0;
 }
@@ -135,16 +135,16 @@ int sched_expect_completion(struct sched *s, const struct fsm *f, uint64_t index
 
     if (!j || !j->worker || j->fencing_token != fencing_token || affects_order(f, j))
         return 0;
-    if (!last || last->index != index || strcmp(last->seat->id, j->worker->id) != 0) {
-        struct seat *t = seats_of(&s->seats, j->worker->id);
+    if (!last || last->index != index || strcmp(last->entry->id, j->worker->id) != 0) {
+        struct worker_load *t = worker_loads_of(&s->loads, j->worker->id);
 
         if (!t || ARRAY_RESERVE(s->finishing, s->finishing_cap, s->finishing_count + 1) < 0)
             return -ENOMEM;
         last = &s->finishing[s->finishing_count++];
-        *last = (struct finishing){.index = index, .seat = t};
+        *last = (struct finishing){.index = index, .entry = t};
     }
     last->count++;
-    last->seat->finishing++;
+    last->entry->finishing++;
     return 1;
 }
 
@@ -152,7 +152,7 @@ void sched_applied(struct sched *s, uint64_t index) {
     size_t n = 0;
 
     for (; n < s->finishing_count && s->finishing[n].index <= index; n++)
-        s->finishing[n].seat->finishing -= s->finishing[n].count;
+        s->finishing[n].entry->finishing -= s->finishing[n].count;
     if (n == 0)
         return;
     s->finishing_count -= n;
@@ -167,7 +167,7 @@ static void give_back(struct sched *s, struct fsm *f) {
         struct plan *p = s->returned;
 
         for (size_t i = 0; i < p->items_count; i++) {
-            fsm_lines_give_back(f, p->items[i].job_seq);
+            fsm_ready_queues_give_back(f, p->items[i].job_seq);
             if (p->items[i].schedule_seq > 0 || p->items[i].is_trial)
                 fsm_requirements_limit_eased(f);
         }
@@ -177,7 +177,7 @@ static void give_back(struct sched *s, struct fsm *f) {
 }
 
 /* Gives job @seq to the worker of @t, as the next of @items. */
-static void place(struct sched *s, struct plan *p, uint64_t seq, struct seat *t,
+static void place(struct sched *s, struct plan *p, uint64_t seq, struct worker_load *t,
                   Chronos__Internal__V1__AssignJobItem *items) {
     Chronos__Internal__V1__AssignJobItem *item = &items[p->items_count];
 
@@ -185,11 +185,11 @@ static void place(struct sched *s, struct plan *p, uint64_t seq, struct seat *t,
     item->job_seq = seq;
     item->worker_id = t->worker->id;
     item->worker_incarnation = t->worker->incarnation;
-    p->items[p->items_count++] = (struct plan_item){.job_seq = seq, .seat = t};
+    p->items[p->items_count++] = (struct plan_item){.job_seq = seq, .entry = t};
     s->in_flight++;
     t->in_flight++;
     if (seq > 0)
-        seats_count(&s->seats, t);
+        worker_loads_count(&s->loads, t);
 }
 
 /* Unparks the groups whose requirement now has a free worker. It may use half of a plan's work.
@@ -198,18 +198,18 @@ static int unpark(struct sched *s, struct fsm *f, bool *ret_left_parked) {
     const struct fsm_job *j;
 
     *ret_left_parked = false;
-    while ((j = fsm_requirements_next_to_examine(f)) && s->seats.work < WORK_MAX / 2) {
+    while ((j = fsm_requirements_next_to_examine(f)) && s->loads.work < WORK_MAX / 2) {
         struct fsm_requirement *q = j->group->requirement;
-        struct seats_choice best;
+        struct worker_loads_choice best;
         /* Only in a limited group do all jobs have the same schedule and losses. */
-        int r = seats_choose(&s->seats, j, /* with_limits= */ j->group->home != NULL, &best);
+        int r = worker_loads_choose(&s->loads, j, /* with_limits= */ j->group->home != NULL, &best);
 
         if (r < 0)
             return r;
         fsm_requirement_examined(f, q, best.has_workers);
-        if (!best.seat && !best.reserve)
+        if (!best.entry && !best.reserve)
             continue;
-        s->seats.work += MOVE_WORK * MIN(q->groups.count, (size_t) UNPARK_GROUPS);
+        s->loads.work += MOVE_WORK * MIN(q->groups.count, (size_t) UNPARK_GROUPS);
         fsm_requirement_unpark(f, q, UNPARK_GROUPS);
         *ret_left_parked = *ret_left_parked || q->tree;
     }
@@ -217,13 +217,13 @@ static int unpark(struct sched *s, struct fsm *f, bool *ret_left_parked) {
     return 0;
 }
 
-/* Moves @j, which no free worker can take, out of the way. If a slot limit or a trial is the cause,
- * the other jobs of its group may still start. Returns 0 or -ENOMEM. */
+/* Moves @j, which no free worker can take, out of the way. If a slot limit or a separated attempt
+ * is the cause, the other jobs of its group may still start. Returns 0 or -ENOMEM. */
 static int set_aside(struct sched *s, struct fsm *f, struct fsm_job *j,
-                     const struct seats_choice *c) {
-    s->seats.work += MOVE_WORK;
+                     const struct worker_loads_choice *c) {
+    s->loads.work += MOVE_WORK;
     if (c->reserve)
-        trials_reserve(&s->seats, c->reserve, j);
+        separation_reserve(&s->loads, c->reserve, j);
     if ((c->limited || !j->group->requirement) && !j->group->home)
         return fsm_requirement_limit(f, j);
     fsm_requirement_park(f, j, c->has_workers);
@@ -235,34 +235,34 @@ static int fill(struct sched *s, struct fsm *f, const struct sched_liveness *liv
                 Chronos__Internal__V1__AssignJobItem *items, size_t items_max) {
     struct fsm_job *j;
 
-    while (p->items_count < items_max && seats_any_free(&s->seats) &&
-           (j = fsm_lines_next(f, live->now_ms))) {
-        struct seats_choice best;
+    while (p->items_count < items_max && worker_loads_any_free(&s->loads) &&
+           (j = fsm_ready_queues_next(f, live->now_ms))) {
+        struct worker_loads_choice best;
         int r;
 
-        if (s->seats.work >= WORK_MAX) {
+        if (s->loads.work >= WORK_MAX) {
             s->more = true;
             break;
         }
         if (j->seq <= live->jobs_above) {
-            s->seats.work += MOVE_WORK;
-            fsm_lines_take(f, j, FSM_PLACE_EARLIER);
+            s->loads.work += MOVE_WORK;
+            fsm_ready_queues_take(f, j, FSM_PLACE_EARLIER);
             continue;
         }
-        r = seats_choose(&s->seats, j, /* with_limits= */ true, &best);
+        r = worker_loads_choose(&s->loads, j, /* with_limits= */ true, &best);
         if (r == 0)
-            r = best.seat ? fsm_slot_use_add(&best.seat->scheduled, j->schedule_seq)
-                          : set_aside(s, f, j, &best);
+            r = best.entry ? fsm_slot_use_add(&best.entry->scheduled, j->schedule_seq)
+                           : set_aside(s, f, j, &best);
         if (r < 0)
             return r;
-        if (!best.seat)
+        if (!best.entry)
             continue;
-        place(s, p, j->seq, best.seat, items);
+        place(s, p, j->seq, best.entry, items);
         p->items[p->items_count - 1].schedule_seq = j->schedule_seq;
         p->items[p->items_count - 1].is_trial = j->losses > 0;
         if (j->losses > 0)
-            trials_start(&s->seats, best.seat, j);
-        fsm_lines_take(f, j, FSM_PLACE_PROPOSED);
+            separation_start(&s->loads, best.entry, j);
+        fsm_ready_queues_take(f, j, FSM_PLACE_PROPOSED);
         if (j->group->requirement) /* its next parked group may be older than the next job */
             fsm_requirement_unpark(f, j->group->requirement, 1);
         /* Another worker may have been reserved for this job. Parked jobs get that worker first. */
@@ -282,14 +282,14 @@ static int plan_fill(struct sched *s, struct fsm *f, const struct sched_liveness
     int r;
 
     give_back(s, f);
-    fsm_lines_begin(f, live->now_ms);
-    s->more = live->jobs_above == 0 && !fsm_lines_return_earlier(f, WORK_MAX / MOVE_WORK);
+    fsm_ready_queues_begin(f, live->now_ms);
+    s->more = live->jobs_above == 0 && !fsm_ready_queues_return_earlier(f, WORK_MAX / MOVE_WORK);
     r = unpark(s, f, &left_parked);
     if (r == 0)
         r = fill(s, f, live, p, items, items_max);
     if (left_parked) { /* the unparked groups may all have been at a limit of their queue */
         fsm_requirements_slot_freed(f);
-        s->more = s->more || seats_any_free(&s->seats);
+        s->more = s->more || worker_loads_any_free(&s->loads);
     }
     return r;
 }
@@ -304,8 +304,8 @@ static int plan_begin(struct sched *s, struct fsm *f, const struct sched_livenes
     fsm_work_pause(f, &pause);
     if (pause.paused || most == 0 || s->plans_count >= SCHED_PLANS_MAX)
         return 0;
-    r = seats_begin(&s->seats, f, live);
-    if (r < 0 || !seats_any_free(&s->seats))
+    r = worker_loads_begin(&s->loads, f, live);
+    if (r < 0 || !worker_loads_any_free(&s->loads))
         return r;
     *ret = malloc(sizeof(**ret) + most * sizeof((*ret)->items[0]));
     if (!*ret)
@@ -351,9 +351,9 @@ int sched_plan(struct sched *s, struct fsm *f, const struct sched_liveness *live
         return_plan(s, p);
         return r;
     }
-    s->wake_ms = fsm_lines_wake_ms(f);
-    if (s->seats.wake_ms != 0)
-        s->wake_ms = MIN(s->wake_ms, s->seats.wake_ms + fsm_clock_steps_ms(f));
+    s->wake_ms = fsm_ready_queues_wake_ms(f);
+    if (s->loads.wake_ms != 0)
+        s->wake_ms = MIN(s->wake_ms, s->loads.wake_ms + fsm_clock_steps_ms(f));
     plan_end(s, p, ret_count, ret_plan);
     return 0;
 }
@@ -373,16 +373,16 @@ int sched_offer(struct sched *s, struct fsm *f, const struct sched_liveness *liv
         return r;
     give_back(s, f); /* while all offers are taken no other plan frees those that are done */
     for (size_t i = 0; i < jobs; i++) {
-        struct seats_choice best;
+        struct worker_loads_choice best;
 
-        r = seats_choose_for_spec(&s->seats, specs[i], &best);
+        r = worker_loads_choose_for_spec(&s->loads, specs[i], &best);
         if (r < 0) {
             return_plan(s, p);
             return r;
         }
-        if (!best.seat)
+        if (!best.entry)
             break;
-        place(s, p, 0, best.seat, items);
+        place(s, p, 0, best.entry, items);
         items[i].newest = (uint32_t) (jobs - i);
     }
     plan_end(s, p, ret_count, ret_plan);
@@ -399,7 +399,7 @@ void sched_plan_applied(struct sched *s, uint64_t plan, const struct fsm_output 
     ASSERT(!p || p->items_count == out->results_count);
     for (size_t i = 0; p && i < p->items_count && p->items[i].job_seq == 0; i++)
         if (out->results[i].code == FSM_OK)
-            seats_count(&s->seats, p->items[i].seat);
+            worker_loads_count(&s->loads, p->items[i].entry);
 }
 
 void sched_plan_done(struct sched *s, uint64_t plan) {

@@ -5,10 +5,10 @@
  * (core/fsm/workers/slot_limit.h), nothing for a worker that an operator drains, nothing at all
  * while all work is paused. Which job is next the lines of core/fsm/queues/queues.h say. A job that
  * a worker could not start goes to one that has not tried (core/fsm/jobs/attempts.c), one that
- * names a user or limits to one whose host has them (core/fsm/workers/wants.c). It proposes; the
- * state machine decides again when the entry is applied. What is proposed and not yet applied is in
- * flight: out of its line, so that it is not proposed twice, and its slots are taken. Losing
- * leadership ends that (sched_reset). Thread: the loop. */
+ * names a user or limits to one whose host has them (core/fsm/workers/host_requirements.c). It
+ * proposes; the state machine decides again when the entry is applied. What is proposed and not yet
+ * applied is in flight: out of its line, so that it is not proposed twice, and its slots are taken.
+ * Losing leadership ends that (sched_reset). Thread: the loop. */
 #pragma once
 
 #include "base/arena.h"
@@ -32,7 +32,7 @@ struct sched_liveness {
     void *ctx;
     uint64_t jobs_above; /* jobs up to this number may run somewhere: they wait; 0 = none */
     int64_t now_ms;      /* no later than what the plan's entry is stamped with */
-    int64_t lease_ms;    /* the unit of the waits for lost tasks (trials.c); 0 = no waits */
+    int64_t lease_ms;    /* the unit of the waits for lost tasks (separation.c); 0 = no waits */
 };
 
 /* Plan up to @items_max assignments from the current state. Writes *ret_count items into @items

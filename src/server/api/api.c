@@ -9,7 +9,7 @@
 #include "server/api/reflection.h"
 #include "server/api/access/refused.h"
 #include "server/api/http/web.h"
-#include "core/node/duty.h"
+#include "core/node/controller.h"
 
 #include "proto_descriptors.h"
 

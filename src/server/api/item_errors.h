@@ -1,5 +1,5 @@
-/* The errors of individual jobs of a batch that are found before the handler runs. The handler
- * reports them in the results of those jobs, and submits the others. Thread: any. */
+/* The errors of individual jobs of a bulk submit that are found before the handler runs. The
+ * handler reports them in the results of those jobs, and submits the others. Thread: any. */
 #pragma once
 
 #include "base/map.h"

@@ -303,7 +303,7 @@ static void on_signal(struct keeper *k) {
     on_children(k);
 }
 
-void keeper_turn(struct keeper *k, int extra_fd) {
+void keeper_iterate(struct keeper *k, int extra_fd) {
     struct pollfd p[] = {
         {.fd = k->signal_fd, .events = POLLIN}, {.fd = k->output_fd, .events = POLLIN},
         {.fd = k->channel, .events = POLLIN},   {.fd = k->listener, .events = POLLIN},
@@ -409,7 +409,7 @@ bool keeper_hold(const struct keeper_plan *plan, const struct pam_session_ops *p
         return false; /* the worker sees the channel close */
     start(&k);
     while (!k.dismissed)
-        keeper_turn(&k, -1);
+        keeper_iterate(&k, -1);
     *ret_output_fd = k.output_fd;
     return k.stays && !k.spent;
 }

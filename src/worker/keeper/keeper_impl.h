@@ -77,7 +77,7 @@ bool keeper_hold(const struct keeper_plan *plan, const struct pam_session_ops *p
                  int *ret_output_fd);
 /* Waits for events, including input on @extra_fd unless that is -1, and handles those of the
  * keeper. */
-void keeper_turn(struct keeper *k, int extra_fd);
+void keeper_iterate(struct keeper *k, int extra_fd);
 void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms);
 void keeper_kill(struct keeper *k, uint32_t cause);
 void keeper_contact(struct keeper *k, uint64_t contact_ns);

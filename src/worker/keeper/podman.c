@@ -77,7 +77,7 @@ static bool wait_for_output(struct keeper *k, int fd, struct mono deadline) {
     struct pollfd p = {.fd = fd, .events = POLLIN};
 
     if (k->phase == KEEPER_PHASE_STARTING) {
-        keeper_turn(k, fd);
+        keeper_iterate(k, fd);
         return k->cause == KEEPER_CAUSE_NONE;
     }
     (void) poll(&p, 1, fd < 0 ? 1 : 100);

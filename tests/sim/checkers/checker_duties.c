@@ -9,7 +9,7 @@
 
 #include "lib/codec/wire.h"
 #include "core/controllers/workers/leases.h"
-#include "core/node/duty.h"
+#include "core/node/controller.h"
 
 #include <string.h>
 

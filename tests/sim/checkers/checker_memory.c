@@ -1,7 +1,7 @@
 #include "sim/checkers/checker_memory.h"
 
 #include "sim/checkers/reopen.h"
-#include "sim/checkers/stale_duties.h"
+#include "sim/checkers/stale_controllers.h"
 
 #include <errno.h>
 
@@ -9,7 +9,7 @@
  * number of records. These values keep the checks below a tenth of the simulator's time. */
 #define REOPEN_ENTRIES_MIN 24
 #define REOPEN_ENTRIES_PER_RECORD 1
-#define DUTIES_EACH_NS (4 * NS_PER_S)
+#define CONTROLLERS_EACH_NS (4 * NS_PER_S)
 
 static void check_reopen(struct world *w, struct sim_node *n) {
     struct fsm *f = replica_fsm(n->replica);
@@ -37,9 +37,9 @@ void checker_memory(struct world *w, struct sim_node *n) {
     if (w->failed || replica_failed(n->replica, NULL) != 0)
         return;
     check_reopen(w, n);
-    if (w->now_ns < n->duties_at_ns)
+    if (w->now_ns < n->controllers_at_ns)
         return;
-    n->duties_at_ns = w->now_ns + DUTIES_EACH_NS;
-    if (stale_duties_found(n->replica, &why))
+    n->controllers_at_ns = w->now_ns + CONTROLLERS_EACH_NS;
+    if (stale_controllers_found(n->replica, &why))
         sim_fail(w, "node %u: %s", n->slot + 1, why.s);
 }

@@ -1,4 +1,4 @@
-/* Runs the checks of a node's derived memory in the simulator: reopen.h and stale_duties.h.
+/* Runs the checks of a node's derived memory in the simulator: reopen.h and stale_controllers.h.
  * Thread: one. */
 #pragma once
 

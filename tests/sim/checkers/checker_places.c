@@ -7,7 +7,7 @@
 #include <fnmatch.h>
 
 static bool needs(const struct fsm_job *j, const char *word) {
-    struct slice all = fsm_job_needs(j);
+    struct slice all = fsm_job_eligibility(j);
 
     return memmem(all.data, all.len, word, strlen(word));
 }

@@ -80,7 +80,7 @@ static bool same_tree(const struct order_tree *a, const struct order_tree *b) {
 /* ---- queues ----------------------------------------------------------------------------------
  *
  * The leader's planner rearranges the tree of ready jobs (see queues.h), so the fields that hold a
- * position in it are local. lines_check() verifies the rebuilt tree against the compared fields. */
+ * position in it are local. ready_queues_check() verifies the rebuilt tree against the compared fields. */
 
 /* Only the time of the oldest ready job is reported. The live list is in the order of events, which
  * is not the order of time below feature level 3 or after a step of the clock. */
@@ -252,35 +252,35 @@ SHAPE(claim_shape,
     SAME(replaces));
 #undef SHAPE_TYPE
 
-COMPARER(follower_leaders, struct after_follower) {
-    return same_bytes(a->leaders, a->count * sizeof(a->leaders[0]), b->leaders,
-                      b->count * sizeof(b->leaders[0]));
+COMPARER(dependent_upstreams, struct after_dependent) {
+    return same_bytes(a->upstreams, a->count * sizeof(a->upstreams[0]), b->upstreams,
+                      b->count * sizeof(b->upstreams[0]));
 }
 
-#define SHAPE_TYPE struct after_follower
-SHAPE(follower_shape,
+#define SHAPE_TYPE struct after_dependent
+SHAPE(dependent_shape,
     SAME(open), SAME(when), SAME(is_step), SAME(upstream_not_needed), SAME(upstream_failed),
     SAME(after_run), SAME(run_if_cancelled), SAME(direct), SAME(count),
-    CUSTOM(leaders, follower_leaders));
+    CUSTOM(upstreams, dependent_upstreams));
 #undef SHAPE_TYPE
 
-COMPARER(leader_outcome, struct after_leader) {
-    return !a->untold || a->outcome == b->outcome; /* it is read only then */
+COMPARER(upstream_outcome, struct after_upstream) {
+    return !a->unprocessed || a->outcome == b->outcome; /* it is read only then */
 }
 
-COMPARER(leader_followers, struct after_leader) {
-    return same_numbers(a->followers, a->count, b->followers, b->count); /* tell() sorts them */
+COMPARER(upstream_dependents, struct after_upstream) {
+    return same_numbers(a->dependents, a->count, b->dependents, b->count); /* process_upstream() sorts them */
 }
 
-#define SHAPE_TYPE struct after_leader
-SHAPE(leader_shape,
-    SAME(untold), CUSTOM(outcome, leader_outcome), SAME(count),
-    CUSTOM(followers, leader_followers), LOCAL(cap));
+#define SHAPE_TYPE struct after_upstream
+SHAPE(upstream_shape,
+    SAME(unprocessed), CUSTOM(outcome, upstream_outcome), SAME(count),
+    CUSTOM(dependents, upstream_dependents), LOCAL(cap));
 #undef SHAPE_TYPE
 
-COMPARER(after_untold, struct after) {
-    return after_first_untold(c->live) == after_first_untold(c->rebuilt) &&
-           same_numbers(a->untold, a->untold_count, b->untold, b->untold_count);
+COMPARER(after_unprocessed, struct after) {
+    return after_first_unprocessed(c->live) == after_first_unprocessed(c->rebuilt) &&
+           same_numbers(a->unprocessed, a->unprocessed_count, b->unprocessed, b->unprocessed_count);
 }
 
 COMPARER(after_inputs, struct after) {
@@ -294,9 +294,9 @@ COMPARER(after_inputs, struct after) {
 
 #define SHAPE_TYPE struct after
 SHAPE(after_shape,
-    U64MAP(followers, follower_shape), U64MAP(leaders, leader_shape), SAME(untold_count),
-    CUSTOM(untold, after_untold), CUSTOM(inputs, after_inputs), SAME(ended_count),
-    LOCAL(untold_cap), LOCAL(ended), LOCAL(ended_cap),
+    U64MAP(dependents, dependent_shape), U64MAP(upstreams, upstream_shape), SAME(unprocessed_count),
+    CUSTOM(unprocessed, after_unprocessed), CUSTOM(inputs, after_inputs), SAME(ended_count),
+    LOCAL(unprocessed_cap), LOCAL(ended), LOCAL(ended_cap),
     LOCAL(room), LOCAL(finished)); /* set by each command */
 #undef SHAPE_TYPE
 
@@ -369,7 +369,7 @@ SHAPE(job_shape,
     CUSTOM(lost_not_before_ms, job_times), LOCAL(rest_of_line),
     CUSTOM(ready_ms, job_times), CUSTOM(lost_after_ms, job_times), CUSTOM(place, job_place),
     CUSTOM(worker, job_worker),
-    CUSTOM(due_pos, job_due), POINTER(refusals, refusals_shape), TEXT(wants),
+    CUSTOM(due_pos, job_due), POINTER(refusals, refusals_shape), TEXT(requirements),
     CUSTOM(lane, job_lane), CUSTOM(group, job_group),
     STRUCT(line, position_shape), CUSTOM(worker_prev, job_links), CUSTOM(worker_next, job_links));
 #undef SHAPE_TYPE
@@ -585,16 +585,16 @@ SHAPE(follow_shape,
     U64MAP(links, links_shape), SAME(events_count), LOCAL(events), LOCAL(events_cap)); /* scratch */
 #undef SHAPE_TYPE
 
-#define SHAPE_TYPE struct promise_due
+#define SHAPE_TYPE struct deadline_due
 SHAPE(promise_shape, STRUCT(node, position_shape));
 #undef SHAPE_TYPE
 
-COMPARER(promises_order, struct promises) {
+COMPARER(deadlines_order, struct deadlines) {
     return same_tree(&a->due, &b->due);
 }
 
-#define SHAPE_TYPE struct promises
-SHAPE(promises_shape, U64MAP(by_seq, promise_shape), CUSTOM(due, promises_order));
+#define SHAPE_TYPE struct deadlines
+SHAPE(deadlines_shape, U64MAP(by_seq, promise_shape), CUSTOM(due, deadlines_order));
 #undef SHAPE_TYPE
 
 SAME_NUMBER(first_schedule, struct schedule_set, first, seq)
@@ -603,7 +603,7 @@ SAME_NUMBER(last_schedule, struct schedule_set, last, seq)
 #define SHAPE_TYPE struct schedule_set
 SHAPE(schedule_set_shape,
     CUSTOM(first, first_schedule), CUSTOM(last, last_schedule), STRUCT(follow, follow_shape),
-    STRUCT(promises, promises_shape), U64MAP(unwell, schedule_shape),
+    STRUCT(deadlines, deadlines_shape), U64MAP(unwell, schedule_shape),
     U64MAP(troubled, schedule_shape), U64MAP(at_boot, schedule_shape),
     LOCAL(slabs), LOCAL(unused)); /* the allocator */
 #undef SHAPE_TYPE
@@ -709,7 +709,7 @@ COMPARER(key_tables, struct keys) {
 }
 
 #define SHAPE_TYPE struct keys
-SHAPE(keys_shape, CUSTOM(tables, key_tables), LOCAL(batch)); /* it is closed after each command */
+SHAPE(keys_shape, CUSTOM(tables, key_tables), LOCAL(bulk)); /* it is closed after each command */
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct job_index
@@ -756,7 +756,7 @@ SHAPE(fsm_shape,
     LOCAL(written_behind), LOCAL(written_index), LOCAL(ops), LOCAL(ops_cap),
     /* Scratch of one apply. */
     LOCAL(arena), LOCAL(retried), LOCAL(read), LOCAL(weighed), LOCAL(encode), LOCAL(earlier),
-    LOCAL(wants), LOCAL(full_batches), LOCAL(item_inputs),
+    LOCAL(requirements_text), LOCAL(full_batches), LOCAL(item_inputs),
     LOCAL(results), LOCAL(results_cap), LOCAL(events), LOCAL(events_cap), LOCAL(schedule_events),
     LOCAL(schedule_events_cap), LOCAL(ticks), LOCAL(ticks_cap), LOCAL(output));
 #undef SHAPE_TYPE
@@ -770,7 +770,7 @@ bool reopen_equal(struct fsm *live, struct fsm *rebuilt, struct errtext *ret_why
         errtext_set(ret_why, "fsm%.450s differs", c.path.s);
         return false;
     }
-    ASSERT(lines_check(rebuilt) == fsm_ready_count(rebuilt));
+    ASSERT(ready_queues_check(rebuilt) == fsm_ready_count(rebuilt));
     tally_check(rebuilt);
     return true;
 }

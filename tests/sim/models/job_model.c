@@ -21,7 +21,7 @@ struct job_model *job_model_new(const struct fsm_options *key_rules) {
         return NULL;
     m->next_seq = m->oldest_live = 1;
     m->level = 1;
-    m->followers_room = FSM_FOLLOWERS_MAX;
+    m->followers_room = FSM_DEPENDENTS_MAX;
     m->key_rules = *key_rules;
     return m;
 }
@@ -349,7 +349,7 @@ static void propagate(struct job_model *m) {
             model_follow_settle(m->schedules);
         jm_follow_tell(m);
     } while (m->schedules && m->schedules->news_count > 0);
-    m->followers_room = FSM_FOLLOWERS_MAX;
+    m->followers_room = FSM_DEPENDENTS_MAX;
 }
 
 bool job_model_apply(struct job_model *m, uint64_t index,

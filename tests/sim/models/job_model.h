@@ -473,11 +473,11 @@ struct job_model {
     struct fsm_options key_rules; /* only the limits of idempotency keys are read */
     uint64_t automatic_keys_made;
     uint64_t counts[JM_STATE(CANCELLED) + 1];
-    struct u64map jobs;               /* struct jm_job, owned */
-    struct jm_job *live, *live_last;  /* unfinished, by number */
-    struct jm_job *waiting;           /* PENDING, by number */
-    struct jm_job *following;         /* PENDING behind others, by number */
-    uint64_t told[FSM_FOLLOWERS_MAX]; /* leaders whose followers this entry tells */
+    struct u64map jobs;                /* struct jm_job, owned */
+    struct jm_job *live, *live_last;   /* unfinished, by number */
+    struct jm_job *waiting;            /* PENDING, by number */
+    struct jm_job *following;          /* PENDING behind others, by number */
+    uint64_t told[FSM_DEPENDENTS_MAX]; /* leaders whose followers this entry tells */
     size_t told_count, followers_room;
     size_t untold; /* leaders that are left for the next DueJobs */
     uint64_t workers_changed_index;

@@ -111,7 +111,7 @@ int jm_add_leader(const struct job_model *m, struct jm_leaders *l, uint64_t seq)
 
     if (names(l, seq))
         return FSM_OK;
-    if (l->count == FSM_AFTER_MAX || followers_of(m, seq) >= FSM_FOLLOWERS_MAX)
+    if (l->count == FSM_AFTER_MAX || followers_of(m, seq) >= FSM_DEPENDENTS_MAX)
         return FSM_REFUSED;
     if (!j || j->removed)
         return FSM_NOT_FOUND;

@@ -88,7 +88,7 @@ struct model_line { /* of the history */
     bool apart;     /* it shares no line with what came before */
     bool news;      /* not compared yet */
     bool revised;   /* a manual retry completed this run, or caused it (schedule_retries.c) */
-    /* schedule_promises.c, less the steps of the clock; 0: none. */
+    /* schedule_deadlines.c, less the steps of the clock; 0: none. */
     int64_t start_by_ms, finish_by_ms;
     int64_t ran_ms, ended_ms; /* its run: when its first job began; when it ended */
     int ended;                /* its state then */
@@ -435,7 +435,7 @@ void checker_stall(struct schedule_model *m, struct sim_node *n, struct model_sc
                    const struct fsm_schedule *v);
 /* Checks a message that the notifier @to has received. */
 void checker_stall_message(struct schedule_model *m, unsigned to, const struct jm_message *x);
-/* schedule_promises.c: what is promised of runs. */
+/* schedule_deadlines.c: what is promised of runs. */
 void model_promise_line(const struct schedule_model *m, const struct model_schedule *s,
                         struct model_line *l);
 /* A job of a tick runs, or the run of a tick has ended so. */

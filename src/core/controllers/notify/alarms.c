@@ -6,7 +6,7 @@
  * leader cannot observe an alarm, as for the disk of an unreachable node, the alarm keeps its
  * state. Thread: the loop. */
 #include "base/map.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/fsm/command.h"
 
 #include <inttypes.h>
@@ -51,7 +51,7 @@ struct look {
 };
 
 static struct alarms *alarms_of(const struct replica *r) {
-    return replica_duty_state(r, &alarms_duty);
+    return controller_state(r, &alarms_controller);
 }
 
 static struct slice slice_of_key(const struct alarm_key *key) {
@@ -124,7 +124,7 @@ static void observe_all(struct look *k) {
     const struct alarm_sink sink = {.take = observe, .arg = k};
     struct replica *r = k->replica;
     const bool is_new =
-        !mono_reached(replica_turn_at(r), mono_add_ns(k->all->leads_since, NEW_LEADER_NS));
+        !mono_reached(replica_iteration_at(r), mono_add_ns(k->all->leads_since, NEW_LEADER_NS));
     Chronos__Internal__V1__AlarmsRecord *reported;
     int rc = fsm_read_alarms(replica_fsm(r), &k->arena, &reported);
 
@@ -152,10 +152,10 @@ static bool is_due(struct replica *r, struct tracked *x, bool wanted) {
     if (!differs)
         x->since = MONO_NEVER;
     else if (x->since.ns == MONO_NEVER.ns || x->reported != x->was_reported)
-        x->since = replica_turn_at(r);
+        x->since = replica_iteration_at(r);
     x->was_reported = x->reported;
     return differs && (x->reported || wanted) &&
-           mono_reached(replica_turn_at(r), mono_add_ns(x->since, delay_ns));
+           mono_reached(replica_iteration_at(r), mono_add_ns(x->since, delay_ns));
 }
 
 static void proposed(void *arg, const struct replica_proposed *res) {
@@ -163,7 +163,7 @@ static void proposed(void *arg, const struct replica_proposed *res) {
 
     (void) res; /* after a failure, the next look proposes the same changes */
     alarms_of(r)->proposing = false;
-    replica_want_turn(r);
+    replica_want_iteration(r);
 }
 
 static void propose_changes(struct look *k) {
@@ -233,10 +233,10 @@ static void reset(struct replica *r) {
     all->look_at = all->leads_since = (struct mono){0};
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct alarms *all = alarms_of(r);
     struct look k = {.replica = r, .all = all};
-    struct mono now = replica_turn_at(r);
+    struct mono now = replica_iteration_at(r);
 
     if (!is_on(r) && all->look_at.ns != 0)
         reset(r); /* the timers are meaningless after a gap in the observations */
@@ -259,9 +259,9 @@ static struct mono deadline(const struct replica *r) {
     return is_on(r) && !all->proposing ? all->look_at : MONO_NEVER;
 }
 
-const struct replica_duty alarms_duty = {.state_bytes = sizeof(struct alarms),
-                                         .kept_bytes = offsetof(struct alarms, look_at),
-                                         .free = reset,
-                                         .turn = turn,
-                                         .deadline = deadline,
-                                         .led = reset};
+const struct controller alarms_controller = {.state_bytes = sizeof(struct alarms),
+                                             .kept_bytes = offsetof(struct alarms, look_at),
+                                             .free = reset,
+                                             .iterate = iterate,
+                                             .deadline = deadline,
+                                             .led = reset};

@@ -1,7 +1,7 @@
 /* Raises an alarm on a follower that could not send the cluster's email if it became the leader. A
  * leader reports its failed deliveries instead. Also marks the workers that cannot send mail in the
  * cluster status. Thread: the loop. */
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include "base/words.h"
 
@@ -17,10 +17,10 @@ struct mail_server {
 };
 
 static struct mail_server *mail_server_of(const struct replica *r) {
-    return replica_duty_state(r, &mail_server_duty);
+    return controller_state(r, &mail_server_controller);
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct mail_server *m = mail_server_of(r);
     struct fsm *f = replica_fsm(r);
 
@@ -70,10 +70,10 @@ static bool status(struct replica *r, _unused_ struct arena *a,
     return true;
 }
 
-const struct replica_duty mail_server_duty = {
+const struct controller mail_server_controller = {
     .state_bytes = sizeof(struct mail_server),
     .kept_bytes = sizeof(struct mail_server), /* only a follower uses it */
-    .turn = turn,
+    .iterate = iterate,
     .applied = applied,
     .led = changed,
     .jumped = changed,

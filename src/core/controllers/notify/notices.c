@@ -6,7 +6,7 @@
  * changes before the outcome is committed, the next leader sends the notification again with the
  * same id. Nothing is sent while all work is paused. Otherwise a backup that is restored for a
  * test, while its cluster is still running, would send false notifications. Thread: the loop. */
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/controllers/notify/notice_text.h"
 #include "core/controllers/secrets/sealing.h"
 
@@ -41,7 +41,7 @@ struct notices {
 };
 
 static struct notices *notices_of(const struct replica *r) {
-    return replica_duty_state(r, &notices_duty);
+    return controller_state(r, &notices_controller);
 }
 
 /* ---- recording outcomes ---------------------------------------------------------------------- */
@@ -52,7 +52,7 @@ static void proposed(void *arg, const struct replica_proposed *res) {
     /* If the proposal failed, this leader proposes it again, or the next leader resends the
      * notification. */
     l->state = res->status == REPLICA_OK ? LANE_FREE : LANE_TOLD;
-    replica_want_turn(l->replica);
+    replica_want_iteration(l->replica);
 }
 
 static int settle(struct lane *l) {
@@ -116,7 +116,7 @@ static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier 
                            .notice = position,
                            .sent.code = ENV_SENT_FAILED};
         (void) snprintf(l->sent.why, sizeof(l->sent.why), "cannot decrypt the URL: %.220s", why.s);
-        replica_want_turn(r);
+        replica_want_iteration(r);
     }
     if (rc == 0)
         rc = fsm_read_notice(f, n->number, position, &a, &x);
@@ -192,7 +192,7 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
 
 /* ---- controller hooks ------------------------------------------------------------------------ */
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct notices *t = notices_of(r);
     const struct fsm *f = replica_fsm(r);
     struct fsm_work_pause pause;
@@ -210,7 +210,7 @@ static void turn(struct replica *r) {
                        : replica_is_leader(r)             ? LANE_TOLD
                                                           : LANE_FREE;
         if (l->state == LANE_TOLD)
-            t->at = mono_add_ms(replica_turn_at(r), AGAIN_MS);
+            t->at = mono_add_ms(replica_iteration_at(r), AGAIN_MS);
     }
     if (!fsm_notifier_first(f) || !replica_leads(r) || !replica_env(r)->sender.send ||
         replica_wall_steps(r))
@@ -236,7 +236,7 @@ static void applied(struct replica *r, const struct fsm_output *out) {
 
 static void changed(struct replica *r) {
     notices_of(r)->look = true;
-    replica_want_turn(r);
+    replica_want_iteration(r);
 }
 
 static int init(struct replica *r) {
@@ -244,12 +244,12 @@ static int init(struct replica *r) {
     return 0;
 }
 
-const struct replica_duty notices_duty = {.state_bytes = sizeof(struct notices),
-                                          .kept_bytes = offsetof(struct notices, at),
-                                          .init = init,
-                                          .turn = turn,
-                                          .deadline = deadline,
-                                          .applied = applied,
-                                          .led = changed,
-                                          .jumped = changed,
-                                          .alarms = alarms};
+const struct controller notices_controller = {.state_bytes = sizeof(struct notices),
+                                              .kept_bytes = offsetof(struct notices, at),
+                                              .init = init,
+                                              .iterate = iterate,
+                                              .deadline = deadline,
+                                              .applied = applied,
+                                              .led = changed,
+                                              .jumped = changed,
+                                              .alarms = alarms};

@@ -1,6 +1,6 @@
 /* Raises an alarm on the leader for a day after a notifier has lost an event. A test notification
  * acknowledges the loss (apply_set_notifier.c). Thread: the loop. */
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include <inttypes.h>
 
@@ -11,10 +11,10 @@ struct notices_lost {
 };
 
 static struct notices_lost *notices_lost_of(const struct replica *r) {
-    return replica_duty_state(r, &notices_lost_duty);
+    return controller_state(r, &notices_lost_controller);
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct notices_lost *l = notices_lost_of(r);
     const struct fsm *f = replica_fsm(r);
     const struct fsm_notifier *n = replica_is_leader(r) ? fsm_notifier_first(f) : NULL;
@@ -32,5 +32,7 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     alarm_emit(out, &notices_lost_of(r)->alarm);
 }
 
-const struct replica_duty notices_lost_duty = {
-    .state_bytes = sizeof(struct notices_lost), .turn = turn, .led = turn, .alarms = alarms};
+const struct controller notices_lost_controller = {.state_bytes = sizeof(struct notices_lost),
+                                                   .iterate = iterate,
+                                                   .led = iterate,
+                                                   .alarms = alarms};

@@ -3,7 +3,7 @@
  * The first period of a rollup lasts notify.task_delay, and each later one ten times as long. The
  * start of a period is replicated, so a failover neither repeats nor delays a notification.
  * Thread: the loop. */
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #include "core/fsm/command.h"
 
@@ -16,7 +16,7 @@ struct rollups {
 };
 
 static struct rollups *rollups_of(const struct replica *r) {
-    return replica_duty_state(r, &rollups_duty);
+    return controller_state(r, &rollups_controller);
 }
 
 static void proposed(void *arg, const struct replica_proposed *res) {
@@ -24,7 +24,7 @@ static void proposed(void *arg, const struct replica_proposed *res) {
 
     (void) res; /* if the period is still open, the next iteration proposes again */
     rollups_of(r)->proposing = false;
-    replica_want_turn(r);
+    replica_want_iteration(r);
 }
 
 static int propose_close(struct replica *r, size_t slot, int64_t since_ms) {
@@ -46,7 +46,7 @@ static int propose_close(struct replica *r, size_t slot, int64_t since_ms) {
                                      proposed, r);
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     const int64_t delay_ms = (int64_t) (replica_settings(r)->task_delay_ns / NS_PER_MS);
     const struct fsm_rollup *all = fsm_rollups(replica_fsm(r));
     struct rollups *t = rollups_of(r);
@@ -85,10 +85,10 @@ static int init(struct replica *r) {
     return 0;
 }
 
-const struct replica_duty rollups_duty = {.state_bytes = sizeof(struct rollups),
-                                          .kept_bytes = offsetof(struct rollups, at),
-                                          .init = init,
-                                          .turn = turn,
-                                          .deadline = deadline,
-                                          .led = replica_want_turn,
-                                          .jumped = replica_want_turn};
+const struct controller rollups_controller = {.state_bytes = sizeof(struct rollups),
+                                              .kept_bytes = offsetof(struct rollups, at),
+                                              .init = init,
+                                              .iterate = iterate,
+                                              .deadline = deadline,
+                                              .led = replica_want_iteration,
+                                              .jumped = replica_want_iteration};

@@ -1,7 +1,7 @@
 /* The recent work of each queue and task, for the last hour, day and week.
  *
  * The history is not replicated. Every node counts the transitions that it applies, by the
- * timestamps of their entries, so all nodes arrive at the same figures. history_sync.c saves them
+ * timestamps of their entries, so all nodes arrive at the same counts. history_sync.c saves them
  * in a file, and fills the gaps of a node that has skipped entries (ADR-0090).
  *
  * All times are cluster time minus the sum of all clock steps. Thread: the loop. */

@@ -8,7 +8,7 @@
 #include "core/controllers/queues/history.h"
 
 #include "base/codec.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/node/peer_calls.h"
 
 #define PARTS 16 /* keeps each reply below about 300 KiB */
@@ -36,7 +36,7 @@ struct history_sync {
 };
 
 static struct history_sync *sync_of(const struct replica *r) {
-    return replica_duty_state(r, &history_duty);
+    return controller_state(r, &history_controller);
 }
 
 struct history *history_of(const struct replica *r) {
@@ -120,7 +120,7 @@ static void on_part(void *arg, uint32_t code, struct slice body, bool more) {
     if (s->received)
         return;
     s->part = 0;
-    s->retry_at = mono_add_ms(replica_turn_at(r), RETRY_MS);
+    s->retry_at = mono_add_ms(replica_iteration_at(r), RETRY_MS);
 }
 
 /* Returns the member after s->peer whose history is still to be fetched, or 0. */
@@ -142,7 +142,7 @@ static uint64_t next_peer(const struct replica *r, const struct history_sync *s)
 }
 
 static void fetch(struct replica *r, struct history_sync *s) {
-    const struct mono now = replica_turn_at(r);
+    const struct mono now = replica_iteration_at(r);
 
     if (!s->wanted || s->call != 0 || s->received || !mono_reached(now, s->retry_at))
         return;
@@ -194,14 +194,14 @@ static void begin(struct replica *r) {
         observe(r);
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct history_sync *s = sync_of(r);
 
     merge_received(r, NULL);
     fetch(r, s);
-    if (!mono_reached(replica_turn_at(r), s->expire_at))
+    if (!mono_reached(replica_iteration_at(r), s->expire_at))
         return;
-    s->expire_at = mono_add_ms(replica_turn_at(r), EXPIRE_EACH_MS);
+    s->expire_at = mono_add_ms(replica_iteration_at(r), EXPIRE_EACH_MS);
     /* The timestamps of entries are used, so that a wrong clock on this node deletes nothing. */
     history_expire(&s->history,
                    fsm_last_now_ms(replica_fsm(r)) - fsm_clock_steps_ms(replica_fsm(r)));
@@ -212,15 +212,15 @@ static void free_sync(struct replica *r) {
     bytes_unref(sync_of(r)->received);
 }
 
-/* It needs no deadline, because a node sends its status, and so has a turn, every second. */
-const struct replica_duty history_duty = {.state_bytes = sizeof(struct history_sync),
-                                          .kept_bytes = sizeof(struct history_sync),
-                                          .free = free_sync,
-                                          .begin = begin,
-                                          .turn = turn,
-                                          .applied = merge_received,
-                                          .jumped = observe,
-                                          .file = "queue-history",
-                                          .save = save,
-                                          .load = load,
-                                          .call = serve};
+/* It needs no deadline, because a node sends its status, and so has an iteration, every second. */
+const struct controller history_controller = {.state_bytes = sizeof(struct history_sync),
+                                              .kept_bytes = sizeof(struct history_sync),
+                                              .free = free_sync,
+                                              .begin = begin,
+                                              .iterate = iterate,
+                                              .applied = merge_received,
+                                              .jumped = observe,
+                                              .file = "queue-history",
+                                              .save = save,
+                                              .load = load,
+                                              .call = serve};

@@ -5,7 +5,7 @@
  * of the one that made them unhealthy, so a borderline case does not flap. Thread: the loop. */
 #include "core/controllers/queues/queue_health.h"
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "lib/cron/civil.h"
 
 #include <inttypes.h>
@@ -242,9 +242,9 @@ static uint64_t look(struct replica *r, bool after_gap) {
  *
  * A crash does not replay the entries that the store has flushed on its own, so the saved history
  * could bring back an earlier alarm. A change therefore requests a snapshot, which saves it. */
-static void turn(struct replica *r) {
-    struct queue_health *x = replica_duty_state(r, &queue_health_duty);
-    const struct mono now = replica_turn_at(r);
+static void iterate(struct replica *r) {
+    struct queue_health *x = controller_state(r, &queue_health_controller);
+    const struct mono now = replica_iteration_at(r);
     uint64_t state;
 
     if (!mono_reached(now, mono_add_ms(x->looked_at, LOOK_EACH_MS)) || replica_leader(r) == 0)
@@ -315,8 +315,8 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     }
 }
 
-/* It needs no deadline, because a node sends its status, and so has a turn, every second. */
-const struct replica_duty queue_health_duty = {.state_bytes = sizeof(struct queue_health),
-                                               .kept_bytes = sizeof(struct queue_health),
-                                               .turn = turn,
-                                               .alarms = alarms};
+/* It needs no deadline, because a node sends its status, and so has an iteration, every second. */
+const struct controller queue_health_controller = {.state_bytes = sizeof(struct queue_health),
+                                                   .kept_bytes = sizeof(struct queue_health),
+                                                   .iterate = iterate,
+                                                   .alarms = alarms};

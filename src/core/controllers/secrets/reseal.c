@@ -4,7 +4,7 @@
  * below feature level 4, reseals the values of earlier keys, and then removes those keys. A value
  * that the leader cannot decrypt keeps its key. The key file can change at any time, so every node
  * repeats its check periodically while there are data keys. Thread: the loop. */
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/controllers/secrets/sealing.h"
 
 #include "core/fsm/command.h"
@@ -33,7 +33,7 @@ struct batch {
 };
 
 static struct reseal *reseal_of(const struct replica *r) {
-    return replica_duty_state(r, &reseal_duty);
+    return controller_state(r, &reseal_controller);
 }
 
 /* ---- collecting ------------------------------------------------------------------------------ */
@@ -138,7 +138,7 @@ static int can_retire(struct fsm *f) {
 static void proposed(void *arg, const struct replica_proposed *res) {
     (void) res; /* applied() requests the next step, and a failure waits for the periodic check */
     reseal_of(arg)->proposed = false;
-    replica_want_turn(arg);
+    replica_want_iteration(arg);
 }
 
 /* Proposes the next step, if there is one. Returns 0 if there is none. */
@@ -200,12 +200,12 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
 
 /* ---- controller hooks ------------------------------------------------------------------------ */
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct reseal *s = reseal_of(r);
     const struct fsm *f = replica_fsm(r);
     bool again = fsm_secret_key_current(f);
 
-    if (s->proposed || (!s->look && !mono_reached(replica_turn_at(r), s->at)))
+    if (s->proposed || (!s->look && !mono_reached(replica_iteration_at(r), s->at)))
         return;
     s->look = false;
     check_keys(r);
@@ -219,7 +219,7 @@ static void turn(struct replica *r) {
     }
     /* A new leader must wait until it has applied the entries of earlier terms. */
     s->look = replica_is_leader(r) && !replica_leads(r);
-    s->at = again ? mono_add_ms(replica_turn_at(r), CHECK_MS) : MONO_NEVER;
+    s->at = again ? mono_add_ms(replica_iteration_at(r), CHECK_MS) : MONO_NEVER;
 }
 
 static struct mono deadline(const struct replica *r) {
@@ -228,7 +228,7 @@ static struct mono deadline(const struct replica *r) {
 
 static void changed(struct replica *r) {
     reseal_of(r)->look = true;
-    replica_want_turn(r);
+    replica_want_iteration(r);
 }
 
 static void applied(struct replica *r, const struct fsm_output *out) {
@@ -247,12 +247,12 @@ static int init(struct replica *r) {
     return 0;
 }
 
-const struct replica_duty reseal_duty = {.state_bytes = sizeof(struct reseal),
-                                         .kept_bytes = sizeof(struct reseal),
-                                         .init = init,
-                                         .turn = turn,
-                                         .deadline = deadline,
-                                         .applied = applied,
-                                         .led = changed,
-                                         .jumped = changed,
-                                         .alarms = alarms};
+const struct controller reseal_controller = {.state_bytes = sizeof(struct reseal),
+                                             .kept_bytes = sizeof(struct reseal),
+                                             .init = init,
+                                             .iterate = iterate,
+                                             .deadline = deadline,
+                                             .applied = applied,
+                                             .led = changed,
+                                             .jumped = changed,
+                                             .alarms = alarms};

@@ -5,7 +5,7 @@
 #pragma once
 
 #include "core/fsm/secrets/secrets.h"
-#include "core/node/duty.h"
+#include "core/node/controller.h"
 
 #include "chronos/v1/worker_service.pb-c.h"
 

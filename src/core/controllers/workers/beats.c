@@ -10,7 +10,7 @@
  * This also ensures that all earlier entries about the worker are applied. Thread: the loop. */
 #include "core/controllers/workers/beats.h"
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/controllers/workers/leases.h"
 #include "core/controllers/workers/worker_session.h"
 #include "base/array.h"
@@ -42,7 +42,7 @@ struct beats {
 };
 
 static struct beats *beats_of(const struct replica *r) {
-    return replica_duty_state(r, &beats_duty);
+    return controller_state(r, &beats_controller);
 }
 
 static void answer(struct replica *r, const struct beat *x) {
@@ -84,10 +84,10 @@ static void on_confirmed(void *arg, enum replica_status status, uint64_t index) 
     b->count -= asked;
     memmove(b->items, b->items + asked, b->count * sizeof(*b->items));
     if (b->count > 0)
-        replica_want_turn(r);
+        replica_want_iteration(r);
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct beats *b = beats_of(r);
 
     if (b->count == 0 || b->asked > 0)
@@ -116,7 +116,7 @@ void beats_take(struct replica *r, uint64_t node, const char *worker_id, uint64_
     b->items[b->count] = (struct beat){
         .node = node, .incarnation = incarnation, .sequence = sequence, .draining = draining};
     (void) snprintf(b->items[b->count++].worker_id, sizeof(b->items->worker_id), "%s", worker_id);
-    replica_want_turn(r);
+    replica_want_iteration(r);
 }
 
 void beats_forward(struct replica *r, const char *worker_id, uint64_t incarnation,
@@ -168,7 +168,7 @@ static void done(struct replica *r) {
     *beats_of(r) = (struct beats){0};
 }
 
-const struct replica_duty beats_duty = {.state_bytes = sizeof(struct beats),
-                                        .kept_bytes = offsetof(struct beats, count),
-                                        .free = done,
-                                        .turn = turn};
+const struct controller beats_controller = {.state_bytes = sizeof(struct beats),
+                                            .kept_bytes = offsetof(struct beats, count),
+                                            .free = done,
+                                            .iterate = iterate};

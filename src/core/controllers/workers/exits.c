@@ -7,7 +7,7 @@
 #include "core/controllers/workers/exits.h"
 
 #include "base/array.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/controllers/workers/beats.h"
 #include "core/controllers/workers/leases.h"
 
@@ -30,7 +30,7 @@ struct exits {
 };
 
 static struct exits *exits_of(const struct replica *r) {
-    return replica_duty_state(r, &exits_duty);
+    return controller_state(r, &exits_controller);
 }
 
 /* Returns the polling worker with this id and incarnation, or NULL. */
@@ -62,14 +62,14 @@ void exits_add(struct replica *r, const char *worker_id, uint64_t incarnation) {
     replica_wake(r);
     x = &all->items[all->count++];
     x->incarnation = incarnation;
-    x->until = mono_add_ns(replica_turn_at(r), o->worker_lease_ns + o->worker_lost_after_ns);
+    x->until = mono_add_ns(replica_iteration_at(r), o->worker_lease_ns + o->worker_lost_after_ns);
     (void) snprintf(x->worker_id, sizeof(x->worker_id), "%s", worker_id);
     leases_check(r);
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct exits *all = exits_of(r);
-    const struct mono now = replica_turn_at(r);
+    const struct mono now = replica_iteration_at(r);
     size_t kept = 0;
 
     if (all->count == 0 || !mono_reached(now, all->repeat_at))
@@ -104,9 +104,9 @@ static void exits_free(struct replica *r) {
     free(exits_of(r)->items);
 }
 
-const struct replica_duty exits_duty = {.state_bytes = sizeof(struct exits),
-                                        .kept_bytes = sizeof(struct exits),
-                                        .free = exits_free,
-                                        .turn = turn,
-                                        .deadline = deadline,
-                                        .message = on_message};
+const struct controller exits_controller = {.state_bytes = sizeof(struct exits),
+                                            .kept_bytes = sizeof(struct exits),
+                                            .free = exits_free,
+                                            .iterate = iterate,
+                                            .deadline = deadline,
+                                            .message = on_message};

@@ -12,7 +12,7 @@
 
 #include "base/map.h"
 #include "base/utf8.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/controllers/scheduler.h"
 #include "core/fsm/command.h"
 #include "core/fsm/cluster/numbers.h"
@@ -56,7 +56,7 @@ struct leases {
 };
 
 static struct leases *leases_of(const struct replica *r) {
-    return replica_duty_state(r, &leases_duty);
+    return controller_state(r, &leases_controller);
 }
 
 static uint64_t lease_ns(const struct replica *r) {
@@ -111,7 +111,7 @@ static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) 
     }
     l->incarnation = w->incarnation;
     l->registered_index = w->registered_index;
-    l->last_beat = replica_turn_at(r);
+    l->last_beat = replica_iteration_at(r);
     l->beaten = l->extended = false;
     l->losing = false;
     ls->check_at = mono_min(ls->check_at, mono_add_ns(l->last_beat, lease_ns(r)));
@@ -135,7 +135,7 @@ static struct mono before_over(const struct replica *r) {
 
     if (began.greatest == 0 || left_ms <= 0)
         return MONO_NEVER;
-    return mono_add_ms(replica_turn_at(r), (uint64_t) MIN(left_ms, borne_ms));
+    return mono_add_ms(replica_iteration_at(r), (uint64_t) MIN(left_ms, borne_ms));
 }
 
 uint64_t leases_jobs_before(const struct replica *r) {
@@ -145,7 +145,9 @@ uint64_t leases_jobs_before(const struct replica *r) {
 int64_t leases_job_held_ms(const struct replica *r, uint64_t job_seq) {
     if (!replica_is_leader(r) || job_seq > leases_jobs_before(r))
         return 0;
-    return (int64_t) (mono_diff_ns(leases_of(r)->before_over, replica_turn_at(r)) / NS_PER_MS) + 1;
+    return (int64_t) (mono_diff_ns(leases_of(r)->before_over, replica_iteration_at(r)) /
+                      NS_PER_MS) +
+           1;
 }
 
 static int leases_init(struct replica *r) {
@@ -201,7 +203,7 @@ static void leases_applied(struct replica *r, const struct fsm_output *out) {
         if (w->lost)
             /* Check at once, because the timeout of another of the worker's attempts may have
              * expired. */
-            leases_of(r)->check_at = replica_turn_at(r);
+            leases_of(r)->check_at = replica_iteration_at(r);
         if (l && l->registered_index == w->registered_index)
             continue; /* no new registration, so the lease continues */
         l = lease_start(r, w);
@@ -243,7 +245,8 @@ static void keep_text(char **io, const char *text) {
 }
 
 static bool has_copy(const struct replica *r, const struct lease *l) {
-    return l->copy && !mono_reached(replica_turn_at(r), mono_add_ms(l->copy_last, COPY_FOR_MS));
+    return l->copy &&
+           !mono_reached(replica_iteration_at(r), mono_add_ms(l->copy_last, COPY_FOR_MS));
 }
 
 void leases_beat(struct replica *r, const Chronos__Internal__V1__WorkerBeat *b) {
@@ -253,14 +256,14 @@ void leases_beat(struct replica *r, const Chronos__Internal__V1__WorkerBeat *b) 
     if (!leases_hold(r, b->worker_id, b->incarnation))
         return;
     if (b->copy[0]) {
-        l->copy_first = has_copy(r, l) ? l->copy_first : replica_turn_at(r);
-        l->copy_last = replica_turn_at(r);
+        l->copy_first = has_copy(r, l) ? l->copy_first : replica_iteration_at(r);
+        l->copy_last = replica_iteration_at(r);
         keep_text(&l->copy, b->copy);
         return;
     }
     if (!leases_alive(r, w))
         scheduler_wake(r); /* the worker returned before it was declared lost */
-    l->last_beat = replica_turn_at(r);
+    l->last_beat = replica_iteration_at(r);
     l->beaten = true;
     l->extended = false;
     l->draining |= b->draining; /* only a new process clears this */
@@ -288,19 +291,19 @@ bool leases_alive(struct replica *r, const struct fsm_worker *w) {
 
     return l && !w->lost && l->incarnation == w->incarnation && !l->losing &&
            w->registered_index >= fsm_begun_index(replica_fsm(r)) &&
-           mono_diff_ns(replica_turn_at(r), l->last_beat) < lease_ns(r);
+           mono_diff_ns(replica_iteration_at(r), l->last_beat) < lease_ns(r);
 }
 
 bool leases_silent(struct replica *r, const struct fsm_worker *w, int64_t ms) {
     const struct lease *l = lease_find(r, w->id);
 
     return l && !w->lost &&
-           mono_reached(replica_turn_at(r), mono_add_ms(l->last_beat, (uint64_t) ms));
+           mono_reached(replica_iteration_at(r), mono_add_ms(l->last_beat, (uint64_t) ms));
 }
 
 void leases_check(struct replica *r) {
     if (replica_is_leader(r))
-        leases_of(r)->check_at = mono_min(leases_of(r)->check_at, replica_turn_at(r));
+        leases_of(r)->check_at = mono_min(leases_of(r)->check_at, replica_iteration_at(r));
 }
 
 void leases_drain(struct replica *r, const char *worker_id) {
@@ -325,8 +328,9 @@ const char *leases_trouble(struct replica *r, const struct fsm_worker *w) {
 static int64_t age_ms(struct replica *r, const char *worker_id) {
     const struct lease *l = lease_find(r, worker_id);
 
-    return l && l->beaten ? (int64_t) (mono_diff_ns(replica_turn_at(r), l->last_beat) / NS_PER_MS)
-                          : -1;
+    return l && l->beaten
+               ? (int64_t) (mono_diff_ns(replica_iteration_at(r), l->last_beat) / NS_PER_MS)
+               : -1;
 }
 
 struct lose_arg {
@@ -343,14 +347,14 @@ static void lose_done(void *arg, const struct replica_proposed *res) {
 
         if (l && l->incarnation == a->incarnation && l->losing) {
             l->losing = false; /* the next check proposes LoseWorker again if necessary */
-            leases_of(a->replica)->check_at = replica_turn_at(a->replica);
+            leases_of(a->replica)->check_at = replica_iteration_at(a->replica);
         }
     }
     free(a);
 }
 
 static int64_t silent_ms(const struct replica *r, const struct lease *l) {
-    return (int64_t) (mono_diff_ns(replica_turn_at(r), l->last_beat) / NS_PER_MS);
+    return (int64_t) (mono_diff_ns(replica_iteration_at(r), l->last_beat) / NS_PER_MS);
 }
 
 static int lose_propose(struct replica *r, const struct lease *l) {
@@ -418,10 +422,11 @@ static struct mono due_at(struct replica *r, const struct lease *l, const struct
     struct mono end = mono_add_ns(l->last_beat, lease_ns(r));
     int64_t left_ms;
 
-    if (!w->lost || !mono_reached(replica_turn_at(r), end) || exits_has(r, w->id, w->incarnation))
+    if (!w->lost || !mono_reached(replica_iteration_at(r), end) ||
+        exits_has(r, w->id, w->incarnation))
         return end;
-    left_ms = fsm_worker_patience_ms(replica_fsm(r), w, silent_ms(r, l), replica_wall(r).ms);
-    return mono_add_ms(replica_turn_at(r), (uint64_t) MIN(left_ms, LOOK_AGAIN_MS));
+    left_ms = fsm_worker_next_loss_ms(replica_fsm(r), w, silent_ms(r, l), replica_wall(r).ms);
+    return mono_add_ms(replica_iteration_at(r), (uint64_t) MIN(left_ms, LOOK_AGAIN_MS));
 }
 
 static bool lose(struct replica *r, struct lease *l, const struct fsm_worker *w) {
@@ -440,10 +445,10 @@ static void leases_begin(struct replica *r) {
     size_t pos = 0;
     bool behind, stalled;
 
-    if (!replica_leads(r) || !mono_reached(replica_turn_at(r), ls->check_at))
+    if (!replica_leads(r) || !mono_reached(replica_iteration_at(r), ls->check_at))
         return;
-    stalled = mono_reached(replica_turn_at(r), mono_add_ms(ls->check_at, STALL_MS));
-    if (mono_reached(replica_turn_at(r), ls->before_over)) {
+    stalled = mono_reached(replica_iteration_at(r), mono_add_ms(ls->check_at, STALL_MS));
+    if (mono_reached(replica_iteration_at(r), ls->before_over)) {
         ls->before_over = MONO_NEVER;
         scheduler_wake(r);
     }
@@ -461,14 +466,14 @@ static void leases_begin(struct replica *r) {
         /* A task's timeout can be as short as the lease, so a frozen leader must not blame its
          * worker. One extension is enough, and an overloaded leader still detects a crash. */
         if (stalled && w->tasks && !w->lost && !l->extended) {
-            l->last_beat = replica_turn_at(r);
+            l->last_beat = replica_iteration_at(r);
             l->extended = true;
         }
         due = due_at(r, l, w);
-        if (!mono_reached(replica_turn_at(r), due))
+        if (!mono_reached(replica_iteration_at(r), due))
             next = mono_min(next, due);
         else if (behind || said_hello(r, l->worker_id) || !lose(r, l, w))
-            next = mono_min(next, mono_add_ms(replica_turn_at(r), 100));
+            next = mono_min(next, mono_add_ms(replica_iteration_at(r), 100));
     }
     ls->check_at = next;
     /* Append LoseWorker to the log now, ahead of any later proposal. */
@@ -683,14 +688,14 @@ static void leases_alarms(struct replica *r, const struct alarm_sink *out) {
         worker_alarms(r, w, now_ms, out);
 }
 
-const struct replica_duty leases_duty = {.state_bytes = sizeof(struct leases),
-                                         .init = leases_init,
-                                         .free = leases_free,
-                                         .begin = leases_begin,
-                                         .deadline = leases_deadline,
-                                         .applied = leases_applied,
-                                         .led = leases_reset,
-                                         .jumped = leases_reset,
-                                         .message = leases_message,
-                                         .alarms = leases_alarms,
-                                         .status = leases_status};
+const struct controller leases_controller = {.state_bytes = sizeof(struct leases),
+                                             .init = leases_init,
+                                             .free = leases_free,
+                                             .begin = leases_begin,
+                                             .deadline = leases_deadline,
+                                             .applied = leases_applied,
+                                             .led = leases_reset,
+                                             .jumped = leases_reset,
+                                             .message = leases_message,
+                                             .alarms = leases_alarms,
+                                             .status = leases_status};

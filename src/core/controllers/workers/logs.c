@@ -6,7 +6,7 @@
 #include "core/controllers/workers/logs.h"
 
 #include "base/chain.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/controllers/workers/worker_session.h"
 #include "core/node/peer_calls.h"
 
@@ -44,7 +44,7 @@ struct logs {
 };
 
 static struct logs *logs_of(const struct replica *r) {
-    return replica_duty_state(r, &logs_duty);
+    return controller_state(r, &logs_controller);
 }
 
 static void logs_unlink(struct logs_stream *l) {
@@ -140,7 +140,7 @@ static int open_remote(struct logs_stream *l, uint64_t node_id, const char *work
     return peer_call_start(l->replica, node_id, PEER_CALL_LOGS,
                            slice_of(body, chronos__internal__v1__logs_call__pack(&m, body)),
                            follow ? MONO_NEVER
-                                  : mono_add_ms(replica_turn_at(l->replica), 30 * 1000),
+                                  : mono_add_ms(replica_iteration_at(l->replica), 30 * 1000),
                            remote_reply, l, &l->call_id);
 }
 
@@ -248,7 +248,7 @@ static void served_start(struct served_logs *s) {
     served_free(s);
 }
 
-static void logs_turn(struct replica *r) {
+static void logs_iterate(struct replica *r) {
     struct served_logs *s = logs_of(r)->served;
 
     while (s) {
@@ -273,7 +273,7 @@ static void serve(struct replica *r, uint64_t from, uint64_t call_id, struct sli
         return;
     }
     logs_of(r)->served = s;
-    replica_want_turn(r); /* logs_turn() comes behind the apply */
+    replica_want_iteration(r); /* logs_turn() comes behind the apply */
 }
 
 /* @call_id 0: all of @from. */
@@ -322,9 +322,9 @@ static void logs_free(struct replica *r) {
         logs_end(logs_of(r)->open, "the node is stopping");
 }
 
-const struct replica_duty logs_duty = {.state_bytes = sizeof(struct logs),
-                                       .kept_bytes = sizeof(struct logs),
-                                       .free = logs_free,
-                                       .turn = logs_turn,
-                                       .call = logs_call,
-                                       .link_down = logs_link_down};
+const struct controller logs_controller = {.state_bytes = sizeof(struct logs),
+                                           .kept_bytes = sizeof(struct logs),
+                                           .free = logs_free,
+                                           .iterate = logs_iterate,
+                                           .call = logs_call,
+                                           .link_down = logs_link_down};

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "base/order.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/controllers/workers/polls.h"
 
 #include "chronos/internal/v1/command.pb-c.h"
@@ -43,7 +43,7 @@ struct poll {
     bool is_late;        /* fsm_task_is_late() is true of an assignment for the response */
     bool collected;      /* the response is complete once the proposals have been applied */
     bool renewed;        /* the leader has confirmed the worker's lease */
-    bool due;            /* something has changed, so the next turn must examine the poll */
+    bool due;            /* something has changed, so the next iteration must examine the poll */
     uint64_t first_beat; /* the sequence number of its first heartbeat, or 0 */
     struct mono started;
     struct mono beat_at;    /* when to send the next heartbeat, unless it is renewed */

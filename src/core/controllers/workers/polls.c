@@ -31,7 +31,7 @@ struct polls {
 };
 
 static struct polls *polls_of(const struct replica *r) {
-    return replica_duty_state(r, &polls_duty);
+    return controller_state(r, &polls_controller);
 }
 
 static void enqueue(struct poll *p) {
@@ -52,7 +52,7 @@ static void make_due(struct poll *p) {
         p->due = true;
         requeue(p);
     }
-    replica_want_turn(p->replica);
+    replica_want_iteration(p->replica);
 }
 
 /* ---- pollers --------------------------------------------------------------------------------- */
@@ -189,7 +189,7 @@ void polls_beaten(struct replica *r, const char *worker_id, uint64_t sequence) {
 
 /* Returns true if the lease of @w is confirmed. Otherwise sends a heartbeat if one is due. */
 static bool renew(struct poll *p, const struct fsm_worker *w) {
-    struct mono now = replica_turn_at(p->replica);
+    struct mono now = replica_iteration_at(p->replica);
 
     if (p->first_beat == 0 && !p->draining &&
         p->poller->confirmed_registration == w->registered_index &&
@@ -221,7 +221,7 @@ static const struct fsm_worker *registered_worker(const struct poll *p) {
 /* Takes the next step. Returns 1 if the response is complete, 0 if the poll must wait or
  * p->failure is set, or a negative error. */
 static int step(struct poll *p) {
-    struct mono now = replica_turn_at(p->replica);
+    struct mono now = replica_iteration_at(p->replica);
     const struct fsm_worker *w;
     int r;
 
@@ -279,11 +279,13 @@ static struct mono deadline(const struct replica *r) {
     return (struct mono){.ns = (uint64_t) n->at};
 }
 
-static void turn(struct replica *r) {
+static void iterate(struct replica *r) {
     struct polls *all = polls_of(r);
-    uint64_t last_tie = all->last_tie; /* a poll that is queued again waits for the next turn */
+    uint64_t last_tie =
+        all->last_tie; /* a poll that is queued again waits for the next iteration */
 
-    while (mono_reached(replica_turn_at(r), deadline(r)) && all->by_time.first->tie <= last_tie)
+    while (mono_reached(replica_iteration_at(r), deadline(r)) &&
+           all->by_time.first->tie <= last_tie)
         advance(POLL_OF(all->by_time.first));
 }
 
@@ -296,7 +298,7 @@ int poll_start(struct replica *r, const Chronos__V1__PollTasksRequest *request,
     if (!p)
         return -ENOMEM;
     replica_wake(r);
-    *p = (struct poll){.replica = r, .o = *o, .started = replica_turn_at(r)};
+    *p = (struct poll){.replica = r, .o = *o, .started = replica_iteration_at(r)};
     arena_init(&p->arena, ARENA_BYTES_MAX);
     chronos__v1__poll_tasks_response__init(&p->response);
     enqueue(p);
@@ -379,10 +381,10 @@ static void polls_free(struct replica *r) {
     sweep_pollers(polls_of(r));
 }
 
-const struct replica_duty polls_duty = {.state_bytes = sizeof(struct polls),
-                                        .kept_bytes = sizeof(struct polls),
-                                        .free = polls_free,
-                                        .turn = turn,
-                                        .deadline = deadline,
-                                        .applied = on_applied,
-                                        .jumped = wake_all};
+const struct controller polls_controller = {.state_bytes = sizeof(struct polls),
+                                            .kept_bytes = sizeof(struct polls),
+                                            .free = polls_free,
+                                            .iterate = iterate,
+                                            .deadline = deadline,
+                                            .applied = on_applied,
+                                            .jumped = wake_all};

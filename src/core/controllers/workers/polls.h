@@ -17,8 +17,8 @@
 
 struct poll;
 
-/* Called once, from a turn of the replica. @response is NULL unless @status is REPLICA_OK, and is
- * borrowed. With REPLICA_REFUSED, @why explains why the worker cannot poll. */
+/* Called once, from an iteration of the replica. @response is NULL unless @status is REPLICA_OK,
+ * and is borrowed. With REPLICA_REFUSED, @why explains why the worker cannot poll. */
 typedef void poll_done_fn(void *arg, enum replica_status status, const char *why,
                           const Chronos__V1__PollTasksResponse *response);
 

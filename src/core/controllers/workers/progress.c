@@ -2,7 +2,7 @@
 #include "core/controllers/workers/progress.h"
 
 #include "base/map.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "base/utf8.h"
 #include "core/fsm/command.h"
 #include "lib/job/job_id.h"
@@ -15,7 +15,7 @@ struct progress {
 };
 
 static struct u64map *all_of(const struct replica *r) {
-    return &((struct progress *) replica_duty_state(r, &progress_duty))->by_job;
+    return &((struct progress *) controller_state(r, &progress_controller))->by_job;
 }
 
 const struct job_progress *progress_find(const struct replica *r, uint64_t seq) {
@@ -96,9 +96,9 @@ static void forget_all(struct replica *r) {
     u64map_init(all_of(r));
 }
 
-const struct replica_duty progress_duty = {.state_bytes = sizeof(struct progress),
-                                           .kept_bytes = sizeof(struct progress),
-                                           .free = forget_all,
-                                           .applied = on_applied,
-                                           .jumped = forget_all,
-                                           .message = on_message};
+const struct controller progress_controller = {.state_bytes = sizeof(struct progress),
+                                               .kept_bytes = sizeof(struct progress),
+                                               .free = forget_all,
+                                               .applied = on_applied,
+                                               .jumped = forget_all,
+                                               .message = on_message};

@@ -19,5 +19,5 @@ struct job_progress {
 /* Records the progress of those @attempts that belong to the worker @worker_id. */
 void progress_report(struct replica *r, const char *worker_id,
                      Chronos__V1__RunningAttempt *const *attempts, size_t count);
-/* Returns the progress of the running job @seq, or NULL. It is valid until the next turn. */
+/* Returns the progress of the running job @seq, or NULL. It is valid until the next iteration. */
 const struct job_progress *progress_find(const struct replica *r, uint64_t seq);

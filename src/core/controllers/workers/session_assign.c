@@ -30,7 +30,7 @@ void worker_session_assign(struct worker_session *s, uint64_t seq) {
     }
     s->assign[s->assign_count++] = seq;
     worker_session_make_due(s);
-    replica_want_turn(s->replica);
+    replica_want_iteration(s->replica);
 }
 
 static void send_kill(struct worker_session *s, const struct fsm_job *j) {

@@ -7,7 +7,7 @@
 #pragma once
 
 #include "base/arena.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/controllers/workers/worker_session.h"
 
 #include "chronos/internal/v1/command.pb-c.h"

@@ -138,7 +138,7 @@ static void batch_done(void *arg, const struct replica_proposed *res) {
             ack_batch(b, res->output);
         batch_remove(s, b);
     } else {
-        replica_want_turn(s->replica); /* stays in the list and is proposed again */
+        replica_want_iteration(s->replica); /* stays in the list and is proposed again */
     }
     worker_session_unref(s);
 }

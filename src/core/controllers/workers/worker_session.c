@@ -23,7 +23,7 @@ static const char *const state_names[] = {
 };
 
 struct sessions *sessions_of(const struct replica *r) {
-    return replica_duty_state(r, &sessions_duty);
+    return controller_state(r, &sessions_controller);
 }
 
 void worker_session_set_state(struct worker_session *s, enum session_state to) {
@@ -248,7 +248,7 @@ static void workers_changed(struct replica *r) {
         if (!w) {
             s->forgotten = true;
             worker_session_make_due(s);
-            replica_want_turn(r);
+            replica_want_iteration(r);
         } else if (w->lost || w->incarnation != s->incarnation ||
                    w->node_id != replica_settings(r)->id) {
             worker_session_end_moved(s, w);
@@ -265,7 +265,7 @@ static void sessions_applied(struct replica *r, const struct fsm_output *out) {
         return;
     for (struct worker_session *s = sessions_of(r)->first; s; s = s->next)
         session_drain_tell(s);
-    replica_want_turn(r);
+    replica_want_iteration(r);
 }
 
 /* Ends all sessions after a snapshot has replaced the state. The workers register again and receive
@@ -277,7 +277,7 @@ static void sessions_jumped(struct replica *r) {
                                "this node installed a snapshot; register again");
 }
 
-static void sessions_turn(struct replica *r) {
+static void sessions_iterate(struct replica *r) {
     struct worker_session *next = TAKE_PTR(sessions_of(r)->due);
 
     for (struct worker_session *s = sessions_of(r)->first; s && replica_is_quarantined(r);
@@ -377,7 +377,7 @@ void worker_session_message(struct worker_session *s, struct slice message) {
  * job output, whose flow is controlled by the client that reads it. */
 void worker_session_writable(struct worker_session *s) {
     s->blocked = false;
-    replica_want_turn(s->replica);
+    replica_want_iteration(s->replica);
 }
 
 /* The owner of each session must free it before the replica is closed. */
@@ -386,10 +386,10 @@ static void sessions_free(struct replica *r) {
     bytesmap_done(&sessions_of(r)->active);
 }
 
-const struct replica_duty sessions_duty = {.state_bytes = sizeof(struct sessions),
-                                           .kept_bytes = sizeof(struct sessions),
-                                           .free = sessions_free,
-                                           .turn = sessions_turn,
-                                           .applied = sessions_applied,
-                                           .jumped = sessions_jumped,
-                                           .message = sessions_message};
+const struct controller sessions_controller = {.state_bytes = sizeof(struct sessions),
+                                               .kept_bytes = sizeof(struct sessions),
+                                               .free = sessions_free,
+                                               .iterate = sessions_iterate,
+                                               .applied = sessions_applied,
+                                               .jumped = sessions_jumped,
+                                               .message = sessions_message};

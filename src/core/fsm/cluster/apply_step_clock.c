@@ -53,7 +53,7 @@ int apply_step_clock(struct fsm *f, struct apply *a, const void *item, struct sl
     f->clock_steps_ms += s->by_ms;
     due_step(f, s->by_ms);
     for (struct fsm_queue *q = f->queues_kept; q; q = q->next)
-        lines_refresh_queue(f, q);
+        ready_queues_refresh_queue(f, q);
     retention_unsure(f, a->now_ms);
     f->work_pause.resumed_ms = MIN(f->work_pause.resumed_ms, a->now_ms);
     if (p->resumed_ms > a->now_ms) { /* the clock was set back to before the resume */

@@ -58,7 +58,7 @@ static int create(struct fsm *f, struct apply *a, const struct admission *x, str
                   struct fsm_result *res) {
     size_t count = e ? MAX(e->count, 1UL) : 1;
     /* cppcheck-suppress uninitvar; with a count of 0, no other field is read */
-    struct after_wants from_spec, *after = x->after ? x->after : &from_spec;
+    struct after_request from_spec, *after = x->after ? x->after : &from_spec;
     int r = 0;
 
     from_spec.count = 0;

@@ -1,5 +1,4 @@
-/* Dependencies between jobs. In this code a "leader" is an upstream job, and a "follower" is a
- * dependent job.
+/* Dependencies between jobs.
  *
  * A dependent job is held until its rule is met: all of its upstream jobs have completed, all have
  * finished, or one has failed. If the rule can no longer be met, the job is cancelled, and the
@@ -9,10 +8,10 @@
  * jobs, and waits for all of them under every rule.
  *
  * The graph is kept in memory and rebuilt from the records of the dependents. A job has at most
- * FSM_FOLLOWERS_MAX dependents, and one command processes at most that many. If a command exceeds
+ * FSM_DEPENDENTS_MAX dependents, and one command processes at most that many. If a command exceeds
  * this budget, as when a long chain is cancelled, the remaining upstream jobs are marked as
- * "untold" in their records. Later DueJobs commands process them, lowest job number first. Every
- * node thus makes the same decisions in each command, even if it restarted in between.
+ * "unprocessed" in their records. Later DueJobs commands process them, lowest job number first.
+ * Every node thus makes the same decisions in each command, even if it restarted in between.
  * Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
 
@@ -53,28 +52,28 @@ static bool is_older(uint64_t a, uint64_t b) {
     return a < b;
 }
 
-static void put_untold(struct after *x, size_t i, uint64_t seq) {
-    x->untold[i] = seq;
+static void put_unprocessed(struct after *x, size_t i, uint64_t seq) {
+    x->unprocessed[i] = seq;
 }
 
-DEFINE_HEAP(heap, uint64_t, is_older, put_untold);
+DEFINE_HEAP(heap, uint64_t, is_older, put_unprocessed);
 
-static int push_untold(struct after *x, uint64_t seq) {
-    int r = push(&x->untold, &x->untold_count, &x->untold_cap, seq);
+static int push_unprocessed(struct after *x, uint64_t seq) {
+    int r = push(&x->unprocessed, &x->unprocessed_count, &x->unprocessed_cap, seq);
 
     if (r == 0)
-        heap_sift(x, x->untold, x->untold_count, x->untold_count - 1, seq);
+        heap_sift(x, x->unprocessed, x->unprocessed_count, x->unprocessed_count - 1, seq);
     return r;
 }
 
-static void pop_untold(struct after *x) {
-    ASSERT(x->untold_count > 0);
-    x->untold_count--;
-    heap_down(x, x->untold, x->untold_count, 0, x->untold[x->untold_count]);
+static void pop_unprocessed(struct after *x) {
+    ASSERT(x->unprocessed_count > 0);
+    x->unprocessed_count--;
+    heap_down(x, x->unprocessed, x->unprocessed_count, 0, x->unprocessed[x->unprocessed_count]);
 }
 
 /* Reads the next upstream job from a record's list. Returns 0, 1 at the end, or ERR_CORRUPT. */
-static int next_leader(struct wire_reader *ids, uint64_t *ret) {
+static int next_upstream(struct wire_reader *ids, uint64_t *ret) {
     char id[JOB_ID_BYTES_MAX] = "";
     struct wire_field field;
     int r = wire_next(ids, &field);
@@ -87,10 +86,11 @@ static int next_leader(struct wire_reader *ids, uint64_t *ret) {
     return job_id_parse(id, ret) == 0 ? 0 : ERR_CORRUPT;
 }
 
-/* Like next_leader(), but continues with the indirect upstream steps of @rec. *@i counts those. */
+/* Like next_upstream(), but continues with the indirect upstream steps of @rec. *@i counts those.
+ */
 static int next_awaited(const struct record_job *rec, struct wire_reader *ids, size_t *i,
                         uint64_t *ret) {
-    int r = next_leader(ids, ret);
+    int r = next_upstream(ids, ret);
 
     if (r != 1 || *i == rec->after_indirect.len)
         return r;
@@ -103,8 +103,8 @@ static int next_awaited(const struct record_job *rec, struct wire_reader *ids, s
 /* Returns the number of the job that @text refers to, or 0 if it is invalid. @text is a job id
  * ("j1h") or the position of an earlier item in the same call ("#2"). If that item created several
  * jobs, the first is returned, and *ret_more is the number of jobs after it. */
-static uint64_t leader_of(const struct fsm *f, struct slice text, const struct fsm_result *res,
-                          uint64_t *ret_more) {
+static uint64_t upstream_of(const struct fsm *f, struct slice text, const struct fsm_result *res,
+                            uint64_t *ret_more) {
     char id[JOB_ID_BYTES_MAX];
     uint64_t seq = 0;
 
@@ -129,9 +129,9 @@ static uint64_t leader_of(const struct fsm *f, struct slice text, const struct f
 }
 
 static bool is_open(const struct fsm *f, uint64_t seq) {
-    const struct after_leader *l = u64map_get(&f->after.leaders, seq);
+    const struct after_upstream *l = u64map_get(&f->after.upstreams, seq);
 
-    return seqmap_get(&f->jobs, seq) || (l && l->untold);
+    return seqmap_get(&f->jobs, seq) || (l && l->unprocessed);
 }
 
 struct finished {
@@ -179,17 +179,17 @@ static int refuse_replaceable(struct fsm_result *res, uint64_t seq) {
 
 /* Adds the upstream job @seq to @w. If it does not exist or a limit is exceeded, @res gets the
  * reason. Returns 0 or a negative error. */
-static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t seq,
+static int add(struct fsm *f, struct apply *a, struct after_request *w, uint64_t seq,
                struct fsm_result *res) {
-    const struct after_leader *l = u64map_get(&f->after.leaders, seq);
+    const struct after_upstream *l = u64map_get(&f->after.upstreams, seq);
     const struct fsm_job *j = seqmap_get(&f->jobs, seq);
     struct finished x = {.is_batch = j && (j->holds & FSM_HOLD_BATCH)};
     int r;
 
     for (size_t i = 0; i < w->count; i++)
-        if (w->leaders[i] == seq)
+        if (w->upstreams[i] == seq)
             return 0;
-    if (w->count == FSM_AFTER_MAX || (l && l->count + w->followers > FSM_FOLLOWERS_MAX)) {
+    if (w->count == FSM_AFTER_MAX || (l && l->count + w->dependents > FSM_DEPENDENTS_MAX)) {
         res->job_seq = seq;
         refuse(res, w->count == FSM_AFTER_MAX && w->after_run
                         ? "spec.after_run: a job can depend on at most 100 jobs, counting each "
@@ -213,13 +213,13 @@ static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t s
     }
     w->is_batch[w->count] = x.is_batch;
     if (is_open(f, seq)) {
-        w->leaders[w->count++] = seq;
+        w->upstreams[w->count++] = seq;
         w->open++;
         return 0;
     }
     if (x.outcome == AFTER_FORBIDDEN)
         return refuse_replaceable(res, seq);
-    w->leaders[w->count++] = seq;
+    w->upstreams[w->count++] = seq;
     if (w->decided == 0 && w->when != (int32_t) RULE(ALL_DONE) &&
         (w->after_run ? x.outcome == AFTER_FAILED : x.outcome != AFTER_COMPLETED))
         w->decided = seq;
@@ -228,7 +228,7 @@ static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t s
 
 /* Adds the steps of the runs that @spec names. With @newest, a run stands for its newest rerun. */
 static int add_runs(struct fsm *f, struct apply *a, struct slice spec, bool newest,
-                    struct after_wants *w, struct fsm_result *res) {
+                    struct after_request *w, struct fsm_result *res) {
     struct wire_reader fields = wire_reader_of(spec);
     struct wire_field field;
     int r = 0;
@@ -240,7 +240,7 @@ static int add_runs(struct fsm *f, struct apply *a, struct slice spec, bool newe
         if (field.number != FIELD_JOB_SPEC_AFTER_RUN)
             continue;
         w->after_run = true;
-        res->job_seq = run.rerun_as = leader_of(f, field.bytes, res, &more);
+        res->job_seq = run.rerun_as = upstream_of(f, field.bytes, res, &more);
         do
             r = fsm_read_run_jobs(f, run.rerun_as, &run);
         while (r == 0 && newest && run.rerun_as > 0);
@@ -257,8 +257,8 @@ static int add_runs(struct fsm *f, struct apply *a, struct slice spec, bool newe
     return r;
 }
 
-int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followers,
-               struct after_wants *ret, struct fsm_result *res) {
+int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t dependents,
+               struct after_request *ret, struct fsm_result *res) {
     struct record_job_spec head;
     struct wire_reader fields = wire_reader_of(spec);
     struct wire_field field;
@@ -270,7 +270,7 @@ int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followe
     if (f->feature_level < 2 || record_decode(&record_shape_job_spec, spec, &head, &at) < 0 ||
         head.after.len + head.after_run.len == 0)
         return 0;
-    *ret = (struct after_wants){.when = head.when, .followers = followers};
+    *ret = (struct after_request){.when = head.when, .dependents = dependents};
     r = f->feature_level >= FSM_WHOLE_RUN_LEVEL
             ? add_runs(f, a, spec, /* newest= */ false, ret, res)
             : 0;
@@ -281,7 +281,7 @@ int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followe
 
         if (field.number != FIELD_JOB_SPEC_AFTER)
             continue;
-        seq = leader_of(f, field.bytes, res, &more);
+        seq = upstream_of(f, field.bytes, res, &more);
         for (uint64_t i = 0; i <= more && r == 0 && res->code == FSM_OK; i++)
             r = add(f, a, ret, seq + i, res);
         if (r < 0)
@@ -291,7 +291,7 @@ int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followe
 }
 
 /* Returns true if the dependency rule of @w is already met, so that the job need not wait. */
-static bool is_met(const struct after_wants *w) {
+static bool is_met(const struct after_request *w) {
     if (w->after_run && w->open > 0)
         return false;
     if (w->when == (int32_t) RULE(ANY_FAILED))
@@ -299,7 +299,7 @@ static bool is_met(const struct after_wants *w) {
     return w->open == 0 && w->decided == 0;
 }
 
-static bool is_hopeless(const struct after_wants *w) {
+static bool is_hopeless(const struct after_request *w) {
     if (w->after_run && w->open > 0)
         return false;
     if (w->when == (int32_t) RULE(ANY_FAILED))
@@ -308,21 +308,21 @@ static bool is_hopeless(const struct after_wants *w) {
 }
 
 int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
-                struct after_wants *ret, struct fsm_result *res) {
+                struct after_request *ret, struct fsm_result *res) {
     struct wire_reader ids = wire_reader_of(old->after);
     const uint64_t retried = res->job_seq;
     uint64_t seq = 0;
     int r = 0;
 
-    *ret = (struct after_wants){.when = old->after_when, .followers = 1};
+    *ret = (struct after_request){.when = old->after_when, .dependents = 1};
     if (old->after_run_jobs > 0)
         r = add_runs(f, a, old->spec, /* newest= */ true, ret, res);
     res->job_seq = retried; /* a rejection is about the retried job, not about the run */
     if (res->code == FSM_NOT_FOUND)
         refuse(res, "a run that it depends on has been removed; submit it as a new job");
     for (uint32_t i = 0; r == 0 && i < old->after_run_jobs; i++)
-        r = next_leader(&ids, &seq);
-    while (r == 0 && res->code == FSM_OK && (r = next_leader(&ids, &seq)) == 0) {
+        r = next_upstream(&ids, &seq);
+    while (r == 0 && res->code == FSM_OK && (r = next_upstream(&ids, &seq)) == 0) {
         const struct fsm_result *asked;
         const bool is_batch = batch_list_has(old->after_batches, seq);
         Chronos__V1__JobState state;
@@ -368,7 +368,7 @@ int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
     return 0;
 }
 
-int after_begin(struct fsm *f, const struct after_wants *w, struct record_job *rec) {
+int after_begin(struct fsm *f, const struct after_request *w, struct record_job *rec) {
     uint8_t *packed, *p;
     size_t batches = 0;
     char id[JOB_ID_BYTES_MAX];
@@ -379,13 +379,13 @@ int after_begin(struct fsm *f, const struct after_wants *w, struct record_job *r
     if (!packed)
         return -ENOMEM;
     for (size_t i = 0; i < w->count; i++) {
-        job_id_format(w->leaders[i], id);
+        job_id_format(w->upstreams[i], id);
         p = wire_put_bytes(p, 1, slice_of(id, strlen(id)));
     }
     rec->after = slice_of(packed, (size_t) (p - packed));
     for (size_t i = 0; f->feature_level >= FSM_BATCH_LEVEL && i < w->count; i++)
         if (w->is_batch[i])
-            put_be64(p + batches++ * sizeof(uint64_t), w->leaders[i]);
+            put_be64(p + batches++ * sizeof(uint64_t), w->upstreams[i]);
     rec->after_batches = slice_of(p, batches * sizeof(uint64_t));
     rec->after_when = w->when;
     rec->after_met = is_met(w);
@@ -396,15 +396,15 @@ int after_begin(struct fsm *f, const struct after_wants *w, struct record_job *r
 
 /* ---- the dependency graph -------------------------------------------------------------------- */
 
-static void free_leader(struct after_leader *l) {
-    free(l->followers);
+static void free_upstream(struct after_upstream *l) {
+    free(l->dependents);
     free(l);
 }
 
-static struct after_leader *leader_new(struct fsm *f, uint64_t seq) {
-    struct after_leader *l = calloc(1, sizeof(*l));
+static struct after_upstream *upstream_new(struct fsm *f, uint64_t seq) {
+    struct after_upstream *l = calloc(1, sizeof(*l));
 
-    if (l && u64map_put(&f->after.leaders, seq, l) < 0) {
+    if (l && u64map_put(&f->after.upstreams, seq, l) < 0) {
         free(l);
         return NULL;
     }
@@ -413,24 +413,24 @@ static struct after_leader *leader_new(struct fsm *f, uint64_t seq) {
 
 /* Frees the graph node of the upstream job @seq, unless it has dependents or its outcome has yet to
  * be passed on to them. */
-static void drop_leader(struct fsm *f, uint64_t seq) {
-    struct after_leader *l = u64map_get(&f->after.leaders, seq);
+static void drop_upstream(struct fsm *f, uint64_t seq) {
+    struct after_upstream *l = u64map_get(&f->after.upstreams, seq);
 
-    if (!l || l->count > 0 || l->untold)
+    if (!l || l->count > 0 || l->unprocessed)
         return;
-    (void) u64map_del(&f->after.leaders, seq);
-    free_leader(l);
+    (void) u64map_del(&f->after.upstreams, seq);
+    free_upstream(l);
 }
 
 int after_link(struct fsm *f, uint64_t seq, const struct record_job *rec) {
     struct wire_reader ids = wire_reader_of(rec->after);
     const size_t most = rec->after.len + rec->after_indirect.len;
-    struct after_follower *x = calloc(1, sizeof(*x) + most * sizeof(x->leaders[0]));
+    struct after_dependent *x = calloc(1, sizeof(*x) + most * sizeof(x->upstreams[0]));
     size_t indirect = 0;
-    uint64_t leader;
+    uint64_t upstream;
     int r;
 
-    if (!x || u64map_put(&f->after.followers, seq, x) < 0) {
+    if (!x || u64map_put(&f->after.dependents, seq, x) < 0) {
         free(x);
         return -ENOMEM;
     }
@@ -440,34 +440,34 @@ int after_link(struct fsm *f, uint64_t seq, const struct record_job *rec) {
     x->after_run = rec->after_run_jobs > 0;
     x->upstream_not_needed = rec->upstream_not_needed;
     x->upstream_failed = rec->upstream_failed;
-    while ((r = next_awaited(rec, &ids, &indirect, &leader)) == 0) {
-        struct after_leader *l = u64map_get(&f->after.leaders, leader);
+    while ((r = next_awaited(rec, &ids, &indirect, &upstream)) == 0) {
+        struct after_upstream *l = u64map_get(&f->after.upstreams, upstream);
 
-        if (leader == 0 || leader >= seq)
+        if (upstream == 0 || upstream >= seq)
             return ERR_CORRUPT;
         if (!l)
-            l = leader_new(f, leader);
-        if (!l || push(&l->followers, &l->count, &l->cap, seq) < 0)
+            l = upstream_new(f, upstream);
+        if (!l || push(&l->dependents, &l->count, &l->cap, seq) < 0)
             return -ENOMEM;
-        x->leaders[x->count++] = leader;
+        x->upstreams[x->count++] = upstream;
         x->direct += indirect == 0;
-        x->open += is_open(f, leader);
+        x->open += is_open(f, upstream);
     }
     return r < 0 ? ERR_CORRUPT : 0;
 }
 
 void after_unlink(struct fsm *f, uint64_t seq) {
-    struct after_follower *x = u64map_del(&f->after.followers, seq);
+    struct after_dependent *x = u64map_del(&f->after.dependents, seq);
 
     ASSERT(x);
     for (size_t i = 0; i < x->count; i++) {
-        struct after_leader *l = u64map_get(&f->after.leaders, x->leaders[i]);
+        struct after_upstream *l = u64map_get(&f->after.upstreams, x->upstreams[i]);
         size_t at = 0;
 
-        while (l->followers[at] != seq)
+        while (l->dependents[at] != seq)
             at++;
-        l->followers[at] = l->followers[--l->count];
-        drop_leader(f, x->leaders[i]);
+        l->dependents[at] = l->dependents[--l->count];
+        drop_upstream(f, x->upstreams[i]);
     }
     free(x);
 }
@@ -476,80 +476,80 @@ void after_free(struct fsm *f) {
     struct u64map_slot *s;
     size_t pos = 0;
 
-    while ((s = u64map_next(&f->after.followers, &pos)))
+    while ((s = u64map_next(&f->after.dependents, &pos)))
         free(s->value);
     pos = 0;
-    while ((s = u64map_next(&f->after.leaders, &pos)))
-        free_leader(s->value);
-    u64map_done(&f->after.followers);
-    u64map_done(&f->after.leaders);
+    while ((s = u64map_next(&f->after.upstreams, &pos)))
+        free_upstream(s->value);
+    u64map_done(&f->after.dependents);
+    u64map_done(&f->after.upstreams);
     u64map_done(&f->after.inputs);
     u64map_done(&f->after.finished);
-    free(f->after.untold);
+    free(f->after.unprocessed);
     free(f->after.ended);
 }
 
-bool after_is_untold(const struct fsm *f, uint64_t seq) {
-    const struct after_leader *l = u64map_get(&f->after.leaders, seq);
+bool after_is_unprocessed(const struct fsm *f, uint64_t seq) {
+    const struct after_upstream *l = u64map_get(&f->after.upstreams, seq);
 
-    return l && l->untold;
+    return l && l->unprocessed;
 }
 
-uint64_t after_first_untold(const struct fsm *f) {
-    return f->after.untold_count > 0 ? f->after.untold[0] : UINT64_MAX;
+uint64_t after_first_unprocessed(const struct fsm *f) {
+    return f->after.unprocessed_count > 0 ? f->after.unprocessed[0] : UINT64_MAX;
 }
 
 bool after_matches(const struct fsm *f, uint64_t seq, const struct record_job *rec) {
-    const struct after_follower *x = u64map_get(&f->after.followers, seq);
+    const struct after_dependent *x = u64map_get(&f->after.dependents, seq);
     struct wire_reader ids = wire_reader_of(rec->after);
     size_t open = 0, i = 0, indirect = 0;
-    uint64_t leader;
+    uint64_t upstream;
 
     if (!(jobs_holds(rec) & FSM_HOLD_AFTER))
         return !x;
     if (!x || x->when != rec->after_when || x->upstream_not_needed != rec->upstream_not_needed ||
         x->upstream_failed != rec->upstream_failed)
         return false;
-    for (; next_awaited(rec, &ids, &indirect, &leader) == 0; i++) {
-        const struct after_leader *l = u64map_get(&f->after.leaders, leader);
+    for (; next_awaited(rec, &ids, &indirect, &upstream) == 0; i++) {
+        const struct after_upstream *l = u64map_get(&f->after.upstreams, upstream);
         bool linked = false;
 
         for (size_t k = 0; l && k < l->count; k++)
-            linked = linked || l->followers[k] == seq;
-        if (i >= x->count || x->leaders[i] != leader || !linked)
+            linked = linked || l->dependents[k] == seq;
+        if (i >= x->count || x->upstreams[i] != upstream || !linked)
             return false;
-        open += is_open(f, leader);
+        open += is_open(f, upstream);
     }
     return i == x->count && open == x->open;
 }
 
 size_t fsm_after_open(const struct fsm *f, uint64_t seq, uint64_t *ret_first) {
-    const struct after_follower *x = u64map_get(&f->after.followers, seq);
+    const struct after_dependent *x = u64map_get(&f->after.dependents, seq);
     size_t open = 0;
 
     *ret_first = 0;
     for (size_t i = 0; x && i < x->count && !(i == x->direct && open > 0); i++)
-        if (is_open(f, x->leaders[i]) && open++ == 0)
-            *ret_first = x->leaders[i];
+        if (is_open(f, x->upstreams[i]) && open++ == 0)
+            *ret_first = x->upstreams[i];
     return open;
 }
 
 bool fsm_after_needs(const struct fsm *f, uint64_t seq) {
-    return u64map_get(&f->after.leaders, seq) ||
+    return u64map_get(&f->after.upstreams, seq) ||
            (f->feature_level >= FSM_WORKFLOW_LEVEL && u64map_get(&f->after.inputs, seq));
 }
 
 int after_keep_inputs(struct fsm *f, const struct record_job *rec) {
     struct wire_reader ids = wire_reader_of(rec->after);
-    uint64_t leader;
+    uint64_t upstream;
     int r;
 
-    while ((r = next_leader(&ids, &leader)) == 0) {
-        uintptr_t count = (uintptr_t) u64map_get(&f->after.inputs, leader);
+    while ((r = next_upstream(&ids, &upstream)) == 0) {
+        uintptr_t count = (uintptr_t) u64map_get(&f->after.inputs, upstream);
 
-        if (leader == 0)
+        if (upstream == 0)
             return ERR_CORRUPT;
-        if (u64map_put(&f->after.inputs, leader, (void *) (count + 1)) < 0)
+        if (u64map_put(&f->after.inputs, upstream, (void *) (count + 1)) < 0)
             return -ENOMEM;
     }
     return MIN(r, 0);
@@ -557,12 +557,12 @@ int after_keep_inputs(struct fsm *f, const struct record_job *rec) {
 
 void after_drop_inputs(struct fsm *f, const struct record_job *rec) {
     struct wire_reader ids = wire_reader_of(rec->after);
-    uint64_t leader;
+    uint64_t upstream;
 
-    while (next_leader(&ids, &leader) == 0) {
-        uintptr_t count = (uintptr_t) u64map_del(&f->after.inputs, leader);
+    while (next_upstream(&ids, &upstream) == 0) {
+        uintptr_t count = (uintptr_t) u64map_del(&f->after.inputs, upstream);
         /* The deletion has made room, so this does not allocate. */
-        int r = count > 1 ? u64map_put(&f->after.inputs, leader, (void *) (count - 1)) : 0;
+        int r = count > 1 ? u64map_put(&f->after.inputs, upstream, (void *) (count - 1)) : 0;
 
         ASSERT(count > 0 && r == 0);
     }
@@ -571,30 +571,30 @@ void after_drop_inputs(struct fsm *f, const struct record_job *rec) {
 /* ---- when an upstream job finishes ----------------------------------------------------------- */
 
 int after_ends(struct fsm *f, uint64_t seq, struct record_job *rec) {
-    struct after_leader *l = u64map_get(&f->after.leaders, seq);
+    struct after_upstream *l = u64map_get(&f->after.upstreams, seq);
     struct after *x = &f->after;
 
     if (!l)
         return 0;
-    ASSERT(l->count > 0 && !l->untold);
+    ASSERT(l->count > 0 && !l->unprocessed);
     l->outcome = outcome_of(rec);
-    l->untold = true;
+    l->unprocessed = true;
     if (l->count > x->room) {
         rec->after_untold = true;
-        return push_untold(x, seq);
+        return push_unprocessed(x, seq);
     }
     x->room -= l->count;
     return push(&x->ended, &x->ended_count, &x->ended_cap, seq);
 }
 
-int after_load_untold(struct fsm *f, uint64_t seq, const struct record_job *rec) {
-    struct after_leader *l = leader_new(f, seq);
+int after_load_unprocessed(struct fsm *f, uint64_t seq, const struct record_job *rec) {
+    struct after_upstream *l = upstream_new(f, seq);
 
     if (!l)
         return -ENOMEM;
     l->outcome = outcome_of(rec);
-    l->untold = true;
-    return push_untold(&f->after, seq);
+    l->unprocessed = true;
+    return push_unprocessed(&f->after, seq);
 }
 
 static int release(struct fsm *f, struct apply *a, struct fsm_job *j) {
@@ -610,16 +610,16 @@ static int release(struct fsm *f, struct apply *a, struct fsm_job *j) {
 }
 
 static int cancel(struct fsm *f, struct apply *a, struct fsm_job *j, int32_t when,
-                  uint64_t leader) {
+                  uint64_t upstream) {
     char id[JOB_ID_BYTES_MAX], text[128];
-    const struct after_follower *x = u64map_get(&f->after.followers, j->seq);
+    const struct after_dependent *x = u64map_get(&f->after.dependents, j->seq);
     int r = f->feature_level >= FSM_BATCH_LEVEL && when == (int32_t) RULE(ALL_SUCCESS)
-                ? batch_note_dependent(f, a, j, x->leaders, x->direct)
+                ? batch_note_dependent(f, a, j, x->upstreams, x->direct)
                 : 0;
 
     if (r < 0)
         return r;
-    job_id_format(leader, id);
+    job_id_format(upstream, id);
     if (when == (int32_t) RULE(ANY_FAILED))
         (void) snprintf(text, sizeof(text),
                         STORED_TEXT(f, "it was to follow a failure, and all completed, last job %s",
@@ -634,16 +634,17 @@ static int cancel(struct fsm *f, struct apply *a, struct fsm_job *j, int32_t whe
     return jobs_cancel_because(f, a, j, text);
 }
 
-int after_judge(struct fsm *f, struct apply *a, uint64_t seq, const struct after_wants *w) {
-    uint64_t leader = w->decided > 0 ? w->decided : w->leaders[w->count - 1];
+int after_judge(struct fsm *f, struct apply *a, uint64_t seq, const struct after_request *w) {
+    uint64_t upstream = w->decided > 0 ? w->decided : w->upstreams[w->count - 1];
 
-    return is_hopeless(w) ? cancel(f, a, seqmap_get(&f->jobs, seq), w->when, leader) : 0;
+    return is_hopeless(w) ? cancel(f, a, seqmap_get(&f->jobs, seq), w->when, upstream) : 0;
 }
 
-static int skip_after_failure(struct fsm *f, struct apply *a, struct fsm_job *j, uint64_t leader) {
+static int skip_after_failure(struct fsm *f, struct apply *a, struct fsm_job *j,
+                              uint64_t upstream) {
     struct record_job rec;
     char text[128];
-    int r = jobs_read_ended(f, a, leader, &rec);
+    int r = jobs_read_ended(f, a, upstream, &rec);
 
     if (r != 0)
         return r < 0 ? r : ERR_CORRUPT;
@@ -660,40 +661,40 @@ static int skip_not_needed(struct fsm *f, struct apply *a, struct fsm_job *j, in
 }
 
 int jobs_skip_if_not_needed(struct fsm *f, struct apply *a, uint64_t seq) {
-    const struct after_follower *x = u64map_get(&f->after.followers, seq);
+    const struct after_dependent *x = u64map_get(&f->after.dependents, seq);
 
     return x && x->open == 0 ? skip_not_needed(f, a, seqmap_get(&f->jobs, seq), x->when) : 0;
 }
 
-/* Records that the upstream job @leader did not complete. The job waits for its other upstream jobs
- * nevertheless. Otherwise, a cleanup step after it would run while
- * they are still running, and the reason for skipping it would depend on their order. */
+/* Records that the upstream job @upstream did not complete. The job waits for its other upstream
+ * jobs nevertheless. Otherwise, a cleanup step after it would run while they are still running, and
+ * the reason for skipping it would depend on their order. */
 static int note_not_completed(struct fsm *f, struct apply *a, const struct fsm_job *j,
-                              struct after_follower *x, uint64_t leader, bool failed) {
+                              struct after_dependent *x, uint64_t upstream, bool failed) {
     struct overlay_entry *e;
     struct record_job rec;
     int r = jobs_load(f, a, j, &rec, &e);
 
     if (failed)
-        rec.upstream_failed = x->upstream_failed = leader;
+        rec.upstream_failed = x->upstream_failed = upstream;
     else
         rec.upstream_not_needed = x->upstream_not_needed = true;
     return r < 0 ? r : jobs_put_unfinished(f, &rec, e);
 }
 
-static bool is_direct(const struct after_follower *x, uint64_t leader) {
+static bool is_direct(const struct after_dependent *x, uint64_t upstream) {
     for (size_t i = 0; i < x->direct; i++)
-        if (x->leaders[i] == leader)
+        if (x->upstreams[i] == upstream)
             return true;
     return false;
 }
 
 uint64_t fsm_after_next_dependent(const struct fsm *f, uint64_t seq, size_t *pos) {
-    const struct after_leader *l = u64map_get(&f->after.leaders, seq);
+    const struct after_upstream *l = u64map_get(&f->after.upstreams, seq);
 
     while (l && *pos < l->count) {
-        const uint64_t dependent = l->followers[(*pos)++];
-        const struct after_follower *x = u64map_get(&f->after.followers, dependent);
+        const uint64_t dependent = l->dependents[(*pos)++];
+        const struct after_dependent *x = u64map_get(&f->after.dependents, dependent);
 
         if (x->when != (int32_t) RULE(ANY_FAILED) && !x->after_run && is_direct(x, seq))
             return dependent;
@@ -701,23 +702,24 @@ uint64_t fsm_after_next_dependent(const struct fsm *f, uint64_t seq, size_t *pos
     return 0;
 }
 
-/* Like tell_one(), for a job that depends on a whole run. */
-static int tell_after_run(struct fsm *f, struct apply *a, struct fsm_job *j,
-                          struct after_follower *x, uint64_t leader, enum after_outcome outcome) {
+/* Like process_dependent(), for a job that depends on a whole run. */
+static int process_run_dependent(struct fsm *f, struct apply *a, struct fsm_job *j,
+                                 struct after_dependent *x, uint64_t upstream,
+                                 enum after_outcome outcome) {
     int r = 0;
 
     if (outcome == AFTER_FAILED && x->upstream_failed == 0 && x->when != (int32_t) RULE(ALL_DONE))
-        r = note_not_completed(f, a, j, x, leader, /* failed= */ true);
+        r = note_not_completed(f, a, j, x, upstream, /* failed= */ true);
     if (r < 0 || x->open > 0)
         return r;
     if ((x->upstream_failed > 0) == (x->when == (int32_t) RULE(ANY_FAILED)))
         return release(f, a, j);
-    return cancel(f, a, j, x->when, x->upstream_failed > 0 ? x->upstream_failed : leader);
+    return cancel(f, a, j, x->when, x->upstream_failed > 0 ? x->upstream_failed : upstream);
 }
 
-static int tell_one(struct fsm *f, struct apply *a, uint64_t seq, uint64_t leader,
-                    enum after_outcome outcome) {
-    struct after_follower *x = u64map_get(&f->after.followers, seq);
+static int process_dependent(struct fsm *f, struct apply *a, uint64_t seq, uint64_t upstream,
+                             enum after_outcome outcome) {
+    struct after_dependent *x = u64map_get(&f->after.dependents, seq);
     struct fsm_job *j = seqmap_get(&f->jobs, seq);
     bool failed;
     int r = 0;
@@ -727,18 +729,18 @@ static int tell_one(struct fsm *f, struct apply *a, uint64_t seq, uint64_t leade
     ASSERT(j && x->open > 0);
     x->open--;
     if (x->after_run)
-        return tell_after_run(f, a, j, x, leader, outcome);
-    if (!is_direct(x, leader))
+        return process_run_dependent(f, a, j, x, upstream, outcome);
+    if (!is_direct(x, upstream))
         outcome = AFTER_COMPLETED;
     failed = x->is_step ? outcome == AFTER_FAILED : outcome != AFTER_COMPLETED;
     if (x->when == (int32_t) RULE(ALL_SUCCESS) && failed && !x->is_step)
-        return cancel(f, a, j, x->when, leader);
+        return cancel(f, a, j, x->when, upstream);
     if (x->when == (int32_t) RULE(ANY_FAILED) && failed && !x->run_if_cancelled)
         return release(f, a, j);
     if (x->upstream_failed == 0 &&
         (x->when == (int32_t) RULE(ALL_SUCCESS) ? outcome != AFTER_COMPLETED
                                                 : x->when == (int32_t) RULE(ANY_FAILED) && failed))
-        r = note_not_completed(f, a, j, x, leader, failed);
+        r = note_not_completed(f, a, j, x, upstream, failed);
     if (r < 0 || x->open > 0)
         return r;
     if (x->upstream_failed > 0 && x->when == (int32_t) RULE(ANY_FAILED))
@@ -747,30 +749,30 @@ static int tell_one(struct fsm *f, struct apply *a, uint64_t seq, uint64_t leade
         return skip_after_failure(f, a, j, x->upstream_failed);
     if (x->when != (int32_t) RULE(ANY_FAILED) && !x->upstream_not_needed)
         return release(f, a, j);
-    return x->is_step ? skip_not_needed(f, a, j, x->when) : cancel(f, a, j, x->when, leader);
+    return x->is_step ? skip_not_needed(f, a, j, x->when) : cancel(f, a, j, x->when, upstream);
 }
 
-static int tell(struct fsm *f, struct apply *a, uint64_t leader) {
-    struct after_leader *l = u64map_get(&f->after.leaders, leader);
+static int process_upstream(struct fsm *f, struct apply *a, uint64_t upstream) {
+    struct after_upstream *l = u64map_get(&f->after.upstreams, upstream);
     size_t n = l->count;
     enum after_outcome outcome = l->outcome;
-    uint64_t *followers = arena_alloc(&f->arena, (n + 1) * sizeof(*followers));
+    uint64_t *dependents = arena_alloc(&f->arena, (n + 1) * sizeof(*dependents));
     int r = 0;
 
-    if (!followers)
+    if (!dependents)
         return -ENOMEM;
     if (n > 0)
-        memcpy(followers, l->followers, n * sizeof(*followers));
-    qsort(followers, n, sizeof(*followers), array_compare_u64);
-    l->untold = false;
+        memcpy(dependents, l->dependents, n * sizeof(*dependents));
+    qsort(dependents, n, sizeof(*dependents), array_compare_u64);
+    l->unprocessed = false;
     for (size_t i = 0; i < n && r == 0; i++)
-        r = tell_one(f, a, followers[i], leader, outcome);
-    drop_leader(f, leader);
+        r = process_dependent(f, a, dependents[i], upstream, outcome);
+    drop_upstream(f, upstream);
     return r;
 }
 
 void after_command(struct fsm *f) {
-    f->after.room = FSM_FOLLOWERS_MAX;
+    f->after.room = FSM_DEPENDENTS_MAX;
     u64map_done(&f->after.finished);
 }
 
@@ -778,12 +780,12 @@ int after_settle(struct fsm *f, struct apply *a) {
     int r = 0;
 
     for (size_t i = 0; i < f->after.ended_count && r == 0; i++)
-        r = tell(f, a, f->after.ended[i]);
+        r = process_upstream(f, a, f->after.ended[i]);
     f->after.ended_count = 0;
     return r;
 }
 
-static int mark_told(struct fsm *f, struct apply *a, uint64_t seq) {
+static int mark_processed(struct fsm *f, struct apply *a, uint64_t seq) {
     struct overlay_entry *e;
     struct record_job rec;
     int r = jobs_open_ended(f, a, seq, &rec, &e);
@@ -796,17 +798,17 @@ int after_resume(struct fsm *f, struct apply *a) {
     struct after *x = &f->after;
     int r = 0;
 
-    while (r == 0 && x->untold_count > 0) {
-        uint64_t seq = x->untold[0];
-        const struct after_leader *l = u64map_get(&x->leaders, seq);
+    while (r == 0 && x->unprocessed_count > 0) {
+        uint64_t seq = x->unprocessed[0];
+        const struct after_upstream *l = u64map_get(&x->upstreams, seq);
 
         if (l->count > x->room)
             break;
         x->room -= l->count;
-        pop_untold(x);
+        pop_unprocessed(x);
         r = push(&x->ended, &x->ended_count, &x->ended_cap, seq);
         if (r == 0)
-            r = mark_told(f, a, seq);
+            r = mark_processed(f, a, seq);
     }
     return r;
 }

@@ -21,7 +21,7 @@ static bool refused_before(const struct fsm *f, const struct fsm_job *j,
 
     if (!fsm_refused_by(j, w))
         return false;
-    if (j->wants)
+    if (j->requirements)
         return fsm_somebody_can(f, j);
     fsm_able(f, j, &able);
     return fsm_untried(&able, j);
@@ -123,9 +123,9 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct sl
     rec.worker_id = slice_of(w->id, s->worker_id.len);
     rec.started_at_ms = a->now_ms;
     jobs_began(f, &rec);
-    patience_fix(f, a, s, w, &rec);
+    lost_timeout_set(f, a, s, w, &rec);
     if (w->tasks)
-        rec.attempt_until_ms = patience_task_deadline(f, a, &rec);
+        rec.attempt_until_ms = task_deadline(f, a, &rec);
     j->attempt = rec.attempt;
     j->fencing_token = rec.fencing_token;
     j->worker = w;

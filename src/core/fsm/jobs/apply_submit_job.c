@@ -28,7 +28,7 @@ static int remember(struct fsm *f, struct apply *a, const struct item_submit *s,
         key.names_seq = res->job_seq;
         key.job_seq = f->next_seq++; /* keys are ordered by this number */
     }
-    return key_batch_remember(f, a, name, &key);
+    return bulk_keys_remember(f, a, name, &key);
 }
 
 /* What its key says: true when that is the answer. */
@@ -82,6 +82,6 @@ int apply_submit_job(struct fsm *f, struct apply *a, const void *item, struct sl
         res->code = FSM_REFUSED;
         return 0;
     }
-    r = key_batch_check(f, a, &name, s->request_hash, &key, &res->code);
+    r = bulk_keys_check(f, a, &name, s->request_hash, &key, &res->code);
     return r < 0 || is_known(&key, res) ? r : submit(f, a, s, &name, res);
 }

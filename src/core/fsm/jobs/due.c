@@ -176,7 +176,7 @@ static int64_t first_ms(const struct fsm *f) {
 
 int64_t fsm_due_ms(const struct fsm *f) {
     ASSERT(f);
-    return f->after.untold_count > 0 ? 0 : MIN(first_ms(f), promises_due_ms(f));
+    return f->after.unprocessed_count > 0 ? 0 : MIN(first_ms(f), deadlines_due_ms(f));
 }
 
 size_t fsm_due_jobs(const struct fsm *f, int64_t until_ms, const struct fsm_job **ret) {
@@ -248,7 +248,7 @@ int due_restart_tasks(struct fsm *f, struct apply *a, const struct fsm_worker *w
             continue;
         r = jobs_load(f, a, j, &rec, &e);
         if (r == 0)
-            r = set_attempt_until(f, j, &rec, e, patience_task_deadline(f, a, &rec));
+            r = set_attempt_until(f, j, &rec, e, task_deadline(f, a, &rec));
     }
     return r;
 }
@@ -323,8 +323,8 @@ int apply_due_jobs(struct fsm *f, struct apply *a, const void *item, struct slic
             break;
         res->changed = true;
     }
-    for (; r == 0 && n < FSM_DUE_MAX && promises_due_ms(f) <= a->now_ms; n++) {
-        r = promises_judge_first(f, a);
+    for (; r == 0 && n < FSM_DUE_MAX && deadlines_due_ms(f) <= a->now_ms; n++) {
+        r = deadlines_judge_first(f, a);
         res->changed = true;
     }
     return r;

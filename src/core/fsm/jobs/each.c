@@ -37,10 +37,10 @@ static const struct fsm_worker *from(const struct fsm *f, const struct fsm_worke
 
 int each_survey(const struct fsm *f, struct slice spec, const struct each_overlap *overlap,
                 struct each_survey *ret) {
-    _cleanup_(buf_done) struct buf wants = {.max = FSM_RECORD_BYTES_MAX};
+    _cleanup_(buf_done) struct buf requirements = {.max = FSM_RECORD_BYTES_MAX};
     struct fsm_job asks = {0};
     size_t len = 0;
-    int r = wants_load(&asks, spec, NEEDS_PLAIN, &wants);
+    int r = host_requirements_load(&asks, spec, JOB_ROLE_PLAIN, &requirements);
 
     if (r < 0)
         return r;
@@ -62,8 +62,9 @@ int each_begin(struct fsm *f, struct slice spec, const struct each_overlap *over
                struct each *ret) {
     int r;
 
-    *ret = (struct each){.spec = spec, .overlap = overlap, .wants.max = FSM_RECORD_BYTES_MAX};
-    r = wants_load(&ret->asks, spec, NEEDS_PLAIN, &ret->wants);
+    *ret =
+        (struct each){.spec = spec, .overlap = overlap, .requirements.max = FSM_RECORD_BYTES_MAX};
+    r = host_requirements_load(&ret->asks, spec, JOB_ROLE_PLAIN, &ret->requirements);
     if (r < 0)
         return r;
     ret->next = from(f, f->workers_first, ret);
@@ -98,6 +99,6 @@ void each_next(const struct fsm *f, struct each *e, struct record_job *rec) {
 }
 
 void each_end(struct each *e) {
-    buf_done(&e->wants);
-    e->asks.wants = NULL;
+    buf_done(&e->requirements);
+    e->asks.requirements = NULL;
 }

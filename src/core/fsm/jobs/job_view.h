@@ -28,7 +28,8 @@ struct fsm_job {
     union {
         struct order_node line; /* ready: in its line, or where `place` says. The tie is `seq` */
         struct {
-            int64_t lost_not_before_ms; /* RUNNING only, when `line` has no links: see patience.c */
+            int64_t
+                lost_not_before_ms; /* RUNNING only, when `line` has no links: see lost_timeout.c */
             uint8_t rest_of_line[offsetof(struct order_node, tie) - sizeof(int64_t)];
             uint64_t seq;
         };
@@ -47,20 +48,21 @@ struct fsm_job {
 
     uint8_t losses; /* a suspect task's lost attempts, up to FSM_LOSSES_ALONE; else 0 */
     union {
-        int64_t lost_after_ms; /* RUNNING: see patience.c */
+        int64_t lost_after_ms; /* RUNNING: see lost_timeout.c */
         int64_t ready_ms;      /* ready: since when, less the sum of clock steps */
     };
     struct fsm_refusals *refusals; /* owned; NULL: there are none */
-    const char *wants;       /* borrowed from its requirement; NULL: any host will do (wants.c) */
-    struct fsm_lane *lane;   /* of its queue and key */
-    struct fsm_group *group; /* in that lane */
+    const char *requirements;      /* borrowed from its requirement; NULL: any host will do
+                                      (host_requirements.c) */
+    struct fsm_lane *lane;         /* of its queue and key */
+    struct fsm_group *group;       /* in that lane */
     /* RUNNING: the worker's list. Ready: that of its fsm_backlog. */
     struct fsm_job *worker_prev, *worker_next;
 };
 STATIC_ASSERT(sizeof(struct fsm_job) <= 136, "a backlog needs this for each job: see sizing.md");
 
 #define FSM_LOSSES_ALONE                                                                           \
-    2 /* a task that was lost this often runs alone (core/scheduler/trials.c) */
+    2 /* a task that was lost this often runs alone (core/scheduler/separation.c) */
 
 const struct fsm_job *fsm_job_find(const struct fsm *f, uint64_t seq); /* NULL: ended or unknown */
 

@@ -102,7 +102,7 @@ static void worker_remove(struct fsm *f, struct fsm_job *j) {
 }
 
 static void ready_add(struct fsm *f, struct fsm_job *j) {
-    lines_add(f, j);
+    ready_queues_add(f, j);
     backlogs_add_ready(j);
 }
 
@@ -121,7 +121,7 @@ void jobs_link(struct fsm *f, struct fsm_job *j) {
 static void unlink_pending(struct fsm *f, struct fsm_job *j) {
     ASSERT(j->state == S_PENDING);
     if (j->holds == 0) {
-        lines_remove(f, j);
+        ready_queues_remove(f, j);
         backlogs_remove_ready(j);
         return;
     }
@@ -223,7 +223,7 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
     if (to != S_RUNNING)
         rec->lost_after_ms = rec->lost_not_before_ms = rec->attempt_until_ms = 0;
     else if (event == JOB_EVENT_CANCEL && worker->tasks)
-        rec->attempt_until_ms = patience_task_deadline(f, a, rec);
+        rec->attempt_until_ms = task_deadline(f, a, rec);
     if (to == S_RUNNING) {
         j->lost_after_ms = rec->lost_after_ms;
         j->lost_not_before_ms = rec->lost_not_before_ms;
@@ -330,11 +330,13 @@ int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_
 }
 
 int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *rec) {
-    const enum needs_role role = record_params_declared(rec->params) ? NEEDS_PARAMS
-                                 : rec->item_run > 0                 ? NEEDS_ITEM
-                                 : rec->step.len > 0                 ? NEEDS_STEP
-                                                                     : NEEDS_PLAIN;
-    int r = rec->batch.len > 0 ? 0 : wants_load(j, record_job_options(rec), role, &f->wants);
+    const enum job_role role = record_params_declared(rec->params) ? JOB_ROLE_PARAMS
+                               : rec->item_run > 0                 ? JOB_ROLE_ITEM
+                               : rec->step.len > 0                 ? JOB_ROLE_STEP
+                                                                   : JOB_ROLE_PLAIN;
+    int r = rec->batch.len > 0
+                ? 0
+                : host_requirements_load(j, record_job_options(rec), role, &f->requirements_text);
 
     j->schedule_seq = record_job_schedule(rec);
     if (r == 0)
@@ -518,7 +520,7 @@ int jobs_start_anew(struct fsm *f, struct apply *a, struct fsm_job *j) {
     jobs_began_not(f, &rec);
     rec.started_at_ms = a->now_ms;
     jobs_began(f, &rec);
-    patience_renew(f, a, &rec);
+    lost_timeout_renew(f, a, &rec);
     j->lost_not_before_ms = rec.lost_not_before_ms;
     return jobs_put_unfinished(f, &rec, e);
 }

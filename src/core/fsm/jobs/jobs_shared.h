@@ -3,7 +3,7 @@
 
 #include "core/fsm/fsm_state.h"
 
-struct after_wants;
+struct after_request;
 struct each_overlap;
 
 /* ---- jobs.c -------------------- */
@@ -72,7 +72,7 @@ struct admission {
     struct record_schedule *run_of;
     size_t jobs_max;
     /* The dependencies. If NULL, they are read from the specification. */
-    struct after_wants *after;
+    struct after_request *after;
 };
 
 /* Creates the jobs if every rule allows it. @res gets FSM_OK with job_seq and more_jobs, or the
@@ -133,7 +133,7 @@ int each_survey(const struct fsm *f, struct slice spec, const struct each_overla
 struct each {
     struct slice spec;                  /* as submitted */
     struct fsm_job asks;                /* only its requirements are set */
-    struct buf wants;                   /* holds asks.wants */
+    struct buf requirements;            /* holds asks.requirements */
     const struct each_overlap *overlap; /* may be NULL */
     const struct fsm_worker *next;      /* NULL if no matching worker remains */
     size_t count;                       /* number of matching workers */

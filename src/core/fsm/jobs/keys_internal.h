@@ -1,4 +1,4 @@
-/* Declarations that keys.c and key_batch.c share with the files that load and check the state.
+/* Declarations that keys.c and bulk_keys.c share with the files that load and check the state.
  * Thread: the loop. */
 #pragma once
 
@@ -27,14 +27,14 @@ int keys_enter(struct fsm *f, bool automatic, const struct idem_front *key) _mus
 int keys_purge(struct fsm *f, struct apply *a) _must_check_;
 void keys_free_all(struct fsm *f);
 
-/* ---- key_batch.c ---- */
+/* ---- bulk_keys.c ---- */
 
 /* Like keys_check() and keys_remember(), for the key of a submitted job, which may belong to a
- * batch. */
-int key_batch_check(struct fsm *f, struct apply *a, const struct key_name *k,
+ * bulk submit. */
+int bulk_keys_check(struct fsm *f, struct apply *a, const struct key_name *k,
                     struct slice request_hash, struct record_key *ret,
                     enum fsm_code *ret_code) _must_check_;
-int key_batch_remember(struct fsm *f, struct apply *a, const struct key_name *k,
+int bulk_keys_remember(struct fsm *f, struct apply *a, const struct key_name *k,
                        struct record_key *rec) _must_check_;
-/* Writes the keys that the last batch has collected. Call it after each command. */
-int key_batch_close(struct fsm *f, struct apply *a) _must_check_;
+/* Writes the keys that the last bulk submit has collected. Call it after each command. */
+int bulk_keys_close(struct fsm *f, struct apply *a) _must_check_;

@@ -98,7 +98,7 @@ static struct record_job retry_of(const struct fsm *f, const struct apply *a,
 
 static int admit(struct fsm *f, struct apply *a, const struct item_submit *s,
                  const struct record_job *old, struct fsm_result *res) {
-    struct after_wants after = {0};
+    struct after_request after = {0};
     struct admission x = {.job = retry_of(f, a, s, old), .after = &after};
     struct fsm_schedule *schedule = u64map_get(&f->schedules, x.job.again_schedule);
     int r;

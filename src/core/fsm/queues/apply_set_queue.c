@@ -108,7 +108,7 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
         store_delete(f, e);
         queue_unkeep(f, q);
     }
-    lines_refresh_queue(f, q);
+    ready_queues_refresh_queue(f, q);
     f->output.jobs_released = true; /* jobs may now be able to start, so wake the scheduler */
     f->output.retention_changed =
         (s->fields & (SET_REMOVE_AFTER | SET_KEEP_JOBS | SET_KEEP_BYTES)) != 0;

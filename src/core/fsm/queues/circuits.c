@@ -90,12 +90,12 @@ static int forget(struct fsm *f, struct fsm_circuit *c) {
         return r;
     store_delete(f, e);
     leave(f, c);
-    lines_end_cooldown(f, c);
+    ready_queues_end_cooldown(f, c);
     l->queue->open_circuits -= c->opened_index != 0;
     f->output.jobs_released = f->output.jobs_released || c->opened_index != 0;
     l->circuit = NULL;
     free(c);
-    lines_refresh_lane(f, l);
+    ready_queues_refresh_lane(f, l);
     queues_drop_idle_lane(l);
     return 0;
 }
@@ -222,8 +222,8 @@ static int count_failure(struct fsm *f, struct apply *a, struct fsm_lane *l,
     }
     if (c->opened_index != 0)
         c->probe_ms = MAX(a->now_ms - f->clock_steps_ms + limits->breaker_cooldown_ms, (int64_t) 1);
-    lines_end_cooldown(f, c);
-    lines_refresh_lane(f, l);
+    ready_queues_end_cooldown(f, c);
+    ready_queues_refresh_lane(f, l);
     return r < 0 ? r : put(f, c);
 }
 

@@ -144,7 +144,7 @@ void queues_leave(struct fsm *f, struct fsm_job *j) {
     requirements_leave(f, j->group);
     j->lane = NULL;
     j->group = NULL;
-    j->wants = NULL;
+    j->requirements = NULL;
     q->jobs--;
     l->jobs--;
     queues_drop_idle_lane(l);
@@ -163,7 +163,7 @@ void queues_count(struct fsm *f, struct fsm_job *j, Chronos__V1__JobState from,
     q->tally->running += (uint64_t) (to == S_RUNNING) - (uint64_t) (from == S_RUNNING);
     backlogs_of(j)->running += (uint64_t) (to == S_RUNNING) - (uint64_t) (from == S_RUNNING);
     if (to == S_RUNNING || from == S_RUNNING)
-        lines_running(f, j, to == S_RUNNING ? 1 : -1);
+        ready_queues_running(f, j, to == S_RUNNING ? 1 : -1);
 }
 
 void queues_free_all(struct fsm *f) {

@@ -168,19 +168,19 @@ enum fsm_place {
 
 /* Reopens the queues and lanes whose timed pause, rate limit or cooldown has expired. @now_ms must
  * not be later than the timestamp of the next log entry. */
-void fsm_lines_begin(struct fsm *f, int64_t now_ms);
+void fsm_ready_queues_begin(struct fsm *f, int64_t now_ms);
 /* Returns the next job to start, or NULL if no job may start. */
-struct fsm_job *fsm_lines_next(struct fsm *f, int64_t now_ms);
+struct fsm_job *fsm_ready_queues_next(struct fsm *f, int64_t now_ms);
 /* Moves the ready job @j out of its group to the place @to. */
-void fsm_lines_take(struct fsm *f, struct fsm_job *j, enum fsm_place to);
+void fsm_ready_queues_take(struct fsm *f, struct fsm_job *j, enum fsm_place to);
 /* Moves the job @seq back to its group, if it is still in FSM_PLACE_PROPOSED. */
-void fsm_lines_give_back(struct fsm *f, uint64_t seq);
+void fsm_ready_queues_give_back(struct fsm *f, uint64_t seq);
 /* Moves up to @most jobs from FSM_PLACE_EARLIER back to their groups, oldest first. Returns false
  * if any remain. */
-bool fsm_lines_return_earlier(struct fsm *f, size_t most);
+bool fsm_ready_queues_return_earlier(struct fsm *f, size_t most);
 /* Returns the earliest time at which a closed queue or lane reopens, or INT64_MAX. Call this
- * after fsm_lines_next(). */
-int64_t fsm_lines_wake_ms(const struct fsm *f);
+ * after fsm_ready_queues_next(). */
+int64_t fsm_ready_queues_wake_ms(const struct fsm *f);
 
 /* ---- queries --------------------------------------------------------------------------------- */
 
@@ -204,7 +204,7 @@ const struct fsm_job *fsm_ready_first(const struct fsm *f);
 const struct fsm_job *fsm_ready_after(const struct fsm_job *j);
 /* Counts the ready jobs that start before @j, up to @max. Jobs that need a different host or
  * different labels are not counted, because they may be waiting for other workers. */
-size_t fsm_lines_before(const struct fsm *f, const struct fsm_job *j, size_t max);
+size_t fsm_ready_queues_before(const struct fsm *f, const struct fsm_job *j, size_t max);
 
 bool fsm_queue_paused(const struct fsm_queue *q, int64_t now_ms);
 

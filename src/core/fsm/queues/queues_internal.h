@@ -55,18 +55,18 @@ void queue_unkeep(struct fsm *f, struct fsm_queue *q);
 int queues_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
 bool queues_match(const struct fsm *f, struct slice key, struct slice value);
 
-/* ---- lines.c -------------------- */
+/* ---- ready_queues.c -------------------- */
 
 /* Updates the running counts. @by is 1 when an attempt of @j starts, and -1 when it ends. */
-void lines_running(struct fsm *f, struct fsm_job *j, int by);
+void ready_queues_running(struct fsm *f, struct fsm_job *j, int by);
 /* Reevaluates @l after its circuit has changed. */
-void lines_refresh_lane(struct fsm *f, struct fsm_lane *l);
+void ready_queues_refresh_lane(struct fsm *f, struct fsm_lane *l);
 /* Removes @c from the circuits that are cooling down. The caller must then refresh its lane. */
-void lines_end_cooldown(struct fsm *f, struct fsm_circuit *c);
+void ready_queues_end_cooldown(struct fsm *f, struct fsm_circuit *c);
 /* Moves @g, which has ready jobs, to its lane's groups or to a parked tree of its requirement. */
-void lines_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to);
+void ready_queues_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to);
 /* Recomputes the counters and asserts that they match. Returns the number of ready jobs. */
-uint64_t lines_check(const struct fsm *f);
+uint64_t ready_queues_check(const struct fsm *f);
 
 /* ---- requirements.c -------------------- */
 

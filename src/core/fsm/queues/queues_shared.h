@@ -33,14 +33,14 @@ int queues_started(struct fsm *f, struct apply *a, struct fsm_queue *q) _must_ch
 int queues_ended(struct fsm *f, struct apply *a, struct fsm_queue *q,
                  struct record_job *job) _must_check_;
 
-/* ---- lines.c -------------------- */
+/* ---- ready_queues.c -------------------- */
 
 /* Adds the pending job @j to the ready tree. */
-void lines_add(struct fsm *f, struct fsm_job *j);
+void ready_queues_add(struct fsm *f, struct fsm_job *j);
 /* Removes @j from its current place, if it has one. */
-void lines_remove(struct fsm *f, struct fsm_job *j);
+void ready_queues_remove(struct fsm *f, struct fsm_job *j);
 /* Reevaluates @q and its lanes after its limits have changed or the clock was stepped. */
-void lines_refresh_queue(struct fsm *f, struct fsm_queue *q);
+void ready_queues_refresh_queue(struct fsm *f, struct fsm_queue *q);
 
 /* ---- requirements.c -------------------- */
 

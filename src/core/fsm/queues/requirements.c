@@ -26,14 +26,15 @@ static struct fsm_requirement *intern(struct fsm *f, struct bytesmap *all, struc
     return q;
 }
 
-/* The key is the job's wants, a NUL, its queue, a NUL, and the workers that could not start it. */
+/* The key is the job's requirements, a NUL, its queue, a NUL, and the workers that could not start
+ * it. */
 static struct fsm_requirement *requirement_of(struct fsm *f, const struct fsm_job *j,
                                               const char *queue) {
-    const char *wants = j->wants ? j->wants : "";
+    const char *requirements = j->requirements ? j->requirements : "";
     struct buf *key = &f->requirements.key;
 
     buf_clear(key);
-    if (buf_append(key, wants, strlen(wants) + 1) < 0 ||
+    if (buf_append(key, requirements, strlen(requirements) + 1) < 0 ||
         buf_append(key, queue, strlen(queue) + 1) < 0 ||
         (j->refusals &&
          buf_append(key, j->refusals->who, j->refusals->count * sizeof(j->refusals->who[0])) < 0))
@@ -89,8 +90,8 @@ static int join(struct fsm *f, struct fsm_job *j, struct fsm_requirement *q, str
     }
     g->jobs++;
     j->group = g;
-    if (j->wants && !home) /* all jobs of the requirement share its copy */
-        j->wants = (const char *) q->key;
+    if (j->requirements && !home) /* all jobs of the requirement share its copy */
+        j->requirements = (const char *) q->key;
     return 0;
 }
 
@@ -98,7 +99,7 @@ int requirements_enter(struct fsm *f, struct fsm_job *j, struct fsm_lane *l) {
     struct fsm_requirement *q;
 
     ASSERT(j->place == FSM_PLACE_NONE);
-    if (!j->wants && !j->refusals) {
+    if (!j->requirements && !j->refusals) {
         j->group = &l->any;
         return 0;
     }
@@ -112,9 +113,9 @@ int fsm_requirement_limit(struct fsm *f, struct fsm_job *j) {
     int r;
 
     ASSERT(j->place == FSM_PLACE_LINE && !j->group->home);
-    lines_remove(f, j);
+    ready_queues_remove(f, j);
     r = join(f, j, limited_requirement_of(f, j), j->lane, j->group);
-    lines_add(f, j);
+    ready_queues_add(f, j);
     return r;
 }
 
@@ -220,7 +221,7 @@ void fsm_requirement_park(struct fsm *f, const struct fsm_job *j, bool has_worke
     struct fsm_requirement *q = g->requirement;
 
     ASSERT(j->place == FSM_PLACE_LINE);
-    lines_move_group(f, g, g->lane->queue->limits.fair ? &q->parked_fair : &q->parked);
+    ready_queues_move_group(f, g, g->lane->queue->limits.fair ? &q->parked_fair : &q->parked);
     fsm_requirement_examined(f, q, has_workers);
 }
 
@@ -231,7 +232,7 @@ void fsm_requirement_unpark(struct fsm *f, struct fsm_requirement *q, size_t mos
         for (size_t n = 0; n < most && trees[i]->first; n++) {
             struct fsm_group *g = GROUP_OF(trees[i]->first);
 
-            lines_move_group(f, g, &g->lane->groups);
+            ready_queues_move_group(f, g, &g->lane->groups);
         }
     }
 }

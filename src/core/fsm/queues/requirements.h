@@ -15,7 +15,7 @@
  * jobs of one schedule from one group. A limited group has a requirement of its own, and is parked
  * like any other. The job stays counted in its home group, and returns there when it leaves the
  * line. The same happens to a job without a requirement if no free worker admits it, because its
- * home group cannot be parked, and to a lost task that must wait for its trial (trials.c).
+ * home group cannot be parked, and to a lost task that must wait for its separation (separation.c).
  *
  * None of this is replicated. Thread: the loop. */
 #pragma once

@@ -116,7 +116,7 @@ static void check_follows(const struct fsm *f, const struct record_schedule *rec
     ASSERT(follow_record_ok(rec));
     ASSERT(each_record_ok(rec));
     ASSERT(health_record_ok(rec));
-    ASSERT(promises_match(f, rec));
+    ASSERT(deadlines_match(f, rec));
     ASSERT(count == (l ? l->before_count : 0));
     ASSERT(count == 0 || rec->watermark_s == 0);
     for (size_t i = 0; i < count; i++) {

@@ -16,7 +16,7 @@ bool backstop_is_reached(const struct record_schedule *rec) {
     return rec->unsuccessful_ticks >= TICKS_MAX;
 }
 
-static int raise_to(struct fsm *f, struct apply *a, uint64_t ticks) {
+static int raise_unsuccessful_ticks(struct fsm *f, struct apply *a, uint64_t ticks) {
     const struct health_change c = health_unchanged(f, HEALTH_NO_SUCCESS);
     struct record_schedule *rec = &f->work->rec;
     const bool was_reached = backstop_is_reached(rec);
@@ -76,7 +76,7 @@ int backstop_tick_decided(struct fsm *f, struct apply *a, const struct outcome *
                          stall_normal_run_ms(&w->rec, /* is_working= */ r > 0))
             return MIN(r, 0);
     }
-    return raise_to(f, a, w->rec.unsuccessful_ticks + 1);
+    return raise_unsuccessful_ticks(f, a, w->rec.unsuccessful_ticks + 1);
 }
 
 /* Returns 1 if a calendar of the schedule @seq has skipped or postponed @tick_s, 0 if not, or a
@@ -143,7 +143,7 @@ int backstop_tick_held_up(struct fsm *f, struct apply *a, const struct outcome *
         return 0;
     /* The search reads whole histories, so it is omitted once it cannot prevent the warning. */
     r = backstop_is_reached(rec) ? 0 : is_on_skipped_day(f, a, o->last_tick_s);
-    return r == 0 ? raise_to(f, a, rec->unsuccessful_ticks + 1) : MIN(r, 0);
+    return r == 0 ? raise_unsuccessful_ticks(f, a, rec->unsuccessful_ticks + 1) : MIN(r, 0);
 }
 
 void backstop_run_completed(struct fsm *f, const struct apply *a) {
@@ -158,5 +158,5 @@ int backstop_run_cancelled(struct fsm *f, struct apply *a) {
     if (f->feature_level < FSM_BACKSTOP_LEVEL ||
         health_cancelled_runs(&f->work->rec) < CANCELLED_RUNS_MAX)
         return 0;
-    return raise_to(f, a, TICKS_MAX);
+    return raise_unsuccessful_ticks(f, a, TICKS_MAX);
 }

@@ -93,20 +93,20 @@ bool health_record_ok(const struct record_schedule *rec) {
     struct runs runs;
 
     return read_runs(rec->runs, &runs) && each_ended_ok(rec) &&
-           rec->last_line.len <= FSM_SCHEDULE_LINE_BYTES_MAX && promises_record_ok(rec) &&
+           rec->last_line.len <= FSM_SCHEDULE_LINE_BYTES_MAX && deadlines_record_ok(rec) &&
            rec->stall >= 0 && rec->stall <= (int32_t) HEALTH_REASON(CANNOT_FIRE) &&
            rec->report <= REPORT_SENT;
 }
 
 void health_view(struct fsm_schedule *s, const struct record_schedule *rec) {
-    const unsigned broken = promises_broken(rec->promised);
+    const unsigned broken = deadlines_broken(rec->promised);
     const struct health_facts facts = {
         .cannot_fire = rec->alarm.len > 0,
         .stall = (Chronos__V1__HealthReason) rec->stall,
         .failed = rec->consecutive_failures > 0,
-        .late = fsm_promise(broken, PROMISE_START) || fsm_promise(broken, PROMISE_FINISH),
+        .late = fsm_deadline(broken, DEADLINE_START) || fsm_deadline(broken, DEADLINE_FINISH),
         .no_success = backstop_is_reached(rec) && !rec->paused,
-        .too_long = fsm_promise(broken, PROMISE_LENGTH),
+        .too_long = fsm_deadline(broken, DEADLINE_LENGTH),
         .missed = rec->missed > 0,
     };
 
@@ -504,7 +504,7 @@ static int set_missed(struct fsm *f, struct apply *a, enum health_kind kind,
 /* Skipping a tick because the previous run is still unfinished is normally intended. Such a tick
  * counts as missed only if the schedule has a start or finish deadline. */
 int health_not_run(struct fsm *f, struct apply *a, const struct outcome *o) {
-    if (f->feature_level < LEVEL || (!health_is_missed(o->reason) && promises_not_run(f, o) == 0))
+    if (f->feature_level < LEVEL || (!health_is_missed(o->reason) && deadlines_not_run(f, o) == 0))
         return 0;
     return set_missed(f, a, HEALTH_MISSED, o, f->work->rec.missed + o->count);
 }

@@ -13,12 +13,12 @@
 
 /* The deadlines that a schedule can set for its runs, and their outcomes. Each outcome is packed
  * into two bits. */
-enum promise { PROMISE_START, PROMISE_FINISH, PROMISE_LENGTH, PROMISE_COUNT };
-enum promise_outcome { PROMISE_NONE, PROMISE_KEPT, PROMISE_BROKEN };
-#define PROMISES_BROKEN 0x2aU /* mask of PROMISE_BROKEN for all deadlines */
+enum deadline_kind { DEADLINE_START, DEADLINE_FINISH, DEADLINE_LENGTH, DEADLINE_COUNT };
+enum deadline_outcome { DEADLINE_NONE, DEADLINE_KEPT, DEADLINE_BROKEN };
+#define DEADLINES_BROKEN 0x2aU /* mask of DEADLINE_BROKEN for all deadlines */
 
-static inline enum promise_outcome fsm_promise(unsigned promises, enum promise which) {
-    return (enum promise_outcome)(promises >> 2 * which & 3);
+static inline enum deadline_outcome fsm_deadline(unsigned promises, enum deadline_kind which) {
+    return (enum deadline_outcome)(promises >> 2 * which & 3);
 }
 
 struct fsm_run {

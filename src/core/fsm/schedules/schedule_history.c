@@ -80,7 +80,7 @@ static struct record_tick line_of(const struct fsm *f, const struct apply *a,
         .cause = o->cause,
         .clock_steps_ms = f->clock_steps_ms,
         .after = o->after,
-        .promises = promises_not_run(f, o),
+        .promises = deadlines_not_run(f, o),
         .rerun = f->work->rerun && o->fired,
         .on_each = f->feature_level >= FSM_ADMISSION_LEVEL && f->work->rec.on_each && o->fired,
         .workflow = f->work->rec.workflow && o->fired && !o->waiting,
@@ -101,7 +101,7 @@ static int extend(struct fsm *f, struct apply *a, const struct outcome *o, uint6
     if (rec.fired || rec.reason != o->reason || rec.cause != o->cause ||
         rec.job_seq != o->job_seq || rec.generation != f->work->rec.generation ||
         rec.last_tick_s >= o->tick_s || o->apart || !slice_equal(rec.after, o->after) ||
-        rec.promises != promises_not_run(f, o) || rec.alone || rec.trigger != o->trigger)
+        rec.promises != deadlines_not_run(f, o) || rec.alone || rec.trigger != o->trigger)
         return 1;
     rec.last_tick_s = o->last_tick_s;
     rec.count += o->count;
@@ -173,9 +173,9 @@ int history_add(struct fsm *f, struct apply *a, const struct outcome *o, uint64_
 }
 
 /* What was judged while a tick waited stays so. */
-static unsigned promises_joined(unsigned before, unsigned now) {
-    for (unsigned i = 0; i < PROMISE_COUNT; i++)
-        if (fsm_promise(before, (enum promise) i) == PROMISE_NONE)
+static unsigned deadlines_joined(unsigned before, unsigned now) {
+    for (unsigned i = 0; i < DEADLINE_COUNT; i++)
+        if (fsm_deadline(before, (enum deadline_kind) i) == DEADLINE_NONE)
             before |= now & 3U << 2 * i;
     return before;
 }
@@ -207,7 +207,7 @@ int history_complete(struct fsm *f, struct apply *a, uint64_t ordinal, const str
     rerun = rec.rerun;
     rec = line_of(f, a, o);
     rec.rerun = rerun && o->fired;
-    rec.promises = promises_joined(promises, rec.promises);
+    rec.promises = deadlines_joined(promises, rec.promises);
     rec.alone = f->feature_level >= 3 && !o->fired;
     r = put_line(f, &rec, e);
     return r < 0 ? r : emit(f, o, ordinal);

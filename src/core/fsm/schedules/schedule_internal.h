@@ -75,13 +75,13 @@ static inline struct slice schedule_params(const struct schedule_work *w) {
     return w->params.len > 0 || w->rerun_steps ? w->params : w->rec.params;
 }
 
-/* The earliest pending run deadline ("promise") of one schedule (promises.c). */
-struct promise_due {
+/* The earliest pending run deadline of one schedule (deadlines.c). */
+struct deadline_due {
     struct order_node node; /* at: the deadline minus the sum of clock steps; tie: schedule seq */
 };
 
-struct promises {
-    struct u64map by_seq; /* schedule seq -> struct promise_due, owned */
+struct deadlines {
+    struct u64map by_seq; /* schedule seq -> struct deadline_due, owned */
     struct order_tree due;
 };
 
@@ -91,7 +91,7 @@ struct schedule_set {
     struct schedule_slab *slabs; /* owned */
     struct fsm_schedule *unused; /* linked by next */
     struct follow follow;        /* the dependencies between schedules */
-    struct promises promises;    /* the deadlines that have not been evaluated yet */
+    struct deadlines deadlines;  /* the deadlines that have not been evaluated yet */
     struct u64map unwell;        /* seq -> struct fsm_schedule; see schedule_health.c */
     struct u64map troubled;      /* the subset of unwell that is failing or late */
     struct u64map at_boot;       /* seq -> struct fsm_schedule, for @reboot schedules */
@@ -114,7 +114,7 @@ static inline int numbers_next(struct wire_reader *r, uint64_t *ret, size_t coun
 int schedules_init(struct fsm *f) _must_check_;
 void schedules_free_all(struct fsm *f);
 void schedule_work_done(struct schedule_work *w);
-void promises_free(struct fsm *f);
+void deadlines_free(struct fsm *f);
 /* Appends a schedule to the list without writing a record. @seq must be the highest so far. Returns
  * NULL if out of memory. */
 struct fsm_schedule *schedules_new(struct fsm *f, uint64_t seq) _must_check_;
@@ -328,27 +328,27 @@ bool health_is_missed(int32_t reason);
 void health_view(struct fsm_schedule *s, const struct record_schedule *rec);
 bool health_record_ok(const struct record_schedule *rec);
 
-/* ---- promises.c: the deadlines of the runs of f->work -------------------- */
+/* ---- deadlines.c: the deadlines of the runs of f->work -------------------- */
 
 /* Returns the deadline outcomes for ticks that should have run but did not, or 0 if there are
  * none. */
-unsigned promises_not_run(const struct fsm *f, const struct outcome *o);
+unsigned deadlines_not_run(const struct fsm *f, const struct outcome *o);
 /* Starts tracking the deadlines of a tick that runs or is buffered. @ordinal is its history line.
  * @waited_in is the line that it had while it was buffered, or 0 if it was not. */
-int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t ordinal,
-                  uint64_t waited_in) _must_check_;
+int deadlines_open(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t ordinal,
+                   uint64_t waited_in) _must_check_;
 /* Stops tracking a buffered tick that will not run. */
-int promises_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) _must_check_;
+int deadlines_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) _must_check_;
 /* Evaluates the remaining deadlines of a finished run, and stores the outcomes in @end. */
-int promises_run_ended(struct fsm *f, struct apply *a, struct run_end *end) _must_check_;
-bool promises_record_ok(const struct record_schedule *rec);
-/* Returns the PROMISE_BROKEN bits of all unfinished runs in @packed. */
-unsigned promises_broken(struct slice packed);
+int deadlines_run_ended(struct fsm *f, struct apply *a, struct run_end *end) _must_check_;
+bool deadlines_record_ok(const struct record_schedule *rec);
+/* Returns the DEADLINE_BROKEN bits of all unfinished runs in @packed. */
+unsigned deadlines_broken(struct slice packed);
 /* Updates the timer of the schedule @rec, which covers its deadlines and its stall check. Returns 0
  * or -ENOMEM. */
-int promises_follow(struct fsm *f, const struct record_schedule *rec) _must_check_;
-bool promises_match(const struct fsm *f, const struct record_schedule *rec);
-void promises_forget(struct fsm *f, uint64_t seq);
+int deadlines_follow(struct fsm *f, const struct record_schedule *rec) _must_check_;
+bool deadlines_match(const struct fsm *f, const struct record_schedule *rec);
+void deadlines_forget(struct fsm *f, uint64_t seq);
 
 /* ---- schedule_stall.c: due runs of f->work that do not succeed -------------------- */
 

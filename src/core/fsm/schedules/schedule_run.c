@@ -134,7 +134,7 @@ static int start(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, 
     count_start(f->work, cause);
     note_ran(f, tick_s, cause);
     r = history_add(f, a, &o, &ordinal);
-    return r < 0 ? r : promises_open(f, a, &o, ordinal, /* waited_in= */ 0);
+    return r < 0 ? r : deadlines_open(f, a, &o, ordinal, /* waited_in= */ 0);
 }
 
 static int hold(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
@@ -152,7 +152,7 @@ static int hold(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
     note_ran(f, tick_s, cause);
     r = history_add(f, a, &o, &wait.ordinal);
     if (r == 0)
-        r = promises_open(f, a, &o, wait.ordinal, /* waited_in= */ 0);
+        r = deadlines_open(f, a, &o, wait.ordinal, /* waited_in= */ 0);
     return r < 0 ? r : schedule_add_wait(f->work, wait);
 }
 
@@ -168,7 +168,7 @@ static struct schedule_wait take_wait(struct schedule_work *w) {
 static int drop_wait(struct fsm *f, struct apply *a, const struct schedule_wait *wait,
                      int32_t reason) {
     struct outcome o = outcome_of(wait->tick_s, wait->trigger, wait->cause, reason);
-    int r = promises_dropped(f, a, wait->ordinal);
+    int r = deadlines_dropped(f, a, wait->ordinal);
 
     ASSERT(!o.fired);
     if (reason == (int32_t) REASON(OVERLAP))
@@ -217,7 +217,7 @@ static int start_wait(struct fsm *f, struct apply *a, bool may_beside,
     /* It gets a new line when it has waited for longer than its first one was kept. */
     ordinal = wait.ordinal < f->work->rec.first_ordinal ? f->work->rec.next_ordinal : wait.ordinal;
     r = history_complete(f, a, wait.ordinal, &o);
-    return r < 0 ? r : promises_open(f, a, &o, ordinal, wait.ordinal);
+    return r < 0 ? r : deadlines_open(f, a, &o, ordinal, wait.ordinal);
 }
 
 static int start_waits(struct fsm *f, struct apply *a) {
@@ -427,7 +427,7 @@ static int take_end(struct fsm *f, struct apply *a, const struct record_job *rec
     r = each_job_ended(f, rec, job_seq, &end);
     if (r < 0 || !end.whole)
         return r;
-    r = promises_run_ended(f, a, &end);
+    r = deadlines_run_ended(f, a, &end);
     if (r == 0)
         r = history_note_end(f, a, &end);
     if (r == 0)

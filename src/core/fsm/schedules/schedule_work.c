@@ -221,7 +221,7 @@ int schedule_store(struct fsm *f, struct apply *a, enum fsm_schedule_change chan
     f->schedules_paused += w->view->paused;
     r = schedules_list(f, w->view);
     if (r == 0)
-        r = promises_follow(f, &w->rec);
+        r = deadlines_follow(f, &w->rec);
     if (r < 0)
         return r;
     w->view = NULL; /* its slices point into what is overwritten now */

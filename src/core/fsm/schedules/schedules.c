@@ -72,7 +72,7 @@ void schedules_remove(struct fsm *f, struct fsm_schedule *s) {
     (void) u64map_del(&f->schedule_set->unwell, s->seq);
     (void) u64map_del(&f->schedule_set->troubled, s->seq);
     (void) u64map_del(&f->schedule_set->at_boot, s->seq);
-    promises_forget(f, s->seq);
+    deadlines_forget(f, s->seq);
     schedules_set_slot_limit(f, s, &(struct record_schedule){0});
     *s = (struct fsm_schedule){.next = f->schedule_set->unused};
     f->schedule_set->unused = s;
@@ -101,7 +101,7 @@ void schedules_free_all(struct fsm *f) {
     u64map_done(&f->schedule_set->unwell);
     u64map_done(&f->schedule_set->troubled);
     u64map_done(&f->schedule_set->at_boot);
-    promises_free(f);
+    deadlines_free(f);
     free(f->schedule_set);
 }
 

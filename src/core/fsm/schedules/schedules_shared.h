@@ -20,7 +20,7 @@ int schedules_admit_retry(struct fsm *f, struct apply *a, struct fsm_schedule *s
 /* Handles the end of @rec, the manual retry of a schedule's run (schedule_retry.c). */
 int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                           uint64_t job_seq) _must_check_;
-/* Handles the start of an attempt of the run @rec (promises.c). */
+/* Handles the start of an attempt of the run @rec (deadlines.c). */
 int schedules_run_began(struct fsm *f, struct apply *a, const struct record_job *rec,
                         uint64_t job_seq) _must_check_;
 
@@ -36,12 +36,12 @@ int schedules_worker_registered(struct fsm *f, struct apply *a,
 /* Reports failing schedules that no rule had asked for, after a rule or a notifier has changed. */
 int schedules_rules_changed(struct fsm *f, struct apply *a) _must_check_;
 
-/* ---- promises.c -------------------- */
+/* ---- deadlines.c -------------------- */
 
 /* Returns the time of the earliest pending run deadline, or INT64_MAX if there is none. */
-int64_t promises_due_ms(const struct fsm *f);
+int64_t deadlines_due_ms(const struct fsm *f);
 /* Evaluates the expired deadlines of the schedule that has the earliest one. */
-int promises_judge_first(struct fsm *f, struct apply *a) _must_check_;
+int deadlines_judge_first(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_work.c -------------------- */
 

@@ -3,7 +3,7 @@
  * "A worker silent for 15 s loses its attempts through a log entry: back to Pending with the next
  * attempt number and a new fencing token, or Failed (worker_lost) at max_attempts." "Lease expiry
  * only by log entry". From level 2 on it loses those for which such a silence is not borne
- * (patience.c), and the entry comes again when the next one is due; or an operator says that
+ * (lost_timeout.c), and the entry comes again when the next one is due; or an operator says that
  * nothing runs there any more, or its process is known to have exited. The incarnation keeps a late
  * entry from hitting the worker's successor. */
 #include "core/fsm/jobs/jobs_shared.h"
@@ -33,7 +33,7 @@ static int lose_due(struct fsm *f, struct apply *a, struct fsm_worker *w, const 
         int r;
 
         next = j->worker_next;
-        if (!s->declared && !exited && fsm_job_patience_ms(f, j, s->silent_ms, a->now_ms) > 0)
+        if (!s->declared && !exited && fsm_job_lost_in_ms(f, j, s->silent_ms, a->now_ms) > 0)
             continue;
         r = jobs_lose(f, a, j, shared, s->declared ? declared_message : why);
         if (r < 0)

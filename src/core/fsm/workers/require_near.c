@@ -46,7 +46,7 @@ bool fsm_nobody_fits(const struct fsm *f, const struct fsm_job *j, char *out, si
             return false;
     for (const struct fsm_worker *w = f->workers_first; w; w = w->next)
         others += is_here(f, w) && !fsm_admits(w, j);
-    if (!r.s && others == 0 && fsm_job_needs(j).len == 0)
+    if (!r.s && others == 0 && fsm_job_eligibility(j).len == 0)
         return false; /* any worker would do */
     for (size_t i = 1; i < n.terms_count; i++)
         most = n.only[i] > n.only[most] ? i : most;

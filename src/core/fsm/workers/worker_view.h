@@ -30,7 +30,7 @@ struct fsm_worker {
     struct fsm_job *first_job; /* its running jobs, by sequence number; next: worker_next */
     struct fsm_job *last_job;
     struct fsm_slot_use scheduled; /* those jobs, counted by schedule */
-    char *abilities;               /* owned; NULL: none were told (wants.c) */
+    char *abilities;               /* owned; NULL: none were told (host_requirements.c) */
     char *labels;                  /* owned; as in require.h; NULL: none */
     char *tasks;                   /* owned, separated by spaces; NULL for a command worker */
     char *queues;                  /* owned, separated by spaces; NULL if any queue is allowed */
@@ -44,13 +44,13 @@ const struct fsm_worker *fsm_worker_find(const struct fsm *f, const char *id);
 const struct fsm_worker *fsm_worker_apart(const struct fsm *f, const char *id, uint64_t directory);
 /* A worker is silent for @silent_ms now, at @now_ms: in how many ms, at the earliest, it costs it
  * an attempt. 0: now; INT64_MAX: never by itself. Cost: its jobs. */
-int64_t fsm_worker_patience_ms(const struct fsm *f, const struct fsm_worker *w, int64_t silent_ms,
-                               int64_t now_ms);
+int64_t fsm_worker_next_loss_ms(const struct fsm *f, const struct fsm_worker *w, int64_t silent_ms,
+                                int64_t now_ms);
 /* Since when nobody has heard of the worker that runs job @seq; 0: it is in touch, or none does. */
 int64_t fsm_job_silent_since_ms(const struct fsm *f, uint64_t seq);
 /* The same for one job that runs. */
-int64_t fsm_job_patience_ms(const struct fsm *f, const struct fsm_job *j, int64_t silent_ms,
-                            int64_t now_ms);
+int64_t fsm_job_lost_in_ms(const struct fsm *f, const struct fsm_job *j, int64_t silent_ms,
+                           int64_t now_ms);
 /* How long its worker may be out of reach until it must have ended the attempt of @j, as
  * Assignment.lost_after_ms says it: 0 = its lease, -1 = as long as it likes. */
 int64_t fsm_job_lost_after_ms(const struct fsm_job *j);
@@ -85,7 +85,7 @@ struct slice fsm_admission_key(struct slice spec, char out[FSM_ADMISSION_KEY_BYT
 bool fsm_worker_is_connected(const struct fsm *f, const struct fsm_worker *w);
 /* Returns what a worker must offer to be given @j, as words such as "task:NAME" or "http" that are
  * separated by spaces. The slice is empty for a plain command. */
-struct slice fsm_job_needs(const struct fsm_job *j);
+struct slice fsm_job_eligibility(const struct fsm_job *j);
 /* Returns the name of @j's task, or an empty slice if it is not a task. */
 struct slice fsm_job_task(const struct fsm_job *j);
 bool fsm_job_is_http(const struct fsm_job *j);

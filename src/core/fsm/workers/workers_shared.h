@@ -4,7 +4,7 @@
 #include "core/fsm/fsm_state.h"
 
 /* The place of a job in a workflow, which an older worker may not support. */
-enum needs_role { NEEDS_PLAIN, NEEDS_STEP, NEEDS_ITEM, NEEDS_PARAMS };
+enum job_role { JOB_ROLE_PLAIN, JOB_ROLE_STEP, JOB_ROLE_ITEM, JOB_ROLE_PARAMS };
 
 /* ---- workers.c -------------------- */
 
@@ -18,29 +18,28 @@ void workers_refresh_drain(const struct fsm *f, struct fsm_worker *w);
 /* Rewrites the record of @w from its current state in memory. */
 int workers_put_again(struct fsm *f, struct apply *a, const struct fsm_worker *w) _must_check_;
 
-/* ---- wants.c -------------------- */
+/* ---- host_requirements.c -------------------- */
 
 /* Sets the requirements of @j from its spec. They are stored in @text. Returns 0 or -ENOMEM. */
-int wants_load(struct fsm_job *j, struct slice spec, enum needs_role role,
-               struct buf *text) _must_check_;
+int host_requirements_load(struct fsm_job *j, struct slice spec, enum job_role role,
+                           struct buf *text) _must_check_;
 
-/* ---- needs.c -------------------- */
+/* ---- eligibility.c -------------------- */
 
-#define NEEDS_BYTES_MAX 192
+#define ELIGIBILITY_BYTES_MAX 192
 
 /* Writes the needs of a job as a string of words that are separated by spaces. Returns its
  * length. */
-size_t needs_of(const struct record_job_spec *spec, struct slice encoded, enum needs_role role,
-                char out[NEEDS_BYTES_MAX]);
+size_t eligibility_of(const struct record_job_spec *spec, struct slice encoded, enum job_role role,
+                      char out[ELIGIBILITY_BYTES_MAX]);
 
-/* ---- patience.c -------------------- */
+/* ---- lost_timeout.c -------------------- */
 
 /* Returns the steady time at which the cluster ends the running attempt of the task @rec, or 0 if
  * there is none. Call this when the attempt is assigned, and when it is asked to stop. */
-int64_t patience_task_deadline(const struct fsm *f, const struct apply *a,
-                               const struct record_job *rec);
+int64_t task_deadline(const struct fsm *f, const struct apply *a, const struct record_job *rec);
 /* Sets the lost-worker timeouts in @rec, which @s is assigning to @w. */
-void patience_fix(const struct fsm *f, const struct apply *a, const struct item_assign *s,
-                  const struct fsm_worker *w, struct record_job *rec);
+void lost_timeout_set(const struct fsm *f, const struct apply *a, const struct item_assign *s,
+                      const struct fsm_worker *w, struct record_job *rec);
 /* Recomputes the earliest time at which the attempt can be lost, because it starts only now. */
-void patience_renew(const struct fsm *f, const struct apply *a, struct record_job *rec);
+void lost_timeout_renew(const struct fsm *f, const struct apply *a, struct record_job *rec);

@@ -15,12 +15,12 @@
 
 int steps_admit(struct fsm *f, struct apply *a, const struct admission *x, const uint64_t *upstream,
                 size_t count, int32_t when, struct fsm_result *res) {
-    struct after_wants after = {.count = count, .followers = 1, .when = when};
+    struct after_request after = {.count = count, .dependents = 1, .when = when};
     struct admission step = *x;
 
     ASSERT(count <= FSM_AFTER_MAX);
     for (size_t i = 0; i < count; i++) {
-        after.leaders[i] = upstream[i];
+        after.upstreams[i] = upstream[i];
         after.open += seqmap_get(&f->jobs, upstream[i]) != NULL;
     }
     for (size_t i = 0; i < x->job.after_indirect.len; i++)
@@ -81,7 +81,7 @@ static bool has_unfinished_job(const struct fsm *f, uint64_t first, uint32_t cou
 
 bool steps_are_open(const struct fsm *f, uint64_t first, uint32_t count) {
     for (uint64_t seq = first; seq < first + count; seq++)
-        if (after_is_untold(f, seq))
+        if (after_is_unprocessed(f, seq))
             return true;
     return has_unfinished_job(f, first, count);
 }

@@ -1,7 +1,7 @@
 #include "server/api/access/access.h"
 
 #include "server/api/api_impl.h"
-#include "server/api/access/guesses.h"
+#include "server/api/access/login_throttle.h"
 #include "server/api/http/pages.h"
 #include "server/api/access/refused.h"
 #include "server/api/http/web.h"
@@ -31,7 +31,7 @@
 
 struct access {
     struct token_hasher *hasher; /* owned */
-    struct guesses guesses;
+    struct login_throttle throttle;
     struct mono confirmed; /* when the local state was last known to be current */
     struct mono asked;     /* when the pending read barrier for streams was requested */
     bool asking;
@@ -255,7 +255,7 @@ static void refuse_for_now(struct api_call *call, uint64_t wait_ms) {
 static enum access_verdict refuse(struct api_call *call, struct mono now) {
     struct api *a = call->api;
     uint64_t origin = rpc_call_origin(call->rpc);
-    uint64_t wait_ms = guesses_wait_ms(&a->access->guesses, origin, now);
+    uint64_t wait_ms = login_throttle_wait_ms(&a->access->throttle, origin, now);
 
     if (wait_ms > 0) {
         refuse_for_now(call, wait_ms);
@@ -263,7 +263,7 @@ static enum access_verdict refuse(struct api_call *call, struct mono now) {
     }
     if (!call->is_fresh)
         return ACCESS_ASK; /* the token may have just been created */
-    if (guesses_note(&a->access->guesses, origin, now) == GUESSES_FREE)
+    if (login_throttle_note(&a->access->throttle, origin, now) == LOGIN_THROTTLE_FREE)
         log_warn(a->o.log, "repeated authentication failures; throttling this address",
                  "address=%s", rpc_call_peer(call->rpc));
     api_fail(call, RPC_UNAUTHENTICATED,
@@ -272,16 +272,16 @@ static enum access_verdict refuse(struct api_call *call, struct mono now) {
     return ACCESS_NO;
 }
 
-bool access_is_guessing(struct api_call *call) {
-    struct guesses *g = &call->api->access->guesses;
+bool access_is_throttled(struct api_call *call) {
+    struct login_throttle *g = &call->api->access->throttle;
     uint64_t origin = rpc_call_origin(call->rpc);
     struct mono now = {uv_hrtime()};
-    uint64_t wait_ms = guesses_wait_ms(g, origin, now);
+    uint64_t wait_ms = login_throttle_wait_ms(g, origin, now);
 
     if (wait_ms > 0)
         refuse_for_now(call, wait_ms);
     else
-        (void) guesses_note(g, origin, now);
+        (void) login_throttle_note(g, origin, now);
     return wait_ms > 0;
 }
 
@@ -377,10 +377,10 @@ static void refuse_page(struct page_call *p, const struct page *page, const char
 /* Handles a page request whose token is invalid according to the local state. */
 static enum access_verdict refuse_page_token(struct page_call *p, const struct page *page,
                                              struct http_answer *a) {
-    struct guesses *g = &p->api->access->guesses;
+    struct login_throttle *g = &p->api->access->throttle;
     uint64_t origin = http_request_origin(p->request);
     struct mono now = {uv_hrtime()};
-    uint64_t wait_ms = guesses_wait_ms(g, origin, now);
+    uint64_t wait_ms = login_throttle_wait_ms(g, origin, now);
     char seconds[24];
 
     if (wait_ms > 0) {
@@ -392,7 +392,7 @@ static enum access_verdict refuse_page_token(struct page_call *p, const struct p
     }
     if (p->state == PAGE_STATE_LOCAL)
         return ACCESS_ASK; /* the token may have just been created */
-    (void) guesses_note(g, origin, now);
+    (void) login_throttle_note(g, origin, now);
     if (p->state == PAGE_STATE_FRESH)
         refuse_page(
             p, page, "", 401, a,

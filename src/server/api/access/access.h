@@ -55,7 +55,7 @@ enum access_verdict access_check_page(struct page_call *p, const struct page *pa
 int access_make_session(struct api *a, const char *token, char *out) _must_check_;
 /* Records that @call presented an invalid secret of any kind. Returns true if its address is
  * throttled, in which case the call has been failed. Otherwise the caller must reject the call. */
-bool access_is_guessing(struct api_call *call);
+bool access_is_throttled(struct api_call *call);
 /* Records that the local state was as new as the leader's at time @since. */
 void access_confirm(struct api *a, struct mono since);
 /* Closes the streams whose callers are no longer authorized. */

@@ -164,7 +164,7 @@ static void refuse_newcomer(struct api_call *call, const char *why) {
 
 /* Rejects an unknown join token. The failure counts toward throttling the address. */
 static void refuse_unknown(struct api_call *call) {
-    if (!access_is_guessing(call))
+    if (!access_is_throttled(call))
         refuse_newcomer(call,
                         "this cluster has no such join token; create a new one with \"chronos "
                         "cluster join-token\"");
@@ -200,7 +200,7 @@ static bool may_join(struct api_call *call, const struct fsm_join *j) {
         refuse_unknown(call);
     else if (rc < 0)
         api_fail_read(call, "the join tokens", rc);
-    else if (why && !access_is_guessing(call))
+    else if (why && !access_is_throttled(call))
         refuse_newcomer(call, why);
     return !call->ended;
 }

@@ -6,7 +6,7 @@
 #include "server/api/message_check.h"
 #include "base/units.h"
 #include "lib/codec/json_read.h"
-#include "lib/job/batch_key.h"
+#include "lib/job/bulk_key.h"
 #include "lib/job/trace_context.h"
 #include "net/rpc/rpc_wire.h"
 
@@ -239,12 +239,12 @@ static unsigned set_batch_keys(struct reading *r, const char *key) {
     const struct json_node *jobs = json_tree_get(r->fields, "jobs");
     const ProtobufCFieldDescriptor *f = json_field(
         json_field(r->type, slice_of_text("jobs"))->descriptor, slice_of_text("idempotency_key"));
-    char text[BATCH_KEY_BYTES];
-    size_t prefix_len = batch_key_prefix(slice_of_text(key), text);
+    char text[BULK_KEY_BYTES];
+    size_t prefix_len = bulk_key_prefix(slice_of_text(key), text);
     unsigned status = 0, i = 0;
 
     if (r->w->feature_level < FSM_KEYS_LEVEL)
-        (void) batch_key_before_level_5(slice_of(text, prefix_len), text);
+        (void) bulk_key_before_level_5(slice_of(text, prefix_len), text);
     for (struct json_node *job = jobs ? jobs->first : NULL; job && status == 0;
          job = job->next, i++) {
         struct json_node *own = json_tree_get(job, f->name);

@@ -41,13 +41,14 @@ static uint64_t first_member(struct explanation *x, uint64_t seq, uint32_t total
     return 0;
 }
 
-static const char *noun_of(const struct record_batch *b) {
+static const char *member_noun(const struct record_batch *b) {
     return b->for_each > 0 ? "item" : "member";
 }
 
 static void add_counts(struct explanation *x, const struct record_batch *b) {
     explain_detail(x, "It has %s: %" PRIu32 " completed, %" PRIu32 " failed, %" PRIu32 " cancelled",
-                   explain_count(x, b->total, noun_of(b)), b->completed, b->failed, b->cancelled);
+                   explain_count(x, b->total, member_noun(b)), b->completed, b->failed,
+                   b->cancelled);
 }
 
 /* Adds why the first unfinished member has not finished. */
@@ -59,7 +60,7 @@ static void add_first_unfinished(struct explanation *x, uint64_t seq,
 
     if (!j || fsm_read_job(fsm_of(x), first, &x->call->api->scratch, &rec) != 0)
         return;
-    explain_detail(x, "The first unfinished %s, %s, %s", noun_of(b), explain_id(x, first),
+    explain_detail(x, "The first unfinished %s, %s, %s", member_noun(b), explain_id(x, first),
                    explain_is_running(j) ? "is running" : explain_delay(x, j, rec));
     explain_suggest(x, "To check that job", ACTION(EXPLAIN_JOB), explain_id(x, first));
 }
@@ -83,7 +84,7 @@ void explain_batch_wait(struct explanation *x, uint64_t seq) {
                       b.cancelling ? "was cancelled and is"
                       : b.expired  ? "was not closed in time, and fails after"
                                    : "is",
-                      fsm_batch_unfinished(&b), explain_count(x, b.total, noun_of(&b)));
+                      fsm_batch_unfinished(&b), explain_count(x, b.total, member_noun(&b)));
     }
     if (x->headline_only)
         return;
@@ -104,7 +105,7 @@ void explain_batch_end(struct explanation *x, uint64_t seq) {
         add_counts(x, &b);
     failed = b.failed > 0 ? first_member(x, seq, b.total, STATE(FAILED)) : 0;
     if (failed > 0 && fsm_read_job_flat(fsm_of(x), failed, &x->call->api->scratch, &rec) == 0) {
-        explain_cause(x, "The first failed %s is %s: %s", noun_of(&b), explain_id(x, failed),
+        explain_cause(x, "The first failed %s is %s: %s", member_noun(&b), explain_id(x, failed),
                       explain_failure(x, (Chronos__V1__FailureReason) rec.failure_reason,
                                       rec.exit_code, rec.term_signal));
         explain_relate(x, "job", explain_id(x, failed));

@@ -102,7 +102,7 @@ static void add_unreachable(struct explanation *x, const struct fsm_job *j,
     struct replica *r = x->call->api->replica;
     int64_t now_ms = replica_wall(r).ms;
     int64_t left_ms =
-        fsm_job_patience_ms(replica_fsm(r), j, MAX(now_ms - since_ms, (int64_t) 0), now_ms);
+        fsm_job_lost_in_ms(replica_fsm(r), j, MAX(now_ms - since_ms, (int64_t) 0), now_ms);
 
     explain_detail(x, "The worker has been unreachable since %s", explain_time(x, since_ms));
     explain_detail(

@@ -21,7 +21,7 @@ struct waiting {
 };
 
 static void add_jobs_ahead(const struct waiting *w) {
-    size_t ahead = w->x->headline_only ? 0 : fsm_lines_before(w->fsm, w->job, AHEAD_MAX + 1);
+    size_t ahead = w->x->headline_only ? 0 : fsm_ready_queues_before(w->fsm, w->job, AHEAD_MAX + 1);
 
     if (ahead > AHEAD_MAX)
         explain_detail(w->x, "More than %d jobs are ahead of it", AHEAD_MAX);
@@ -228,12 +228,12 @@ static bool state_no_match(const struct waiting *w) {
 
     if (!fsm_nobody_fits(w->fsm, w->job, near, sizeof(near)))
         return false;
-    if (fsm_job_needs(w->job).len == 0 && fsm_requires(w->job, labels))
+    if (fsm_job_eligibility(w->job).len == 0 && fsm_requires(w->job, labels))
         explain_state(w->x, SITUATION(NO_WORKER), "is waiting for a worker with %s", labels);
     else
         explain_state(w->x, SITUATION(NO_WORKER), "is waiting for %s",
                       fsm_needed_worker(w->job, needed, sizeof(needed)));
-    if (fsm_job_needs(w->job).len > 0 && fsm_requires(w->job, labels))
+    if (fsm_job_eligibility(w->job).len > 0 && fsm_requires(w->job, labels))
         explain_detail(w->x, "The worker must also have the labels %s", labels);
     explain_detail(w->x, "Currently, %s", near);
     add_nearest_task(w);
@@ -262,7 +262,7 @@ struct fleet {
  * another worker has not tried it. */
 static struct fleet fleet_of(const struct waiting *w) {
     const struct fsm_job *j = w->job;
-    bool has_needs = j->wants && fsm_somebody_can(w->fsm, j), skip_refusers;
+    bool has_needs = j->requirements && fsm_somebody_can(w->fsm, j), skip_refusers;
     struct fleet fleet = {0};
     struct fsm_able able;
 
@@ -292,7 +292,7 @@ static struct fleet fleet_of(const struct waiting *w) {
 }
 
 static bool state_no_worker(const struct waiting *w, struct fleet fleet) {
-    const char *needs = w->job->wants;
+    const char *needs = w->job->requirements;
 
     if (fleet.connected > fleet.draining + fleet.unhealthy)
         return false;

@@ -15,7 +15,7 @@
 #include "server/api/jobs/submit_encode.h"
 #include "server/api/secrets/secret_check.h"
 #include "server/api/validate/validate_job.h"
-#include "lib/job/batch_key.h"
+#include "lib/job/bulk_key.h"
 #include "lib/job/job_id.h"
 #include "lib/codec/wire.h"
 
@@ -317,17 +317,17 @@ static bool fail_whole(struct api_call *call, size_t count, enum handling handli
 }
 
 /* What stands between the request and its answer: which items were refused here, and why. */
-struct batch {
+struct bulk {
     size_t count;
     size_t checked;
     size_t submitted;
-    char key_prefix[BATCH_KEY_BYTES]; /* "" unless the batch has a key */
-    struct submit_item *items;        /* in the scratch arena, until the command is proposed */
-    struct item_error *refused[];     /* per item: owned, NULL = was submitted */
+    char key_prefix[BULK_KEY_BYTES]; /* "" unless the bulk submit has a key */
+    struct submit_item *items;       /* in the scratch arena, until the command is proposed */
+    struct item_error *refused[];    /* per item: owned, NULL = was submitted */
 };
 
-static void batch_free(void *data) {
-    struct batch *b = data;
+static void bulk_free(void *data) {
+    struct bulk *b = data;
 
     for (size_t i = 0; i < b->count; i++)
         free(b->refused[i]);
@@ -343,8 +343,8 @@ static char *id_in(struct arena *arena, uint64_t seq) {
 }
 
 /* Returns one item's result in the scratch arena, or NULL if out of memory. */
-static Chronos__V1__SubmitJobResult *batch_result(struct api_call *call, struct item_error *refused,
-                                                  const struct fsm_result *res) {
+static Chronos__V1__SubmitJobResult *bulk_result(struct api_call *call, struct item_error *refused,
+                                                 const struct fsm_result *res) {
     struct api *a = call->api;
     struct arena *arena = &a->scratch;
     Chronos__V1__SubmitJobResult *out = arena_alloc(arena, sizeof(*out));
@@ -386,8 +386,8 @@ static Chronos__V1__SubmitJobResult *batch_result(struct api_call *call, struct 
     return out->job_ids ? out : NULL;
 }
 
-static void batch_answer(struct api_call *call, const struct batch *b,
-                         const struct fsm_result *results, uint64_t index) {
+static void bulk_answer(struct api_call *call, const struct bulk *b,
+                        const struct fsm_result *results, uint64_t index) {
     struct api *a = call->api;
     Chronos__V1__SubmitJobsResponse resp = CHRONOS__V1__SUBMIT_JOBS_RESPONSE__INIT;
     bool accepted = false;
@@ -398,7 +398,7 @@ static void batch_answer(struct api_call *call, const struct batch *b,
     for (size_t i = 0; resp.results && i < b->count; i++) {
         const struct fsm_result *res = b->refused[i] ? NULL : &results[next++];
 
-        resp.results[i] = batch_result(call, b->refused[i], res);
+        resp.results[i] = bulk_result(call, b->refused[i], res);
         if (!resp.results[i])
             resp.results = NULL;
         else if (resp.results[i]->code == RPC_OK)
@@ -413,18 +413,18 @@ static void batch_answer(struct api_call *call, const struct batch *b,
 }
 
 static void on_jobs_done(struct api_call *call, const struct replica_proposed *res) {
-    const struct batch *b = call->data;
+    const struct bulk *b = call->data;
 
     if (res->output->results_count != b->submitted)
         api_fail(call, RPC_INTERNAL, "a submit of %zu jobs returned %zu results", b->submitted,
                  res->output->results_count);
     else
-        batch_answer(call, b, res->output->results, res->index);
+        bulk_answer(call, b, res->output->results, res->index);
 }
 
 /* Places in the call -> places in the command, which has only what was accepted. 0, or
  * VALIDATE_BAD; -ENOMEM. */
-static int move_places(struct api *a, Chronos__V1__JobSpec *spec, const struct batch *b, size_t at,
+static int move_places(struct api *a, Chronos__V1__JobSpec *spec, const struct bulk *b, size_t at,
                        struct errtext *reterr) {
     for (size_t i = 0; spec && i < spec->n_after; i++) {
         size_t to = 0, from = validate_job_place(spec->after[i]);
@@ -448,15 +448,15 @@ static int move_places(struct api *a, Chronos__V1__JobSpec *spec, const struct b
     return 0;
 }
 
-static int refuse_item(struct batch *b, size_t i, enum rpc_code code, const char *text) {
+static int refuse_item(struct bulk *b, size_t i, enum rpc_code code, const char *text) {
     b->refused[i] = item_error_new(code, text);
     return b->refused[i] ? 0 : -ENOMEM;
 }
 
 /* Checks and packs item b->checked. If it is valid, it is added to b->items. Returns 0, LOOKS_AGAIN
  * or -ENOMEM. */
-static int batch_check_next(struct api_call *call, const Chronos__V1__SubmitJobsRequest *req,
-                            struct batch *b) {
+static int bulk_check_next(struct api_call *call, const Chronos__V1__SubmitJobsRequest *req,
+                           struct bulk *b) {
     struct submit_item *item = &b->items[b->submitted];
     size_t i = b->checked++;
     const char *key = req->jobs[i]->idempotency_key;
@@ -490,15 +490,16 @@ static int batch_check_next(struct api_call *call, const Chronos__V1__SubmitJobs
     return 0;
 }
 
-/* Checks the remaining items, in several loop iterations if necessary, and proposes the batch. */
-static void batch_continue(struct api_call *call, void *request) {
-    struct batch *b = call->data;
+/* Checks the remaining items, in several loop iterations if necessary, and proposes the bulk
+ * submit. */
+static void bulk_continue(struct api_call *call, void *request) {
+    struct bulk *b = call->data;
     struct api *a = call->api;
     int r;
 
-    while ((r = batch_check_next(call, request, b)) == 0 && b->checked < b->count) {
+    while ((r = bulk_check_next(call, request, b)) == 0 && b->checked < b->count) {
         if (api_slice_is_over(call)) {
-            api_yield(call, request, batch_continue);
+            api_yield(call, request, bulk_continue);
             return;
         }
     }
@@ -509,14 +510,14 @@ static void batch_continue(struct api_call *call, void *request) {
     else if (b->submitted > 0)
         propose(call, b->items, b->submitted, on_jobs_done);
     else /* nothing for the log; the answer reflects what is applied here */
-        batch_answer(call, b, NULL, replica_applied(a->replica));
+        bulk_answer(call, b, NULL, replica_applied(a->replica));
 }
 
 void handle_submit_jobs(struct api_call *call, void *request) {
     const Chronos__V1__SubmitJobsRequest *req = request;
     struct api *a = call->api;
     struct submit_item *items;
-    struct batch *b;
+    struct bulk *b;
 
     if (req->n_jobs == 0 || req->n_jobs > a->o.jobs_per_call_max) {
         api_fail(call, RPC_INVALID_ARGUMENT, "jobs: must have 1 to %zu elements, has %zu",
@@ -534,8 +535,8 @@ void handle_submit_jobs(struct api_call *call, void *request) {
     b->count = req->n_jobs;
     b->items = items;
     if (req->idempotency_key[0] != '\0')
-        (void) batch_key_prefix(slice_of_text(req->idempotency_key), b->key_prefix);
+        (void) bulk_key_prefix(slice_of_text(req->idempotency_key), b->key_prefix);
     call->data = b;
-    call->data_free = batch_free;
-    batch_continue(call, request);
+    call->data_free = bulk_free;
+    bulk_continue(call, request);
 }

@@ -3,8 +3,8 @@
 
 #include "server/api/api_impl.h"
 #include "server/api/http/pages.h"
-#include "core/node/duty.h"
-#include "core/node/figures.h"
+#include "core/node/controller.h"
+#include "core/node/node_metrics.h"
 #include "net/rpc/rpc_code.h"
 
 #include <errno.h>
@@ -29,7 +29,7 @@ const char *metrics_word(const ProtobufCEnumDescriptor *d, int value,
 /* ---- consensus and disk ---------------------------------------------------------------------- */
 
 static void put_consensus(const struct api *a, struct metrics_text *t,
-                          const struct replica_figures *f) {
+                          const struct replica_metrics *f) {
     metrics_begin(t, "chronos_node_leader");
     metrics_value(t, NULL, replica_is_leader(a->replica));
     metrics_begin(t, "chronos_raft_elections_total");
@@ -42,7 +42,7 @@ static void put_consensus(const struct api *a, struct metrics_text *t,
     metrics_buckets(t, NULL, &f->sync, &buckets_short);
 }
 
-static void put_divergence(struct metrics_text *t, const struct replica_figures *f) {
+static void put_divergence(struct metrics_text *t, const struct replica_metrics *f) {
     metrics_begin(t, "chronos_state_verified_index");
     metrics_value(t, NULL, f->verified_index);
     metrics_begin(t, "chronos_state_repairs_total");
@@ -51,7 +51,7 @@ static void put_divergence(struct metrics_text *t, const struct replica_figures 
     metrics_ms(t, NULL, f->repaired_ms);
 }
 
-static void put_storage(struct metrics_text *t, const struct replica_figures *f) {
+static void put_storage(struct metrics_text *t, const struct replica_metrics *f) {
     metrics_begin(t, "chronos_storage_free_bytes");
     metrics_value(t, NULL, f->disk_free_bytes);
     metrics_begin(t, "chronos_storage_size_bytes");
@@ -138,7 +138,7 @@ static void put_calls(const struct api *a, struct metrics_text *t) {
 }
 
 static void put_process(const struct api *a, struct metrics_text *t,
-                        const struct replica_figures *f) {
+                        const struct replica_metrics *f) {
     uv_rusage_t use = {0};
     size_t resident = 0;
 
@@ -162,12 +162,12 @@ int metrics_write(struct api *a, struct buf *out) {
     const char *version = replica_settings(a->replica)->version;
     struct metrics_text t = {.out = out};
     _cleanup_(freep) struct metrics_schedules *schedules = calloc(1, sizeof(*schedules));
-    struct replica_figures f;
+    struct replica_metrics f;
 
     if (!schedules)
         return -ENOMEM;
     metrics_schedules_read(a, schedules);
-    replica_figures(a->replica, &f);
+    replica_metrics(a->replica, &f);
     metrics_begin(&t, "chronos_build_info");
     metrics_value(&t, METRICS_LABELS("version", version ? version : ""), 1);
     put_consensus(a, &t, &f);

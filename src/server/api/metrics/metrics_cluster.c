@@ -3,10 +3,10 @@
 
 #include "server/api/api_impl.h"
 #include "core/controllers/backups.h"
-#include "core/controllers/figures.h"
+#include "core/controllers/tick_metrics.h"
 #include "core/controllers/workers/leases.h"
-#include "core/node/duty.h"
-#include "core/node/figures.h"
+#include "core/node/controller.h"
+#include "core/node/node_metrics.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -37,7 +37,7 @@ static void put_outcomes(const uint64_t *counts, bool fired, struct metrics_text
 }
 
 static void put_ticks(const struct api *a, struct metrics_text *t) {
-    const struct tick_figures *f = figures_of_ticks(a->replica);
+    const struct tick_metrics *f = tick_metrics_of(a->replica);
 
     metrics_begin(t, "chronos_ticks_total");
     put_outcomes(f->fired, true, t);
@@ -121,9 +121,9 @@ static void put_workers(const struct api *a, struct metrics_text *t) {
 
 static void put_members(const struct api *a, struct metrics_text *t) {
     const struct backup_known *backup = backups_last(a->replica);
-    struct replica_figures f;
+    struct replica_metrics f;
 
-    replica_figures(a->replica, &f);
+    replica_metrics(a->replica, &f);
     metrics_begin(t, "chronos_nodes");
     metrics_value(t, METRICS_LABELS("state", "up"), f.nodes_up);
     metrics_value(t, METRICS_LABELS("state", "down"), f.nodes - f.nodes_up);

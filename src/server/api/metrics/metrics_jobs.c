@@ -3,7 +3,7 @@
 
 #include "server/api/api_impl.h"
 #include "core/controllers/queues/queue_health.h"
-#include "core/node/duty.h"
+#include "core/node/controller.h"
 
 #define OTHER_QUEUES "(other)"
 

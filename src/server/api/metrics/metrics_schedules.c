@@ -7,7 +7,7 @@
 #include "server/api/api_impl.h"
 #include "server/api/message_check.h"
 #include "core/fsm/record.h"
-#include "core/node/duty.h"
+#include "core/node/controller.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -87,8 +87,8 @@ Chronos__V1__TickOutcome *schedule_rpc_outcome(struct api_call *call,
                                                const Chronos__Internal__V1__TickRecord *rec,
                                                uint64_t ordinal, struct arena *arena) _must_check_;
 /* NULL when nothing is promised. 0 or -ENOMEM. */
-int schedule_rpc_promises(unsigned promises, struct arena *arena,
-                          Chronos__V1__Promises **ret) _must_check_;
+int schedule_rpc_deadlines(unsigned promises, struct arena *arena,
+                           Chronos__V1__Promises **ret) _must_check_;
 /* What @out says of the schedule's health and of its runs, in @arena. 0 or -ENOMEM. */
 int schedule_rpc_view_runs(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
                            struct arena *arena, Chronos__V1__Schedule *out) _must_check_;

@@ -12,7 +12,7 @@
 #define FAILURE(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
 #define STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 
-int schedule_rpc_promises(unsigned promises, struct arena *arena, Chronos__V1__Promises **ret) {
+int schedule_rpc_deadlines(unsigned promises, struct arena *arena, Chronos__V1__Promises **ret) {
     *ret = NULL;
     if (promises == 0)
         return 0;
@@ -20,9 +20,9 @@ int schedule_rpc_promises(unsigned promises, struct arena *arena, Chronos__V1__P
     if (!*ret)
         return -ENOMEM;
     chronos__v1__promises__init(*ret);
-    (*ret)->start = (Chronos__V1__PromiseOutcome) fsm_promise(promises, PROMISE_START);
-    (*ret)->finish = (Chronos__V1__PromiseOutcome) fsm_promise(promises, PROMISE_FINISH);
-    (*ret)->length = (Chronos__V1__PromiseOutcome) fsm_promise(promises, PROMISE_LENGTH);
+    (*ret)->start = (Chronos__V1__PromiseOutcome) fsm_deadline(promises, DEADLINE_START);
+    (*ret)->finish = (Chronos__V1__PromiseOutcome) fsm_deadline(promises, DEADLINE_FINISH);
+    (*ret)->length = (Chronos__V1__PromiseOutcome) fsm_deadline(promises, DEADLINE_LENGTH);
     return 0;
 }
 
@@ -53,7 +53,7 @@ static Chronos__V1__RunOutcome *of_run(const struct fsm_run *run, struct slice l
                                        struct arena *arena) {
     Chronos__V1__RunOutcome *o = new_outcome(run->job_seq, last_line, arena);
 
-    if (!o || schedule_rpc_promises(run->promises, arena, &o->promises) < 0)
+    if (!o || schedule_rpc_deadlines(run->promises, arena, &o->promises) < 0)
         return NULL;
     o->tick_ms = run->tick_s * 1000;
     o->state = run->state;

@@ -171,7 +171,7 @@ Chronos__V1__TickOutcome *schedule_rpc_outcome(struct api_call *call,
     o->generation = rec->generation;
     o->ordinal = ordinal;
     o->after = rec->after;
-    if (!o->job_id || schedule_rpc_promises(rec->promises, arena, &o->promises) < 0 ||
+    if (!o->job_id || schedule_rpc_deadlines(rec->promises, arena, &o->promises) < 0 ||
         schedule_rpc_skipped_workers(rec, arena, o) < 0)
         return NULL;
     redact_tick(call, o);

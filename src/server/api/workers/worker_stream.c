@@ -1,4 +1,4 @@
-/* WorkerService.Session: the bytes between a worker's stream and duties/worker_session.
+/* WorkerService.Session: the bytes between a worker's stream and controllers/worker_session.
  * What it is not: the protocol; that is the node's half in
  * core/controllers/workers/worker_session.h. Thread: the loop's. */
 #include "server/api/api_impl.h"

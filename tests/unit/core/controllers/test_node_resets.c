@@ -2,7 +2,8 @@
  *
  * Goal: every controller returns to its initial state, even if the leadership ends while it has
  * work in progress. Method: a leader is given work for each controller and is then cut off.
- * node_world_settle() runs the general check (sim/checkers/stale_duties.h) after every step. */
+ * node_world_settle() runs the general check (sim/checkers/stale_controllers.h) after every step.
+ */
 #include "unit/core/fsm/fsm_fixture.h"
 #include "unit/core/node/node_stream.h"
 #include "unit/core/node/node_world.h"
@@ -164,10 +165,10 @@ static void test_lost_proposals(void **state) {
     stream_beat(&s.worker, 1);
     node_world_run(&s.w, 110);
     assert_int_equal(replica_proposals_count(s.leader), 3);
-    timed = s.leader->figures.commit;
+    timed = s.leader->metrics.commit;
     depose(&s);
     /* The entries that replaced the lost ones do not count as their commits. */
-    assert_memory_equal(&s.leader->figures.commit, &timed, sizeof(timed));
+    assert_memory_equal(&s.leader->metrics.commit, &timed, sizeof(timed));
     scene_end(&s);
 }
 

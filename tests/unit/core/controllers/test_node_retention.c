@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 #define BATCH_MAX 1000
 

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 
 /* require: "gpu", as it is encoded */
 static const uint8_t wants_gpu[] = {0xe2, 0x01, 3, 'g', 'p', 'u'};

@@ -119,7 +119,7 @@ static int run_limited(struct kv *kv, struct bytes *const *commands, size_t coun
         struct fsm_job *j;
 
         r = fsm_apply(f, i + 1, 1, slice_of(commands[i]->data, commands[i]->len), &out, NULL);
-        j = r == 0 ? fsm_lines_next(f, 0) : NULL;
+        j = r == 0 ? fsm_ready_queues_next(f, 0) : NULL;
         if (!j || j->group->home)
             continue;
         r = fsm_requirement_limit(f, j);

@@ -1,4 +1,4 @@
-/* A worker's end of its stream to a real replica, for the tests of duties/. */
+/* A worker's end of its stream to a real replica, for the tests of controllers/. */
 #pragma once
 
 #include "core/controllers/workers/worker_session.h"

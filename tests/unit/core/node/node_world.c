@@ -1,6 +1,6 @@
 #include "unit/core/node/node_world.h"
 
-#include "sim/checkers/stale_duties.h"
+#include "sim/checkers/stale_controllers.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -13,7 +13,7 @@
 #include <errno.h>
 
 #include "base/rand.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "unit/core/fsm/log_commands.h"
 #include "sim/fakes/kv_mem.h"
 
@@ -144,7 +144,7 @@ void node_world_init(struct node_world *w, unsigned count) {
     w->count = count;
     w->now_ns = NS_PER_S;
     replica_options_default(&w->options, 1, 1);
-    w->options.duties = duties_all;
+    w->options.controllers = controllers_all;
     w->options.wal.segment_bytes = WAL_SEGMENT_BYTES_MIN;
     w->options.wal.spare_segments = 1;
     w->options.client_address = "node:1";
@@ -471,7 +471,7 @@ void node_world_settle(struct node_world *w) {
     for (unsigned i = 0; i < w->count; i++) {
         struct errtext why;
 
-        if (w->nodes[i].replica && stale_duties_found(w->nodes[i].replica, &why))
+        if (w->nodes[i].replica && stale_controllers_found(w->nodes[i].replica, &why))
             fail_msg("node %u: %s", i + 1, why.s);
     }
 }

@@ -1,6 +1,6 @@
 /* Real replicas over a simulated disk, a memory store and a hand-driven clock and network, for the
- * tests of node/ and duties/. The network does what os/peer_net does with env_peers: a link to a
- * node exists while this one was told its right address. Nothing moves but by the calls below; in
+ * tests of node/ and controllers/. The network does what os/peer_net does with env_peers: a link to
+ * a node exists while this one was told its right address. Nothing moves but by the calls below; in
  * the simulator (tests/sim) a seed moves everything, and no test can say what happens when. The
  * node of a slot has the id slot + 1. */
 #pragma once

@@ -96,7 +96,7 @@ struct world *world_open(const struct world_options *o) {
             (struct raft_member){.id = i + 1, .flags = RAFT_MEMBER_VOTER, .address = "x:1"};
     w->members.count = members;
     replica_options_default(&ro, 1, 42);
-    ro.duties = duties_all;
+    ro.controllers = controllers_all;
     ro.bootstrap = &w->members;
     ro.version = "test";
     ro.client_address = "127.0.0.1:1";

@@ -8,7 +8,7 @@
 #include "server/api/api.h"
 #include "base/arena.h"
 #include "base/rand.h"
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "platform/crypto/cipher.h"
 #include "platform/os/clock.h"
 #include "platform/os/disk_posix.h"

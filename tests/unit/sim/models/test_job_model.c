@@ -458,14 +458,14 @@ static void test_many_followers(void **state) {
         apply_both(&p, cmd_submit("spec", "", "", 1, p.x.now_ms));
         apply_both(&p, cmd_assign(seq, "a", 1, p.x.now_ms));
     }
-    submit_followers(&p, 1, FSM_FOLLOWERS_MAX - 300);
+    submit_followers(&p, 1, FSM_DEPENDENTS_MAX - 300);
     submit_followers(&p, 2, 400);
     apply_both(&p, cmd_lose("a", 1, p.x.now_ms));
-    assert_int_equal(p.m->stats[SIM_STAT_FOLLOWERS_RELEASED], FSM_FOLLOWERS_MAX - 300);
+    assert_int_equal(p.m->stats[SIM_STAT_FOLLOWERS_RELEASED], FSM_DEPENDENTS_MAX - 300);
     assert_int_equal(p.m->untold, 1);
     compare_state(&p);
     apply_both(&p, cmd_due(p.x.now_ms));
-    assert_int_equal(p.m->stats[SIM_STAT_FOLLOWERS_RELEASED], FSM_FOLLOWERS_MAX + 100);
+    assert_int_equal(p.m->stats[SIM_STAT_FOLLOWERS_RELEASED], FSM_DEPENDENTS_MAX + 100);
     compare_state(&p);
     pair_done(&p);
 }

@@ -100,8 +100,8 @@ static void test_replay(void **state) {
     run_jobs(&w, 1);
     assert_int_equal(completed_at(&w, 0), 8);
 
-    duty_files_prepare(leader(&w));
-    assert_int_equal(duty_files_write(leader(&w)), 0);
+    controller_files_prepare(leader(&w));
+    assert_int_equal(controller_files_write(leader(&w)), 0);
     run_jobs(&w, 2);
     node_world_crash(&w, 0, SIM_DISK_KEEP_NONE, 0);
     node_world_restart(&w, 0);

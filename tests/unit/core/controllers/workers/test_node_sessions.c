@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/controllers/workers/logs.h"
 #include "core/node/replica_internal.h"
 
@@ -455,7 +455,7 @@ static void stop_worker(bool leases_begin_anew) {
     m.heartbeat = &beat;
     stream_send(&stopping, &m);
     if (leases_begin_anew)
-        leases_duty.led(w.nodes[0].replica);
+        leases_controller.led(w.nodes[0].replica);
     node_world_settle(&w);
     assert_non_null(stream_last(&stopping, MSG(HEARTBEAT_ACK)));
     assert_int_equal(node_world_submit(&w, 0, "", 0, MONO_NEVER, &a), 0);

@@ -115,10 +115,10 @@ static bool due(struct fixture *x) {
     return true;
 }
 
-/* Goal: no command decides about more than FSM_FOLLOWERS_MAX jobs, a node that starts in between
+/* Goal: no command decides about more than FSM_DEPENDENTS_MAX jobs, a node that starts in between
  * does what the others do, and in the end all have fallen. */
 static void test_long_fall(void **state) {
-    const unsigned length = 3 * FSM_FOLLOWERS_MAX + 10;
+    const unsigned length = 3 * FSM_DEPENDENTS_MAX + 10;
     struct fixture x[2];
     uint8_t digest[2][16];
     uint64_t last = 0;
@@ -131,13 +131,13 @@ static void test_long_fall(void **state) {
         for (unsigned n = 1; n < length; n++)
             last = fixture_add_job(&x[i], JOB(.after = last));
         end(&x[i], 1, false);
-        assert_true(x[i].out->events_count <= FSM_FOLLOWERS_MAX + 1);
+        assert_true(x[i].out->events_count <= FSM_DEPENDENTS_MAX + 1);
     }
     for (bool more = true; more; commands++) {
         fixture_restart(&x[1]);
         more = due(&x[0]);
         assert_int_equal(due(&x[1]), more);
-        assert_true(x[0].out->events_count <= FSM_FOLLOWERS_MAX);
+        assert_true(x[0].out->events_count <= FSM_DEPENDENTS_MAX);
         fsm_digest(x[0].f, digest[0]);
         fsm_digest(x[1].f, digest[1]);
         assert_memory_equal(digest[0], digest[1], 16);
@@ -162,7 +162,7 @@ static void test_bounds(void **state) {
     assert_int_equal(
         fixture_try_job(&x, JOB(.upstreams = all, .upstreams_count = FSM_AFTER_MAX + 1))->code,
         FSM_REFUSED);
-    for (unsigned i = 1; i < FSM_FOLLOWERS_MAX; i++)
+    for (unsigned i = 1; i < FSM_DEPENDENTS_MAX; i++)
         (void) fixture_add_job(&x, JOB(.upstreams = all, .upstreams_count = 1));
     assert_int_equal(fixture_try_job(&x, JOB(.upstreams = all, .upstreams_count = 1))->code,
                      FSM_REFUSED);

@@ -62,7 +62,7 @@ static uint64_t next(struct fixture *x) {
     if (n > 0) {
         seq = item.job_seq;
         sched_plan_done(s, plan);
-        fsm_lines_give_back(x->f, seq);
+        fsm_ready_queues_give_back(x->f, seq);
     }
     (void) sched_free(s);
     return seq;
@@ -528,7 +528,7 @@ static void test_probes(void **state) {
     for (size_t probe = 0; probe < 10; probe++) { /* more often than the policy would allow */
         x.now_ms += 999;
         assert_int_equal(start(&x), 0);
-        assert_int_equal(fsm_lines_wake_ms(x.f), x.now_ms + 1);
+        assert_int_equal(fsm_ready_queues_wake_ms(x.f), x.now_ms + 1);
         assert_int_equal(fixture_assign(&x, a[0], "w1", 7), FSM_QUEUE_CLOSED);
         x.now_ms++;
         assert_int_equal(start(&x), a[probe % 2]);

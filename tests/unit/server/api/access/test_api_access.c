@@ -8,7 +8,7 @@
 #include "unit/server/api/api_world.h"
 
 #include "server/api/api_methods.h"
-#include "server/api/access/guesses.h"
+#include "server/api/access/login_throttle.h"
 #include "lib/job/job_id.h"
 #include "core/fsm/access/tokens.h"
 
@@ -505,7 +505,7 @@ static void test_guessing(void **state) {
 
     (void) state;
     c->w->channel = channel_with(c->w, none);
-    for (unsigned i = 0; i < GUESSES_FREE; i++) {
+    for (unsigned i = 0; i < LOGIN_THROTTLE_FREE; i++) {
         call(c->w, "/chronos.v1.AccessService/GetCaller", &who.base, 5000, &a);
         assert_int_equal(a.code, RPC_UNAUTHENTICATED);
     }
@@ -522,31 +522,31 @@ static void test_guessing(void **state) {
 
 /* Goal: the wait doubles, ends, and is forgotten; others do not notice. */
 static void test_waits(void **state) {
-    struct guesses *g = calloc(1, sizeof(*g));
+    struct login_throttle *g = calloc(1, sizeof(*g));
     struct mono now = {.ns = NS_PER_S};
     uint64_t last_ms = 0;
 
     (void) state;
     assert_non_null(g);
-    for (unsigned i = 1; i < GUESSES_FREE; i++)
-        assert_int_equal(guesses_note(g, 7, now), i);
-    assert_int_equal(guesses_wait_ms(g, 7, now), 0);
+    for (unsigned i = 1; i < LOGIN_THROTTLE_FREE; i++)
+        assert_int_equal(login_throttle_note(g, 7, now), i);
+    assert_int_equal(login_throttle_wait_ms(g, 7, now), 0);
     for (unsigned i = 0; i < 12; i++) {
         uint64_t ms;
 
-        (void) guesses_note(g, 7, now);
-        ms = guesses_wait_ms(g, 7, now);
+        (void) login_throttle_note(g, 7, now);
+        ms = login_throttle_wait_ms(g, 7, now);
         assert_true(i == 0 || i > 8 || ms / 2 == last_ms / 1);
         assert_true(ms <= 256001);
         last_ms = ms - 1;
         now = mono_add_ms(now, ms);
-        assert_int_equal(guesses_wait_ms(g, 7, now), 0);
+        assert_int_equal(login_throttle_wait_ms(g, 7, now), 0);
     }
-    assert_int_equal(guesses_wait_ms(g, 8, now), 0);
+    assert_int_equal(login_throttle_wait_ms(g, 8, now), 0);
     now = mono_add_ms(now, 61000);
-    assert_int_equal(guesses_note(g, 7, now), 1);
+    assert_int_equal(login_throttle_note(g, 7, now), 1);
     for (uint64_t i = 100; i < 100000; i++) /* bounded, whoever comes */
-        (void) guesses_note(g, i, now);
+        (void) login_throttle_note(g, i, now);
     free(g);
 }
 

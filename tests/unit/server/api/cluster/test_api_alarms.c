@@ -75,12 +75,12 @@ static void emit(_unused_ struct replica *r, const struct alarm_sink *out) {
 }
 
 static void adjust_options(struct replica_options *replica, _unused_ struct api_options *api) {
-    static const struct replica_duty emitter = {.alarms = emit};
-    static const struct replica_duty *all[64] = {&emitter};
+    static const struct controller emitter = {.alarms = emit};
+    static const struct controller *all[64] = {&emitter};
 
-    for (size_t i = 0; duties_all[i]; i++)
-        all[i + 1] = duties_all[i];
-    replica->duties = all;
+    for (size_t i = 0; controllers_all[i]; i++)
+        all[i + 1] = controllers_all[i];
+    replica->controllers = all;
     replica->alarm_delay_ns = DELAY_NS;
     replica->worker_lease_ns = 3600 * NS_PER_S; /* the worker sends no regular heartbeats */
 }

@@ -14,9 +14,9 @@
 
 #define MINUTE_MS 60000LL
 #define TICK_S 6000LL
-#define KEPT PROMISE_KEPT
-#define BROKEN PROMISE_BROKEN
-#define NONE PROMISE_NONE
+#define KEPT DEADLINE_KEPT
+#define BROKEN DEADLINE_BROKEN
+#define NONE DEADLINE_NONE
 
 struct bench {
     struct fixture x;
@@ -63,9 +63,9 @@ static const Chronos__Internal__V1__TickRecord *line(struct bench *b, int back) 
 static void assert_promises(struct bench *b, int back, int start, int finish, int length) {
     unsigned p = line(b, back)->promises;
 
-    assert_int_equal(fsm_promise(p, PROMISE_START), start);
-    assert_int_equal(fsm_promise(p, PROMISE_FINISH), finish);
-    assert_int_equal(fsm_promise(p, PROMISE_LENGTH), length);
+    assert_int_equal(fsm_deadline(p, DEADLINE_START), start);
+    assert_int_equal(fsm_deadline(p, DEADLINE_FINISH), finish);
+    assert_int_equal(fsm_deadline(p, DEADLINE_LENGTH), length);
 }
 
 /* How many open runs are late by the record. */

@@ -1,11 +1,11 @@
-#include "lib/job/batch_key.h"
+#include "lib/job/bulk_key.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <xxhash.h>
 
-#define BATCH_PREFIX "batch-"
+#define BULK_PREFIX "batch-"
 #define HASH_DIGITS 32
 #define POSITION_DIGITS_MAX 3
 
@@ -17,16 +17,16 @@ bool key_is_automatic(struct slice key) {
     return starts_with(key, KEY_AUTOMATIC_PREFIX);
 }
 
-size_t batch_key_prefix(struct slice key, char out[BATCH_KEY_BYTES]) {
+size_t bulk_key_prefix(struct slice key, char out[BULK_KEY_BYTES]) {
     const XXH128_hash_t hash = XXH3_128bits(key.data, key.len);
     bool automatic = key_is_automatic(key);
 
-    return (size_t) snprintf(out, BATCH_KEY_BYTES, "%s%016" PRIx64 "%016" PRIx64 "%c",
-                             automatic ? KEY_AUTOMATIC_PREFIX : BATCH_PREFIX, hash.high64,
+    return (size_t) snprintf(out, BULK_KEY_BYTES, "%s%016" PRIx64 "%016" PRIx64 "%c",
+                             automatic ? KEY_AUTOMATIC_PREFIX : BULK_PREFIX, hash.high64,
                              hash.low64, automatic ? '/' : '-');
 }
 
-size_t batch_key_split(struct slice key, uint16_t *ret_position) {
+size_t bulk_key_split(struct slice key, uint16_t *ret_position) {
     size_t len = key.len;
     unsigned position = 0;
 
@@ -41,22 +41,22 @@ size_t batch_key_split(struct slice key, uint16_t *ret_position) {
     if (len == 0 || len == key.len || (key.data[len] == '0' && len + 1 < key.len))
         return 0;
     if (key_is_automatic(key) ? key.data[len - 1] != '/'
-                              : !starts_with(key, BATCH_PREFIX) || key.data[len - 1] != '-' ||
-                                    len != strlen(BATCH_PREFIX) + HASH_DIGITS + 1)
+                              : !starts_with(key, BULK_PREFIX) || key.data[len - 1] != '-' ||
+                                    len != strlen(BULK_PREFIX) + HASH_DIGITS + 1)
         return 0;
     *ret_position = (uint16_t) position;
     return len;
 }
 
-struct slice batch_key_before_level_5(struct slice key, char out[BATCH_KEY_BYTES]) {
+struct slice bulk_key_before_level_5(struct slice key, char out[BULK_KEY_BYTES]) {
     const size_t slash = strlen(KEY_AUTOMATIC_PREFIX) + HASH_DIGITS;
 
-    STATIC_ASSERT(sizeof(KEY_AUTOMATIC_PREFIX) == sizeof(BATCH_PREFIX), "one replaces the other");
-    if (!key_is_automatic(key) || key.len <= slash || key.len >= BATCH_KEY_BYTES ||
+    STATIC_ASSERT(sizeof(KEY_AUTOMATIC_PREFIX) == sizeof(BULK_PREFIX), "one replaces the other");
+    if (!key_is_automatic(key) || key.len <= slash || key.len >= BULK_KEY_BYTES ||
         key.data[slash] != '/')
         return slice_of("", 0);
     memmove(out, key.data, key.len);
-    memcpy(out, BATCH_PREFIX, sizeof(BATCH_PREFIX) - 1);
+    memcpy(out, BULK_PREFIX, sizeof(BULK_PREFIX) - 1);
     out[slash] = '-';
     return slice_of(out, key.len);
 }

@@ -5,24 +5,24 @@
 
 #include "chronos/v1/queue_service.pb-c.h"
 
-/* The columns that queue_figures_add() fills. */
-#define QUEUE_FIGURES_COLUMNS                                                                      \
+/* The columns that queue_metrics_add() fills. */
+#define QUEUE_METRICS_COLUMNS                                                                      \
     {"OLDEST", TABLE_RIGHT, false}, {"WORKERS", TABLE_RIGHT, false},                               \
         {"COMPLETED", TABLE_RIGHT, false}, {"FAILED", TABLE_RIGHT, false}, {                       \
         "AVG WAIT", TABLE_RIGHT, false                                                             \
     }
 
 /* Adds the cells for @a, which is NULL if the node is of an older release. */
-void queue_figures_add(struct table *t, const Chronos__V1__Activity *a);
+void queue_metrics_add(struct table *t, const Chronos__V1__Activity *a);
 /* Returns the number of failing tasks in @q. */
-size_t queue_figures_failing(const Chronos__V1__Queue *q);
+size_t queue_metrics_failing(const Chronos__V1__Queue *q);
 
 /* Initializes a table of tasks. */
-void queue_figures_tasks_init(struct table *t);
+void queue_metrics_tasks_init(struct table *t);
 /* Adds a row for each task of @q. */
-void queue_figures_tasks_add(struct table *t, const Chronos__V1__Queue *q);
+void queue_metrics_tasks_add(struct table *t, const Chronos__V1__Queue *q);
 /* Prints the table after an empty line, unless it has no rows. */
-void queue_figures_tasks_print(const struct table *t);
+void queue_metrics_tasks_print(const struct table *t);
 
 /* Prints the fields for the activity of @q in the last @period, such as "hour", and its tasks. */
-void queue_figures_print(const Chronos__V1__Queue *q, const char *period);
+void queue_metrics_print(const Chronos__V1__Queue *q, const char *period);

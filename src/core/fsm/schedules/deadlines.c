@@ -1,4 +1,4 @@
-/* Evaluates the deadlines ("promises") of a schedule's runs: start_within, finish_within and
+/* Evaluates the deadlines of a schedule's runs: start_within, finish_within and
  * longer_than.
  *
  * Each tick that should run gets one outcome per deadline, met ("kept") or missed ("broken"), in
@@ -30,7 +30,7 @@
 #define MULTIPLE_MS_MIN 10000
 #define TICKS_MAX (FSM_SCHEDULE_OPEN_MAX + FSM_SCHEDULE_BUFFERED_MAX)
 
-struct promised {
+struct run_deadlines {
     int64_t tick_s;
     uint64_t ordinal; /* number of its entry in the schedule's history */
     uint64_t first;   /* its first job; 0 while it waits for an earlier run */
@@ -44,24 +44,24 @@ struct promised {
 
 /* ---- record encoding ------------------------------------------------------------------------- */
 
-static int next_promised(struct wire_reader *r, struct promised *ret) {
+static int next_run_deadlines(struct wire_reader *r, struct run_deadlines *ret) {
     uint64_t n[NUMBERS];
     int rc = numbers_next(r, n, NUMBERS);
 
     if (rc == 0)
-        *ret = (struct promised){.tick_s = (int64_t) n[0],
-                                 .ordinal = n[1],
-                                 .first = n[2],
-                                 .jobs = n[3],
-                                 .start_by_ms = (int64_t) n[4],
-                                 .finish_by_ms = (int64_t) n[5],
-                                 .long_ms = (int64_t) n[6],
-                                 .long_by_ms = (int64_t) n[7],
-                                 .outcomes = (unsigned) n[8]};
+        *ret = (struct run_deadlines){.tick_s = (int64_t) n[0],
+                                      .ordinal = n[1],
+                                      .first = n[2],
+                                      .jobs = n[3],
+                                      .start_by_ms = (int64_t) n[4],
+                                      .finish_by_ms = (int64_t) n[5],
+                                      .long_ms = (int64_t) n[6],
+                                      .long_by_ms = (int64_t) n[7],
+                                      .outcomes = (unsigned) n[8]};
     return rc;
 }
 
-static uint8_t *put_promised(uint8_t *p, const struct promised *x) {
+static uint8_t *put_run_deadlines(uint8_t *p, const struct run_deadlines *x) {
     p = wire_put_varint(p, (uint64_t) x->tick_s);
     p = wire_put_varint(p, x->ordinal);
     p = wire_put_varint(p, x->first);
@@ -74,7 +74,7 @@ static uint8_t *put_promised(uint8_t *p, const struct promised *x) {
 }
 
 /* Returns the earliest pending deadline of @x, or INT64_MAX. */
-static int64_t next_of(const struct promised *x) {
+static int64_t next_of(const struct run_deadlines *x) {
     int64_t at_ms = x->start_by_ms ? x->start_by_ms : INT64_MAX;
 
     at_ms = x->finish_by_ms ? MIN(at_ms, x->finish_by_ms) : at_ms;
@@ -83,12 +83,12 @@ static int64_t next_of(const struct promised *x) {
 
 static bool next_of_all(struct slice packed, int64_t *ret_ms) {
     struct wire_reader r = wire_reader_of(packed);
-    struct promised x;
+    struct run_deadlines x;
     size_t count = 0;
     int rc;
 
     *ret_ms = INT64_MAX;
-    while ((rc = next_promised(&r, &x)) == 0) {
+    while ((rc = next_run_deadlines(&r, &x)) == 0) {
         if (++count > TICKS_MAX || x.ordinal == 0 || (x.first == 0) != (x.jobs == 0))
             return false;
         *ret_ms = MIN(*ret_ms, next_of(&x));
@@ -96,19 +96,19 @@ static bool next_of_all(struct slice packed, int64_t *ret_ms) {
     return rc == WIRE_END;
 }
 
-bool promises_record_ok(const struct record_schedule *rec) {
+bool deadlines_record_ok(const struct record_schedule *rec) {
     int64_t at_ms;
 
     return next_of_all(rec->promised, &at_ms);
 }
 
-unsigned promises_broken(struct slice packed) {
+unsigned deadlines_broken(struct slice packed) {
     struct wire_reader r = wire_reader_of(packed);
     unsigned outcomes = 0;
-    struct promised x;
+    struct run_deadlines x;
 
-    while (next_promised(&r, &x) == 0)
-        outcomes |= x.outcomes & PROMISES_BROKEN;
+    while (next_run_deadlines(&r, &x) == 0)
+        outcomes |= x.outcomes & DEADLINES_BROKEN;
     return outcomes;
 }
 
@@ -119,7 +119,7 @@ size_t fsm_schedule_late(const Chronos__Internal__V1__ScheduleRecord *rec, struc
     for (size_t i = 0; n < max && i + NUMBERS <= rec->n_promised; i += NUMBERS) {
         const uint64_t *x = rec->promised + i;
 
-        if (x[8] & PROMISES_BROKEN)
+        if (x[8] & DEADLINES_BROKEN)
             ret[n++] = (struct fsm_run){.first_job = x[2],
                                         .job_seq = x[2],
                                         .jobs = (uint32_t) x[3],
@@ -131,14 +131,14 @@ size_t fsm_schedule_late(const Chronos__Internal__V1__ScheduleRecord *rec, struc
 
 /* ---- the earliest deadline of each schedule -------------------------------------------------- */
 
-void promises_forget(struct fsm *f, uint64_t seq) {
-    struct promise_due *d = f->schedule_set->promises.by_seq.count > 0
-                                ? u64map_del(&f->schedule_set->promises.by_seq, seq)
-                                : NULL;
+void deadlines_forget(struct fsm *f, uint64_t seq) {
+    struct deadline_due *d = f->schedule_set->deadlines.by_seq.count > 0
+                                 ? u64map_del(&f->schedule_set->deadlines.by_seq, seq)
+                                 : NULL;
 
     if (!d)
         return;
-    order_remove(&f->schedule_set->promises.due, &d->node);
+    order_remove(&f->schedule_set->deadlines.due, &d->node);
     free(d);
 }
 
@@ -152,52 +152,52 @@ static int64_t timer_of(const struct record_schedule *rec) {
     return rec->check_ms != 0 ? MIN(at_ms, rec->check_ms) : at_ms;
 }
 
-int promises_follow(struct fsm *f, const struct record_schedule *rec) {
+int deadlines_follow(struct fsm *f, const struct record_schedule *rec) {
     const int64_t at_ms = timer_of(rec);
     const uint64_t seq = rec->seq;
-    struct promise_due *d;
+    struct deadline_due *d;
 
     if (at_ms == INT64_MAX) {
-        promises_forget(f, seq);
+        deadlines_forget(f, seq);
         return 0;
     }
-    d = u64map_get(&f->schedule_set->promises.by_seq, seq);
+    d = u64map_get(&f->schedule_set->deadlines.by_seq, seq);
     if (d && d->node.at == at_ms)
         return 0;
     if (d) {
-        order_remove(&f->schedule_set->promises.due, &d->node);
+        order_remove(&f->schedule_set->deadlines.due, &d->node);
     } else {
         d = calloc(1, sizeof(*d));
-        if (!d || u64map_put(&f->schedule_set->promises.by_seq, seq, d) < 0) {
+        if (!d || u64map_put(&f->schedule_set->deadlines.by_seq, seq, d) < 0) {
             free(d);
             return -ENOMEM;
         }
     }
     d->node = (struct order_node){.at = at_ms, .tie = seq};
-    order_insert(&f->schedule_set->promises.due, &d->node);
+    order_insert(&f->schedule_set->deadlines.due, &d->node);
     return 0;
 }
 
-bool promises_match(const struct fsm *f, const struct record_schedule *rec) {
-    const struct promise_due *d = u64map_get(&f->schedule_set->promises.by_seq, rec->seq);
+bool deadlines_match(const struct fsm *f, const struct record_schedule *rec) {
+    const struct deadline_due *d = u64map_get(&f->schedule_set->deadlines.by_seq, rec->seq);
 
     return timer_of(rec) == (d ? d->node.at : INT64_MAX);
 }
 
-int64_t promises_due_ms(const struct fsm *f) {
-    const struct order_node *first = f->schedule_set->promises.due.first;
+int64_t deadlines_due_ms(const struct fsm *f) {
+    const struct order_node *first = f->schedule_set->deadlines.due.first;
 
     return first ? first->at + f->clock_steps_ms : INT64_MAX;
 }
 
-void promises_free(struct fsm *f) {
+void deadlines_free(struct fsm *f) {
     struct u64map_slot *x;
     size_t pos = 0;
 
-    while ((x = u64map_next(&f->schedule_set->promises.by_seq, &pos)))
+    while ((x = u64map_next(&f->schedule_set->deadlines.by_seq, &pos)))
         free(x->value);
-    u64map_done(&f->schedule_set->promises.by_seq);
-    f->schedule_set->promises.due = (struct order_tree){0};
+    u64map_done(&f->schedule_set->deadlines.by_seq);
+    f->schedule_set->deadlines.due = (struct order_tree){0};
 }
 
 /* ---- evaluating deadlines -------------------------------------------------------------------- */
@@ -209,37 +209,37 @@ struct standing {
     int32_t ended;    /* its final JobState, or 0 if it is unfinished */
 };
 
-static void decide(struct promised *x, enum promise which, bool kept) {
-    x->outcomes |= (unsigned) (kept ? PROMISE_KEPT : PROMISE_BROKEN) << 2 * which;
+static void decide(struct run_deadlines *x, enum deadline_kind which, bool kept) {
+    x->outcomes |= (unsigned) (kept ? DEADLINE_KEPT : DEADLINE_BROKEN) << 2 * which;
 }
 
 /* Evaluates the start deadline. A run that is cancelled before it starts and before the deadline
  * gets no outcome. */
-static void judge_start(struct promised *x, const struct standing *s) {
+static void judge_start(struct run_deadlines *x, const struct standing *s) {
     if (x->start_by_ms == 0)
         return;
     if (s->began_ms != 0)
-        decide(x, PROMISE_START, s->began_ms < x->start_by_ms);
+        decide(x, DEADLINE_START, s->began_ms < x->start_by_ms);
     else if (s->now_ms >= x->start_by_ms || s->ended == (int32_t) S_FAILED)
-        decide(x, PROMISE_START, false);
+        decide(x, DEADLINE_START, false);
     else if (s->ended == 0)
         return;
     x->start_by_ms = 0;
 }
 
-static void judge_finish(struct promised *x, const struct standing *s) {
+static void judge_finish(struct run_deadlines *x, const struct standing *s) {
     bool counts = s->ended != 0 && s->ended != (int32_t) S_CANCELLED;
 
     if (x->finish_by_ms == 0)
         return;
     if (counts || s->now_ms >= x->finish_by_ms)
-        decide(x, PROMISE_FINISH, counts && s->now_ms < x->finish_by_ms);
+        decide(x, DEADLINE_FINISH, counts && s->now_ms < x->finish_by_ms);
     else if (s->ended == 0)
         return;
     x->finish_by_ms = 0;
 }
 
-static void judge_length(struct promised *x, const struct standing *s) {
+static void judge_length(struct run_deadlines *x, const struct standing *s) {
     bool counts = s->ended != 0 && s->ended != (int32_t) S_CANCELLED;
     int64_t took_ms = s->now_ms - s->began_ms;
 
@@ -247,14 +247,14 @@ static void judge_length(struct promised *x, const struct standing *s) {
         return;
     x->long_by_ms = s->began_ms != 0 ? s->began_ms + x->long_ms + 1 : 0;
     if (s->began_ms != 0 && (counts || took_ms > x->long_ms))
-        decide(x, PROMISE_LENGTH, counts && took_ms <= x->long_ms);
+        decide(x, DEADLINE_LENGTH, counts && took_ms <= x->long_ms);
     else if (s->ended == 0)
         return;
     x->long_ms = x->long_by_ms = 0;
 }
 
-static int tell(struct fsm *f, struct apply *a, const struct promised *x, const struct standing *s,
-                enum health_kind kind, unsigned broken) {
+static int tell(struct fsm *f, struct apply *a, const struct run_deadlines *x,
+                const struct standing *s, enum health_kind kind, unsigned broken) {
     const struct fsm_run run = {
         .first_job = x->first,
         .jobs = (uint32_t) x->jobs,
@@ -276,8 +276,9 @@ static int tell(struct fsm *f, struct apply *a, const struct promised *x, const 
 }
 
 /* Evaluates every deadline of @x that can be decided now, and reports newly broken ones. */
-static int judge(struct fsm *f, struct apply *a, struct promised *x, const struct standing *s) {
-    unsigned before = x->outcomes, broken, length = PROMISE_BROKEN << 2 * PROMISE_LENGTH;
+static int judge(struct fsm *f, struct apply *a, struct run_deadlines *x,
+                 const struct standing *s) {
+    unsigned before = x->outcomes, broken, length = DEADLINE_BROKEN << 2 * DEADLINE_LENGTH;
     int r = 0;
 
     judge_start(x, s);
@@ -285,7 +286,7 @@ static int judge(struct fsm *f, struct apply *a, struct promised *x, const struc
     judge_length(x, s);
     if (x->outcomes == before)
         return 0;
-    broken = x->outcomes & ~before & PROMISES_BROKEN;
+    broken = x->outcomes & ~before & DEADLINES_BROKEN;
     r = history_note(f, a, x->ordinal, x->outcomes);
     if (r == 0)
         r = tell(f, a, x, s, HEALTH_LATE, broken & ~length);
@@ -300,36 +301,36 @@ struct change {
     struct apply *a;
     uint64_t ordinal, first, job; /* these select the tick to update */
     struct standing standing;
-    struct promised with;
+    struct run_deadlines with;
     bool found;
     unsigned outcomes;
 };
 
 /* Calls @each for every tick and rewrites the list. @each returns 1 to keep the tick, 0 to drop it,
  * or a negative error. Then appends @more, unless it is NULL. */
-static int change_all(struct change *c, int (*each)(struct change *c, struct promised *x),
-                      const struct promised *more) {
+static int change_all(struct change *c, int (*each)(struct change *c, struct run_deadlines *x),
+                      const struct run_deadlines *more) {
     struct slice old = c->f->work->rec.promised;
     struct wire_reader r = wire_reader_of(old);
     size_t most = old.len / NUMBERS + 1; /* upper bound on the ticks, including @more */
     uint8_t *packed = arena_alloc(&c->f->arena, most * NUMBERS * VARINT_BYTES_MAX), *p = packed;
-    struct promised x;
+    struct run_deadlines x;
     int rc = 0, stays = 0;
 
     if (!packed)
         return -ENOMEM;
-    while (stays >= 0 && (rc = next_promised(&r, &x)) == 0) {
+    while (stays >= 0 && (rc = next_run_deadlines(&r, &x)) == 0) {
         stays = each(c, &x);
         if (stays > 0)
-            p = put_promised(p, &x);
+            p = put_run_deadlines(p, &x);
     }
     if (more)
-        p = put_promised(p, more);
+        p = put_run_deadlines(p, more);
     c->f->work->rec.promised = slice_of(packed, (size_t) (p - packed));
     return stays < 0 ? stays : rc < 0 ? ERR_CORRUPT : 0;
 }
 
-static int stay(struct change *c, struct promised *x) {
+static int stay(struct change *c, struct run_deadlines *x) {
     (void) c;
     (void) x;
     return 1;
@@ -337,7 +338,7 @@ static int stay(struct change *c, struct promised *x) {
 
 /* ---- when a tick is decided ------------------------------------------------------------------ */
 
-unsigned promises_not_run(const struct fsm *f, const struct outcome *o) {
+unsigned deadlines_not_run(const struct fsm *f, const struct outcome *o) {
     struct record_schedule_spec w;
 
     if (f->feature_level < LEVEL || schedules_by_hand(o->cause) ||
@@ -345,8 +346,8 @@ unsigned promises_not_run(const struct fsm *f, const struct outcome *o) {
          o->reason != (int32_t) REASON(CAP) && o->reason != (int32_t) REASON(OVERLAP)))
         return 0;
     w = schedule_spec_of(f->work->rec.spec);
-    return (w.start_within_ms > 0 ? PROMISE_BROKEN << 2 * PROMISE_START : 0U) |
-           (w.finish_within_ms > 0 ? PROMISE_BROKEN << 2 * PROMISE_FINISH : 0U);
+    return (w.start_within_ms > 0 ? DEADLINE_BROKEN << 2 * DEADLINE_START : 0U) |
+           (w.finish_within_ms > 0 ? DEADLINE_BROKEN << 2 * DEADLINE_FINISH : 0U);
 }
 
 /* Returns the duration above which a run is too long, or 0 if there is no limit or the usual
@@ -361,7 +362,7 @@ static int64_t long_of(const struct fsm *f, const struct record_schedule_spec *w
     return usual_ms > 0 ? MAX(usual_ms * -w->longer_than_ms / 1000, floor_ms) : 0;
 }
 
-static int start_waiting(struct change *c, struct promised *x) {
+static int start_waiting(struct change *c, struct run_deadlines *x) {
     if (x->ordinal != c->ordinal)
         return 1;
     c->found = true;
@@ -383,8 +384,8 @@ static uint64_t count_jobs(const struct schedule_work *w, uint64_t first) {
     return n;
 }
 
-int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t ordinal,
-                  uint64_t waited_in) {
+int deadlines_open(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t ordinal,
+                   uint64_t waited_in) {
     struct change c = {
         .f = f, .a = a, .ordinal = waited_in, .with = {.tick_s = o->tick_s, .ordinal = ordinal}};
     struct record_schedule_spec w;
@@ -417,11 +418,11 @@ int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint6
     return change_all(&c, stay, &c.with);
 }
 
-static int drop_waiting(struct change *c, struct promised *x) {
+static int drop_waiting(struct change *c, struct run_deadlines *x) {
     return x->ordinal != c->ordinal;
 }
 
-int promises_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) {
+int deadlines_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) {
     struct change c = {.f = f, .a = a, .ordinal = ordinal};
 
     return f->work->rec.promised.len > 0 ? change_all(&c, drop_waiting, NULL) : 0;
@@ -429,7 +430,7 @@ int promises_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) {
 
 /* ---- when a run starts or finishes ----------------------------------------------------------- */
 
-static int begin_length(struct change *c, struct promised *x) {
+static int begin_length(struct change *c, struct run_deadlines *x) {
     if (c->job - x->first < x->jobs && x->long_ms > 0 && x->long_by_ms == 0) {
         x->long_by_ms = c->standing.began_ms + x->long_ms + 1;
         c->found = true;
@@ -454,7 +455,7 @@ int schedules_run_began(struct fsm *f, struct apply *a, const struct record_job 
     return r;
 }
 
-static int end_run(struct change *c, struct promised *x) {
+static int end_run(struct change *c, struct run_deadlines *x) {
     int r;
 
     if (x->first == 0 || x->first != c->first)
@@ -464,7 +465,7 @@ static int end_run(struct change *c, struct promised *x) {
     return r;
 }
 
-int promises_run_ended(struct fsm *f, struct apply *a, struct run_end *end) {
+int deadlines_run_ended(struct fsm *f, struct apply *a, struct run_end *end) {
     struct change c = {.f = f,
                        .a = a,
                        .first = end->first,
@@ -482,7 +483,7 @@ int promises_run_ended(struct fsm *f, struct apply *a, struct run_end *end) {
 /* ---- when a deadline expires ----------------------------------------------------------------- */
 
 /* Stores in *ret_ms the earliest start time among the jobs of @x, or 0 if none has started. */
-static int read_began(struct fsm *f, const struct promised *x, int64_t *ret_ms) {
+static int read_began(struct fsm *f, const struct run_deadlines *x, int64_t *ret_ms) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
     struct record_job rec;
     struct slice value;
@@ -504,7 +505,7 @@ static int read_began(struct fsm *f, const struct promised *x, int64_t *ret_ms) 
     return 0;
 }
 
-static int judge_due(struct change *c, struct promised *x) {
+static int judge_due(struct change *c, struct run_deadlines *x) {
     int r;
 
     if (next_of(x) > c->standing.now_ms)
@@ -515,8 +516,8 @@ static int judge_due(struct change *c, struct promised *x) {
     return r < 0 ? r : 1;
 }
 
-int promises_judge_first(struct fsm *f, struct apply *a) {
-    struct fsm_schedule *s = u64map_get(&f->schedules, f->schedule_set->promises.due.first->tie);
+int deadlines_judge_first(struct fsm *f, struct apply *a) {
+    struct fsm_schedule *s = u64map_get(&f->schedules, f->schedule_set->deadlines.due.first->tie);
     struct change c = {.f = f, .a = a, .standing = {.now_ms = a->now_ms - f->clock_steps_ms}};
     int r;
 

@@ -137,7 +137,7 @@ static void test_silence(void **state) {
     assert_int_equal(w->silent_since_ms, 1000000);
     (void) fixture_add_job(&x, JOB(.max_attempts = 3, .kill_grace_ms = GRACE_MS));
     assert_int_equal(assign(&x, 3, "w1", 7), FSM_WORKER_GONE);
-    assert_int_equal(fsm_worker_patience_ms(x.f, w, LEASE_MS, x.now_ms), LOST_AFTER_MS - LEASE_MS);
+    assert_int_equal(fsm_worker_next_loss_ms(x.f, w, LEASE_MS, x.now_ms), LOST_AFTER_MS - LEASE_MS);
     assert_int_equal(lose(&x, "w1", 7, LOST_AFTER_MS - 1, false), FSM_OK);
     assert_int_equal(x.out->events_count, 0);
     assert_int_equal(lose(&x, "w1", 7, LOST_AFTER_MS, false), FSM_OK);
@@ -146,7 +146,7 @@ static void test_silence(void **state) {
     fixture_restart(&x);
     w = fsm_worker_find(x.f, "w1");
     x.now_ms = 1000000 + once_ms - 1;
-    assert_int_equal(fsm_worker_patience_ms(x.f, w, LOST_AFTER_MS, x.now_ms), 1);
+    assert_int_equal(fsm_worker_next_loss_ms(x.f, w, LOST_AFTER_MS, x.now_ms), 1);
     assert_int_equal(lose(&x, "w1", 7, 10 * once_ms, false), FSM_OK);
     assert_int_equal(fsm_job_find(x.f, 2)->state, S(RUNNING));
     /* Its time limit is over, but the cluster has only just begun to listen again. */
@@ -188,12 +188,12 @@ static void test_own_patience(void **state) {
                     .kill_grace_ms = GRACE_MS, .lost_after_ms = rows[i].lost_after_ms));
         assert_int_equal(assign(&x, ++seq, "w2", 9), FSM_OK);
         assert_int_equal(fsm_job_lost_after_ms(fsm_job_find(x.f, seq)), rows[i].told_ms);
-        assert_true(fsm_worker_patience_ms(x.f, w, 0, x.now_ms) == rows[i].left_ms);
+        assert_true(fsm_worker_next_loss_ms(x.f, w, 0, x.now_ms) == rows[i].left_ms);
         x.now_ms += 3600000;
         assert_int_equal(fixture_do(&x, cmd_step_clock(3600000, x.now_ms)), FSM_OK);
-        assert_true(fsm_worker_patience_ms(x.f, w, 0, x.now_ms) == rows[i].left_ms);
+        assert_true(fsm_worker_next_loss_ms(x.f, w, 0, x.now_ms) == rows[i].left_ms);
         if (rows[i].left_ms != INT64_MAX) {
-            assert_true(fsm_worker_patience_ms(x.f, w, rows[i].left_ms, x.now_ms + 2000000) == 0);
+            assert_true(fsm_worker_next_loss_ms(x.f, w, rows[i].left_ms, x.now_ms + 2000000) == 0);
         }
         assert_int_equal(fixture_update(&x, seq, token(&x, seq), O(COMPLETED)), FSM_OK);
     }

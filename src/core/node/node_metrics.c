@@ -1,46 +1,46 @@
-/* See figures.h. */
-#include "core/node/figures.h"
+/* See node_metrics.h. */
+#include "core/node/node_metrics.h"
 
 #include "core/node/replica_internal.h"
 
 /* Starts timing the commit of the entries just appended, up to @last_index. If too many batches are
  * in flight, this one is not timed. */
-void figures_appended(struct replica *r, uint64_t last_index) {
-    struct figures *f = &r->figures;
+void node_metrics_appended(struct replica *r, uint64_t last_index) {
+    struct node_metrics *f = &r->metrics;
 
-    if (f->count == FIGURES_UNDER_WAY_MAX)
+    if (f->count == METRICS_UNDER_WAY_MAX)
         return;
-    f->under_way[(f->first + f->count++) % FIGURES_UNDER_WAY_MAX] =
-        (struct figures_batch){.last_index = last_index, .at = r->now};
+    f->under_way[(f->first + f->count++) % METRICS_UNDER_WAY_MAX] =
+        (struct node_metrics_batch){.last_index = last_index, .at = r->now};
 }
 
-void figures_committed(struct replica *r, uint64_t index) {
-    struct figures *f = &r->figures;
+void node_metrics_committed(struct replica *r, uint64_t index) {
+    struct node_metrics *f = &r->metrics;
 
     while (f->count > 0 && f->under_way[f->first].last_index <= index) {
         buckets_add(&f->commit, &buckets_short,
                     mono_diff_ns(r->now, f->under_way[f->first].at) / NS_PER_US);
-        f->first = (f->first + 1) % FIGURES_UNDER_WAY_MAX;
+        f->first = (f->first + 1) % METRICS_UNDER_WAY_MAX;
         f->count--;
     }
 }
 
-void figures_role(struct replica *r) {
+void node_metrics_role(struct replica *r) {
     /* Count leaders too: a node that is alone or has fast peers can win an election before this
      * function sees it as a candidate. */
     bool stands = raft_role(r->raft) == RAFT_CANDIDATE || raft_role(r->raft) == RAFT_LEADER;
 
-    if (stands && raft_term(r->raft) != r->figures.stood_in)
-        r->figures.elections++;
+    if (stands && raft_term(r->raft) != r->metrics.stood_in)
+        r->metrics.elections++;
     if (stands)
-        r->figures.stood_in = raft_term(r->raft);
+        r->metrics.stood_in = raft_term(r->raft);
     if (raft_role(r->raft) != RAFT_LEADER)
-        r->figures.count = 0; /* a new leader may overwrite the entries being timed */
+        r->metrics.count = 0; /* a new leader may overwrite the entries being timed */
 }
 
 /* Counts the members, and those that were in contact recently. A leader hears from each member
  * through heartbeats. */
-static void count_nodes(const struct replica *r, struct replica_figures *ret) {
+static void count_nodes(const struct replica *r, struct replica_metrics *ret) {
     const struct raft_config *c = raft_config_latest(r->raft);
 
     for (size_t i = 0; i < c->count; i++) {
@@ -54,11 +54,11 @@ static void count_nodes(const struct replica *r, struct replica_figures *ret) {
     }
 }
 
-void replica_figures(const struct replica *r, struct replica_figures *ret) {
-    *ret = (struct replica_figures){
-        .commit = r->figures.commit,
-        .sync = r->figures.sync,
-        .elections = r->figures.elections,
+void replica_metrics(const struct replica *r, struct replica_metrics *ret) {
+    *ret = (struct replica_metrics){
+        .commit = r->metrics.commit,
+        .sync = r->metrics.sync,
+        .elections = r->metrics.elections,
         .turns_us = r->turn_max_us,
         .disk_free_bytes = r->disk_space.free_bytes,
         .disk_total_bytes = r->disk_space.total_bytes,

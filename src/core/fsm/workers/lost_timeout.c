@@ -54,8 +54,8 @@ static int64_t not_before(const struct fsm *f, const struct apply *a,
     return life_ms == 0 ? -1 : MAX(a->now_ms - f->clock_steps_ms + life_ms, 1);
 }
 
-void patience_fix(const struct fsm *f, const struct apply *a, const struct item_assign *s,
-                  const struct fsm_worker *w, struct record_job *rec) {
+void lost_timeout_set(const struct fsm *f, const struct apply *a, const struct item_assign *s,
+                      const struct fsm_worker *w, struct record_job *rec) {
     struct record_job_spec l;
 
     ASSERT((Chronos__V1__JobState) rec->state == S_PENDING);
@@ -80,8 +80,7 @@ void patience_fix(const struct fsm *f, const struct apply *a, const struct item_
     rec->lost_after_ms = MAX(rec->lost_after_ms, s->lease_ms);
 }
 
-int64_t patience_task_deadline(const struct fsm *f, const struct apply *a,
-                               const struct record_job *rec) {
+int64_t task_deadline(const struct fsm *f, const struct apply *a, const struct record_job *rec) {
     struct record_job_spec l = limits_of(rec->spec);
     int64_t stop_ms = MAX(a->now_ms - f->clock_steps_ms + l.kill_grace_ms + FSM_TASK_MARGIN_MS, 1);
 
@@ -90,15 +89,15 @@ int64_t patience_task_deadline(const struct fsm *f, const struct apply *a,
     return rec->attempt_until_ms == 0 ? stop_ms : MIN(stop_ms, rec->attempt_until_ms);
 }
 
-void patience_renew(const struct fsm *f, const struct apply *a, struct record_job *rec) {
+void lost_timeout_renew(const struct fsm *f, const struct apply *a, struct record_job *rec) {
     struct record_job_spec l = limits_of(rec->spec);
 
     if (rec->lost_not_before_ms > 0)
         rec->lost_not_before_ms = not_before(f, a, &l);
 }
 
-int64_t fsm_job_patience_ms(const struct fsm *f, const struct fsm_job *j, int64_t silent_ms,
-                            int64_t now_ms) {
+int64_t fsm_job_lost_in_ms(const struct fsm *f, const struct fsm_job *j, int64_t silent_ms,
+                           int64_t now_ms) {
     int64_t left_ms = j->lost_after_ms - silent_ms;
 
     ASSERT(j->state == S_RUNNING);
@@ -109,14 +108,14 @@ int64_t fsm_job_patience_ms(const struct fsm *f, const struct fsm_job *j, int64_
     return MAX(left_ms, 0);
 }
 
-int64_t fsm_worker_patience_ms(const struct fsm *f, const struct fsm_worker *w, int64_t silent_ms,
-                               int64_t now_ms) {
+int64_t fsm_worker_next_loss_ms(const struct fsm *f, const struct fsm_worker *w, int64_t silent_ms,
+                                int64_t now_ms) {
     int64_t least = INT64_MAX;
 
     ASSERT(w);
     ASSERT(silent_ms >= 0);
     for (const struct fsm_job *j = w->first_job; j && least > 0; j = j->worker_next)
-        least = MIN(least, fsm_job_patience_ms(f, j, silent_ms, now_ms));
+        least = MIN(least, fsm_job_lost_in_ms(f, j, silent_ms, now_ms));
     return least;
 }
 

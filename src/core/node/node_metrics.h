@@ -6,7 +6,7 @@
 
 struct replica;
 
-struct replica_figures {
+struct replica_metrics {
     /* On the leader, the time from appending entries until they are durable on a majority and
      * locally. Uses buckets_short. */
     struct buckets commit;
@@ -21,4 +21,4 @@ struct replica_figures {
     int64_t repaired_ms;      /* time of the most recent repair */
 };
 
-void replica_figures(const struct replica *r, struct replica_figures *ret);
+void replica_metrics(const struct replica *r, struct replica_metrics *ret);

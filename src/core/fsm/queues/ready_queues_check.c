@@ -14,7 +14,7 @@ static uint64_t check_group(const struct fsm *f, const struct fsm_group *g) {
 
         ASSERT(j->group == g && j->lane == g->lane && j->place == FSM_PLACE_LINE);
         ASSERT(j->state == S_PENDING && j->holds == 0);
-        ASSERT((j->wants || j->refusals || g->home) == (g->requirement != NULL));
+        ASSERT((j->requirements || j->refusals || g->home) == (g->requirement != NULL));
         ASSERT(n->tie == j->seq);
         ASSERT(!prev || order_before(prev, n));
         ASSERT(seqmap_get(&f->jobs, j->seq) == j);
@@ -96,7 +96,7 @@ static uint64_t count_in(const struct order_tree *t, enum fsm_place place) {
     return count;
 }
 
-uint64_t lines_check(const struct fsm *f) {
+uint64_t ready_queues_check(const struct fsm *f) {
     struct bytesmap_slot *x;
     struct sums s = {0};
     size_t pos = 0;

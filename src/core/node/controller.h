@@ -1,4 +1,4 @@
-/* The interface between a replica and its controllers, called "duties" in the code.
+/* The interface between a replica and its controllers.
  *
  * A replica maintains the log and the state machine, but does not act on the state. Controllers do
  * that: they manage workers, placement, schedules, backups and so on. They are in
@@ -6,11 +6,11 @@
  * replica calls their hooks in table order. A controller accesses the replica only through
  * replica.h and this header.
  *
- * A "turn" is one iteration of the event loop. Thread: the loop. */
+ * Thread: the loop. */
 #pragma once
 
 #include "base/arena.h"
-#include "core/node/figures.h"
+#include "core/node/node_metrics.h"
 #include "core/node/replica.h"
 #include "lib/diagnosis/alarm.h"
 
@@ -18,8 +18,8 @@
 #include "chronos/v1/cluster_service.pb-c.h"
 
 /* The hooks of one controller. Any of them may be NULL. */
-struct replica_duty {
-    size_t state_bytes; /* size of replica_duty_state(), which is initially zero-filled */
+struct controller {
+    size_t state_bytes; /* size of controller_state(), which is initially zero-filled */
     /* The number of bytes at the start of the state that are independent of leadership. Only the
      * leader uses the remaining bytes. A node that loses leadership must reset them to their values
      * after `init`. Tests check this once the node has no proposal or read in progress. */
@@ -35,7 +35,7 @@ struct replica_duty {
     void (*begin)(struct replica *r);
     /* Called after log entries are applied. It can be called again in the same event-loop iteration
      * if there is new work. */
-    void (*turn)(struct replica *r);
+    void (*iterate)(struct replica *r);
     /* Returns the latest time by which the next event-loop iteration must run. */
     struct mono (*deadline)(const struct replica *r);
 
@@ -78,19 +78,19 @@ struct replica_duty {
 
 /* ---- functions for controllers, in addition to replica.h ------------------------------------- */
 
-/* Returns the private state of @duty, which must be in the replica's table. */
-void *replica_duty_state(const struct replica *r, const struct replica_duty *duty);
+/* Returns the private state of @controller, which must be in the replica's table. */
+void *controller_state(const struct replica *r, const struct controller *controller);
 const struct env *replica_env(const struct replica *r);
 const struct replica_options *replica_settings(const struct replica *r);
 /* Returns true if this node was the leader when the `led` hooks were last called. */
 bool replica_is_leader(const struct replica *r);
 /* Returns the monotonic time of the current event-loop iteration. */
-struct mono replica_turn_at(const struct replica *r);
+struct mono replica_iteration_at(const struct replica *r);
 /* Updates the replica's current time and requests an event-loop iteration. Call this from callbacks
  * that run outside the replica's own hooks. */
 void replica_wake(struct replica *r);
 /* Requests another event-loop iteration, because work remains. */
-void replica_want_turn(struct replica *r);
+void replica_want_iteration(struct replica *r);
 /* Stops the replica permanently. The code that runs the replica sees the failure after the current
  * event-loop iteration. Only the first reason is kept. */
 void replica_fail(struct replica *r, int err, const char *fmt, ...) _printf_(3, 4);

@@ -52,43 +52,43 @@ void model_promise_run(struct schedule_model *m, const struct model_job *j, int 
     l->ended_ms = now_of(m);
 }
 
-static bool may_start(const struct model_line *l, int64_t now_ms, enum promise_outcome o) {
-    if (o == PROMISE_KEPT)
+static bool may_start(const struct model_line *l, int64_t now_ms, enum deadline_outcome o) {
+    if (o == DEADLINE_KEPT)
         return l->ran_ms != 0 && l->ran_ms < l->start_by_ms;
-    if (o == PROMISE_BROKEN)
+    if (o == DEADLINE_BROKEN)
         return now_ms >= l->start_by_ms || l->ended == S_FAILED;
     return l->ended == 0 || (l->ended == S_CANCELLED && l->ended_ms < l->start_by_ms);
 }
 
-static bool may_finish(const struct model_line *l, int64_t now_ms, enum promise_outcome o) {
+static bool may_finish(const struct model_line *l, int64_t now_ms, enum deadline_outcome o) {
     if (l->ended == 0)
-        return o == PROMISE_NONE || (o == PROMISE_BROKEN && now_ms >= l->finish_by_ms);
+        return o == DEADLINE_NONE || (o == DEADLINE_BROKEN && now_ms >= l->finish_by_ms);
     if (l->ended_ms >= l->finish_by_ms)
-        return o == PROMISE_BROKEN;
-    return o == (l->ended == S_CANCELLED ? PROMISE_NONE : PROMISE_KEPT);
+        return o == DEADLINE_BROKEN;
+    return o == (l->ended == S_CANCELLED ? DEADLINE_NONE : DEADLINE_KEPT);
 }
 
 void checker_promises(struct schedule_model *m, struct sim_node *n, const struct model_schedule *s,
                       struct model_line *l, unsigned promises) {
-    enum promise_outcome start = fsm_promise(promises, PROMISE_START);
-    enum promise_outcome finish = fsm_promise(promises, PROMISE_FINISH);
+    enum deadline_outcome start = fsm_deadline(promises, DEADLINE_START);
+    enum deadline_outcome finish = fsm_deadline(promises, DEADLINE_FINISH);
     bool ok = true;
 
     if (m->level < LEVEL || l->delayed)
-        return;                                  /* the model does not compute spread and jitter */
-    for (unsigned i = 0; i < PROMISE_COUNT; i++) /* an outcome never changes once it is set */
-        ok = ok &&
-             (fsm_promise(l->seen, (enum promise) i) == PROMISE_NONE ||
-              fsm_promise(l->seen, (enum promise) i) == fsm_promise(promises, (enum promise) i));
+        return;                                   /* the model does not compute spread and jitter */
+    for (unsigned i = 0; i < DEADLINE_COUNT; i++) /* an outcome never changes once it is set */
+        ok = ok && (fsm_deadline(l->seen, (enum deadline_kind) i) == DEADLINE_NONE ||
+                    fsm_deadline(l->seen, (enum deadline_kind) i) ==
+                        fsm_deadline(promises, (enum deadline_kind) i));
     if (!l->fired)
         ok = ok && (l->promises & ~promises) == 0 && (l->waited || l->promises == promises);
     else if (l->start_by_ms > 0)
         ok = ok && may_start(l, now_of(m), start);
     else
-        ok = ok && start == PROMISE_NONE;
+        ok = ok && start == DEADLINE_NONE;
     if (l->fired)
-        ok =
-            ok && (l->finish_by_ms > 0 ? may_finish(l, now_of(m), finish) : finish == PROMISE_NONE);
+        ok = ok &&
+             (l->finish_by_ms > 0 ? may_finish(l, now_of(m), finish) : finish == DEADLINE_NONE);
     l->seen = promises;
     if (promises & START_BROKEN)
         sim_count(m->world, SIM_STAT_PROMISES_BROKEN);

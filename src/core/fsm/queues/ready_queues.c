@@ -62,7 +62,7 @@ static void reopen(struct fsm *f, struct fsm_queue *q) {
     q->closed.at = 0;
 }
 
-void lines_refresh_lane(struct fsm *f, struct fsm_lane *l) {
+void ready_queues_refresh_lane(struct fsm *f, struct fsm_lane *l) {
     const struct order_node *next = lane_next(l);
     bool may = lane_may(l);
 
@@ -75,7 +75,7 @@ void lines_refresh_lane(struct fsm *f, struct fsm_lane *l) {
 }
 
 /* Moves the group @g into the tree @to, which is NULL if the group has no ready job. */
-void lines_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to) {
+void ready_queues_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to) {
     struct order_tree *from = g->tree, *in_lane = &g->lane->groups;
 
     ASSERT(g->lane);
@@ -92,7 +92,7 @@ void lines_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to)
     if (from && from != in_lane)
         requirements_group_unparked(g->requirement);
     if (from == in_lane || to == in_lane)
-        lines_refresh_lane(f, g->lane);
+        ready_queues_refresh_lane(f, g->lane);
 }
 
 /* Updates the position of the group @g after its first job has changed. If the group is parked
@@ -100,7 +100,7 @@ void lines_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to)
 static void group_refresh(struct fsm *f, struct fsm_group *g) {
     struct order_tree *to = g->tree ? g->tree : &g->lane->groups;
 
-    lines_move_group(f, g, g->ready.first ? to : NULL);
+    ready_queues_move_group(f, g, g->ready.first ? to : NULL);
 }
 
 static void group_remove(struct fsm *f, struct fsm_job *j) {
@@ -114,7 +114,7 @@ static void group_remove(struct fsm *f, struct fsm_job *j) {
         group_refresh(f, g);
 }
 
-void lines_end_cooldown(struct fsm *f, struct fsm_circuit *c) {
+void ready_queues_end_cooldown(struct fsm *f, struct fsm_circuit *c) {
     if (c->cools)
         order_remove(&f->circuits.cooling, &c->cooling);
     c->cools = false;
@@ -127,11 +127,11 @@ static bool start_cooldown(struct fsm *f, struct fsm_lane *l, int64_t now_ms) {
     if (!fsm_circuit_open(l) || c->probe_ms <= now_ms - f->clock_steps_ms)
         return false;
     place(&f->circuits.cooling, &c->cooling, &c->cools, true, c->probe_ms, ++f->turns);
-    lines_refresh_lane(f, l);
+    ready_queues_refresh_lane(f, l);
     return true;
 }
 
-void lines_refresh_queue(struct fsm *f, struct fsm_queue *q) {
+void ready_queues_refresh_queue(struct fsm *f, struct fsm_queue *q) {
     struct bytesmap_slot *x;
     size_t pos = 0;
 
@@ -140,12 +140,12 @@ void lines_refresh_queue(struct fsm *f, struct fsm_queue *q) {
         order_remove(&q->lanes, q->lanes.first);
     }
     reopen(f, q);
-    lines_refresh_lane(f, &q->plain);
+    ready_queues_refresh_lane(f, &q->plain);
     while ((x = bytesmap_next(&q->keys, &pos)))
-        lines_refresh_lane(f, x->value);
+        ready_queues_refresh_lane(f, x->value);
 }
 
-void lines_add(struct fsm *f, struct fsm_job *j) {
+void ready_queues_add(struct fsm *f, struct fsm_job *j) {
     ASSERT(j->state == S_PENDING);
     ASSERT(j->place == FSM_PLACE_NONE);
     j->place = FSM_PLACE_LINE;
@@ -161,7 +161,7 @@ static void count_proposed(struct fsm_lane *l, int by) {
     l->queue->proposed = (uint32_t) ((int64_t) l->queue->proposed + by);
 }
 
-void lines_remove(struct fsm *f, struct fsm_job *j) {
+void ready_queues_remove(struct fsm *f, struct fsm_job *j) {
     enum fsm_place from = (enum fsm_place) j->place;
 
     j->place = FSM_PLACE_NONE;
@@ -173,7 +173,7 @@ void lines_remove(struct fsm *f, struct fsm_job *j) {
         break;
     case FSM_PLACE_PROPOSED:
         count_proposed(j->lane, -1);
-        lines_refresh_lane(f, j->lane);
+        ready_queues_refresh_lane(f, j->lane);
         break;
     case FSM_PLACE_EARLIER:
         order_remove(&f->earlier_jobs, &j->line);
@@ -182,7 +182,7 @@ void lines_remove(struct fsm *f, struct fsm_job *j) {
     requirements_return_home(f, j);
 }
 
-void lines_running(struct fsm *f, struct fsm_job *j, int by) {
+void ready_queues_running(struct fsm *f, struct fsm_job *j, int by) {
     struct fsm_lane *l = j->lane;
 
     ASSERT(by == 1 || (by == -1 && l->running > 0 && l->queue->running > 0));
@@ -192,17 +192,17 @@ void lines_running(struct fsm *f, struct fsm_job *j, int by) {
         l->circuit->probes = (uint32_t) ((int64_t) l->circuit->probes + by);
     if (by > 0)
         l->turn = ++f->turns;
-    lines_refresh_lane(f, l);
+    ready_queues_refresh_lane(f, l);
 }
 
 /* ---- for the planner, which assigns jobs to workers on the leader ---------------------------- */
 
-void fsm_lines_begin(struct fsm *f, int64_t now_ms) {
+void fsm_ready_queues_begin(struct fsm *f, int64_t now_ms) {
     struct order_node *n;
 
     while ((n = f->circuits.cooling.first) && n->at <= now_ms - f->clock_steps_ms) {
-        lines_end_cooldown(f, COOLING_OF(n));
-        lines_refresh_lane(f, COOLING_OF(n)->lane);
+        ready_queues_end_cooldown(f, COOLING_OF(n));
+        ready_queues_refresh_lane(f, COOLING_OF(n)->lane);
     }
     while ((n = f->queues_closed.first) && n->at <= now_ms) {
         struct fsm_queue *q = CONTAINER_OF(n, struct fsm_queue, closed);
@@ -212,14 +212,14 @@ void fsm_lines_begin(struct fsm *f, int64_t now_ms) {
     }
 }
 
-int64_t fsm_lines_wake_ms(const struct fsm *f) {
+int64_t fsm_ready_queues_wake_ms(const struct fsm *f) {
     const struct order_node *cooling = f->circuits.cooling.first;
     int64_t at_ms = cooling ? cooling->at + f->clock_steps_ms : INT64_MAX;
 
     return f->queues_closed.first ? MIN(at_ms, f->queues_closed.first->at) : at_ms;
 }
 
-struct fsm_job *fsm_lines_next(struct fsm *f, int64_t now_ms) {
+struct fsm_job *fsm_ready_queues_next(struct fsm *f, int64_t now_ms) {
     while (f->queues_open.first) {
         struct fsm_queue *q = QUEUE_OF(f->queues_open.first);
         int64_t until_ms = 0;
@@ -237,7 +237,7 @@ struct fsm_job *fsm_lines_next(struct fsm *f, int64_t now_ms) {
     return NULL;
 }
 
-void fsm_lines_take(struct fsm *f, struct fsm_job *j, enum fsm_place to) {
+void fsm_ready_queues_take(struct fsm *f, struct fsm_job *j, enum fsm_place to) {
     ASSERT(j->place == FSM_PLACE_LINE);
     ASSERT(to > FSM_PLACE_LINE);
     group_remove(f, j);
@@ -247,26 +247,26 @@ void fsm_lines_take(struct fsm *f, struct fsm_job *j, enum fsm_place to) {
         return;
     }
     count_proposed(j->lane, 1);
-    lines_refresh_lane(f, j->lane);
+    ready_queues_refresh_lane(f, j->lane);
 }
 
-void fsm_lines_give_back(struct fsm *f, uint64_t seq) {
+void fsm_ready_queues_give_back(struct fsm *f, uint64_t seq) {
     struct fsm_job *j = seqmap_get(&f->jobs, seq);
 
     if (!j || j->place != FSM_PLACE_PROPOSED)
         return;
-    lines_remove(f, j);
-    lines_add(f, j);
+    ready_queues_remove(f, j);
+    ready_queues_add(f, j);
 }
 
-bool fsm_lines_return_earlier(struct fsm *f, size_t most) {
+bool fsm_ready_queues_return_earlier(struct fsm *f, size_t most) {
     struct order_tree *t = &f->earlier_jobs;
 
     for (; t->first && most > 0; most--) {
         struct fsm_job *j = JOB_OF(t->first);
 
-        lines_remove(f, j);
-        lines_add(f, j);
+        ready_queues_remove(f, j);
+        ready_queues_add(f, j);
     }
     return !t->first;
 }
@@ -318,7 +318,7 @@ static size_t before_in_queue(const struct fsm_queue *q, const struct fsm_job *j
     return n;
 }
 
-size_t fsm_lines_before(const struct fsm *f, const struct fsm_job *j, size_t max) {
+size_t fsm_ready_queues_before(const struct fsm *f, const struct fsm_job *j, size_t max) {
     const struct fsm_queue *own = j->lane->queue;
     struct bytesmap_slot *x;
     size_t pos = 0, n;

@@ -1,5 +1,5 @@
-/* See seats_internal.h. Thread: the loop. */
-#include "core/scheduler/seats_internal.h"
+/* See worker_loads_internal.h. Thread: the loop. */
+#include "core/scheduler/worker_loads_internal.h"
 
 #include "base/array.h"
 #include "base/heap.h"
@@ -10,12 +10,12 @@
 
 /* After every RECENT_WINDOW assignments, all counts of recent assignments are halved. */
 #define RECENT_WINDOW 1024
-#define SEATS_SLACK 16  /* seats of departed workers that are tolerated before a sweep */
+#define LOADS_SLACK 16  /* entries of departed workers that are tolerated before a sweep */
 #define POOLS_SLACK 256 /* likewise, for pools that no unfinished job needs */
 
 /* A member of a pool, with its sort key as of its last examination. */
 struct candidate {
-    struct seat *seat;
+    struct worker_load *entry;
     uint64_t recent;
     uint32_t load, slots, position;
     bool preferred;
@@ -29,9 +29,10 @@ struct pool {
     struct candidate members[];
 };
 
-/* ---- seats ----------------------------------------------------------------------------------- */
+/* ---- entries -----------------------------------------------------------------------------------
+ */
 
-static void drop_pools(struct seats *s) {
+static void drop_pools(struct worker_loads *s) {
     struct bytesmap_slot *x;
     size_t pos = 0;
 
@@ -40,9 +41,9 @@ static void drop_pools(struct seats *s) {
     bytesmap_done(&s->pools);
 }
 
-void seats_clear(struct seats *s) {
+void worker_loads_clear(struct worker_loads *s) {
     while (s->first) {
-        struct seat *t = s->first;
+        struct worker_load *t = s->first;
 
         s->first = t->next;
         free(t->id);
@@ -51,11 +52,11 @@ void seats_clear(struct seats *s) {
     drop_pools(s);
     bytesmap_done(&s->by_id);
     free(s->connected);
-    *s = (struct seats){0};
+    *s = (struct worker_loads){0};
 }
 
-struct seat *seats_of(struct seats *s, const char *id) {
-    struct seat *t = bytesmap_get(&s->by_id, slice_of_text(id));
+struct worker_load *worker_loads_of(struct worker_loads *s, const char *id) {
+    struct worker_load *t = bytesmap_get(&s->by_id, slice_of_text(id));
 
     if (t)
         return t;
@@ -74,14 +75,15 @@ struct seat *seats_of(struct seats *s, const char *id) {
     return t;
 }
 
-/* Frees the seats of workers that the state machine has forgotten, so that they do not pile up. */
-static void sweep(struct seats *s, size_t workers) {
-    struct seat **at = &s->first;
+/* Frees the entries of workers that the state machine has forgotten, so that they do not pile up.
+ */
+static void sweep(struct worker_loads *s, size_t workers) {
+    struct worker_load **at = &s->first;
 
-    if (s->by_id.count <= 2 * workers + SEATS_SLACK)
+    if (s->by_id.count <= 2 * workers + LOADS_SLACK)
         return;
     while (*at) {
-        struct seat *t = *at;
+        struct worker_load *t = *at;
 
         if (t->in_flight > 0 || t->finishing > 0 || fsm_worker_find(s->fsm, t->id)) {
             at = &t->next;
@@ -94,19 +96,19 @@ static void sweep(struct seats *s, size_t workers) {
     }
 }
 
-static uint64_t recent_of(const struct seats *s, const struct seat *t) {
+static uint64_t recent_of(const struct worker_loads *s, const struct worker_load *t) {
     uint64_t age = s->assigned / RECENT_WINDOW - t->recent_at;
 
     ASSERT(t->recent_at <= s->assigned / RECENT_WINDOW);
     return age < 64 ? t->recent >> age : 0;
 }
 
-static void set_recent(const struct seats *s, struct seat *t, uint64_t recent) {
+static void set_recent(const struct worker_loads *s, struct worker_load *t, uint64_t recent) {
     t->recent = recent;
     t->recent_at = s->assigned / RECENT_WINDOW;
 }
 
-void seats_count(struct seats *s, struct seat *t) {
+void worker_loads_count(struct worker_loads *s, struct worker_load *t) {
     s->assigned++;
     set_recent(s, t, recent_of(s, t) + 1);
 }
@@ -114,7 +116,7 @@ void seats_count(struct seats *s, struct seat *t) {
 /* Returns the smallest count of recent assignments among the workers that are not away. A worker
  * that arrives starts with it. With a count of 0, it would get every job of an idle cluster until
  * it had caught up. */
-static uint64_t least_recent(const struct seats *s) {
+static uint64_t least_recent(const struct worker_loads *s) {
     uint64_t least = UINT64_MAX;
 
     for (size_t i = 0; i < s->connected_count; i++)
@@ -125,15 +127,15 @@ static uint64_t least_recent(const struct seats *s) {
 
 /* Returns the number of slots that will be occupied when the whole log is applied. A repeated
  * report makes the result too low; the state machine then rejects the excess assignments. */
-static uint32_t load_of(const struct seat *t) {
+static uint32_t load_of(const struct worker_load *t) {
     return t->worker->running - MIN(t->finishing, t->worker->running) + t->in_flight;
 }
 
-static bool takes_work(const struct seats *s, const struct fsm_worker *w) {
+static bool takes_work(const struct worker_loads *s, const struct fsm_worker *w) {
     return !w->draining && (!s->live->alive || s->live->alive(s->live->ctx, w));
 }
 
-static bool has_slot(struct seats *s, struct seat *t) {
+static bool has_slot(struct worker_loads *s, struct worker_load *t) {
     if (load_of(t) >= t->worker->slots)
         return false;
     if (t->asked_in != s->round) {
@@ -147,11 +149,11 @@ static bool has_slot(struct seats *s, struct seat *t) {
     return !t->away;
 }
 
-static bool is_free(struct seats *s, struct seat *t) {
-    return has_slot(s, t) && (t->closed_until_ms == 0 || !trials_close(s, t));
+static bool is_free(struct worker_loads *s, struct worker_load *t) {
+    return has_slot(s, t) && (t->closed_until_ms == 0 || !separation_close(s, t));
 }
 
-static void block(struct seats *s, struct seat *t) {
+static void block(struct worker_loads *s, struct worker_load *t) {
     if (t->blocked)
         return;
     t->blocked = true;
@@ -160,7 +162,7 @@ static void block(struct seats *s, struct seat *t) {
 }
 
 /* Lists the connected workers again after they have changed. Returns 0 or -ENOMEM. */
-static int connect_all(struct seats *s) {
+static int connect_all(struct worker_loads *s) {
     size_t workers = 0;
     uint64_t least;
 
@@ -168,12 +170,12 @@ static int connect_all(struct seats *s) {
     s->generation = s->connected_count = s->free_at = 0;
     s->blocked = NULL;
     s->queues_matter = false;
-    for (struct seat *t = s->first; t; t = t->next) {
+    for (struct worker_load *t = s->first; t; t = t->next) {
         t->worker = NULL;
         t->blocked = false;
     }
     for (const struct fsm_worker *w = fsm_worker_first(s->fsm); w; w = w->next, workers++) {
-        struct seat *t = seats_of(s, w->id);
+        struct worker_load *t = worker_loads_of(s, w->id);
 
         if (!t || ARRAY_RESERVE(s->connected, s->connected_cap, s->connected_count + 1) < 0)
             return -ENOMEM;
@@ -183,7 +185,7 @@ static int connect_all(struct seats *s) {
         }
         t->worker = w;
         if (!t->adopted)
-            trials_adopt(s, t);
+            separation_adopt(s, t);
         t->adopted = true;
         s->queues_matter = s->queues_matter || w->queues;
         t->position = (uint32_t) s->connected_count;
@@ -191,7 +193,7 @@ static int connect_all(struct seats *s) {
     }
     least = least_recent(s);
     for (size_t i = 0; i < s->connected_count; i++) {
-        struct seat *t = s->connected[i];
+        struct worker_load *t = s->connected[i];
         bool away = !takes_work(s, t->worker);
 
         if (t->away && !away)
@@ -201,11 +203,11 @@ static int connect_all(struct seats *s) {
     }
     sweep(s, workers);
     s->generation = fsm_workers_generation(s->fsm);
-    fsm_requirements_slot_freed(s->fsm); /* no seat is blocked any more */
+    fsm_requirements_slot_freed(s->fsm); /* no entry is blocked any more */
     return 0;
 }
 
-int seats_begin(struct seats *s, struct fsm *f, const struct sched_liveness *live) {
+int worker_loads_begin(struct worker_loads *s, struct fsm *f, const struct sched_liveness *live) {
     s->fsm = f;
     s->live = live;
     s->work = 0;
@@ -219,8 +221,8 @@ int seats_begin(struct seats *s, struct fsm *f, const struct sched_liveness *liv
         return connect_all(s);
     if (s->pools.count > 2 * fsm_requirements_count(f) + POOLS_SLACK)
         drop_pools(s);
-    for (struct seat **at = &s->blocked; *at;) {
-        struct seat *t = *at;
+    for (struct worker_load **at = &s->blocked; *at;) {
+        struct worker_load *t = *at;
 
         if (!is_free(s, t)) {
             at = &t->next_blocked;
@@ -233,7 +235,7 @@ int seats_begin(struct seats *s, struct fsm *f, const struct sched_liveness *liv
     return 0;
 }
 
-bool seats_any_free(struct seats *s) {
+bool worker_loads_any_free(struct worker_loads *s) {
     for (size_t i = 0; i < s->connected_count; i++) {
         if (has_slot(s, s->connected[s->free_at]))
             return true;
@@ -272,10 +274,10 @@ struct wanted {
 };
 
 /* Returns a new pool, or NULL if out of memory. */
-static struct pool *pool_new(struct seats *s, const struct wanted *x) {
+static struct pool *pool_new(struct worker_loads *s, const struct wanted *x) {
     struct slice host = x->job ? fsm_job_host(x->job) : (struct slice){0};
-    struct seat *only = host.len > 0 ? bytesmap_get(&s->by_id, host) : NULL;
-    struct seat *const *seats = host.len > 0 ? &only : s->connected;
+    struct worker_load *only = host.len > 0 ? bytesmap_get(&s->by_id, host) : NULL;
+    struct worker_load *const *entries = host.len > 0 ? &only : s->connected;
     size_t n = host.len > 0 ? only && only->worker : s->connected_count;
     struct pool *p = malloc(sizeof(*p) + n * sizeof(p->members[0]) + x->key.len), *smaller;
     enum fsm_suitability rule = x->job ? fsm_suitability_of(s->fsm, x->job) : FSM_SUITS_ANY;
@@ -284,12 +286,12 @@ static struct pool *pool_new(struct seats *s, const struct wanted *x) {
         return NULL;
     *p = (struct pool){0};
     for (size_t i = 0; i < n; i++) {
-        const struct fsm_worker *w = seats[i]->worker;
+        const struct fsm_worker *w = entries[i]->worker;
 
         if (x->job ? fsm_is_suitable(rule, w, x->job) : fsm_admits_spec(w, x->spec))
             p->members[p->count++] =
-                (struct candidate){.seat = seats[i],
-                                   .position = seats[i]->position,
+                (struct candidate){.entry = entries[i],
+                                   .position = entries[i]->position,
                                    .preferred = x->job && fsm_is_preferred(w, x->job)};
     }
     s->work += n;
@@ -303,23 +305,23 @@ static struct pool *pool_new(struct seats *s, const struct wanted *x) {
     return p;
 }
 
-static struct candidate examined(const struct seats *s, struct candidate c) {
-    c.load = load_of(c.seat);
-    c.slots = c.seat->worker->slots;
-    c.recent = recent_of(s, c.seat);
+static struct candidate examined(const struct worker_loads *s, struct candidate c) {
+    c.load = load_of(c.entry);
+    c.slots = c.entry->worker->slots;
+    c.recent = recent_of(s, c.entry);
     return c;
 }
 
 /* Moves the member at @i out of the heap. The heap's last member takes its place. */
-static void pass_over(struct seats *s, struct pool *p, size_t i) {
+static void pass_over(struct worker_loads *s, struct pool *p, size_t i) {
     struct candidate c = p->members[i];
 
-    block(s, c.seat);
+    block(s, c.entry);
     p->members[i] = p->members[--p->heap_count];
     p->members[p->heap_count] = c;
 }
 
-static void build_heap(struct seats *s, struct pool *p) {
+static void build_heap(struct worker_loads *s, struct pool *p) {
     p->round = s->round;
     p->heap_count = p->count;
     for (size_t i = p->count; i-- > 0;) {
@@ -334,75 +336,78 @@ static void build_heap(struct seats *s, struct pool *p) {
 
 /* Returns the best free member, or NULL. Other pools may have given jobs to its members, but that
  * only moves them down. It is therefore enough to examine the top of the heap. */
-static struct seat *best_of(struct seats *s, struct pool *p) {
+static struct worker_load *best_of(struct worker_loads *s, struct pool *p) {
     while (p->heap_count > 0) {
         struct candidate top = p->members[0];
 
-        if (!is_free(s, top.seat))
+        if (!is_free(s, top.entry))
             pass_over(s, p, 0);
-        else if (load_of(top.seat) != top.load || recent_of(s, top.seat) > top.recent)
+        else if (load_of(top.entry) != top.load || recent_of(s, top.entry) > top.recent)
             p->members[0] = examined(s, top);
         else
-            return top.seat;
+            return top.entry;
         if (p->heap_count > 0)
             heap_down(p, p->members, p->heap_count, 0, p->members[0]);
     }
     return NULL;
 }
 
-static bool is_at_limit(const struct seats *s, const struct seat *t, uint64_t schedule_seq) {
+static bool is_at_limit(const struct worker_loads *s, const struct worker_load *t,
+                        uint64_t schedule_seq) {
     return schedule_seq > 0 &&
            fsm_slot_limit_reached(s->fsm, t->worker, schedule_seq,
                                   fsm_slot_use_count(&t->scheduled, schedule_seq));
 }
 
 /* Returns the best free member that is below the slot limit of @schedule_seq, or NULL. */
-static struct seat *best_below_limit(struct seats *s, struct pool *p, uint64_t schedule_seq) {
+static struct worker_load *best_below_limit(struct worker_loads *s, struct pool *p,
+                                            uint64_t schedule_seq) {
     struct candidate best = {0};
 
     s->work += p->heap_count / 16;
     for (size_t i = 0; i < p->heap_count; i++) {
         struct candidate c = p->members[i];
 
-        if (!is_free(s, c.seat)) {
-            block(s, c.seat);
+        if (!is_free(s, c.entry)) {
+            block(s, c.entry);
             continue;
         }
         c = examined(s, c);
-        if ((!best.seat || before(c, best)) && !is_at_limit(s, c.seat, schedule_seq))
+        if ((!best.entry || before(c, best)) && !is_at_limit(s, c.entry, schedule_seq))
             best = c;
     }
-    return best.seat;
+    return best.entry;
 }
 
 /* Chooses among the members of @p for the lost task @j. */
-static struct seats_choice choose_for_trial(struct seats *s, const struct pool *p,
-                                            const struct fsm_job *j) {
-    enum trial_fit best_fit = TRIAL_NO;
+static struct worker_loads_choice choose_for_lost_task(struct worker_loads *s, const struct pool *p,
+                                                       const struct fsm_job *j) {
+    enum separation_fit best_fit = SEPARATION_NO;
     struct candidate best = {0};
 
     s->work += p->count / 4;
     for (size_t i = 0; i < p->count; i++) {
         const struct candidate c = examined(s, p->members[i]);
-        enum trial_fit fit = TRIAL_NO;
+        enum separation_fit fit = SEPARATION_NO;
 
-        if (!has_slot(s, c.seat))
-            block(s, c.seat);
-        else if (!is_at_limit(s, c.seat, j->schedule_seq))
-            fit = trials_fit(s, c.seat, c.load, j);
-        if (fit > best_fit || (fit == best_fit && best.seat && before(c, best))) {
+        if (!has_slot(s, c.entry))
+            block(s, c.entry);
+        else if (!is_at_limit(s, c.entry, j->schedule_seq))
+            fit = separation_fit(s, c.entry, c.load, j);
+        if (fit > best_fit || (fit == best_fit && best.entry && before(c, best))) {
             best_fit = fit;
             best = c;
         }
     }
-    return (struct seats_choice){.seat = best_fit == TRIAL_STARTS ? best.seat : NULL,
-                                 .reserve = best_fit == TRIAL_RESERVES ? best.seat : NULL,
-                                 .has_workers = p->count > 0,
-                                 .limited = true};
+    return (struct worker_loads_choice){.entry = best_fit == SEPARATION_STARTS ? best.entry : NULL,
+                                        .reserve =
+                                            best_fit == SEPARATION_RESERVES ? best.entry : NULL,
+                                        .has_workers = p->count > 0,
+                                        .limited = true};
 }
 
-static int choose(struct seats *s, const struct wanted *x, bool with_limits,
-                  struct seats_choice *ret) {
+static int choose(struct worker_loads *s, const struct wanted *x, bool with_limits,
+                  struct worker_loads_choice *ret) {
     const uint64_t schedule_seq = with_limits ? x->job->schedule_seq : 0;
     struct pool *p = bytesmap_get(&s->pools, x->key);
 
@@ -415,29 +420,30 @@ static int choose(struct seats *s, const struct wanted *x, bool with_limits,
     }
     s->work++;
     if (with_limits && x->job->losses > 0) {
-        *ret = choose_for_trial(s, p, x->job);
+        *ret = choose_for_lost_task(s, p, x->job);
         return 0;
     }
     if (p->round != s->round)
         build_heap(s, p);
-    *ret = (struct seats_choice){.seat = best_of(s, p), .has_workers = p->count > 0};
-    if (ret->seat && is_at_limit(s, ret->seat, schedule_seq)) {
+    *ret = (struct worker_loads_choice){.entry = best_of(s, p), .has_workers = p->count > 0};
+    if (ret->entry && is_at_limit(s, ret->entry, schedule_seq)) {
         ret->limited = true;
-        ret->seat = best_below_limit(s, p, schedule_seq);
+        ret->entry = best_below_limit(s, p, schedule_seq);
     }
     return 0;
 }
 
-int seats_choose(struct seats *s, const struct fsm_job *j, bool with_limits,
-                 struct seats_choice *ret) {
+int worker_loads_choose(struct worker_loads *s, const struct fsm_job *j, bool with_limits,
+                        struct worker_loads_choice *ret) {
     struct wanted x = {.key = fsm_requirement_key(j), .job = j};
 
-    if (!s->queues_matter && !j->wants && !j->refusals)
+    if (!s->queues_matter && !j->requirements && !j->refusals)
         x.key = slice_of("", 1); /* the plain commands of all queues share a pool */
     return choose(s, &x, with_limits, ret);
 }
 
-int seats_choose_for_spec(struct seats *s, struct slice spec, struct seats_choice *ret) {
+int worker_loads_choose_for_spec(struct worker_loads *s, struct slice spec,
+                                 struct worker_loads_choice *ret) {
     char key[FSM_ADMISSION_KEY_BYTES_MAX];
     const struct wanted x = {.key = fsm_admission_key(spec, key), .spec = spec};
 

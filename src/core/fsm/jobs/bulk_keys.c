@@ -1,8 +1,9 @@
-/* Stores the idempotency keys of a batch in one record (lib/job/batch_key.h, ADR-0076).
+/* Stores the idempotency keys of a bulk submit in one record (lib/job/bulk_key.h, ADR-0076).
  *
- * Each job keeps the meaning of its own key, so a batch can be repeated whole, in parts or job by
- * job, and a job that was rejected is tried again. The record is written for the first job. The
- * other jobs are collected while the batch is "open", and are written together. Thread: the loop.
+ * Each job keeps the meaning of its own key, so a bulk submit can be repeated whole, in parts or
+ * job by job, and a job that was rejected is tried again. The record is written for the first job.
+ * The other jobs are collected while the bulk submit is "open", and are written together. Thread:
+ * the loop.
  */
 #include "core/fsm/jobs/keys_internal.h"
 
@@ -19,7 +20,7 @@ enum {
     HASH_BYTES = 4
 };
 /* It replaces the separator in the name of the record. No client's key contains it. */
-#define BATCH_MARK '\x01'
+#define BULK_MARK '\x01'
 
 STATIC_ASSERT(FSM_EACH_MAX <= UINT16_MAX, "more_jobs has two bytes");
 
@@ -27,7 +28,7 @@ static uint32_t hash_of(struct slice request_hash) {
     return (uint32_t) XXH3_64bits(request_hash.data, request_hash.len);
 }
 
-static struct slice open_name(const struct key_batch *b) {
+static struct slice open_name(const struct bulk_keys *b) {
     return slice_of(b->name, b->name_len);
 }
 
@@ -37,9 +38,9 @@ static bool continues(const struct key_member *before, const struct key_member *
            x->job_seq == before->job_seq + before->more_jobs + 1;
 }
 
-/* Encodes the members of the open batch in the arena. Returns 0 or -ENOMEM. */
+/* Encodes the members of the open bulk submit in the arena. Returns 0 or -ENOMEM. */
 static int encode(struct fsm *f, struct slice *ret) {
-    const struct key_batch *b = &f->keys.batch;
+    const struct bulk_keys *b = &f->keys.bulk;
     uint8_t *start = arena_alloc(&f->arena, b->count * (RUN_BYTES + HASH_BYTES));
     uint8_t *p = start, *run = start;
 
@@ -60,15 +61,15 @@ static int encode(struct fsm *f, struct slice *ret) {
     return 0;
 }
 
-static int add_member(struct key_batch *b, struct key_member x) {
-    if (x.position >= BATCH_KEY_JOBS_MAX || b->member_at[x.position] != 0)
+static int add_member(struct bulk_keys *b, struct key_member x) {
+    if (x.position >= BULK_KEY_JOBS_MAX || b->member_at[x.position] != 0)
         return ERR_CORRUPT;
     b->members[b->count++] = x;
     b->member_at[x.position] = (uint16_t) b->count;
     return 0;
 }
 
-static int decode(struct key_batch *b, struct slice in) {
+static int decode(struct bulk_keys *b, struct slice in) {
     int r = 0;
 
     while (r == 0 && in.len > 0) {
@@ -91,8 +92,8 @@ static int decode(struct key_batch *b, struct slice in) {
     return r;
 }
 
-int key_batch_close(struct fsm *f, struct apply *a) {
-    struct key_batch *b = &f->keys.batch;
+int bulk_keys_close(struct fsm *f, struct apply *a) {
+    struct bulk_keys *b = &f->keys.bulk;
     struct record_key rec;
     int r = 0;
 
@@ -110,33 +111,33 @@ int key_batch_close(struct fsm *f, struct apply *a) {
     return r;
 }
 
-/* Returns the stored name of the batch whose keys start with the first @len bytes of @k. */
+/* Returns the stored name of the bulk submit whose keys start with the first @len bytes of @k. */
 static struct slice name_of(const struct fsm *f, const struct key_name *k, size_t len, bool scoped,
                             uint8_t out[RECORD_NAME_BYTES_MAX]) {
     uint8_t common[FSM_IDEMPOTENCY_KEY_BYTES_MAX];
-    struct key_name batch = {.scope = k->scope};
+    struct key_name bulk = {.scope = k->scope};
     struct slice name;
 
     memcpy(common, k->key.data, len);
-    batch.key = slice_of(common, len);
+    bulk.key = slice_of(common, len);
     /* Both forms share the record, because a node can use the older one while the level rises. */
-    (void) batch_key_before_level_5(batch.key, (char *) common);
-    common[len - 1] = BATCH_MARK;
-    name = keys_stored_name(f, &batch, scoped, out);
+    (void) bulk_key_before_level_5(bulk.key, (char *) common);
+    common[len - 1] = BULK_MARK;
+    name = keys_stored_name(f, &bulk, scoped, out);
     return slice_of(memmove(out, name.data, name.len), name.len);
 }
 
-/* Opens the batch whose keys start with the first @len bytes of @k. */
-static int open_batch(struct fsm *f, struct apply *a, const struct key_name *k, size_t len) {
+/* Opens the bulk submit whose keys start with the first @len bytes of @k. */
+static int open_bulk(struct fsm *f, struct apply *a, const struct key_name *k, size_t len) {
     uint8_t stored[RECORD_NAME_BYTES_MAX];
     const struct slice name = name_of(f, k, len, a->caller.scoped, stored);
-    struct key_batch *b = &f->keys.batch;
+    struct bulk_keys *b = &f->keys.bulk;
     struct record_key rec;
     int r;
 
     if (slice_equal(name, open_name(b)))
         return 0;
-    r = key_batch_close(f, a);
+    r = bulk_keys_close(f, a);
     if (r == 0)
         r = keys_find(f, a, name, &rec);
     if (r == 0)
@@ -148,7 +149,7 @@ static int open_batch(struct fsm *f, struct apply *a, const struct key_name *k, 
 }
 
 static size_t split(const struct fsm *f, const struct key_name *k, uint16_t *ret_position) {
-    return f->feature_level >= FSM_KEYS_LEVEL ? batch_key_split(k->key, ret_position) : 0;
+    return f->feature_level >= FSM_KEYS_LEVEL ? bulk_key_split(k->key, ret_position) : 0;
 }
 
 /* Returns true if keys from before the upgrade may remain. Those have a record for each job. */
@@ -161,21 +162,21 @@ static bool has_old_keys(const struct fsm *f) {
     return false;
 }
 
-int key_batch_check(struct fsm *f, struct apply *a, const struct key_name *k,
+int bulk_keys_check(struct fsm *f, struct apply *a, const struct key_name *k,
                     struct slice request_hash, struct record_key *ret, enum fsm_code *ret_code) {
-    const struct key_batch *b = &f->keys.batch;
+    const struct bulk_keys *b = &f->keys.bulk;
     uint16_t position = 0;
     size_t len = split(f, k, &position);
     const struct key_member *member;
     int r = 0;
 
-    if (len == 0) { /* a new key could otherwise drop the record of the open batch */
-        r = k->key.len > 0 ? key_batch_close(f, a) : 0;
+    if (len == 0) { /* a new key could otherwise drop the record of the open bulk submit */
+        r = k->key.len > 0 ? bulk_keys_close(f, a) : 0;
         return r < 0 ? r : keys_check(f, a, k, request_hash, ret, ret_code);
     }
     if (has_old_keys(f)) {
-        char text[BATCH_KEY_BYTES];
-        const struct key_name older = {.key = batch_key_before_level_5(k->key, text),
+        char text[BULK_KEY_BYTES];
+        const struct key_name older = {.key = bulk_key_before_level_5(k->key, text),
                                        .scope = k->scope};
 
         r = keys_check(f, a, k, request_hash, ret, ret_code);
@@ -186,7 +187,7 @@ int key_batch_check(struct fsm *f, struct apply *a, const struct key_name *k,
     }
     *ret = (struct record_key){0};
     *ret_code = FSM_OK;
-    r = open_batch(f, a, k, len);
+    r = open_bulk(f, a, k, len);
     if (r < 0 || b->member_at[position] == 0)
         return r;
     member = &b->members[b->member_at[position] - 1];
@@ -196,9 +197,9 @@ int key_batch_check(struct fsm *f, struct apply *a, const struct key_name *k,
     return 0;
 }
 
-int key_batch_remember(struct fsm *f, struct apply *a, const struct key_name *k,
+int bulk_keys_remember(struct fsm *f, struct apply *a, const struct key_name *k,
                        struct record_key *rec) {
-    struct key_batch *b = &f->keys.batch;
+    struct bulk_keys *b = &f->keys.bulk;
     uint16_t position = 0;
     int r;
 
@@ -223,7 +224,7 @@ int fsm_job_key_is_stored(struct fsm *f, struct slice key, struct slice queue,
     uint8_t stored[RECORD_NAME_BYTES_MAX];
     uint16_t position = 0;
     const size_t len = split(f, &k, &position);
-    struct key_batch *b;
+    struct bulk_keys *b;
     int r = keys_read(f, keys_stored_name(f, &k, queue.len > 0, stored), arena, &rec);
 
     if (r != FSM_READ_NOT_FOUND || len == 0)

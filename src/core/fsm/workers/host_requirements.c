@@ -8,7 +8,7 @@
  * which refuses it, and the job fails with that reason.
  *
  * A job may also require worker labels (require.h). If no worker has them, the job waits until a
- * matching worker joins. The same applies to its needs (needs.c). Thread: the loop. */
+ * matching worker joins. The same applies to its needs (eligibility.c). Thread: the loop. */
 #include "base/words.h"
 #include "core/fsm/workers/workers_shared.h"
 #include "lib/job/require.h"
@@ -20,9 +20,9 @@
 #define USER_BYTES_MAX 64 /* the same limit as in the API */
 #define WORDS_BYTES_MAX (USER_BYTES_MAX + 64)
 
-/* fsm_job.wants is one string of up to five lines: the host requirements, the required labels, the
- * preferred labels, the id of the only allowed worker, and the needs. */
-enum { LINE_WORDS, LINE_REQUIRE, LINE_PREFER, LINE_HOST, LINE_NEEDS };
+/* fsm_job.requirements is one string of up to five lines: the host requirements, the required
+ * labels, the preferred labels, the id of the only allowed worker, and the needs. */
+enum { LINE_WORDS, LINE_REQUIRE, LINE_PREFER, LINE_HOST, LINE_ELIGIBILITY };
 
 /* Formats the requirements as words, each followed by a space, such as "user:backup memory ".
  * Returns the length. */
@@ -67,18 +67,19 @@ static struct slice only_worker(const struct record_job_spec *w) {
     return w->host;
 }
 
-int wants_load(struct fsm_job *j, struct slice spec, enum needs_role role, struct buf *text) {
+int host_requirements_load(struct fsm_job *j, struct slice spec, enum job_role role,
+                           struct buf *text) {
     struct record_job_spec w;
-    char needs[NEEDS_BYTES_MAX];
+    char needs[ELIGIBILITY_BYTES_MAX];
     size_t at, n, room, needs_len;
     struct slice host;
     char *out;
 
-    ASSERT(!j->wants);
+    ASSERT(!j->requirements);
     /* Specs come from validated requests. Treat an undecodable one as having no requirements. */
     if (record_decode(&record_shape_job_spec, spec, &w, &at) < 0)
         return 0;
-    needs_len = needs_of(&w, spec, role, needs);
+    needs_len = eligibility_of(&w, spec, role, needs);
     if (needs_len + w.user.len + w.require.len + w.prefer.len + w.host.len == 0 &&
         w.memory_bytes == 0 && w.cpu_milli == 0 && w.tasks == 0)
         return 0; /* the common case */
@@ -102,19 +103,20 @@ int wants_load(struct fsm_job *j, struct slice spec, enum needs_role role, struc
         out[--n] = '\0';
     }
     if (needs_len > 0) {
-        size_t breaks = w.require.len + w.prefer.len + w.host.len > 0 ? 1 : LINE_NEEDS;
+        size_t breaks = w.require.len + w.prefer.len + w.host.len > 0 ? 1 : LINE_ELIGIBILITY;
 
         memset(out + n, '\n', breaks);
         memcpy(out + n + breaks, needs, needs_len + 1);
         n += breaks + needs_len;
     }
-    j->wants = n > 0 ? out : NULL;
+    j->requirements = n > 0 ? out : NULL;
     return 0;
 }
 
-/* Returns line @number of j->wants without its newline, or an empty slice if there is none. */
+/* Returns line @number of j->requirements without its newline, or an empty slice if there is none.
+ */
 static struct slice line_of(const struct fsm_job *j, unsigned number) {
-    const char *p = j->wants ? j->wants : "";
+    const char *p = j->requirements ? j->requirements : "";
 
     for (; number > 0 && *p; number--) {
         p += strcspn(p, "\n");
@@ -127,7 +129,8 @@ bool fsm_is_picky(const struct fsm_job *j) {
     return line_of(j, LINE_REQUIRE).len > 0;
 }
 
-/* Copies a line of j->wants into @out as a string. Returns NULL if it is empty or too long. */
+/* Copies a line of j->requirements into @out as a string. Returns NULL if it is empty or too long.
+ */
 static const char *copy_line(const struct fsm_job *j, unsigned number, char *out, size_t room) {
     struct slice s = line_of(j, number);
 
@@ -146,8 +149,8 @@ struct slice fsm_job_host(const struct fsm_job *j) {
     return line_of(j, LINE_HOST);
 }
 
-struct slice fsm_job_needs(const struct fsm_job *j) {
-    return j->wants ? line_of(j, LINE_NEEDS) : slice_of("", 0);
+struct slice fsm_job_eligibility(const struct fsm_job *j) {
+    return j->requirements ? line_of(j, LINE_ELIGIBILITY) : slice_of("", 0);
 }
 
 static struct require_labels labels_of(const struct fsm_worker *w) {
@@ -179,7 +182,7 @@ static bool can_one(const char *abilities, const char *word, size_t len) {
 }
 
 bool fsm_can(const struct fsm_worker *w, const struct fsm_job *j) {
-    const char *word = j->wants;
+    const char *word = j->requirements;
 
     if (!word)
         return fsm_admits(w, j);
@@ -213,7 +216,7 @@ bool fsm_somebody_can(const struct fsm *f, const struct fsm_job *j) {
 enum fsm_suitability fsm_suitability_of(const struct fsm *f, const struct fsm_job *j) {
     struct fsm_able able;
 
-    if (j->wants && fsm_somebody_can(f, j))
+    if (j->requirements && fsm_somebody_can(f, j))
         return FSM_SUITS_ABLE;
     if (fsm_is_picky(j))
         return FSM_SUITS_LABELS;

@@ -1,7 +1,7 @@
 /* Duties: a replica calls the rows that it was given, and them alone. */
 #include "unit/core/node/node_world.h"
 
-#include "core/node/duty.h"
+#include "core/node/controller.h"
 #include "core/node/peer_calls.h"
 
 #include <errno.h>
@@ -23,10 +23,10 @@ struct tally {
 
 static unsigned freed; /* by all replicas of a test */
 
-static const struct replica_duty first_duty, second_duty;
+static const struct controller first_controller, second_controller;
 
 static struct tally *tally_of(const struct replica *r) {
-    return replica_duty_state(r, &first_duty);
+    return controller_state(r, &first_controller);
 }
 
 static int first_init(struct replica *r) {
@@ -46,13 +46,13 @@ static void first_begin(struct replica *r) {
     struct tally *t = tally_of(r);
 
     t->begun++;
-    if (mono_reached(replica_turn_at(r), t->due)) {
-        t->came = replica_turn_at(r);
+    if (mono_reached(replica_iteration_at(r), t->due)) {
+        t->came = replica_iteration_at(r);
         t->due = MONO_NEVER;
     }
 }
 
-static void first_turn(struct replica *r) {
+static void first_iterate(struct replica *r) {
     assert_true(tally_of(r)->begun > 0);
     tally_of(r)->turns++;
 }
@@ -84,26 +84,26 @@ static void first_heard(struct replica *r, const Chronos__Internal__V1__NodeFact
 }
 
 static void second_tell(struct replica *r, Chronos__Internal__V1__NodeFacts *facts) {
-    Chronos__Internal__V1__BackupFacts *f = replica_duty_state(r, &second_duty);
+    Chronos__Internal__V1__BackupFacts *f = controller_state(r, &second_controller);
 
     chronos__internal__v1__backup_facts__init(f);
     f->number = 7;
     facts->last_backup = f;
 }
 
-static const struct replica_duty first_duty = {.state_bytes = sizeof(struct tally),
-                                               .init = first_init,
-                                               .free = first_free,
-                                               .begin = first_begin,
-                                               .turn = first_turn,
-                                               .deadline = first_deadline,
-                                               .applied = first_applied,
-                                               .led = first_led,
-                                               .call = first_call,
-                                               .heard = first_heard};
-static const struct replica_duty second_duty = {
+static const struct controller first_controller = {.state_bytes = sizeof(struct tally),
+                                                   .init = first_init,
+                                                   .free = first_free,
+                                                   .begin = first_begin,
+                                                   .iterate = first_iterate,
+                                                   .deadline = first_deadline,
+                                                   .applied = first_applied,
+                                                   .led = first_led,
+                                                   .call = first_call,
+                                                   .heard = first_heard};
+static const struct controller second_controller = {
     .state_bytes = sizeof(Chronos__Internal__V1__BackupFacts), .tell = second_tell};
-static const struct replica_duty *const both[] = {&first_duty, &second_duty, NULL};
+static const struct controller *const both[] = {&first_controller, &second_controller, NULL};
 
 struct reply {
     unsigned count;
@@ -145,7 +145,7 @@ static void test_rows_are_called(void **state) {
     (void) state;
     freed = 0;
     node_world_init(&w, 3);
-    w.options.duties = both;
+    w.options.controllers = both;
     node_world_open(&w);
     lead = node_world_lead(&w);
     assert_int_equal(node_world_submit(&w, lead, "", 0, MONO_NEVER, &a), 0);
@@ -174,24 +174,24 @@ static int broken_init(struct replica *r) {
     return -EIO;
 }
 
-/* Goal: a replica whose duty cannot begin does not open, and leaves nothing behind. */
+/* Goal: a replica whose controller cannot begin does not open, and leaves nothing behind. */
 static void test_init_fails(void **state) {
-    static const struct replica_duty broken = {.state_bytes = 1, .init = broken_init};
-    static const struct replica_duty *const with_broken[] = {&first_duty, &broken, NULL};
+    static const struct controller broken = {.state_bytes = 1, .init = broken_init};
+    static const struct controller *const with_broken[] = {&first_controller, &broken, NULL};
     struct errtext why = {0};
     struct node_world w;
 
     (void) state;
     freed = 0;
     node_world_init(&w, 1);
-    w.options.duties = both;
+    w.options.controllers = both;
     node_world_open(&w);
     (void) node_world_lead(&w);
     node_world_crash(&w, 0, SIM_DISK_KEEP_NONE, 0);
-    w.options.duties = with_broken;
+    w.options.controllers = with_broken;
     assert_int_equal(node_world_start(&w, 0, &why), -EIO);
     assert_int_equal(freed, 2);
-    w.options.duties = both;
+    w.options.controllers = both;
     node_world_restart(&w, 0);
     node_world_close(&w);
     assert_int_equal(freed, 3);

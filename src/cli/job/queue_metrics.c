@@ -1,5 +1,5 @@
-/* See queue_figures.h. */
-#include "cli/job/queue_figures.h"
+/* See queue_metrics.h. */
+#include "cli/job/queue_metrics.h"
 
 #include "cli/call/common.h"
 
@@ -7,7 +7,7 @@
 
 static const struct table_column task_columns[] = {
     {"TASK", TABLE_LEFT, true},      {"QUEUE", TABLE_LEFT, true},     {"STATE", TABLE_LEFT, false},
-    {"RUNNING", TABLE_RIGHT, false}, {"WAITING", TABLE_RIGHT, false}, QUEUE_FIGURES_COLUMNS};
+    {"RUNNING", TABLE_RIGHT, false}, {"WAITING", TABLE_RIGHT, false}, QUEUE_METRICS_COLUMNS};
 
 static const char *oldest_text(const Chronos__V1__Activity *a, char out[32]) {
     return a->ready > 0 ? text_elapsed(MAX(cli_now_ms() - a->oldest_ready_ms, 0), out) : "-";
@@ -20,7 +20,7 @@ static void add_count(struct table *t, const char *colour, const uint64_t *n) {
         table_add(t, NULL, "-");
 }
 
-void queue_figures_add(struct table *t, const Chronos__V1__Activity *a) {
+void queue_metrics_add(struct table *t, const Chronos__V1__Activity *a) {
     const Chronos__V1__ActivityCounts *c = a && a->history ? a->history->total : NULL;
     const uint64_t workers = a ? a->workers : 0;
     char text[32];
@@ -32,7 +32,7 @@ void queue_figures_add(struct table *t, const Chronos__V1__Activity *a) {
     table_add(t, NULL, "%s", c && c->started > 0 ? text_elapsed(c->wait_mean_ms, text) : "-");
 }
 
-size_t queue_figures_failing(const Chronos__V1__Queue *q) {
+size_t queue_metrics_failing(const Chronos__V1__Queue *q) {
     size_t count = 0;
 
     for (size_t i = 0; i < q->n_tasks; i++)
@@ -40,12 +40,12 @@ size_t queue_figures_failing(const Chronos__V1__Queue *q) {
     return count;
 }
 
-void queue_figures_tasks_init(struct table *t) {
+void queue_metrics_tasks_init(struct table *t) {
     table_init(t, task_columns, ARRAY_LEN(task_columns));
     t->spare = "AVG WAIT,WORKERS,RUNNING";
 }
 
-void queue_figures_tasks_add(struct table *t, const Chronos__V1__Queue *q) {
+void queue_metrics_tasks_add(struct table *t, const Chronos__V1__Queue *q) {
     for (size_t i = 0; i < q->n_tasks; i++) {
         const Chronos__V1__Activity *a = q->tasks[i];
 
@@ -58,21 +58,21 @@ void queue_figures_tasks_add(struct table *t, const Chronos__V1__Queue *q) {
                                                     : "-");
         add_count(t, NULL, &a->running);
         add_count(t, NULL, &a->pending);
-        queue_figures_add(t, a);
+        queue_metrics_add(t, a);
     }
     if (q->omitted_tasks > 0)
         fprintf(stderr, "Note: %" PRIu64 " more tasks of queue %s are not listed.\n",
                 q->omitted_tasks, q->name);
 }
 
-void queue_figures_tasks_print(const struct table *t) {
+void queue_metrics_tasks_print(const struct table *t) {
     if (t->cells_count == 0)
         return;
     putchar('\n');
     table_print(t, stdout);
 }
 
-void queue_figures_print(const Chronos__V1__Queue *q, const char *period) {
+void queue_metrics_print(const Chronos__V1__Queue *q, const char *period) {
     const Chronos__V1__Activity *a = q->activity;
     const Chronos__V1__ActivityCounts *c = a && a->history ? a->history->total : NULL;
     _cleanup_(table_done) struct table tasks = {0};
@@ -90,7 +90,7 @@ void queue_figures_print(const Chronos__V1__Queue *q, const char *period) {
     if (c && c->started > 0)
         text_fieldf("Waiting time", "%s on average, at most %s",
                     text_elapsed(c->wait_mean_ms, mean), text_elapsed(c->wait_max_ms, text));
-    queue_figures_tasks_init(&tasks);
-    queue_figures_tasks_add(&tasks, q);
-    queue_figures_tasks_print(&tasks);
+    queue_metrics_tasks_init(&tasks);
+    queue_metrics_tasks_add(&tasks, q);
+    queue_metrics_tasks_print(&tasks);
 }

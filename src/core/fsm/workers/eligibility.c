@@ -3,7 +3,7 @@
  * A worker admits a job if it takes the job's queue and meets its needs. A task needs an
  * application worker that has registered its name, and every other job needs a command worker. Any
  * further need is a word that must be among the worker's capabilities. Unlike a host requirement
- * (wants.c), a need is never waived: the job waits until a worker meets it. Pure. */
+ * (host_requirements.c), a need is never waived: the job waits until a worker meets it. Pure. */
 #include "base/patterns.h"
 #include "base/words.h"
 #include "core/fsm/workers/workers_shared.h"
@@ -19,7 +19,7 @@
 static size_t add_word(char *out, size_t len, const char *prefix, struct slice word) {
     size_t prefix_len = strlen(prefix);
 
-    ASSERT(len + 1 + prefix_len + word.len < NEEDS_BYTES_MAX);
+    ASSERT(len + 1 + prefix_len + word.len < ELIGIBILITY_BYTES_MAX);
     if (len > 0)
         out[len++] = ' ';
     memcpy(out + len, prefix, prefix_len);
@@ -28,10 +28,10 @@ static size_t add_word(char *out, size_t len, const char *prefix, struct slice w
     return len + prefix_len + word.len;
 }
 
-size_t needs_of(const struct record_job_spec *spec, struct slice encoded, enum needs_role role,
-                char out[NEEDS_BYTES_MAX]) {
+size_t eligibility_of(const struct record_job_spec *spec, struct slice encoded, enum job_role role,
+                      char out[ELIGIBILITY_BYTES_MAX]) {
     static const char *const abilities[] = {
-        [NEEDS_STEP] = "workflows", [NEEDS_ITEM] = "for_each", [NEEDS_PARAMS] = "params"};
+        [JOB_ROLE_STEP] = "workflows", [JOB_ROLE_ITEM] = "for_each", [JOB_ROLE_PARAMS] = "params"};
     struct record_task task;
     size_t len = 0, at;
 
@@ -49,7 +49,7 @@ size_t needs_of(const struct record_job_spec *spec, struct slice encoded, enum n
         len = add_word(out, len, "", slice_of_text("secrets"));
     /* An older worker would run the step without its inputs and discard its result. A worker
      * that supports declared parameters also supports steps and items. */
-    if (!spec->task.data && role != NEEDS_PLAIN)
+    if (!spec->task.data && role != JOB_ROLE_PLAIN)
         len = add_word(out, len, "", slice_of_text(abilities[role]));
     out[len] = '\0';
     return len;
@@ -83,18 +83,18 @@ bool fsm_admits(const struct fsm_worker *w, const struct fsm_job *j) {
     /* each.c passes a job that is in no queue yet, and checks the queue itself. */
     if (w->queues && j->lane && !takes_queue(w, slice_of_text(j->lane->queue->name)))
         return false;
-    return meets(w, fsm_job_needs(j));
+    return meets(w, fsm_job_eligibility(j));
 }
 
 bool fsm_admits_spec(const struct fsm_worker *w, struct slice spec) {
-    char needs[NEEDS_BYTES_MAX];
+    char needs[ELIGIBILITY_BYTES_MAX];
     struct record_job_spec s;
     size_t at;
 
     if (record_decode(&record_shape_job_spec, spec, &s, &at) < 0)
         s = (struct record_job_spec){0};
     return takes_queue(w, s.queue.len > 0 ? s.queue : slice_of_text("default")) &&
-           meets(w, slice_of(needs, needs_of(&s, spec, NEEDS_PLAIN, needs)));
+           meets(w, slice_of(needs, eligibility_of(&s, spec, JOB_ROLE_PLAIN, needs)));
 }
 
 struct slice fsm_admission_key(struct slice spec, char out[FSM_ADMISSION_KEY_BYTES_MAX]) {
@@ -102,31 +102,32 @@ struct slice fsm_admission_key(struct slice spec, char out[FSM_ADMISSION_KEY_BYT
     struct slice queue;
     size_t at, len;
 
-    _Static_assert(2 + NEEDS_BYTES_MAX + FSM_QUEUE_BYTES_MAX <= FSM_ADMISSION_KEY_BYTES_MAX, "");
+    _Static_assert(2 + ELIGIBILITY_BYTES_MAX + FSM_QUEUE_BYTES_MAX <= FSM_ADMISSION_KEY_BYTES_MAX,
+                   "");
     if (record_decode(&record_shape_job_spec, spec, &s, &at) < 0)
         s = (struct record_job_spec){0};
     queue = text_cut(s.queue, FSM_QUEUE_BYTES_MAX);
     out[0] = out[1] = '\0'; /* in a requirement's key, the name of a queue follows the first NUL */
-    len = 2 + needs_of(&s, spec, NEEDS_PLAIN, out + 2) + 1;
+    len = 2 + eligibility_of(&s, spec, JOB_ROLE_PLAIN, out + 2) + 1;
     if (queue.len > 0)
         memcpy(out + len, queue.data, queue.len);
     return slice_of(out, len + queue.len);
 }
 
 struct slice fsm_job_task(const struct fsm_job *j) {
-    struct slice needs = fsm_job_needs(j);
+    struct slice needs = fsm_job_eligibility(j);
 
     return is_task(needs) ? slice_of(needs.data + TASK_LEN, needs.len - TASK_LEN) : slice_of("", 0);
 }
 
 bool fsm_job_is_http(const struct fsm_job *j) {
-    struct slice needs = fsm_job_needs(j);
+    struct slice needs = fsm_job_eligibility(j);
 
     return needs.len > 0 && slice_is(text_take_word(&needs), "http");
 }
 
 const char *fsm_needed_worker(const struct fsm_job *j, char *out, size_t out_bytes) {
-    struct slice needs = fsm_job_needs(j), task = fsm_job_task(j);
+    struct slice needs = fsm_job_eligibility(j), task = fsm_job_task(j);
     const char *queue = j->lane->queue->name;
 
     if (is_task(needs))

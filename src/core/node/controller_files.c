@@ -1,4 +1,4 @@
-/* The files in which controllers keep data that is not replicated. See duty.h.
+/* The files in which controllers keep data that is not replicated. See controller.h.
  *
  * A file starts with the CRC of the rest and with the identity of the data directory, so a file
  * that is left over from another node is ignored. It is replaced by a rename, so a crash leaves the
@@ -37,24 +37,24 @@ static int read_file(const struct replica *r, const char *name, struct buf *out)
     return rc;
 }
 
-int duty_files_load(struct replica *r, struct errtext *reterr) {
-    for (size_t i = 0; i < r->duties_count; i++) {
-        const struct replica_duty *duty = r->o.duties[i];
+int controller_files_load(struct replica *r, struct errtext *reterr) {
+    for (size_t i = 0; i < r->controllers_count; i++) {
+        const struct controller *controller = r->o.controllers[i];
         _cleanup_(buf_done) struct buf content = {0};
         int rc;
 
         buf_init(&content, FILE_BYTES_MAX);
-        rc = duty->file ? read_file(r, duty->file, &content) : -ENOENT;
+        rc = controller->file ? read_file(r, controller->file, &content) : -ENOENT;
         if (rc == 0) {
-            duty->load(r, slice_of(content.data + HEADER_BYTES, content.len - HEADER_BYTES));
+            controller->load(r, slice_of(content.data + HEADER_BYTES, content.len - HEADER_BYTES));
         } else if (rc == ERR_CORRUPT) {
             log_warn(r->env.log, "ignoring a file that is corrupt or belongs to another node",
-                     "file=%s", duty->file);
+                     "file=%s", controller->file);
         } else if (rc != -ENOENT && rc != -EIO) {
             log_warn(r->env.log, "ignoring a file that cannot be read", "file=%s error=\"%s\"",
-                     duty->file, err_name(rc));
+                     controller->file, err_name(rc));
         } else if (rc == -EIO) {
-            errtext_set(reterr, "cannot read %s, which is safe to delete: %s", duty->file,
+            errtext_set(reterr, "cannot read %s, which is safe to delete: %s", controller->file,
                         err_name(rc));
             return rc;
         }
@@ -62,21 +62,23 @@ int duty_files_load(struct replica *r, struct errtext *reterr) {
     return 0;
 }
 
-void duty_files_prepare(struct replica *r) {
+void controller_files_prepare(struct replica *r) {
     uint8_t header[HEADER_BYTES] = {0};
 
     memcpy(header + CRC_BYTES, r->disk, sizeof(r->disk));
-    for (struct duty_slot *s = r->duty_slots; s < r->duty_slots + DUTY_SLOTS; s++) {
+    for (struct controller_slot *s = r->controller_slots;
+         s < r->controller_slots + CONTROLLER_SLOTS; s++) {
         int rc;
 
-        if (!s->duty || !s->duty->file || r->disk_space.low) /* the reserve is for the log */
+        if (!s->controller || !s->controller->file ||
+            r->disk_space.low) /* the reserve is for the log */
             continue;
         buf_init(&s->file, FILE_BYTES_MAX);
         rc = buf_append(&s->file, header, sizeof(header));
         if (rc == 0)
-            rc = s->duty->save(r, &s->file);
+            rc = s->controller->save(r, &s->file);
         if (rc < 0)
-            log_warn(r->env.log, "cannot save a file", "file=%s error=\"%s\"", s->duty->file,
+            log_warn(r->env.log, "cannot save a file", "file=%s error=\"%s\"", s->controller->file,
                      err_name(rc));
         if (rc < 0 || s->file.len == HEADER_BYTES)
             buf_done(&s->file);
@@ -107,15 +109,17 @@ static int write_file(const struct disk *disk, const char *name, struct buf *con
     return rc == -ENOENT ? 0 : rc;
 }
 
-int duty_files_write(struct replica *r) {
+int controller_files_write(struct replica *r) {
     int rc = 0;
 
-    for (struct duty_slot *s = r->duty_slots; s < r->duty_slots + DUTY_SLOTS; s++) {
-        const int e =
-            rc == 0 && s->file.len > 0 ? write_file(&r->env.disk, s->duty->file, &s->file) : 0;
+    for (struct controller_slot *s = r->controller_slots;
+         s < r->controller_slots + CONTROLLER_SLOTS; s++) {
+        const int e = rc == 0 && s->file.len > 0
+                          ? write_file(&r->env.disk, s->controller->file, &s->file)
+                          : 0;
 
         if (e < 0)
-            log_warn(r->env.log, "cannot save a file", "file=%s error=\"%s\"", s->duty->file,
+            log_warn(r->env.log, "cannot save a file", "file=%s error=\"%s\"", s->controller->file,
                      err_name(e));
         if (e == -EIO) /* the files are optional, but the log is on the same failing disk */
             rc = e;

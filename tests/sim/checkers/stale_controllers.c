@@ -1,6 +1,6 @@
-#include "sim/checkers/stale_duties.h"
+#include "sim/checkers/stale_controllers.h"
 
-#include "core/controllers/duties.h"
+#include "core/controllers/controllers.h"
 #include "core/controllers/scheduler.h"
 #include "core/fsm/fsm_state.h"
 #include "core/node/replica_internal.h"
@@ -9,34 +9,35 @@
 
 #define STATE_BYTES_MAX (1024 * 1024)
 
-static struct duty_slot *slot_of(struct replica *r, const struct replica_duty *duty) {
-    struct duty_slot *s = r->duty_slots;
+static struct controller_slot *slot_of(struct replica *r, const struct controller *controller) {
+    struct controller_slot *s = r->controller_slots;
 
-    while (s->duty != duty)
+    while (s->controller != controller)
         s++;
     return s;
 }
 
 /* Initializes a second state in the place of the real one. Returns the offset of the first byte
  * that differs between the two and is not kept, or state_bytes. */
-static size_t first_stale_byte(struct replica *r, const struct replica_duty *duty) {
-    struct duty_slot *slot = slot_of(r, duty);
+static size_t first_stale_byte(struct replica *r, const struct controller *controller) {
+    struct controller_slot *slot = slot_of(r, controller);
     /* Under AddressSanitizer, a large allocation at every step would dominate the tests. */
     _Alignas(max_align_t) uint8_t fresh[STATE_BYTES_MAX];
     uint8_t *own = slot->state;
-    size_t at = duty->state_bytes;
+    size_t at = controller->state_bytes;
     int rc;
 
-    ASSERT(duty->state_bytes <= sizeof(fresh));
-    memset(fresh, 0, duty->state_bytes);
+    ASSERT(controller->state_bytes <= sizeof(fresh));
+    memset(fresh, 0, controller->state_bytes);
     slot->state = fresh;
-    rc = duty->init ? duty->init(r) : 0;
+    rc = controller->init ? controller->init(r) : 0;
     ASSERT(rc == 0);
-    if (memcmp(own + duty->kept_bytes, fresh + duty->kept_bytes, at - duty->kept_bytes) != 0)
-        for (at = duty->kept_bytes; own[at] == fresh[at];)
+    if (memcmp(own + controller->kept_bytes, fresh + controller->kept_bytes,
+               at - controller->kept_bytes) != 0)
+        for (at = controller->kept_bytes; own[at] == fresh[at];)
             at++;
-    if (duty->free)
-        duty->free(r);
+    if (controller->free)
+        controller->free(r);
     slot->state = own;
     return at;
 }
@@ -48,7 +49,7 @@ static const char *stale_part(struct replica *r) {
     if (r->forwards.inbox_count > 0)
         return "forwarded proposals";
     /* A quarantined node remains the Raft leader until it has transferred leadership. */
-    if (r->figures.count > 0 && raft_role(r->raft) != RAFT_LEADER)
+    if (r->metrics.count > 0 && raft_role(r->raft) != RAFT_LEADER)
         return "the timing of uncommitted entries";
     if (r->fsm->tally.term != 0)
         return "the term whose jobs it counts";
@@ -57,25 +58,27 @@ static const char *stale_part(struct replica *r) {
     return NULL;
 }
 
-bool stale_duties_found(struct replica *r, struct errtext *ret_why) {
+bool stale_controllers_found(struct replica *r, struct errtext *ret_why) {
     const char *part;
 
-    if (r->o.duties != duties_all || r->failed || replica_is_leader(r) || replica_wants_turn(r) ||
-        replica_proposals_count(r) > 0 || r->reads.count > 0)
+    if (r->o.controllers != controllers_all || r->failed || replica_is_leader(r) ||
+        replica_wants_turn(r) || replica_proposals_count(r) > 0 || r->reads.count > 0)
         return false;
     part = stale_part(r);
     if (part) {
         errtext_set(ret_why, "it is not the leader, but has not reset %s", part);
         return true;
     }
-    for (size_t i = 0; i < r->duties_count; i++) {
-        const struct replica_duty *duty = r->o.duties[i];
-        size_t at = duty->kept_bytes < duty->state_bytes ? first_stale_byte(r, duty) : SIZE_MAX;
+    for (size_t i = 0; i < r->controllers_count; i++) {
+        const struct controller *controller = r->o.controllers[i];
+        size_t at = controller->kept_bytes < controller->state_bytes
+                        ? first_stale_byte(r, controller)
+                        : SIZE_MAX;
 
-        if (at < duty->state_bytes) {
+        if (at < controller->state_bytes) {
             errtext_set(ret_why,
                         "it is not the leader, but has not reset the field at offset %zu of the "
-                        "controller duties_all[%zu]",
+                        "controller controllers_all[%zu]",
                         at, i);
             return true;
         }
