@@ -21,7 +21,7 @@ MUTANTS = [
      "    return due_follow(f, j, &rec);", "    return j->state == S_PENDING ? due_follow(f, j, &rec) : 0;",
      differs("due")),
     ("reopen-without-outcome-of-upstream", "src/core/fsm/jobs/after.c",
-     "        return -ENOMEM;\n    l->outcome = outcome_of(rec);\n", "        return -ENOMEM;\n    (void) rec;\n",
+     "        return -ENOMEM;\n    l->outcome = after_outcome_of(rec);\n", "        return -ENOMEM;\n    (void) rec;\n",
      differs("outcome", "test_fsm_after")),
     ("reopen-keys-ignore-clock-steps", OPEN,
      "rec.created_at_ms - rec.clock_steps_ms,", "rec.created_at_ms,", differs("keys")),

@@ -2,6 +2,7 @@
 
 from mutants.workflows import AFTER, MODEL, caught
 
+AFTER_REQUEST = "src/core/fsm/jobs/after_request.c"
 SCHEDULES = "src/core/fsm/schedules/"
 BACKSTOP = SCHEDULES + "schedule_backstop.c"
 FAILURES = "src/core/controllers/workers/upstream_failures.c"
@@ -13,14 +14,14 @@ MUTANTS = [
      caught(MODEL + "|starts before its upstream step")),
     ("whole-indirect-failure-skips-step", AFTER, "if (!is_direct(x, upstream))", "if (!is_direct(x, upstream) && false)",
      caught(MODEL + "|the reason for skipping")),
-    ("whole-after-run-does-not-wait-for-all", AFTER,
+    ("whole-after-run-does-not-wait-for-all", AFTER_REQUEST,
      "    if (w->after_run && w->open > 0)\n        return false;\n    if (w->when == (int32_t) RULE(ANY_FAILED))\n"
      "        return w->decided > 0;", "    if (w->when == (int32_t) RULE(ANY_FAILED))\n        return w->decided > 0;",
      caught(MODEL)),
     ("whole-after-run-counts-unneeded-step", AFTER,
      "if (outcome == AFTER_FAILED && x->upstream_failed == 0 &&",
      "if (outcome != AFTER_COMPLETED && x->upstream_failed == 0 &&", caught(MODEL)),
-    ("whole-retry-ignores-rerun", AFTER, "old->spec, /* newest= */ true,", "old->spec, false,", caught(MODEL)),
+    ("whole-retry-ignores-rerun", AFTER_REQUEST, "old->spec, /* newest= */ true,", "old->spec, false,", caught(MODEL)),
     ("whole-cleanup-is-cancelled", SCHEDULES + "schedule_run.c", "(kill || !rec.run_if_cancelled)", "true",
      caught(MODEL)),
     ("whole-cleanup-survives-termination", SCHEDULES + "schedule_run.c",

@@ -36,7 +36,7 @@ MUTANTS = [
     ("workload-retry-drops-dependencies", RETRY,
      "    r = after_retry(f, a, old, &after, res);\n", "    r = 0;\n",
      workload(RESULT + "|" + JOBS)),
-    ("workload-retry-overtakes-rejected-upstream", "src/core/fsm/jobs/after.c",
+    ("workload-retry-overtakes-rejected-upstream", "src/core/fsm/jobs/after_request.c",
      "asked && (state == S_FAILED || state == S_CANCELLED)", "asked && state == S_NONE",
      workload(RESULT + "|" + JOBS)),
     ("workload-retry-forgets-its-origin", RETRY,

@@ -96,3 +96,11 @@ uint64_t after_first_unprocessed(const struct fsm *f);
 void after_free(struct fsm *f);
 /* Returns true if the dependencies of job @seq in the in-memory graph match its record. */
 bool after_matches(const struct fsm *f, uint64_t seq, const struct record_job *rec);
+
+/* ---- shared by after.c and after_request.c -------------------- */
+
+enum after_outcome after_outcome_of(const struct record_job *rec);
+/* Reads the next upstream job from a record's list. Returns 0, 1 at the end, or ERR_CORRUPT. */
+int after_next_upstream(struct wire_reader *ids, uint64_t *ret);
+bool after_is_open(const struct fsm *f, uint64_t seq);
+bool after_is_hopeless(const struct after_request *w);
