@@ -29,8 +29,7 @@ struct pool {
     struct candidate members[];
 };
 
-/* ---- entries -----------------------------------------------------------------------------------
- */
+/* ---- entries --------------------------------------------------------------------------------- */
 
 static void drop_pools(struct worker_loads *s) {
     struct bytesmap_slot *x;

@@ -80,7 +80,8 @@ static bool same_tree(const struct order_tree *a, const struct order_tree *b) {
 /* ---- queues ----------------------------------------------------------------------------------
  *
  * The leader's planner rearranges the tree of ready jobs (see queues.h), so the fields that hold a
- * position in it are local. ready_queues_check() verifies the rebuilt tree against the compared fields. */
+ * position in it are local. ready_queues_check() verifies the rebuilt tree against the compared
+ * fields. */
 
 /* Only the time of the oldest ready job is reported. The live list is in the order of events, which
  * is not the order of time below feature level 3 or after a step of the clock. */
@@ -269,7 +270,7 @@ COMPARER(upstream_outcome, struct after_upstream) {
 }
 
 COMPARER(upstream_dependents, struct after_upstream) {
-    return same_numbers(a->dependents, a->count, b->dependents, b->count); /* process_upstream() sorts them */
+    return same_numbers(a->dependents, a->count, b->dependents, b->count); /* sorted before use */
 }
 
 #define SHAPE_TYPE struct after_upstream

@@ -113,8 +113,7 @@ int host_requirements_load(struct fsm_job *j, struct slice spec, enum job_role r
     return 0;
 }
 
-/* Returns line @number of j->requirements without its newline, or an empty slice if there is none.
- */
+/* Returns line @number of j->requirements without its newline. A missing line is empty. */
 static struct slice line_of(const struct fsm_job *j, unsigned number) {
     const char *p = j->requirements ? j->requirements : "";
 
@@ -129,8 +128,7 @@ bool fsm_is_picky(const struct fsm_job *j) {
     return line_of(j, LINE_REQUIRE).len > 0;
 }
 
-/* Copies a line of j->requirements into @out as a string. Returns NULL if it is empty or too long.
- */
+/* Copies a line of j->requirements into @out. Returns NULL if it is empty or too long. */
 static const char *copy_line(const struct fsm_job *j, unsigned number, char *out, size_t room) {
     struct slice s = line_of(j, number);
 
