@@ -232,12 +232,25 @@ static struct slice key_of(struct import *m, const Chronos__V1__ScheduleSpec *s,
     return key_in(m, match_file(m, s), s, by);
 }
 
+/* Returns true if another owner has copied @stored from a schedule that the import still owns. */
+static bool is_copy(struct import *m, const Chronos__V1__ScheduleSpec *stored) {
+    const struct slice key = match_has_other_owner(stored)
+                                 ? key_of(m, stored, SAME_USER_AND_COMMAND)
+                                 : (struct slice){0};
+
+    for (size_t i = 0; key.len > 0 && i < m->ours.count; i++)
+        if (!match_has_other_owner(m->ours.items[i]) &&
+            slice_equal(key_of(m, m->ours.items[i], SAME_USER_AND_COMMAND), key))
+            return true;
+    return false;
+}
+
 /* Returns true if @stored takes part in a round of pairing. Retired schedules have later rounds, so
  * that they cannot displace a schedule that has just had the entry. */
 static bool is_available(const struct matching *x, const Chronos__V1__ScheduleSpec *stored,
                          enum likeness by, bool retired) {
     return cron_entry_is_retired(stored) == retired && !is_claimed(x, stored->name) &&
-           may_pair(x->m, stored, by);
+           may_pair(x->m, stored, by) && (by == SAME_LINE || !is_copy(x->m, stored));
 }
 
 /* A line that is inserted below a comment must not take the schedule of the entry that the comment

@@ -20,7 +20,7 @@ from ._errors import (ApiError, BatchTypeError, BatchValueError, ChronosError, J
                       Unavailable, WaitTimeout)
 from ._handler import current
 from ._http import BODY_WEIGHT, Endpoints, Request, Response, connection_error, is_transient, weight
-from ._jobs import JobInfo, JobRequest, State, parse_job, strings, to_json
+from ._jobs import BULK_KEY_PREFIX, JobInfo, JobRequest, State, parse_job, strings, to_json
 from ._runs import RunInfo, parse_run
 from ._schedules import OWNER_LABEL, SDK_LABEL, ScheduleChanges, owner_of
 
@@ -226,7 +226,8 @@ class Calls:
         results: dict[int, dict[str, Any] | ApiError] = {}
         items = []
         unencodable: Exception | None = None
-        has_keys = all(request.fields.get("idempotency_key") for request in requests)
+        has_keys = all((key := request.fields.get("idempotency_key")) and not key.startswith(BULK_KEY_PREFIX)
+                       for request in requests)
         for i, request in enumerate(requests):
             try:
                 items.append(_encode(request, keys[i], trace))

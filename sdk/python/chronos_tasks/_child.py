@@ -54,7 +54,7 @@ from ._errors import ChronosError
 from ._execute import Executable, execute, execute_async
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks
-from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, may_continue, own_children, tie_group
+from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
@@ -224,7 +224,7 @@ class _SyncProcess(_Process):
         self._number = 0
         self._running: Context | None = None  # It is None while Stopped must not be raised.
         self._pid = os.getpid()
-        self.must_exit = False  # It is true if only the exit can end the work of an interrupted handler.
+        self.was_interrupted = False
 
     def check_stop(self, *_: object) -> None:
         target, reason = STOP.unpack_from(self._stop)
@@ -271,11 +271,11 @@ class _SyncProcess(_Process):
         _logs.sole_attempt, self._contexts = None, {}
         has_left = not self._keep(context, ending) and (self.leftovers.discard() or has_threads(context))
         cause = self._exhaustion(out_of_memory)
-        if context.stop_reason:  # The handler may have left locks or connections in any state.
-            cause, self.must_exit = "was interrupted", may_continue(context)
-            if self.must_exit and self.leftovers.has_background_work():
-                log.warning("ending the background work of handler process %d, because a thread or a pool may still "
-                            "work for the stopped job %s", self._pid, context.job_id)
+        if context.stop_reason:  # The handler may have left locks or work in shared pools, which only the exit ends.
+            cause, self.was_interrupted = "was interrupted", True
+            if self.leftovers.has_background_work():
+                log.warning("ending the background work of handler process %d, because its job %s was stopped",
+                            self._pid, context.job_id)
         elif has_left:
             cause = LEFTOVERS
         if cause:
@@ -378,7 +378,7 @@ def run_sync(channel: socket.socket, tickets: socket.socket, alerts: socket.sock
         while number != wanted:  # The parent has taken back the attempts that are skipped here.
             number, _, assignment = marshal.loads(stream.read(LENGTH.unpack(stream.read(LENGTH.size))[0]))
         usable = process.run(number, assignment)
-    while not process.must_exit and process.must_linger():
+    while not process.was_interrupted and process.must_linger():
         time.sleep(LINGER_INTERVAL)
     _run_exit_hooks(program.hooks)
     leave(0, process.leftovers.kept)

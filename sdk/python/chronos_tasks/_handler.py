@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Union
 from ._jobs import Duration, to_ms
 
 if TYPE_CHECKING:
-    import concurrent.futures
     from asyncio import Future
 
 OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
@@ -75,7 +74,7 @@ def _upstream_failure(item: dict[str, Any]) -> UpstreamFailure:
 class Context:
     """The attempt that the current handler runs."""
 
-    __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_calls", "_batch_names",
+    __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_batch_names",
                  "_completes_after_stop", "is_async", "stop_reason")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
@@ -86,7 +85,6 @@ class Context:
         self._kept = False  # It is true if the attempt has ended, and its background work may continue.
         self._batch_names: set[str] = set()
         self._tasks: set[Future[Any]] = set()
-        self._calls: set[concurrent.futures.Future[Any]] = set()  # The unfinished calls in thread pools.
         self._completes_after_stop = completes_after_stop
         self.is_async = is_async  # It is true if the handler shares its event loop with other attempts.
         # After a request to stop, this is "cancelled", "timeout", "shutdown" or "lost".

@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, Uni
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
+BULK_KEY_PREFIX = "batch-"
+
 R = TypeVar("R")
 Duration = Union[float, timedelta]  # A number is in seconds.
 State = Literal["pending", "running", "completed", "failed", "cancelled"]
@@ -233,7 +235,8 @@ def with_bulk_key(requests: Iterable[JobRequest[R]], key: str | None) -> list[Jo
     for i, request in enumerate(result if key else ()):
         if isinstance(request, JobRequest) and not request.fields.get("idempotency_key"):
             digest = hashlib.sha256(f"{i // 1000}:{key}".encode()).hexdigest()[:32]
-            result[i] = replace(request, fields={**request.fields, "idempotency_key": f"batch-{digest}-{i % 1000}"})
+            derived = f"{BULK_KEY_PREFIX}{digest}-{i % 1000}"
+            result[i] = replace(request, fields={**request.fields, "idempotency_key": derived})
     return result
 
 

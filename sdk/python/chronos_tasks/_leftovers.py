@@ -133,19 +133,10 @@ def has_threads(attempt: Context) -> bool:
     return True
 
 
-def _belongs_to_pool(runner: threading.Thread | BaseProcess) -> bool:
-    """Returns True for the threads and processes of a multiprocessing pool or a ProcessPoolExecutor."""
-    code = getattr(runner, "_target", None) or runner
-    return getattr(code, "__module__", "") in ("multiprocessing.pool", "concurrent.futures.process")
-
-
-def may_continue(attempt: Context) -> bool:
-    """Cancels a stopped attempt's queued calls in thread pools. Returns True if a thread or pool may still work for it.
-
-    The calls in a process pool have no known owner.
-    """
-    running = [call for call in list(attempt._calls) if not (call.cancel() or call.done())]
-    return bool(running) or has_threads(attempt) or any(map(_belongs_to_pool, threading.enumerate()))
+def _belongs_to_pool(process: BaseProcess) -> bool:
+    """Returns True for the processes of a multiprocessing pool or a ProcessPoolExecutor."""
+    target = getattr(process, "_target", None)
+    return getattr(target, "__module__", "") in ("multiprocessing.pool", "concurrent.futures.process")
 
 
 class Leftovers:

@@ -59,11 +59,7 @@ def track_threads() -> None:
     def submit_tracked(pool: ThreadPoolExecutor, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         if type(pool) is not ThreadPoolExecutor:  # A subclass may pickle the arguments.
             return submit(pool, function, *args, **kwargs)
-        future = submit(pool, call, attempt := thread_owner(), function, *args, **kwargs)
-        if attempt:
-            attempt._calls.add(future)
-            future.add_done_callback(attempt._calls.discard)
-        return future
+        return submit(pool, call, thread_owner(), function, *args, **kwargs)
 
     setattr(threading.Thread, "start", start_tracked)
     setattr(ThreadPoolExecutor, "submit", submit_tracked)

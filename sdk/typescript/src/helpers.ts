@@ -38,7 +38,9 @@ function recordStart(child: ChildProcess, { context, link }: CurrentAttempt): vo
   programOf.set(child, program);
   if (program.starter === starter) return;
   program.isPerJob = true;
-  if (program.presumed.end((started) => borrowed.has(started) || unreferenced.has(started))) {
+  // The use of a connection is not visible, so a browser that still has one may serve other jobs.
+  const isConnected = (started: Started): boolean => started instanceof ChildProcess && !!started.pid && isConnectedTo(started.pid);
+  if (program.presumed.end((started) => borrowed.has(started) || unreferenced.has(started) || isConnected(started))) {
     link.log(`killed the kept subprocess ${child.spawnfile}, because task ${context.task} has started another one`);
   }
 }

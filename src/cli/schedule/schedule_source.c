@@ -191,16 +191,29 @@ static bool is_hash(const char *word) {
     return len >= HASH_CHARS_MIN && strspn(word, "0123456789abcdef") == len;
 }
 
-/* A short number alone is no version, because it can also name a tenant or a region. @word is not
- * the first character of its path. */
+/* Returns true if the number at @word is a date, or belongs to a dotted number of two or three
+ * parts. Other numbers can name a tenant, a region or a host. @word is not at the start of its
+ * path. */
+static bool is_version_number(const char *word) {
+    const size_t len = word_length(word);
+    size_t dots = 0;
+
+    if ((len == strlen("20260101") || len == strlen("20260101120000")) &&
+        strncmp(word, "20", 2) == 0)
+        return true;
+    while (word[-1] == '.' || isdigit((unsigned char) word[-1]))
+        word--;
+    for (; *word == '.' || isdigit((unsigned char) *word); word++)
+        dots +=
+            *word == '.' && isdigit((unsigned char) word[-1]) && isdigit((unsigned char) word[1]);
+    return dots == 1 || dots == 2;
+}
+
 static bool is_version(const char *word) {
     static const char *const prefixes[] = {"v", "r", "rel", "release", "build", "version"};
-    const char *after = word + word_length(word);
 
-    if (isdigit((unsigned char) word[0]) &&
-        ((after[0] == '.' && isdigit((unsigned char) after[1])) ||
-         (word[-1] == '.' && isdigit((unsigned char) word[-2]))))
-        return true;
+    if (word_length(word) > 0 && strspn(word, "0123456789") == word_length(word))
+        return is_version_number(word);
     for (size_t i = 0; i < ARRAY_LEN(prefixes); i++)
         if (strncasecmp(word, prefixes[i], strlen(prefixes[i])) == 0 &&
             isdigit((unsigned char) word[strlen(prefixes[i])]))
@@ -241,7 +254,8 @@ bool source_is_other_version(const char *source, const struct source_root *root)
     const char *path = root->name + len, *rest = skip_similar(source, root->name, len, is_hash);
 
     /* The paths in a repository with a remote are the same in every checkout. */
-    return rest && !(root->top[0] && len > 0) && strncmp(rest, path, strlen(path)) != 0 &&
+    return rest && rest[0] == path[0] && !(root->top[0] && len > 0) &&
+           strncmp(rest, path, strlen(path)) != 0 &&
            completes(skip_similar(rest, path, strlen(path), is_version), root);
 }
 

@@ -308,23 +308,6 @@ def leave_call(path):
 
 
 @app.task
-def leave_pool():
-    shared.append(multiprocessing.get_context("fork").Pool(1))
-
-
-@app.task
-def wait_in(place, path):
-    """Waits for work in the executor, in a thread or in the pool of leave_pool."""
-    if place == "executor":
-        executor.submit(mark, path).result()
-    elif place == "thread":
-        threading.Thread(target=time.sleep, args=(600,), daemon=True).start()
-        time.sleep(600)
-    else:
-        shared[0].apply(time.sleep, (600,))
-
-
-@app.task
 async def with_process(path, method):
     process = multiprocessing.get_context(method).Process(target=time.sleep, args=(600,))
     process.start()

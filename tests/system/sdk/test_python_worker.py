@@ -136,24 +136,11 @@ def test_background_work(c):
 
 
 def test_stop_with_background_work(c):
-    def time_out(place):
-        submit("wait_in", {"place": place, "path": str(directory / "queued")}, timeout=0.5).wait(WAIT_S)
-
     worker = start()
-    path = directory / "upload"
-    pid = call("leave_call", {"path": str(path)})
-    time_out("executor")
-    call("process")
-    path.touch()
-    c.equal("background work outlasts the timeout of a later job, whose queued call never starts",
-            (ends(pid), os.path.exists(f"{path}.thread"), (directory / "queued").exists()), (True, True, False))
-    for place in ("thread", "pool"):
-        pid = call("leave_call", {"path": f"{path}.never"})
-        if place == "pool":
-            call("leave_pool")
-        time_out(place)
-        c.check(f"it ends with a warning if the stopped job may still work in a {place}",
-                ends(pid) and logged(f"ending the background work of handler process {pid}"))
+    pid = call("leave_call", {"path": str(directory / "upload")})
+    submit("decorated", {"seconds": 600}, timeout=0.5).wait(WAIT_S)
+    c.check("a later timeout ends background work with a warning",
+            ends(pid) and logged(f"ending the background work of handler process {pid}"))
     stop(worker)
 
 
