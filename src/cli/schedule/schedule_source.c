@@ -254,7 +254,7 @@ bool source_is_other_version(const char *source, const struct source_root *root)
     const char *path = root->name + len, *rest = skip_similar(source, root->name, len, is_hash);
 
     /* The paths in a repository with a remote are the same in every checkout. */
-    return rest && rest[0] == path[0] && !(root->top[0] && len > 0) &&
+    return root->origin && rest && rest[0] == path[0] && !(root->top[0] && len > 0) &&
            strncmp(rest, path, strlen(path)) != 0 &&
            completes(skip_similar(rest, path, strlen(path), is_version), root);
 }

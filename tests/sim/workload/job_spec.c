@@ -294,7 +294,7 @@ static void draw_http(struct draft *d) {
     }
     http->send_inputs = !http->body[0] && rng_chance(d->rng, 500);
     http->no_result = rng_chance(d->rng, 100);
-    http->require_result = !http->no_result && http->send_inputs && http->n_headers > 0;
+    http->require_result = !http->no_result && rng_chance(d->rng, 150);
     d->spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP;
     d->spec.http = http;
 }
