@@ -27,15 +27,16 @@ static void done(void *arg, const struct replica_proposed *res) {
     replica_want_iteration(r);
 }
 
-/* Returns true if a task is about to time out although its worker fell silent before the time
- * limit. If that worker has crashed, the task must move instead of failing, so its timer must not
- * fire before the lease has expired. */
+/* Returns true if the cluster is about to end a task whose worker fell silent before the task had
+ * to stop. If that worker has crashed, the task must move instead of timing out. If it is cut off,
+ * it does not know of a cancellation. The timer must therefore not fire before the lease has
+ * expired. */
 static bool awaits_lease(struct replica *r, struct wall now) {
     const struct fsm_job *jobs[FSM_DUE_MAX];
     const size_t n = fsm_due_jobs(replica_fsm(r), now.ms + 100, jobs); /* the entry is later */
 
     for (size_t i = 0; i < n; i++)
-        if (jobs[i]->worker && jobs[i]->worker->tasks && !jobs[i]->cancel_requested &&
+        if (jobs[i]->worker && jobs[i]->worker->tasks &&
             leases_silent(r, jobs[i]->worker, FSM_TASK_MARGIN_MS))
             return true;
     return false;

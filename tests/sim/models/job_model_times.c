@@ -161,7 +161,7 @@ static int64_t next_of(const struct jm_job *j) {
 static void end_attempt(struct job_model *m, struct jm_job *j, int64_t wait_ms) {
     Chronos__Internal__V1__UpdateJobStatus report = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
 
-    if (m->level >= JM_DEADLINE_LEVEL && j->worker->lost && !j->cancel) {
+    if (m->level >= JM_DEADLINE_LEVEL && j->worker->lost) {
         j->attempt_ends_ms = 0;
         return;
     }

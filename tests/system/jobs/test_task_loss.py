@@ -92,7 +92,14 @@ def test_forged_cursor(c, w):
 def test_time_limit(c, w):
     limits = {"run_timeout_ms": 200, "kill_grace_ms": 100}
     (finished, result), (hung, overdue) = (w.start_task(name, **limits) for name in ("finished", "hung"))
+    unaware, cancelled = w.start_task("cancelled", kill_grace_ms=100)
+    w.post("CancelJob", {"job_id": cancelled["attempt"]["job_id"]})
     time.sleep(MARGIN_S + 2)
+    c.equal("a cancelled task waits for its unreachable worker", w.job(cancelled)["state"], "JOB_STATE_RUNNING")
+    c.check("and why says what follows", "is cancelled" in w.cli("why", cancelled["attempt"]["job_id"]))
+    unaware.crash()
+    c.check("until that worker is known to have exited",
+            checks.wait_for(lambda: w.job(cancelled)["state"] == "JOB_STATE_CANCELLED", 30))
     c.equal("the task of an unreachable worker does not time out", w.job(result)["state"], "JOB_STATE_RUNNING")
     finished.report([result], "COMPLETED")
     c.equal("so its result counts", w.job(result)["state"], "JOB_STATE_COMPLETED")

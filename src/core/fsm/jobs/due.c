@@ -266,9 +266,9 @@ static int end_attempt(struct fsm *f, struct apply *a, struct fsm_job *j, struct
         .started = true};
     struct fsm_result ignored = {0};
 
-    /* An unreachable worker may have a result, or may have crashed. The attempt waits until it is
-     * lost, or until the worker registers again. */
-    if (j->worker->lost && !j->cancel_requested && f->feature_level >= FSM_COMPAT_LEVEL)
+    /* An unreachable worker may have a result, may have crashed, or may not know of a cancellation.
+     * The attempt waits until it is lost, or until the worker registers again. */
+    if (j->worker->lost && f->feature_level >= FSM_COMPAT_LEVEL)
         return set_attempt_until(f, j, rec, e, 0);
     if (wait_ms > 0)
         return set_attempt_until(f, j, rec, e, due_in(f, a, MIN(wait_ms, FSM_RETRY_AFTER_MS_MAX)));

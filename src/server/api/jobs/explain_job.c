@@ -100,6 +100,7 @@ static void add_drain(struct explanation *x, const struct fsm_worker *w,
 static void add_unreachable(struct explanation *x, const struct fsm_job *j,
                             const Chronos__Internal__V1__JobRecord *rec, int64_t since_ms) {
     struct replica *r = x->call->api->replica;
+    const bool is_last = rec->lost_attempts + 1 >= rec->max_attempts;
     int64_t now_ms = replica_wall(r).ms;
     int64_t left_ms =
         fsm_job_lost_in_ms(replica_fsm(r), j, MAX(now_ms - since_ms, (int64_t) 0), now_ms);
@@ -113,8 +114,9 @@ static void add_unreachable(struct explanation *x, const struct fsm_job *j,
     else
         explain_detail(x, "The attempt will be declared lost in %s, and the job then %s",
                        explain_duration(x, left_ms / 1000 * 1000),
-                       rec->lost_attempts + 1 >= rec->max_attempts ? "fails"
-                                                                   : "restarts elsewhere");
+                       rec->cancel_requested && rec->end_by_ms >= 0 ? "is cancelled"
+                       : rec->cancel_requested || is_last           ? "fails"
+                                                                    : "restarts elsewhere");
     explain_suggest(x, "If the worker's host is permanently down", ACTION(DECLARE_WORKER_LOST),
                     j->worker->id);
 }
@@ -246,6 +248,8 @@ static void add_defaults(struct explanation *x, const Chronos__Internal__V1__Job
                        "Its worker does not support items that are not objects; upgrade "
                        "chronos-tasks on all workers of this task");
     /* A command worker names the limit and the option in its own message. */
+    if (rec->failure_reason == REASON(WORKER_LOST) && is_task(rec))
+        explain_detail(x, "If the worker is only cut off, the handler may still be running there");
     if (rec->failure_reason == REASON(TIMEOUT) && is_task(rec))
         explain_detail(x, "Its time limit was %s; the task's timeout option or --timeout sets it",
                        explain_duration(x, spec->run_timeout_ms));
