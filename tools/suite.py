@@ -198,7 +198,8 @@ def system_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
             port += 30
             command = ["env", f"BASE_PORT={port}", str(ROOT / "tools/with_cluster.sh"), CHRONOS,
                        *script_command(path)]
-        yield Task(f"system.{name}", command, Load.TIMED, needs, SYSTEM_TARGETS)
+        yield Task(f"system.{name}", command, Load.TIMED, needs, SYSTEM_TARGETS,
+                   timeout_s=1200 if name == "pages" else None)  # It runs all the browser tests.
 
 
 def released_scripts(release: Release) -> dict[str, str] | None:

@@ -244,7 +244,7 @@ static bool needs_cluster(const struct import *m, const struct import_entry *e) 
 /* Chooses between the host's sendmail and the cluster's mail server for each entry. */
 static void take_preferring_host(struct receivers *r) {
     Chronos__V1__ListNotifiersRequest req = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
-    struct client_error e = {.message = "the cluster has no mail server (notify.smtp)"};
+    struct client_error e = {0};
     struct import *m = r->m;
     bool has_asked = false, is_unsent = false;
 
@@ -268,7 +268,7 @@ static void take_preferring_host(struct receivers *r) {
         fprintf(stderr,
                 "chronos: MAILTO: the host has no sendmail, and the cluster cannot send the mail "
                 "instead: %s. Fix either, and repeat this command.\n",
-                e.message);
+                r->there ? "it has no mail server (notify.smtp)" : e.message);
 }
 
 void crontab_mail_revert(struct import *m, const struct crontab_mail *mail) {

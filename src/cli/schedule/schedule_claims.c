@@ -134,7 +134,7 @@ enum schedule_claim claims_claim(void *arg, const Chronos__V1__Schedule *stored,
             push_note(c, &c->moves,
                       (struct claims_note){.key = old, .source = source, .is_version = is_version});
         return c->take_over ? claim : SCHEDULE_CLAIM_MOVED;
-    } else if (claim != SCHEDULE_CLAIM_TAKE_OVER) {
+    } else if (claim != SCHEDULE_CLAIM_TAKE_OVER || any_root(c, old, source_is_renumbered)) {
         add_once(c, &c->shared, old);
     }
     return claim;

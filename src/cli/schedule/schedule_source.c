@@ -259,6 +259,15 @@ bool source_is_other_version(const char *source, const struct source_root *root)
            completes(skip_similar(rest, path, strlen(path), is_version), root);
 }
 
+static bool is_number(const char *word) {
+    return isdigit((unsigned char) word[0]);
+}
+
+bool source_is_renumbered(const char *source, const struct source_root *root) {
+    return source_is_local(root->name) &&
+           completes(skip_similar(source, root->name, strlen(root->name), is_number), root);
+}
+
 bool source_is_in_other_container(const char *source, const struct source_root *root) {
     return source_is_local(root->name) && strncmp(source, root->name, host_length(root) + 1) != 0 &&
            completes(skip_similar(source, root->name, strlen(root->name), is_hash), root);

@@ -30,6 +30,8 @@ bool source_is_under(const char *source, const struct source_root *root);
 bool source_is_gone(const char *source, const struct source_root *root);
 /* Returns true if @source would be under @root but for version numbers, timestamps or hashes. */
 bool source_is_other_version(const char *source, const struct source_root *root);
+/* Returns true if the local @source would be under @root but for any numbers. */
+bool source_is_renumbered(const char *source, const struct source_root *root);
 /* Returns true if @source would be under @root but for a host name that is a container's id. */
 bool source_is_in_other_container(const char *source, const struct source_root *root);
 /* These return false unless @root is a single file. */

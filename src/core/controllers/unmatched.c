@@ -9,19 +9,21 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #define LOOK_EACH_MS 1000
 #define LOOK_REQUIREMENTS 1000
 #define ALARM_AFTER_MS 60000
 #define SHOWN_BYTES_MAX 100
+#define ARENA_BYTES_MAX ((size_t) 64 * 1024 * 1024)
 
 struct unmatched {
     struct mono look_at;                  /* time of the next check */
     struct fsm_requirement_cursor cursor; /* position in this round */
     /* The oldest unmatched job, and the number of unmatched jobs, found in this round. */
     uint64_t first, count;
-    /* The time since which every round has found an unmatched job, or MONO_NEVER. */
-    struct mono since;
+    /* When to raise the alarm if every round finds an unmatched job, or MONO_NEVER. */
+    struct mono raise_at;
     struct alarm alarm;
 };
 
@@ -37,7 +39,7 @@ static void begin_round(struct unmatched *u) {
 static void forget(struct replica *r) {
     struct unmatched *u = unmatched_of(r);
 
-    *u = (struct unmatched){.since = MONO_NEVER};
+    *u = (struct unmatched){.raise_at = MONO_NEVER};
     begin_round(u);
 }
 
@@ -65,16 +67,31 @@ static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job 
               all ? "'" : "", words_plain(near, missing, sizeof(missing)), more);
 }
 
+/* Returns true if the cluster has notified the alarm and not yet its end, as under an earlier
+ * leader. */
+static bool is_notified(struct replica *r) {
+    _cleanup_(arena_done) struct arena arena = {0};
+    Chronos__Internal__V1__AlarmsRecord *notified;
+
+    arena_init(&arena, ARENA_BYTES_MAX);
+    if (fsm_read_alarms(replica_fsm(r), &arena, &notified) != 0)
+        return false;
+    for (size_t i = 0; i < notified->n_alarms; i++)
+        if (strcmp(notified->alarms[i]->name, alarm_kind_name(ALARM_NO_WORKER)) == 0)
+            return true;
+    return false;
+}
+
 static void end_round(struct unmatched *u, struct replica *r) {
     const struct fsm_job *j = u->count > 0 ? fsm_job_find(replica_fsm(r), u->first) : NULL;
     struct mono now = replica_iteration_at(r);
 
     alarm_clear(&u->alarm);
     if (!j)
-        u->since = MONO_NEVER;
-    else if (u->since.ns == MONO_NEVER.ns)
-        u->since = now;
-    else if (mono_reached(now, mono_add_ms(u->since, ALARM_AFTER_MS)))
+        u->raise_at = MONO_NEVER;
+    else if (u->raise_at.ns == MONO_NEVER.ns)
+        u->raise_at = is_notified(r) ? now : mono_add_ms(now, ALARM_AFTER_MS);
+    if (j && mono_reached(now, u->raise_at))
         tell(u, replica_fsm(r), j);
     begin_round(u);
 }
@@ -101,7 +118,7 @@ static void iterate(struct replica *r) {
 static struct mono deadline(const struct replica *r) {
     struct fsm_requirement_cursor start = {0};
     const struct unmatched *u = unmatched_of(r);
-    bool idle = u->since.ns == MONO_NEVER.ns && !fsm_unmatched_next(replica_fsm(r), &start);
+    bool idle = u->raise_at.ns == MONO_NEVER.ns && !fsm_unmatched_next(replica_fsm(r), &start);
 
     return replica_leads(r) && !idle ? u->look_at : MONO_NEVER;
 }

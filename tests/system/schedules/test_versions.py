@@ -334,11 +334,14 @@ def test_moved_files(c: checks.Checks, w: World) -> None:
         w.write(f"{version}/all/s.yaml", document(*names))
         expect(c, f"a directory is applied as {version}", w.schedule("apply", f"{version}/all", "--prune"), 0)
     c.equal("and is pruned like a file", set(w.sources("")), {"a", "e", "f"})
-    for path, name in (("one/moves.yaml", "j"), ("one/remains.yaml", "k")):
+    deploy(w, "releases/41/s.yaml", "l", "m")
+    expect(c, "--take-over does not hide a numbered release's removed schedule",
+           deploy(w, "releases/42/s.yaml", "l", options=("--prune", "--take-over")), 2, "m (")
+    for path, name in (("left/moves.yaml", "j"), ("left/remains.yaml", "k")):
         deploy(w, path, name)
-    (w.dir / "two").mkdir()
-    (w.dir / "one/moves.yaml").rename(w.dir / "two/moves.yaml")
-    expect(c, "a file moves without its former neighbor", w.schedule("apply", "two", "--prune"), 0, "0 to delete")
+    (w.dir / "right").mkdir()
+    (w.dir / "left/moves.yaml").rename(w.dir / "right/moves.yaml")
+    expect(c, "a file moves without its former neighbor", w.schedule("apply", "right", "--prune"), 0, "0 to delete")
     for names, summary in ((("h", "i"), "2 to create"), (("h",), "- i")):
         expect(c, f"a path that is too long for a source prunes: {summary}",
                deploy(w, "/".join(["e" * 100] * 3), *names), 0, summary)

@@ -105,6 +105,25 @@ static void test_rolling_restart(void **state) {
     node_world_close(&w);
 }
 
+/* The alarm needs a minute, but a new leader must not wait again for one that was notified. */
+static void test_no_worker_after_failover(void **state) {
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    struct node_world w;
+    unsigned first;
+
+    (void) state;
+    first = begin(&w);
+    spec.require = pb_text("gpu");
+    propose(&w, cmd_submit_spec(&spec, 3, 0));
+    node_world_run(&w, 65000 + DELAY_MS);
+    assert_queue(&w, "+no_worker;");
+    node_world_stop(&w, first);
+    start(&w, first);
+    node_world_run(&w, 10000);
+    assert_listed(&w, "no_worker;");
+    node_world_close(&w);
+}
+
 /* While a node is down, its other alarms are unknown and must not be reported as cleared. */
 static void test_failover(void **state) {
     struct node_world w;
@@ -231,9 +250,13 @@ static void test_loss_raises_an_alarm(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_rolling_restart),      cmocka_unit_test(test_failover),
-        cmocka_unit_test(test_alarm_of_the_cluster), cmocka_unit_test(test_lost_worker),
-        cmocka_unit_test(test_loss_raises_an_alarm), cmocka_unit_test(test_alarm_of_a_follower),
+        cmocka_unit_test(test_rolling_restart),
+        cmocka_unit_test(test_failover),
+        cmocka_unit_test(test_no_worker_after_failover),
+        cmocka_unit_test(test_alarm_of_the_cluster),
+        cmocka_unit_test(test_lost_worker),
+        cmocka_unit_test(test_loss_raises_an_alarm),
+        cmocka_unit_test(test_alarm_of_a_follower),
         cmocka_unit_test(test_maintenance),
     };
 
