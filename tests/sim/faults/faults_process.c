@@ -12,6 +12,7 @@
 #define WRITES_BOTH_ONE_IN 16
 #define CRASH_WORLDS_PERMILLE 250
 #define ROLLING_WORLDS_PERMILLE 250
+#define OLDEST_LEVEL 3       /* of a release from which a rolling upgrade is supported */
 #define UPGRADE_PERMILLE 600 /* of the starts of an old node */
 
 void faults_process_draw(struct world *w) {
@@ -19,6 +20,8 @@ void faults_process_draw(struct world *w) {
         w->crash_one_in = rng_range(&w->rng, 100, 3000);
     w->rolling = rng_chance(&w->rng, ROLLING_WORLDS_PERMILLE);
     w->first_level = FSM_FEATURE_LEVEL_MAX - (uint32_t) rng_range(&w->rng, 1, 2);
+    if (w->o.seed % 8 == 0)
+        w->first_level = OLDEST_LEVEL;
 }
 
 /* ---- crashes --------------------------------------------------------------------------------- */
