@@ -108,12 +108,15 @@ static void test_rolling_restart(void **state) {
 /* The alarm needs a minute, but a new leader must not wait again for one that was notified. */
 static void test_no_worker_after_failover(void **state) {
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
     struct node_world w;
     unsigned first;
 
     (void) state;
     first = begin(&w);
-    spec.require = pb_text("gpu");
+    task.name = pb_text("add");
+    spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
+    spec.task = &task;
     propose(&w, cmd_submit_spec(&spec, 3, 0));
     node_world_run(&w, 65000 + DELAY_MS);
     assert_queue(&w, "+no_worker;");
