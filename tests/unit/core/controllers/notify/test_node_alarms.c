@@ -108,22 +108,28 @@ static void test_rolling_restart(void **state) {
 /* The alarm needs a minute, but a new leader must not wait again for one that was notified. */
 static void test_no_worker_after_failover(void **state) {
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
-    Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
     struct node_world w;
+    struct stream worker;
     unsigned first;
 
     (void) state;
     first = begin(&w);
-    task.name = pb_text("add");
-    spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
-    spec.task = &task;
+    stream_open(&worker, w.nodes[(first + 1) % NODES].replica);
+    stream_hello(&worker, "w", 1, 4);
+    node_world_run(&w, 1000);
+    spec.require = pb_text("gpu");
     propose(&w, cmd_submit_spec(&spec, 3, 0));
-    node_world_run(&w, 65000 + DELAY_MS);
-    assert_queue(&w, "+no_worker;");
-    node_world_stop(&w, first);
-    start(&w, first);
-    node_world_run(&w, 10000);
+    for (unsigned second = 1; second <= 110; second++) {
+        if (second == 100) {
+            assert_queue(&w, "+no_worker;");
+            node_world_stop(&w, first);
+            start(&w, first);
+        }
+        stream_beat(&worker, second);
+        node_world_run(&w, 1000);
+    }
     assert_listed(&w, "no_worker;");
+    stream_close(&worker);
     node_world_close(&w);
 }
 
