@@ -75,12 +75,12 @@ def select(tests: list[Task], tier: str, only: list[str]) -> list[Task]:
         if count > 1:
             sys.exit(f"Two tests are named {name}. Rename one of their files.")
     if tier == "quick":
-        members = []
+        members: list[Task] = []
         for pattern in read_list(ROOT / "tests/quick.txt"):
-            found = [test for test in tests if fnmatch.fnmatchcase(test.name, pattern)]
+            found = [test for test in tests if fnmatch.fnmatchcase(test.name, pattern.removeprefix("!"))]
             if not found:
                 sys.exit(f"tests/quick.txt: no test matches {pattern}. Correct or remove it.")
-            members += found
+            members = [test for test in members if test not in found] + ([] if pattern[0] == "!" else found)
     elif tier == "released":
         members = [test for test in tests if test.name.startswith("released.")]
     else:
