@@ -12,7 +12,8 @@ MUTANTS = [
     ("whole-step-ignores-indirect-upstream", "src/core/fsm/workflows/workflow.c",
      "ret[count++] = (uint8_t) (seqs[k] - first);", "ret[count] = (uint8_t) (seqs[k] - first);",
      caught(MODEL + "|starts before its upstream step")),
-    ("whole-indirect-failure-skips-step", AFTER, "if (!is_direct(x, upstream))", "if (!is_direct(x, upstream) && false)",
+    ("whole-indirect-failure-skips-step", AFTER, "if (!is_direct(x, upstream))",
+     "if (!is_direct(x, upstream) && false)",
      caught(MODEL + "|the reason for skipping")),
     ("whole-after-run-does-not-wait-for-all", AFTER_REQUEST,
      "    if (w->after_run && w->open > 0)\n        return false;\n    if (w->when == (int32_t) RULE(ANY_FAILED))\n"

@@ -58,10 +58,9 @@
 #define FSM_REFUSALS_MAX 8 /* workers that try in vain to start a job before it fails */
 #define FSM_DUE_MAX 256   /* jobs that one DueJobs goes on with; what is left comes with the next */
 #define FSM_AFTER_MAX 100 /* jobs that one job follows */
-#define FSM_DEPENDENTS_MAX 1000 /* jobs that wait for one; and told by one command that it ended   \
-                                 */
-#define FSM_EACH_MAX 1000       /* workers that one job can be for */
-#define FSM_PINNED_MAX 1000     /* jobs that one command fails because their worker is gone */
+#define FSM_DEPENDENTS_MAX 1000    /* of one job; also the most that one command processes */
+#define FSM_EACH_MAX 1000          /* workers that one job can be for */
+#define FSM_PINNED_MAX 1000        /* jobs that one command fails because their worker is gone */
 #define FSM_REQUIRE_BYTES_MAX 1200 /* what a job asks of labels, with its host */
 #define FSM_DRAIN_TIMEOUT_MS_MAX (7LL * 24 * 3600 * 1000)
 

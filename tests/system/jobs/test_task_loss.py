@@ -1,8 +1,8 @@
 #!/usr/bin/env tools/python
 """When the task of a silent application worker moves.
 
-Goal: it moves with the lease only if the worker's process is known to have exited. Otherwise the worker keeps it, and its
-result counts.
+Goal: it moves with the lease only if the worker's process is known to have exited. Otherwise the worker keeps it,
+and its result counts.
 Method: hand-written requests to three real nodes, with a short lease and a lost-worker timeout that outlasts the test.
 """
 import socket
