@@ -33,7 +33,7 @@ static int tear_down(void **state) {
 }
 
 /* A job that replaces the holder of the unique key @key. */
-#define REPLACING(key, ...) JOB(.unique = (key), .on_conflict = CONFLICT(REPLACE), __VA_ARGS__)
+#define REPLACING(...) JOB(.on_conflict = CONFLICT(REPLACE), .unique = __VA_ARGS__)
 
 /* Submits @j, restarts the state machine, and returns the number of the job. */
 static uint64_t add_and_restart(struct job_args j) {
