@@ -169,8 +169,11 @@ struct batch {
 static void reported(void *arg, const struct replica_proposed *res) {
     const struct batch *b = arg;
 
-    for (size_t i = 0; res->status == REPLICA_OK && i < res->output->results_count; i++)
+    for (size_t i = 0; res->status == REPLICA_OK && i < res->output->results_count; i++) {
         b->results[i]->stale = res->output->results[i].code != FSM_OK;
+        if (b->results[i]->stale) /* the worker learns of it without delay */
+            b->poll->wait_until = b->poll->started;
+    }
     poll_proposal_done(b->poll, res->status);
 }
 

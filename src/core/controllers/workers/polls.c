@@ -147,6 +147,7 @@ static void respond(struct poll *p) {
     p->response.heartbeat_interval_ms = (uint32_t) (o->worker_heartbeat_ns / NS_PER_MS);
     p->response.lease_ms =
         (uint32_t) ((o->worker_lease_ns - poll_slack_ns(p->replica)) / NS_PER_MS);
+    p->response.level = fsm_feature_level(replica_fsm(p->replica));
     p->response.index = fsm_applied_index(replica_fsm(p->replica));
     p->o.done(p->o.arg, REPLICA_OK, NULL, &p->response);
     end(p);
@@ -307,7 +308,9 @@ int poll_start(struct replica *r, const Chronos__V1__PollTasksRequest *request,
     enqueue(p);
     /* A worker that gets no confirmation must have time to try another node within its lease. */
     p->give_up_at = mono_min(o->deadline, mono_add_ns(p->started, interval_ns));
-    p->wait_until = request->no_wait || request->n_reports > 0 ? p->started : p->give_up_at;
+    p->wait_until = request->no_wait ? p->started : p->give_up_at;
+    if (request->n_reports > 0)
+        p->wait_until = mono_min(p->wait_until, mono_add_ms(p->started, request->report_wait_ms));
     p->o.deadline = o->reports_only || request->leaving ? o->deadline : p->give_up_at;
     rc = poll_read(p, request, o->scope, reterr);
     if (rc == 0 && !o->reports_only && !p->is_first)
