@@ -83,6 +83,8 @@ def select(tests: list[Task], tier: str, only: list[str]) -> list[Task]:
             members = [test for test in members if test not in found] + ([] if pattern[0] == "!" else found)
     elif tier == "released":
         members = [test for test in tests if test.name.startswith("released.")]
+    elif tier == "ci":
+        members = [test for test in tests if tier_of(test) in ("all", "lint")]
     else:
         members = [test for test in tests if tier_of(test) == tier]
     chosen = set() if only else set(members)
@@ -257,7 +259,7 @@ def print_total(results: list[Result]) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("tier", choices=("quick", "all", "lint", "release", "released", "report"))
+    parser.add_argument("tier", choices=("quick", "all", "lint", "ci", "release", "released", "report"))
     parser.add_argument("only", nargs="*", help="test names or globs: unit.wal, tokens, 'fuzz.*'")
     parser.add_argument("--list", action="store_true", help="print the names and run nothing")
     args = parser.parse_intermixed_args()

@@ -303,6 +303,8 @@ def all_tests() -> list[Task]:
         *(Task(f"package.{path.stem.removeprefix('test_')}", [*script_command(path), "build/release"],
                Load.EXCLUSIVE, (program, previous, older["0.4.0"]), ("chronos",), timeout_s=3600)
           for path in scripts("tests/package/test_*.sh")),
-        *(Task(f"lint.{name}", ["tools/lint.sh", name]) for name in LINTERS),
-        Task("deep_analysis", ["env", "TIDY_DEEP=1", "tools/lint.sh", "tidy"], before_release=True),
+        # clang-tidy generates headers in build/release, so it must not run during the build.
+        *(Task(f"lint.{name}", ["tools/lint.sh", name], needs=(release,) if name == "tidy" else ())
+          for name in LINTERS),
+        Task("deep_analysis", ["env", "TIDY_DEEP=1", "tools/lint.sh", "tidy"], needs=(release,), before_release=True),
     ]
