@@ -310,6 +310,7 @@ static void cb_message(void *arg, const Chronos__V1__NodeMessage *m) {
     case CHRONOS__V1__NODE_MESSAGE__BODY_CRON_CHANGED:
         worker_cron_changed(w->cron);
         break;
+    case CHRONOS__V1__NODE_MESSAGE__BODY_GOODBYE:
     case CHRONOS__V1__NODE_MESSAGE__BODY_WELCOME:
     case CHRONOS__V1__NODE_MESSAGE__BODY__NOT_SET: /* an unknown message from a newer node */
     case _CHRONOS__V1__NODE_MESSAGE__BODY__CASE_IS_INT_SIZE:

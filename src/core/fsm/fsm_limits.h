@@ -32,6 +32,7 @@
 #define FSM_OVERSIGHT_LEVEL 6   /* audit values, rules without tokens, and notification patterns */
 #define FSM_WAITING_LEVEL 6     /* jobs can be run now, and retries keep whole errors */
 #define FSM_HOST_SCOPE_LEVEL 6  /* certificates have scopes, and calendars can be private */
+#define FSM_ELASTIC_LEVEL 6     /* ephemeral workers, and queues whose workers start on demand */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 

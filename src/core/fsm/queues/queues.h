@@ -62,6 +62,7 @@ struct fsm_queue_limits {
     bool notifies; /* the queue's record has a NotifyRule */
     uint32_t breaker_failures;
     int64_t breaker_cooldown_ms;
+    int64_t scale_up_within_ms; /* 0 unless its workers are started on demand */
 };
 
 /* Totals of the jobs that have finished since a retention limit was set (retention.c). */
@@ -119,6 +120,8 @@ struct fsm_lane {
     /* The value of the counter fsm.turns when the lane last started a job. A fair queue uses it to
      * serve its lanes round-robin. */
     uint64_t turn;
+    uint32_t ready;    /* pending jobs that are not held back (fsm_job.holds is 0) */
+    uint32_t admitted; /* those of them that the lane's limits would allow to start (demand.c) */
     bool open;
 };
 
@@ -145,6 +148,7 @@ struct fsm_queue {
     uint64_t batches; /* pending jobs that do not count toward max_pending */
     uint32_t running, proposed;
     uint32_t open_circuits;
+    uint64_t admitted;           /* the sum over its lanes */
     struct fsm_backlog commands; /* the jobs that are not tasks */
     struct bytesmap tasks;       /* name -> struct fsm_backlog, owned */
     struct fsm_queue_limits limits;
@@ -208,6 +212,10 @@ const struct fsm_job *fsm_ready_after(const struct fsm_job *j);
 size_t fsm_ready_queues_before(const struct fsm *f, const struct fsm_job *j, size_t max);
 
 bool fsm_queue_paused(const struct fsm_queue *q, int64_t now_ms);
+
+/* Returns the number of running jobs of @q, plus the ready ones that its limits would allow to
+ * start at @now_ms. Takes constant time. */
+uint64_t fsm_queue_demand(const struct fsm *f, const struct fsm_queue *q, int64_t now_ms);
 
 static inline bool fsm_circuit_open(const struct fsm_lane *l) {
     return l->circuit && l->circuit->opened_index != 0;

@@ -18,6 +18,8 @@ struct fsm_worker {
     uint32_t unslotted; /* those of them that have fsm_job.by_host */
     bool lost;
     bool stopped; /* it is lost because its host was shut down cleanly */
+    bool ephemeral;
+    uint32_t max_jobs, jobs_taken; /* as in WorkerRecord */
     /* By an operator, itself or through its node: gets no new work. With both the earlier time.
      * What is running then is to be released; 0 when not draining. */
     bool draining;
@@ -44,6 +46,10 @@ struct fsm_worker {
 
 static inline uint32_t fsm_worker_slots_used(const struct fsm_worker *w) {
     return w->running - w->unslotted;
+}
+/* Returns true if @w would reach its limit on jobs with @more further assignments. */
+static inline bool fsm_worker_is_spent(const struct fsm_worker *w, uint32_t more) {
+    return w->max_jobs > 0 && (uint64_t) w->jobs_taken + more >= w->max_jobs;
 }
 /* Returns true if @w can start crontab entries itself, at the cluster's feature level. */
 bool fsm_worker_starts_entries(const struct fsm *f, const struct fsm_worker *w);
