@@ -43,6 +43,7 @@ struct fsm_options {
     size_t audit_max;          /* records of the audit trail; default FSM_AUDIT_RECORDS_MAX. Part of
                                   the state as well */
     size_t notices_max;        /* default and maximum FSM_NOTICES_MAX; also part of the state */
+    size_t rate_keys_max;      /* default FSM_RATE_KEYS_MAX; likewise */
     uint32_t batch_page;       /* slots of batches per DueJobs; default FSM_DUE_MAX; likewise */
     uint32_t feature_level_max; /* default FSM_FEATURE_LEVEL_MAX; tests of an upgrade raise it */
 };

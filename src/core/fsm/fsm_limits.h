@@ -33,6 +33,7 @@
 #define FSM_WAITING_LEVEL 6     /* jobs can be run now, and retries keep whole errors */
 #define FSM_HOST_SCOPE_LEVEL 6  /* certificates have scopes, and calendars can be private */
 #define FSM_ELASTIC_LEVEL 6     /* ephemeral workers, and queues whose workers start on demand */
+#define FSM_PER_KEY_LEVEL 6     /* order for each unique key, and a rate for each limit key */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 
@@ -85,8 +86,9 @@
 #define FSM_MEMORY_BASE_BYTES (6UL * 1024 * 1024)
 #define FSM_MEMORY_OVERLAY_BYTES(overlay_bytes_max) ((overlay_bytes_max) + (overlay_bytes_max) / 2)
 #define FSM_MEMORY_JOB_BYTES 160UL
-#define FSM_MEMORY_LANE_BYTES 464UL        /* with the longest key; a circuit adds 144 */
+#define FSM_MEMORY_LANE_BYTES 528UL        /* with the longest key; a circuit adds 144 */
 #define FSM_MEMORY_REQUIREMENT_BYTES 640UL /* plus its text */
+#define FSM_MEMORY_WINDOW_BYTES 720UL      /* the recent starts of a limit key, at most */
 #define FSM_MEMORY_DUE_BYTES 32UL
 #define FSM_MEMORY_KEY_BYTES 176UL /* at the longest keys */
 #define FSM_MEMORY_WORKER_BYTES 416UL

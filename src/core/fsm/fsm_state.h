@@ -191,6 +191,14 @@ struct circuits {
     size_t count;
 };
 
+/* The recent starts of the limit keys of all queues (key_rates.c). */
+struct key_rates {
+    struct bytesmap by_key; /* key of the record -> struct key_window, owned */
+    struct order_tree by_expiry;
+    struct order_tree waking;  /* lanes, by the steady time at which they may start more jobs */
+    struct order_tree waiting; /* lanes that have no window, and wait for capacity in `by_key` */
+};
+
 /* There is one per node, so its fields are grouped by subject and not by size. */
 /* NOLINTNEXTLINE(clang-analyzer-optin.performance.Padding) */
 struct fsm {
@@ -243,6 +251,7 @@ struct fsm {
     struct order_tree earlier_jobs;  /* fsm_job.line; see enum fsm_place */
     struct requirements requirements;
     struct circuits circuits;
+    struct key_rates key_rates;
     uint64_t turns;
     struct bytesmap unique; /* key -> struct unique_key, owned */
     struct u64map claims;   /* seq -> struct unique_claim, owned, for the jobs with a unique key */

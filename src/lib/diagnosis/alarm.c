@@ -131,6 +131,8 @@ static const struct alarm_type {
                            .advice = {MANUAL("Make one application namespaced, rename its task, or "
                                              "limit their workers to different queues")}},
     [ALARM_SECRET_KEY_FIPS] = {"secret_key", "node", .lasting = true},
+    [ALARM_RATE_KEYS_FULL] = {"rate_keys_full", "cluster",
+                              .advice = {MANUAL("Use fewer limit keys, or shorter periods")}},
 };
 
 /* Returns the row for the name, severity and subject of @x. */

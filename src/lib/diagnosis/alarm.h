@@ -49,6 +49,7 @@ enum alarm_kind {
     ALARM_SETTINGS,
     ALARM_TASK_SHARED,
     ALARM_SECRET_KEY_FIPS,
+    ALARM_RATE_KEYS_FULL,
     ALARM_KINDS
 };
 

@@ -161,10 +161,25 @@ SHAPE(circuits_shape,
     LOCAL(cooling)); /* the planner's */
 #undef SHAPE_TYPE
 
+COMPARER(windows_by_expiry, struct key_rates) {
+    return same_tree(&a->by_expiry, &b->by_expiry);
+}
+
+COMPARER(windows_count, struct key_rates) {
+    return a->by_key.count == b->by_key.count; /* key_rates_match() compares their contents */
+}
+
+#define SHAPE_TYPE struct key_rates
+SHAPE(key_rates_shape,
+    CUSTOM(by_key, windows_count), CUSTOM(by_expiry, windows_by_expiry),
+    LOCAL(waking), LOCAL(waiting)); /* see fsm_lane.rate */
+#undef SHAPE_TYPE
+
 #define SHAPE_TYPE struct fsm_lane
 SHAPE(lane_shape,
     STRUCT(any, group_shape), CUSTOM(queue, lane_queue), TEXT(key), SAME(jobs), SAME(running),
-    POINTER(circuit, circuit_shape),
+    POINTER(circuit, circuit_shape), SAME(ready),
+    LOCAL(rate), /* depends on the node's clock; apply reads the windows */
     LOCAL(node), LOCAL(groups), LOCAL(proposed), LOCAL(turn), LOCAL(open)); /* the planner's */
 #undef SHAPE_TYPE
 
@@ -173,7 +188,7 @@ SHAPE(limits_shape,
     SAME(max_running), SAME(max_running_per_key), SAME(fair), SAME(max_pending), SAME(rate_starts),
     SAME(rate_period_ms), SAME(paused), SAME(paused_until_ms), SAME(remove_after_ms),
     SAME(keep_jobs_max), SAME(keep_bytes_max), SAME(notifies), SAME(breaker_failures),
-    SAME(breaker_cooldown_ms));
+    SAME(breaker_cooldown_ms), SAME(key_rate_starts), SAME(key_rate_period_ms));
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct fsm_queue_rate
@@ -201,10 +216,15 @@ COMPARER(queue_tally, struct fsm_queue) {
 
 SAME_NAME(queue_next, struct fsm_queue, next, name)
 
+COMPARER(queue_blockers, struct fsm_queue) {
+    return same_tree(&a->blockers, &b->blockers);
+}
+
 #define SHAPE_TYPE struct fsm_queue
 SHAPE(queue_shape,
     TEXT(name), BYTESMAP(keys, lane_shape), STRUCT(plain, lane_shape), CUSTOM(next, queue_next),
-    SAME(batches),
+    SAME(batches), CUSTOM(blockers, queue_blockers),
+    LOCAL(rate_limited), /* follows from fsm_lane.rate */
     SAME(jobs), SAME(pending), SAME(running), SAME(kept), STRUCT(limits, limits_shape),
     STRUCT(rate, rate_shape), STRUCT(ended, ended_shape), SAME(open_circuits),
     CUSTOM(tally, queue_tally), STRUCT(commands, backlog_shape), BYTESMAP(tasks, backlog_shape),
@@ -751,7 +771,8 @@ SHAPE(fsm_shape,
     STRUCT(after, after_shape), BYTESMAP(unique, unique_key_shape), U64MAP(claims, claim_shape),
     BYTESMAP(queues, queue_shape), CUSTOM(queues_kept, first_kept_queue), SAME(queues_kept_count),
     STRUCT(requirements, requirements_shape),
-    STRUCT(circuits, circuits_shape), STRUCT(tokens, tokens_shape),
+    STRUCT(circuits, circuits_shape), STRUCT(key_rates, key_rates_shape),
+    STRUCT(tokens, tokens_shape),
     STRUCT(logins, logins_shape), STRUCT(secrets, secrets_shape),
     STRUCT(calendars, calendars_shape), BYTESMAP(hosts, host_shape),
     STRUCT(notify, notify_shape), SAME(keys_count), STRUCT(keys, keys_shape),

@@ -83,6 +83,7 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
   ACTION_KIND_RAISE_QUEUE_LIMIT: editQueue,
   ACTION_KIND_RAISE_KEY_LIMIT: editQueue,
   ACTION_KIND_RAISE_RATE_LIMIT: editQueue,
+  ACTION_KIND_RAISE_KEY_RATE_LIMIT: editQueue,
   ACTION_KIND_SHOW_QUEUE: { method: 'GetQueue', href: objectLink },
   ACTION_KIND_LIST_TASK_FAILURES: { method: 'ListJobs', href: ({ queue, id }) => failuresLink(queue, id) },
   ACTION_KIND_LIST_TASK_RETRIES: { method: 'ListJobs', href: ({ queue, id }) => link('retries') + queryOf({ queue, task: id }) },

@@ -38,6 +38,8 @@
 #define FSM_BREAKER_COOLDOWN_MS_MAX (24LL * 3600 * 1000)
 /* The limit for all queues together. The circuit whose last failure is oldest is dropped first. */
 #define FSM_CIRCUITS_MAX 10000
+/* The limit keys of all queues whose starts are remembered. Further keys wait. */
+#define FSM_RATE_KEYS_MAX 100000
 #define FSM_QUEUE_RATE_SLOTS 32
 #define FSM_QUEUE_RATE_PERIOD_MS_MAX (24LL * 3600 * 1000)
 
@@ -53,6 +55,8 @@ struct fsm_queue_limits {
     uint64_t max_pending;
     uint32_t rate_starts; /* maximum starts in any rate_period_ms */
     int64_t rate_period_ms;
+    uint32_t key_rate_starts; /* the same for each limit key */
+    int64_t key_rate_period_ms;
     bool paused;
     int64_t paused_until_ms; /* 0 means until it is resumed */
     /* Retention of finished jobs; see retention.h. */
@@ -106,12 +110,20 @@ struct fsm_circuit {
     bool cools;       /* the planner has closed the lane until probe_ms */
 };
 
+/* The rate limit of a lane, as this node has last evaluated it (key_rates.c). */
+struct fsm_lane_rate {
+    struct order_node node;  /* in `tree` */
+    struct order_tree *tree; /* key_rates.waking, key_rates.waiting or NULL */
+    uint32_t left;           /* jobs that may start; UINT32_MAX if there is no limit */
+};
+
 /* The unfinished jobs of a queue that have the same limit key. */
 struct fsm_lane {
     struct order_node node;   /* in its queue's lanes while it is open */
     struct order_tree groups; /* the groups that have ready jobs and are not parked */
     struct fsm_group any;     /* the jobs without a requirement */
     struct fsm_queue *queue;
+    struct fsm_lane_rate rate;
     struct fsm_circuit *circuit; /* owned; NULL unless the last attempt has failed */
     char *key;        /* owned; NULL for jobs without a key, which are exempt from per-key limits */
     uint64_t jobs;    /* unfinished jobs */
@@ -145,7 +157,11 @@ struct fsm_queue {
     struct fsm_tally *tally; /* never NULL */
     struct fsm_queue *next;  /* list of the queues that have settings, sorted by name */
     uint64_t jobs, pending;
-    uint64_t batches; /* pending jobs that do not count toward max_pending */
+    uint64_t batches;      /* pending jobs that do not count toward max_pending */
+    uint64_t rate_limited; /* ready jobs in excess of fsm_lane_rate.left, summed over the lanes */
+    /* The jobs that have started and that later jobs with UNIQUE_CONFLICT_WAIT wait for (unique.c).
+     * `at` is the steady time of the first start, and `tie` is the job's number. */
+    struct order_tree blockers;
     uint32_t running, proposed;
     uint32_t open_circuits;
     uint64_t admitted;           /* the sum over its lanes */
@@ -187,6 +203,10 @@ bool fsm_ready_queues_return_earlier(struct fsm *f, size_t most);
  * after fsm_ready_queues_next(). */
 int64_t fsm_ready_queues_wake_ms(const struct fsm *f);
 
+/* Reevaluates the lanes whose rate limit has eased by @now_ms. The planner does so itself. Every
+ * node must call this regularly, to keep fsm_queue.rate_limited up to date. */
+void fsm_key_rates_advance(struct fsm *f, int64_t now_ms);
+
 /* ---- queries --------------------------------------------------------------------------------- */
 
 /* Returns the queue @name, or NULL if it has neither settings nor unfinished jobs. */
@@ -211,6 +231,9 @@ const struct fsm_job *fsm_ready_after(const struct fsm_job *j);
  * different labels are not counted, because they may be waiting for other workers. */
 size_t fsm_ready_queues_before(const struct fsm *f, const struct fsm_job *j, size_t max);
 
+/* Returns true if a limit key waits because FSM_RATE_KEYS_MAX is reached. */
+bool fsm_key_rates_are_full(const struct fsm *f);
+
 bool fsm_queue_paused(const struct fsm_queue *q, int64_t now_ms);
 
 /* Returns the number of running jobs of @q, plus the ready ones that its limits would allow to
@@ -233,6 +256,7 @@ enum fsm_queue_wait {
     FSM_QUEUE_MAX_PER_KEY,
     FSM_QUEUE_RATE,
     FSM_QUEUE_CIRCUIT,
+    FSM_QUEUE_KEY_RATE, /* without a time if the key waits because of FSM_RATE_KEYS_MAX */
 };
 /* Returns the queue limit that prevents @j from starting at @now_ms, or FSM_QUEUE_OPEN.
  * *ret_until_ms is the time at which that limit expires, or 0 if it is not time-based. */

@@ -160,6 +160,26 @@ static void state_circuit(const struct waiting *w, int64_t probe_ms) {
     explain_suggest(x, "To close the circuit", ACTION(RESUME_QUEUE), l->queue->name);
 }
 
+/* @until_ms is 0 if the key waits for capacity in the table of keys. */
+static void state_key_rate(const struct waiting *w, int64_t until_ms) {
+    const struct fsm_lane *l = w->job->lane;
+    struct explanation *x = w->x;
+
+    if (until_ms == 0) {
+        explain_state(x, SITUATION(AT_LIMIT), "is waiting because too many limit keys are in use");
+        explain_detail(x, "The cluster counts the starts of at most %d keys", FSM_RATE_KEYS_MAX);
+        return;
+    }
+    explain_state(x, SITUATION(AT_LIMIT),
+                  "is waiting because the limit key %s in queue %s is at its rate limit", l->key,
+                  l->queue->name);
+    explain_detail(x, "Each key starts at most %s per %s, and the next one can start at %s",
+                   explain_count(x, l->queue->limits.key_rate_starts, "job"),
+                   explain_duration(x, l->queue->limits.key_rate_period_ms),
+                   explain_time(x, until_ms));
+    explain_suggest(x, "To raise the limit", ACTION(RAISE_KEY_RATE_LIMIT), l->queue->name);
+}
+
 static bool state_queue_limit(const struct waiting *w) {
     const struct fsm_queue *q = w->job->lane->queue;
     struct explanation *x = w->x;
@@ -192,6 +212,9 @@ static bool state_queue_limit(const struct waiting *w) {
                        explain_count(x, w->job->lane->running, "job"), w->job->lane->key,
                        q->limits.max_running_per_key);
         explain_suggest(x, "To raise the limit", ACTION(RAISE_KEY_LIMIT), q->name);
+        break;
+    case FSM_QUEUE_KEY_RATE:
+        state_key_rate(w, until_ms);
         break;
     case FSM_QUEUE_RATE:
         explain_state(x, SITUATION(AT_LIMIT), "is waiting because queue %s is at its rate limit",
