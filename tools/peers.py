@@ -1,21 +1,29 @@
 #!/usr/bin/python3
 """Compares Chronos with other systems, under the same load and on the same disk. `make bench PEERS=1` runs it.
 
-    etcd      job submissions, compared with etcd's Put
-    rabbitmq  the life of a no-op job, compared with publish, deliver and acknowledge in a quorum queue
-    bullmq    the TypeScript SDK, compared with BullMQ on Redis
-    batches   a batch with a callback, compared with plain tasks and with a BullMQ flow
-    celery    the Python SDK, compared with Celery on Redis
+    graphile          the throughput of the TypeScript SDK, compared with graphile-worker on PostgreSQL
+    graphile-latency  the time from a submit to the start of its handler, compared with graphile-worker
+    bullmq            the throughput of the TypeScript SDK, compared with BullMQ on Redis
+    bullmq-latency    the time from a submit to its result, compared with BullMQ
+    batches           a batch with a callback, compared with plain tasks and with a BullMQ flow
+    celery            the throughput of the Python SDK, compared with Celery on Redis
+    rabbitmq          the life of a no-op job, compared with publish, deliver and acknowledge in a quorum queue
+    etcd              job submissions, compared with etcd's Put
 
-Each round measures Chronos and then the other system, and the table shows the medians of the rounds. A ratio above 1
-favors Chronos. Missing Debian and npm packages are installed, but their services are not used. docs/benchmarks.md
-describes the method."""
+The systems alternate: rates in whole rounds, and the latencies of tasks in eight short blocks for each round. A ratio
+is the median of the ratios of the rounds or blocks, and favors Chronos if it is above 1. The comparisons with etcd and
+RabbitMQ guard against regressions: the exit code is 1 if one of them misses its target.
+
+Missing Debian and npm packages are installed, but their services are not used. If PATH contains `postgres`, that server
+replaces Debian's. docs/benchmarks.md describes the method."""
 import argparse
 import contextlib
 import dataclasses
+import functools
 import json
 import os
 import pathlib
+import select
 import shutil
 import signal
 import socket
@@ -24,11 +32,13 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.parse
 import urllib.request
-from typing import Any, Callable, Iterator, NoReturn, Optional
+from typing import Any, Callable, Iterator, NoReturn, Optional, Sequence
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 TASKS = ROOT / "tests/bench/tasks"
+NODE_LOAD = ("node", TASKS / "node_load.mjs")
 OUTSTANDING = (1, 16, 64, 256)
 VALUE_BYTES = 128
 START_S = 120
@@ -36,17 +46,22 @@ RUN_S = 600
 NODES = 3
 PROCESSES = 2
 # These numbers of jobs are multiplied by --seconds.
-NODE_JOBS, LATENCY_JOBS, PYTHON_JOBS, CELERY_JOBS = 10_000, 500, 10_000, 1000
+NODE_JOBS, PYTHON_JOBS, CELERY_JOBS, LATENCY_WARM_UP_JOBS = 10_000, 10_000, 1000, 125
+BLOCK_JOBS = {"start": 10, "result": 25}
+BLOCKS_PER_ROUND = 8
 HISTORY_JOBS = 1_000_000
 BATCH_MEMBERS = 10_000
 MEMBER_COST_MAX = 1.2
+GUARDS = {"etcd": 3.5, "RabbitMQ": 1.8}
+# These settings suit a dedicated server with a solid-state disk. Every commit is synced, as it is by default.
+POSTGRES_SETTINGS = ("shared_buffers=512MB", "max_wal_size=4GB", "random_page_cost=1.1", "jit=off", "listen_addresses=")
 
 Figures = dict[str, float]
 
 
 @dataclasses.dataclass
 class Sample:
-    """One round of one comparison. If the figures have no `per_s`, the ratio compares the latency."""
+    """One round or block of one comparison. If the figures have no `per_s`, the ratio compares the latency."""
     what: str
     peer: str
     target: Optional[float]
@@ -92,14 +107,14 @@ def resident_mib(pid: int) -> float:
     return int(pathlib.Path(f"/proc/{pid}/statm").read_text("ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20
 
 
-def output_of(*command: object) -> str:
+def output_of(*command: object, **more: Any) -> str:
     """Runs a command, and returns its standard output."""
     words = [str(word) for word in command]
     done = subprocess.run(words, env=clean_environment(), capture_output=True, text=True, timeout=RUN_S,
-                          check=False)
+                          check=False, **more)
     if done.returncode != 0:
         fail(f"{' '.join(words)} failed: {(done.stdout + done.stderr).strip()}")
-    return done.stdout
+    return str(done.stdout)
 
 
 def load(*command: object) -> Figures:
@@ -112,16 +127,28 @@ class Servers:
     def __init__(self, options: argparse.Namespace) -> None:
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="peers-", dir=options.dir)).resolve()
         self.processes: list[subprocess.Popen[bytes]] = []
+        self.on_exit = contextlib.ExitStack()  # It is closed before the processes are killed.
 
     def start(self, name: str, command: list[object], **more: Any) -> None:
         with open(self.directory / f"{name}.log", "wb") as log:
             self.processes.append(subprocess.Popen([str(word) for word in command], stdout=log, stderr=log,
                                                    stdin=subprocess.DEVNULL, start_new_session=True, **more))
 
+    def wait_for_log(self, name: str, text: str) -> None:
+        """Waits until the process that was started last has logged the text."""
+        def is_logged() -> bool:
+            log = (self.directory / f"{name}.log").read_text("utf-8", "replace")
+            if self.processes[-1].poll() is not None:
+                fail(f"{name} has exited: {log.strip()}")
+            return text in log
+
+        wait_for(name, is_logged)
+
     def __enter__(self) -> "Servers":
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.on_exit.close()
         for process in self.processes:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
@@ -129,12 +156,12 @@ class Servers:
         shutil.rmtree(self.directory, ignore_errors=True)
 
 
-def start_chronos(servers: Servers, options: argparse.Namespace) -> str:
+def start_chronos(servers: Servers, options: argparse.Namespace, nodes: int = NODES) -> str:
     """Starts nodes with the default settings, and returns their addresses. Clients use the first one."""
-    ports = free_ports(2 * NODES)
-    clients, peers = ([f"127.0.0.1:{port}" for port in part] for part in (ports[:NODES], ports[NODES:]))
-    members = [f"--member={i + 1}={peers[i]},{clients[i]}" for i in range(NODES)]
-    for i in range(NODES):
+    ports = free_ports(2 * nodes)
+    clients, peers = ([f"127.0.0.1:{port}" for port in part] for part in (ports[:nodes], ports[nodes:]))
+    members = [f"--member={i + 1}={peers[i]},{clients[i]}" for i in range(nodes)]
+    for i in range(nodes):
         servers.start(f"n{i}", [options.binary, "server", "--bootstrap", f"--node.id={i + 1}", "--worker.enabled=false",
                                 f"--node.data_dir={servers.directory}/n{i}", *members], env={})
 
@@ -146,7 +173,7 @@ def start_chronos(servers: Servers, options: argparse.Namespace) -> str:
         return 0
 
     wait_for("Chronos", leader)
-    first = (leader() - 1 + options.follower) % NODES
+    first = (leader() - 1 + options.follower) % nodes
     return ",".join(clients[first:] + clients[:first])
 
 
@@ -156,8 +183,41 @@ def start_redis(servers: Servers, appendfsync: str) -> str:
     servers.start("redis", ["redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", servers.directory,
                             "--save", "", "--appendonly", "yes", "--appendfsync", appendfsync],
                   executable="redis-check-rdb")
-    wait_for("Redis", lambda: b"Ready to accept" in (servers.directory / "redis.log").read_bytes())
+    servers.wait_for_log("redis", "Ready to accept")
     return f"127.0.0.1:{port}"
+
+
+def find_postgres() -> pathlib.Path:
+    """Returns the server in PATH, or else the one that tools/packages.sh has unpacked."""
+    unpacked = pathlib.Path("/usr/local/lib/chronos-test-postgresql").glob("usr/lib/postgresql/*/bin/postgres")
+    if not (server := shutil.which("postgres") or max(unpacked, default=None)):
+        fail("PostgreSQL is missing; install it, and add the directory of `postgres` to PATH")
+    return pathlib.Path(server).resolve()
+
+
+def start_postgres(servers: Servers) -> str:
+    """Starts a server that listens only on a Unix socket, and returns its connection string."""
+    server, directory = find_postgres(), servers.directory
+    account: dict[str, Any] = {"cwd": directory}
+    if os.getuid() == 0:  # PostgreSQL refuses to run as root.
+        account["user"] = "nobody"
+        shutil.chown(directory, "nobody")
+        if subprocess.run(["test", "-w", directory], check=False, user="nobody").returncode != 0:
+            fail(f"PostgreSQL runs as the user nobody, who cannot reach {directory}; select another --dir")
+    output_of(server.with_name("initdb"), "--pgdata", directory / "data", "--username", "bench", "--auth", "trust",
+              "--no-locale", "--encoding", "UTF8", "--no-sync", **account)
+    output_of("sync", "--file-system", directory)  # Otherwise the kernel would write these files during a measurement.
+    servers.start("postgres", [server, "-D", directory / "data", "-p", 5432, "-k", directory,
+                               *(f"--{setting}" for setting in POSTGRES_SETTINGS)], **account)
+    servers.wait_for_log("postgres", "ready to accept connections")
+    servers.on_exit.callback(stop_postgres, servers.processes[-1])
+    return f"postgres://bench@localhost:5432/postgres?host={urllib.parse.quote(str(directory))}"
+
+
+def stop_postgres(server: "subprocess.Popen[bytes]") -> None:
+    """Requests an immediate shutdown. A kill would leave the server's shared memory behind."""
+    server.send_signal(signal.SIGQUIT)
+    server.wait(START_S)
 
 
 def start_etcd(servers: Servers) -> Callable[[], str]:
@@ -213,11 +273,11 @@ def start_rabbitmq(servers: Servers) -> str:
     return f"127.0.0.1:{ports[0]}"
 
 
-def chronos_bench(options: argparse.Namespace, name: str) -> dict[int, Figures]:
+def chronos_bench(options: argparse.Namespace, name: str, outstanding: Sequence[int]) -> dict[int, Figures]:
     """Runs a benchmark of `chronos bench`, and returns its figures by the number of outstanding calls."""
     with Servers(options) as scratch:
         file = scratch.directory / "chronos.json"
-        output_of(options.binary, "bench", name, "--concurrency", ",".join(map(str, OUTSTANDING)), "--payload",
+        output_of(options.binary, "bench", name, "--concurrency", ",".join(map(str, outstanding)), "--payload",
                   f"{VALUE_BYTES}B", "--duration", f"{options.seconds}s", "--dir", scratch.directory, "--json", file)
         return {r["concurrency"]: {"per_s": r["ops_s"], "p50_us": r["p50_us"], "p99_us": r["p99_us"],
                                    "floor_us": r["floor_p50_us"]}
@@ -232,58 +292,129 @@ def build_peer_load(options: argparse.Namespace) -> pathlib.Path:
 
 
 def compare_etcd(options: argparse.Namespace) -> Iterator[Sample]:
-    program = build_peer_load(options)
+    program, outstanding = build_peer_load(options), (256,) if options.targets else OUTSTANDING
     with Servers(options) as servers:
         leader = start_etcd(servers)
         for _ in range(options.rounds):
-            ours = chronos_bench(options, "submit")
-            for n in (256,) if options.targets else OUTSTANDING:
-                yield Sample(f"Submit, {n} outstanding", "etcd", 6 if n == 256 else None, ours[n],
+            for n, ours in chronos_bench(options, "submit", outstanding).items():
+                yield Sample(f"Submit, {n} outstanding", "etcd", GUARDS["etcd"] if n == 256 else None, ours,
                              load(program, "etcd", leader(), n, options.seconds))
 
 
 def compare_rabbitmq(options: argparse.Namespace) -> Iterator[Sample]:
-    program = build_peer_load(options)
+    program, outstanding = build_peer_load(options), (256,) if options.targets else (1, 256)
     with Servers(options) as servers:
         address = start_rabbitmq(servers)
         for _ in range(options.rounds):
-            ours = chronos_bench(options, "e2e_noop")
-            for n in (256,) if options.targets else (1, 256):
-                yield Sample(f"No-op job, {n} outstanding", "RabbitMQ", 3 if n == 256 else None, ours[n],
+            for n, ours in chronos_bench(options, "e2e_noop", outstanding).items():
+                yield Sample(f"No-op job, {n} outstanding", "RabbitMQ", GUARDS["RabbitMQ"] if n == 256 else None, ours,
                              load(program, "rabbitmq", address, n, options.seconds))
 
 
-def with_chronos(options: argparse.Namespace, program: list[object], *arguments: object) -> Figures:
-    with Servers(options) as servers:
-        return load(*program, "chronos", start_chronos(servers, options), *arguments)
+@dataclasses.dataclass
+class System:
+    """A task queue. The load programs know it as `client`, and `start` returns the address of its new servers."""
+    title: str
+    client: str
+    start: Callable[[Servers], str]
+
+    def measure(self, options: argparse.Namespace, program: Sequence[object], *arguments: object) -> Figures:
+        with Servers(options) as servers:
+            return load(*program, self.client, self.start(servers), *arguments)
 
 
-def with_redis(options: argparse.Namespace, appendfsync: str, program: list[object], *arguments: object) -> Figures:
-    with Servers(options) as servers:
-        return load(*program, start_redis(servers, appendfsync), *arguments)
+def chronos(options: argparse.Namespace, nodes: int = NODES) -> System:
+    return System("1 node" if nodes == 1 else f"{nodes} nodes", "chronos",
+                  lambda servers: start_chronos(servers, options, nodes))
 
 
+def on_redis(name: str, appendfsync: str) -> System:
+    return System(f"{name}, {appendfsync}", name.lower(), lambda servers: start_redis(servers, appendfsync))
+
+
+GRAPHILE = System("graphile-worker", "graphile", start_postgres)
+
+
+def in_turns(rounds: int, measurements: Sequence[Callable[[], Figures]]) -> Iterator[list[Figures]]:
+    """Yields the results of each round in the order of `measurements`. Each round starts with the next one."""
+    count = len(measurements)
+    for first in range(rounds):
+        results = {i % count: measurements[i % count]() for i in range(first, first + count)}
+        yield [results[i] for i in range(count)]
+
+
+def compare_sizes(what: str, peer: System, targets: dict[int, Optional[float]], options: argparse.Namespace,
+                  rounds: int, prepare: Callable[[System], Callable[[], Figures]]) -> Iterator[Sample]:
+    """Compares a peer with a cluster of each size in `targets`. `prepare` returns the measurement of a system."""
+    clusters = [(chronos(options, nodes), target) for nodes, target in targets.items() if target or not options.targets]
+    for theirs, *results in in_turns(rounds, [prepare(peer), *(prepare(cluster) for cluster, _ in clusters)]):
+        for (cluster, target), ours in zip(clusters, results):
+            yield Sample(f"{what}, {cluster.title}", peer.title, target, ours, theirs)
+
+
+def compare_latency(options: argparse.Namespace, mode: str, peer: System,
+                    targets: dict[int, Optional[float]]) -> Iterator[Sample]:
+    """Keeps all systems running and gives them short blocks of work, so that a change in speed affects all alike."""
+    stack = contextlib.ExitStack()
+
+    def prepare(system: System) -> Callable[[], Figures]:
+        address = system.start(stack.enter_context(Servers(options)))
+        client = stack.enter_context(subprocess.Popen(
+            [*map(str, NODE_LOAD), system.client, address, mode], env=clean_environment(), text=True,
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        stack.callback(client.kill)
+
+        def block(jobs: int) -> Figures:
+            assert client.stdin and client.stdout
+            print(jobs, file=client.stdin, flush=True)
+            if not (select.select([client.stdout], [], [], RUN_S)[0] and (line := client.stdout.readline())):
+                fail(f"the client of {system.client} has failed")
+            return dict(json.loads(line))
+
+        block(LATENCY_WARM_UP_JOBS * options.seconds)
+        return functools.partial(block, BLOCK_JOBS[mode] * options.seconds)
+
+    prepare_node()
+    with stack:
+        yield from compare_sizes(f"Submit to {mode}", peer, targets, options, options.rounds * BLOCKS_PER_ROUND,
+                                 prepare)
+
+
+@functools.cache
 def prepare_node() -> None:
     output_of(ROOT / "sdk/typescript/build.sh")
-    output_of("npm", "ci", "--prefix", TASKS, "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund")
+    installed = TASKS / "node_modules/.package-lock.json"
+    if not installed.exists() or installed.stat().st_mtime < (TASKS / "package-lock.json").stat().st_mtime:
+        output_of("npm", "ci", "--prefix", TASKS, "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund")
+    print(f"  Node.js {output_of('node', '--version').strip()}", file=sys.stderr)
+
+
+def compare_graphile(options: argparse.Namespace) -> Iterator[Sample]:
+    prepare_node()
+    print(f"  {output_of(find_postgres(), '--version').strip()}", file=sys.stderr)
+    return compare_sizes("Produce and consume", GRAPHILE, {3: 1.8, 1: 2.8}, options, options.rounds, lambda system: (
+        functools.partial(system.measure, options, NODE_LOAD, 256, NODE_JOBS * options.seconds)))
+
+
+def compare_graphile_latency(options: argparse.Namespace) -> Iterator[Sample]:
+    return compare_latency(options, "start", GRAPHILE, {3: 2.1, 1: None})
 
 
 def compare_bullmq(options: argparse.Namespace) -> Iterator[Sample]:
     prepare_node()
-    program: list[object] = ["node", TASKS / "node_load.mjs"]
-    for _ in range(options.rounds):
-        for what, mode, jobs, appendfsync, target in (("TypeScript, concurrency 256", 256, NODE_JOBS, "everysec", 5),
-                                                      ("TypeScript, concurrency 4", 4, NODE_JOBS, "everysec", 1),
-                                                      ("Submit to result", "latency", LATENCY_JOBS, "always", 1.2)):
-            yield Sample(what, f"BullMQ, {appendfsync}", target,
-                         with_chronos(options, program, mode, jobs * options.seconds),
-                         with_redis(options, appendfsync, [*program, "bullmq"], mode, jobs * options.seconds))
+    peer, jobs = on_redis("BullMQ", "everysec"), NODE_JOBS * options.seconds
     # Only Chronos gets the longer history, which would take BullMQ minutes and can only slow it down.
-    for _ in range(options.rounds):
-        jobs = NODE_JOBS * options.seconds
-        yield Sample("TypeScript, 256, after 1M", "BullMQ, everysec", 5,
-                     with_chronos(options, program, 256, jobs, HISTORY_JOBS),
-                     with_redis(options, "everysec", [*program, "bullmq"], 256, jobs))
+    for what, concurrency, history, target in (("TypeScript, concurrency 256", 256, jobs // 4, 5),
+                                               ("TypeScript, concurrency 4", 4, jobs // 4, 1),
+                                               ("TypeScript, 256, after 1M", 256, HISTORY_JOBS, 5)):
+        for ours, theirs in in_turns(options.rounds, [
+                functools.partial(chronos(options).measure, options, NODE_LOAD, concurrency, jobs, history),
+                functools.partial(peer.measure, options, NODE_LOAD, concurrency, jobs)]):
+            yield Sample(what, peer.title, target, ours, theirs)
+
+
+def compare_bullmq_latency(options: argparse.Namespace) -> Iterator[Sample]:
+    return compare_latency(options, "result", on_redis("BullMQ", "always"), {3: 1.0, 1: 1.3})
 
 
 def compare_batches(options: argparse.Namespace) -> Iterator[Sample]:
@@ -303,27 +434,36 @@ def compare_batches(options: argparse.Namespace) -> Iterator[Sample]:
 
 
 def compare_celery(options: argparse.Namespace) -> Iterator[Sample]:
-    program: list[object] = [TASKS / "python_load.py"]
-    for _ in range(options.rounds):
-        yield Sample(f"Python, {PROCESSES} processes", "Celery, everysec", 5,
-                     with_chronos(options, program, PROCESSES, PYTHON_JOBS * options.seconds),
-                     with_redis(options, "everysec", [*program, "celery"], PROCESSES, CELERY_JOBS * options.seconds))
+    peer = on_redis("Celery", "everysec")
+    for ours, theirs in in_turns(options.rounds, [
+            functools.partial(system.measure, options, [TASKS / "python_load.py"], PROCESSES, jobs * options.seconds)
+            for system, jobs in ((chronos(options), PYTHON_JOBS), (peer, CELERY_JOBS))]):
+        yield Sample(f"Python, {PROCESSES} processes", peer.title, 15, ours, theirs)
 
 
-COMPARISONS = {"bullmq": compare_bullmq, "batches": compare_batches, "celery": compare_celery,
+# The first word of a name is its group in tests/bench/packages.txt.
+COMPARISONS = {"graphile": compare_graphile, "graphile-latency": compare_graphile_latency, "bullmq": compare_bullmq,
+               "bullmq-latency": compare_bullmq_latency, "batches": compare_batches, "celery": compare_celery,
                "rabbitmq": compare_rabbitmq, "etcd": compare_etcd}
 
 
-def ratio(ours: Figures, theirs: Figures) -> float:
+def ratio(sample: Sample) -> float:
+    ours, theirs = sample.ours, sample.theirs
     return ours["per_s"] / theirs["per_s"] if "per_s" in ours else theirs["p50_us"] / ours["p50_us"]
 
 
 def summarize(rounds: list[Sample]) -> dict[str, Any]:
-    """Returns the medians of the rounds of one comparison."""
+    """Returns the medians of the rounds or blocks of one comparison."""
     ours, theirs = ({key: statistics.median(figures[key] for figures in side) for key in side[0]}
                     for side in ([r.ours for r in rounds], [r.theirs for r in rounds]))
-    return {**vars(rounds[0]), "ours": ours, "theirs": theirs, "ratio": ratio(ours, theirs),
-            "round_ratios": [ratio(r.ours, r.theirs) for r in rounds]}
+    ratios = list(map(ratio, rounds))
+    lower, median, upper = statistics.quantiles(ratios, method="inclusive") if len(ratios) > 1 else ratios * 3
+    return {**vars(rounds[0]), "ours": ours, "theirs": theirs, "ratio": median, "quartiles": [lower, upper],
+            "round_ratios": ratios}
+
+
+def is_missed(row: dict[str, Any]) -> bool:
+    return bool(row["target"] and row["ratio"] < row["target"])
 
 
 def print_table(rows: list[dict[str, Any]]) -> None:
@@ -332,42 +472,51 @@ def print_table(rows: list[dict[str, Any]]) -> None:
         latency = f"{figures['p50_us'] / 1e3:.2f} ms" if "p50_us" in figures else ""
         return f"{rate:>8}{latency:>10}"
 
-    print(f"{'CHRONOS':28}{'PER S':>8}{'P50':>10}  {'COMPARED WITH':17}{'PER S':>8}{'P50':>10}{'RATIO':>7}"
-          f"  {'RANGE':12}TARGET")
+    def spread(ratios: list[float]) -> str:
+        return f"{min(ratios):.2f}-{max(ratios):.2f}".ljust(13)
+
+    print(f"{'CHRONOS':29}{'PER S':>8}{'P50':>10}  {'COMPARED WITH':17}{'PER S':>8}{'P50':>10}{'RATIO':>7}{'N':>4}"
+          f"  {'QUARTILES':13}{'RANGE':13}TARGET")
     for row in rows:
-        spread = f"{min(row['round_ratios']):.2f}-{max(row['round_ratios']):.2f}"
-        target = f"{row['target']}, {'met' if row['ratio'] >= row['target'] else 'missed'}" if row["target"] else ""
-        print(f"{row['what']:28}{cells(row['ours'])}  {row['peer']:17}{cells(row['theirs'])}{row['ratio']:7.2f}"
-              f"  {spread:12}{target}".rstrip())
+        ratios = row["round_ratios"]
+        target = f"{row['target']}, {'missed' if is_missed(row) else 'met'}" if row["target"] else ""
+        print(f"{row['what']:29}{cells(row['ours'])}  {row['peer']:17}{cells(row['theirs'])}{row['ratio']:7.2f}"
+              f"{len(ratios):4}  {spread(row['quartiles'])}{spread(ratios)}{target}".rstrip())
     if floors := [row["ours"]["floor_us"] for row in rows if row["ours"].get("floor_us")]:
         print(f"Latency of fdatasync with three concurrent processes: {statistics.median(floors) / 1e3:.2f} ms")
 
 
-def main() -> None:
+def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=lambda path: pathlib.Path(path).resolve(), help="build/release/chronos")
     parser.add_argument("--only", action="append", choices=COMPARISONS, help="run this comparison; can be repeated")
     parser.add_argument("--targets", action="store_true", help="run only the measurements that have a target")
     parser.add_argument("--follower", action="store_true", help="connect the SDKs to a follower, not to the leader")
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=3, help="the number of rounds of each comparison")
     parser.add_argument("--seconds", type=int, default=4, help="the approximate duration of one measurement")
     parser.add_argument("--dir", default=".", help="keep the servers' data below this directory")
     parser.add_argument("--json", metavar="FILE", help="also write the results to this file")
     options = parser.parse_args()
+    if min(options.rounds, options.seconds) < 1:
+        parser.error("--rounds and --seconds must be at least 1")
     names = options.only or list(COMPARISONS)
-    subprocess.run([ROOT / "tools/packages.sh", *("bullmq" if name == "batches" else name for name in names)],
-                   check=True, env={**os.environ, "CHRONOS_PACKAGES": "tests/bench/packages.txt"})
-    samples: dict[str, list[Sample]] = {}
+    groups = {"bullmq" if name == "batches" else name.partition("-")[0] for name in names}
+    subprocess.run([ROOT / "tools/packages.sh", *groups], check=True,
+                   env={**os.environ, "CHRONOS_PACKAGES": "tests/bench/packages.txt"})
+    rows: list[dict[str, Any]] = []
     for name in names:
         print(f"Comparing with {name}...", file=sys.stderr)
+        samples: dict[str, list[Sample]] = {}
         for sample in COMPARISONS[name](options):
             samples.setdefault(sample.what, []).append(sample)
-            print(f"  {sample.what}: {ratio(sample.ours, sample.theirs):.2f}", file=sys.stderr)
-    rows = [summarize(rounds) for rounds in samples.values()]
+        for rounds in samples.values():
+            rows.append(summarize(rounds))
+            print(f"  {rounds[0].what}: {rows[-1]['ratio']:.2f}", file=sys.stderr)
+        if options.json:  # If a later comparison fails, the file keeps these results.
+            pathlib.Path(options.json).write_text(json.dumps(rows, indent=1) + "\n", encoding="utf-8")
     print_table(rows)
-    if options.json:
-        pathlib.Path(options.json).write_text(json.dumps(rows, indent=1) + "\n", encoding="utf-8")
+    return int(any(row["peer"] in GUARDS and is_missed(row) for row in rows))
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

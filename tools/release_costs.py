@@ -2,8 +2,10 @@
 """Compares the CPU time per job, the start-up time and the idle memory of two programs.
 
 `make bench ARGS=release` runs it with the previous release. The programs alternate, and a ratio is the median of the
-rounds' ratios. The exit code is 1 if a cost has grown by more than the tolerance."""
+rounds' ratios. The exit code is 1 if a cost has grown by more than the tolerance. Each program is measured together
+with the Python SDK of its own release."""
 import argparse
+import functools
 import json
 import os
 import pathlib
@@ -16,7 +18,7 @@ import peers
 from peers import Figures
 
 STARTS = 100
-TASK_JOBS = 80_000
+TASK_JOBS, PYTHON_JOBS = 80_000, 40_000
 # The name of each benchmark of `chronos bench`, and its title.
 LOADS = {"submit_batch": "a job submitted in a batch", "submit": "a job submitted alone", "e2e_noop": "a no-op job",
          "e2e_exec": "a /bin/true job"}
@@ -38,8 +40,16 @@ def cpu_s(process: "subprocess.Popen[bytes]") -> float:
     return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
 
 
-def costs_of(options: argparse.Namespace, program: pathlib.Path) -> Figures:
-    """Measures one round. Both programs get their load from the first one's clients."""
+def python_costs(options: argparse.Namespace, program: pathlib.Path, sdk: pathlib.Path) -> Figures:
+    """Measures the producer and the worker of the comparison with Celery. The nodes' CPU time is not included."""
+    cluster = peers.chronos(argparse.Namespace(binary=program, follower=False))
+    spent = cluster.measure(options, [peers.TASKS / "python_load.py"], peers.PROCESSES, PYTHON_JOBS, sdk)
+    return {"CPU time of a task in a Python producer, µs": spent["producer_us"],
+            "CPU time of a task in a Python worker, µs": spent["parent_us"] + spent["children_us"]}
+
+
+def costs_of(options: argparse.Namespace, program: pathlib.Path, sdk: pathlib.Path) -> Figures:
+    """Measures one round. Except for Python, both programs get their load from the first one's clients."""
     costs = {"Start of a command, ms": start_ms(program)}
     own = argparse.Namespace(binary=program, follower=False)
     for name, title in {**LOADS, **({"task": "a task from the SDK"} if options.tasks else {})}.items():
@@ -53,7 +63,7 @@ def costs_of(options: argparse.Namespace, program: pathlib.Path) -> Figures:
                 costs["Idle worker, MiB"] = peers.resident_mib(servers.processes[-1].pid)
             before = sum(map(cpu_s, servers.processes))
             if name == "task":
-                peers.load("node", peers.TASKS / "node_load.mjs", "chronos", addresses, 256, TASK_JOBS)
+                peers.load(*peers.NODE_LOAD, "chronos", addresses, 256, TASK_JOBS)
             else:
                 peers.output_of(options.binary, "bench", name, "--quick", "--address", addresses, "--concurrency", 256,
                                 "--payload", f"{peers.VALUE_BYTES}B", "--duration", "3s")
@@ -61,7 +71,7 @@ def costs_of(options: argparse.Namespace, program: pathlib.Path) -> Figures:
             status = peers.status_of(addresses)
             jobs = status["jobs_pending"] + status["jobs_running"] + status["jobs_completed"]
             costs[f"CPU time of {title}, µs"] = spent / jobs * 1e6
-    return costs
+    return {**costs, **(python_costs(options, program, sdk) if options.tasks else {})}
 
 
 def main() -> int:
@@ -71,15 +81,22 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=3, choices=range(1, 100), metavar="N")
     parser.add_argument("--tolerance", type=float, default=1.15, help="the greatest acceptable ratio")
     parser.add_argument("--no-tasks", dest="tasks", action="store_false", help="for releases before 0.4.0")
+    parser.add_argument("--other-sdk", type=pathlib.Path, metavar="DIR", help="the Python SDK of the other program; "
+                        "the default is sdk/python in the source tree that contains the program")
+    parser.add_argument("--python", action="store_true", help="compare only the Python SDKs")
     parser.add_argument("--dir", default=".", help="keep the nodes' data below this directory")
     parser.add_argument("--json", metavar="FILE", help="also write the rounds to this file")
     options = parser.parse_args()
-    if options.tasks:
+    candidates = [options.other_sdk] if options.other_sdk else [p / "sdk/python" for p in options.other_binary.parents]
+    other_sdk = next((path for path in candidates if (path / "chronos_tasks").is_dir()), None)
+    if options.tasks or options.python:
+        if not other_sdk:
+            parser.error(f"cannot find the Python SDK of {options.other_binary}; pass its sdk/python with --other-sdk")
+        print(f"The other Python SDK is {other_sdk}.", file=sys.stderr)
         peers.output_of(peers.ROOT / "sdk/typescript/build.sh")
-    rounds = []
-    for i in range(options.rounds):
-        order = -1 if i % 2 else 1
-        rounds.append([costs_of(options, p) for p in (options.binary, options.other_binary)[::order]][::order])
+    measure = functools.partial(python_costs if options.python else costs_of, options)
+    rounds = list(peers.in_turns(options.rounds, [lambda: measure(options.binary, peers.ROOT / "sdk/python"),
+                                                  lambda: measure(options.other_binary, other_sdk)]))
     print(f"{'':44}{'THIS':>8}{'OTHER':>8}{'RATIO':>7}  RANGE")
     worst = 0.0
     for name in rounds[0][0]:

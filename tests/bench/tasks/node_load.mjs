@@ -1,15 +1,20 @@
-// Measures Chronos' TypeScript SDK or BullMQ for tools/peers.py. One process is both producer and worker.
+// Measures a task queue for tools/peers.py. One process is both producer and worker.
 //
-//     node_load.mjs chronos|bullmq ADDRESSES CONCURRENCY JOBS [WARM_UP_JOBS]   prints {"per_s": ...}
-//     node_load.mjs chronos|bullmq ADDRESSES latency JOBS                      prints {"p50_us": ..., "p99_us": ...}
+//     node_load.mjs SYSTEM ADDRESSES CONCURRENCY JOBS [WARM_UP_JOBS]   prints {"per_s": ...}
+//     node_load.mjs SYSTEM ADDRESSES start|result                      prints {"p50_us": ...} for each block
 //
-// Each job adds two numbers. By default, an additional quarter of the jobs runs first and is not measured. The variable
-// INPUT_BYTES adds that much text to each input.
+// SYSTEM is chronos, bullmq or graphile. Each job adds two numbers, and must run exactly once. By default, an additional
+// quarter of the jobs runs first and is not measured. The variable INPUT_BYTES adds that much text to each input.
+//
+// The second form measures the time from a submit to the start of the handler or to the result, for one job at a time.
+// Each line of its standard input is the number of jobs in a block.
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
+import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const BATCH_JOBS = 500;
+const PAUSE_MS = 5;
 const pad = process.env.INPUT_BYTES && randomBytes(process.env.INPUT_BYTES / 2).toString('hex');
 
 /** Counts events, and wakes one waiting caller at a given count. */
@@ -17,44 +22,89 @@ class Counter {
   count = 0;
 
   add() {
-    if (++this.count === this.goal) this.wake();
+    if (++this.count === this.goal) this.wake(performance.now());
   }
 
+  /** If it has to wait, returns the time of the last event. */
   async reach(goal) {
     this.goal = goal;
-    if (this.count < goal) await new Promise((resolve) => (this.wake = resolve));
+    if (this.count < goal) return new Promise((resolve) => (this.wake = resolve));
   }
+}
+
+const handled = new Counter();
+const runs = []; // The handler has run this many times for each job.
+const nextInput = () => ({ a: runs.push(0) - 1, b: 1, pad });
+
+async function add({ a, b }) {
+  runs[a]++;
+  handled.add();
+  return a + b;
 }
 
 async function chronos(address, concurrency) {
   const { App } = await import('../../../sdk/typescript/dist/index.mjs');
   const app = new App({ address });
-  const handled = new Counter();
-  const add = app.task('add', async ({ a, b }) => (handled.add(), a + b));
+  const task = app.task('add', add);
   const worker = app.start({ concurrency });
   const status = `http://${address.split(',')[0]}/v1/cluster`;
   const completed = async () => (await (await fetch(status)).json()).jobs_completed;
   const before = await completed();
   await worker.ready();
   return {
-    submitMany: (inputs) => add.submitMany(inputs),
-    call: (input) => add.call(input),
+    submit: (input) => task.submit(input),
+    submitMany: (inputs) => task.submitMany(inputs),
+    call: (input) => task.call(input),
     async acknowledged(count) {
-      await handled.reach(count);
       while ((await completed()) < before + count) await sleep(1);
     },
     stop: () => worker.stop(),
   };
 }
 
-async function bullmq(address, concurrency, needsEvents) {
+/** It has the settings of graphile-worker's performance page, which include the concurrency. */
+async function graphile(connectionString, _, mode) {
+  process.env.NO_LOG_SUCCESS = '1';
+  const { Logger, makeWorkerUtils, run } = await import('graphile-worker');
+  const worker = {
+    connectionString,
+    concurrentJobs: 24,
+    maxPoolSize: 25,
+    localQueue: { size: 500 },
+    completeJobBatchDelay: 0,
+    failJobBatchDelay: 0,
+  };
+  const logger = new Logger(() => (level, message) => ['error', 'warning'].includes(level) && console.error(message));
+  const options = { preset: { worker }, logger, noHandleSignals: true };
+  const producer = await makeWorkerUtils(options);
+  await producer.migrate();
+  const query = async (text) => (await producer.withPgClient((client) => client.query(text))).rows;
+  const submitMany = (inputs) => producer.addJobs(inputs.map((payload) => ({ identifier: 'add', payload })));
+  // The planner needs the statistics of a table that has jobs, which autovacuum would supply in production.
+  if (mode !== 'start') {
+    await submitMany(Array.from({ length: 10 * BATCH_JOBS }, nextInput));
+    await query('VACUUM ANALYZE');
+  }
+  const runner = await run({ ...options, taskList: { add: (payload) => add(payload).then(() => {}) } });
+  return {
+    submit: (input) => producer.addJob('add', input),
+    submitMany,
+    // A job is deleted when it completes. Reading from the newest one skips most of the deleted rows.
+    async acknowledged() {
+      while ((await query('SELECT id FROM graphile_worker._private_jobs ORDER BY id DESC LIMIT 1')).length) await sleep(1);
+    },
+    stop: () => runner.stop().then(() => producer.release()),
+  };
+}
+
+async function bullmq(address, concurrency, mode) {
   const { Queue, QueueEvents, Worker } = await import('bullmq');
   const [host, port] = address.split(':');
   const options = { connection: { host, port: Number(port) } };
   const queue = new Queue('bench', options);
-  const worker = new Worker('bench', async ({ data }) => data.a + data.b, { ...options, concurrency });
+  const worker = new Worker('bench', ({ data }) => add(data), { ...options, concurrency });
   // Reading the events would only slow down a measurement of throughput.
-  const events = needsEvents ? new QueueEvents('bench', options) : undefined;
+  const events = mode === 'result' ? new QueueEvents('bench', options) : undefined;
   const completed = new Counter();
   worker.on('completed', () => completed.add());
   await Promise.all([queue, worker, events].map((part) => part?.waitUntilReady()));
@@ -66,34 +116,58 @@ async function bullmq(address, concurrency, needsEvents) {
   };
 }
 
+/** Waits until the server has acknowledged every result. */
+async function finish(system) {
+  await handled.reach(runs.length);
+  await system.acknowledged(runs.length);
+}
+
+function verify() {
+  assert.equal(runs.findIndex((count) => count !== 1), -1, 'each job must run exactly once');
+}
+
 async function throughput(system, jobs, warmUpJobs) {
-  let submitted = 0;
   const run = async (count) => {
     const start = performance.now();
-    for (const end = submitted + count; submitted < end; ) {
-      const length = Math.min(BATCH_JOBS, end - submitted);
-      await system.submitMany(Array.from({ length }, () => ({ a: submitted++, b: 1, pad })));
+    for (let left = count; left > 0; left -= BATCH_JOBS) {
+      await system.submitMany(Array.from({ length: Math.min(BATCH_JOBS, left) }, nextInput));
     }
-    await system.acknowledged(submitted);
+    await finish(system);
     return (count * 1000) / (performance.now() - start);
   };
   await run(warmUpJobs);
-  return { per_s: await run(jobs) };
+  const per_s = await run(jobs);
+  verify();
+  return { per_s };
 }
 
-async function latency(system, jobs) {
+// Each function runs one job, and returns its latency in milliseconds.
+const latencies = {
+  async start(system) {
+    await sleep(PAUSE_MS); // The worker first completes the previous job.
+    const [input, start] = [nextInput(), performance.now()];
+    const [handledAt] = await Promise.all([handled.reach(runs.length), system.submit(input)]);
+    return handledAt - start;
+  },
+  async result(system) {
+    const [input, start] = [nextInput(), performance.now()];
+    assert.equal(await system.call(input), input.a + input.b);
+    return performance.now() - start;
+  },
+};
+
+async function block(system, latency, jobs) {
   const times = [];
-  for (let a = -(jobs >> 2); a < jobs; a++) {
-    const start = performance.now();
-    assert.equal(await system.call({ a, b: 1 }), a + 1);
-    if (a >= 0) times.push((performance.now() - start) * 1000);
-  }
-  times.sort((x, y) => x - y);
-  return { p50_us: times[jobs >> 1], p99_us: times[Math.floor(jobs * 0.99)] };
+  while (times.length < jobs) times.push((await latency(system)) * 1000);
+  await finish(system);
+  verify();
+  return { p50_us: times.sort((x, y) => x - y)[jobs >> 1] };
 }
 
 const [name, address, mode, jobs, warmUpJobs = jobs >> 2] = process.argv.slice(2);
-const isLatency = mode === 'latency';
-const system = await { chronos, bullmq }[name](address, isLatency ? 4 : Number(mode), isLatency);
-console.log(JSON.stringify(await (isLatency ? latency : throughput)(system, Number(jobs), Number(warmUpJobs))));
+const latency = latencies[mode];
+const system = await { chronos, bullmq, graphile }[name](address, latency ? 4 : Number(mode), mode);
+const print = (figures) => console.log(JSON.stringify(figures));
+if (latency) for await (const line of createInterface(process.stdin)) print(await block(system, latency, Number(line)));
+else print(await throughput(system, Number(jobs), Number(warmUpJobs)));
 await system.stop();

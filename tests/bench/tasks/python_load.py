@@ -1,11 +1,13 @@
 #!/usr/bin/python3
-"""Measures Chronos' Python SDK or Celery for tools/peers.py, and prints {"per_s": ...}.
+"""Measures Chronos' Python SDK or Celery for tools/peers.py and tools/release_costs.py.
 
-    python_load.py chronos|celery ADDRESSES PROCESSES JOBS
+    python_load.py chronos|celery ADDRESSES PROCESSES JOBS [SDK_DIRECTORY]
 
 This process submits the jobs, and a forked worker runs them in PROCESSES processes. Each job adds two numbers and
-appends one byte to a file, by which the jobs are counted. An additional quarter of the jobs runs first and is not
-measured."""
+appends its own number to a file, which must show that it ran exactly once. An additional quarter of the jobs runs first
+and is not measured. The output is a JSON object with the rate, and with the CPU time for each job of the producer, the
+worker's parent process and its children."""
+import array
 import json
 import multiprocessing
 import os
@@ -15,14 +17,14 @@ import tempfile
 import time
 import urllib.request
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "sdk/python"))
-
+SDK = pathlib.Path(__file__).resolve().parents[3] / "sdk/python"
 BATCH_JOBS = 500
-HANDLED = tempfile.TemporaryFile("ab", buffering=0)
+NUMBER_BYTES = 4
+HANDLED = tempfile.TemporaryFile("a+b", buffering=0)
 
 
 def add(a, b):
-    HANDLED.write(b".")
+    HANDLED.write(a.to_bytes(NUMBER_BYTES, sys.byteorder))
     return a + b
 
 
@@ -70,25 +72,39 @@ class Celery:
         return True
 
 
+def cpu_us(worker):
+    """Returns the CPU time that the processes have used so far, by role."""
+    children = pathlib.Path(f"/proc/{worker.pid}/task/{worker.pid}/children").read_text("ascii").split()
+    roles = {"producer_us": [os.getpid()], "parent_us": [worker.pid], "children_us": children}
+    return {role: sum(int(file.read_text("ascii").split()[0]) / 1000
+                      for pid in pids for file in pathlib.Path(f"/proc/{pid}/task").glob("*/schedstat"))
+            for role, pids in roles.items()}
+
+
 def run(system, worker, start, end):
-    """Runs the jobs from `start` to `end`, and returns their rate."""
-    started = time.monotonic()
+    """Runs the jobs from `start` to `end`, and returns their figures."""
+    before, started = cpu_us(worker), time.monotonic()
     for first in range(start, end, BATCH_JOBS):
         system.submit(range(first, min(first + BATCH_JOBS, end)))
-    while os.fstat(HANDLED.fileno()).st_size < end or not system.acknowledged(end):
+    while os.fstat(HANDLED.fileno()).st_size < end * NUMBER_BYTES or not system.acknowledged(end):
         assert worker.is_alive(), "the worker has exited"
         time.sleep(0.005)
-    return (end - start) / (time.monotonic() - started)
+    rate = (end - start) / (time.monotonic() - started)
+    numbers = array.array("I", os.pread(HANDLED.fileno(), (end + 1) * NUMBER_BYTES, 0))
+    costs = {role: (spent - before[role]) / (end - start) for role, spent in cpu_us(worker).items()}
+    assert sorted(numbers) == list(range(end)), "each job must run exactly once"
+    return {"per_s": rate, **costs}
 
 
 def main():
-    name, address, processes, jobs = *sys.argv[1:3], *map(int, sys.argv[3:])
+    name, address, processes, jobs = *sys.argv[1:3], *map(int, sys.argv[3:5])
+    sys.path.insert(0, sys.argv[5] if sys.argv[5:] else str(SDK))
     system = {"chronos": Chronos, "celery": Celery}[name](address)
     worker = multiprocessing.get_context("fork").Process(target=system.work, args=(processes,))
     worker.start()
     try:
         run(system, worker, 0, jobs // 4)
-        print(json.dumps({"per_s": run(system, worker, jobs // 4, jobs // 4 + jobs)}))
+        print(json.dumps(run(system, worker, jobs // 4, jobs // 4 + jobs)))
     finally:
         worker.terminate()
         worker.join()
