@@ -20,7 +20,7 @@ from typing import Any, NamedTuple, TypeVar, Union
 from ._errors import (ApiError, BatchTypeError, BatchValueError, ChronosError, JobCancelled, JobFailed, ResultUnusable,
                       Unavailable, WaitTimeout)
 from ._handler import current
-from ._http import BODY_WEIGHT, Endpoints, Request, Response, connection_error, is_transient, weight
+from ._http import BODY_WEIGHT, Endpoints, Request, Response, connection_error, fits_one_body, is_transient, weight
 from ._jobs import (AUTO_KEY_PREFIX, BULK_KEY_PREFIX, JobInfo, JobRequest, State, WaitReason, parse_job, strings,
                     task_name, to_json, unique_key)
 from ._runs import RunInfo, parse_run, run_of_job
@@ -62,6 +62,9 @@ def backoff(failures: int, nodes: int) -> float:
 
 
 def _parts(items: Sequence[bytes]) -> Iterator[range]:
+    if 0 < len(items) <= BULK_JOBS and fits_one_body(items):
+        yield range(len(items))
+        return
     start = total = 0
     for i, item in enumerate(items):
         size = weight(item)

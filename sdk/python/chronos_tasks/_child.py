@@ -2,7 +2,7 @@
 
 The parent and a child exchange marshalled tuples on a socket, each preceded by its length:
 
-    parent to child    (number, "run", assignment)          an attempt; the numbers increase
+    parent to child    (number, "run", assignments)         attempts with consecutive numbers, which increase
                        (number, "stop", reason)             a request to stop an async handler
     child to parent    (0, "ready", None)                   the start hooks have run
                        (0, "retire", cause)                 the child must be replaced
@@ -63,6 +63,7 @@ TICKET = struct.Struct("=Q")
 # An async child writes the attempt whose code the signal interrupted, which may be blocking the event loop.
 STOP = struct.Struct("=Q16p")
 STOP_SIGNAL = signal.SIGUSR1
+LEASE_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 LINGER_INTERVAL = 0.2
@@ -90,17 +91,29 @@ def frame(number: int, kind: str, body: Any) -> bytes:
     return LENGTH.pack(len(data)) + data
 
 
-def unframe(buffer: bytearray) -> Iterator[tuple[int, str, Any]]:
-    """Removes the complete messages from the buffer and yields them."""
-    while len(buffer) >= LENGTH.size and len(buffer) >= (end := LENGTH.size + LENGTH.unpack_from(buffer)[0]):
-        message = marshal.loads(buffer[LENGTH.size:end])
-        del buffer[:end]
-        yield message
+def unframe(buffer: bytearray) -> list[tuple[int, str, Any]]:
+    """Removes the complete messages from the buffer and returns them."""
+    messages, start, size = [], 0, len(buffer)
+    while (body := start + LENGTH.size) <= size and (end := body + LENGTH.unpack_from(buffer, start)[0]) <= size:
+        messages.append(marshal.loads(buffer[body:end]))
+        start = end
+    del buffer[:start]
+    return messages
+
+
+def _assignments(channel: socket.socket) -> Iterator[tuple[int, dict[str, Any]]]:
+    """Yields the number and the assignment of each attempt that the parent sends to a synchronous child."""
+    stream = channel.makefile("rb")
+    while True:
+        first, _, assignments = marshal.loads(stream.read(LENGTH.unpack(stream.read(LENGTH.size))[0]))
+        assignments.reverse()
+        for number in range(first, first + len(assignments)):
+            yield number, assignments.pop()  # The list must not keep the input of a finished job in memory.
 
 
 def lease_time() -> float:
     """Returns the seconds of a clock that all processes share. Unlike time.monotonic(), it runs during a suspend."""
-    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+    return time.clock_gettime(LEASE_CLOCK)
 
 
 def prctl(option: int, value: int) -> None:
@@ -297,16 +310,21 @@ class _AsyncProcess(_Process):
             self.closed.set()
         self._buffer += data
         for number, kind, body in unframe(self._buffer):
-            if kind == "run" and lease_time() > body["start_by"]:
-                self.send(number, "end", TOO_LATE)
-            elif kind == "run":
-                context = self._contexts[number] = Context(body, functools.partial(self.send, number), True,
-                                                           self._program.complete_after_stop)
-                self._running[number] = loop.create_task(self._run(number, context))
+            if kind == "run":
+                for attempt in enumerate(body, number):
+                    self._start(*attempt)
             elif number in self._running:
                 self._contexts[number]._stop(body)
                 # A task that is cancelled before its first step would not report.
                 loop.call_soon(self._cancel, number)
+
+    def _start(self, number: int, assignment: dict[str, Any]) -> None:
+        if lease_time() > assignment["start_by"]:
+            self.send(number, "end", TOO_LATE)
+            return
+        context = self._contexts[number] = Context(assignment, functools.partial(self.send, number), True,
+                                                   self._program.complete_after_stop)
+        self._running[number] = asyncio.create_task(self._run(number, context))
 
     def _cancel(self, number: int) -> None:
         if number in self._running and not self._contexts[number]._is_failing:
@@ -369,12 +387,12 @@ def run_sync(channel: socket.socket, tickets: socket.socket, alerts: socket.sock
     process = _SyncProcess(channel, alerts, program, stop)
     signal.signal(STOP_SIGNAL, process.check_stop)
     process.send(0, "ready", None)
-    stream = channel.makefile("rb")
+    assignments = _assignments(channel)
     number, usable = 0, True
     while usable and (ticket := tickets.recv(TICKET.size)):
         wanted = TICKET.unpack(ticket)[0]
         while number != wanted:  # The parent has taken back the attempts that are skipped here.
-            number, _, assignment = marshal.loads(stream.read(LENGTH.unpack(stream.read(LENGTH.size))[0]))
+            number, assignment = next(assignments)
         usable = process.run(number, assignment)
     while not process.was_interrupted and process.must_linger():
         time.sleep(LINGER_INTERVAL)

@@ -50,8 +50,8 @@ def _accepts(task: Executable, arguments: dict[str, Any]) -> bool:
 
 def _named_input(task: Executable, context: Context) -> dict[str, Any]:
     """Returns the handler's arguments as JSON."""
-    arguments = context.input
-    if context.member_of and context.step:  # The item is the input, unless the step has its own.
+    arguments = context._assignment.get("input")
+    if context._assignment.get("member_of") and context.step:  # The item is the input, unless the step has its own.
         if not task._signature.parameters:
             return {}
         if task._positional and (not isinstance(arguments, dict) or (

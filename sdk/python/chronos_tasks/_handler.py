@@ -155,7 +155,7 @@ class Context:
 
     @property
     def queue(self) -> str:
-        return str(self._assignment["queue"])
+        return str(self._assignment.get("queue", ""))
 
     @property
     def schedule(self) -> str:

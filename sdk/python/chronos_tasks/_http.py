@@ -33,6 +33,11 @@ def weight(item: bytes) -> int:
     return len(item) + 24 * (item.count(b"{") + item.count(b"["))
 
 
+def fits_one_body(items: Sequence[bytes]) -> bool:
+    """Returns True if the items together weigh at most BODY_WEIGHT. This is much cheaper than weighing each one."""
+    return sum(map(len, items)) <= BODY_WEIGHT and weight(b"".join(items)) <= BODY_WEIGHT
+
+
 class Unreachable(ApiError):
     """A node did not respond. Callers of the SDK receive Unavailable instead."""
 
@@ -51,6 +56,7 @@ class Request(NamedTuple):
     path: str
     body: bytes
     timeout: float
+    minimal: bool = False  # If it is true, the response may omit the fields that are empty, 0 or false.
 
 
 def _parse_address(address: str, tls: bool) -> Node:
@@ -108,9 +114,10 @@ class Endpoints:
 
     def encode(self, request: Request) -> bytes:
         authorization = f"Authorization: Bearer {token}\r\n" if (token := self.token.get()) else ""
+        preference = "Prefer: return=minimal\r\n" if request.minimal else ""
         return (f"{request.method} {request.node.prefix}{request.path} HTTP/1.1\r\nHost: {request.node.authority}\r\n"
                 f"User-Agent: chronos-python/{__version__}\r\nContent-Type: application/json\r\n{authorization}"
-                f"Content-Length: {len(request.body)}\r\n\r\n").encode() + request.body
+                f"{preference}Content-Length: {len(request.body)}\r\n\r\n").encode() + request.body
 
 
 def _parse_json(data: bytearray) -> Any:

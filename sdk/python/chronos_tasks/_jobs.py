@@ -42,7 +42,8 @@ def _surrogate_path(value: object, path: str = "") -> str | None:
 def to_json(value: object, advice: str = _CONVERT_ADVICE) -> bytes:
     """Returns compact JSON. Raises ValueError, or TypeError with the advice, if JSON cannot represent the value."""
     try:
-        return _encode(value).encode()
+        # The standard encoder has a shortcut for a string, but needs microseconds to prepare for any other scalar.
+        return (repr(value) if type(value) is int else _encode(value)).encode()
     except UnicodeEncodeError as error:
         place = (_surrogate_path(value) or "").lstrip(".") or "the value"
         error.reason = f"{place} contains a lone surrogate; remove it, or pass binary data in Base64"

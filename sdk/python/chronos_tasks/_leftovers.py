@@ -43,17 +43,19 @@ def _children_by_parent() -> dict[int, list[Process]]:
 
 def own_children() -> set[int]:
     """Returns the ids of this process's children, including zombies. It costs one system call if there are none."""
-    if sys.platform == "linux":
-        with contextlib.suppress(ChildProcessError):
-            os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-            with contextlib.suppress(OSError):  # A thread may exit meanwhile, and not every kernel has these files.
-                children: set[int] = set()
-                for thread in os.listdir("/proc/self/task"):
-                    with open(f"/proc/self/task/{thread}/children", "rb") as file:
-                        children.update(map(int, file.read().split()))
-                return children
-            return {child.pid for child in _children_by_parent().get(os.getpid(), ())}
-    return set()
+    if sys.platform != "linux":
+        return set()
+    try:
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    except ChildProcessError:
+        return set()
+    with contextlib.suppress(OSError):  # A thread may exit meanwhile, and not every kernel has these files.
+        children: set[int] = set()
+        for thread in os.listdir("/proc/self/task"):
+            with open(f"/proc/self/task/{thread}/children", "rb") as file:
+                children.update(map(int, file.read().split()))
+        return children
+    return {child.pid for child in _children_by_parent().get(os.getpid(), ())}
 
 
 def _kill(pids: Iterable[int]) -> None:
@@ -108,7 +110,7 @@ async def cancel_tasks(attempt: Context, announce: Callable[[], None]) -> bool:
     if tasks:
         announce()
         with contextlib.suppress(asyncio.CancelledError):  # A request to stop must not prevent the report.
-            await asyncio.wait(tasks, timeout=attempt._assignment["kill_grace_ms"] / 2000)
+            await asyncio.wait(tasks, timeout=attempt._assignment.get("kill_grace_ms", 0) / 2000)
     return bool(tasks)
 
 

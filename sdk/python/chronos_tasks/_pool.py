@@ -35,6 +35,10 @@ from ._handler import OUTPUT_BYTES, Ending, failure
 from ._leftovers import kill_descendants
 
 BUSY_AFTER = 0.005  # A child whose handler has run for this many seconds gets no further attempts.
+# While a synchronous child has this many attempts, the parent reads its messages at an interval. A wake-up for each
+# message would cost more than a short handler does.
+BULK_ATTEMPTS = 32
+BULK_INTERVAL = 0.001
 START_TIMEOUT = 120.0
 SLOW_START = 2.0  # The worker takes no jobs for a process that needs longer than this to start.
 EXIT_TIMEOUT = 5.0
@@ -127,13 +131,14 @@ class Child:
         self.blocker: Attempt | None = None  # After the exit, this is the attempt that last held the event loop.
         self.given = 0  # The process has received this many attempts.
         self._loop = asyncio.get_running_loop()
+        self._next_read: asyncio.TimerHandle | None = None  # While it is set, the loop does not watch the channel.
         self._input = bytearray()
         self._output = bytearray()
         self._channel, channel = socket.socketpair()
         self._tickets_in, self._tickets_out = socket.socketpair()
         self._alerts, alerts = socket.socketpair()
         tie, self._tie = os.pipe()
-        self._groups = itertools.cycle([pool.next_number() for _ in range(GROUPS)])
+        self._groups = itertools.cycle(pool.next_numbers(GROUPS))
         self._stop = mmap.mmap(-1, _child.STOP.size)
         pool.descriptors.remember(
             self._channel.fileno(), self._tickets_in.fileno(), self._alerts.fileno(), self._tie)
@@ -185,22 +190,20 @@ class Child:
 
     def send(self, attempts: list[Attempt], now: float) -> None:
         """Passes attempts to the process. An attempt gets a new number each time that it is sent."""
-        tickets = []
         self.given += len(attempts)
-        for attempt in attempts:
-            attempt.number = self.pool.next_number()
-            self._output += _child.frame(attempt.number, "run", attempt.assignment)
+        numbers = self.pool.next_numbers(len(attempts))
+        self._output += _child.frame(numbers[0], "run", [attempt.assignment for attempt in attempts])
+        for number, attempt in zip(numbers, attempts):
             if self.pool.is_async or not self.attempts:
                 attempt.started = now
-            attempt.child = self
-            self.attempts[attempt.number] = attempt
-            tickets.append(_child.TICKET.pack(attempt.number))
+            attempt.number, attempt.child = number, self
+            self.attempts[number] = attempt
         self._write()
         if self.pool.is_async:
             for attempt in (*attempts, *itertools.islice(self.attempts.values(), 1)):  # Only the first can be alone.
                 attempt.shared = attempt.shared or len(self.attempts) > 1
         else:
-            self._tickets_in.sendall(b"".join(tickets))
+            self._tickets_in.sendall(b"".join(map(_child.TICKET.pack, numbers)))
 
     def take_back(self) -> list[Attempt]:
         """Removes and returns the attempts that the process has not started."""
@@ -305,8 +308,15 @@ class Child:
             self._loop.remove_writer(self._channel.fileno())
 
     def _read(self) -> None:
-        self.receive()
+        was_timed, self._next_read = self._next_read, None
+        has_read = self.receive()
         self.pool.dispatch()
+        if has_read and len(self.attempts) >= BULK_ATTEMPTS and not self.pool.is_async:
+            if not was_timed:
+                self._loop.remove_reader(self._channel)
+            self._next_read = self._loop.call_later(BULK_INTERVAL, self._read)
+        elif was_timed:
+            self._loop.add_reader(self._channel, self._read)
         if self.retiring:
             self.pool.changed()
 
@@ -330,7 +340,8 @@ class Child:
                 attempt = self.attempts.pop(number)
                 attempt.started = attempt.started or now
                 count += 1
-                self.pool.ended(attempt, self._excused(attempt, body, kind == "starved"))
+                ending = self._excused(attempt, body, kind == "starved") if self.pool.is_async else body
+                self.pool.ended(attempt, ending)
             elif kind == "cancelled":
                 self._disturb(number)
             elif kind == "ready":
@@ -373,6 +384,8 @@ class Child:
             pass
         self.stop_lingering()
         self.pool.backlog.extendleft(reversed(self.take_back()))
+        if self._next_read:
+            self._next_read.cancel()
         self._loop.remove_reader(self._channel)
         self._loop.remove_writer(self._channel)
         for end in (self._channel, self._tickets_in, self._tickets_out, self._alerts):
@@ -406,9 +419,9 @@ class Pool:
         self.last_end = 0.0
         self._number = 0
 
-    def next_number(self) -> int:
-        self._number += 1
-        return self._number
+    def next_numbers(self, count: int) -> range:
+        self._number += count
+        return range(self._number - count + 1, self._number + 1)
 
     def measure(self, elapsed: float, count: int, now: float) -> None:
         self.duration += (min(elapsed / count, 1.0) - self.duration) * (1 - 0.75 ** count)
@@ -517,7 +530,8 @@ class Pool:
             else:
                 self.backlog.append(attempt)
         for child, attempts in shares.items():
-            child.send(attempts, now)
+            if attempts:
+                child.send(attempts, now)
             if child.given >= self.program.max_jobs:
                 child.retire("reached max_jobs")
 
@@ -563,7 +577,7 @@ class Pool:
             self.backlog.remove(attempt)
             self.ended(attempt, RELEASED)
             return
-        grace = min(grace, attempt.assignment["kill_grace_ms"] / 1000)
+        grace = min(grace, attempt.assignment.get("kill_grace_ms", 0) / 1000)
         attempt.kill_at = min(attempt.kill_at, time.monotonic() + grace)
         if first_request:
             child.ask_to_stop(attempt)

@@ -10,6 +10,7 @@ import asyncio
 import base64
 import dataclasses
 import inspect
+import itertools
 import math
 import signal
 import time
@@ -19,7 +20,7 @@ from ._calls import backoff, log
 from ._child import Program, lease_time
 from ._errors import ApiError, ChronosError
 from ._handler import OUTPUT_BYTES, Ending, failure
-from ._http import BODY_WEIGHT, AsyncTransport, Endpoints, Request, connection_error, weight
+from ._http import BODY_WEIGHT, AsyncTransport, Endpoints, Request, connection_error, fits_one_body, weight
 from ._jobs import declared_retry_delay, to_json
 from ._lifeline import Lifelines
 from ._pool import RELEASED, Attempt, OwnDescriptors, Pool, key_of
@@ -230,6 +231,8 @@ class Session:
         timer.cancel()
 
     def _next_reports(self) -> list[Key]:
+        if not (self._reporting or self._suspects) and fits_one_body([report for _, report in self._reports.values()]):
+            return list(self._reports)
         keys: list[Key] = []
         total = 0
         for key, (_, report) in self._reports.items():
@@ -298,7 +301,8 @@ class Session:
         timeout = self._heartbeat + max((self._lease - self._heartbeat) / 3, 1.0)
         try:
             try:
-                response = (await self._transport.send(Request(node, "POST", path, body, timeout))).value(node)
+                reply = await self._transport.send(Request(node, "POST", path, body, timeout, minimal=True))
+                response = reply.value(node)
             except OSError as error:
                 raise connection_error(node, error) from None
         except ApiError as error:
@@ -321,8 +325,9 @@ class Session:
             log.info("reached the cluster again")
             self._failures = 0
         self._suspects = max(self._suspects - len(keys), 0)
-        for key, result in zip(keys, response["results"]):
-            if self._reports.pop(key, None) and result["stale"]:
+        # A response has no results unless a report was stale.
+        for key, result in zip(keys, response.get("results") or itertools.repeat(None)):
+            if self._reports.pop(key, None) and result and result.get("stale"):
                 log.warning("job %s no longer belongs to this worker, so its outcome was discarded", key[0])
         return response
 
@@ -370,21 +375,22 @@ class Session:
         for waiting in self.pool.backlog:
             if lease_time() < waiting.assignment["start_by"]:  # The lease has not been interrupted.
                 waiting.assignment["start_by"] = start_by
-        for assignment in response["assignments"]:
-            assignment.update(worker_id=response["worker_id"], start_by=start_by, arrived=now)
+        common = {"worker_id": response["worker_id"], "start_by": start_by, "arrived": now}
+        for assignment in response.get("assignments", ()):
+            assignment.update(common)
             if not assignment.get("retry_delay_ms"):  # The node is 0.5.0 or older.
                 spec = self.pool.program.tasks[assignment["task"]]._spec
-                assignment["retry_delay_ms"] = declared_retry_delay(spec, assignment["failures"])
+                assignment["retry_delay_ms"] = declared_retry_delay(spec, assignment.get("failures", 0))
             attempt = Attempt(assignment, now)
             if attempt.key not in self._attempts and attempt.key not in self._reports:
                 self._attempts[attempt.key] = attempt
                 self.pool.backlog.append(attempt)
-        for kill in response["kill"]:
+        for kill in response.get("kill", ()):
             if victim := self._attempts.get(key_of(kill["attempt"])):
-                if kill["cancelled"]:
+                if kill.get("cancelled"):
                     # A node enforces the total timeout as a cancellation.
                     expired = 0 < victim.assignment.get("ends_in_ms", 0) / 1000 <= now - victim.received + EXPIRY_SLACK
-                    self.pool.stop(victim, "expired" if expired else "cancelled", 0 if kill["now"] else math.inf)
+                    self.pool.stop(victim, "expired" if expired else "cancelled", 0 if kill.get("now") else math.inf)
                 else:
                     self._stale.add(victim.key)
                     self.pool.stop(victim, "lost", STALE_GRACE)
@@ -463,7 +469,7 @@ class Session:
         if attempt.child and now >= attempt.kill_at:
             attempt.child.kill()
             return
-        limit, lost_after = attempt.assignment["run_timeout_ms"] / 1000, attempt.assignment["lost_after_ms"] / 1000
+        limit, lost_after = (attempt.assignment.get(name, 0) / 1000 for name in ("run_timeout_ms", "lost_after_ms"))
         silence = lease_time() - self._confirmed
         if 0 < LOST_STOP * lost_after < silence:
             # If the whole time passed during a suspend, the handler is already stale.

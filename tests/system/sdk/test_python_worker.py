@@ -251,6 +251,15 @@ def test_crashes(c):
             (2, "failed", False, 0))
 
 
+def test_many_short_jobs(c):
+    worker, values = start(), [0, "", False, None, [], -7, *range(1000)]
+    requests = [sdk.JobRequest.task("echo", {"value": value}) for value in values]
+    jobs = client.submit_many([*requests[:-100], sdk.JobRequest.task("crash"), *requests[-100:]])
+    c.equal("a crash among prefetched jobs fails its own job", jobs.pop(-101).wait(WAIT_S).state, "failed")
+    c.equal("each other job has its own result", repr([job.result(WAIT_S) for job in jobs]), repr(values))
+    c.equal("the worker then exits normally", stop(worker), 0)
+
+
 def test_async_leftovers(c):
     worker = start()
     for fail, timeout in ((False, 0.2), (True, WAIT_S)):
@@ -409,4 +418,5 @@ def test_client(c):
 checks.run(test_replacement, test_background_work, test_stop_with_background_work, test_stop_with_process,
            test_complete_after_stop, test_failing_hook, test_logs, test_private_logs, test_crashes,
            test_async_leftovers, test_shared_task, test_reload, test_schedules, test_client, test_cut_off,
-           test_main_process_killed, on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))
+           test_many_short_jobs, test_main_process_killed,
+           on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))
