@@ -1,5 +1,6 @@
 #include "worker/worker.h"
 
+#include "common/client/worker_dir.h"
 #include "platform/os/clock.h"
 #include "platform/os/host_state.h"
 #include "worker/worker_impl.h"
@@ -48,6 +49,11 @@ static int check_options(const struct worker_options *o, struct errtext *reterr)
     if (o->labels_count > WORKER_LABELS_MAX) {
         errtext_set(reterr, "%zu labels: at most %d are allowed", o->labels_count,
                     WORKER_LABELS_MAX);
+        return ERR_CONFIG;
+    }
+    if (o->ephemeral && (o->keep_jobs || worker_dir_cron_mode(o->data_dir) != CRON_MODE_OFF)) {
+        errtext_set(reterr, "an ephemeral worker cannot %s, because it is not expected to return",
+                    o->keep_jobs ? "use --keep-jobs" : "run the crontabs of its host");
         return ERR_CONFIG;
     }
     if (o->queues && !queue_list_check(o->queues, "--queues", reterr))
@@ -233,16 +239,42 @@ static void finish(struct worker *w) {
     w->o.on_stopped(w->o.arg);
 }
 
-/* Tells the cluster that the host is shutting down, so that the worker is not reported as lost. */
+/* Notifies the cluster that the worker exits, so that it is not reported as lost. */
 static void say_goodbye(struct worker *w) {
     Chronos__V1__WorkerGoodbye goodbye = CHRONOS__V1__WORKER_GOODBYE__INIT;
     Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
 
     m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_GOODBYE;
     m.goodbye = &goodbye;
-    w->said_goodbye = true;
-    (void) uv_timer_start(&w->phase_timer, on_phase, WORKER_FLUSH_MS, 0);
     (void) session_send_pb(w->session, &m);
+}
+
+/* The worker keeps accepting jobs after its goodbye. The cluster removes it only if none was
+ * assigned, so no job has to be requeued. A client that is reading output may finish first. */
+static void on_exit_timer(uv_timer_t *t) {
+    struct worker *w = t->data;
+
+    if (w->first)
+        (void) uv_timer_stop(t); /* the end of the attempt restarts it */
+    else if (reports_count(&w->reports) == 0 && w->logread.count == 0)
+        say_goodbye(w);
+}
+
+void worker_plan_exit(struct worker *w) {
+    const bool is_done =
+        w->phase != WORKER_RUNNING || (w->o.max_jobs > 0 && w->jobs_taken == w->o.max_jobs);
+
+    if (w->needs_consent && (is_done || w->o.exit_when_idle_ms > 0))
+        (void) uv_timer_start(&w->exit_timer, on_exit_timer, is_done ? 0 : w->o.exit_when_idle_ms,
+                              WORKER_GOODBYE_MS);
+}
+
+void worker_on_removed(struct worker *w) {
+    log_info(w->log, "left the cluster", "worker=%s", w->id);
+    w->phase = WORKER_FORWARDING;
+    w->forward_until = mono_add_ms(clock_mono(), MAX(w->o.drain_ms, (uint64_t) WORKER_FORWARD_MS));
+    session_stop(w->session);
+    (void) uv_timer_start(&w->phase_timer, on_phase, 0, 0);
 }
 
 void worker_on_disconnected(struct worker *w) {
@@ -307,8 +339,15 @@ static void on_phase(uv_timer_t *t) {
         log_warn(w->log, "shutdown timeout expired; releasing running jobs to other workers",
                  "attempts=%zu", w->by_ref.count);
         enter_releasing(w);
+    } else if (w->phase == WORKER_FLUSHING && w->needs_consent &&
+               (reports_count(&w->reports) > 0 ||
+                (session_lease(w->session)->held && !worker_is_cut_off(w)))) {
+        /* No later process would send the results, or requeue an assignment that is on its way. */
+        (void) uv_timer_start(&w->phase_timer, on_phase, WORKER_GOODBYE_MS, 0);
     } else if (w->phase == WORKER_FLUSHING && w->host_stops && !w->said_goodbye &&
                session_state(w->session) == SESSION_ACTIVE) {
+        w->said_goodbye = true;
+        (void) uv_timer_start(&w->phase_timer, on_phase, WORKER_FLUSH_MS, 0);
         say_goodbye(w);
     } else if (w->phase == WORKER_FLUSHING) {
         if (reports_count(&w->reports) > 0)
@@ -358,7 +397,10 @@ void worker_stop(struct worker *w) {
         worker_advance(w);
     } else if (w->phase == WORKER_DRAINING) {
         enter_releasing(w);
+    } else if (w->phase == WORKER_FLUSHING) {
+        w->needs_consent = false;
     }
+    worker_plan_exit(w);
 }
 
 /* --- life --- */
@@ -420,9 +462,11 @@ static int open_handles(struct worker *w, struct errtext *reterr) {
     (void) uv_prepare_init(w->loop, &w->prepare);
     (void) uv_idle_init(w->loop, &w->starter);
     (void) uv_timer_init(w->loop, &w->phase_timer);
-    w->prepare.data = w->starter.data = w->phase_timer.data = w->parent.data = w;
+    (void) uv_timer_init(w->loop, &w->exit_timer);
+    w->prepare.data = w->starter.data = w->phase_timer.data = w->exit_timer.data = w->parent.data =
+        w;
     w->handles_ready = true;
-    w->handles_open += 4 + LOGREAD_HANDLES; /* including that of hold_off */
+    w->handles_open += 5 + LOGREAD_HANDLES; /* including that of hold_off */
     logread_init(&w->logread, w->loop, w->output_fd, &worker_logread_callbacks, w);
     hold_off_init(&w->hold_off, w->loop, worker_able, on_hold_off, w);
     (void) uv_prepare_start(&w->prepare, on_prepare);
@@ -464,7 +508,7 @@ static int set_up(struct worker *w, struct errtext *reterr) {
         return r;
     r = session_new(w->loop, w->log, w->o.nodes, w->o.nodes_count, seed, &worker_session_callbacks,
                     w, &w->session, reterr);
-    if (r == 0 && geteuid() == 0)
+    if (r == 0 && geteuid() == 0 && !w->o.ephemeral)
         r = worker_cron_new(w, &w->cron);
     if (r == 0 && w->cron)
         r = cron_mirror_new(w->loop, w->log, w->data_path, &mirror_callbacks, w, &w->mirror);
@@ -506,6 +550,7 @@ int worker_new(uv_loop_t *loop, const struct worker_options *o, struct worker **
     w->loop = loop;
     w->log = o->log;
     w->o = *o;
+    w->needs_consent = o->ephemeral;
     w->data_fd = w->lock_fd = w->output_fd = w->work_fd = -1;
     if (reterr)
         reterr->s[0] = '\0';
@@ -559,12 +604,17 @@ static void close_handles(struct worker *w) {
     uv_close((uv_handle_t *) &w->prepare, on_closed);
     uv_close((uv_handle_t *) &w->starter, on_closed);
     uv_close((uv_handle_t *) &w->phase_timer, on_closed);
+    uv_close((uv_handle_t *) &w->exit_timer, on_closed);
     if (w->parent_open)
         uv_close((uv_handle_t *) &w->parent, on_closed);
 }
 
 const char *worker_node(const struct worker *w) {
     return session_node(w->session);
+}
+
+bool worker_has_failed(const struct worker *w) {
+    return w->has_failed;
 }
 
 struct worker *worker_free(struct worker *w) {

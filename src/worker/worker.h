@@ -62,6 +62,9 @@ struct worker_options {
     struct run_as_rules users; /* as whom jobs may run; its texts, none NULL, outlive the worker */
     struct worker_containers containers; /* the strings outlive the worker */
     const struct logger *log;            /* borrowed; may be NULL */
+    bool ephemeral;                      /* see WorkerHello.ephemeral; the next two require it */
+    uint64_t exit_when_idle_ms;          /* 0 means never */
+    uint32_t max_jobs;                   /* 0 means no limit */
     /* See forward/sink.h. The string outlives the worker. */
     const char *forward_output;
     /* The drain is over; call worker_free. */
@@ -86,4 +89,6 @@ void worker_stop(struct worker *w);
 /* Its handles close asynchronously: run the loop until it is empty. NULL allowed; returns NULL. */
 /* The node that it is connected to, or tries next: "host:port". */
 const char *worker_node(const struct worker *w);
+/* Returns true if the worker has stopped because the cluster does not support its options. */
+bool worker_has_failed(const struct worker *w);
 struct worker *worker_free(struct worker *w);

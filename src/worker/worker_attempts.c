@@ -159,8 +159,7 @@ static bool known(const struct worker *w, const struct ref *ref) {
     return worker_find(w, ref) || reports_find(&w->reports, ref) || seen_has(&w->seen, ref);
 }
 
-/* The leader may have given this worker up, and begun elsewhere what is not begun here. */
-static bool is_cut_off(const struct worker *w) {
+bool worker_is_cut_off(const struct worker *w) {
     return lease_check(session_lease(w->session), clock_boot()) != LEASE_FINE;
 }
 
@@ -285,10 +284,15 @@ void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
                   ref.attempt);
         return;
     }
-    if (is_cut_off(w)) { /* the node may be behind: a hello brings what still holds */
+    if (worker_is_cut_off(w)) { /* the node may be behind: a hello brings what still holds */
         session_abandon(w->session, "the node assigns jobs, but the leader does not respond");
         return;
     }
+    if (w->o.max_jobs > 0 && w->jobs_taken == w->o.max_jobs) { /* it was a predecessor's */
+        report_released(w, &ref, "the worker has reached its limit of jobs");
+        return;
+    }
+    w->jobs_taken += w->o.max_jobs > 0;
     verdict = entry_label(a) ? worker_cron_arbitrate(w->cron, a, entry_label(a)) : HOST_CRON_START;
     if (verdict == HOST_CRON_IGNORE)
         return;
@@ -322,7 +326,7 @@ static void start_one(struct worker *w, struct held *h) {
     char name[REF_NAME_BYTES_MAX];
     int r;
 
-    if (is_cut_off(w)) {
+    if (worker_is_cut_off(w)) {
         report_released(w, ref, "the worker lost contact with the cluster before the job started");
         worker_held_free(w, h);
         worker_advance(w);
@@ -448,6 +452,7 @@ void worker_on_ended(void *arg, struct attempt *a) {
                  "job=%s error=\"%s\"", ref.job_id, err_name(r));
     worker_held_free(w, h);
     logread_wake(&w->logread, &ref);
+    worker_plan_exit(w);
     worker_advance(w);
 }
 

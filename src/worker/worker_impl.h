@@ -26,6 +26,7 @@
 /* From when the leader knows that this worker stops until it leaves: what was assigned before comes
  * meanwhile and is given back, instead of being lost with a lease. */
 #define WORKER_SETTLE_MS 100
+#define WORKER_GOODBYE_MS 250 /* an ephemeral worker repeats its goodbye this often */
 
 enum worker_phase {
     WORKER_RUNNING,
@@ -56,11 +57,14 @@ struct worker {
     uint64_t hellos;           /* said so far, on any stream */
     uint64_t directory, start; /* which start in which data directory this is; never 0 */
     enum worker_phase phase;
-    bool leaving;      /* its attempts go on without it */
-    bool host_stops;   /* it stops because its host is shutting down */
-    bool said_goodbye; /* FLUSHING: it waits for the node to end the stream */
-    bool settling;     /* FLUSHING: the timer ends it */
-    bool drained;      /* RUNNING: an operator's drain has run out; what still comes is released */
+    bool leaving;       /* its attempts go on without it */
+    bool host_stops;    /* it stops because its host is shutting down */
+    bool said_goodbye;  /* FLUSHING: it waits for the node to end the stream */
+    bool settling;      /* FLUSHING: the timer ends it */
+    bool drained;       /* RUNNING: an operator's drain has run out; what still comes is released */
+    bool needs_consent; /* it is ephemeral, and exits only after NodeGoodbye */
+    bool has_failed;
+    uint32_t jobs_taken; /* the assignments received, if o.max_jobs is set */
 
     int data_fd;              /* owned */
     int lock_fd;              /* owned */
@@ -114,6 +118,7 @@ struct worker {
     uv_prepare_t prepare; /* flush, before the loop blocks */
     uv_idle_t starter;    /* active while the queue is not empty */
     uv_timer_t phase_timer;
+    uv_timer_t exit_timer; /* an ephemeral worker asks to leave when it expires */
     uv_poll_t parent;
     bool parent_open;
     unsigned handles_open; /* initialised and not yet closed */
@@ -121,6 +126,8 @@ struct worker {
 };
 
 /* worker_attempts.c */
+/* Returns true if the leader may consider this worker lost, and may have reassigned its jobs. */
+bool worker_is_cut_off(const struct worker *w);
 void worker_assign(struct worker *w, const Chronos__V1__Assignment *a);
 /* Starts the local run @ref of a crontab entry now. Its result goes to worker_cron_finish(). */
 void worker_start_local(struct worker *w, const struct ref *ref, const Chronos__V1__Assignment *a);
@@ -168,6 +175,10 @@ bool worker_able(void *arg, char *why, size_t bytes);
 void worker_advance(struct worker *w);
 /* Exits in the next loop iteration, if the worker has said goodbye. */
 void worker_on_disconnected(struct worker *w);
+/* Restarts the idle time after which an ephemeral worker asks to leave. */
+void worker_plan_exit(struct worker *w);
+/* Exits, because the cluster has removed this ephemeral worker. */
+void worker_on_removed(struct worker *w);
 /* There is a report again: it is waited for. */
 void worker_unsettle(struct worker *w);
 /* An operator drains this worker: what still runs after @timeout_ms is released; or lifts it. */

@@ -33,9 +33,9 @@ struct worker_values {
     const char *join, *beside, *id, *data_dir, *users, *default_user, *cgroup, *parent_fd;
     const char *queues, *token_file, *config, *http_allow, *http_ca, *forward_output;
     struct worker_containers containers;
-    uint64_t slots, drain_ms, output_keep;
+    uint64_t slots, drain_ms, output_keep, exit_when_idle_ms, max_jobs;
     uint32_t log_level, log_format; /* enum log_level, enum log_format */
-    bool keep_jobs, no_new_privileges, die_with_parent;
+    bool keep_jobs, no_new_privileges, die_with_parent, ephemeral;
 };
 
 /* What the worker's options point into. */
@@ -56,6 +56,7 @@ struct main_loop {
     struct notify notify;
     uv_signal_t term;
     uv_signal_t interrupt;
+    bool has_failed;
 };
 
 /* --- options --- */
@@ -81,6 +82,12 @@ static int add_nodes(struct main_options *o, char *list, struct errtext *e) {
 static int take_token(struct main_options *o, const struct worker_values *v, struct errtext *e) {
     struct errtext why;
 
+    if (o->w.ephemeral) {
+        errtext_set(e,
+                    "an ephemeral worker cannot use --join, because each join leaves a permanent "
+                    "host record; use --node and --token-file");
+        return EXIT_CODE_USAGE;
+    }
     if (join_token_parse(v->join, &o->token, &why) != 0) {
         errtext_set(e, "--join: %s", why.s);
         return EXIT_CODE_USAGE;
@@ -149,6 +156,9 @@ static void set_own(struct main_options *o, const struct worker_values *v) {
     o->w.id_is_default = !v->id;
     o->w.id = v->id ? v->id : o->id;
     o->w.slots = (uint32_t) MIN(slots, (uint64_t) WORKER_SLOTS_MAX);
+    o->w.ephemeral = v->ephemeral || v->exit_when_idle_ms > 0 || v->max_jobs > 0;
+    o->w.exit_when_idle_ms = v->exit_when_idle_ms;
+    o->w.max_jobs = (uint32_t) v->max_jobs;
 }
 
 /* Reads the invalid file v->config again. Returns true if the worker's own settings are valid and
@@ -285,6 +295,7 @@ static void on_stopped(void *arg) {
     uv_close((uv_handle_t *) &m->term, NULL);
     uv_close((uv_handle_t *) &m->interrupt, NULL);
     m->certificate = certificate_free(m->certificate);
+    m->has_failed = worker_has_failed(m->worker);
     m->worker = worker_free(m->worker);
 }
 
@@ -321,7 +332,8 @@ static int run(struct main_loop *m, struct worker_options *o, struct errtext *e)
         return EXIT_CODE_FAILED;
     notify_send(&m->notify, "READY=1\nSTATUS=%s is connecting", o->id);
     (void) uv_run(&m->loop, UV_RUN_DEFAULT);
-    return EXIT_CODE_OK;
+    errtext_set(e, "the cluster is too old for ephemeral workers");
+    return m->has_failed ? EXIT_CODE_FAILED : EXIT_CODE_OK;
 }
 
 static int run_worker(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
@@ -411,6 +423,13 @@ static const struct arg_option options[] = {
      "also write the output of jobs there, as JSON lines", "off", NULL, AT(forward_output), 0, 0},
     FLAG_OPTION("keep-jobs", 0, AT(keep_jobs),
                 "on SIGTERM, leave jobs running for the next worker with this data directory"),
+    FLAG_OPTION("ephemeral", 0, AT(ephemeral),
+                "leave no record after exiting or being lost, and take no pinned jobs"),
+    {"exit-when-idle", 0, ARG_DURATION, "TIME",
+     "exit after this long without a job; implies --ephemeral", NULL, NULL, AT(exit_when_idle_ms),
+     1, 0},
+    {"max-jobs", 0, ARG_UINT, "N", "take at most this many jobs, then exit; implies --ephemeral",
+     NULL, NULL, AT(max_jobs), 1, UINT32_MAX},
     STRING_OPTION(
         "queues", 0, "NAME[,NAME...]", AT(queues),
         "run only the jobs of these queues or patterns (default: those of the token, or all)"),

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #define HELLO_ARENA_BYTES_MAX (16U << 20)
+#define EPHEMERAL_LEVEL 6
 #define COPY_MS 60000            /* several leases, so the original has been alive meanwhile */
 #define ABILITIES_BYTES_MAX 8192 /* the limit that nodes accept in a hello message */
 
@@ -149,6 +150,9 @@ static struct bytes *build_hello(struct worker *w, struct arena *a) {
     hello.directory = w->directory;
     hello.start = w->start;
     hello.slots = w->o.slots;
+    hello.ephemeral = w->o.ephemeral;
+    hello.max_jobs = w->o.max_jobs;
+    hello.jobs_taken = w->jobs_taken;
     hello.version = version;
     hello.level = rules_job_spec.level_max;
     hello.abilities = abilities(w, a);
@@ -260,6 +264,15 @@ static void cb_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
     reports_rewind(&w->reports);
     w->blocked = false;
     logread_writable(&w->logread);
+    if (w->needs_consent && m->level < EPHEMERAL_LEVEL) {
+        /* An older node has ignored the field, and has registered a permanent worker. */
+        log_error(w->log, "ephemeral workers require feature level 6; upgrade all nodes",
+                  "level=%" PRIu32, m->level);
+        w->needs_consent = false;
+        w->has_failed = true;
+        worker_stop(w);
+    }
+    worker_plan_exit(w);
 }
 
 static void take_acks(struct worker *w, const Chronos__V1__NodeReportAck *m) {
@@ -269,6 +282,7 @@ static void take_acks(struct worker *w, const Chronos__V1__NodeReportAck *m) {
         if (ref_from_pb(m->results[i]->attempt, &ref) == 0)
             worker_acknowledge(w, &ref);
     }
+    worker_plan_exit(w);
     worker_advance(w);
 }
 
@@ -311,6 +325,8 @@ static void cb_message(void *arg, const Chronos__V1__NodeMessage *m) {
         worker_cron_changed(w->cron);
         break;
     case CHRONOS__V1__NODE_MESSAGE__BODY_GOODBYE:
+        worker_on_removed(w);
+        break;
     case CHRONOS__V1__NODE_MESSAGE__BODY_WELCOME:
     case CHRONOS__V1__NODE_MESSAGE__BODY__NOT_SET: /* an unknown message from a newer node */
     case _CHRONOS__V1__NODE_MESSAGE__BODY__CASE_IS_INT_SIZE:

@@ -192,7 +192,7 @@ static void look_at_workers(struct check *c, const Chronos__V1__GetClusterStatus
     c->workers = s->n_workers;
     for (size_t i = 0; i < s->n_workers; i++)
         c->workers_alive += s->workers[i]->is_alive != 0;
-    if (c->workers_alive == 0)
+    if (c->workers_alive == 0 && !s->scaling)
         add(c, CRITICAL, "cluster", "no worker is available to run jobs");
 }
 

@@ -98,7 +98,8 @@ static void worker_row(struct table *t, const Chronos__V1__WorkerStatus *w) {
         table_add(t, NULL, "%" PRIu64, w->node_id);
     else /* A worker that polls is not connected to a node. */
         table_add(t, NULL, "-");
-    table_add(t, NULL, "%s", w->stopped ? "stopped" : or_dash(w->state));
+    table_add(t, NULL, "%s%s", w->stopped ? "stopped" : or_dash(w->state),
+              w->ephemeral ? ",ephemeral" : "");
     table_add(t, w->is_alive ? "32" : "31", "%s", w->is_alive ? "yes" : "no");
     table_add(t, NULL, "%u/%u", w->running, w->slots);
     table_add(t, NULL, "%s", ago(w->last_heartbeat_ms, heartbeat));
@@ -117,7 +118,8 @@ void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
     _cleanup_(table_done) struct table t = {0};
 
     if (s->n_workers == 0) {
-        printf("No worker has registered.\n");
+        puts(s->scaling ? "No worker is running. Workers start on demand."
+                        : "No worker has registered.");
         return;
     }
     for (size_t i = 0; i < s->n_workers; i++)
@@ -213,7 +215,7 @@ static void print_health(const Chronos__V1__GetClusterStatusResponse *received,
     for (size_t i = 0; i < s->n_workers; i++)
         workers += s->workers[i]->is_alive || !is_leaders;
     ok = s->leader_id > 0 && !s->work_paused && s->n_active_alarms == 0 && nodes == s->n_nodes &&
-         workers > 0 &&
+         (workers > 0 || s->scaling) &&
          (!unhealthy || (unhealthy->n_schedules == 0 && !unhealthy->next_page_token[0]));
     text_field_coloured("Health", ok ? "32" : "31", ok ? "OK" : "needs attention",
                         unhealthy ? "" : " (schedules not checked)");
@@ -224,7 +226,7 @@ static void print_health(const Chronos__V1__GetClusterStatusResponse *received,
     for (size_t i = 0; is_leaders && s->n_alarms == 0 && i < s->n_nodes; i++) /* before its alarm */
         if (!s->nodes[i]->is_alive)
             text_fieldf("Problem", "node %" PRIu64 " is unreachable", s->nodes[i]->id);
-    if (workers == 0)
+    if (workers == 0 && !s->scaling)
         text_field("Problem", "no worker is available to run jobs");
     if (s->work_paused)
         text_fieldf(

@@ -50,17 +50,21 @@ static void write_out(struct copier *c, const uint8_t *data, size_t len) {
 
 /* Where something is missing the reader is told, and why. */
 static void tell_gap(const struct copier *c, const Chronos__V1__GetJobLogsResponse *m) {
-    const char *why = m->tail_only ? ": the worker is unreachable or could not write them; only "
-                                     "the tail that is stored with the result follows"
-                                   : "";
+    const char *worker = m->worker_gone ? "has left the cluster" : "is unreachable";
+    char why[160] = "";
 
+    if (m->tail_only)
+        (void) snprintf(why, sizeof(why),
+                        ": the worker %s%s; only the tail that is stored with the result follows",
+                        worker, m->worker_gone ? "" : " or could not write them");
     if (m->offset > c->offset && m->data.len > 0)
         fprintf(stderr, "chronos: the preceding %" PRIu64 " bytes are not available%s\n",
                 m->offset - c->offset, why);
     else if (m->tail_only && m->end && m->data.len == 0 && c->offset == 0)
         fprintf(stderr,
-                "chronos: no output is available: the worker is unreachable, and none is stored "
-                "with the result\n");
+                "chronos: no output is available: the worker %s, and none is stored "
+                "with the result\n",
+                worker);
 }
 
 /* One line for the last @len bytes of @m. */

@@ -109,6 +109,7 @@ static void print_queue(const Chronos__V1__Queue *q) {
                 s->max_running ? limit_text(s->max_running, a) : "unlimited");
     text_fieldf("Waiting", "%" PRIu64 " of %s", q->pending,
                 s->max_pending ? limit_text(s->max_pending, a) : "unlimited");
+    text_fieldf("Demand", "%" PRIu64, q->demand);
     text_field("Rate", s->rate ? rate_text(s->rate, a) : "unlimited");
     text_field("Order", s->fair ? "round-robin by key" : "oldest job first");
     text_field("Retention", stay_text(s->remove_after_ms, a));
@@ -225,6 +226,9 @@ static int run_set(void *values, char **rest, _unused_ size_t rest_count) {
         r = cli_connect(&o->common, &c);
     if (r == 0 && settings.breaker)
         r = job_level_require(c, rest[0], SCHEMA_QUEUE_SETTINGS_BREAKER_LEVEL, "--breaker");
+    if (r == 0 && settings.scale_up_within_ms > 0)
+        r = job_level_require(c, rest[0], SCHEMA_QUEUE_SETTINGS_SCALE_UP_WITHIN_MS_LEVEL,
+                              "--scale-up-within");
     if (r == 0 && settings.notify && settings.notify->n_output_to > 0)
         r = job_level_require(c, rest[0], SCHEMA_NOTIFY_RULE_OUTPUT_TO_LEVEL, "--notify-output-to");
     if (r != 0)
@@ -365,6 +369,7 @@ static const struct table_column columns[] = {
     {"WAITING", TABLE_RIGHT, false}, {"MAX WAITING", TABLE_RIGHT, false},
     {"PER KEY", TABLE_RIGHT, false}, {"RATE", TABLE_RIGHT, false},
     {"FAIR", TABLE_LEFT, false},     QUEUE_METRICS_COLUMNS,
+    {"DEMAND", TABLE_RIGHT, false},
 };
 
 static void add_row(struct table *t, struct table *tasks, const Chronos__V1__Queue *q) {
@@ -384,6 +389,7 @@ static void add_row(struct table *t, struct table *tasks, const Chronos__V1__Que
     table_add(t, NULL, "%s", rate_text(s->rate, text));
     table_add(t, NULL, "%s", s->fair ? "yes" : "-");
     queue_metrics_add(t, q->activity);
+    table_add(t, NULL, "%" PRIu64, q->demand);
     queue_metrics_tasks_add(tasks, q);
 }
 
@@ -415,7 +421,7 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
     req.period = v->period + 1;
     req.omit_task_intervals = common->output != CLI_JSON;
     table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "FAIR,PER KEY,RATE,MAX WAITING,BLOCKED,SCHEDULED,AVG WAIT,MAX RUNNING,WORKERS";
+    t.spare = "DEMAND,FAIR,PER KEY,RATE,MAX WAITING,BLOCKED,SCHEDULED,AVG WAIT,MAX RUNNING,WORKERS";
     queue_metrics_tasks_init(&tasks);
     while ((res = cli_next_page(&pages))) {
         incomplete = res->idle_queues_incomplete;

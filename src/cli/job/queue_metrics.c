@@ -61,7 +61,7 @@ void queue_metrics_tasks_add(struct table *t, const Chronos__V1__Queue *q) {
         table_add(t, NULL, "%s", q->name);
         table_add(t, a->unhealthy_since_ms ? "31" : NULL, "%s",
                   a->unhealthy_since_ms             ? "failing"
-                  : a->ready > 0 && a->workers == 0 ? "no worker"
+                  : a->ready > 0 && a->workers == 0 ? (q->scaling ? "scaling" : "no worker")
                   : a->history                      ? "ok"
                                                     : "-");
         add_count(t, NULL, &a->running);

@@ -8,6 +8,7 @@
 #include "base/words.h"
 #include "core/controllers/controllers.h"
 #include "core/controllers/notify/alarms.h"
+#include "core/controllers/queues/queue_health.h"
 #include "lib/job/job_id.h"
 
 #include <inttypes.h>
@@ -114,6 +115,7 @@ static const struct fsm_job *follow_debounced(struct unmatched *u, struct replic
     char near[256];
 
     if (j && (fsm_queue_paused(j->lane->queue, replica_wall(r).ms) ||
+              j->lane->queue->limits.scale_up_within_ms > 0 ||
               !fsm_nobody_fits(f, j, near, sizeof(near))))
         j = NULL;
     u->debounced = j ? j->seq : 0;
@@ -148,7 +150,7 @@ static void iterate(struct replica *r) {
         return;
     u->look_at = mono_add_ms(replica_iteration_at(r), LOOK_EACH_MS);
     for (size_t i = 0; i < LOOK_REQUIREMENTS && (j = fsm_unmatched_next(f, &u->cursor)); i++) {
-        if (!fsm_nobody_fits(f, j, near, sizeof(near)))
+        if (queue_health_expects_worker(r, j) || !fsm_nobody_fits(f, j, near, sizeof(near)))
             continue;
         u->first = u->count == 0 ? j->seq : MIN(j->seq, u->first);
         u->count += j->group->requirement->ready;

@@ -79,6 +79,7 @@ static void check_worker(const struct fsm *f, struct slice id, const struct reco
     ASSERT(w->hello == rec->hello);
     ASSERT(w->directory == rec->directory && w->start == rec->start);
     ASSERT(w->tells_gone == rec->tells_gone);
+    ASSERT(w->ephemeral == rec->ephemeral && w->jobs_taken == rec->jobs_taken);
     ASSERT(w->silent_since_ms == rec->silent_since_ms);
     ASSERT(w->lost || w->silent_since_ms == 0);
     ASSERT(w->own_draining == rec->draining);

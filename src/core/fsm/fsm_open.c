@@ -251,6 +251,9 @@ static int load_worker(struct loader *l, struct slice key, struct slice value) {
     w->tells_gone = rec.tells_gone;
     w->silent_since_ms = rec.silent_since_ms;
     w->stopped = rec.stopped;
+    w->ephemeral = rec.ephemeral;
+    w->max_jobs = rec.max_jobs;
+    w->jobs_taken = rec.jobs_taken;
     w->own_draining = rec.draining;
     w->own_drain_until_ms = rec.drain_until_ms;
     r = workers_set_labels(w, value);

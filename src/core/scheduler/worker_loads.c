@@ -137,7 +137,7 @@ static bool takes_work(const struct worker_loads *s, const struct fsm_worker *w)
 }
 
 static bool has_slot(struct worker_loads *s, struct worker_load *t) {
-    if (load_of(t) >= t->worker->slots)
+    if (load_of(t) >= t->worker->slots || fsm_worker_is_spent(t->worker, t->in_flight))
         return false;
     if (t->asked_in != s->round) {
         bool away = !takes_work(s, t->worker);

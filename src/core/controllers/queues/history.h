@@ -72,11 +72,12 @@ struct history_row {
     char task[FSM_TALLY_TASK_BYTES_MAX + 1]; /* "" in the row for all jobs of the queue */
     uint64_t hash;                           /* fsm_backlog_hash() */
     int64_t used_ms;                         /* the last event; the rings end with its interval */
-    /* The next five are kept only for a queue. */
+    /* The next six are kept only for a queue. */
     int64_t started_ms;   /* the last start of an attempt */
     int64_t command_ms;   /* the last event of a job that is not a task */
     int64_t run_ms;       /* a moving average of the attempts' durations, or 0 if none has ended */
     int64_t resumed_ms;   /* when the queue was last seen paused */
+    int64_t served_ms;    /* when it was last seen with a running job, or without demand */
     int64_t burst_gap_ms; /* while bursts keep the queue stalled, the time between them; else 0 */
     /* The positions of the newest intervals, which are valid until current_until_ms. */
     size_t current[HISTORY_PERIODS];

@@ -5,6 +5,7 @@
  * of the one that made them unhealthy, so a borderline case does not flap. Thread: the loop. */
 #include "core/controllers/queues/queue_health.h"
 
+#include "base/patterns.h"
 #include "core/controllers/controllers.h"
 #include "lib/cron/civil.h"
 
@@ -117,7 +118,7 @@ static int64_t stall_limit_ms(const struct history_row *row, const struct fsm_qu
     const int64_t rate_ms = q->limits.rate_starts > 0 ? 2 * q->limits.rate_period_ms : 0;
     const int64_t longest_ms = MAX(runs_ms, rate_ms);
 
-    return MAX(longest_ms, STALL_MIN_MS);
+    return MAX(longest_ms, STALL_MIN_MS) + q->limits.scale_up_within_ms;
 }
 
 /* Takes a sample. Returns true if a burst has started, and the last few bursts each found more
@@ -228,6 +229,8 @@ static uint64_t look(struct replica *r, bool after_gap) {
         } else {
             watch(row, q, now_ms);
         }
+        if (q && (q->running > 0 || fsm_queue_demand(f, q, now_ms + fsm_clock_steps_ms(f)) == 0))
+            row->served_ms = now_ms;
         if (w->decided || w->is_young)
             row->burst_gap_ms = w->latched && w->bursty ? w->gap_ms : 0;
         if (q && q->pending > 0)
@@ -256,6 +259,50 @@ static void iterate(struct replica *r) {
     x->saved = state;
     x->save_at = mono_add_ms(now, SAVE_EACH_MS);
     replica_snapshot_now(r);
+}
+
+/* ---- workers that start on demand ------------------------------------------------------------ */
+
+bool queue_health_is_scaling(struct replica *r, const struct fsm_queue *q) {
+    const struct history_row *row = u64map_get(&history_of(r)->rows, q->commands.hash);
+    const struct fsm_job *oldest;
+    int64_t since_ms = row ? MAX(row->served_ms, row->started_ms) : 0;
+
+    if (q->limits.scale_up_within_ms == 0)
+        return false;
+    oldest = fsm_backlog_total(q).first;
+    return !oldest || fsm_queue_demand(replica_fsm(r), q, replica_wall(r).ms) == 0 ||
+           history_now_ms(r) - MAX(since_ms, oldest->ready_ms) < q->limits.scale_up_within_ms;
+}
+
+bool queue_health_expects_worker(struct replica *r, const struct fsm_job *j) {
+    const struct fsm_queue *q = j->lane->queue;
+
+    if (q->limits.scale_up_within_ms == 0 || fsm_job_host(j).len > 0)
+        return false;
+    if (history_now_ms(r) - j->ready_ms < q->limits.scale_up_within_ms)
+        return true;
+    /* An old job in a backlog may wait between two workers, but it must suit those that started. */
+    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)
+        if (!w->lost && (w->ephemeral || w->tasks) && !fsm_fits(w, j) &&
+            (!w->queues || patterns_have(w->queues, slice_of_text(q->name))))
+            return false;
+    return queue_health_is_scaling(r, q);
+}
+
+static bool status(struct replica *r, _unused_ struct arena *a,
+                   Chronos__V1__GetClusterStatusResponse *s) {
+    const struct fsm_queue *q;
+
+    for (size_t pos = 0; (q = fsm_queue_next(replica_fsm(r), &pos));) {
+        if (queue_health_is_scaling(r, q)) {
+            s->scaling = true;
+        } else if (fsm_queue_demand(replica_fsm(r), q, replica_wall(r).ms) > 0) {
+            s->scaling = false;
+            break;
+        }
+    }
+    return true;
 }
 
 /* ---- alarms ---------------------------------------------------------------------------------- */
@@ -319,4 +366,5 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
 const struct controller queue_health_controller = {.state_bytes = sizeof(struct queue_health),
                                                    .kept_bytes = sizeof(struct queue_health),
                                                    .iterate = iterate,
+                                                   .status = status,
                                                    .alarms = alarms};

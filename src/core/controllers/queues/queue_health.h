@@ -19,5 +19,9 @@ void queue_health_close(struct task_health *x, uint32_t count, int64_t failed_ms
 int64_t queue_health_since_ms(struct replica *r, const struct history_row *row);
 /* Returns true if @row has an old backlog that this node has not watched long enough to judge. */
 bool queue_health_is_undecided(const struct history_row *row);
+/* Returns Queue.scaling for @q. */
+bool queue_health_is_scaling(struct replica *r, const struct fsm_queue *q);
+/* Returns true if the workers for the ready job @j start on demand, and are not overdue. */
+bool queue_health_expects_worker(struct replica *r, const struct fsm_job *j);
 /* Sets *ret and returns true if the task or queue of @row is unhealthy. */
 bool queue_health_alarm(struct replica *r, const struct history_row *row, struct alarm *ret);

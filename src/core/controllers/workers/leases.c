@@ -488,7 +488,7 @@ const char *leases_state(struct replica *r, const struct fsm_worker *w) {
         return w->running > 0 ? "unreachable" : "lost";
     if (w->registered_index < fsm_begun_index(replica_fsm(r)))
         return "awaited";
-    if (w->draining || (replica_is_leader(r) && leases_draining(r, w)))
+    if (w->draining || fsm_worker_is_spent(w, 0) || (replica_is_leader(r) && leases_draining(r, w)))
         return "draining";
     return leases_trouble(r, w) ? "held_off" : "live";
 }
@@ -563,6 +563,7 @@ static bool leases_status(struct replica *r, struct arena *a,
         st->trouble = (char *) (uintptr_t) (trouble ? trouble : "");
         st->silent_since_ms = w->silent_since_ms;
         st->stopped = w->stopped;
+        st->ephemeral = w->ephemeral;
         if (!describe_host(w, a, st) || !split_names(w->tasks, a, &st->tasks, &st->n_tasks) ||
             !split_names(w->queues, a, &st->queues, &st->n_queues))
             return false;

@@ -286,6 +286,9 @@ static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHe
     item.hello = h->hello;
     item.tasks = work->tasks;
     item.queues = work->queues;
+    item.ephemeral = h->ephemeral;
+    item.max_jobs = h->max_jobs;
+    item.jobs_taken = h->jobs_taken;
     if (fsm_feature_level(replica_fsm(s->replica)) >= 2) {
         item.directory = h->directory;
         item.start = h->start;
@@ -343,6 +346,11 @@ static bool read_work(struct worker_session *s, const Chronos__V1__WorkerHello *
     else if (strchr(ret->queues, '*') && fsm_feature_level(f) < FSM_TEAMS_LEVEL)
         worker_session_end(s, CODE_FAILED_PRECONDITION,
                            "hello: queue patterns require feature level 5; upgrade all nodes");
+    else if (h->ephemeral && fsm_feature_level(f) < FSM_ELASTIC_LEVEL)
+        worker_session_end(s, CODE_FAILED_PRECONDITION,
+                           "hello: ephemeral workers require feature level 6; upgrade all nodes");
+    else if (h->max_jobs > 0 && !h->ephemeral)
+        worker_session_end(s, CODE_INVALID_ARGUMENT, "hello.max_jobs: requires ephemeral");
     return s->state != SESSION_ENDED;
 }
 
@@ -477,6 +485,7 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
     s->directory = h->directory;
     s->start = h->start;
     s->tells_gone = h->tells_gone;
+    s->ephemeral = h->ephemeral;
     s->draining = h->draining;
     s->level = h->level;
     s->is_remote = session_is_remote(s, h);

@@ -62,14 +62,15 @@ struct worker_session {
     uint64_t hello, directory, start; /* said in hello; 0: not told */
     bool directory_told;              /* to the state machine, or on the way there */
     bool tells_gone;                  /* said in hello */
-    bool forgotten;                   /* the state has no such worker any more */
-    bool draining;                    /* said in hello */
-    uint32_t level;                   /* said in hello: which fields of jobs it honours */
-    char *abilities;                  /* owned: said in hello */
-    char *scope;                      /* owned: the allowed queues; NULL if all are allowed */
-    bool is_narrowed;                 /* the scope excludes some of the queues in hello */
-    bool runs_tasks;                  /* it is an application worker */
-    bool told_drain;                  /* what the worker was last told of an operator's drain */
+    bool ephemeral;
+    bool forgotten;   /* the state has no such worker any more */
+    bool draining;    /* said in hello */
+    uint32_t level;   /* said in hello: which fields of jobs it honours */
+    char *abilities;  /* owned: said in hello */
+    char *scope;      /* owned: the allowed queues; NULL if all are allowed */
+    bool is_narrowed; /* the scope excludes some of the queues in hello */
+    bool runs_tasks;  /* it is an application worker */
+    bool told_drain;  /* what the worker was last told of an operator's drain */
     int64_t told_drain_until_ms;
     char certified_id[FSM_WORKER_ID_BYTES_MAX + 1]; /* from worker_session_limit() */
     bool is_uncertified;                            /* that function was called without an id */

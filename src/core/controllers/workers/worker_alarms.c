@@ -17,9 +17,10 @@ static bool is_quiet(struct replica *r, const struct fsm_worker *w, int64_t now_
     const int64_t delay_ms = (int64_t) (replica_settings(r)->alarm_delay_ns / NS_PER_MS);
 
     /* Application workers come and go with each deployment, and tasks that no worker takes have
-     * their own alarm. An operator drains a worker in order to stop it. */
+     * their own alarm. An ephemeral worker may disappear at any time. An operator drains a
+     * worker in order to stop it. */
     return w->apart || w->tasks ||
-           (w->lost && ((w->draining && w->running == 0) ||
+           (w->lost && (w->ephemeral || (w->draining && w->running == 0) ||
                         now_ms - w->silent_since_ms > LOST_NEWS_MS + delay_ms));
 }
 

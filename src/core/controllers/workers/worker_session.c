@@ -155,25 +155,25 @@ static void send_heartbeat_ack(struct worker_session *s, uint64_t sequence) {
     worker_session_send(s, &m.base);
 }
 
-static void on_heartbeat(struct worker_session *s, const Chronos__V1__WorkerHeartbeat *h) {
-    if (s->state != SESSION_ACTIVE)
-        return;
-    beats_forward(s->replica, s->worker_id, s->incarnation, h);
-    progress_report(s->replica, s->worker_id, h->progress, h->n_progress);
-}
-
 static void on_goodbye_recorded(void *arg, const struct replica_proposed *res) {
+    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
+    Chronos__V1__NodeGoodbye goodbye = CHRONOS__V1__NODE_GOODBYE__INIT;
+    const bool is_recorded = res->status == REPLICA_OK && res->output->results[0].code == FSM_OK;
     struct worker_session *s = arg;
 
-    (void) res; /* after a failure, the worker's lease expires */
     s->proposals_in_flight--;
-    if (!s->detached)
+    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_GOODBYE;
+    m.goodbye = &goodbye;
+    if (s->state == SESSION_ACTIVE && s->ephemeral && is_recorded)
+        worker_session_send(s, &m.base);
+    /* After a failure, an ephemeral worker asks again. The lease of any other worker expires. */
+    if (!s->detached && (is_recorded || !s->ephemeral))
         worker_session_end(s, CODE_UNAVAILABLE, "the worker has stopped");
     worker_session_unref(s);
 }
 
-/* Records that the worker has stopped. Jobs that were assigned to it in the meantime are treated as
- * those of any lost worker, so the message is ignored if there are some. */
+/* Records that the worker has stopped. The message is ignored if the worker has jobs. If some are
+ * assigned before the entry is applied, an ephemeral worker stays, and any other worker is lost. */
 static void on_goodbye(struct worker_session *s) {
     Chronos__Internal__V1__LoseWorker body = CHRONOS__INTERNAL__V1__LOSE_WORKER__INIT;
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(LOSE_WORKER, lose_worker, &body);
@@ -186,7 +186,9 @@ static void on_goodbye(struct worker_session *s) {
 
     if (!w || w->running > 0 || fsm_feature_level(f) < FSM_HOSTS_LEVEL)
         return;
-    log_info(replica_env(s->replica)->log, "worker stopped with its host", "worker=%s", w->id);
+    log_info(replica_env(s->replica)->log,
+             w->ephemeral ? "ephemeral worker is leaving" : "worker stopped with its host",
+             "worker=%s", w->id);
     item.worker_id = s->worker_id;
     item.incarnation = s->incarnation;
     item.stopped = true;
@@ -196,6 +198,19 @@ static void on_goodbye(struct worker_session *s) {
         replica_propose(s->replica, command, REPLICA_INTERNAL, MONO_NEVER, on_goodbye_recorded,
                         s) == 0)
         s->proposals_in_flight++;
+}
+
+static void on_heartbeat(struct worker_session *s, const Chronos__V1__WorkerHeartbeat *h) {
+    const struct fsm_worker *w;
+
+    if (s->state != SESSION_ACTIVE)
+        return;
+    w = fsm_worker_find(replica_fsm(s->replica), s->worker_id);
+    /* The worker cannot know that it is spent if the node has requeued its last assignment. */
+    if (w && fsm_worker_is_spent(w, 0) && h->running == 0)
+        on_goodbye(s);
+    beats_forward(s->replica, s->worker_id, s->incarnation, h);
+    progress_report(s->replica, s->worker_id, h->progress, h->n_progress);
 }
 
 void worker_session_beaten(struct replica *r, const char *worker_id, uint64_t incarnation,

@@ -97,7 +97,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct sl
         res->code = FSM_WORKER_GONE;
         return 0;
     }
-    if (w->draining) { /* the plan was made before the leader knew */
+    if (w->draining || fsm_worker_is_spent(w, 0)) { /* the plan was made before the leader knew */
         res->code = FSM_WORKER_DRAINING;
         return 0;
     }
@@ -110,6 +110,9 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct sl
         return 0;
     }
     r = queues_started(f, a, j->lane->queue);
+    w->jobs_taken += w->max_jobs > 0;
+    if (r == 0 && w->max_jobs > 0)
+        r = workers_put_again(f, a, w);
     if (r == 0)
         r = fsm_slot_use_add(&w->scheduled, j->schedule_seq);
     if (r == 0)

@@ -1,9 +1,9 @@
 /* RUN_ON_EACH: expands one submit into one job for each matching worker.
  *
- * The workers are chosen when the submit is applied: all that accept new work and meet the job's
- * requirements, in order of id. The jobs have the same spec, except that each names one worker as
- * its host, so it stays on that worker even when it is retried. If no worker matches, a single job
- * is created, which waits for the first matching worker. Thread: the loop. */
+ * The workers are chosen when the submit is applied: all permanent ones that accept new work and
+ * meet the job's requirements, in order of id. The jobs have the same spec, except that each names
+ * one worker as its host, so it stays on that worker even when it is retried. If no worker matches,
+ * a single job is created, which waits for the first matching worker. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/workers/workers_shared.h"
 #include "lib/codec/wire.h"
@@ -14,7 +14,8 @@
 #define ADDED_BYTES_MAX (FSM_WORKER_NAME_BYTES_MAX + 8)
 
 static bool is_able(const struct fsm_worker *w, const struct fsm_job *asks, struct slice spec) {
-    return !w->apart && fsm_can(w, asks) && (!w->queues || fsm_admits_spec(w, spec));
+    return !w->apart && !w->ephemeral && fsm_can(w, asks) &&
+           (!w->queues || fsm_admits_spec(w, spec));
 }
 
 static bool matches(const struct fsm *f, const struct fsm_worker *w, const struct fsm_job *asks,

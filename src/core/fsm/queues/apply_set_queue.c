@@ -20,6 +20,7 @@ enum {
     SET_KEEP_JOBS = 1 << FIELD_SET_QUEUE_KEEP_JOBS_MAX,
     SET_KEEP_BYTES = 1 << FIELD_SET_QUEUE_KEEP_BYTES_MAX,
     SET_BREAKER = 1 << FIELD_SET_QUEUE_BREAKER_FAILURES,
+    SET_SCALE_UP = 1 << FIELD_SET_QUEUE_SCALE_UP_WITHIN_MS,
     SET_NOTIFY = 1 << FIELD_SET_QUEUE_NOTIFY,
 };
 
@@ -49,6 +50,8 @@ static void take(const struct fsm *f, const struct item_set_queue *s, struct rec
         r->keep_bytes_max = s->keep_bytes_max;
     if (s->fields & SET_NOTIFY)
         r->notify = s->notify;
+    if ((s->fields & SET_SCALE_UP) && f->feature_level >= FSM_ELASTIC_LEVEL)
+        r->scale_up_within_ms = MAX(MIN(s->scale_up_within_ms, FSM_SCALE_UP_MS_MAX), 0);
     if ((s->fields & SET_BREAKER) && f->feature_level >= FSM_BREAKER_LEVEL) {
         r->breaker_failures = s->breaker_failures;
         r->breaker_cooldown_ms = s->breaker_cooldown_ms;

@@ -66,6 +66,8 @@ void backlogs_add_ready(struct fsm_job *j) {
     b->last = j;
     b->ready++;
     j->lane->queue->tally->ready++;
+    j->lane->ready++;
+    demand_refresh(j->lane);
 }
 
 void backlogs_remove_ready(struct fsm_job *j) {
@@ -77,6 +79,8 @@ void backlogs_remove_ready(struct fsm_job *j) {
     j->worker_prev = j->worker_next = NULL;
     b->ready--;
     j->lane->queue->tally->ready--;
+    j->lane->ready--;
+    demand_refresh(j->lane);
 }
 
 /* Merges two sorted lists. On ties, jobs of @a come first. Only worker_next is updated. */

@@ -20,6 +20,7 @@ struct fsm_queue_limits queue_limits_of(const struct record_queue *r) {
         .keep_jobs_max = r->keep_jobs_max,
         .keep_bytes_max = r->keep_bytes_max,
         .notifies = r->notify.len > 0,
+        .scale_up_within_ms = r->scale_up_within_ms,
         .breaker_failures = r->breaker_failures,
         .breaker_cooldown_ms = r->breaker_cooldown_ms,
     };
@@ -36,7 +37,8 @@ bool queue_limits_ok(const struct fsm_queue_limits *l) {
 bool queue_limits_any(const struct fsm_queue_limits *l) {
     return l->max_running > 0 || l->max_running_per_key > 0 || l->fair || l->max_pending > 0 ||
            l->rate_starts > 0 || l->paused || l->remove_after_ms != 0 || l->keep_jobs_max > 0 ||
-           l->keep_bytes_max > 0 || l->notifies || l->breaker_failures > 0;
+           l->keep_bytes_max > 0 || l->notifies || l->breaker_failures > 0 ||
+           l->scale_up_within_ms > 0;
 }
 
 int queue_record_open(struct fsm *f, struct apply *a, const struct fsm_queue *q,
@@ -148,6 +150,7 @@ bool queues_match(const struct fsm *f, struct slice key, struct slice value) {
            l.remove_after_ms == q->limits.remove_after_ms &&
            l.keep_jobs_max == q->limits.keep_jobs_max &&
            l.keep_bytes_max == q->limits.keep_bytes_max && l.notifies == q->limits.notifies &&
+           l.scale_up_within_ms == q->limits.scale_up_within_ms &&
            l.breaker_failures == q->limits.breaker_failures &&
            l.breaker_cooldown_ms == q->limits.breaker_cooldown_ms;
 }

@@ -238,6 +238,12 @@ const struct fsm_queue *fsm_queue_find(const struct fsm *f, const char *name) {
     return queue_get(f, slice_of(name, strlen(name)));
 }
 
+const struct fsm_queue *fsm_queue_next(const struct fsm *f, size_t *pos) {
+    const struct bytesmap_slot *slot = bytesmap_next(&f->queues, pos);
+
+    return slot ? slot->value : NULL;
+}
+
 size_t fsm_queues_list(const struct fsm *f, const char *after, const struct fsm_queue **ret,
                        size_t max) {
     struct bytesmap_slot *x;

@@ -42,6 +42,7 @@
 #define FSM_RATE_KEYS_MAX 100000
 #define FSM_QUEUE_RATE_SLOTS 32
 #define FSM_QUEUE_RATE_PERIOD_MS_MAX (24LL * 3600 * 1000)
+#define FSM_SCALE_UP_MS_MAX (24LL * 3600 * 1000)
 
 struct fsm;
 struct fsm_job;
@@ -211,6 +212,8 @@ void fsm_key_rates_advance(struct fsm *f, int64_t now_ms);
 
 /* Returns the queue @name, or NULL if it has neither settings nor unfinished jobs. */
 const struct fsm_queue *fsm_queue_find(const struct fsm *f, const char *name);
+/* Returns the next queue in no particular order, or NULL. *@pos must initially be 0. */
+const struct fsm_queue *fsm_queue_next(const struct fsm *f, size_t *pos);
 /* Stores in @ret up to @max queues whose names sort after @after, in name order, and returns their
  * count. Examines every queue. */
 size_t fsm_queues_list(const struct fsm *f, const char *after, const struct fsm_queue **ret,

@@ -14,6 +14,11 @@ int circuits_reset(struct fsm *f, const struct fsm_queue *q) _must_check_;
 int circuits_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
 bool circuits_match(const struct fsm *f, struct slice key, struct slice value);
 
+/* ---- demand.c -------------------- */
+
+/* Recounts the admitted jobs of @l after its jobs, its circuit or its limits have changed. */
+void demand_refresh(struct fsm_lane *l);
+
 /* ---- queues.c -------------------- */
 
 /* Returns a zero-terminated copy of @s, or NULL if out of memory. */

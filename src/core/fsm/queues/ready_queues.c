@@ -66,6 +66,7 @@ void ready_queues_refresh_lane(struct fsm *f, struct fsm_lane *l) {
     const struct order_node *next = lane_next(l);
     bool may = lane_may(l);
 
+    demand_refresh(l);
     if (l->queue->limits.fair)
         place(&l->queue->lanes, &l->node, &l->open, may, (int64_t) l->running + l->proposed,
               l->turn);

@@ -83,6 +83,10 @@ int apply_lose_worker(struct fsm *f, struct apply *a, const void *item, struct s
         res->code = FSM_WORKER_GONE;
         return 0;
     }
+    if (s->stopped && w->ephemeral && w->running > 0) { /* an assignment is on its way */
+        res->code = FSM_STALE;
+        return 0;
+    }
     res->code = FSM_OK;
     f->output.workers_changed = true;
     r = s->unseen_token != 0 && w->poll_hash != 0 ? leave(f, a, w, s) : lose_due(f, a, w, s, res);

@@ -219,6 +219,21 @@ static int take_directory(const struct fsm *f, struct fsm_worker *w,
     return workers_set_abilities(w, s->abilities);
 }
 
+static bool is_ephemeral(const struct fsm *f, const struct item_register *s) {
+    return s->ephemeral && f->feature_level >= FSM_ELASTIC_LEVEL;
+}
+
+/* The process has counted the attempts that it received. It will also receive those that are still
+ * assigned to it, but that it does not hold. */
+static void take_job_limit(struct fsm_worker *w, const struct item_register *s,
+                           const struct named *n) {
+    w->max_jobs = w->ephemeral ? s->max_jobs : 0;
+    w->jobs_taken = MIN(s->jobs_taken, w->max_jobs);
+    for (const struct fsm_job *j = w->first_job; j && w->jobs_taken < w->max_jobs;
+         j = j->worker_next)
+        w->jobs_taken += !names(&n->held, j);
+}
+
 /* The same answer, and what came in between stays. But the directory may be told later. */
 static int register_again(struct fsm *f, struct apply *a, struct fsm_worker *w,
                           const struct item_register *s, struct fsm_result *res) {
@@ -284,6 +299,8 @@ static int register_item(struct fsm *f, struct apply *a, const struct item_regis
     w->silent_since_ms = 0;
     w->registered_index = a->index;
     w->hello = s->hello;
+    w->ephemeral = is_ephemeral(f, s);
+    take_job_limit(w, s, n);
     /* Its own draining outlives its process; its node may be another one now. */
     workers_refresh_drain(f, w);
     f->output.workers_changed = true;
@@ -293,7 +310,7 @@ static int register_item(struct fsm *f, struct apply *a, const struct item_regis
         r = workers_put(f, a, w, raw);
     if (r == 0 && (is_reinstalled || !fsm_worker_starts_entries(f, w)))
         r = schedules_host_downgraded(f, a, w);
-    return r < 0 || w->tasks ? r : schedules_worker_registered(f, a, s);
+    return r < 0 || w->tasks || w->ephemeral ? r : schedules_worker_registered(f, a, s);
 }
 
 /* A restored state has attempts of this worker, and somebody else comes under its name: the process
@@ -331,6 +348,9 @@ static const char *kind_conflict(const struct fsm *f, const struct item_register
     if (w &&
         ((w->tasks != NULL) != (s->tasks.len > 0) || (w->poll_hash != 0) != (s->poll_hash != 0)))
         return "another kind of worker has this id; choose a different id";
+    if (w && w->ephemeral != is_ephemeral(f, s))
+        return "an ephemeral and a permanent worker cannot share an id; choose a different id, or "
+               "run \"chronos worker forget\" for the other worker";
     if (w && w->poll_hash != 0 && w->incarnation != s->incarnation)
         return "another process has this id; start again without a cursor";
     return NULL;

@@ -80,6 +80,8 @@ static bool takes_queue(const struct fsm_worker *w, struct slice queue) {
 }
 
 bool fsm_admits(const struct fsm_worker *w, const struct fsm_job *j) {
+    if (w->ephemeral && fsm_job_host(j).len > 0)
+        return false;
     /* each.c passes a job that is in no queue yet, and checks the queue itself. */
     if (w->queues && j->lane && !takes_queue(w, slice_of_text(j->lane->queue->name)))
         return false;

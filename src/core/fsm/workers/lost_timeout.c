@@ -8,6 +8,7 @@
  * worker keeps running it, and a late result is accepted. It is declared lost only when its time
  * limit must also have expired, because by then none of its processes can remain and any result
  * could have been delivered. If it has no time limit, it is never declared lost automatically.
+ * On an ephemeral worker, which is not expected to return, the last attempt is like any other.
  *
  * An application worker has no keeper, and a process that crashed never returns under the same id.
  * Even its last attempt is therefore lost after lost_after, although the worker keeps running it in
@@ -69,7 +70,7 @@ void lost_timeout_set(const struct fsm *f, const struct apply *a, const struct i
         rec->lost_after_ms = l.lost_after_ms;
     else if (!w->tasks || f->feature_level >= FSM_COMPAT_LEVEL)
         rec->lost_after_ms = s->lost_after_ms;
-    if (rec->lost_attempts + 1 >= rec->max_attempts && !w->tasks)
+    if (rec->lost_attempts + 1 >= rec->max_attempts && !w->tasks && !w->ephemeral)
         rec->lost_not_before_ms = not_before(f, a, &l);
     else if (l.lost_after_ms < 0 && longest_life_ms(&l) == 0)
         rec->lost_not_before_ms = -1;

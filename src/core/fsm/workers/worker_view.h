@@ -92,7 +92,8 @@ void fsm_able(const struct fsm *f, const struct fsm_job *j, struct fsm_able *ret
 /* Whether one of @able has not yet tried to start @j: then it must not go to one that could not. */
 bool fsm_untried(const struct fsm_able *able, const struct fsm_job *j);
 bool fsm_refused_by(const struct fsm_job *j, const struct fsm_worker *w);
-/* Returns true if @w takes jobs of @j's kind, task name and queue. No other worker ever gets @j. */
+/* Returns true if @w takes jobs of @j's kind, task name and queue. No other worker ever gets @j. An
+ * ephemeral worker takes no pinned job. */
 bool fsm_admits(const struct fsm_worker *w, const struct fsm_job *j);
 /* Does the same for a job that is not in the state yet. @spec is its encoded JobSpec. */
 bool fsm_admits_spec(const struct fsm_worker *w, struct slice spec);

@@ -220,6 +220,9 @@ int workers_put(struct fsm *f, struct apply *a, const struct fsm_worker *w, stru
     rec.tasks = slice_of_text(w->tasks ? w->tasks : "");
     rec.queues = slice_of_text(w->queues ? w->queues : "");
     rec.poll_hash = w->poll_hash;
+    rec.ephemeral = w->ephemeral;
+    rec.max_jobs = w->max_jobs;
+    rec.jobs_taken = w->jobs_taken;
     r = record_encode(&record_shape_worker, &rec, &f->encode);
     if (r < 0)
         return r;
@@ -307,6 +310,7 @@ int workers_set_apart(struct fsm *f, struct apply *a, const struct fsm_worker *w
     p->directory = w->directory;
     p->start = w->start;
     p->tells_gone = w->tells_gone;
+    p->ephemeral = w->ephemeral;
     p->silent_since_ms = w->lost ? w->silent_since_ms : MAX(a->now_ms, 1);
     workers_refresh_drain(f, p);
     *ret = p;
@@ -320,7 +324,7 @@ int workers_set_apart(struct fsm *f, struct apply *a, const struct fsm_worker *w
 }
 
 bool workers_is_disposable(const struct fsm_worker *w) {
-    return w->running == 0 && (w->apart || (w->tasks && w->lost));
+    return w->running == 0 && (w->apart || (w->lost && (w->tasks || w->ephemeral)));
 }
 
 int workers_sweep(struct fsm *f) {

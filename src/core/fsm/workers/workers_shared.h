@@ -13,7 +13,7 @@ uint64_t workers_id_hash(struct slice id);
 /* Returns true if a worker with these @abilities can start crontab entries itself. */
 bool workers_start_entries(struct slice abilities);
 /* Returns true if the record of @w must be removed at the end of the command: @w has no jobs, and
- * is superseded or is a lost application worker. */
+ * is superseded, or is a lost application worker or ephemeral worker. */
 bool workers_is_disposable(const struct fsm_worker *w);
 /* Returns the node whose drain applies to @w, or NULL. */
 const struct fsm_node *workers_home_node(const struct fsm *f, const struct fsm_worker *w);

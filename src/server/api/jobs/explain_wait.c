@@ -4,6 +4,7 @@
 #include "server/api/jobs/explain.h"
 #include "server/api/jobs/placement_warning.h"
 
+#include "core/controllers/queues/queue_health.h"
 #include "core/controllers/workers/leases.h"
 #include "lib/secrets/masked.h"
 
@@ -247,6 +248,18 @@ static void add_nearest_task(const struct waiting *w) {
                        nearest);
 }
 
+static bool state_scaling(const struct waiting *w) {
+    const struct fsm_queue *q = w->job->lane->queue;
+
+    if (!queue_health_expects_worker(w->replica, w->job))
+        return false;
+    explain_state(w->x, SITUATION(AWAITING_SLOT), "is waiting for a worker to be started");
+    explain_detail(w->x, "Queue %s has a demand of %" PRIu64 ", and expects workers within %s",
+                   q->name, fsm_queue_demand(w->fsm, q, replica_wall(w->replica).ms),
+                   explain_duration(w->x, q->limits.scale_up_within_ms));
+    return true;
+}
+
 static bool state_no_match(const struct waiting *w) {
     char labels[FSM_REQUIRE_BYTES_MAX], near[256], needed[400];
     struct slice id = fsm_job_host(w->job);
@@ -254,6 +267,8 @@ static bool state_no_match(const struct waiting *w) {
 
     if (!fsm_nobody_fits(w->fsm, w->job, near, sizeof(near)))
         return false;
+    if (state_scaling(w))
+        return true;
     if (fsm_job_eligibility(w->job).len == 0 && fsm_requires(w->job, labels))
         explain_state(w->x, SITUATION(NO_WORKER), "is waiting for a worker with %s", labels);
     else
@@ -265,6 +280,8 @@ static bool state_no_match(const struct waiting *w) {
     add_nearest_task(w);
     host =
         fsm_worker_find(w->fsm, explain_text(w->x, "%.*s", (int) id.len, (const char *) id.data));
+    if (host && host->ephemeral)
+        explain_detail(w->x, "Worker %s is ephemeral, and takes no pinned jobs", host->id);
     if (host && host->lost && fsm_feature_level(w->fsm) >= FSM_ISOLATION_LEVEL)
         explain_suggest(w->x, "If the worker's host is permanently down",
                         ACTION(DECLARE_WORKER_LOST), host->id);
@@ -299,7 +316,7 @@ static struct fleet fleet_of(const struct waiting *w) {
             (skip_refusers && fsm_refused_by(j, k)) || (has_needs && !fsm_can(k, j)))
             continue;
         fleet.connected++;
-        if (k->draining) {
+        if (k->draining || fsm_worker_is_spent(k, 0)) {
             fleet.draining++;
         } else if (!leases_trouble(w->replica, k)) {
             fleet.slots += k->slots;
@@ -322,6 +339,8 @@ static bool state_no_worker(const struct waiting *w, struct fleet fleet) {
 
     if (fleet.connected > fleet.draining + fleet.unhealthy)
         return false;
+    if (fleet.unhealthy == 0 && state_scaling(w))
+        return true;
     if (fleet.connected == 0 && needs) {
         explain_state(w->x, SITUATION(NO_WORKER),
                       "is waiting because no connected worker supports its requirements (%.*s)",

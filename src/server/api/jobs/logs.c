@@ -93,6 +93,10 @@ static void finish(struct api_logs *l) {
     api_finish(l->call);
 }
 
+static bool is_worker_gone(const struct api_logs *l) {
+    return !fsm_worker_find(replica_fsm(l->api->replica), l->worker_id);
+}
+
 /* One message. 0, 1 = the queue is full now; negative: the call was failed and is ENDED. */
 static int send_message(struct api_logs *l, struct slice data, bool end, bool tail_only) {
     Chronos__V1__GetJobLogsResponse resp = CHRONOS__V1__GET_JOB_LOGS_RESPONSE__INIT;
@@ -103,6 +107,7 @@ static int send_message(struct api_logs *l, struct slice data, bool end, bool ta
     resp.data.len = data.len;
     resp.end = end;
     resp.tail_only = tail_only;
+    resp.worker_gone = tail_only && is_worker_gone(l);
     resp.attempt = l->attempt;
     resp.index = l->index;
     r = api_write(l->call, &resp.base);
@@ -347,7 +352,10 @@ static void fetch(struct api_logs *l) {
         return;
     }
     if (r == REPLICA_REFUSED) {
-        unavailable(l, "its worker is not connected", false);
+        unavailable(l,
+                    is_worker_gone(l) ? "its worker has left the cluster"
+                                      : "its worker is not connected",
+                    false);
         return;
     }
     logs_set_state(l, LOGS_ENDED);

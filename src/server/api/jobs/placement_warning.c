@@ -43,7 +43,7 @@ static char *unknown_host(const struct fsm *f, const char *host, bool suggests,
     for (const struct fsm_worker *w = fsm_worker_first(f); w; w = w->next) {
         char name[128];
 
-        if (w->tasks || w->apart)
+        if (w->tasks || w->apart || w->ephemeral)
             continue;
         add(&n, w->id);
         if (strncmp(w->id, DEFAULT_PREFIX, strlen(DEFAULT_PREFIX)) == 0)
@@ -137,6 +137,7 @@ char *placement_warning(struct api_call *call, const Chronos__V1__JobSpec *job) 
     const struct fsm *f = replica_fsm(call->api->replica);
     struct arena *arena = &call->api->scratch;
     const struct fsm_worker *host = job->host[0] ? fsm_worker_find(f, job->host) : NULL;
+    const struct fsm_queue *queue = fsm_queue_find(f, job->queue);
     /* A scoped token may not list the workers, so it gets no suggestion. */
     const bool suggests =
         (job->host[0] || job->require[0]) && !access_is_scoped(access_token(call));
@@ -148,6 +149,8 @@ char *placement_warning(struct api_call *call, const Chronos__V1__JobSpec *job) 
         return rejected;
     if (job->host[0] && !host)
         return unknown_host(f, job->host, suggests, arena);
+    if (host && host->ephemeral)
+        return arena_printf(arena, PLACEMENT_EPHEMERAL, host->id);
     if (host && host->queues && !patterns_within(job->queue, host->queues))
         return arena_printf(arena, "worker %s does not take the queue %s, only: %.200s", host->id,
                             job->queue, host->queues);
@@ -155,8 +158,9 @@ char *placement_warning(struct api_call *call, const Chronos__V1__JobSpec *job) 
         return arena_printf(arena,
                             "worker %s may not run jobs as %s; add that user to worker.users",
                             host->id, job->user);
-    /* Application workers are not known between deployments. */
-    if (!job->require[0] || job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK)
+    /* Application workers, and workers that start on demand, are known only while they run. */
+    if (!job->require[0] || job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK ||
+        (!host && queue && queue->limits.scale_up_within_ms > 0))
         return NULL;
     for (const struct fsm_worker *w = fsm_worker_first(f); w; w = w->next)
         if ((!host || w == host) &&

@@ -3,6 +3,9 @@
 
 #include "server/api/api_impl.h"
 
+#define PLACEMENT_EPHEMERAL                                                                        \
+    "worker %s is ephemeral, and takes no pinned jobs; use a queue or labels"
+
 /* Returns a sentence in the scratch arena if no registered worker, connected or not, has the id,
  * the labels or the user that @job names, or may call its URL. Returns NULL otherwise, or if out of
  * memory. */

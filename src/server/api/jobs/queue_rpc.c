@@ -2,6 +2,7 @@
 #include "server/api/api_impl.h"
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "core/controllers/queues/queue_health.h"
 #include "lib/job/job_id.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/queue_activity.h"
@@ -78,6 +79,9 @@ static int view_of(struct api *a, const char *name, size_t circuits_max, struct 
         return 0;
     v->queue.running = q->running;
     v->queue.pending = q->pending;
+    v->queue.demand = fsm_queue_demand(f, q, replica_wall(a->replica).ms);
+    v->queue.scaling = queue_health_is_scaling(a->replica, q);
+    v->settings.scale_up_within_ms = l->scale_up_within_ms;
     v->settings.max_running = l->max_running;
     v->settings.max_running_per_key = l->max_running_per_key;
     v->settings.fair = l->fair;
@@ -172,11 +176,17 @@ static const struct {
     const char *name;
     uint32_t bit; /* in SetQueue.fields */
 } fields[] = {
-    {"max_running", 1U << 3},    {"max_running_per_key", 1U << 4},
-    {"fair", 1U << 5},           {"max_pending", 1U << 6},
-    {"rate", 1U << 7},           {"remove_after_ms", 1U << 14},
-    {"keep_jobs_max", 1U << 15}, {"keep_bytes_max", 1U << 16},
-    {"notify", NOTIFY_BIT},      {"breaker", BREAKER_BIT},
+    {"max_running", 1U << 3},
+    {"max_running_per_key", 1U << 4},
+    {"fair", 1U << 5},
+    {"max_pending", 1U << 6},
+    {"rate", 1U << 7},
+    {"remove_after_ms", 1U << 14},
+    {"keep_jobs_max", 1U << 15},
+    {"keep_bytes_max", 1U << 16},
+    {"notify", NOTIFY_BIT},
+    {"breaker", BREAKER_BIT},
+    {"scale_up_within_ms", 1U << 28},
 };
 #define PAUSE_BIT (1U << 9)
 
@@ -208,7 +218,8 @@ void handle_set_queue(struct api_call *call, void *request) {
     if (body.fields == 0) {
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "fields: each must be one of max_running, max_running_per_key, fair, max_pending, "
-                 "rate, remove_after_ms, keep_jobs_max, keep_bytes_max, notify, breaker");
+                 "rate, remove_after_ms, keep_jobs_max, keep_bytes_max, notify, breaker, "
+                 "scale_up_within_ms");
         return;
     }
     /* Older nodes do not know the notify field, so omit it if there is no rule to set. */
@@ -227,6 +238,7 @@ void handle_set_queue(struct api_call *call, void *request) {
     body.remove_after_ms = s->remove_after_ms;
     body.keep_jobs_max = s->keep_jobs_max;
     body.keep_bytes_max = s->keep_bytes_max;
+    body.scale_up_within_ms = s->scale_up_within_ms;
     if (s->breaker) {
         body.breaker_failures = s->breaker->failures;
         body.breaker_cooldown_ms =

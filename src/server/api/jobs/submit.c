@@ -230,6 +230,7 @@ static int is_repeated(struct api_call *call, const char *key, const Chronos__V1
 static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest *req,
                       const char *key, struct submit_item *ret, struct errtext *reterr) {
     struct api *a = call->api;
+    const struct fsm_worker *host;
     int r;
 
     r = validate_job(req->spec, &a->scratch, &ret->spec_bytes, reterr);
@@ -246,6 +247,11 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
         return VALIDATE_BAD;
     if (r < 0)
         return r;
+    host = req->spec->host[0] ? fsm_worker_find(replica_fsm(a->replica), req->spec->host) : NULL;
+    if (host && host->ephemeral && (r = is_repeated(call, key, req->spec)) <= 0) {
+        errtext_set(reterr, "spec.host: " PLACEMENT_EPHEMERAL, host->id);
+        return r < 0 ? r : VALIDATE_BAD;
+    }
     ret->spec = req->spec;
     ret->packed = NULL;
     ret->key = key;

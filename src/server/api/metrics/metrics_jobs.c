@@ -127,6 +127,32 @@ static void put_tasks(const struct fsm *f, struct metrics_text *t) {
         metrics_buckets(t, METRICS_LABELS(TASK_PAIRS(row)), &row->run, &buckets_late);
 }
 
+/* ---- demand, on all nodes -------------------------------------------------------------------- */
+
+static void put_demand_without_settings(const struct api *a, const struct fsm_tally *row,
+                                        const char *queue, struct metrics_text *t) {
+    const struct fsm *f = replica_fsm(a->replica);
+    const struct fsm_queue *q = fsm_queue_find(f, queue);
+
+    if (!row->is_rest && !(q && q->kept))
+        metrics_value(t, METRICS_LABELS("queue", queue),
+                      q ? fsm_queue_demand(f, q, replica_wall(a->replica).ms) : 0);
+}
+
+/* An autoscaler depends on this series, so every queue with settings has it. */
+static void put_demand(const struct api *a, const struct metrics_schedules *all,
+                       struct metrics_text *t) {
+    const struct fsm *f = replica_fsm(a->replica);
+    const struct fsm_queue *q;
+
+    metrics_begin(t, "chronos_queue_demand");
+    each_counted(a, all, t, put_demand_without_settings);
+    for (size_t pos = 0; (q = fsm_queue_next(f, &pos));)
+        if (q->kept)
+            metrics_value(t, METRICS_LABELS("queue", q->name),
+                          fsm_queue_demand(f, q, replica_wall(a->replica).ms));
+}
+
 /* ---- gauges, on the leader only -------------------------------------------------------------- */
 
 static void put_states(const struct api *a, const struct fsm_tally *row, const char *queue,
@@ -219,6 +245,7 @@ static void put_present(const struct api *a, struct metrics_text *t) {
 void metrics_jobs(struct api *a, const struct metrics_schedules *all, struct metrics_text *t) {
     put_events(a, all, t);
     put_tasks(replica_fsm(a->replica), t);
+    put_demand(a, all, t);
     if (replica_is_leader(a->replica))
         put_present(a, t);
 }

@@ -1,0 +1,35 @@
+/* Computes the demand of a queue: the number of worker slots that its jobs could occupy now.
+ *
+ * Each lane counts the ready jobs that its own limits admit, and the queue keeps the sum. The
+ * limits of the whole queue are applied when the demand is read. The counts do not depend on the
+ * planner, so they are equal on all nodes. Thread: the loop. */
+#include "core/fsm/queues/queues_internal.h"
+
+/* Returns how many of @count jobs may start under the concurrency limit @limit, 0 for none. */
+static uint64_t within(uint64_t count, uint32_t limit, uint32_t running) {
+    return limit == 0 ? count : MIN(count, (uint64_t) (running < limit ? limit - running : 0));
+}
+
+void demand_refresh(struct fsm_lane *l) {
+    uint64_t admitted =
+        within(l->ready, l->key ? l->queue->limits.max_running_per_key : 0, l->running);
+
+    if (fsm_circuit_open(l)) /* the next probe needs a worker */
+        admitted = within(admitted, 1, l->circuit->probes);
+    l->queue->admitted += admitted - l->admitted;
+    l->admitted = (uint32_t) admitted;
+}
+
+uint64_t fsm_queue_demand(const struct fsm *f, const struct fsm_queue *q, int64_t now_ms) {
+    uint64_t admitted = within(q->admitted, q->limits.max_running, q->running);
+    int64_t again_ms;
+
+    if (f->work_pause.paused || fsm_queue_paused(q, now_ms))
+        return q->running;
+    if (q->limits.rate_starts > 0) {
+        const uint64_t left = queue_rate_left(q, now_ms - f->clock_steps_ms, &again_ms);
+
+        admitted = MIN(admitted, left);
+    }
+    return q->running + admitted;
+}
