@@ -281,7 +281,8 @@ def chronos_bench(options: argparse.Namespace, name: str, outstanding: Sequence[
                   f"{VALUE_BYTES}B", "--duration", f"{options.seconds}s", "--dir", scratch.directory, "--json", file)
         return {r["concurrency"]: {"per_s": r["ops_s"], "p50_us": r["p50_us"], "p99_us": r["p99_us"],
                                    "floor_us": r["floor_p50_us"]}
-                for r in json.loads(file.read_text(encoding="utf-8")) if r["name"] == name}
+                for r in json.loads(file.read_text(encoding="utf-8"))
+                if r["name"] == name and r["concurrency"] in outstanding}
 
 
 def build_peer_load(options: argparse.Namespace) -> pathlib.Path:
