@@ -39,6 +39,7 @@ LEAVE_TIMEOUT = 10.0
 DEADLOCK_AFTER = 1.0  # The worker warns if all its handlers have waited for other jobs this long.
 SLOTS_MAX = 10_000
 EXPIRY_SLACK = 0.25  # An assignment can arrive this late, which delays the worker's estimate of its total timeout.
+MINIMAL_SLOTS = 32  # With this many slots, responses are large, and the worker requests their minimal form.
 FATAL = ("PERMISSION_DENIED", "INVALID_ARGUMENT")
 Key = tuple[str, int]
 
@@ -299,9 +300,10 @@ class Session:
         body = b'%b,"reports":[%b]}' % (to_json({**request, "cursor": self._cursor})[:-1], reports)
         node, credentials = self._endpoints.current, self._endpoints.credentials()
         timeout = self._heartbeat + max((self._lease - self._heartbeat) / 3, 1.0)
+        is_bulk = self._slots >= MINIMAL_SLOTS
         try:
             try:
-                reply = await self._transport.send(Request(node, "POST", path, body, timeout, minimal=True))
+                reply = await self._transport.send(Request(node, "POST", path, body, timeout, is_bulk))
                 response = reply.value(node)
             except OSError as error:
                 raise connection_error(node, error) from None
@@ -325,7 +327,7 @@ class Session:
             log.info("reached the cluster again")
             self._failures = 0
         self._suspects = max(self._suspects - len(keys), 0)
-        # A response has no results unless a report was stale.
+        # A minimal response has no results unless a report was stale.
         for key, result in zip(keys, response.get("results") or itertools.repeat(None)):
             if self._reports.pop(key, None) and result and result.get("stale"):
                 log.warning("job %s no longer belongs to this worker, so its outcome was discarded", key[0])
