@@ -23,7 +23,7 @@ static const char *const units[] = {"cron.service", "crond.service", "cronie.ser
 
 /* Also sets *ret_file to the status of the pid file. */
 static pid_t find_daemon(struct stat *ret_file) {
-    static const char *const pid_files[] = {"/run/crond.pid", "/run/cron.pid"};
+    static const char *const pid_files[] = {CRON_PID_FILES};
 
     for (size_t i = 0; i < ARRAY_LEN(pid_files); i++) {
         char text[256], path[64];

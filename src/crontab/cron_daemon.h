@@ -7,6 +7,8 @@
 
 #include <sys/types.h>
 
+#define CRON_PID_FILES "/run/crond.pid", "/run/cron.pid"
+
 /* Returns the pid of the daemon, or 0 if it is not running. */
 pid_t cron_daemon_pid(void);
 /* Returns true if the daemon runs, and the file or link @path has changed since it started. */

@@ -22,9 +22,7 @@
 #define FILES_MAX 4096
 #define LINES_MAX 10000 /* as in Debian's cron */
 
-/* Directories of per-user crontabs, in which each file is named after its user. */
-static const char *const spools[] = {"/var/spool/cron/crontabs/", "/var/spool/cron/tabs/",
-                                     "/var/spool/cron/"};
+static const char *const spools[] = {CRONTAB_SPOOLS};
 
 /* ---- files ----------------------------------------------------------------------------------- */
 

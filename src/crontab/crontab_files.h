@@ -9,6 +9,9 @@
 #include "base/err.h"
 #include "crontab/cron_dialect.h"
 
+/* Directories of per-user crontabs, in which each file is named after its user. */
+#define CRONTAB_SPOOLS "/var/spool/cron/crontabs/", "/var/spool/cron/tabs/", "/var/spool/cron/"
+
 struct crontab_file {
     const char *path;     /* "-" = standard input */
     const char *identity; /* name stored in the cluster; normally the absolute path */

@@ -1,7 +1,8 @@
 /* The worker's child process, which makes a pass whenever a crontab changes.
  *
- * It polls the files' metadata. Unlike inotify, that also sees the targets of symbolic links, and
- * cannot run out of watches. */
+ * A change is found by comparing the files' metadata. inotify only prompts that comparison, which
+ * also precedes each pass and the end of each minute. An edit therefore applies in time even if
+ * it causes no event, as on NFS or after a mount. If a watch is rejected, the process polls. */
 #include "crontab/mirror.h"
 
 #include "base/utf8.h"
@@ -12,6 +13,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <string.h>
+#include <sys/inotify.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -22,6 +24,10 @@
 #define MINUTE_MS 60000
 #define LOOK_MS 1000
 #define LAST_LOOKS_MS 100 /* at the end of a minute, when a late edit must still count */
+#define SETTLE_MS 500     /* from an event to the look, so that a file is not read half written */
+#define SELF_EVENTS (IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF)
+#define NAME_EVENTS (IN_CREATE | IN_MOVED_TO)
+#define ALL_EVENTS (SELF_EVENTS | NAME_EVENTS | IN_MODIFY | IN_DELETE | IN_MOVED_FROM)
 #define READ_MS 20000     /* users from a directory service appear without a change of a file */
 #define COMPARE_MS 600000 /* a mirrored schedule rarely changes except through this process */
 #define WATCH_MS 60000
@@ -30,6 +36,8 @@
 
 struct loop {
     const char *dir;
+    int inotify_fd;     /* owned; -1 if there is none */
+    bool is_watching;   /* every file of the last look has a watch */
     uint64_t files;     /* the hash of the metadata at the last pass */
     uint64_t names;     /* the hash of the names in comments at the last pass */
     int64_t read_ms;    /* the time of the next pass; like the next two, on the monotonic clock */
@@ -73,30 +81,63 @@ static void log_change(const char *what, const char *name) {
     tell(CRON_MIRROR_LOG, text);
 }
 
-static uint64_t hash_file(const char *path, uint64_t seed) {
+/* Watches @path and its target, or else the nearest directory in which it can appear. A watch ends
+ * when its file is deleted. */
+static void watch_path(struct loop *l, const char *path) {
+    char part[PATH_MAX], *slash;
+    uint32_t events = ALL_EVENTS;
+
+    (void) snprintf(part, sizeof(part), "%s", path);
+    (void) inotify_add_watch(l->inotify_fd, path, SELF_EVENTS | IN_DONT_FOLLOW | IN_MASK_ADD);
+    while (inotify_add_watch(l->inotify_fd, part, events | IN_MASK_ADD) < 0) {
+        slash = errno == ENOENT || errno == ENOTDIR ? strrchr(part, '/') : NULL;
+        if (!slash) {
+            l->is_watching = false;
+            return;
+        }
+        *slash = '\0';
+        events = NAME_EVENTS;
+    }
+}
+
+/* The watch comes first, so that a change either is part of the hash or causes an event. */
+static uint64_t hash_file(struct loop *l, const char *path, uint64_t seed) {
     struct stat st = {0}, link = {0};
 
+    watch_path(l, path);
     (void) stat(path, &st);
     (void) lstat(path, &link);
     return XXH3_64bits_withSeed((int64_t[]){(int64_t) st.st_ino, st.st_size, st.st_ctim.tv_sec,
-                                            st.st_ctim.tv_nsec, (int64_t) link.st_ino},
-                                5 * sizeof(int64_t), seed);
+                                            st.st_ctim.tv_nsec, (int64_t) link.st_ino,
+                                            (int64_t) st.st_dev},
+                                6 * sizeof(int64_t), seed);
 }
 
 /* Returns a hash that changes when a pass could have another result. */
-static uint64_t hash_files(const char *dir) {
+static uint64_t hash_files(struct loop *l) {
+    static const char *const others[] = {"/etc/crontab", "/etc/cron.d", CRONTAB_SPOOLS,
+                                         CRON_PID_FILES};
     _cleanup_(arena_done) struct arena arena = {0};
     struct crontab_files files;
     char path[PATH_MAX];
-    uint64_t h = hash_file(worker_dir_cron_path(dir, "mode", path), (uint64_t) cron_daemon_pid());
+    uint64_t h;
 
-    h = hash_file(worker_dir_cron_path(dir, "changes", path), h);
-    h = hash_file("/etc/passwd", hash_file("/etc/localtime", h));
+    /* The events themselves do not matter, so neither does an overflow of their queue. */
+    while (read(l->inotify_fd, path, sizeof(path)) > 0)
+        continue;
+    if (l->inotify_fd < 0)
+        l->inotify_fd = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
+    l->is_watching = true;
+    for (size_t i = 0; i < ARRAY_LEN(others); i++)
+        watch_path(l, others[i]);
+    h = hash_file(l, worker_dir_cron_path(l->dir, "mode", path), (uint64_t) cron_daemon_pid());
+    h = hash_file(l, worker_dir_cron_path(l->dir, "changes", path), h);
+    h = hash_file(l, "/etc/passwd", hash_file(l, "/etc/localtime", h));
     arena_init(&arena, SCHEDULE_ARENA_BYTES);
     if (crontab_files_of_host(&arena, &files) != 0)
         return h;
     for (size_t i = 0; i < files.count; i++)
-        h = hash_file(files.items[i].path, h);
+        h = hash_file(l, files.items[i].path, h);
     return h;
 }
 
@@ -269,16 +310,32 @@ static bool receive(struct loop *l) {
     return n < 0 && (errno == EAGAIN || errno == EINTR);
 }
 
+/* Returns the time until the last look of this minute, or of the next if that look is over. */
+static int64_t until_last_look_ms(void) {
+    return MINUTE_MS - (cli_now_ms() + LAST_LOOKS_MS) % MINUTE_MS;
+}
+
+/* Sleeps until the next look is due, or the worker sends a packet. */
+static void await_look(const struct loop *l) {
+    struct pollfd fds[] = {{.fd = STDIN_FILENO, .events = POLLIN},
+                           {.fd = l->inotify_fd, .events = POLLIN}};
+    int64_t ms = MIN(MAX(l->read_ms - steady_ms(), 0), until_last_look_ms());
+
+    if (poll(fds, ARRAY_LEN(fds), (int) (l->is_watching ? ms : MIN(ms, LOOK_MS))) <= 0)
+        return;
+    ms = until_last_look_ms();
+    (void) poll(fds, 1, (int) MIN(ms, ms < LOOK_MS ? LAST_LOOKS_MS : SETTLE_MS));
+}
+
 int mirror_main(const char *dir) {
-    struct pollfd worker = {.fd = STDIN_FILENO, .events = POLLIN};
-    struct loop l = {.dir = dir};
+    struct loop l = {.dir = dir, .inotify_fd = -1};
 
     (void) prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void) prctl(PR_SET_NAME, "chronos-cron");
     buf_init(&l.cache, SCHEDULE_ARENA_BYTES);
     mirror_read_cache(dir, &l.cache);
     while (receive(&l)) {
-        const uint64_t files = hash_files(dir);
+        const uint64_t files = hash_files(&l);
 
         if (files != l.files || steady_ms() >= l.read_ms) {
             publish(&l);
@@ -286,10 +343,10 @@ int mirror_main(const char *dir) {
                 break;
         }
         l.files = files;
-        (void) poll(&worker, 1,
-                    MINUTE_MS - cli_now_ms() % MINUTE_MS <= LOOK_MS + LAST_LOOKS_MS ? LAST_LOOKS_MS
-                                                                                    : LOOK_MS);
+        await_look(&l);
     }
+    if (l.inotify_fd >= 0)
+        (void) close(l.inotify_fd);
     buf_done(&l.cache);
     return EXIT_CODE_OK;
 }

@@ -19,6 +19,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define TURN_EACH_MS 1000
+#define API_CHECK_MS 200
+
 void server_set_state(struct server *s, enum server_state to) {
     ASSERT(to > s->state); /* it only ever goes on */
     s->state = to;
@@ -37,13 +40,35 @@ static void die_if_failed(struct server *s) {
         server_die(s, rc, &why);
 }
 
+void server_add_check(struct server *s, bool (*run)(struct server *s), uint64_t each_ms) {
+    ASSERT(s->checks_count < SERVER_CHECKS_MAX);
+    s->checks[s->checks_count++] = (struct server_check){
+        .run = run, .each_ms = each_ms, .at = mono_add_ms(clock_mono(), each_ms)};
+}
+
+static bool check_api(struct server *s) {
+    if (s->state < SERVER_STOPPING_API)
+        api_check(s->api);
+    return false;
+}
+
 static void turn(struct server *s) {
+    const struct mono now = clock_mono();
+
     if (!s->replica || s->state == SERVER_CLOSING)
         return;
-    if (replica_wants_turn(s->replica) ||
-        mono_reached(clock_mono(), replica_deadline(s->replica))) {
+    /* Any wake-up also serves the checks that a sleeping replica has postponed. */
+    if (replica_wants_turn(s->replica) || mono_reached(now, replica_deadline(s->replica)) ||
+        mono_reached(now, mono_add_ms(s->turned_at, TURN_EACH_MS))) {
+        s->turned_at = now;
         replica_turn(s->replica);
         die_if_failed(s);
+    }
+    for (struct server_check *c = s->checks; c < s->checks + s->checks_count; c++) {
+        if (!mono_reached(now, c->at))
+            continue;
+        c->at = mono_add_ms(now, c->each_ms);
+        c->is_urgent = c->run(s);
     }
     arm_timer(s);
 }
@@ -58,6 +83,8 @@ static void arm_timer(struct server *s) {
     struct mono at = replica_deadline(s->replica), now;
     uint64_t ms;
 
+    for (const struct server_check *c = s->checks; c < s->checks + s->checks_count; c++)
+        at = mono_min(at, c->is_urgent ? c->at : replica_lazily(s->replica, c->at));
     if (at.ns == s->timer_at.ns)
         return;
     s->timer_at = at;
@@ -164,6 +191,7 @@ static int run(struct server *s) {
     log_info(&s->log, "serving", "node=%llu clients=%s peers=%s version=%s",
              (unsigned long long) s->config.node.id, s->config.node.listen,
              s->config.node.peer_listen, CHRONOS_VERSION);
+    server_add_check(s, check_api, API_CHECK_MS);
     server_notify_serving(s);
     if (s->stop_wanted)
         server_stop(s);

@@ -272,6 +272,7 @@ static void look_at_worker(struct server *s) {
     if (x && fsm_token_good(f, x, replica_wall(s->replica).ms)) {
         if (t->is_pending)
             settle(t);
+        t->missed = 0;
         return;
     }
     /* A node that is catching up may not have applied its token yet. */
@@ -336,12 +337,15 @@ static void look_at_replaced(struct server *s) {
     propose(t, &body);
 }
 
-static void on_look(uv_timer_t *timer) {
-    struct server *s = timer->data;
+/* Returns true if @t is counting checks, which must then keep their interval. */
+static bool is_unsettled(const struct server_token *t) {
+    return t->is_pending || t->pause > 0 || t->missed > 0;
+}
 
+static bool check(struct server *s) {
     if (s->state != SERVER_SERVING || replica_leader(s->replica) == 0 ||
         fsm_feature_level(replica_fsm(s->replica)) < ACCESS_LEVEL)
-        return;
+        return false;
     look_at_provided(s);
     if (is_due(&s->admin_token)) {
         if (s->config.join_token && s->config.join_token->replaces > 0)
@@ -350,6 +354,8 @@ static void on_look(uv_timer_t *timer) {
     }
     if (is_due(&s->worker_token))
         look_at_worker(s);
+    return is_unsettled(&s->admin_token) || is_unsettled(&s->worker_token) ||
+           s->provided_admin.is_pending;
 }
 
 int server_access_init(struct server *s) {
@@ -374,7 +380,5 @@ int server_access_init(struct server *s) {
 }
 
 void server_access_start(struct server *s) {
-    (void) uv_timer_init(&s->loop, &s->access_timer);
-    s->access_timer.data = s;
-    (void) uv_timer_start(&s->access_timer, on_look, LOOK_MS, LOOK_MS);
+    server_add_check(s, check, LOOK_MS);
 }

@@ -267,13 +267,15 @@ static void tell_alarm(struct server_backup *b, const struct backup_known *newes
         alarm_clear(alarm);
 }
 
-static void on_timer(uv_timer_t *t) {
-    struct server_backup *b = t->data;
-    struct replica *r = b->server->replica;
+static bool check_due(struct server *s) {
+    struct server_backup *b = s->backup;
+    struct replica *r = s->replica;
     const struct backup_known *newest = backups_last(r);
     int64_t now_s = replica_wall(r).ms / 1000;
     struct mono now = clock_mono();
 
+    if (!b || b->stopping)
+        return false;
     if (raft_role(replica_raft(r)) != RAFT_LEADER)
         b->leads = MONO_NEVER;
     else if (b->leads.ns == MONO_NEVER.ns)
@@ -283,6 +285,8 @@ static void on_timer(uv_timer_t *t) {
         mono_reached(now, mono_add_ms(b->leads, SETTLE_MS)) && mono_reached(now, b->again_at) &&
         (!newest || backup_times_due(&b->times, newest->at_ms / 1000, now_s)))
         begin(b, now_s);
+    return b->phase != PHASE_IDLE || !newest ||
+           backup_times_due(&b->times, newest->at_ms / 1000, now_s + 2 * REPLICA_SLACK_MS / 1000);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -351,9 +355,7 @@ int server_backup_start(struct server *s) {
     buf_init(&b->piece, 64 * PIECE_BYTES);
     fill_name(b);
     look_into_directory(b);
-    (void) uv_timer_init(&s->loop, &s->backup_timer); /* the timer must outlive b, so it is in s */
-    s->backup_timer.data = b;
-    (void) uv_timer_start(&s->backup_timer, on_timer, LOOK_MS, LOOK_MS);
+    server_add_check(s, check_due, LOOK_MS);
     s->backup = b;
     return 0;
 }
@@ -362,7 +364,6 @@ void server_backup_stop(struct server_backup *b) {
     if (!b || b->stopping)
         return;
     b->stopping = true;
-    (void) uv_timer_stop(&b->server->backup_timer);
     /* In the other active phases, the completion of the running disk job ends the backup. */
     if (b->phase == PHASE_READING)
         drop(b);

@@ -76,13 +76,22 @@ struct server_renewal {
 
 /* See server_memory.c. */
 struct server_memory {
-    uv_timer_t timer;
     uint64_t changes, flushed_changes; /* at the last look, and at the last flush */
     uint64_t flushed_removed;          /* the number of removed jobs at the last flush */
     struct mono removed_flush_at;      /* removals alone cause no flush before this */
     uint64_t unfinished_max;           /* since memory was last returned */
     bool flushed;                      /* memory is returned when the flush has finished */
 };
+
+/* A periodic check. While the replica sleeps, it runs in the first event-loop iteration from `at`
+ * on, but causes one only REPLICA_SLACK_MS later. */
+struct server_check {
+    bool (*run)(struct server *s); /* returns true if its next run must not be late */
+    uint64_t each_ms;
+    struct mono at;
+    bool is_urgent;
+};
+#define SERVER_CHECKS_MAX 8
 
 struct server {
     int argc;
@@ -94,15 +103,15 @@ struct server {
     uv_loop_t loop;
     uv_prepare_t prepare;
     uv_check_t check;
-    uv_timer_t timer; /* the replica's deadline */
-    uv_timer_t backup_timer;
+    uv_timer_t timer; /* the earliest deadline of the replica and the checks */
+    struct server_check checks[SERVER_CHECKS_MAX];
+    size_t checks_count;
+    struct mono turned_at;
     uv_timer_t stop_timer; /* of the transfer, and of the disk's last jobs */
     struct server_memory memory;
-    uv_timer_t waiting_timer;
     unsigned waiting_looks; /* in a row that found this node waiting */
     uv_signal_t signals[3];
     struct notify notify;
-    uv_timer_t notify_timer;
     char notify_status[NOTIFY_STATUS_BYTES]; /* what was told last */
     struct mono timer_at;
     struct disk_posix *disk;
@@ -123,12 +132,10 @@ struct server {
     char *authority_cert, *authority_key; /* owned */
     struct cert_authority authority;
     struct wall renew_at; /* of this node's certificate */
-    uv_timer_t pki_timer;
     struct server_renewal renewal;
     uv_timer_t tls_timer; /* looks when the certificate ends */
     struct api *api;
     struct supervise *worker;
-    uv_timer_t access_timer;
     struct server_token admin_token;  /* of a cluster that this node forms closed */
     struct server_token worker_token; /* of the embedded worker */
     struct server_token provided_admin, provided_worker; /* from security.*_token_file */
@@ -146,6 +153,8 @@ struct server {
 };
 
 void server_set_state(struct server *s, enum server_state to);
+/* Calls @run every @each_ms, while the replica is open. See struct server_check. */
+void server_add_check(struct server *s, bool (*run)(struct server *s), uint64_t each_ms);
 /* Log why it does not start; sets the exit code. */
 void server_fail(struct server *s, const char *what, int rc, const struct errtext *why);
 

@@ -19,17 +19,13 @@
 #define REMOVED_JOBS 256 /* RocksDB rewrites the files of this many without further cause */
 #define REMOVED_FLUSH_EACH_MS (5ULL * 60 * 1000)
 
-static void on_timer(uv_timer_t *t) {
-    struct server *s = t->data;
+static bool check(struct server *s) {
     struct server_memory *m = &s->memory;
     struct fsm_retention totals;
     uint64_t unfinished, changes;
-    const struct fsm *f;
+    const struct fsm *f = replica_fsm(s->replica);
     bool quiet;
 
-    if (!s->replica || s->state == SERVER_CLOSING)
-        return;
-    f = replica_fsm(s->replica);
     fsm_retention(f, &totals);
     unfinished = fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING) +
                  fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING);
@@ -50,10 +46,9 @@ static void on_timer(uv_timer_t *t) {
         m->flushed_removed = totals.removed;
         m->removed_flush_at = mono_add_ms(clock_mono(), REMOVED_FLUSH_EACH_MS);
     }
+    return false;
 }
 
 void server_memory_start(struct server *s) {
-    (void) uv_timer_init(&s->loop, &s->memory.timer);
-    s->memory.timer.data = s;
-    (void) uv_timer_start(&s->memory.timer, on_timer, LOOK_EACH_MS, LOOK_EACH_MS);
+    server_add_check(s, check, LOOK_EACH_MS);
 }

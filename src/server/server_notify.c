@@ -1,6 +1,6 @@
 /* Notifications to systemd: readiness, the node's role, and watchdog keepalives.
  *
- * A timer on the event loop sends the keepalives. The loop does all of the node's work, so systemd
+ * A check on the event loop sends the keepalives. The loop does all of the node's work, so systemd
  * kills a node whose loop hangs, or that has stopped serving but does not exit. A stalled disk does
  * not stop the keepalives: the node works around it as long as it can, and a restart would not
  * help. Thread: the event loop. */
@@ -34,18 +34,17 @@ static void describe(const struct server *s, char out[NOTIFY_STATUS_BYTES]) {
                         "node %" PRIu64 ": waiting for a leader, term %" PRIu64, own, term);
 }
 
-static void on_look(uv_timer_t *t) {
-    struct server *s = t->data;
+static bool check(struct server *s) {
     char status[NOTIFY_STATUS_BYTES];
 
     if (s->state != SERVER_SERVING)
-        return;
+        return false;
     notify_send(&s->notify, "WATCHDOG=1");
     describe(s, status);
-    if (strcmp(status, s->notify_status) == 0)
-        return;
+    if (strcmp(status, s->notify_status) != 0)
+        notify_send(&s->notify, "STATUS=%s", status);
     (void) snprintf(s->notify_status, sizeof(s->notify_status), "%s", status);
-    notify_send(&s->notify, "STATUS=%s", status);
+    return s->notify.watchdog_ms > 0 && s->notify.watchdog_ms / 3 < LOOK_MS + REPLICA_SLACK_MS;
 }
 
 void server_notify_serving(struct server *s) {
@@ -57,9 +56,7 @@ void server_notify_serving(struct server *s) {
         every = MAX(MIN(every, s->notify.watchdog_ms / 3), (uint64_t) 1);
     describe(s, s->notify_status);
     notify_send(&s->notify, "READY=1\nSTATUS=%s", s->notify_status);
-    (void) uv_timer_init(&s->loop, &s->notify_timer);
-    s->notify_timer.data = s;
-    (void) uv_timer_start(&s->notify_timer, on_look, every, every);
+    server_add_check(s, check, every);
 }
 
 void server_notify_stopping(struct server *s) {

@@ -336,25 +336,23 @@ static void write_done(struct disk_job *job) {
     server_tls_reload(s);
 }
 
-static void on_look(uv_timer_t *t) {
-    struct server *s = t->data;
+static bool check_renewal(struct server *s) {
     struct env_disk_queue bulk;
 
     if (s->state != SERVER_SERVING || s->renewal.cert || time_now(s).ms < s->renew_at.ms)
-        return;
+        return false;
     s->renewal = (struct server_renewal){.job = {.run = write_run, .done = write_done}};
     if (refresh(s, &s->renewal.cert, &s->renewal.why) < 0)
         try_later(s);
     if (!s->renewal.cert)
-        return;
+        return false;
     bulk = disk_queue_env(s->bulk_queue);
     bulk.submit(bulk.ctx, &s->renewal.job);
+    return false;
 }
 
 void server_pki_watch(struct server *s) {
     if (!s->config.tls.own)
         return;
-    (void) uv_timer_init(&s->loop, &s->pki_timer);
-    s->pki_timer.data = s;
-    (void) uv_timer_start(&s->pki_timer, on_look, LOOK_MS, LOOK_MS);
+    server_add_check(s, check_renewal, LOOK_MS);
 }

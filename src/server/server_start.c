@@ -211,6 +211,7 @@ static int start_replica(struct server *s, const struct env *env) {
     int rc;
 
     replica_options_default(&o, s->config.node.id, random_os_next(&s->random));
+    o.may_idle = s->watches_clock;
     options_from_config(s, &o);
     o.controllers = controllers_all;
     raft_options_from_config(&s->config, &o.raft);

@@ -50,22 +50,20 @@ static void report(const struct server *s, const char *what) {
              what, answer, s->config.node.advertise_peer);
 }
 
-static void on_look(uv_timer_t *t) {
-    struct server *s = t->data;
+static bool check(struct server *s) {
     const char *what = s->state == SERVER_SERVING ? waits_for(s) : NULL;
 
     if (!what) {
         s->waiting_looks = 0;
-        return;
+        return false;
     }
     if (s->waiting_looks++ < FIRST_LOOKS)
-        return;
+        return false;
     if ((s->waiting_looks - FIRST_LOOKS) % REPORT_LOOKS == 1)
         report(s, what);
+    return false;
 }
 
 void server_watch_waiting(struct server *s) {
-    (void) uv_timer_init(&s->loop, &s->waiting_timer);
-    s->waiting_timer.data = s;
-    (void) uv_timer_start(&s->waiting_timer, on_look, LOOK_MS, LOOK_MS);
+    server_add_check(s, check, LOOK_MS);
 }

@@ -28,7 +28,8 @@ struct certificate {
     const char *(*node)(void *arg);
     void *arg;
     struct wall renew_at;
-    uv_timer_t timer;
+    uint64_t look_ms; /* the loop time of the next check */
+    uv_check_t check; /* heartbeats or attempts to connect wake the loop at least once a minute */
     struct rpc_client *client; /* owned; set during a renewal request */
 };
 
@@ -184,10 +185,13 @@ static int ask(struct certificate *c, struct errtext *why) {
     return r == 0 ? rpc_unary(channel, RENEW_PATH, b, ASK_MS, true, on_answer, c) : r;
 }
 
-static void on_look(uv_timer_t *t) {
-    struct certificate *c = t->data;
+static void on_check(uv_check_t *h) {
+    struct certificate *c = h->data;
     struct errtext why = {0};
 
+    if (uv_now(c->loop) < c->look_ms)
+        return;
+    c->look_ms = uv_now(c->loop) + LOOK_MS;
     if (c->client || clock_wall().ms < c->renew_at.ms)
         return;
     if (ask(c, &why) == 0)
@@ -204,15 +208,16 @@ int certificate_watch(uv_loop_t *loop, const struct logger *log, const char *dat
     *ret = NULL;
     if (!c)
         return -ENOMEM;
-    *c = (struct certificate){.loop = loop, .log = log, .node = node, .arg = arg};
+    *c = (struct certificate){
+        .loop = loop, .log = log, .node = node, .arg = arg, .look_ms = uv_now(loop) + LOOK_MS};
     (void) snprintf(c->dir, sizeof(c->dir), "%s/pki", data_dir);
     if (read_own(c, &ignored) != 0) {
         free(c);
         return 0;
     }
-    (void) uv_timer_init(loop, &c->timer);
-    c->timer.data = c;
-    (void) uv_timer_start(&c->timer, on_look, LOOK_MS, LOOK_MS);
+    (void) uv_check_init(loop, &c->check);
+    c->check.data = c;
+    (void) uv_check_start(&c->check, on_check);
     *ret = c;
     return 0;
 }
@@ -225,6 +230,6 @@ struct certificate *certificate_free(struct certificate *c) {
     if (!c)
         return NULL;
     (void) rpc_client_free(c->client);
-    uv_close((uv_handle_t *) &c->timer, on_closed);
+    uv_close((uv_handle_t *) &c->check, on_closed);
     return NULL;
 }

@@ -13,13 +13,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define LOOK_MS 1000
 #define READY_MS 5000
 #define TABLE_BYTES_MAX (1UL << 30)
 #define SILENCE_MS 90000 /* the process sends its problem every few seconds */
 
 struct cron_mirror {
-    uv_timer_t timer;
+    uv_loop_t *loop;
     uv_poll_t *poll; /* owned; NULL unless the process runs */
     const struct logger *log;
     const char *data_dir;
@@ -132,13 +131,13 @@ static int start(struct cron_mirror *m) {
     r = spawn(m, fds[1]);
     (void) close(fds[1]);
     if (r == 0)
-        r = uv_poll_init(m->timer.loop, poll, fds[0]);
+        r = uv_poll_init(m->loop, poll, fds[0]);
     if (r < 0) {
         (void) close(fds[0]);
         return r;
     }
     m->fd = fds[0];
-    m->heard_ms = uv_now(m->timer.loop);
+    m->heard_ms = uv_now(m->loop);
     m->poll = TAKE_PTR(poll);
     m->poll->data = m;
     cron_mirror_refresh(m);
@@ -152,11 +151,10 @@ static bool has_stopped_cron(const struct cron_mirror *m) {
            strcmp(dir, m->data_dir) == 0;
 }
 
-static void on_timer(uv_timer_t *t) {
-    struct cron_mirror *m = t->data;
+void cron_mirror_check(struct cron_mirror *m) {
     const enum cron_mode mode = worker_dir_cron_mode(m->data_dir);
 
-    if (m->poll && uv_now(t->loop) - m->heard_ms > SILENCE_MS) {
+    if (m->poll && uv_now(m->loop) - m->heard_ms > SILENCE_MS) {
         (void) kill(m->pid, SIGKILL); /* its socket is open, so the pid is still its own */
         hang_up(m);
         set_problem(m, "the schedules are out of date: reading the crontabs takes too long");
@@ -172,8 +170,12 @@ static void on_timer(uv_timer_t *t) {
         set_problem(m, "the schedules are out of date: the worker cannot start a process");
     if (mode != CRON_MODE_MIRROR)
         m->cb->on_table(m->arg, slice_of("", 0));
-    if (mode != CRON_MODE_MIRROR || uv_now(t->loop) - m->created_ms >= READY_MS)
+    if (mode != CRON_MODE_MIRROR || uv_now(m->loop) - m->created_ms >= READY_MS)
         be_ready(m);
+}
+
+bool cron_mirror_is_running(const struct cron_mirror *m) {
+    return m->poll && m->is_ready;
 }
 
 int cron_mirror_new(uv_loop_t *loop, const struct logger *log, const char *data_dir,
@@ -183,22 +185,22 @@ int cron_mirror_new(uv_loop_t *loop, const struct logger *log, const char *data_
     if (!m)
         return -ENOMEM;
     uv_update_time(loop);
-    *m = (struct cron_mirror){
-        .log = log, .data_dir = data_dir, .cb = cb, .arg = arg, .created_ms = uv_now(loop)};
+    *m = (struct cron_mirror){.loop = loop,
+                              .log = log,
+                              .data_dir = data_dir,
+                              .cb = cb,
+                              .arg = arg,
+                              .created_ms = uv_now(loop)};
     buf_init(&m->table, TABLE_BYTES_MAX);
-    (void) uv_timer_init(loop, &m->timer);
-    m->timer.data = m;
-    (void) uv_timer_start(&m->timer, on_timer, 0, LOOK_MS);
     *ret = m;
     return 0;
 }
 
 struct cron_mirror *cron_mirror_free(struct cron_mirror *m) {
-    STATIC_ASSERT(offsetof(struct cron_mirror, timer) == 0, "closing the timer frees the whole");
     if (m) {
         hang_up(m);
         buf_done(&m->table);
-        uv_close((uv_handle_t *) &m->timer, free_handle);
+        free(m);
     }
     return NULL;
 }
@@ -220,6 +222,10 @@ void cron_mirror_disconnected(struct cron_mirror *m) {
 void cron_mirror_refresh(struct cron_mirror *m) {
     if (m && m->incarnation != 0)
         tell(m, CRON_MIRROR_CONNECTED);
+}
+
+void cron_mirror_clock_changed(struct cron_mirror *m) {
+    tell(m, m->incarnation != 0 ? CRON_MIRROR_CONNECTED : CRON_MIRROR_DISCONNECTED);
 }
 
 const char *cron_mirror_problem(const struct cron_mirror *m) {

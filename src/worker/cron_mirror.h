@@ -27,6 +27,12 @@ int cron_mirror_new(uv_loop_t *loop, const struct logger *log, const char *data_
 /* Accepts NULL and returns NULL. Handles close asynchronously, so run the loop once more. */
 struct cron_mirror *cron_mirror_free(struct cron_mirror *m);
 
+/* Follows the mode, and starts or kills the process. Call this before entries start, and once a
+ * second unless cron_mirror_is_running(). */
+void cron_mirror_check(struct cron_mirror *m);
+bool cron_mirror_is_running(const struct cron_mirror *m);
+/* Makes the process compute the end of the minute again. */
+void cron_mirror_clock_changed(struct cron_mirror *m);
 /* Reports that the worker has connected, which is the first time in this boot if @booted. */
 void cron_mirror_connected(struct cron_mirror *m, uint64_t incarnation, bool booted);
 void cron_mirror_disconnected(struct cron_mirror *m);

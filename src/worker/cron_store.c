@@ -67,11 +67,20 @@ bool cron_store_read_claim(const struct cron_store *s, struct host_claim *ret) {
 }
 
 void cron_store_claim(struct cron_store *s, const struct host_claim *claim, bool sync) {
-    const struct claim_file f = {.claim = *claim, .checksum = crc32c(claim, sizeof(*claim))};
+    const struct {
+        struct claim_file claim;
+        struct index_file index; /* the runs need it next, so it shares the sync */
+    } f = {{.claim = *claim, .checksum = crc32c(claim, sizeof(*claim))},
+           {.index = s->index, .complement = ~s->index}};
+    const size_t len = sync ? sizeof(f) : sizeof(f.claim);
 
-    if (s->claim_fd < 0 || (pwrite(s->claim_fd, &f, sizeof(f), 0) == sizeof(f) &&
-                            (!sync || fdatasync(s->claim_fd) == 0)))
+    if (s->claim_fd < 0)
         return;
+    if (pwrite(s->claim_fd, &f, len, 0) == (ssize_t) len &&
+        (!sync || fdatasync(s->claim_fd) == 0)) {
+        s->stored_index = sync ? s->index : s->stored_index;
+        return;
+    }
     log_warn(s->log, "cannot write to the data directory", "file=cron/claim error=\"%s\"",
              err_name(-errno));
     (void) !ftruncate(s->claim_fd, 0); /* the next worker must not repeat these minutes */

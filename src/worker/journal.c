@@ -13,6 +13,7 @@
 
 #define RECORD_HEADER_BYTES 9U
 #define REF_RECORD_BYTES_MAX (1U + REF_JOB_ID_BYTES_MAX + 12U)
+#define PADDING_BYTES 32768
 #define MAGIC "chronos worker journal 1\n"
 
 enum record_type {
@@ -499,5 +500,12 @@ int journal_forget(struct journal *j, const struct ref *ref) {
 }
 
 int journal_sync(struct journal *j) {
+    static const uint8_t zeros[PADDING_BYTES];
+    const off_t end = lseek(j->fd, 0, SEEK_END);
+
+    /* A sync after an append also commits the file system's journal, which is several times as
+     * much data. Later records therefore overwrite zeros, at which a replay stops. */
+    if (end >= 0 && (uint64_t) end == j->size)
+        (void) !write_all(j->fd, zeros, sizeof(zeros), j->size); /* the disk may be full */
     return fdatasync(j->fd) < 0 ? -errno : 0;
 }

@@ -74,5 +74,6 @@ int journal_started(struct journal *j, const struct ref *ref, pid_t pid,
 int journal_ended(struct journal *j, const struct ref *ref, struct slice report) _must_check_;
 /* Acknowledged, or lost, or killed: the attempt is no longer this worker's. Unknown is fine. */
 int journal_forget(struct journal *j, const struct ref *ref) _must_check_;
-/* Makes the records so far durable. Returns 0 or -errno. */
+/* Makes the records so far durable, and pads the file with zeros, which count as torn bytes.
+ * Returns 0 or -errno. */
 int journal_sync(struct journal *j) _must_check_;

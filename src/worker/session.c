@@ -350,6 +350,7 @@ static void dispatch(struct session *s, const Chronos__V1__NodeMessage *m) {
         uint64_t sequence = m->heartbeat_ack->sequence;
 
         lease_acked(&s->lease, sequence);
+        arm(s, silence_ms(s)); /* so that the guard does not wake a connected worker */
         s->drain_known |= s->drain_sequence != 0 && sequence >= s->drain_sequence;
         s->cb.on_message(s->arg, m);
     } else {

@@ -4,6 +4,7 @@
 #include "lib/schedule/cron_entry.h"
 #include "platform/os/boot.h"
 #include "platform/os/clock.h"
+#include "platform/os/clock_watch.h"
 #include "platform/os/tzdir.h"
 #include "worker/cron_store.h"
 #include "worker/identity.h"
@@ -21,11 +22,20 @@
 #define REPORTS_LEVEL 6 /* the feature level from which a cluster accepts reports */
 #define LOOK_MS 1000
 #define MINUTE_MS 60000
+#define STEP_MS 1000                 /* a smaller change of the clock is not treated as a step */
+#define AFTER_STEP_MS 120000         /* the cluster and the entries have then followed the step */
 #define HELD_MS_MAX (3600 * 1000ULL) /* a longer hold or drain raises an alarm */
 #define ARENA_BYTES_MAX (1UL << 30)
 
 struct worker_cron {
     uv_timer_t timer;
+    struct clock_watch clock_watch; /* its fd is -1 if the system has none */
+    /* These times are on the loop's clock. */
+    uint64_t timer_ms;    /* when the timer expires; 0 if it is not running */
+    uint64_t look_ms;     /* from when any wake-up runs on_timer() */
+    uint64_t minute_ms;   /* the start of the next minute */
+    uint64_t unsteady_ms; /* until when the worker stays awake after a step of the clock */
+    int64_t clock_gap_ms; /* the wall clock minus the loop's clock; 0 before the first reading */
     struct worker *w;
     struct cron_store store;
     struct tzdir tzdir;
@@ -130,9 +140,19 @@ static void review_hold(struct worker_cron *c) {
 static void on_timer(uv_timer_t *t) {
     struct worker_cron *c = t->data;
     const struct wall now = clock_wall();
+    uint64_t loop_ms;
 
     uv_update_time(t->loop);
-    (void) uv_timer_start(t, on_timer, (uint64_t) MIN(MINUTE_MS - now.ms % MINUTE_MS, LOOK_MS), 0);
+    loop_ms = uv_now(t->loop);
+    c->timer_ms = 0;
+    c->look_ms = loop_ms + LOOK_MS;
+    c->minute_ms = loop_ms + (uint64_t) (MINUTE_MS - now.ms % MINUTE_MS);
+    if (c->clock_gap_ms != 0 && llabs(now.ms - (int64_t) loop_ms - c->clock_gap_ms) > STEP_MS) {
+        c->unsteady_ms = loop_ms + AFTER_STEP_MS;
+        cron_mirror_clock_changed(c->w->mirror);
+    }
+    c->clock_gap_ms = now.ms - (int64_t) loop_ms;
+    cron_mirror_check(c->w->mirror);
     if (c->w->phase == WORKER_RUNNING)
         host_cron_advance(c->host, now, clock_mono());
     cron_store_sync(&c->store);
@@ -142,6 +162,29 @@ static void on_timer(uv_timer_t *t) {
     if (c->is_outdated)
         cron_mirror_refresh(c->w->mirror);
     c->is_outdated = false;
+}
+
+/* Returns true if nothing needs on_timer() before the next minute. */
+static bool may_sleep(const struct worker_cron *c) {
+    return c->clock_watch.fd >= 0 && uv_now(c->w->loop) >= c->unsteady_ms &&
+           c->w->phase == WORKER_RUNNING && cron_mirror_is_running(c->w->mirror) &&
+           !host_cron_is_behind(c->host) && !host_cron_is_reporting(c->host) &&
+           !c->store.has_started && !c->w->is_unpublished && !c->is_outdated;
+}
+
+/* Runs before the loop blocks, so that no change of state can be overlooked. */
+static void arm(struct worker_cron *c) {
+    const uint64_t now_ms = uv_now(c->w->loop);
+    const uint64_t at_ms =
+        now_ms < c->look_ms && may_sleep(c) ? c->minute_ms : MIN(c->look_ms, c->minute_ms);
+
+    if (at_ms != c->timer_ms)
+        (void) uv_timer_start(&c->timer, on_timer, at_ms > now_ms ? at_ms - now_ms : 0, 0);
+    c->timer_ms = at_ms;
+}
+
+static void on_clock_changed(void *arg) {
+    on_timer(&((struct worker_cron *) arg)->timer);
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
@@ -244,6 +287,9 @@ int worker_cron_new(struct worker *w, struct worker_cron **ret) {
     cron_store_open(&c->store);
     (void) uv_timer_init(w->loop, &c->timer);
     c->timer.data = *ret = c;
+    if (clock_watch_init(w->loop, &c->clock_watch, on_clock_changed, c) < 0)
+        log_warn(w->log, "cannot watch for clock changes; checking once a second instead",
+                 "worker=%s", w->o.id);
     if (tzdir_init(&c->tzdir, /* path= */ NULL, &why) < 0)
         log_warn(w->log, "cannot use the time zone directory", "error=\"%s\"", why.s);
     zones = tzdir_env(&c->tzdir);
@@ -266,6 +312,10 @@ static void on_closed(uv_handle_t *h) {
     free(h->data);
 }
 
+static void close_timer(struct clock_watch *w) {
+    uv_close((uv_handle_t *) &CONTAINER_OF(w, struct worker_cron, clock_watch)->timer, on_closed);
+}
+
 struct worker_cron *worker_cron_free(struct worker_cron *c) {
     if (!c)
         return NULL;
@@ -274,7 +324,11 @@ struct worker_cron *worker_cron_free(struct worker_cron *c) {
         chronos__internal__v1__host_table__free_unpacked(c->table, NULL);
     (void) zones_free(c->zones);
     cron_store_done(&c->store);
-    uv_close((uv_handle_t *) &c->timer, on_closed);
+    (void) uv_timer_stop(&c->timer);
+    if (c->clock_watch.fd >= 0)
+        clock_watch_close(&c->clock_watch, close_timer);
+    else
+        close_timer(&c->clock_watch);
     return NULL;
 }
 
@@ -410,6 +464,8 @@ void worker_cron_flush(struct worker_cron *c) {
     Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
     Chronos__V1__WorkerCronReport report;
 
+    if (c)
+        arm(c);
     if (!worker_cron_is_reporting(c) || session_state(c->w->session) != SESSION_ACTIVE)
         return;
     arena_init(&arena, ARENA_BYTES_MAX);

@@ -246,6 +246,7 @@ static void draw_node_options(struct world *w, bool swarm) {
     bool small = rng_chance(&w->rng, 500);
 
     replica_options_default(o, 1, 0);
+    o->may_idle = true;
     o->controllers = controllers_all;
     memset(o->cluster_id, 0x51, sizeof(o->cluster_id));
     o->wal.spare_segments = 1;

@@ -62,7 +62,7 @@ static void iterate(struct replica *r) {
 }
 
 static struct mono deadline(const struct replica *r) {
-    return replica_leads(r) ? keys_full_of(r)->look_at : MONO_NEVER;
+    return replica_leads(r) ? replica_lazily(r, keys_full_of(r)->look_at) : MONO_NEVER;
 }
 
 static void alarms(struct replica *r, const struct alarm_sink *out) {

@@ -1,8 +1,8 @@
 /* Schedules fire: the ticker kept as the state is, its plans proposed while this node leads.
  *
  * No tick is polled for: the next due instant is a deadline of the replica, computed from cluster
- * time as it was last read; the facts that are told every second, and the host's word that the
- * clock was set (replica_on_clock_changed), have it read again. Thread: the loop. */
+ * time as it was last read. Every event-loop iteration reads it again, and the host requests one
+ * if the clock is set (replica_on_clock_changed). Thread: the loop. */
 #include "core/controllers/ticks_internal.h"
 
 #include "core/controllers/controllers.h"
@@ -372,7 +372,7 @@ static void ticks_iterate(struct replica *r) {
 
 static struct mono ticks_deadline(const struct replica *r) {
     const struct ticks *t = ticks_of(r);
-    struct mono d = t->zones_at;
+    struct mono d = replica_lazily(r, t->zones_at);
     int64_t due_ms = ticker_next_due_ms(t->ticker);
 
     if (!replica_leads(r) || due_ms == INT64_MAX || t->plans_in_flight >= TICKS_PLANS_MAX ||

@@ -1,12 +1,12 @@
 /* Free space on the data directory's file system.
  *
- * Once a second the bulk thread looks. Below the reserve clients' submits are refused while there
- * is still room for everything that gives space back or ends work: cancels, results, assignments,
- * snapshots, the log's own segments. It ends by itself when there is room again.
- * The leader decides, for the cluster: what it takes is written on all nodes, whichever a client
- * had asked, so a follower in need passes submits on like any other. The leader refuses when it has
- * no room, or when those that have are no majority. One in need hands over to a member that
- * is not. Thread: the loop. */
+ * It is checked once a second, or less often while the node sleeps. Below the reserve clients'
+ * submits are refused while there is still room for everything that gives space back or ends work:
+ * cancels, results, assignments, snapshots, the log's own segments. It ends by itself when there is
+ * room again. The leader decides, for the cluster: what it takes is written on all nodes, whichever
+ * a client had asked, so a follower in need passes submits on like any other. The leader refuses
+ * when it has no room, or when those that have are no majority. One in need hands over to a member
+ * that is not. Thread: the loop. */
 #include "core/node/replica_internal.h"
 
 #include "core/fsm/command.h"
@@ -118,7 +118,7 @@ static void judge(struct replica *r) {
     hand_over(r);
 }
 
-/* Bulk thread. */
+/* Runs on the bulk thread, or on the loop while the node sleeps. */
 static void look_run(struct disk_job *job) {
     struct disk_space *d = CONTAINER_OF(job, struct disk_space, job);
     const struct disk *disk = &d->replica->env.disk;
@@ -158,7 +158,13 @@ void disk_space_turn(struct replica *r) {
     d->replica = r;
     d->job = (struct disk_job){.run = look_run, .done = look_done};
     r->disk_jobs++;
-    r->env.bulk_queue.submit(r->env.bulk_queue.ctx, &d->job);
+    if (!r->sleeps) {
+        r->env.bulk_queue.submit(r->env.bulk_queue.ctx, &d->job);
+        return;
+    }
+    /* This saves two wake-ups, and the first submit after a sleep is judged by a current value. */
+    look_run(&d->job);
+    look_done(&d->job);
 }
 
 bool replica_leader_is_low(const struct replica *r) {

@@ -10,6 +10,7 @@
 
 #define BOOTSTRAP_TERM 1
 #define TURN_ROUNDS_MAX 4
+#define SLEEP_AFTER_MS 5000
 
 void replica_options_default(struct replica_options *o, uint64_t id, uint64_t seed) {
     *o = (struct replica_options){
@@ -492,6 +493,26 @@ static void hand_over(struct replica *r) {
     persist_start(r);
 }
 
+/* The node stays awake while its disk or its clock has an alarm, to notice the next change. */
+static void review_sleep(struct replica *r) {
+    if (r->quiet_index != fsm_applied_index(r->fsm)) {
+        r->quiet_index = fsm_applied_index(r->fsm);
+        r->sleep_from = mono_add_ms(r->now, SLEEP_AFTER_MS);
+    }
+    r->sleeps = r->o.may_idle && r->peers_count == 0 && mono_reached(r->now, r->sleep_from) &&
+                replica_leads(r) && !r->disk_space.low && r->clock.alarm.kind == ALARM_NONE &&
+                fsm_ready_count(r->fsm) == 0 &&
+                fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING) == 0;
+}
+
+bool replica_sleeps(const struct replica *r) {
+    return r->sleeps;
+}
+
+struct mono replica_lazily(const struct replica *r, struct mono at) {
+    return r->sleeps && at.ns != MONO_NEVER.ns ? mono_add_ms(at, REPLICA_SLACK_MS) : at;
+}
+
 void replica_turn(struct replica *r) {
     uint64_t took_ns;
 
@@ -525,6 +546,7 @@ void replica_turn(struct replica *r) {
             break;
     }
     transfers_turn(r);
+    review_sleep(r);
     events_notify(r);
     hand_over(r);
     took_ns = mono_diff_ns(r->env.clock.mono(r->env.clock.ctx), r->now);
@@ -543,8 +565,7 @@ struct mono replica_deadline(const struct replica *r) {
     d = mono_min(d, timer_heap_deadline(&r->proposals.deadlines));
     d = mono_min(d, timer_heap_deadline(&r->reads.deadlines));
     d = mono_min(d, timer_heap_deadline(&r->peer_call_deadlines));
-    d = mono_min(d, r->facts_at);
-    d = mono_min(d, r->disk_space.at);
+    d = mono_min(d, replica_lazily(r, mono_min(r->facts_at, r->disk_space.at)));
     d = mono_min(d, snapshots_deadline(r));
     d = mono_min(d, transfers_deadline(r));
     d = mono_min(d, scrub_deadline(r));

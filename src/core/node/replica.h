@@ -54,6 +54,8 @@ struct replica_options {
     uint64_t disk_reserve_bytes;   /* 256 MiB: with less free, writes of clients are refused */
     uint64_t scrub_interval_ns;    /* 24 h: a whole round of verifying; 0 = off */
     uint64_t drain_timeout_ns;     /* 30 s: of a drain that names none */
+    /* Allows the node to be idle. The host must then call replica_on_clock_changed(). */
+    bool may_idle;
     /* Called by the leader every minute; borrowed for life. NULL (the default): nobody is. */
     const char *heartbeat_url;
     /* The cluster's name and the dashboard's URL, for notifications. Borrowed; both may be NULL. */
@@ -94,6 +96,13 @@ void replica_turn(struct replica *r);
 bool replica_wants_turn(const struct replica *r);
 /* When replica_turn() must run at the latest although nothing happens. */
 struct mono replica_deadline(const struct replica *r);
+/* Returns true if this node has no peers and no job to run, and has applied no entry for a few
+ * seconds. Its periodic checks then share the wake-up of a worker's heartbeat. */
+bool replica_sleeps(const struct replica *r);
+/* Returns the deadline of a periodic check that is due at @at. While replica_sleeps(), that is
+ * REPLICA_SLACK_MS later. The check must still run in any event-loop iteration from @at on. */
+struct mono replica_lazily(const struct replica *r, struct mono at);
+#define REPLICA_SLACK_MS 6000 /* longer than the default interval of heartbeats */
 /* 0, or the negative error that ended this replica (with its reason). */
 int replica_failed(const struct replica *r, struct errtext *reterr);
 

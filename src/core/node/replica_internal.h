@@ -300,6 +300,9 @@ struct replica {
     struct timer_heap peer_call_deadlines;
     uint64_t next_peer_call;
     struct mono facts_at;
+    bool sleeps;
+    uint64_t quiet_index;   /* the applied index at the end of the last iteration */
+    struct mono sleep_from; /* the earliest time to sleep if that index does not change */
 
     bool spread_commit; /* something applied this turn is awaited on other nodes */
     uint64_t apply_target;

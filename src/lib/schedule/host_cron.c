@@ -311,6 +311,12 @@ void host_cron_advance(struct host_cron *h, struct wall now, struct mono mono) {
             h->resume_at = mono_add_ms(mono, h->o.rules->pause_ms);
 }
 
+bool host_cron_is_behind(const struct host_cron *h) {
+    const struct host_claim *c = &h->claim;
+
+    return !h->has_table || c->woke_s != h->seen_s || MIN(c->fixed_s, c->wild_s) < c->woke_s;
+}
+
 /* ---- assignments ----------------------------------------------------------------------------- */
 
 /* Equal lines have the same label. One that has no schedule yet is then the most likely. */

@@ -76,8 +76,11 @@ struct host_cron *host_cron_free(struct host_cron *h);
  * omitting some entries. */
 int host_cron_set_table(struct host_cron *h, const Chronos__Internal__V1__HostTable *table,
                         struct wall now) _must_check_;
-/* Decides the ticks that are due. Call this at the start of each minute, and once a second. */
+/* Decides the ticks that are due. Call this at the start of each minute, after a step of the clock,
+ * and once a second while host_cron_is_behind(). */
 void host_cron_advance(struct host_cron *h, struct wall now, struct mono mono);
+/* Returns true if the minute of the last call is not decided yet. */
+bool host_cron_is_behind(const struct host_cron *h);
 
 enum host_cron_verdict {
     HOST_CRON_START,    /* start the attempt, and call host_cron_assigned() */

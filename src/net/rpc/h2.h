@@ -67,8 +67,11 @@ struct h2_hub {
     /* Active while output or events are pending, so that the loop does not block on work that was
      * added after `prepare` ran. */
     uv_idle_t idle;
-    uv_timer_t sweep; /* checks timeouts once a second while there are connections */
-    uv_timer_t timer; /* fires at the earliest deadline */
+    /* Checks timeouts once a second while there are connections. If none is near a timeout, it
+     * pauses for H2_QUIET_MS, or until the loop wakes for another reason. */
+    uv_timer_t sweep;
+    uint64_t resume_ms; /* the loop time from which a wake-up ends that pause, or 0 */
+    uv_timer_t timer;   /* fires at the earliest deadline */
     struct mono timer_at;
     struct timer_heap deadlines;
     struct list conns, dirty, events;
@@ -189,6 +192,10 @@ struct h2_conn *h2_conn_new(struct h2_hub *h, void *owner, const char *name, int
 /* Schedules a flush of @c at the end of this loop iteration. */
 void h2_conn_wake(struct h2_conn *c);
 void h2_conn_flush(struct h2_conn *c);
+/* Longer than a worker's heartbeat interval, and shorter than the timeout for headers. */
+#define H2_QUIET_MS 7000
+/* Returns true if @c has no timeout within H2_QUIET_MS. */
+bool h2_conn_is_quiet(const struct h2_conn *c, uint64_t now_ms);
 void h2_conn_sweep(struct h2_conn *c, uint64_t now_ms);
 /* Server: stops accepting calls and closes @c when its running calls have finished. */
 void h2_conn_drain(struct h2_conn *c);

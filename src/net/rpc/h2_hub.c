@@ -15,6 +15,8 @@ static struct mono now_mono(void) {
     return (struct mono){.ns = uv_hrtime()};
 }
 
+static void on_sweep(uv_timer_t *t);
+
 static void on_idle(uv_idle_t *i) {
     (void) i; /* an active idle handle keeps the loop from blocking */
 }
@@ -61,6 +63,8 @@ static void on_prepare(uv_prepare_t *p) {
     struct list *l = NULL;
     struct list now;
 
+    if (h->resume_ms != 0 && uv_now(h->loop) >= h->resume_ms)
+        (void) uv_timer_start(&h->sweep, on_sweep, 0, SWEEP_MS);
     if (!uv_is_active((uv_handle_t *) &h->idle))
         return;
     h->unpack_work = 0;
@@ -83,21 +87,27 @@ static void on_prepare(uv_prepare_t *p) {
 static void on_sweep(uv_timer_t *t) {
     struct h2_hub *h = CONTAINER_OF(t, struct h2_hub, sweep);
     struct list *l = h->conns.next;
+    bool is_quiet = true;
 
     while (l != &h->conns) {
         struct h2_conn *c = CONTAINER_OF(l, struct h2_conn, of_hub);
 
         l = l->next; /* the sweep may close c */
+        is_quiet = is_quiet && h2_conn_is_quiet(c, uv_now(h->loop));
         h2_conn_sweep(c, uv_now(h->loop));
     }
+    h->resume_ms = is_quiet && h->conns_count > 0 ? uv_now(h->loop) + SWEEP_MS : 0;
     if (h->conns_count == 0)
         (void) uv_timer_stop(t);
+    else if (is_quiet)
+        (void) uv_timer_start(t, on_sweep, H2_QUIET_MS, SWEEP_MS);
     h2_hub_deliver(h);
 }
 
 void h2_hub_watch(struct h2_hub *h) {
-    if (!uv_is_active((uv_handle_t *) &h->sweep))
+    if (!uv_is_active((uv_handle_t *) &h->sweep) || h->resume_ms != 0)
         (void) uv_timer_start(&h->sweep, on_sweep, SWEEP_MS, SWEEP_MS);
+    h->resume_ms = 0;
 }
 
 /* --- deadlines --- */

@@ -1,8 +1,7 @@
 /* Being told at once that the wall clock was set: a timer that the system cancels then.
  *
  * What it is: timerfd_create(2) with TFD_TIMER_CANCEL_ON_SET. A host that slept is told as well,
- * for its wall clock jumps. What it is not: needed for being right: whoever reads the clock again
- * within a second would notice, a second late.
+ * for its wall clock jumps. Without this timer, the owner must read the clock once a second.
  * Thread: the loop. */
 #pragma once
 

@@ -45,10 +45,32 @@ static void on_tick(uv_timer_t *t) {
     health_tick(a);
     access_tick(a, replica_now(a->replica));
     web_tick(a, replica_now(a->replica));
+    api_tick_update(a);
+}
+
+/* Only a log entry or the expiry of its token can end a worker's access, and an entry wakes the
+ * replica. */
+static bool needs_tick(const struct api *a) {
+    if (!replica_sleeps(a->replica))
+        return a->streams;
+    for (const struct api_call *c = a->streams; c; c = c->next) {
+        const struct api_method *m = c->served->method;
+        const struct fsm_token *t =
+            fsm_token_find(replica_fsm(a->replica), slice_of_text(c->token_id));
+
+        if (m->kind != RPC_BIDI_STREAM || m->right != API_WORKER || (t && t->expires_ms != 0))
+            return true;
+    }
+    return false;
+}
+
+void api_check(struct api *a) {
+    if (!uv_is_active((uv_handle_t *) &a->tick))
+        api_tick_update(a);
 }
 
 void api_tick_update(struct api *a) {
-    bool wanted = a->streams != NULL;
+    bool wanted = needs_tick(a);
     bool active = uv_is_active((uv_handle_t *) &a->tick) != 0;
 
     if (uv_is_closing((uv_handle_t *) &a->tick))

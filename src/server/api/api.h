@@ -88,6 +88,9 @@ void api_set_closing(struct api *a, bool on);
 /* The node has begun to stop: health turns NOT_SERVING, so that whoever goes by it sends its next
  * calls elsewhere; all calls are still answered. */
 void api_leave(struct api *a);
+/* Restarts the checks of the workers' streams, which pause while replica_sleeps(). Call this
+ * periodically. */
+void api_check(struct api *a);
 
 /* Take no more calls: writes and streams end with UNAVAILABLE at once (leader-address in the
  * metadata), health turns NOT_SERVING, unary calls that wait may finish within @grace_ms. Then

@@ -289,7 +289,9 @@ static void iterate(struct replica *r) {
 static struct mono deadline(const struct replica *r) {
     const struct alarms *all = alarms_of(r);
 
-    return is_on(r) && !all->proposing ? all->look_at : MONO_NEVER;
+    if (!is_on(r) || all->proposing)
+        return MONO_NEVER;
+    return all->by_key.count == 0 ? replica_lazily(r, all->look_at) : all->look_at;
 }
 
 const struct controller alarms_controller = {.state_bytes = sizeof(struct alarms),

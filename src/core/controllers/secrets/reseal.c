@@ -223,7 +223,7 @@ static void iterate(struct replica *r) {
 }
 
 static struct mono deadline(const struct replica *r) {
-    return reseal_of(r)->proposed ? MONO_NEVER : reseal_of(r)->at;
+    return reseal_of(r)->proposed ? MONO_NEVER : replica_lazily(r, reseal_of(r)->at);
 }
 
 static void changed(struct replica *r) {

@@ -24,6 +24,7 @@
 
 #define WORKER_TROUBLE_BYTES_MAX 256
 #define PROBLEM_BYTES_MAX 400
+#define FEW_WORKERS 8
 #define COPY_FOR_MS 30000 /* longer than the delay between the attempts of a rejected worker */
 #define STALL_MS 500 /* a check that is this late shows that the leader itself was not running */
 #define LOOK_AGAIN_MS (24 * 3600 * 1000LL) /* maximum time between checks of a lost worker */
@@ -247,6 +248,8 @@ void leases_beat(struct replica *r, const Chronos__Internal__V1__WorkerBeat *b) 
     l->last_beat = replica_iteration_at(r);
     l->beaten = true;
     l->extended = false;
+    if (replica_sleeps(r) && leases_of(r)->by_worker.count <= FEW_WORKERS)
+        leases_check(r); /* this postpones the next check, which would need its own wake-up */
     l->draining |= b->draining; /* only a new process clears this */
     take_trouble(r, l, b->trouble, w->poll_hash != 0);
     keep_text(&l->crontab_problem, b->crontab_problem);

@@ -1,0 +1,135 @@
+#!/usr/bin/env tools/python
+"""A single server with 20 crontab entries sleeps while none is due, writes little for a run, and still sees edits.
+
+Method: wake-ups are the voluntary context switches of all threads, and bytes are counted at a loop device below ext4.
+The server has the default timers. Its clock starts at a fixed second of the minute.
+"""
+import atexit
+import contextlib
+import json
+import os
+import pathlib
+import subprocess
+import time
+from collections.abc import Iterator
+
+from tests.system.lib import checks, cron_host, mounts, processes
+from tests.system.lib.cluster import Cluster, cli
+from tests.system.lib.cron_host import OUT, write
+
+WINDOW_S = 10
+RUN_KIB_MAX = 68 + 8  # The files may be spread over two more blocks of the inode table.
+
+
+class World(cron_host.Host):
+    def __init__(self) -> None:
+        super().__init__()
+        self.cluster = Cluster(1, start=False)
+        self.node = self.cluster.nodes[0]
+        image = f"{self.cluster.directory}/image"
+        mounts.formatted(image, 512, "mkfs.ext4", "-b", "4096", "-E", "lazy_itable_init=0,lazy_journal_init=0")
+        mounts.loop(image, self.node.data_dir, "loop,noatime,commit=600")  # Only syncs commit the journal.
+        os.rmdir(f"{self.node.data_dir}/lost+found")
+        os.chmod(self.node.data_dir, 0o700)
+        self.dir = f"{self.node.data_dir}/worker"
+        month = (time.gmtime().tm_mon + 5) % 12 + 1
+        write("/etc/crontab", "")
+        write("/var/spool/target", "".join(f"{i} 0 1 {month} * root /bin/true {i}\n" for i in range(20)))
+        os.symlink("/var/spool/target", "/etc/cron.d/link")
+        os.environ.update(self.clock.environment)
+        atexit.register(os.environ.pop, "LD_PRELOAD")  # The library is deleted before the image is unmounted.
+        self.set_second(6)
+        self.cluster.start()
+
+    def cron(self, *args: str) -> tuple[int, str, str]:
+        return cli("cron", *args, "--data-dir", self.dir, seconds=90, stdin=b"")
+
+    def wakeups(self) -> dict[str, int]:
+        """Returns the count of each thread of the server and its descendants."""
+        found = {}
+        for pid in self.node.pid, *processes.descendants(self.node.pid):
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # It has just exited.
+                for task in pathlib.Path(f"/proc/{pid}/task").iterdir():
+                    status = dict(line.split(":", 1) for line in (task / "status").read_text().splitlines())
+                    found[f"{status['Name'].strip()} {task.name}"] = int(status["voluntary_ctxt_switches"])
+        return found
+
+    def written_kib(self) -> int:
+        """Commits the file system's journal and data, and returns the total that the device has received."""
+        device = os.stat(self.dir).st_dev
+        for path in self.dir, f"{self.dir}/cron/journal":
+            subprocess.run(["sync", path], check=True)
+        counters = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()
+        return int(counters[6]) // 2
+
+    @contextlib.contextmanager
+    def logging(self) -> Iterator[None]:
+        """Waits for the last write that the block's log entries cause, which is to the copy of the meta file."""
+        meta = pathlib.Path(self.node.data_dir, "meta-copy")
+        before = meta.read_bytes()
+        yield
+        checks.wait_for(lambda: meta.read_bytes() != before, 10)
+
+    def schedule(self, name: str) -> dict:
+        return json.loads(self.cluster.cli("schedule", "get", name, "-o", "json")[1] or "{}")
+
+
+def test_wakeups(c: checks.Checks, w: World) -> None:
+    """Any window counts, because the server takes some seconds to fall asleep. No timer of 1 Hz can hide in one."""
+    samples: list[tuple[float, dict[str, int]]] = []
+    counts: dict[str, int] = {}
+
+    def is_quiet() -> bool:
+        now, latest = time.monotonic(), w.wakeups()
+        earlier = [s for at, s in samples if now - at >= WINDOW_S]
+        samples.append((time.monotonic(), latest))
+        counts.update({name: n - earlier[-1].get(name, 0) for name, n in latest.items()} if earlier else {})
+        return bool(earlier) and sum(counts[name] for name in latest) <= WINDOW_S
+    checks.wait_for(lambda: w.cron("enable", "--dry-run")[0] == 0, 30, 0.2)
+    code, out, err = w.cron("enable", "--yes")
+    c.require("enable succeeds", code == 0, (out, err))
+    checks.wait_for(lambda: any("chronos-cron" in name for name in w.wakeups()), 30, 0.2)
+    c.check("all threads together wake at most once a second", checks.wait_for(is_quiet, 60, 0.5), counts)
+
+
+def test_written_bytes(c: checks.Checks, w: World) -> None:
+    def is_small() -> bool:
+        last = w.schedule("each")["last_success_ms"]
+        with w.logging():
+            w.set_second(57)  # The step of the clock is a log entry, which must not count.
+        before = w.written_kib()
+        if w.now() % 60 < 57:
+            return False  # The run has already started.
+        with w.logging():
+            c.require("it runs", checks.wait_for(lambda: w.schedule("each")["last_success_ms"] != last, 30, 0.2))
+        sizes.append(w.written_kib() - before)
+        return sizes[-1] <= RUN_KIB_MAX
+    sizes: list[int] = []
+    cron_host.append("/var/spool/target", "# chronos: each\n* * * * * root /bin/true\n")
+    c.require("an edit of a link's target is seen", checks.wait_for(
+        lambda: (w.schedule("each").get("cron_start") or {}).get("by_host"), 30, 0.2))
+    # Any run may coincide with a snapshot, or with a checkpoint of the file system.
+    c.check(f"a run writes at most {RUN_KIB_MAX} KiB", any(is_small() for _ in range(10)), sizes)
+    print(f"KiB for each run: {sizes}")
+
+
+def test_silent_edit(c: checks.Checks, w: World) -> None:
+    """A mount causes no event, like an edit on another host. A starved host may miss the end of one minute."""
+    def applies(attempt: int) -> bool:
+        os.mkdir(directory := f"/run/cron.d.{attempt}")
+        write(f"{directory}/app", f"* * * * * root touch {OUT}/{attempt}\n")
+        w.set_second(57)
+        checks.wait_for(lambda: not 57 <= w.now() % 60 < 59.4, 10)  # The last regular pass is over.
+        cron_host.mount("--bind", directory, "/etc/cron.d")
+        return bool(checks.wait_for((OUT / str(attempt)).exists, 5))
+    c.check("a directory that is mounted over applies at the next minute", any(map(applies, range(5))))
+
+
+def main() -> None:
+    cron_host.enter()
+    w = World()
+    checks.run(*checks.bind(w, test_wakeups, test_written_bytes, test_silent_edit), on_failure=w.cluster.print_logs)
+
+
+if __name__ == "__main__":
+    main()
