@@ -268,6 +268,7 @@ struct world {
     struct sim_link links[SIM_SLOTS_MAX][SIM_SLOTS_MAX]; /* from, to */
     unsigned workers_count;
     struct sim_worker workers[SIM_WORKERS_MAX];
+    bool elastic; /* there is an additional, ephemeral worker */
     struct sim_poller pollers[SIM_POLLERS];
     unsigned clients_count;
     struct sim_client clients[SIM_CLIENTS_MAX];

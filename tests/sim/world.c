@@ -341,6 +341,8 @@ static void draw_options(struct world *w) {
 }
 
 static void build(struct world *w) {
+    const unsigned permanent = w->workers_count;
+
     for (unsigned i = 0; i < w->nodes_count; i++)
         if (!sim_node_make(w, i))
             return;
@@ -349,11 +351,14 @@ static void build(struct world *w) {
             sim_push(w, LATE_FOUNDER_NS, SIM_NODE_RESTART, i, 0, w->nodes[i].life, NULL);
         else
             (void) sim_node_start(&w->nodes[i]);
+    w->workers_count += w->elastic && permanent < SIM_WORKERS_MAX &&
+                        (w->topology == 0 || w->topology == sim_topology_find("workload"));
     for (unsigned i = 0; i < w->workers_count; i++) {
         struct sim_worker *wk = &w->workers[i];
 
-        *wk = (struct sim_worker){.world = w, .slot = i, .slots = 1 + i % 4};
-        wk->twin = i > 1 && i + 1 == w->workers_count && rng_chance(&w->rng, TWINS_PERMILLE);
+        *wk = (struct sim_worker){
+            .world = w, .slot = i, .slots = 1 + i % 4, .ephemeral = i == permanent};
+        wk->twin = i > 1 && i + 1 == permanent && rng_chance(&w->rng, TWINS_PERMILLE);
         (void) snprintf(wk->id, sizeof(wk->id), "worker%u", wk->twin ? 1 : i + 1);
         sim_clock_worker_boot(wk);
         sim_worker_begin(wk);

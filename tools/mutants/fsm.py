@@ -46,7 +46,7 @@ MUTANTS = [
     # The leader plans nothing for a worker that is lost.
     ("fsm-lost-worker-gets-jobs", "src/core/fsm/jobs/apply_assign_job.c", "if (!w || w->lost || w->apart", "if (!w || w->apart",
      {"says": "test_assign_refusals", "by": ["test_fsm"]}),
-    ("fsm-drained-worker-gets-jobs", "src/core/fsm/jobs/apply_assign_job.c", "    if (w->draining) {", "    if (w->draining && w->slots == 0) {",
+    ("fsm-drained-worker-gets-jobs", "src/core/fsm/jobs/apply_assign_job.c", "    if (w->draining || fsm", "    if ((w->draining && w->slots == 0) || fsm",
      "src/core/scheduler/worker_loads.c", "return !w->draining && (", "return (",
      {"says": "transitions after"}),
     ("fsm-token-is-the-attempt", "src/core/fsm/jobs/apply_assign_job.c", "    rec.fencing_token = a->index;", "    rec.fencing_token = rec.attempt;",

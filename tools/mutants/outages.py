@@ -2,7 +2,7 @@
 
 MUTANTS = [
     ("outage-ends-a-last-attempt", "src/core/fsm/workers/lost_timeout.c",
-     "    if (rec->lost_attempts + 1 >= rec->max_attempts && !w->tasks)\n        rec->lost_not_before_ms = not_before(f, a, &l);\n    else if",
+     "    if (rec->lost_attempts + 1 >= rec->max_attempts && !w->tasks && !w->ephemeral)\n        rec->lost_not_before_ms = not_before(f, a, &l);\n    else if",
      "    if",
      {"says": "may not run again and is given up, although|transitions after|must be job"}),
     ("outage-host-anew-gets-the-old-jobs", "src/core/fsm/workers/apply_register_worker.c",

@@ -102,4 +102,8 @@ MUTANTS = [
     ("worker-hello-of-a-node-behind-the-level", "src/core/fsm/workers/apply_register_worker.c",
      "is_cut_short(f, s) || ", "",
      {"says": "test_hello_from_before_the_upgrade", "by": ["test_fsm_workers"]}),
+    ("ephemeral-worker-leaves-with-an-assignment", "src/core/fsm/workers/apply_lose_worker.c",
+     "s->stopped && w->ephemeral && w->running > 0", "false", {"says": "is not as it must be"}),
+    ("demand-ignores-running-jobs-of-a-key", "src/core/fsm/queues/demand.c",
+     "max_running_per_key : 0, l->running)", "max_running_per_key : 0, 0)", {"says": "the demand of queue"}),
 ]

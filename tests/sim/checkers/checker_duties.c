@@ -70,7 +70,7 @@ static bool neglected(struct sim_duty *d, uint64_t key, uint64_t now) {
 static bool has_room(const struct sim_node *n, const struct fsm_worker *k) {
     const struct sim_worker *wk = &n->world->workers[checker_worker_slot(k->id)];
 
-    return !k->tasks && !k->lost && !k->apart && !k->draining &&
+    return !k->tasks && !k->lost && !k->apart && !k->draining && !fsm_worker_is_spent(k, 0) &&
            fsm_worker_slots_used(k) < k->slots && !wk->stopping && wk->welcomed;
 }
 

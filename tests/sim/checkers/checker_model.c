@@ -547,7 +547,8 @@ static void compare_workers(struct world *w, struct sim_node *n) {
             k->draining != job_model_drains(m, x, &until_ms) || k->drain_until_ms != until_ms ||
             k->own_draining != x->draining || k->own_drain_until_ms != x->drain_until_ms ||
             k->tells_gone != x->tells_gone || k->apart != x->old_process ||
-            k->stopped != x->stopped || k->unslotted != x->unslotted) {
+            k->stopped != x->stopped || k->unslotted != x->unslotted ||
+            k->ephemeral != x->ephemeral || k->max_jobs - k->jobs_taken != x->jobs_left) {
             sim_fail(w, "node %u at %llu: worker %s is not as it must be (runs %u on %u slots)",
                      n->slot + 1, (unsigned long long) m->index, x->id, x->running, x->slots);
             return;
@@ -586,10 +587,29 @@ static void compare_access(struct world *w, const struct sim_node *n) {
                  (unsigned long long) replica_applied(n->replica), differs);
 }
 
+/* J20 */
+static void compare_demand(struct world *w, const struct sim_node *n) {
+    const struct job_model *m = w->checker.model->jobs;
+    const struct fsm *f = replica_fsm(n->replica);
+    const struct fsm_queue *q;
+
+    for (size_t pos = 0; (q = fsm_queue_next(f, &pos));) {
+        const uint64_t expected = jm_demand(m, job_model_hash(q->name, strlen(q->name)));
+        const uint64_t demand = fsm_queue_demand(f, q, m->now_ms);
+
+        if (demand != expected)
+            sim_fail(w, "node %u: the demand of queue %s is %llu, must be %llu", n->slot + 1,
+                     q->name, (unsigned long long) demand, (unsigned long long) expected);
+        if (demand < q->running + fsm_backlog_total(q).ready)
+            sim_count(w, SIM_STAT_DEMAND_LIMITED);
+    }
+}
+
 static void compare_waiting(struct world *w, struct sim_node *n) {
     const struct fsm *f = replica_fsm(n->replica);
     uint64_t count = 0;
 
+    compare_demand(w, n);
     for (const struct jm_job *j = w->checker.model->jobs->waiting; j; j = j->next, count++) {
         const struct fsm_job *x = fsm_job_find(f, j->seq);
 

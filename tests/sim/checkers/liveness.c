@@ -267,12 +267,21 @@ static bool leader_stays(const struct world *w, const struct raft_config *c) {
     return false;
 }
 
-/* Connected, or another host is under its id. */
+/* Returns true if @wk or another host with its id is connected, or if @wk need not be. */
 static bool has_place(const struct world *w, const struct sim_worker *wk) {
     for (unsigned i = 0; i < w->workers_count; i++)
         if (w->workers[i].welcomed && strcmp(w->workers[i].id, wk->id) == 0)
             return true;
-    return false;
+    return wk->ephemeral;
+}
+
+/* J13: in the end, every ephemeral worker has left or is lost, and its record is gone. */
+static bool has_ephemeral_worker(const struct fsm *f) {
+    const struct fsm_worker *k = fsm_worker_first(f);
+
+    while (k && !k->ephemeral)
+        k = k->next;
+    return k != NULL;
 }
 
 static bool settled(struct world *w) {
@@ -297,7 +306,8 @@ static bool settled(struct world *w) {
             return false;
         f = replica_fsm(n->replica);
         if (fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING) > 0 ||
-            !checker_all_in_vain(w, f) || !sim_pollers_settled(w, f) || !sim_notices_settled(n))
+            has_ephemeral_worker(f) || !checker_all_in_vain(w, f) || !sim_pollers_settled(w, f) ||
+            !sim_notices_settled(n))
             return false;
         if (applied != UINT64_MAX && replica_applied(n->replica) != applied)
             return false;

@@ -178,7 +178,7 @@ SHAPE(key_rates_shape,
 #define SHAPE_TYPE struct fsm_lane
 SHAPE(lane_shape,
     STRUCT(any, group_shape), CUSTOM(queue, lane_queue), TEXT(key), SAME(jobs), SAME(running),
-    POINTER(circuit, circuit_shape), SAME(ready),
+    POINTER(circuit, circuit_shape), SAME(ready), SAME(admitted),
     LOCAL(rate), /* depends on the node's clock; apply reads the windows */
     LOCAL(node), LOCAL(groups), LOCAL(proposed), LOCAL(turn), LOCAL(open)); /* the planner's */
 #undef SHAPE_TYPE
@@ -188,7 +188,8 @@ SHAPE(limits_shape,
     SAME(max_running), SAME(max_running_per_key), SAME(fair), SAME(max_pending), SAME(rate_starts),
     SAME(rate_period_ms), SAME(paused), SAME(paused_until_ms), SAME(remove_after_ms),
     SAME(keep_jobs_max), SAME(keep_bytes_max), SAME(notifies), SAME(breaker_failures),
-    SAME(breaker_cooldown_ms), SAME(key_rate_starts), SAME(key_rate_period_ms));
+    SAME(breaker_cooldown_ms), SAME(key_rate_starts), SAME(key_rate_period_ms),
+    SAME(scale_up_within_ms));
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct fsm_queue_rate
@@ -226,7 +227,7 @@ SHAPE(queue_shape,
     SAME(batches), CUSTOM(blockers, queue_blockers),
     LOCAL(rate_limited), /* follows from fsm_lane.rate */
     SAME(jobs), SAME(pending), SAME(running), SAME(kept), STRUCT(limits, limits_shape),
-    STRUCT(rate, rate_shape), STRUCT(ended, ended_shape), SAME(open_circuits),
+    STRUCT(rate, rate_shape), STRUCT(ended, ended_shape), SAME(open_circuits), SAME(admitted),
     CUSTOM(tally, queue_tally), STRUCT(commands, backlog_shape), BYTESMAP(tasks, backlog_shape),
     LOCAL(node), LOCAL(lanes), LOCAL(proposed), LOCAL(closed), LOCAL(open)); /* planner */
 #undef SHAPE_TYPE
@@ -443,7 +444,7 @@ SAME_NAME(worker_next, struct fsm_worker, next, id)
 #define SHAPE_TYPE struct fsm_worker
 SHAPE(worker_shape,
     TEXT(id), SAME(id_hash), SAME(incarnation), SAME(node_id), SAME(slots), SAME(running),
-    SAME(unslotted),
+    SAME(unslotted), SAME(ephemeral), SAME(max_jobs), SAME(jobs_taken),
     SAME(lost), SAME(draining), SAME(drain_until_ms), SAME(own_draining), SAME(own_drain_until_ms),
     SAME(registered_index), SAME(hello), SAME(directory), SAME(start), SAME(tells_gone),
     SAME(apart), SAME(stopped), SAME(silent_since_ms), TEXT(abilities), TEXT(tasks), TEXT(queues),

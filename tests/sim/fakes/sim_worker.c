@@ -95,7 +95,7 @@ void sim_worker_send_goodbye(struct sim_worker *wk) {
     m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_GOODBYE;
     m.goodbye = &goodbye;
     send_to_node(wk, &m);
-    wk->said_goodbye = true;
+    wk->said_goodbye = wk->stopping;
 }
 
 void sim_worker_node_gone(struct sim_worker *wk) {
@@ -116,6 +116,8 @@ static void ref_fill(Chronos__V1__AttemptRef *ref, char id[JOB_ID_BYTES_MAX],
 static bool may_come(const struct sim_worker *wk, const struct sim_node *n) {
     const struct fsm_worker *first;
 
+    if (wk->ephemeral)
+        return sim_level(n) >= FSM_ELASTIC_LEVEL;
     if (!wk->twin)
         return true;
     first = fsm_worker_find(replica_fsm(n->replica), wk->id);
@@ -137,6 +139,9 @@ static void say_hello(struct sim_worker *wk) {
     h.directory = wk->directory;
     h.start = wk->starts;
     h.slots = wk->slots;
+    h.ephemeral = wk->ephemeral;
+    h.max_jobs = wk->max_jobs;
+    h.jobs_taken = wk->jobs_taken;
     h.draining = wk->stopping;
     h.running = running;
     h.tells_gone = wk->tells_gone;
@@ -237,6 +242,16 @@ static void check_wanted(const struct sim_worker *wk, uint64_t seq, uint64_t tok
                  (unsigned long long) wk->nothing_after);
 }
 
+/* J18: an ephemeral worker gets at most max_jobs attempts. Only those that were assigned under an
+ * earlier registration, such as that of its predecessor, can exceed the limit. */
+static void count_taken(struct sim_worker *wk, uint64_t seq, uint64_t token) {
+    const struct jm_worker *k = job_model_worker(wk->world->checker.model->jobs, wk->id);
+
+    if (wk->max_jobs > 0 && ++wk->jobs_taken > wk->max_jobs && k && token > k->registered_index)
+        sim_fail(wk->world, "worker %s is given job %llu beyond its limit of %u jobs", wk->id,
+                 (unsigned long long) seq, wk->max_jobs);
+}
+
 /* Decides the response if @spec is an HTTP job. Unlike a real worker, this one never fails the job
  * for it, so that the node must also protect the dependents that already exist. */
 static void draw_response(const struct world *w, struct sim_attempt *a,
@@ -274,6 +289,7 @@ static void assign(struct sim_worker *wk, const Chronos__V1__NodeAssign *list) {
             return;
         }
         check_wanted(wk, seq, ref->fencing_token);
+        count_taken(wk, seq, ref->fencing_token);
         sim_secrets_received(w, list->assignments[i]);
         checker_started(w, wk, seq, ref->attempt, ref->fencing_token);
         a = calloc(1, sizeof(*a));
@@ -409,6 +425,17 @@ static void forget_gone(struct sim_worker *wk) {
 /* ---- messages and wake-ups --------------------------------------------------------------------
  */
 
+/* An ephemeral worker without a limit considers itself idle at random moments. */
+static void ask_to_leave(struct sim_worker *wk) {
+    struct world *w = wk->world;
+
+    if (!wk->ephemeral || wk->stopping || wk->attempts || w->now_ns < wk->leave_at ||
+        (wk->jobs_taken < wk->max_jobs && !w->healing))
+        return;
+    wk->leave_at = w->now_ns + rng_range(&w->rng, NS_PER_MS, w->beat_ns);
+    sim_worker_send_goodbye(wk);
+}
+
 void sim_worker_receive(struct sim_worker *wk, struct bytes *message) {
     struct world *w = wk->world;
     Chronos__V1__NodeMessage *m;
@@ -449,8 +476,11 @@ void sim_worker_receive(struct sim_worker *wk, struct bytes *message) {
     } else if (m->body_case == CHRONOS__V1__NODE_MESSAGE__BODY_REPORT_ACK) {
         for (size_t i = 0; i < m->report_ack->n_results; i++)
             report_acked(wk, m->report_ack->results[i]);
+        ask_to_leave(wk);
     }
     sim_cron_receive(wk, m);
+    if (m->body_case == CHRONOS__V1__NODE_MESSAGE__BODY_GOODBYE)
+        sim_worker_removed(wk);
     chronos__v1__node_message__free_unpacked(m, NULL);
 }
 
@@ -564,6 +594,7 @@ void sim_worker_wake(struct sim_worker *wk) {
     report_entries(wk);
     while (report_some(wk))
         continue;
+    ask_to_leave(wk);
     if (w->now_ns >= wk->next_beat) {
         Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
         Chronos__V1__WorkerHeartbeat b = CHRONOS__V1__WORKER_HEARTBEAT__INIT;

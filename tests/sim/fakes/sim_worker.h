@@ -81,6 +81,10 @@ struct sim_worker {
     struct sim_cron *cron; /* owned; NULL until it is needed */
     unsigned queued;       /* messages in flight to it on this stream */
     bool full;             /* the node was told that the stream is full */
+    /* An ephemeral worker asks to leave when it is spent or idle, and is then replaced. */
+    bool ephemeral;
+    uint32_t max_jobs, jobs_taken;
+    uint64_t leave_at; /* the earliest time for its next goodbye */
     /* Graceful shutdown: it accepts no new work and exits when it has nothing left to report. */
     bool stopping;
     bool said_goodbye; /* it ignores all messages, and exits when its stream ends */
@@ -134,6 +138,8 @@ void sim_worker_kill(struct sim_worker *wk);
 void sim_worker_cut(struct sim_worker *wk);
 /* Destroys the worker's host and disk. The replacement is unreachable for a while. */
 void sim_worker_destroy(struct sim_worker *wk);
+/* Handles NodeGoodbye. Unless the world is healing, a new process on a new directory follows. */
+void sim_worker_removed(struct sim_worker *wk);
 /* Stops the worker gracefully and then restarts it. */
 void sim_worker_stop(struct sim_worker *wk);
 void sim_worker_free(struct sim_worker *wk);

@@ -3,6 +3,7 @@
 #include "sim/sim_internal.h"
 
 #include "core/fsm/command.h"
+#include "sim/checkers/checker_model.h"
 #include "sim/fakes/sim_cron.h"
 
 #include <stdlib.h>
@@ -11,6 +12,7 @@
 #define ORDERLY_PERMILLE 120
 #define UNLIKE_PERMILLE 150 /* worlds whose workers have different programs */
 #define OLD_PERMILLE 200    /* worlds with workers of the previous release */
+#define ELASTIC_PERMILLE 400
 #define PLANNED_NS NS_PER_S
 #define GOODBYE_WAIT_NS NS_PER_S
 #define INTERRUPTED CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED
@@ -27,6 +29,7 @@ void sim_worker_draw(struct world *w) {
     if (rng_chance(&rng, 800))
         w->lost_after_ns = rng_range(&rng, w->lease_ns, 2 * w->lease_ns);
     w->node_options.worker_lost_after_ns = w->lost_after_ns;
+    w->elastic = rng_chance(&rng, ELASTIC_PERMILLE);
 }
 
 /* ---- loss of contact ------------------------------------------------------------------------- */
@@ -133,8 +136,8 @@ void sim_worker_cut(struct sim_worker *wk) {
 
 /* ---- starting and restarting ----------------------------------------------------------------- */
 
-static bool draw_program(struct world *w) {
-    return !w->old_workers || rng_chance(&w->rng, 500);
+static bool draw_program(const struct sim_worker *wk) {
+    return wk->ephemeral || !wk->world->old_workers || rng_chance(&wk->world->rng, 500);
 }
 
 /* Starts a new worker process. */
@@ -150,13 +153,16 @@ static void start(struct sim_worker *wk) {
     wk->starts++;
     wk->connect_at = 0;
     wk->incarnation = rng_next(&w->rng) | 1;
+    wk->jobs_taken = 0;
+    wk->max_jobs =
+        wk->ephemeral && rng_chance(&w->rng, 500) ? (uint32_t) rng_range(&w->rng, 1, 7) : 0;
     sim_worker_wake_in(wk, rng_range(&w->rng, 0, 100 * NS_PER_MS));
     sim_worker_wake_in(wk, w->beat_ns);
 }
 
 void sim_worker_begin(struct sim_worker *wk) {
     wk->directory = wk->slot + 1;
-    wk->tells_gone = draw_program(wk->world);
+    wk->tells_gone = draw_program(wk);
     lease_init(&wk->lease);
     start(wk);
 }
@@ -171,7 +177,7 @@ static void start_again(struct sim_worker *wk, bool lives_on) {
 
     if (wk->session)
         sim_worker_leave(wk);
-    wk->tells_gone = lives_on || draw_program(w);
+    wk->tells_gone = lives_on || draw_program(wk);
     if (!lives_on) { /* the host has booted */
         lease_init(&wk->lease);
         wk->boot_id++;
@@ -201,7 +207,27 @@ static void set_up_anew(struct sim_worker *wk) {
     wk->directory += SIM_WORKERS_MAX;
     wk->starts = 0;
     wk->others_gone = false;
-    wk->tells_gone = draw_program(wk->world);
+    wk->tells_gone = draw_program(wk);
+    lease_init(&wk->lease);
+    start(wk);
+}
+
+void sim_worker_removed(struct sim_worker *wk) {
+    const struct job_model *m = wk->world->checker.model->jobs;
+
+    sim_trace(wk->world, "worker %s: has left the cluster", wk->id);
+    for (const struct sim_attempt *a = wk->attempts; a; a = a->next) {
+        const struct jm_job *j = job_model_find(m, a->seq);
+
+        if (j && j->state == JM_STATE(RUNNING) && j->token == a->token)
+            sim_fail(wk->world, "worker %s is told to exit while it runs job %llu", wk->id,
+                     (unsigned long long) a->seq);
+    }
+    sim_worker_free(wk);
+    if (wk->world->healing)
+        return;
+    wk->directory += SIM_WORKERS_MAX;
+    wk->starts = 0;
     lease_init(&wk->lease);
     start(wk);
 }

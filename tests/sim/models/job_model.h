@@ -388,6 +388,8 @@ struct jm_worker {
     char tasks[32], queues[32]; /* separated by spaces */
     uint64_t work_index;        /* the last entry that changed them */
     bool polls;
+    bool ephemeral, limited; /* limited: it has max_jobs */
+    uint32_t jobs_left;      /* if limited, the assignments that it may still get */
 };
 
 struct jm_node {
@@ -668,6 +670,8 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule);
 struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__SetQueue *x);
 /* What its queue allows keeps @j from starting at @now_ms. */
 bool jm_queue_closed(const struct job_model *m, const struct jm_job *j, int64_t now_ms);
+/* Returns the demand of a queue, as the manual defines it. */
+uint64_t jm_demand(const struct job_model *m, uint64_t queue_hash);
 /* @j starts: the rate of its queue remembers. */
 void jm_queue_began(struct job_model *m, const struct jm_job *j);
 /* Of two that wait, @p has to start before @j, chosen by who knew all up to @known. */
@@ -678,6 +682,7 @@ void jm_free_queues(struct job_model *m);
 /* ---- job_model_circuits.c -------------------- */
 
 bool jm_circuit_open(const struct job_model *m, const struct jm_job *j);
+bool jm_circuit_probing(const struct job_model *m, const struct jm_job *j); /* a probe is running */
 /* Returns true if the circuit of @j keeps it from starting at @now_ms. */
 bool jm_circuit_holds(const struct job_model *m, const struct jm_job *j, int64_t now_ms);
 /* Records the result of the running attempt of @j. A final failure counts as a success. */

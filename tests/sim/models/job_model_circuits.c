@@ -27,16 +27,19 @@ bool jm_circuit_open(const struct job_model *m, const struct jm_job *j) {
     return c && c->opened_index != 0;
 }
 
-bool jm_circuit_holds(const struct job_model *m, const struct jm_job *j, int64_t now_ms) {
+bool jm_circuit_probing(const struct job_model *m, const struct jm_job *j) {
     const struct jm_circuit *c = circuit_of(m, j);
 
-    if (!c || c->opened_index == 0)
-        return false;
-    for (const struct jm_job *o = m->live; o; o = o->live_next)
+    for (const struct jm_job *o = m->live; c && o; o = o->live_next)
         if (o->queue_hash == j->queue_hash && o->spec.place.key_hash == c->key_hash &&
             is_probe(c, o))
             return true;
-    return now_ms - m->steps_ms < c->probe_ms;
+    return false;
+}
+
+bool jm_circuit_holds(const struct job_model *m, const struct jm_job *j, int64_t now_ms) {
+    return jm_circuit_open(m, j) &&
+           (jm_circuit_probing(m, j) || now_ms - m->steps_ms < circuit_of(m, j)->probe_ms);
 }
 
 uint64_t jm_circuit_key(uint64_t queue_hash, uint64_t key_hash) {

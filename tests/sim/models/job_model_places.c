@@ -107,7 +107,7 @@ static bool has(const struct jm_worker *w, const struct jm_wants *wants) {
            (!wants->item || wants->params || has_ability(w, "", "for_each")) &&
            (!wants->container || has_ability(w, "", "container")) &&
            (wants->secrets == 0 || has_ability(w, "", "secrets")) &&
-           (!wants->host[0] || strcmp(wants->host, w->id) == 0) &&
+           (!wants->host[0] || (!w->ephemeral && strcmp(wants->host, w->id) == 0)) &&
            (!wants->require[0] || jm_labels_hold(wants->require, w->labels, w->id));
 }
 
@@ -195,7 +195,7 @@ bool jm_suits(const struct job_model *m, const struct jm_worker *w, const struct
 
 const struct jm_worker *jm_next_able(const struct job_model *m, const struct jm_worker *w,
                                      const struct jm_wants *wants) {
-    while (w && !(jm_takes_work(m, w) && jm_is_capable(w, wants)))
+    while (w && !(jm_takes_work(m, w) && !w->ephemeral && jm_is_capable(w, wants)))
         w = w->next;
     return w;
 }

@@ -128,6 +128,39 @@ bool jm_queue_closed(const struct job_model *m, const struct jm_job *j, int64_t 
            jm_circuit_holds(m, j, now_ms);
 }
 
+/* Returns true if the limits of its key would let the ready job @j start together with the ready
+ * jobs before it. An open circuit needs a worker for one probe, also during its cooldown. */
+static bool key_admits(const struct job_model *m, const struct jm_queue *q,
+                       const struct jm_job *j) {
+    const bool has_limit = q->per_key > 0 && j->spec.place.key_hash != 0;
+    uint32_t earlier = 0;
+
+    if (!has_limit && !jm_circuit_open(m, j))
+        return true;
+    for (const struct jm_job *p = m->waiting; p != j; p = p->next)
+        earlier +=
+            p->queue_hash == j->queue_hash && p->spec.place.key_hash == j->spec.place.key_hash;
+    return (!has_limit || running(m, j, true) + earlier < q->per_key) &&
+           (!jm_circuit_open(m, j) || (earlier == 0 && !jm_circuit_probing(m, j)));
+}
+
+uint64_t jm_demand(const struct job_model *m, uint64_t queue_hash) {
+    static const struct jm_queue unlimited = {0};
+    const struct jm_queue *q = find(m, queue_hash) ? find(m, queue_hash) : &unlimited;
+    const uint64_t busy = running(m, &(struct jm_job){.queue_hash = queue_hash}, false);
+    uint64_t more = 0;
+
+    if (m->work_paused ||
+        (q->paused && (q->paused_until_ms == 0 || m->now_ms < q->paused_until_ms)))
+        return busy;
+    for (const struct jm_job *j = m->waiting; j; j = j->next)
+        more += j->queue_hash == queue_hash &&
+                (q->max_running == 0 || busy + more < q->max_running) &&
+                (q->rate_starts == 0 || began(m, q, m->now_ms) + more < q->rate_starts) &&
+                key_admits(m, q, j);
+    return busy + more;
+}
+
 void jm_queue_began(struct job_model *m, const struct jm_job *j) {
     struct jm_queue *q = find(m, j->queue_hash);
 

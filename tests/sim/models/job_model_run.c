@@ -320,7 +320,7 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     if (!w || w->lost || w->old_process || w->incarnation != x->worker_incarnation ||
         w->running - w->unslotted >= w->slots)
         return result(FSM_WORKER_GONE, j->seq);
-    if (job_model_drains(m, w, &until_ms))
+    if (job_model_drains(m, w, &until_ms) || (w->limited && w->jobs_left == 0))
         return result(FSM_WORKER_DRAINING, j->seq);
     if (!jm_may_have(w, j) || (jm_refused_by(j, w) && jm_has_candidate(m, j)) ||
         jm_at_slot_limit(m, w, j))
@@ -333,6 +333,7 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     m->stats[SIM_STAT_OFFERS_TAKEN] += x->newest > 0;
     m->stats[SIM_STAT_OFFERS_VOID] -= x->newest > 0;
     m->stats[SIM_STAT_PLACED] += j->spec.wants.require[0] || j->spec.wants.host[0];
+    m->stats[SIM_STAT_EPHEMERAL_SPENT] += w->limited && --w->jobs_left == 0;
     j->attempt++;
     j->token = m->index;
     j->worker = w;

@@ -29,7 +29,7 @@ void jm_bear(const struct job_model *m, struct jm_job *j,
     j->assigned_level = m->level;
     if (x->lost_after_ms == 0 || !j->worker->tells_gone)
         return;
-    j->last = (j->lost + 1 >= j->max_attempts && !j->worker->tasks[0]) ||
+    j->last = (j->lost + 1 >= j->max_attempts && !j->worker->tasks[0] && !j->worker->ephemeral) ||
               (own_ms < 0 && j->spec.limits.run_ms < 0);
     j->over_ms = j->last ? end_of(m, j) : 0;
     j->borne_ms = own_ms > 0 || (j->worker->tasks[0] && m->level < JM_DEADLINE_LEVEL)
@@ -131,6 +131,12 @@ struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseW
         return (struct jm_result){.code = FSM_REFUSED};
     if (w->incarnation != x->incarnation || (w->lost && w->running == 0 && !x->declared))
         return (struct jm_result){.code = FSM_WORKER_GONE};
+    if (w->ephemeral && x->stopped && held > 0) {
+        m->stats[SIM_STAT_EPHEMERAL_STAYED]++;
+        return (struct jm_result){.code = FSM_STALE};
+    }
+    m->stats[x->stopped ? SIM_STAT_EPHEMERAL_LEFT : SIM_STAT_EPHEMERAL_LOST] +=
+        w->ephemeral && !w->lost;
     for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq)) {
         j->forced_token = x->declared ? j->token : j->forced_token;
         if (x->unseen_token != 0)
@@ -212,7 +218,8 @@ static struct jm_worker *old_of(struct job_model *m, const struct jm_worker *w) 
     (void) snprintf(old->id, sizeof(old->id), "%s", id);
     old->running = old->unslotted = 0;
     old->lost = old->old_process = true;
-    old->draining = old->stopped = false;
+    old->draining = old->stopped = old->limited = false;
+    old->jobs_left = 0;
     old->drain_until_ms = 0;
     old->abilities[0] = '\0';
     return old;
@@ -253,7 +260,7 @@ void jm_forget_workers(struct job_model *m) {
     for (struct jm_worker **at = &m->workers; *at;) {
         struct jm_worker *w = *at;
 
-        if (!(w->old_process || (w->tasks[0] && w->lost)) || w->running > 0) {
+        if (!(w->old_process || ((w->tasks[0] || w->ephemeral) && w->lost)) || w->running > 0) {
             at = &w->next;
             continue;
         }
@@ -379,11 +386,16 @@ struct jm_result jm_register(struct job_model *m,
     w->lost = w->stopped = false;
     w->registered_index = m->index;
     w->hello = x->hello;
+    w->ephemeral = x->ephemeral;
+    w->limited = x->max_jobs > 0;
+    w->jobs_left = x->max_jobs - MIN(x->jobs_taken, x->max_jobs);
+    for (struct jm_job *j = next_on(m, w, 0); j && w->jobs_left > 0; j = next_on(m, w, j->seq))
+        w->jobs_left -= !named(x->held, x->n_held, j);
     jm_label(w, x);
     m->workers_changed_index = m->index;
     if (m->schedules && (is_reinstalled || !jm_starts_entries(m, w->abilities)))
         schedule_model_host_gone(m->schedules, w, /* ends= */ true);
-    if (m->schedules && !w->tasks[0])
+    if (m->schedules && !w->tasks[0] && !w->ephemeral)
         schedule_model_boot(m->schedules, x);
     return (struct jm_result){.code = FSM_OK};
 }

@@ -54,7 +54,7 @@ uint32_t model_count_lost(struct schedule_model *m, const struct jm_job *job) {
     uint32_t lost = 0;
 
     for (const struct jm_worker *w = m->job_model->workers; w; w = w->next)
-        lost += w->lost && !w->old_process && jm_is_capable(w, &job->spec.wants) &&
+        lost += w->lost && !w->old_process && !w->ephemeral && jm_is_capable(w, &job->spec.wants) &&
                 !(job->per_host && open_on(m, s, w->id) > 0);
     return lost;
 }

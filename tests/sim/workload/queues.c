@@ -13,6 +13,7 @@ enum {
     RATE = SIM_QUEUE_FIELD(7),
     PAUSE = SIM_QUEUE_FIELD(9),
     BREAKER = SIM_QUEUE_FIELD(20),
+    SCALE_UP = SIM_QUEUE_FIELD(28),
 };
 
 static const char *const names[] = {"default", "ceph", "mail"};
@@ -51,6 +52,7 @@ void sim_queue_set(struct sim_node *n, const Chronos__V1__QueueSettings *setting
     body.keep_bytes_max = settings->keep_bytes_max;
     body.breaker_failures = settings->breaker ? settings->breaker->failures : 0;
     body.breaker_cooldown_ms = settings->breaker ? settings->breaker->cooldown_ms : 0;
+    body.scale_up_within_ms = settings->scale_up_within_ms;
     if (settings->notify)
         body.notify = sim_pack(n->world, &settings->notify->base);
     propose(n, &body);
@@ -97,6 +99,10 @@ void sim_queue_change(struct sim_node *n) {
         breaker.failures = (uint32_t) rng_range(rng, 1, 2);
         breaker.cooldown_ms = (int64_t) rng_range(rng, 100, 1500);
         settings.breaker = rng_chance(rng, 900) ? &breaker : NULL;
+    }
+    if (sim_level(n) >= FSM_ELASTIC_LEVEL && (fields & MAX_PENDING)) {
+        fields |= SCALE_UP;
+        settings.scale_up_within_ms = 1000LL * settings.max_running;
     }
     sim_queue_set(n, &settings, fields);
 }
