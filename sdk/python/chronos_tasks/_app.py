@@ -416,7 +416,7 @@ class App:
             drain_timeout: float = 20, token: str | None = None, token_file: Path | None = None,
             max_jobs: int | None = None, max_memory: float | None = None, capture_logs: bool = True,
             kill_leftovers: bool | None = None, complete_after_stop: bool = False, plain_names: bool = False,
-            reload: bool = False) -> None:
+            reload: bool = False, exit_when_idle: float | None = None) -> None:
         """Runs a worker in the main thread until SIGTERM or SIGINT. Raises ChronosError if it cannot continue.
 
         Synchronous handlers run in `processes` processes, by default one for each CPU. Async handlers share one
@@ -430,6 +430,7 @@ class App:
         is true, they are also ended after a success, and if it is false, only after a stop.
         With `complete_after_stop`, a handler that returns after a stop completes its job, unless it timed out.
         With `reload`, the whole program is started again whenever its source files change.
+        With `exit_when_idle`, the call returns after that many seconds without a job.
         """
         from . import _reload, _worker  # Programs that only submit jobs need none of the worker's modules.
         from ._child import Program
@@ -439,6 +440,8 @@ class App:
             raise ValueError("the app has no tasks; import the modules that define them before run()")
         if any(limit is not None and limit < 1 for limit in (processes, async_concurrency, max_jobs, max_memory)):
             raise ValueError("processes, async_concurrency, max_jobs and max_memory must be at least 1")
+        if exit_when_idle is not None and (reload or not exit_when_idle > 0):
+            raise ValueError("exit_when_idle must be positive, and cannot be combined with reload")
         limits = queues if isinstance(queues, Mapping) else dict.fromkeys(strings(queues))
         if any(limit is not None and not (isinstance(limit, int) and limit >= 1) for limit in limits.values()):
             raise ValueError("the concurrency of a queue must be an integer of at least 1")
@@ -467,4 +470,4 @@ class App:
                           kill_leftovers, complete_after_stop)
         with contextlib.ExitStack() as stack:
             enter(stack, self._hooks.around_worker, self)
-            _worker.run(endpoints, groups, program)
+            _worker.run(endpoints, groups, program, exit_when_idle)

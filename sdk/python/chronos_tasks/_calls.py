@@ -393,6 +393,12 @@ class Calls:
     def run_now(self, job_id: str) -> Call[None]:
         yield from self._send("POST", "/v1/RunJobsNow", to_json({"job_id": job_id, "idempotency_key": _new_key()}))
 
+    def demand(self, queue: str) -> Call[int]:
+        found = (yield from self._send("POST", "/v1/GetQueue", to_json({"name": queue})))["queue"]
+        if "demand" not in found:
+            raise ApiError("UNIMPLEMENTED", "this node is too old to report the demand of a queue; upgrade it")
+        return int(found["demand"])
+
     def retry(self, job_ids: Sequence[str]) -> Call[list[dict[str, Any] | ApiError]]:
         results = (yield from self._send("POST", "/v1/RetryJobs", to_json({"job_ids": job_ids})))["results"]
         return list(map(_outcome, results))

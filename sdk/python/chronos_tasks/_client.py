@@ -131,6 +131,10 @@ class Client:
             if not token:
                 return
 
+    def demand(self, queue: str) -> int:
+        """Returns the number of running jobs in a queue, plus the ready ones that its limits would allow to start."""
+        return self._run(self._calls.demand(queue))
+
     def schedule(self, name: str, cron: str | Sequence[str], job: JobRequest[Any] | Sequence[Step], *,
                  time_zone: str = "UTC", overlap: Overlap = "skip", spec: Mapping[str, Any] | None = None) -> None:
         """Creates a schedule or replaces its definition. A list of steps makes it a workflow.
@@ -385,6 +389,10 @@ class AsyncClient:
                 yield job
             if not token:
                 return
+
+    async def demand(self, queue: str) -> int:
+        """See Client.demand."""
+        return await self._run(self._calls.demand(queue))
 
     async def schedule(self, name: str, cron: str | Sequence[str], job: JobRequest[Any] | Sequence[Step], *,
                        time_zone: str = "UTC", overlap: Overlap = "skip",

@@ -130,6 +130,8 @@ class Session:
         self._drain_at: float | None = None  # While draining, handlers are asked to stop at this time.
         self._pausing = False  # The worker is leaving until it has a process again. A drain cannot be undone.
         self._give_up_at = math.inf
+        self._active_at = math.inf  # The worker registered, or an attempt ended, at this time.
+        self._retiring = False  # The worker asks for no more jobs, but runs those that are already on their way.
 
     async def run(self) -> None:
         """Polls until the worker has drained and left."""
@@ -179,6 +181,16 @@ class Session:
         self._release(keep=0)
         self._poll_now()
         self._arm()
+
+    def idle_for(self) -> float:
+        """Returns the number of seconds for which the worker has been connected and has had no job."""
+        is_idle = self._cursor and not (self._attempts or self._reports or self._failures)
+        return max(time.monotonic() - self._active_at, 0.0) if is_idle else 0.0
+
+    def retire(self) -> None:
+        """Leaves without releasing any job."""
+        self._retiring = True
+        self._poll_now()
 
     def kill_handlers(self) -> None:
         for attempt in self.pool.running():
@@ -262,7 +274,7 @@ class Session:
                    for a in self.pool.running() if a.key not in self._stale and (a.progress or sent - a.started > TICK)]
         request = {"tasks": list(self.pool.program.tasks), "queues": self._queues, "labels": settings.labels,
                    "name": settings.name, "version": f"python-{__version__}", "slots": self._slots, "running": running,
-                   "draining": self._is_draining(), "leaving": leaving,
+                   "draining": self._is_draining() or self._retiring, "leaving": leaving,
                    "no_wait": leaving or is_urgent or self._failures > 0}
         keys = self._next_reports()
         if keys or leaving:
@@ -276,6 +288,9 @@ class Session:
             await asyncio.sleep(min(backoff(self._failures, len(self._endpoints.nodes)), self._heartbeat))
         elif not leaving:
             self._accept(response, lease_start)
+            # An assignment that was on its way would have arrived while this poll was waiting.
+            if self._retiring and request["draining"] and not (request["no_wait"] or keys or self._attempts):
+                self.drain(settings.drain_timeout)
         return response is not None
 
     async def _report(self) -> None:
@@ -365,6 +380,8 @@ class Session:
         now = time.monotonic()
         if not self._cursor:
             log.info("worker %s is ready: %s", response["worker_id"], ", ".join(self.pool.program.tasks))
+        # The first poll only returns a cursor. The second one registers the worker.
+        self._active_at = min(self._active_at, now) if self._cursor else math.inf
         self._cursor = response["cursor"]
         self._heartbeat = response["heartbeat_interval_ms"] / 1000
         self._lease = response["lease_ms"] / 1000
@@ -404,6 +421,7 @@ class Session:
 
     def _ended(self, attempt: Attempt, ending: Ending) -> None:
         del self._attempts[attempt.key]
+        self._active_at = time.monotonic()
         if attempt.key in self._stale:
             self._stale.remove(attempt.key)
             if self._is_draining():
@@ -484,7 +502,15 @@ class Session:
             self.pool.stop(attempt, "shutdown")
 
 
-async def _serve(endpoints: Endpoints, pools: list[tuple[Pool, Settings]]) -> None:
+async def _retire_when_idle(sessions: list[Session], seconds: float) -> None:
+    while (left := seconds - min(session.idle_for() for session in sessions)) > 0:
+        await asyncio.sleep(left)
+    log.info("exiting after %gs without a job", seconds)
+    for session in sessions:
+        session.retire()
+
+
+async def _serve(endpoints: Endpoints, pools: list[tuple[Pool, Settings]], exit_when_idle: float | None) -> None:
     loop = asyncio.get_running_loop()
     sessions = [Session(endpoints, pool, settings) for pool, settings in pools]
     drain_timeout = pools[0][1].drain_timeout
@@ -513,13 +539,17 @@ async def _serve(endpoints: Endpoints, pools: list[tuple[Pool, Settings]]) -> No
     loop.add_signal_handler(signal.SIGINT, on_stop_signal)
     loop.add_signal_handler(signal.SIGCHLD, on_child_exit)
     loop.call_soon(on_child_exit)  # This starts the first processes.
+    watch = exit_when_idle and loop.create_task(_retire_when_idle(sessions, exit_when_idle))
     await asyncio.gather(*map(serve, sessions))
+    if watch:
+        watch.cancel()
+        await asyncio.wait([watch])
     for session in sessions:
         if session.error:
             raise session.error
 
 
-def run(endpoints: Endpoints, groups: list[Settings], program: Program) -> None:
+def run(endpoints: Endpoints, groups: list[Settings], program: Program, exit_when_idle: float | None) -> None:
     """Runs the worker. Each group of queues has its own pools."""
     endpoints.credentials()  # If a file is unusable, this raises before any process starts.
     descriptors = OwnDescriptors()
@@ -531,6 +561,6 @@ def run(endpoints: Endpoints, groups: list[Settings], program: Program) -> None:
                 pools.append((Pool(part, is_async, 1 if is_async else group.processes, descriptors), group))
     loop = asyncio.SelectorEventLoop(descriptors)
     try:
-        loop.run_until_complete(_serve(endpoints, pools))
+        loop.run_until_complete(_serve(endpoints, pools, exit_when_idle))
     finally:
         loop.close()

@@ -12,7 +12,7 @@ __all__ = ["add_worker_arguments", "execute"]
 
 _RUN_OPTIONS = ("processes", "async_concurrency", "queues", "name", "prefetch", "drain_timeout", "token_file",
                 "max_jobs", "max_memory", "capture_logs", "kill_leftovers", "complete_after_stop", "plain_names",
-                "reload")
+                "reload", "exit_when_idle")
 
 
 def _label(text: str) -> str:
@@ -41,6 +41,7 @@ def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
     add("--prefetch", type=int, metavar="N",
         help="maximum short jobs for each process; 1 disables prefetching (default: 256)")
     add("--drain-timeout", type=float, metavar="SECONDS", help="time for handlers to finish at shutdown (default: 20)")
+    add("--exit-when-idle", type=float, metavar="SECONDS", help="exit after this long without a job")
     add("--token-file", metavar="FILE",
         help="poll with the token in this file, and leave CHRONOS_TOKEN to the handlers' submits")
     add("--max-jobs", type=int, metavar="N", help="replace a process after this many jobs")

@@ -316,6 +316,13 @@ export class Client {
     await this.json('POST', `${jobPath(id)}/run-now`, { idempotencyKey: this.#submitter.newKey() });
   }
 
+  /** Returns the number of running jobs in a queue, plus the ready ones that its limits would allow to start. */
+  async demand(queue: string): Promise<number> {
+    const { demand } = (await this.json<{ queue: { demand?: number } }>('POST', '/v1/GetQueue', { name: queue })).queue;
+    if (demand === undefined) throw new ChronosError('UNIMPLEMENTED', 'this node is too old to report the demand of a queue; upgrade it');
+    return demand;
+  }
+
   /** Iterates over the jobs that match the filter, newest first. Pages are read as they are needed. */
   async *jobs(filter: JobFilter = {}): AsyncGenerator<JobInfo, void, undefined> {
     if (filter.schedule) filter = { ...filter, schedule: this.namespace.resolve(filter.schedule) };

@@ -94,6 +94,11 @@ class Poller {
   private probedAt = 0;
   private warnedOfDeadlock = false;
   private drainEnd: number | undefined;
+  /** The worker last had a job, or no contact with the cluster, at this time. */
+  private activeAt = performance.now();
+  private reportedIdle = false;
+  /** If true, the worker asks for no more jobs, but runs those that are already on their way. */
+  private retiring = false;
   /** If true, a poll with `leaving` was sent. It must be repeated until it succeeds. */
   private leaving = false;
 
@@ -163,6 +168,9 @@ class Poller {
       case 'lifeline':
         this.awaitsLifelineUntil = 0;
         break;
+      case 'retire':
+        this.retiring = true;
+        break;
       case 'drain':
         this.drainEnd = Math.min(this.drainEnd ?? Infinity, performance.now() + message.timeoutMs);
         this.attempts.releaseUnstarted('the worker is shutting down');
@@ -198,6 +206,7 @@ class Poller {
     }
     if (this.pingedAt && !this.warnedOfBlock) this.checkStuck(now, graceEnds);
     this.checkDeadlock(now);
+    this.checkIdle(now);
     this.checkCredentials();
     const isCutOff = this.failures > 3 || this.rejectedVersion !== undefined;
     if (now > drainEnd + EXIT_MS || (this.drainEnd !== undefined && isCutOff && this.isEmpty())) this.giveUp();
@@ -249,6 +258,13 @@ class Poller {
     this.post({ type: 'log', message: `${problem}. Instead of waiting, ${remedy}.` });
   }
 
+  private checkIdle(now: number): void {
+    if (!this.isEmpty() || !this.cursor || !this.workerId || this.failures > 0) this.activeAt = now;
+    const isIdle = now - this.activeAt >= this.options.idleMs;
+    if (isIdle !== this.reportedIdle) this.post({ type: 'idle', isIdle });
+    this.reportedIdle = isIdle;
+  }
+
   /** Resumes polling if a rejected token has been replaced. */
   private checkCredentials(): void {
     if (this.rejectedVersion === undefined) return;
@@ -281,7 +297,7 @@ class Poller {
     if (this.stalled && !this.cursor) return;
     const isIdle = draining ? attempts.count === 0 : this.stalled && attempts.owned === 0;
     const slots = this.stalled ? Math.max(attempts.owned, 1) : this.window.slots;
-    const state = `"slots":${slots}${draining || isIdle ? ',"draining":true' : ''}`;
+    const state = `"slots":${slots}${draining || isIdle || this.retiring ? ',"draining":true' : ''}`;
     // Once a worker has sent "draining", it cannot take it back.
     this.leaving ||= isIdle;
 
@@ -320,6 +336,7 @@ class Poller {
     // The lease counts from the sending of a poll, so two waiting polls in a row must fit into it.
     const mayWait = this.failures === 0 && sentAt - this.renewedAt + this.heartbeatMs < this.leaseMs * 0.7;
     const waits = mayWait && reports.length === 0 && !leaves && !announces;
+    const mayBeLast = waits && this.retiring;
     let body = `{${this.identity},${state},"cursor":${JSON.stringify(this.cursor)}`;
     if (reports.length > 0) body += `,${reportsField(reports)}`;
     if (leaves) body += ',"leaving":true';
@@ -339,6 +356,8 @@ class Poller {
       const text = await this.transport.send('POST', '/v1/workers/poll', `${body}}`, timeoutMs, signal);
       if (leaves) this.left();
       else this.accept(text, sentAt, slots);
+      // An assignment that was on its way would have arrived while this poll was waiting.
+      if (mayBeLast && this.isEmpty()) this.drainEnd ??= performance.now();
       this.acknowledgedState = state;
       this.succeeded();
     } catch (error) {
@@ -368,6 +387,7 @@ class Poller {
     this.leaseMs = response.lease_ms ?? this.leaseMs;
 
     if (assignments.length > 0) {
+      this.activeAt = now;
       // No job has a `lost_after_ms` below the lease.
       const validMs = this.leaseMs * STOP_FRACTION - (now - sentAt);
       if (this.drainEnd !== undefined || this.stalled || this.leaving) {

@@ -25,6 +25,8 @@ const RESOLVED = Promise.resolve();
 /** The settings that all sessions of a worker share. */
 interface Common extends Pick<PollerOptions, 'isEmbedded' | 'hasSiblings'> {
   hooks: ProcessHooks;
+  /** This is called when `isIdle` has changed. */
+  onIdle: () => void;
 }
 
 /** @internal */
@@ -35,6 +37,8 @@ export class Session {
   readonly exited: Promise<Error | undefined>;
   /** This promise is settled like `Worker.done` when the hooks have run too. */
   readonly done: Promise<void>;
+  /** This is true if the session has had no job for `exitWhenIdleMs`. */
+  isIdle = false;
 
   readonly #registry: Registry;
   /** The names of the tasks, by the plain names that the session also serves. */
@@ -53,7 +57,7 @@ export class Session {
   #starting = false;
   #notification: NodeJS.Immediate | undefined;
 
-  constructor({ settings, decode }: Client, registry: Registry, options: ResolvedOptions, { hooks, ...common }: Common) {
+  constructor({ settings, decode }: Client, registry: Registry, options: ResolvedOptions, { hooks, onIdle, ...common }: Common) {
     const { concurrency, prefetch, name, pool, capturesLogs, drainTimeoutMs, queues, labels, killLeftovers } = options;
     const names = [...registry.tasks.keys()];
     if (options.plainNames) for (const task of names) this.#aliases.set(task.slice(registry.schemas.prefix.length), task);
@@ -71,6 +75,7 @@ export class Session {
       extraQueues: options.extraQueues,
       concurrency,
       prefetch,
+      idleMs: options.exitWhenIdleMs ?? Infinity,
       ...common,
       isIsolated: pool !== undefined,
       memory: this.#shared.memory,
@@ -92,7 +97,10 @@ export class Session {
     this.exited = new Promise<Error | undefined>((resolve) => {
       let failure: Error | undefined = new Error('the poller thread of the worker exited unexpectedly');
       this.#thread.on('message', (message: ToMain) => {
-        if (message.type === 'ready') onReady(message.workerId);
+        if (message.type === 'idle') {
+          this.isIdle = message.isIdle;
+          onIdle();
+        } else if (message.type === 'ready') onReady(message.workerId);
         else if (message.type === 'log') this.log(message.message);
         else if (message.type !== 'exit') this.#receive(message);
         else failure = message.error && new ChronosError(...message.error);
@@ -117,6 +125,11 @@ export class Session {
   /** Starts to stop the session, like `Worker.stop`. */
   drain(timeoutMs = this.#drainTimeoutMs): void {
     this.#post({ type: 'drain', timeoutMs });
+  }
+
+  /** Stops the session without releasing any job. */
+  retire(): void {
+    this.#post({ type: 'retire' });
   }
 
   #host(capturesLogs: boolean, readStops: () => void): Host {

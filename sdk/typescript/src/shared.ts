@@ -61,6 +61,8 @@ export interface PollerOptions {
   extraQueues: readonly string[];
   concurrency: number;
   prefetch: number;
+  /** The poller reports to the main thread when it has had no job for this long. */
+  idleMs: number;
   /** If true, the process has other work, such as a web server, and the worker must not end it. */
   isEmbedded: boolean;
   /** If true, the handlers run in other processes. */
@@ -90,6 +92,8 @@ export type ToMain =
   | { type: 'cursor'; cursor: string }
   /** The cluster has removed the worker, and no longer has any attempt on it. */
   | { type: 'left' }
+  /** The worker has been without a job for `idleMs`, or that is no longer true. */
+  | { type: 'idle'; isIdle: boolean }
   | { type: 'ready'; workerId: string }
   | { type: 'log'; message: string }
   | { type: 'exit'; error?: [code: string, message: string, reason: string] };
@@ -117,6 +121,8 @@ export type ToPoller =
   | { type: 'pong' }
   /** A node has responded to a lifeline, or all lifelines have failed. */
   | { type: 'lifeline' }
+  /** The worker must leave without releasing any job. */
+  | { type: 'retire' }
   | { type: 'drain'; timeoutMs: number };
 
 // The indexes of the 32-bit counters, which wrap around.

@@ -31,6 +31,8 @@ export interface WorkerOptions {
   prefetch?: number | undefined;
   /** When the worker stops, running handlers have this long to finish. The default is 25 seconds. */
   drainTimeoutMs?: number | undefined;
+  /** The worker stops after it has had no job for this long. By default, it keeps running. */
+  exitWhenIdleMs?: number | undefined;
   /** Receives warnings, such as an unreachable node. By default they are written to standard error. */
   log?: ((message: string) => void) | undefined;
   /**
@@ -65,6 +67,7 @@ const OPTIONS = [
   'labels',
   'prefetch',
   'drainTimeoutMs',
+  'exitWhenIdleMs',
   'log',
   'captureLogs',
   'killLeftovers',
@@ -140,6 +143,7 @@ export function resolveWorkerOptions(options: SessionOptions, { appName, schemas
   const cpus = (): number => (os as Partial<typeof os>).availableParallelism?.() ?? Math.max(os.cpus().length, 1);
   const concurrency = wholeNumber('concurrency', options.concurrency ?? (isolate ? cpus() : 10), 1);
   if (!(drainTimeoutMs >= 0)) throw new RangeError('drainTimeoutMs must be a number that is not negative');
+  if (!((options.exitWhenIdleMs ?? 1) > 0)) throw new RangeError('exitWhenIdleMs must be a positive number');
   if (options.queues?.length === 0) throw new RangeError('queues is empty; omit it to take the jobs of all queues');
   if (isolate && options.killLeftovers === false) throw new TypeError('with isolate, killLeftovers cannot be false');
   const limits = { maxJobs: limit('maxJobs', options), maxBytes: limit('maxMemoryMiB', options) * 2 ** 20 };

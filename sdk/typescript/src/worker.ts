@@ -20,7 +20,10 @@ export class Worker {
     const given = splitByQueue(options);
     const parts = given.map((part) => resolveWorkerOptions(part, registry, isEmbedded, addsDefaultQueue(given, registry)));
     const hooks = new ProcessHooks(registry, parts.length);
-    const shared = { isEmbedded, hasSiblings: parts.length > 1, hooks };
+    const onIdle = (): void => {
+      if (this.#sessions.every((session) => session.isIdle)) for (const session of this.#sessions) session.retire();
+    };
+    const shared = { isEmbedded, hasSiblings: parts.length > 1, hooks, onIdle };
     this.#sessions = parts.map((part) => new Session(client, registry, part, shared));
     for (const session of this.#sessions) {
       void session.exited.then((failure) => {

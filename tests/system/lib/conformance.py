@@ -243,6 +243,23 @@ def rolling_deploy(c, s):
     c.equal("each handler ran once", len(s.journal("start")), 1002)
 
 
+def exit_when_idle(c, s):
+    job_id = s.gated("hold")
+    c.equal("a ready job is demand", s.client.call("demand", queue=s.queue), 1)
+    worker = s.worker(exit_when_idle_ms=300)
+    s.await_journal("start", job_id)
+    worker_id = s.get(job_id).worker_id
+    c.check("a busy worker is not idle", not wait_for(lambda: worker.poll() is not None, 0.6))
+    s.open_gate(job_id, 1)
+    wait_for(lambda: all(w.state == "draining" for w in s.world.api.status().workers if w.id == worker_id), WAIT_S)
+    late = s.submit("add", {"a": 1, "b": 2})
+    c.equal("an idle worker exits with 0", exit_code(worker), 0)
+    c.equal("it has released no job", (s.get(job_id).result, ends(s.get(late))), ("1", []))
+    c.check("it has left the cluster", all(w.id != worker_id for w in s.world.api.status().workers))
+    s.world.api.cancel(late)
+    c.equal("the demand is 0 again", s.client.call("demand", queue=s.queue), 0)
+
+
 def drain(c, s):
     worker = s.worker(concurrency=2)
     job_id = s.started("hold")
@@ -489,7 +506,7 @@ def outage(c, s):
 
 SCENARIOS = (basics, bulk, failures, invalid_data, cancel_and_progress, replacements,
              time_limits, cpu_bound, worker_killed, worker_frozen, worker_partitioned, relay_closed,
-             lost_responses, rolling_deploy, drain, long_job_among_short_ones,
+             lost_responses, rolling_deploy, drain, exit_when_idle, long_job_among_short_ones,
              schedules, workflows, *conformance_isolation.SCENARIOS, *conformance_application.SCENARIOS, tokens,
              token_rotation, transport, tls, *conformance_batches.SCENARIOS, node_frozen, leader_killed, outage)
 

@@ -359,6 +359,8 @@ async def perform(client, op, queue="", **fields):
     if op == "get":
         info = await value_of(job.info())
         return {"state": info.state, "progress": info.progress and vars(info.progress)}
+    if op == "demand":
+        return await value_of(client.demand(queue))
     if op == "list":
         return [info.id for info in await value_of(client.jobs(queue=queue, task=fields["task"]))]
     if op == "schedule":
@@ -389,4 +391,5 @@ else:
         handler(extra)
     app.run(processes=config["concurrency"], async_concurrency=config["concurrency"], queues=[config["queue"]],
             drain_timeout=config["drain_timeout_ms"] / 1000, max_jobs=config["max_jobs"] or None,
+            exit_when_idle=config.get("exit_when_idle_ms", 0) / 1000 or None,
             kill_leftovers=config.get("kill_leftovers"))

@@ -99,10 +99,10 @@ async function worker(config) {
     });
   });
   app.onProcessExit(() => journal('exit', { jobId: '-', attempt: 0 }));
-  const { queue, concurrency, drain_timeout_ms: drainTimeoutMs } = config;
+  const { queue, concurrency, drain_timeout_ms: drainTimeoutMs, exit_when_idle_ms: exitWhenIdleMs } = config;
   const isolate = Boolean(process.env.FIXTURE_ISOLATE);
   const maxJobs = (isolate && config.max_jobs) || undefined;
-  await app.run({ queues: [queue], concurrency, drainTimeoutMs, isolate, maxJobs });
+  await app.run({ queues: [queue], concurrency, drainTimeoutMs, exitWhenIdleMs, isolate, maxJobs });
 }
 
 function request(job) {
@@ -181,6 +181,7 @@ async function serve() {
       };
     },
     cancel: async ({ id }) => void (await client.job(id).cancel()),
+    demand: ({ queue }) => client.demand(queue),
     async list({ queue, task }) {
       const ids = [];
       for await (const job of client.jobs({ queue, task })) ids.push(job.id);
