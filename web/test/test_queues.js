@@ -39,6 +39,7 @@ async function figures() {
   await see(link('1,000 waiting in video'));
   assert.match((await cells('Queues', 'mail')).join('|'), /^active\|0\|0\|-\|0\|12\|1\|[\d.]+m?s\|/);
   assert.match((await cells('Tasks', 'encode')).join('|'), /^no worker\|video\|1,000\|0\|[\d.]+m?s\|none\|0\|0\|-\|/);
+  assert.equal((await cells('Queues', 'video')).at(-2), '1,000');
   await see(chart('Throughput: 15 completed, 1 failed'));
   await see(chart('Failures: 1 failed, 0 attempts retried'));
   await see(chart(/^Waiting time: [\d.]+m?s on average/));

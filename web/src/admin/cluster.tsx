@@ -117,6 +117,7 @@ function WorkerTable({ workers, isApplication, reload }: { workers: WorkerStatus
         <a href={`#/jobs?host=${encodeURIComponent(w.id)}`}>{plain(w.id)}</a>,
         <>
           <State state={w.stopped ? ['stopped', 'quiet'] : [w.state.replace('_', ' '), workerTones[w.state] ?? 'quiet']} />
+          {w.ephemeral && <span class="quiet problem">ephemeral</span>}
           {w.trouble && <p class="cause">{plain(w.trouble)}</p>}
           {!isApplication && <WorkerRemedy worker={w} reload={reload} />}
         </>,
@@ -137,13 +138,13 @@ function WorkerTable({ workers, isApplication, reload }: { workers: WorkerStatus
   );
 }
 
-function Workers(props: { workers: WorkerStatus[]; reload: () => void }) {
+function Workers({ scaling, ...props }: { workers: WorkerStatus[]; scaling: boolean; reload: () => void }) {
   if (props.workers.length === 0)
     return (
       <section>
         <h2>Workers</h2>
         <p>
-          No worker has registered, so no jobs can run. <Command text="chronos worker --help" />
+          {scaling ? 'No worker is running. Workers start on demand.' : 'No worker has registered, so no jobs can run.'} <Command text="chronos worker --help" />
         </p>
       </section>
     );
@@ -174,7 +175,7 @@ function Status() {
           <>
             <Alarms s={s} reload={loaded.reload} />
             <Nodes s={s} reload={loaded.reload} />
-            <Workers workers={s.workers} reload={loaded.reload} />
+            <Workers workers={s.workers} scaling={s.scaling} reload={loaded.reload} />
             <h2>Summary</h2>
             <Facts
               isWide

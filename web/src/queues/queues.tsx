@@ -31,6 +31,8 @@ function queueState(q: Queue): [string, Tone] {
   return q.tasks.some(isUnhealthy) ? ['failing', 'bad'] : ['active', 'ok'];
 }
 
+const lackOfWorkers = (q: Queue): [string, Tone] => (q.scaling ? ['scaling', 'quiet'] : ['no worker', 'warn']);
+
 function Problem({ of }: { of?: Activity | undefined }) {
   return of?.problem ? <span class="quiet problem">{plain(withLocalTimes(capitalized(of.problem)))}</span> : null;
 }
@@ -38,7 +40,7 @@ function Problem({ of }: { of?: Activity | undefined }) {
 const figureColumns = ['Waiting', 'Running', 'Oldest', 'Workers', 'Completed', 'Failed', 'Avg. wait', 'Finished jobs'];
 
 /* Returns the cells of figureColumns. */
-function figures(queue: string, a?: Activity): ComponentChildren[] {
+function figures({ name: queue, scaling }: Queue, a?: Activity): ComponentChildren[] {
   if (!a) return figureColumns.map(() => '-');
   const { task, history } = a;
   const jobs = (state: string): string => link('jobs') + queryOf({ queue, task, state: `JOB_STATE_${state}` });
@@ -61,7 +63,7 @@ function figures(queue: string, a?: Activity): ComponentChildren[] {
     </>,
     count(a.running, 'running', jobs('RUNNING')),
     a.ready > 0 ? elapsedText(Math.max(now.value - a.oldest_ready_ms, 0)) : '-',
-    a.workers === 0 && a.ready > 0 ? <State state={['none', 'warn']} /> : a.workers,
+    a.workers === 0 && a.ready > 0 ? <State state={['none', scaling ? 'quiet' : 'warn']} /> : a.workers,
     count(history?.total.completed, 'completed', jobs('COMPLETED')),
     count(history?.total.failed, 'failed', failuresLink(queue, task)),
     history?.total.started ? elapsedText(history.total.wait_mean_ms) : '-',
@@ -73,7 +75,7 @@ function QueueTable({ queues, edit, reload }: { queues: Queue[]; edit: (queue: Q
   return (
     <Table
       title="Queues"
-      columns={['Queue', 'State', ...figureColumns, '']}
+      columns={['Queue', 'State', ...figureColumns, 'Demand', '']}
       rows={queues.map((q) => [
         q.name,
         <>
@@ -86,7 +88,8 @@ function QueueTable({ queues, edit, reload }: { queues: Queue[]; edit: (queue: Q
           <Problem of={q.activity} />
           <Circuits queue={q} />
         </>,
-        ...figures(q.name, q.activity),
+        ...figures(q, q.activity),
+        numberText(q.demand),
         may('SetQueue') && (
           <QueueButtons
             queue={q}
@@ -104,7 +107,7 @@ function QueueTable({ queues, edit, reload }: { queues: Queue[]; edit: (queue: Q
 /* Lists the tasks of @queues, or only the task @only. Failing tasks come first. */
 function TaskTable({ queues, only }: { queues: Queue[]; only: string }) {
   const tasks = queues
-    .flatMap((q) => q.tasks.filter((a) => !only || a.task === only).map((a) => ({ queue: q.name, a })))
+    .flatMap((q) => q.tasks.filter((a) => !only || a.task === only).map((a) => ({ q, queue: q.name, a })))
     .sort((x, y) => Number(isUnhealthy(y.a)) - Number(isUnhealthy(x.a)));
   const omitted = queues.reduce((n, q) => n + q.omitted_tasks, 0);
   if (tasks.length === 0) return null;
@@ -113,7 +116,7 @@ function TaskTable({ queues, only }: { queues: Queue[]; only: string }) {
       <Table
         title="Tasks"
         columns={['Task', 'State', 'Queue', ...figureColumns]}
-        rows={tasks.map(({ queue, a }) => [
+        rows={tasks.map(({ q, queue, a }) => [
           `${queue} ${a.task}`,
           <a href={pageOf(queue, a.task)}>{plain(a.task)}</a>,
           <>
@@ -122,7 +125,7 @@ function TaskTable({ queues, only }: { queues: Queue[]; only: string }) {
                 isUnhealthy(a)
                   ? ['failing', 'bad']
                   : a.ready && !a.workers
-                    ? ['no worker', 'warn']
+                    ? lackOfWorkers(q)
                     : a.history
                       ? ['ok', 'ok']
                       : ['unknown', 'quiet']
@@ -131,7 +134,7 @@ function TaskTable({ queues, only }: { queues: Queue[]; only: string }) {
             <Problem of={a} />
           </>,
           <span class="place">{plain(queue)}</span>,
-          ...figures(queue, a),
+          ...figures(q, a),
         ])}
       />
       {omitted > 0 && !only && <p class="quiet">Not shown: {countText(omitted, 'more task')} with unfinished jobs.</p>}

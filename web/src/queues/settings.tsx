@@ -16,6 +16,7 @@ export function limitsOf({ settings: s }: Queue): string {
     s.rate && `${countText(s.rate.starts, 'start')} per ${elapsedText(s.rate.period_ms)}`,
     s.max_pending > 0 && `${String(s.max_pending)} pending`,
     s.breaker && `breaker after ${String(s.breaker.failures)} failed`,
+    s.scale_up_within_ms > 0 && `workers start within ${elapsedText(s.scale_up_within_ms)}`,
   ];
   return limits.filter(Boolean).join(', ');
 }
