@@ -8,7 +8,8 @@ cd "$(dirname "$0")/../.."
 . tests/package/checks.sh
 need_root
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-kubernetes
-manifests=$PWD/packaging/kubernetes
+source=$PWD
+manifests=$source/packaging/kubernetes
 image=$(sed -n 's/^ *image: //p' "$manifests/workers.yaml")
 node=10.0.0.1
 
@@ -36,7 +37,7 @@ outside() {
     done <"$work/cgroups"
     (
         for group in "${groups[@]}"; do echo $BASHPID >"$group/cgroup.procs"; done
-        exec timeout 1500 unshare --mount --net --uts --ipc --cgroup --pid --fork --kill-child --mount-proc \
+        exec timeout 2400 unshare --mount --net --uts --ipc --cgroup --pid --fork --kill-child --mount-proc \
             tests/image/test_kubelet.sh inside "$work"
     )
 }
@@ -153,6 +154,49 @@ job_runs() { says hello chronos job submit --follow -- echo hello; }
 rolled_out() { kubectl rollout status --timeout 300s "$1"; }
 voters() { [[ $(chronos status | awk '/ (leader|follower) / && !/learner/ {print $1}' | xargs) == "$1" ]] || ! chronos status; }
 
+elastic=app.kubernetes.io/component=elastic-worker
+pods() { kubectl get pods -l $elastic --field-selector "status.phase=$1" -o name; }
+has_pods() { [[ $(pods "$1" | wc -l) -eq $2 ]]; } # PHASE COUNT
+nothing_remains() {
+    has_pods Running 0 && has_pods Pending 0 && says "No worker is running" chronos worker list && says "CHRONOS OK" chronos check
+}
+# The workers forward the output of the jobs, so the logs of the pods are a ledger that is independent of the cluster.
+ledger() { kubectl logs -l $elastic --tail -1 | sed -n 's/.*"message":"ledger \([^"]*\)".*/\1/p' | sort; }
+each_ran_once() { diff <(ledger) <(sed 's/$/ 1/' submitted | sort) && [[ $(wc -l <submitted) -eq 500 ]]; }
+field() { chronos job get -o json "$1" | "$source/tools/python" -c "import json, sys; print(json.load(sys.stdin)['$2'])"; }
+ends_with_attempt() { chronos job wait "$1" && [[ $(field "$1" attempt) -eq $2 ]]; }
+
+scale_from_zero() {
+    local job scaler
+    chronos queue set elastic --scale-up-within 10m
+    kubectl create secret generic chronos-demand --from-literal=token="$(chronos token create keda --role viewer --queue elastic)"
+    ok "a cluster without workers or demand is healthy" within 60 nothing_remains
+    # shellcheck disable=SC2016 # The shells in the pods expand the variables.
+    kubectl exec chronos-0 -- sh -ec 'for n in $(seq 500); do
+        chronos job submit -q elastic -- sh -c "echo ledger \$CHRONOS_JOB_ID \$CHRONOS_ATTEMPT; sleep 1"; done' >submitted
+    "$source/tools/python" "$source/tests/image/scale_jobs.py" "$manifests/elastic-workers.yaml" batch >scaler.log 2>&1 &
+    scaler=$!
+    ok "500 jobs start five pods" within 180 has_pods Running 5
+    ok "which exit when they are idle" within 400 has_pods Succeeded 5
+    ok "no worker or alarm remains" nothing_remains
+    ok "each job ran once, as its first attempt" each_ran_once
+    ok "and has completed" test "$(chronos job list -q elastic --state completed --limit 1000 | grep -c ' Completed ')" -eq 500
+
+    job=$(chronos job submit -q elastic --max-attempts 1 -- sleep 15)
+    ok "another job starts a pod" within 120 says Running chronos job get "$job"
+    kubectl delete pod "$(field "$job" worker_id)"
+    ok "a deleted pod finishes its job" ends_with_attempt "$job" 1
+    ok "and leaves nothing" within 60 nothing_remains
+
+    # shellcheck disable=SC2016
+    job=$(chronos job submit -q elastic --lost-after 20s -- sh -c '[ $CHRONOS_ATTEMPT -gt 1 ] || sleep 1d')
+    ok "a long job starts a pod" within 120 says Running chronos job get "$job"
+    kubectl delete pod --grace-period 1 "$(field "$job" worker_id)"
+    ok "the job of a killed pod runs again in another" ends_with_attempt "$job" 2
+    ok "and the killed pod leaves nothing" within 120 nothing_remains
+    kill $scaler
+}
+
 inside() {
     local job
     export PATH=$tools/bin:/usr/local/lib/chronos-test-containerd/usr/bin:$PATH
@@ -172,8 +216,11 @@ inside() {
     ctr -n k8s.io run --rm --snapshotter native "localhost/$image" credentials \
         sh -c 'cd /data && chronos credentials credentials >&2 && tar c credentials' | tar x
     kubectl create secret generic chronos-credentials --from-file=./credentials
-    kubectl apply --validate=strict --warnings-as-errors -k "$manifests"
+    kubectl apply -f "$manifests/nodes.yaml"
     rolled_out statefulset/chronos
+    scale_from_zero
+
+    kubectl apply --validate=strict --warnings-as-errors -k "$manifests"
     ok "the workers start" rolled_out deployment/chronos-worker
     ok "the nodes form a cluster" voters '1 2 3'
     ok "a job runs" job_runs
