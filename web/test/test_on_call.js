@@ -36,7 +36,7 @@ async function overview() {
   await verdict('Not known yet');
   await page.unrouteAll({ behavior: 'ignoreErrors' });
 
-  await create('repair', { job: { shell: 'echo "account $N"; test "$N" = 2' } });
+  await create('repair', { params: [{ name: 'N', default_value: '1' }], job: { shell: 'echo "account $N"; test "$N" = 2' } });
   for (const env of [{}, { N: '2' }]) {
     const { job_id } = (await api('TriggerSchedule', { name: 'repair', env })).outcome;
     await until(async () => (await api('GetJob', { job_id })).job.finished_at_ms);

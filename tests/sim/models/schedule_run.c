@@ -314,8 +314,8 @@ static int64_t keyed_ms(const struct schedule_model *m, const struct model_line 
 
 static bool has_own_values(const struct schedule_model *m, const struct model_schedule *s,
                            const struct model_line *l, uint64_t params_hash) {
-    return m->level >= FSM_RUNS_LEVEL && l->trigger != 0 &&
-           (m->own_job || params_hash != s->params_hash);
+    return m->level >= FSM_RUNS_LEVEL && l->trigger != 0 && jm_params_declared(params_hash) &&
+           params_hash != s->params_hash;
 }
 
 static struct jm_run *create_steps(struct schedule_model *m, struct model_schedule *s,

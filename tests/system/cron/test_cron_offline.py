@@ -147,7 +147,6 @@ def test_enable(c: checks.Checks, w: World) -> None:
     w.cluster.cli("job", "wait", job := w.must("schedule", "trigger", "two", "--env", "LD_PRELOAD=/x").strip())
     out = w.must("job", "get", job)
     c.check("but not with a variable", "could not start" in out and not w.runs(0), out)
-    w.must("job", "dismiss", job)  # A failed run with its own variables keeps the schedule failing.
 
 
 def test_skipped(c: checks.Checks, w: World) -> None:

@@ -143,17 +143,15 @@ def test_separate_work(c: checks.Checks, w: Runs) -> None:
 
 def test_no_false_recovery(c: checks.Checks, w: Runs) -> None:
     job = w.shell('echo "order $ORDER"; test "$ORDER" = 2 -o -e mended')
-    cases: list[tuple[str, str, dict[str, Any]]] = [
-        ("declared", "--param", {"params": PARAMS, "job": job}), ("plain", "--env", {"job": job}),
-        ("stepped", "--env", {"steps": [{"name": "a", "job": job}]})]
-    for name, option, keys in cases:
-        w.define(name, **keys)
+    cases: dict[str, dict[str, Any]] = {"declared": {"job": job}, "stepped": {"steps": [{"name": "a", "job": job}]}}
+    for name, keys in cases.items():
+        w.define(name, params=PARAMS, **keys)
         w.finish(usual := w.trigger(name))
-        w.finish(w.trigger(name, option, "ORDER=2"))
+        w.finish(w.trigger(name, "--param", "ORDER=2"))
         shown = w.attempt("check", name)[1]
         c.check(f"{name}: check omits the success", "an earlier run failed" in shown and "order" not in shown, shown)
         c.check(f"{name}: why names the failed run", f"An earlier run, {usual}, failed" in w.attempt("why", name)[1])
-        w.finish(own := w.trigger(name, option, "ORDER=3"))
+        w.finish(own := w.trigger(name, "--param", "ORDER=3"))
         (w.dir / "mended").touch()
         w.finish(recovery := w.trigger(name))
         (w.dir / "mended").unlink()
@@ -173,6 +171,24 @@ def test_no_false_recovery(c: checks.Checks, w: Runs) -> None:
     w.refund("changed", 2)
     c.equal("if no run can have the defaults any more, any success is the recovery",
             ([kind for kind, _ in w.events()], w.is_failing("changed")), (["schedule.broken", "schedule.fixed"], False))
+
+
+def test_free_values(c: checks.Checks, w: Runs) -> None:
+    """As in release 0.5.0, a trigger with variables or arguments is an ordinary run."""
+    script = 'test "$RESULT$1" != bad'
+    cases: list[tuple[str, dict[str, Any], tuple[str, str]]] = [
+        ("variable", {"job": w.shell(script)}, ("--env", "RESULT=")),
+        ("argument", {"job": {"command": ["sh", "-c", script, "sh"]}}, ("--", "")),
+        ("steps", {"steps": [{"name": "a", "job": w.shell(script)}]}, ("--env", "RESULT="))]
+    for name, keys, (option, prefix) in cases:
+        w.define(name, **keys)
+        failing = []
+        for value in ("bad", "bad", "", "bad", "good"):
+            w.finish(w.trigger(name, *([option, prefix + value] if value else [])))
+            failing.append(w.is_failing(name))
+        c.equal(f"{name}: any success ends the failures", failing, [True, True, False, True, False])
+        c.equal(f"{name}: only the changes are notified", [kind for kind, _ in w.events()],
+                ["schedule.broken", "schedule.fixed"] * 2)
 
 
 def test_retry_of_a_cancelled_run(c: checks.Checks, w: Runs) -> None:
@@ -267,6 +283,6 @@ def test_items(c: checks.Checks, w: Runs) -> None:
 if __name__ == "__main__":
     world = Runs()
     checks.run(*checks.bind(world, test_callers_and_values, test_separate_work, test_no_false_recovery,
-                            test_retry_of_a_cancelled_run, test_cancelled_retry, test_renamed_schedule,
-                            test_deleted_schedule, test_items),
+                            test_free_values, test_retry_of_a_cancelled_run, test_cancelled_retry,
+                            test_renamed_schedule, test_deleted_schedule, test_items),
                on_failure=world.cluster.print_logs)

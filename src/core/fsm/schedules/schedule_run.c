@@ -73,14 +73,16 @@ static int note_lost_workers(struct fsm *f, const struct host_plan *plan, struct
     return r < 0 ? r : fsm_detach(f, &o->lost_worker_ids);
 }
 
-/* Returns true if the run of the tick @o is separate work from the schedule's other runs. */
+/* Returns true if the run of the tick @o is separate work from the schedule's other runs. Only
+ * declared parameters count: a run with free variables or arguments is an ordinary run. */
 static bool has_own_values(const struct fsm *f, const struct outcome *o) {
     const struct schedule_work *w = f->work;
 
     if (w->rerun_steps)
         return w->rerun_steps->own_values;
     return f->feature_level >= FSM_RUNS_LEVEL && o->trigger != 0 &&
-           (w->once.len > 0 || !slice_equal(schedule_params(w), w->rec.params));
+           record_params_declared(schedule_params(w)) &&
+           !slice_equal(schedule_params(w), w->rec.params);
 }
 
 /* Creates the jobs of the tick @o, and sets o->job_seq to the first of them. It remains 0 if they
