@@ -436,7 +436,8 @@ static int parse_one(struct parse *p) {
     }
     if (!p->options_ended && arg[0] == '-' && arg[1] != '\0')
         return parse_option(p, arg);
-    if (p->inner)
+    /* In NAME COMMAND OPTIONS -- ARGUMENTS, the options can only be those of this program. */
+    if (p->inner && !(p->options_ended && p->argv[2] == p->rest[1]))
         return refuse_inner(p);
     if (p->cmd->rest_has_command && p->rest_count == (p->cmd->rest_after_first ? 0U : 1U) &&
         is_flag_value(p, arg)) {
@@ -464,25 +465,19 @@ static size_t count_named(const char *s, bool with_optional) {
     return count;
 }
 
-/* Checks that the first positional is a name, and not the first word of the command. Some orders of
- * the words are only doubtful, and get a warning, because released scripts may use them. */
-static int check_name(const struct parse *p) {
+/* Warns if the first positional may be the first word of the command instead of a name. These
+ * orders of the words are not rejected, because released scripts may use them. */
+static void warn_about_name(const struct parse *p) {
     if (p->plain_count == 1 || p->rest[0][0] == '-')
-        return PARSE_OK;
-    if (p->plain_count == 0 && p->rest_count > 1) {
-        errtext_set(p->reterr, "the name is missing; give it before \"--\", as in %s",
-                    p->cmd->positional);
-        return PARSE_REFUSED;
-    }
+        return;
     /* A first word that an option follows is clearly a name. */
-    if (p->root && (p->plain_count == 0 || p->first_at > 1 || p->argv[2] == p->rest[1]))
+    if (p->plain_count == 0 || p->first_at > 1 || p->argv[2] == p->rest[1])
         fprintf(stderr,
                 "warning: \"%.64s\" is taken as the name, not as part of the command; write %s\n",
                 p->rest[0], p->cmd->positional);
-    else if (p->root && p->inner)
+    else if (p->inner)
         fprintf(stderr, "warning: %.32s is not passed to the command; write %s\n", p->inner,
                 p->cmd->positional);
-    return PARSE_OK;
 }
 
 static int check_rest(const struct parse *p) {
@@ -509,7 +504,9 @@ static int check_rest(const struct parse *p) {
         for (size_t i = 1; i < p->rest_count; i++)
             fprintf(stderr, " %s%s", p->rest[i], i + 1 < p->rest_count ? "" : "\n");
     }
-    return p->cmd->name_before_command ? check_name(p) : PARSE_OK;
+    if (p->root && p->cmd->name_before_command)
+        warn_about_name(p);
+    return PARSE_OK;
 }
 
 static int parse_all(const struct arg_command *root, const struct arg_command *cmd, int argc,
@@ -607,18 +604,22 @@ static int run_leaf(const struct arg_command *root, const struct arg_command *cm
 
 /* Prints the help for a command line such as `chronos help job submit`. @words start at "help".
  * @path is the name of @cmd, and is extended. Returns the exit code. */
-static int help_of_descendant(const struct arg_command *cmd, char *path, size_t path_bytes,
-                              char **words, size_t count) {
-    for (size_t i = 1; i < count && cmd->children && words[i][0] != '-'; i++) {
-        const struct arg_command *child = args_child(cmd, words[i]);
-        size_t used = strlen(path);
+static int help_of_descendant(const struct arg_command *root, const struct arg_command *cmd,
+                              char *path, size_t path_bytes, char **words, size_t count) {
+    const struct arg_command *child = cmd;
+    size_t i = 1;
 
-        if (!child)
-            break;
+    for (; i < count && cmd->children && words[i][0] != '-' && (child = args_child(cmd, words[i]));
+         i++) {
+        const size_t used = strlen(path);
+
         (void) snprintf(path + used, path_bytes - used, " %s", words[i]);
         cmd = child;
     }
     args_help_as_asked(cmd, path, (int) count, words, stdout);
+    (void) fflush(stdout); /* the message comes last, where it does not scroll away */
+    if (!child && strcmp(words[i], "help") != 0) /* the released exit code is 0 all the same */
+        (void) refuse_child(root, cmd, path, words[i]);
     return EXIT_CODE_OK;
 }
 
@@ -642,7 +643,8 @@ int args_dispatch(const struct arg_command *root, int argc, char **argv) {
             return EXIT_CODE_USAGE;
         }
         if (strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0 || strcmp(word, "help") == 0)
-            return help_of_descendant(cmd, path, sizeof(path), argv + at, (size_t) (argc - at));
+            return help_of_descendant(root, cmd, path, sizeof(path), argv + at,
+                                      (size_t) (argc - at));
         if (args_option_words(root, word, &o) > 0) {
             at += args_option_words(root, word, &o);
             continue;

@@ -90,7 +90,7 @@ struct arg_command {
     size_t rest_dashed_max; /* more positionals, only behind "--" */
     bool rest_after_first;  /* the first positional ends the options, as in `job submit echo -n` */
     bool rest_has_command;  /* positionals after the first may be empty: a job's arguments */
-    bool name_before_command; /* the first positional must not be a word of the command after it */
+    bool name_before_command; /* the first positional is a name, and a command follows it */
     bool empty_resets;        /* every option accepts an empty value; the command validates it */
     int usage_code;           /* what a wrong command line ends with; 0 = EXIT_CODE_USAGE */
     /* The beginning of a long option will do when no other begins so: it was released like that. */

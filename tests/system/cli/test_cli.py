@@ -238,6 +238,10 @@ def test_errors(c, dev):
         c.check(f"chronos {' '.join(args)} --help: usage and examples on standard output",
                 code == 0 and "sage" in out and "xample" in out and err == "", (code, err))
     c.equal("help accepts the name of a command", cli("help", "job", "submit"), cli("job", "submit", "--help"))
+    for group in ((), ("job",)):
+        code, out, err = cli("help", *group, "garbage")
+        c.check("help names an unknown topic, and shows the group's help",
+                (code, out) == cli("help", *group)[:2] and 'unknown command "garbage"' in err, (code, err))
 
 
 def without(descriptors, *args, address=None, out=subprocess.PIPE):

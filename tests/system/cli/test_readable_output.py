@@ -202,14 +202,14 @@ def test_guesses(c, w):
 
 def test_name_and_command(c, w):
     create = ("schedule", "create", "--cron", "@manual")
-    for words in ("-- env true", "-- not-installed true"):
-        code, _, err = w.cli(*create, *words.split())
-        c.check(f"{words} has no name", code == 2 and "the name is missing" in err, err)
     for words in ("-c @manual env -- true", "sync -c @manual echo hi", "-c @manual -- -n1 true"):
         c.equal(f"{words} has a name", w.cli(*create[:2], *words.split())[::2], (0, ""))
-    for words in ("-c @manual sh true", "n2 true -c @manual", "-c @manual --shell true -- n3"):
+    for words in ("-c @manual sh true", "n2 true -c @manual", "-c @manual --shell true -- n3",
+                  "-c @manual -- n7 echo hi", "n8 ls -c @manual -- -l"):
         code, _, err = w.cli(*create[:2], *words.split())
         c.check(f"{words} works, with a warning", code == 0 and "is taken as the name" in err, err)
+    c.equal("a name after -- is not part of the command",
+            json.loads(w.must("schedule", "get", "n7", "--json"))["spec"]["job"]["command"]["argv"], ["echo", "hi"])
     for words in ("n4 -c @manual docker run -e MODE=dry image", "n4 -c @manual df -h"):
         code, _, err = w.cli(*create[:2], *words.split())
         c.check(f"{words} is ambiguous", code == 2 and "may be an option of the command" in err, err)
