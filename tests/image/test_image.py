@@ -103,7 +103,7 @@ def test_other_user(c):
 def test_compose(c):
     version = run("docker-compose", "version", "--short")
     c.require("docker-compose in PATH has version 2 or later, as in Debian 13 or conda-forge",
-              re.match(r"v?(?!1\.)\d+\.", version), version)
+              not re.match(r"FAILED|v?1\.", version), version)  # conda-forge's build reports "dev".
     service = processes.start(["podman", "system", "service", "--time=0", f"unix://{WORK}/podman.sock"])
     os.environ.update(DOCKER_HOST=f"unix://{WORK}/podman.sock", COMPOSE_PROJECT_NAME=NAME,
                       COMPOSE_FILE=str(ROOT / "packaging/container/compose.yaml"))
@@ -147,4 +147,7 @@ def test_compose(c):
 
 if __name__ == "__main__":
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    # With Netavark 1.4, the bridge's MAC address changes when containers start or stop. Unless the change is
+    # announced, the other containers send their DNS queries to the old address until their ARP entries expire.
+    pathlib.Path("/proc/sys/net/ipv4/conf/all/arp_notify").write_text("1", encoding="utf-8")
     checks.run(test_single, test_other_user, test_compose)
