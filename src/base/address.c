@@ -109,3 +109,7 @@ int address_check(const char *text, struct errtext *reterr) {
     explain(text, reterr);
     return 1;
 }
+
+bool address_equal(const struct address *a, const struct address *b) {
+    return a->port == b->port && strcmp(a->host, b->host) == 0;
+}

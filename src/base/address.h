@@ -19,6 +19,7 @@ int address_parse(const char *text, struct address *ret, struct errtext *reterr)
 /* Checks that @text is an address that a client can dial, so the port must not be 0. Returns 0, or
  * 1 with the expected form in *reterr. @reterr may be NULL. */
 int address_check(const char *text, struct errtext *reterr) _must_check_;
+bool address_equal(const struct address *a, const struct address *b);
 
 /* Returns true for localhost and loopback addresses. @address is "host:port" or only a host. An
  * IPv6 address with a port must be in brackets. */

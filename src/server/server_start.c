@@ -528,10 +528,11 @@ static void write_pid_file(struct server *s) {
 
 /* Where commands on this host find the node. */
 static void write_address_file(struct server *s) {
+    const char *dir = s->config.node.data_dir;
     struct errtext why = {0};
 
-    if (pki_dir_write(s->config.node.data_dir, "server-address", s->config.node.advertise, &why) <
-        0)
+    if (pki_dir_write(dir, "server-listen", s->config.node.listen, &why) < 0 ||
+        pki_dir_write(dir, "server-address", s->config.node.advertise, &why) < 0)
         log_warn(&s->log,
                  "cannot write the server-address file; local commands will need --address",
                  "reason=\"%s\"", why.s);

@@ -109,7 +109,7 @@ static int take_beside(struct main_options *o, const struct worker_values *v, st
             v->beside);
         return EXIT_CODE_FAILED;
     }
-    node_dir_use_certificates(v->beside);
+    node_dir_set_variables(v->beside);
     o->w.node_dir = v->beside;
     (void) snprintf(o->beside_token, sizeof(o->beside_token), "%s/worker-token", v->beside);
     if (!v->token_file)

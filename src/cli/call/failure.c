@@ -308,6 +308,9 @@ static const char *advice(const struct client_error *e) {
     if (e->code == RPC_UNIMPLEMENTED)
         return "This node is too old for the command. Upgrade it, or specify an upgraded node with "
                "--address.\n";
+    if (e->turned_away && !e->is_unclear)
+        return "The port is in use, but the server closed the connection. If another user runs "
+               "\"chronos dev --private\" there, start your own cluster with --base-port.\n";
     if (e->reason == RPC_REASON_UNSENT && !e->is_unclear)
         return "Check that the node is running, start one with \"chronos dev\", or select another "
                "cluster with --address or \"chronos login\".\n";

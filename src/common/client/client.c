@@ -221,6 +221,7 @@ static void read_trailing(struct outcome *o, const struct rpc_result *res) {
 static void note_result(struct outcome *o, const struct rpc_result *res) {
     o->done = true;
     *o->error = (struct client_error){.code = res->code,
+                                      .turned_away = res->turned_away,
                                       .reason = res->unsent ? RPC_REASON_UNSENT : RPC_REASON_NONE};
     (void) snprintf(o->error->message, sizeof(o->error->message), "%s",
                     res->message ? res->message : "");
@@ -303,7 +304,7 @@ static void choose_next(struct client *c, const struct outcome *o, enum call_nex
 /* Reports once why the call is slow, if it will be so after a further @delay_ms. */
 static void notice(struct client *c, const struct client_error *e, uint64_t delay_ms) {
     const bool is_absent = e->reason == RPC_REASON_UNSENT;
-    const bool is_local = is_absent && address_is_loopback(c->nodes[0].address);
+    const bool is_local = is_absent && !e->turned_away && address_is_loopback(c->nodes[0].address);
 
     if (c->noticed || !(isatty(STDERR_FILENO) || (is_absent && c->reports_absence)) ||
         mono_diff_ns(mono_add_ms(now_mono(), delay_ms), c->started) <

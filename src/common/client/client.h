@@ -27,6 +27,7 @@ struct client_error {
     char field[RPC_FIELD_BYTES_MAX + 1]; /* the path of the field that caused the error, or "" */
     char missing[16]; /* the kind of object that does not exist, such as "job", or "" */
     bool shows_code;  /* see client_show_codes() */
+    bool turned_away; /* as in rpc_result */
     bool has_hint;    /* the node said how long to wait */
     bool is_unclear;  /* the call changes something, and may have done so */
     const char *look; /* is_unclear: the command that shows it; static */

@@ -166,7 +166,7 @@ static const char *look_in(const char *dir, struct login *l) {
     if (token_file_read(path, text) == 0)
         set("CHRONOS_TOKEN", text);
     explicit_bzero(text, sizeof(text));
-    node_dir_use_certificates(dir);
+    node_dir_set_variables(dir);
     return node_dir_address(dir, l->address, sizeof(l->address)) ? l->address : NULL;
 }
 

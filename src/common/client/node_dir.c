@@ -2,6 +2,7 @@
 
 #include "platform/crypto/pki_dir.h"
 #include "platform/os/files.h"
+#include "platform/os/resolver.h"
 
 #include <limits.h>
 #include <stdio.h>
@@ -9,14 +10,18 @@
 #include <string.h>
 #include <unistd.h>
 
-bool node_dir_address(const char *dir, char *out, size_t bytes) {
+static bool read_line(const char *dir, const char *name, char *out, size_t bytes) {
     char path[PATH_MAX];
 
-    (void) snprintf(path, sizeof(path), "%s/server-address", dir);
+    (void) snprintf(path, sizeof(path), "%s/%s", dir, name);
     if (files_read_text(path, out, bytes) < 0)
         return false;
     out[strcspn(out, "\n")] = '\0';
     return out[0] != '\0';
+}
+
+bool node_dir_address(const char *dir, char *out, size_t bytes) {
+    return read_line(dir, "server-address", out, bytes);
 }
 
 static bool path_of(const char *dir, const char *name, char out[PATH_MAX]) {
@@ -31,9 +36,13 @@ static void set(const char *name, const char *value) {
     (void) setenv(name, value, 0);
 }
 
-void node_dir_use_certificates(const char *dir) {
-    char ca[PATH_MAX], cert[PATH_MAX], key[PATH_MAX];
+void node_dir_set_variables(const char *dir) {
+    char ca[PATH_MAX], cert[PATH_MAX], key[PATH_MAX], address[PATH_MAX];
 
+    if (node_dir_address(dir, address, sizeof(address)))
+        set(RESOLVER_LOCAL_NAME, address);
+    if (read_line(dir, "server-listen", address, sizeof(address)))
+        set(RESOLVER_LOCAL_LISTEN, address); /* Linux connects a wildcard address to loopback */
     if (path_of(dir, PKI_KEY, key) && path_of(dir, PKI_CERT, cert)) {
         set("CHRONOS_TLS_CERT", cert);
         set("CHRONOS_TLS_KEY", key);

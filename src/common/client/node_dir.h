@@ -9,6 +9,6 @@
 /* Reads the advertised "host:port" of the node whose data directory is @dir. Returns false if no
  * node has recorded an address there. */
 bool node_dir_address(const char *dir, char *out, size_t bytes) _must_check_;
-/* Sets CHRONOS_TLS_* to the node's cluster-issued certificates, if there are any. Variables that
- * are already set are kept. */
-void node_dir_use_certificates(const char *dir);
+/* Sets CHRONOS_TLS_* to the node's cluster-issued certificates, if there are any, and
+ * RESOLVER_LOCAL_* to its addresses. Variables that are already set are kept. */
+void node_dir_set_variables(const char *dir);

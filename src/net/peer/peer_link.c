@@ -67,7 +67,7 @@ static void wait_next(struct peer_link *l) {
 /* True when @a is one of @list, with its place. */
 static bool find_addr(const struct peer_addrs *list, const struct address *a, unsigned *ret_at) {
     for (unsigned i = 0; i < list->n; i++) {
-        if (strcmp(list->a[i].host, a->host) != 0 || list->a[i].port != a->port)
+        if (!address_equal(&list->a[i], a))
             continue;
         *ret_at = i;
         return true;
@@ -180,62 +180,79 @@ static void start_connect(struct peer_link *l, const struct sockaddr *sa) {
         peer_link_fail(l, uv_strerror(r));
 }
 
-/* Returns one of the IP addresses of a host name. The peer may listen on only some of them, for
- * example if the name has an IPv4 and an IPv6 address. */
-static const struct sockaddr *choose_address(const struct addrinfo *res, unsigned round) {
-    unsigned count = 1;
+/* Adds the IP address of an established connection with the peer to @io. The source address of an
+ * incoming connection may be that of a gateway, in which case the connection or handshake fails. */
+static void add_connected_address(const struct peer_link *l, struct resolver_result *io) {
+    const struct peer_conn *c = l->net->incoming;
+    union resolver_address a;
+    int len = (int) sizeof(a);
 
-    for (const struct addrinfo *a = res->ai_next; a; a = a->ai_next)
-        count++;
-    for (unsigned i = 0; i < round % count; i++)
-        res = res->ai_next;
-    return res->ai_addr;
+    while (c && !(c->established && c->from == l->node_id))
+        c = c->next;
+    if (l->main && l->main->state == PEER_LINK_UP)
+        c = l->main->conn;
+    if (!c || io->count == RESOLVER_ADDRESSES_MAX || uv_tcp_getpeername(&c->tcp, &a.any, &len) < 0)
+        return;
+    a.in4.sin_port = htons(l->addr.port);
+    io->addresses[io->count++] = a;
 }
 
-static void on_resolved(void *arg, struct addrinfo *found, const char *why) {
+static void on_resolved(void *arg, const struct resolver_result *result) {
+    struct resolver_result found = *result;
     struct peer_link *l = arg;
     unsigned at = 0;
 
     l->resolver = NULL;
     if (!find_addr(&l->addrs, &l->addr, &at)) { /* The peer's addresses changed meanwhile. */
         wait_next(l);
-    } else if (found) {
-        start_connect(l, choose_address(found, l->round));
-    } else {
-        if (!l->quiet)
-            log_warn(l->net->o.log, "cannot resolve peer host name",
-                     "node=%llu host=%s reason=\"%s\"", (unsigned long long) l->node_id,
-                     l->addr.host, why);
-        l->quiet = true;
-        note_error(l, why);
-        try_other(l);
-        wait_next(l);
+        return;
     }
-    if (found)
-        freeaddrinfo(found);
+    if (found.error) {
+        add_connected_address(l, &found);
+        if (!l->unresolved)
+            log_warn(l->net->o.log, "cannot resolve peer host name",
+                     "node=%llu host=%s reason=\"%s\" known_addresses=%u",
+                     (unsigned long long) l->node_id, l->addr.host, found.error, found.count);
+    }
+    l->unresolved = found.error != NULL;
+    if (found.count > 0) { /* The peer may listen on only some of them, so each has its round. */
+        start_connect(l, &found.addresses[l->round % found.count].any);
+        return;
+    }
+    note_error(l, found.error);
+    try_other(l);
+    wait_next(l);
+}
+
+/* Abandons a slow lookup if a connection with the peer provides its address. */
+static void on_slow_lookup(struct peer_link *l) {
+    struct resolver_result connected = {0};
+
+    peer_link_arm(l, l->net->o.backoff_max_ms);
+    add_connected_address(l, &connected);
+    if (connected.count == 0)
+        return;
+    resolver_cancel(l->resolver);
+    on_resolved(l, &(struct resolver_result){.error = RESOLVER_TIMED_OUT});
 }
 
 /* Names are resolved anew at each connect: the address behind a name may move. */
 static void start_resolve(struct peer_link *l) {
-    if (resolver_start(l->net->loop, l->addr.host, l->addr.port, on_resolved, l, &l->resolver) < 0)
-        peer_link_arm(l, l->net->o.backoff_max_ms);
-    else
+    peer_link_arm(l, RESOLVER_WAIT_MS + l->net->o.backoff_max_ms); /* also retries a failed start */
+    if (resolver_start(l->net->loop, &l->net->names, &l->addr, on_resolved, l, &l->resolver) == 0)
         set_state(l, PEER_LINK_RESOLVING);
 }
 
 static void dial(struct peer_link *l) {
-    struct sockaddr_in in4;
-    struct sockaddr_in6 in6;
+    union resolver_address a;
 
     if (l->is_bulk && peer_link_is_idle(l)) {
         peer_link_close(l);
         return;
     }
     l->addr = l->addrs.a[l->at];
-    if (uv_ip4_addr(l->addr.host, l->addr.port, &in4) == 0)
-        start_connect(l, (const struct sockaddr *) &in4);
-    else if (uv_ip6_addr(l->addr.host, l->addr.port, &in6) == 0)
-        start_connect(l, (const struct sockaddr *) &in6);
+    if (resolver_parse_numeric(&l->addr, &a))
+        start_connect(l, &a.any);
     else
         start_resolve(l);
 }
@@ -258,6 +275,8 @@ static void on_timer(uv_timer_t *t) {
         peer_queue_on_timer(l);
         break;
     case PEER_LINK_RESOLVING:
+        on_slow_lookup(l);
+        break;
     case PEER_LINK_CLOSING:
     case PEER_LINK_CLOSED:
         break;
@@ -392,7 +411,7 @@ static bool same_addrs(const struct peer_addrs *a, const struct peer_addrs *b) {
     bool same = a->n == b->n;
 
     for (unsigned i = 0; same && i < a->n; i++)
-        same = strcmp(a->a[i].host, b->a[i].host) == 0 && a->a[i].port == b->a[i].port;
+        same = address_equal(&a->a[i], &b->a[i]);
     return same;
 }
 

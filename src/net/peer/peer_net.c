@@ -7,6 +7,8 @@
  * Thread: the loop's. */
 #include "net/peer/peer_net_impl.h"
 
+#include "platform/os/resolver.h"
+
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
@@ -35,6 +37,7 @@ void peer_net_unref(struct peer_net *n) {
     u64map_done(&n->links);
     buf_done(&n->tls_plain);
     free(n->tls_bytes);
+    resolver_cache_unref(n->names);
     free(n);
     if (on_closed)
         on_closed(arg);

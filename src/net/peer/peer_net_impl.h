@@ -26,15 +26,16 @@ struct peer_net {
     struct peer_conn *incoming; /* list, newest first */
     struct peer_net_counters counters;
     struct rng rng;
-    uint64_t turn;          /* counts loop turns, for read budgets */
-    unsigned paused;        /* incoming connections that used theirs up */
-    unsigned bulk_ready;    /* links whose on_bulk_ready is due */
-    uint64_t log_window_ms; /* start of the current rate window of the log */
-    unsigned log_lines;     /* in this window */
-    uint8_t *tls_bytes;     /* owned; with TLS every connection reads into it */
-    struct buf tls_plain;   /* with TLS: what is being sealed */
-    unsigned refs;          /* open handles and pending requests; 0 frees the struct */
-    bool accept_pending;    /* no memory for an accepted connection yet */
+    uint64_t turn;                /* counts loop turns, for read budgets */
+    unsigned paused;              /* incoming connections that used theirs up */
+    struct resolver_cache *names; /* owned, or NULL */
+    unsigned bulk_ready;          /* links whose on_bulk_ready is due */
+    uint64_t log_window_ms;       /* start of the current rate window of the log */
+    unsigned log_lines;           /* in this window */
+    uint8_t *tls_bytes;           /* owned; with TLS every connection reads into it */
+    struct buf tls_plain;         /* with TLS: what is being sealed */
+    unsigned refs;                /* open handles and pending requests; 0 frees the struct */
+    bool accept_pending;          /* no memory for an accepted connection yet */
     bool closing;
     void (*on_closed)(void *arg);
     void *on_closed_arg;
@@ -180,6 +181,7 @@ struct peer_link {
     bool plain_turn;        /* PEER_NET_TLS_BOTH: the next try is plain text */
     bool refused;           /* the last handshake was refused: wait long */
     bool quiet;             /* the last failure was logged; the same again is not */
+    bool unresolved;        /* the last lookup failed, which was logged */
     uv_write_t write;
     bool writing; /* `write` is in flight and covers the first in_flight bytes of the queue */
     size_t in_flight;

@@ -6,9 +6,7 @@
 #include "net/rpc/rpc_channel.h"
 
 #include "net/rpc/rpc_wire.h"
-#include "platform/os/resolver.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -50,12 +48,6 @@ static void fail_if_in_a_hurry(struct rpc_channel *ch, struct rpc_stream *s) {
     h2_stream_post(&s->stream, ch->client->hub);
 }
 
-static void drop_addresses(struct rpc_channel *ch) {
-    if (ch->found)
-        freeaddrinfo(ch->found);
-    ch->found = ch->next = NULL;
-}
-
 static void on_backoff_over(uv_timer_t *t) {
     struct rpc_channel *ch = t->data;
 
@@ -67,8 +59,9 @@ static void on_backoff_over(uv_timer_t *t) {
 static void channel_fail(struct rpc_channel *ch, const char *why) {
     uint64_t ms = 0;
 
-    (void) snprintf(ch->why, sizeof(ch->why), "cannot connect to %.80s: %s", ch->authority, why);
-    drop_addresses(ch);
+    (void) snprintf(
+        ch->why, sizeof(ch->why), "cannot connect to %.80s: %s%s", ch->authority, why,
+        ch->found.error && ch->found.count > 0 ? " (DNS failed, so a known address was used)" : "");
     channel_set_state(ch, RPC_CHANNEL_BACKOFF);
     /* Add jitter, so that clients that lost the same node do not reconnect together. */
     ms = ch->backoff_ms - rng_below(&ch->rng, ch->backoff_ms / 4 + 1);
@@ -89,12 +82,12 @@ static void on_connect_late(uv_timer_t *t) {
 }
 
 /* Starts connecting to @a. Returns 0 or a positive errno. */
-static int dial(struct rpc_channel *ch, const struct sockaddr *a, socklen_t len) {
-    int fd = socket(a->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+static int dial(struct rpc_channel *ch, const union resolver_address *a) {
+    int fd = socket(a->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 
     if (fd < 0)
         return errno;
-    if (connect(fd, a, len) < 0 && errno != EINPROGRESS) {
+    if (connect(fd, &a->any, sizeof(*a)) < 0 && errno != EINPROGRESS) {
         int r = errno;
 
         (void) close(fd);
@@ -108,12 +101,9 @@ static int dial(struct rpc_channel *ch, const struct sockaddr *a, socklen_t len)
 static void try_next(struct rpc_channel *ch, const char *why) {
     int r = 0;
 
-    while (ch->next) {
-        const struct addrinfo *a = ch->next;
-
-        ch->next = a->ai_next;
+    while (ch->next < ch->found.count) {
         channel_set_state(ch, RPC_CHANNEL_CONNECTING);
-        r = dial(ch, a->ai_addr, a->ai_addrlen);
+        r = dial(ch, &ch->found.addresses[ch->next++]);
         if (r == 0) {
             uv_update_time(ch->client->hub->loop);
             (void) uv_timer_start(&ch->timer, on_connect_late, CHANNEL_CONNECT_MS, 0);
@@ -124,43 +114,31 @@ static void try_next(struct rpc_channel *ch, const char *why) {
     channel_fail(ch, why);
 }
 
-static void on_resolved(void *arg, struct addrinfo *found, const char *why) {
+static void on_resolved(void *arg, const struct resolver_result *found) {
     struct rpc_channel *ch = arg;
 
     ch->resolver = NULL;
-    ch->found = ch->next = found;
-    try_next(ch, why);
+    ch->found = *found;
+    try_next(ch, found->error);
     h2_hub_deliver(ch->client->hub);
 }
 
-/* Dials a numeric address without the resolver thread. Returns as dial(), or -1 for a host name. */
-static int dial_number(struct rpc_channel *ch) {
-    struct sockaddr_in in4 = {.sin_family = AF_INET, .sin_port = htons(ch->addr.port)};
-    struct sockaddr_in6 in6 = {.sin6_family = AF_INET6, .sin6_port = htons(ch->addr.port)};
-
-    if (inet_pton(AF_INET, ch->addr.host, &in4.sin_addr) == 1)
-        return dial(ch, (const struct sockaddr *) &in4, sizeof(in4));
-    if (inet_pton(AF_INET6, ch->addr.host, &in6.sin6_addr) == 1)
-        return dial(ch, (const struct sockaddr *) &in6, sizeof(in6));
-    return -1;
-}
-
 static void channel_connect(struct rpc_channel *ch) {
-    int r = dial_number(ch);
+    int r;
 
     channel_set_state(ch, RPC_CHANNEL_RESOLVING);
-    if (r == 0) {
-        channel_set_state(ch, RPC_CHANNEL_CONNECTING);
-        uv_update_time(ch->client->hub->loop);
-        (void) uv_timer_start(&ch->timer, on_connect_late, CHANNEL_CONNECT_MS, 0);
-    } else if (r > 0) {
-        channel_fail(ch, strerror(r));
-    } else {
-        r = resolver_start(ch->client->hub->loop, ch->addr.host, ch->addr.port, on_resolved, ch,
-                           &ch->resolver);
-        if (r < 0)
-            channel_fail(ch, uv_strerror(r));
+    ch->found = (struct resolver_result){0};
+    ch->next = 0;
+    ch->turned_away = false;
+    if (resolver_parse_numeric(&ch->addr, &ch->found.addresses[0])) {
+        ch->found.count = 1;
+        try_next(ch, /* why= */ "");
+        return;
     }
+    r = resolver_start(ch->client->hub->loop, &ch->client->names, &ch->addr, on_resolved, ch,
+                       &ch->resolver);
+    if (r < 0)
+        channel_fail(ch, uv_strerror(r));
 }
 
 /* --- connection events --- */
@@ -184,7 +162,6 @@ void rpc_channel_on_greeted(struct h2_conn *c) {
         return;
     ASSERT(ch->conn == c);
     (void) uv_timer_stop(&ch->timer);
-    drop_addresses(ch);
     ch->backoff_ms = CHANNEL_BACKOFF_MIN_MS;
     channel_set_state(ch, RPC_CHANNEL_READY);
     send_waiting(ch);
@@ -196,6 +173,7 @@ void rpc_channel_on_conn_end(struct h2_conn *c, const char *why) {
     if (!ch)
         return;
     ch->conn = NULL;
+    ch->turned_away = c->session && !c->refused && uv_is_active((uv_handle_t *) &ch->timer);
     (void) uv_timer_stop(&ch->timer);
     if (ch->state == RPC_CHANNEL_CONNECTING) {
         try_next(ch, why);
@@ -328,7 +306,6 @@ struct rpc_channel *rpc_channel_free(struct rpc_channel *ch) {
         h2_conn_close(ch->conn, "closed locally");
         ch->conn = NULL;
     }
-    drop_addresses(ch);
     if (ch->state == RPC_CHANNEL_RESOLVING)
         resolver_cancel(ch->resolver);
     uv_close((uv_handle_t *) &ch->timer, on_timer_closed);

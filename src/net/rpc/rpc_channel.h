@@ -7,10 +7,12 @@
 #include "base/address.h"
 #include "net/rpc/rpc_client.h"
 #include "platform/crypto/token.h"
+#include "platform/os/resolver.h"
 
 struct rpc_client {
-    struct h2_hub *hub;      /* owned */
-    struct tls_context *tls; /* owned; NULL for plaintext */
+    struct h2_hub *hub;           /* owned */
+    struct tls_context *tls;      /* owned; NULL for plaintext */
+    struct resolver_cache *names; /* owned, or NULL */
     struct list channels;
     struct list idle; /* owned pool of unused calls, linked by of_channel */
     size_t idle_count;
@@ -50,12 +52,13 @@ struct rpc_channel {
     struct h2_conn *conn;      /* set in CONNECTING and READY */
     uv_timer_t timer;          /* the connect timeout, or the end of the backoff */
     struct resolver *resolver; /* in state RESOLVING */
-    struct addrinfo *found;    /* the resolved addresses; freed with freeaddrinfo() */
-    struct addrinfo *next;     /* the next address to try */
+    struct resolver_result found;
+    unsigned next; /* the next address in `found` to try */
     uint64_t backoff_ms;
     struct rng rng;
     bool closed;
-    char why[160]; /* why the last connection or connection attempt failed */
+    bool turned_away; /* as in rpc_result, for the last connection attempt */
+    char why[256];    /* why the last connection or connection attempt failed */
 };
 
 /* One call. A unary call is treated as a stream whose single response is delivered together with

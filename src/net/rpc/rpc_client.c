@@ -150,6 +150,7 @@ static void answer_from_end(struct rpc_stream *s, struct answer *a) {
     } else if (s->stream.closed && s->stream.error == H2_LOST) {
         answer_set(a, RPC_UNAVAILABLE, s->channel->why);
         a->res.unsent = !s->stream.sent;
+        a->res.turned_away = a->res.unsent && s->channel->turned_away;
     } else if (s->http_status != 0 && s->http_status != 200) {
         a->res.code = code_of_http(s->http_status);
         errtext_set(&a->text, "the server returned HTTP status %u", s->http_status);
@@ -245,7 +246,9 @@ static bool call_read(struct rpc_stream *s) {
 static void call_expire(struct rpc_stream *s) {
     struct errtext e = {"Deadline Exceeded"};
 
-    if (!s->stream.conn && s->channel->why[0] != '\0')
+    if (!s->stream.conn && s->channel->state == RPC_CHANNEL_RESOLVING)
+        errtext_set(&e, "Deadline Exceeded: DNS has not resolved %.80s", s->channel->addr.host);
+    else if (!s->stream.conn && s->channel->why[0] != '\0')
         errtext_set(&e, "Deadline Exceeded: %s", s->channel->why);
     call_fail(s, RPC_DEADLINE_EXCEEDED, e.s);
 }
@@ -566,6 +569,7 @@ struct rpc_client *rpc_client_free(struct rpc_client *c) {
     c->hub->owner = NULL; /* a call that is on the stack must not come back to the pool */
     h2_hub_free(c->hub);
     (void) tls_context_free(c->tls);
+    resolver_cache_unref(c->names);
     explicit_bzero(c->token, sizeof(c->token));
     free(c);
     return NULL;

@@ -49,7 +49,8 @@ struct rpc_result {
     struct slice reply;                  /* valid when code is RPC_OK; borrowed for the callback */
     const struct rpc_metadata *trailing; /* borrowed for the callback */
     size_t trailing_count;
-    bool unsent; /* certainly: there was no connection to send the request on */
+    bool unsent;      /* certainly: there was no connection to send the request on */
+    bool turned_away; /* the server accepted the connection, but closed it before its greeting */
 };
 
 /* One unary call. @timeout_ms 0 = none. @wait_ready: wait for a connection instead of failing with

@@ -75,6 +75,11 @@ def test_private(c: checks.Checks) -> None:
             s.connect(("127.0.0.1", dev.port))
             s.sendall(b"GET /v1/cluster HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
             c.equal(f"whether user {uid} gets a response", receive(s).startswith(b"HTTP/1.1 200"), uid == 0)
+    with open(BIN, "rb") as f:  # The other user may have no access to the directory.
+        code, _, errors = processes.run([f"/proc/self/fd/{f.fileno()}", "status", "-a", f"127.0.0.1:{dev.port}",
+                                         "--timeout", "2s"], user=NOBODY, pass_fds=[f.fileno()], env={}, cwd="/")
+    c.check("a rejected user learns that the port is in use",
+            code == 4 and "--base-port" in errors and "node is running" not in errors, errors)
     # The peer port stays silent for everyone, so the test observes the connections that the other nodes make.
     os.kill(int(re.findall(r"^  1 +\S+ +\S+ +(\d+)", dev.banner, re.M)[0]), signal.SIGKILL)
     for name, port in (("client", dev.port), ("peer", dev.port + 2)):

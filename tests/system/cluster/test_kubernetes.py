@@ -273,6 +273,29 @@ def test_lost_queries(c, w):
     c.require("the cluster recovers when DNS responds again", w.is_ready())
 
 
+def test_dns_outage(c, w):
+    """Running processes use the addresses that they know, and a restarted node uses those of its incoming links."""
+    def check_job(name, node):
+        code, _, err = processes.run(["nsenter", f"--net=/run/netns/h{node.host}", BIN, "job", "submit", "--follow",
+                                      "true"], seconds=60, cwd=node.root / "data", env={"HOME": w.directory})
+        c.check(name, code == 0, err)
+
+    c.require("the worker is connected", w.runs_job())
+    node = w.nodes[int(re.findall(r"joined a node.* node_id=(\d)", w.worker.log())[-1]) - 1]
+    links = node.log().count("peer link up")
+    w.dns.dropped = []
+    w.stop([node], signal.SIGKILL)
+    node.start()
+    c.require("the worker's node restarts without DNS, and reaches both peers", checks.wait_for(
+        lambda: node.log().count("peer link up") >= links + 2 and node.probe("readinessProbe"), 30, 0.1))
+    c.check("it reports the failure", "the DNS server does not respond" in node.log())
+    check_job("a command in its pod runs a job", node)
+    w.dns.records, w.dns.dropped = {}, None
+    for node in w.nodes:
+        check_job(f"so does one in {node.name} if no name exists", node)
+    w.publish()
+
+
 def test_lost_volume(c, w):
     node = w.nodes[1]
     w.stop([node], signal.SIGKILL)
@@ -302,5 +325,6 @@ def test_new_ca(c, w):
 if __name__ == "__main__":
     world = Pods()
     checks.run(*checks.bind(world, test_first_start, test_restart_with_exchanged_addresses,
-                            test_restart_with_new_addresses, test_lost_queries, test_lost_volume, test_new_ca),
+                            test_restart_with_new_addresses, test_lost_queries, test_dns_outage, test_lost_volume,
+                            test_new_ca),
                on_failure=world.show_logs)
