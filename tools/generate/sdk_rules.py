@@ -76,6 +76,8 @@ CONFLICTS: list[Conflict] = [
     ([["less", "retry.max_delay_ms", "retry.delay_ms"]], "retry.max_delay_ms: must not be less than delay_ms"),
     ([["is", *REPLACE], ["set", "after", "after_run"]],
      '{}: cannot be combined with the unique conflict rule "replace"'),
+    ([["is", "unique.on_conflict", "UNIQUE_CONFLICT_WAIT"], ["set", "after", "after_run"]],
+     '{}: cannot be combined with the unique conflict rule "wait"'),
     ([["set", "max_delay_ms"], ["is_not", *REPLACE]], NEEDS_REPLACE),
     ([["set", "max_delay_ms"], ["unset", "delay_ms"]], NEEDS_REPLACE),
     ([["less", "max_delay_ms", "delay_ms"]], "max_delay_ms: must not be less than delay_ms"),

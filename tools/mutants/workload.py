@@ -97,4 +97,10 @@ MUTANTS = [
     ("workload-failed-holder-releases-nothing", "src/core/fsm/jobs/jobs.c",
      "r == 0 && successor)", "r == 0 && successor && to != S_FAILED)",
      workload("waits for a key that no older job holds")),
+    ("workload-ordered-retry-overtakes", "src/core/fsm/jobs/jobs.c",
+     "if (unique_job_waits(f, seq))", "if (unique_job_waits(f, seq) && rec->retry_of == 0)",
+     workload("does not wait for the older holder")),
+    ("workload-full-table-evicts-a-key", "src/core/fsm/queues/key_rates.c",
+     "if (!oldest || oldest->at > at_ms)", "if (!oldest || (oldest->at > at_ms && capacity_ms(f) == 0))",
+     workload(RESULT + "|" + JOBS)),
 ]

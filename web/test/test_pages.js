@@ -550,10 +550,13 @@ async function administration() {
   await see(button('Resume: other'));
   await button('New queue').click();
   await field('Name').fill('hooks');
+  await field('Rate per key starts').fill('40');
+  await field('Rate per key period').fill('1m');
   await field('Breaker failures').fill('1');
   await field('Breaker cooldown').fill('1h');
   await confirm('Save');
   await see(text('breaker after 1 failed'));
+  await see(text(/40 starts per .* for each key/));
 
   const calls = [];
   const hook = createServer((request, response) =>

@@ -21,8 +21,8 @@ from ._errors import (ApiError, BatchTypeError, BatchValueError, ChronosError, J
                       Unavailable, WaitTimeout)
 from ._handler import current
 from ._http import BODY_WEIGHT, Endpoints, Request, Response, connection_error, fits_one_body, is_transient, weight
-from ._jobs import (AUTO_KEY_PREFIX, BULK_KEY_PREFIX, JobInfo, JobRequest, State, WaitReason, parse_job, strings,
-                    task_name, to_json, unique_key)
+from ._jobs import (AUTO_KEY_PREFIX, BULK_KEY_PREFIX, JobInfo, JobRequest, State, WaitReason, awaited_key, parse_job,
+                    strings, task_name, to_json, unique_key)
 from ._runs import RunInfo, parse_run, run_of_job
 from ._schedules import OWNER_LABEL, Declarations, Namespace, ScheduleChanges, owner_of
 
@@ -267,6 +267,7 @@ class Calls:
         come from an outbox are exempt, because one row would block all others. Their keys make a repetition safe.
         """
         self.before_submit(requests)
+        ordered = ordered or any(map(awaited_key, requests))  # A later job must not overtake a rejected one.
         keys, trace = _keys(requests), self._trace_context()
         results: dict[int, dict[str, Any] | ApiError] = {}
         items = []

@@ -14,7 +14,7 @@ from ._credentials import Path
 from ._errors import ApiError, BatchError, BatchValueError, Unavailable
 from ._hooks import Middleware, submitting
 from ._http import AsyncTransport, Endpoints, Request, Response, Transport
-from ._jobs import JobInfo, JobRequest, State, WaitReason, qualified, replaced_key, with_bulk_key
+from ._jobs import JobInfo, JobRequest, State, WaitReason, awaited_key, qualified, replaced_key, with_bulk_key
 from ._runs import RunInfo, Step
 from ._schedules import Namespace, Overlap, schedule_spec
 from ._types import ResultTypes
@@ -301,9 +301,9 @@ class AsyncClient:
         self._last_submits: dict[tuple[asyncio.AbstractEventLoop, str], asyncio.Future[None]] = {}
 
     async def _run_in_order(self, requests: Sequence[JobRequest[Any]], call: Call[T]) -> T:
-        """Runs a submit after the loop's earlier submits that replace the same keys, including their retries."""
+        """Runs a submit after the loop's earlier submits that replace or await the same keys, including retries."""
         loop = asyncio.get_running_loop()
-        if not (keys := {(loop, key) for key in map(replaced_key, requests) if key}):
+        if not (keys := {(loop, key) for each in requests if (key := replaced_key(each) or awaited_key(each))}):
             return await self._run(call)
         earlier = {self._last_submits[key] for key in keys if key in self._last_submits}
         done = loop.create_future()

@@ -20,7 +20,8 @@ from ._capture import Job, Recorder, queue_of
 from ._errors import ApiError, WaitTimeout
 from ._execute import execute, execute_async
 from ._handler import Context, current, raised
-from ._jobs import JobInfo, JobRequest, declared_retry_delay, parse_job, replaced_key, task_name, to_json, unique_key
+from ._jobs import (JobInfo, JobRequest, awaited_key, declared_retry_delay, parse_job, replaced_key, task_name, to_json,
+                    unique_key)
 
 SNOOZES_MAX = 100
 
@@ -70,6 +71,7 @@ class Runner(Recorder):
         self._members: dict[str, list[Job]] = {}
         self._keys: dict[str, tuple[str, Job]] = {}  # The job id and the requested spec of each idempotency key.
         self._holders: dict[str, Job] = {}  # The last job with each unique key.
+        self._previous: dict[str, Job] = {}  # By job id, the holder of its unique key that it waits for.
 
     def _job(self, job_id: str) -> Job:
         if job_id not in self._jobs:
@@ -141,7 +143,7 @@ class Runner(Recorder):
                 raise error
             return known[0]
         holder = self._holders.get(unique_key(request))
-        if not holder or _is_finished(holder) or replaced_key(request):
+        if not holder or _is_finished(holder) or replaced_key(request) or awaited_key(request):
             return ""
         if request.spec["unique"].get("on_conflict") == "UNIQUE_CONFLICT_REFUSE":
             error = ApiError("ALREADY_EXISTS", f"job {holder['id']} holds the unique key")
@@ -177,7 +179,9 @@ class Runner(Recorder):
             job["position"] = len(self._members[batch_id])
             self._members[batch_id].append(job)
         if key := unique_key(request):
-            if (holder := self._holders.get(key)) and _state(holder) == "pending":
+            if (holder := self._holders.get(key)) and awaited_key(request):
+                self._previous[job["id"]] = holder
+            elif holder and _state(holder) == "pending":
                 self._cancel(holder, f"replaced by {job['id']}")
             self._holders[key] = job
         if task_name(spec) and task_name(spec) not in self._app.tasks:
@@ -193,6 +197,11 @@ class Runner(Recorder):
     def _is_ready(self, job: Job) -> bool:
         if job["batch"]:
             return bool(job["batch"]["closed"]) and all(map(_is_finished, self._members[job["id"]]))
+        previous = self._previous.get(job["id"])
+        while previous and _state(previous) == "cancelled":  # It may have been cancelled before its turn.
+            previous = self._previous.get(previous["id"])
+        if previous and not _is_finished(previous):
+            return False
         return all(_is_finished(self._jobs[job_id]) for job_id in job["spec"]["after"])
 
     def _settle(self) -> Call[None]:

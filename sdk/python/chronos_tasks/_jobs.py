@@ -116,7 +116,7 @@ class Options(TypedDict, total=False):
     run_at: datetime
     head_start: Duration
     unique: str
-    unique_conflict: Literal["existing", "refuse", "replace"]
+    unique_conflict: Literal["existing", "refuse", "replace", "wait"]
     limit_key: str
     labels: Mapping[str, str]
     require: str
@@ -184,8 +184,9 @@ def convert(options: Mapping[str, Any], prefix: str = "") -> tuple[dict[str, Any
         elif name == "unique":
             spec.setdefault("unique", {})["key"] = value
         elif name == "unique_conflict":
-            if value not in ("existing", "refuse", "replace"):
-                raise ValueError(f'unique_conflict must be "existing", "refuse" or "replace", but it is {value!r}')
+            if value not in ("existing", "refuse", "replace", "wait"):
+                raise ValueError('unique_conflict must be "existing", "refuse", "replace" or "wait", but it is '
+                                 f"{value!r}")
             spec.setdefault("unique", {})["on_conflict"] = "UNIQUE_CONFLICT_" + value.upper()
         elif name in ("after", "after_run"):
             spec[name] = list(value) if isinstance(value, Iterable) and not isinstance(value, str) else [value]
@@ -282,6 +283,12 @@ def replaced_key(request: JobRequest[Any]) -> str:
     return key if key and request.spec["unique"].get("on_conflict") == "UNIQUE_CONFLICT_REPLACE" else ""
 
 
+def awaited_key(request: JobRequest[Any]) -> str:
+    """Returns the job's unique key if the job waits for its older holders, or else ""."""
+    key = unique_key(request)
+    return key if key and request.spec["unique"].get("on_conflict") == "UNIQUE_CONFLICT_WAIT" else ""
+
+
 def with_bulk_key(requests: Iterable[JobRequest[R]], key: str | None) -> list[JobRequest[R]]:
     """Derives a key from `key` for each request that has none. The cluster stores a thousand of them as one key."""
     result = list(requests)
@@ -330,6 +337,11 @@ class JobInfo:
     def replaced_by(self) -> str | None:
         """The id of the job that replaced this one, which is then cancelled."""
         return self.raw.get("replaced_by") or None
+
+    @property
+    def blocked_by(self) -> str | None:
+        """The id of the oldest job with the same unique key, if this job waits for it."""
+        return self.raw.get("blocked_by") or None
 
     @property
     def wait_reason(self) -> WaitReason | None:

@@ -44,7 +44,7 @@ MESSAGES: dict[str, dict[str, dict[str, Any]]] = {
     },
     'Unique': {
         'key': {'type': 'string', 'required': True, 'max_bytes': 128, 'expected': 'must be at most 128 bytes', 'patterns': [('[^\\x00-\\x1f\\x7f]*', 'must not contain control characters')]},
-        'on_conflict': {'type': 'enum', 'values': ['UNIQUE_CONFLICT_EXISTING', 'UNIQUE_CONFLICT_REFUSE', 'UNIQUE_CONFLICT_REPLACE'], 'expected': 'must be one of UNIQUE_CONFLICT_EXISTING, UNIQUE_CONFLICT_REFUSE, UNIQUE_CONFLICT_REPLACE'},
+        'on_conflict': {'type': 'enum', 'values': ['UNIQUE_CONFLICT_EXISTING', 'UNIQUE_CONFLICT_REFUSE', 'UNIQUE_CONFLICT_REPLACE', 'UNIQUE_CONFLICT_WAIT'], 'expected': 'must be one of UNIQUE_CONFLICT_EXISTING, UNIQUE_CONFLICT_REFUSE, UNIQUE_CONFLICT_REPLACE, UNIQUE_CONFLICT_WAIT'},
     },
     'JobSpec': {
         'command': {'type': 'message', 'oneof': True, 'message': 'Command'},
@@ -135,6 +135,7 @@ CONFLICTS: list[dict[str, Any]] = [
     {'when': [['set', 'when'], ['unset', 'after', 'after_run']], 'error': 'when: requires after or after_run'},
     {'when': [['less', 'retry.max_delay_ms', 'retry.delay_ms']], 'error': 'retry.max_delay_ms: must not be less than delay_ms'},
     {'when': [['is', 'unique.on_conflict', 'UNIQUE_CONFLICT_REPLACE'], ['set', 'after', 'after_run']], 'error': '{}: cannot be combined with the unique conflict rule "replace"'},
+    {'when': [['is', 'unique.on_conflict', 'UNIQUE_CONFLICT_WAIT'], ['set', 'after', 'after_run']], 'error': '{}: cannot be combined with the unique conflict rule "wait"'},
     {'when': [['set', 'max_delay_ms'], ['is_not', 'unique.on_conflict', 'UNIQUE_CONFLICT_REPLACE']], 'error': 'max_delay_ms: requires delay_ms and the unique conflict rule "replace"'},
     {'when': [['set', 'max_delay_ms'], ['unset', 'delay_ms']], 'error': 'max_delay_ms: requires delay_ms and the unique conflict rule "replace"'},
     {'when': [['less', 'max_delay_ms', 'delay_ms']], 'error': 'max_delay_ms: must not be less than delay_ms'},

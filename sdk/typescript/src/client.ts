@@ -8,7 +8,9 @@ import { camelCase, decode, encode, query } from './json';
 import { around, type Middleware } from './middleware';
 import { Namespace, ownerOf, type Work } from './namespace';
 import { wireForm, type WithDates } from './options';
-import { checkInput, encodeSpec, isEncodable, isSteps, prefixed, replacedKey, schemaName, specOf, stepOf, usesPositions } from './request';
+import {
+  awaitsKey, checkInput, encodeSpec, isEncodable, isSteps, orderedKey, prefixed, schemaName, specOf, stepOf, usesPositions,
+} from './request';
 import type { JobOptions, JobRequest, Step, SubmitOptions, TraceContext } from './request';
 import { Run, runOfJob } from './run';
 import type * as api from './schema';
@@ -594,7 +596,7 @@ export class Client {
 
   #submitOne<Result>(job: JobRequest, deadline: number): Promise<Job<Result>> {
     return this.#around([this.#needsPreparation(job) ? snapshot(job) : job], async ([request = job]) => {
-      const key = replacedKey(request);
+      const key = orderedKey(request);
       const prepared = key ? this.#inOrder(this.#prepare(request)) : this.#prepare(request);
       const submit = typeof prepared === 'string' ? prepared : await prepared;
       // The job must not share a request if positions would then name unrelated jobs, or if it has less time.
@@ -646,8 +648,8 @@ export class Client {
   }
 
   async #sendAll(jobs: JobRequest[], { isOrdered = false, partial = true }): Promise<Submitted[]> {
-    const replaces = jobs.some(replacedKey);
-    const prepared = await (replaces ? this.#inOrder(this.#prepareAll(jobs)) : this.#prepareAll(jobs));
+    const takesTurns = jobs.some(orderedKey);
+    const prepared = await (takesTurns ? this.#inOrder(this.#prepareAll(jobs)) : this.#prepareAll(jobs));
     if (!partial && jobs.some((job, i) => prepared[i] instanceof ChronosError && !isEncodable(job))) {
       const message = 'the job was not sent, because another one is not JSON; correct that job, or set partial to true';
       const unsent = new ChronosError('ABORTED', message, NOT_SENT);
@@ -660,12 +662,12 @@ export class Client {
       const deadline = this.#deadline();
       const send = (): Promise<Submitted[]> => this.#submitter.together(submits, deadline);
       const diverted = intercept?.submit(submits.map((submit) => this.#submitter.request(submit)));
-      const results = await (diverted ?? (replaces ? this.#submitter.inTurn(send) : send()));
+      const results = await (diverted ?? (takesTurns ? this.#submitter.inTurn(send) : send()));
       return results.map((result, i) => (prepared[i] instanceof ChronosError ? prepared[i] : result));
     }
     const valid = prepared.filter((each) => typeof each === 'string');
-    const keys = jobs.filter((_, i) => typeof prepared[i] === 'string').map(replacedKey);
-    const results = await this.#submitter.many(valid, keys, () => this.#deadline(), isOrdered);
+    const keys = jobs.filter((_, i) => typeof prepared[i] === 'string').map(orderedKey);
+    const results = await this.#submitter.many(valid, keys, () => this.#deadline(), isOrdered || jobs.some(awaitsKey));
     let next = 0;
     return prepared.flatMap((each) => (typeof each === 'string' ? results.slice(next, ++next) : each));
   }

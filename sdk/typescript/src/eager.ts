@@ -41,6 +41,7 @@ export class EagerCluster implements Destination {
   private readonly byUniqueKey = new Map<string | undefined, string>();
   private readonly depths = new Map<string | undefined, number>();
   private readonly ends = new Map<string, Promise<void>>();
+  private readonly deferred: Promise<void>[] = [];
 
   constructor(private readonly app: App) {}
 
@@ -51,7 +52,8 @@ export class EagerCluster implements Destination {
       return new ChronosError('UNIMPLEMENTED', `eager() runs only the app's tasks, and ${name || 'this job'} is not one`);
     }
     const { key, onConflict } = spec.unique ?? {};
-    const holder = onConflict === 'UNIQUE_CONFLICT_REPLACE' ? undefined : this.byUniqueKey.get(key);
+    const previous = onConflict === 'UNIQUE_CONFLICT_WAIT' ? this.byUniqueKey.get(key) : undefined;
+    const holder = previous || onConflict === 'UNIQUE_CONFLICT_REPLACE' ? undefined : this.byUniqueKey.get(key);
     const existing = this.byIdempotencyKey.get(idempotencyKey) ?? (onConflict === 'UNIQUE_CONFLICT_REFUSE' ? undefined : holder);
     if (existing) return { job_id: existing, existing: true };
     if (holder) return new ChronosError('ALREADY_EXISTS', `job ${holder} holds the unique key`, '', 409, holder);
@@ -72,10 +74,14 @@ export class EagerCluster implements Destination {
       job.position = members.push(job) - 1;
       this.members.set(job.memberOf, members);
     }
-    const end = this.run(job, { traceparent, tracestate });
+    const end = this.run(job, { traceparent, tracestate }, previous).finally(() => {
+      if (this.byUniqueKey.get(key) === job.id) this.byUniqueKey.delete(key);
+    });
     this.ends.set(job.id, end);
-    await end;
-    if (this.byUniqueKey.get(key) === job.id) this.byUniqueKey.delete(key);
+    // A handler must not wait for a job whose turn may come only after its own. The enclosing submit waits instead.
+    if (previous && currentContext()) this.deferred.push(end);
+    else await end;
+    while (!currentContext() && this.deferred.length > 0) await this.deferred.shift();
     return { job_id: job.id, existing: false };
   }
 
@@ -125,8 +131,8 @@ export class EagerCluster implements Destination {
     };
   }
 
-  private async run(job: Job, trace: Pick<Assignment, 'traceparent' | 'tracestate'>): Promise<void> {
-    for (const id of job.after) await this.ends.get(id);
+  private async run(job: Job, trace: Pick<Assignment, 'traceparent' | 'tracestate'>, previous?: string): Promise<void> {
+    for (const id of previous ? [previous] : job.after) await this.ends.get(id);
     const dependencies = this.dependencies(job);
     if (!dependencies) {
       Object.assign(job, { state: 'JOB_STATE_CANCELLED', failureMessage: 'its upstream jobs did not finish as required' });

@@ -115,6 +115,17 @@ export function usesPositions(job: JobOptions): boolean {
   return Array.isArray(job.after) && job.after.some((id) => typeof id === 'string' && id.startsWith('#'));
 }
 
+/** Returns true if the job waits for the older holders of its unique key. */
+export function awaitsKey(job: JobOptions | undefined): boolean {
+  const rule = job?.unique?.onConflict;
+  return rule === 'UNIQUE_CONFLICT_WAIT' || rule === 'wait';
+}
+
+/** Returns the job's unique key if the order in which its jobs are submitted matters. */
+export function orderedKey(job: JobOptions | undefined): string | undefined {
+  return awaitsKey(job) ? job?.unique?.key : replacedKey(job);
+}
+
 /** Returns the job's unique key if the job replaces others. */
 export function replacedKey(job: JobOptions | undefined): string | undefined {
   const rule = job?.unique?.onConflict;

@@ -68,7 +68,7 @@ export const MESSAGES: Readonly<Record<string, Readonly<Record<string, FieldRule
     },
     "Unique": {
         "key": {"type": "string", "required": true, "maxBytes": 128, "expected": "must be at most 128 bytes", "patterns": [["[^\\x00-\\x1f\\x7f]*", "must not contain control characters"]]},
-        "onConflict": {"type": "enum", "values": ["UNIQUE_CONFLICT_EXISTING", "UNIQUE_CONFLICT_REFUSE", "UNIQUE_CONFLICT_REPLACE"], "expected": "must be one of UNIQUE_CONFLICT_EXISTING, UNIQUE_CONFLICT_REFUSE, UNIQUE_CONFLICT_REPLACE"},
+        "onConflict": {"type": "enum", "values": ["UNIQUE_CONFLICT_EXISTING", "UNIQUE_CONFLICT_REFUSE", "UNIQUE_CONFLICT_REPLACE", "UNIQUE_CONFLICT_WAIT"], "expected": "must be one of UNIQUE_CONFLICT_EXISTING, UNIQUE_CONFLICT_REFUSE, UNIQUE_CONFLICT_REPLACE, UNIQUE_CONFLICT_WAIT"},
     },
     "JobSpec": {
         "command": {"type": "message", "oneof": true, "message": "Command"},
@@ -159,6 +159,7 @@ export const CONFLICTS: readonly { when: readonly Condition[]; error: string }[]
     {"when": [["set", "when"], ["unset", "after", "afterRun"]], "error": "when: requires after or afterRun"},
     {"when": [["less", "retry.maxDelayMs", "retry.delayMs"]], "error": "retry.maxDelayMs: must not be less than delayMs"},
     {"when": [["is", "unique.onConflict", "UNIQUE_CONFLICT_REPLACE"], ["set", "after", "afterRun"]], "error": "{}: cannot be combined with the unique conflict rule \"replace\""},
+    {"when": [["is", "unique.onConflict", "UNIQUE_CONFLICT_WAIT"], ["set", "after", "afterRun"]], "error": "{}: cannot be combined with the unique conflict rule \"wait\""},
     {"when": [["set", "maxDelayMs"], ["is_not", "unique.onConflict", "UNIQUE_CONFLICT_REPLACE"]], "error": "maxDelayMs: requires delayMs and the unique conflict rule \"replace\""},
     {"when": [["set", "maxDelayMs"], ["unset", "delayMs"]], "error": "maxDelayMs: requires delayMs and the unique conflict rule \"replace\""},
     {"when": [["less", "maxDelayMs", "delayMs"]], "error": "maxDelayMs: must not be less than delayMs"},

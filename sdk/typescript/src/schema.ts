@@ -20,7 +20,7 @@ export type WaitReason = 'WAIT_REASON_UNSPECIFIED' | 'WAIT_REASON_QUEUED' | 'WAI
 export type FailureReason = 'FAILURE_REASON_UNSPECIFIED' | 'FAILURE_REASON_EXIT_CODE' | 'FAILURE_REASON_SIGNAL' | 'FAILURE_REASON_TIMEOUT' | 'FAILURE_REASON_START' | 'FAILURE_REASON_WORKER_LOST' | 'FAILURE_REASON_OUTPUT_LIMIT' | 'FAILURE_REASON_OUT_OF_MEMORY' | 'FAILURE_REASON_QUEUE_TIMEOUT' | 'FAILURE_REASON_TOTAL_TIMEOUT' | 'FAILURE_REASON_ERROR' | 'FAILURE_REASON_INTERRUPTED' | 'FAILURE_REASON_MEMBERS' | 'FAILURE_REASON_NOT_CLOSED';
 
 /** UniqueConflict selects the result of a submit whose unique key is held by an unfinished job. */
-export type UniqueConflict = 'UNIQUE_CONFLICT_EXISTING' | 'UNIQUE_CONFLICT_REFUSE' | 'UNIQUE_CONFLICT_REPLACE';
+export type UniqueConflict = 'UNIQUE_CONFLICT_EXISTING' | 'UNIQUE_CONFLICT_REFUSE' | 'UNIQUE_CONFLICT_REPLACE' | 'UNIQUE_CONFLICT_WAIT';
 
 /** DependencyRule specifies how the upstream jobs must finish for a dependent job to start. The dependent job is cancelled as soon as its rule can no longer be met. */
 export type DependencyRule = 'DEPENDENCY_RULE_ALL_SUCCESS' | 'DEPENDENCY_RULE_ALL_DONE' | 'DEPENDENCY_RULE_ANY_FAILED';
@@ -152,7 +152,7 @@ export interface Retry {
   finalExitCodes: number[];
 }
 
-/** Unique ensures that at most one unfinished job has a given key. UNIQUE_CONFLICT_REPLACE allows one job that has had an attempt, and one that waits for it. */
+/** Unique ensures that at most one unfinished job has a given key. UNIQUE_CONFLICT_REPLACE allows one job that has had an attempt, and one that waits for it. With UNIQUE_CONFLICT_WAIT, any number of jobs can wait. */
 export interface Unique {
   /** This key identifies the work. If the caller has a scoped token, the key applies only within the job's queue. Limits: at most 128 bytes; no control characters. */
   key: string;
@@ -200,7 +200,7 @@ export interface JobSpec {
   container?: Container;
   /** The job belongs to this queue. A queue does not have to be created first. The default is default. Limits: at most 128 bytes; only the characters `A-Za-z0-9._-`. */
   queue: string;
-  /** This key, such as a customer or a database, groups jobs for QueueSettings.maxRunningPerKey, QueueSettings.fair and QueueSettings.breaker. The default for an HTTP job is the host and port of its URL. Limits: at most 128 bytes; no control characters. It requires feature level 2. */
+  /** This key, such as a customer or a database, groups jobs for QueueSettings.maxRunningPerKey, QueueSettings.ratePerKey, QueueSettings.fair and QueueSettings.breaker. The default for an HTTP job is the host and port of its URL. Limits: at most 128 bytes; no control characters. It requires feature level 2. */
   limitKey: string;
   /** This field sets the priority. The job is ordered as if it had been submitted this many milliseconds earlier. A negative value lowers the priority. Limits: -315,360,000,000 (-3,650 days) to 315,360,000,000 (3,650 days). It requires feature level 2. */
   headStartMs: number;
@@ -376,6 +376,8 @@ export interface Job {
   replacedBy: string;
   /** If this job replaced a waiting job, this is the id of that job. */
   replaces: string;
+  /** If the job waits for its unique key, this is the id of the key's oldest unfinished job. */
+  blockedBy: string;
   /** The total timeout expires at this timestamp. It is 0 if the job has no total timeout, has finished, or cannot start yet. */
   endsByMs: number;
   /** These are the ids of the upstream jobs. */
@@ -1120,7 +1122,7 @@ type EnumPrefix = 'CONSISTENCY' | 'DAY_MATCH' | 'DEPENDENCY_RULE' | 'DST_POLICY'
 /** @internal The plain and the full name of each value of an enum field. The default is first. */
 export const ENUM_VALUES = new Map<string, [string, string][]>([
   ["pull", [["missing", "IMAGE_PULL_MISSING"], ["always", "IMAGE_PULL_ALWAYS"], ["never", "IMAGE_PULL_NEVER"]]],
-  ["onConflict", [["existing", "UNIQUE_CONFLICT_EXISTING"], ["refuse", "UNIQUE_CONFLICT_REFUSE"], ["replace", "UNIQUE_CONFLICT_REPLACE"]]],
+  ["onConflict", [["existing", "UNIQUE_CONFLICT_EXISTING"], ["refuse", "UNIQUE_CONFLICT_REFUSE"], ["replace", "UNIQUE_CONFLICT_REPLACE"], ["wait", "UNIQUE_CONFLICT_WAIT"]]],
   ["runOn", [["one", "RUN_ON_ONE"], ["each", "RUN_ON_EACH"]]],
   ["when", [["all_success", "DEPENDENCY_RULE_ALL_SUCCESS"], ["all_done", "DEPENDENCY_RULE_ALL_DONE"], ["any_failed", "DEPENDENCY_RULE_ANY_FAILED"]]],
   ["type", [["string", "PARAM_TYPE_STRING"], ["integer", "PARAM_TYPE_INTEGER"], ["boolean", "PARAM_TYPE_BOOLEAN"], ["date", "PARAM_TYPE_DATE"]]],

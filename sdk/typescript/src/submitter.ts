@@ -37,7 +37,7 @@ interface TimeLimit {
 
 interface Caller {
   limit: TimeLimit;
-  /** If the job replaces others, this is its unique key. */
+  /** If the job replaces or waits for others, this is its unique key. */
   key?: string | undefined;
   resolve: (result: Submitted) => void;
 }
@@ -118,8 +118,8 @@ export class Submitter {
   }
 
   /**
-   * Runs an operation after the earlier ones have finished. Jobs that replace others are sent in turn, because a
-   * repeated or slow request could otherwise replace a newer job.
+   * Runs an operation after the earlier ones have finished. Jobs that replace or wait for others are sent in turn,
+   * because a repeated or slow request could otherwise arrive after a newer job.
    */
   inTurn<T>(operation: () => Promise<T>): Promise<T> {
     const result = this.lastTurn.then(operation);
@@ -128,7 +128,7 @@ export class Submitter {
     return result;
   }
 
-  /** Submits one job. Concurrent calls share requests. If the job replaces others, `key` is its unique key. */
+  /** Submits one job. Concurrent calls share requests. `key` is as in Caller. */
   one(submit: string, deadline: number, key?: string): Promise<Submitted> {
     return new Promise((resolve) => {
       if (key) {
@@ -204,7 +204,7 @@ export class Submitter {
         if (callers[i]?.key && !(result instanceof ChronosError)) lastAccepted.set(callers[i].key, i);
       });
       const repeats = results.map((result, i) => {
-        // A job is not repeated if it would replace a newer one.
+        // A job is not repeated after a newer one with its key was accepted.
         const isNewest = (lastAccepted.get(callers[i]?.key) ?? i) <= i;
         if (result instanceof Transient && isNewest && (callers[i]?.limit.deadline ?? 0) - now > 2 * RETRY_MS_MIN) {
           delayMs = Math.max(delayMs, result.retryAfterMs);

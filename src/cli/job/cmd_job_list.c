@@ -70,6 +70,8 @@ static void add_outcome(struct listing *l, const Chronos__V1__Job *j) {
         table_add(t, NULL, "(retried as %s) %s", j->retried_as, result);
     else if (j->rerun || j->dismissed)
         table_add(t, NULL, "(%s) %s", j->rerun ? "rerun" : "dismissed", result);
+    else if (j->blocked_by[0])
+        table_add(t, NULL, "blocked by %s", j->blocked_by);
     else if (!result[0] && j->wait_reason != 0)
         table_add(t, NULL, "%s", wait_reason_label(j->wait_reason));
     else

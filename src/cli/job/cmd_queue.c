@@ -111,11 +111,13 @@ static void print_queue(const Chronos__V1__Queue *q) {
                 s->max_pending ? limit_text(s->max_pending, a) : "unlimited");
     text_fieldf("Demand", "%" PRIu64, q->demand);
     text_field("Rate", s->rate ? rate_text(s->rate, a) : "unlimited");
+    if (s->rate_per_key)
+        text_field("Rate per key", rate_text(s->rate_per_key, a));
     text_field("Order", s->fair ? "round-robin by key" : "oldest job first");
     text_field("Retention", stay_text(s->remove_after_ms, a));
     print_breaker(q);
     field_options_print(&queue_table, &s->base,
-                        "max_running max_pending rate fair remove_after breaker",
+                        "max_running max_pending rate rate_per_key fair remove_after breaker",
                         /* defaults= */ true);
 }
 
@@ -224,6 +226,9 @@ static int run_set(void *values, char **rest, _unused_ size_t rest_count) {
     r = field_options_set(&queue_table, o, &settings.base, &arena);
     if (r == 0)
         r = cli_connect(&o->common, &c);
+    if (r == 0 && settings.rate_per_key)
+        r = job_level_require(c, rest[0], SCHEMA_QUEUE_SETTINGS_RATE_PER_KEY_LEVEL,
+                              "--rate-per-key");
     if (r == 0 && settings.breaker)
         r = job_level_require(c, rest[0], SCHEMA_QUEUE_SETTINGS_BREAKER_LEVEL, "--breaker");
     if (r == 0 && settings.scale_up_within_ms > 0)
@@ -248,10 +253,10 @@ static const struct arg_command cmd_queue_set = {
     .examples =
         "  chronos queue set ceph --max-running 10 --rate 100/1m\n"
         "  chronos queue set mail --per-key 2 --fair --max-pending 100000\n"
-        "  chronos queue set hooks --breaker 5/1m\n"
+        "  chronos queue set hooks --breaker 5/1m --rate-per-key 40/1m\n"
         "  chronos queue set ceph --rate none\n"
         "  chronos queue set scratch --remove-after 1h --keep-jobs-max 10000",
-    .common = "max-running rate per-key fair max-pending breaker",
+    .common = "max-running rate per-key rate-per-key fair max-pending breaker",
     ARG_OPTIONS(cli_common_options, struct table_options),
     TABLE_OPTIONS("Settings", queue_table),
     .run = run_set,

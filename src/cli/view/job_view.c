@@ -270,6 +270,7 @@ static void print_run(const Chronos__V1__Job *j) {
         text_field(has_error(j) ? "Error" : "Reason",
                    j->result_error[0] ? j->result_error : j->failure_message);
     text_field("Reason", j->skip_reason);
+    text_field("Blocked by", j->blocked_by);
     text_field("Replaces", j->replaces);
     text_field("Replaced by", j->replaced_by);
     text_field("Cancelled", j->cancelled_by);

@@ -1,4 +1,5 @@
-/* Raises an alarm while idempotency keys are dropped early, because their table is full.
+/* Raises an alarm while idempotency keys are dropped early, because their table is full, and
+ * while limit keys wait because the table for QueueSettings.rate_per_key is full.
  * Thread: the loop. */
 #include "base/units.h"
 #include "core/controllers/controllers.h"
@@ -9,7 +10,7 @@
 
 struct keys_full {
     struct mono look_at;
-    struct alarm alarm;
+    struct alarm alarm, rate_alarm;
 };
 
 static struct keys_full *keys_full_of(const struct replica *r) {
@@ -46,6 +47,12 @@ static void iterate(struct replica *r) {
         return;
     k->look_at = mono_add_ms(replica_iteration_at(r), LOOK_EACH_MS);
     alarm_clear(&k->alarm);
+    alarm_clear(&k->rate_alarm);
+    if (fsm_key_rates_are_full(replica_fsm(r)))
+        alarm_set(&k->rate_alarm, ALARM_RATE_KEYS_FULL, "",
+                  "jobs with new limit keys wait, because %d keys have started jobs within the "
+                  "period of their rate",
+                  FSM_RATE_KEYS_MAX);
     if (drops_keys_early(r, /* automatic= */ false, FSM_IDEMPOTENCY_KEEP_MS, &max, age))
         alarm_set(&k->alarm,
                   fsm_feature_level(replica_fsm(r)) < FSM_KEYS_LEVEL ? ALARM_KEYS_SHARED
@@ -67,6 +74,7 @@ static struct mono deadline(const struct replica *r) {
 
 static void alarms(struct replica *r, const struct alarm_sink *out) {
     alarm_emit(out, &keys_full_of(r)->alarm);
+    alarm_emit(out, &keys_full_of(r)->rate_alarm);
 }
 
 const struct controller keys_full_controller = {.state_bytes = sizeof(struct keys_full),

@@ -32,6 +32,7 @@ struct fsm *fsm_free(struct fsm *f) {
     jobs_free_all(f);
     requirements_free_all(f);
     queues_free_all(f);
+    key_rates_free_all(f);
     bytesmap_done(&f->tally.by_name);
     bytesmap_done(&f->unique);
     u64map_done(&f->claims);

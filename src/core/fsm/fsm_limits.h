@@ -79,9 +79,10 @@
  *   SCHEDULE per schedule + REFUSED per job that has not ended and that a worker could not start +
  *   DUE per job that something is to happen to by time alone + LANE per limit key and queue of such
  *   jobs, per requirement in such a lane, and per unique key + REQUIREMENT per distinct
- * requirement. A job that has ended costs nothing. OVERLAY holds what is not yet written back; the
- * last command before a write-back (4 MiB at most) comes on top of it, with what it changed. The
- * base is tables and scratch that grow with the largest command and the largest write-back so far.
+ * requirement + WINDOW per limit key with recent starts. A job that has ended costs nothing.
+ * OVERLAY holds what is not yet written back; the last command before a write-back (4 MiB at most)
+ * comes on top of it, with what it changed. The base is tables and scratch that grow with the
+ * largest command and the largest write-back so far.
  */
 #define FSM_MEMORY_BASE_BYTES (6UL * 1024 * 1024)
 #define FSM_MEMORY_OVERLAY_BYTES(overlay_bytes_max) ((overlay_bytes_max) + (overlay_bytes_max) / 2)

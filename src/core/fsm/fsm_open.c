@@ -585,6 +585,8 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
         f->options.automatic_newest = FSM_AUTOMATIC_NEWEST;
     if (!f->options.notices_max)
         f->options.notices_max = FSM_NOTICES_MAX;
+    if (!f->options.rate_keys_max)
+        f->options.rate_keys_max = FSM_RATE_KEYS_MAX;
     if (!f->options.batch_page)
         f->options.batch_page = FSM_DUE_MAX;
     if (!f->options.audit_max)

@@ -18,6 +18,7 @@
 COUNTER(nodes, f->nodes_count)
 COUNTER(workers, f->workers.count)
 COUNTER(queues, f->queues_kept_count)
+COUNTER(key_rates, f->key_rates.by_key.count)
 COUNTER(circuits, f->circuits.count)
 COUNTER(tokens, f->tokens.by_id.count)
 COUNTER(logins, f->logins.rules.count + f->logins.sessions.count)
@@ -40,6 +41,8 @@ static bool audit_matches(const struct fsm *f, struct slice key, _unused_ struct
  * and schedules. A kind must follow the kinds that it refers to. */
 const struct record_kind record_kinds[] = {
     {'q', "a queue", .load = queues_load, .match = queues_match, .count = count_queues},
+    {KEY_RATES_KEY, "the starts of a limit key", .load = key_rates_load, .match = key_rates_match,
+     .count = count_key_rates},
     {CIRCUITS_KEY, "a circuit", .load = circuits_load, .match = circuits_match,
      .count = count_circuits},
     {TOKENS_KEY, "a token", .load = tokens_load, .match = tokens_match, .count = count_tokens,

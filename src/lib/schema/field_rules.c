@@ -12,7 +12,8 @@
 #include <string.h>
 
 #define KEY_SHOWN_BYTES 65
-#define HOME_DIRECTORY_LEVEL 2   /* "~" in JobSpec.working_dir */
+#define HOME_DIRECTORY_LEVEL 2 /* "~" in JobSpec.working_dir */
+#define ORDERED_KEYS_LEVEL 6
 #define LOADER_VARIABLES_LEVEL 4 /* older workers drop variables that start with LD_ */
 #define LOADER_PREFIX "LD_"
 
@@ -333,6 +334,15 @@ bool field_rules_find_newer(const struct message_rules *rules, const ProtobufCMe
     return false;
 }
 
+/* Returns the feature level that the conflict rule @rule needs in addition to that of its field. */
+static uint32_t conflict_level(Chronos__V1__UniqueConflict rule) {
+    if (rule == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_WAIT)
+        return ORDERED_KEYS_LEVEL;
+    return rule == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE
+               ? SCHEMA_JOB_SPEC_MAX_DELAY_MS_LEVEL
+               : 0;
+}
+
 bool field_rules_find_newer_in_job(const Chronos__V1__JobSpec *spec, uint32_t level,
                                    struct errtext *ret_path) {
     if (level < HOME_DIRECTORY_LEVEL && spec->working_dir[0] == '~') {
@@ -345,8 +355,7 @@ bool field_rules_find_newer_in_job(const Chronos__V1__JobSpec *spec, uint32_t le
             return true;
         }
     }
-    if (level < SCHEMA_JOB_SPEC_MAX_DELAY_MS_LEVEL && spec->unique &&
-        spec->unique->on_conflict == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE) {
+    if (spec->unique && level < conflict_level(spec->unique->on_conflict)) {
         errtext_set(ret_path, "unique.on_conflict");
         return true;
     }

@@ -324,7 +324,7 @@ static bool waits_for_rate(const struct world *w, uint64_t seq) {
     const struct jm_job *j = u64map_get(&m->jobs, seq);
     const struct jm_queue *q = j ? jm_find_queue(m, j->queue_hash) : NULL;
 
-    return q && q->rate_starts > 0 && j->state == (int) S_PENDING;
+    return q && q->rate_starts + q->key_rate_starts > 0 && j->state == (int) S_PENDING;
 }
 
 /* Which submit a job came from: sim_client.c puts the number into the name. */

@@ -597,7 +597,8 @@ static void compare_demand(struct world *w, const struct sim_node *n) {
         const uint64_t expected = jm_demand(m, job_model_hash(q->name, strlen(q->name)));
         const uint64_t demand = fsm_queue_demand(f, q, m->now_ms);
 
-        if (demand != expected)
+        /* The rates of keys reduce the demand by an amount that depends on the node's clock. */
+        if (q->rate_limited > 0 ? demand > expected : demand != expected)
             sim_fail(w, "node %u: the demand of queue %s is %llu, must be %llu", n->slot + 1,
                      q->name, (unsigned long long) demand, (unsigned long long) expected);
         if (demand < q->running + fsm_backlog_total(q).ready)

@@ -1,11 +1,11 @@
-/* Checks the guarantee of UNIQUE_CONFLICT_REPLACE on a node's own state. Only the unique key and
- * queue of each job are taken from the model, so a rule that both get wrong is still detected.
- * Single-threaded. */
+/* Checks the guarantees of UNIQUE_CONFLICT_REPLACE and UNIQUE_CONFLICT_WAIT on a node's own state.
+ * Only the unique key and queue of each job are taken from the model, so a rule that both get wrong
+ * is still detected. Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
 #include <inttypes.h>
 
-/* J38: checks the unfinished job @x against the older holders of its key. Retries from below
+/* J38, J39: checks the unfinished job @x against the older holders of its key. Retries from below
  * feature level 4 ignored unique keys, so there can be several of those. */
 static void check_holders(struct world *w, const struct fsm *f, const struct jm_job *j,
                           const struct fsm_job *x) {
@@ -25,7 +25,7 @@ static void check_holders(struct world *w, const struct fsm *f, const struct jm_
         sim_fail(w, "job %" PRIu64 " does not wait for the older holder of its key", j->seq);
     else if (older == 0 && (x->holds & FSM_HOLD_KEY))
         sim_fail(w, "job %" PRIu64 " waits for a key that no older job holds", j->seq);
-    else if (!has_old_retry && (older > 1 || waiting > 0))
+    else if (j->spec.unique_replaces && !has_old_retry && (older > 1 || waiting > 0))
         sim_fail(w, "the key of job %" PRIu64 " has two waiting or two started jobs", j->seq);
 }
 
@@ -35,7 +35,8 @@ void checker_replace(struct world *w, const struct sim_node *n) {
     if (!sim_has(w, SIM_REPLACE))
         return;
     for (const struct jm_job *j = w->checker.model->jobs->live; j; j = j->live_next) {
-        const struct fsm_job *x = j->spec.unique_replaces ? fsm_job_find(f, j->seq) : NULL;
+        const struct fsm_job *x =
+            j->spec.unique_replaces || j->spec.unique_waits ? fsm_job_find(f, j->seq) : NULL;
 
         if (x)
             check_holders(w, f, j, x);

@@ -175,10 +175,14 @@ SHAPE(key_rates_shape,
     LOCAL(waking), LOCAL(waiting)); /* see fsm_lane.rate */
 #undef SHAPE_TYPE
 
+COMPARER(lane_admitted, struct fsm_lane) {
+    return a->rate.left != b->rate.left || a->admitted == b->admitted;
+}
+
 #define SHAPE_TYPE struct fsm_lane
 SHAPE(lane_shape,
     STRUCT(any, group_shape), CUSTOM(queue, lane_queue), TEXT(key), SAME(jobs), SAME(running),
-    POINTER(circuit, circuit_shape), SAME(ready), SAME(admitted),
+    POINTER(circuit, circuit_shape), SAME(ready), CUSTOM(admitted, lane_admitted),
     LOCAL(rate), /* depends on the node's clock; apply reads the windows */
     LOCAL(node), LOCAL(groups), LOCAL(proposed), LOCAL(turn), LOCAL(open)); /* the planner's */
 #undef SHAPE_TYPE
@@ -217,6 +221,10 @@ COMPARER(queue_tally, struct fsm_queue) {
 
 SAME_NAME(queue_next, struct fsm_queue, next, name)
 
+COMPARER(queue_admitted, struct fsm_queue) {
+    return a->rate_limited + b->rate_limited > 0 || a->admitted == b->admitted;
+}
+
 COMPARER(queue_blockers, struct fsm_queue) {
     return same_tree(&a->blockers, &b->blockers);
 }
@@ -227,7 +235,8 @@ SHAPE(queue_shape,
     SAME(batches), CUSTOM(blockers, queue_blockers),
     LOCAL(rate_limited), /* follows from fsm_lane.rate */
     SAME(jobs), SAME(pending), SAME(running), SAME(kept), STRUCT(limits, limits_shape),
-    STRUCT(rate, rate_shape), STRUCT(ended, ended_shape), SAME(open_circuits), SAME(admitted),
+    STRUCT(rate, rate_shape), STRUCT(ended, ended_shape), SAME(open_circuits),
+    CUSTOM(admitted, queue_admitted),
     CUSTOM(tally, queue_tally), STRUCT(commands, backlog_shape), BYTESMAP(tasks, backlog_shape),
     LOCAL(node), LOCAL(lanes), LOCAL(proposed), LOCAL(closed), LOCAL(open)); /* planner */
 #undef SHAPE_TYPE
@@ -269,10 +278,17 @@ COMPARER(claim_key, struct unique_claim) {
     return unique_text(c, a->key, b->key);
 }
 
+SAME_NAME(claim_queue_name, struct unique_claim, queue, name)
+
+#define SHAPE_TYPE struct order_node
+SHAPE(position_shape, SAME(at), SAME(tie), LOCAL(left), LOCAL(right), LOCAL(up));
+#undef SHAPE_TYPE
+
 #define SHAPE_TYPE struct unique_claim
 SHAPE(claim_shape,
     CUSTOM(by_age, claim_age), CUSTOM(by_queue, claim_queue), CUSTOM(key, claim_key),
-    SAME(replaces));
+    CUSTOM(queue, claim_queue_name), STRUCT(blocker, position_shape), SAME(replaces), SAME(waits),
+    SAME(blocks));
 #undef SHAPE_TYPE
 
 COMPARER(dependent_upstreams, struct after_dependent) {
@@ -331,10 +347,6 @@ COMPARER(refusals_who, struct fsm_refusals) {
 
 #define SHAPE_TYPE struct fsm_refusals
 SHAPE(refusals_shape, SAME(count), CUSTOM(who, refusals_who));
-#undef SHAPE_TYPE
-
-#define SHAPE_TYPE struct order_node
-SHAPE(position_shape, SAME(at), SAME(tie), LOCAL(left), LOCAL(right), LOCAL(up));
 #undef SHAPE_TYPE
 
 SAME_NUMBER(due_job, struct due_item, job, seq)

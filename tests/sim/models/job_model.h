@@ -111,6 +111,7 @@ struct jm_spec {
     uint64_t unique_hash; /* of the unique key; 0 if there is none */
     bool unique_rejects;  /* a conflict is an error */
     bool unique_replaces; /* it has UNIQUE_CONFLICT_REPLACE */
+    bool unique_waits;    /* it has UNIQUE_CONFLICT_WAIT */
     int64_t close_ms;     /* of a batch; otherwise 0 */
     uint64_t in_batch;
 };
@@ -260,6 +261,8 @@ struct jm_queue {
     uint64_t name_hash;
     uint32_t max_running, per_key, rate_starts;
     int64_t rate_ms;
+    uint32_t key_rate_starts;
+    int64_t key_rate_ms;
     uint64_t max_pending;
     bool fair, paused;
     int64_t paused_until_ms;
@@ -274,6 +277,12 @@ struct jm_queue {
     uint32_t breaker_failures;
     int64_t breaker_cooldown_ms;
     struct jm_circuit circuits[8];
+};
+
+/* The start of an attempt, which counts against the rate of its limit key. */
+struct jm_key_start {
+    uint64_t queue_hash, key_hash, seq;
+    int64_t at_ms; /* of the key's last start in the same slot, less the steps of the clock */
 };
 
 struct jm_job {
@@ -500,7 +509,7 @@ struct job_model {
     int64_t now_ms;
     uint64_t next_seq;
     uint64_t ended_count;
-    struct fsm_options key_rules; /* only the limits of idempotency keys are read */
+    struct fsm_options key_rules; /* only the limits of keys and batches are read */
     uint64_t automatic_keys_made;
     uint64_t counts[JM_STATE(CANCELLED) + 1];
     struct u64map jobs;                /* struct jm_job, owned */
@@ -517,6 +526,8 @@ struct job_model {
     struct jm_node *nodes;     /* owned */
     size_t nodes_count, nodes_cap;
     struct jm_key *keys_first, *keys_last;
+    struct jm_key_start *key_starts; /* owned; oldest first */
+    size_t key_starts_count, key_starts_cap;
     struct u64map keys;       /* by name_hash */
     bool work_paused;         /* nothing is assigned */
     struct jm_queue *queues;  /* owned: with settings, ever */
@@ -635,6 +646,10 @@ const struct jm_job *jm_newest_retry(const struct job_model *m, uint64_t seq);
 
 /* Sets `replaces` and `awaits_key` of the submitted @job. Returns FSM_OK or a rejection. */
 struct jm_result jm_replace_plan(struct job_model *m, struct jm_job *job);
+/* Returns the newest unfinished job that has the key and queue of @job and is older than @before.
+ */
+struct jm_job *jm_newest_holder(const struct job_model *m, const struct jm_job *job,
+                                uint64_t before);
 /* Cancels the job that the new job @j replaces, if any. */
 void jm_replace_created(struct job_model *m, struct jm_job *j);
 /* Releases the job that has waited only for @ended, and decides which job has the last input. */
@@ -674,6 +689,12 @@ bool jm_queue_closed(const struct job_model *m, const struct jm_job *j, int64_t 
 uint64_t jm_demand(const struct job_model *m, uint64_t queue_hash);
 /* @j starts: the rate of its queue remembers. */
 void jm_queue_began(struct job_model *m, const struct jm_job *j);
+
+/* ---- job_model_key_rates.c -------------------- */
+
+/* Returns true if the rate of its limit key prevents @j from starting at @now_ms. */
+bool jm_key_rate_holds(const struct job_model *m, const struct jm_job *j, int64_t now_ms);
+void jm_key_rate_began(struct job_model *m, const struct jm_job *j);
 /* Of two that wait, @p has to start before @j, chosen by who knew all up to @known. */
 bool jm_goes_before(const struct job_model *m, const struct jm_job *p, const struct jm_job *j,
                     uint64_t known);

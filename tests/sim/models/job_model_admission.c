@@ -46,6 +46,16 @@ static bool queue_has_room(const struct job_model *m, uint64_t queue_hash, uint6
 static struct jm_result admit(struct job_model *m, const struct jm_job *job, uint64_t count) {
     const struct jm_job *holder = job->replaces || job->awaits_key ? NULL : holder_of(m, job);
 
+    if (holder && job->spec.unique_waits) {
+        const struct jm_job *newest = jm_newest_holder(m, job, UINT64_MAX);
+
+        m->stats[SIM_STAT_ORDER_REJECTED] += !newest || newest->spec.unique_replaces;
+        if (!newest || newest->spec.unique_replaces)
+            return (struct jm_result){.code = FSM_UNIQUE_TAKEN,
+                                      .seq = (newest ? newest : holder)->seq,
+                                      .unique_held = true};
+        holder = NULL;
+    }
     if (holder && job->spec.unique_replaces && !job->retry_of) { /* it is in another queue */
         m->stats[SIM_STAT_REPLACE_REJECTED]++;
         return (struct jm_result){

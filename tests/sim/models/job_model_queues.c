@@ -19,6 +19,7 @@ const struct jm_queue *jm_find_queue(const struct job_model *m, uint64_t name_ha
 }
 
 void jm_free_queues(struct job_model *m) {
+    free(m->key_starts);
     while (m->queues) {
         struct jm_queue *q = m->queues;
 
@@ -76,6 +77,10 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
         q->rate_starts = x->rate_starts;
         q->rate_ms = x->rate_period_ms;
     }
+    if (names(x, 25) && m->level >= 6) {
+        q->key_rate_starts = x->key_rate_starts;
+        q->key_rate_ms = x->key_rate_period_ms;
+    }
     if (names(x, 9)) {
         q->paused = x->paused;
         q->paused_until_ms = x->paused_until_ms;
@@ -125,7 +130,7 @@ bool jm_queue_closed(const struct job_model *m, const struct jm_job *j, int64_t 
            (q->max_running > 0 && running(m, j, false) >= q->max_running) ||
            (q->per_key > 0 && j->spec.place.key_hash != 0 && running(m, j, true) >= q->per_key) ||
            (q->rate_starts > 0 && began(m, q, now_ms) >= q->rate_starts) ||
-           jm_circuit_holds(m, j, now_ms);
+           jm_circuit_holds(m, j, now_ms) || jm_key_rate_holds(m, j, now_ms);
 }
 
 /* Returns true if the limits of its key would let the ready job @j start together with the ready
@@ -191,8 +196,9 @@ bool jm_goes_before(const struct job_model *m, const struct jm_job *p, const str
     if (p->queue_hash != j->queue_hash ||
         (p->line_ms != j->line_ms ? p->line_ms > j->line_ms : p->seq >= j->seq))
         return false;
-    /* A job with another key may be at its per-key limit, have an open circuit, or come later in
+    /* A job with another key may be at a per-key limit, have an open circuit, or come later in
      * the round-robin order. */
-    return !q || (!q->fair && q->per_key == 0 && q->breaker_failures == 0) ||
+    return !q ||
+           (!q->fair && q->per_key == 0 && q->key_rate_starts == 0 && q->breaker_failures == 0) ||
            p->spec.place.key_hash == j->spec.place.key_hash;
 }

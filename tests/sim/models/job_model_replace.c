@@ -1,4 +1,5 @@
-/* The model of replacements (docs/guide/jobs.md, "Replacing a waiting job").
+/* The model of replacements and of jobs that wait for their unique key (docs/guide/jobs.md,
+ * "Replacing a waiting job" and "Running jobs in order").
  *
  * The holders of a key are found by examining all unfinished jobs. The first job of a chain is
  * found by following the chain. */
@@ -9,10 +10,8 @@ static bool shares_key(const struct jm_job *a, const struct jm_job *b) {
            a->queue_hash == b->queue_hash;
 }
 
-/* Returns the newest unfinished job that has the key and queue of @job and is older than @before.
- */
-static struct jm_job *newest_holder(const struct job_model *m, const struct jm_job *job,
-                                    uint64_t before) {
+struct jm_job *jm_newest_holder(const struct job_model *m, const struct jm_job *job,
+                                uint64_t before) {
     struct jm_job *j = m->live_last;
 
     while (j && (j->seq >= before || !shares_key(j, job)))
@@ -22,16 +21,16 @@ static struct jm_job *newest_holder(const struct job_model *m, const struct jm_j
 
 struct jm_result jm_replace_plan(struct job_model *m, struct jm_job *job) {
     const struct jm_job *holder =
-        job->spec.unique_replaces ? newest_holder(m, job, UINT64_MAX) : NULL;
+        job->spec.unique_replaces ? jm_newest_holder(m, job, UINT64_MAX) : NULL;
 
-    if (holder && holder->attempt == 0) {
-        if (jm_is_followed(m, holder)) {
+    if (holder && (holder->attempt == 0 || holder->spec.unique_waits)) {
+        if (holder->spec.unique_waits || jm_is_followed(m, holder)) {
             m->stats[SIM_STAT_REPLACE_REJECTED]++;
             return (struct jm_result){
                 .code = FSM_UNIQUE_TAKEN, .seq = holder->seq, .unique_held = true};
         }
         job->replaces = holder->seq;
-        holder = newest_holder(m, job, holder->seq);
+        holder = jm_newest_holder(m, job, holder->seq);
     }
     job->awaits_key = holder != NULL;
     return (struct jm_result){.code = FSM_OK};
@@ -99,14 +98,21 @@ static void note_last_input(struct job_model *m, struct jm_job *ended) {
 }
 
 void jm_replace_ended(struct job_model *m, struct jm_job *ended) {
-    struct jm_job *j = ended->spec.unique_hash != 0 ? newest_holder(m, ended, UINT64_MAX) : NULL;
+    struct jm_job *j = m->live;
 
     if (m->level >= FSM_REPLACE_LEVEL && ended->spec.unique_hash != 0 && ended->replaced_by == 0)
         note_last_input(m, ended);
-    if (!j || !j->awaits_key || newest_holder(m, j, j->seq))
+    while (j && !shares_key(j, ended))
+        j = j->live_next;
+    if (!j || !j->awaits_key)
         return;
     m->stats[SIM_STAT_REPLACE_AFTER_FAILURE] += ended->state != JM_STATE(COMPLETED);
     m->stats[SIM_STAT_REPLACE_AFTER_RETRIES] += ended->attempt > 1;
+    if (j->spec.unique_waits) {
+        m->stats[SIM_STAT_ORDER_AFTER_RETRIES] += ended->attempt > 1;
+        m->stats[SIM_STAT_ORDER_AFTER_FAILURE] += ended->state != JM_STATE(COMPLETED);
+        j->line_ms = m->now_ms - m->steps_ms - j->spec.place.head_start_ms;
+    }
     j->awaits_key = false;
     jm_release(m, j);
 }
@@ -116,7 +122,7 @@ uint64_t jm_replace_redirect(const struct job_model *m, uint64_t seq, const stru
 
     if (!w || !old || old->removed || old->replaced_by == 0)
         return seq;
-    j = newest_holder(m, old, UINT64_MAX);
+    j = jm_newest_holder(m, old, UINT64_MAX);
     return j && j->attempt == 0 && !jm_is_held(j) && jm_is_capable(w, &j->spec.wants) &&
                    jm_labels_hold(j->spec.wants.prefer, w->labels, w->id)
                ? j->seq

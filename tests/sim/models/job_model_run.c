@@ -207,6 +207,9 @@ struct jm_job *jm_create(struct job_model *m, const struct jm_job *template,
     j->seq = m->next_seq++;
     j->max_attempts = j->max_attempts ? j->max_attempts : ATTEMPTS_DEFAULT;
     j->line_ms = m->now_ms - m->steps_ms - j->spec.place.head_start_ms;
+    if (j->spec.unique_waits)
+        j->awaits_key = jm_newest_holder(m, j, j->seq) != NULL;
+    m->stats[SIM_STAT_ORDER_RETRIES_AWAIT] += j->awaits_key && j->retry_of != 0;
     j->live_prev = m->live_last;
     *(m->live_last ? &m->live_last->live_next : &m->live) = j;
     m->live_last = j;
@@ -340,6 +343,7 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     j->started_ms = m->now_ms;
     jm_bear(m, j, x);
     jm_queue_began(m, j);
+    jm_key_rate_began(m, j);
     jm_move(m, j, JM_STATE(RUNNING), false);
     m->stats[SIM_STAT_STEPS_FILL_WORKER] += j->spec.wants.step && w->slots > 1 &&
                                             w->running == w->slots && jm_at_slot_limit(m, w, j) &&

@@ -81,6 +81,8 @@ static struct jm_spec read_spec(const Chronos__V1__JobSpec *s) {
         spec.unique_hash = jm_text_hash(s->unique->key);
         spec.unique_rejects =
             s->unique->on_conflict == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REFUSE;
+        spec.unique_waits =
+            s->unique->on_conflict == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_WAIT;
         spec.unique_replaces =
             s->unique->on_conflict == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE;
     }

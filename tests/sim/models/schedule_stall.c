@@ -134,7 +134,8 @@ void model_stall_ended(struct schedule_model *m, struct model_schedule *s) {
 static bool is_limited(const struct schedule_model *m, uint64_t queue_hash) {
     const struct jm_queue *q = jm_find_queue(m->job_model, queue_hash);
 
-    return q && (q->paused || q->rate_starts > 0 || q->max_running > 0 || q->per_key > 0);
+    return q && (q->paused || q->rate_starts > 0 || q->key_rate_starts > 0 || q->max_running > 0 ||
+                 q->per_key > 0);
 }
 
 /* Returns true if the queue of @s or of one of its unfinished steps is paused or has a limit. */

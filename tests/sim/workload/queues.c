@@ -14,6 +14,7 @@ enum {
     PAUSE = SIM_QUEUE_FIELD(9),
     BREAKER = SIM_QUEUE_FIELD(20),
     SCALE_UP = SIM_QUEUE_FIELD(28),
+    KEY_RATE = SIM_QUEUE_FIELD(25),
 };
 
 static const char *const names[] = {"default", "ceph", "mail"};
@@ -47,6 +48,8 @@ void sim_queue_set(struct sim_node *n, const Chronos__V1__QueueSettings *setting
     body.max_pending = settings->max_pending;
     body.rate_starts = settings->rate ? settings->rate->starts : 0;
     body.rate_period_ms = settings->rate ? settings->rate->period_ms : 0;
+    body.key_rate_starts = settings->rate_per_key ? settings->rate_per_key->starts : 0;
+    body.key_rate_period_ms = settings->rate_per_key ? settings->rate_per_key->period_ms : 0;
     body.remove_after_ms = settings->remove_after_ms;
     body.keep_jobs_max = settings->keep_jobs_max;
     body.keep_bytes_max = settings->keep_bytes_max;
@@ -107,6 +110,16 @@ void sim_queue_change(struct sim_node *n) {
     sim_queue_set(n, &settings, fields);
 }
 
+void sim_key_rate_change(struct sim_node *n) {
+    Chronos__V1__QueueSettings settings = CHRONOS__V1__QUEUE_SETTINGS__INIT;
+    Chronos__V1__Rate rate = CHRONOS__V1__RATE__INIT;
+
+    rate.starts = (uint32_t) rng_below(&n->world->rng, 4);
+    rate.period_ms = (int64_t) rng_range(&n->world->rng, 1000, 4000);
+    settings.rate_per_key = rate.starts > 0 ? &rate : NULL;
+    sim_queue_set(n, &settings, KEY_RATE);
+}
+
 /* A timed pause is left alone: it must end without another command. So must an open circuit, if
  * jobs have stopped failing. */
 void sim_queues_lift(struct sim_node *n) {
@@ -116,6 +129,8 @@ void sim_queues_lift(struct sim_node *n) {
 
         if (q && (q->limits.max_running || q->limits.max_running_per_key || q->limits.rate_starts))
             body.fields |= MAX_RUNNING | PER_KEY | RATE;
+        if (q && q->limits.key_rate_starts > 0)
+            body.fields |= KEY_RATE;
         if (q && q->limits.paused && q->limits.paused_until_ms == 0)
             body.fields |= PAUSE;
         if (q && q->limits.breaker_failures > 0 && !sim_has(n->world, SIM_TIMING))

@@ -1,6 +1,7 @@
-/* An actor that submits jobs with UNIQUE_CONFLICT_REPLACE, and occasionally cancels one.
+/* Actors that submit jobs with UNIQUE_CONFLICT_REPLACE or UNIQUE_CONFLICT_WAIT, and occasionally
+ * cancel one.
  *
- * It uses the same keys as batches.c, whose jobs have the other conflict rules and can have
+ * They use the same keys as batches.c, whose jobs have the other conflict rules and can have
  * dependents. Each key is usually submitted to one queue. */
 #include "sim/checkers/checker_model.h"
 
@@ -8,9 +9,12 @@
 
 #define ITEMS_MAX 3
 #define KEYS 4
+#define ORDERED_MAX 8 /* unfinished jobs that run in order, so that a world can finish them */
+#define CONFLICT(x) CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_##x
 
 /* Returns a valid job whose key is @key. Its other traits are random. */
-static Chronos__V1__JobSpec *draw_spec(struct sim_node *n, unsigned key) {
+static Chronos__V1__JobSpec *draw_spec(struct sim_node *n, unsigned key,
+                                       Chronos__V1__UniqueConflict rule) {
     struct world *w = n->world;
     Chronos__V1__JobSpec *spec = sim_job_spec_draw(n, &w->rng, SIM_JOB_IN_BATCH, "replace", 0);
     struct rng of_key = rng_seed(w->o.seed + key);
@@ -22,19 +26,19 @@ static Chronos__V1__JobSpec *draw_spec(struct sim_node *n, unsigned key) {
     spec->queue = sim_queue_draw(rng_chance(&w->rng, 900) ? &of_key : &w->rng);
     spec->unique = sim_new(w, &chronos__v1__unique__descriptor);
     spec->unique->key = sim_format(w, "u%u", key);
-    spec->unique->on_conflict = CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE;
+    spec->unique->on_conflict = rule;
     if (spec->run_at_ms == 0 && rng_chance(&w->rng, 400)) {
         spec->delay_ms = (int64_t) rng_range(&w->rng, 1, 800);
-        if (rng_chance(&w->rng, 700))
+        if (rule == CONFLICT(REPLACE) && rng_chance(&w->rng, 700))
             spec->max_delay_ms = spec->delay_ms + (int64_t) rng_below(&w->rng, 500);
     }
     if (validate_job(spec, &w->arena, &bytes, NULL) != 0 ||
         validate_job_level(spec, sim_level(n), NULL) != 0)
-        sim_fail(w, "the validation rejects a replacement");
+        sim_fail(w, "the validation rejects a job with a unique key");
     return spec;
 }
 
-static void submit(struct sim_node *n, unsigned key) {
+static void submit(struct sim_node *n, unsigned key, Chronos__V1__UniqueConflict rule) {
     Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
     Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SubmitJobItem *items[ITEMS_MAX];
@@ -44,7 +48,7 @@ static void submit(struct sim_node *n, unsigned key) {
     body.items = items;
     body.n_items = rng_chance(&w->rng, 800) ? 1 : ITEMS_MAX;
     for (size_t i = 0; i < body.n_items; i++) {
-        items[i] = sim_job_item(w, draw_spec(n, key));
+        items[i] = sim_job_item(w, draw_spec(n, key, rule));
         if (keyed) {
             const char *prefix = rng_chance(&w->rng, 700) ? "~auto:" : "";
 
@@ -90,9 +94,26 @@ void sim_replacements_submit(struct sim_node *n) {
         if (other == n || !other->up || other->paused || !other->joined || other->wiped ||
             sim_level(other) < FSM_REPLACE_LEVEL)
             continue;
-        submit(other, key);
+        submit(other, key, CONFLICT(REPLACE));
         sim_node_turn(other);
     }
     if (n->up)
-        submit(n, key);
+        submit(n, key, CONFLICT(REPLACE));
+}
+
+/* Most jobs have a key that no other actor uses. */
+void sim_ordered_submit(struct sim_node *n) {
+    struct world *w = n->world;
+    const unsigned key = rng_chance(&w->rng, 700) ? KEYS : (unsigned) rng_below(&w->rng, KEYS);
+    unsigned unfinished = 0;
+
+    for (const struct jm_job *j = w->checker.model->jobs->live; j; j = j->live_next) {
+        unfinished += j->spec.unique_waits;
+        if (j->spec.unique_waits && rng_chance(&w->rng, 60)) {
+            cancel(n, j->seq);
+            return;
+        }
+    }
+    if (unfinished < ORDERED_MAX)
+        submit(n, key, CONFLICT(WAIT));
 }

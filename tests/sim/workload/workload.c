@@ -76,6 +76,8 @@ static const struct {
     {SIM_TIMING, 6, 800, sim_jobs_run_now, NULL},
     {SIM_WORKFLOWS, 6, 1500, sim_trigger_with_values, NULL},
     {SIM_LABELS, 6, 400, sim_trigger_without_a_host, NULL},
+    {SIM_REPLACE, 6, 500, sim_ordered_submit, NULL},
+    {SIM_QUEUE_LIMITS, 6, 2000, sim_key_rate_change, NULL},
 };
 
 /* The other scenarios are about the ticks that the cluster starts, or not about schedules. */
@@ -106,6 +108,7 @@ void sim_workload_draw(struct world *w) {
     }
     if (sim_has(w, SIM_FAN_OUT)) /* so that small batches need several entries */
         w->node_options.fsm.batch_page = (uint32_t) rng_range(&w->rng, 1, 5);
+    w->node_options.fsm.rate_keys_max = w->o.seed % 3; /* 0 selects the default */
     if (sim_has(w, SIM_PIPELINES)) {
         w->schedules = 5;
         w->schedule_permille = 400;

@@ -25,7 +25,7 @@ enum sim_feature {
     SIM_ABILITIES,      /* users and resource limits */
     SIM_BATCHES,        /* several jobs in one submit, unique keys and scoped callers */
     SIM_MANUAL_RETRIES, /* also makes jobs fail more often and run longer */
-    SIM_REPLACE,        /* jobs that replace the holder of their unique key */
+    SIM_REPLACE,        /* jobs that replace, or wait for, the holder of their unique key */
     SIM_QUEUE_LIMITS,
     SIM_WORK_PAUSES,
     SIM_PIPELINES, /* long-lived chains and fan-ins of schedules */
@@ -147,7 +147,9 @@ void sim_trigger_without_a_host(struct sim_node *n); /* schedules.c */
 void sim_fan_out(struct sim_node *n);                /* fan_out.c */
 void sim_jobs_retry(struct sim_node *n);             /* retries.c */
 void sim_replacements_submit(struct sim_node *n);    /* replacements.c */
+void sim_ordered_submit(struct sim_node *n);         /* replacements.c */
 void sim_queue_change(struct sim_node *n);           /* queues.c */
+void sim_key_rate_change(struct sim_node *n);        /* queues.c */
 void sim_queues_lift(struct sim_node *n);            /* queues.c */
 void sim_work_toggle(struct sim_node *n);            /* queues.c */
 void sim_work_resume(struct sim_node *n);            /* queues.c */

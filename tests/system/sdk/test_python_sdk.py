@@ -363,6 +363,36 @@ def test_two_tokens(c, w):
         lambda: w.log.read_text().count("waiting for a new one") > warnings, 20) and stop(worker) == 1)
 
 
+def test_ordered_jobs(c, w):
+    proxy = HttpProxy(w.cluster.nodes[0].port)
+    arrived, released = proxy.hold('"first"')
+    options = {"queue": "ordered", "unique": "ordered", "unique_conflict": "wait"}
+
+    async def submit():
+        async with sdk.AsyncClient(proxy.address, token="", timeout=WAIT_S) as client:
+            calls = [asyncio.ensure_future(client.submit(JobRequest.task("none", value, **options)))
+                     for value in ("first", "second")]
+            await asyncio.to_thread(arrived.wait, WAIT_S)
+            await client.submit(JobRequest.task("none", queue="unordered"))
+            released.set()
+            return await asyncio.gather(*calls)
+
+    first, _ = asyncio.run(submit())
+    c.equal("a slow submit keeps its place", [(job.input, job.blocked_by) for job in w.client.jobs(queue="ordered")],
+            [("second", first.id), ("first", None)])
+    app, ran = sdk.App(), []
+
+    @app.task(name="step", unique="ordered", unique_conflict="wait")
+    def step(n):
+        for later in (1, 2) if n == 0 else ():
+            step.submit(later)
+        ran.append(n)
+
+    with testing.eager(app):
+        step.submit(0)
+    c.equal("eager() runs the jobs of a key in order", ran, [0, 1, 2])
+
+
 def test_replacements_keep_their_order(c, w):
     proxy = HttpProxy(w.cluster.nodes[0].port)
     arrived, released = proxy.hold('"oldest"')
@@ -417,5 +447,6 @@ def test_proxy_responses(c):
 world = PythonProject()
 checks.run(*checks.bind(world, test_wheel, test_manual, test_example, test_processes, test_awkward_values,
                         test_worker_errors, test_client, test_mistakes, test_advice, test_replacements_keep_their_order,
+                        test_ordered_jobs,
                         test_two_tokens, test_saved_login), test_proxy_responses,
            on_failure=lambda: world.log.exists() and print(world.log.read_text(errors="replace")[-3000:]))

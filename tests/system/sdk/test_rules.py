@@ -30,7 +30,8 @@ VALID: dict[str, list[Any]] = {
     "limits_optional": [True], "run_on": ["RUN_ON_EACH"], "run_at_ms": [1], "delay_ms": [5, 9], "max_delay_ms": [5, 9],
     "after": [["j1z"]], "after_run": [["j1z"]], "in_batch": ["j1z"], "when": ["DEPENDENCY_RULE_ALL_DONE"],
     "max_attempts": [2, 3], "retry": [{}, {"delay_ms": 5, "max_delay_ms": 4}, {"delay_ms": 5, "max_delay_ms": 5}],
-    "unique": [{"key": "k"}, {"key": "r", "on_conflict": "UNIQUE_CONFLICT_REPLACE"}], "labels": [{"a": ""}]}
+    "unique": [{"key": "k"}, {"key": "r", "on_conflict": "UNIQUE_CONFLICT_REPLACE"},
+               {"key": "w", "on_conflict": "UNIQUE_CONFLICT_WAIT"}], "labels": [{"a": ""}]}
 STRINGS = ["", " ", "a", "A", "-a", "7", "a b", "a/b", "/a", "~", "~a", "~/a", "é", "a\n", "\t", "\x7f", "\x85",
            "a\x00", "\ud800", "CHRONOS_A", "HEAD", "CONNECT", "j1z", "j1i", "j10", "j2z", "#0", "jdf" + "z" * 12,
            "jdg" + "z" * 12]

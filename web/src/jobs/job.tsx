@@ -185,6 +185,7 @@ function Details({ job }: { job: Job }) {
         ['Cancelled', job.cancelled_by && `by ${job.cancelled_by}`],
         ['Skipped', job.skip_reason && `because ${plain(job.skip_reason)}`],
         ['Unique key', job.spec.unique && plain(job.spec.unique.key)],
+        ['Blocked by', jobLink(job.blocked_by)],
         ['Replaces', jobLink(job.replaces)],
         ['Replaced by', jobLink(job.replaced_by)],
         ['Retry of', jobLink(job.retry_of)],

@@ -14,6 +14,7 @@ export function limitsOf({ settings: s }: Queue): string {
     s.max_running_per_key > 0 && `${String(s.max_running_per_key)} running per key`,
     s.fair && 'round-robin by key',
     s.rate && `${countText(s.rate.starts, 'start')} per ${elapsedText(s.rate.period_ms)}`,
+    s.rate_per_key && `${countText(s.rate_per_key.starts, 'start')} per ${elapsedText(s.rate_per_key.period_ms)} for each key`,
     s.max_pending > 0 && `${String(s.max_pending)} pending`,
     s.breaker && `breaker after ${String(s.breaker.failures)} failed`,
     s.scale_up_within_ms > 0 && `workers start within ${elapsedText(s.scale_up_within_ms)}`,

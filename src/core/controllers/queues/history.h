@@ -54,7 +54,8 @@ struct backlog_watch {
     int64_t progress_ms; /* when the backlog last shrank or, if `latched`, last had its peak size */
     int64_t stalled_ms;  /* since when the queue is stalled, or 0 */
     int64_t watched_ms;  /* when the first sample was taken */
-    int64_t busy_ms;     /* when an attempt was last seen running */
+    int64_t limited_ms; /* when all ready jobs were last seen waiting for the rates of their keys */
+    int64_t busy_ms;    /* when an attempt was last seen running */
     /* A burst starts with a sample that has risen, if the previous one had not. */
     uint64_t trough, low;     /* the fewest ready jobs before the last burst, and since then */
     int64_t burst_ms, gap_ms; /* when the last burst started, and how long after the previous one */

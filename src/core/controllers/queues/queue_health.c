@@ -8,6 +8,7 @@
 #include "base/patterns.h"
 #include "core/controllers/controllers.h"
 #include "lib/cron/civil.h"
+#include "lib/job/job_id.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -108,6 +109,39 @@ void queue_health_close(struct task_health *x, uint32_t count, int64_t failed_ms
 
 /* ---- queues ---------------------------------------------------------------------------------- */
 
+/* Returns how long a job of @q may be unfinished after its first start while later jobs of its
+ * unique key wait for it. A retry may have to wait for a rate limit. */
+static int64_t blocker_limit_ms(const struct history_row *row, const struct fsm_queue *q) {
+    const int64_t runs_ms = row->run_ms == 0 ? STALL_FIRST_RUN_MS : STALL_RUNS * row->run_ms;
+    const int64_t period_ms = MAX(q->limits.rate_period_ms, q->limits.key_rate_period_ms);
+    const int64_t longest_ms = MAX(runs_ms, 2 * period_ms);
+
+    return MAX(longest_ms, STALL_MIN_MS);
+}
+
+/* Returns the member of fsm_queue.blockers that stalls the queue of @row, or NULL. A backlog that
+ * does not drain takes precedence, because it may be the cause. */
+static const struct order_node *stuck_blocker(struct replica *r, const struct history_row *row) {
+    const struct fsm_queue *q = row->task[0] ? NULL : fsm_queue_find(replica_fsm(r), row->queue);
+    const struct order_node *n = q && row->watch.stalled_ms == 0 ? q->blockers.first : NULL;
+
+    return n && history_now_ms(r) - MAX(n->at, row->resumed_ms) >= blocker_limit_ms(row, q) ? n
+                                                                                            : NULL;
+}
+
+/* Returns the backlog of @q without the jobs that wait for the rates of their keys. Sets
+ * *ret_oldest_ms to the time since which it has had ready jobs. */
+static struct fsm_backlog unlimited_backlog(struct backlog_watch *w, const struct fsm_queue *q,
+                                            int64_t now_ms, int64_t *ret_oldest_ms) {
+    struct fsm_backlog total = fsm_backlog_total(q);
+
+    total.ready -= q->rate_limited;
+    if (total.ready == 0 && q->rate_limited > 0)
+        w->limited_ms = now_ms;
+    *ret_oldest_ms = total.first ? MAX(total.first->ready_ms, w->limited_ms) : now_ms;
+    return total;
+}
+
 /* Returns how long the backlog of @q may go without shrinking. Long jobs and rate limits make a
  * backlog shrink in rare steps. Long jobs are no explanation if none has been running lately. */
 static int64_t stall_limit_ms(const struct history_row *row, const struct fsm_queue *q,
@@ -149,8 +183,8 @@ static bool drains(const struct backlog_watch *w, uint64_t ready, int64_t limit_
 }
 
 static void watch(struct history_row *row, const struct fsm_queue *q, int64_t now_ms) {
-    const struct fsm_backlog total = fsm_backlog_total(q);
-    const int64_t oldest_ms = total.first ? total.first->ready_ms : now_ms;
+    int64_t oldest_ms;
+    const struct fsm_backlog total = unlimited_backlog(&row->watch, q, now_ms, &oldest_ms);
     const int64_t moved_ms = MAX(oldest_ms, row->started_ms);
     const int64_t idle_ms = MAX(moved_ms, row->resumed_ms);
     struct backlog_watch *w = &row->watch;
@@ -252,6 +286,7 @@ static void iterate(struct replica *r) {
 
     if (!mono_reached(now, mono_add_ms(x->looked_at, LOOK_EACH_MS)) || replica_leader(r) == 0)
         return;
+    fsm_key_rates_advance(replica_fsm(r), replica_wall(r).ms);
     state = look(r, mono_reached(now, mono_add_ms(x->looked_at, SAMPLE_EACH_MS)));
     x->looked_at = now;
     if (state == x->saved || !mono_reached(now, x->save_at))
@@ -308,7 +343,9 @@ static bool status(struct replica *r, _unused_ struct arena *a,
 /* ---- alarms ---------------------------------------------------------------------------------- */
 
 int64_t queue_health_since_ms(struct replica *r, const struct history_row *row) {
-    const int64_t since_ms = row->task[0] ? row->health.failing_ms : row->watch.stalled_ms;
+    const struct order_node *blocker = stuck_blocker(r, row);
+    const int64_t stalled_ms = blocker ? blocker->at : row->watch.stalled_ms;
+    const int64_t since_ms = row->task[0] ? row->health.failing_ms : stalled_ms;
 
     if (since_ms == 0 || (row->task[0] && is_past(&row->health, history_now_ms(r))))
         return 0;
@@ -320,9 +357,10 @@ bool queue_health_is_undecided(const struct history_row *row) {
 }
 
 bool queue_health_alarm(struct replica *r, const struct history_row *row, struct alarm *ret) {
+    const struct order_node *blocker = stuck_blocker(r, row);
     const int64_t since_ms = queue_health_since_ms(r, row);
     const struct task_health *x = &row->health;
-    char since[CIVIL_TEXT_BYTES];
+    char since[CIVIL_TEXT_BYTES], id[JOB_ID_BYTES_MAX];
 
     if (since_ms == 0)
         return false;
@@ -331,6 +369,12 @@ bool queue_health_alarm(struct replica *r, const struct history_row *row, struct
         alarm_set(ret, ALARM_TASK_FAILING, row->task,
                   "failing since %s; %" PRId64 "%% of its recent jobs have failed", since,
                   100 * x->failed / MAX(x->failed + x->completed, 1));
+    } else if (blocker) {
+        job_id_format(blocker->tie, id);
+        alarm_set(ret, ALARM_QUEUE_STALLED, row->queue,
+                  "job %s first started at %s and has not finished, so the later jobs with its "
+                  "unique key wait; see \"chronos why %s\"",
+                  id, since, id);
     } else {
         const struct fsm_queue *q = fsm_queue_find(replica_fsm(r), row->queue);
         const uint64_t ready = q ? fsm_backlog_total(q).ready : 0;

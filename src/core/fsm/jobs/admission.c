@@ -24,6 +24,18 @@ static bool is_queue_full(const struct fsm *f, const struct admission *x, size_t
            q->limits.max_pending > 0 && q->pending - q->batches + count > q->limits.max_pending;
 }
 
+/* Returns true, with a rejection in @res, if @x cannot wait for @holder and the other holders. */
+static bool cannot_wait(const struct fsm *f, const struct admission *x,
+                        const struct fsm_job *holder, struct fsm_result *res) {
+    const struct fsm_job *newest = unique_newest(f, &x->job);
+
+    if (!newest)
+        unique_reject(res, holder->seq, "a job can wait only for holders in its own queue");
+    else if (unique_job_replaces(f, newest->seq))
+        unique_reject(res, newest->seq, "a job cannot wait for one that has the rule \"replace\"");
+    return res->code != FSM_OK;
+}
+
 static bool is_key_held(const struct fsm *f, const struct admission *x, struct fsm_result *res) {
     bool refuse = false;
     const struct fsm_job *holder =
@@ -31,6 +43,8 @@ static bool is_key_held(const struct fsm *f, const struct admission *x, struct f
 
     if (!holder || x->job.replaces > 0 || x->job.awaits_key) /* see replace_admit() */
         return false;
+    if (unique_waits(f, x->job.spec))
+        return cannot_wait(f, x, holder, res);
     res->code = refuse ? FSM_UNIQUE_TAKEN : FSM_EXISTING;
     res->job_seq = holder->seq;
     res->unique_held = true;

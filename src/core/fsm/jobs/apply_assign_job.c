@@ -114,6 +114,8 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct sl
     if (r == 0 && w->max_jobs > 0)
         r = workers_put_again(f, a, w);
     if (r == 0)
+        r = key_rates_started(f, a, j);
+    if (r == 0)
         r = fsm_slot_use_add(&w->scheduled, j->schedule_seq);
     if (r == 0)
         r = jobs_load(f, a, j, &rec, &e);
@@ -126,6 +128,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct sl
     rec.worker_id = slice_of(w->id, s->worker_id.len);
     rec.started_at_ms = a->now_ms;
     jobs_began(f, &rec);
+    unique_started(f, a, j, &rec);
     lost_timeout_set(f, a, s, w, &rec);
     if (w->tasks)
         rec.attempt_until_ms = task_deadline(f, a, &rec);

@@ -313,7 +313,7 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
         if (r == 0 && rec->run_first > 0)
             r = steps_job_ended(f, a, rec->run_first, rec->run_jobs);
         if (r == 0 && successor)
-            r = replace_release(f, a, successor);
+            r = unique_release_successor(f, a, successor);
     }
     return r;
 }
@@ -379,7 +379,7 @@ int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *re
     if (r == 0)
         j->lane->queue->batches += rec->batch.len > 0;
     if (r == 0)
-        r = unique_take(f, j, record_job_options(rec));
+        r = unique_take(f, j, rec);
     return r == 0 && rec->after.len > 0 ? after_keep_inputs(f, rec) : r;
 }
 
@@ -435,6 +435,8 @@ int jobs_create(struct fsm *f, struct apply *a, struct record_job *rec, uint64_t
         r = jobs_read_spec(f, j, rec);
     if (r < 0)
         return r;
+    if (unique_job_waits(f, seq))
+        rec->awaits_key = fsm_unique_oldest(f, j) != seq;
     rec->unique_id = f->feature_level >= FSM_HTTP_LEVEL && fsm_job_is_http(j);
     r = jobs_transition(f, a, j, rec, e, JOB_EVENT_SUBMIT);
     return r == 0 && (j->holds & FSM_HOLD_AFTER) ? after_link(f, seq, rec) : r;

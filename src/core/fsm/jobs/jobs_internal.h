@@ -60,23 +60,37 @@ struct unique_key {
 struct unique_claim {
     struct order_node by_age;   /* tie: the job's number */
     struct order_node by_queue; /* at: the address of the job's queue; tie: the job's number */
+    struct order_node blocker;  /* in queue->blockers if `blocks`; at: JobRecord.first_start_ms */
     struct unique_key *key;
+    struct fsm_queue *queue;
     bool replaces; /* the job has UNIQUE_CONFLICT_REPLACE */
+    bool waits;    /* the job has UNIQUE_CONFLICT_WAIT */
+    bool blocks;
 };
 
 /* Returns the unfinished job that holds the unique key of @rec, or NULL. *ret_refuse is true if
  * @rec asks for an error in that case. */
 struct fsm_job *unique_find(const struct fsm *f, const struct record_job *rec, bool *ret_refuse);
-/* Makes @j, which is in its queue, a holder of the key of @spec. Returns 0 or -ENOMEM. */
-int unique_take(struct fsm *f, struct fsm_job *j, struct slice spec) _must_check_;
+/* Makes @j, which is in its queue, a holder of the key of @rec. Returns 0 or -ENOMEM. */
+int unique_take(struct fsm *f, struct fsm_job *j, const struct record_job *rec) _must_check_;
 void unique_release(struct fsm *f, struct fsm_job *j);
 /* Returns true if @spec, or the unfinished job @seq, has UNIQUE_CONFLICT_REPLACE. */
 bool unique_replaces(struct slice spec);
 bool unique_job_replaces(const struct fsm *f, uint64_t seq);
+/* Returns true if @spec, or the unfinished job @seq, has UNIQUE_CONFLICT_WAIT. */
+bool unique_waits(const struct fsm *f, struct slice spec);
+bool unique_job_waits(const struct fsm *f, uint64_t seq);
+/* Records in @rec that an attempt of @j starts. */
+void unique_started(struct fsm *f, const struct apply *a, const struct fsm_job *j,
+                    struct record_job *rec);
+/* Rejects a submit or a retry because of the job @holder. */
+void unique_reject(struct fsm_result *res, uint64_t holder, const char *reason);
 /* Returns the newest job in the queue of @rec that holds the unique key of @rec, or NULL. */
 struct fsm_job *unique_newest(const struct fsm *f, const struct record_job *rec);
 /* Returns the job that has FSM_HOLD_KEY only because of @j, or NULL. */
 struct fsm_job *unique_successor(const struct fsm *f, const struct fsm_job *j);
+/* Clears FSM_HOLD_KEY of @j. Returns 0 or a negative error. */
+int unique_release_successor(struct fsm *f, struct apply *a, struct fsm_job *j) _must_check_;
 
 /* ---- due.c -------------------- */
 

@@ -17,13 +17,6 @@
 
 #include <stdio.h>
 
-static void reject(struct fsm_result *res, uint64_t holder, const char *reason) {
-    res->code = FSM_UNIQUE_TAKEN;
-    res->job_seq = holder;
-    res->unique_held = true;
-    res->reason = reason;
-}
-
 /* Cancels the waiting job @j in favor of the job @by. */
 static int cancel_replaced(struct fsm *f, struct apply *a, struct fsm_job *j, uint64_t by) {
     char id[JOB_ID_BYTES_MAX], why[64];
@@ -83,16 +76,20 @@ int replace_admit(struct fsm *f, struct apply *a, struct admission *x, struct fs
         !unique_replaces(x->job.spec))
         return admission_create(f, a, x, res);
     holder = unique_newest(f, &x->job);
+    if (holder && unique_job_waits(f, holder->seq)) {
+        unique_reject(res, holder->seq, "it cannot be replaced, because it has the rule \"wait\"");
+        return 0;
+    }
     if (holder && holder->attempt == 0) {
         if (!fsm_after_needs(f, holder->seq))
             return replace(f, a, x, holder, res);
-        reject(res, holder->seq, "it cannot be replaced, because another job depends on it");
+        unique_reject(res, holder->seq, "it cannot be replaced, because another job depends on it");
         return 0;
     }
     x->job.awaits_key = holder;
     r = admission_create(f, a, x, res);
     if (res->code == FSM_EXISTING)
-        reject(res, res->job_seq, "it cannot be replaced, because it is in another queue");
+        unique_reject(res, res->job_seq, "it cannot be replaced, because it is in another queue");
     return r;
 }
 
@@ -103,15 +100,6 @@ int64_t replace_limit_delay(const struct fsm *f, const struct apply *a,
     if (rec->replaces == 0 || spec->max_delay_ms <= 0)
         return rec->wait_until_ms;
     return limit_ms > due_in(f, a, 0) ? MIN(rec->wait_until_ms, limit_ms) : 0;
-}
-
-int replace_release(struct fsm *f, struct apply *a, struct fsm_job *j) {
-    struct overlay_entry *e;
-    struct record_job rec;
-    int r = jobs_load(f, a, j, &rec, &e);
-
-    rec.awaits_key = false;
-    return r < 0 ? r : jobs_release(f, a, j, &rec, e);
 }
 
 int replace_redirect(struct fsm *f, struct apply *a, const struct fsm_worker *w, uint64_t *seq) {

@@ -12,8 +12,6 @@ int replace_admit(struct fsm *f, struct apply *a, struct admission *x,
  * wait. */
 int64_t replace_limit_delay(const struct fsm *f, const struct apply *a,
                             const struct record_job_spec *spec, const struct record_job *rec);
-/* Clears FSM_HOLD_KEY of @j. */
-int replace_release(struct fsm *f, struct apply *a, struct fsm_job *j) _must_check_;
 /* If the job *@seq was replaced after the leader had planned it for @w, sets *@seq to the waiting
  * holder of its key, provided that this job is ready and suits @w. Otherwise a key that always has
  * a submit in flight would never run. */

@@ -3,8 +3,12 @@
  * Every unfinished job that has a key counts as a holder of that key, so the index of keys can be
  * rebuilt from the job records alone. A key can have several holders, because clients with scoped
  * tokens may use the same key in different queues, because retries did not check the key below
- * feature level 4, and because of UNIQUE_CONFLICT_REPLACE (replace.c). A conflict reports the
- * oldest holder. Thread: the loop. */
+ * feature level 4, and because of UNIQUE_CONFLICT_REPLACE (replace.c) and UNIQUE_CONFLICT_WAIT. A
+ * conflict reports the oldest holder.
+ *
+ * A job with UNIQUE_CONFLICT_WAIT has FSM_HOLD_KEY until it is the oldest holder in its queue. The
+ * end of a holder affects only its two neighbors, so the number of waiting jobs costs no time.
+ * Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/replace_internal.h"
 
@@ -13,6 +17,7 @@
 #include <string.h>
 
 #define CONFLICT(x) ((int32_t) CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_##x)
+#define CLAIM_OF(n) CONTAINER_OF(n, struct unique_claim, by_queue)
 
 /* Returns false if @spec has no unique key. */
 static bool unique_of(struct slice spec, struct record_unique *ret) {
@@ -81,6 +86,26 @@ bool unique_job_replaces(const struct fsm *f, uint64_t seq) {
     return f->feature_level >= FSM_REPLACE_LEVEL && claim && claim->replaces;
 }
 
+bool unique_waits(const struct fsm *f, struct slice spec) {
+    struct record_unique u;
+
+    return f->feature_level >= FSM_PER_KEY_LEVEL && unique_of(spec, &u) &&
+           u.on_conflict == CONFLICT(WAIT);
+}
+
+bool unique_job_waits(const struct fsm *f, uint64_t seq) {
+    const struct unique_claim *claim = u64map_get(&f->claims, seq);
+
+    return f->feature_level >= FSM_PER_KEY_LEVEL && claim && claim->waits;
+}
+
+void unique_reject(struct fsm_result *res, uint64_t holder, const char *reason) {
+    res->code = FSM_UNIQUE_TAKEN;
+    res->job_seq = holder;
+    res->unique_held = true;
+    res->reason = reason;
+}
+
 struct fsm_job *unique_newest(const struct fsm *f, const struct record_job *rec) {
     const int64_t queue =
         queue_rank(bytesmap_get(&f->queues, text_cut(rec->queue, FSM_QUEUE_BYTES_MAX)));
@@ -111,6 +136,50 @@ struct fsm_job *unique_successor(const struct fsm *f, const struct fsm_job *j) {
     return next && (next->holds & FSM_HOLD_KEY) && fsm_unique_oldest(f, j) == j->seq ? next : NULL;
 }
 
+int unique_release_successor(struct fsm *f, struct apply *a, struct fsm_job *j) {
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r = jobs_load(f, a, j, &rec, &e);
+
+    if (r < 0)
+        return r;
+    rec.awaits_key = false;
+    /* With its submit time, each job of a long line would go before all newer jobs of other keys.
+     */
+    if (unique_job_waits(f, j->seq)) {
+        rec.key_released_ms = due_in(f, a, 0);
+        j->line.at += rec.key_released_ms - record_job_first_submit_ms(&rec);
+    }
+    return jobs_release(f, a, j, &rec, e);
+}
+
+static void set_blocks(struct unique_claim *claim, bool blocks) {
+    if (blocks && !claim->blocks)
+        order_insert(&claim->queue->blockers, &claim->blocker);
+    else if (!blocks && claim->blocks)
+        order_remove(&claim->queue->blockers, &claim->blocker);
+    claim->blocks = blocks;
+}
+
+/* Updates fsm_queue.blockers for the holder whose by_queue node is @n, which may be NULL. */
+static void refresh_blocker(struct order_node *n) {
+    struct order_node *next = n ? order_next(n) : NULL;
+
+    if (n)
+        set_blocks(CLAIM_OF(n), CLAIM_OF(n)->blocker.at != 0 && next && next->at == n->at &&
+                                    CLAIM_OF(next)->waits);
+}
+
+void unique_started(struct fsm *f, const struct apply *a, const struct fsm_job *j,
+                    struct record_job *rec) {
+    struct unique_claim *claim = u64map_get(&f->claims, j->seq);
+
+    if (!claim || rec->first_start_ms != 0 || f->feature_level < FSM_PER_KEY_LEVEL)
+        return;
+    claim->blocker.at = rec->first_start_ms = due_in(f, a, 0);
+    refresh_blocker(&claim->by_queue);
+}
+
 static struct unique_key *key_of(struct fsm *f, struct slice text) {
     struct unique_key *key = bytesmap_get(&f->unique, text);
 
@@ -127,12 +196,12 @@ static struct unique_key *key_of(struct fsm *f, struct slice text) {
     return NULL;
 }
 
-int unique_take(struct fsm *f, struct fsm_job *j, struct slice spec) {
+int unique_take(struct fsm *f, struct fsm_job *j, const struct record_job *rec) {
     struct unique_claim *claim;
     struct unique_key *key;
     struct record_unique u;
 
-    if (!unique_of(spec, &u))
+    if (!unique_of(record_job_options(rec), &u))
         return 0;
     claim = malloc(sizeof(*claim));
     key = claim && u64map_put(&f->claims, j->seq, claim) == 0 ? key_of(f, u.key) : NULL;
@@ -143,10 +212,15 @@ int unique_take(struct fsm *f, struct fsm_job *j, struct slice spec) {
     }
     *claim = (struct unique_claim){.by_age = {.tie = j->seq},
                                    .by_queue = {.at = queue_rank(j->lane->queue), .tie = j->seq},
+                                   .blocker = {.at = rec->first_start_ms, .tie = j->seq},
                                    .key = key,
-                                   .replaces = u.on_conflict == CONFLICT(REPLACE)};
+                                   .queue = j->lane->queue,
+                                   .replaces = u.on_conflict == CONFLICT(REPLACE),
+                                   .waits = u.on_conflict == CONFLICT(WAIT)};
     order_insert(&key->by_age, &claim->by_age);
     order_insert(&key->by_queue, &claim->by_queue);
+    refresh_blocker(&claim->by_queue);
+    refresh_blocker(order_prev(&claim->by_queue));
     if (!key->old_holder)
         key->old_holder = j;
     return 0;
@@ -155,11 +229,15 @@ int unique_take(struct fsm *f, struct fsm_job *j, struct slice spec) {
 void unique_release(struct fsm *f, struct fsm_job *j) {
     struct unique_claim *claim = u64map_del(&f->claims, j->seq);
     struct unique_key *key = claim ? claim->key : NULL;
+    struct order_node *previous;
 
     if (!key)
         return;
+    previous = order_prev(&claim->by_queue);
+    set_blocks(claim, false);
     order_remove(&key->by_age, &claim->by_age);
     order_remove(&key->by_queue, &claim->by_queue);
+    refresh_blocker(previous);
     free(claim);
     if (key->old_holder == j)
         key->old_holder = NULL;

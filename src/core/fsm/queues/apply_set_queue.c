@@ -15,6 +15,7 @@ enum {
     SET_FAIR = 1 << FIELD_SET_QUEUE_FAIR,
     SET_MAX_PENDING = 1 << FIELD_SET_QUEUE_MAX_PENDING,
     SET_RATE = 1 << FIELD_SET_QUEUE_RATE_STARTS,
+    SET_KEY_RATE = 1 << FIELD_SET_QUEUE_KEY_RATE_STARTS,
     SET_PAUSE = 1 << FIELD_SET_QUEUE_PAUSED,
     SET_REMOVE_AFTER = 1 << FIELD_SET_QUEUE_REMOVE_AFTER_MS,
     SET_KEEP_JOBS = 1 << FIELD_SET_QUEUE_KEEP_JOBS_MAX,
@@ -36,6 +37,10 @@ static void take(const struct fsm *f, const struct item_set_queue *s, struct rec
     if (s->fields & SET_RATE) {
         r->rate_starts = s->rate_starts;
         r->rate_period_ms = s->rate_period_ms;
+    }
+    if ((s->fields & SET_KEY_RATE) && f->feature_level >= FSM_PER_KEY_LEVEL) {
+        r->key_rate_starts = s->key_rate_starts;
+        r->key_rate_period_ms = s->key_rate_period_ms;
     }
     if (s->fields & SET_PAUSE) {
         r->paused = s->paused;
@@ -70,6 +75,7 @@ static void count_ended(struct fsm *f, const struct apply *a, struct fsm_queue *
 
 static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
                   const struct item_set_queue *s, struct fsm_result *res) {
+    const int64_t key_period_ms = q->limits.key_rate_period_ms;
     struct fsm_queue_limits to;
     struct overlay_entry *e;
     struct record_queue rec;
@@ -102,6 +108,8 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
     if (to.rate_starts != q->limits.rate_starts || to.rate_period_ms != q->limits.rate_period_ms)
         queue_rate_change(q, &to, a->now_ms - f->clock_steps_ms);
     q->limits = to;
+    if (to.key_rate_period_ms != key_period_ms)
+        key_rates_change_period(f, q);
     count_ended(f, a, q);
     if (queue_limits_any(&to)) {
         r = queue_record_put(f, q, &rec, e);

@@ -65,6 +65,7 @@ void backlogs_add_ready(struct fsm_job *j) {
     *(b->last ? &b->last->worker_next : &b->first) = j;
     b->last = j;
     b->ready++;
+    j->lane->queue->rate_limited += j->lane->ready >= j->lane->rate.left;
     j->lane->queue->tally->ready++;
     j->lane->ready++;
     demand_refresh(j->lane);
@@ -78,6 +79,7 @@ void backlogs_remove_ready(struct fsm_job *j) {
     *(j->worker_next ? &j->worker_next->worker_prev : &b->last) = j->worker_prev;
     j->worker_prev = j->worker_next = NULL;
     b->ready--;
+    j->lane->queue->rate_limited -= j->lane->ready > j->lane->rate.left;
     j->lane->queue->tally->ready--;
     j->lane->ready--;
     demand_refresh(j->lane);

@@ -11,23 +11,10 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <xxhash.h>
 
 #define CIRCUIT_OF(n) CONTAINER_OF(n, struct fsm_circuit, by_age)
 
 /* ---- records --------------------------------------------------------------------------------- */
-
-static struct slice record_key_of(struct slice queue, struct slice limit_key,
-                                  uint8_t out[RECORD_KEY_BYTES_MAX]) {
-    size_t len = record_name_key(CIRCUITS_KEY, queue, out).len;
-    XXH128_canonical_t hash;
-
-    STATIC_ASSERT(FSM_QUEUE_BYTES_MAX + 1 + sizeof(hash) <= RECORD_NAME_BYTES_MAX, "it fits");
-    XXH128_canonicalFromHash(&hash, XXH3_128bits(limit_key.data, limit_key.len));
-    out[len] = '\0';
-    memcpy(out + len + 1, &hash, sizeof(hash));
-    return slice_of(out, len + 1 + sizeof(hash));
-}
 
 static struct record_circuit record_of(const struct fsm_circuit *c) {
     return (struct record_circuit){.queue = slice_of_text(c->lane->queue->name),
@@ -44,7 +31,8 @@ static int open_record(struct fsm *f, const struct record_circuit *rec,
                        struct overlay_entry **ret) {
     uint8_t key[RECORD_KEY_BYTES_MAX];
 
-    return store_open(f, record_key_of(rec->queue, rec->limit_key, key), ret);
+    return store_open(f, queues_lane_record_key(CIRCUITS_KEY, rec->queue, rec->limit_key, key),
+                      ret);
 }
 
 static int put(struct fsm *f, const struct fsm_circuit *c) {
@@ -129,7 +117,8 @@ int circuits_load(struct fsm *f, struct slice key, struct slice value) {
         rec.last_index > f->applied_index || rec.opened_index > rec.last_index ||
         rec.probe_ms < 0 || (rec.opened_index == 0) != (rec.probe_ms == 0) ||
         text_cut(rec.limit_key, FSM_LIMIT_KEY_BYTES_MAX).len != rec.limit_key.len ||
-        !slice_equal(key, record_key_of(rec.queue, rec.limit_key, expected)) ||
+        !slice_equal(key,
+                     queues_lane_record_key(CIRCUITS_KEY, rec.queue, rec.limit_key, expected)) ||
         (same && same->at == (int64_t) rec.last_index && same->tie == rec.last_job))
         return ERR_CORRUPT;
     l = queues_lane_of(f, q, rec.limit_key);

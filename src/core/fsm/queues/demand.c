@@ -2,7 +2,8 @@
  *
  * Each lane counts the ready jobs that its own limits admit, and the queue keeps the sum. The
  * limits of the whole queue are applied when the demand is read. The counts do not depend on the
- * planner, so they are equal on all nodes. Thread: the loop. */
+ * planner, so they are equal on all nodes, except that each node advances the rates of keys itself.
+ * Thread: the loop. */
 #include "core/fsm/queues/queues_internal.h"
 
 /* Returns how many of @count jobs may start under the concurrency limit @limit, 0 for none. */
@@ -11,8 +12,8 @@ static uint64_t within(uint64_t count, uint32_t limit, uint32_t running) {
 }
 
 void demand_refresh(struct fsm_lane *l) {
-    uint64_t admitted =
-        within(l->ready, l->key ? l->queue->limits.max_running_per_key : 0, l->running);
+    uint64_t admitted = within(MIN(l->ready, l->rate.left),
+                               l->key ? l->queue->limits.max_running_per_key : 0, l->running);
 
     if (fsm_circuit_open(l)) /* the next probe needs a worker */
         admitted = within(admitted, 1, l->circuit->probes);

@@ -6,9 +6,12 @@
  * of all clock steps, so setting the clock does not affect them. Pure. */
 #include "core/fsm/queues/queues_internal.h"
 
+int64_t queue_rate_slot_ms(int64_t period_ms) {
+    return MAX((period_ms + FSM_QUEUE_RATE_SLOTS - 2) / (FSM_QUEUE_RATE_SLOTS - 1), (int64_t) 1);
+}
+
 static int64_t width_ms(const struct fsm_queue_limits *l) {
-    return MAX((l->rate_period_ms + FSM_QUEUE_RATE_SLOTS - 2) / (FSM_QUEUE_RATE_SLOTS - 1),
-               (int64_t) 1);
+    return queue_rate_slot_ms(l->rate_period_ms);
 }
 
 static uint32_t *part(struct fsm_queue_rate *r, int64_t slot) {

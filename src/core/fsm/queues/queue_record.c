@@ -14,6 +14,8 @@ struct fsm_queue_limits queue_limits_of(const struct record_queue *r) {
         .max_pending = r->max_pending,
         .rate_starts = r->rate_starts,
         .rate_period_ms = r->rate_period_ms,
+        .key_rate_starts = r->key_rate_starts,
+        .key_rate_period_ms = r->key_rate_period_ms,
         .paused = r->paused,
         .paused_until_ms = r->paused_until_ms,
         .remove_after_ms = r->remove_after_ms,
@@ -26,9 +28,14 @@ struct fsm_queue_limits queue_limits_of(const struct record_queue *r) {
     };
 }
 
+static bool is_valid_rate(uint32_t starts, int64_t period_ms) {
+    return (starts > 0) == (period_ms > 0) && period_ms >= 0 &&
+           period_ms <= FSM_QUEUE_RATE_PERIOD_MS_MAX;
+}
+
 bool queue_limits_ok(const struct fsm_queue_limits *l) {
-    return (l->rate_starts > 0) == (l->rate_period_ms > 0) && l->rate_period_ms >= 0 &&
-           l->rate_period_ms <= FSM_QUEUE_RATE_PERIOD_MS_MAX && l->paused_until_ms >= 0 &&
+    return is_valid_rate(l->rate_starts, l->rate_period_ms) &&
+           is_valid_rate(l->key_rate_starts, l->key_rate_period_ms) && l->paused_until_ms >= 0 &&
            (l->paused || l->paused_until_ms == 0) && l->remove_after_ms >= -1 &&
            (l->breaker_failures > 0) == (l->breaker_cooldown_ms > 0) &&
            l->breaker_cooldown_ms >= 0 && l->breaker_cooldown_ms <= FSM_BREAKER_COOLDOWN_MS_MAX;
@@ -38,7 +45,7 @@ bool queue_limits_any(const struct fsm_queue_limits *l) {
     return l->max_running > 0 || l->max_running_per_key > 0 || l->fair || l->max_pending > 0 ||
            l->rate_starts > 0 || l->paused || l->remove_after_ms != 0 || l->keep_jobs_max > 0 ||
            l->keep_bytes_max > 0 || l->notifies || l->breaker_failures > 0 ||
-           l->scale_up_within_ms > 0;
+           l->scale_up_within_ms > 0 || l->key_rate_starts > 0;
 }
 
 int queue_record_open(struct fsm *f, struct apply *a, const struct fsm_queue *q,
@@ -145,7 +152,9 @@ bool queues_match(const struct fsm *f, struct slice key, struct slice value) {
     return l.max_running == q->limits.max_running &&
            l.max_running_per_key == q->limits.max_running_per_key && l.fair == q->limits.fair &&
            l.max_pending == q->limits.max_pending && l.rate_starts == q->limits.rate_starts &&
-           l.rate_period_ms == q->limits.rate_period_ms && l.paused == q->limits.paused &&
+           l.rate_period_ms == q->limits.rate_period_ms &&
+           l.key_rate_starts == q->limits.key_rate_starts &&
+           l.key_rate_period_ms == q->limits.key_rate_period_ms && l.paused == q->limits.paused &&
            l.paused_until_ms == q->limits.paused_until_ms &&
            l.remove_after_ms == q->limits.remove_after_ms &&
            l.keep_jobs_max == q->limits.keep_jobs_max &&

@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <xxhash.h>
 
 static struct fsm_queue *queue_get(const struct fsm *f, struct slice name) {
     return bytesmap_get(&f->queues, name);
@@ -44,6 +45,7 @@ struct fsm_queue *queues_of(struct fsm *f, struct slice name) {
         return NULL;
     q->plain.queue = q;
     q->plain.any.lane = &q->plain;
+    q->plain.rate.left = UINT32_MAX;
     q->name = queues_text(name);
     q->commands.hash = q->name ? fsm_backlog_hash(q->name, slice_of_text("")) : 0;
     q->tally = q->name ? tally_enter(f, name) : NULL;
@@ -78,13 +80,27 @@ struct fsm_lane *queues_lane_of(struct fsm *f, struct fsm_queue *q, struct slice
         free(l);
         return NULL;
     }
+    key_rates_evaluate(f, l, f->last_now_ms - f->clock_steps_ms);
     return l;
+}
+
+struct slice queues_lane_record_key(char prefix, struct slice queue, struct slice limit_key,
+                                    uint8_t out[RECORD_KEY_BYTES_MAX]) {
+    size_t len = record_name_key(prefix, queue, out).len;
+    XXH128_canonical_t hash;
+
+    STATIC_ASSERT(FSM_QUEUE_BYTES_MAX + 1 + sizeof(hash) <= RECORD_NAME_BYTES_MAX, "it fits");
+    XXH128_canonicalFromHash(&hash, XXH3_128bits(limit_key.data, limit_key.len));
+    out[len] = '\0';
+    memcpy(out + len + 1, &hash, sizeof(hash));
+    return slice_of(out, len + 1 + sizeof(hash));
 }
 
 void queues_drop_idle_lane(struct fsm_lane *l) {
     if (l->jobs > 0 || !l->key || l->circuit)
         return;
     ASSERT(!l->open);
+    key_rates_leave(l);
     (void) bytesmap_del(&l->queue->keys, slice_of_text(l->key));
     free(l->key);
     free(l);
@@ -121,7 +137,8 @@ int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec)
         return -ENOMEM;
     }
     s.head_start_ms = MAX(MIN(s.head_start_ms, FSM_HEAD_START_MS_MAX), -FSM_HEAD_START_MS_MAX);
-    j->line.at = record_job_first_submit_ms(rec) - s.head_start_ms;
+    j->line.at = rec->key_released_ms != 0 ? rec->key_released_ms : record_job_first_submit_ms(rec);
+    j->line.at -= s.head_start_ms;
     if (rec->probed_ms != 0)
         j->line.at = MAX(j->line.at, rec->probed_ms);
     j->lane->jobs++;
@@ -220,6 +237,7 @@ enum fsm_queue_wait fsm_queue_waits(const struct fsm *f, const struct fsm_job *j
     const struct fsm_lane *l = j->lane;
     uint32_t per_key = l->key ? l->queue->limits.max_running_per_key : 0;
     enum fsm_queue_wait w = queues_open_at(f, l->queue, now_ms, 0, ret_until_ms);
+    int64_t again_ms;
 
     if (w != FSM_QUEUE_PAUSED && fsm_circuit_open(l) &&
         (l->circuit->probes > 0 || l->circuit->probe_ms > now_ms - f->clock_steps_ms)) {
@@ -228,6 +246,10 @@ enum fsm_queue_wait fsm_queue_waits(const struct fsm *f, const struct fsm_job *j
     }
     if (w == FSM_QUEUE_OPEN && per_key > 0 && l->running >= per_key)
         return FSM_QUEUE_MAX_PER_KEY;
+    if (w == FSM_QUEUE_OPEN && key_rates_left(f, l, now_ms - f->clock_steps_ms, &again_ms) == 0) {
+        *ret_until_ms = again_ms != 0 ? again_ms + f->clock_steps_ms : 0;
+        return FSM_QUEUE_KEY_RATE;
+    }
     return w;
 }
 

@@ -3,7 +3,8 @@
 
 #include "core/fsm/queues/queues_shared.h"
 
-#define CIRCUITS_KEY 'c' /* first byte of a circuit record's key */
+#define CIRCUITS_KEY 'c'  /* first byte of a circuit record's key */
+#define KEY_RATES_KEY 'r' /* first byte of the key of a limit key's window */
 
 /* ---- circuits.c -------------------- */
 
@@ -19,6 +20,29 @@ bool circuits_match(const struct fsm *f, struct slice key, struct slice value);
 /* Recounts the admitted jobs of @l after its jobs, its circuit or its limits have changed. */
 void demand_refresh(struct fsm_lane *l);
 
+/* ---- key_rates.c: @at_ms excludes the sum of clock steps ------------------------------------- */
+
+/* Returns how many more jobs of @l may start, or UINT32_MAX if it has no limit. *ret_again_ms is
+ * when that number rises, or 0 if the lane has no start that counts. */
+uint32_t key_rates_left(const struct fsm *f, const struct fsm_lane *l, int64_t at_ms,
+                        int64_t *ret_again_ms);
+/* Returns the share of @l in fsm_queue.rate_limited. */
+uint32_t key_rates_excess(const struct fsm_lane *l);
+/* These functions update l->rate. After the first, the caller must refresh the lane. */
+void key_rates_evaluate(struct fsm *f, struct fsm_lane *l, int64_t at_ms);
+void key_rates_refresh(struct fsm *f, struct fsm_lane *l, int64_t at_ms);
+/* Must be called before @l is freed. */
+void key_rates_leave(struct fsm_lane *l);
+/* Must be called after the period of @q has changed. */
+void key_rates_change_period(struct fsm *f, const struct fsm_queue *q);
+/* Returns the timestamp at which fsm_key_rates_advance() has work, or INT64_MAX. */
+int64_t key_rates_wake_ms(const struct fsm *f);
+/* Loads a record for fsm_open, after the queues and before any lane. Returns 0, ERR_CORRUPT or
+ * -ENOMEM. */
+int key_rates_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
+bool key_rates_match(const struct fsm *f, struct slice key, struct slice value);
+void key_rates_free_all(struct fsm *f);
+
 /* ---- queues.c -------------------- */
 
 /* Returns a zero-terminated copy of @s, or NULL if out of memory. */
@@ -29,6 +53,9 @@ struct fsm_queue *queues_of(struct fsm *f, struct slice name) _must_check_;
 void queues_drop_idle(struct fsm *f, struct fsm_queue *q);
 /* Returns the lane of @q for @key, creating it if necessary. Returns NULL if out of memory. */
 struct fsm_lane *queues_lane_of(struct fsm *f, struct fsm_queue *q, struct slice key) _must_check_;
+/* Returns the key of a record about a lane: @prefix, the queue, a NUL and a hash of @limit_key. */
+struct slice queues_lane_record_key(char prefix, struct slice queue, struct slice limit_key,
+                                    uint8_t out[RECORD_KEY_BYTES_MAX]);
 /* Frees @l if it has a key, but neither jobs nor a circuit. */
 void queues_drop_idle_lane(struct fsm_lane *l);
 void queues_free_all(struct fsm *f);
@@ -39,6 +66,8 @@ enum fsm_queue_wait queues_open_at(const struct fsm *f, const struct fsm_queue *
 
 /* ---- queue_rate.c: @at_ms excludes the sum of clock steps ------------------------------------ */
 
+/* Returns the length of one slot of a window. */
+int64_t queue_rate_slot_ms(int64_t period_ms);
 /* Returns how many more jobs may start. If that is 0, *ret_again_ms is when the next one may. */
 uint64_t queue_rate_left(const struct fsm_queue *q, int64_t at_ms, int64_t *ret_again_ms);
 void queue_rate_add(struct fsm_queue *q, int64_t at_ms);

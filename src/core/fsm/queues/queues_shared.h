@@ -21,6 +21,12 @@ int circuits_note(struct fsm *f, struct apply *a, struct fsm_job *j,
                   const struct item_update *report, struct record_job *rec,
                   bool failed) _must_check_;
 
+/* ---- key_rates.c -------------------- */
+
+/* Counts the start of an attempt of @j against the rate limit of its key. Returns 0 or a negative
+ * error. */
+int key_rates_started(struct fsm *f, const struct apply *a, const struct fsm_job *j) _must_check_;
+
 /* ---- queue_record.c -------------------- */
 
 /* Reads the record of @q. If there is none, *ret is all zero. */

@@ -2,7 +2,7 @@
  *
  * Invariants: a group that has ready jobs is either in its lane's tree or parked. A lane is open,
  * which means that it is in its queue's tree, if it has a group that is not parked and its per-key
- * limit and its circuit allow another job. A queue is open if it has an open lane and no limit
+ * limits and its circuit allow another job. A queue is open if it has an open lane and no limit
  * closes it. Limits that expire with time are checked only when a lane or queue is next. Thread:
  * the loop. */
 #include "core/fsm/queues/queues_internal.h"
@@ -23,7 +23,8 @@ static bool lane_may(const struct fsm_lane *l) {
 
     if (fsm_circuit_open(l) && (l->circuit->cools || l->circuit->probes + l->proposed > 0))
         return false;
-    return l->groups.first && (most == 0 || l->running + l->proposed < most);
+    return l->groups.first && l->proposed < l->rate.left &&
+           (most == 0 || l->running + l->proposed < most);
 }
 
 static bool queue_has_capacity(const struct fsm_queue *q) {
@@ -132,6 +133,14 @@ static bool start_cooldown(struct fsm *f, struct fsm_lane *l, int64_t now_ms) {
     return true;
 }
 
+/* Evaluates the rate limit of the open lane @l again, because the table of windows may have filled
+ * up since the last time. Returns true if that closes the lane. */
+static bool close_by_rate(struct fsm *f, struct fsm_lane *l, int64_t now_ms) {
+    if (l->rate.left != UINT32_MAX)
+        key_rates_refresh(f, l, now_ms - f->clock_steps_ms);
+    return !l->open;
+}
+
 void ready_queues_refresh_queue(struct fsm *f, struct fsm_queue *q) {
     struct bytesmap_slot *x;
     size_t pos = 0;
@@ -143,7 +152,7 @@ void ready_queues_refresh_queue(struct fsm *f, struct fsm_queue *q) {
     reopen(f, q);
     ready_queues_refresh_lane(f, &q->plain);
     while ((x = bytesmap_next(&q->keys, &pos)))
-        ready_queues_refresh_lane(f, x->value);
+        key_rates_refresh(f, x->value, f->last_now_ms - f->clock_steps_ms);
 }
 
 void ready_queues_add(struct fsm *f, struct fsm_job *j) {
@@ -201,6 +210,7 @@ void ready_queues_running(struct fsm *f, struct fsm_job *j, int by) {
 void fsm_ready_queues_begin(struct fsm *f, int64_t now_ms) {
     struct order_node *n;
 
+    fsm_key_rates_advance(f, now_ms);
     while ((n = f->circuits.cooling.first) && n->at <= now_ms - f->clock_steps_ms) {
         ready_queues_end_cooldown(f, COOLING_OF(n));
         ready_queues_refresh_lane(f, COOLING_OF(n)->lane);
@@ -217,6 +227,7 @@ int64_t fsm_ready_queues_wake_ms(const struct fsm *f) {
     const struct order_node *cooling = f->circuits.cooling.first;
     int64_t at_ms = cooling ? cooling->at + f->clock_steps_ms : INT64_MAX;
 
+    at_ms = MIN(at_ms, key_rates_wake_ms(f));
     return f->queues_closed.first ? MIN(at_ms, f->queues_closed.first->at) : at_ms;
 }
 
@@ -225,7 +236,8 @@ struct fsm_job *fsm_ready_queues_next(struct fsm *f, int64_t now_ms) {
         struct fsm_queue *q = QUEUE_OF(f->queues_open.first);
         int64_t until_ms = 0;
 
-        if (start_cooldown(f, LANE_OF(q->lanes.first), now_ms))
+        if (start_cooldown(f, LANE_OF(q->lanes.first), now_ms) ||
+            close_by_rate(f, LANE_OF(q->lanes.first), now_ms))
             continue;
         if (queues_open_at(f, q, now_ms, q->proposed, &until_ms) == FSM_QUEUE_OPEN)
             return JOB_OF(lane_next(LANE_OF(q->lanes.first)));
@@ -304,7 +316,7 @@ static size_t before_in(const struct fsm_lane *l, const struct fsm_job *j, size_
     const struct fsm_requirement *own = j->group->requirement;
     size_t n;
 
-    if (l != j->lane && fsm_circuit_open(l))
+    if (l != j->lane && (fsm_circuit_open(l) || l->rate.left == 0))
         return 0;
     n = fsm_job_task(j).len > 0 ? 0 : before_in_group(&l->any, j, max);
     return own ? n + before_in_group(requirements_group(own, l), j, max - n) : n;

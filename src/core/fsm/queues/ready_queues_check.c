@@ -78,6 +78,7 @@ struct sums {
 
 static void check_queue(const struct fsm *f, const struct fsm_queue *q, struct sums *s) {
     uint64_t running = q->plain.running, proposed = q->plain.proposed, jobs = q->plain.jobs;
+    uint64_t rate_limited = 0;
     struct bytesmap_slot *x;
     size_t pos = 0;
 
@@ -89,8 +90,10 @@ static void check_queue(const struct fsm *f, const struct fsm_queue *q, struct s
         running += l->running;
         proposed += l->proposed;
         jobs += l->jobs;
+        rate_limited += key_rates_excess(l);
     }
     ASSERT(q->kept || jobs > 0);
+    ASSERT(rate_limited == q->rate_limited);
     ASSERT(running == q->running && proposed == q->proposed && jobs == q->jobs);
     ASSERT(!q->open || q->lanes.first);
     ASSERT(!q->open || q->limits.max_running == 0 ||

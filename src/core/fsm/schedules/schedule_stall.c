@@ -279,9 +279,10 @@ static bool is_rate_limited(const struct fsm *f, const struct apply *a) {
 
     for (size_t i = 0; i < w->open_count && (i == 0 || steps); i++) {
         const struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
+        const enum fsm_queue_wait wait =
+            j && waits_for_queue(j) ? fsm_queue_waits(f, j, a->now_ms, &until_ms) : FSM_QUEUE_OPEN;
 
-        if (j && waits_for_queue(j) &&
-            fsm_queue_waits(f, j, a->now_ms, &until_ms) == FSM_QUEUE_RATE)
+        if (wait == FSM_QUEUE_RATE || wait == FSM_QUEUE_KEY_RATE)
             return !backstop_is_reached(&w->rec);
     }
     return false;

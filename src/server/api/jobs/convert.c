@@ -19,8 +19,11 @@
 
 struct convert_facts convert_facts_of(const struct replica *r, uint64_t seq) {
     const struct fsm *f = replica_fsm(r);
+    const struct fsm_job *j = fsm_job_find(f, seq);
+    const bool awaits_key = j && (j->holds & FSM_HOLD_KEY);
 
     return (struct convert_facts){.progress = progress_find(r, seq),
+                                  .blocked_by = awaits_key ? fsm_unique_oldest(f, j) : 0,
                                   .silent_since_ms = fsm_job_silent_since_ms(f, seq),
                                   .clock_steps_ms = fsm_clock_steps_ms(f)};
 }
@@ -31,7 +34,7 @@ struct convert_facts convert_facts_of(const struct replica *r, uint64_t seq) {
 struct flat_job {
     struct record_job rec;
     struct slice id, retry_of, retried_as, progress, run_id, member_of, batch, skip_reason;
-    struct slice last_error;
+    struct slice last_error, blocked_by;
     bool skipped;
     int32_t wait_reason;
     uint32_t omitted_inputs;
@@ -80,6 +83,7 @@ static const struct wire_desc job_fields[] = {
     [FIELD_JOB_SKIP_REASON] = J(skip_reason, BYTES),
     [FIELD_JOB_DISMISSED] = J(rec.dismissed, BOOL),
     [FIELD_JOB_RERUN] = J(rec.rerun, BOOL),
+    [FIELD_JOB_BLOCKED_BY] = J(blocked_by, BYTES),
     [FIELD_JOB_BATCH] = J(batch, BYTES),
     [FIELD_JOB_MEMBER_OF] = J(member_of, BYTES),
     [FIELD_JOB_POSITION] = J(rec.position, U32),
@@ -225,6 +229,7 @@ int convert_job(uint64_t seq, const struct record_job *rec, struct convert_facts
                 struct arena *arena, struct slice *ret) {
     char id[JOB_ID_BYTES_MAX], retry_of[JOB_ID_BYTES_MAX], retried_as[JOB_ID_BYTES_MAX];
     char run_id[JOB_ID_BYTES_MAX], member_of[JOB_ID_BYTES_MAX], line[ERROR_LINE_BYTES_MAX];
+    char blocked_by[JOB_ID_BYTES_MAX];
     const struct error_facts error = fsm_error_facts(facts.with_output ? facts.with_output : rec);
     const char *last_error = error.reason != 0 ? message_text(error_line(&error, line), arena) : "";
     struct flat_job job = {.rec = *rec,
@@ -233,6 +238,7 @@ int convert_job(uint64_t seq, const struct record_job *rec, struct convert_facts
                            .retried_as = id_of(rec->retried_as, retried_as),
                            .run_id = id_of(record_job_run(rec), run_id),
                            .member_of = id_of(rec->member_of, member_of),
+                           .blocked_by = id_of(rec->awaits_key ? facts.blocked_by : 0, blocked_by),
                            .skipped = rec->skipped != 0,
                            .wait_reason = fsm_wait_reason(rec),
                            .omitted_inputs = facts.omitted_inputs,

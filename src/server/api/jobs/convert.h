@@ -23,6 +23,7 @@ struct convert_facts {
     int64_t silent_since_ms;              /* of its worker */
     int64_t clock_steps_ms;               /* fsm_clock_steps_ms() */
     const struct job_progress *progress;  /* NULL if there is none */
+    uint64_t blocked_by; /* the job that it waits for because of its unique key, or 0 */
     uint32_t omitted_inputs;
 };
 struct convert_facts convert_facts_of(const struct replica *r, uint64_t seq);

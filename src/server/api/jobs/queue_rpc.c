@@ -21,7 +21,7 @@
 struct view {
     Chronos__V1__Queue queue;
     Chronos__V1__QueueSettings settings;
-    Chronos__V1__Rate rate;
+    Chronos__V1__Rate rate, rate_per_key;
     Chronos__V1__Breaker breaker;
 };
 
@@ -62,6 +62,14 @@ static int add_breaker(struct api *a, const struct fsm_queue *q, size_t max, str
     return 0;
 }
 
+/* Fills and returns @out, or returns NULL if there is no limit. */
+static Chronos__V1__Rate *rate_of(uint32_t starts, int64_t period_ms, Chronos__V1__Rate *out) {
+    chronos__v1__rate__init(out);
+    out->starts = starts;
+    out->period_ms = period_ms;
+    return starts > 0 ? out : NULL;
+}
+
 /* Fills @v, which must not be moved afterward because it points into itself. Returns 0 or a
  * negative error. */
 static int view_of(struct api *a, const char *name, size_t circuits_max, struct view *v) {
@@ -72,7 +80,6 @@ static int view_of(struct api *a, const char *name, size_t circuits_max, struct 
 
     chronos__v1__queue__init(&v->queue);
     chronos__v1__queue_settings__init(&v->settings);
-    chronos__v1__rate__init(&v->rate);
     v->queue.name = (char *) (uintptr_t) name;
     v->queue.settings = &v->settings;
     if (!q)
@@ -86,9 +93,8 @@ static int view_of(struct api *a, const char *name, size_t circuits_max, struct 
     v->settings.max_running_per_key = l->max_running_per_key;
     v->settings.fair = l->fair;
     v->settings.max_pending = l->max_pending;
-    v->rate.starts = l->rate_starts;
-    v->rate.period_ms = l->rate_period_ms;
-    v->settings.rate = l->rate_starts > 0 ? &v->rate : NULL;
+    v->settings.rate = rate_of(l->rate_starts, l->rate_period_ms, &v->rate);
+    v->settings.rate_per_key = rate_of(l->key_rate_starts, l->key_rate_period_ms, &v->rate_per_key);
     v->settings.remove_after_ms = l->remove_after_ms;
     v->settings.keep_jobs_max = l->keep_jobs_max;
     v->settings.keep_bytes_max = l->keep_bytes_max;
@@ -181,6 +187,7 @@ static const struct {
     {"fair", 1U << 5},
     {"max_pending", 1U << 6},
     {"rate", 1U << 7},
+    {"rate_per_key", 1U << 25},
     {"remove_after_ms", 1U << 14},
     {"keep_jobs_max", 1U << 15},
     {"keep_bytes_max", 1U << 16},
@@ -219,7 +226,7 @@ void handle_set_queue(struct api_call *call, void *request) {
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "fields: each must be one of max_running, max_running_per_key, fair, max_pending, "
                  "rate, remove_after_ms, keep_jobs_max, keep_bytes_max, notify, breaker, "
-                 "scale_up_within_ms");
+                 "scale_up_within_ms, rate_per_key");
         return;
     }
     /* Older nodes do not know the notify field, so omit it if there is no rule to set. */
@@ -235,6 +242,8 @@ void handle_set_queue(struct api_call *call, void *request) {
     body.max_pending = s->max_pending;
     body.rate_starts = s->rate ? s->rate->starts : 0;
     body.rate_period_ms = s->rate ? s->rate->period_ms : 0;
+    body.key_rate_starts = s->rate_per_key ? s->rate_per_key->starts : 0;
+    body.key_rate_period_ms = s->rate_per_key ? s->rate_per_key->period_ms : 0;
     body.remove_after_ms = s->remove_after_ms;
     body.keep_jobs_max = s->keep_jobs_max;
     body.keep_bytes_max = s->keep_bytes_max;

@@ -56,7 +56,8 @@ static char *entry_queue(struct api_call *call, const char *id, char out[QUEUE_B
 
 static bool limits_starts(const struct fsm_queue *q) {
     return q && (q->limits.max_running > 0 || q->limits.max_running_per_key > 0 ||
-                 q->limits.rate_starts > 0 || q->limits.breaker_failures > 0);
+                 q->limits.rate_starts > 0 || q->limits.key_rate_starts > 0 ||
+                 q->limits.breaker_failures > 0);
 }
 
 /* Describes how @w starts the schedule @s in @queue. @s is NULL for a new entry. */

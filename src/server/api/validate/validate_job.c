@@ -324,13 +324,15 @@ static int check_after(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
     return 0;
 }
 
-static int check_replace(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
-    const bool replaces = s->unique && s->unique->on_conflict ==
-                                           CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE;
+static int check_conflict_rule(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
+    const Chronos__V1__UniqueConflict rule = s->unique ? s->unique->on_conflict : 0;
+    const bool replaces = rule == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE;
+    const bool waits = rule == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_WAIT;
 
-    if (replaces && s->n_after + s->n_after_run > 0)
+    if ((replaces || waits) && s->n_after + s->n_after_run > 0)
         return bad(reterr, s->n_after > 0 ? "after" : "after_run",
-                   "cannot be combined with the unique conflict rule \"replace\"");
+                   waits ? "cannot be combined with the unique conflict rule \"wait\""
+                         : "cannot be combined with the unique conflict rule \"replace\"");
     if (s->max_delay_ms != 0 && (!replaces || s->delay_ms == 0))
         return bad(reterr, "max_delay_ms",
                    "requires delay_ms and the unique conflict rule \"replace\"");
@@ -362,7 +364,7 @@ int validate_job(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_by
     if (field_rules_check(&rules_job_spec, &spec->base, "spec.", reterr) != 0 ||
         check_payload(spec, reterr) != 0 || check_process(spec, reterr) != 0 ||
         check_secrets(spec, reterr) != 0 || check_placement(spec, reterr) != 0 ||
-        check_timing(spec, reterr) != 0 || check_replace(spec, reterr) != 0 ||
+        check_timing(spec, reterr) != 0 || check_conflict_rule(spec, reterr) != 0 ||
         check_member(spec, reterr) != 0)
         return VALIDATE_BAD;
     if (field_rules_sort_maps(&rules_job_spec, &spec->base, arena) < 0)

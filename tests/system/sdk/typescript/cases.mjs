@@ -13,7 +13,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker as Thread } from 'node:worker_threads';
 import { App, BatchError, Client, currentContext, Final, JobFailed, Snooze, Stopped, WaitTimeout } from 'chronos-tasks';
-import { capture, run, runBatch } from 'chronos-tasks/testing';
+import { capture, eager, run, runBatch } from 'chronos-tasks/testing';
 import { blockUntil, cli, isGone, listen, until, withApp } from './support.mjs';
 
 const TRACEPARENT = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
@@ -476,6 +476,20 @@ test('jobs that replace each other are stored in the order of the calls', async 
   await assert.rejects(second, BatchError);
   await client.submit(job(6));
   assert.deepEqual(stored, [0, 1, 2, 4, 5, 6]);
+});
+
+withApp('the jobs of a key wait in the order of the calls', async ({ app, queue, task }) => {
+  const ran = [];
+  const options = { unique: { key: queue, onConflict: 'wait' } };
+  const step = task('step', async (n) => {
+    if (n === 0) for (const later of [1, 2]) await step.submit(later, options);
+    ran.push(n);
+  });
+  const jobs = await Promise.all([3, 4, 5].map((n) => step.submit(n, options)));
+  const blockers = await Promise.all(jobs.map(async (job) => (await app.client.info(job.id)).blockedBy));
+  assert.deepEqual(blockers, ['', jobs[0].id, jobs[0].id]);
+  await eager(app, () => step.submit(0, options));
+  assert.deepEqual(ran, [0, 1, 2]);
 });
 
 withApp('a job in a batch has the same error as a single job', async ({ queue, task }) => {

@@ -393,13 +393,86 @@ static void test_long_jobs(void **state) {
     node_world_close(&w);
 }
 
+static uint64_t submit_spec(struct node_world *w, const Chronos__V1__JobSpec *spec) {
+    const uint64_t seq = fsm_next_seq(replica_fsm(leader(w)));
+
+    assert_int_equal(propose(w, cmd_submit_spec(spec, 100, 0)).code, FSM_OK);
+    return seq;
+}
+
+/* The first job of a key is snoozed for an hour, so no job is ready. */
+static void test_blocked_key(void **state) {
+    Chronos__Internal__V1__UpdateJobStatus snooze = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
+    struct node_world w;
+    struct alarm alarm;
+
+    (void) state;
+    begin(&w, 3);
+    unique.key = pb_text("K");
+    unique.on_conflict = CONFLICT(WAIT);
+    spec.unique = &unique;
+    snooze.job_seq = submit_spec(&w, &spec);
+    (void) submit_spec(&w, &spec);
+    snooze.fencing_token = start(&w).fencing_token;
+    snooze.outcome = O(SNOOZED);
+    snooze.retry_after_ms = 60 * MINUTE;
+    assert_int_equal(propose(&w, COMMAND(UPDATE_JOB_STATUS, snooze, 0)).code, FSM_OK);
+    node_world_run(&w, 4 * MINUTE);
+    assert_false(is_stalled(&w));
+    node_world_run(&w, 27 * MINUTE);
+    crash_leader(&w);
+    assert_true(queue_health_alarm(leader(&w), row_at(&w, node_world_lead(&w)), &alarm));
+    assert_non_null(strstr(alarm.cause, "job j11 first started"));
+    (void) propose(&w, log_cancel(snooze.job_seq));
+    node_world_run(&w, MINUTE);
+    assert_notified(&w, "+-");
+    node_world_close(&w);
+}
+
+static uint64_t demand(struct node_world *w) {
+    const struct fsm *f = replica_fsm(leader(w));
+
+    return fsm_queue_demand(f, fsm_queue_find(f, "default"), replica_wall(leader(w)).ms);
+}
+
+/* Jobs that wait for their key's rate are no backlog. Once the rate admits one, it needs a worker.
+ */
+static void test_limited_key(void **state) {
+    Chronos__Internal__V1__SetQueue set = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    struct node_world w;
+
+    (void) state;
+    begin(&w, 1);
+    set.name = pb_text("default");
+    set.fields = 1U << 25;
+    set.key_rate_starts = 1;
+    set.key_rate_period_ms = 10 * MINUTE;
+    assert_int_equal(propose(&w, COMMAND(SET_QUEUE, set, 0)).code, FSM_OK);
+    spec.limit_key = pb_text("a");
+    for (int i = 0; i < 5; i++)
+        (void) submit_spec(&w, &spec);
+    complete(&w, start(&w));
+    node_world_run(&w, 9 * MINUTE);
+    assert_int_equal(demand(&w), 0);
+    node_world_run(&w, 5 * MINUTE);
+    assert_int_equal(demand(&w), 1);
+    assert_notified(&w, "");
+    node_world_run(&w, 3 * MINUTE);
+    assert_notified(&w, "+");
+    node_world_close(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_replay),        cmocka_unit_test(test_snapshot),
         cmocka_unit_test(test_stuck),         cmocka_unit_test(test_draining_and_growing),
         cmocka_unit_test(test_bursts),        cmocka_unit_test(test_restarted_follower),
         cmocka_unit_test(test_cancellations), cmocka_unit_test(test_paused),
-        cmocka_unit_test(test_long_jobs),     cmocka_unit_test(test_recovery_survives_a_crash)};
+        cmocka_unit_test(test_long_jobs),     cmocka_unit_test(test_recovery_survives_a_crash),
+        cmocka_unit_test(test_blocked_key),   cmocka_unit_test(test_limited_key)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,7 +2,7 @@
  * applied one by one, on a worker that has room for everything; the state is opened anew in
  * between. */
 #include "base/rand.h"
-#include "unit/core/fsm/fsm_fixture.h"
+#include "unit/core/fsm/schedule_fixture.h"
 #include "core/scheduler/sched.h"
 
 #include <setjmp.h>
@@ -19,6 +19,7 @@
 #define ALL (FIELD(3) | FIELD(4) | FIELD(5) | FIELD(6) | FIELD(7))
 #define PAUSE FIELD(9)
 #define BREAKER FIELD(20)
+#define KEY_RATE FIELD(25)
 
 static const struct fixture_setup setup = {.queue = "q", .level = 2, .slots = SLOTS};
 
@@ -38,6 +39,8 @@ static enum fsm_code set(struct fixture *x, uint32_t fields, struct fsm_queue_li
     m.max_pending = l.max_pending;
     m.rate_starts = l.rate_starts;
     m.rate_period_ms = l.rate_period_ms;
+    m.key_rate_starts = l.key_rate_starts;
+    m.key_rate_period_ms = l.key_rate_period_ms;
     m.breaker_failures = l.breaker_failures;
     m.breaker_cooldown_ms = l.breaker_cooldown_ms;
     m.paused = l.paused;
@@ -608,6 +611,182 @@ static void test_circuits_are_bounded(void **state) {
     restart_and_end(&x);
 }
 
+/* ---- a rate and an order for each key -------------------------------------------------------- */
+
+#define ORDERED(...) JOB(.on_conflict = CONFLICT(WAIT), .unique = __VA_ARGS__)
+
+static void begin_at_level_6(struct fixture *x, size_t rate_keys_max) {
+    fixture_begin(
+        x, (struct fixture_setup){
+               .options.rate_keys_max = rate_keys_max, .queue = "q", .level = 6, .slots = SLOTS});
+}
+
+static void limit_keys(struct fixture *x, uint32_t starts, int64_t period_ms) {
+    assert_int_equal(
+        set(x, KEY_RATE,
+            (struct fsm_queue_limits){.key_rate_starts = starts, .key_rate_period_ms = period_ms}),
+        FSM_OK);
+}
+
+/* Goal: no period has more starts of a flooded key than its rate, through restarts and clock steps,
+ * and the key nearly reaches its rate. Other keys start at once. */
+static void test_key_rate(void **state) {
+    struct rng rng = rng_seed(23);
+
+    (void) state;
+    print_message("seed 23\n");
+    for (int round = 0; round < 8; round++) {
+        const int64_t period_ms = (int64_t) rng_range(&rng, 1000, 60000);
+        const uint32_t starts = (uint32_t) rng_range(&rng, 8, 60);
+        int64_t at[200], elapsed_ms = 0;
+        struct fixture x;
+        size_t n = 0;
+
+        begin_at_level_6(&x, 0);
+        x.now_ms += 1000000000;
+        limit_keys(&x, starts, period_ms);
+        for (size_t i = 0; i < ARRAY_LEN(at); i++)
+            (void) fixture_add_job(&x, JOB(.limit_key = "flood"));
+        for (unsigned other = 0; n < ARRAY_LEN(at); other++) {
+            const int64_t pause_ms = (int64_t) rng_range(&rng, 1, (uint64_t) period_ms / 20);
+            uint64_t seq;
+            char key[16];
+
+            for (; n < ARRAY_LEN(at) && start(&x) > 0; n++) {
+                at[n] = elapsed_ms;
+                assert_true(n < starts || at[n] - at[n - starts] > period_ms);
+            }
+            assert_int_equal(fsm_queue_find(x.f, "q")->rate_limited, ARRAY_LEN(at) - n);
+            assert_int_equal(fsm_queue_demand(x.f, fsm_queue_find(x.f, "q"), x.now_ms), n);
+            (void) snprintf(key, sizeof(key), "k%u", other);
+            seq = fixture_add_job(&x, JOB(.limit_key = other % 2 ? key : NULL));
+            assert_int_equal(start(&x), seq);
+            end(&x, seq);
+            if (rng_chance(&rng, 20))
+                fixture_restart(&x);
+            if (rng_chance(&rng, 50)) {
+                const int64_t by_ms = (int64_t) rng_below(&rng, 200000) - 100000;
+
+                x.now_ms += by_ms;
+                fixture_ok(&x, cmd_step_clock(by_ms, x.now_ms));
+            }
+            x.now_ms += pause_ms;
+            elapsed_ms += pause_ms;
+        }
+        assert_true(elapsed_ms <=
+                    (int64_t) (ARRAY_LEN(at) / starts + 1) * (period_ms + period_ms / 8));
+        restart_and_end(&x);
+    }
+}
+
+/* Goal: starts that count when the rate changes keep counting, even if they fill all buckets. */
+static void test_key_rate_change(void **state) {
+    struct fixture x;
+    int64_t began_ms;
+
+    (void) state;
+    begin_at_level_6(&x, 0);
+    limit_keys(&x, 100, 3100);
+    for (int i = 0; i < 40; i++)
+        (void) fixture_add_job(&x, JOB(.limit_key = "a"));
+    began_ms = x.now_ms;
+    for (int i = 0; i < FSM_QUEUE_RATE_SLOTS; i++) {
+        x.now_ms = began_ms + 100LL * i;
+        assert_true(start(&x) > 0);
+    }
+    limit_keys(&x, 33, 3600000);
+    x.now_ms += 600000;
+    (void) fixture_add_job(&x, JOB(.limit_key = "b", .head_start_ms = 3600000));
+    assert_int_equal(start(&x), 41); /* this start must not remove the window of "a" */
+    assert_int_equal(start(&x), 33);
+    fixture_restart(&x);
+    x.now_ms = began_ms + 3600000;
+    assert_int_equal(start(&x), 0);
+    assert_int_equal(fixture_assign(&x, 34, "w1", 7), FSM_QUEUE_CLOSED);
+    limit_keys(&x, 0, 0);
+    assert_int_equal(start(&x), 34);
+    restart_and_end(&x);
+}
+
+/* Goal: if the table is full, known keys continue, and new keys wait until a window has expired. */
+static void test_rate_keys_are_bounded(void **state) {
+    static const char *const keys[] = {"a", "b", "c", "b"};
+    struct fixture x;
+
+    (void) state;
+    begin_at_level_6(&x, 2);
+    limit_keys(&x, 2, 1000);
+    for (size_t i = 0; i < ARRAY_LEN(keys); i++)
+        (void) fixture_add_job(&x, JOB(.limit_key = keys[i]));
+    assert_int_equal(start(&x), 1);
+    x.now_ms += 1000;
+    assert_int_equal(start(&x), 2);
+    assert_int_equal(start(&x), 4);
+    assert_true(fsm_key_rates_are_full(x.f));
+    assert_int_equal(fixture_assign(&x, 3, "w1", 7), FSM_QUEUE_CLOSED);
+    assert_int_equal(fsm_ready_queues_wake_ms(x.f), x.now_ms + 1);
+    x.now_ms++;
+    assert_int_equal(start(&x), 3);
+    assert_false(fsm_key_rates_are_full(x.f));
+    restart_and_end(&x);
+}
+
+/* Goal: the jobs of a key start in order, whatever their priority, a manual retry joins the end,
+ * and a job whose turn has come does not overtake the jobs of other keys. */
+static void test_key_order(void **state) {
+    uint64_t j[4], other, retry;
+    struct fixture x;
+
+    (void) state;
+    begin_at_level_6(&x, 0);
+    for (size_t i = 0; i < ARRAY_LEN(j); i++)
+        j[i] = fixture_add_job(&x, ORDERED("K", .head_start_ms = i == 3 ? 60000 : 0));
+    assert_int_equal(start(&x), j[0]);
+    assert_int_equal(start(&x), 0);
+    assert_int_equal(fixture_assign(&x, j[1], "w1", 7), FSM_NOT_PENDING);
+    assert_int_equal(fsm_queue_demand(x.f, fsm_queue_find(x.f, "q"), x.now_ms), 1);
+    fixture_ok(&x, cmd_cancel(j[1], x.now_ms));
+    fixture_ok(&x, cmd_retry(j[1], x.now_ms));
+    retry = fixture_newest_job(&x);
+    other = fixture_add_job(&x, ORDERED("other"));
+    fixture_restart(&x);
+    assert_int_equal(fsm_queue_find(x.f, "q")->blockers.first->tie, j[0]);
+    x.now_ms += 1000;
+    end(&x, j[0]);
+    assert_null(fsm_queue_find(x.f, "q")->blockers.first);
+    assert_int_equal(start(&x), other);
+    for (size_t i = 2; i <= ARRAY_LEN(j); i++) {
+        const uint64_t seq = i < ARRAY_LEN(j) ? j[i] : retry;
+
+        assert_int_equal(start(&x), seq);
+        assert_int_equal(start(&x), 0);
+        end(&x, seq);
+    }
+    restart_and_end(&x);
+}
+
+static void test_key_order_rejections(void **state) {
+    struct fixture x;
+    uint64_t scoped;
+
+    (void) state;
+    begin_at_level_6(&x, 0);
+    x.caller = "token";
+    limit(&x, (struct fsm_queue_limits){.max_pending = 3});
+    (void) fixture_add_job(&x, ORDERED("K"));
+    (void) fixture_add_job(&x, JOB(.unique = "R", .on_conflict = CONFLICT(REPLACE)));
+    assert_int_equal(fixture_try_job(&x, ORDERED("R"))->code, FSM_UNIQUE_TAKEN);
+    assert_int_equal(
+        fixture_try_job(&x, JOB(.unique = "K", .on_conflict = CONFLICT(REPLACE)))->code,
+        FSM_UNIQUE_TAKEN);
+    assert_int_equal(fixture_try_job(&x, ORDERED("K", .queue = "other"))->code, FSM_UNIQUE_TAKEN);
+    scoped = fixture_add_job(&x, ORDERED("K", .queue = "other", .scoped = true));
+    assert_int_equal(fsm_job_find(x.f, scoped)->holds, 0);
+    (void) fixture_add_job(&x, ORDERED("K"));
+    assert_int_equal(fixture_try_job(&x, ORDERED("K"))->code, FSM_QUEUE_FULL);
+    restart_and_end(&x);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_offers),
@@ -625,6 +804,11 @@ int main(void) {
         cmocka_unit_test(test_probes),
         cmocka_unit_test(test_excuses_are_bounded),
         cmocka_unit_test(test_circuits_are_bounded),
+        cmocka_unit_test(test_key_rate),
+        cmocka_unit_test(test_key_rate_change),
+        cmocka_unit_test(test_rate_keys_are_bounded),
+        cmocka_unit_test(test_key_order),
+        cmocka_unit_test(test_key_order_rejections),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,121 @@
+/* The model of the rate for each limit key (docs/guide/queues.md, "A rate for each key").
+ *
+ * It keeps one list of the starts of all keys, and examines all of them for each decision. */
+#include "sim/models/job_model.h"
+
+#include "base/array.h"
+
+static bool is_of(const struct jm_key_start *s, uint64_t queue_hash, uint64_t key_hash) {
+    return s->queue_hash == queue_hash && s->key_hash == key_hash;
+}
+
+/* Returns the last time at which @s counts. */
+static int64_t end_ms(const struct job_model *m, const struct jm_key_start *s) {
+    return s->at_ms + m->steps_ms + jm_find_queue(m, s->queue_hash)->key_rate_ms;
+}
+
+static struct jm_key_start *last_start(const struct job_model *m, uint64_t queue_hash,
+                                       uint64_t key_hash) {
+    for (size_t i = m->key_starts_count; i > 0; i--)
+        if (is_of(&m->key_starts[i - 1], queue_hash, key_hash))
+            return &m->key_starts[i - 1];
+    return NULL;
+}
+
+/* Returns the last start of the key that expires first, or NULL. *ret_keys counts the keys. */
+static const struct jm_key_start *first_to_expire(const struct job_model *m, size_t *ret_keys) {
+    const struct jm_key_start *first = NULL;
+
+    *ret_keys = 0;
+    for (size_t i = 0; i < m->key_starts_count; i++) {
+        const struct jm_key_start *s = &m->key_starts[i];
+
+        if (s != last_start(m, s->queue_hash, s->key_hash))
+            continue;
+        ++*ret_keys;
+        if (!first || end_ms(m, s) < end_ms(m, first) ||
+            (end_ms(m, s) == end_ms(m, first) && s->seq < first->seq))
+            first = s;
+    }
+    return first;
+}
+
+static bool is_table_full(const struct job_model *m, int64_t now_ms) {
+    size_t keys;
+    const struct jm_key_start *first = first_to_expire(m, &keys);
+
+    return first && keys == m->key_rules.rate_keys_max && end_ms(m, first) >= now_ms;
+}
+
+/* Returns the queue of @j if it limits the rate of the job's key, or else NULL. */
+static const struct jm_queue *limiting_queue(const struct job_model *m, const struct jm_job *j) {
+    const struct jm_queue *q = jm_find_queue(m, j->queue_hash);
+
+    return q && q->key_rate_starts > 0 && j->spec.place.key_hash != 0 ? q : NULL;
+}
+
+/* J20: no period has more starts of one key than the rate allows. */
+bool jm_key_rate_holds(const struct job_model *m, const struct jm_job *j, int64_t now_ms) {
+    const struct jm_queue *q = limiting_queue(m, j);
+    uint32_t starts = 0;
+
+    if (!q)
+        return false;
+    if (!last_start(m, j->queue_hash, j->spec.place.key_hash))
+        return is_table_full(m, now_ms);
+    for (size_t i = 0; i < m->key_starts_count; i++)
+        starts += is_of(&m->key_starts[i], j->queue_hash, j->spec.place.key_hash) &&
+                  end_ms(m, &m->key_starts[i]) >= now_ms;
+    return starts >= q->key_rate_starts;
+}
+
+static void drop_expired(struct job_model *m, uint64_t queue_hash, uint64_t key_hash) {
+    size_t kept = 0;
+
+    for (size_t i = 0; i < m->key_starts_count; i++)
+        if (!is_of(&m->key_starts[i], queue_hash, key_hash) ||
+            end_ms(m, &m->key_starts[i]) >= m->now_ms)
+            m->key_starts[kept++] = m->key_starts[i];
+    m->key_starts_count = kept;
+}
+
+/* The earlier starts in the slot of @start count for as long as @start does. */
+static void extend_slot(struct job_model *m, struct jm_key_start *start, int64_t slot_ms) {
+    const struct jm_key_start *last = last_start(m, start->queue_hash, start->key_hash);
+    const int64_t last_ms = last ? last->at_ms : 0;
+
+    if (!last || last_ms / slot_ms < start->at_ms / slot_ms)
+        return;
+    start->at_ms = MAX(start->at_ms, last_ms);
+    for (size_t i = 0; i < m->key_starts_count; i++)
+        if (is_of(&m->key_starts[i], start->queue_hash, start->key_hash) &&
+            m->key_starts[i].at_ms == last_ms)
+            m->key_starts[i].at_ms = start->at_ms;
+}
+
+void jm_key_rate_began(struct job_model *m, const struct jm_job *j) {
+    const struct jm_queue *q = limiting_queue(m, j);
+    struct jm_key_start start = {.queue_hash = j->queue_hash,
+                                 .key_hash = j->spec.place.key_hash,
+                                 .seq = j->seq,
+                                 .at_ms = m->now_ms - m->steps_ms};
+
+    for (int i = 0; i < 2; i++) { /* any start forgets two idle keys */
+        size_t keys;
+        const struct jm_key_start *first = first_to_expire(m, &keys);
+
+        if (first && end_ms(m, first) < m->now_ms)
+            drop_expired(m, first->queue_hash, first->key_hash);
+    }
+    if (!q)
+        return;
+    drop_expired(m, start.queue_hash, start.key_hash);
+    extend_slot(m, &start, (q->key_rate_ms + 30) / 31);
+    if (ARRAY_RESERVE(m->key_starts, m->key_starts_cap, m->key_starts_count + 1) < 0) {
+        m->no_memory = true;
+        return;
+    }
+    m->key_starts[m->key_starts_count++] = start;
+    m->stats[SIM_STAT_KEY_RATES_REACHED] += jm_key_rate_holds(m, j, m->now_ms);
+    m->stats[SIM_STAT_KEY_RATES_FULL] += is_table_full(m, m->now_ms);
+}
