@@ -38,6 +38,8 @@ LIFELINE_WAIT = 1.0  # The first poll that can receive jobs waits this long for 
 LEAVE_TIMEOUT = 10.0
 DEADLOCK_AFTER = 1.0  # The worker warns if all its handlers have waited for other jobs this long.
 SLOTS_MAX = 10_000
+REPORT_WAIT_MS = 20  # The poll with the last report waits this long for the next job, which saves a request.
+REPORT_WAIT_LEVEL = 6  # A node of a cluster below this feature level may reject that field.
 EXPIRY_SLACK = 0.25  # An assignment can arrive this late, which delays the worker's estimate of its total timeout.
 MINIMAL_SLOTS = 32  # With this many slots, responses are large, and the worker requests their minimal form.
 FATAL = ("PERMISSION_DENIED", "INVALID_ARGUMENT")
@@ -115,6 +117,7 @@ class Session:
         self._suspects = 0  # This many reports are sent singly, to find the one that the node rejected.
         self._replaced: Key | None = None  # The last report that was replaced by a failure.
         self._cursor = ""
+        self._level = 0  # The cluster's feature level, or 0 unless the previous poll succeeded.
         self._queues = [*settings.queues, *settings.extra_queues]
         self._lifelines: Lifelines | None = None
         self._heartbeat = 5.0
@@ -276,7 +279,10 @@ class Session:
                    "name": settings.name, "version": f"python-{__version__}", "slots": self._slots, "running": running,
                    "draining": self._is_draining() or self._retiring, "leaving": leaving,
                    "no_wait": leaving or is_urgent or self._failures > 0}
-        keys = self._next_reports()
+        keys, level, self._level = self._next_reports(), self._level, 0
+        is_idle = not (self._attempts or request["draining"] or self._failures) and len(keys) == len(self._reports)
+        if keys and is_idle and level >= REPORT_WAIT_LEVEL:
+            request["report_wait_ms"] = REPORT_WAIT_MS
         if keys or leaving:
             response = await self._call("/v1/workers/poll", request, keys)
         else:
@@ -382,7 +388,7 @@ class Session:
             log.info("worker %s is ready: %s", response["worker_id"], ", ".join(self.pool.program.tasks))
         # The first poll only returns a cursor. The second one registers the worker.
         self._active_at = min(self._active_at, now) if self._cursor else math.inf
-        self._cursor = response["cursor"]
+        self._cursor, self._level = response["cursor"], response.get("level", 0)
         self._heartbeat = response["heartbeat_interval_ms"] / 1000
         self._lease = response["lease_ms"] / 1000
         self._confirmed = sent

@@ -260,6 +260,17 @@ def test_many_short_jobs(c):
     c.equal("the worker then exits normally", stop(worker), 0)
 
 
+def test_report_wait(c):
+    proxy = HttpProxy(cluster.nodes[0].port)
+    arrived, released = proxy.hold('"report_wait_ms"')
+    released.set()
+    worker = start("--prefetch", "1", CHRONOS_ADDRESS=proxy.address)
+    c.check("the poll with the last report waits for the next job",
+            wait_for(lambda: call("echo", {"value": 1}) == 1 and arrived.is_set(), WAIT_S))
+    c.equal("the node accepts that poll", (call("echo", {"value": 2}), stop(worker)), (2, 0))
+    proxy.close()
+
+
 def test_async_leftovers(c):
     worker = start()
     for fail, timeout in ((False, 0.2), (True, WAIT_S)):
@@ -418,5 +429,5 @@ def test_client(c):
 checks.run(test_replacement, test_background_work, test_stop_with_background_work, test_stop_with_process,
            test_complete_after_stop, test_failing_hook, test_logs, test_private_logs, test_crashes,
            test_async_leftovers, test_shared_task, test_reload, test_schedules, test_client, test_cut_off,
-           test_many_short_jobs, test_main_process_killed,
+           test_many_short_jobs, test_report_wait, test_main_process_killed,
            on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))
