@@ -38,7 +38,8 @@ def read_metric(trigger: dict[str, str], secrets: dict[str, str]) -> float:
 
 
 def is_finished(job: dict[str, Any]) -> bool:
-    return any(c["type"] in ("Complete", "Failed") and c["status"] == "True" for c in job["status"].get("conditions", []))
+    conditions = job["status"].get("conditions", [])
+    return any(c["type"] in ("Complete", "Failed") and c["status"] == "True" for c in conditions)
 
 
 def main(manifest: str, namespace: str) -> None:

@@ -106,13 +106,15 @@ def test_signals(c: checks.Checks, w: World) -> None:
     job = w.submit(rpc.shell("sleep 600", queue="signals", max_attempts=1, run_timeout_ms=-1, lost_after_ms=4000))
     w.wait(job, rpc.RUNNING, seconds=WAIT_S)
     worker.send_signal(signal.SIGKILL)
-    c.equal("after SIGKILL, even a last attempt without a time limit is lost", w.wait(job, seconds=WAIT_S).state, rpc.FAILED)
+    c.equal("after SIGKILL, even a last attempt without a time limit is lost",
+            w.wait(job, seconds=WAIT_S).state, rpc.FAILED)
     c.equal("and the worker is removed", w.remains(), [])
 
 
 def test_options(c: checks.Checks, w: World) -> None:
     for option in (["--keep-jobs"], ["--join", "x"]):
-        code, _, err = w.cluster.cli("worker", "--node", w.node.address, "--data-dir", f"{w.dir}/bad", "--max-jobs", "1", *option)
+        code, _, err = w.cluster.cli("worker", "--node", w.node.address, "--data-dir", f"{w.dir}/bad",
+                                     "--max-jobs", "1", *option)
         c.check(f"{option[0]} is rejected", code == 2 and "ephemeral worker cannot" in err, err)
 
 

@@ -144,7 +144,8 @@ function Workers({ scaling, ...props }: { workers: WorkerStatus[]; scaling: bool
       <section>
         <h2>Workers</h2>
         <p>
-          {scaling ? 'No worker is running. Workers start on demand.' : 'No worker has registered, so no jobs can run.'} <Command text="chronos worker --help" />
+          {scaling ? 'No worker is running. Workers start on demand.' : 'No worker has registered, so no jobs can run.'}{' '}
+          <Command text="chronos worker --help" />
         </p>
       </section>
     );

@@ -55,7 +55,9 @@ export function Output(props: Props) {
         </a>
       </div>
       {seen.isCut && <p class="quiet cut">Only the end of the output is shown and searched. The download contains all of it.</p>}
-      {seen.isTail && <p class="quiet cut">The worker is unreachable or has left, so only the tail that is stored with the result is shown.</p>}
+      {seen.isTail && (
+        <p class="quiet cut">The worker is unreachable or has left, so only the tail that is stored with the result is shown.</p>
+      )}
       {/* A scrollable region must be reachable with the keyboard. */}
       <pre ref={box} class={isWrapped ? '' : 'unwrapped'} tabIndex={0} role="region" aria-label={`Output of job ${jobId}`} />
       {seen.bytes === 0 && (
