@@ -6,13 +6,14 @@ import { ChronosError, hasCode, JobCancelled, JobFailed, ResultUnusable, WaitTim
 import { Job, type WaitOptions } from './job';
 import { camelCase, decode, encode, query } from './json';
 import { around, type Middleware } from './middleware';
-import { Namespace, ownerOf, type Work } from './namespace';
+import { Namespace, type Work } from './namespace';
 import { wireForm, type WithDates } from './options';
 import {
   awaitsKey, checkInput, encodeSpec, isEncodable, isSteps, orderedKey, prefixed, schemaName, specOf, stepOf, usesPositions,
 } from './request';
 import type { JobOptions, JobRequest, Step, SubmitOptions, TraceContext } from './request';
 import { Run, runOfJob } from './run';
+import { deleteIfExists, deletePredecessor, moveSchedule, predecessor } from './schedule-moves';
 import type * as api from './schema';
 import type { Job as JobInfo } from './schema';
 import { checkOptions, type ConnectionOptions } from './settings';
@@ -348,7 +349,7 @@ export class Client {
     options?: ScheduleOptions,
   ): Promise<api.Schedule> {
     const spec = await this.scheduleSpec(name, cron, job, options);
-    if (await this.predecessor(this.namespace.former(name), spec)) await this.#moveSchedule(name);
+    if (await predecessor(this, this.namespace.former(name), spec)) await moveSchedule(this, name);
     const deadline = this.#deadline();
     let response: api.ScheduleResponse;
     try {
@@ -378,51 +379,10 @@ export class Client {
     return spec;
   }
 
-  /** @internal Returns the definition that the app stored under the name `former` before it was namespaced, if any. */
-  async predecessor(former: string, next: Work = {}): Promise<api.ScheduleSpec | undefined> {
-    if (!former) return undefined;
-    let schedule: api.Schedule;
-    try {
-      ({ schedule } = await this.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name: former }));
-    } catch (error) {
-      if (hasCode(error, 'NOT_FOUND', 'PERMISSION_DENIED')) return undefined;
-      throw error;
-    }
-    if (this.namespace.owns(schedule, next)) return schedule.spec;
-    const problem = `schedule ${former} is outside the namespace ${this.namespace.app} and is left as it is`;
-    const remedy = this.namespace.plainNames ? '' : "; if it is this app's, give the app the option plainNames";
-    if (ownerOf(schedule).kind === 'OWNER_KIND_NONE') warnOnce(`${problem}; to address it, use the name ":${former}"${remedy}`);
-    return undefined;
-  }
-
-  async #moveSchedule(name: string): Promise<void> {
-    const newName = this.namespace.resolve(name);
-    process.emitWarning(`chronos: moving schedule ${name} into the app's namespace as ${newName}`);
-    try {
-      await this.json('POST', '/v1/RenameSchedule', { name, newName });
-    } catch (error) {
-      if (!hasCode(error, 'NOT_FOUND', 'ALREADY_EXISTS')) throw error;
-      if (error.code === 'ALREADY_EXISTS') await this.#deletePredecessor(name); // An older process has created it again.
-    }
-  }
-
   /** Deletes a schedule. It is not an error if the schedule does not exist. */
   async deleteSchedule(name: string): Promise<void> {
-    if (await this.predecessor(this.namespace.former(name))) await this.#deletePredecessor(name);
-    await this.#deleteSchedule(this.namespace.resolve(name));
-  }
-
-  async #deletePredecessor(name: string): Promise<void> {
-    process.emitWarning(`chronos: deleting schedule ${name}, which is outside the app's namespace`);
-    await this.#deleteSchedule(name);
-  }
-
-  async #deleteSchedule(name: string): Promise<void> {
-    try {
-      await this.json('POST', '/v1/DeleteSchedule', { name });
-    } catch (error) {
-      if (!(error instanceof ChronosError && error.code === 'NOT_FOUND')) throw error;
-    }
+    if (await predecessor(this, this.namespace.former(name))) await deletePredecessor(this, name);
+    await deleteIfExists(this, this.namespace.resolve(name));
   }
 
   /**
@@ -435,7 +395,7 @@ export class Client {
     const idempotencyKey = given?.length ? given : this.#submitter.newKey();
     const paramOf = (value: unknown): unknown => (['number', 'bigint', 'boolean'].includes(typeof value) ? String(value) : value);
     const env = Object.fromEntries(Object.entries(params).map(([key, value]) => [key, paramOf(value)]));
-    if (!(await this.predecessor(this.namespace.former(name)))) name = this.namespace.resolve(name);
+    if (!(await predecessor(this, this.namespace.former(name)))) name = this.namespace.resolve(name);
     else process.emitWarning(`chronos: triggering schedule ${name}, which is outside the app's namespace`);
     const request = { ...options, name, env, idempotencyKey };
     const { outcome } = await this.json<api.TriggerScheduleResponse>('POST', '/v1/TriggerSchedule', request);

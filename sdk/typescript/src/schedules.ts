@@ -7,6 +7,7 @@ import { APP_LABEL, ownerOf, SDK_LABEL } from './namespace';
 import { isContainer } from './paths';
 import { programName } from './program';
 import { isSteps, type JobOptions, type Step } from './request';
+import { predecessor } from './schedule-moves';
 import type * as api from './schema';
 import { DEFAULTS, ENUM_VALUES } from './schema';
 import { LABELS_MAX } from './worker-options';
@@ -156,7 +157,7 @@ export async function synchronize(client: Client, app: Declarations, dryRun: boo
   for (const [name, declaration] of [...app.schedules].sort(([a], [b]) => (a < b ? -1 : 1))) {
     const current = await adoptable(client, app.name, name, declaration);
     const spec = await naming(name, client.scheduleSpec(...argumentsOf(name, declaration)));
-    const stored = current ?? (await client.predecessor(formerOf(declaration), spec));
+    const stored = current ?? (await predecessor(client, formerOf(declaration), spec));
     if (dryRun && isDeepStrictEqual(essence(stored), essence(client.decode(encode(spec, `schedule ${name}`))))) continue;
     changes[stored ? 'updated' : 'created'].push(name);
   }
