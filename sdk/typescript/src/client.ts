@@ -628,6 +628,7 @@ export class Client {
     const valid = prepared.filter((each) => typeof each === 'string');
     const keys = jobs.filter((_, i) => typeof prepared[i] === 'string').map(orderedKey);
     const results = await this.#submitter.many(valid, keys, () => this.#deadline(), isOrdered || jobs.some(awaitsKey));
+    if (valid.length === prepared.length) return results;
     let next = 0;
     return prepared.flatMap((each) => (typeof each === 'string' ? results.slice(next, ++next) : each));
   }

@@ -21,6 +21,8 @@ export interface Response {
 }
 
 const HEAD_BYTES_MAX = 65536;
+/** All unencrypted connections of a thread read into this buffer, which bypasses the stream of the socket. */
+const READ_BUFFER = Buffer.allocUnsafeSlow(256 * 1024);
 const IDLE_CONNECTIONS_MAX = 128;
 const IDLE_MS_MAX = 30_000;
 
@@ -41,8 +43,20 @@ export class Parser {
   private partialLine: Buffer | undefined;
   private readonly parts: Buffer[] = [];
 
-  /** Consumes data. Returns the response if it is complete, and throws if it is malformed. */
+  /** Consumes data, which the caller may then overwrite. Returns the response if it is complete, and throws if it is malformed. */
   push(input: Buffer): Response | undefined {
+    const known = this.parts.length;
+    const response = this.parse(input);
+    if (!response) for (const part of this.parts.splice(known)) this.parts.push(Buffer.from(part));
+    return response;
+  }
+
+  /** Returns the response if the end of the connection completes it. */
+  close(): Response | undefined {
+    return this.head && this.framing === 'close' ? this.response() : undefined;
+  }
+
+  private parse(input: Buffer): Response | undefined {
     const data = this.partialLine ? Buffer.concat([this.partialLine, input]) : input;
     let at = 0;
     this.partialLine = undefined;
@@ -57,7 +71,7 @@ export class Parser {
       const lineEnd = data.indexOf(this.head ? '\r\n' : '\r\n\r\n', at, 'latin1');
       if (lineEnd < 0) {
         if (data.length - at > HEAD_BYTES_MAX) throw new Error('the response is not valid HTTP');
-        this.partialLine = data.subarray(at);
+        this.partialLine = Buffer.from(data.subarray(at));
         return undefined;
       }
       const line = data.toString('latin1', at, lineEnd);
@@ -66,11 +80,6 @@ export class Parser {
       else if (line && !this.inTrailer) this.readChunkSize(line);
       else if (!line && this.inTrailer) return this.response();
     }
-  }
-
-  /** Returns the response if the end of the connection completes it. */
-  close(): Response | undefined {
-    return this.head && this.framing === 'close' ? this.response() : undefined;
   }
 
   private readHead(text: string): void {
@@ -99,27 +108,27 @@ export class Parser {
 
 class Connection {
   idleSince = 0;
+  readonly socket: net.Socket;
   private parser = new Parser();
   private finish: ((outcome: Response | Error) => void) | undefined;
+  private timeoutMs = 0;
+  private deadline = 0;
+  /** Consecutive requests share this timer. It keeps the process alive only during a request. */
+  private timer: NodeJS.Timeout | undefined;
+  private timerAt = Infinity;
 
-  constructor(readonly socket: net.Socket) {
-    socket.setNoDelay(true);
-    // The timer of a request keeps the process alive, so that an idle connection does not.
-    socket.unref();
-    socket.on('data', (data: Buffer) => {
-      if (!this.finish) {
-        socket.destroy();
-        return;
-      }
-      try {
-        const response = this.parser.push(data);
-        if (response) this.finish(response);
-      } catch (error) {
-        this.finish(error as Error);
-      }
+  constructor(pool: Pool) {
+    const callback = (length: number): boolean => {
+      this.receive(READ_BUFFER.subarray(0, length));
+      return true;
+    };
+    this.socket = pool.connect({ buffer: READ_BUFFER, callback }).setNoDelay(true).unref();
+    this.socket.on('data', this.receive.bind(this));
+    this.socket.on('error', (error) => this.finish?.(error));
+    this.socket.on('close', () => {
+      this.finish?.(this.parser.close() ?? new Error('the connection was closed'));
+      clearTimeout(this.timer);
     });
-    socket.on('error', (error) => this.finish?.(error));
-    socket.on('close', () => this.finish?.(this.parser.close() ?? new Error('the connection was closed')));
   }
 
   exchange(request: string, timeoutMs: number, signal: AbortSignal | undefined): Promise<Response> {
@@ -127,24 +136,51 @@ class Connection {
       const abort = (): void => {
         finish(new Error('the request was aborted'));
       };
-      // If the event loop was blocked, the response may be waiting. setImmediate lets it be read first.
-      const timer = setTimeout(setImmediate, timeoutMs, () => {
-        finish(new Error(`no response within ${Math.round(timeoutMs)} ms`));
-      });
       const finish = (outcome: Response | Error): void => {
         if (this.finish !== finish) return;
         this.finish = undefined;
-        clearTimeout(timer);
+        this.timer?.unref();
         signal?.removeEventListener('abort', abort);
         if (outcome instanceof Error || header(outcome.head, 'connection') === 'close') this.socket.destroy();
         if (outcome instanceof Error) reject(outcome);
         else resolve(outcome);
       };
       this.finish = finish;
-      this.parser = new Parser();
       this.socket.write(request);
+      this.parser = new Parser();
+      this.timeoutMs = timeoutMs;
+      this.deadline = performance.now() + timeoutMs;
+      if (this.deadline >= this.timerAt) this.timer?.ref();
+      else this.startTimer();
       signal?.addEventListener('abort', abort);
     });
+  }
+
+  private receive(data: Buffer): void {
+    if (!this.finish) {
+      this.socket.destroy();
+      return;
+    }
+    try {
+      const response = this.parser.push(data);
+      if (response) this.finish(response);
+    } catch (error) {
+      this.finish(error as Error);
+    }
+  }
+
+  private startTimer(): void {
+    clearTimeout(this.timer);
+    this.timerAt = this.deadline;
+    this.timer = setTimeout(this.expire.bind(this), Math.max(this.deadline - performance.now(), 1));
+  }
+
+  private expire(): void {
+    this.timerAt = Infinity;
+    if (!this.finish) return;
+    // If the event loop was blocked, the response may be waiting. setImmediate lets it be read first.
+    if (performance.now() < this.deadline) this.startTimer();
+    else setImmediate(this.finish, new Error(`no response within ${Math.round(this.timeoutMs)} ms`));
   }
 }
 
@@ -184,10 +220,10 @@ export class Pool {
     return `${method} ${this.address.prefix}${path}${this.headers}${content}\r\n${body}`;
   }
 
-  /** Opens a connection, which belongs to the caller. */
-  connect(): net.Socket {
+  /** Opens a connection, which belongs to the caller. With TLS, `onread` is ignored. */
+  connect(onread?: net.OnReadOpts): net.Socket {
     const { host, port, secure } = this.address;
-    if (!secure) return net.connect({ host, port });
+    if (!secure) return net.connect({ host, port, onread });
     const servername = net.isIP(host) ? undefined : host;
     return tls.connect({ host, port, servername, secureContext: this.secureContext, ALPNProtocols: ['http/1.1'] });
   }
@@ -209,6 +245,6 @@ export class Pool {
       if (found.socket.writable && performance.now() - found.idleSince < IDLE_MS_MAX) return found;
       found.socket.destroy();
     }
-    return new Connection(this.connect());
+    return new Connection(this);
   }
 }

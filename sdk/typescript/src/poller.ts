@@ -17,6 +17,9 @@ import { Window } from './window';
 const TICK_MS = 50;
 /** After new assignments, the next poll is delayed for up to this long, so that it can carry their reports. */
 const LINGER_MS = 2;
+/** The last reports of a worker wait this long for the next job. Such a poll is brief enough never to be interrupted. */
+const REPORT_WAIT_MS = 20;
+const REPORT_WAIT_LEVEL = 6;
 /** A prefetched job is released if it waits this long for other handlers. */
 const BUSY_MS = 100;
 /** A job is released if it waits this long for the event loop. */
@@ -57,6 +60,8 @@ class Poller {
   private workerId = '';
   private heartbeatMs = 5000;
   private leaseMs = 15_000;
+  /** The feature level in the response to the last poll, or 0 if that poll has failed. */
+  private level = 0;
   /** The last successful poll was sent at this time. */
   private renewedAt = -Infinity;
   private listedRunningAt = 0;
@@ -337,10 +342,13 @@ class Poller {
     const mayWait = this.failures === 0 && sentAt - this.renewedAt + this.heartbeatMs < this.leaseMs * 0.7;
     const waits = mayWait && reports.length === 0 && !leaves && !announces;
     const mayBeLast = waits && this.retiring;
+    const isDone = reports.length > 0 && this.attempts.count + this.attempts.reports.length === 0;
+    const lingers = mayWait && isDone && this.level >= REPORT_WAIT_LEVEL && !this.leaving && !this.stalled;
     let body = `{${this.identity},${state},"cursor":${JSON.stringify(this.cursor)}`;
     if (reports.length > 0) body += `,${reportsField(reports)}`;
     if (leaves) body += ',"leaving":true';
-    if (!waits) body += ',"no_wait":true';
+    if (lingers) body += `,"report_wait_ms":${REPORT_WAIT_MS}`;
+    else if (!waits) body += ',"no_wait":true';
     if (this.failures > 0 || sentAt - this.listedRunningAt > Math.min(this.heartbeatMs / 2, 1000)) {
       body += `,"running":[${this.attempts.runningList()}]`;
       this.listedRunningAt = sentAt;
@@ -350,10 +358,11 @@ class Poller {
     this.linger = undefined;
     this.polling = true;
     this.waitingState = waits ? state : undefined;
+    this.level = 0;
     const { signal } = this.interrupt;
     try {
-      const timeoutMs = this.requestMs() + (waits ? this.heartbeatMs : 0);
-      const text = await this.transport.send('POST', '/v1/workers/poll', `${body}}`, timeoutMs, signal);
+      const timeoutMs = this.requestMs() + (waits ? this.heartbeatMs : lingers ? REPORT_WAIT_MS : 0);
+      const text = await this.transport.send('POST', '/v1/workers/poll', `${body}}`, timeoutMs, waits ? signal : undefined);
       if (leaves) this.left();
       else this.accept(text, sentAt, slots);
       // An assignment that was on its way would have arrived while this poll was waiting.
@@ -361,7 +370,9 @@ class Poller {
       this.acknowledgedState = state;
       this.succeeded();
     } catch (error) {
-      if (error !== signal.reason) this.failed(error, reports);
+      // The cause can be the wait instead of a report, if a node of an older release has taken over the address.
+      if (lingers && error instanceof ChronosError && error.status === 400) this.attempts.reports.unshift(...reports);
+      else if (error !== signal.reason) this.failed(error, reports);
     }
     if (signal.aborted) this.interrupt = new AbortController();
     this.reportsInRequests -= reports.length;
@@ -385,6 +396,7 @@ class Poller {
     this.cursor = response.cursor;
     this.heartbeatMs = response.heartbeat_interval_ms ?? this.heartbeatMs;
     this.leaseMs = response.lease_ms ?? this.leaseMs;
+    this.level = response.level ?? 0;
 
     if (assignments.length > 0) {
       this.activeAt = now;

@@ -135,6 +135,7 @@ const COUNTER_BYTES = 16;
 const RECORDS = 2048;
 const RECORD_BYTES = 256;
 const TEXT_OFFSET = 9;
+const TEXT_BYTES_MAX = RECORD_BYTES - TEXT_OFFSET;
 
 export class Shared {
   private readonly counters: Int32Array;
@@ -164,7 +165,7 @@ export class Shared {
   writeResult(serial: number, text: string): boolean {
     const written = Atomics.load(this.counters, RESULTS_WRITTEN);
     if (((written - Atomics.load(this.counters, RESULTS_READ)) | 0) >= RECORDS) return false;
-    if (text.length > RECORD_BYTES || Buffer.byteLength(text) > RECORD_BYTES - TEXT_OFFSET) return false;
+    if (text.length > TEXT_BYTES_MAX || (3 * text.length > TEXT_BYTES_MAX && Buffer.byteLength(text) > TEXT_BYTES_MAX)) return false;
     const at = (written & (RECORDS - 1)) * RECORD_BYTES;
     this.ring.writeDoubleLE(serial, at);
     this.ring[at + 8] = this.ring.write(text, at + TEXT_OFFSET);

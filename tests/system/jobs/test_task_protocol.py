@@ -10,6 +10,7 @@ import itertools
 import json
 import os
 import queue
+import time
 
 from tests.system.lib import checks
 import grpc
@@ -134,6 +135,21 @@ def test_cursor(c, world):
     c.equal("the last poll carries reports, and requeues the rest of a bounded response",
             [api.job(i)["state"] for i in ids], ["JOB_STATE_COMPLETED"] * 5 + ["JOB_STATE_PENDING"] * 5)
     c.equal("without losing an attempt", api.job(ids[-1])["earlier_attempts"][0]["end"], "ATTEMPT_END_RELEASED")
+
+
+def test_report_wait(c, world):
+    api = Api(world)
+    worker = Worker(api, "linger")
+    job_id = api.submit("linger")
+    done = report(worker.take(), result=1)
+    started = time.monotonic()
+    response = worker.poll(reports=[done], report_wait_ms=100)
+    c.check("a poll with reports waits if it asks to", time.monotonic() - started >= 0.09)
+    c.equal("and then acknowledges them", (response["results"][0]["stale"], api.job(job_id)["result"]), (False, 1))
+    c.check("the response shows that the field is supported", response["level"] >= 6)
+    done["attempt"]["fencing_token"] += 1
+    c.check("a stale report is reported", worker.poll(reports=[done], report_wait_ms=100)["results"][0]["stale"])
+    worker.leave()
 
 
 def test_minimal(c, world):
@@ -341,7 +357,7 @@ def test_tokens(c, world):
 
 def main():
     world = Cluster(flags=FLAGS)
-    checks.run(*checks.bind(world, test_shell_worker, test_cursor, test_minimal, test_matching,
+    checks.run(*checks.bind(world, test_shell_worker, test_cursor, test_report_wait, test_minimal, test_matching,
                             test_command_worker_queues, test_outcomes, test_progress_and_stopping,
                             test_leaving_and_loss, test_bad_requests, test_tokens),
                on_failure=world.print_logs)

@@ -718,6 +718,49 @@ test('calls end although they wait behind others for a node that never responds'
   ]);
 });
 
+test('a request has its whole timeout on a connection that was used before', async () => {
+  let requests = 0;
+  const server = createWebServer((_, response) => requests++ === 0 && response.end('{"job_id":"j1"}'));
+  await listen(server);
+  const client = new Client({ address: `127.0.0.1:${server.address().port}`, callTimeoutMs: 1000 });
+  await client.submit({ noop: {} }).catch(() => undefined);
+  await sleep(300);
+  const [before, start] = [requests, performance.now()];
+  await assert.rejects(client.submit({ noop: {} }), { code: 'UNAVAILABLE' });
+  assert.ok(performance.now() - start >= 1000 && requests <= before + 1);
+});
+
+withApp('the timer of an idle connection does not keep the process alive', async ({ launch }) => {
+  const program = launch(['-e', `new (require('chronos-tasks').Client)().submit({ noop: {} })
+    .then(() => console.log('active:', process.getActiveResourcesInfo().includes('Timeout')))`, '--input-type=commonjs']);
+  await until(() => program.output.includes('active:'));
+  assert.deepEqual([program.output, await program.exit], ['active: false\n', 0]);
+});
+
+for (const [fault, status] of [['is rejected', 400], ['loses its response', 503]]) {
+  withApp(`a report arrives if its waiting poll ${fault}`, async ({ queue, remote }) => {
+    let faults = 0;
+    const server = createWebServer(async (request, response) => {
+      const body = await text(request);
+      const isFaulty = body.includes('"report_wait_ms"');
+      const options = { method: 'POST', body, headers: { 'Content-Type': 'application/json' } };
+      const reply = isFaulty && status === 400 ? undefined : await fetch(`http://${process.env.CHRONOS_ADDRESS}${request.url}`, options);
+      const output = await reply?.text();
+      faults += isFaulty;
+      response.writeHead(isFaulty ? status : reply.status).end(output);
+    });
+    await listen(server);
+    const app = new App({ address: `127.0.0.1:${server.address().port}` });
+    app.task('attempt', (_, { attempt }) => attempt);
+    const worker = app.start({ queues: [queue] });
+    try {
+      await until(async () => (assert.equal(await remote('attempt').call(), 1), faults > 0));
+    } finally {
+      await worker.stop();
+    }
+  });
+}
+
 /** Starts a server that responds with `respond(body)`, and advances the clock of its client by `stepMs` each time. */
 async function slowServer(t, stepMs, respond) {
   const { now } = Object.getPrototypeOf(performance);
