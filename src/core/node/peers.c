@@ -23,6 +23,7 @@
 #define FIELD_VERSION 1
 #define FIELD_RAFT 2
 #define FIELD_WALL_MS 12
+#define FIELD_NO_CLIENTS 14
 
 void peer_init(struct peer *p, uint64_t id) {
     *p = (struct peer){.id = id, .keep_till = MONO_NEVER};
@@ -182,16 +183,18 @@ void peers_send_facts(struct replica *r) {
     }
 }
 
-/* Every message tells the sender's clock; without memory it goes without. */
-static void put_clock(struct replica *r, struct buf *out) {
+/* Appends the sender's clock and the mark no_clients. They are omitted if memory is exhausted. */
+static void put_trailer(struct replica *r, struct buf *out) {
     uint8_t *field;
 
-    if (buf_reserve(out, 9) < 0)
+    if (buf_reserve(out, 11) < 0)
         return;
     field = out->data + out->len;
     field[0] = FIELD_WALL_MS << 3 | 1;
     put_le64(field + 1, cluster_clock_own(r));
-    out->len += 9;
+    field[9] = FIELD_NO_CLIENTS << 3 | WIRE_VARINT;
+    field[10] = 1;
+    out->len += r->was_leader || commit_notice_has_clients(r, r->now) ? 9 : 11;
 }
 
 void peers_flush(struct replica *r) {
@@ -203,7 +206,7 @@ void peers_flush(struct replica *r) {
 
         if (p->outbox.len == 0)
             continue;
-        put_clock(r, &p->outbox);
+        put_trailer(r, &p->outbox);
         payload = bytes_copy(p->outbox.data, p->outbox.len);
         buf_clear(&p->outbox);
         if (!payload)
@@ -231,6 +234,7 @@ static void on_raft(struct replica *r, uint64_t from, struct slice bytes) {
 /* What a PeerMessage has beside the messages of Raft. */
 struct envelope {
     uint64_t version, wall_ms;
+    bool no_clients;
     Chronos__Internal__V1__PeerMessage *rest; /* NULL: nothing more, as in most */
 };
 
@@ -247,6 +251,8 @@ static bool open_envelope(struct replica *r, struct slice payload, struct envelo
             ret->version = f.value;
         } else if (f.number == FIELD_WALL_MS && f.type == WIRE_FIXED64) {
             ret->wall_ms = f.value;
+        } else if (f.number == FIELD_NO_CLIENTS && f.type == WIRE_VARINT) {
+            ret->no_clients = f.value != 0;
         } else if (f.number != FIELD_RAFT || f.type != WIRE_LEN) {
             rest = rest ? rest : arena_alloc(&r->rx_arena, (size_t) (fields.end - at));
             if (!rest)
@@ -317,6 +323,7 @@ void replica_on_peer_message(struct replica *r, uint64_t from, struct slice payl
         r->bad_messages++;
         return;
     }
+    p->no_clients = envelope.no_clients;
     /* First: a vote may make this node the leader, which needs to know the clocks. */
     cluster_clock_heard(r, p, envelope.wall_ms);
     while (wire_next(&fields, &f) == 0)

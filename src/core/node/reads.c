@@ -7,11 +7,13 @@
 #include "core/node/replica_internal.h"
 
 #include "base/chain.h"
+#include "core/node/commit_notice.h"
 
 #include <errno.h>
 #include <stdlib.h>
 
 #define READ_RETRY_MS 10
+#define CONTEXT_LOCAL UINT64_MAX /* of replica_await_notice(), which needs no round */
 
 static void read_unlink(struct replica *r, struct pending_read *p) {
     struct reads *rs = &r->reads;
@@ -55,6 +57,18 @@ int replica_read(struct replica *r, struct mono deadline, replica_read_fn done, 
     rs->count++;
     rs->unasked++;
     r->wants_turn = true;
+    return 0;
+}
+
+int replica_await_notice(struct replica *r, replica_read_fn done, void *arg) {
+    int rc = replica_read(r, r->notice.awaited_until, done, arg);
+
+    if (rc != 0)
+        return rc;
+    r->reads.unasked--;
+    r->reads.tail->context = CONTEXT_LOCAL;
+    r->reads.tail->confirmed = true;
+    r->reads.tail->index = raft_last_index(r->raft);
     return 0;
 }
 
@@ -115,8 +129,11 @@ void reads_answer(struct replica *r) {
 void reads_expire(struct replica *r) {
     struct timer_entry *t;
 
-    while ((t = timer_heap_first(&r->reads.deadlines)) && mono_reached(r->now, t->at))
-        read_answer(r, CONTAINER_OF(t, struct pending_read, timer), REPLICA_NO_LEADER);
+    while ((t = timer_heap_first(&r->reads.deadlines)) && mono_reached(r->now, t->at)) {
+        struct pending_read *p = CONTAINER_OF(t, struct pending_read, timer);
+
+        read_answer(r, p, p->context == CONTEXT_LOCAL ? REPLICA_OK : REPLICA_NO_LEADER);
+    }
 }
 
 void reads_reject_all(struct replica *r) {

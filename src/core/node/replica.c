@@ -414,7 +414,7 @@ int replica_open(const struct replica_options *o, const struct env *env, struct 
         r->hints = *o->hints;
     r->o.hints = NULL;                  /* borrowed for this call */
     r->membership.facts_changed = true; /* it may have been started at another address */
-    r->persist.mark_at = MONO_NEVER;
+    r->persist.mark_at = r->notice.due_at = MONO_NEVER;
     arena_init(&r->rx_arena, 2 * ARENA_BYTES_MAX);
     cluster_clock_init(r);
     rc = r->version && r->client_address && r->peer_address ? 0 : -ENOMEM;
@@ -536,6 +536,7 @@ void replica_turn(struct replica *r) {
         apply_committed(r);
         if (r->failed)
             return; /* damage met by apply: the state may be asked nothing any more */
+        commit_notice_iterate(r);
         reads_answer(r);
         cluster_clock_iterate(r);
         membership_turn(r);
@@ -566,6 +567,7 @@ struct mono replica_deadline(const struct replica *r) {
     d = mono_min(d, timer_heap_deadline(&r->reads.deadlines));
     d = mono_min(d, timer_heap_deadline(&r->peer_call_deadlines));
     d = mono_min(d, replica_lazily(r, mono_min(r->facts_at, r->disk_space.at)));
+    d = mono_min(d, r->notice.due_at);
     d = mono_min(d, snapshots_deadline(r));
     d = mono_min(d, transfers_deadline(r));
     d = mono_min(d, scrub_deadline(r));

@@ -190,6 +190,7 @@ struct peer {
     uint64_t disk_free_bytes;
     struct peer_divergence divergence;
     bool send_facts;
+    bool no_clients; /* as in its last message */
     /* Where it is looked for (peer_set.c). */
     char address[RAFT_ADDRESS_BYTES_MAX], other_address[RAFT_ADDRESS_BYTES_MAX];
     char hello_address[RAFT_ADDRESS_BYTES_MAX]; /* as its last hello said */
@@ -244,6 +245,15 @@ struct events {
     uint64_t oldest; /* cursor before the first event kept */
     struct replica_listener *listeners;
     bool added;
+};
+
+/* ---- commit notices (commit_notice.c) -------------------------------------------------------- */
+
+struct commit_notice {
+    struct mono due_at;        /* on the leader; MONO_NEVER if no notice is pending */
+    size_t calls;              /* in progress on this node */
+    struct mono clients_until; /* see COMMIT_NOTICE_CLIENTS_MS */
+    struct mono awaited_until; /* see replica_awaits_notice() */
 };
 
 #define CONTROLLER_SLOTS 64
@@ -304,7 +314,7 @@ struct replica {
     uint64_t quiet_index;   /* the applied index at the end of the last iteration */
     struct mono sleep_from; /* the earliest time to sleep if that index does not change */
 
-    bool spread_commit; /* something applied this turn is awaited on other nodes */
+    struct commit_notice notice;
     uint64_t apply_target;
     size_t apply_weight; /* of what changed schedules, applied in this turn */
     uint64_t applied_term;
@@ -422,6 +432,12 @@ void events_free(struct replica *r);
 void apply_committed(struct replica *r);
 /* Whether so much waits to be applied that peers and disk should get their work first. */
 bool apply_is_long(const struct replica *r);
+
+/* commit_notice.c */
+bool commit_notice_has_clients(const struct replica *r, struct mono now);
+/* Notes an applied entry. @own is its output if this node has proposed it, and otherwise NULL. */
+void commit_notice_applied(struct replica *r, const struct fsm_output *own);
+void commit_notice_iterate(struct replica *r);
 
 /* peers.c */
 void peer_init(struct peer *p, uint64_t id);

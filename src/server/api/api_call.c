@@ -7,6 +7,7 @@
 #include "server/api/jobs/job_aliases.h"
 #include "server/api/validate/validate_job.h"
 #include "base/chain.h"
+#include "core/node/commit_notice.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -17,6 +18,12 @@
 #define FAIL_TEXT_BYTES 600
 
 /* ---- allocation ------------------------------------------------------------------------------ */
+
+/* Returns false for health checks and the sessions of workers, which most followers always have. */
+static bool is_client(const struct api_call *call) {
+    return call->served->method->right != API_ANYBODY &&
+           call->served->method->kind != RPC_BIDI_STREAM;
+}
 
 struct api_call *api_call_new(struct api *a, struct rpc_call *rpc, struct api_served *served) {
     struct api_call *call = a->calls_free;
@@ -33,6 +40,8 @@ struct api_call *api_call_new(struct api *a, struct rpc_call *rpc, struct api_se
     call->slice_started = call->started;
     call->deadline = status_answer_by(rpc_call_deadline(rpc), call->started);
     a->calls_count++;
+    if (is_client(call))
+        replica_call_started(a->replica);
     return call;
 }
 
@@ -49,6 +58,8 @@ static void call_free(struct api_call *call) {
     ASSERT(!call->rpc && !call->waiting);
     ASSERT(a->calls_count > 0);
     a->calls_count--;
+    if (is_client(call))
+        replica_call_ended(a->replica);
     drop_data(call);
     item_errors_done(&call->denied);
     (void) bytes_unref(call->kept);
@@ -456,9 +467,10 @@ static void on_barrier(void *arg, enum replica_status status, uint64_t index) {
 
 void api_read(struct api_call *call, Chronos__V1__Consistency consistency, void *request,
               api_handler *then) {
+    const bool is_stale = consistency == CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE;
     int r;
 
-    if (consistency == CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE) {
+    if (is_stale && !replica_awaits_notice(call->api->replica)) {
         call->index = replica_applied(call->api->replica);
         then(call, request);
         return;
@@ -468,7 +480,8 @@ void api_read(struct api_call *call, Chronos__V1__Consistency consistency, void 
         return;
     }
     call->then.read = then;
-    r = replica_read(call->api->replica, call->deadline, on_barrier, api_wait(call));
+    r = is_stale ? replica_await_notice(call->api->replica, on_barrier, api_wait(call))
+                 : replica_read(call->api->replica, call->deadline, on_barrier, api_wait(call));
     if (r != 0)
         api_fail_unsent(call, STATUS_READ, r);
 }

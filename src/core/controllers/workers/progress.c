@@ -27,16 +27,19 @@ const struct job_progress *progress_find(const struct replica *r, uint64_t seq) 
 static bool store(struct replica *r, const Chronos__Internal__V1__JobProgress *m,
                   const char *worker_id) {
     const struct fsm_job *j = fsm_job_find(replica_fsm(r), m->job_seq);
+    /* The leader's message can overtake its commit notice for the assignment. */
+    const bool is_ahead = !worker_id && m->job_seq > 0 && m->fencing_token > replica_applied(r) &&
+                          m->fencing_token <= raft_last_index(replica_raft(r));
     struct job_progress *p;
     size_t len;
 
-    if (!j || !j->worker || j->fencing_token != m->fencing_token ||
-        (worker_id && strcmp(j->worker->id, worker_id) != 0))
+    if (!is_ahead && (!j || !j->worker || j->fencing_token != m->fencing_token ||
+                      (worker_id && strcmp(j->worker->id, worker_id) != 0)))
         return false;
-    p = u64map_get(all_of(r), j->seq);
+    p = u64map_get(all_of(r), m->job_seq);
     if (!p) {
         p = malloc(sizeof(*p));
-        if (!p || u64map_put(all_of(r), j->seq, p) < 0) {
+        if (!p || u64map_put(all_of(r), m->job_seq, p) < 0) {
             free(p);
             return false;
         }
@@ -81,9 +84,13 @@ static void on_message(struct replica *r, uint64_t from,
 static void on_applied(struct replica *r, const struct fsm_output *out) {
     struct u64map *all = all_of(r);
 
-    for (size_t i = 0; i < out->events_count && all->count > 0; i++)
-        if (out->events[i].to != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING)
+    for (size_t i = 0; i < out->events_count && all->count > 0; i++) {
+        const struct job_progress *p = u64map_get(all, out->events[i].job_seq);
+
+        if (p && p->fencing_token <= replica_applied(r) &&
+            out->events[i].to != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING)
             free(u64map_del(all, out->events[i].job_seq));
+    }
 }
 
 static void forget_all(struct replica *r) {

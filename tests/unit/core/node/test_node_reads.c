@@ -9,6 +9,7 @@
 
 #include <cmocka.h>
 
+#include "core/node/commit_notice.h"
 #include "core/node/replica_internal.h"
 
 /* Goal: reads of one turn share one round. Method: a thousand reads, one context used. */
@@ -106,12 +107,86 @@ static void test_full(void **state) {
     assert_int_equal(a[2].count, 0);
 }
 
+/* Commits a submit at the node @slot while time stands still. Returns true if @other has applied it
+ * too. */
+static bool commit_reaches(struct node_world *w, unsigned slot, const struct replica *other) {
+    struct answer write;
+
+    assert_int_equal(node_world_submit(w, slot, "", 0, MONO_NEVER, &write), 0);
+    node_world_settle(w);
+    assert_int_equal(write.count, 1);
+    assert_int_equal(write.status, REPLICA_OK);
+    return replica_applied(other) >= write.index;
+}
+
+/* Goal: the leader delays a commit notice briefly, and only if no follower needs it. */
+static void test_commit_notice(void **state) {
+    struct node_world w;
+    const unsigned leader = node_world_begin(&w, 3), slot = (leader + 1) % 3;
+    struct replica *follower = w.nodes[slot].replica;
+
+    (void) state;
+    node_world_run(&w, 100);
+    assert_false(commit_reaches(&w, leader, follower));
+    node_world_run(&w, COMMIT_NOTICE_DELAY_MS);
+    assert_int_equal(replica_applied(follower), replica_applied(w.nodes[leader].replica));
+    assert_true(commit_reaches(&w, slot, follower));
+    replica_call_started(follower);
+    node_world_run(&w, 2 * COMMIT_NOTICE_CLIENTS_MS);
+    assert_true(commit_reaches(&w, leader, follower));
+    replica_call_ended(follower);
+    node_world_run(&w, COMMIT_NOTICE_CLIENTS_MS / 2);
+    assert_true(commit_reaches(&w, leader, follower));
+    node_world_run(&w, COMMIT_NOTICE_CLIENTS_MS);
+    assert_false(commit_reaches(&w, leader, follower));
+    node_world_close(&w);
+}
+
+/* Goal: a read that starts on a follower just after a commit sees it without waiting for a timer,
+ * and a stale read needs no leader. Method: read while time stands still, and then cut off. */
+static void test_read_before_the_notice(void **state) {
+    struct node_world w;
+    const unsigned leader = node_world_begin(&w, 3), slot = (leader + 1) % 3;
+    struct answer exact = {.world = &w}, stale = {.world = &w}, alone = {.world = &w};
+    struct replica *follower = w.nodes[slot].replica;
+
+    (void) state;
+    node_world_run(&w, 100);
+    assert_false(commit_reaches(&w, leader, follower));
+    assert_int_equal(replica_read(follower, MONO_NEVER, answer_read, &exact), 0);
+    node_world_settle(&w);
+    assert_int_equal(exact.index, replica_applied(w.nodes[leader].replica));
+
+    assert_false(commit_reaches(&w, leader, follower));
+    replica_call_started(follower);
+    assert_true(replica_awaits_notice(follower));
+    assert_int_equal(replica_await_notice(follower, answer_read, &stale), 0);
+    node_world_settle(&w);
+    assert_int_equal(stale.status, REPLICA_OK);
+    assert_int_equal(stale.index, replica_applied(w.nodes[leader].replica));
+    assert_false(replica_awaits_notice(follower));
+    replica_call_ended(follower);
+
+    node_world_run(&w, 2 * COMMIT_NOTICE_CLIENTS_MS);
+    assert_false(commit_reaches(&w, leader, follower));
+    node_world_cut_off(&w, slot, true);
+    replica_call_started(follower);
+    assert_int_equal(replica_await_notice(follower, answer_read, &alone), 0);
+    node_world_run(&w, 2 * COMMIT_NOTICE_DELAY_MS);
+    assert_int_equal(alone.count, 1);
+    assert_int_equal(alone.status, REPLICA_OK);
+    assert_false(replica_awaits_notice(follower));
+    node_world_close(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_batched),
         cmocka_unit_test(test_follower_sees_the_newest),
         cmocka_unit_test(test_leader_gone),
         cmocka_unit_test(test_full),
+        cmocka_unit_test(test_commit_notice),
+        cmocka_unit_test(test_read_before_the_notice),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
