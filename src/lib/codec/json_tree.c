@@ -8,6 +8,13 @@
 #include <errno.h>
 #include <string.h>
 
+/* A result of json_field(). */
+struct guess {
+    const ProtobufCMessageDescriptor *message;
+    struct slice key;
+    const ProtobufCFieldDescriptor *field;
+};
+
 /* The text is checked before it is parsed, so the parser can rely on its syntax. */
 struct parser {
     bool as_protobuf;
@@ -16,6 +23,7 @@ struct parser {
     struct arena *arena;
     size_t nodes, containers;
     struct errtext *reterr;
+    struct guess guesses[61];
 };
 
 static int fail_at(const struct parser *s, const uint8_t *at, const char *problem) {
@@ -293,6 +301,19 @@ static int check_repetition(struct parser *s, const struct json_node *n, const u
     return 0;
 }
 
+/* Returns the field for the member @key of the object @n. The elements of a list tend to have the
+ * same members in the same order, so the field that came next the last time is tried first. */
+static const ProtobufCFieldDescriptor *field_of(struct parser *s, const struct json_node *n,
+                                                const ProtobufCMessageDescriptor *d,
+                                                struct slice key) {
+    const void *previous = n->last ? (const void *) n->last->field : (const void *) d;
+    struct guess *g = &s->guesses[(uintptr_t) previous / sizeof(void *) % ARRAY_LEN(s->guesses)];
+
+    if (g->message != d || !slice_equal(g->key, key))
+        *g = (struct guess){.message = d, .key = key, .field = json_field(d, key)};
+    return g->field;
+}
+
 static int parse_message(struct parser *s, struct json_node *n,
                          const ProtobufCMessageDescriptor *d) {
     unsigned unknown = 0;
@@ -309,7 +330,7 @@ static int parse_message(struct parser *s, struct json_node *n,
         struct slice key = {0};
 
         e = parse_key(s, &key);
-        f = e == 0 ? json_field(d, key) : NULL;
+        f = e == 0 ? field_of(s, n, d, key) : NULL;
         /* Two unknown members are enough for any error, and searches stay short. */
         if (e == 0 && !f && ++unknown > 2) {
             (void) skip_value(s);

@@ -14,9 +14,13 @@ WIRE_INLINE const uint8_t *read_varint(const uint8_t *p, const uint8_t *end, uin
         *ret = *p;
         return p + 1;
     }
-    for (unsigned shift = 0; shift < 64 && p < end; shift += 7) {
-        uint8_t b = *p++;
+#pragma GCC unroll 10
+    for (unsigned shift = 0; shift < 64; shift += 7) {
+        uint8_t b;
 
+        if (p == end)
+            break;
+        b = *p++;
         v |= (uint64_t) (b & 0x7f) << shift;
         if (b < 0x80) {
             *ret = v;
@@ -75,20 +79,18 @@ int wire_next(struct wire_reader *r, struct wire_field *ret) {
 WIRE_INLINE bool store(enum wire_kind kind, const struct wire_field *f, void *at) {
     uint32_t low = (uint32_t) f->value;
 
-    if (f->type == WIRE_LEN) {
-        if (kind == WIRE_KIND_BYTES)
-            *(struct slice *) at = f->bytes;
-        return kind == WIRE_KIND_BYTES || kind == WIRE_KIND_NESTED;
-    }
-    if (kind == WIRE_KIND_BYTES || kind == WIRE_KIND_NESTED ||
-        f->type != (kind == WIRE_KIND_FIXED64 ? WIRE_FIXED64 : WIRE_VARINT))
-        return false;
-    if (kind == WIRE_KIND_U32 || kind == WIRE_KIND_I32)
-        memcpy(at, &low, sizeof(low));
-    else if (kind == WIRE_KIND_BOOL)
-        *(bool *) at = f->value != 0;
-    else
+    if (f->type == WIRE_VARINT && (kind == WIRE_KIND_U64 || kind == WIRE_KIND_I64))
         *(uint64_t *) at = f->value;
+    else if (f->type == WIRE_VARINT && (kind == WIRE_KIND_U32 || kind == WIRE_KIND_I32))
+        memcpy(at, &low, sizeof(low));
+    else if (f->type == WIRE_LEN && kind == WIRE_KIND_BYTES)
+        *(struct slice *) at = f->bytes;
+    else if (f->type == WIRE_VARINT && kind == WIRE_KIND_BOOL)
+        *(bool *) at = f->value != 0;
+    else if (f->type == WIRE_FIXED64 && kind == WIRE_KIND_FIXED64)
+        *(uint64_t *) at = f->value;
+    else
+        return kind == WIRE_KIND_NONE || (f->type == WIRE_LEN && kind == WIRE_KIND_NESTED);
     return true;
 }
 
@@ -104,10 +106,8 @@ int wire_decode(struct slice msg, const struct wire_desc *table, size_t table_le
         r.p = read_field(r.p, r.end, &f);
         if (!r.p)
             return ERR_PROTO;
-        if (f.number >= table_len || table[f.number].kind == WIRE_KIND_NONE)
-            continue;
-        if (!store((enum wire_kind) table[f.number].kind, &f,
-                   (char *) out + table[f.number].offset))
+        if (f.number < table_len && !store((enum wire_kind) table[f.number].kind, &f,
+                                           (char *) out + table[f.number].offset))
             return ERR_PROTO;
     }
     return 0;
@@ -149,9 +149,10 @@ size_t wire_bytes_below(struct slice msg, uint32_t number) {
 
 struct slice wire_find(struct slice msg, uint32_t number) {
     struct slice found = slice_of("", 0);
-    struct wire_field f;
+    struct wire_reader r = wire_reader_of(msg);
+    struct wire_field f = {0};
 
-    for (struct wire_reader r = wire_reader_of(msg); wire_next(&r, &f) == 0;)
+    while (r.p != r.end && (r.p = read_field(r.p, r.end, &f)))
         if (f.number == number && f.type == WIRE_LEN)
             found = f.bytes;
     return found;

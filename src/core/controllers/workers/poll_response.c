@@ -91,9 +91,9 @@ static int decode_labels(struct slice spec, struct arena *arena, Chronos__V1__Ta
 }
 
 /* Sets the fields from which a worker knows whether a failure of the attempt is final. */
-static void set_retry(struct replica *r, uint64_t seq, const struct record_job *rec,
-                      Chronos__V1__TaskAssignment *a) {
-    const int64_t now_ms = replica_wall(r).ms - fsm_clock_steps_ms(replica_fsm(r));
+static void set_retry(const struct fsm *f, struct wall now, uint64_t seq,
+                      const struct record_job *rec, Chronos__V1__TaskAssignment *a) {
+    const int64_t now_ms = now.ms - fsm_clock_steps_ms(f);
 
     a->failures = rec->failures;
     a->retry_delay_ms = fsm_retry_delay_ms(seq, rec);
@@ -104,7 +104,7 @@ static void set_retry(struct replica *r, uint64_t seq, const struct record_job *
 /* Adds the assignment of @j, and the size of its data to *@bytes. If its inputs are too large, or
  * the worker's scope has shrunk since the assignment, it proposes the end of the attempt instead,
  * and sets *@bytes so that the response ends there. */
-static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes) {
+static int add_assignment(struct poll *p, const struct fsm_job *j, struct wall now, size_t *bytes) {
     struct arena *arena = &p->arena;
     Chronos__V1__TaskAssignment *a = arena_alloc(arena, sizeof(*a));
     struct record_job_spec spec;
@@ -122,7 +122,7 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes
     if (record_decode(&record_shape_job_spec, rec.spec, &spec, &at) < 0 ||
         record_decode(&record_shape_task, spec.task, &task, &at) < 0)
         return ERR_CORRUPT;
-    p->is_late |= fsm_task_is_late(replica_fsm(p->replica), &rec, replica_wall(p->replica).ms);
+    p->is_late |= fsm_task_is_late(replica_fsm(p->replica), &rec, now.ms);
     chronos__v1__task_assignment__init(a);
     a->attempt = ref_of(arena, j);
     r = a->attempt ? inputs_build(replica_fsm(p->replica), &rec, arena, &inputs) : -ENOMEM;
@@ -154,7 +154,7 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes
         lost_after_ms > 0
             ? MAX(lost_after_ms - (int64_t) (poll_slack_ns(p->replica) / NS_PER_MS), 1)
             : lost_after_ms;
-    set_retry(p->replica, j->seq, &rec, a);
+    set_retry(replica_fsm(p->replica), now, j->seq, &rec, a);
     a->schedule = text_of(arena, rec.schedule);
     a->tick_ms = rec.tick_s * 1000;
     a->traceparent = text_of(arena, rec.traceparent);
@@ -189,6 +189,7 @@ static int compare_positions(const void *a, const void *b) {
 static int add_assignments(struct poll *p, const struct fsm_worker *w, size_t count,
                            struct poll_cursor *next) {
     const struct fsm_job **jobs = arena_alloc(&p->arena, count * sizeof(*jobs));
+    const struct wall now = replica_wall(p->replica);
     size_t n = 0, bytes = 0;
     int r = 0;
 
@@ -200,7 +201,7 @@ static int add_assignments(struct poll *p, const struct fsm_worker *w, size_t co
             jobs[n++] = j;
     qsort(jobs, count, sizeof(*jobs), compare_positions);
     for (n = 0; r == 0 && n < count && n < ASSIGNMENTS_MAX && bytes < INPUT_BYTES_MAX; n++)
-        r = add_assignment(p, jobs[n], &bytes);
+        r = add_assignment(p, jobs[n], now, &bytes);
     if (n < count) {
         next->token = jobs[n]->fencing_token;
         next->seq = jobs[n]->seq;

@@ -41,25 +41,27 @@ static void add_text(struct index_terms *t, enum index_kind kind, struct slice t
         add(t, index_term(kind, text.data, text.len));
 }
 
-/* Adds the terms for the labels in @spec. Specs come from validated requests. Parsing stops at the
- * first malformed field, as it does when a record is matched against a query. */
-static void add_labels(struct index_terms *t, struct slice spec) {
+/* Adds the terms for the labels in @spec, and returns the name of its task. Specs come from
+ * validated requests. Parsing stops at the first malformed field, as it does when a record is
+ * matched against a query. */
+static struct slice add_labels(struct index_terms *t, struct slice spec) {
     struct wire_reader r = wire_reader_of(spec);
+    struct slice task = {0};
     struct wire_field f;
     size_t count = 0;
 
     while (wire_next(&r, &f) == 0) {
         struct slice key, value;
 
-        if (f.number != FIELD_JOB_SPEC_LABELS || f.type != WIRE_LEN)
+        if (f.number == FIELD_JOB_SPEC_TASK && f.type == WIRE_LEN)
+            task = f.bytes;
+        if (f.number != FIELD_JOB_SPEC_LABELS || f.type != WIRE_LEN || count > INDEX_LABELS_MAX)
             continue;
-        if (count++ == INDEX_LABELS_MAX) {
-            add(t, index_term(INDEX_MANY_LABELS, "", 0));
-            return;
-        }
         record_map_entry(f.bytes, &key, &value);
-        add(t, index_label(key, value));
+        add(t, count++ < INDEX_LABELS_MAX ? index_label(key, value)
+                                          : index_term(INDEX_MANY_LABELS, "", 0));
     }
+    return wire_find(task, FIELD_TASK_NAME);
 }
 
 /* Returns the failure of a failed job, or else the latest failed attempt of a job that has not
@@ -125,11 +127,10 @@ void index_terms(struct slice record, struct index_terms *ret) {
     if (waiting > WAIT_REASON(QUEUED))
         add(ret, index_term(INDEX_WAITING, &waiting, 1));
     add_text(ret, INDEX_QUEUE, rec.queue);
-    task = record_task_name(rec.spec);
+    task = add_labels(ret, rec.spec);
     add_text(ret, INDEX_TASK, task);
     add_text(ret, INDEX_SCHEDULE, rec.schedule);
     add_text(ret, INDEX_WORKER, rec.worker_id);
-    add_labels(ret, rec.spec);
     if (rec.host_run != 0)
         add(ret, index_host_run(rec.host_entry, rec.host_run));
     if (!record_is_open_failure(&rec))

@@ -118,10 +118,10 @@ static struct slice line_of(const struct fsm_job *j, unsigned number) {
     const char *p = j->requirements ? j->requirements : "";
 
     for (; number > 0 && *p; number--) {
-        p += strcspn(p, "\n");
+        p = *p == '\n' ? p : strchrnul(p, '\n'); /* most lines are empty */
         p += *p == '\n';
     }
-    return slice_of(p, strcspn(p, "\n"));
+    return slice_of(p, (size_t) (strchrnul(p, '\n') - p));
 }
 
 bool fsm_is_picky(const struct fsm_job *j) {
