@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs `make bench`: bench.sh PROGRAM [ARGUMENT...]. docs/benchmarks.md describes the benchmarks.
+# Runs `make bench`: bench.sh PROGRAM [ARGUMENT...]. See docs/benchmarks.md and docs/internals/performance.md.
 #
 #   steady ...    tools/steady.py
 #   release ...   tools/release_costs.py, which compares with the program $OLD or else with the previous release

@@ -5,9 +5,9 @@ Goal: no dead link, no setting that the operator's page does not explain.
 Method: every relative link and #anchor of the Markdown files must exist, also every
 path in `backticks` that begins with a folder of the repository; the settings of src/common/config/config.c
 must appear in examples/chronos.yaml; examples/ and
-docs/ configurations must be accepted by the program when it is built. The introduction, guides and
-operations pages must fit into MAX_WORDS, and only the upgrade page may mention a feature level.
-The index of the decision records must be complete.
+docs/ configurations must be accepted by the program when it is built. The handwritten text of the
+user pages must fit into MAX_WORDS, and only the upgrade page and the reference may mention a feature level.
+The indexes of the manual and of the decision records must be complete.
 Usage: check_docs.py [BUILD_DIR]   (without a built program the configurations are not tried: an error)
 """
 import os
@@ -21,8 +21,10 @@ FOLDERS = ("src", "docs", "tests", "tools", "proto", "cmake", "examples")
 # Settings that the program fills from others or that only the command line has.
 COMMAND_LINE_ONLY = {"member", "worker.labels", "config", "print-config", "die-with-parent",
                      "bootstrap", "join", "new-admin-token"}
-MANUAL = ("docs/*.md", "docs/guide/*.md", "docs/operations/*.md")
-MAX_WORDS = 51000  # Counted as by wc -w, including examples and tables.
+DOCS = pathlib.Path(ROOT, "docs")
+MAX_WORDS = 68000  # Counted as by wc -w, including examples and tables.
+GENERATED_PAGE = "<!-- `make docs` generates this page "
+GENERATED_PART = re.compile(r"<!-- `make docs` generates this part .*?<!-- End of the generated part\. -->", re.S)
 
 
 def read(path):
@@ -97,17 +99,28 @@ def check_quotations(problems):
 
 
 def check_manual(problems: list[str]) -> int:
-    """Checks the length of the manual and its mentions of feature levels. Returns its number of words."""
+    """Checks the length of the manual and its mentions of feature levels. Returns its handwritten words."""
     words = 0
-    for page in sorted(path for pattern in MANUAL for path in pathlib.Path(ROOT).glob(pattern)):
+    for page in sorted(DOCS.rglob("*.md")):
         text = page.read_text(encoding="utf-8")
-        words += len(text.split())
-        if page.name != "upgrade.md" and re.search(r"feature\s+level(\]\([^)]*\))?\s+\d", text, re.I):
+        if page.is_relative_to(DOCS / "internals") or GENERATED_PAGE in text:
+            continue
+        words += len(GENERATED_PART.sub("", text).split())
+        may_name_level = page.name == "upgrade.md" or page.parent.name == "reference"
+        if not may_name_level and re.search(r"feature\s+level(\]\([^)]*\))?\s+\d", text, re.I):
             problems.append(f"{page.relative_to(ROOT)}: names a feature level; move that to docs/operations/upgrade.md")
     if words > MAX_WORDS:
-        problems.append(f"{', '.join(MANUAL)}: {words} words exceed the limit of {MAX_WORDS}; "
-                        "remove repetition, or move edge cases to docs/reference")
+        problems.append(f"docs: {words} handwritten words exceed the limit of {MAX_WORDS}; "
+                        "delete text that another page, a help text or an error message already has")
     return words
+
+
+def check_index(problems: list[str]) -> None:
+    """Checks that docs/README.md links to every page. The decision records have an index of their own."""
+    listed = {"README.md", *re.findall(r"\]\(([^)#\s]+)", prose(read("docs/README.md")))}
+    for page in sorted(DOCS.rglob("*.md")):
+        if (name := str(page.relative_to(DOCS))) not in listed and not page.match("adr/[0-9]*.md"):
+            problems.append(f"docs/README.md: add a link to {name}")
 
 
 def check_decision_records(problems: list[str]) -> None:
@@ -170,6 +183,7 @@ def main():
     problems = []
     links = check_links(problems)
     check_quotations(problems)
+    check_index(problems)
     check_decision_records(problems)
     words = check_manual(problems)
     known = check_settings(problems)

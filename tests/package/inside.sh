@@ -16,7 +16,7 @@ ip link set net0 up
 ip link set net1 up
 
 echo "== documentation"
-for file in docs/operations/membership.md examples/prometheus/alerts.yml examples/prometheus/scrape.yml; do
+for file in docs/README.md docs/operations/membership.md examples/prometheus/alerts.yml examples/prometheus/scrape.yml; do
     ok "$file is installed" test -s "$prefix/share/doc/chronos/$file"
 done
 

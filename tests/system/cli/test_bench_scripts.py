@@ -1,5 +1,5 @@
 #!/usr/bin/env tools/python
-"""Goal: the scripts of tests/bench accept the commands that docs/benchmarks.md gives for them.
+"""Goal: the scripts of tests/bench accept the commands that docs/internals/performance.md gives for them.
 
 Method: each script runs with a small load, and must print its last result. No time is checked.
 """
@@ -9,7 +9,7 @@ import subprocess
 from tests.system.lib import checks
 from tests.system.lib.cluster import BIN, ROOT
 
-PAGE = (ROOT / "docs/benchmarks.md").read_text("utf-8")
+PAGE = (ROOT / "docs/internals/performance.md").read_text("utf-8")
 
 
 def run_script(c, script, documented, arguments, result):
