@@ -329,6 +329,8 @@ class Session:
             except OSError as error:
                 raise connection_error(node, error) from None
         except ApiError as error:
+            if "report_wait_ms" in request and error.code == "INVALID_ARGUMENT":
+                return None  # An older node may have taken over the address. The next poll omits the field.
             if keys and error.code in ("INVALID_ARGUMENT", "RESOURCE_EXHAUSTED") and not error.reason:
                 self._isolate(keys, error)
             elif error.code == "UNAUTHENTICATED" or error.reason == "guessing":

@@ -26,6 +26,7 @@ class HttpProxy:
         self.losses = []  # The pending calls of lose().
         self.partitioned = False  # If true, no request reaches the node.
         self.interim = b""  # These bytes precede each response.
+        self.rename = (b"", b"")  # In each request, the second text replaces the first. Their lengths must be equal.
         self.requests = 0
         self._holds = []
         self._connections = [self._listener]
@@ -80,7 +81,7 @@ class HttpProxy:
                 if self.partitioned:
                     continue
                 self._await_release(b"".join(request))
-                node.sendall(b"".join(request))
+                node.sendall(b"".join(request).replace(*self.rename))
                 head, body = _read_message(responses)
                 if self._is_lost(request[1], body):
                     return

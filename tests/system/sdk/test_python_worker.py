@@ -267,7 +267,12 @@ def test_report_wait(c):
     worker = start("--prefetch", "1", CHRONOS_ADDRESS=proxy.address)
     c.check("the poll with the last report waits for the next job",
             wait_for(lambda: call("echo", {"value": 1}) == 1 and arrived.is_set(), WAIT_S))
-    c.equal("the node accepts that poll", (call("echo", {"value": 2}), stop(worker)), (2, 0))
+    c.equal("the node accepts that poll", call("echo", {"value": 2}), 2)
+    proxy.rename = b'"report_wait_ms"', b'"unknown_field_"'
+    arrived.clear()
+    c.check("a result is not lost if a node does not know the field",
+            wait_for(lambda: call("echo", {"value": 3}) == call("echo", {"value": 3}) and arrived.is_set(), WAIT_S))
+    c.equal("the worker then exits normally", stop(worker), 0)
     proxy.close()
 
 
