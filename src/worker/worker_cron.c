@@ -319,6 +319,8 @@ static void close_timer(struct clock_watch *w) {
 struct worker_cron *worker_cron_free(struct worker_cron *c) {
     if (!c)
         return NULL;
+    if (c->host)
+        host_cron_save(c->host, /* sync= */ false);
     (void) host_cron_free(c->host);
     if (c->table)
         chronos__internal__v1__host_table__free_unpacked(c->table, NULL);

@@ -58,14 +58,15 @@ static int64_t boot_minute(const struct host_cron_options *o, int64_t now_s) {
 }
 
 /* A worker that directly follows another one or a boot continues from there, like a daemon that
- * wakes up late. Any other starts with the next minute, like a new daemon. */
+ * wakes up late. Any other starts with the next minute, like a new daemon. So does the successor of
+ * an idle worker that has crashed, whose last minute is unknown. */
 static struct host_claim first_claim(const struct host_cron_options *o, int64_t now_s) {
     const struct host_claim *old = o->stored;
     const int64_t from_s = boot_minute(o, now_s);
     struct host_claim c = {.woke_s = from_s, .fixed_s = from_s, .wild_s = from_s};
 
     if (old && old->boot_id == o->boot_id && old->start + 1 == o->start && old->woke_s <= now_s &&
-        now_s - old->woke_s <= o->rules->late_s)
+        now_s - old->woke_s <= o->rules->late_s && !old->is_idle)
         c = *old;
     else if (old && old->fixed_s > now_s && old->fixed_s - now_s <= o->rules->back_s)
         c.fixed_s = old->fixed_s;
@@ -80,6 +81,11 @@ static struct host_claim first_claim(const struct host_cron_options *o, int64_t 
     return c;
 }
 
+void host_cron_save(struct host_cron *h, bool sync) {
+    h->claim.is_idle = false;
+    h->o.ops->claim(h->o.arg, &h->claim, sync);
+}
+
 struct host_cron *host_cron_new(const struct host_cron_options *o, struct wall now) {
     struct host_cron *h = calloc(1, sizeof(*h));
 
@@ -90,7 +96,7 @@ struct host_cron *host_cron_new(const struct host_cron_options *o, struct wall n
     h->seen_s = minute_of(now);
     h->inherited_s = o->stored ? last_minute(o->stored) : 0;
     h->claim = first_claim(o, h->seen_s);
-    o->ops->claim(o->arg, &h->claim, /* sync= */ false);
+    host_cron_save(h, /* sync= */ false);
     return h;
 }
 
@@ -220,7 +226,7 @@ int host_cron_set_table(struct host_cron *h, const Chronos__Internal__V1__HostTa
     }
     h->has_table = h->has_news = true;
     h->claim.booted_id = h->claim.boot_id;
-    h->o.ops->claim(h->o.arg, &h->claim, /* sync= */ boots);
+    host_cron_save(h, /* sync= */ boots);
     /* A host without a hardware clock can boot at the time 0, which is not a valid tick. */
     for (struct host_entry *e = h->first; boots && e; e = e->next)
         if (starts_here(e) && e->at_boot)
@@ -243,6 +249,7 @@ static void wake(struct host_cron *h, int64_t now_s) {
 
     note_clock(c, c->woke_s, now_s);
     c->woke_s = now_s;
+    c->is_idle = c->is_idle && is_regular; /* a step of the clock is stored */
     if (behind_s > rules->step_s || behind_s < -rules->back_s)
         c->fixed_s = now_s - MINUTE_S;
     if (behind_s > 0 && behind_s <= rules->late_s)
@@ -269,20 +276,35 @@ static bool has_tick(const struct host_cron *h, const struct host_entry *e, int6
            (at_s > e->assigned_s || e->assigned_s - at_s > h->o.rules->late_s);
 }
 
+/* Returns true if @e may have a tick in the minute at its cursor, or in one that the next worker
+ * would catch up after a crash. */
+static bool is_near_tick(const struct host_cron *h, const struct host_entry *e) {
+    uint32_t steps = 0;
+
+    if (!e->times)
+        return e->line;
+    return timetable_next(e->times, host_entry_cursor(h, e) - 1, &steps).at_s <=
+           h->claim.woke_s + h->o.rules->late_s;
+}
+
 /* Decides the next minute of each kind of entry that is behind. Returns true if it had a tick. */
 static bool step(struct host_cron *h, struct wall now) {
     struct host_claim *c = &h->claim;
     const bool fixed = c->fixed_s < c->woke_s, wild = c->wild_s < c->woke_s;
+    const bool was_idle = c->is_idle;
     bool any = false;
 
+    c->is_idle = true;
     c->fixed_s += fixed ? MINUTE_S : 0;
     c->wild_s += wild ? MINUTE_S : 0;
     for (struct host_entry *e = h->first; e; e = e->next) {
         e->is_due = starts_here(e) && (timetable_follows_clock(e->times) ? wild : fixed) &&
                     has_tick(h, e, host_entry_cursor(h, e));
         any = any || e->is_due;
+        c->is_idle = c->is_idle && !is_near_tick(h, e);
     }
-    h->o.ops->claim(h->o.arg, c, /* sync= */ any);
+    if (!was_idle || !c->is_idle)
+        h->o.ops->claim(h->o.arg, c, /* sync= */ any);
     for (struct host_entry *e = h->first; e; e = e->next)
         if (e->is_due)
             decide(h, e, host_entry_cursor(h, e), now);

@@ -37,6 +37,8 @@ struct host_claim {
     int64_t wild_s;     /* the last minute of the entries whose minute or hour starts with "*" */
     int64_t high_s;     /* the latest minute from which the clock has gone back */
     int64_t repeats;    /* how often it has gone back */
+    /* 1 if later minutes are not stored, because a restart would have no tick to catch up. */
+    uint64_t is_idle;
 };
 
 /* No effect can prevent a start, so none returns an error. */
@@ -72,6 +74,9 @@ struct host_cron;
 /* Returns NULL if out of memory. Nothing starts before the first table is set. */
 struct host_cron *host_cron_new(const struct host_cron_options *o, struct wall now) _must_check_;
 struct host_cron *host_cron_free(struct host_cron *h);
+/* Stores the claim even if the host is idle. Call this before exiting, so that the next worker also
+ * catches up the entries that are added in between. */
+void host_cron_save(struct host_cron *h, bool sync);
 /* Replaces the entries. @table is borrowed until the next call. Returns 0, or -ENOMEM after
  * omitting some entries. */
 int host_cron_set_table(struct host_cron *h, const Chronos__Internal__V1__HostTable *table,

@@ -29,11 +29,14 @@ static struct {
     int64_t now_s;
     uint64_t steady_s;
     int64_t synced_s;
-    unsigned starts;
+    struct host_claim stored;
+    unsigned starts, writes;
 } x;
 
 static void op_claim(_unused_ void *arg, const struct host_claim *claim, bool sync) {
     x.synced_s = sync ? MAX(claim->fixed_s, claim->wild_s) : x.synced_s;
+    x.stored = *claim;
+    x.writes++;
 }
 
 static bool op_is_held(_unused_ void *arg) {
@@ -151,7 +154,7 @@ static void test_claim_in_the_future_does_not_block(_unused_ void **state) {
     const int64_t later_s = NOON_S + 1000 * HOUR_S;
 
     begin("1 12 * * *", NOON_S,
-          &(struct host_claim){1, 1, 1, later_s, later_s, later_s, later_s, 0});
+          &(struct host_claim){1, 1, 1, later_s, later_s, later_s, later_s, 0, 0});
     pass(90);
     assert_int_equal(x.starts, 1);
 }
@@ -253,7 +256,7 @@ static int64_t missed_after(void) {
 }
 
 static void test_only_ticks_that_cannot_have_run_are_missed(_unused_ void **state) {
-    const struct host_claim claim = {1, 1, 1, NOON_S, NOON_S, NOON_S, 0, 0};
+    const struct host_claim claim = {1, 1, 1, NOON_S, NOON_S, NOON_S, 0, 0, 0};
 
     begin("* * * * *", NOON_S + HOUR_S, &claim);
     assert_int_equal(missed_after(), NOON_S);
@@ -273,6 +276,51 @@ static void test_idle_host_sends_nothing(_unused_ void **state) {
     assert_int_equal(drain(ticks), 1);
     pass(HOUR_S);
     assert_int_equal(drain(ticks), 0);
+}
+
+static void test_idle_host_writes_nothing(_unused_ void **state) {
+    begin("0 0 * * *", NOON_S, NULL);
+    pass(60);
+    x.writes = 0;
+    pass(HOUR_S);
+    assert_int_equal(x.writes, 0);
+    pass(23 * HOUR_S);
+    assert_int_equal(x.starts, 1);
+    assert_int_equal(x.writes, 5 + 1 + 1); /* before the tick, for it, and to become idle */
+}
+
+/* Replaces the worker with one that starts @down_s later. Returns the starts of both. */
+static unsigned restart(const char *times, int64_t down_s) {
+    struct host_claim claim = x.stored;
+    const unsigned before = x.starts;
+
+    claim.start = 1;
+    begin(times, x.now_s + down_s, &claim);
+    pass(60);
+    return before + x.starts;
+}
+
+/* Goal: a crash in any minute before or after a tick gives the result of a complete claim. */
+static void test_crash_of_an_idle_host(_unused_ void **state) {
+    for (int64_t up_m = 0; up_m <= 13; up_m++)
+        for (int64_t down_m = 0; down_m <= 7; down_m++) {
+            begin("10 12 * * *", NOON_S, NULL);
+            pass(up_m * 60 + 30);
+            assert_int_equal(restart("10 12 * * *", down_m * 60),
+                             up_m >= 10 || up_m + down_m == 9 ||
+                                 (up_m + down_m >= 10 && down_m <= 5));
+        }
+}
+
+/* Goal: an entry that is added during a restart never runs for a minute before the restart. */
+static void test_edit_while_an_idle_host_restarts(_unused_ void **state) {
+    for (int is_saved = 0; is_saved <= 1; is_saved++) {
+        begin("0 0 * * *", NOON_S, NULL);
+        pass(3 * 60 + 30);
+        if (is_saved)
+            host_cron_save(x.cron, /* sync= */ false);
+        assert_int_equal(restart("1-4 12 * * *", 60), is_saved);
+    }
 }
 
 static void test_settings_that_need_the_cluster(_unused_ void **state) {
@@ -298,6 +346,9 @@ int main(void) {
         cmocka_unit_test_teardown(test_long_outage_keeps_the_newest_results, end),
         cmocka_unit_test_teardown(test_only_ticks_that_cannot_have_run_are_missed, end),
         cmocka_unit_test_teardown(test_idle_host_sends_nothing, end),
+        cmocka_unit_test_teardown(test_idle_host_writes_nothing, end),
+        cmocka_unit_test_teardown(test_crash_of_an_idle_host, end),
+        cmocka_unit_test_teardown(test_edit_while_an_idle_host_restarts, end),
         cmocka_unit_test_teardown(test_settings_that_need_the_cluster, end),
     };
 
