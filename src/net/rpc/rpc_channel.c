@@ -135,6 +135,10 @@ static void channel_connect(struct rpc_channel *ch) {
         try_next(ch, /* why= */ "");
         return;
     }
+    /* A remembered address may now be another server's, which only TLS would detect. The metadata
+     * contains the token, so it must not be sent there. */
+    if (!ch->client->tls && ch->metadata.len > 0)
+        resolver_cache_unref(TAKE_PTR(ch->client->names));
     r = resolver_start(ch->client->hub->loop, &ch->client->names, &ch->addr, on_resolved, ch,
                        &ch->resolver);
     if (r < 0)

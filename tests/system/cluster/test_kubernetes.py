@@ -10,6 +10,7 @@ import json
 import os
 import pathlib
 import re
+import select
 import shutil
 import signal
 import socket
@@ -296,6 +297,26 @@ def test_dns_outage(c, w):
     w.publish()
 
 
+def test_remembered_address_gets_no_plain_token(c, w):
+    """The address may have passed to another server, and without TLS the client cannot tell."""
+    for env in {}, {"CHRONOS_TOKEN": w.token}:
+        w.dns.records[f"plain.{ZONE}"] = [hosts.TEST_ADDRESS]
+        with socket.create_server((hosts.TEST_ADDRESS, 0)) as server:
+            server.settimeout(30)
+            client = processes.start([BIN, "job", "list", "-a", f"plain:{server.getsockname()[1]}", "--timeout", "60s"],
+                                     env={"HOME": w.directory, **env}, stderr=subprocess.DEVNULL)
+            with server.accept()[0]:
+                w.dns.dropped = []
+            # Each lookup sends two queries. The third lookup starts only if the client is still waiting.
+            c.require("the client tries again", checks.wait_for(
+                lambda: select.select([server], [], [], 0)[0] or w.dns.dropped.count("plain") > 4, 30))
+            c.equal(f"whether it reconnects {'with' if env else 'without'} a token",
+                    bool(select.select([server], [], [], 0)[0]), not env)
+            client.kill()
+            client.wait()
+        w.dns.dropped = None
+
+
 def test_lost_volume(c, w):
     node = w.nodes[1]
     w.stop([node], signal.SIGKILL)
@@ -325,6 +346,6 @@ def test_new_ca(c, w):
 if __name__ == "__main__":
     world = Pods()
     checks.run(*checks.bind(world, test_first_start, test_restart_with_exchanged_addresses,
-                            test_restart_with_new_addresses, test_lost_queries, test_dns_outage, test_lost_volume,
-                            test_new_ca),
+                            test_restart_with_new_addresses, test_lost_queries, test_dns_outage,
+                            test_remembered_address_gets_no_plain_token, test_lost_volume, test_new_ca),
                on_failure=world.show_logs)
