@@ -9,8 +9,10 @@ import contextlib
 import json
 import os
 import pathlib
+import signal
 import subprocess
 import time
+import unittest.mock
 from collections.abc import Iterator
 
 from tests.system.lib import checks, cron_host, mounts, processes
@@ -73,6 +75,17 @@ class World(cron_host.Host):
     def schedule(self, name: str) -> dict:
         return json.loads(self.cluster.cli("schedule", "get", name, "-o", "json")[1] or "{}")
 
+    def mirror_pid(self) -> int:
+        """Returns the process that reads the crontabs, or 0."""
+        return next((int(name.split()[1]) for name in self.wakeups() if name.startswith("chronos-cron ")), 0)
+
+    def sees_edits(self, prefix: str) -> bool:
+        """Returns true if three edits in a row apply sooner than the passes every 20 seconds can explain."""
+        def sees(name: str) -> bool:
+            cron_host.append("/etc/crontab", f"# chronos: {name}\n0 0 29 2 * root /bin/true {name}\n")
+            return bool(checks.wait_for(lambda: self.schedule(name), 5, 0.3))
+        return any(all(sees(f"{prefix}-{attempt}-{i}") for i in range(3)) for attempt in range(5))
+
 
 def test_wakeups(c: checks.Checks, w: World) -> None:
     """Any window counts, because the server takes some seconds to fall asleep. No timer of 1 Hz can hide in one."""
@@ -88,7 +101,7 @@ def test_wakeups(c: checks.Checks, w: World) -> None:
     checks.wait_for(lambda: w.cron("enable", "--dry-run")[0] == 0, 30, 0.2)
     code, out, err = w.cron("enable", "--yes")
     c.require("enable succeeds", code == 0, (out, err))
-    checks.wait_for(lambda: any("chronos-cron" in name for name in w.wakeups()), 30, 0.2)
+    checks.wait_for(w.mirror_pid, 30, 0.2)
     c.check("all threads together wake at most once a second", checks.wait_for(is_quiet, 60, 0.5), counts)
 
 
@@ -125,10 +138,42 @@ def test_silent_edit(c: checks.Checks, w: World) -> None:
     c.check("a directory that is mounted over applies at the next minute", any(map(applies, range(5))))
 
 
+def test_queue_overflow(c: checks.Checks, w: World) -> None:
+    limit = int(pathlib.Path("/proc/sys/fs/inotify/max_queued_events").read_text())
+    if limit > 100_000:
+        raise checks.Skip("the queue of inotify is too long to fill")
+    os.kill(pid := w.mirror_pid(), signal.SIGSTOP)
+    for _ in range(limit // 2 + 1):  # Equal events in a row would be merged.
+        os.utime("/etc/crontab")
+        os.utime("/etc/passwd")
+    write("/etc/crontab.new", "")
+    os.rename("/etc/crontab.new", "/etc/crontab")  # The events are lost, and the new file has no watch.
+    os.kill(pid, signal.SIGCONT)
+    c.check("edits apply after events were lost", w.sees_edits("overflow"))
+
+
+def test_exhausted_limits(c: checks.Checks, w: World) -> None:
+    """The files in /proc/sys/user belong to the user namespace, so the machine's limits do not change."""
+    unshare, argv = ["unshare", "--user", "--map-root-user"], w.node.argv()
+    if subprocess.run([*unshare, "test", "-w", "/proc/sys/user/max_inotify_watches"], check=False).returncode != 0:
+        raise checks.Skip("a user namespace with its own limits cannot be created")
+    for limit in "watches", "instances":
+        w.node.process.terminate()
+        w.node.process.wait(60)
+        prefix = [*unshare, "sh", "-c", f'echo 0 >/proc/sys/user/max_inotify_{limit} && exec "$@"', "sh"]
+        with unittest.mock.patch.object(w.node, "argv", return_value=[*prefix, *argv]):
+            w.cluster.start()
+        c.check(f"edits apply without inotify {limit}", w.sees_edits(limit))
+        watches = subprocess.run(["grep", "-rs", "^inotify", f"/proc/{w.mirror_pid()}/fdinfo"], capture_output=True,
+                                 check=False).stdout
+        c.equal("no file is watched", (w.mirror_pid() > 0, watches), (True, b""))
+
+
 def main() -> None:
     cron_host.enter()
     w = World()
-    checks.run(*checks.bind(w, test_wakeups, test_written_bytes, test_silent_edit), on_failure=w.cluster.print_logs)
+    checks.run(*checks.bind(w, test_wakeups, test_written_bytes, test_silent_edit, test_queue_overflow,
+                            test_exhausted_limits), on_failure=w.cluster.print_logs)
 
 
 if __name__ == "__main__":

@@ -212,7 +212,7 @@ static void free_sync(struct replica *r) {
     bytes_unref(sync_of(r)->received);
 }
 
-/* It needs no deadline, because a node sends its status, and so has an iteration, every second. */
+/* It needs no deadline, because a node iterates every second, or every few while it sleeps. */
 const struct controller history_controller = {.state_bytes = sizeof(struct history_sync),
                                               .kept_bytes = sizeof(struct history_sync),
                                               .free = free_sync,

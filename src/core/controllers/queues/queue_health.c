@@ -406,7 +406,7 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     }
 }
 
-/* It needs no deadline, because a node sends its status, and so has an iteration, every second. */
+/* It needs no deadline, because a node iterates every second, or every few while it sleeps. */
 const struct controller queue_health_controller = {.state_bytes = sizeof(struct queue_health),
                                                    .kept_bytes = sizeof(struct queue_health),
                                                    .iterate = iterate,
