@@ -281,6 +281,9 @@ def test_dns_outage(c, w):
                                       "true"], seconds=60, cwd=node.root / "data", env={"HOME": w.directory})
         c.check(name, code == 0, err)
 
+    w.restart(signal.SIGTERM, [n.address for n in w.nodes])  # After lost queries, a node may have resolved no name.
+    c.require("each node has resolved its peers", w.is_ready() and checks.wait_for(
+        lambda: all(n.log().rpartition(" serving node=")[2].count("peer link up") >= 2 for n in w.nodes), 30))
     c.require("the worker is connected", w.runs_job())
     node = w.nodes[int(re.findall(r"joined a node.* node_id=(\d)", w.worker.log())[-1]) - 1]
     links = node.log().count("peer link up")
