@@ -180,9 +180,10 @@ static void start_connect(struct peer_link *l, const struct sockaddr *sa) {
         peer_link_fail(l, uv_strerror(r));
 }
 
-/* Adds the IP address of an established connection with the peer to @io. The source address of an
- * incoming connection may be that of a gateway, in which case the connection or handshake fails. */
-static void add_connected_address(const struct peer_link *l, struct resolver_result *io) {
+/* Adds the IP address of an established connection with the peer to @io, or else the one that it
+ * added last. The source address of an incoming connection may be that of a gateway, in which case
+ * the connection or handshake fails. */
+static void add_connected_address(struct peer_link *l, struct resolver_result *io) {
     const struct peer_conn *c = l->net->incoming;
     union resolver_address a;
     int len = (int) sizeof(a);
@@ -191,10 +192,12 @@ static void add_connected_address(const struct peer_link *l, struct resolver_res
         c = c->next;
     if (l->main && l->main->state == PEER_LINK_UP)
         c = l->main->conn;
-    if (!c || io->count == RESOLVER_ADDRESSES_MAX || uv_tcp_getpeername(&c->tcp, &a.any, &len) < 0)
+    if (c && uv_tcp_getpeername(&c->tcp, &a.any, &len) == 0)
+        l->learned = a;
+    if (l->learned.any.sa_family == 0 || io->count == RESOLVER_ADDRESSES_MAX)
         return;
-    a.in4.sin_port = htons(l->addr.port);
-    io->addresses[io->count++] = a;
+    l->learned.in4.sin_port = htons(l->addr.port);
+    io->addresses[io->count++] = l->learned;
 }
 
 static void on_resolved(void *arg, const struct resolver_result *result) {

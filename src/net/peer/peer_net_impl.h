@@ -8,6 +8,7 @@
 #include "base/rand.h"
 #include "base/address.h"
 #include "net/peer/peer_net.h"
+#include "platform/os/resolver.h"
 
 struct peer_conn;
 struct peer_link;
@@ -170,6 +171,8 @@ struct peer_link {
     unsigned at;         /* which of them is tried next */
     unsigned round;      /* how often all of them have failed */
     struct address addr; /* the one in use; may have left addrs while it is being resolved */
+    /* The IP address of the last connection that replaced a lookup. Its family is 0 if none has. */
+    union resolver_address learned;
     enum peer_link_state state;
     unsigned refs; /* timer, connection; 0 frees the struct */
     uv_timer_t timer;
