@@ -272,7 +272,8 @@ static void cb_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
         w->has_failed = true;
         worker_stop(w);
     }
-    worker_plan_exit(w);
+    /* The worker gets jobs only after its first heartbeat, so its idle time starts then. */
+    (void) uv_timer_stop(&w->exit_timer);
 }
 
 static void take_acks(struct worker *w, const Chronos__V1__NodeReportAck *m) {
@@ -312,6 +313,8 @@ static void cb_message(void *arg, const Chronos__V1__NodeMessage *m) {
     case CHRONOS__V1__NODE_MESSAGE__BODY_HEARTBEAT_ACK:
         tell_contact(w);
         worker_cron_note_index(w->cron, m->heartbeat_ack->index);
+        if (!uv_is_active((uv_handle_t *) &w->exit_timer))
+            worker_plan_exit(w);
         /* A shutdown may be waiting for the leader to acknowledge that the worker is stopping. */
         worker_advance(w);
         break;

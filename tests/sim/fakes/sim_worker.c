@@ -465,6 +465,10 @@ void sim_worker_receive(struct sim_worker *wk, struct bytes *message) {
         lease_welcome(&wk->lease, wk->hello_sent, m->welcome->lease_ms);
         for (size_t i = 0; i < m->welcome->n_kill; i++)
             kill_attempt(wk, m->welcome->kill[i], false);
+        if (wk->ephemeral) { /* it gets jobs only after a heartbeat */
+            wk->next_beat = w->now_ns;
+            wk->leave_at = w->now_ns + rng_range(&w->rng, NS_PER_MS, w->beat_ns);
+        }
         sim_worker_wake_in(wk, 0);
     } else if (m->body_case == CHRONOS__V1__NODE_MESSAGE__BODY_ASSIGN) {
         assign(wk, m->assign);

@@ -56,6 +56,7 @@ static void answer(struct replica *r, const struct beat *x) {
      * registration was applied. */
     if (x->draining)
         leases_drain(r, x->worker_id);
+    leases_confirm(r, x->worker_id);
     if (x->node == replica_settings(r)->id) {
         worker_session_beaten(r, x->worker_id, x->incarnation, x->sequence);
         return;

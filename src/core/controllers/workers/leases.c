@@ -189,10 +189,14 @@ static void leases_applied(struct replica *r, const struct fsm_output *out) {
         if (l && l->registered_index == w->registered_index)
             continue; /* no new registration, so the lease continues */
         l = lease_start(r, w);
-        if (!l)
+        if (!l) {
             replica_fail(r, -ENOMEM, "leases: out of memory");
-        else
-            l->beaten = !w->lost; /* a registration counts as a heartbeat */
+            continue;
+        }
+        l->beaten = !w->lost; /* a registration counts as a heartbeat */
+        /* An ephemeral worker leaves no record by which apply could reject a registration that was
+         * delayed until after its exit. Only a heartbeat proves that the process still runs. */
+        l->is_new = w->ephemeral;
     }
     sweep_leases(r, workers);
 }
@@ -273,7 +277,7 @@ void leases_add_unforwarded(struct replica *r, const struct fsm_worker *w, uint6
 bool leases_alive(struct replica *r, const struct fsm_worker *w) {
     const struct lease *l = lease_find(r, w->id);
 
-    return l && !w->lost && l->incarnation == w->incarnation && !l->losing &&
+    return l && !w->lost && l->incarnation == w->incarnation && !l->losing && !l->is_new &&
            w->registered_index >= fsm_begun_index(replica_fsm(r)) &&
            mono_diff_ns(replica_iteration_at(r), l->last_beat) < lease_ns(r);
 }
@@ -295,6 +299,15 @@ void leases_drain(struct replica *r, const char *worker_id) {
 
     ASSERT(l);
     l->draining = true;
+}
+
+void leases_confirm(struct replica *r, const char *worker_id) {
+    struct lease *l = lease_find(r, worker_id);
+
+    ASSERT(l);
+    if (l->is_new)
+        scheduler_wake(r);
+    l->is_new = false;
 }
 
 bool leases_draining(struct replica *r, const struct fsm_worker *w) {

@@ -140,6 +140,44 @@ static void test_place(void **state) {
     node_world_close(&w);
 }
 
+/* Goal: an ephemeral worker gets at most max_jobs jobs. If its registration is applied again after
+ * its exit, that record gets none, and is removed when its lease expires. */
+static void test_ephemeral(void **state) {
+    Chronos__Internal__V1__RegisterWorkerItem late =
+        CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT;
+    Chronos__V1__WorkerHello h = CHRONOS__V1__WORKER_HELLO__INIT;
+    struct stream s;
+
+    (void) state;
+    begin(FSM_ELASTIC_LEVEL);
+    for (int i = 0; i < 2; i++)
+        propose(log_submit((struct slice){0}, ""));
+    late.worker_id = pb_text("w");
+    late.incarnation = late.start = h.incarnation = h.start = 1;
+    late.hello = late.directory = h.hello = h.directory = 1;
+    late.slots = h.slots = 4;
+    late.max_jobs = h.max_jobs = 1;
+    late.ephemeral = h.ephemeral = true;
+    stream_open(&s, follower(0));
+    stream_greet(&s, "w", &h);
+    node_world_run(&w, 500);
+    stream_beat(&s, 1);
+    node_world_run(&w, 500);
+    assert_int_equal(worker()->running, 1);
+    propose(cmd_update(1, worker()->first_job->fencing_token, O(COMPLETED), 0, 0));
+    send_goodbye(&s);
+    assert_non_null(stream_last(&s, CHRONOS__V1__NODE_MESSAGE__BODY_GOODBYE));
+    assert_null(worker());
+    stream_close(&s);
+
+    propose(COMMAND_OF(REGISTER_WORKER, RegisterWorker, late, 0));
+    assert_non_null(worker());
+    node_world_run(&w, ALARM_AFTER_MS);
+    assert_int_equal(fsm_job_find(replica_fsm(follower(0)), 2)->attempt, 0);
+    assert_null(worker());
+    node_world_close(&w);
+}
+
 /* ---- the mail server ------------------------------------------------------------------------- */
 
 static struct bytes *cmd_email_notifier(const char *name) {
@@ -196,9 +234,8 @@ static void test_mail_server(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_goodbye),
-        cmocka_unit_test(test_goodbye_is_ignored),
-        cmocka_unit_test(test_place),
+        cmocka_unit_test(test_goodbye),     cmocka_unit_test(test_goodbye_is_ignored),
+        cmocka_unit_test(test_place),       cmocka_unit_test(test_ephemeral),
         cmocka_unit_test(test_mail_server),
     };
 
