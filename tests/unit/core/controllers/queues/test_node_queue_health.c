@@ -6,6 +6,7 @@
 #include "unit/core/fsm/fsm_fixture.h"
 #include "unit/core/fsm/log_commands.h"
 #include "unit/core/node/node_snapshot_fixture.h"
+#include "unit/core/node/node_stream.h"
 
 #include "core/controllers/queues/queue_health.h"
 #include "core/node/replica_internal.h"
@@ -465,6 +466,43 @@ static void test_limited_key(void **state) {
     node_world_close(&w);
 }
 
+static bool lacks_worker(struct node_world *w) {
+    return node_alarm(leader(w), ALARM_NO_WORKER)->cause[0] != '\0';
+}
+
+/* Both alarms come later by scale_up_within_ms, which does not count the time without demand. */
+static void test_scale_up(void **state) {
+    Chronos__Internal__V1__SetQueue set = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    struct node_world w;
+    struct stream s;
+
+    (void) state;
+    begin(&w, 1);
+    set.name = pb_text("default");
+    set.fields = 1U << 28;
+    set.scale_up_within_ms = 3 * MINUTE;
+    assert_int_equal(propose(&w, COMMAND(SET_QUEUE, set, 0)).code, FSM_OK);
+    node_world_run(&w, 2 * MINUTE);
+    spec.require = pb_text("gpu");
+    (void) submit_spec(&w, &spec);
+    stream_open(&s, leader(&w));
+    stream_hello(&s, "unlabelled", 1, 1);
+    for (uint64_t second = 2; second <= 250; second += 2) {
+        node_world_run(&w, 2000);
+        stream_beat(&s, second);
+        if (second <= 230)
+            assert_false(lacks_worker(&w));
+    }
+    assert_true(lacks_worker(&w));
+    stream_close(&s);
+    node_world_run(&w, 4 * MINUTE - 20000);
+    assert_false(is_stalled(&w));
+    node_world_run(&w, 20000);
+    assert_true(is_stalled(&w));
+    node_world_close(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_replay),        cmocka_unit_test(test_snapshot),
@@ -472,7 +510,8 @@ int main(void) {
         cmocka_unit_test(test_bursts),        cmocka_unit_test(test_restarted_follower),
         cmocka_unit_test(test_cancellations), cmocka_unit_test(test_paused),
         cmocka_unit_test(test_long_jobs),     cmocka_unit_test(test_recovery_survives_a_crash),
-        cmocka_unit_test(test_blocked_key),   cmocka_unit_test(test_limited_key)};
+        cmocka_unit_test(test_blocked_key),   cmocka_unit_test(test_limited_key),
+        cmocka_unit_test(test_scale_up)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
