@@ -133,7 +133,7 @@ class Session:
         self._drain_at: float | None = None  # While draining, handlers are asked to stop at this time.
         self._pausing = False  # The worker is leaving until it has a process again. A drain cannot be undone.
         self._give_up_at = math.inf
-        self._active_at = math.inf  # The worker registered, or an attempt ended, at this time.
+        self._active_at = math.inf  # The worker connected, or an attempt ended, at this time.
         self._retiring = False  # The worker asks for no more jobs, but runs those that are already on their way.
 
     async def run(self) -> None:
@@ -348,6 +348,7 @@ class Session:
             return None
         if self._failures:
             log.info("reached the cluster again")
+            self._active_at = time.monotonic()  # An outage is not idle time.
             self._failures = 0
         self._suspects = max(self._suspects - len(keys), 0)
         # A minimal response has no results unless a report was stale.
