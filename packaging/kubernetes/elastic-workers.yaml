@@ -7,6 +7,7 @@ metadata:
 spec:
   secretTargetRef:
     - {parameter: token, name: chronos-demand, key: token}
+    # KEDA 2.18 and later ignore this parameter. Mount ca.crt in the directory /custom/ca of their operator.
     - {parameter: ca, name: chronos-credentials, key: ca.crt}
 ---
 # KEDA never stops the pods of a ScaledJob. Each worker exits when it is idle, so scaling down interrupts no job.
