@@ -182,7 +182,7 @@ COMPARER(lane_admitted, struct fsm_lane) {
 #define SHAPE_TYPE struct fsm_lane
 SHAPE(lane_shape,
     STRUCT(any, group_shape), CUSTOM(queue, lane_queue), TEXT(key), SAME(jobs), SAME(running),
-    POINTER(circuit, circuit_shape), SAME(ready), CUSTOM(admitted, lane_admitted),
+    POINTER(circuit, circuit_shape), SAME(ready), SAME(pinned), CUSTOM(admitted, lane_admitted),
     LOCAL(rate), /* depends on the node's clock; apply reads the windows */
     LOCAL(node), LOCAL(groups), LOCAL(proposed), LOCAL(turn), LOCAL(open)); /* the planner's */
 #undef SHAPE_TYPE
@@ -236,7 +236,7 @@ SHAPE(queue_shape,
     LOCAL(rate_limited), /* follows from fsm_lane.rate */
     SAME(jobs), SAME(pending), SAME(running), SAME(kept), STRUCT(limits, limits_shape),
     STRUCT(rate, rate_shape), STRUCT(ended, ended_shape), SAME(open_circuits),
-    CUSTOM(admitted, queue_admitted),
+    SAME(pinned_running), CUSTOM(admitted, queue_admitted),
     CUSTOM(tally, queue_tally), STRUCT(commands, backlog_shape), BYTESMAP(tasks, backlog_shape),
     LOCAL(node), LOCAL(lanes), LOCAL(proposed), LOCAL(closed), LOCAL(open)); /* planner */
 #undef SHAPE_TYPE

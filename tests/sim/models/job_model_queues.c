@@ -143,8 +143,8 @@ static bool key_admits(const struct job_model *m, const struct jm_queue *q,
     if (!has_limit && !jm_circuit_open(m, j))
         return true;
     for (const struct jm_job *p = m->waiting; p != j; p = p->next)
-        earlier +=
-            p->queue_hash == j->queue_hash && p->spec.place.key_hash == j->spec.place.key_hash;
+        earlier += p->queue_hash == j->queue_hash && !p->spec.wants.host[0] &&
+                   p->spec.place.key_hash == j->spec.place.key_hash;
     return (!has_limit || running(m, j, true) + earlier < q->per_key) &&
            (!jm_circuit_open(m, j) || (earlier == 0 && !jm_circuit_probing(m, j)));
 }
@@ -153,17 +153,20 @@ uint64_t jm_demand(const struct job_model *m, uint64_t queue_hash) {
     static const struct jm_queue unlimited = {0};
     const struct jm_queue *q = find(m, queue_hash) ? find(m, queue_hash) : &unlimited;
     const uint64_t busy = running(m, &(struct jm_job){.queue_hash = queue_hash}, false);
-    uint64_t more = 0;
+    uint64_t more = 0, unpinned = 0;
 
+    for (const struct jm_job *j = m->live; j; j = j->live_next)
+        unpinned +=
+            j->state == JM_STATE(RUNNING) && j->queue_hash == queue_hash && !j->spec.wants.host[0];
     if (m->work_paused ||
         (q->paused && (q->paused_until_ms == 0 || m->now_ms < q->paused_until_ms)))
-        return busy;
+        return unpinned;
     for (const struct jm_job *j = m->waiting; j; j = j->next)
-        more += j->queue_hash == queue_hash &&
+        more += j->queue_hash == queue_hash && !j->spec.wants.host[0] &&
                 (q->max_running == 0 || busy + more < q->max_running) &&
                 (q->rate_starts == 0 || began(m, q, m->now_ms) + more < q->rate_starts) &&
                 key_admits(m, q, j);
-    return busy + more;
+    return unpinned + more;
 }
 
 void jm_queue_began(struct job_model *m, const struct jm_job *j) {

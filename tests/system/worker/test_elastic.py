@@ -48,7 +48,8 @@ def test_demand(c: checks.Checks, w: World) -> None:
     c.check("and needs no worker", not w.lacks_worker())
     jobs = [w.submit(rpc.noop(queue="q", limit_key=key)) for key in "aaaabbc"]
     w.cli("job", "submit", "-q", "q", "--delay", "1h", "--", "true")
-    c.equal("ready jobs count, and delayed ones do not", w.demands("q"), {7})
+    w.cli("job", "submit", "-q", "q", "--host", "absent", "--", "true")
+    c.equal("ready jobs count, and delayed or pinned ones do not", w.demands("q"), {7})
     c.check("why expects a worker", "waiting for a worker to be started" in w.cli("why", jobs[0]))
     c.check("which is not overdue", not w.lacks_worker())
     for option, value, demand in (("--per-key", "2", 5), ("--max-running", "4", 4), ("--rate", "3/1h", 3)):
@@ -80,10 +81,12 @@ def test_idle(c: checks.Checks, w: World) -> None:
     """The idle time is so short that goodbyes race with assignments."""
     jobs = []
     for n in range(6):
+        jobs.append(waiting := w.submit(rpc.noop(queue="idle", max_attempts=1)))
         worker = w.cluster.start_worker("pod", "--exit-when-idle", "5ms", "--queues", "idle")
         while worker.poll() is None and len(jobs) < 20 * (n + 1):
             jobs.append(w.submit(rpc.noop(queue="idle", max_attempts=1)))
         c.equal("an idle worker exits", worker.wait(WAIT_S), 0)
+        c.equal("after the job that was waiting for it", w.client.get(waiting).state, rpc.COMPLETED)
         c.equal("and is gone at once", w.remains(), [])
     c.equal("no job was assigned in vain",
             {(j.state, j.attempt) for j in map(w.client.get, jobs)} - {(rpc.COMPLETED, 1), (rpc.PENDING, 0)}, set())

@@ -68,6 +68,7 @@ void backlogs_add_ready(struct fsm_job *j) {
     j->lane->queue->rate_limited += j->lane->ready >= j->lane->rate.left;
     j->lane->queue->tally->ready++;
     j->lane->ready++;
+    j->lane->pinned += fsm_job_host(j).len > 0;
     demand_refresh(j->lane);
 }
 
@@ -82,6 +83,7 @@ void backlogs_remove_ready(struct fsm_job *j) {
     j->lane->queue->rate_limited -= j->lane->ready > j->lane->rate.left;
     j->lane->queue->tally->ready--;
     j->lane->ready--;
+    j->lane->pinned -= fsm_job_host(j).len > 0;
     demand_refresh(j->lane);
 }
 

@@ -1,4 +1,5 @@
 /* Computes the demand of a queue: the number of worker slots that its jobs could occupy now.
+ * Pinned jobs do not count, because a new worker cannot take them.
  *
  * Each lane counts the ready jobs that its own limits admit, and the queue keeps the sum. The
  * limits of the whole queue are applied when the demand is read. The counts do not depend on the
@@ -12,7 +13,7 @@ static uint64_t within(uint64_t count, uint32_t limit, uint32_t running) {
 }
 
 void demand_refresh(struct fsm_lane *l) {
-    uint64_t admitted = within(MIN(l->ready, l->rate.left),
+    uint64_t admitted = within(MIN(l->ready - l->pinned, l->rate.left),
                                l->key ? l->queue->limits.max_running_per_key : 0, l->running);
 
     if (fsm_circuit_open(l)) /* the next probe needs a worker */
@@ -22,15 +23,16 @@ void demand_refresh(struct fsm_lane *l) {
 }
 
 uint64_t fsm_queue_demand(const struct fsm *f, const struct fsm_queue *q, int64_t now_ms) {
+    const uint32_t running = q->running - q->pinned_running;
     uint64_t admitted = within(q->admitted, q->limits.max_running, q->running);
     int64_t again_ms;
 
     if (f->work_pause.paused || fsm_queue_paused(q, now_ms))
-        return q->running;
+        return running;
     if (q->limits.rate_starts > 0) {
         const uint64_t left = queue_rate_left(q, now_ms - f->clock_steps_ms, &again_ms);
 
         admitted = MIN(admitted, left);
     }
-    return q->running + admitted;
+    return running + admitted;
 }

@@ -134,7 +134,8 @@ struct fsm_lane {
      * serve its lanes round-robin. */
     uint64_t turn;
     uint32_t ready;    /* pending jobs that are not held back (fsm_job.holds is 0) */
-    uint32_t admitted; /* those of them that the lane's limits would allow to start (demand.c) */
+    uint32_t pinned;   /* those of them that are pinned to a worker */
+    uint32_t admitted; /* the others that the lane's limits would allow to start (demand.c) */
     bool open;
 };
 
@@ -164,6 +165,7 @@ struct fsm_queue {
      * `at` is the steady time of the first start, and `tie` is the job's number. */
     struct order_tree blockers;
     uint32_t running, proposed;
+    uint32_t pinned_running;
     uint32_t open_circuits;
     uint64_t admitted;           /* the sum over its lanes */
     struct fsm_backlog commands; /* the jobs that are not tasks */
@@ -240,7 +242,7 @@ bool fsm_key_rates_are_full(const struct fsm *f);
 bool fsm_queue_paused(const struct fsm_queue *q, int64_t now_ms);
 
 /* Returns the number of running jobs of @q, plus the ready ones that its limits would allow to
- * start at @now_ms. Takes constant time. */
+ * start at @now_ms. Pinned jobs do not count. Takes constant time. */
 uint64_t fsm_queue_demand(const struct fsm *f, const struct fsm_queue *q, int64_t now_ms);
 
 static inline bool fsm_circuit_open(const struct fsm_lane *l) {

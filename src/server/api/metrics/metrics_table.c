@@ -76,8 +76,8 @@ const struct metric metrics_table[] = {
     {"chronos_tick_lateness_seconds", "", "histogram", METRIC_COUNTED,
      "Delay between the due time of a tick and its run, for ticks that waited for nothing else."},
     {"chronos_queue_demand", "queue", "gauge", METRIC_NODE,
-     "Running jobs, plus ready jobs that the queue's limits would allow to start. Every queue with "
-     "settings has a series. Take the maximum over the nodes, not the sum."},
+     "Running jobs, plus ready jobs that the queue's limits would allow to start, without pinned "
+     "jobs. Every queue with settings has a series. Take the maximum over the nodes, not the sum."},
     {"chronos_jobs", "queue,state", "gauge", METRIC_LEADER,
      "Unfinished jobs. The state is pending (ready to start), held (waiting for a time or a "
      "dependency) or running."},
