@@ -24,7 +24,6 @@ COMMAND_LINE_ONLY = {"member", "worker.labels", "config", "print-config", "die-w
 DOCS = pathlib.Path(ROOT, "docs")
 MAX_WORDS = 68000  # Counted as by wc -w, including examples and tables.
 GENERATED_PAGE = "<!-- `make docs` generates this page "
-GENERATED_PART = re.compile(r"<!-- `make docs` generates this part .*?<!-- End of the generated part\. -->", re.S)
 
 
 def read(path):
@@ -105,7 +104,7 @@ def check_manual(problems: list[str]) -> int:
         text = page.read_text(encoding="utf-8")
         if page.is_relative_to(DOCS / "internals") or GENERATED_PAGE in text:
             continue
-        words += len(GENERATED_PART.sub("", text).split())
+        words += len(text.split())
         may_name_level = page.name == "upgrade.md" or page.parent.name == "reference"
         if not may_name_level and re.search(r"feature\s+level(\]\([^)]*\))?\s+\d", text, re.I):
             problems.append(f"{page.relative_to(ROOT)}: names a feature level; move that to docs/operations/upgrade.md")
