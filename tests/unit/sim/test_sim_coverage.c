@@ -231,7 +231,8 @@ static void test_every_field_is_generated(void **state) {
 }
 
 /* Goal: the test above covers the queue settings. Each of them reaches the log in a field of
- * SetQueue with the same name, or in several whose names begin with it. */
+ * SetQueue with the same name, or in several whose names begin with it. The fields of rate_per_key
+ * begin with "key_rate". */
 static void test_queue_settings_are_in_the_command(void **state) {
     const ProtobufCMessageDescriptor *settings = &chronos__v1__queue_settings__descriptor;
     const ProtobufCMessageDescriptor *command = &chronos__internal__v1__set_queue__descriptor;
@@ -240,6 +241,7 @@ static void test_queue_settings_are_in_the_command(void **state) {
     for (unsigned i = 0; i < settings->n_fields; i++) {
         const ProtobufCFieldDescriptor *f = &settings->fields[i];
         const ProtobufCMessageDescriptor *parts = f->descriptor;
+        const char *prefix = strcmp(f->name, "rate_per_key") == 0 ? "key_rate" : f->name;
         char name[96];
 
         if (protobuf_c_message_descriptor_get_field_by_name(command, f->name))
@@ -247,7 +249,7 @@ static void test_queue_settings_are_in_the_command(void **state) {
         if (f->type != PROTOBUF_C_TYPE_MESSAGE)
             fail_msg("SetQueue has no field %s", f->name);
         for (unsigned k = 0; k < parts->n_fields; k++) {
-            (void) snprintf(name, sizeof(name), "%s_%s", f->name, parts->fields[k].name);
+            (void) snprintf(name, sizeof(name), "%s_%s", prefix, parts->fields[k].name);
             if (!protobuf_c_message_descriptor_get_field_by_name(command, name))
                 fail_msg("SetQueue has no field %s", name);
         }

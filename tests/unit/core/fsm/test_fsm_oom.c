@@ -167,8 +167,8 @@ static void test_isolation(void **state) {
         (void) bytes_unref(commands[i]);
 }
 
-/* Applies @commands, which leave the reopened batch 4 with the members 5 and 6. Returns 0 or the
- * first error. */
+/* Applies @commands, which leave the reopened batch 4 with the members 5 and 6, and the key of job
+ * 10 at its rate. Returns 0 or the first error. */
 static int run_batch(struct kv *kv, struct bytes *const *commands, size_t count) {
     _cleanup_(fsm_freep) struct fsm *f = NULL;
     struct fsm_items items = {0};
@@ -188,6 +188,7 @@ static int run_batch(struct kv *kv, struct bytes *const *commands, size_t count)
     if (r == 0)
         r = fsm_step_items(f, 4, &items);
     assert_true(r != 0 || items.count == 2);
+    assert_true(r != 0 || fsm_job_find(f, 10)->lane->rate.left == 0);
     return r;
 }
 
@@ -207,11 +208,13 @@ static int read_text_result(_unused_ void *arg) {
     return r;
 }
 
-/* Goal: the same holds for a batch that is filled, closed, cancelled and reopened, and for a
- * job that is replaced. */
+/* Goal: the same holds for a batch that is filled, closed, cancelled and reopened, for a job that
+ * is replaced, and for ordered jobs with a rate for their key. */
 static void test_batch(void **state) {
     Chronos__V1__JobSpec batch = CHRONOS__V1__JOB_SPEC__INIT, member = batch, newest = batch;
-    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
+    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT, wait = unique;
+    Chronos__V1__JobSpec ordered = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__Internal__V1__SetQueue rate = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
     Chronos__V1__Batch payload = CHRONOS__V1__BATCH__INIT;
     Chronos__Internal__V1__CloseBatch close = CHRONOS__INTERNAL__V1__CLOSE_BATCH__INIT;
     bool done = false;
@@ -224,6 +227,13 @@ static void test_batch(void **state) {
     unique.key = pb_text("k");
     unique.on_conflict = CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE;
     newest.unique = &unique;
+    ordered.limit_key = wait.key = pb_text("w");
+    wait.on_conflict = CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_WAIT;
+    ordered.unique = &wait;
+    rate.name = pb_text("default");
+    rate.fields = 1U << 25;
+    rate.key_rate_starts = 1;
+    rate.key_rate_period_ms = 1000;
 
     struct bytes *commands[] = {
         cmd_set_feature_level(FSM_BATCH_LEVEL, 1000),
@@ -237,6 +247,14 @@ static void test_batch(void **state) {
         cmd_due(1000),
         cmd_submit_spec(&newest, 1, 1000),
         cmd_submit_spec(&newest, 1, 1000),
+        cmd_set_feature_level(FSM_PER_KEY_LEVEL, 1000),
+        COMMAND(SET_QUEUE, rate, 1000),
+        cmd_register("w1", 1, 2, 1, NULL, 0, 1000),
+        cmd_submit_spec(&ordered, 1, 1000),
+        cmd_submit_spec(&ordered, 1, 1000),
+        cmd_submit_spec(&ordered, 1, 1000),
+        cmd_cancel(9, 1000),
+        cmd_assign(10, "w1", 1, 1000),
     };
 
     for (long n = 0; !done; n++) {

@@ -40,6 +40,10 @@ static int setup_level_3(void **state) {
     return setup_at(state, 3);
 }
 
+static int setup_level_5(void **state) {
+    return setup_at(state, 5);
+}
+
 static int teardown(void **state) {
     struct fixture *f = *state;
 
@@ -330,6 +334,30 @@ static void test_unique_keys(void **state) {
     }
 }
 
+#define ORDERED "'noop': {}, 'unique': {'key': 'u', 'on_conflict': 'UNIQUE_CONFLICT_WAIT'}"
+
+static void test_ordered_keys(void **state) {
+    struct fixture *f = *state;
+    const char *head = submit_spec(&f->teams[0], "'queue': 'a', " ORDERED);
+    const char *other = submit_spec(&f->teams[1], "'queue': 'b', " ORDERED);
+    const char *second = submit_spec(&f->teams[0], "'queue': 'a', " ORDERED);
+
+    assert_string_equal(text_at(job_of(f, other), "blocked_by"), "");
+    assert_string_equal(text_at(job_of(f, second), "blocked_by"), head);
+}
+
+static void test_per_key_below_level_6(void **state) {
+    const char *rate = "'rate_per_key': {'starts': 1, 'period_ms': 1000}";
+    struct fixture *f = *state;
+    const json_t *bulk = rpc_do(&f->admin, "SubmitJobs", "{'jobs': [{'spec': {" ORDERED "}}]}");
+
+    assert_rejected(json_at(bulk, "results.0"), RPC_INVALID_ARGUMENT, "unique.on_conflict: is");
+    assert_rejected(rpc_try(&f->admin, "SubmitJob", "{'spec': {" ORDERED "}}"),
+                    RPC_INVALID_ARGUMENT, "unique.on_conflict: is");
+    assert_rejected(rpc_try(&f->admin, "SetQueue", "{'name': 'a', 'settings': {%s}}", rate),
+                    RPC_FAILED_PRECONDITION, "rate_per_key: is");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void) {
@@ -346,6 +374,8 @@ int main(void) {
         TEST(test_keys_of_backfill),
         TEST(test_keys_of_create),
         TEST(test_unique_keys),
+        TEST(test_ordered_keys),
+        cmocka_unit_test_setup_teardown(test_per_key_below_level_6, setup_level_5, teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
