@@ -424,6 +424,10 @@ class Session:
                     self.pool.stop(victim, "lost", STALE_GRACE)
         if self._is_draining() or lease_time() > start_by:
             self._release(keep=0)
+        if response.get("no_prefetch"):  # Nothing is released, because a second start would count against the rate.
+            self._depth, self._no_prefetch_until = 1, math.inf
+        elif response.get("assignments"):
+            self._no_prefetch_until = min(self._no_prefetch_until, now + PREFETCH_PAUSE)
         self._grow_prefetch(now)
         self.pool.dispatch()
         self._arm()
@@ -475,7 +479,7 @@ class Session:
             child.receive()  # If this process was delayed, a handler may have finished in time.
         if now - self.pool.waiting_since() > STALL:
             self._depth = 1
-            self._no_prefetch_until = now + PREFETCH_PAUSE
+            self._no_prefetch_until = max(self._no_prefetch_until, now + PREFETCH_PAUSE)
             self._release(keep=self._slots)
         running = self.pool.running()
         for attempt in running:

@@ -400,6 +400,7 @@ class Poller {
 
     if (assignments.length > 0) {
       this.activeAt = now;
+      this.window.received(response.no_prefetch ?? false);
       // No job has a `lost_after_ms` below the lease.
       const validMs = this.leaseMs * STOP_FRACTION - (now - sentAt);
       if (this.drainEnd !== undefined || this.stalled || this.leaving) {

@@ -18,6 +18,7 @@ export interface PollResponse {
   worker_id: string;
   heartbeat_interval_ms?: number;
   lease_ms?: number;
+  no_prefetch?: boolean;
   level?: number;
 }
 

@@ -2,11 +2,15 @@
 
 /** The worker prefetches the jobs that it completes in about this time. */
 const PREFETCH_MS = 30;
+/** After jobs with a rate for their key, the worker must receive only other jobs for this long before it prefetches. */
+const PAUSE_MS = 1000;
 
 export class Window {
   /** The number of handlers that may run. It is below the concurrency after the main thread was blocked. */
   private limit: number;
   private prefetch = 0;
+  /** Prefetching resumes after this much more time. */
+  private pauseMs = 0;
   /** The recent peak of completions per PREFETCH_MS. */
   private rate = 0;
   /** The number of handlers that have finished since the last tick. */
@@ -32,10 +36,18 @@ export class Window {
   /** Adapts the prefetch to the rate of completions, so that a prefetched job waits only briefly. */
   tick(elapsedMs: number): void {
     this.rate = Math.max((this.completions * PREFETCH_MS) / elapsedMs, this.rate / 2);
-    const target = this.rate < 2 ? 0 : Math.min(2 ** Math.floor(Math.log2(this.rate)), this.prefetchMax);
+    this.pauseMs -= elapsedMs;
+    const most = this.pauseMs > 0 ? 0 : this.prefetchMax;
+    const target = this.rate < 2 ? 0 : Math.min(2 ** Math.floor(Math.log2(this.rate)), most);
     if (target > this.prefetch ? this.wasFull : target <= this.prefetch / 4) this.prefetch = target;
     this.completions = 0;
     this.wasFull = false;
+  }
+
+  /** Records a response with assignments, and its field `no_prefetch`. */
+  received(noPrefetch: boolean): void {
+    this.pauseMs = noPrefetch ? Infinity : Math.min(this.pauseMs, PAUSE_MS);
+    if (noPrefetch) this.prefetch = 0;
   }
 
   /** Records that attempts were released because they did not start in time, while `running` handlers ran. */

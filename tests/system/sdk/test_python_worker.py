@@ -260,6 +260,17 @@ def test_many_short_jobs(c):
     c.equal("the worker then exits normally", stop(worker), 0)
 
 
+def test_rate_per_key(c):
+    cluster.must("queue", "set", "rated", "--rate-per-key", "1000/1m")
+    jobs = client.submit_many(sdk.JobRequest.task("echo", {"value": 1}, queue="rated", limit_key="k")
+                              for _ in range(50))
+    worker = start("--queue", "rated")
+    spans = sorted((raw["started_at_ms"], raw["finished_at_ms"]) for raw in (job.wait(WAIT_S).raw for job in jobs))
+    c.check("jobs with a rate for their key are not prefetched",
+            all(end <= later for (_, end), (later, _) in zip(spans, spans[1:])), spans)
+    stop(worker)
+
+
 def test_report_wait(c):
     proxy = HttpProxy(cluster.nodes[0].port)
     arrived, released = proxy.hold('"report_wait_ms"')
@@ -434,5 +445,5 @@ def test_client(c):
 checks.run(test_replacement, test_background_work, test_stop_with_background_work, test_stop_with_process,
            test_complete_after_stop, test_failing_hook, test_logs, test_private_logs, test_crashes,
            test_async_leftovers, test_shared_task, test_reload, test_schedules, test_client, test_cut_off,
-           test_many_short_jobs, test_report_wait, test_main_process_killed,
+           test_many_short_jobs, test_rate_per_key, test_report_wait, test_main_process_killed,
            on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))

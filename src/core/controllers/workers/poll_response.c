@@ -169,6 +169,7 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, struct wall n
     if (r < 0)
         return r;
     a->run_id = run.run_id;
+    p->response.no_prefetch |= j->lane->key && j->lane->queue->limits.key_rate_starts > 0;
     p->response.assignments[p->response.n_assignments++] = a;
     *bytes += 2 * rec.item.len + task.input.len + strlen(inputs.json) + strlen(inputs.failures) +
               rec.params.len;

@@ -249,6 +249,17 @@ withApp('prefetching does not exceed the concurrency or repeat a job', async ({ 
   assert.deepEqual([peak, calls], [3, 1500]);
 });
 
+withApp('jobs with a rate for their key are not prefetched', async ({ app, queue, task, start }) => {
+  cli('queue', 'set', queue, '--rate-per-key', '1000/1m');
+  const one = task('one', () => 1);
+  const jobs = await Promise.all(Array.from({ length: 100 }, () => one.submit(undefined, { limitKey: 'k' })));
+  start({ concurrency: 1 });
+  await Promise.all(jobs.map((job) => job.result()));
+  const infos = await Promise.all(jobs.map((job) => app.client.info(job.id)));
+  const spans = infos.map((info) => [info.startedAtMs, info.finishedAtMs]).sort((a, b) => a[0] - b[0] || a[1] - b[1]);
+  assert.deepEqual(spans.filter(([began], i) => !(began >= (spans[i - 1]?.[1] ?? 1))), []);
+});
+
 withApp('unusual results and exceptions affect only their own jobs', async ({ task, start }) => {
   const circular = {};
   circular.self = circular;
