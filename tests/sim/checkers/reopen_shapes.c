@@ -288,7 +288,7 @@ SHAPE(position_shape, SAME(at), SAME(tie), LOCAL(left), LOCAL(right), LOCAL(up))
 SHAPE(claim_shape,
     CUSTOM(by_age, claim_age), CUSTOM(by_queue, claim_queue), CUSTOM(key, claim_key),
     CUSTOM(queue, claim_queue_name), STRUCT(blocker, position_shape), SAME(replaces), SAME(waits),
-    SAME(blocks));
+    SAME(started_ms), SAME(due_ms));
 #undef SHAPE_TYPE
 
 COMPARER(dependent_upstreams, struct after_dependent) {

@@ -109,14 +109,14 @@ void queue_health_close(struct task_health *x, uint32_t count, int64_t failed_ms
 
 /* ---- queues ---------------------------------------------------------------------------------- */
 
-/* Returns how long a job of @q may be unfinished after its first start while later jobs of its
- * unique key wait for it. A retry may have to wait for a rate limit. */
+/* Returns how long a job of @q may wait for a started job of its unique key. It is at least as long
+ * as a job may wait for a concurrency limit. A retry may have to wait for a rate limit. */
 static int64_t blocker_limit_ms(const struct history_row *row, const struct fsm_queue *q) {
     const int64_t runs_ms = row->run_ms == 0 ? STALL_FIRST_RUN_MS : STALL_RUNS * row->run_ms;
     const int64_t period_ms = MAX(q->limits.rate_period_ms, q->limits.key_rate_period_ms);
     const int64_t longest_ms = MAX(runs_ms, 2 * period_ms);
 
-    return MAX(longest_ms, STALL_MIN_MS);
+    return MAX(longest_ms, STALL_MIN_MS) + q->limits.scale_up_within_ms;
 }
 
 /* Returns the member of fsm_queue.blockers that stalls the queue of @row, or NULL. A backlog that
@@ -372,12 +372,12 @@ bool queue_health_alarm(struct replica *r, const struct history_row *row, struct
     } else if (blocker) {
         job_id_format(blocker->tie, id);
         alarm_set(ret, ALARM_QUEUE_STALLED, row->queue,
-                  "job %s first started at %s and has not finished, so the later jobs with its "
-                  "unique key wait; see \"chronos why %s\"",
+                  "job %s has blocked the later jobs with its unique key since %s; see \"chronos "
+                  "why %s\"",
                   id, since, id);
     } else {
         const struct fsm_queue *q = fsm_queue_find(replica_fsm(r), row->queue);
-        const uint64_t ready = q ? fsm_backlog_total(q).ready : 0;
+        const uint64_t ready = q ? fsm_backlog_total(q).ready - q->rate_limited : 0;
 
         alarm_set(ret, ALARM_QUEUE_STALLED, row->queue,
                   "its backlog has not drained since %s; %" PRIu64 " job%s ready and %" PRIu32

@@ -60,12 +60,13 @@ struct unique_key {
 struct unique_claim {
     struct order_node by_age;   /* tie: the job's number */
     struct order_node by_queue; /* at: the address of the job's queue; tie: the job's number */
-    struct order_node blocker;  /* in queue->blockers if `blocks`; at: JobRecord.first_start_ms */
+    struct order_node blocker;  /* in queue->blockers, unless `at` is 0 */
     struct unique_key *key;
     struct fsm_queue *queue;
-    bool replaces; /* the job has UNIQUE_CONFLICT_REPLACE */
-    bool waits;    /* the job has UNIQUE_CONFLICT_WAIT */
-    bool blocks;
+    int64_t started_ms; /* JobRecord.first_start_ms */
+    int64_t due_ms;     /* if `waits`, the steady time at which it could start without its key */
+    bool replaces;      /* the job has UNIQUE_CONFLICT_REPLACE */
+    bool waits;         /* the job has UNIQUE_CONFLICT_WAIT */
 };
 
 /* Returns the unfinished job that holds the unique key of @rec, or NULL. *ret_refuse is true if

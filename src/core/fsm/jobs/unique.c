@@ -144,8 +144,7 @@ int unique_release_successor(struct fsm *f, struct apply *a, struct fsm_job *j) 
     if (r < 0)
         return r;
     rec.awaits_key = false;
-    /* With its submit time, each job of a long line would go before all newer jobs of other keys.
-     */
+    /* By its submit time, each job of a long line would precede all newer jobs of other keys. */
     if (unique_job_waits(f, j->seq)) {
         rec.key_released_ms = due_in(f, a, 0);
         j->line.at += rec.key_released_ms - record_job_first_submit_ms(&rec);
@@ -153,21 +152,39 @@ int unique_release_successor(struct fsm *f, struct apply *a, struct fsm_job *j) 
     return jobs_release(f, a, j, &rec, e);
 }
 
-static void set_blocks(struct unique_claim *claim, bool blocks) {
-    if (blocks && !claim->blocks)
-        order_insert(&claim->queue->blockers, &claim->blocker);
-    else if (!blocks && claim->blocks)
+/* Records that @claim has blocked its key since @since_ms, which is 0 if it blocks no job. */
+static void set_blocks(struct unique_claim *claim, int64_t since_ms) {
+    if (claim->blocker.at != 0)
         order_remove(&claim->queue->blockers, &claim->blocker);
-    claim->blocks = blocks;
+    claim->blocker.at = since_ms;
+    if (since_ms != 0)
+        order_insert(&claim->queue->blockers, &claim->blocker);
 }
 
 /* Updates fsm_queue.blockers for the holder whose by_queue node is @n, which may be NULL. */
 static void refresh_blocker(struct order_node *n) {
-    struct order_node *next = n ? order_next(n) : NULL;
+    struct order_node *next;
+    bool blocks;
 
-    if (n)
-        set_blocks(CLAIM_OF(n), CLAIM_OF(n)->blocker.at != 0 && next && next->at == n->at &&
-                                    CLAIM_OF(next)->waits);
+    if (!n || CLAIM_OF(n)->started_ms == 0)
+        return;
+    next = order_next(n);
+    blocks = next && next->at == n->at && CLAIM_OF(next)->waits;
+    set_blocks(CLAIM_OF(n), blocks ? MAX(CLAIM_OF(n)->started_ms, CLAIM_OF(next)->due_ms) : 0);
+}
+
+/* Returns the steady time at which the delay or the start time in the spec of @rec is reached. */
+static int64_t due_ms_of(const struct record_job *rec) {
+    const int64_t submit_ms = record_job_first_submit_ms(rec);
+    struct record_job_spec s;
+    size_t at;
+
+    if (record_decode(&record_shape_job_spec, record_job_options(rec), &s, &at) < 0)
+        return submit_ms;
+    if (s.run_at_ms > rec->created_at_ms)
+        return retention_later(submit_ms, s.run_at_ms - rec->created_at_ms);
+    return s.delay_ms > 0 && rec->retry_of == 0 ? retention_later(submit_ms, s.delay_ms)
+                                                : submit_ms;
 }
 
 void unique_started(struct fsm *f, const struct apply *a, const struct fsm_job *j,
@@ -176,7 +193,7 @@ void unique_started(struct fsm *f, const struct apply *a, const struct fsm_job *
 
     if (!claim || rec->first_start_ms != 0 || f->feature_level < FSM_PER_KEY_LEVEL)
         return;
-    claim->blocker.at = rec->first_start_ms = due_in(f, a, 0);
+    claim->started_ms = rec->first_start_ms = due_in(f, a, 0);
     refresh_blocker(&claim->by_queue);
 }
 
@@ -212,11 +229,13 @@ int unique_take(struct fsm *f, struct fsm_job *j, const struct record_job *rec) 
     }
     *claim = (struct unique_claim){.by_age = {.tie = j->seq},
                                    .by_queue = {.at = queue_rank(j->lane->queue), .tie = j->seq},
-                                   .blocker = {.at = rec->first_start_ms, .tie = j->seq},
+                                   .blocker = {.tie = j->seq},
                                    .key = key,
                                    .queue = j->lane->queue,
+                                   .started_ms = rec->first_start_ms,
                                    .replaces = u.on_conflict == CONFLICT(REPLACE),
                                    .waits = u.on_conflict == CONFLICT(WAIT)};
+    claim->due_ms = claim->waits ? due_ms_of(rec) : 0;
     order_insert(&key->by_age, &claim->by_age);
     order_insert(&key->by_queue, &claim->by_queue);
     refresh_blocker(&claim->by_queue);
@@ -234,7 +253,7 @@ void unique_release(struct fsm *f, struct fsm_job *j) {
     if (!key)
         return;
     previous = order_prev(&claim->by_queue);
-    set_blocks(claim, false);
+    set_blocks(claim, 0);
     order_remove(&key->by_age, &claim->by_age);
     order_remove(&key->by_queue, &claim->by_queue);
     refresh_blocker(previous);

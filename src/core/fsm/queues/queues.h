@@ -162,7 +162,7 @@ struct fsm_queue {
     uint64_t batches;      /* pending jobs that do not count toward max_pending */
     uint64_t rate_limited; /* ready jobs in excess of fsm_lane_rate.left, summed over the lanes */
     /* The jobs that have started and that later jobs with UNIQUE_CONFLICT_WAIT wait for (unique.c).
-     * `at` is the steady time of the first start, and `tie` is the job's number. */
+     * `at` is the steady time since which both have been true, and `tie` is the job's number. */
     struct order_tree blockers;
     uint32_t running, proposed;
     uint32_t pinned_running;

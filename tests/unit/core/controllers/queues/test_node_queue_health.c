@@ -425,10 +425,37 @@ static void test_blocked_key(void **state) {
     node_world_run(&w, 27 * MINUTE);
     crash_leader(&w);
     assert_true(queue_health_alarm(leader(&w), row_at(&w, node_world_lead(&w)), &alarm));
-    assert_non_null(strstr(alarm.cause, "job j11 first started"));
+    assert_non_null(strstr(alarm.cause, "job j11 has blocked"));
     (void) propose(&w, log_cancel(snooze.job_seq));
     node_world_run(&w, MINUTE);
     assert_notified(&w, "+-");
+    node_world_close(&w);
+}
+
+/* A long job raises the alarm no sooner for a job with its unique key than for one that waits for a
+ * slot. Neither the time before the submit nor the delay of the waiting job counts. */
+static void test_long_job_with_a_key(void **state) {
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
+    struct node_world w;
+
+    (void) state;
+    node_world_init(&w, 1);
+    w.options.worker_lease_ns = w.options.worker_lost_after_ns = 7200 * NS_PER_S;
+    node_world_open(&w);
+    node_world_run(&w, 5000);
+    unique.key = pb_text("K");
+    unique.on_conflict = CONFLICT(WAIT);
+    spec.unique = &unique;
+    (void) submit_spec(&w, &spec);
+    (void) start(&w);
+    node_world_run(&w, 31 * MINUTE);
+    spec.delay_ms = 3 * MINUTE;
+    (void) submit_spec(&w, &spec);
+    node_world_run(&w, 32 * MINUTE);
+    assert_false(is_stalled(&w));
+    node_world_run(&w, 2 * MINUTE);
+    assert_true(is_stalled(&w));
     node_world_close(&w);
 }
 
@@ -438,20 +465,24 @@ static uint64_t demand(struct node_world *w) {
     return fsm_queue_demand(f, fsm_queue_find(f, "default"), replica_wall(leader(w)).ms);
 }
 
-/* Jobs that wait for their key's rate are no backlog. Once the rate admits one, it needs a worker.
- */
-static void test_limited_key(void **state) {
+static void limit_keys(struct node_world *w, int64_t period_ms) {
     Chronos__Internal__V1__SetQueue set = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+
+    set.name = pb_text("default");
+    set.fields = 1U << 25;
+    set.key_rate_starts = 1;
+    set.key_rate_period_ms = period_ms;
+    assert_int_equal(propose(w, COMMAND(SET_QUEUE, set, 0)).code, FSM_OK);
+}
+
+/* Jobs that wait for their key's rate are no backlog. A job that it admits needs a worker. */
+static void test_limited_key(void **state) {
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
     struct node_world w;
 
     (void) state;
     begin(&w, 1);
-    set.name = pb_text("default");
-    set.fields = 1U << 25;
-    set.key_rate_starts = 1;
-    set.key_rate_period_ms = 10 * MINUTE;
-    assert_int_equal(propose(&w, COMMAND(SET_QUEUE, set, 0)).code, FSM_OK);
+    limit_keys(&w, 10 * MINUTE);
     spec.limit_key = pb_text("a");
     for (int i = 0; i < 5; i++)
         (void) submit_spec(&w, &spec);
@@ -503,15 +534,56 @@ static void test_scale_up(void **state) {
     node_world_close(&w);
 }
 
+static const char *rate_keys_alarm(struct node_world *w) {
+    static char text[ALARM_TEXT_BYTES];
+
+    return alarm_text(node_alarm(leader(w), ALARM_RATE_KEYS_FULL), text);
+}
+
+/* A full table raises an alarm only while a key waits, and the alarm clears without any start. */
+static void test_rate_keys_full(void **state) {
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    struct node_world w;
+
+    (void) state;
+    node_world_init(&w, 1);
+    w.options.fsm.rate_keys_max = 1;
+    node_world_open(&w);
+    (void) node_world_lead(&w);
+    node_world_run(&w, 5000);
+    limit_keys(&w, MINUTE);
+    spec.limit_key = pb_text("a");
+    (void) submit_spec(&w, &spec);
+    complete(&w, start(&w));
+    node_world_run(&w, 2000);
+    assert_string_equal(rate_keys_alarm(&w), "");
+    spec.limit_key = pb_text("b");
+    (void) submit_spec(&w, &spec);
+    node_world_run(&w, 2000);
+    assert_non_null(strstr(rate_keys_alarm(&w), "rate_keys_full: jobs with new limit keys wait"));
+    assert_int_equal(demand(&w), 0);
+    node_world_run(&w, MINUTE);
+    assert_string_equal(rate_keys_alarm(&w), "");
+    assert_int_equal(demand(&w), 1);
+    node_world_close(&w);
+}
+
 int main(void) {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replay),        cmocka_unit_test(test_snapshot),
-        cmocka_unit_test(test_stuck),         cmocka_unit_test(test_draining_and_growing),
-        cmocka_unit_test(test_bursts),        cmocka_unit_test(test_restarted_follower),
-        cmocka_unit_test(test_cancellations), cmocka_unit_test(test_paused),
-        cmocka_unit_test(test_long_jobs),     cmocka_unit_test(test_recovery_survives_a_crash),
-        cmocka_unit_test(test_blocked_key),   cmocka_unit_test(test_limited_key),
-        cmocka_unit_test(test_scale_up)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_replay),
+                                       cmocka_unit_test(test_snapshot),
+                                       cmocka_unit_test(test_stuck),
+                                       cmocka_unit_test(test_draining_and_growing),
+                                       cmocka_unit_test(test_bursts),
+                                       cmocka_unit_test(test_restarted_follower),
+                                       cmocka_unit_test(test_cancellations),
+                                       cmocka_unit_test(test_paused),
+                                       cmocka_unit_test(test_long_jobs),
+                                       cmocka_unit_test(test_recovery_survives_a_crash),
+                                       cmocka_unit_test(test_blocked_key),
+                                       cmocka_unit_test(test_limited_key),
+                                       cmocka_unit_test(test_long_job_with_a_key),
+                                       cmocka_unit_test(test_rate_keys_full),
+                                       cmocka_unit_test(test_scale_up)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
