@@ -10,7 +10,7 @@ MUTANTS = [
      {"by": ["test_numbers"]}),
     ("restore-work-for-an-awaited-worker", "src/core/fsm/jobs/apply_assign_job.c",
      "w->registered_index < f->begun_index", "false",
-     "src/core/controllers/workers/leases.c", "!l->losing &&\n           w->registered_index >= fsm_begun_index(replica_fsm(r)) &&", "!l->losing &&",
+     "src/core/controllers/workers/leases.c", "!l->is_new &&\n           w->registered_index >= fsm_begun_index(replica_fsm(r)) &&", "!l->is_new &&",
      {"says": "has not come to the restored cluster", "sim": ["--scenario", "restore"]}),
     ("restore-attempts-are-lost-to-a-namesake", "src/core/fsm/workers/apply_register_worker.c",
      "else if (may_still_run(f, s) ||", "else if ((false && may_still_run(f, s)) ||",
