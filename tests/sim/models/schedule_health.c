@@ -159,6 +159,13 @@ void model_health_permit(struct schedule_model *m) {
 
 /* ---- runs and ticks -------------------------------------------------------------------------- */
 
+/* Runs that were open or buffered before the upgrade to MODEL_STALL_LEVEL have no grace period yet.
+ * It starts with the next tick, the end of a run, or the withdrawal of the last missed tick. */
+static void expect_earlier_runs(const struct schedule_model *m, struct model_schedule *s) {
+    if (m->level >= MODEL_STALL_LEVEL && s->stall.first_ms == 0)
+        s->stall.first_ms = m->now_ms - m->steps_ms;
+}
+
 static void add_run(struct schedule_model *m, struct model_schedule *s, struct model_run run) {
     const struct model_line *line = model_line_of_run(s, run.first);
     const bool is_partial = s->on_each && s->failures > 0 && line && line->skipped_workers > 0;
@@ -194,9 +201,7 @@ static void add_run(struct schedule_model *m, struct model_schedule *s, struct m
         model_backstop_skip(m, s);
     else
         model_backstop_run(m, s, run.state, run.ended_ms);
-    /* Ticks that were buffered before the upgrade are expected from the end of the next run. */
-    if (m->level >= MODEL_STALL_LEVEL && s->stall.first_ms == 0)
-        s->stall.first_ms = m->now_ms - m->steps_ms;
+    expect_earlier_runs(m, s);
     if (run.state == S_FAILED)
         model_stall_excuse(s);
     if (run.state == S_COMPLETED || run.skipped)
@@ -343,6 +348,8 @@ void model_health_line(struct schedule_model *m, struct model_schedule *s,
         return;
     s->missed = withdrawn ? s->missed - MIN(s->missed, l->count) : s->missed + l->count;
     s->news = true;
+    if (withdrawn && s->missed == 0 && s->open_count + s->waits_count > 0)
+        expect_earlier_runs(m, s);
     if (withdrawn)
         model_stall_may_end(m, s);
     else if (!l->quiet && (m->level < MODEL_STALL_LEVEL || s->missed == l->count))
