@@ -272,13 +272,14 @@ class Session:
         settings, lease_start = self._settings, lease_time()
         # A waiting poll renews the lease only from its start, so two in a row can be too long for a short lease.
         is_urgent = bool(self._attempts) and lease_start + self._heartbeat - self._confirmed > 0.75 * self._lease
+        registers = bool(self._cursor) and self._active_at == math.inf  # The response starts the idle time.
         running = [{"attempt": a.assignment["attempt"],
                     "progress": a.progress and {"done_milli": a.progress[0], "text": a.progress[1]}}
                    for a in self.pool.running() if a.key not in self._stale and (a.progress or sent - a.started > TICK)]
         request = {"tasks": list(self.pool.program.tasks), "queues": self._queues, "labels": settings.labels,
                    "name": settings.name, "version": f"python-{__version__}", "slots": self._slots, "running": running,
                    "draining": self._is_draining() or self._retiring, "leaving": leaving,
-                   "no_wait": leaving or is_urgent or self._failures > 0}
+                   "no_wait": leaving or is_urgent or registers or self._failures > 0}
         keys, level, self._level = self._next_reports(), self._level, 0
         is_idle = not (self._attempts or request["draining"] or self._failures) and len(keys) == len(self._reports)
         if keys and is_idle and level >= REPORT_WAIT_LEVEL:
