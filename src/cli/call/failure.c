@@ -123,8 +123,11 @@ static bool put_name(const struct origin *o, const char *path, struct buf *out) 
     for (size_t i = 0; o->table && i < o->table->count; i++) {
         const struct schedule_field *f = &o->table->rows[i];
         const char *flag = o->in_schedule && f->schedule_flag ? f->schedule_flag : f->flag.name;
+        /* A whole message is represented by the option that has its name, such as --unique. */
+        const bool is_whole =
+            *rest == ':' && flag && is_within(path, flag) && is_within(f->path, flag);
 
-        if (is_within(path, f->path) && (o->in_file || flag)) {
+        if ((is_whole || is_within(path, f->path)) && (o->in_file || flag)) {
             must_print(out, "%s%s", o->in_file ? "" : "--", o->in_file ? f->key : flag);
             return true;
         }

@@ -73,6 +73,18 @@ static const char *state_text(const Chronos__V1__Queue *q, char out[64]) {
     return out;
 }
 
+/* An older node omits the demand, which cannot be distinguished from 0. */
+static const char *demand_text(struct client *c, const Chronos__V1__Queue *q, char out[32]) {
+    struct client_error e;
+    uint32_t level = 0;
+
+    if (q->demand == 0 && q->running + q->pending > 0 &&
+        (client_feature_level(c, &level, &e) != 0 ||
+         level < SCHEMA_QUEUE_SETTINGS_SCALE_UP_WITHIN_MS_LEVEL))
+        return "unknown";
+    return q->demand == 0 ? "0" : limit_text(q->demand, out);
+}
+
 static void print_breaker(const Chronos__V1__Queue *q) {
     const Chronos__V1__Breaker *b = q->settings->breaker;
     char cooldown[UNITS_TEXT_BYTES_MAX], opened[32], probe[32];
@@ -96,7 +108,7 @@ static void print_breaker(const Chronos__V1__Queue *q) {
         text_fieldf("", "and %zu more", q->open_circuits - q->n_circuits);
 }
 
-static void print_queue(const Chronos__V1__Queue *q) {
+static void print_queue(struct client *c, const Chronos__V1__Queue *q) {
     const Chronos__V1__QueueSettings *s = q ? q->settings : NULL;
     char a[64];
 
@@ -109,7 +121,7 @@ static void print_queue(const Chronos__V1__Queue *q) {
                 s->max_running ? limit_text(s->max_running, a) : "unlimited");
     text_fieldf("Waiting", "%" PRIu64 " of %s", q->pending,
                 s->max_pending ? limit_text(s->max_pending, a) : "unlimited");
-    text_fieldf("Demand", "%" PRIu64, q->demand);
+    text_field("Demand", demand_text(c, q, a));
     text_field("Rate", s->rate ? rate_text(s->rate, a) : "unlimited");
     if (s->rate_per_key)
         text_field("Rate per key", rate_text(s->rate_per_key, a));
@@ -156,7 +168,7 @@ static int show(struct client *c, const ProtobufCMessage *response, const Chrono
     if (q && !period && text_terminal_columns(stdout) > 0) /* scripts get all settings */
         printf("%s updated, %s\n", q->name, state_text(q, (char[64]){""}));
     else
-        print_queue(q);
+        print_queue(c, q);
     if (q)
         queue_metrics_print(q, period);
     note_if_unused(c, q);
@@ -374,10 +386,11 @@ static const struct table_column columns[] = {
     {"WAITING", TABLE_RIGHT, false}, {"MAX WAITING", TABLE_RIGHT, false},
     {"PER KEY", TABLE_RIGHT, false}, {"RATE", TABLE_RIGHT, false},
     {"FAIR", TABLE_LEFT, false},     QUEUE_METRICS_COLUMNS,
-    {"DEMAND", TABLE_RIGHT, false},
+    {"DEMAND", TABLE_RIGHT, false},  {"KEY RATE", TABLE_RIGHT, false},
 };
 
-static void add_row(struct table *t, struct table *tasks, const Chronos__V1__Queue *q) {
+static void add_row(struct client *c, struct table *t, struct table *tasks,
+                    const Chronos__V1__Queue *q) {
     const Chronos__V1__QueueSettings *s = q->settings;
     char text[64];
     const char *state = state_text(q, text);
@@ -394,19 +407,20 @@ static void add_row(struct table *t, struct table *tasks, const Chronos__V1__Que
     table_add(t, NULL, "%s", rate_text(s->rate, text));
     table_add(t, NULL, "%s", s->fair ? "yes" : "-");
     queue_metrics_add(t, q->activity);
-    table_add(t, NULL, "%" PRIu64, q->demand);
+    table_add(t, NULL, "%s", demand_text(c, q, text));
+    table_add(t, NULL, "%s", rate_text(s->rate_per_key, text));
     queue_metrics_tasks_add(tasks, q);
 }
 
 /* Adds the queues of both lists of @page, in the order of their names. */
-static void add_page(struct table *t, struct table *tasks,
+static void add_page(struct client *c, struct table *t, struct table *tasks,
                      const Chronos__V1__ListQueuesResponse *page) {
     for (size_t i = 0, k = 0; i < page->n_queues || k < page->n_idle_queues;) {
         const bool is_idle =
             i == page->n_queues || (k < page->n_idle_queues &&
                                     strcmp(page->idle_queues[k]->name, page->queues[i]->name) < 0);
 
-        add_row(t, tasks, is_idle ? page->idle_queues[k++] : page->queues[i++]);
+        add_row(c, t, tasks, is_idle ? page->idle_queues[k++] : page->queues[i++]);
     }
 }
 
@@ -426,14 +440,16 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
     req.period = v->period + 1;
     req.omit_task_intervals = common->output != CLI_JSON;
     table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "DEMAND,FAIR,PER KEY,RATE,MAX WAITING,BLOCKED,SCHEDULED,AVG WAIT,MAX RUNNING,WORKERS";
+    t.spare =
+        "KEY RATE,DEMAND,FAIR,PER KEY,RATE,MAX WAITING,BLOCKED,SCHEDULED,AVG WAIT,"
+        "MAX RUNNING,WORKERS";
     queue_metrics_tasks_init(&tasks);
     while ((res = cli_next_page(&pages))) {
         incomplete = res->idle_queues_incomplete;
         if (common->output == CLI_JSON)
             cli_print_message(&res->base);
         else
-            add_page(&t, &tasks, res);
+            add_page(c, &t, &tasks, res);
     }
     if (pages.exit_code == 0 && common->output != CLI_JSON) {
         table_print(&t, stdout);

@@ -313,6 +313,7 @@ def test_errors(c, w):
             ("job submit --retry 1 --retry-delay 1h --retry-max-delay 1s -- true", 2,
              "--retry-max-delay: must not be less than --retry-delay\n"),
             ("job submit --limits-optional -- true", 2, "requires --memory, --cpus or --tasks\n"),
+            ("job submit --unique a --on each -- true", 2, "--unique: cannot be combined with --on each\n"),
             ("job submit --host a --on each -- true", 2, "--host: cannot be combined with --on each\n"),
             ("queue set q --rate 5/2d", 2, "--rate: must be 1 second to 1 day\n"),
             ("queue set q --breaker 5/2d", 2, "--breaker: must be 100ms to 1 day\n"),
