@@ -4,7 +4,7 @@
  * complete scan is a "round". If every round for a minute has found a job that no worker matches,
  * the alarm is raised and names the oldest such job. The scan sees only ready jobs, and a unique
  * key that keeps being replaced with a delay is rarely or never ready, so one such key is followed
- * separately. Thread: the loop. */
+ * separately. So are queues whose workers start on demand. Thread: the loop. */
 #include "base/words.h"
 #include "core/controllers/controllers.h"
 #include "core/controllers/notify/alarms.h"
@@ -30,6 +30,7 @@ struct unmatched {
     /* The queues of such jobs in this round and in the last one, as in struct alarm. */
     char queues[QUEUES_BYTES], alarm_queues[QUEUES_BYTES];
     bool has_more_queues;
+    bool is_settled; /* no queue with workers on demand had a ready job, and nothing has changed */
     /* When to raise the alarm if every round finds an unmatched job, or MONO_NEVER. */
     struct mono raise_at;
     struct alarm alarm;
@@ -97,6 +98,7 @@ static void applied(struct replica *r, const struct fsm_output *out) {
     struct unmatched *u = unmatched_of(r);
     char near[256];
 
+    u->is_settled = false;
     for (size_t i = 1; i < out->events_count && u->debounced == 0 && replica_leads(r); i++) {
         const struct fsm_job *j = out->events[i].to == CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED
                                       ? fsm_job_find(replica_fsm(r), out->events[i - 1].job_seq)
@@ -122,11 +124,32 @@ static const struct fsm_job *follow_debounced(struct unmatched *u, struct replic
     return j;
 }
 
+/* Adds the oldest job of each queue whose workers are overdue. The scan needs a free worker. */
+static void add_overdue(struct unmatched *u, struct replica *r) {
+    const struct fsm *f = replica_fsm(r);
+    const struct fsm_queue *q;
+    char near[256];
+
+    u->is_settled = true;
+    for (size_t pos = 0; (q = fsm_queue_next(f, &pos));) {
+        const struct fsm_job *j = q->limits.scale_up_within_ms ? fsm_backlog_total(q).first : NULL;
+
+        u->is_settled = u->is_settled && !j;
+        if (!j || queue_health_is_scaling(r, q) || !fsm_nobody_fits(f, j, near, sizeof(near)))
+            continue;
+        u->first = u->count == 0 ? j->seq : MIN(j->seq, u->first);
+        u->count += u->count == 0; /* the scan may have counted the job already */
+        add_queue(u, j);
+    }
+}
+
 static void end_round(struct unmatched *u, struct replica *r) {
     const struct fsm_job *debounced = follow_debounced(u, r);
-    const struct fsm_job *j = u->count > 0 ? fsm_job_find(replica_fsm(r), u->first) : debounced;
     struct mono now = replica_iteration_at(r);
+    const struct fsm_job *j;
 
+    add_overdue(u, r);
+    j = u->count > 0 ? fsm_job_find(replica_fsm(r), u->first) : debounced;
     if (debounced)
         add_queue(u, debounced);
     alarm_clear(&u->alarm);
@@ -164,7 +187,8 @@ static void iterate(struct replica *r) {
 static struct mono deadline(const struct replica *r) {
     struct fsm_requirement_cursor start = {0};
     const struct unmatched *u = unmatched_of(r);
-    bool idle = u->raise_at.ns == MONO_NEVER.ns && !fsm_unmatched_next(replica_fsm(r), &start);
+    bool idle = u->raise_at.ns == MONO_NEVER.ns && !fsm_unmatched_next(replica_fsm(r), &start) &&
+                (u->is_settled || fsm_ready_count(replica_fsm(r)) == 0);
 
     return replica_leads(r) && !idle ? u->look_at : MONO_NEVER;
 }

@@ -13,10 +13,6 @@ struct near {
     size_t terms_count, workers;
 };
 
-static bool is_here(const struct fsm *f, const struct fsm_worker *w) {
-    return !w->lost && !w->apart && w->registered_index >= f->begun_index;
-}
-
 /* Adds the worker @w to the counts in @n. Returns false if it satisfies all terms. */
 static bool add(struct near *n, const struct fsm_worker *w) {
     struct require_labels labels = {.worker = w->id, .labels = w->labels};
@@ -42,12 +38,13 @@ bool fsm_nobody_fits(const struct fsm *f, const struct fsm_job *j, char *out, si
     while (r.s && n.terms_count < TERMS_MAX && require_next(&r, &n.terms[n.terms_count], NULL) == 0)
         n.terms_count++;
     for (const struct fsm_worker *w = f->workers_first; w; w = w->next)
-        if (is_here(f, w) && fsm_admits(w, j) && (fsm_fits(w, j) || !add(&n, w)))
+        if (!fsm_admits(w, j))
+            others += fsm_worker_is_connected(f, w);
+        else if (fsm_worker_is_connected(f, w) && (fsm_fits(w, j) || !add(&n, w)))
             return false;
-    for (const struct fsm_worker *w = f->workers_first; w; w = w->next)
-        others += is_here(f, w) && !fsm_admits(w, j);
-    if (!r.s && others == 0 && fsm_job_eligibility(j).len == 0)
-        return false; /* any worker would do */
+    if (!r.s && others == 0 && fsm_job_eligibility(j).len == 0 &&
+        j->lane->queue->limits.scale_up_within_ms == 0)
+        return false; /* any worker would do, and the queue does not expect one to be started */
     for (size_t i = 1; i < n.terms_count; i++)
         most = n.only[i] > n.only[most] ? i : most;
     if (n.workers == 0 && others > 0)

@@ -1,4 +1,5 @@
 /* The alarm for jobs that ask for a worker which is not there. */
+#include "unit/core/fsm/fsm_fixture.h"
 #include "unit/core/fsm/log_commands.h"
 #include "unit/core/node/node_stream.h"
 #include "unit/core/node/node_world.h"
@@ -99,9 +100,40 @@ static void test_debounced_key(void **state) {
     node_world_close(&w);
 }
 
+/* Without any worker, a plain command raises the alarm only if its queue expects one to start. */
+static void test_no_worker_starts(void **state) {
+    Chronos__Internal__V1__SetQueue set = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+    struct node_world w;
+    struct answer a;
+    unsigned lead;
+
+    (void) state;
+    set.name = pb_text("default");
+    set.fields = 1U << 28;
+    for (set.scale_up_within_ms = 0; set.scale_up_within_ms <= 30000;
+         set.scale_up_within_ms += 30000) {
+        lead = node_world_begin(&w, 1);
+        assert_int_equal(
+            node_world_propose(&w, lead, COMMAND(SET_QUEUE, set, 0), 0, MONO_NEVER, &a), 0);
+        node_world_run(&w, 1000);
+        assert_int_equal(
+            node_world_propose(&w, lead, log_submit((struct slice){0}, ""), 0, MONO_NEVER, &a), 0);
+        node_world_run(&w, 85000);
+        assert_string_equal(alarm_at(&w, lead), "");
+        node_world_run(&w, 10000);
+        assert_string_equal(
+            alarm_at(&w, lead),
+            set.scale_up_within_ms == 0
+                ? ""
+                : "job j11 needs a worker for commands in queue default: no worker is connected");
+        node_world_close(&w);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_comes_and_goes),
-                                       cmocka_unit_test(test_debounced_key)};
+                                       cmocka_unit_test(test_debounced_key),
+                                       cmocka_unit_test(test_no_worker_starts)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
