@@ -103,7 +103,7 @@ static bool are_alike(const struct jm_job *a, const struct jm_job *b) {
            strcmp(x->task, y->task) == 0 && strcmp(x->require, y->require) == 0 &&
            strcmp(x->user, y->user) == 0 && x->memory == y->memory && x->cpus == y->cpus &&
            x->tasks == y->tasks && x->container == y->container && x->http == y->http &&
-           x->step == y->step;
+           x->step == y->step && x->each == y->each;
 }
 
 /* Returns the oldest job that the model allows to start now, however many others are ahead of it.

@@ -64,6 +64,7 @@ struct jm_wants {
     bool step;                /* nor may it get a step of a workflow */
     bool item;                /* nor an item of a step */
     bool params;              /* nor a job with declared parameters; this replaces step and item */
+    bool each;                /* only a permanent worker may get the job */
     bool container;           /* only a worker that has enabled containers may get the job */
 };
 

@@ -107,6 +107,7 @@ static bool has(const struct jm_worker *w, const struct jm_wants *wants) {
            (!wants->item || wants->params || has_ability(w, "", "for_each")) &&
            (!wants->container || has_ability(w, "", "container")) &&
            (wants->secrets == 0 || has_ability(w, "", "secrets")) &&
+           !(wants->each && w->ephemeral) &&
            (!wants->host[0] || (!w->ephemeral && strcmp(wants->host, w->id) == 0)) &&
            (!wants->require[0] || jm_labels_hold(wants->require, w->labels, w->id));
 }

@@ -133,6 +133,10 @@ bool jm_queue_closed(const struct job_model *m, const struct jm_job *j, int64_t 
            jm_circuit_holds(m, j, now_ms) || jm_key_rate_holds(m, j, now_ms);
 }
 
+static bool is_pinned(const struct jm_job *j) {
+    return j->spec.wants.host[0] || j->spec.wants.each;
+}
+
 /* Returns true if the limits of its key would let the ready job @j start together with the ready
  * jobs before it. An open circuit needs a worker for one probe, also during its cooldown. */
 static bool key_admits(const struct job_model *m, const struct jm_queue *q,
@@ -143,7 +147,7 @@ static bool key_admits(const struct job_model *m, const struct jm_queue *q,
     if (!has_limit && !jm_circuit_open(m, j))
         return true;
     for (const struct jm_job *p = m->waiting; p != j; p = p->next)
-        earlier += p->queue_hash == j->queue_hash && !p->spec.wants.host[0] &&
+        earlier += p->queue_hash == j->queue_hash && !is_pinned(p) &&
                    p->spec.place.key_hash == j->spec.place.key_hash;
     return (!has_limit || running(m, j, true) + earlier < q->per_key) &&
            (!jm_circuit_open(m, j) || (earlier == 0 && !jm_circuit_probing(m, j)));
@@ -156,13 +160,12 @@ uint64_t jm_demand(const struct job_model *m, uint64_t queue_hash) {
     uint64_t more = 0, unpinned = 0;
 
     for (const struct jm_job *j = m->live; j; j = j->live_next)
-        unpinned +=
-            j->state == JM_STATE(RUNNING) && j->queue_hash == queue_hash && !j->spec.wants.host[0];
+        unpinned += j->state == JM_STATE(RUNNING) && j->queue_hash == queue_hash && !is_pinned(j);
     if (m->work_paused ||
         (q->paused && (q->paused_until_ms == 0 || m->now_ms < q->paused_until_ms)))
         return unpinned;
     for (const struct jm_job *j = m->waiting; j; j = j->next)
-        more += j->queue_hash == queue_hash && !j->spec.wants.host[0] &&
+        more += j->queue_hash == queue_hash && !is_pinned(j) &&
                 (q->max_running == 0 || busy + more < q->max_running) &&
                 (q->rate_starts == 0 || began(m, q, m->now_ms) + more < q->rate_starts) &&
                 key_admits(m, q, j);

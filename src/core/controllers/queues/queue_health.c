@@ -313,7 +313,7 @@ bool queue_health_is_scaling(struct replica *r, const struct fsm_queue *q) {
 bool queue_health_expects_worker(struct replica *r, const struct fsm_job *j) {
     const struct fsm_queue *q = j->lane->queue;
 
-    if (q->limits.scale_up_within_ms == 0 || fsm_job_host(j).len > 0)
+    if (q->limits.scale_up_within_ms == 0 || fsm_job_is_pinned(j))
         return false;
     if (history_now_ms(r) - j->ready_ms < q->limits.scale_up_within_ms)
         return true;

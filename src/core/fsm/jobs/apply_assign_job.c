@@ -21,7 +21,7 @@ static bool refused_before(const struct fsm *f, const struct fsm_job *j,
 
     if (!fsm_refused_by(j, w))
         return false;
-    if (j->requirements)
+    if (fsm_job_has_requirements(j))
         return fsm_somebody_can(f, j);
     fsm_able(f, j, &able);
     return fsm_untried(&able, j);

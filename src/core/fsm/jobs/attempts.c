@@ -241,7 +241,7 @@ int attempts_refused(struct fsm *f, struct fsm_job *j, bool *ret_go_on) {
     /* Try again only if an untried worker meets the job's requirements. Any other worker would fail
      * to start the job too. */
     *ret_go_on = j->refusals->count < FSM_REFUSALS_MAX &&
-                 (j->requirements ? fsm_somebody_can(f, j) : fsm_untried(&able, j));
+                 (fsm_job_has_requirements(j) ? fsm_somebody_can(f, j) : fsm_untried(&able, j));
     return 0;
 }
 

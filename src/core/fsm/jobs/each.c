@@ -3,7 +3,7 @@
  * The workers are chosen when the submit is applied: all permanent ones that accept new work and
  * meet the job's requirements, in order of id. The jobs have the same spec, except that each names
  * one worker as its host, so it stays on that worker even when it is retried. If no worker matches,
- * a single job is created, which waits for the first matching worker. Thread: the loop. */
+ * a single job waits for the first permanent worker that does. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/workers/workers_shared.h"
 #include "lib/codec/wire.h"

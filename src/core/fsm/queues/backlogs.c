@@ -68,7 +68,7 @@ void backlogs_add_ready(struct fsm_job *j) {
     j->lane->queue->rate_limited += j->lane->ready >= j->lane->rate.left;
     j->lane->queue->tally->ready++;
     j->lane->ready++;
-    j->lane->pinned += fsm_job_host(j).len > 0;
+    j->lane->pinned += fsm_job_is_pinned(j);
     demand_refresh(j->lane);
 }
 
@@ -83,7 +83,7 @@ void backlogs_remove_ready(struct fsm_job *j) {
     j->lane->queue->rate_limited -= j->lane->ready > j->lane->rate.left;
     j->lane->queue->tally->ready--;
     j->lane->ready--;
-    j->lane->pinned -= fsm_job_host(j).len > 0;
+    j->lane->pinned -= fsm_job_is_pinned(j);
     demand_refresh(j->lane);
 }
 

@@ -198,7 +198,7 @@ void ready_queues_running(struct fsm *f, struct fsm_job *j, int by) {
     ASSERT(by == 1 || (by == -1 && l->running > 0 && l->queue->running > 0));
     l->running = (uint32_t) ((int64_t) l->running + by);
     l->queue->running = (uint32_t) ((int64_t) l->queue->running + by);
-    if (fsm_job_host(j).len > 0)
+    if (fsm_job_is_pinned(j))
         l->queue->pinned_running = (uint32_t) ((int64_t) l->queue->pinned_running + by);
     if (fsm_circuit_is_probe(j))
         l->circuit->probes = (uint32_t) ((int64_t) l->circuit->probes + by);

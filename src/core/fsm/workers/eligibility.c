@@ -80,7 +80,7 @@ static bool takes_queue(const struct fsm_worker *w, struct slice queue) {
 }
 
 bool fsm_admits(const struct fsm_worker *w, const struct fsm_job *j) {
-    if (w->ephemeral && fsm_job_host(j).len > 0)
+    if (w->ephemeral && fsm_job_is_pinned(j))
         return false;
     /* each.c passes a job that is in no queue yet, and checks the queue itself. */
     if (w->queues && j->lane && !takes_queue(w, slice_of_text(j->lane->queue->name)))

@@ -17,11 +17,12 @@
 #include <stdio.h>
 
 #define USER "user:"
+#define ANY_HOST "*"      /* any permanent worker */
 #define USER_BYTES_MAX 64 /* the same limit as in the API */
 #define WORDS_BYTES_MAX (USER_BYTES_MAX + 64)
 
 /* fsm_job.requirements is one string of up to five lines: the host requirements, the required
- * labels, the preferred labels, the id of the only allowed worker, and the needs. */
+ * labels, the preferred labels, the id of the only allowed worker or ANY_HOST, and the needs. */
 enum { LINE_WORDS, LINE_REQUIRE, LINE_PREFER, LINE_HOST, LINE_ELIGIBILITY };
 
 /* Formats the requirements as words, each followed by a space, such as "user:backup memory ".
@@ -80,17 +81,19 @@ int host_requirements_load(struct fsm_job *j, struct slice spec, enum job_role r
     if (record_decode(&record_shape_job_spec, spec, &w, &at) < 0)
         return 0;
     needs_len = eligibility_of(&w, spec, role, needs);
-    if (needs_len + w.user.len + w.require.len + w.prefer.len + w.host.len == 0 &&
+    host = only_worker(&w);
+    if (host.len == 0 && w.run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH)
+        host = slice_of_text(ANY_HOST);
+    if (needs_len + w.user.len + w.require.len + w.prefer.len + host.len == 0 &&
         w.memory_bytes == 0 && w.cpu_milli == 0 && w.tasks == 0)
         return 0; /* the common case */
-    host = only_worker(&w);
     room = WORDS_BYTES_MAX + needs_len + w.require.len + w.prefer.len + w.host.len + host.len;
     buf_clear(text);
     if (buf_reserve(text, room) < 0)
         return -ENOMEM;
     out = (char *) text->data;
     n = put_words(&w, out, room);
-    if (w.require.len + w.prefer.len + w.host.len > 0) {
+    if (w.require.len + w.prefer.len + host.len > 0) {
         out[n] = '\0';
         n += (size_t) snprintf(
             out + n, room - n, "\n%.*s%s%s%.*s\n%.*s\n%.*s", (int) w.require.len,
@@ -103,7 +106,7 @@ int host_requirements_load(struct fsm_job *j, struct slice spec, enum job_role r
         out[--n] = '\0';
     }
     if (needs_len > 0) {
-        size_t breaks = w.require.len + w.prefer.len + w.host.len > 0 ? 1 : LINE_ELIGIBILITY;
+        size_t breaks = w.require.len + w.prefer.len + host.len > 0 ? 1 : LINE_ELIGIBILITY;
 
         memset(out + n, '\n', breaks);
         memcpy(out + n + breaks, needs, needs_len + 1);
@@ -144,7 +147,17 @@ const char *fsm_requires(const struct fsm_job *j, char out[FSM_REQUIRE_BYTES_MAX
 }
 
 struct slice fsm_job_host(const struct fsm_job *j) {
-    return line_of(j, LINE_HOST);
+    const struct slice host = line_of(j, LINE_HOST);
+
+    return slice_is(host, ANY_HOST) ? slice_of("", 0) : host;
+}
+
+bool fsm_job_is_pinned(const struct fsm_job *j) {
+    return j->requirements && line_of(j, LINE_HOST).len > 0;
+}
+
+bool fsm_job_has_requirements(const struct fsm_job *j) {
+    return j->requirements && strcmp(j->requirements, "\n\n\n" ANY_HOST) != 0;
 }
 
 struct slice fsm_job_eligibility(const struct fsm_job *j) {
@@ -214,7 +227,7 @@ bool fsm_somebody_can(const struct fsm *f, const struct fsm_job *j) {
 enum fsm_suitability fsm_suitability_of(const struct fsm *f, const struct fsm_job *j) {
     struct fsm_able able;
 
-    if (j->requirements && fsm_somebody_can(f, j))
+    if (fsm_job_has_requirements(j) && fsm_somebody_can(f, j))
         return FSM_SUITS_ABLE;
     if (fsm_is_picky(j))
         return FSM_SUITS_LABELS;

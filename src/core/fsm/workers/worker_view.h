@@ -126,6 +126,10 @@ const char *fsm_needed_worker(const struct fsm_job *j, char *out, size_t out_byt
 const char *fsm_requires(const struct fsm_job *j, char out[FSM_REQUIRE_BYTES_MAX]);
 /* Returns the id of the only worker that @j may run on, or an empty slice if it names none. */
 struct slice fsm_job_host(const struct fsm_job *j);
+/* Returns true if @j names its worker, or is a RUN_ON_EACH job that no worker matched. */
+bool fsm_job_is_pinned(const struct fsm_job *j);
+/* Returns true if @j asks for anything but a permanent worker. */
+bool fsm_job_has_requirements(const struct fsm_job *j);
 /* Whether there is a worker that can and has not failed to start @j, busy perhaps, or away when
  * none has failed yet. Then @j waits for one. Cost: as many as there are. */
 bool fsm_somebody_can(const struct fsm *f, const struct fsm_job *j);

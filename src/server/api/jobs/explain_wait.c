@@ -305,7 +305,7 @@ struct fleet {
  * another worker has not tried it. */
 static struct fleet fleet_of(const struct waiting *w) {
     const struct fsm_job *j = w->job;
-    bool has_needs = j->requirements && fsm_somebody_can(w->fsm, j), skip_refusers;
+    bool has_needs = fsm_job_has_requirements(j) && fsm_somebody_can(w->fsm, j), skip_refusers;
     struct fleet fleet = {0};
     struct fsm_able able;
 
@@ -341,7 +341,7 @@ static bool state_no_worker(const struct waiting *w, struct fleet fleet) {
         return false;
     if (fleet.unhealthy == 0 && state_scaling(w))
         return true;
-    if (fleet.connected == 0 && needs) {
+    if (fleet.connected == 0 && fsm_job_has_requirements(w->job)) {
         explain_state(w->x, SITUATION(NO_WORKER),
                       "is waiting because no connected worker supports its requirements (%.*s)",
                       (int) strcspn(needs, "\n"), needs);
