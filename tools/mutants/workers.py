@@ -105,7 +105,9 @@ MUTANTS = [
     ("ephemeral-worker-leaves-with-an-assignment", "src/core/fsm/workers/apply_lose_worker.c",
      "s->stopped && w->ephemeral && w->running > 0", "false", {"says": "is not as it must be"}),
     ("ephemeral-worker-gets-jobs-after-its-exit", "src/core/controllers/workers/leases.c",
-     "l->is_new = w->ephemeral;", "l->is_new = false;", {"says": "test_ephemeral", "by": ["test_node_hosts"]}),
+     "l->is_new |= w->ephemeral;", "l->is_new |= false;", {"says": "test_ephemeral", "by": ["test_node_hosts"]}),
+    ("new-leader-assigns-to-a-stopped-worker", "src/core/controllers/workers/leases.c",
+     "w->poll_hash == 0 && !replica_leads(r)", "false", {"says": "test_failover", "by": ["test_node_hosts"]}),
     ("demand-ignores-running-jobs-of-a-key", "src/core/fsm/queues/demand.c",
      "max_running_per_key : 0, l->running)", "max_running_per_key : 0, 0)", {"says": "the demand of queue"}),
 ]

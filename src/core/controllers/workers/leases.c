@@ -96,6 +96,8 @@ static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) 
     l->last_beat = replica_iteration_at(r);
     l->beaten = l->extended = false;
     l->losing = false;
+    /* Unless a worker polls, its stop is not in the log, so a new leader may not know of it. */
+    l->is_new = w->poll_hash == 0 && !replica_leads(r);
     ls->check_at = mono_min(ls->check_at, mono_add_ns(l->last_beat, lease_ns(r)));
     return l;
 }
@@ -196,7 +198,7 @@ static void leases_applied(struct replica *r, const struct fsm_output *out) {
         l->beaten = !w->lost; /* a registration counts as a heartbeat */
         /* An ephemeral worker leaves no record by which apply could reject a registration that was
          * delayed until after its exit. Only a heartbeat proves that the process still runs. */
-        l->is_new = w->ephemeral;
+        l->is_new |= w->ephemeral;
     }
     sweep_leases(r, workers);
 }
@@ -573,8 +575,10 @@ static bool leases_status(struct replica *r, struct arena *a,
         st->slots = w->slots;
         st->running = w->running;
         st->last_heartbeat_ms = age_ms(r, w->id);
-        st->is_alive = !w->lost && w->registered_index >= fsm_begun_index(replica_fsm(r)) &&
-                       (!replica_is_leader(r) || leases_alive(r, w));
+        st->is_alive =
+            !w->lost && w->registered_index >= fsm_begun_index(replica_fsm(r)) &&
+            (!replica_is_leader(r) || (leases_hold(r, w->id, w->incarnation) &&
+                                       !leases_silent(r, w, (int64_t) (lease_ns(r) / NS_PER_MS))));
         st->state = (char *) (uintptr_t) leases_state(r, w);
         st->trouble = (char *) (uintptr_t) (trouble ? trouble : "");
         st->silent_since_ms = w->silent_since_ms;

@@ -64,7 +64,7 @@ struct worker_session {
     bool tells_gone;                  /* said in hello */
     bool ephemeral;
     bool forgotten;   /* the state has no such worker any more */
-    bool draining;    /* said in hello */
+    bool draining;    /* reported in hello or in a heartbeat */
     uint32_t level;   /* said in hello: which fields of jobs it honours */
     char *abilities;  /* owned: said in hello */
     char *scope;      /* owned: the allowed queues; NULL if all are allowed */
@@ -96,6 +96,7 @@ struct sessions {
     struct worker_session *due;   /* those that may have something to send or propose */
     struct bytesmap active;       /* worker id -> its active session */
     struct mono move_until;       /* see sessions_start_moving() */
+    uint64_t announced_term;      /* see announce_workers() */
 };
 
 struct sessions *sessions_of(const struct replica *r);

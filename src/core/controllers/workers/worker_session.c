@@ -17,6 +17,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define ANNOUNCEMENT UINT64_MAX /* the sequence number of a heartbeat from announce_workers() */
+
 static const char *const state_names[] = {
     [SESSION_NEW] = "new",
     [SESSION_REGISTERING] = "registering",
@@ -209,24 +211,41 @@ static void on_heartbeat(struct worker_session *s, const Chronos__V1__WorkerHear
     /* The worker cannot know that it is spent if the node has requeued its last assignment. */
     if (w && fsm_worker_is_spent(w, 0) && h->running == 0)
         on_goodbye(s);
+    s->draining |= h->draining;
     beats_forward(s->replica, s->worker_id, s->incarnation, h);
     progress_report(s->replica, s->worker_id, h->progress, h->n_progress);
+}
+
+/* Sends a new leader a heartbeat for each connected worker. The leader assigns no jobs to a worker
+ * before it has received one, and the worker's own heartbeat may be seconds away. */
+static void announce_workers(struct replica *r) {
+    Chronos__V1__WorkerHeartbeat h = CHRONOS__V1__WORKER_HEARTBEAT__INIT;
+    struct sessions *all = sessions_of(r);
+
+    if (replica_leader(r) == 0 || all->announced_term == raft_term(replica_raft(r)))
+        return;
+    all->announced_term = raft_term(replica_raft(r));
+    h.sequence = ANNOUNCEMENT;
+    for (const struct worker_session *s = all->first; s; s = s->next) {
+        h.draining = s->draining;
+        if (s->state == SESSION_ACTIVE)
+            beats_forward(r, s->worker_id, s->incarnation, &h);
+    }
 }
 
 void worker_session_beaten(struct replica *r, const char *worker_id, uint64_t incarnation,
                            uint64_t sequence) {
     struct worker_session *s = sessions_find(r, worker_id);
 
-    if (s && s->incarnation == incarnation)
+    if (s && s->incarnation == incarnation && sequence != ANNOUNCEMENT)
         send_heartbeat_ack(s, sequence);
     else
         polls_beaten(r, worker_id, sequence);
 }
 
 /* Passes the leader's acknowledgments of forwarded heartbeats to the workers. */
-static void sessions_message(struct replica *r, uint64_t from,
+static void sessions_message(struct replica *r, _unused_ uint64_t from,
                              const Chronos__Internal__V1__PeerMessage *m) {
-    (void) from;
     for (size_t i = 0; i < m->n_worker_beat_acks; i++) {
         const Chronos__Internal__V1__WorkerBeat *b = m->worker_beat_acks[i];
 
@@ -307,6 +326,7 @@ static void sessions_iterate(struct replica *r) {
          s = s->next)
         worker_session_end(s, CODE_UNAVAILABLE,
                            "this node's state has diverged; connect to another node");
+    announce_workers(r);
     while (next) {
         struct worker_session *s = next;
 

@@ -178,6 +178,34 @@ static void test_ephemeral(void **state) {
     node_world_close(&w);
 }
 
+/* Goal: a new leader gives no job to a worker that has stopped, but does not wait for the next
+ * heartbeat of one that is connected. */
+static void test_failover(void **state) {
+    (void) state;
+    for (uint32_t is_connected = 0; is_connected <= 1; is_connected++) {
+        struct stream s;
+        unsigned old;
+
+        begin(FSM_ELASTIC_LEVEL);
+        old = node_world_lead(&w);
+        greet(&s, 1, "");
+        if (!is_connected)
+            stream_close(&s);
+        node_world_stop(&w, old);
+        (void) node_world_lead(&w);
+        propose(log_submit((struct slice){0}, ""));
+        node_world_restart(&w, old);
+        node_world_run(&w, 1000);
+        assert_false(worker()->lost);
+        assert_int_equal(worker()->running, is_connected);
+        if (is_connected) {
+            assert_null(stream_last(&s, CHRONOS__V1__NODE_MESSAGE__BODY_HEARTBEAT_ACK));
+            stream_close(&s);
+        }
+        node_world_close(&w);
+    }
+}
+
 /* ---- the mail server ------------------------------------------------------------------------- */
 
 static struct bytes *cmd_email_notifier(const char *name) {
@@ -234,9 +262,9 @@ static void test_mail_server(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_goodbye),     cmocka_unit_test(test_goodbye_is_ignored),
-        cmocka_unit_test(test_place),       cmocka_unit_test(test_ephemeral),
-        cmocka_unit_test(test_mail_server),
+        cmocka_unit_test(test_goodbye),  cmocka_unit_test(test_goodbye_is_ignored),
+        cmocka_unit_test(test_place),    cmocka_unit_test(test_ephemeral),
+        cmocka_unit_test(test_failover), cmocka_unit_test(test_mail_server),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
