@@ -130,6 +130,8 @@ static int recover(struct worker *w, struct errtext *reterr) {
         else if (!worker_find(w, &entries[i].ref))
             w->gone[w->gone_count++] = entries[i].ref;
     }
+    /* The attempts that a crashed predecessor has left count toward the limit. */
+    w->jobs_taken = (uint32_t) MIN(MAX(count, w->by_ref.count), (size_t) w->o.max_jobs);
     if (r == 0 && w->first)
         log_info(w->log, "adopted the jobs of a previous worker", "attempts=%zu", w->by_ref.count);
     return r;
@@ -219,7 +221,7 @@ void worker_unsettle(struct worker *w) {
 }
 
 static void finish(struct worker *w) {
-    const uint32_t waiting = forward_waiting(w->forward);
+    const struct forward_status s = forward_status(w->forward);
 
     if (w->phase != WORKER_FORWARDING) {
         w->phase = WORKER_FORWARDING;
@@ -227,13 +229,22 @@ static void finish(struct worker *w) {
             MAX(w->forward_until.ns, mono_add_ms(clock_mono(), WORKER_FORWARD_MS).ns);
         session_stop(w->session);
     }
-    if (waiting > 0 && !mono_reached(clock_mono(), w->forward_until)) {
+    if (w->left_voluntarily)
+        w->forward_until.ns =
+            MAX(w->forward_until.ns, mono_add_ms(s.delivered_at, WORKER_STALL_MS).ns);
+    if (s.waiting > 0 && !mono_reached(clock_mono(), w->forward_until)) {
         (void) uv_timer_start(&w->phase_timer, on_phase, WORKER_SETTLE_MS, 0);
         return;
     }
-    if (waiting > 0)
+    if (w->o.ephemeral && s.waiting + s.lost > 0) {
+        log_error(w->log, "exiting with unforwarded output",
+                  "attempts=%" PRIu32 " bytes=%" PRIu64 " attempts_lost_earlier=%" PRIu32,
+                  s.waiting, s.waiting_bytes, s.lost);
+        w->failure = "some output of jobs was not forwarded; check the destination's reader";
+    } else if (s.waiting > 0) {
         log_warn(w->log, "stopping with unforwarded output; forwarding resumes at the next start",
-                 "attempts=%" PRIu32, waiting);
+                 "attempts=%" PRIu32, s.waiting);
+    }
     w->phase = WORKER_STOPPED;
     (void) uv_timer_stop(&w->phase_timer);
     w->o.on_stopped(w->o.arg);
@@ -271,8 +282,11 @@ void worker_plan_exit(struct worker *w) {
 
 void worker_on_removed(struct worker *w) {
     log_info(w->log, "left the cluster", "worker=%s", w->id);
+    w->left_voluntarily = w->phase == WORKER_RUNNING;
     w->phase = WORKER_FORWARDING;
-    w->forward_until = mono_add_ms(clock_mono(), MAX(w->o.drain_ms, (uint64_t) WORKER_FORWARD_MS));
+    w->forward_until =
+        mono_add_ms(clock_mono(),
+                    MAX(w->o.drain_ms, w->left_voluntarily ? WORKER_STALL_MS : WORKER_FORWARD_MS));
     session_stop(w->session);
     (void) uv_timer_start(&w->phase_timer, on_phase, 0, 0);
 }
@@ -344,7 +358,7 @@ static void on_phase(uv_timer_t *t) {
                 (session_lease(w->session)->held && !worker_is_cut_off(w)))) {
         /* No later process would send the results, or requeue an assignment that is on its way. */
         (void) uv_timer_start(&w->phase_timer, on_phase, WORKER_GOODBYE_MS, 0);
-    } else if (w->phase == WORKER_FLUSHING && w->host_stops && !w->said_goodbye &&
+    } else if (w->phase == WORKER_FLUSHING && (w->host_stops || w->failure) && !w->said_goodbye &&
                session_state(w->session) == SESSION_ACTIVE) {
         w->said_goodbye = true;
         (void) uv_timer_start(&w->phase_timer, on_phase, WORKER_FLUSH_MS, 0);
@@ -377,7 +391,8 @@ void worker_drain(struct worker *w, bool on, int64_t timeout_ms) {
 }
 
 void worker_stop(struct worker *w) {
-    w->forward_until.ns = 0;
+    w->forward_until.ns = w->left_voluntarily ? mono_add_ms(clock_mono(), w->o.drain_ms).ns : 0;
+    w->left_voluntarily = false;
     if (w->phase == WORKER_RUNNING) {
         const enum host_state state = host_state_read();
 
@@ -613,8 +628,8 @@ const char *worker_node(const struct worker *w) {
     return session_node(w->session);
 }
 
-bool worker_has_failed(const struct worker *w) {
-    return w->has_failed;
+const char *worker_failure(const struct worker *w) {
+    return w->failure;
 }
 
 struct worker *worker_free(struct worker *w) {

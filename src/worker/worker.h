@@ -89,6 +89,6 @@ void worker_stop(struct worker *w);
 /* Its handles close asynchronously: run the loop until it is empty. NULL allowed; returns NULL. */
 /* The node that it is connected to, or tries next: "host:port". */
 const char *worker_node(const struct worker *w);
-/* Returns true if the worker has stopped because the cluster does not support its options. */
-bool worker_has_failed(const struct worker *w);
+/* Returns a static string that describes why the stopped worker has failed, or NULL. */
+const char *worker_failure(const struct worker *w);
 struct worker *worker_free(struct worker *w);

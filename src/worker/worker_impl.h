@@ -22,7 +22,8 @@
 #define WORKER_STARTS_PER_TURN 8
 #define WORKER_RELEASE_GRACE_MS 2000
 #define WORKER_FLUSH_MS 1500
-#define WORKER_FORWARD_MS 500 /* a stopping worker may always forward output for this long */
+#define WORKER_FORWARD_MS UINT64_C(500)  /* a stopping worker may always forward for this long */
+#define WORKER_STALL_MS UINT64_C(300000) /* after a voluntary exit: this long without progress */
 /* From when the leader knows that this worker stops until it leaves: what was assigned before comes
  * meanwhile and is given back, instead of being lost with a lease. */
 #define WORKER_SETTLE_MS 100
@@ -63,8 +64,9 @@ struct worker {
     bool settling;      /* FLUSHING: the timer ends it */
     bool drained;       /* RUNNING: an operator's drain has run out; what still comes is released */
     bool needs_consent; /* it is ephemeral, and exits only after NodeGoodbye */
-    bool has_failed;
-    uint32_t jobs_taken; /* the assignments received, if o.max_jobs is set */
+    bool left_voluntarily; /* FORWARDING: no signal has asked it to stop */
+    const char *failure;   /* see worker_failure() */
+    uint32_t jobs_taken;   /* the assignments received, if o.max_jobs is set */
 
     int data_fd;              /* owned */
     int lock_fd;              /* owned */

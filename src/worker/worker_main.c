@@ -56,7 +56,7 @@ struct main_loop {
     struct notify notify;
     uv_signal_t term;
     uv_signal_t interrupt;
-    bool has_failed;
+    const char *failure;
 };
 
 /* --- options --- */
@@ -295,7 +295,7 @@ static void on_stopped(void *arg) {
     uv_close((uv_handle_t *) &m->term, NULL);
     uv_close((uv_handle_t *) &m->interrupt, NULL);
     m->certificate = certificate_free(m->certificate);
-    m->has_failed = worker_has_failed(m->worker);
+    m->failure = worker_failure(m->worker);
     m->worker = worker_free(m->worker);
 }
 
@@ -332,8 +332,8 @@ static int run(struct main_loop *m, struct worker_options *o, struct errtext *e)
         return EXIT_CODE_FAILED;
     notify_send(&m->notify, "READY=1\nSTATUS=%s is connecting", o->id);
     (void) uv_run(&m->loop, UV_RUN_DEFAULT);
-    errtext_set(e, "the cluster is too old for ephemeral workers");
-    return m->has_failed ? EXIT_CODE_FAILED : EXIT_CODE_OK;
+    errtext_set(e, "%s", m->failure ? m->failure : "");
+    return m->failure ? EXIT_CODE_FAILED : EXIT_CODE_OK;
 }
 
 static int run_worker(void *values, _unused_ char **rest, _unused_ size_t rest_count) {

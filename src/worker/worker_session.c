@@ -7,6 +7,7 @@
 #include "base/arena.h"
 #include "base/words.h"
 #include "common/client/client.h"
+#include "lib/job/ephemeral.h"
 #include "platform/os/boot.h"
 #include "platform/os/clock.h"
 #include "worker/identity.h"
@@ -137,7 +138,7 @@ static char *abilities(struct worker *w, struct arena *a) {
 static struct bytes *build_hello(struct worker *w, struct arena *a) {
     Chronos__V1__WorkerHello hello = CHRONOS__V1__WORKER_HELLO__INIT;
     Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
-    char version[] = CHRONOS_VERSION;
+    char version[] = CHRONOS_VERSION, task[] = EPHEMERAL_TASK, *tasks[] = {task};
     struct boot boot;
 
     if (boot_read(&boot) == 0) {
@@ -151,6 +152,8 @@ static struct bytes *build_hello(struct worker *w, struct arena *a) {
     hello.start = w->start;
     hello.slots = w->o.slots;
     hello.ephemeral = w->o.ephemeral;
+    hello.tasks = tasks;
+    hello.n_tasks = w->o.ephemeral;
     hello.max_jobs = w->o.max_jobs;
     hello.jobs_taken = w->jobs_taken;
     hello.version = version;
@@ -265,11 +268,11 @@ static void cb_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
     w->blocked = false;
     logread_writable(&w->logread);
     if (w->needs_consent && m->level < EPHEMERAL_LEVEL) {
-        /* An older node has ignored the field, and has registered a permanent worker. */
+        /* An older node has registered an application worker; see EPHEMERAL_TASK. */
         log_error(w->log, "ephemeral workers require feature level 6; upgrade all nodes",
                   "level=%" PRIu32, m->level);
         w->needs_consent = false;
-        w->has_failed = true;
+        w->failure = "the cluster is too old for ephemeral workers";
         worker_stop(w);
     }
     /* The worker gets jobs only after its first heartbeat, so its idle time starts then. */

@@ -246,15 +246,17 @@ void forward_end_others(struct forward *f, bool (*is_running)(void *arg, const s
 
 /* --- status --- */
 
-uint32_t forward_waiting(struct forward *f) {
-    uint32_t waiting;
+struct forward_status forward_status(struct forward *f) {
+    struct forward_status s = {0};
 
     if (!f)
-        return 0;
+        return s;
     (void) pthread_mutex_lock(&f->lock);
-    waiting = f->waiting;
+    s = (struct forward_status){f->waiting, /* waiting_bytes= */ 0, f->lost, f->delivered_at};
+    for (const struct forward_entry *e = f->first; e; e = e->next)
+        s.waiting_bytes += e->output.sizes.total - MIN(e->offset, e->output.sizes.total);
     (void) pthread_mutex_unlock(&f->lock);
-    return waiting;
+    return s;
 }
 
 void forward_describe(struct forward *f, Chronos__V1__WorkerHeartbeat *io) {

@@ -37,8 +37,14 @@ void forward_end(struct forward *f, const struct ref *ref,
 void forward_end_others(struct forward *f, bool (*is_running)(void *arg, const struct ref *ref),
                         void *arg);
 
-/* Returns the number of finished attempts whose output has not been forwarded yet. */
-uint32_t forward_waiting(struct forward *f);
+struct forward_status {
+    uint32_t waiting;         /* finished attempts whose output has not been forwarded yet */
+    uint64_t waiting_bytes;   /* the size of that output */
+    uint32_t lost;            /* attempts whose output was deleted before it was forwarded */
+    struct mono delivered_at; /* when the destination last accepted lines, or 0 */
+};
+/* Returns the progress of forwarding. Examines every unforwarded attempt. */
+struct forward_status forward_status(struct forward *f);
 /* Sets the forward_* fields of @io, which then borrows from @f, and logs a change of the problem.
  */
 void forward_describe(struct forward *f, Chronos__V1__WorkerHeartbeat *io);

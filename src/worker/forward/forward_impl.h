@@ -33,7 +33,7 @@ struct forward_entry {
     struct forward_entry *prev, *next;
     struct ref ref;
     struct forward_output output; /* the loop changes it under the lock */
-    /* Only the thread uses the next three fields. */
+    /* Only the thread changes the next three fields, and `offset` only under the lock. */
     uint64_t offset;      /* the bytes before it have been forwarded */
     struct mono flush_at; /* when the incomplete line at `offset` is forwarded, or 0 */
     bool limit_reported;
@@ -53,7 +53,7 @@ struct forward {
     struct bytesmap by_ref;
     uint32_t waiting, lost, fds;
     uint64_t tail_bytes;
-    struct mono lost_at;
+    struct mono lost_at, delivered_at;
     struct mono writing_since; /* 0 unless a write is in progress */
     int error;                 /* of that write, or 0 */
     bool stopping;

@@ -53,11 +53,14 @@ static bool deliver(struct forward *f, struct forward_entry *e, uint64_t offset)
         }
     }
     f->writing_since.ns = 0;
+    if (done == f->lines.len) {
+        e->offset = offset;
+        f->delivered_at = clock_mono();
+    }
     (void) pthread_mutex_unlock(&f->lock);
     if (done < f->lines.len)
         return false;
     buf_clear(&f->lines);
-    e->offset = offset;
     e->flush_at.ns = 0;
     forward_save_offset(f, e);
     return true;

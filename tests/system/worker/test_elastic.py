@@ -7,9 +7,10 @@ demand follows the limits of a queue on every node. Method: three real nodes wit
 import json
 import re
 import signal
+import subprocess
 import urllib.request
 
-from tests.system.lib import checks, rpc
+from tests.system.lib import checks, cluster, processes, rpc
 from tests.system.lib.checks import wait_for
 from tests.system.lib.fixture import Fixture
 
@@ -77,6 +78,44 @@ def test_max_jobs(c: checks.Checks, w: World) -> None:
     c.check("the tail of the output remains", out.endswith("30000\n") and "has left the cluster" in err, err)
 
 
+def test_restart(c: checks.Checks, w: World) -> None:
+    jobs = [w.submit(rpc.shell(f"touch {w.dir}/began; until test -e {w.dir}/end; do sleep 0.05; done", queue="again"))
+            for _ in range(3)]
+    options = ("again", "--max-jobs", "1", "--queues", "again")
+    worker = w.cluster.start_worker(*options)
+    c.require("the first job starts", wait_for((w.dir / "began").exists, WAIT_S))
+    worker.kill()
+    worker.wait(WAIT_S)
+    worker = w.cluster.start_worker(*options)
+    (w.dir / "end").touch()
+    c.equal("a predecessor's job counts toward the limit",
+            (worker.wait(WAIT_S), [w.client.get(job).attempt for job in jobs]), (0, [1, 0, 0]))
+    c.equal("unless its result was delivered",
+            (w.cluster.start_worker(*options).wait(WAIT_S), sum(w.client.get(job).attempt for job in jobs)), (0, 2))
+
+
+def test_forwarding(c: checks.Checks, w: World) -> None:
+    """The reader starts only after the worker's drain timeout, or never."""
+    for name in ("late", "never"):
+        w.submit(rpc.shell("seq 5000", queue="forward"))
+        log = w.dir / f"{name}.log"
+        with open(log, "wb") as errors:
+            worker = processes.start(
+                [cluster.BIN, "worker", "--node", w.node.address, "--id", name, "--data-dir", f"{w.dir}/{name}",
+                 "--queues", "forward", "--max-jobs", "1", "--drain", "100ms", "--forward-output", "stdout"],
+                stdout=subprocess.PIPE, stderr=errors)
+        c.require("the worker leaves", wait_for(lambda: "left the cluster" in log.read_text(), WAIT_S))
+        if name == "late":
+            c.check("it waits for the reader", not wait_for(lambda: worker.poll() is not None, 1))
+            lines = worker.communicate(timeout=WAIT_S)[0].splitlines()
+            c.equal("and forwards all output", (len(lines), worker.returncode), (5000, 0))
+        else:
+            worker.terminate()
+            c.equal("if a signal ends the wait, it fails", worker.wait(WAIT_S), 1)
+            c.check("and reports the loss", re.search(r"unforwarded output attempts=1 bytes=[1-9]", log.read_text()))
+            worker.communicate()
+
+
 def test_idle(c: checks.Checks, w: World) -> None:
     """The idle time is so short that goodbyes race with assignments."""
     jobs = []
@@ -121,5 +160,21 @@ def test_options(c: checks.Checks, w: World) -> None:
         c.check(f"{option[0]} is rejected", code == 2 and "ephemeral worker cannot" in err, err)
 
 
+def test_each(c: checks.Checks, w: World) -> None:
+    w.cli("queue", "set", "each", "--scale-up-within", "1h", "--rate-per-key", "7/1m")
+    c.check("the list shows the rate for each key", re.search(r"^each .* 7/1m$", w.cli("queue", "list"), re.M))
+    each = w.cli("job", "submit", "-q", "each", "--on", "each", "--", "true").strip()
+    c.equal("--on each starts no worker", w.demands("each"), {0})
+    plain = w.submit(rpc.noop(queue="each"))
+    c.equal("an ephemeral worker runs only the later job",
+            (w.cluster.start_worker("one", "--max-jobs", "1", "--queues", "each").wait(WAIT_S),
+             w.client.get(each).attempt, w.client.get(plain).attempt), (0, 0, 1))
+    worker = w.cluster.start_worker("permanent", "--queues", "each")
+    c.equal("the first permanent worker runs it", w.wait(each, seconds=WAIT_S).worker_id, "permanent")
+    worker.terminate()
+    worker.wait(WAIT_S)
+
+
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_demand, test_max_jobs, test_idle, test_signals, test_options))
+    checks.run(*checks.bind(World(), test_demand, test_max_jobs, test_restart, test_forwarding, test_idle,
+                            test_signals, test_options, test_each))

@@ -10,6 +10,7 @@
 #include "core/controllers/workers/worker_work.h"
 #include "core/fsm/access/hosts.h"
 #include "core/fsm/command.h"
+#include "lib/job/ephemeral.h"
 #include "lib/job/job_id.h"
 #include "lib/schedule/cron_entry.h"
 
@@ -331,8 +332,8 @@ static bool read_work(struct worker_session *s, const Chronos__V1__WorkerHello *
     const char *scope = s->scope ? s->scope : "";
     const struct fsm_host *host = fsm_host_find(f, slice_of_text(s->certified_id));
     struct errtext why;
-    int r = worker_work_of(h->tasks, h->n_tasks, h->queues, h->n_queues, scope, host, &s->arena,
-                           ret, &why);
+    int r = worker_work_of(h->tasks, s->runs_tasks ? h->n_tasks : 0, h->queues, h->n_queues, scope,
+                           host, &s->arena, ret, &why);
 
     s->is_narrowed = r == 0 && ret->is_narrowed;
     if (r < 0)
@@ -407,9 +408,10 @@ static void propose_registration(struct worker_session *s, const Chronos__V1__Wo
         worker_session_end(s, CODE_ALREADY_EXISTS, SESSION_ID_TAKEN);
         return;
     }
+    s->runs_tasks = h->n_tasks > 1 || (h->n_tasks == 1 &&
+                                       !(h->ephemeral && strcmp(h->tasks[0], EPHEMERAL_TASK) == 0));
     if (!read_work(s, h, &work))
         return;
-    s->runs_tasks = h->n_tasks > 0;
     if (s->runs_tasks)
         s->level = MAX(s->level, (uint32_t) FSM_TASKS_LEVEL);
     end_other_sessions(s);
