@@ -108,6 +108,9 @@ static void hello_done(void *arg, const struct replica_proposed *res) {
         return;
     }
     worker_session_set_state(s, SESSION_ACTIVE);
+    /* The registration may predate the current leader, which then waits for a heartbeat. */
+    if (s->term != raft_term(replica_raft(s->replica)))
+        sessions_of(s->replica)->announced_term = 0;
     worker_session_make_due(s);
     /* Record that the worker is stopping. On a follower this call does nothing, and the leader
      * learns it from the worker's first heartbeat. */
@@ -501,6 +504,7 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
         return;
     }
     worker_session_set_state(s, SESSION_REGISTERING);
+    s->term = raft_term(replica_raft(s->replica));
     if (replica_is_forming(s->replica))
         await_formation(s, h);
     else

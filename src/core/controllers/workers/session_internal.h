@@ -65,6 +65,7 @@ struct worker_session {
     bool ephemeral;
     bool forgotten;   /* the state has no such worker any more */
     bool draining;    /* reported in hello or in a heartbeat */
+    uint64_t term;    /* of the hello, or of the last leader to which the worker was announced */
     uint32_t level;   /* said in hello: which fields of jobs it honours */
     char *abilities;  /* owned: said in hello */
     char *scope;      /* owned: the allowed queues; NULL if all are allowed */

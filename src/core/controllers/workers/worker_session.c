@@ -226,10 +226,12 @@ static void announce_workers(struct replica *r) {
         return;
     all->announced_term = raft_term(replica_raft(r));
     h.sequence = ANNOUNCEMENT;
-    for (const struct worker_session *s = all->first; s; s = s->next) {
+    for (struct worker_session *s = all->first; s; s = s->next) {
+        if (s->state != SESSION_ACTIVE || s->term == all->announced_term)
+            continue;
+        s->term = all->announced_term;
         h.draining = s->draining;
-        if (s->state == SESSION_ACTIVE)
-            beats_forward(r, s->worker_id, s->incarnation, &h);
+        beats_forward(r, s->worker_id, s->incarnation, &h);
     }
 }
 

@@ -206,6 +206,34 @@ static void test_failover(void **state) {
     }
 }
 
+/* Goal: a worker whose registration spans a failover gets a job without sending a heartbeat. The
+ * old leader replicates the registration, but receives no acknowledgment and cannot commit it. */
+static void test_failover_during_hello(void **state) {
+    struct stream s;
+    unsigned old;
+
+    (void) state;
+    begin(FSM_ELASTIC_LEVEL);
+    old = node_world_lead(&w);
+    propose(log_submit((struct slice){0}, ""));
+    stream_open(&s, follower(0));
+    for (unsigned i = 0; i < NODES; i++)
+        w.nodes[i].hold_disk = i != old;
+    stream_hello(&s, "w", 1, 1);
+    node_world_settle(&w);
+    assert_null(worker());
+    node_world_stop(&w, old);
+    for (unsigned i = 0; i < NODES; i++)
+        w.nodes[i].hold_disk = false;
+    (void) node_world_lead(&w);
+    node_world_restart(&w, old);
+    node_world_run(&w, 1000);
+    assert_int_equal(s.end_code, 0);
+    assert_int_equal(worker()->running, 1);
+    stream_close(&s);
+    node_world_close(&w);
+}
+
 /* ---- the mail server ------------------------------------------------------------------------- */
 
 static struct bytes *cmd_email_notifier(const char *name) {
@@ -262,9 +290,10 @@ static void test_mail_server(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_goodbye),  cmocka_unit_test(test_goodbye_is_ignored),
-        cmocka_unit_test(test_place),    cmocka_unit_test(test_ephemeral),
-        cmocka_unit_test(test_failover), cmocka_unit_test(test_mail_server),
+        cmocka_unit_test(test_goodbye),     cmocka_unit_test(test_goodbye_is_ignored),
+        cmocka_unit_test(test_place),       cmocka_unit_test(test_ephemeral),
+        cmocka_unit_test(test_failover),    cmocka_unit_test(test_failover_during_hello),
+        cmocka_unit_test(test_mail_server),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
