@@ -9,6 +9,7 @@
 
 #include "lib/codec/wire.h"
 #include "core/controllers/workers/leases.h"
+#include "core/controllers/workers/worker_session.h"
 #include "core/node/controller.h"
 
 #include <string.h>
@@ -137,6 +138,19 @@ static const struct jm_job *first_runnable(struct world *w, const struct sim_nod
     return j;
 }
 
+/* Returns the set of workers for whose first heartbeat the leader @n may still wait (ADR-0005). The
+ * heartbeat that another node sends can be lost, and an ephemeral worker sends its own. Any other
+ * worker that is connected to the leader itself must receive jobs at once. */
+static uint64_t unheard_workers(const struct sim_node *n) {
+    uint64_t workers = 0;
+
+    for (const struct fsm_worker *k = fsm_worker_first(replica_fsm(n->replica)); k; k = k->next)
+        if (!k->tasks && !leases_alive(n->replica, k) &&
+            (k->ephemeral || !sessions_find(n->replica, k->id)))
+            workers |= 1ULL << checker_worker_slot(k->id);
+    return workers;
+}
+
 /* J18: a runnable job starts within two seconds if a suitable worker has a free slot. The leader
  * must also consider that worker alive. Asking it wakes it, so that is not done in every turn. */
 static void check_waiting(struct world *w, struct sim_node *n, uint64_t now) {
@@ -146,7 +160,7 @@ static void check_waiting(struct world *w, struct sim_node *n, uint64_t now) {
     if (!neglected(&n->waits, j ? j->seq : 0, now) || !j)
         return;
     n->waits.since = now;
-    if (!believed_by(n, &b) || !any_has_room(n, j, b.alive))
+    if (!believed_by(n, &b) || !any_has_room(n, j, b.alive & ~unheard_workers(n)))
         n->waits.seen = 0;
     else if (n->waits.seen++ > 0)
         sim_fail(w, "leader %u leaves job %llu waiting beside a free worker", n->slot + 1,
