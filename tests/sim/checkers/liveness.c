@@ -9,6 +9,8 @@
 
 #define TIMEOUT_NS (300 * NS_PER_MS) /* of an election, the longest */
 #define HEAL_NS (400 * TIMEOUT_NS)
+#define CATCH_UP_RUN_MS 1000 /* the longest pause between the runs of a schedule that catches up   \
+                              */
 #define ANSWER_WITHIN_NS (200 * TIMEOUT_NS)
 #define LEADER_WITHIN_NS (10 * TIMEOUT_NS)
 #define TERM_GROWTH_MAX 5 /* after healing: now and then two stand at the same instant */
@@ -391,6 +393,19 @@ static bool waits_for_timeouts(const struct world *w) {
     return false;
 }
 
+/* Returns true if a schedule with `--missed all` still has buffered ticks and keeps finishing runs.
+ * Each outage adds up to 1,000 ticks, and that many runs of a workflow can take longer than HEAL_NS
+ * in total. */
+static bool is_catching_up(const struct world *w) {
+    const struct schedule_model *m = w->checker.schedules;
+
+    for (const struct model_schedule *s = m->first; s; s = s->next)
+        if (s->rule.missed == MISSED_IS(ALL) && s->waits_count > 0 && s->runs_count > 0 &&
+            sim_now_ms(w) - s->runs[0].ended_ms < CATCH_UP_RUN_MS)
+            return true;
+    return false;
+}
+
 /* The leader may still hold a request whose caller was told that the outcome is unknown. */
 static bool is_changing(const struct world *w) {
     for (unsigned i = 0; i < w->nodes_count; i++) {
@@ -412,7 +427,8 @@ static void settle(struct world *w, uint64_t healed_at) {
 
     while (sim_world_may_step(w) && w->now_ns < until && !settled(w)) {
         sim_world_step(w);
-        if (w->now_ns >= until && until < healed_at + 4 * HEAL_NS && waits_for_timeouts(w))
+        if (w->now_ns >= until && until < healed_at + 4 * HEAL_NS &&
+            (waits_for_timeouts(w) || is_catching_up(w)))
             until += HEAL_NS;
         if (asked || w->now_ns < healed_at + ANSWER_WITHIN_NS)
             continue;
