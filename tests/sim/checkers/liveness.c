@@ -9,8 +9,7 @@
 
 #define TIMEOUT_NS (300 * NS_PER_MS) /* of an election, the longest */
 #define HEAL_NS (400 * TIMEOUT_NS)
-#define CATCH_UP_RUN_MS 1000 /* the longest pause between the runs of a schedule that catches up   \
-                              */
+#define CATCH_UP_RUN_MS 1000 /* the longest pause between runs that catch up */
 #define ANSWER_WITHIN_NS (200 * TIMEOUT_NS)
 #define LEADER_WITHIN_NS (10 * TIMEOUT_NS)
 #define TERM_GROWTH_MAX 5 /* after healing: now and then two stand at the same instant */
