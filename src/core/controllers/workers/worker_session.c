@@ -217,19 +217,22 @@ static void on_heartbeat(struct worker_session *s, const Chronos__V1__WorkerHear
 }
 
 /* Sends a new leader a heartbeat for each connected worker. The leader assigns no jobs to a worker
- * before it has received one, and the worker's own heartbeat may be seconds away. */
+ * before it has received one, and the worker's own heartbeat may be seconds away. It is sent
+ * only after the leader has committed an entry, because a leader without a quorum discards it. */
 static void announce_workers(struct replica *r) {
     Chronos__V1__WorkerHeartbeat h = CHRONOS__V1__WORKER_HEARTBEAT__INIT;
+    const uint64_t term = raft_term(replica_raft(r));
     struct sessions *all = sessions_of(r);
 
-    if (replica_leader(r) == 0 || all->announced_term == raft_term(replica_raft(r)))
+    if (all->announced_term == term || replica_leader(r) == 0 ||
+        fsm_applied_term(replica_fsm(r)) != term)
         return;
-    all->announced_term = raft_term(replica_raft(r));
+    all->announced_term = term;
     h.sequence = ANNOUNCEMENT;
     for (struct worker_session *s = all->first; s; s = s->next) {
-        if (s->state != SESSION_ACTIVE || s->term == all->announced_term)
+        if (s->state != SESSION_ACTIVE || s->term == term)
             continue;
-        s->term = all->announced_term;
+        s->term = term;
         h.draining = s->draining;
         beats_forward(r, s->worker_id, s->incarnation, &h);
     }
