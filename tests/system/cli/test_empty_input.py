@@ -87,7 +87,8 @@ class Inventory(Fixture):
         out = {file: file.exists() and file.read_text(encoding="ascii") for file in self.files}
         for kind in ("jobs", "schedules", "queues", "notifiers", "tokens"):
             for item in self.get(f"/v1/{kind}")[kind]:
-                item.pop("pending", None)  # a new job may join an existing queue
+                for count in ("pending", "demand"):  # a new job may join an existing queue
+                    item.pop(count, None)
                 out[kind, item.get("id") or item.get("name") or item["spec"]["name"]] = item
         status = self.get("/v1/cluster")
         out["cluster"] = (status["work_paused"], status["retention"], self.get("/v1/notifiers")["rule"],

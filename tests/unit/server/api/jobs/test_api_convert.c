@@ -114,21 +114,26 @@ static struct bytes *respond(const Chronos__Internal__V1__JobRecord *rec,
 static void test_record_to_job(void **state) {
     Chronos__Internal__V1__JobRecord rec = CHRONOS__INTERNAL__V1__JOB_RECORD__INIT;
     const struct job_progress progress = {.fencing_token = 101, .done_milli = 5, .text = "step"};
-    const struct convert_facts facts = {
-        .silent_since_ms = 77, .clock_steps_ms = 1000, .progress = &progress, .omitted_inputs = 2};
+    const struct convert_facts facts = {.silent_since_ms = 77,
+                                        .clock_steps_ms = 1000,
+                                        .progress = &progress,
+                                        .omitted_inputs = 2,
+                                        .blocked_by = 9};
     Chronos__V1__GetJobResponse *resp;
     struct bytes *b;
     Chronos__V1__Job *j;
 
     (void) state;
     fill(&rec);
+    rec.awaits_key = true;
     b = respond(&rec, facts);
     assert_non_null(b);
     resp = chronos__v1__get_job_response__unpack(NULL, b->len, b->data);
     assert_non_null(resp);
     assert_int_equal(resp->index, 500);
     j = resp->job;
-    assert_int_equal(j->base.descriptor->n_fields, 54); /* a new one needs its row */
+    assert_int_equal(j->base.descriptor->n_fields, 55); /* a new one needs its row */
+    assert_string_equal(j->blocked_by, "j9");
     assert_int_equal(j->omitted_inputs, 2);
     assert_int_equal(j->extra_retries, 1);
     assert_int_equal(j->base.n_unknown_fields, 0);
