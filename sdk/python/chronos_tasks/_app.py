@@ -431,6 +431,8 @@ class App:
         With `complete_after_stop`, a handler that returns after a stop completes its job, unless it timed out.
         With `reload`, the whole program is started again whenever its source files change.
         With `exit_when_idle`, the call returns after that many seconds without a job.
+        `queues` defaults to the token's queues, or else to all. A job's `require` selects workers by their `labels`,
+        and `name` is the prefix of the worker's id. With `capture_logs`, a handler's log becomes its job's output.
         """
         from . import _reload, _worker  # Programs that only submit jobs need none of the worker's modules.
         from ._child import Program

@@ -153,6 +153,9 @@ class Client:
                 idempotency_key: str | None = None) -> Run:
         """Starts a run of a schedule. Raises ApiError if the overlap policy skips or buffers it.
 
+        The reason is then "skipped" or "buffered". A buffered run still starts later, so do not trigger it again.
+        `ignore_overlap` starts the run at once.
+
         If the schedule has no steps, its job has the run's id, and appears as a step with the schedule's name.
         """
         key = qualified(self._prefix, idempotency_key)

@@ -107,6 +107,7 @@ class Context:
 
     @property
     def job_id(self) -> str:
+        """The job's id, which is the same in each attempt."""
         return str(self._assignment["attempt"]["job_id"])
 
     @property
@@ -151,10 +152,12 @@ class Context:
 
     @property
     def task(self) -> str:
+        """The task's name, which includes the app's namespace."""
         return str(self._assignment["task"])
 
     @property
     def queue(self) -> str:
+        """The job's queue."""
         return str(self._assignment.get("queue", ""))
 
     @property
@@ -231,10 +234,12 @@ class Context:
 
     @property
     def traceparent(self) -> str:
+        """The W3C trace context of the submit, or ""."""
         return str(self._assignment.get("traceparent", ""))
 
     @property
     def tracestate(self) -> str:
+        """The vendor data of the trace context, or ""."""
         return str(self._assignment.get("tracestate", ""))
 
     def progress(self, fraction: float, text: str = "") -> None:

@@ -63,7 +63,10 @@ export interface Interceptor {
 
 /** The options of `submitMany` that apply to the whole call. */
 export interface SubmitManyOptions extends Pick<SubmitOptions, 'idempotencyKey'> {
-  /** If true, the other jobs are submitted even if a job cannot be converted to JSON. */
+  /**
+   * If true, the other jobs are submitted even if a job cannot be converted to JSON. Otherwise they fail with the
+   * reason "not-sent".
+   */
   partial?: boolean | undefined;
 }
 
@@ -386,8 +389,9 @@ export class Client {
   }
 
   /**
-   * Starts a run of a schedule. Throws FAILED_PRECONDITION if the overlap policy skips or buffers it. If the schedule has
-   * no steps, its job has the run's id, and appears as a step with the schedule's name.
+   * Starts a run of a schedule. Throws FAILED_PRECONDITION if the overlap policy skips or buffers it, with the reason
+   * "skipped" or "buffered". A buffered run still starts later, so do not trigger it again. If the schedule has no
+   * steps, its job has the run's id, and appears as a step with the schedule's name.
    */
   async trigger(name: string, params: Params = {}, options: TriggerOptions = {}): Promise<Run> {
     checkOptions('a trigger', options, ['ignoreOverlap', 'idempotencyKey']);

@@ -3,6 +3,7 @@ import type { UpstreamFailure } from './schema';
 
 /** Information about the running attempt. */
 export interface Context {
+  /** The job's id, which is the same in each attempt. */
   readonly jobId: string;
   /** The first job that this one repeats after a manual retry or a rerun of a failed step, or else `jobId`. */
   readonly originId: string;
@@ -17,7 +18,9 @@ export interface Context {
   readonly isLastAttempt: boolean;
   /** This number increases with each attempt of the job. Other systems can use it to reject a stale attempt. */
   readonly fencingToken: number;
+  /** The task's name, which includes the app's namespace. */
   readonly task: string;
+  /** The job's queue. */
   readonly queue: string;
   /** The job's labels. */
   readonly labels: Readonly<Record<string, string>>;
@@ -53,6 +56,7 @@ export interface Context {
   readonly position: number;
   /** The W3C trace context of the submit, or "". */
   readonly traceparent: string;
+  /** The vendor data of the trace context, or "". */
   readonly tracestate: string;
   /** This signal is aborted when the handler must stop. Its reason is `Stopped` or an uncaught error. */
   readonly signal: AbortSignal;

@@ -111,7 +111,8 @@ export async function capture(app: App, body: () => unknown): Promise<JobRequest
 
 /**
  * Calls `body`, and runs each task that it submits in this process before the submit returns, with its retries and
- * without delays. Returns the finished jobs. Throws JobFailed for a failed job whose outcome `body` has not read.
+ * without delays, time limits or process hooks. Returns the finished jobs. Throws JobFailed for a failed job whose
+ * outcome `body` has not read.
  */
 export async function eager(app: App, body: () => unknown): Promise<JobInfo[]> {
   const cluster = new EagerCluster(app);

@@ -27,7 +27,7 @@ export interface WorkerOptions {
   name?: string | undefined;
   /** A job's `require` and `prefer` select workers by these labels. */
   labels?: Readonly<Record<string, string>> | undefined;
-  /** While handlers are short, the worker fetches up to this many jobs in advance. The default is 1,024. */
+  /** While handlers are short, the worker fetches up to this many jobs in advance: 1,024 by default, or 0 for none. */
   prefetch?: number | undefined;
   /** When the worker stops, running handlers have this long to finish. The default is 25 seconds. */
   drainTimeoutMs?: number | undefined;
