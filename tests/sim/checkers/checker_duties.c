@@ -145,7 +145,7 @@ static uint64_t unheard_workers(const struct sim_node *n) {
     uint64_t workers = 0;
 
     for (const struct fsm_worker *k = fsm_worker_first(replica_fsm(n->replica)); k; k = k->next)
-        if (!k->tasks && !leases_alive(n->replica, k) &&
+        if (!k->tasks && !k->apart && !leases_alive(n->replica, k) &&
             (k->ephemeral || !sessions_find(n->replica, k->id)))
             workers |= 1ULL << checker_worker_slot(k->id);
     return workers;
