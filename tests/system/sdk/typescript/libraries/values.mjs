@@ -65,9 +65,12 @@ function declare(app, id, queue) {
   const { schema, make, isClear } = anyType(0);
   const given = make();
   const [expected, seen] = [schema.parse(given), {}];
+  // The jobs of `echo` run one after another. `context.attempt` also counts releases by a busy worker.
+  let calls = 0;
   const echo = app.task(`echo${id}`, { input: schema, result: schema, queue, retry: { times: 1, delayMs: 1 } }, (input, context) => {
-    seen[context.step ? `item ${context.attempt}` : `attempt ${context.attempt}`] = input;
-    if (context.attempt === 1) throw new Error('again');
+    const call = (calls++ % 2) + 1;
+    seen[`${context.step ? 'item' : 'attempt'} ${call}`] = input;
+    if (call === 1) throw new Error('again');
     return given;
   });
   const list = app.task(`list${id}`, { result: z.array(schema), queue }, () => [given]);
