@@ -181,12 +181,9 @@ static void test_read_before_the_notice(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_batched),
-        cmocka_unit_test(test_follower_sees_the_newest),
-        cmocka_unit_test(test_leader_gone),
-        cmocka_unit_test(test_full),
-        cmocka_unit_test(test_commit_notice),
-        cmocka_unit_test(test_read_before_the_notice),
+        cmocka_unit_test(test_batched),       cmocka_unit_test(test_follower_sees_the_newest),
+        cmocka_unit_test(test_leader_gone),   cmocka_unit_test(test_full),
+        cmocka_unit_test(test_commit_notice), cmocka_unit_test(test_read_before_the_notice),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

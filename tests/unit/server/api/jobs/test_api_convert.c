@@ -133,7 +133,7 @@ static void test_record_to_job(void **state) {
     assert_int_equal(resp->index, 500);
     j = resp->job;
     assert_int_equal(j->base.descriptor->n_fields, 55); /* a new one needs its row */
-    assert_string_equal(j->blocked_by, "j9");
+    assert_string_equal(j->blocked_by, "j19");
     assert_int_equal(j->omitted_inputs, 2);
     assert_int_equal(j->extra_retries, 1);
     assert_int_equal(j->base.n_unknown_fields, 0);
