@@ -84,9 +84,9 @@ def select(tests: list[Task], tier: str, only: list[str]) -> list[Task]:
     elif tier == "released":
         members = [test for test in tests if test.name.startswith("released.")]
     elif tier == "ci":
-        members = [test for test in tests if tier_of(test) in ("all", "lint")]
+        members = [test for test in tests if tier_of(test) in ("all", "lint") and not test.before_release]
     else:
-        members = [test for test in tests if tier_of(test) == tier]
+        members = [test for test in tests if tier_of(test) == tier or (tier == "release" and test.before_release)]
     chosen = set() if only else set(members)
     for pattern in only:
         found = matching(members, pattern) or matching(tests, pattern)

@@ -69,7 +69,7 @@ class Task:
     cwd: pathlib.Path = ROOT
     is_test: bool = True
     timeout_s: int | None = None  # By default, the load determines the time limit.
-    before_release: bool = False  # It runs only before a release, like those in RELEASE_CHECKS.
+    before_release: bool = False  # It runs before a release and not in CI, like those in RELEASE_CHECKS.
 
 
 @dataclasses.dataclass(frozen=True)
@@ -304,7 +304,7 @@ def all_tests() -> list[Task]:
                Load.EXCLUSIVE, (program, previous, older["0.4.0"]), ("chronos",), timeout_s=3600)
           for path in scripts("tests/package/test_*.sh")),
         # clang-tidy generates headers in build/release, so it must not run during the build.
-        *(Task(f"lint.{name}", ["tools/lint.sh", name], needs=(release,) if name == "tidy" else ())
-          for name in LINTERS),
+        *(Task(f"lint.{name}", ["tools/lint.sh", name], needs=(release,) if name == "tidy" else (),
+               before_release=name == "cppcheck") for name in LINTERS),
         Task("deep_analysis", ["env", "TIDY_DEEP=1", "tools/lint.sh", "tidy"], needs=(release,), before_release=True),
     ]
