@@ -11,6 +11,7 @@ import base64
 import concurrent.futures
 import contextlib
 import http.client
+import json
 import os
 import pathlib
 import signal
@@ -133,6 +134,28 @@ def test_behind(c, world):
             finally:
                 late.thaw()
             c.equal(f"{path}: but none that nobody has made", page_of(connection, path, "chr_no"), 401)
+
+
+def test_sharing_behind(c, world):
+    """A request arrives before the node has heard that another team's calendar is private, or shared again."""
+    team = world.must("token", "create", "sharing", "--role", "operator", "--queue", "sharing").strip()
+    world.must("calendar", "set", "weekend", "-", stdin=b"sat\n")
+    for sharing, expected in ("private", 403), ("shared", 200):
+        leader = world.leader()
+        late = next(n for n in world.nodes if n is not leader)
+        spec = {"name": sharing, "cron": ["@yearly"], "skip_days": ["weekend"], "job": {"queue": "sharing", "noop": {}}}
+        with contextlib.closing(http.client.HTTPConnection(late.address, timeout=30)) as connection:
+            c.equal("the node is up to date", page_of(connection, "/v1/jobs", team), 200)
+            late.freeze()
+            try:
+                status, _, err = cli("calendar", "set", "weekend", "-", "--sharing", sharing, stdin=b"sat\n",
+                                     address=leader.address, env={"CHRONOS_TOKEN": world.token})
+                c.require("the calendar changes without the node", status == 0, err)
+                connection.request("POST", "/v1/schedules", json.dumps({"spec": spec}),
+                                   {"Authorization": f"Bearer {team}", "Content-Type": "application/json"})
+            finally:
+                late.thaw()
+            c.equal(f"the node treats the calendar as {sharing}", connection.getresponse().status, expected)
 
 
 def test_cut_off(c, world):
@@ -306,7 +329,7 @@ def test_enabled_before_a_crash(c):
 
 def main():
     world = Cluster(3, flags=("--security.tokens", "--log.level", "debug"), start=False)
-    checks.run(*checks.bind(world, test_formed_closed, test_worker, test_revoked, test_behind,
+    checks.run(*checks.bind(world, test_formed_closed, test_worker, test_revoked, test_behind, test_sharing_behind,
                              test_cut_off, test_secrets),
                test_closed_later, test_enabled_before_a_crash, on_failure=world.print_logs)
 

@@ -29,7 +29,8 @@ static void fail_missing(struct api_call *call, const char *name) {
     api_fail_missing(call, "name", "calendar", name);
 }
 
-/* Fails the call and returns false if @c is private to another scope. */
+/* Returns false if the call has failed because @c is private to another scope, or if it will be
+ * restarted because this node may not have applied the latest change of the calendar's sharing. */
 static bool may_use(struct api_call *call, const struct calendar *c) {
     _cleanup_(arena_done) struct arena arena = {0};
     Chronos__Internal__V1__CalendarRecord *rec;
@@ -37,6 +38,8 @@ static bool may_use(struct api_call *call, const struct calendar *c) {
 
     if (call->served->method->right == API_WORKER || access_sees_queue(access_token(call), c->name))
         return true; /* a host cannot choose the calendars of its entries */
+    if (api_look_again(call))
+        return false;
     arena_init(&arena, RECORD_ARENA_BYTES);
     r = fsm_read_calendar(fsm_of(call), c, &arena, &rec);
     if (r != 0)
