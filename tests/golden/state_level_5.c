@@ -11,8 +11,7 @@
 
 #include <cmocka.h>
 
-/* Writes a command that apply must accept. */
-static void put_ok(struct writer *w, const char *name, struct bytes *b) {
+void put_ok(struct writer *w, const char *name, struct bytes *b) {
     put(w, name, false, b);
     if (w->x.out->results[0].code != FSM_OK)
         fail_msg("%s: the result has the code %d", name, (int) w->x.out->results[0].code);
@@ -32,9 +31,8 @@ static void write_worker(struct writer *w, const char *id, const char *tasks) {
     put_ok(w, "register", COMMAND_OF(REGISTER_WORKER, RegisterWorker, item, w->now_ms));
 }
 
-/* Assigns job @seq to @worker, and returns a report that completes the attempt. */
-static Chronos__Internal__V1__UpdateJobStatus write_start(struct writer *w, uint64_t seq,
-                                                          const char *worker) {
+Chronos__Internal__V1__UpdateJobStatus write_start(struct writer *w, uint64_t seq,
+                                                   const char *worker) {
     Chronos__Internal__V1__UpdateJobStatus end = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
 
     put_ok(w, "assign", cmd_assign(seq, worker, 1, w->now_ms));
@@ -44,9 +42,7 @@ static Chronos__Internal__V1__UpdateJobStatus write_start(struct writer *w, uint
     return end;
 }
 
-/* Ends the attempt with the JSON @result, or with a failure if @result is NULL. */
-static void write_end(struct writer *w, Chronos__Internal__V1__UpdateJobStatus end,
-                      const char *result) {
+void write_end(struct writer *w, Chronos__Internal__V1__UpdateJobStatus end, const char *result) {
     end.result = pb_text(result);
     if (!result) {
         end.outcome = O(FAILED);
@@ -65,7 +61,7 @@ static uint64_t put_spec(struct writer *w, const char *name, const Chronos__V1__
     return put_job(w, name, cmd_submit_spec(spec, 3, w->now_ms));
 }
 
-static Chronos__V1__JobSpec shell_spec(void) {
+Chronos__V1__JobSpec shell_spec(void) {
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
 
     spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
@@ -261,8 +257,8 @@ static void write_for_each(struct writer *w) {
     "DAY\x12\x01"                                                                                  \
     "1\xa0\x0b\x01"
 
-/* A workflow is rerun with parameters. The next run terminates the rerun while an item runs. No
- * DueJobs may follow, because it would finish the cancellation of the items. */
+/* A workflow is rerun with parameters. The next run terminates the rerun while an item runs. The
+ * cancellation of the items stays unfinished until the first DueJobs at level 6. */
 static void write_terminated_items(struct writer *w) {
     const struct put_args flow = {
         .name = "swap", .steps = "a b@a", .job = "\x12\x04true", .overlap = P_(TERMINATE_OTHER)};

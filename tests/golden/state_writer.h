@@ -18,7 +18,17 @@ struct writer {
 void put(struct writer *w, const char *name, bool is_config, struct bytes *b);
 /* Writes a command that creates a job, and returns that job. */
 uint64_t put_job(struct writer *w, const char *name, struct bytes *b);
+/* Writes a command that apply must accept. */
+void put_ok(struct writer *w, const char *name, struct bytes *b);
+/* Assigns job @seq to @worker, and returns a report that completes the attempt. */
+Chronos__Internal__V1__UpdateJobStatus write_start(struct writer *w, uint64_t seq,
+                                                   const char *worker);
+/* Ends the attempt with the JSON @result, or with a failure if @result is NULL. */
+void write_end(struct writer *w, Chronos__Internal__V1__UpdateJobStatus end, const char *result);
+/* Returns the specification of a job that runs "true" in a shell. */
+Chronos__V1__JobSpec shell_spec(void);
 
-/* Raises a state of level 4 to level 5. Afterwards, the files have every command, kind of record
- * and kind of job, as tests/lint/check_golden.py requires. */
+/* Each of these functions raises the state by one level. Afterwards, the files have every command,
+ * kind of record and kind of job of that level, as tests/lint/check_golden.py requires. */
 void write_level_5(struct writer *w);
+void write_level_6(struct writer *w);

@@ -45,6 +45,7 @@ static const char *const answers[] = {
     [FSM_NAME_TAKEN] = "name_taken",
     [FSM_VERSION_MISMATCH] = "version_mismatch",
     [FSM_PARTIAL] = "partial",
+    [FSM_QUEUE_CLOSED] = "queue_closed",
 };
 
 static const char *dir; /* cmocka's tests take no argument of ours */
@@ -599,6 +600,7 @@ static void write_entries(struct writer *w) {
     write_level_3(w);
     write_level_4(w);
     write_level_5(w);
+    write_level_6(w);
 }
 
 static void write_records(struct kv *kv) {

@@ -28,7 +28,7 @@ MESSAGES = {message.name: message for name, message in SCHEMA.messages.items() i
     "JobSpec": SCHEMA.messages["chronos.v1.JobSpec"]}
 # These fields make a kind of job, in addition to the alternatives of JobSpec.payload.
 JOB_FIELDS = {"JobSpec": ("container", "like_cron", "run_on"),
-              "JobRecord": ("schedule", "step", "item", "member_of", "after_batches")}
+              "JobRecord": ("schedule", "step", "item", "member_of", "after_batches", "host_attempt", "own_values")}
 
 
 @dataclasses.dataclass(frozen=True)

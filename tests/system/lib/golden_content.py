@@ -3,11 +3,13 @@
 The writer records the responses of the HTTP API. A later response can have more fields, but every recorded value must
 be unchanged. No notification stays queued and no schedule is due, so a node that opens the files sends nothing.
 """
+import contextlib
 import json
 import pathlib
+import queue
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from tests.system.lib import certificates, checks, rpc
@@ -20,6 +22,7 @@ Json = dict[str, Any]
 # These fields describe the node or the time of the request, and are not stored.
 VOLATILE = {"index"}
 LARGE_INPUT = json.dumps({"text": "x" * 2000})
+TENANT = ("--queue", "tenants", "--limit-key", "tenant-1")
 SCHEDULES = """schedules:
   - name: fan
     cron: "@manual"
@@ -41,6 +44,10 @@ SCHEDULES = """schedules:
     job: {shell: 'echo "$LEVEL"'}
   - {name: archive, after: payroll, job: {noop: true}}
   - {name: hosts, cron: "@manual", job: {command: ["true"], run_on: each}}
+  - {name: export, cron: "@manual", params: [{name: DAY, default: a}], job: {shell: 'test "$DAY" = a'}}
+  - name: guarded
+    cron: "@manual"
+    job: {like_cron: true, working_dir: /, shell: "mountpoint -q /proc/self && echo ran"}
 """
 
 
@@ -140,6 +147,8 @@ class Writer:
         self.worker_token = self.run("token", "create", "workers", "--role", "worker")
         self.run("login-rule", "create", "deploy", "--role", "submitter", "--queue", "deploy", "--ttl", "1h",
                  "--issuer", self.issuer, "--audience", "chronos", "--claim", f"sub={SUBJECT}")
+        self.run("login-rule", "create", "admins", "--role", "admin", "--no-tokens",
+                 "--issuer", self.issuer, "--audience", "chronos", "--claim", "sub=admins")
         claims = {"iss": self.issuer, "aud": "chronos", "sub": SUBJECT, "exp": int(time.time()) + 600}
         _, session = post(self.w.nodes[0].address, "sign-on/exchange", {"id_token": self.provider.keys[0].sign(claims)})
         return [self.run("token", "create", "team", "--role", "operator", "--queue", "team-*"), session["token"]]
@@ -152,6 +161,11 @@ class Writer:
         self.run("queue", "set", "imports", "--max-running", "2", "--breaker", "3/1m")
         self.run("cluster", "retention", "--max-keys", "5000")
         self.run("calendar", "set", "holidays", "-", stdin="sun\n2099-01-01 New Year\n")
+        self.run("calendar", "set", "team-days", "-", "--sharing", "private", stdin="sat\n")
+        self.run("notify", "rule", "--queue", "team-*", "--to", "ops")
+        self.run("queue", "set", "tenants", "--rate-per-key", "1/1h", "--scale-up-within", "1h")
+        self.run("worker", "limit", "web1", "--queue", "team-*", "--force")
+        self.run("worker", "revoke", "web2", "--force")
 
     def write_jobs(self) -> None:
         self.wait(self.submit("command", "--secret", "P=password", "--", "echo", "good"), rpc.COMPLETED)
@@ -172,6 +186,34 @@ class Writer:
         self.run("job", "close", batch)
         self.wait(callback, rpc.COMPLETED)
 
+    def write_level_6_jobs(self) -> None:
+        self.wait(self.submit("http result", "--http", self.receiver.url, "--require-result"), rpc.COMPLETED)
+        self.wait(self.submit("within the rate", *TENANT, "--", "true"), rpc.COMPLETED)
+        early = self.submit("run now", "--at", "2099-01-01", "--", "true")
+        self.run("job", "run-now", early)
+        self.wait(early, rpc.COMPLETED)
+        batch = self.submit("failed batch", "--batch")
+        self.submit("failed member", "--in", batch, "--shell", "echo no such order; exit 3")
+        callback = self.submit("cancelled callback", "--after", batch, "--after", early, "--", "true")
+        self.run("job", "close", batch)
+        self.wait(callback, rpc.CANCELLED)
+
+    def write_waiting(self) -> None:
+        """Adds jobs that wait for the rate of their limit key, for an extra retry and for their unique key."""
+        client = self.w.nodes[0].client
+        self.submit("over the rate", *TENANT, "--", "true")
+        unique = ("--unique", "ordered", "--unique-conflict", "wait")
+        first = self.submit("first in order", *unique, "--delay", "1h", "--", "true")
+        second = self.submit("second in order", *unique, "--retry", "1", "--retry-delay", "1h", "--", "false")
+        self.submit("third in order", *unique, "--", "true")
+
+        def run_now(job: str, attempt: int) -> None:
+            self.run("job", "run-now", job)
+            if not checks.wait_for(lambda: (j := client.get(second)).attempt == attempt and j.state == rpc.PENDING, 20):
+                raise checks.Abort(f"the job does not wait for a retry: {client.get(second)}")
+        run_now(first, 1)
+        run_now(second, 2)
+
     def write_replacements(self) -> str:
         """Returns a failed job that a newer failure with the same unique key has superseded."""
         unique = ("--unique", "newest", "--unique-conflict", "replace")
@@ -185,12 +227,55 @@ class Writer:
         self.run("schedule", "apply", "-f", "-", "--source", "team", stdin=SCHEDULES)
         self.run("schedule", "update", "payroll", "--description", "edited")
         self.run("schedule", "trigger", "payroll", "--param", "LEVEL=7")
+        self.wait(self.run("schedule", "trigger", "export", "--param", "DAY=b"), rpc.FAILED)
+        self.wait(self.run("schedule", "trigger", "guarded"), rpc.CANCELLED)
         self.run("schedule", "trigger", "hosts")
         self.run("schedule", "trigger", "fan")
         self.wait_idle()
         rerun = self.run("workflow", "rerun", "fan")
         self.submit("after a run", "--after-run", rerun, "--when", "all_done", "--", "true")
         self.wait_idle()
+
+    @contextlib.contextmanager
+    def session(self, **hello: Any) -> Iterator[Callable[..., Any]]:
+        """Registers a worker that has no process. Yields a function that sends a message and returns the response."""
+        client = self.w.nodes[0].client
+        metadata = [("authorization", f"Bearer {self.worker_token}")]
+        out: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        stream = client.channel.stream_stream(
+            "/chronos.v1.WorkerService/Session", rpc.worker_pb.WorkerMessage.SerializeToString,
+            rpc.worker_pb.NodeMessage.FromString)(iter(out.get, None), metadata=metadata, timeout=60)
+
+        def exchange(response: str, **body: Any) -> Any:
+            out.put(rpc.worker_pb.WorkerMessage(**body))
+            return next(getattr(message, response) for message in stream if message.HasField(response))
+        try:
+            exchange("welcome", hello={"incarnation": 1, "slots": 1, "level": 6, "tells_gone": True, **hello})
+            yield exchange
+        finally:
+            out.put(None)
+            stream.cancel()
+
+    def write_workers(self) -> None:
+        """Adds an ephemeral worker, and a host that reports a run of an @reboot entry, which is never due."""
+        with self.session(worker_id="spot", queues=["spot"], ephemeral=True, max_jobs=3, jobs_taken=1):
+            pass
+        with self.session(worker_id="cron1", abilities="cron") as exchange:
+            entry = {"name": "entry", "cron": ["@reboot"], "job": {"shell": "true"},
+                     "labels": {"crontab.file": "/etc/crontab", "crontab.entry": "1"}}
+            request = {"host": {"worker_id": "cron1", "incarnation": 1}, "change": "CRON_CHANGE_PUT", "entry": entry}
+            status, response = post(self.w.nodes[0].address, "cron/change", request, self.worker_token)
+            if status != 200:
+                raise checks.Abort(f"the crontab entry was not created: {response}")
+            now_s = int(time.time())
+            run = {"schedule": "entry", "entry": 1, "id": now_s * 1000, "outcome": "CRON_OUTCOME_BOOTED",
+                   "tick_s": now_s, "last_tick_s": now_s, "count": 1,
+                   "result": {"outcome": "ATTEMPT_OUTCOME_COMPLETED", "finished_at_ms": now_s * 1000 + 1}}
+            state = {"schedule": "entry", "entry": 1, "by_host": True, "until_s": now_s}
+            ack = exchange("cron_ack", cron_report={"runs": [run], "entries": [state]})
+            if not ack.complete or ack.unknown_runs:
+                raise checks.Abort(f"the host's report was not recorded: {ack}")
+            self.run("cluster", "drain", "--worker", "cron1")
 
     def write_unfinished(self) -> None:
         """Adds jobs that no worker takes. A container job needs a worker that is set up for containers."""
@@ -204,7 +289,7 @@ class Writer:
 
     def routes(self) -> Iterator[str]:
         yield from ("login-rules", "secrets", "notifiers", "calendars/holidays", "queues/imports", "runs",
-                    "audit?name=admin&page_size=1000")
+                    "calendars/team-days", "queues/tenants", "hosts", "audit?name=admin&page_size=1000")
         for job in self.w.nodes[0].client.list():
             if not job.spec.name.startswith("filler"):
                 yield f"jobs/{job.id}"
@@ -220,8 +305,11 @@ class Writer:
         tokens = self.write_access()
         self.write_settings()
         self.write_jobs()
+        self.write_level_6_jobs()
         superseded = self.write_replacements()
         self.write_schedules()
+        self.write_waiting()
+        self.write_workers()
         self.write_unfinished()
         return {"superseded": superseded, "keyed": submit_keyed(self.w), "worker_token": self.worker_token,
                 "callers": {token: stored(get(self.w, "caller", token)) for token in (self.w.token, *tokens)},
