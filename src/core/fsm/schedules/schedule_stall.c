@@ -309,6 +309,19 @@ static bool any_queue(const struct fsm *f, bool (*holds)(const struct fsm_queue 
     return q && holds(q, now_ms) && (!w->rec.workflow || f->feature_level < FSM_WHOLE_RUN_LEVEL);
 }
 
+/* Returns the longest time that the queue of an open job allows for starting a worker. */
+static int64_t scale_up_ms(const struct fsm *f) {
+    int64_t ms = 0;
+
+    for (size_t i = 0; i < f->work->open_count; i++) {
+        const struct fsm_job *j = seqmap_get(&f->jobs, f->work->open[i]);
+
+        if (j && j->lane)
+            ms = MAX(ms, j->lane->queue->limits.scale_up_within_ms);
+    }
+    return ms;
+}
+
 static bool is_paused(const struct fsm *f, const struct apply *a, int64_t since_ms) {
     const struct record_schedule *rec = &f->work->rec;
 
@@ -453,7 +466,8 @@ int stall_review(struct fsm *f, struct apply *a) {
     if (rec->check_ms == 0 || c.now_ms < rec->check_ms)
         return 0;
     c.spec = schedule_spec_of(rec->spec);
-    c.grace_ms = MAX(rec->expected_ticks > 1 ? GRACE_MS_MIN : GRACE_MS_MAX, c.spec.start_within_ms);
+    c.grace_ms = (rec->expected_ticks > 1 ? GRACE_MS_MIN : GRACE_MS_MAX) + scale_up_ms(f);
+    c.grace_ms = MAX(c.grace_ms, c.spec.start_within_ms);
     if (rec->host_silent || is_paused(f, a, rec->expected_ms) || is_rate_limited(f, a))
         restart(f, a);
     else if (rec->awaits_upstream)

@@ -279,6 +279,24 @@ static void test_queue_limits(void **state) {
     assert_health(s, NO_PROGRESS);
 }
 
+/* Goal: a schedule does not fail during the time that its queue allows for starting a worker. */
+static void test_scale_up(void **state) {
+    Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+
+    (void) state;
+    fixture_set_level(&x, 6);
+    body.name = pb_text("default");
+    body.fields = 1U << 28;
+    body.scale_up_within_ms = 10 * MINUTE * 1000;
+    fixture_ok(&x, COMMAND(SET_QUEUE, body, x.now_ms));
+    for (int i = 0; i <= 10; i++)
+        (void) tick_in(s, MINUTE);
+    assert_false(fsm_schedule_by_seq(x.f, s)->broken);
+    pass(30);
+    assert_health(s, WAITING);
+}
+
 /* Goal: a threshold does not hide a failure after which the schedule stops. */
 static void test_last_failure_is_reported(void **state) {
     uint64_t pauses = steps_put(&x, &(struct put_args){.name = "p", .pause_on_failure = true});
@@ -871,6 +889,7 @@ int main(void) {
         TEST(test_paused_queue_of_a_step),
         TEST(test_growing_backlog),
         TEST(test_queue_limits),
+        TEST(test_scale_up),
         TEST(test_last_failure_is_reported),
         cmocka_unit_test_teardown(test_not_below_level_4, tear_down),
         TEST(test_failed_upstream),
