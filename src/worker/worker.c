@@ -267,8 +267,15 @@ static void on_exit_timer(uv_timer_t *t) {
 
     if (w->first)
         (void) uv_timer_stop(t); /* the end of the attempt restarts it */
-    else if (reports_count(&w->reports) == 0 && w->logread.count == 0)
+    if (w->first || reports_count(&w->reports) > 0 || w->logread.count > 0)
+        return;
+    if (w->is_rejected && w->phase == WORKER_RUNNING) {
+        w->needs_consent = false;
+        w->failure = "the cluster rejects this worker; check its token and its queues";
+        worker_stop(w);
+    } else {
         say_goodbye(w);
+    }
 }
 
 void worker_plan_exit(struct worker *w) {

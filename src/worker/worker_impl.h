@@ -64,6 +64,7 @@ struct worker {
     bool settling;      /* FLUSHING: the timer ends it */
     bool drained;       /* RUNNING: an operator's drain has run out; what still comes is released */
     bool needs_consent; /* it is ephemeral, and exits only after NodeGoodbye */
+    bool is_rejected;   /* a node has rejected its latest hello, so it cannot get that consent */
     bool left_voluntarily; /* FORWARDING: no signal has asked it to stop */
     const char *failure;   /* see worker_failure() */
     uint32_t jobs_taken;   /* the assignments received, if o.max_jobs is set */

@@ -277,6 +277,7 @@ static void cb_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
     }
     /* The worker gets jobs only after its first heartbeat, so its idle time starts then. */
     (void) uv_timer_stop(&w->exit_timer);
+    w->is_rejected = false;
 }
 
 static void take_acks(struct worker *w, const Chronos__V1__NodeReportAck *m) {
@@ -389,6 +390,9 @@ static void cb_failure(void *arg, const char *node, const char *why) {
 static void cb_rejected(void *arg, bool as_copy) {
     struct worker *w = arg;
 
+    w->is_rejected = !as_copy; /* a restarted worker counts as a copy only for a while */
+    if (w->is_rejected && !uv_is_active((uv_handle_t *) &w->exit_timer))
+        worker_plan_exit(w);
     if (!as_copy || w->copy_at.ns == 0)
         w->copy_at = as_copy ? mono_add_ms(clock_mono(), COPY_MS) : (struct mono){0};
     else if (mono_reached(clock_mono(), w->copy_at) && identity_keep_copy(w->data_path) < 0)

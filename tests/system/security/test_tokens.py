@@ -108,6 +108,14 @@ def test_revoked(c, world):
     c.check(f"as soon: {took * 1000:.0f} ms", took < 2 * checks.patience(), took)
 
 
+def test_rejected_worker(c, world):
+    """An autoscaler relies on the exit of a worker that gets no jobs."""
+    token = world.must("token", "create", "no-worker", "--role", "viewer").strip()
+    status, _, err = cli("worker", "--node", world.nodes[0].address, "--data-dir", f"{world.directory}/rejected",
+                         "--exit-when-idle", "100ms", env={"CHRONOS_TOKEN": token})
+    c.check("an idle worker that is rejected exits with an error", status == 1 and "rejects this worker" in err, err)
+
+
 def page_of(connection, path, token, meanwhile=lambda: None):
     """The status of the answer."""
     connection.request("GET", path, headers={"Authorization": f"Bearer {token}"})
@@ -330,7 +338,7 @@ def test_enabled_before_a_crash(c):
 def main():
     world = Cluster(3, flags=("--security.tokens", "--log.level", "debug"), start=False)
     checks.run(*checks.bind(world, test_formed_closed, test_worker, test_revoked, test_behind, test_sharing_behind,
-                             test_cut_off, test_secrets),
+                             test_rejected_worker, test_cut_off, test_secrets),
                test_closed_later, test_enabled_before_a_crash, on_failure=world.print_logs)
 
 
