@@ -46,7 +46,8 @@ static bool may_use(struct api_call *call, const struct calendar *c) {
         api_fail_read(call, "the calendar", r);
     else if (rec->is_private)
         api_fail(call, RPC_PERMISSION_DENIED,
-                 "spec.skip_days: the calendar %s is private to another scope; use a copy of it",
+                 "spec.skip_days: the calendar %s is private, and no queue of this token matches "
+                 "its name; use a copy of it, or a token with a wider scope",
                  c->name);
     return !call->ended;
 }
