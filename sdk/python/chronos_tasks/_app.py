@@ -25,7 +25,7 @@ from ._errors import ChronosError
 from ._handler import Context
 from ._hooks import FailureHook, Hooks, enter, middleware
 from ._http import Endpoints
-from ._jobs import JobRequest, Options, qualified, strings
+from ._jobs import JobRequest, Options, inherit, qualified, strings
 from ._jobs import convert as _convert_options
 from ._logs import configure_default, label_records
 from ._runs import Step
@@ -130,9 +130,14 @@ class Task(Generic[P, R, C]):
     def options(self, **options: Unpack[Options]) -> Task[P, R, C]:
         """Returns the same task with other job options, as in `send.options(delay=60).submit(...)`."""
         task = copy.copy(self)
-        merged = self._options.copy()
-        merged.update(options)
-        task._set_options(merged)
+        merged = inherit(self._options, options)
+        for name, value in options.items():
+            if not self.app._strict and merged[name] is not value and merged[name] != value:
+                merged[name] = value  # Release 0.5.0 replaces the whole option.
+                self.app.client._calls._warn_once(
+                    self.name, name, f"a job of task {self.name} loses a part of the task's option {name}; repeat "
+                    "that part in options(), or make the app strict")
+        task._set_options(cast("Options", merged))
         return task
 
     def request(self, /, *args: P.args, **kwargs: P.kwargs) -> JobRequest[R]:
@@ -267,7 +272,7 @@ class App:
             key = qualified(self._prefix, plain)
             if key in self.tasks:
                 raise ValueError(f"task {key} is already registered; choose another name with app.task(name)")
-            task = self.task_class(self, key, function, cast("Options", {**self._defaults, **options}),
+            task = self.task_class(self, key, function, cast("Options", inherit(self._defaults, options)),
                                    self._convert if convert is None else convert)
             task._retry_on, task._on_failure = retry_on, on_failure
             if cron:

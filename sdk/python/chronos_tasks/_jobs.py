@@ -152,6 +152,21 @@ def declared_retry_delay(spec: Mapping[str, Any], failures: int) -> int:
     return -1 if policy is None or failures >= (policy.get("times") or _DEFAULT_RETRIES) else 1
 
 
+def inherit(base: Mapping[str, Any], options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns `base` with the options. A mapping keeps the other entries, and a number of retries keeps the delays.
+
+    An empty mapping and 0 retries inherit nothing.
+    """
+    merged = {**base, **options}
+    for name in base.keys() & options.keys():
+        old, new = base[name], options[name]
+        if isinstance(old, Mapping) and isinstance(new, Mapping) and new:
+            merged[name] = inherit(old, new)
+        elif isinstance(old, Retry) and isinstance(new, int) and new and old != Retry(old.times):
+            merged[name] = replace(old, times=new)
+    return merged
+
+
 def convert(options: Mapping[str, Any], prefix: str = "") -> tuple[dict[str, Any], dict[str, str]]:
     """Returns the fields of JobSpec and the other fields of SubmitJobRequest that the options set.
 
@@ -200,7 +215,10 @@ def convert(options: Mapping[str, Any], prefix: str = "") -> tuple[dict[str, Any
         elif name != "spec":
             raise TypeError(f"unknown job option {name!r}; the options are {', '.join(Options.__annotations__)}")
     if "spec" in options:
-        spec.update(snapshot(dict(options["spec"])))
+        extra = snapshot(dict(options["spec"]))
+        if options.get("unique_conflict") == "wait" and isinstance(extra.get("unique"), dict):
+            extra["unique"] = {**spec["unique"], **extra["unique"]}
+        spec.update(extra)
     if prefix and isinstance(unique := spec.get("unique"), dict) and "key" in unique:
         unique["key"] = qualified(prefix, unique["key"])
     return spec, fields

@@ -4,6 +4,7 @@ import { Client, CLIENT_OPTIONS, type ClientOptions, type ScheduleOptions, type 
 import type { Context, Handler } from './context';
 import { checkSchema, type Schema } from './conversion';
 import { tokenSource } from './credentials';
+import { defined, inherit } from './inheritance';
 import type { Job, WaitOptions } from './job';
 import type { Hook, Middleware } from './middleware';
 import { Namespace } from './namespace';
@@ -33,7 +34,7 @@ export interface AppOptions extends ClientOptions {
   namespaced?: boolean | undefined;
   /** For the switch to `namespaced`: the app also runs its tasks without the prefix, and takes over their unowned schedules. */
   plainNames?: boolean | undefined;
-  /** The options of all tasks. A task's own options replace them. */
+  /** The options of all tasks. A task's own options override them, field by field. */
   defaults?: (JobOptions & FailureOptions) | undefined;
   /** This function is called like a task's `onFailure`, and after it, for all tasks. */
   onFailure?: FailureHook | undefined;
@@ -62,14 +63,6 @@ const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 function checkName(name: string): void {
   if (typeof name === 'string' && /^[\w.:/-]{1,128}$/.test(name)) return;
   throw new TypeError(`invalid task name "${name}"; use at most 128 letters, digits and ._:/-`);
-}
-
-/** Returns the options that are not undefined. */
-function defined<Options extends object>(options: Options | undefined): Partial<Options> | undefined {
-  if (!options) return undefined;
-  const result: Partial<Options> = {};
-  for (const name of Object.keys(options) as (keyof Options)[]) if (options[name] !== undefined) result[name] = options[name];
-  return result;
 }
 
 /** Converts the option `retryOn` to a predicate. */
@@ -115,7 +108,7 @@ export class Task<Input, Result> {
     return this.request(undefined as Input, options);
   }
 
-  /** Submits a job. The options replace those of the task's definition, unless they are undefined. */
+  /** Submits a job. The options replace those of the task's definition, unless they are undefined. A strict app merges nested ones. */
   submit(input: Input, options?: SubmitOptions): Promise<Job<Result>> {
     return this.#client.submit(this.#describe(input, options));
   }
@@ -138,7 +131,8 @@ export class Task<Input, Result> {
 
   /** Returns a request that shares its data with the caller. The client copies it if necessary. */
   #describe(input: Input, options: SubmitOptions | undefined): JobRequest<Result> {
-    const job: JobRequest<Result> = Object.assign({ task: { name: this.name, input } }, this.#options, defined(options));
+    const merged = inherit(this.name, this.#options, options, this.#client.schemas.isStrict);
+    const job: JobRequest<Result> = Object.assign({ task: { name: this.name, input } }, merged);
     if (this.#prefix && job.unique) job.unique = { ...job.unique, key: prefixed(this.#prefix, job.unique.key) };
     if (this.#prefix && job.idempotencyKey) job.idempotencyKey = prefixed(this.#prefix, job.idempotencyKey);
     return job;
@@ -223,7 +217,7 @@ export class App {
     const { schemas } = this.client;
     schemas.set(name, input, result);
     const queue = schemas.prefix && name.startsWith(schemas.prefix) ? { queue: this.#name } : undefined;
-    return new Task(this.client, name, { ...queue, ...this.#defaults, ...defined(options) });
+    return new Task(this.client, name, { ...queue, ...inherit(name, this.#defaults, options, true) });
   }
 
   /** Declares a schedule or a workflow, with the arguments of `Client.schedule`. `syncSchedules` creates it. */

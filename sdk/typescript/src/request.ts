@@ -14,7 +14,9 @@ export interface TraceContext {
 }
 
 /** A retry policy. */
-export type RetryOptions = api.Input<api.Retry> & {
+export type RetryOptions = Omit<api.Input<api.Retry>, 'times'> & {
+  /** The number of retries after the first failure, at most 1,000. The default is 2, and 0 means none. */
+  times?: number | undefined;
   /** Each delay is the previous one multiplied by this number. The default is 2. It replaces `factorMilli`. */
   factor?: number | undefined;
 };

@@ -83,6 +83,18 @@ def error_of(function: Any, *arguments: object) -> str:
     return ""
 
 
+def test_nested_options(c: checks.Checks) -> None:
+    for strict, expected in ((True, (["a", "b", "c"], 1000, 0)), (False, (["c"], None, 2))):
+        owner = App(strict=strict, defaults={"labels": {"a": "1"}, "retry": Retry(1, delay=1)})
+        task = owner.task(labels={"b": "1"}, unique_conflict="wait")(today.function)
+        warnings()
+        spec = task.options(labels={"c": "1"}, retry=5, spec={"unique": {"key": "k"}}).request().spec
+        c.equal(f"with strict={strict}, omitted parts are inherited or reported",
+                (sorted(spec["labels"]), spec["retry"].get("delay_ms"), len(warnings())), expected)
+        c.equal("a key keeps the rule wait", spec["unique"], {"key": "k", "on_conflict": "UNIQUE_CONFLICT_WAIT"})
+        c.equal("an empty mapping inherits nothing", task.options(labels={}).request().spec["labels"], {})
+
+
 def test_failures(c: checks.Checks) -> None:
     once, short = fail.options(retry=0), {"retry": 0, "timeout": 0.05}
     cases = [(fail.request("connection"), "3 ConnectionError"), (fail.request("other"), "1 KeyError"),
@@ -252,5 +264,5 @@ def test_synchronization(c: checks.Checks) -> None:
 
 
 checks.run(test_namespaces, test_failures, test_parameters, test_repeated_batches, test_upstream_results,
-           test_switch_to_namespace, test_queue_concurrency, test_synchronization,
+           test_switch_to_namespace, test_queue_concurrency, test_synchronization, test_nested_options,
            on_failure=lambda: print((directory / "log").read_text(errors="replace")[-3000:]))

@@ -1,0 +1,58 @@
+// Combines the job options of an app, a task and a submit.
+import { isContainer } from './paths';
+import { awaitsKey, type JobOptions } from './request';
+import { DEFAULTS } from './schema';
+import { warnOnce } from './warnings';
+
+type Fields = Record<string, unknown>;
+
+/** The loss of a field that has one of these values has no effect. */
+const USUAL: Partial<Record<string, Fields[]>> = {
+  retry: [DEFAULTS.Retry, { factor: 2 }],
+  unique: [{ onConflict: 'existing' }, { onConflict: 'UNIQUE_CONFLICT_EXISTING' }],
+};
+
+/** Returns the options that are not undefined. */
+export function defined<Options extends object>(options: Options | undefined): Partial<Options> | undefined {
+  if (!options) return undefined;
+  const result: Partial<Options> = {};
+  for (const name of Object.keys(options) as (keyof Options)[]) if (options[name] !== undefined) result[name] = options[name];
+  return result;
+}
+
+/** Returns the fields of a nested option, or undefined if the option is not nested, is empty or disables retries. */
+function fieldsOf(name: string, value: unknown): Fields | undefined {
+  if (name === 'retry' && typeof value === 'number') value = { times: value };
+  if (!isContainer(value) || Array.isArray(value) || Object.keys(value).length === 0) return undefined;
+  return name === 'retry' && value.times === 0 ? undefined : value;
+}
+
+/** Returns true if the given fields of a nested option replace an inherited field. */
+function replaces(name: string, given: Fields, field: string): boolean {
+  // An undefined key must be rejected, because the task's key would combine unrelated jobs.
+  if (name === 'unique' && field === 'key') return field in given;
+  return (name === 'retry' && field.startsWith('factor') ? (given.factor ?? given.factorMilli) : given[field]) !== undefined;
+}
+
+/**
+ * Returns `base` with the given options. If `merges` is true, a nested option inherits the fields that it omits, and so
+ * does a unique key with the rule 'wait'. Otherwise, it loses them as in release 0.5.0, with a warning.
+ */
+export function inherit(task: string, base: JobOptions, options: JobOptions | undefined, merges: boolean): JobOptions {
+  if (!options) return base;
+  const result: Fields = { ...base, ...defined(options) };
+  for (const name of Object.keys(options) as (keyof JobOptions)[]) {
+    const inherited = fieldsOf(name, base[name]);
+    const given = inherited && fieldsOf(name, options[name]);
+    if (!given) continue;
+    const omitted = Object.entries(inherited).filter(([field, value]) => value !== undefined && !replaces(name, given, field));
+    if (omitted.length === 0) continue;
+    if (merges || (name === 'unique' && (awaitsKey(base) || awaitsKey(options)))) {
+      result[name] = { ...given, ...Object.fromEntries(omitted) };
+      continue;
+    }
+    const [lost] = omitted.find(([field, value]) => !USUAL[name]?.some((usual) => usual[field] === value)) ?? [];
+    if (lost) warnOnce(`a job of task ${task} loses the task's ${name}.${lost}; repeat it in the job's options, or make the app strict`);
+  }
+  return result;
+}
