@@ -231,7 +231,7 @@ class App:
         self.tasks: dict[str, Task[Any, Any, Any]] = {}
         self._schedules: dict[str, dict[str, Any]] = {}
         self._schedule_names: dict[str, str] = {}  # The name with which each schedule was declared.
-        self._namespace = Namespace(name if namespaced else "", self._has_task, plain_names)
+        self._namespace = Namespace(name if namespaced else "", self._has_task, plain_names, "" if namespaced else name)
         self._convert, self._strict = convert or strict, strict
         self._results = ResultTypes(self._prefix)
         self._hooks = Hooks(failure=[_failure_hook(on_failure)] if on_failure else [])
@@ -306,7 +306,7 @@ class App:
         """
         self._require_name()
         self._load_tasks()
-        former = {key: "" if name in self._schedules else self._namespace.former(name)
+        former = {key: "" if (old := self._namespace.former(name)) in self._schedules else old
                   for key, name in self._schedule_names.items()}
         declared = Declarations(self._name, self._sdk, self._program, self._served_tasks(True), self._schedules,
                                 self._namespace, former)

@@ -24,7 +24,7 @@ from ._http import BODY_WEIGHT, Endpoints, Request, Response, connection_error, 
 from ._jobs import (AUTO_KEY_PREFIX, BULK_KEY_PREFIX, JobInfo, JobRequest, State, WaitReason, awaited_key, parse_job,
                     strings, task_name, to_json, unique_key)
 from ._runs import RunInfo, parse_run, run_of_job
-from ._schedules import OWNER_LABEL, Declarations, Namespace, ScheduleChanges, owner_of
+from ._schedules import NAMESPACE_LABEL, OWNER_LABEL, Declarations, Namespace, ScheduleChanges, owner_of, with_label
 
 
 class LocalStep(NamedTuple):
@@ -417,26 +417,28 @@ class Calls:
         return [parse_job(job) for job in response["jobs"]], response["next_page_token"]
 
     def _predecessor(self, namespace: Namespace, former: str, new: Mapping[str, Any]) -> Call[dict[str, Any] | None]:
-        """Returns the ScheduleSpec that the app stored under the name `former` before it was namespaced, if any."""
+        """Returns the ScheduleSpec that the app stored as `former` before its option `namespaced` changed, if any."""
         if not former:
             return None
         try:
             found = (yield from self._send("POST", "/v1/GetSchedule", to_json({"name": former})))["schedule"]
         except ApiError as error:
-            if error.code in ("NOT_FOUND", "PERMISSION_DENIED"):
+            if error.code in ("NOT_FOUND", "PERMISSION_DENIED", "INVALID_ARGUMENT"):  # The name can be too long.
                 return None
             raise
         if namespace.owns(found, new):
             return dict(found["spec"])
-        if owner_of(found).kind == "none":
+        if namespace.app and owner_of(found).kind == "none":
             remedy = "" if namespace.plain_names else "; if it is this app's, give the app the option plain_names"
             self._warn_once(former, "namespace", f"schedule {former} is outside the namespace {namespace.app} and is "
                             f'left as it is; to address it, use the name ":{former}"{remedy}')
         return None
 
     def schedule(self, spec: dict[str, Any], namespace: Namespace, former: str) -> Call[None]:
+        if namespace.app:
+            spec = {**spec, "labels": with_label(spec.get("labels") or {}, NAMESPACE_LABEL, namespace.app)}
         if (yield from self._predecessor(namespace, former, spec)):
-            log.warning("moving schedule %s into the app's namespace as %s", former, spec["name"])
+            log.warning("renaming schedule %s to %s, because the app's namespace has changed", former, spec["name"])
             try:
                 yield from self._tolerate("NOT_FOUND", "/v1/RenameSchedule", {"name": former, "new_name": spec["name"]})
             except ApiError as error:
@@ -453,11 +455,11 @@ class Calls:
 
     def delete_schedule(self, namespace: Namespace, name: str) -> Call[None]:
         if (yield from self._predecessor(namespace, namespace.former(name), {})):
-            yield from self._delete_predecessor(name)
+            yield from self._delete_predecessor(namespace.former(name))
         yield from self._delete_schedule(namespace.resolve(name))
 
     def _delete_predecessor(self, name: str) -> Call[None]:
-        log.warning("deleting schedule %s, which is outside the app's namespace", name)
+        log.warning("deleting schedule %s, which the app stored before its namespace changed", name)
         yield from self._delete_schedule(name)
 
     def _delete_schedule(self, name: str) -> Call[None]:
@@ -521,7 +523,7 @@ class Calls:
 
     def trigger(self, namespace: Namespace, name: str, params: Params | None, ignore_overlap: bool,
                 key: str | None) -> Call[str]:
-        if (yield from self._predecessor(namespace, namespace.former(name), {})):
+        if namespace.app and (yield from self._predecessor(namespace, namespace.former(name), {})):
             log.warning("triggering schedule %s, which is outside the app's namespace", name)
         else:
             name = namespace.resolve(name)

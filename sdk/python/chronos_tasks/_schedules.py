@@ -17,6 +17,7 @@ OWNER_LABEL = "chronos.app"  # Its value is the name of the app that declares th
 SDK_LABEL = "chronos.sdk"  # It distinguishes programs that were given the same name by mistake.
 PROGRAM_LABEL = "chronos.program"  # Its value is the top-level module that creates the app.
 DIGEST_LABEL = "chronos.digest"  # It identifies the declaration, which a node stores with its defaults filled in.
+NAMESPACE_LABEL = "chronos.namespace"  # Its value is the name of the namespaced app that stored the schedule.
 LABELS_MAX = 32
 
 
@@ -39,6 +40,7 @@ class Namespace:
     app: str = ""
     has_task: Callable[[str], bool] = field(default=lambda _: False)  # It takes a name without the app's prefix.
     plain_names: bool = False  # If true, a schedule without an owner can be the app's from before it was namespaced.
+    previous: str = ""  # The name of an app that is not namespaced. It may have been before a rollback.
 
     def resolve(self, name: str) -> str:
         """Returns the name in the cluster. "APP:NAME" is in another namespace, and ":NAME" is in none."""
@@ -49,12 +51,18 @@ class Namespace:
         return f"{app}.{plain}" if app and not plain.startswith(f"{app}.") else plain
 
     def former(self, name: str) -> str:
-        """Returns the name that the schedule had before the app was namespaced, or "" if that is the same."""
+        """Returns the name that the schedule had before the option `namespaced` changed, or "" if it is the same."""
+        if self.previous:
+            namespace = Namespace(self.previous)
+            return namespace.resolve(namespace.former(name))
         return name if self.resolve(name) != name and ":" not in name else ""
 
     def owns(self, schedule: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
-        """Returns True if a Schedule outside the namespace is the app's. `new` is its next definition, if any."""
-        if (owner := owner_of(schedule)).kind != "none" or not self.plain_names:
+        """Returns True if a Schedule with a former name is the app's. `new` is its next definition, if any."""
+        owner = owner_of(schedule)
+        if self.previous:
+            return owner.kind in ("app", "none") and schedule["spec"]["labels"].get(NAMESPACE_LABEL) == self.previous
+        if owner.kind != "none" or not self.plain_names:
             return (owner.kind, owner.name) == ("app", self.app)
         work = self._work(schedule["spec"])
         return work == self._work(new) or any(task and self.has_task(task) for task, *_ in work)

@@ -170,6 +170,8 @@ export class App {
     if (namespaced) {
       this.client.schemas.prefix = `${name}:`;
       this.client.namespace = new Namespace(name, (task) => this.registry.tasks.has(`${name}:${task}`), plainNames);
+    } else {
+      this.client.namespace = new Namespace('', undefined, false, name);
     }
     this.registry = new Registry(name, this.client.schemas, this.client);
   }

@@ -6,7 +6,7 @@ import { ChronosError, hasCode, JobCancelled, JobFailed, ResultUnusable, WaitTim
 import { Job, type WaitOptions } from './job';
 import { camelCase, decode, encode, query } from './json';
 import { around, type Middleware } from './middleware';
-import { Namespace, type Work } from './namespace';
+import { LABELS_MAX, Namespace, NAMESPACE_LABEL, type Work } from './namespace';
 import { wireForm, type WithDates } from './options';
 import {
   awaitsKey, checkInput, encodeSpec, isEncodable, isSteps, orderedKey, prefixed, schemaName, specOf, stepOf, usesPositions,
@@ -372,6 +372,7 @@ export class Client {
     const { namespace } = this;
     const after = Array.isArray(options?.after) ? { after: options.after.map(namespace.resolve.bind(namespace)) } : undefined;
     const spec = wireForm({ ...snapshot(options ?? {}), ...after, name: namespace.resolve(name), cron: [cron].flat(), steps, job: only });
+    if (namespace.app && Object.keys(spec.labels ?? {}).length < LABELS_MAX) spec.labels = { ...spec.labels, [NAMESPACE_LABEL]: namespace.app };
     for (const { task } of only ? [only] : (steps ?? []).map((step) => step.job)) {
       const [input, schema] = [task?.input, this.schemas.inputOf(task?.name)];
       // A step with `forEach` has no input of its own.
@@ -384,7 +385,8 @@ export class Client {
 
   /** Deletes a schedule. It is not an error if the schedule does not exist. */
   async deleteSchedule(name: string): Promise<void> {
-    if (await predecessor(this, this.namespace.former(name))) await deletePredecessor(this, name);
+    const former = this.namespace.former(name);
+    if (await predecessor(this, former)) await deletePredecessor(this, former);
     await deleteIfExists(this, this.namespace.resolve(name));
   }
 
@@ -399,7 +401,7 @@ export class Client {
     const idempotencyKey = given?.length ? given : this.#submitter.newKey();
     const paramOf = (value: unknown): unknown => (['number', 'bigint', 'boolean'].includes(typeof value) ? String(value) : value);
     const env = Object.fromEntries(Object.entries(params).map(([key, value]) => [key, paramOf(value)]));
-    if (!(await predecessor(this, this.namespace.former(name)))) name = this.namespace.resolve(name);
+    if (!this.namespace.app || !(await predecessor(this, this.namespace.former(name)))) name = this.namespace.resolve(name);
     else process.emitWarning(`chronos: triggering schedule ${name}, which is outside the app's namespace`);
     const request = { ...options, name, env, idempotencyKey };
     const { outcome } = await this.json<api.TriggerScheduleResponse>('POST', '/v1/TriggerSchedule', request);

@@ -6,6 +6,10 @@ import type * as api from './schema';
 export const APP_LABEL = 'chronos.app';
 /** This label distinguishes programs that were given the same name by mistake. */
 export const SDK_LABEL = 'chronos.sdk';
+/** The value of this label is the name of the namespaced app that stored the schedule. */
+export const NAMESPACE_LABEL = 'chronos.namespace';
+/** @internal */
+export const LABELS_MAX = 32;
 
 /** The jobs of a schedule's definition. */
 export interface Work {
@@ -23,12 +27,14 @@ export function ownerOf({ owner, spec }: api.Schedule): Pick<api.ScheduleOwner, 
 export class Namespace {
   /**
    * `app` is empty unless the app is namespaced. `hasTask` takes a name without the app's prefix. With `plainNames`, a
-   * schedule without an owner can be the app's from before it was namespaced.
+   * schedule without an owner can be the app's from before it was namespaced. `previous` is the name of an app that is
+   * not namespaced, but may have been before a rollback.
    */
   constructor(
     readonly app = '',
     private readonly hasTask: (name: string) => boolean = () => false,
     readonly plainNames = false,
+    private readonly previous = '',
   ) {}
 
   /** Returns a schedule's name in the cluster. "APP:NAME" is in another namespace, and ":NAME" is in none. */
@@ -39,14 +45,19 @@ export class Namespace {
     return app && !plain.startsWith(`${app}.`) ? `${app}.${plain}` : plain;
   }
 
-  /** Returns the name that the schedule had before the app was namespaced, or "" if that is the same. */
+  /** Returns the name that the schedule had before the option `namespaced` changed, or "" if that is the same. */
   former(name: string): string {
+    if (this.previous) {
+      const namespace = new Namespace(this.previous);
+      return namespace.resolve(namespace.former(name));
+    }
     return this.resolve(name) !== name && !name.includes(':') ? name : '';
   }
 
-  /** Returns true if a schedule outside the namespace is the app's. `next` is its next definition, if any. */
+  /** Returns true if a schedule with a former name is the app's. `next` is its next definition, if any. */
   owns(schedule: api.Schedule, next: Work): boolean {
     const { kind, name } = ownerOf(schedule);
+    if (this.previous) return ['OWNER_KIND_APP', 'OWNER_KIND_NONE'].includes(kind) && schedule.spec.labels[NAMESPACE_LABEL] === this.previous;
     if (kind === 'OWNER_KIND_APP') return name === this.app;
     if (kind !== 'OWNER_KIND_NONE' || !this.plainNames) return false;
     const work = this.workOf(schedule.spec);

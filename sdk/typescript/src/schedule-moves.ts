@@ -1,4 +1,4 @@
-// Finds the schedules that an app stored before it was namespaced, and moves them into its namespace or deletes them.
+// Finds the schedules that an app stored before its option `namespaced` changed, and renames or deletes them.
 import { hasCode } from './errors';
 import { type Namespace, ownerOf, type Work } from './namespace';
 import type * as api from './schema';
@@ -10,7 +10,7 @@ interface ScheduleCalls {
   json<Response>(method: string, path: string, request?: object): Promise<Response>;
 }
 
-/** Returns the definition that the app stored under the name `former` before it was namespaced, if any. */
+/** Returns the definition that the app stored under the name `former` before its option `namespaced` changed, if any. */
 export async function predecessor(client: ScheduleCalls, former: string, next: Work = {}): Promise<api.ScheduleSpec | undefined> {
   if (!former) return undefined;
   const { namespace } = client;
@@ -18,19 +18,20 @@ export async function predecessor(client: ScheduleCalls, former: string, next: W
   try {
     ({ schedule } = await client.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name: former }));
   } catch (error) {
-    if (hasCode(error, 'NOT_FOUND', 'PERMISSION_DENIED')) return undefined;
+    if (hasCode(error, 'NOT_FOUND', 'PERMISSION_DENIED', 'INVALID_ARGUMENT')) return undefined; // The name can be too long.
     throw error;
   }
   if (namespace.owns(schedule, next)) return schedule.spec;
+  if (!namespace.app) return undefined;
   const problem = `schedule ${former} is outside the namespace ${namespace.app} and is left as it is`;
   const remedy = namespace.plainNames ? '' : "; if it is this app's, give the app the option plainNames";
   if (ownerOf(schedule).kind === 'OWNER_KIND_NONE') warnOnce(`${problem}; to address it, use the name ":${former}"${remedy}`);
   return undefined;
 }
 
-export async function moveSchedule(client: ScheduleCalls, name: string): Promise<void> {
-  const newName = client.namespace.resolve(name);
-  process.emitWarning(`chronos: moving schedule ${name} into the app's namespace as ${newName}`);
+export async function moveSchedule(client: ScheduleCalls, given: string): Promise<void> {
+  const [name, newName] = [client.namespace.former(given), client.namespace.resolve(given)];
+  process.emitWarning(`chronos: renaming schedule ${name} to ${newName}, because the app's namespace has changed`);
   try {
     await client.json('POST', '/v1/RenameSchedule', { name, newName });
   } catch (error) {
@@ -40,7 +41,7 @@ export async function moveSchedule(client: ScheduleCalls, name: string): Promise
 }
 
 export async function deletePredecessor(client: ScheduleCalls, name: string): Promise<void> {
-  process.emitWarning(`chronos: deleting schedule ${name}, which is outside the app's namespace`);
+  process.emitWarning(`chronos: deleting schedule ${name}, which the app stored before its namespace changed`);
   await deleteIfExists(client, name);
 }
 

@@ -3,14 +3,13 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Client, ScheduleOptions } from './client';
 import { ChronosError } from './errors';
 import { encode, isUserData, query } from './json';
-import { APP_LABEL, ownerOf, SDK_LABEL } from './namespace';
+import { APP_LABEL, LABELS_MAX, NAMESPACE_LABEL, ownerOf, SDK_LABEL } from './namespace';
 import { isContainer } from './paths';
 import { programName } from './program';
 import { isSteps, type JobOptions, type Step } from './request';
 import { predecessor } from './schedule-moves';
 import type * as api from './schema';
 import { DEFAULTS, ENUM_VALUES } from './schema';
-import { LABELS_MAX } from './worker-options';
 
 /** The names of the schedules that a synchronization has changed. */
 export interface ScheduleChanges {
@@ -141,10 +140,13 @@ async function naming<T>(name: string, promise: Promise<T>): Promise<T> {
 
 /** @internal Checks the ownership and the inputs of all schedules before the first change, and deletes last. */
 export async function synchronize(client: Client, app: Declarations, dryRun: boolean): Promise<ScheduleChanges> {
-  const formerOf = ({ given }: Declaration): string => (app.schedules.has(given) ? '' : client.namespace.former(given));
-  // A schedule from before the app was namespaced is renamed instead of deleted.
+  const { namespace } = client;
+  const formerOf = ({ given }: Declaration): string => (app.schedules.has(namespace.former(given)) ? '' : namespace.former(given));
+  // A schedule from before the option `namespaced` changed is renamed instead of deleted.
   const renamed = new Set([...app.schedules.values()].map(formerOf));
-  const [owned, program] = [(await ownedBy(client, app.name)).filter(({ name }) => !renamed.has(name)), programName()];
+  const isRenamed = ({ name, labels }: api.ScheduleSpec): boolean =>
+    renamed.has(name) && (namespace.app !== '' || labels[NAMESPACE_LABEL] === app.name);
+  const [owned, program] = [(await ownedBy(client, app.name)).filter((spec) => !isRenamed(spec)), programName()];
   checkDeletions(app, program, owned);
   const deleted = owned.map(({ name }) => name).filter((name) => !app.schedules.has(name));
   const changes: ScheduleChanges = { created: [], updated: [], deleted };
@@ -152,7 +154,7 @@ export async function synchronize(client: Client, app: Declarations, dryRun: boo
     const { cron, job, options } = declaration;
     const labels: Record<string, string> = { ...options.labels, [APP_LABEL]: app.name, [SDK_LABEL]: SDK };
     if (program && Object.keys(labels).length < LABELS_MAX) labels[PROGRAM_LABEL] = program;
-    return [formerOf(declaration) || `:${name}`, cron, job, { ...options, labels }];
+    return [formerOf(declaration) ? declaration.given : `:${name}`, cron, job, { ...options, labels }];
   };
   for (const [name, declaration] of [...app.schedules].sort(([a], [b]) => (a < b ? -1 : 1))) {
     const current = await adoptable(client, app.name, name, declaration);

@@ -3,7 +3,7 @@ import * as os from 'node:os';
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
-import { APP_LABEL } from './namespace';
+import { APP_LABEL, LABELS_MAX } from './namespace';
 import { isContainer } from './paths';
 import type { PoolOptions } from './pool';
 import type { Registry } from './registry';
@@ -76,8 +76,6 @@ const OPTIONS = [
   'maxMemoryMiB',
 ] as const;
 const SLOTS_MAX = 10_000;
-/** @internal */
-export const LABELS_MAX = 32;
 
 type SessionOptions = Omit<WorkerOptions, 'queues'> & { queues?: readonly string[] | undefined };
 

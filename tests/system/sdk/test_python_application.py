@@ -198,6 +198,16 @@ def test_switch_to_namespace(c: checks.Checks) -> None:
             ["a-day", "a:a-day", "b:a-day", "a:a-day"])
     c.equal("a planner continues its batch", [plan(old, before), plan(new, after)], [False, True])
     c.equal("the result of an old job is converted", new._results.decode(before.name, "0001-01-01"), date.min)
+    cluster.must("schedule", "pause", "a.nightly")
+    c.equal("a rollback renames a declared schedule", vars(old.sync_schedules()),
+            {"created": [], "updated": ["nightly"], "deleted": []})
+    c.check("it stays paused", "paused" in cluster.must("schedule", "get", "nightly").lower())
+    new.client.schedule("user-2", "@manual", JobRequest.shell("true"))
+    old.client.delete_schedule("user-2")
+    for name in ("user-1", "a.user-3", "user-3"):
+        old.client.schedule(name, "@manual", before.request())
+    c.equal("it moves or deletes only the schedules that the namespaced app stored", names(),
+            ["a.user-3", "b.nightly", "b.user-1", "nightly", "user-1", "user-3"])
 
 
 def test_upstream_results(c: checks.Checks) -> None:

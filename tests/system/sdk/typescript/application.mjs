@@ -74,6 +74,12 @@ withApp('schedules and planners survive the switch to a namespace, and other app
   await assert.rejects(switched.plan(2), /another callback/);
   for (const name of ['a', 'b']) await new App().client.submitBatch([], { noop: {}, name }, { idempotencyKey: queue });
   await warned(/another callback/);
+  // A rollback moves or deletes only the schedules that the namespaced app stored.
+  assert.deepEqual(await old.app.syncSchedules(), { created: [], updated: [`${queue}-0`], deleted: [] });
+  await switched.set(2);
+  await old.drop(2);
+  for (const n of [1, `a.${queue}-3`, 3]) await old.set(n);
+  assert.deepEqual(names(), ['0', '1', '3', 'a.3', 'b.0', 'b.1']);
 });
 
 withApp('a submit warns if a job of another task holds its key', async ({ queue, remote }) => {
