@@ -214,6 +214,8 @@ class App:
             raise ValueError(f"invalid app name {name!r}; use at most 63 letters, digits and ._-")
         if namespaced and not name:
             raise ValueError('a namespaced app needs a name, as in App(name="shop", namespaced=True)')
+        if namespaced and "." in name:  # The schedules of "shop.eu" would be inside the namespace "shop".
+            raise ValueError(f"the name of the namespaced app {name} cannot contain a dot; use - or _")
         if plain_names and not namespaced:
             raise ValueError("plain_names needs an app with namespaced=True")
         self._prefix = f"{name}:" if namespaced else ""

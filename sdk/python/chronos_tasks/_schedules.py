@@ -8,7 +8,7 @@ from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from ._errors import ChronosError
+from ._errors import ApiError, ChronosError
 from ._jobs import JobRequest, check_request, snapshot, strings, task_name
 from ._runs import Step
 
@@ -49,6 +49,13 @@ class Namespace:
         app, colon, plain = name.rpartition(":")
         app = app if colon else self.app
         return f"{app}.{plain}" if app and not plain.startswith(f"{app}.") else plain
+
+    def check_target(self, name: str, spec: Mapping[str, Any]) -> None:
+        """Rejects a name such as "digest:7" if it selects another namespace that has none of the schedule's tasks."""
+        app = str(name).rpartition(":")[0]
+        if app not in ("", self.app) and not any(task.startswith(f"{app}:") for task, _ in self._work(spec)):
+            raise ApiError("INVALID_ARGUMENT", f"schedule {name} would be in the namespace {app}, but runs no task of "
+                           "that app; use a name without a colon")
 
     def former(self, name: str) -> str:
         """Returns the name that the schedule had before the option `namespaced` changed, or "" if it is the same."""
@@ -179,6 +186,7 @@ def schedule_spec(namespace: Namespace, name: str, cron: str | Sequence[str], jo
         {"steps": list(map(_step_fields, job))} if isinstance(job, Sequence) else {"job": _job_spec(job)})
     spec = {"name": namespace.resolve(name), "cron": strings(cron), **work, "time_zone": time_zone,
             "overlap": f"OVERLAP_POLICY_{overlap.upper()}", **(extra or {})}
+    namespace.check_target(name, spec)
     if isinstance(spec.get("after"), (list, tuple)):
         spec["after"] = list(map(namespace.resolve, spec["after"]))
     return spec

@@ -9,7 +9,7 @@ import type { Job, WaitOptions } from './job';
 import type { Hook, Middleware } from './middleware';
 import { Namespace } from './namespace';
 import { type FailureHook, Registry } from './registry';
-import { type JobOptions, type JobRequest, prefixed, retriesOf, type Step, type SubmitOptions } from './request';
+import { isSteps, type JobOptions, type JobRequest, prefixed, retriesOf, type Step, type SubmitOptions } from './request';
 import { type Declaration, outdated, type ScheduleChanges, synchronize } from './schedules';
 import { isHandlerProcess, serve } from './serve';
 import { checkOptions } from './settings';
@@ -157,6 +157,8 @@ export class App {
       throw new TypeError(`invalid app name "${name}"; use at most 63 letters, digits and ._-`);
     }
     if (namespaced && !name) throw new TypeError("a namespaced app needs a name; add the option name: 'NAME'");
+    // The schedules of "shop.eu" would be inside the namespace "shop".
+    if (namespaced && name.includes('.')) throw new TypeError(`the name of the namespaced app ${name} cannot contain a dot; use - or _`);
     if (plainNames && !namespaced) throw new TypeError('plainNames needs an app with the option namespaced');
     const { retryOn, onFailure, ...jobDefaults } = defaults;
     if (jobDefaults.unique ?? (jobDefaults as SubmitOptions).idempotencyKey) {
@@ -230,6 +232,7 @@ export class App {
     options: ScheduleOptions = {},
   ): void {
     this.#requireName();
+    this.client.namespace.checkTarget(name, isSteps(job) ? { steps: job } : { job });
     const key = this.client.namespace.resolve(name);
     if (this.#schedules.has(key)) throw new Error(`schedule ${name} is already declared; choose another name`);
     this.#schedules.set(key, { given: name, cron, job, options });

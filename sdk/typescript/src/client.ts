@@ -370,6 +370,7 @@ export class Client {
     const steps = isSteps(job) ? job.map(stepOf).map((step) => ({ ...step, job: snapshot(step.job) })) : undefined;
     const only = isSteps(job) ? undefined : snapshot(specOf(job));
     const { namespace } = this;
+    namespace.checkTarget(name, { steps, job: only });
     const after = Array.isArray(options?.after) ? { after: options.after.map(namespace.resolve.bind(namespace)) } : undefined;
     const spec = wireForm({ ...snapshot(options ?? {}), ...after, name: namespace.resolve(name), cron: [cron].flat(), steps, job: only });
     if (namespace.app && Object.keys(spec.labels ?? {}).length < LABELS_MAX) spec.labels = { ...spec.labels, [NAMESPACE_LABEL]: namespace.app };

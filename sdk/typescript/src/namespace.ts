@@ -1,4 +1,5 @@
 // The names of an app's schedules in the cluster, and the owners of stored schedules.
+import { ChronosError } from './errors';
 import type { JobOptions } from './request';
 import type * as api from './schema';
 
@@ -43,6 +44,14 @@ export class Namespace {
     const colon = name.lastIndexOf(':');
     const [app, plain] = [colon < 0 ? this.app : name.slice(0, colon), name.slice(colon + 1)];
     return app && !plain.startsWith(`${app}.`) ? `${app}.${plain}` : plain;
+  }
+
+  /** Throws if a name such as "digest:7" would store a schedule in another namespace that has none of its tasks. */
+  checkTarget(name: string, spec: Work): void {
+    const app = /^(.+):/.exec(name)?.[1];
+    if (!app || app === this.app || this.workOf(spec).some(([task]) => task.startsWith(`${app}:`))) return;
+    const problem = `schedule ${name} would be in the namespace ${app}, but runs no task of that app`;
+    throw new ChronosError('INVALID_ARGUMENT', `${problem}; use a name without a colon`);
   }
 
   /** Returns the name that the schedule had before the option `namespaced` changed, or "" if that is the same. */

@@ -63,6 +63,10 @@ def test_namespaces(c: checks.Checks) -> None:
             [whoami.options(idempotency_key=key).request().fields["idempotency_key"] for key in ("shop:k", "~auto:k")],
             ["shop:k", "~auto:k"])
     c.check("a namespace needs a name", "needs a name" in error_of(lambda: App(namespaced=True)))
+    c.check("that name has no dot", "a dot" in error_of(lambda: App(name="shop.eu", namespaced=True)))
+    c.equal("a schedule in another namespace must run one of its tasks",
+            [error_of(app.client.schedule, "blog:7", "@manual", task.request())[:16] for task in (whoami, blog)],
+            ["INVALID_ARGUMENT", ""])
     workers = cluster.must("worker", "list", "-o", "json")
     c.equal("the workers name their apps", set(re.findall(r'"chronos.app": *"(\w+)"', workers)), {"shop", "blog"})
     whoami.options(unique="shared", delay=3600).submit()

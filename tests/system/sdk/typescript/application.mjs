@@ -23,6 +23,10 @@ withApp('namespaced apps share neither tasks, keys nor queues', async ({ queue, 
   const apps = names.map((name) => new App({ name, namespaced: true }));
   const tasks = apps.map((app, i) => app.task('clear', () => names[i]));
   const jobs = await Promise.all(tasks.map((task) => task.submit(null, { unique: { key: 'k' }, idempotencyKey: 'i' })));
+  assert.throws(() => new App({ name: 'shop.eu', namespaced: true }), /a dot/);
+  assert.throws(() => apps[0].schedule('digest:7', '@manual', { noop: {} }), /runs no task of that app/);
+  await assert.rejects(apps[0].client.schedule('digest:7', '@manual', tasks[0].request()), /runs no task of that app/);
+  await apps[0].client.schedule(`${names[1]}:7`, '@manual', tasks[1].request());
   const { spec } = await jobs[0].info();
   assert.deepEqual([spec.task.name, spec.unique.key, spec.queue], [`${names[0]}:clear`, `${names[0]}:k`, names[0]]);
   const batches = await Promise.all(apps.map((app) => app.client.submitBatch([], undefined, { idempotencyKey: 'b' })));
