@@ -35,10 +35,11 @@ CREATE TABLE IF NOT EXISTS chronos_outbox (
 );
 CREATE INDEX IF NOT EXISTS chronos_outbox_due ON chronos_outbox (due);
 ALTER TABLE chronos_outbox ADD COLUMN IF NOT EXISTS id bigserial, ADD COLUMN IF NOT EXISTS unique_key text;
+ALTER TABLE chronos_outbox ADD COLUMN IF NOT EXISTS fields json NOT NULL DEFAULT '{}';
 CREATE INDEX IF NOT EXISTS chronos_outbox_order ON chronos_outbox (unique_key, id)
 """
 READY = """
-SELECT key, spec FROM chronos_outbox AS job
+SELECT key, spec, fields FROM chronos_outbox AS job
 WHERE due <= now() AND NOT EXISTS (SELECT FROM chronos_outbox WHERE unique_key = job.unique_key AND id < job.id)
 ORDER BY due LIMIT 500 FOR UPDATE SKIP LOCKED
 """
@@ -47,8 +48,8 @@ ORDER BY due LIMIT 500 FOR UPDATE SKIP LOCKED
 def enqueue(connection: psycopg.Connection[Any], request: JobRequest[Any]) -> None:
     """Adds a job to the connection's current transaction. Raises ApiError if no node would accept it."""
     validate(request)
-    connection.execute("INSERT INTO chronos_outbox (spec, unique_key) VALUES (%s, %s)",
-                       [Json(request.spec), request.spec.get("unique", {}).get("key")])
+    connection.execute("INSERT INTO chronos_outbox (spec, fields, unique_key) VALUES (%s, %s, %s)",
+                       [Json(request.spec), Json(request.fields), request.spec.get("unique", {}).get("key")])
 
 
 def relay(connection: psycopg.Connection[Any], client: Client) -> int:
@@ -58,13 +59,14 @@ def relay(connection: psycopg.Connection[Any], client: Client) -> int:
         results: Sequence[object]
         try:
             requests: list[JobRequest[Any]] = [
-                JobRequest(spec, {"idempotency_key": f"outbox:{key}"}) for key, spec in rows]
+                JobRequest(spec, {**fields, "idempotency_key": fields.get("idempotency_key") or f"outbox:{key}"})
+                for key, spec, fields in rows]
             results = client.submit_many(requests, partial=True)
         except BatchError as error:
             logging.warning("%s", error)
             results = error.results
         submitted = []
-        for (key, _), result in zip(rows, results):
+        for (key, *_), result in zip(rows, results):
             if isinstance(result, ApiError):  # The row is tried again later, so it blocks only its unique key.
                 connection.execute("UPDATE chronos_outbox SET error = %s, due = now() + '30s' WHERE key = %s",
                                    [str(result), key])

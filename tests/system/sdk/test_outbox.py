@@ -73,6 +73,10 @@ def test_outbox(c):
         c.require("both rows are submitted", wait_for(lambda: outbox.relay(admin, client) and 2001 in submitted(), 30))
         c.equal("the newer job has replaced the older one",
                 [job.input["a"] for job in client.jobs(states=["cancelled"])], [2000])
+        for _ in range(2):
+            outbox.enqueue(admin, add.options(idempotency_key="k").request(3000, 1))
+        c.equal("two rows with one idempotency key become one job",
+                (outbox.relay(admin, client), submitted().count(3000)), (2, 1))
     start("worker.py")
     c.check("the jobs complete", wait_for(lambda: not next(client.jobs(states=["pending", "running"]), None), 30, 0.2)
             and all(job.result == job.input["a"] + 1 for job in client.jobs() if not job.replaced_by))
