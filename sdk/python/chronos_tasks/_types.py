@@ -209,6 +209,8 @@ def _is_same_scalar(sent: Any, received: Any, strict: bool) -> bool:
         return bool(sent == received)
     if isinstance(sent, (str, int, float)):  # The caller has passed the JSON form.
         return not strict or sent == received
+    if strict and getattr(sent, "tzinfo", None) and not getattr(received, "tzinfo", None):
+        return False  # A time with a ZoneInfo has no offset, and compares equal to a naive one.
     return isinstance(sent, type(received)) and (encode(sent) == encode(received) or sent == received)
 
 
@@ -231,15 +233,18 @@ def _change(sent: Any, received: Any, path: str, strict: bool) -> str:
             return problem if strict else ""
         if len(sent) != len(received):
             return problem
+        if strict and isinstance(sent, dict) and any(dict.get(sent, key) is not item for key, item in sent.items()):
+            return problem  # The items of a class such as Django's QueryDict omit some of its values.
         parts = [*((a, b, f"a key of {path}") for a, b in zip(sent, received)),
-                 *((a, b, f"an item of {path}") for a, b in zip(sent.values(), received.values()))]
+                 *((a, b, f"{path}[{key!r}]" if isinstance(key, str) and key.isidentifier() else f"{path}[...]")
+                   for (key, a), b in zip(sent.items(), received.values()))]
     elif isinstance(sent, containers) and isinstance(received, containers):
         if len(sent) != len(received) or strict and any(
                 isinstance(sent, kind) != isinstance(received, kind) for kind in containers):
             return problem
         if isinstance(sent, abc.Set) or isinstance(received, abc.Set):
             sent, received = (sorted(items, key=lambda item: repr(encode(item))) for items in (sent, received))
-        parts = [(a, b, f"an item of {path}") for a, b in zip(sent, received)]
+        parts = [(a, b, f"{path}[{i}]") for i, (a, b) in enumerate(zip(sent, received))]
     else:
         return "" if _is_same_scalar(sent, received, strict) else problem
     return next(filter(None, (_change(*part, strict) for part in parts)), "")
@@ -404,7 +409,8 @@ def _encode_unchanged(hint: Any, value: Any, name: str, forms: list[_Form], stri
                 advice = "pass plain JSON, or use an annotation that exists at run time and that the SDK converts"
                 text = to_json(value, advice)
                 if strict and (received := json.loads(text)) != value:
-                    return None, f"{_change(value, received, name, strict)}; {advice}"
+                    problem = _change(value, received, name, strict) or f"{name} would arrive as another value"
+                    return None, f"{problem}; {advice}"
                 return snapshot(value), ""
             encoded = encode(value, form)
             text = to_json(encoded)

@@ -4,10 +4,11 @@ from __future__ import annotations
 import dataclasses
 import enum
 import sys
-from datetime import date, datetime, timedelta, timezone
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Optional, TypedDict, Union
 from uuid import UUID, uuid4
+from zoneinfo import ZoneInfo
 
 from chronos_tasks import App, Final, JobRequest, RetryAfter, Snooze, _handler, testing
 from tests.system.lib import checks
@@ -218,9 +219,16 @@ def test_snapshots(c):
     payment = Payment()
     c.equal("strict mode sends the fields with init=False", deliver(Payment, payment, strict=True), payment)
     for hint, value in ((list[int], (1,)), (dict, {1: 2}), (Any, {"a": {1}}), (Decimal, "1"),
-                        (Charge, {"amount": "1"})):
+                        (Charge, {"amount": "1"}), (time, time(9, tzinfo=ZoneInfo("Asia/Tokyo")))):
         c.check(f"strict mode rejects {value!r} for {hint}",
                 isinstance(error_of(lambda: deliver(hint, value, strict=True)), TypeError))
+
+    class LastValues(dict):
+        def items(self):
+            return [(key, values[-1]) for key, values in super().items()]
+
+    text = str(error_of(lambda: deliver(list, [{"form": LastValues(a=[1, 2])}], strict=True)))
+    c.check("the error has the path and the reason", "[0]['form'] would arrive as dict, not LastValues" in text, text)
 
 
 def test_without_the_option(c):
