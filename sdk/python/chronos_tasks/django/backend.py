@@ -26,7 +26,7 @@ from django.utils.json import normalize_json
 from django.utils.timezone import now
 
 from .. import ApiError, Final, JobInfo, JobRequest, Snooze, context
-from .._jobs import convert, qualified
+from .._jobs import convert, inherit, qualified
 from ._project import TaskSource, app, discover
 
 __all__ = ["ChronosBackend", "job_request"]
@@ -106,7 +106,8 @@ def job_request(task: Task, /, *args: Any, **kwargs: Any) -> JobRequest[Any]:
     if not isinstance(backend, ChronosBackend):
         raise InvalidTask(f"The backend {task.backend!r} of {task.module_path} is not a ChronosBackend.")
     queue = _DEFAULT_QUEUE if task.queue_name == DEFAULT_TASK_QUEUE_NAME else task.queue_name
-    options = {**app._defaults, **backend.options, "queue": queue, "head_start": task.priority * _PRIORITY_STEP}
+    options = {**inherit(app._defaults, backend.options), "queue": queue,
+               "head_start": task.priority * _PRIORITY_STEP}
     call = {"args": normalize_json(args), "kwargs": normalize_json(kwargs), "backend": task.backend,
             "priority": task.priority}
     if task.run_after is not None:
