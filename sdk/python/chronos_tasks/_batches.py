@@ -19,8 +19,11 @@ from typing import Any, Literal
 from ._calls import BULK_JOBS, Call, Calls, backoff, is_full, log
 from ._errors import ApiError, ChronosError
 from ._handler import Final, context, current
-from ._jobs import JobInfo, JobRequest, State, strings, task_name, to_json, with_bulk_key
+from ._jobs import JobInfo, JobRequest, State, qualified, strings, task_name, to_json, with_bulk_key
 
+_REMEDY = ("if only generated values differ, such as a computed run_at or a random default, make them repeatable, or "
+           "pass idempotency_key=context().origin_id to keep the first ones; for new work, give each batch its own "
+           "name")
 MEMBERS_MAX = 100_000
 COUNTS = ("total", "completed", "failed", "cancelled")
 LOCAL_ID = "test-batch"
@@ -194,6 +197,12 @@ def _complete(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], k
     return "filled"
 
 
+def qualified_key(prefix: str, key: str | None) -> str | None:
+    """Returns a batch's key in the namespace. The job's origin id is exempt, so that it matches across a switch."""
+    job = current.get(None)
+    return key if job and key == job.origin_id else qualified(prefix, key)
+
+
 def _without_namespace(request: JobRequest[Any], prefix: str, keeps_queue: bool) -> JobRequest[Any]:
     if not (name := task_name(spec := dict(request.spec))).startswith(prefix):
         return request
@@ -252,16 +261,16 @@ def _has_snoozed_since(calls: Calls, planner_id: str, batch_id: str) -> Call[boo
 def _report_other_members(calls: Calls, batch_id: str, planner_id: str | None, strict: bool) -> Call[None]:
     """Raises Final in a task that is strict or has snoozed. Otherwise, the members may differ only in a timestamp."""
     if planner_id and (strict or (yield from _has_snoozed_since(calls, planner_id, batch_id))):
-        raise Final(f"the task submitted batch {batch_id} with other members before it snoozed or was retried; give "
-                    "each batch its own name, or pass idempotency_key=context().origin_id to keep the first members")
+        raise Final(f"the task submitted batch {batch_id} with other members before it snoozed or was retried; "
+                    + _REMEDY)
     log.warning("an earlier call submitted batch %s with other members, so the new ones are not submitted; if they are "
                 "new work, give each batch its own name or idempotency_key", batch_id)
 
 
 def _report_other_callback(batch_id: str, fails: bool) -> None:
     if fails:
-        raise Final(f"the task submitted batch {batch_id} with another callback before it snoozed or was retried; give "
-                    "each batch its own name, or pass idempotency_key=context().origin_id to keep the first callback")
+        raise Final(f"the task submitted batch {batch_id} with another callback before it snoozed or was retried; "
+                    + _REMEDY)
     log.warning("an earlier call submitted batch %s with another callback, so the new one is not submitted; if it is "
                 "new work, give each batch its own name or idempotency_key", batch_id)
 

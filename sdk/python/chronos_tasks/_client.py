@@ -104,7 +104,7 @@ class Client:
         warning. With the default key, the call raises Final instead if the app is strict, or if the task has snoozed
         and the members differ. If a queue is full, the call waits until the client's timeout passes without progress.
         """
-        key = qualified(self._prefix, idempotency_key)
+        key = _batches.qualified_key(self._prefix, idempotency_key)
         with _batches.planner(key, name) as planner_id, \
                 submitting(self._middleware, _batches.requests_of(members, callback)) as prepared:
             submitted = self._run(
@@ -364,7 +364,7 @@ class AsyncClient:
     async def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,
                            name: str = "", idempotency_key: str | None = None) -> AsyncBatch[R]:
         """See Client.submit_batch."""
-        key = qualified(self._prefix, idempotency_key)
+        key = _batches.qualified_key(self._prefix, idempotency_key)
         with _batches.planner(key, name) as planner_id, \
                 submitting(self._middleware, _batches.requests_of(members, callback)) as prepared:
             submitted = await self._run(

@@ -12,7 +12,7 @@ import type { Job, JobCalls, WaitOptions } from './job';
 import { addToJSON } from './json';
 import { wireForm } from './options';
 import { isBatchInput, type JobReader, MemberTasks } from './producers';
-import { type JobRequest, withoutNamespace } from './request';
+import { type JobRequest, prefixed, withoutNamespace } from './request';
 import type * as api from './schema';
 import { snapshot } from './snapshot';
 import { type Accepted, bulkKey, conflictingJob, isFull, type Submitted, submittedOf } from './submitter';
@@ -221,6 +221,7 @@ export function upstreamBatch(): string {
 /** @internal Calls `submit` with the caller's key, or else with a key that all retries of the running job share. */
 export async function withBatchKey<T>(
   options: BatchOptions,
+  prefix: string,
   submit: (key: string, planner?: Context) => Promise<T>,
 ): Promise<T> {
   const { name = '', idempotencyKey: key = '' } = options;
@@ -228,7 +229,8 @@ export async function withBatchKey<T>(
     throw new ChronosError('INVALID_ARGUMENT', 'idempotencyKey must be a string; convert it with String()');
   }
   const context = currentContext();
-  if (key || !context) return submit(key);
+  // The origin id gets no prefix, so that it matches across the switch to a namespace.
+  if (key || !context) return submit(key === context?.originId ? key : prefixed(prefix, key));
   const names = namesInUse.get(context) ?? new Set();
   // Numbering the calls would confuse two batches if a retry omits the first one.
   if (names.has(name)) throw new Final('a task that submits several batches must give each one its own name or key');
@@ -290,7 +292,13 @@ function after(id: string, callback: JobRequest): JobRequest {
 
 function reportDifference(id: string, difference: string, fails = false): void {
   const remedy = 'give each batch its own name or idempotencyKey';
-  if (fails) throw new Final(`the task submitted batch ${id} with ${difference} before it snoozed or was retried; ${remedy}`);
+  if (fails) {
+    throw new Final(
+      `the task submitted batch ${id} with ${difference} before it snoozed or was retried; if only generated values differ, ` +
+        'such as a computed runAt or a random id, make them repeatable, or pass idempotencyKey: context.originId to keep ' +
+        `the first ones; for new work, ${remedy}`,
+    );
+  }
   const problem = `an earlier call submitted batch ${id} with ${difference}, so this call does not change it`;
   process.emitWarning(`chronos: ${problem}; for new work, ${remedy}`);
 }

@@ -264,8 +264,7 @@ export class Client {
   ): Promise<Batch<Result>> {
     checkOptions('a batch', options, ['name', 'idempotencyKey']);
     const all = [...readMembers(members), ...(callback ? [snapshot(callback)] : [])];
-    const idempotencyKey = prefixed(this.schemas.prefix, options.idempotencyKey);
-    return withBatchKey({ ...options, idempotencyKey }, (key, planner) =>
+    return withBatchKey(options, this.schemas.prefix, (key, planner) =>
       this.#around(all, async (requests) => {
         const last = callback && requests.at(-1);
         if (last) await this.#prepare(last); // An invalid input must throw before any member runs.

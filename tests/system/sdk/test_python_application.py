@@ -151,6 +151,7 @@ def test_repeated_batches(c: checks.Checks) -> None:
         c.check(f"with the members {names}, it warns", plan(lenient, *names) and "other members" in warnings()[0])
     c.check("in a strict app, it fails, but submits the missing callback", "other members" in error_of(
         lambda: plan(strict, "b", callback=JobRequest.task("missing"))) and list(app.client.jobs(task="missing")))
+    c.check("the error names generated values", "generated values" in error_of(plan, strict, "b"))
 
     warnings()
     other = JobRequest.task("other")
@@ -170,8 +171,9 @@ def test_switch_to_namespace(c: checks.Checks) -> None:
         return sorted(re.findall(r"\S*(?:nightly|user-\d)", cluster.must("schedule", "list")))
 
     def plan(owner: App, task: Any) -> Any:
-        def submit() -> bool:
-            return owner.client.submit_batch([task.request()], task.request(), name="s").existing
+        def submit() -> list[bool]:
+            return [owner.client.submit_batch([task.request()], task.request(), name="s", idempotency_key=key).existing
+                    for key in (None, context().origin_id)]
 
         return testing.run(owner, owner.task(submit).request())
 
@@ -200,7 +202,7 @@ def test_switch_to_namespace(c: checks.Checks) -> None:
     c.equal("a trigger finds its own, former and foreign schedules",
             [app.client.job(owner.client.trigger(name).id).info().task for owner, name in calls],
             ["a-day", "a:a-day", "b:a-day", "a:a-day"])
-    c.equal("a planner continues its batch", [plan(old, before), plan(new, after)], [False, True])
+    c.equal("a planner continues its batch", [plan(old, before), plan(new, after)], [[False] * 2, [True] * 2])
     c.equal("the result of an old job is converted", new._results.decode(before.name, "0001-01-01"), date.min)
     cluster.must("schedule", "pause", "a.nightly")
     c.equal("a rollback renames a declared schedule", vars(old.sync_schedules()),

@@ -51,8 +51,9 @@ withApp('schedules and planners survive the switch to a namespace, and other app
   const [old, switched, other] = [['a', false], ['a', true], ['b', true]].map(([name, namespaced]) => {
     const app = new App({ name: `${queue}-${name}`, namespaced, plainNames: namespaced && name === 'a', strict: true });
     const task = app.task(`${queue}-day`, { input: withDefault }, () => {});
-    const plan = app.task('plan', async (n) => {
-      return (await app.client.submitBatch([task.request({})], task.request({ n }), { name: queue })).existing;
+    const plan = app.task('plan', async (n, { originId }) => {
+      const options = { name: queue, idempotencyKey: n === 0 ? originId : undefined };
+      return (await app.client.submitBatch([task.request({})], task.request({ n }), options)).existing;
     });
     app.schedule(`${queue}-0`, '@manual', task.request({}));
     const set = (n) => app.client.schedule(`${queue}-${n}`, '@manual', task.request({}));
@@ -74,8 +75,8 @@ withApp('schedules and planners survive the switch to a namespace, and other app
   for (const [name, expected] of [[`${queue}-3`, '3'], [`${queue}-1`, 'a.1'], [`:${queue}-b.${queue}-1`, 'b.1']]) {
     assert.equal(short((await client.job((await client.trigger(name)).id).info()).schedule), expected);
   }
-  assert.deepEqual([await old.plan(1), await switched.plan(1)], [false, true]);
-  await assert.rejects(switched.plan(2), /another callback/);
+  for (const n of [0, 1]) assert.deepEqual([await old.plan(n), await switched.plan(n)], [false, true]);
+  await assert.rejects(switched.plan(2), /another callback.*generated values/);
   for (const name of ['a', 'b']) await new App().client.submitBatch([], { noop: {}, name }, { idempotencyKey: queue });
   await warned(/another callback/);
   // A rollback moves or deletes only the schedules that the namespaced app stored.
