@@ -196,6 +196,31 @@ static int fail_backfill(const Chronos__V1__BackfillScheduleRequest *req,
     return r;
 }
 
+/* Warns if the range of @backfill has ticks that a host may have run without a record. */
+static void warn_of_unrecorded(struct client *c,
+                               const Chronos__V1__BackfillScheduleRequest *backfill) {
+    Chronos__V1__ListTicksRequest req = CHRONOS__V1__LIST_TICKS_REQUEST__INIT;
+    _cleanup_(cli_pages_done) struct cli_pages pages = {
+        .client = c, .what = backfill->name, .request = &req.base};
+    const Chronos__V1__ListTicksResponse *res;
+    uint64_t count = 0;
+
+    req.name = backfill->name;
+    req.page_size = PAGE_SIZE_MAX;
+    (void) fflush(stdout);
+    while ((res = cli_next_page(&pages)))
+        for (size_t i = 0; i < res->n_ticks; i++)
+            if (res->ticks[i]->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_UNRECORDED &&
+                res->ticks[i]->tick_ms < backfill->until_ms &&
+                res->ticks[i]->last_tick_ms >= backfill->from_ms)
+                count += res->ticks[i]->count;
+    if (count > 0)
+        text_warn("--only-missed omits up to %" PRIu64
+                  " tick%s that the host may have run without a record; see \"chronos schedule "
+                  "history %s\"",
+                  count, count == 1 ? "" : "s", req.name);
+}
+
 static int run_backfill(void *values, char **rest, _unused_ size_t rest_count) {
     const struct backfill_values *v = values;
     Chronos__V1__BackfillScheduleRequest req = CHRONOS__V1__BACKFILL_SCHEDULE_REQUEST__INIT;
@@ -234,6 +259,8 @@ static int run_backfill(void *values, char **rest, _unused_ size_t rest_count) {
     if (cli_try(c, &req.base, &reply, &e) != 0)
         return fail_backfill(&req, &e);
     report_backfill(v, reply);
+    if (v->only_missed)
+        warn_of_unrecorded(c, &req);
     if (v->only_missed && reply->ticks == 0) {
         (void) fflush(stdout);
         fprintf(

@@ -11,10 +11,12 @@ static bool is_trigger(const Chronos__Internal__V1__TickRecord *l) {
     return l->cause == TICK_REASON(TRIGGER) || l->trigger != 0;
 }
 
+/* Returns true if the ticks of the record @i have run, or may have run on their host. */
 static bool has_run(const struct tick_history *h, size_t i) {
     const Chronos__Internal__V1__TickRecord *l = h->lines[i];
 
-    return (l->fired && !h->expired[i]) || l->reason == TICK_REASON(RAN_BEFORE);
+    return (l->fired && !h->expired[i]) || l->reason == TICK_REASON(RAN_BEFORE) ||
+           l->reason == TICK_REASON(UNRECORDED);
 }
 
 /* Sets *ret to true if the run of the tick @l reached a queue timeout before any of its jobs
