@@ -73,7 +73,7 @@ static const struct arg_option limit_options[] = {
     LIST_OPTION("queue", 'q', "PATTERN", offsetof(struct change_values, queues),
                 "allow the queues that match; '*' allows all (required)"),
     FLAG_OPTION("force", 0, offsetof(struct change_values, force),
-                "accept a host that is unknown or has crontab entries in other queues"),
+                "accept an unknown host, or too many schedules to check"),
     CLI_COMMON_OPTIONS,
 };
 

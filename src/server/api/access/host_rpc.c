@@ -2,14 +2,19 @@
 #include "server/api/api_impl.h"
 
 #include "base/patterns.h"
+#include "core/controllers/workers/cron_report.h"
 #include "core/fsm/access/hosts.h"
+#include "lib/schedule/cron_entry.h"
 #include "server/api/access/access_rpc.h"
 #include "server/api/access/access_scope.h"
+#include "server/api/schedules/schedule_rpc.h"
 
 #include "chronos/v1/join_service.pb-c.h"
 
 #include <stdlib.h>
 #include <string.h>
+
+#define SCAN_SCHEDULES_MAX 20000 /* bounds the time for which LimitHost blocks the event loop */
 
 /* ---- ListHosts ------------------------------------------------------------------------------- */
 
@@ -71,14 +76,11 @@ bool access_enforces_scopes(struct api_call *call) {
     return false;
 }
 
-/* Fails the call if @body would have no effect, or would exclude the host's crontab entries. */
+/* Fails the call if @body would have no effect. */
 static void check_mistakes(struct api_call *call, const Chronos__Internal__V1__SetHost *body) {
     struct fsm *f = replica_fsm(call->api->replica);
     const struct slice id = slice_of_text(body->worker_id);
     const struct fsm_worker *w = fsm_worker_find(f, body->worker_id);
-    _cleanup_(arena_done) struct arena arena = {0};
-    Chronos__Internal__V1__ScheduleRecord *rec;
-    const struct fsm_schedule *s;
 
     if (!w && !fsm_host_find(f, id))
         api_fail(call, RPC_NOT_FOUND,
@@ -86,16 +88,38 @@ static void check_mistakes(struct api_call *call, const Chronos__Internal__V1__S
     else if (w && (w->tasks || fsm_worker_uses_token(w)) && !fsm_host_find(f, id))
         api_fail(call, RPC_FAILED_PRECONDITION,
                  "worker_id: the worker has no certificate; replace or revoke its token instead");
-    arena_init(&arena, LOOK_BYTES_MAX);
-    for (size_t at = 0; !call->ended && (s = fsm_schedule_next_by_host(f, &at));) {
+}
+
+/* Fails the call if @body would hide the schedule of a crontab entry from its host. The host would
+ * create a second schedule, without the pause and the settings of the first. The entries that the
+ * cluster starts are in no index, so this function scans the schedules. @force accepts an
+ * incomplete scan. */
+static void check_entries(struct api_call *call, const Chronos__Internal__V1__SetHost *body,
+                          bool force) {
+    struct fsm *f = replica_fsm(call->api->replica);
+    const uint32_t host = fsm_host_hash(slice_of_text(body->worker_id));
+    _cleanup_(arena_done) struct arena arena = {0};
+    size_t scanned = 0;
+
+    arena_init(&arena, SCHEDULES_JOB_ARENA_BYTES);
+    for (const struct fsm_schedule *s = fsm_schedule_first(f); s && !call->ended; s = s->next) {
+        const Chronos__V1__ScheduleSpec *spec;
+
+        if (s->workflow || (s->host != 0 ? s->host != host : ++scanned > SCAN_SCHEDULES_MAX))
+            continue;
         arena_clear(&arena);
-        if (s->host == fsm_host_hash(id) && fsm_read_schedule(f, s->seq, &arena, &rec) == 0 &&
-            !patterns_within(rec->queue, body->queues))
+        spec = cron_report_entry(f, s->seq, &arena, NULL);
+        if (spec && cron_entry_is_of(spec, body->worker_id) && !cron_entry_is_retired(spec) &&
+            !patterns_within(spec->job->queue, body->queues))
             api_fail(call, RPC_FAILED_PRECONDITION,
                      "queues: the host's crontab entry %s is in the queue %s; allow that queue "
                      "until you have moved its entries with \"chronos schedule update --queue\"",
-                     rec->name, rec->queue);
+                     spec->name, spec->job->queue);
     }
+    if (scanned > SCAN_SCHEDULES_MAX && !force && !call->ended)
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "queues: there are too many schedules to check; verify that the host's crontab "
+                 "entries are in these queues, and use --force");
 }
 
 static void on_changed(struct api_call *call, const struct replica_proposed *res) {
@@ -121,6 +145,8 @@ static void change(struct api_call *call, char *id, char *const *queues, size_t 
         return;
     if (!force)
         check_mistakes(call, &body);
+    if (!body.revoke)
+        check_entries(call, &body, force);
     if (!call->ended)
         api_propose(call, &cmd, 0, on_changed);
 }
