@@ -1,7 +1,8 @@
 /* `chronos cluster drain, undrain` for a node's workers, and `chronos worker drain, undrain`. */
 #include "cli/cluster/cmd_cluster.h"
 
-#include "cli/call/common.h"
+#include "cli/call/cron_hosts.h"
+#include "cli/call/schedule_calls.h"
 #include "cli/cluster/drain_jobs.h"
 #include "cli/must.h"
 
@@ -10,8 +11,11 @@
 #include <inttypes.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #define WAIT_POLL_MS 200
+#define HEARTBEAT_WAIT_MS 15000
+#define FOUND (-1)           /* differs from every exit code */
 #define LAST_WORD_MS 5000    /* before the attempts are ended; half of a shorter drain */
 #define WAIT_BEYOND_MS 30000 /* the drain's own end, reports and leadership included */
 
@@ -46,9 +50,53 @@ static void print_target(const Chronos__V1__SetDrainRequest *req) {
     printf("%s %s", req->node_id > 0 ? "Node" : "Worker", target_text(req, id));
 }
 
+static int find_entry(void *worker, const Chronos__V1__Schedule *s) {
+    return s->cron_start && s->cron_start->by_host && s->spec->job &&
+                   strcmp(s->spec->job->host, worker) == 0
+               ? FOUND
+               : 0;
+}
+
+/* Warns about the drained workers that start crontab entries themselves and are unreachable. Unless
+ * @since_ms is 0, it waits for a heartbeat after that time, because a lease outlasts the start of a
+ * partition. */
+static void check_hosts(struct client *c, const Chronos__V1__SetDrainRequest *req,
+                        int64_t since_ms) {
+    const Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+
+    (void) fflush(stdout);
+    for (bool is_last = since_ms == 0;;) {
+        _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
+        const int64_t elapsed_ms = cli_now_ms() - since_ms;
+        bool is_unconfirmed = false, may_confirm = false;
+
+        if (cli_call(c, "drain", &ask.base, &s) != 0)
+            return;
+        for (size_t i = 0; i < s->n_workers; i++) {
+            const Chronos__V1__WorkerStatus *w = s->workers[i];
+            const bool is_heard =
+                since_ms == 0 || (w->last_heartbeat_ms >= 0 && w->last_heartbeat_ms < elapsed_ms);
+
+            if ((w->is_alive && is_heard) || w->n_tasks > 0 || !drain_covers(req, s, w) ||
+                schedule_each(c, &(struct schedule_filter){.search = w->id}, find_entry, w->id) !=
+                    FOUND)
+                continue;
+            is_unconfirmed = true;
+            may_confirm = may_confirm || w->is_alive;
+            if (is_last)
+                cron_hosts_warn(w->id, "drain");
+        }
+        if (is_last || !is_unconfirmed)
+            return;
+        is_last = !may_confirm || elapsed_ms >= HEARTBEAT_WAIT_MS;
+        (void) usleep(WAIT_POLL_MS * 1000);
+    }
+}
+
 /* Starts or ends a drain without waiting for it. */
 static int set_drain(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req) {
     _cleanup_(cli_reply_freep) Chronos__V1__SetDrainResponse *res = NULL;
+    _cleanup_(client_freep) struct client *c = NULL;
     char id[32];
     int r = cli_request(&v->common, target_text(req, id), &req->base, &res);
 
@@ -56,6 +104,8 @@ static int set_drain(const struct drain_values *v, const Chronos__V1__SetDrainRe
         print_target(req);
         puts(req->on ? " will get no new jobs." : " can get new jobs again.");
     }
+    if (r == 0 && req->on && cli_connect(&v->common, &c) == 0)
+        check_hosts(c, req, 0);
     return r;
 }
 
@@ -179,8 +229,10 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
         r = drain_jobs_look(&jobs, req);
     if (r == EXIT_CODE_OK)
         r = drain_jobs_settle(&jobs, &alone);
-    if (r == EXIT_CODE_OK)
+    if (r == EXIT_CODE_OK) {
+        check_hosts(c, req, jobs.until_ms - req->timeout_ms);
         print_drained(v, req, res, &jobs, alone);
+    }
     drain_jobs_done(&jobs);
     return r == EXIT_CODE_OK && !alone ? EXIT_CODE_FAILED : r;
 }

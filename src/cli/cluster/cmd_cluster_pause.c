@@ -1,7 +1,7 @@
 /* `chronos cluster pause, resume`: pauses and resumes all jobs and schedules. */
 #include "cli/cluster/cmd_cluster.h"
 
-#include "cli/call/common.h"
+#include "cli/call/cron_hosts.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -13,10 +13,13 @@ struct pause_values {
 static int set(const struct cli_common *common, const char *what,
                const Chronos__V1__SetWorkPauseRequest *req, const char *done, const char *already) {
     _cleanup_(cli_reply_freep) Chronos__V1__SetWorkPauseResponse *res = NULL;
+    _cleanup_(client_freep) struct client *c = NULL;
     int r = cli_request(common, what, &req->base, &res);
 
     if (r == 0 && common->output == CLI_TABLE)
         printf("%s\n", res->changed ? done : already);
+    if (r == 0 && cli_connect(common, &c) == 0)
+        cron_hosts_await_pause(c, NULL, 0);
     return r;
 }
 

@@ -1,6 +1,7 @@
 /* `chronos queue`: shows queues, sets their limits, and pauses and resumes them. */
 #include "base/units.h"
 #include "cli/commands.h"
+#include "cli/call/cron_hosts.h"
 #include "cli/call/field_options.h"
 #include "cli/call/job_level.h"
 #include "cli/job/queue_metrics.h"
@@ -287,6 +288,7 @@ static int change_each(const struct cli_common *common, const ProtobufCMessage *
                        char **names, size_t count) {
     _cleanup_(client_freep) struct client *c = NULL;
     int worst = cli_connect(common, &c);
+    bool has_changed = false;
 
     for (size_t i = 0; c && i < count; i++) {
         int r;
@@ -294,7 +296,10 @@ static int change_each(const struct cli_common *common, const ProtobufCMessage *
         *name = names[i];
         r = change(c, names[i], req, common->output);
         worst = worst == EXIT_CODE_OK ? r : worst;
+        has_changed = has_changed || r == 0;
     }
+    if (has_changed)
+        cron_hosts_await_pause(c, names, count);
     return worst;
 }
 

@@ -1,0 +1,12 @@
+/* A host starts its crontab entries itself, so a pause applies only when the host has received it.
+ * Thread: the caller's. */
+#pragma once
+
+#include "cli/call/common.h"
+
+/* Waits briefly until the hosts of the entries in the @count @queues, or in all queues if @count is
+ * 0, have confirmed a pause or its end. Prints a warning for each host that has not. */
+void cron_hosts_await_pause(struct client *c, char *const *queues, size_t count);
+
+/* Warns that @worker may still start its entries despite @change, such as "pause". */
+void cron_hosts_warn(const char *worker, const char *change);
