@@ -64,8 +64,8 @@ int each_survey(const struct fsm *f, struct slice spec, const struct each_overla
             ret->jobs++;
         else if (open_on(overlap, w) > 0)
             add_worker(&ret->skipped, w);
-        else if (w->lost && is_able(w, &asks, spec))
-            add_worker(&ret->lost, w);
+        else if (!fsm_worker_is_connected(f, w) && is_able(w, &asks, spec))
+            add_worker(&ret->lost, w); /* lost, or awaited after a restore */
     }
     return 0;
 }
