@@ -47,7 +47,8 @@ static void host_alarms(struct replica *r, const struct lease *l, bool quiet, bo
     /* Without a later heartbeat, the other process may be the worker itself after a crash. */
     if (lease_has_copy(r, l) && l->last_beat.ns > l->copy_first.ns) {
         alarm_set(&x, ALARM_WORKER_COPY, l->worker_id,
-                  "another worker with this id, on host %s, was rejected and runs no jobs",
+                  "another worker with this id, on host %s, was rejected; it receives no jobs, but "
+                  "still runs any crontab entries",
                   l->copy);
         emit(out, &x, quiet);
     }
