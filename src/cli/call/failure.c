@@ -14,6 +14,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #define NAME_CHARS "abcdefghijklmnopqrstuvwxyz_"
 #define DIGITS "0123456789,"
@@ -314,6 +315,9 @@ static const char *advice(const struct client_error *e) {
     if (e->turned_away && !e->is_unclear)
         return "The port is in use, but the server closed the connection. If another user runs "
                "\"chronos dev --private\" there, start your own cluster with --base-port.\n";
+    if (e->reason == RPC_REASON_UNSENT && !e->is_unclear && access("/etc/chronos", F_OK) == 0)
+        return "Check the node with \"systemctl status chronos\" on its host, or select another "
+               "node with --address or \"chronos login\".\n";
     if (e->reason == RPC_REASON_UNSENT && !e->is_unclear)
         return "Check that the node is running, start one with \"chronos dev\", or select another "
                "cluster with --address or \"chronos login\".\n";

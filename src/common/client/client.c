@@ -312,7 +312,9 @@ static void notice(struct client *c, const struct client_error *e, uint64_t dela
         return;
     c->noticed = true;
     fprintf(stderr, "still trying (%s)\n%s", e->message,
-            is_local ? "To start a local cluster, run \"chronos dev\" in another terminal.\n" : "");
+            is_local && access("/etc/chronos", F_OK) != 0
+                ? "To start a local cluster, run \"chronos dev\" in another terminal.\n"
+                : "");
 }
 
 static struct call_answer answer_of(const struct client_error *e) {
