@@ -166,9 +166,16 @@ removal() {
     ok "the server starts" on 10 systemctl restart chronos chronos-worker
     ok "on loopback" says 127.0.0.1:7400 on 10 chronos status
     ok "and still sends mail" on 10 chronos notify test root
-    ok "the package is purged" on 10 dpkg -P chronos
+    on 10 'echo "* * * * * root touch /root/started; sleep 600" >/etc/cron.d/long'
+    on 10 'echo "bakup: {}" >>/etc/chronos/chronos.yaml; systemctl restart chronos' 2>/dev/null
+    ok "a failed node is mailed" is_mailed 10 'node on server10 has failed'
+    ok "the node is repaired" on 10 'sed -i /^bakup/d /etc/chronos/chronos.yaml; systemctl restart chronos'
+    ok "a long entry starts" within 90 on 10 'rm /root/started && rm /etc/cron.d/long'
+    ok "the package is purged during its run" says 'jobs are still running' on 10 dpkg -P chronos
     ok "which leaves nothing in systemd" says none on 10 'find /etc/systemd /run -maxdepth 3 -name "chronos*" | grep . || echo none'
     ok "cron runs the entries" next_minute 10 cron
+    ok "a new installation takes over" on 10 'dpkg -i /root/*.deb && chronos cron enable --yes'
+    ok "and runs the entries" next_minute 10 chronos
 }
 
 [[ $# -gt 0 ]] || set -- single worker node handover others timers removal
