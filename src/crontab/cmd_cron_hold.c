@@ -4,10 +4,11 @@
 #include "platform/os/files.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 static int hold(_unused_ struct mirror *x, const struct cron_values *v) {
-    char path[PATH_MAX];
+    char path[PATH_MAX], text[128];
     int r;
 
     if (worker_dir_cron_mode(v->data_dir) != CRON_MODE_MIRROR)
@@ -16,7 +17,9 @@ static int hold(_unused_ struct mirror *x, const struct cron_values *v) {
         return cli_error(
             "cron hold: the worker has no entries, or is of an older release; "
             "restart it after an upgrade");
-    r = files_replace(CRON_HELD_FILE, "Remove this file with \"chronos cron release\".\n");
+    (void) snprintf(text, sizeof(text), "%lld\nRemove this file with \"chronos cron release\".\n",
+                    (long long) cli_now_ms());
+    r = access(CRON_HELD_FILE, F_OK) == 0 ? 0 : files_replace(CRON_HELD_FILE, text);
     if (r < 0)
         return cli_error("cron hold: " CRON_HELD_FILE ": %s", err_name(r));
     puts(
@@ -25,11 +28,26 @@ static int hold(_unused_ struct mirror *x, const struct cron_values *v) {
     return 0;
 }
 
+/* Stores the interval of the hold for a worker that decides its ticks later. Returns 0 or -errno. */
+static int record_hold(void) {
+    char start[32], older[CRON_RELEASED_BYTES - 64], text[CRON_RELEASED_BYTES];
+    const ssize_t n = files_read_text(CRON_HELD_FILE, start, sizeof(start));
+
+    (void) !files_read_text(CRON_RELEASED_FILE, older, sizeof(older));
+    (void) snprintf(text, sizeof(text), "%lld %lld\n%s", strtoll(start, NULL, 10),
+                    (long long) cli_now_ms(), older);
+    return n < 0 ? (int) n : files_replace(CRON_RELEASED_FILE, text);
+}
+
 static int release(_unused_ struct mirror *x, _unused_ const struct cron_values *v) {
+    const int recorded = record_hold();
     const int r = unlink(CRON_HELD_FILE) < 0 ? -errno : 0;
 
     if (r < 0 && r != -ENOENT)
         return cli_error("cron release: " CRON_HELD_FILE ": %s", err_name(r));
+    if (r == 0 && recorded < 0)
+        fprintf(stderr, "A stopped worker may still run held ticks: " CRON_RELEASED_FILE ": %s\n",
+                err_name(recorded));
     puts(r == 0 ? "The entries run again from the next minute on." : "The entries are not held.");
     return 0;
 }

@@ -5,6 +5,7 @@
 #include "platform/os/boot.h"
 #include "platform/os/clock.h"
 #include "platform/os/clock_watch.h"
+#include "platform/os/files.h"
 #include "platform/os/tzdir.h"
 #include "worker/cron_store.h"
 #include "worker/identity.h"
@@ -70,8 +71,19 @@ static void op_claim(void *arg, const struct host_claim *claim, bool sync) {
     cron_store_claim(&((struct worker_cron *) arg)->store, claim, sync);
 }
 
-static bool op_is_held(_unused_ void *arg) {
-    return access(CRON_HELD_FILE, F_OK) == 0;
+/* A hold that ends in the future is ignored, because the clock has gone back since its release. */
+static bool op_is_held(_unused_ void *arg, int64_t tick_s) {
+    char text[CRON_RELEASED_BYTES], *rest = text;
+    bool is_held = access(CRON_HELD_FILE, F_OK) == 0;
+
+    (void) !files_read_text(CRON_RELEASED_FILE, text, sizeof(text));
+    for (int64_t end_ms = 1; !is_held && end_ms > 0;) {
+        const int64_t start_ms = strtoll(rest, &rest, 10);
+
+        end_ms = strtoll(rest, &rest, 10);
+        is_held = start_ms <= tick_s * 1000 && tick_s * 1000 < end_ms && end_ms <= clock_wall().ms;
+    }
+    return is_held;
 }
 
 static void op_start(void *arg, const Chronos__Internal__V1__HostEntry *entry,
@@ -123,7 +135,7 @@ static bool is_drained(const struct worker_cron *c) {
 static void review_hold(struct worker_cron *c) {
     const char *before = c->held_problem, *problem = NULL;
 
-    if (c->table && c->table->n_entries > 0 && op_is_held(c))
+    if (c->table && c->table->n_entries > 0 && access(CRON_HELD_FILE, F_OK) == 0)
         problem =
             "the entries have been held for over an hour; run \"chronos cron release\" on "
             "that host";

@@ -32,8 +32,11 @@ enum cron_mirror_packet {
 #define CRON_MIRROR_PACKET_BYTES 400 /* of a text */
 #define CRON_MIRROR_PART_BYTES 32768
 
-/* While this file exists, no crontab entry starts on this host. */
+/* While this file exists, no crontab entry starts on this host. It starts with its timestamp. */
 #define CRON_HELD_FILE "/run/chronos-cron-held"
+/* The latest holds that have ended, newest first, with "START_MS END_MS" on each line. */
+#define CRON_RELEASED_FILE "/run/chronos-cron-released"
+#define CRON_RELEASED_BYTES 1024
 
 /* Exists while Chronos keeps cron's service masked, and contains the path of the data directory. It
  * outlasts the loss of that directory. */

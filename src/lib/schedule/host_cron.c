@@ -77,7 +77,8 @@ static struct host_claim first_claim(const struct host_cron_options *o, int64_t 
     }
     c.boot_id = o->boot_id;
     c.start = o->start;
-    c.booted_id = old && !o->boot_is_known ? old->booted_id : o->boot_id;
+    c.booted_id =
+        old && (!o->boot_is_known || old->booted_id == ~o->boot_id) ? old->booted_id : o->boot_id;
     return c;
 }
 
@@ -142,6 +143,12 @@ static bool starts_here(const struct host_entry *e) {
     return e->times && (e->wants_host || e->has_taken || e->line->start->by_host);
 }
 
+/* Returns true if a tick that is caught up precedes the end of a pause or drain. If @end_ms is in
+ * the future, the table still has that state, or the clock has gone back. */
+static bool precedes(const struct host_entry *e, int64_t tick_s, int64_t end_ms, struct wall now) {
+    return !e->at_boot && tick_s * 1000 < end_ms && end_ms <= now.ms;
+}
+
 static void decide(struct host_cron *h, struct host_entry *e, int64_t tick_s, struct wall now) {
     const Chronos__V1__CronStart *start = e->line->start;
     /* A minute that is repeated starts at the same millisecond, but needs other ids. */
@@ -158,9 +165,11 @@ static void decide(struct host_cron *h, struct host_entry *e, int64_t tick_s, st
     run.count = 1;
     run.reported_s = e->handled_s;
     e->handled_s = MAX(e->handled_s, tick_s);
-    if (start->paused_until_ms < 0 || tick_s * 1000 < start->paused_until_ms)
+    if (start->paused_until_ms < 0 || tick_s * 1000 < start->paused_until_ms ||
+        precedes(e, tick_s, e->pause_end_ms, now))
         run.outcome = OUTCOME(PAUSED);
-    else if (start->drained || h->o.ops->is_held(h->o.arg))
+    else if (start->drained || precedes(e, tick_s, e->drain_end_ms, now) ||
+             h->o.ops->is_held(h->o.arg, tick_s))
         run.outcome = OUTCOME(HELD);
     else
         run.outcome = e->at_boot ? OUTCOME(BOOTED) : OUTCOME(STARTED);
@@ -201,9 +210,19 @@ static int set_line(struct host_cron *h, struct host_entry *e,
     return r == -ENOMEM ? r : 0;
 }
 
+/* Ends the pause and the drain of @e at @now, unless its new line still has them. */
+static void note_stops(struct host_entry *e, struct wall now) {
+    const Chronos__V1__CronStart *start = e->line->start;
+
+    e->pause_end_ms = MAX(MIN(e->pause_end_ms, now.ms),
+                          start->paused_until_ms < 0 ? INT64_MAX : start->paused_until_ms);
+    e->drain_end_ms = start->drained ? INT64_MAX : MIN(e->drain_end_ms, now.ms);
+}
+
 int host_cron_set_table(struct host_cron *h, const Chronos__Internal__V1__HostTable *table,
                         struct wall now) {
     const bool boots = h->claim.booted_id != h->claim.boot_id;
+    bool defers = false;
     int r = 0;
 
     for (struct host_entry *e = h->first; e; e = e->next) {
@@ -218,6 +237,10 @@ int host_cron_set_table(struct host_cron *h, const Chronos__Internal__V1__HostTa
             r = -ENOMEM;
         if (e)
             set_schedule(h, e, line->schedule);
+        if (e && e->line && e->line->start) {
+            note_stops(e, now);
+            defers = defers || (boots && e->at_boot && starts_here(e) && e->line->start->drained);
+        }
     }
     if (table->late_s > 0) {
         h->table_rules =
@@ -225,10 +248,10 @@ int host_cron_set_table(struct host_cron *h, const Chronos__Internal__V1__HostTa
         h->o.rules = &h->table_rules;
     }
     h->has_table = h->has_news = true;
-    h->claim.booted_id = h->claim.boot_id;
+    h->claim.booted_id = defers ? ~h->claim.boot_id : h->claim.boot_id;
     host_cron_save(h, /* sync= */ boots);
     /* A host without a hardware clock can boot at the time 0, which is not a valid tick. */
-    for (struct host_entry *e = h->first; boots && e; e = e->next)
+    for (struct host_entry *e = h->first; boots && !defers && e; e = e->next)
         if (starts_here(e) && e->at_boot)
             decide(h, e, MAX(h->o.booted_s, (int64_t) 1), now);
     return r;
@@ -361,7 +384,7 @@ bool host_cron_identify(struct host_cron *h, const char *name, const char *label
 
 enum host_cron_verdict host_cron_arbitrate(const struct host_cron *h, const char *name,
                                            int64_t tick_s) {
-    bool is_decided = h->o.ops->is_held(h->o.arg);
+    bool is_decided = h->o.ops->is_held(h->o.arg, tick_s);
 
     for (const struct host_entry *e = h->first; e; e = e->next) {
         if (strcmp(e->schedule, name) != 0)

@@ -30,13 +30,14 @@ extern const struct host_cron_rules host_cron_debian_rules;
 /* The minutes that have been decided, as Unix seconds. It is stored before their runs start. */
 struct host_claim {
     uint64_t boot_id;
-    uint64_t start;     /* counts the starts of the worker */
-    uint64_t booted_id; /* the last boot whose @reboot entries have been decided */
-    int64_t woke_s;     /* the clock's minute at the last wake-up */
-    int64_t fixed_s;    /* the last minute of the entries with fixed times */
-    int64_t wild_s;     /* the last minute of the entries whose minute or hour starts with "*" */
-    int64_t high_s;     /* the latest minute from which the clock has gone back */
-    int64_t repeats;    /* how often it has gone back */
+    uint64_t start; /* counts the starts of the worker */
+    /* The last boot whose @reboot entries have been decided, or ~boot_id if a drain defers them. */
+    uint64_t booted_id;
+    int64_t woke_s;  /* the clock's minute at the last wake-up */
+    int64_t fixed_s; /* the last minute of the entries with fixed times */
+    int64_t wild_s;  /* the last minute of the entries whose minute or hour starts with "*" */
+    int64_t high_s;  /* the latest minute from which the clock has gone back */
+    int64_t repeats; /* how often it has gone back */
     /* 1 if later minutes are not stored, because a restart would have no tick to catch up. */
     uint64_t is_idle;
 };
@@ -45,8 +46,8 @@ struct host_claim {
 struct host_cron_ops {
     /* Stores @claim, and makes it durable if @sync is true. */
     void (*claim)(void *arg, const struct host_claim *claim, bool sync);
-    /* Returns true if the host's administrator holds all entries. */
-    bool (*is_held)(void *arg);
+    /* Returns true if the host's administrator holds all entries, or held them at @tick_s. */
+    bool (*is_held)(void *arg, int64_t tick_s);
     /* Starts @run. The owner must call host_cron_finish() for it, and may do so at once. */
     void (*start)(void *arg, const Chronos__Internal__V1__HostEntry *entry,
                   const Chronos__V1__CronRun *run);

@@ -71,6 +71,16 @@ class World(cron_host.Host):
         self.worker.wait(30)
         self.start_worker()
 
+    @contextlib.contextmanager
+    def stopped_minute(self) -> Iterator[None]:
+        """Stops the worker, lets a minute begin, and starts the worker after the block."""
+        self.worker.terminate()
+        self.worker.wait(30)
+        self.set_second(59)
+        self.set_second(5)
+        yield
+        self.start_worker()
+
     def cron(self, *args: str) -> tuple[int, str, str]:
         return cli("cron", *args, "--data-dir", self.dir, seconds=60, stdin=b"")
 
@@ -252,14 +262,17 @@ def test_hold(c: checks.Checks, w: World) -> None:
     c.equal("a held host starts nothing", w.minute(0), [])
     c.check("status says so", "are held" in w.cron("status")[1])
     c.check("and the entries are not healthy", checks.wait_for(lambda: w.cluster.cli("check", "one")[0] != 0, 10))
-    w.cron("release")
+    with w.stopped_minute():
+        w.cron("release")
+    w.expect(c, "one", since, ["HELD"] * 2)
     w.must("queue", "pause", "default")
     checks.wait_for(lambda: not w.get("one")["cron_start"]["pause_unconfirmed"], 10)
     c.equal("nor does a paused queue", w.minute(0), [])
-    with w.learning():
+    with w.learning(), w.stopped_minute():
         w.must("queue", "resume", "default")
+    w.expect(c, "one", since, ["HELD"] * 2 + ["PAUSED"] * 2)
     c.equal("the entries run again", w.minute(2), BOTH)
-    w.expect(c, "one", since, ["HELD", "PAUSED", "COMPLETED"])
+    w.expect(c, "one", since, ["HELD"] * 2 + ["PAUSED"] * 2 + ["COMPLETED"])
 
 
 def test_cluster_setting(c: checks.Checks, w: World) -> None:
@@ -441,6 +454,18 @@ def test_boot(c: checks.Checks, w: World) -> None:
     w.restart_worker()
     w.node.start()
     w.expect(c, "boot", 0, [*inherited, "COMPLETED"])
+    with w.learning():
+        w.must("worker", "drain", "web1")
+    pathlib.Path("/run/boot_id").write_text(f"{uuid.uuid4()}\n")
+    boot = pathlib.Path(w.dir, "boot")
+    before = boot.read_text()
+    w.restart_worker()
+    checks.wait_for(lambda: boot.read_text() != before, 20)
+    w.restart_worker()
+    c.equal("it waits during a drain", w.runs(0), [])
+    w.must("worker", "undrain", "web1")
+    c.equal("and runs at its end", w.runs(1), ["root boot"])
+    w.expect(c, "boot", 0, [*inherited, "COMPLETED", "COMPLETED"])
     c.equal("and only once", w.minute(2), BOTH)
 
 

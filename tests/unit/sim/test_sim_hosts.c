@@ -145,7 +145,7 @@ static void op_claim(_unused_ void *arg, const struct host_claim *claim, bool sy
     s.synced_claim = sync ? *claim : s.synced_claim;
 }
 
-static bool op_is_held(_unused_ void *arg) {
+static bool op_is_held(_unused_ void *arg, _unused_ int64_t tick_s) {
     return false;
 }
 

@@ -39,7 +39,7 @@ static void op_claim(_unused_ void *arg, const struct host_claim *claim, bool sy
     x.writes++;
 }
 
-static bool op_is_held(_unused_ void *arg) {
+static bool op_is_held(_unused_ void *arg, _unused_ int64_t tick_s) {
     return false;
 }
 
@@ -323,6 +323,30 @@ static void test_edit_while_an_idle_host_restarts(_unused_ void **state) {
     }
 }
 
+static void set_stops(int64_t paused_until_ms, bool drained) {
+    x.start.paused_until_ms = paused_until_ms;
+    x.start.drained = drained;
+    assert_int_equal(host_cron_set_table(x.cron, &x.table, (struct wall){x.now_s * 1000}), 0);
+}
+
+/* The worker is three minutes behind when it learns that a pause or a drain has ended. */
+static void test_stopped_ticks_are_not_caught_up(_unused_ void **state) {
+    const int64_t until_ms[] = {0, -1, (NOON_S + 150) * 1000};
+
+    for (size_t i = 0; i < ARRAY_LEN(until_ms); i++) {
+        begin("* * * * *", NOON_S + 185,
+              &(struct host_claim){1, 1, 1, NOON_S, NOON_S, NOON_S, 0, 0, 0});
+        set_stops(until_ms[i], /* drained= */ until_ms[i] == 0);
+        set_stops(0, /* drained= */ false);
+        pass(60);
+        assert_int_equal(x.starts, until_ms[i] > 0 ? 2 : 1);
+        x.starts = 0;
+        x.now_s -= HOUR_S; /* this does not restore the pause */
+        pass(60);
+        assert_int_equal(x.starts, 1);
+    }
+}
+
 static void test_settings_that_need_the_cluster(_unused_ void **state) {
     begin("0 0 * * *", NOON_S, NULL);
     x.job.run_timeout_ms = 1000;
@@ -349,6 +373,7 @@ int main(void) {
         cmocka_unit_test_teardown(test_idle_host_writes_nothing, end),
         cmocka_unit_test_teardown(test_crash_of_an_idle_host, end),
         cmocka_unit_test_teardown(test_edit_while_an_idle_host_restarts, end),
+        cmocka_unit_test_teardown(test_stopped_ticks_are_not_caught_up, end),
         cmocka_unit_test_teardown(test_settings_that_need_the_cluster, end),
     };
 
