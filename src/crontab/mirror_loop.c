@@ -290,6 +290,11 @@ static bool pass(struct loop *l) {
              (changed || l->names != names_before || steady_ms() >= l->compare_ms))
         compare(l, &x, mode);
     l->has_read = true;
+    if (r == 0 && mode == CRON_MODE_MIRROR && l->cache_is_unsaved)
+        must_print(&x.problems,
+                   "cannot write %s/cron/schedules, so a restart can forget a pause; check the "
+                   "disk's free space\n",
+                   l->dir);
     summarize(&x.problems, 0, problem);
     tell(CRON_MIRROR_PROBLEM, l->rejected[0] ? l->rejected : problem);
     return true;

@@ -55,10 +55,9 @@ bool mirror_pack_cache(struct mirror *x, struct buf *io_packed) {
 
 int mirror_write_cache(const char *dir, const struct buf *packed) {
     char path[PATH_MAX];
-    const int r = files_replace_bytes(worker_dir_cron_path(dir, "schedules", path), packed->data,
-                                      packed->len);
 
-    return r < 0 ? r : files_sync_path(worker_dir_cron_path(dir, "", path));
+    return worker_dir_replace(worker_dir_cron_path(dir, "", path), "schedules",
+                              slice_of(packed->data, packed->len));
 }
 
 void mirror_pair(struct mirror *x) {

@@ -6,6 +6,7 @@
 #include "platform/os/files.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,6 +24,31 @@ static const char *absolute(const char *path, char out[PATH_MAX]) {
     return path && realpath(path, out) ? out : "";
 }
 
+int worker_dir_replace(const char *dir, const char *name, struct slice data) {
+    const int flags = O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW;
+    char path[PATH_MAX], spare[PATH_MAX];
+    int fd, r;
+
+    (void) snprintf(path, sizeof(path), "%s/%s", dir, name);
+    (void) snprintf(spare, sizeof(spare), "%s/%s.new", dir, name);
+    fd = open(spare, flags, 0600);
+    if (fd < 0)
+        return -errno;
+    r = files_write_all(fd, data.data, data.len);
+    if (r == 0)
+        r = ftruncate(fd, (off_t) data.len) < 0 ? -errno : files_sync(fd);
+    (void) close(fd);
+    /* The exchange fails for the first version, and on some file systems. */
+    if (r == 0 && renameat2(AT_FDCWD, spare, AT_FDCWD, path, RENAME_EXCHANGE) < 0 &&
+        rename(spare, path) < 0)
+        r = -errno;
+    if (r == 0 && (fd = open(spare, flags, 0600)) >= 0) {
+        (void) !fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, (off_t) (2 * data.len + 1024));
+        (void) close(fd);
+    }
+    return r < 0 ? r : files_sync_path(dir);
+}
+
 int worker_dir_write_facts(const char *dir, const struct worker_facts *f) {
     _cleanup_(freep) char *text = NULL;
     char path[PATH_MAX], files[4][PATH_MAX], old[sizeof(*f)];
@@ -38,7 +64,7 @@ int worker_dir_write_facts(const char *dir, const struct worker_facts *f) {
     (void) snprintf(path, sizeof(path), "%s/connection", dir);
     return files_read_text(path, old, sizeof(old)) > 0 && strcmp(old, text) == 0
                ? 0
-               : files_replace(path, text);
+               : worker_dir_replace(dir, "connection", slice_of_text(text));
 }
 
 static const char *next_line(char **rest) {
@@ -92,8 +118,10 @@ int worker_dir_set_cron_mode(const char *dir, enum cron_mode mode) {
     char path[PATH_MAX];
     int r = files_replace(worker_dir_cron_path(dir, "mode", path), mode_names[mode]);
 
-    if (r == 0 && mode != CRON_MODE_MIRROR) /* nothing will keep it up to date */
+    if (r == 0 && mode != CRON_MODE_MIRROR) { /* nothing will keep the copy up to date */
         (void) unlink(worker_dir_cron_path(dir, "schedules", path));
+        (void) unlink(worker_dir_cron_path(dir, "schedules.new", path));
+    }
     return r < 0 ? r : files_sync_path(worker_dir_cron_path(dir, "", path));
 }
 

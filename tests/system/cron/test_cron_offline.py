@@ -484,9 +484,13 @@ def test_full_disk(c: checks.Checks, w: World) -> None:
     w.restart_worker()
     c.equal("a restart still repeats nothing", w.minute(3), ["ann two", "root late", "root one"])
     w.expect(c, "late", since, ["COMPLETED"] * 2)
-    os.unlink(f"{w.dir}/stranger")
-    c.check("status reaches the cluster once there is space",
+    c.check("status reaches the cluster",
             checks.wait_for(lambda: "cannot be compared" not in "".join(w.cron("status")[1:]), 10, 0.1))
+    with w.learning(b"no space"):
+        w.must("schedule", "pause", "late", "--reason", "no space")
+    c.check("a pause is stored", b"no space" in pathlib.Path(w.dir, "cron/schedules").read_bytes())
+    w.must("schedule", "resume", "late")
+    os.unlink(f"{w.dir}/stranger")
 
 
 def test_full_node(c: checks.Checks, w: World) -> None:
