@@ -170,6 +170,19 @@ static void note_failure(struct loop *l, const char *why) {
                         why);
 }
 
+/* Pauses the schedules in @cache if they predate `setup restore --paused`. */
+static void pause_if_restored(const struct loop *l, Chronos__Internal__V1__HostCache *cache) {
+    char path[PATH_MAX];
+
+    if (access(worker_dir_cron_path(l->dir, "paused", path), F_OK) < 0)
+        return;
+    for (size_t i = 0; i < cache->n_schedules; i++)
+        if (cache->schedules[i]->cron_start)
+            cache->schedules[i]->cron_start->paused_until_ms = -1;
+    if (cache->new_entry)
+        cache->new_entry->paused_until_ms = -1;
+}
+
 /* Sends the worker the entries that it may start. This needs neither the cluster nor the lock, nor
  * space on the disk. If a crontab cannot be read, the worker keeps its table. Without a complete
  * one, it gets the entries of the other files. */
@@ -189,6 +202,7 @@ static void publish(struct loop *l) {
             return;
         l->has_complete_table = is_complete;
         mirror_unpack_cache(&x, &l->cache);
+        pause_if_restored(l, &x.cache);
         mirror_pair(&x);
         table = mirror_table(&x);
         l->cache_is_unsaved |= mirror_pack_cache(&x, &l->cache);
@@ -212,6 +226,7 @@ static void publish(struct loop *l) {
 /* Reads the schedules, and passes their changes on to the worker. Returns 0 or 1. */
 static int fetch(struct loop *l, struct mirror *x, struct errtext *reterr) {
     const int64_t left_ms = MINUTE_MS - cli_now_ms() % MINUTE_MS;
+    char path[PATH_MAX];
 
     /* A cluster that does not respond must not delay the last look of a minute. */
     x->timeout_ms =
@@ -220,6 +235,7 @@ static int fetch(struct loop *l, struct mirror *x, struct errtext *reterr) {
     mirror_unpack_cache(x, &l->cache);
     if (mirror_list(x, reterr) != 0 || mirror_store_removed(x, reterr) != 0)
         return 1;
+    (void) unlink(worker_dir_cron_path(l->dir, "paused", path));
     if (mirror_pack_cache(x, &l->cache)) {
         l->cache_is_unsaved = true;
         publish(l);

@@ -12,6 +12,7 @@
 #include "cli/host/cmd_restore.h"
 #include "cli/host/setup_data.h"
 #include "cli/host/setup_single.h"
+#include "common/client/worker_dir.h"
 #include "common/config/config.h"
 #include "platform/os/files.h"
 #include "platform/crypto/join_token.h"
@@ -26,6 +27,7 @@
 #include <unistd.h>
 
 #define NODE_DATA_DIR "/var/lib/chronos"
+#define WORKER_DATA_DIR "/var/lib/chronos-worker"
 #define TEXT_BYTES 4096
 #define CLIENT_PORT 7400
 #define HOST_BYTES 512
@@ -542,6 +544,24 @@ static int place_restored(const struct setup_values *v, struct config *c, char h
     return 0;
 }
 
+/* Pauses this host's crontab entries, which its worker would start before it reaches the restored
+ * cluster. Returns 0 or the exit code. */
+static int pause_entries(const struct config *c) {
+    const char *dir =
+        c->worker.data_dir && c->worker.data_dir[0] ? c->worker.data_dir : WORKER_DATA_DIR;
+    char path[PATH_MAX];
+    int r;
+
+    if (worker_dir_cron_mode(dir) != CRON_MODE_MIRROR)
+        return 0;
+    r = files_replace(worker_dir_cron_path(dir, "paused", path), "");
+    if (r == 0)
+        r = files_sync_path(worker_dir_cron_path(dir, "", path));
+    if (r < 0)
+        return cli_error("setup restore: cannot pause the crontabs: %s: %s", path, err_name(r));
+    return 0;
+}
+
 static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     struct setup_values *v = values;
     _cleanup_(config_done) struct config c;
@@ -573,6 +593,8 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
         r = check_data(v, c.node.data_dir);
     if (r == 0)
         r = restore_backup(&restore, rest[0]);
+    if (r == 0 && v->paused)
+        r = pause_entries(&c);
     if (r == 0 && c.tls.own)
         r = setup_data_secure(c.node.data_dir, c.node.id, host);
     if (r == 0)

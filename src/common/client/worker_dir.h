@@ -4,6 +4,7 @@
  *     cron/mode      whether the worker mirrors the host's crontabs
  *     cron/entries   the mirrored entries that may run, one "LABEL [LAST_TICK_MS]" on each line
  *     cron/schedules the mirror's copy of the host's schedules (HostCache)
+ *     cron/paused    pauses all entries until that copy is next read from the cluster
  *     cron/claim     the minutes that the worker has decided (struct host_claim)
  *     cron/journal   the runs that the cluster has yet to record
  *

@@ -371,6 +371,19 @@ def test_restore(c: checks.Checks, w: World) -> None:
     w.minute(2)
 
 
+def test_paused_restore(c: checks.Checks, w: World) -> None:
+    since = w.now_ms()
+    os.mkdir("/run/setup")
+    write("/run/setup/chronos.yaml", f"node: {{data_dir: /run/setup/data}}\nworker: {{data_dir: {w.dir}}}\n")
+    with w.stopped_minute():
+        code, _, err = cli("setup", "restore", f"{w.cluster.directory}/backup", "--paused", "--reset",
+                           "--address", "127.0.0.1", "--dir", "/run/setup")
+        c.check("setup restores the backup", code == 0, err)
+    w.expect(c, "one", since, ["PAUSED"])
+    checks.wait_for(lambda: not w.get("one")["cron_start"]["pause_unconfirmed"], 10)
+    c.equal("the host follows the cluster once it has reached it", w.minute(2), BOTH)
+
+
 def test_new_schedule_fires_first(c: checks.Checks, w: World) -> None:
     """The cluster fires a new or renamed schedule before the frozen mirror can give its name to the worker."""
     w.node.kill()
@@ -520,7 +533,7 @@ def main() -> None:
     w = World()
     checks.run(*checks.bind(w, test_enable, test_without_cluster, test_silent_host, test_hold, test_cluster_setting,
                             test_retry_and_dependent, test_skipped, test_local_id, test_fencing_tokens, test_restore,
-                            test_new_schedule_fires_first, test_unreadable_crontab, test_node_drain,
+                            test_paused_restore, test_new_schedule_fires_first, test_unreadable_crontab, test_node_drain,
                             test_dependent_of_silent_host, test_unconfirmed_resume, test_invalid_setting, test_boot,
                             test_full_disk, test_full_node),
                on_failure=lambda: print(pathlib.Path(w.cluster.directory, "web1.log").read_text()[-1000:]))
