@@ -415,11 +415,16 @@ static bool is_tick(const Chronos__V1__Assignment *a) {
 
 enum host_cron_verdict worker_cron_arbitrate(struct worker_cron *c,
                                              const Chronos__V1__Assignment *a, const char *label) {
+    enum host_cron_verdict verdict;
+
     if (!c || !a->schedule_id[0] || !is_tick(a))
         return HOST_CRON_START;
     if (a->is_entry && host_cron_identify(c->host, a->schedule_id, label))
         c->table_hash = 0;
-    return host_cron_arbitrate(c->host, a->schedule_id, a->tick_ms / 1000);
+    verdict = host_cron_arbitrate(c->host, a->schedule_id, a->tick_ms / 1000);
+    if (verdict == HOST_CRON_WITHDRAW)
+        host_cron_withdrawn(c->host, a->schedule_id, a->tick_ms / 1000, clock_wall());
+    return verdict;
 }
 
 void worker_cron_assigned(struct worker_cron *c, const Chronos__V1__Assignment *a) {

@@ -149,8 +149,9 @@ static bool precedes(const struct host_entry *e, int64_t tick_s, int64_t end_ms,
     return !e->at_boot && tick_s * 1000 < end_ms && end_ms <= now.ms;
 }
 
-static void decide(struct host_cron *h, struct host_entry *e, int64_t tick_s, struct wall now) {
-    const Chronos__V1__CronStart *start = e->line->start;
+/* Marks @tick_s as decided, and returns its record without an outcome. */
+static Chronos__V1__CronRun take_tick(struct host_cron *h, struct host_entry *e, int64_t tick_s,
+                                      struct wall now) {
     /* A minute that is repeated starts at the same millisecond, but needs other ids. */
     const int64_t ahead_s = h->claim.high_s - h->claim.woke_s;
     const bool repeats = ahead_s >= 0 && ahead_s <= REPEAT_S_MAX;
@@ -165,6 +166,13 @@ static void decide(struct host_cron *h, struct host_entry *e, int64_t tick_s, st
     run.count = 1;
     run.reported_s = e->handled_s;
     e->handled_s = MAX(e->handled_s, tick_s);
+    return run;
+}
+
+static void decide(struct host_cron *h, struct host_entry *e, int64_t tick_s, struct wall now) {
+    const Chronos__V1__CronStart *start = e->line->start;
+    Chronos__V1__CronRun run = take_tick(h, e, tick_s, now);
+
     if (start->paused_until_ms < 0 || tick_s * 1000 < start->paused_until_ms ||
         precedes(e, tick_s, e->pause_end_ms, now))
         run.outcome = OUTCOME(PAUSED);
@@ -400,6 +408,21 @@ enum host_cron_verdict host_cron_arbitrate(const struct host_cron *h, const char
         }
     }
     return is_decided ? HOST_CRON_WITHDRAW : HOST_CRON_START;
+}
+
+void host_cron_withdrawn(struct host_cron *h, const char *name, int64_t tick_s, struct wall now) {
+    struct host_entry *e = h->first;
+    Chronos__V1__CronRun run;
+
+    while (e && (!e->line || strcmp(e->schedule, name) != 0))
+        e = e->next;
+    if (!e || !e->line->start || starts_here(e) || e->decided_s == tick_s ||
+        e->assigned_s == tick_s || !h->o.ops->is_held(h->o.arg, tick_s))
+        return;
+    run = take_tick(h, e, tick_s, now);
+    run.outcome = OUTCOME(HELD);
+    run.resent = true; /* the cluster has a line for each tick, so this must not become a range */
+    host_backlog_add(h, e, &run);
 }
 
 void host_cron_assigned(struct host_cron *h, const char *name, int64_t tick_s) {

@@ -100,6 +100,8 @@ bool host_cron_identify(struct host_cron *h, const char *name, const char *label
 /* Decides what to do with the cluster's assignment of a tick of the schedule @name. */
 enum host_cron_verdict host_cron_arbitrate(const struct host_cron *h, const char *name,
                                            int64_t tick_s);
+/* Call this after HOST_CRON_WITHDRAW. If a hold was the reason, it records the tick as held. */
+void host_cron_withdrawn(struct host_cron *h, const char *name, int64_t tick_s, struct wall now);
 /* Prevents a second start of a tick that an assignment starts. */
 void host_cron_assigned(struct host_cron *h, const char *name, int64_t tick_s);
 

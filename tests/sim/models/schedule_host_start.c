@@ -167,10 +167,19 @@ static uint64_t record_run(struct schedule_model *m, struct model_schedule *s, c
     return seq;
 }
 
-static void record_range(struct schedule_model *m, struct model_schedule *s, const host_item *x) {
-    struct model_line l = line_of(x);
+static void record_range(struct schedule_model *m, struct model_schedule *s, const host_item *x,
+                         const struct jm_worker *w) {
+    const uint64_t ordinal = find_line(s, x);
+    struct model_line *old = ordinal != 0 ? model_line_at(s, ordinal) : NULL, l = line_of(x);
 
-    if (find_line(s, x) != 0 || is_forgotten(s, x))
+    if (old && l.count == 1 && l.reason == TICK_REASON(HELD) && old->fired && !old->waiting &&
+        old->host_run == 0 && old->reason != l.reason &&
+        has_not_run(job_model_find(m->job_model, old->job_seq), w)) {
+        old->reason = l.reason;
+        old->news = true;
+        model_health_line(m, s, &l, /* withdrawn= */ false);
+    }
+    if (old || is_forgotten(s, x))
         return;
     if (l.reason == TICK_REASON(MISSED) && model_paused(m, s, l.last_tick_s * 1000))
         l.reason = l.cause = TICK_REASON(PAUSED);
@@ -186,7 +195,7 @@ static uint64_t record(struct schedule_model *m, struct model_schedule *s, const
     if (x->run > 0)
         seq = record_run(m, s, x, w);
     else if (x->count > 0)
-        record_range(m, s, x);
+        record_range(m, s, x, w);
     s->watermark_s = s->clear_s = x->watermark_s;
     s->decided_at_ms = sim_now_ms(m->world);
     s->silent_ms = MAX(x->next_s * 1000, m->now_ms) - m->steps_ms + GRACE_MS;

@@ -281,9 +281,16 @@ def test_cluster_setting(c: checks.Checks, w: World) -> None:
             "can reach the cluster" in w.cluster.cli("schedule", "update", "two", "--overlap", "skip")[2])
     c.check("and is listed", w.await_start("two", False) and "because of overlap" in w.cron("status")[1])
     c.equal("the cluster starts the entry", w.minute(2), BOTH)
+    w.expect(c, "two", since, ["COMPLETED"])
+    w.cron("hold")
+    c.equal("but not during a hold", w.minute(0), [])
+    c.check("that tick is missed", checks.wait_for(
+        lambda: w.history("two")[-1]["job_id"] in w.cluster.cli("schedule", "missed", "two", "-o", "json")[1], 10, 0.1))
+    c.check("and check reports it", w.cluster.cli("check", "two")[0] != 0)
+    w.cron("release")
     w.must("schedule", "update", "two", "--overlap", "allow")
     c.equal("the host takes it back", w.minute(2), BOTH)
-    w.expect(c, "two", since, ["COMPLETED"] * 2)
+    w.expect(c, "two", since, ["COMPLETED", "CANCELLED", "COMPLETED"])
     c.check("a limit of the queue causes a warning too",
             "can reach the cluster" in w.cluster.cli("queue", "set", "default", "--max-running", "9")[2])
     w.await_start("one", False)

@@ -9,6 +9,8 @@
  *     over, or replaces its line if the job has finished.
  *   - A line that records the tick as not run loses that tick.
  *
+ * If the host has held a tick that the cluster has fired, that line gets the reason HELD.
+ *
  * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
@@ -156,12 +158,31 @@ static int record_run(struct fsm *f, struct apply *a, const struct item_record_h
     return r;
 }
 
-static int record_range(struct fsm *f, struct apply *a, const struct item_record_host_ticks *s) {
+/* Counts the tick of @line as missed. The host cancels its job in a separate report, which may
+ * arrive before or after this one. */
+static int record_held_job(struct fsm *f, struct apply *a, const struct outcome *o,
+                           const struct record_tick *line, uint64_t ordinal,
+                           const struct fsm_worker *w) {
+    int r;
+
+    if (!line->fired || line->waiting || line->host_run != 0 || line->reason == o->reason)
+        return 0;
+    r = has_not_run(f, a, line->job_seq, w);
+    if (r <= 0)
+        return r;
+    r = history_note_host_run(f, a, ordinal, /* run= */ 0);
+    return r < 0 ? r : health_not_run(f, a, o);
+}
+
+static int record_range(struct fsm *f, struct apply *a, const struct item_record_host_ticks *s,
+                        const struct fsm_worker *w) {
     struct outcome o = outcome_of(s);
-    struct record_tick line;
+    struct record_tick line = {0};
     uint64_t ordinal;
     int r = find_line(f, a, s, &line, &ordinal);
 
+    if (r == 0 && ordinal != 0 && o.count == 1 && o.reason == (int32_t) REASON(HELD))
+        return record_held_job(f, a, &o, &line, ordinal, w);
     if (r == 0 && ordinal == 0)
         r = is_forgotten(f, s);
     if (r != 0 || ordinal != 0)
@@ -191,7 +212,7 @@ static int record(struct fsm *f, struct apply *a, const struct item_record_host_
         return 0;
     }
     if (s->count > 0)
-        r = s->run > 0 ? record_run(f, a, s, w, &res->job_seq) : record_range(f, a, s);
+        r = s->run > 0 ? record_run(f, a, s, w, &res->job_seq) : record_range(f, a, s, w);
     rec->watermark_s = s->watermark_s;
     if (s->count == 0 && s->by_host && !rec->retired) {
         rec->host = s->worker_id;

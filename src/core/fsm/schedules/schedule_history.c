@@ -298,6 +298,7 @@ int history_note_host_run(struct fsm *f, struct apply *a, uint64_t ordinal, int6
     if (r < 0)
         return r;
     rec.host_run = run;
+    rec.reason = run == 0 ? (int32_t) REASON(HELD) : rec.reason;
     return put_line(f, &rec, e);
 }
 

@@ -226,7 +226,7 @@ int history_note(struct fsm *f, struct apply *a, uint64_t ordinal, unsigned prom
  * STORE_NOT_FOUND or a negative error. */
 int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s, int64_t tick_s,
                  uint64_t trigger, struct record_tick *ret, uint64_t *ret_ordinal) _must_check_;
-/* Sets `host_run` in the line @ordinal of f->work. */
+/* Sets `host_run` in the line @ordinal of f->work. If @run is 0, the host has held the tick. */
 int history_note_host_run(struct fsm *f, struct apply *a, uint64_t ordinal,
                           int64_t run) _must_check_;
 /* Takes the tick @tick_s out of the line @ordinal, which has recorded it as not run, or with a job

@@ -40,8 +40,11 @@ static int read_expired(struct fsm *f, const Chronos__Internal__V1__TickRecord *
             break;
         if (job.after.len > 0)
             continue;
-        *ret = job.attempt == 0 && job.retried_as == 0 && job.rerun_as == 0 &&
+        *ret = job.attempt == 0 &&
                job.failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT;
+        if (l->reason == TICK_REASON(HELD) && job.host_attempt == 0) /* its host has withdrawn it */
+            *ret = *ret || job.state == CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED;
+        *ret = *ret && job.retried_as == 0 && job.rerun_as == 0;
         if (!*ret)
             break;
     }
