@@ -233,6 +233,12 @@ def test_silent_host(c: checks.Checks, w: World) -> None:
 
 def test_unconfirmed_resume(c: checks.Checks, w: World) -> None:
     w.must("schedule", "pause", "two")
+    with w.learning():
+        w.must("cluster", "pause")
+    states = {e["schedule"]: e["state"] for e in json.loads(w.cron("status", "-o", "json")[1])["entries"]}
+    c.equal("a pause of the cluster hides no other", (states["one"], states["two"]), ("mirrored", "paused"))
+    with w.learning():
+        w.must("cluster", "resume")
     w.worker.send_signal(signal.SIGSTOP)
     c.check("an unconfirmed resume is a warning", "may not run" in w.cluster.cli("schedule", "resume", "two")[2])
     code, out, _ = w.cluster.cli("check", "two")

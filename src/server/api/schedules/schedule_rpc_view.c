@@ -330,6 +330,12 @@ int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
         r = cron_rpc_view(a, s, rec, arena, out);
     if (r != 0)
         return r;
+    /* A host needs to see an entry's own pause even while all work is paused. */
+    if (call->lists_own && s->paused &&
+        (s->paused_until_ms == 0 || s->paused_until_ms > replica_wall(a->replica).ms)) {
+        out->pause_scope = CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_SCHEDULE;
+        out->pause_reason = rec->pause_reason;
+    }
     *ret = out;
     return redact_definition(call, out->spec, arena);
 }
