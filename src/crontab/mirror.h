@@ -2,7 +2,7 @@
  *
  * A pass reads the files, compares them with the cluster, and applies the differences. The worker's
  * child process (mirror_loop.c) and `chronos cron` use the same passes, with the worker's
- * credential. Functions with @reterr print nothing, and return 0 or 1. Thread: the caller's. */
+ * credential. Functions with @reterr print no error, and return 0 or 1. Thread: the caller's. */
 #pragma once
 
 #include "crontab/crontab_import.h"

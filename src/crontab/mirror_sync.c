@@ -240,6 +240,8 @@ static int put(struct mirror *x, const struct import_entry *e, struct client_err
                       strrchr(schedule_spec_label(e->spec, CRONTAB_ENTRY_LABEL), '-') + 1, i));
         r = e->stored && e->is_current ? 0 : change(x, CHANGE(PUT), old, e->spec, what, reterr);
     }
+    if (r == 0 && e->spec->name != wanted && !x->on_change) /* a plan has shown the other name */
+        fprintf(stderr, "The name %s is taken, so the schedule is %s.\n", wanted, e->spec->name);
     if (r == 0 && e->named && e->spec->name != wanted)
         must_print(&x->problems, "%s: the name %s is taken, so the schedule is %s\n", e->place,
                    wanted, e->spec->name);
