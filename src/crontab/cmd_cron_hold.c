@@ -28,7 +28,8 @@ static int hold(_unused_ struct mirror *x, const struct cron_values *v) {
     return 0;
 }
 
-/* Stores the interval of the hold for a worker that decides its ticks later. Returns 0 or -errno. */
+/* Stores the interval of the hold for a worker that catches up. Returns 0 or -errno.
+ */
 static int record_hold(void) {
     char start[32], older[CRON_RELEASED_BYTES - 64], text[CRON_RELEASED_BYTES];
     const ssize_t n = files_read_text(CRON_HELD_FILE, start, sizeof(start));

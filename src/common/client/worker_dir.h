@@ -63,8 +63,8 @@ struct worker_facts {
     char token_file[PATH_MAX], tls[3][PATH_MAX];
 };
 
-/* Replaces the file @name in @dir atomically and durably. NAME.new keeps space for the next version,
- * so that this also works on a full disk. Returns 0 or -errno. */
+/* Replaces the file @name in @dir atomically and durably. NAME.new keeps space for the next
+ * version, so that this also works on a full disk. Returns 0 or -errno. */
 int worker_dir_replace(const char *dir, const char *name, struct slice data) _must_check_;
 /* These return 0 or -errno. Writing takes the TLS files from the environment. */
 int worker_dir_write_facts(const char *dir, const struct worker_facts *f) _must_check_;

@@ -546,7 +546,8 @@ def main() -> None:
     w = World()
     checks.run(*checks.bind(w, test_enable, test_without_cluster, test_silent_host, test_hold, test_cluster_setting,
                             test_retry_and_dependent, test_skipped, test_local_id, test_fencing_tokens, test_restore,
-                            test_paused_restore, test_new_schedule_fires_first, test_unreadable_crontab, test_node_drain,
+                            test_paused_restore, test_new_schedule_fires_first, test_unreadable_crontab,
+                            test_node_drain,
                             test_dependent_of_silent_host, test_unconfirmed_resume, test_invalid_setting, test_boot,
                             test_full_disk, test_full_node),
                on_failure=lambda: print(pathlib.Path(w.cluster.directory, "web1.log").read_text()[-1000:]))
