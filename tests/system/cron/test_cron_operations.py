@@ -60,6 +60,8 @@ def test_limit(c: checks.Checks, w: World) -> None:
         c.check(f"the scope must include the entry {name}", code != 0 and "is in the queue default" in err, err)
         w.must("schedule", "update", name, "--queue", "web")
     w.must(*limit)
+    code, _, err = w.cluster.cli("schedule", "update", "one", "--queue", "db", env={"CHRONOS_TOKEN": w.cluster.token})
+    c.check("an entry cannot leave the scope", code != 0 and "outside the scope" in err, err)
 
 
 def main() -> None:

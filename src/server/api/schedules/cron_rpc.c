@@ -7,6 +7,7 @@
 
 #include "base/patterns.h"
 #include "core/controllers/workers/cron_report.h"
+#include "core/fsm/access/hosts.h"
 #include "server/api/access/access.h"
 
 #include "chronos/v1/cron_service.pb-c.h"
@@ -285,6 +286,15 @@ const char *cron_rpc_queue_warning(struct api *a, const char *queue) {
     return NULL;
 }
 
+/* Returns true if @job is outside the scope of its host. That host would no longer see the schedule
+ * of its entry, and would create a second one. */
+static bool is_hidden_from_host(const struct api_call *call, const Chronos__V1__JobSpec *job) {
+    const struct fsm_host *h =
+        fsm_host_find(replica_fsm(call->api->replica), slice_of_text(job->host));
+
+    return h && !patterns_within(job->queue, h->token.queues);
+}
+
 bool cron_rpc_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
                      const Chronos__Internal__V1__ScheduleRecord *rec) {
     const Chronos__V1__ScheduleSpec *stored =
@@ -308,6 +318,12 @@ bool cron_rpc_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spe
             call, RPC_FAILED_PRECONDITION,
             "spec.%s: this schedule mirrors an entry of %s on worker %s; edit that file instead",
             field, file, stored->job->host);
+    else if (spec && is_active && strcmp(spec->job->queue, stored->job->queue) != 0 &&
+             is_hidden_from_host(call, spec->job))
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "spec.job.queue: is outside the scope of the host %s; allow that queue with "
+                 "\"chronos worker limit\" first",
+                 stored->job->host);
     else if (spec && !was_mirrored && cron_entry_is_mirrored(spec))
         api_fail(call, RPC_FAILED_PRECONDITION,
                  "spec.labels: " CRONTAB_ENTRY_LABEL
