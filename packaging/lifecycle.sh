@@ -153,7 +153,7 @@ purge() {
     if jobs_run; then
         warn 'keeping /var/lib/chronos-worker because jobs are still running. Remove it when they have finished.'
         # A later installation must not use the addresses and credentials of the old cluster.
-        rm -rf /var/lib/chronos-worker/connection /var/lib/chronos-worker/pki
+        rm -rf /var/lib/chronos-worker/connection* /var/lib/chronos-worker/pki
     else
         remove_tree /var/lib/chronos-worker
     fi
