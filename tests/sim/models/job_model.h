@@ -575,7 +575,8 @@ struct job_model {
     const Chronos__Internal__V1__LogCommand *command; /* that is being applied */
     uint64_t stats[SIM_STATS];
     bool no_memory;
-    char wrong[256]; /* what the log does that nobody may do; "" = nothing */
+    char wrong[256];         /* what the log does that nobody may do; "" = nothing */
+    int64_t scale_up_ms_max; /* the longest that any queue has had */
 };
 
 /* Returns NULL if out of memory. */

@@ -81,6 +81,8 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
         q->key_rate_starts = x->key_rate_starts;
         q->key_rate_ms = x->key_rate_period_ms;
     }
+    if (names(x, 28) && m->level >= 6)
+        m->scale_up_ms_max = MAX(m->scale_up_ms_max, x->scale_up_within_ms);
     if (names(x, 9)) {
         q->paused = x->paused;
         q->paused_until_ms = x->paused_until_ms;

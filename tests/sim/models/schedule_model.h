@@ -168,6 +168,7 @@ struct model_run {
 
 /* Bounds on the stall of a schedule (schedule_stall.c). Times exclude the steps of the clock. */
 struct model_stall {
+    int64_t scale_up_ms; /* an upper bound on the time that its queues allow for a new worker */
     int64_t first_ms; /* no run has been expected for longer than since this time; 0 if none is */
     bool possible;    /* the schedule may be stalled, or has been failing since level 3 */
     uint64_t streak;  /* identifies the time between two possible recoveries */

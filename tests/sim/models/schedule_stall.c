@@ -26,7 +26,7 @@ static int64_t now_of(const struct schedule_model *m) {
 /* ---- runs that are overdue ------------------------------------------------------------------- */
 
 static int64_t allowed_ms(const struct model_schedule *s) {
-    return MAX(MAX((int64_t) GRACE_MS, 2 * s->stall.longest_ms),
+    return MAX(MAX(GRACE_MS + s->stall.scale_up_ms, 2 * s->stall.longest_ms),
                MAX(s->promises.start_ms, s->promises.finish_ms));
 }
 
@@ -148,6 +148,7 @@ static bool has_limited_queue(const struct schedule_model *m, const struct model
 
 void model_stall_command_done(struct schedule_model *m, bool clock_was_set) {
     for (struct model_schedule *s = m->first; s; s = s->next) {
+        s->stall.scale_up_ms = m->job_model->scale_up_ms_max;
         if (clock_was_set || model_paused(m, s, m->now_ms) || has_limited_queue(m, s) ||
             model_host_may_be_silent(m, s)) {
             model_stall_excuse(s);
