@@ -55,7 +55,7 @@ class Namespace:
         app = str(name).rpartition(":")[0]
         if app not in ("", self.app) and not any(task.startswith(f"{app}:") for task, _ in self._work(spec)):
             raise ApiError("INVALID_ARGUMENT", f"schedule {name} would be in the namespace {app}, but runs no task of "
-                           "that app; use a name without a colon")
+                           f'that app; use a name without a colon, or ":{self.resolve(name)}" if that is intended')
 
     def former(self, name: str) -> str:
         """Returns the name that the schedule had before the option `namespaced` changed, or "" if it is the same."""

@@ -236,8 +236,7 @@ def _change(sent: Any, received: Any, path: str, strict: bool) -> str:
         if strict and isinstance(sent, dict) and any(dict.get(sent, key) is not item for key, item in sent.items()):
             return problem  # The items of a class such as Django's QueryDict omit some of its values.
         parts = [*((a, b, f"a key of {path}") for a, b in zip(sent, received)),
-                 *((a, b, f"{path}[{key!r}]" if isinstance(key, str) and key.isidentifier() else f"{path}[...]")
-                   for (key, a), b in zip(sent.items(), received.values()))]
+                 *((a, b, f"{path}[...]") for a, b in zip(sent.values(), received.values()))]
     elif isinstance(sent, containers) and isinstance(received, containers):
         if len(sent) != len(received) or strict and any(
                 isinstance(sent, kind) != isinstance(received, kind) for kind in containers):

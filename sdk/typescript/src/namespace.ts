@@ -51,7 +51,8 @@ export class Namespace {
     const app = /^(.+):/.exec(name)?.[1];
     if (!app || app === this.app || this.workOf(spec).some(([task]) => task.startsWith(`${app}:`))) return;
     const problem = `schedule ${name} would be in the namespace ${app}, but runs no task of that app`;
-    throw new ChronosError('INVALID_ARGUMENT', `${problem}; use a name without a colon`);
+    const remedy = `use a name without a colon, or ":${this.resolve(name)}" if that is intended`;
+    throw new ChronosError('INVALID_ARGUMENT', `${problem}; ${remedy}`);
   }
 
   /** Returns the name that the schedule had before the option `namespaced` changed, or "" if that is the same. */

@@ -228,7 +228,7 @@ def test_snapshots(c):
             return [(key, values[-1]) for key, values in super().items()]
 
     text = str(error_of(lambda: deliver(list, [{"form": LastValues(a=[1, 2])}], strict=True)))
-    c.check("the error has the path and the reason", "[0]['form'] would arrive as dict, not LastValues" in text, text)
+    c.check("the error has the path and the reason", "[0][...] would arrive as dict, not LastValues" in text, text)
 
 
 def test_without_the_option(c):
