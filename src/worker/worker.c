@@ -271,7 +271,7 @@ static void on_exit_timer(uv_timer_t *t) {
         return;
     if (w->is_rejected && w->phase == WORKER_RUNNING) {
         w->needs_consent = false;
-        w->failure = "the cluster rejects this worker; check its token and its queues";
+        w->failure = "the cluster rejects this worker; the preceding warnings give the reason";
         worker_stop(w);
     } else {
         say_goodbye(w);
