@@ -11,12 +11,32 @@
 #define POLL_MS 200
 #define REPEAT (-1) /* differs from every exit code */
 
+static const struct schedule_filter by_host = {.only_by_host = true};
+
 struct survey {
     char *const *queues;
     size_t count;
     int64_t end_ms;
-    struct buf warned; /* worker ids, each followed by a NUL */
+    struct buf warned; /* a list of hosts */
 };
+
+bool cron_hosts_contain(const struct buf *hosts, const char *worker) {
+    for (size_t at = 0; at < hosts->len; at += strlen((const char *) hosts->data + at) + 1)
+        if (strcmp((const char *) hosts->data + at, worker) == 0)
+            return true;
+    return false;
+}
+
+static int add_host(void *hosts, const Chronos__V1__Schedule *s) {
+    if (s->cron_start && s->spec->job && !cron_hosts_contain(hosts, s->spec->job->host))
+        must_print(hosts, "%s%c", s->spec->job->host, '\0');
+    return 0;
+}
+
+int cron_hosts_list(struct client *c, struct buf *hosts) {
+    hosts->max = SCHEDULE_ARENA_BYTES;
+    return schedule_each(c, &by_host, add_host, hosts);
+}
 
 void cron_hosts_warn(const char *worker, const char *change) {
     text_warn(
@@ -28,7 +48,6 @@ void cron_hosts_warn(const char *worker, const char *change) {
 static int check_entry(void *arg, const Chronos__V1__Schedule *s) {
     struct survey *x = arg;
     const Chronos__V1__JobSpec *job = s->spec->job;
-    const char *warned = (const char *) x->warned.data;
     bool applies = x->count == 0;
 
     if (cli_now_ms() > x->end_ms + SCAN_MS) {
@@ -41,9 +60,7 @@ static int check_entry(void *arg, const Chronos__V1__Schedule *s) {
         return 0;
     for (size_t i = 0; i < x->count; i++)
         applies = applies || strcmp(x->queues[i], job->queue) == 0;
-    for (size_t at = 0; applies && at < x->warned.len; at += strlen(warned + at) + 1)
-        applies = strcmp(warned + at, job->host) != 0;
-    if (!applies)
+    if (!applies || cron_hosts_contain(&x->warned, job->host))
         return 0;
     if (cli_now_ms() < x->end_ms)
         return REPEAT;
@@ -65,7 +82,7 @@ void cron_hosts_await_pause(struct client *c, char *const *queues, size_t count)
                        .warned.max = SCHEDULE_ARENA_BYTES};
 
     (void) fflush(stdout);
-    while (schedule_each(c, &(struct schedule_filter){0}, check_entry, &x) == REPEAT)
+    while (schedule_each(c, &by_host, check_entry, &x) == REPEAT)
         (void) usleep(POLL_MS * 1000);
     buf_done(&x.warned);
 }

@@ -4,6 +4,11 @@
 
 #include "cli/call/common.h"
 
+/* Adds to the empty @hosts the ids of the workers that start entries, each followed by a NUL.
+ * Returns 0, or the exit code after printing an error. */
+int cron_hosts_list(struct client *c, struct buf *hosts) _must_check_;
+bool cron_hosts_contain(const struct buf *hosts, const char *worker);
+
 /* Waits briefly until the hosts of the entries in the @count @queues, or in all queues if @count is
  * 0, have confirmed a pause or its end. Prints a warning for each host that has not. */
 void cron_hosts_await_pause(struct client *c, char *const *queues, size_t count);

@@ -179,6 +179,7 @@ int schedule_each(struct client *c, const struct schedule_filter *f,
     req.only_paused = f->only_paused;
     req.only_alarmed = f->only_alarmed;
     req.only_unwell = f->only_unwell;
+    req.only_by_host = f->only_by_host;
     req.next_before_ms = f->next_before_ms;
     req.consistency = f->stale ? CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE
                                : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;

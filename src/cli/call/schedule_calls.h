@@ -37,7 +37,7 @@ struct schedule_filter {
     const struct arg_list *labels; /* KEY=VALUE texts; NULL = all */
     const char *prefix;            /* of the name; NULL = all */
     const char *search;            /* text in the name, host or command; NULL = all */
-    bool only_paused, only_alarmed, only_unwell;
+    bool only_paused, only_alarmed, only_unwell, only_by_host;
     int64_t next_before_ms; /* 0 = no bound */
     bool stale;
 };

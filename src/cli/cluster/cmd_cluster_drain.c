@@ -2,7 +2,6 @@
 #include "cli/cluster/cmd_cluster.h"
 
 #include "cli/call/cron_hosts.h"
-#include "cli/call/schedule_calls.h"
 #include "cli/cluster/drain_jobs.h"
 #include "cli/must.h"
 
@@ -15,7 +14,6 @@
 
 #define WAIT_POLL_MS 200
 #define HEARTBEAT_WAIT_MS 15000
-#define FOUND (-1)           /* differs from every exit code */
 #define LAST_WORD_MS 5000    /* before the attempts are ended; half of a shorter drain */
 #define WAIT_BEYOND_MS 30000 /* the drain's own end, reports and leadership included */
 
@@ -50,21 +48,17 @@ static void print_target(const Chronos__V1__SetDrainRequest *req) {
     printf("%s %s", req->node_id > 0 ? "Node" : "Worker", target_text(req, id));
 }
 
-static int find_entry(void *worker, const Chronos__V1__Schedule *s) {
-    return s->cron_start && s->cron_start->by_host && s->spec->job &&
-                   strcmp(s->spec->job->host, worker) == 0
-               ? FOUND
-               : 0;
-}
-
 /* Warns about the drained workers that start crontab entries themselves and are unreachable. Unless
  * @since_ms is 0, it waits for a heartbeat after that time, because a lease outlasts the start of a
  * partition. */
 static void check_hosts(struct client *c, const Chronos__V1__SetDrainRequest *req,
                         int64_t since_ms) {
     const Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    _cleanup_(buf_done) struct buf hosts = {0};
 
     (void) fflush(stdout);
+    if (cron_hosts_list(c, &hosts) != 0 || hosts.len == 0)
+        return;
     for (bool is_last = since_ms == 0;;) {
         _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
         const int64_t elapsed_ms = cli_now_ms() - since_ms;
@@ -77,9 +71,8 @@ static void check_hosts(struct client *c, const Chronos__V1__SetDrainRequest *re
             const bool is_heard =
                 since_ms == 0 || (w->last_heartbeat_ms >= 0 && w->last_heartbeat_ms < elapsed_ms);
 
-            if ((w->is_alive && is_heard) || w->n_tasks > 0 || !drain_covers(req, s, w) ||
-                schedule_each(c, &(struct schedule_filter){.search = w->id}, find_entry, w->id) !=
-                    FOUND)
+            if ((w->is_alive && is_heard) || !drain_covers(req, s, w) ||
+                !cron_hosts_contain(&hosts, w->id))
                 continue;
             is_unconfirmed = true;
             may_confirm = may_confirm || w->is_alive;

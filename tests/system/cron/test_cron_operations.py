@@ -23,8 +23,10 @@ def test_unreachable_host(c: checks.Checks, w: World) -> None:
     expect_warnings(0, "queue pause other", "cluster undrain 1")
     w.worker.send_signal(signal.SIGCONT)
     checks.wait_for(lambda: not w.get("one")["cron_start"]["pause_unconfirmed"], 20, 0.1)
-    expect_warnings(0, "worker drain web1 --wait", "worker undrain web1", "cluster pause", "cluster resume",
-                    "queue resume default")
+    expect_warnings(0, "worker drain web1 --wait", "worker undrain web1", "cluster pause", "cluster resume")
+    w.must("queue", "resume", "default")
+    checks.wait_for(lambda: not w.get("one")["cron_start"]["pause_unconfirmed"], 20, 0.1)
+    expect_warnings(0, "queue resume default")
 
 
 def test_restore(c: checks.Checks, w: World) -> None:

@@ -93,7 +93,7 @@ static bool mentions(const Chronos__V1__ScheduleSpec *spec, const char *text) {
 
 /* What can be told before the definition is decoded. */
 static bool wanted_by_state(struct schedule_rpc_list *l, const struct fsm_schedule *s) {
-    if (l->req->only_alarmed && !s->alarmed)
+    if ((l->req->only_alarmed && !s->alarmed) || (l->req->only_by_host && s->host == 0))
         return false;
     if (((l->req->only_broken && !s->broken) || (l->req->only_unwell && s->health == 0)) &&
         overdue_of(&l->overdue, s).since_ms == 0)
@@ -187,6 +187,9 @@ static int list_scan(struct listing *base) {
     struct schedule_rpc_list *l = CONTAINER_OF(base, struct schedule_rpc_list, l);
     char from[SCHEDULE_PAGE_NAME_BYTES_MAX + 1];
 
+    if (l->req->only_by_host &&
+        !fsm_schedule_next_by_host(replica_fsm(base->api->replica), &(size_t){0}))
+        return 0;
     memcpy(from, l->next.name, sizeof(from));
     l->overdue = overdue_rule_of(base->api->replica);
     if ((l->req->only_broken || l->req->only_unwell) && !overdue_is_possible(&l->overdue))
