@@ -1,6 +1,6 @@
 /* Reads the all-day events of an iCalendar file. See calendar_file.h.
  *
- * All events are collected first, because a later one can replace an occurrence of an earlier one.
+ * All events are collected first, because one can replace another, or one of its occurrences.
  * A date is taken as it is written, so the file's time zones are not needed. */
 #include "cli/specfile/calendar_file.h"
 
@@ -18,6 +18,9 @@
 
 #define DAY_S CIVIL_SECONDS_PER_DAY
 #define WORK_MAX 20000000 /* days and comparisons for one file: about a second */
+#define NOTE_WORK 700     /* keeps the notes about single events within their buffer */
+#define MOVE_DAYS_MAX 300 /* at a greater distance, the same title may be next year's holiday */
+#define NO_DAY INT32_MIN
 #define EXAMPLES_MAX 3
 #define MARK_BYTES_MAX 400 /* only the start of a value is searched for marks */
 
@@ -30,6 +33,7 @@ enum property {
     DESCRIPTION,
     STATUS,
     UID,
+    SEQUENCE,
     RECURRENCE_ID,
     ALL_DAY,
     SPECIAL_DAY,
@@ -47,6 +51,7 @@ static const char *const property_names[PROPERTIES] = {"DTSTART",
                                                        "DESCRIPTION",
                                                        "STATUS",
                                                        "UID",
+                                                       "SEQUENCE",
                                                        "RECURRENCE-ID",
                                                        "X-MICROSOFT-CDO-ALLDAYEVENT",
                                                        "X-APPLE-SPECIAL-DAY",
@@ -94,6 +99,12 @@ static const struct {
 struct event {
     size_t line;
     char *values[RDATE]; /* NULL if absent */
+    long sequence;       /* negative if invalid */
+    int32_t occurrence;  /* the day of RECURRENCE-ID, or NO_DAY */
+    bool has_rdate;
+    bool has_newer; /* an event with the same UID and occurrence has a higher sequence */
+    const struct event *series; /* the latest event with this UID and no RECURRENCE-ID, or NULL */
+    bool is_ambiguous;          /* the events with this UID may be different holidays */
 };
 
 /* A day that RDATE adds to a recurrence, or that EXDATE or RECURRENCE-ID removes. */
@@ -130,6 +141,13 @@ static void ignore(struct reader *r, enum ignored why, const char *summary) {
         r->examples[why][r->ignored[why]] =
             (struct example){summary ? summary : "(no title)", *r->line};
     r->ignored[why]++;
+}
+
+/* Returns the day of @text, or NO_DAY if it is NULL or invalid. */
+static int32_t day_of(const char *text) {
+    struct ics_time t;
+
+    return text && ics_time_parse(text, &t) ? ics_time_day(t) : NO_DAY;
 }
 
 static bool is(const char *value, const char *word) {
@@ -199,13 +217,17 @@ static int read_property(struct reader *r, const char *name, const char *paramet
     if (p == PROPERTIES || value[0] == '\0')
         return 0;
     r->marks_days_off = r->marks_days_off || (p == SPECIAL_DAY && is(value, "WORK-HOLIDAY"));
+    e->has_rdate = e->has_rdate || p == RDATE;
     if (p >= RDATE)
         return add_exceptions(r, p, value);
     if (p == RECURRENCE_ID && strcasestr(parameters, "RANGE="))
         return CALENDAR_FAIL(r->err,
                              "cannot expand a recurrence that is changed with RANGE; export the "
                              "event as single dates");
-    if (e->values[p] && p != SUMMARY && p != DESCRIPTION)
+    if (p == SEQUENCE)
+        e->sequence =
+            e->values[p] || value[strspn(value, "+0123456789")] ? -1 : strtol(value, NULL, 10);
+    else if (e->values[p] && p != SUMMARY && p != DESCRIPTION)
         return CALENDAR_FAIL(r->err, "the event has a second %s; split it into two events",
                              property_names[p]);
     if (p == SUMMARY)
@@ -248,6 +270,78 @@ static int read_line(struct reader *r, char *line) {
         return read_property(r, line, parameters, value);
     }
     return 0;
+}
+
+/* ---- revisions ------------------------------------------------------------------------------- */
+
+static int compare_identity(const struct event *a, const struct event *b) {
+    const int order = strcmp(a->values[UID], b->values[UID]);
+
+    return order != 0 ? order : (a->occurrence > b->occurrence) - (a->occurrence < b->occurrence);
+}
+
+static int compare_revisions(const void *x, const void *y) {
+    const struct event *a = *(struct event *const *) x, *b = *(struct event *const *) y;
+    const int order = compare_identity(a, b);
+
+    return order != 0                   ? order
+           : a->sequence != b->sequence ? (a->sequence > b->sequence ? 1 : -1)
+                                        : (a > b) - (a < b);
+}
+
+/* Returns true if @b, which follows @a with the same identity, appears to be the same event. Some
+ * feeds use one UID for different holidays. A cancellation may omit DTSTART. */
+static bool is_same_event(const struct event *a, const struct event *b) {
+    const int64_t from = day_of(a->values[DTSTART]), to = day_of(b->values[DTSTART]);
+    const char *title = b->values[SUMMARY];
+
+    return a->sequence >= 0 && (a->occurrence != NO_DAY || from == to || to == NO_DAY ||
+                                (a->sequence < b->sequence && llabs(to - from) <= MOVE_DAYS_MAX &&
+                                 (title ? is(a->values[SUMMARY], title) : !a->values[SUMMARY])));
+}
+
+/* Returns true if a later revision of its series cancels or excludes the occurrence @e. */
+static bool is_withdrawn(struct reader *r, const struct event *e) {
+    const struct event *series = e->series;
+
+    if (!series || series->is_ambiguous || series->sequence <= e->sequence || e->sequence < 0)
+        return false;
+    for (size_t i = 0; i < r->exceptions_count; i++, r->work++) {
+        const struct exception *x = &r->exceptions[i];
+
+        if (x->kind == EXDATE && &r->events[x->event] == series && x->day == e->occurrence)
+            return true;
+    }
+    return is(series->values[STATUS], "CANCELLED");
+}
+
+/* Finds the highest SEQUENCE for each UID and RECURRENCE-ID (RFC 5546, section 2.1.5). DTSTAMP does
+ * not break ties, because many feeds set it to the time of the export. */
+static void find_revisions(struct reader *r) {
+    struct event **sorted = must_have(calloc(r->events_count + 1, sizeof(struct event *)));
+    const struct event *series = NULL;
+    size_t count = 0;
+
+    for (size_t i = 0; i < r->events_count; i++) {
+        r->events[i].occurrence = day_of(r->events[i].values[RECURRENCE_ID]);
+        if (r->events[i].values[UID])
+            sorted[count++] = &r->events[i];
+    }
+    qsort(sorted, count, sizeof(struct event *), compare_revisions);
+    for (size_t i = 0, last = 0; i < count; last = i) {
+        bool is_ambiguous = false;
+
+        for (; last + 1 < count && compare_identity(sorted[i], sorted[last + 1]) == 0; last++)
+            is_ambiguous = is_ambiguous || !is_same_event(sorted[last], sorted[last + 1]);
+        series = sorted[i]->occurrence == NO_DAY ? sorted[last] : series;
+        for (; i <= last; i++) {
+            sorted[i]->is_ambiguous = is_ambiguous;
+            sorted[i]->has_newer = sorted[i]->sequence < sorted[last]->sequence;
+            sorted[i]->series =
+                series && strcmp(series->values[UID], sorted[i]->values[UID]) == 0 ? series : NULL;
+        }
+    }
+    free(sorted);
 }
 
 /* ---- events ---------------------------------------------------------------------------------- */
@@ -343,6 +437,16 @@ static int check_work(const struct reader *r) {
                                                "calendar with only the days to skip");
 }
 
+/* Adds a note about @e. The caller must call check_work() afterward. */
+static void note(struct reader *r, const struct event *e, const char *text) {
+    const char *title = e->values[SUMMARY] ? e->values[SUMMARY] : "(no title)";
+    const char *date = e->values[DTSTART];
+
+    r->work += NOTE_WORK;
+    must_print(&r->file->notes, "line %zu: %.*s on %.4s-%.2s-%.2s: %s\n", e->line,
+               (int) utf8_cut(slice_of_text(title), 60), title, date, date + 4, date + 6, text);
+}
+
 static int add_occurrence(struct reader *r, const struct event *e, int32_t day, int64_t days) {
     r->work += MIN(days, (int64_t) CALENDAR_DAY_MAX);
     if (is_removed(r, e, day))
@@ -361,6 +465,11 @@ static int add_recurrence(struct reader *r, const struct event *e, int32_t first
 
     if (calendar_rule_parse(e->values[RRULE], first_day, &rule, r->err) != 0)
         return 1;
+    if (rule.frequency == RULE_YEARLY && rule.months == 0 &&
+        (rule.month_days[0] | rule.month_days[1]) != 0)
+        note(r, e,
+             "warning: its yearly rule applies BYMONTHDAY to every month; add BYMONTH to select "
+             "the months");
     last = MIN(rule.last_day, r->file->until_day);
     for (long n = 0; from <= last && done != rule.count; n++) {
         const size_t count = calendar_rule_period(&rule, n, found, &from, &to);
@@ -398,7 +507,23 @@ static int add_event(struct reader *r, const struct event *e) {
     if (e->values[EXRULE])
         return CALENDAR_FAIL(
             r->err, "cannot expand a recurrence with EXRULE; export the event as single dates");
-    if (!e->values[RRULE] && !e->values[RECURRENCE_ID])
+    if (e->has_newer && e->is_ambiguous) {
+        note(r, e,
+             "warning: kept, although an event with the same UID has a higher SEQUENCE; remove it "
+             "if it is obsolete");
+    } else if (e->has_newer || is_withdrawn(r, e)) {
+        note(r, e,
+             "ignored, because an event with the same UID has a higher SEQUENCE; change its UID to "
+             "keep it");
+        return check_work(r);
+    }
+    if (e->values[RECURRENCE_ID]) {
+        if (e->values[RRULE] || e->has_rdate)
+            note(r, e,
+                 "ignored its RRULE or RDATE, because RECURRENCE-ID makes it a single occurrence");
+        return add_occurrence(r, e, first, days);
+    }
+    if (!e->values[RRULE])
         r->last_single_day = MAX(r->last_single_day, first + days - 1);
     for (size_t i = 0; i < r->exceptions_count; i++) {
         const struct exception *x = &r->exceptions[i];
@@ -459,6 +584,7 @@ int calendar_ics_read(struct calendar_file *c, char *text, size_t *ret_line,
     if (rc == 0 && r.depth > 0)
         rc = CALENDAR_FAIL(reterr,
                            "the file ends before END:VCALENDAR; download or export it again");
+    find_revisions(&r);
     for (size_t i = 0; rc == 0 && i < r.events_count; i++)
         rc = add_event(&r, &r.events[i]);
     if (rc == 0)

@@ -124,6 +124,35 @@ def test_ics(c: checks.Checks) -> None:
         c.equal(" ".join(lines), days(event(*lines).encode()), want)
 
 
+def test_revisions(c: checks.Checks) -> None:
+    """All events of a case have one UID. "|" separates them, "@" is a start in 2027, and "#" is a SEQUENCE."""
+    series, moved = "@0104 RRULE:FREQ=MONTHLY;COUNT=2", "RECURRENCE-ID:20270204"
+    for text, want, words in (("@0301 #9|@0308 #10", "03-08", "line 2: (no title) on 2027-03-01: ignored"),
+                              ("@0308 #1|@0301", "03-08", "03-01: ignored"),
+                              ("@0301|#1 STATUS:CANCELLED", "", "03-01: ignored"),
+                              ("@0301 STATUS:CANCELLED|@0301 #1", "03-01", "cancelled"),
+                              (f"{series} SUMMARY:a|{series} #1 SUMMARY:b EXDATE:20270204", "01-04", "ignored"),
+                              ("@0301|@0308", "03-01 03-08", ""),
+                              ("@0301 SUMMARY:a|@0308 #1 SUMMARY:b", "03-01 03-08", "kept"),
+                              ("@0301|@0302|@0308 #1", "03-01 03-02 03-08", "kept"),
+                              ("@0101|@1231 #1", "01-01 12-31", "kept"),
+                              ("@0301 #x|@0308 #1", "03-01 03-08", "kept"),
+                              (f"{series} #3|{moved} @0205 #1|{moved} @0206 #2", "01-04 02-06", "02-05: ignored"),
+                              (f"{series}|{moved} @0205|{moved} #1 STATUS:CANCELLED", "01-04", "02-05: ignored"),
+                              (f"{series} #1 STATUS:CANCELLED|{moved} @0205", "", "02-05: ignored"),
+                              (f"{series} #1 EXDATE:20270204|{moved} @0205", "01-04", "02-05: ignored"),
+                              (f"{series} EXDATE:20270204|{moved} @0205", "01-04 02-05", ""),
+                              (f"{series}|{moved} @0205 RRULE:FREQ=MONTHLY", "01-04 02-05", "single occurrence"),
+                              (f"{series}|{moved} @0205 RDATE:20270601", "01-04 02-05", "single occurrence"),
+                              (f"{series}|RECURRENCE-ID;RANGE=THISANDFUTURE:20270204 @0205", "", "with RANGE"),
+                              ("@0603 RRULE:FREQ=YEARLY;BYMONTHDAY=3;COUNT=2", "06-03 07-03", "add BYMONTH"),
+                              ("@0603 RRULE:FREQ=YEARLY;COUNT=1", "06-03", "")):
+        lines = text.replace("|", " END:VEVENT BEGIN:VEVENT UID:u ").replace("@", "DTSTART:2027")
+        _, out, err = read(event("UID:u", *lines.replace("#", "SEQUENCE:").split()).encode())
+        c.check(text, [x[5:10] for x in out.splitlines()] == want.split() and (words in err if words else not err),
+                (out, err))
+
+
 def test_errors(c: checks.Checks) -> None:
     for content, words in (("2027-01-01\n03/04/2027\n",
                             "line 2: the order of day and month in 03/04/2027 is ambiguous"),
@@ -196,4 +225,4 @@ def test_random_rules(c: checks.Checks) -> None:
 
 
 if __name__ == "__main__":
-    checks.run(test_text, test_cells, test_feeds, test_ics, test_errors, test_random_rules)
+    checks.run(test_text, test_cells, test_feeds, test_ics, test_revisions, test_errors, test_random_rules)
