@@ -1,6 +1,7 @@
 /* The part of a pass that needs no cluster: the crontabs, and the files of the worker. */
 #include "crontab/mirror.h"
 
+#include "cli/host/setup_single.h"
 #include "cli/must.h"
 #include "crontab/host_rules.h"
 #include "common/config/config.h"
@@ -17,7 +18,6 @@
 #include <unistd.h>
 
 #define CONFIG_FILE "/etc/chronos/chronos.yaml"
-#define SERVICE_DIR "/var/lib/chronos-worker"
 #define TEXT_BYTES_MAX ((size_t) 1024 * 1024 * 1024)
 /* A replaced entry runs for the ticks until GRACE_MS after the edit, because its schedule may not
  * be updated yet. Such a run can wait for a slot, so the permission is kept for KEEP_MS. */
@@ -36,7 +36,7 @@ int mirror_find_directory(const char **io_dir, struct arena *arena) {
         return cli_usage("%s", why.s);
     *io_dir = c.worker.data_dir && c.worker.data_dir[0]
                   ? must_have(arena_strdup(arena, c.worker.data_dir))
-                  : SERVICE_DIR;
+                  : SETUP_WORKER_DIR;
     return 0;
 }
 

@@ -27,7 +27,6 @@
 #include <unistd.h>
 
 #define NODE_DATA_DIR "/var/lib/chronos"
-#define WORKER_DATA_DIR "/var/lib/chronos-worker"
 #define TEXT_BYTES 4096
 #define CLIENT_PORT 7400
 #define HOST_BYTES 512
@@ -544,11 +543,9 @@ static int place_restored(const struct setup_values *v, struct config *c, char h
     return 0;
 }
 
-/* Pauses this host's crontab entries, which its worker would start before it reaches the restored
+/* Pauses the crontab entries that the worker in @dir would start before it reaches the restored
  * cluster. Returns 0 or the exit code. */
-static int pause_entries(const struct config *c) {
-    const char *dir =
-        c->worker.data_dir && c->worker.data_dir[0] ? c->worker.data_dir : WORKER_DATA_DIR;
+static int pause_entries(const char *dir) {
     char path[PATH_MAX];
     int r;
 
@@ -594,7 +591,9 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     if (r == 0)
         r = restore_backup(&restore, rest[0]);
     if (r == 0 && v->paused)
-        r = pause_entries(&c);
+        r = pause_entries(c.worker.data_dir);
+    if (r == 0 && v->paused && strcmp(v->dir, SETUP_CONFIG_DIR) == 0)
+        r = pause_entries(SETUP_WORKER_DIR);
     if (r == 0 && c.tls.own)
         r = setup_data_secure(c.node.data_dir, c.node.id, host);
     if (r == 0)

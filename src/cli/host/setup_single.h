@@ -6,6 +6,7 @@
 #include "base/defs.h"
 
 #define SETUP_CONFIG_DIR "/etc/chronos"
+#define SETUP_WORKER_DIR "/var/lib/chronos-worker" /* of the worker's service */
 #define SETUP_SINGLE_HOST "127.0.0.1"
 #define SETUP_SINGLE_ADDRESS SETUP_SINGLE_HOST ":7400"
 #define SETUP_SINGLE_LINE "  listen: \"" SETUP_SINGLE_ADDRESS "\" # a single server\n"

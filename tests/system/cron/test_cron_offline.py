@@ -386,12 +386,12 @@ def test_restore(c: checks.Checks, w: World) -> None:
 
 def test_paused_restore(c: checks.Checks, w: World) -> None:
     since = w.now_ms()
-    os.mkdir("/run/setup")
-    write("/run/setup/chronos.yaml", f"node: {{data_dir: /run/setup/data}}\nworker: {{data_dir: {w.dir}}}\n")
+    os.symlink(w.dir, "/var/lib/chronos-worker")  # The default settings do not name the service's directory.
     with w.stopped_minute():
-        code, _, err = cli("setup", "restore", f"{w.cluster.directory}/backup", "--paused", "--reset",
-                           "--address", "127.0.0.1", "--dir", "/run/setup")
-        c.check("setup restores the backup", code == 0, err)
+        code, _, err = cli("setup", "restore", f"{w.cluster.directory}/backup", "--paused", "--address", "127.0.0.1")
+        c.require("setup restores the backup", code == 0, err)
+        os.rename("/var/lib/chronos", "/var/lib/restored")
+        os.unlink("/etc/chronos/chronos.yaml")
     w.expect(c, "one", since, ["PAUSED"])
     checks.wait_for(lambda: not w.get("one")["cron_start"]["pause_unconfirmed"], 10)
     c.equal("the host follows the cluster once it has reached it", w.minute(2), BOTH)
