@@ -264,8 +264,11 @@ char *cron_rpc_warning(const Chronos__V1__Schedule *s, struct arena *arena) {
         return NULL;
     return arena_printf(arena,
                         "this crontab entry starts only while its host can reach the cluster, "
-                        "because of %s",
-                        s->cron_start->needs_cluster);
+                        "because of %s%s",
+                        s->cron_start->needs_cluster,
+                        s->spec->missed == CHRONOS__V1__MISSED_POLICY__MISSED_POLICY_SKIP
+                            ? "; with --missed once, it also starts after an outage"
+                            : "");
 }
 
 const char *cron_rpc_queue_warning(struct api *a, const char *queue) {
