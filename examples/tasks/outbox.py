@@ -5,6 +5,7 @@ The application calls enqueue() inside its own transaction. This program, the re
 rows and then deletes them. If it crashes between those steps, it submits them again with the same
 idempotency keys, which creates no second job for as long as the cluster keeps the keys. Several relays
 can run at once. A row waits until the earlier rows with its unique key have been submitted or deleted.
+A row whose idempotency key belongs to a different job is not retried; correct it and reset `due`, or delete it.
 The program needs psycopg 3:
 
     python3 outbox.py postgresql://localhost/shop
@@ -43,6 +44,9 @@ SELECT key, spec, fields FROM chronos_outbox AS job
 WHERE due <= now() AND NOT EXISTS (SELECT FROM chronos_outbox WHERE unique_key = job.unique_key AND id < job.id)
 ORDER BY due LIMIT 500 FOR UPDATE SKIP LOCKED
 """
+POSTPONE = """
+UPDATE chronos_outbox SET error = %s, due = CASE WHEN %s THEN 'infinity' ELSE now() + '30s' END WHERE key = %s
+"""
 
 
 def enqueue(connection: psycopg.Connection[Any], request: JobRequest[Any]) -> None:
@@ -67,9 +71,9 @@ def relay(connection: psycopg.Connection[Any], client: Client) -> int:
             results = error.results
         submitted = []
         for (key, *_), result in zip(rows, results):
-            if isinstance(result, ApiError):  # The row is tried again later, so it blocks only its unique key.
-                connection.execute("UPDATE chronos_outbox SET error = %s, due = now() + '30s' WHERE key = %s",
-                                   [str(result), key])
+            if isinstance(result, ApiError):  # The row remains, and blocks only its unique key.
+                # If another job has the idempotency key, a retry would create a duplicate when the key expires.
+                connection.execute(POSTPONE, [str(result), result.code == "ALREADY_EXISTS", key])
             else:
                 submitted.append(key)
         connection.execute("DELETE FROM chronos_outbox WHERE key = ANY(%s)", [submitted])

@@ -77,6 +77,11 @@ def test_outbox(c):
             outbox.enqueue(admin, add.options(idempotency_key="k").request(3000, 1))
         c.equal("two rows with one idempotency key become one job",
                 (outbox.relay(admin, client), submitted().count(3000)), (2, 1))
+        outbox.enqueue(admin, add.options(idempotency_key="k").request(3001, 1))
+        outbox.relay(admin, client)
+        c.equal("only a row whose key belongs to a different job is never retried",
+                admin.execute("SELECT left(error, 14) FROM chronos_outbox WHERE due = 'infinity'").fetchall(),
+                [("ALREADY_EXISTS",)])
     start("worker.py")
     c.check("the jobs complete", wait_for(lambda: not next(client.jobs(states=["pending", "running"]), None), 30, 0.2)
             and all(job.result == job.input["a"] + 1 for job in client.jobs() if not job.replaced_by))
