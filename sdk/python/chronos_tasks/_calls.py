@@ -444,7 +444,7 @@ class Calls:
             except ApiError as error:
                 if error.code != "ALREADY_EXISTS":
                     raise
-                yield from self._delete_predecessor(former)  # An older process has created it again.
+                yield from self._merge_predecessor(namespace, former, spec)
         deadline = self._deadline()
         # If another process creates the schedule between the first two steps, the third one updates it.
         for method, tolerated in (("Update", "NOT_FOUND"), ("Create", "ALREADY_EXISTS"), ("Update", "")):
@@ -452,6 +452,24 @@ class Calls:
                 for warning in response["warnings"]:
                     log.warning("schedule %s: %s", spec["name"], warning)
                 return
+
+    def _merge_predecessor(self, namespace: Namespace, former: str, spec: dict[str, Any]) -> Call[None]:
+        """Deletes the former schedule if the app has stored it under both names. The other one receives its pause."""
+        if not (found := (yield from self._tolerate("NOT_FOUND", "/v1/GetSchedule", {"name": former}))):
+            return
+        old, name = found["schedule"], spec["name"]
+        target = (yield from self._send("POST", "/v1/GetSchedule", to_json({"name": name})))["schedule"]
+        # A pause of all work hides a schedule's own pause.
+        is_hidden = old.get("pause_scope") == "PAUSE_SCOPE_ALL_WORK"
+        if is_hidden or not namespace.is_copy(target, old["spec"], spec):
+            problem = "cannot be merged with it while all work is paused" if is_hidden else "may belong to another app"
+            raise ApiError("ALREADY_EXISTS", f"schedule {former} cannot be renamed, because {name} exists and "
+                           f"{problem}; delete or rename one of them")
+        if old["paused"] and (not target["paused"]
+                              or old.get("pause_scope") == "PAUSE_SCOPE_SCHEDULE" != target.get("pause_scope")):
+            pause = {"name": name, "until_ms": old["paused_until_ms"], "reason": old["pause_reason"]}
+            yield from self._send("POST", "/v1/PauseSchedule", to_json(pause))
+        yield from self._delete_predecessor(former)
 
     def delete_schedule(self, namespace: Namespace, name: str) -> Call[None]:
         if (yield from self._predecessor(namespace, namespace.former(name), {})):
@@ -523,10 +541,17 @@ class Calls:
 
     def trigger(self, namespace: Namespace, name: str, params: Params | None, ignore_overlap: bool,
                 key: str | None) -> Call[str]:
-        if namespace.app and (yield from self._predecessor(namespace, namespace.former(name), {})):
-            log.warning("triggering schedule %s, which is outside the app's namespace", name)
-        else:
-            name = namespace.resolve(name)
+        former = namespace.former(name)
+        if not (namespace.app and (yield from self._predecessor(namespace, former, {}))):
+            try:
+                return (yield from self._trigger(namespace.resolve(name), params, ignore_overlap, key))
+            except ApiError as error:
+                if error.code != "NOT_FOUND" or not (yield from self._predecessor(namespace, former, {})):
+                    raise
+        log.warning("triggering schedule %s, which the app stored before its namespace changed", former)
+        return (yield from self._trigger(former, params, ignore_overlap, key))
+
+    def _trigger(self, name: str, params: Params | None, ignore_overlap: bool, key: str | None) -> Call[str]:
         key = key or _new_key()
         env = {param: param_text(value) for param, value in dict(params or {}).items()}
         body = to_json({"name": name, "env": env, "ignore_overlap": ignore_overlap, "idempotency_key": key})

@@ -74,6 +74,20 @@ class Namespace:
         work = self._work(schedule["spec"])
         return work == self._work(new) or any(task and self.has_task(task) for task, *_ in work)
 
+    def is_copy(self, schedule: Mapping[str, Any], *specs: Mapping[str, Any]) -> bool:
+        """Returns True if a Schedule is marked as the app's, or has no owner and the jobs of one of the definitions."""
+        app, owner = self.app or self.previous, owner_of(schedule)
+        if owner.kind != "none":
+            return (owner.kind, owner.name) == ("app", app)
+        if label := schedule["spec"]["labels"].get(NAMESPACE_LABEL):
+            return bool(label == app)
+
+        def jobs(spec: Mapping[str, Any]) -> object:
+            tasks = [(part.get("job") or {}).get("task") or {} for part in spec.get("steps") or [spec]]
+            return Namespace(app)._work(spec), [task.get("input") for task in tasks]
+
+        return jobs(schedule["spec"]) in map(jobs, specs)
+
     def _work(self, spec: Mapping[str, Any]) -> list[tuple[str, object]]:
         """Returns the task of each job of a ScheduleSpec, and its command or URL."""
         jobs = [part["job"] for part in spec.get("steps") or [spec] if part.get("job")]

@@ -351,7 +351,7 @@ export class Client {
     options?: ScheduleOptions,
   ): Promise<api.Schedule> {
     const spec = await this.scheduleSpec(name, cron, job, options);
-    if (await predecessor(this, this.namespace.former(name), spec)) await moveSchedule(this, name);
+    if (await predecessor(this, this.namespace.former(name), spec)) await moveSchedule(this, name, spec);
     const deadline = this.#deadline();
     let response: api.ScheduleResponse;
     try {
@@ -397,12 +397,24 @@ export class Client {
    */
   async trigger(name: string, params: Params = {}, options: TriggerOptions = {}): Promise<Run> {
     checkOptions('a trigger', options, ['ignoreOverlap', 'idempotencyKey']);
+    [params, options] = [{ ...params }, { ...options }];
+    const former = this.namespace.former(name);
+    if (!this.namespace.app || !(await predecessor(this, former))) {
+      try {
+        return await this.#trigger(this.namespace.resolve(name), params, options);
+      } catch (error) {
+        if (!(error instanceof ChronosError && error.code === 'NOT_FOUND' && (await predecessor(this, former)))) throw error;
+      }
+    }
+    process.emitWarning(`chronos: triggering schedule ${former}, which the app stored before its namespace changed`);
+    return this.#trigger(former, params, options);
+  }
+
+  async #trigger(name: string, params: Params, options: TriggerOptions): Promise<Run> {
     const given = prefixed(this.schemas.prefix, options.idempotencyKey);
     const idempotencyKey = given?.length ? given : this.#submitter.newKey();
     const paramOf = (value: unknown): unknown => (['number', 'bigint', 'boolean'].includes(typeof value) ? String(value) : value);
     const env = Object.fromEntries(Object.entries(params).map(([key, value]) => [key, paramOf(value)]));
-    if (!this.namespace.app || !(await predecessor(this, this.namespace.former(name)))) name = this.namespace.resolve(name);
-    else process.emitWarning(`chronos: triggering schedule ${name}, which is outside the app's namespace`);
     const request = { ...options, name, env, idempotencyKey };
     const { outcome } = await this.json<api.TriggerScheduleResponse>('POST', '/v1/TriggerSchedule', request);
     if (outcome.waiting) {

@@ -1,4 +1,5 @@
 // The names of an app's schedules in the cluster, and the owners of stored schedules.
+import { isDeepStrictEqual } from 'node:util';
 import { ChronosError } from './errors';
 import type { JobOptions } from './request';
 import type * as api from './schema';
@@ -72,6 +73,18 @@ export class Namespace {
     if (kind !== 'OWNER_KIND_NONE' || !this.plainNames) return false;
     const work = this.workOf(schedule.spec);
     return JSON.stringify(work) === JSON.stringify(this.workOf(next)) || work.some(([task]) => task && this.hasTask(task));
+  }
+
+  /** Returns true if a schedule is marked as the app's, or has no owner and the jobs of one of the definitions. */
+  isCopy(schedule: api.Schedule, ...specs: Work[]): boolean {
+    const [app, { kind, name }, label] = [this.app || this.previous, ownerOf(schedule), schedule.spec.labels[NAMESPACE_LABEL]];
+    if (kind !== 'OWNER_KIND_NONE') return kind === 'OWNER_KIND_APP' && name === app;
+    if (label) return label === app;
+    const jobsOf = (spec: Work): unknown => [
+      new Namespace(app).workOf(spec),
+      (spec.steps?.length ? spec.steps : [spec]).map(({ job }) => job?.task?.input ?? null),
+    ];
+    return specs.some((spec) => isDeepStrictEqual(jobsOf(spec), jobsOf(schedule.spec)));
   }
 
   /** Returns the task of each job, and its command or URL. */

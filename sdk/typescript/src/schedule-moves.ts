@@ -1,5 +1,5 @@
 // Finds the schedules that an app stored before its option `namespaced` changed, and renames or deletes them.
-import { hasCode } from './errors';
+import { ChronosError, hasCode } from './errors';
 import { type Namespace, ownerOf, type Work } from './namespace';
 import type * as api from './schema';
 import { warnOnce } from './warnings';
@@ -29,15 +29,38 @@ export async function predecessor(client: ScheduleCalls, former: string, next: W
   return undefined;
 }
 
-export async function moveSchedule(client: ScheduleCalls, given: string): Promise<void> {
+export async function moveSchedule(client: ScheduleCalls, given: string, next: Work): Promise<void> {
   const [name, newName] = [client.namespace.former(given), client.namespace.resolve(given)];
   process.emitWarning(`chronos: renaming schedule ${name} to ${newName}, because the app's namespace has changed`);
   try {
     await client.json('POST', '/v1/RenameSchedule', { name, newName });
   } catch (error) {
     if (!hasCode(error, 'NOT_FOUND', 'ALREADY_EXISTS')) throw error;
-    if (error.code === 'ALREADY_EXISTS') await deletePredecessor(client, name); // An older process has created it again.
+    if (error.code === 'ALREADY_EXISTS') await mergePredecessor(client, name, newName, next);
   }
+}
+
+/** Deletes the former schedule if the app has stored it under both names. The other one receives its pause. */
+async function mergePredecessor(client: ScheduleCalls, former: string, name: string, next: Work): Promise<void> {
+  let old: api.Schedule;
+  try {
+    ({ schedule: old } = await client.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name: former }));
+  } catch (error) {
+    if (hasCode(error, 'NOT_FOUND')) return;
+    throw error;
+  }
+  const { schedule: target } = await client.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name });
+  // A pause of all work hides a schedule's own pause.
+  const isHidden = old.pauseScope === 'PAUSE_SCOPE_ALL_WORK';
+  if (isHidden || !client.namespace.isCopy(target, old.spec, next)) {
+    const problem = isHidden ? 'cannot be merged with it while all work is paused' : 'may belong to another app';
+    const message = `schedule ${former} cannot be renamed, because ${name} exists and ${problem}; delete or rename one of them`;
+    throw new ChronosError('ALREADY_EXISTS', message);
+  }
+  if (old.paused && (!target.paused || (old.pauseScope === 'PAUSE_SCOPE_SCHEDULE' && target.pauseScope !== old.pauseScope))) {
+    await client.json('POST', '/v1/PauseSchedule', { name, untilMs: old.pausedUntilMs, reason: old.pauseReason });
+  }
+  await deletePredecessor(client, former);
 }
 
 export async function deletePredecessor(client: ScheduleCalls, name: string): Promise<void> {

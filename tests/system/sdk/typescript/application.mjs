@@ -82,6 +82,11 @@ withApp('schedules and planners survive the switch to a namespace, and other app
   // A rollback moves or deletes only the schedules that the namespaced app stored.
   assert.deepEqual(await old.app.syncSchedules(), { created: [], updated: [`${queue}-0`], deleted: [] });
   await switched.set(2);
+  await old.app.client.trigger(`${queue}-2`);
+  cli('schedule', 'pause', `${queue}-a.${queue}-1`);
+  for (const [n, input] of [[1, {}], [2, 'other']]) await new App().client.schedule(`${queue}-${n}`, '@manual', { task: { name: `${queue}-day`, input } });
+  assert.equal((await old.set(1)).paused, true);
+  await assert.rejects(old.set(2), /another app/);
   await old.drop(2);
   for (const n of [1, `a.${queue}-3`, 3]) await old.set(n);
   assert.deepEqual(names(), ['0', '1', '3', 'a.3', 'b.0', 'b.1']);
