@@ -25,7 +25,7 @@ from ._errors import ChronosError
 from ._handler import Context
 from ._hooks import FailureHook, Hooks, enter, middleware
 from ._http import Endpoints
-from ._jobs import JobRequest, Options, inherit, qualified, strings
+from ._jobs import JobRequest, Options, inherit, qualified, strings, without_conflicts
 from ._jobs import convert as _convert_options
 from ._logs import configure_default, label_records
 from ._runs import Step
@@ -130,7 +130,12 @@ class Task(Generic[P, R, C]):
     def options(self, **options: Unpack[Options]) -> Task[P, R, C]:
         """Returns the same task with other job options, as in `send.options(delay=60).submit(...)`."""
         task = copy.copy(self)
-        merged = inherit(self._options, options)
+        base = without_conflicts(self._options, options, self.app._strict)
+        if not self.app._strict and "spec" not in options and base != without_conflicts(base, options):
+            self.app.client._calls._warn_once(
+                self.name, "conflict", f"the option spec or run_at of task {self.name} overrides an option of its job; "
+                "remove it from the task, or make the app strict")
+        merged = inherit(base, options)
         for name, value in options.items():
             if not self.app._strict and merged[name] is not value and merged[name] != value:
                 merged[name] = value  # Release 0.5.0 replaces the whole option.
@@ -274,7 +279,8 @@ class App:
             key = qualified(self._prefix, plain)
             if key in self.tasks:
                 raise ValueError(f"task {key} is already registered; choose another name with app.task(name)")
-            task = self.task_class(self, key, function, cast("Options", inherit(self._defaults, options)),
+            merged = inherit(without_conflicts(self._defaults, options), options)
+            task = self.task_class(self, key, function, cast("Options", merged),
                                    self._convert if convert is None else convert)
             task._retry_on, task._on_failure = retry_on, on_failure
             if cron:

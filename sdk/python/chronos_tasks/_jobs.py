@@ -152,6 +152,27 @@ def declared_retry_delay(spec: Mapping[str, Any], failures: int) -> int:
     return -1 if policy is None or failures >= (policy.get("times") or _DEFAULT_RETRIES) else 1
 
 
+def without_conflicts(base: Mapping[str, Any], options: Mapping[str, Any], merges: bool = True) -> Mapping[str, Any]:
+    """Returns `base` without the parts that would contradict or override the options.
+
+    If `merges` is false, a combination that release 0.5.0 accepts keeps its meaning.
+    """
+    if not base.keys() & {"delay", "run_at", "spec"}:
+        return base
+    given, result, extra = convert(options)[0], dict(base), dict(base.get("spec", {}))
+    dropped = ["delay", "max_delay"] if given.get("run_at_ms") else []
+    if given.get("delay_ms") or merges and "delay_ms" in given:
+        dropped.append("run_at")
+    for name in dropped:
+        result.pop(name, None)
+        extra.pop(name + "_ms", None)
+    if merges:
+        extra = inherit(extra, {name: given[name] for name in given.keys() & extra.keys()})
+        if "retry" in options and "retry" not in given:
+            extra.pop("retry", None)
+    return {**result, "spec": extra} if "spec" in base else result
+
+
 def inherit(base: Mapping[str, Any], options: Mapping[str, Any]) -> dict[str, Any]:
     """Returns `base` with the options. A mapping keeps the other entries, and a number of retries keeps the delays.
 

@@ -28,10 +28,22 @@ function fieldsOf(name: string, value: unknown): Fields | undefined {
 }
 
 /** Returns true if the given fields of a nested option replace an inherited field. */
-function replaces(name: string, given: Fields, field: string): boolean {
+function replaces(name: string, given: Fields, field: string, value: unknown): boolean {
+  if (name === 'retry' && field === 'maxDelayMs' && Number(given.delayMs) > Number(value)) return true;
   // An undefined key must be rejected, because the task's key would combine unrelated jobs.
   if (name === 'unique' && field === 'key') return field in given;
   return (name === 'retry' && field.startsWith('factor') ? (given.factor ?? given.factorMilli) : given[field]) !== undefined;
+}
+
+/** Returns `base` without a delay or start time that the options contradict. */
+function withoutStart(task: string, base: JobOptions, options: JobOptions, merges: boolean): JobOptions | undefined {
+  const noTime = { runAt: undefined, runAtMs: undefined };
+  if (options.runAt ?? options.runAtMs) return defined({ ...base, ...noTime, delayMs: undefined, maxDelayMs: undefined });
+  if (options.delayMs === undefined || !(base.runAt ?? base.runAtMs) || options.runAtMs === 0) return base;
+  if (merges || options.delayMs > 0) return defined({ ...base, ...noTime });
+  // Release 0.5.0 accepts this combination.
+  warnOnce(`the start time of task ${task} overrides the delayMs of its job; remove it from the task, or make the app strict`);
+  return base;
 }
 
 /**
@@ -40,12 +52,12 @@ function replaces(name: string, given: Fields, field: string): boolean {
  */
 export function inherit(task: string, base: JobOptions, options: JobOptions | undefined, merges: boolean): JobOptions {
   if (!options) return base;
-  const result: Fields = { ...base, ...defined(options) };
+  const result: Fields = { ...withoutStart(task, base, options, merges), ...defined(options) };
   for (const name of Object.keys(options) as (keyof JobOptions)[]) {
     const inherited = fieldsOf(name, base[name]);
     const given = inherited && fieldsOf(name, options[name]);
     if (!given) continue;
-    const omitted = Object.entries(inherited).filter(([field, value]) => value !== undefined && !replaces(name, given, field));
+    const omitted = Object.entries(inherited).filter(([field, value]) => value !== undefined && !replaces(name, given, field, value));
     if (omitted.length === 0) continue;
     if (merges || (name === 'unique' && (awaitsKey(base) || awaitsKey(options)))) {
       result[name] = { ...given, ...Object.fromEntries(omitted) };

@@ -10,7 +10,7 @@ import os
 import pathlib
 import re
 import sys
-from datetime import date
+from datetime import date, datetime, timezone
 from typing import Any
 from unittest import mock
 
@@ -97,6 +97,14 @@ def test_nested_options(c: checks.Checks) -> None:
                 (sorted(spec["labels"]), spec["retry"].get("delay_ms"), len(warnings())), expected)
         c.equal("a key keeps the rule wait", spec["unique"], {"key": "k", "on_conflict": "UNIQUE_CONFLICT_WAIT"})
         c.equal("an empty mapping inherits nothing", task.options(labels={}).request().spec["labels"], {})
+        owner = App(strict=strict, defaults={"delay": 60, "spec": {"queue": "a", "labels": {"a": "1"}}})
+        task = owner.task(run_at=datetime.now(timezone.utc), labels={"b": "1"})(today.function)
+        c.equal("a task's options override conflicting defaults",
+                (task.request().spec.get("delay_ms"), sorted(task.request().spec["labels"])), (None, ["a", "b"]))
+        c.check("a delay replaces a start time", "run_at_ms" not in task.options(delay=1).request().spec)
+        spec = task.options(delay=0, queue="b").request().spec
+        c.equal("other conflicts are resolved or reported", ("run_at_ms" in spec, spec["queue"], len(warnings())),
+                (False, "b", 0) if strict else (True, "a", 1))
 
 
 def test_failures(c: checks.Checks) -> None:

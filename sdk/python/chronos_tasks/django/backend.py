@@ -26,7 +26,7 @@ from django.utils.json import normalize_json
 from django.utils.timezone import now
 
 from .. import ApiError, Final, JobInfo, JobRequest, Snooze, context
-from .._jobs import convert, inherit, qualified
+from .._jobs import convert, inherit, qualified, without_conflicts
 from ._project import TaskSource, app, discover
 
 __all__ = ["ChronosBackend", "job_request"]
@@ -106,12 +106,13 @@ def job_request(task: Task, /, *args: Any, **kwargs: Any) -> JobRequest[Any]:
     if not isinstance(backend, ChronosBackend):
         raise InvalidTask(f"The backend {task.backend!r} of {task.module_path} is not a ChronosBackend.")
     queue = _DEFAULT_QUEUE if task.queue_name == DEFAULT_TASK_QUEUE_NAME else task.queue_name
-    options = {**inherit(app._defaults, backend.options), "queue": queue,
+    options = {**inherit(without_conflicts(app._defaults, backend.options), backend.options), "queue": queue,
                "head_start": task.priority * _PRIORITY_STEP}
     call = {"args": normalize_json(args), "kwargs": normalize_json(kwargs), "backend": task.backend,
             "priority": task.priority}
     if task.run_after is not None:
-        options["run_at"] = task.run_after.astimezone(timezone.utc)  # Django makes TIME_ZONE the local time zone.
+        start = {"run_at": task.run_after.astimezone(timezone.utc)}  # Django makes TIME_ZONE the local time zone.
+        options = {**without_conflicts(options, start, False), **start}
         call["run_after"] = options["run_at"].isoformat()
     return JobRequest.task(qualified(app._prefix, task.module_path), call, **options)
 

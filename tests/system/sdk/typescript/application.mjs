@@ -122,6 +122,9 @@ test('a nested option inherits the omitted fields, or causes a warning', async (
     assert.deepEqual(retry, strict ? { times: 5, factor: 3, delayMs: 1 } : { delayMs: 1 });
     const cleared = task.request(null, { labels: {}, retry: 0 });
     assert.deepEqual([cleared.labels, cleared.retry], [{}, 0]);
+    const timed = new App({ strict, defaults: { delayMs: 9, retry: { maxDelayMs: 5 } } }).remoteTask('timed', { runAtMs: 7, retry: { delayMs: 6 } });
+    assert.deepEqual([timed.request().delayMs, timed.request().retry], [undefined, { delayMs: 6 }]);
+    assert.deepEqual([1, 0].map((delayMs) => timed.request(null, { delayMs }).runAtMs), [undefined, strict ? undefined : 7]);
   }
   for (const field of ['unique.onConflict', 'retry.times']) await warned(new RegExp(`nested loses the task's ${field}`));
 });
