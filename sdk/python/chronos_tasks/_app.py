@@ -30,6 +30,7 @@ from ._jobs import convert as _convert_options
 from ._logs import configure_default, label_records
 from ._runs import Step
 from ._schedules import OWNER_LABEL, Declarations, Namespace, Overlap, ScheduleChanges, schedule_spec, with_label
+from ._switch import repeatable
 from ._types import ResultTypes, TaskTypes
 
 if TYPE_CHECKING:
@@ -123,6 +124,9 @@ class Task(Generic[P, R, C]):
         self._options = options
         self._spec: dict[str, Any]
         self._spec, self._fields = _convert_options(options, self.app._prefix)
+        self._plain = _convert_options(options) if self.app._prefix else None
+        if self._spec.get("queue") is None and self.app._queue:
+            self._spec["queue"] = self.app._queue
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> C:
         return self.function(*args, **kwargs)
@@ -153,8 +157,9 @@ class Task(Generic[P, R, C]):
             if len(self._checked) < 100:
                 self._checked.add(shape)
         arguments = self._types.encode_arguments(dict(zip(self._positional, args), **kwargs))
-        return JobRequest({**self._spec, "task": {"name": self.name, "input": arguments}}, dict(self._fields),
-                          self._types.result_decoder())
+        request: JobRequest[R] = JobRequest({**self._spec, "task": {"name": self.name, "input": arguments}},
+                                            dict(self._fields), self._types.result_decoder(), self._plain)
+        return repeatable(request) if self._fields else request  # An outbox stores the request without a submit.
 
     def for_item(self) -> JobRequest[R]:
         """Describes the job of a step with for_each, whose arguments come from each item.
@@ -225,7 +230,10 @@ class App:
             raise ValueError("plain_names needs an app with namespaced=True")
         self._prefix = f"{name}:" if namespaced else ""
         self._program = _program_name(sys._getframe(1).f_globals)
-        self._defaults: dict[str, Any] = {**({"queue": name} if namespaced else {}), **(defaults or {})}
+        self._defaults: dict[str, Any] = dict(defaults or {})
+        self._queue: str = self._defaults.get("queue") or (name if namespaced else "")
+        if self._queue == "default":  # This option is added for the switch, so the earlier requests had no queue.
+            self._defaults.pop("queue", None)
         self._default_retry_on = _predicate(self._defaults.pop("retry_on", None))
         self._default_on_failure = _failure_hook(self._defaults.pop("on_failure", None))
         if keys := self._defaults.keys() & {"unique", "idempotency_key"}:

@@ -20,7 +20,8 @@ from typing import Any, Literal
 from ._calls import BULK_JOBS, Call, Calls, backoff, is_full, log
 from ._errors import ApiError, ChronosError
 from ._handler import Final, context, current
-from ._jobs import JobInfo, JobRequest, State, qualified, strings, task_name, to_json, with_bulk_key
+from ._jobs import JobInfo, JobRequest, State, strings, to_json, with_bulk_key
+from ._switch import repeatable
 
 _REMEDY = ("if only generated values differ, such as a computed run_at or a random default, make them repeatable, or "
            "pass idempotency_key=context().origin_id to keep the first ones; for new work, give each batch its own "
@@ -218,28 +219,6 @@ def _close_with_callback(calls: Calls, batch_id: str, total: int, callback: JobR
     return Submitted(batch_id, False, job)
 
 
-def qualified_key(prefix: str, key: str | None) -> str | None:
-    """Returns a batch's key in the namespace. The job's origin id is exempt, so that it matches across a switch."""
-    job = current.get(None)
-    return key if job and key == job.origin_id else qualified(prefix, key)
-
-
-def _without_namespace(request: JobRequest[Any], prefix: str, keeps_queue: bool) -> JobRequest[Any]:
-    if not (name := task_name(spec := dict(request.spec))).startswith(prefix):
-        return request
-    spec["task"] = {**spec["task"], "name": name.removeprefix(prefix)}
-    if not keeps_queue and spec.get("queue") in (prefix[:-1], "default"):
-        del spec["queue"]
-    return JobRequest(spec, request.fields)
-
-
-def _forms(requests: Sequence[JobRequest[Any]], prefix: str) -> Iterator[Sequence[JobRequest[Any]]]:
-    """Yields the requests, and then the forms that they can have had before the app was namespaced."""
-    yield requests
-    for keeps_queue in (False, True) if prefix else ():
-        yield [_without_namespace(request, prefix, keeps_queue) for request in requests]
-
-
 def _unless_rejected(call: Call[object]) -> Call[bool]:
     """Returns the truth of the call's result, or False if the cluster has no such job and would not accept one."""
     try:
@@ -251,23 +230,16 @@ def _unless_rejected(call: Call[object]) -> Call[bool]:
         return False
 
 
-def _has_members(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], key: str | None,
-                 prefix: str) -> Call[bool]:
+def _has_members(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], key: str | None) -> Call[bool]:
     """Returns True if a closed batch has exactly these members."""
-    if (yield from _batch_of(calls, batch_id))["total"] == len(members):
-        for form in _forms(members, prefix):
-            if (yield from _unless_rejected(_fill(calls, batch_id, form, key, len(members)))):
-                return True
-    return False
+    if (yield from _batch_of(calls, batch_id))["total"] != len(members):
+        return False
+    return (yield from _unless_rejected(_fill(calls, batch_id, members, key, len(members))))
 
 
-def _is_callback(calls: Calls, job: JobInfo, callback: JobRequest[Any], fields: dict[str, str],
-                 prefix: str) -> Call[bool]:
-    """Returns True if the job is this callback, although its batch was reopened or the app was namespaced since."""
-    for form, in _forms([callback], prefix):
-        if (yield from _unless_rejected(calls.submit(_after(job.raw["spec"]["after"][0], form, fields)))):
-            return True
-    return False
+def _is_callback(calls: Calls, job: JobInfo, callback: JobRequest[Any], fields: dict[str, str]) -> Call[bool]:
+    """Returns True if the job is this callback, although its batch was reopened since."""
+    return _unless_rejected(calls.submit(_after(job.raw["spec"]["after"][0], callback, fields)))
 
 
 def _has_snoozed_since(calls: Calls, planner_id: str, batch_id: str) -> Call[bool]:
@@ -330,7 +302,7 @@ def requests_of(members: Iterable[JobRequest[Any]], callback: JobRequest[Any] | 
     requests = list(itertools.islice(members, MEMBERS_MAX + 1))
     if len(requests) > MEMBERS_MAX:
         raise ValueError("a batch has at most 100,000 members; use several batches")
-    return [*requests, callback] if callback else requests
+    return [repeatable(request, True) for request in ([*requests, callback] if callback else requests)]
 
 
 def _check(members: Sequence[JobRequest[Any]], callback: JobRequest[Any] | None) -> None:
@@ -344,7 +316,7 @@ def _check(members: Sequence[JobRequest[Any]], callback: JobRequest[Any] | None)
 
 
 def submit(calls: Calls, requests: Sequence[JobRequest[Any]], has_callback: bool, name: str, key: str | None,
-           planner_id: str | None, strict: bool, prefix: str) -> Call[Submitted]:
+           planner_id: str | None, strict: bool) -> Call[Submitted]:
     """Submits a batch. If `has_callback` is true, the last request is the callback."""
     members, callback = (requests[:-1], requests[-1]) if has_callback else (requests, None)
     _check(members, callback)
@@ -376,10 +348,10 @@ def submit(calls: Calls, requests: Sequence[JobRequest[Any]], has_callback: bool
                 batch = successor
                 continue
             if callback and successor.get("differs"):
-                has_other_callback = not (yield from _is_callback(calls, job, callback, fields, prefix))
+                has_other_callback = not (yield from _is_callback(calls, job, callback, fields))
             successor = {**successor, "job_id": (yield from _newest(calls, successor["job_id"]))}
         # This comes last, so that the members of the earlier call have their callback in any case.
-        if state != "filled" and not (yield from _has_members(calls, batch_id, members, key, prefix)):
+        if state != "filled" and not (yield from _has_members(calls, batch_id, members, key)):
             yield from _report_other_members(calls, batch_id, planner_id, strict)
         if has_other_callback:
             _report_other_callback(batch_id, strict and bool(planner_id))

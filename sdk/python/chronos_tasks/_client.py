@@ -14,9 +14,10 @@ from ._credentials import Path
 from ._errors import ApiError, BatchError, BatchValueError, Unavailable
 from ._hooks import Middleware, submitting
 from ._http import AsyncTransport, Endpoints, Request, Response, Transport
-from ._jobs import JobInfo, JobRequest, State, WaitReason, awaited_key, qualified, replaced_key, with_bulk_key
+from ._jobs import JobInfo, JobRequest, State, WaitReason, awaited_key, replaced_key, with_bulk_key
 from ._runs import RunInfo, Step
 from ._schedules import Namespace, Overlap, schedule_spec
+from ._switch import call_key
 from ._types import ResultTypes
 
 R = TypeVar("R")
@@ -90,7 +91,7 @@ class Client:
         `partial`, only that request fails, as does one with a lone surrogate or too deep nesting if all requests have
         idempotency keys. For 24 hours, a call with the same `idempotency_key` and requests returns the same jobs.
         """
-        key = qualified(self._prefix, idempotency_key)
+        key = call_key(self._prefix, idempotency_key)
         with submitting(self._middleware, with_bulk_key(requests, key)) as prepared:
             return _handles(prepared, self._run(self._calls.submit_many(prepared, partial=partial)), Job, self)
 
@@ -104,12 +105,11 @@ class Client:
         warning. With the default key, the call raises Final instead if the app is strict, or if the task has snoozed
         and the members differ. If a queue is full, the call waits until the client's timeout passes without progress.
         """
-        key = _batches.qualified_key(self._prefix, idempotency_key)
+        key = call_key(self._prefix, idempotency_key)
         with _batches.planner(key, name) as planner_id, \
                 submitting(self._middleware, _batches.requests_of(members, callback)) as prepared:
             submitted = self._run(
-                _batches.submit(self._calls, prepared, bool(callback), name, key, planner_id, self._strict,
-                                self._prefix))
+                _batches.submit(self._calls, prepared, bool(callback), name, key, planner_id, self._strict))
         return Batch(self, submitted, callback.decode if callback else None)
 
     def batch(self, batch_id: str | None = None) -> Batch[Any]:
@@ -158,7 +158,7 @@ class Client:
 
         If the schedule has no steps, its job has the run's id, and appears as a step with the schedule's name.
         """
-        key = qualified(self._prefix, idempotency_key)
+        key = call_key(self._prefix, idempotency_key)
         return Run(self, self._run(self._calls.trigger(self._namespace, name, params, ignore_overlap, key)))
 
     def run(self, run_id: str) -> Run:
@@ -356,7 +356,7 @@ class AsyncClient:
     async def submit_many(self, requests: Iterable[JobRequest[R]], *, idempotency_key: str | None = None,
                           partial: bool = False) -> list[AsyncJob[R]]:
         """See Client.submit_many."""
-        key = qualified(self._prefix, idempotency_key)
+        key = call_key(self._prefix, idempotency_key)
         with submitting(self._middleware, with_bulk_key(requests, key)) as prepared:
             results = await self._run_in_order(prepared, self._calls.submit_many(prepared, partial=partial))
             return _handles(prepared, results, AsyncJob, self)
@@ -364,12 +364,11 @@ class AsyncClient:
     async def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,
                            name: str = "", idempotency_key: str | None = None) -> AsyncBatch[R]:
         """See Client.submit_batch."""
-        key = _batches.qualified_key(self._prefix, idempotency_key)
+        key = call_key(self._prefix, idempotency_key)
         with _batches.planner(key, name) as planner_id, \
                 submitting(self._middleware, _batches.requests_of(members, callback)) as prepared:
             submitted = await self._run(
-                _batches.submit(self._calls, prepared, bool(callback), name, key, planner_id, self._strict,
-                                self._prefix))
+                _batches.submit(self._calls, prepared, bool(callback), name, key, planner_id, self._strict))
         return AsyncBatch(self, submitted, callback.decode if callback else None)
 
     def batch(self, batch_id: str | None = None) -> AsyncBatch[Any]:
@@ -411,7 +410,7 @@ class AsyncClient:
     async def trigger(self, name: str, params: Params | None = None, *, ignore_overlap: bool = False,
                       idempotency_key: str | None = None) -> AsyncRun:
         """See Client.trigger."""
-        key = qualified(self._prefix, idempotency_key)
+        key = call_key(self._prefix, idempotency_key)
         return AsyncRun(self, await self._run(self._calls.trigger(self._namespace, name, params, ignore_overlap, key)))
 
     def run(self, run_id: str) -> AsyncRun:

@@ -148,8 +148,13 @@ def _failing(task: Executable, context: Context, error: BaseException) -> Iterat
         context._is_failing = False
 
 
+def _bind(task: Executable, context: Context) -> None:
+    context._convert_inputs = task._convert_inputs
+    context._omitted_prefix = task.name.removesuffix(context.task)
+
+
 def call_failure_hooks(task: Executable, error: BaseException, context: Context) -> None:
-    context._convert_inputs = task._convert_inputs  # After a crash, the context is new.
+    _bind(task, context)  # After a crash, the context is new.
     for hook in failure_hooks(task):
         with logging_failure("on_failure"), contextlib.ExitStack() as stack:
             enter(stack, task._hooks.around_failure, context)
@@ -175,7 +180,7 @@ async def _call_failure_hooks_async(task: Executable, error: BaseException, cont
 
 def execute(task: Executable, context: Context) -> bytes:
     """Runs a synchronous handler and returns its JSON result. Raises Final for an invalid input or result."""
-    context._convert_inputs = task._convert_inputs
+    _bind(task, context)
     try:
         if not (chain := task._hooks.around_task):
             return _call(task, context)
@@ -192,7 +197,7 @@ def execute(task: Executable, context: Context) -> bytes:
 
 async def execute_async(task: Executable, context: Context) -> bytes:
     """Does the same as execute() on the running event loop."""
-    context._convert_inputs = task._convert_inputs
+    _bind(task, context)
     try:
         await task._find_input_tasks(context)
         async with contextlib.AsyncExitStack() as stack:

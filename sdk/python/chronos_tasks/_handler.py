@@ -86,7 +86,8 @@ class Context:
     """The attempt that the current handler runs."""
 
     __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_batch_names", "_is_final",
-                 "_convert_inputs", "_completes_after_stop", "_is_failing", "_has_expired", "is_async", "stop_reason")
+                 "_convert_inputs", "_completes_after_stop", "_is_failing", "_has_expired", "_omitted_prefix",
+                 "is_async", "stop_reason")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
@@ -97,6 +98,7 @@ class Context:
         self._is_final = False  # It is true if the task's retry_on excludes the handler's exception.
         self._is_failing = False  # While it is true, retry_on and on_failure run, which a stop does not interrupt.
         self._has_expired = False  # It is true if the job's total timeout caused the request to stop.
+        self._omitted_prefix = ""  # This is the app's prefix if the job's name lacks it.
         self._convert_inputs: Callable[[Context, dict[str, Any]], dict[str, Any]] | None = None
         self._batch_names: set[str] = set()
         self._tasks: set[Future[Any]] = set()

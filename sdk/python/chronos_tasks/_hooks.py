@@ -15,6 +15,7 @@ from typing import Any
 
 from ._handler import Context
 from ._jobs import JobRequest, check_request
+from ._switch import repeatable
 
 Middleware = Callable[[Any], Any]  # It returns a context manager, which may be asynchronous.
 FailureHook = Callable[[BaseException, Context], object]
@@ -100,6 +101,7 @@ def submitting(chain: list[Middleware], requests: list[JobRequest[Any]]) -> Iter
     """Runs the submit middleware around a block, and yields the requests to send."""
     for request in requests:
         check_request(request)
+    requests = [repeatable(request) if request._plain else request for request in requests]
     if chain:
         requests = [copy.deepcopy(request) for request in requests]  # Requests share the options of their task.
     with contextlib.ExitStack() as stack:

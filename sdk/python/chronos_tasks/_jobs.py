@@ -252,6 +252,8 @@ class JobRequest(Generic[R]):
     spec: dict[str, Any]  # The JobSpec of the HTTP API.
     fields: dict[str, str] = field(default_factory=dict)  # The idempotency key and the trace context.
     decode: Callable[[Any], R] | None = field(default=None, compare=False, repr=False)  # It converts the JSON result.
+    # For a task of a namespaced app, these are the results of convert() without the namespace.
+    _plain: tuple[dict[str, Any], dict[str, str]] | None = field(default=None, compare=False, repr=False)
 
     @staticmethod
     def task(name: str, input: object = None, **options: Unpack[Options]) -> JobRequest[Any]:

@@ -14,6 +14,7 @@ import { type Declaration, outdated, type ScheduleChanges, synchronize } from '.
 import { isHandlerProcess, serve } from './serve';
 import { checkOptions } from './settings';
 import { snapshot } from './snapshot';
+import { omittedPrefix, plainOptions, repeatable } from './switch';
 import { Worker } from './worker';
 import type { WorkerOptions } from './worker-options';
 
@@ -83,10 +84,13 @@ export class Task<Input, Result> {
   readonly #options: JobOptions;
   /** The keys of the task's jobs get this prefix. */
   readonly #prefix: string;
+  /** This queue applies if the options have none. */
+  readonly #queue: string;
 
   /** @internal */
-  constructor(client: Client, name: string, options: JobOptions) {
+  constructor(client: Client, name: string, options: JobOptions, queue: string) {
     this.#client = client;
+    this.#queue = queue;
     this.#options = options;
     this.#prefix = name.startsWith(client.schemas.prefix) ? client.schemas.prefix : '';
     this.name = name;
@@ -100,7 +104,7 @@ export class Task<Input, Result> {
    * not affect the request.
    */
   request(input: Input, options?: SubmitOptions): JobRequest<Result> {
-    return snapshot(this.#describe(input, options));
+    return repeatable(this.#describe(input, options, true));
   }
 
   /** Describes the job of a step with `forEach`, whose input is each item. */
@@ -129,13 +133,18 @@ export class Task<Input, Result> {
     return this.#client.call(this.#describe(input, options), { timeoutMs, signal });
   }
 
-  /** Returns a request that shares its data with the caller. The client copies it if necessary. */
-  #describe(input: Input, options: SubmitOptions | undefined): JobRequest<Result> {
+  /** Returns a request that shares its data with the caller, unless `copies` is true. */
+  #describe(input: Input, options: SubmitOptions | undefined, copies = false): JobRequest<Result> {
     const merged = inherit(this.name, this.#options, options, this.#client.schemas.isStrict);
     const job: JobRequest<Result> = Object.assign({ task: { name: this.name, input } }, merged);
     if (this.#prefix && job.unique) job.unique = { ...job.unique, key: prefixed(this.#prefix, job.unique.key) };
     if (this.#prefix && job.idempotencyKey) job.idempotencyKey = prefixed(this.#prefix, job.idempotencyKey);
-    return job;
+    if (this.#queue) job.queue ??= this.#queue;
+    const request = copies ? snapshot(job) : job;
+    if (this.#prefix && request.task && (copies || omittedPrefix())) {
+      plainOptions.set(request.task, { ...merged, unique: merged.unique && { ...merged.unique } });
+    }
+    return request;
   }
 }
 
@@ -220,8 +229,9 @@ export class App {
     checkSchema(result, `the option result of task ${name}`);
     const { schemas } = this.client;
     schemas.set(name, input, result);
-    const queue = schemas.prefix && name.startsWith(schemas.prefix) ? { queue: this.#name } : undefined;
-    return new Task(this.client, name, { ...queue, ...inherit(name, this.#defaults, options, true) });
+    const { queue = schemas.prefix && name.startsWith(schemas.prefix) ? this.#name : '', ...others } = this.#defaults;
+    // The queue "default" is added for the switch to a namespace, so the earlier requests had no queue.
+    return new Task(this.client, name, inherit(name, queue === 'default' ? others : this.#defaults, options, true), queue);
   }
 
   /** Declares a schedule or a workflow, with the arguments of `Client.schedule`. `syncSchedules` creates it. */

@@ -13,10 +13,11 @@ import type { Job, JobCalls, WaitOptions } from './job';
 import { addToJSON } from './json';
 import { wireForm } from './options';
 import { isBatchInput, type JobReader, MemberTasks } from './producers';
-import { type JobRequest, prefixed, withoutNamespace } from './request';
+import type { JobRequest } from './request';
 import type * as api from './schema';
 import { snapshot } from './snapshot';
 import { type Accepted, bulkKey, conflictingJob, isFull, type Submitted, submittedOf } from './submitter';
+import { callKey, repeatable } from './switch';
 import type { TaskSchemas } from './task-schemas';
 import { backoffMs, sleep } from './transport';
 
@@ -230,8 +231,7 @@ export async function withBatchKey<T>(
     throw new ChronosError('INVALID_ARGUMENT', 'idempotencyKey must be a string; convert it with String()');
   }
   const context = currentContext();
-  // The origin id gets no prefix, so that it matches across the switch to a namespace.
-  if (key || !context) return submit(key === context?.originId ? key : prefixed(prefix, key));
+  if (key || !context) return submit(callKey(prefix, key));
   const names = namesInUse.get(context) ?? new Set();
   // Numbering the calls would confuse two batches if a retry omits the first one.
   if (names.has(name)) throw new Final('a task that submits several batches must give each one its own name or key');
@@ -267,7 +267,7 @@ class Backoff {
 export function readMembers(members: Iterable<JobRequest>): JobRequest[] {
   const all: JobRequest[] = [];
   for (const member of members) {
-    if (all.push(snapshot(member)) <= MEMBERS_MAX) continue;
+    if (all.push(snapshot(repeatable(member, true))) <= MEMBERS_MAX) continue;
     throw new ChronosError('INVALID_ARGUMENT', 'a batch has at most 100,000 members, but there are more; use several batches');
   }
   return all;
@@ -420,28 +420,17 @@ export class BatchSubmit {
   /** Reports that a closed batch has other members. They may differ only in a timestamp, so the default is a warning. */
   private async checkRepetition(id: string, members: JobRequest[]): Promise<void> {
     const { batch, createdAtMs } = await this.client.info(id);
-    for (const form of batch?.total === members.length ? this.formsOf(members) : []) {
-      if (await this.fill(id, form, form.length).catch(ignoreRejection)) return;
-    }
+    if (batch?.total === members.length && (await this.fill(id, members, members.length).catch(ignoreRejection))) return;
     const fails = this.planner && (this.client.schemas.isStrict || (await this.hasSnoozedSince(this.planner, createdAtMs)));
     reportDifference(id, 'other members', fails);
   }
 
-  /** Reports that a job is another callback, unless only a reopened batch or the app's namespace distinguishes them. */
+  /** Reports that a job is another callback, unless only a reopened batch distinguishes them. */
   private async checkCallback(id: string, jobId: string, callback: JobRequest): Promise<void> {
     const [first = id] = (await this.client.info(jobId)).spec.after;
-    for (const form of [...this.formsOf([callback])].flat()) {
-      const claimed = await this.claim(after(first, form), id).catch(ignoreRejection);
-      if (claimed && !claimed.differs) return;
-    }
+    const claimed = await this.claim(after(first, callback), id).catch(ignoreRejection);
+    if (claimed && !claimed.differs) return;
     reportDifference(id, 'another callback', this.planner && this.client.schemas.isStrict);
-  }
-
-  /** Yields the requests, and then the forms that they can have had before the app was namespaced. */
-  private *formsOf(jobs: JobRequest[]): Generator<JobRequest[]> {
-    const { prefix } = this.client.schemas;
-    yield jobs;
-    for (const keepsQueue of prefix ? [false, true] : []) yield jobs.map((job) => withoutNamespace(job, prefix, keepsQueue));
   }
 
   private async hasSnoozedSince({ jobId }: Context, sinceMs: number): Promise<boolean> {

@@ -9,7 +9,7 @@ import { around, type Middleware } from './middleware';
 import { LABELS_MAX, Namespace, NAMESPACE_LABEL, type Work } from './namespace';
 import { wireForm, type WithDates } from './options';
 import {
-  awaitsKey, checkInput, encodeSpec, isEncodable, isSteps, orderedKey, prefixed, schemaName, specOf, stepOf, usesPositions,
+  awaitsKey, checkInput, encodeSpec, isEncodable, isSteps, orderedKey, schemaName, specOf, stepOf, usesPositions,
 } from './request';
 import type { JobOptions, JobRequest, Step, SubmitOptions, TraceContext } from './request';
 import { Run, runOfJob } from './run';
@@ -19,6 +19,7 @@ import type { Job as JobInfo } from './schema';
 import { checkOptions, type ConnectionOptions } from './settings';
 import { inputOf, renew, snapshot } from './snapshot';
 import { type Accepted, bulkKey, conflictingJob, type Submitted, Submitter } from './submitter';
+import { callKey, repeatable } from './switch';
 import { TaskSchemas } from './task-schemas';
 import { backoffMs, resolveSettings, type Settings, Transient, Transport } from './transport';
 import { checkExact, sendable, type Sending } from './values';
@@ -222,7 +223,7 @@ export class Client {
 
   /** Submits a job. When the promise is fulfilled, the job is on the disks of a majority of the nodes. */
   async submit<Result = unknown>(job: JobRequest<Result>): Promise<Job<Result>> {
-    return this.#submitOne(job, this.#deadline());
+    return this.#submitOne(repeatable(job), this.#deadline());
   }
 
   /**
@@ -235,11 +236,12 @@ export class Client {
     jobs: Iterable<JobRequest<Result>>,
     { idempotencyKey, partial = false }: SubmitManyOptions = {},
   ): Promise<Job<Result>[]> {
-    const key = prefixed(this.schemas.prefix, idempotencyKey);
+    const key = callKey(this.schemas.prefix, idempotencyKey);
     // An iterator can reuse its objects, whereas the jobs of an array are usually encoded at once.
     const copies = !Array.isArray(jobs) || (jobs as JobRequest[]).some((job) => this.#needsPreparation(job));
     const all = Array.from(jobs, (given, i) => {
-      const job = copies ? snapshot(given) : given;
+      const request = repeatable(given, Boolean(key));
+      const job = copies ? snapshot(request) : request;
       return key && !job.idempotencyKey ? { ...job, idempotencyKey: bulkKey(key, i) } : job;
     });
     return this.#around(all, async (requests) => {
@@ -263,7 +265,7 @@ export class Client {
     options: BatchOptions = {},
   ): Promise<Batch<Result>> {
     checkOptions('a batch', options, ['name', 'idempotencyKey']);
-    const all = [...readMembers(members), ...(callback ? [snapshot(callback)] : [])];
+    const all = [...readMembers(members), ...(callback ? readMembers([callback]) : [])];
     return withBatchKey(options, this.schemas.prefix, (key, planner) =>
       this.#around(all, async (requests) => {
         const last = callback && requests.at(-1);
@@ -287,7 +289,7 @@ export class Client {
     if (job.runOn === 'RUN_ON_EACH' || job.runOn === 'each') {
       throw new ChronosError('INVALID_ARGUMENT', 'RUN_ON_EACH creates several jobs; use submit() and wait for each');
     }
-    return this.#resultOf(await awaited(this.#submitAndWait(job, deadline, options.signal)), job.task?.name);
+    return this.#resultOf(await awaited(this.#submitAndWait(repeatable(job), deadline, options.signal)), job.task?.name);
   }
 
   /** Returns a handle for an existing job. It sends no request. */
@@ -411,7 +413,7 @@ export class Client {
   }
 
   async #trigger(name: string, params: Params, options: TriggerOptions): Promise<Run> {
-    const given = prefixed(this.schemas.prefix, options.idempotencyKey);
+    const given = callKey(this.schemas.prefix, options.idempotencyKey);
     const idempotencyKey = given?.length ? given : this.#submitter.newKey();
     const paramOf = (value: unknown): unknown => (['number', 'bigint', 'boolean'].includes(typeof value) ? String(value) : value);
     const env = Object.fromEntries(Object.entries(params).map(([key, value]) => [key, paramOf(value)]));
@@ -569,7 +571,7 @@ export class Client {
 
   /** Returns true if a job is not encoded at once. */
   #needsPreparation(job: JobRequest): boolean {
-    return this.middleware.length > 0 || this.schemas.inputOf(job.task?.name) !== undefined;
+    return this.middleware.length > 0 || this.schemas.inputOf(schemaName(job.task)) !== undefined;
   }
 
   #submitOne<Result>(job: JobRequest, deadline: number): Promise<Job<Result>> {

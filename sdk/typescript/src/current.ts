@@ -7,6 +7,7 @@ import type { Leftovers } from './leftovers';
 /** @internal The members of `Attempt` that are available to the code that runs in its asynchronous context. */
 export interface CurrentAttempt {
   readonly context: Context;
+  readonly assignment: { readonly omitted_prefix?: string };
   readonly link: { readonly isIsolated: boolean; readonly capturesLogs: boolean; log(message: string): void };
   readonly leftovers: Leftovers | undefined;
   fail(error: unknown): boolean;

@@ -156,19 +156,9 @@ export function prefixed<Key>(prefix: string, key: Key): Key | string {
   return prefix && key && typeof key === 'string' && !key.startsWith(prefix) ? prefix + key : key;
 }
 
-const QUALIFIED_NAME = Symbol('qualified name');
+export const QUALIFIED_NAME = Symbol('qualified name');
 
 /** Returns the name under which the schemas of a job's task are registered. */
 export function schemaName(task: JobOptions['task']): string | undefined {
   return (task as { [QUALIFIED_NAME]?: string } | undefined)?.[QUALIFIED_NAME] ?? task?.name;
-}
-
-/** Returns a job as it was submitted before its app was namespaced. It keeps its schemas. */
-export function withoutNamespace(job: JobRequest, prefix: string, keepsQueue: boolean): JobRequest {
-  const { task, queue = '' } = job;
-  if (!task?.name?.startsWith(prefix)) return job;
-  const plain = { ...task, name: task.name.slice(prefix.length), input: inputOf(task), [QUALIFIED_NAME]: task.name };
-  const result = { ...job, task: plain };
-  if (!keepsQueue && [prefix.slice(0, -1), 'default'].includes(queue)) delete result.queue;
-  return result;
 }

@@ -183,7 +183,8 @@ export class Session {
 
   /** Adds the facts that only the worker knows to an assignment that has just arrived. */
   #complete(assignment: Assignment): void {
-    if (this.#aliases.size > 0) assignment.task = this.#aliases.get(assignment.task) ?? assignment.task;
+    const fullName = this.#aliases.get(assignment.task);
+    if (fullName) [assignment.omitted_prefix, assignment.task] = [fullName.slice(0, -assignment.task.length), fullName];
     if (assignment.ends_in_ms) assignment.ends_at_ms = Date.now() + assignment.ends_in_ms;
     if (assignment.retry_delay_ms) return;
     // A node of release 0.5.0 or older does not send the job's policy, so that of the task is assumed.

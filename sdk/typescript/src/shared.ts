@@ -18,6 +18,8 @@ export interface AttemptRef {
 export interface Assignment {
   attempt: AttemptRef;
   task: string;
+  /** The worker sets this to the prefix that it has added to a plain name. */
+  omitted_prefix?: string;
   input?: unknown;
   queue: string;
   run_timeout_ms?: number;

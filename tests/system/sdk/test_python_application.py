@@ -4,6 +4,7 @@
 Two workers run application_tasks.py under different names, against a real node.
 """
 import asyncio
+import json
 import logging
 import logging.handlers
 import os
@@ -169,7 +170,7 @@ def test_repeated_batches(c: checks.Checks) -> None:
 
 
 def test_removed_batch(c: checks.Checks) -> None:
-    cluster.must("queue", "set", "brief", "--remove-after", "1s")
+    cluster.must("queue", "set", "pair", "--remove-after", "1s")
     send = app.client._transport.send
 
     def repeat_close(request: Any) -> Any:
@@ -179,7 +180,7 @@ def test_removed_batch(c: checks.Checks) -> None:
 
     with mock.patch.object(app.client._transport, "send", repeat_close):
         c.check("a batch that is removed before its close is confirmed has a callback",
-                app.client.submit_batch([], JobRequest({"noop": {}, "queue": "brief"})).callback.id)
+                app.client.submit_batch([], today.options(queue="pair").request()).callback.id)
 
 
 def test_switch_to_namespace(c: checks.Checks) -> None:
@@ -194,10 +195,15 @@ def test_switch_to_namespace(c: checks.Checks) -> None:
 
     def plan(owner: App, task: Any) -> Any:
         def submit() -> list[bool]:
-            return [owner.client.submit_batch([task.request()], task.request(), name="s", idempotency_key=key).existing
-                    for key in (None, context().origin_id)]
+            client, one = owner.client, task.request()
+            handles = [*(client.submit_batch([one], one, name="s", idempotency_key=key) for key in (None, "batch")),
+                       *(task.options(idempotency_key=key, unique=key).submit() for key in ("one", "a:two")),
+                       *client.submit_many([one, task.options(queue="a").request()], idempotency_key="many")]
+            assert task.submit().info().task == task.name
+            return [handle.existing for handle in handles]
 
-        return testing.run(owner, owner.task(submit).request())
+        with _eager.attempt_of(owner, owner.task(submit).request(), "planner", 1, 0, print, task="submit") as call:
+            return set(json.loads(_execute.execute(*call)))
 
     old, before = version("a", "a-day")
     new, after = version("a", "a-day", namespaced=True, plain_names=True)
@@ -224,7 +230,10 @@ def test_switch_to_namespace(c: checks.Checks) -> None:
     c.equal("a trigger finds its own, former and foreign schedules",
             [app.client.job(owner.client.trigger(name).id).info().task for owner, name in calls],
             ["a-day", "a:a-day", "b:a-day", "a:a-day"])
-    c.equal("a planner continues its batch", [plan(old, before), plan(new, after)], [[False] * 2, [True] * 2])
+    same_queue = version("a", "a-day", namespaced=True, defaults={"queue": "default"})
+    c.equal("a job with a plain name repeats none of its keyed submits",
+            [plan(old, before), plan(new, after), plan(*same_queue)], [{False}, {True}, {True}])
+    c.equal("queue=None selects the app's queue", after.options(queue=None).request().spec["queue"], "a")
     c.equal("the result of an old job is converted", new._results.decode(before.name, "0001-01-01"), date.min)
     cluster.must("schedule", "pause", "a.nightly")
     c.equal("a rollback renames a declared schedule", vars(old.sync_schedules()),

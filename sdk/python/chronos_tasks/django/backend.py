@@ -37,7 +37,7 @@ _STATUSES = {"pending": TaskResultStatus.READY, "running": TaskResultStatus.RUNN
              "completed": TaskResultStatus.SUCCESSFUL, "failed": TaskResultStatus.FAILED,
              "cancelled": TaskResultStatus.FAILED}
 _VALID_PATH = re.compile(r"[A-Za-z0-9._]{1,128}")
-_DEFAULT_QUEUE = app._defaults.get("queue", DEFAULT_TASK_QUEUE_NAME)  # It stands for Django's default queue.
+_DEFAULT_QUEUE = app._queue or DEFAULT_TASK_QUEUE_NAME  # It stands for Django's default queue.
 _tasks: dict[str, Task] = {}
 _registered: set[str] = set()
 
@@ -114,7 +114,10 @@ def job_request(task: Task, /, *args: Any, **kwargs: Any) -> JobRequest[Any]:
         start = {"run_at": task.run_after.astimezone(timezone.utc)}  # Django makes TIME_ZONE the local time zone.
         options = {**without_conflicts(options, start, False), **start}
         call["run_after"] = options["run_at"].isoformat()
-    return JobRequest.task(qualified(app._prefix, task.module_path), call, **options)
+    request = JobRequest.task(qualified(app._prefix, task.module_path), call, **options)
+    if app._prefix:
+        request._plain = {"queue": queue if app._defaults.get("queue") else task.queue_name}, {}
+    return request
 
 
 def _find_tasks() -> None:

@@ -51,9 +51,15 @@ withApp('schedules and planners survive the switch to a namespace, and other app
   const [old, switched, other] = [['a', false], ['a', true], ['b', true]].map(([name, namespaced]) => {
     const app = new App({ name: `${queue}-${name}`, namespaced, plainNames: namespaced && name === 'a', strict: true });
     const task = app.task(`${queue}-day`, { input: withDefault }, () => {});
-    const plan = app.task('plan', async (n, { originId }) => {
-      const options = { name: queue, idempotencyKey: n === 0 ? originId : undefined };
-      return (await app.client.submitBatch([task.request({})], task.request({ n }), options)).existing;
+    const one = task.request({});
+    const plan = app.task('plan', async (n) => {
+      const submitBatch = (idempotencyKey) => app.client.submitBatch([one], task.request({ n }), { name: queue, idempotencyKey });
+      if (n) return (await submitBatch()).id;
+      const handles = await Promise.all([submitBatch(), submitBatch(queue + 0),
+        ...[queue, `${queue}-a:k`].map((key) => task.submit({}, { idempotencyKey: key, unique: { key } })),
+        app.client.submitMany([one, task.request({}, { queue: `${queue}-a` })], { idempotencyKey: queue })]);
+      if (!namespaced) throw new Snooze(3_600_000);
+      return [handles.flat().every(({ existing }) => existing), (await (await task.submit({})).info()).spec.task.name === task.name];
     });
     app.schedule(`${queue}-0`, '@manual', task.request({}));
     const set = (n) => app.client.schedule(`${queue}-${n}`, '@manual', task.request({}));
@@ -75,7 +81,14 @@ withApp('schedules and planners survive the switch to a namespace, and other app
   for (const [name, expected] of [[`${queue}-3`, '3'], [`${queue}-1`, 'a.1'], [`:${queue}-b.${queue}-1`, 'b.1']]) {
     assert.equal(short((await client.job((await client.trigger(name)).id).info()).schedule), expected);
   }
-  for (const n of [0, 1]) assert.deepEqual([await old.plan(n), await switched.plan(n)], [false, true]);
+  const planner = await client.submit({ task: { name: 'plan' }, queue });
+  for (const [i, { app }] of [old, switched].entries()) {
+    if (i) await planner.runNow();
+    const worker = app.start({ queues: [queue] });
+    await until(() => planner.info().then(({ attempt, state }) => attempt > i && state !== 'JOB_STATE_RUNNING')).finally(() => worker.stop());
+  }
+  assert.deepEqual(await planner.result(), [true, true]);
+  await switched.plan(1);
   await assert.rejects(switched.plan(2), /another callback.*generated values/);
   for (const name of ['a', 'b']) await new App().client.submitBatch([], { noop: {}, name }, { idempotencyKey: queue });
   await warned(/another callback/);
