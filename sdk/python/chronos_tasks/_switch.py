@@ -5,6 +5,8 @@ use no namespace, so that the keys, queues and requests of all attempts match.
 """
 from __future__ import annotations
 
+import functools
+import logging
 from typing import Any
 
 from ._handler import current
@@ -16,9 +18,19 @@ def _omitted_prefix() -> str:
     return job._omitted_prefix if job else ""
 
 
+@functools.cache
+def _warn_once(prefix: str) -> None:
+    logging.getLogger(__package__).warning(
+        "a job with a plain name uses keys outside the namespace %s, which do not match the app's other keys; if it "
+        "submits its own successor, restart that chain from outside a job", prefix[:-1])
+
+
 def call_key(prefix: str, key: str | None) -> Any:
     """Returns the idempotency key of a bulk submit, a batch or a trigger as it is sent."""
-    return key if prefix == _omitted_prefix() else qualified(prefix, key)
+    if not (key and prefix and prefix == _omitted_prefix()):
+        return qualified(prefix, key)
+    _warn_once(prefix)
+    return key
 
 
 def repeatable(request: JobRequest[R], in_batch: bool = False) -> JobRequest[R]:
@@ -26,6 +38,7 @@ def repeatable(request: JobRequest[R], in_batch: bool = False) -> JobRequest[R]:
     if not (isinstance(request, JobRequest) and request._plain and (in_batch or request.fields.get("idempotency_key"))
             and (prefix := _omitted_prefix()) and (name := task_name(request.spec)).startswith(prefix)):
         return request
+    _warn_once(prefix)
     plain: JobRequest[R] = JobRequest(*request._plain)
     spec, fields = dict(request.spec), dict(request.fields)
     spec["task"] = {**spec["task"], "name": name.removeprefix(prefix)}

@@ -6,6 +6,7 @@ import { sharedByCopies } from './copies';
 import { current } from './current';
 import { type JobRequest, prefixed, QUALIFIED_NAME, type SubmitOptions } from './request';
 import { inputOf } from './snapshot';
+import { warnOnce } from './warnings';
 
 /** The options of a request before the namespace was applied, by the request's field `task`. */
 export const plainOptions = sharedByCopies('plainOptions', () => new WeakMap<object, SubmitOptions>());
@@ -15,9 +16,16 @@ export function omittedPrefix(): string {
   return current.getStore()?.attempt?.assignment.omitted_prefix ?? '';
 }
 
+function warn(prefix: string): void {
+  const problem = `a job with a plain name uses keys outside the namespace ${prefix.slice(0, -1)}, which do not match the app's other keys`;
+  warnOnce(`${problem}; if it submits its own successor, restart that chain from outside a job`);
+}
+
 /** Returns the idempotency key of a bulk submit, a batch or a trigger as it is sent. */
 export function callKey<Key>(prefix: string, key: Key): Key | string {
-  return prefix === omittedPrefix() ? key : prefixed(prefix, key);
+  if (!key || !prefix || prefix !== omittedPrefix()) return prefixed(prefix, key);
+  warn(prefix);
+  return key;
 }
 
 /** Returns a request without the namespace if it or its call has a key, and the running job's name is plain. */
@@ -26,6 +34,7 @@ export function repeatable<Result>(job: JobRequest<Result>, callHasKey = false):
   if (!prefix || !(callHasKey || job.idempotencyKey)) return job;
   const plain = job.task && plainOptions.get(job.task);
   if (!plain || !job.task?.name?.startsWith(prefix)) return job;
+  warn(prefix);
   const { name } = job.task;
   const task = { ...job.task, name: name.slice(prefix.length), input: inputOf(job.task), [QUALIFIED_NAME]: name };
   const result = { ...job, task };

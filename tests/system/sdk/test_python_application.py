@@ -233,6 +233,7 @@ def test_switch_to_namespace(c: checks.Checks) -> None:
     same_queue = version("a", "a-day", namespaced=True, defaults={"queue": "default"})
     c.equal("a job with a plain name repeats none of its keyed submits",
             [plan(old, before), plan(new, after), plan(*same_queue)], [{False}, {True}, {True}])
+    c.check("and warns about them", "keys outside the namespace a," in "".join(warnings()))
     c.equal("queue=None selects the app's queue", after.options(queue=None).request().spec["queue"], "a")
     c.equal("the result of an old job is converted", new._results.decode(before.name, "0001-01-01"), date.min)
     cluster.must("schedule", "pause", "a.nightly")

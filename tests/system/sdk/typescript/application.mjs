@@ -88,6 +88,7 @@ withApp('schedules and planners survive the switch to a namespace, and other app
     await until(() => planner.info().then(({ attempt, state }) => attempt > i && state !== 'JOB_STATE_RUNNING')).finally(() => worker.stop());
   }
   assert.deepEqual(await planner.result(), [true, true]);
+  await warned(/keys outside the namespace/);
   await switched.plan(1);
   await assert.rejects(switched.plan(2), /another callback.*generated values/);
   for (const name of ['a', 'b']) await new App().client.submitBatch([], { noop: {}, name }, { idempotencyKey: queue });
