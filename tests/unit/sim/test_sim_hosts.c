@@ -665,8 +665,29 @@ static void test_report_with_invalid_time_ends_the_session(_unused_ void **unuse
     end();
 }
 
+static void test_future_ticks_are_not_missed(_unused_ void **unused) {
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    Chronos__Internal__V1__TickRecord *t;
+
+    begin(1);
+    while (fsm_schedule_first(state())->host == 0 || host_cron_is_reporting(s.cron))
+        step(/* with_faults= */ false);
+    s.offset_ms += 600000;
+    for (int i = 0; i < 70000 / STEP_MS; i++)
+        step(/* with_faults= */ false);
+    assert_int_equal(fsm_read_schedule(state(), fsm_schedule_first(state())->seq, &s.arena, &rec),
+                     0);
+    assert_true(rec->next_ordinal > rec->first_ordinal);
+    for (uint64_t n = rec->first_ordinal; n < rec->next_ordinal; n++) {
+        assert_int_equal(fsm_read_tick(state(), rec->seq, n, &s.arena, &t), 0);
+        assert_true(t->fired || t->last_tick_s * 1000 <= WALL0_MS + (int64_t) now_ms());
+    }
+    end();
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_future_ticks_are_not_missed),
         cmocka_unit_test(test_report_with_invalid_time_ends_the_session),
         cmocka_unit_test(test_each_tick_starts_once_and_has_one_outcome)};
 

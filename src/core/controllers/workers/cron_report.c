@@ -159,7 +159,8 @@ static void add_range(struct conversion *c, struct target *t, struct timetable_r
  * have run. If the host's clock is far ahead, the ticks of the future are left open. */
 static void add_gap(struct conversion *c, struct target *t, uint64_t entry, int64_t reported_s,
                     int64_t until_s) {
-    until_s = MIN(until_s, c->from->now_ms / 1000 + SKEW_S_MAX);
+    if (until_s > c->from->now_ms / 1000 + SKEW_S_MAX)
+        until_s = c->from->now_ms / 1000;
     add_range(c, t, count_ticks(t, entry, MIN(reported_s, until_s)), REASON(UNRECORDED), false);
     add_range(c, t, count_ticks(t, entry, until_s), REASON(MISSED), false);
 }
