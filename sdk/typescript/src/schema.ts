@@ -796,6 +796,12 @@ export interface CronStart {
   drained: boolean;
   /** If true, the host has not confirmed that pause, or the end of the last one. */
   pauseUnconfirmed: boolean;
+  /** The schedule's own last pause started at this timestamp. If 0, it preceded byHost. */
+  lastPauseStartMs: number;
+  /** That pause ends or has ended at this timestamp. It is 0 if there is no end. */
+  lastPauseEndMs: number;
+  /** The last pause of all schedules or of all work ended at this timestamp, or 0. */
+  clusterResumedMs: number;
 }
 
 /** Schedule is a schedule with its current state. The fields from lastRun to lateRuns cover only the runs that finished at feature level 3 or higher. */

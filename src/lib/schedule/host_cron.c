@@ -143,10 +143,15 @@ static bool starts_here(const struct host_entry *e) {
     return e->times && (e->wants_host || e->has_taken || e->line->start->by_host);
 }
 
-/* Returns true if a tick that is caught up precedes the end of a pause or drain. If @end_ms is in
- * the future, the table still has that state, or the clock has gone back. */
-static bool precedes(const struct host_entry *e, int64_t tick_s, int64_t end_ms, struct wall now) {
-    return !e->at_boot && tick_s * 1000 < end_ms && end_ms <= now.ms;
+/* Returns true if a tick that is caught up fell into a pause that has ended. The start of a pause
+ * of the cluster is not stored, so that pause counts only if the host has seen it. An end in the
+ * future is ignored, because the clock has gone back. */
+static bool in_past_pause(const struct host_entry *e, int64_t tick_ms, struct wall now) {
+    const Chronos__V1__CronStart *start = e->line->start;
+
+    return (start->last_pause_start_ms <= tick_ms && tick_ms < start->last_pause_end_ms &&
+            start->last_pause_end_ms <= now.ms) ||
+           (tick_ms < e->resumed_ms && e->resumed_ms <= now.ms);
 }
 
 /* Marks @tick_s as decided, and returns its record without an outcome. */
@@ -174,10 +179,9 @@ static void decide(struct host_cron *h, struct host_entry *e, int64_t tick_s, st
     Chronos__V1__CronRun run = take_tick(h, e, tick_s, now);
 
     if (start->paused_until_ms < 0 || tick_s * 1000 < start->paused_until_ms ||
-        precedes(e, tick_s, e->pause_end_ms, now))
+        (!e->at_boot && in_past_pause(e, tick_s * 1000, now)))
         run.outcome = OUTCOME(PAUSED);
-    else if (start->drained || precedes(e, tick_s, e->drain_end_ms, now) ||
-             h->o.ops->is_held(h->o.arg, tick_s))
+    else if (start->drained || h->o.ops->is_held(h->o.arg, tick_s))
         run.outcome = OUTCOME(HELD);
     else
         run.outcome = e->at_boot ? OUTCOME(BOOTED) : OUTCOME(STARTED);
@@ -218,15 +222,6 @@ static int set_line(struct host_cron *h, struct host_entry *e,
     return r == -ENOMEM ? r : 0;
 }
 
-/* Ends the pause and the drain of @e at @now, unless its new line still has them. */
-static void note_stops(struct host_entry *e, struct wall now) {
-    const Chronos__V1__CronStart *start = e->line->start;
-
-    e->pause_end_ms = MAX(MIN(e->pause_end_ms, now.ms),
-                          start->paused_until_ms < 0 ? INT64_MAX : start->paused_until_ms);
-    e->drain_end_ms = start->drained ? INT64_MAX : MIN(e->drain_end_ms, now.ms);
-}
-
 int host_cron_set_table(struct host_cron *h, const Chronos__Internal__V1__HostTable *table,
                         struct wall now) {
     const bool boots = h->claim.booted_id != h->claim.boot_id;
@@ -246,7 +241,9 @@ int host_cron_set_table(struct host_cron *h, const Chronos__Internal__V1__HostTa
         if (e)
             set_schedule(h, e, line->schedule);
         if (e && e->line && e->line->start) {
-            note_stops(e, now);
+            if (e->was_paused)
+                e->resumed_ms = e->line->start->cluster_resumed_ms;
+            e->was_paused = e->line->start->paused_until_ms != 0;
             defers = defers || (boots && e->at_boot && starts_here(e) && e->line->start->drained);
         }
     }

@@ -33,8 +33,8 @@ struct host_entry {
     int64_t decided_s;   /* the last tick that the host has decided */
     int64_t assigned_s;  /* the last tick that an assignment has started */
     int64_t handled_s;   /* the ticks up to this one may have run, so they are never missed */
-    /* When the last pause and the last drain end for this host; INT64_MAX if that is unknown. */
-    int64_t pause_end_ms, drain_end_ms;
+    bool was_paused;     /* its previous line had a pause */
+    int64_t resumed_ms;  /* CronStart.cluster_resumed_ms of the line that followed the last pause */
     struct host_record *first, *last;
     struct host_entry *prev, *next;
 };

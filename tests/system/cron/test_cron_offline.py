@@ -276,9 +276,25 @@ def test_hold(c: checks.Checks, w: World) -> None:
     c.equal("nor does a paused queue", w.minute(0), [])
     with w.learning(), w.stopped_minute():
         w.must("queue", "resume", "default")
-    w.expect(c, "one", since, ["HELD"] * 2 + ["PAUSED"] * 2)
-    c.equal("the entries run again", w.minute(2), BOTH)
-    w.expect(c, "one", since, ["HELD"] * 2 + ["PAUSED"] * 2 + ["COMPLETED"])
+    c.equal("a tick is caught up after the queue's pause", w.runs(2), BOTH)
+    w.expect(c, "one", since, ["HELD", "HELD", "PAUSED", "COMPLETED"])
+
+
+def test_pause_of_stopped_worker(c: checks.Checks, w: World) -> None:
+    """The first of two ticks is in a pause of the cluster, and the second in a pause of one schedule."""
+    since = w.now_ms()
+    with w.learning():
+        w.must("cluster", "pause")
+    with w.stopped_minute():
+        w.must("cluster", "resume")
+        w.must("schedule", "pause", "two")
+        w.set_second(59)
+        w.set_second(5)
+        w.must("schedule", "resume", "two")
+    checks.wait_for(lambda: len(w.outcomes("one", since)) == 2, 20, 0.2)
+    w.expect(c, "one", since, ["PAUSED", "COMPLETED"])
+    w.expect(c, "two", since, ["PAUSED", "PAUSED"])
+    c.equal("only the tick outside the pauses runs", w.runs(1), ["root one"])
 
 
 def test_cluster_setting(c: checks.Checks, w: World) -> None:
@@ -547,7 +563,7 @@ def main() -> None:
     checks.run(*checks.bind(w, test_enable, test_without_cluster, test_silent_host, test_hold, test_cluster_setting,
                             test_retry_and_dependent, test_skipped, test_local_id, test_fencing_tokens, test_restore,
                             test_paused_restore, test_new_schedule_fires_first, test_unreadable_crontab,
-                            test_node_drain,
+                            test_node_drain, test_pause_of_stopped_worker,
                             test_dependent_of_silent_host, test_unconfirmed_resume, test_invalid_setting, test_boot,
                             test_full_disk, test_full_node),
                on_failure=lambda: print(pathlib.Path(w.cluster.directory, "web1.log").read_text()[-1000:]))

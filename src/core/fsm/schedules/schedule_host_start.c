@@ -83,6 +83,13 @@ const struct fsm_schedule *fsm_schedule_next_by_host(const struct fsm *f, size_t
     return x ? x->value : NULL;
 }
 
+int64_t fsm_cluster_resumed_ms(const struct fsm *f, int64_t now_ms) {
+    const struct schedules_pause *all = &f->schedules_pause;
+    const int64_t expired_ms = all->paused && all->until_ms <= now_ms ? all->until_ms : 0;
+
+    return MAX(MAX(all->resumed_ms, expired_ms), f->work_pause.resumed_ms);
+}
+
 static int64_t end_of(bool paused, int64_t until_ms) {
     return !paused ? 0 : until_ms == 0 ? INT64_MAX : until_ms;
 }

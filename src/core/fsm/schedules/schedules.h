@@ -128,6 +128,8 @@ void fsm_schedules_pause(const struct fsm *f, struct fsm_schedules_pause *ret);
 uint32_t fsm_host_hash(struct slice id);
 /* Returns the next schedule that its host starts, or NULL. *@pos must initially be 0. */
 const struct fsm_schedule *fsm_schedule_next_by_host(const struct fsm *f, size_t *pos);
+/* Returns the value of CronStart.cluster_resumed_ms. */
+int64_t fsm_cluster_resumed_ms(const struct fsm *f, int64_t now_ms);
 /* Returns the value of CronStart.paused_until_ms for a schedule in @queue. @s may be NULL. */
 int64_t fsm_schedule_paused_until_ms(const struct fsm *f, const struct fsm_schedule *s,
                                      const char *queue, int64_t now_ms);

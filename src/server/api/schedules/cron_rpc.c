@@ -72,6 +72,7 @@ static Chronos__V1__CronStart start_of(struct replica *r, const struct fsm_worke
     else if (w->queues && !patterns_have(w->queues, slice_of_text(queue)))
         start.needs_cluster = (char *) (uintptr_t) "worker.queues";
     start.paused_until_ms = fsm_schedule_paused_until_ms(f, s, queue, replica_wall(r).ms);
+    start.cluster_resumed_ms = fsm_cluster_resumed_ms(f, replica_wall(r).ms);
     start.drained = w->draining;
     return start;
 }
@@ -250,6 +251,8 @@ int cron_rpc_view(struct api *a, const struct fsm_schedule *s,
     if (setting)
         start.needs_cluster = (char *) (uintptr_t) setting; /* only read */
     start.by_host = rec->host[0] != '\0';
+    start.last_pause_start_ms = rec->paused_at_ms;
+    start.last_pause_end_ms = rec->paused ? rec->paused_until_ms : rec->resumed_ms;
     /* The host starts a new entry even before it has told the cluster. */
     start.pause_unconfirmed = (start.by_host || (!start.needs_cluster[0] && !rec->retired)) &&
                               rec->host_paused_until_ms != start.paused_until_ms &&

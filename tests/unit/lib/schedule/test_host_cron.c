@@ -330,16 +330,31 @@ static void set_stops(int64_t paused_until_ms, bool drained) {
 }
 
 /* The worker is three minutes behind when it learns that a pause or a drain has ended. */
-static void test_stopped_ticks_are_not_caught_up(_unused_ void **state) {
-    const int64_t until_ms[] = {0, -1, (NOON_S + 150) * 1000};
+static void test_catch_up_after_a_pause(_unused_ void **state) {
+    static const struct {
+        int64_t seen_until_ms, start_s, end_s, cluster_end_s;
+        bool drained;
+        unsigned starts;
+    } cases[] = {
+        {.drained = true, .starts = 4},
+        {.seen_until_ms = -1, .starts = 4}, /* a pause of the queue */
+        {.seen_until_ms = -1, .end_s = 90, .starts = 3},
+        {.start_s = 90, .end_s = 150, .starts = 3},
+        {.seen_until_ms = -1, .cluster_end_s = 90, .starts = 3},
+        {.seen_until_ms = (NOON_S + 150) * 1000, .cluster_end_s = 30, .starts = 4},
+        {.cluster_end_s = 90, .starts = 4},
+    };
 
-    for (size_t i = 0; i < ARRAY_LEN(until_ms); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         begin("* * * * *", NOON_S + 185,
               &(struct host_claim){1, 1, 1, NOON_S, NOON_S, NOON_S, 0, 0, 0});
-        set_stops(until_ms[i], /* drained= */ until_ms[i] == 0);
+        set_stops(cases[i].seen_until_ms, cases[i].drained);
+        x.start.last_pause_start_ms = (NOON_S + cases[i].start_s) * 1000;
+        x.start.last_pause_end_ms = (NOON_S + cases[i].end_s) * 1000;
+        x.start.cluster_resumed_ms = (NOON_S + cases[i].cluster_end_s) * 1000;
         set_stops(0, /* drained= */ false);
         pass(60);
-        assert_int_equal(x.starts, until_ms[i] > 0 ? 2 : 1);
+        assert_int_equal(x.starts, cases[i].starts);
         x.starts = 0;
         x.now_s -= HOUR_S; /* this does not restore the pause */
         pass(60);
@@ -373,7 +388,7 @@ int main(void) {
         cmocka_unit_test_teardown(test_idle_host_writes_nothing, end),
         cmocka_unit_test_teardown(test_crash_of_an_idle_host, end),
         cmocka_unit_test_teardown(test_edit_while_an_idle_host_restarts, end),
-        cmocka_unit_test_teardown(test_stopped_ticks_are_not_caught_up, end),
+        cmocka_unit_test_teardown(test_catch_up_after_a_pause, end),
         cmocka_unit_test_teardown(test_settings_that_need_the_cluster, end),
     };
 
