@@ -240,6 +240,7 @@ static int fetch(struct loop *l, struct mirror *x, struct errtext *reterr) {
         l->cache_is_unsaved = true;
         publish(l);
     }
+    tell(CRON_MIRROR_SYNCED, "");
     mirror_compare(x);
     return 0;
 }

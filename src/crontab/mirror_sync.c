@@ -50,6 +50,9 @@ static Chronos__V1__CronStart *copy_start(struct mirror *x, const Chronos__V1__C
     to.needs_cluster = must_have(arena_strdup(&x->m.arena, from->needs_cluster));
     to.paused_until_ms = from->paused_until_ms;
     to.drained = from->drained;
+    to.last_pause_start_ms = from->last_pause_start_ms;
+    to.last_pause_end_ms = from->last_pause_end_ms;
+    to.cluster_resumed_ms = from->cluster_resumed_ms;
     return must_have(arena_memdup(&x->m.arena, &to, sizeof(to)));
 }
 

@@ -31,6 +31,7 @@ struct cron_mirror {
     pid_t pid;
     uint64_t created_ms, heard_ms; /* of the loop's clock */
     char problem[CRON_MIRROR_PACKET_BYTES];
+    bool has_synced;
 };
 
 static void set_problem(struct cron_mirror *m, const char *problem) {
@@ -96,6 +97,8 @@ static void on_readable(uv_poll_t *p, _unused_ int status, _unused_ int events) 
                 : "the schedules are out of date: the process that reads the crontabs has exited");
     } else if (packet[0] == CRON_MIRROR_TABLE || packet[0] == CRON_MIRROR_TABLE_END) {
         take_part(m, slice_of(packet + 1, (size_t) n - 1), packet[0] == CRON_MIRROR_TABLE_END);
+    } else if (packet[0] == CRON_MIRROR_SYNCED) {
+        m->has_synced = true;
     } else if (packet[0] == CRON_MIRROR_LOG) {
         log_info(m->log, "mirrored a crontab entry", "change=\"%s\"", packet + 1);
     } else {
@@ -172,6 +175,10 @@ void cron_mirror_check(struct cron_mirror *m) {
         m->cb->on_table(m->arg, slice_of("", 0));
     if (mode != CRON_MODE_MIRROR || uv_now(m->loop) - m->created_ms >= READY_MS)
         be_ready(m);
+}
+
+bool cron_mirror_has_synced(const struct cron_mirror *m) {
+    return m->has_synced;
 }
 
 bool cron_mirror_is_running(const struct cron_mirror *m) {

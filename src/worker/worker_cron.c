@@ -22,6 +22,7 @@
 
 #define REPORTS_LEVEL 6 /* the feature level from which a cluster accepts reports */
 #define LOOK_MS 1000
+#define SYNC_WAIT_MS 5000
 #define MINUTE_MS 60000
 #define STEP_MS 1000                 /* a smaller change of the clock is not treated as a step */
 #define AFTER_STEP_MS 120000         /* the cluster and the entries have then followed the step */
@@ -35,6 +36,7 @@ struct worker_cron {
     uint64_t timer_ms;    /* when the timer expires; 0 if it is not running */
     uint64_t look_ms;     /* from when any wake-up runs on_timer() */
     uint64_t minute_ms;   /* the start of the next minute */
+    uint64_t catch_up_ms; /* until when the ticks before its start wait for the cluster */
     uint64_t unsteady_ms; /* until when the worker stays awake after a step of the clock */
     int64_t clock_gap_ms; /* the wall clock minus the loop's clock; 0 before the first reading */
     struct worker *w;
@@ -165,7 +167,8 @@ static void on_timer(uv_timer_t *t) {
     }
     c->clock_gap_ms = now.ms - (int64_t) loop_ms;
     cron_mirror_check(c->w->mirror);
-    if (c->w->phase == WORKER_RUNNING)
+    if (c->w->phase == WORKER_RUNNING &&
+        (loop_ms >= c->catch_up_ms || cron_mirror_has_synced(c->w->mirror)))
         host_cron_advance(c->host, now, clock_mono());
     cron_store_sync(&c->store);
     review_hold(c);
@@ -365,6 +368,9 @@ void worker_cron_set_table(struct worker_cron *c, struct slice packed) {
     c->table = table;
     c->table_hash = host_cron_set_table(c->host, table, clock_wall()) == 0 ? hash : 0;
     cron_store_sync(&c->store);
+    /* The first table is a stored copy, whose pauses may have changed while no worker ran. */
+    if (!old && host_cron_is_behind(c->host))
+        c->catch_up_ms = uv_now(c->w->loop) + SYNC_WAIT_MS;
     if (old)
         chronos__internal__v1__host_table__free_unpacked(old, NULL);
 }

@@ -27,6 +27,7 @@ enum cron_mirror_packet {
     CRON_MIRROR_DISCONNECTED = 'D',
     CRON_MIRROR_TABLE = 'T',     /* from the mirror: a part of a packed HostTable */
     CRON_MIRROR_TABLE_END = 'E', /* from the mirror: the last part */
+    CRON_MIRROR_SYNCED = 'S',    /* from the mirror: the table has the cluster's current state */
     CRON_MIRROR_PROBLEM = 'P',   /* from the mirror: the cause of the alarm, or "" */
     CRON_MIRROR_LOG = 'L',       /* from the mirror: a change that it has made */
 };

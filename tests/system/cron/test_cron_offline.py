@@ -282,19 +282,29 @@ def test_hold(c: checks.Checks, w: World) -> None:
 
 def test_pause_of_stopped_worker(c: checks.Checks, w: World) -> None:
     """The first of two ticks is in a pause of the cluster, and the second in a pause of one schedule."""
+    def await_clock_step() -> None:
+        def cluster_ms() -> int:
+            return int(json.loads(w.must("job", "get", w.must("job", "submit", "--", "true").strip(),
+                                         "-o", "json"))["created_at_ms"])
+        minute_ms = w.now_ms() // 60000 * 60000
+        c.require("the node follows the clock", checks.wait_for(lambda: cluster_ms() > minute_ms, 10, 0.5))
+
     since = w.now_ms()
-    with w.learning():
-        w.must("cluster", "pause")
+    w.must("cluster", "pause")
+    checks.wait_for(lambda: not w.get("one")["cron_start"]["pause_unconfirmed"], 10)
     with w.stopped_minute():
+        await_clock_step()
         w.must("cluster", "resume")
         w.must("schedule", "pause", "two")
         w.set_second(59)
         w.set_second(5)
+        await_clock_step()
         w.must("schedule", "resume", "two")
     checks.wait_for(lambda: len(w.outcomes("one", since)) == 2, 20, 0.2)
     w.expect(c, "one", since, ["PAUSED", "COMPLETED"])
     w.expect(c, "two", since, ["PAUSED", "PAUSED"])
     c.equal("only the tick outside the pauses runs", w.runs(1), ["root one"])
+    c.equal("and so do the later ones", w.minute(2), BOTH)
 
 
 def test_cluster_setting(c: checks.Checks, w: World) -> None:
@@ -403,11 +413,17 @@ def test_restore(c: checks.Checks, w: World) -> None:
 def test_paused_restore(c: checks.Checks, w: World) -> None:
     since = w.now_ms()
     os.symlink(w.dir, "/var/lib/chronos-worker")  # The default settings do not name the service's directory.
-    with w.stopped_minute():
-        code, _, err = cli("setup", "restore", f"{w.cluster.directory}/backup", "--paused", "--address", "127.0.0.1")
-        c.require("setup restores the backup", code == 0, err)
-        os.rename("/var/lib/chronos", "/var/lib/restored")
-        os.unlink("/etc/chronos/chronos.yaml")
+    w.worker.terminate()
+    w.worker.wait(30)
+    w.node.kill()
+    code, _, err = cli("setup", "restore", f"{w.cluster.directory}/backup", "--paused", "--address", "127.0.0.1")
+    c.require("setup restores the backup", code == 0, err)
+    os.rename("/var/lib/chronos", "/var/lib/restored")
+    os.unlink("/etc/chronos/chronos.yaml")
+    with w.learning():
+        w.start_worker()
+    c.equal("the host is paused before it reaches a node", w.minute(0), [])
+    w.node.start()
     w.expect(c, "one", since, ["PAUSED"])
     checks.wait_for(lambda: not w.get("one")["cron_start"]["pause_unconfirmed"], 10)
     c.equal("the host follows the cluster once it has reached it", w.minute(2), BOTH)
