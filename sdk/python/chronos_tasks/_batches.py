@@ -3,7 +3,6 @@
 A batch is submitted in four steps: create, add the members, close, and submit the callback. With a key, each step
 can be repeated. A batch's callback and the batch that replaces it have the same idempotency key, so overlapping calls
 create only one of the two. A batch is cancelled only after its replacement exists, and therefore never has a callback.
-Without a key, retention can remove a batch as soon as it finishes, so the callback is submitted before the close.
 """
 from __future__ import annotations
 
@@ -182,7 +181,7 @@ def _fill(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], key: 
 
 def _complete(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], key: str | None,
               resumed: bool) -> Call[Literal["filled", "closed", "different"]]:
-    """Fills an open batch, and closes it if it has a key. If it is "different", it must be replaced."""
+    """Fills and closes the batch, unless it is closed. If it is "different", it must be replaced."""
     known = 0
     if resumed:
         job = (yield from calls.get(batch_id)).raw
@@ -194,29 +193,9 @@ def _complete(calls: Calls, batch_id: str, members: Sequence[JobRequest[Any]], k
             return "different"
     if not (yield from _fill(calls, batch_id, members, key, known)):
         return "different"
-    if key:
-        yield from _close(calls, batch_id, len(members))
+    if (yield from calls.close_batch(batch_id)) != len(members):
+        raise ApiError("ABORTED", f"another call added members to batch {batch_id} before this call closed it")
     return "filled"
-
-
-def _close(calls: Calls, batch_id: str, total: int) -> Call[None]:
-    try:
-        if (yield from calls.close_batch(batch_id)) != total:
-            raise ApiError("ABORTED", f"another call added members to batch {batch_id} before this call closed it")
-    except ApiError as error:
-        if error.code != "NOT_FOUND":  # After a lost response, the batch can have finished and been removed.
-            raise
-
-
-def _close_with_callback(calls: Calls, batch_id: str, total: int, callback: JobRequest[Any] | None) -> Call[Submitted]:
-    """Submits any callback of a batch without a key, and then closes the batch, even if that submit fails."""
-    try:
-        job = (yield from _add_callback(calls, batch_id, callback, {})) if callback else None
-    except ApiError:
-        yield from _close(calls, batch_id, total)
-        raise
-    yield from _close(calls, batch_id, total)
-    return Submitted(batch_id, False, job)
 
 
 def _unless_rejected(call: Call[object]) -> Call[bool]:
@@ -330,8 +309,6 @@ def submit(calls: Calls, requests: Sequence[JobRequest[Any]], has_callback: bool
         batch_id, resumed = batch["job_id"], bool(key and batch["existing"])
         fields = _derived(key, batch_id)
         state = yield from _complete(calls, batch_id, members, key, resumed)
-        if state == "filled" and not key:
-            return (yield from _close_with_callback(calls, batch_id, len(members), callback))
         newest_id = (yield from _newest(calls, batch_id)) if resumed else batch_id
         successor: dict[str, Any] | None
         if state == "different":

@@ -3,7 +3,6 @@
 // A batch is submitted in four steps: create, add the members, close, and submit the callback. With a key, each step
 // can be repeated. A batch's callback and the batch that replaces it have the same idempotency key, so overlapping
 // calls create only one of the two. A batch is cancelled only after its replacement exists, so it never has a callback.
-// Without a key, retention can remove a batch as soon as it finishes, so the callback is submitted before the close.
 import { createHash } from 'node:crypto';
 import type { Context } from './context';
 import { sharedByCopies } from './copies';
@@ -332,13 +331,6 @@ export class BatchSubmit {
     for (let batch = await this.claim(spec, ''); ; ) {
       const [id, isResumed] = [batch.job_id, batch.existing === true && this.key !== ''];
       const state = await this.complete(id, members, isResumed);
-      if (state === 'filled' && !this.key) {
-        try {
-          return handle(id, false, callback && (await this.addCallback(id, callback, id)).job_id);
-        } finally {
-          await this.close(id, members.length);
-        }
-      }
       const isComplete = state !== 'different';
       const newestId = isResumed ? await this.newest(id) : id;
       let successor: Claimed | undefined;
@@ -358,7 +350,7 @@ export class BatchSubmit {
     }
   }
 
-  /** Fills an open batch, and closes it if it has a key. If it is `different`, it must be replaced. */
+  /** Fills and closes the batch, unless it is closed. If it is `different`, it must be replaced. */
   private async complete(id: string, members: JobRequest[], isResumed: boolean): Promise<'filled' | 'closed' | 'different'> {
     let known = 0;
     if (isResumed) {
@@ -368,18 +360,8 @@ export class BatchSubmit {
       if (batch?.expired === true || cancelRequested || state !== 'JOB_STATE_PENDING') return 'different';
     }
     if (known > members.length || !(await this.fill(id, members, known))) return 'different';
-    if (this.key) await this.close(id, members.length);
-    return 'filled';
-  }
-
-  private async close(id: string, total: number): Promise<void> {
-    try {
-      const { job } = await this.client.json<{ job: api.Job }>('POST', '/v1/CloseBatch', { jobId: id });
-      if (job.batch?.total === total) return;
-    } catch (error) {
-      if (hasCode(error, 'NOT_FOUND')) return; // After a lost response, the batch can have finished and been removed.
-      throw error;
-    }
+    const { job } = await this.client.json<{ job: api.Job }>('POST', '/v1/CloseBatch', { jobId: id });
+    if (job.batch?.total === members.length) return 'filled';
     throw new ChronosError('ABORTED', `another call added members to batch ${id} before this call closed it`);
   }
 

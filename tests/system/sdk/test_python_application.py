@@ -169,20 +169,6 @@ def test_repeated_batches(c: checks.Checks) -> None:
             and "another callback" in error_of(lambda: plan(strict, "a", callback=other)))
 
 
-def test_removed_batch(c: checks.Checks) -> None:
-    cluster.must("queue", "set", "pair", "--remove-after", "1s")
-    send = app.client._transport.send
-
-    def repeat_close(request: Any) -> Any:
-        if request.path == "/v1/CloseBatch":
-            c.require("the batch is removed", wait_for(lambda: send(request).status == 404, WAIT_S, 0.1))
-        return send(request)
-
-    with mock.patch.object(app.client._transport, "send", repeat_close):
-        c.check("a batch that is removed before its close is confirmed has a callback",
-                app.client.submit_batch([], today.options(queue="pair").request()).callback.id)
-
-
 def test_switch_to_namespace(c: checks.Checks) -> None:
     def version(name: str, task_name: str, **options: Any) -> tuple[App, Any]:
         owner = App(name=name, strict=True, **options)
@@ -320,4 +306,4 @@ def test_synchronization(c: checks.Checks) -> None:
 
 checks.run(test_namespaces, test_failures, test_parameters, test_repeated_batches, test_upstream_results,
            test_switch_to_namespace, test_queue_concurrency, test_synchronization, test_nested_options,
-           test_removed_batch, on_failure=lambda: print((directory / "log").read_text(errors="replace")[-3000:]))
+           on_failure=lambda: print((directory / "log").read_text(errors="replace")[-3000:]))

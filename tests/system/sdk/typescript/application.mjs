@@ -279,16 +279,6 @@ withApp('a repeated batch with other members causes a warning, or fails a strict
   await assert.rejects(plan({ strict: true }, ['b']), Final);
 });
 
-withApp('a batch that is removed before its close is confirmed has a callback', async ({ app: { client }, queue }) => {
-  cli('queue', 'set', queue, '--remove-after', '1s');
-  const send = client.json.bind(client);
-  client.json = async (...request) => {
-    if (request[1] === '/v1/CloseBatch') await until(() => send(...request).then(() => false, ({ code }) => code === 'NOT_FOUND'));
-    return send(...request);
-  };
-  assert.ok((await client.submitBatch([], { noop: {}, queue })).callback.id);
-});
-
 test('a batch stops reading its members at the limit', async () => {
   function* endless() {
     for (;;) yield { noop: {} };
