@@ -73,7 +73,8 @@ def relay(connection: psycopg.Connection[Any], client: Client) -> int:
         for (key, *_), result in zip(rows, results):
             if isinstance(result, ApiError):  # The row remains, and blocks only its unique key.
                 # If another job has the idempotency key, a retry would create a duplicate when the key expires.
-                connection.execute(POSTPONE, [str(result), result.code == "ALREADY_EXISTS", key])
+                is_taken = result.code == "ALREADY_EXISTS" and result.message.startswith("idempotency_key")
+                connection.execute(POSTPONE, [str(result), is_taken, key])
             else:
                 submitted.append(key)
         connection.execute("DELETE FROM chronos_outbox WHERE key = ANY(%s)", [submitted])

@@ -78,6 +78,7 @@ def test_outbox(c):
         c.equal("two rows with one idempotency key become one job",
                 (outbox.relay(admin, client), submitted().count(3000)), (2, 1))
         outbox.enqueue(admin, add.options(idempotency_key="k").request(3001, 1))
+        outbox.enqueue(admin, add.options(unique="u", unique_conflict="refuse").request(3002, 1))
         outbox.relay(admin, client)
         c.equal("only a row whose key belongs to a different job is never retried",
                 admin.execute("SELECT left(error, 14) FROM chronos_outbox WHERE due = 'infinity'").fetchall(),
