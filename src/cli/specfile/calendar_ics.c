@@ -294,10 +294,13 @@ static int compare_revisions(const void *x, const void *y) {
 static bool is_same_event(const struct event *a, const struct event *b) {
     const int64_t from = day_of(a->values[DTSTART]), to = day_of(b->values[DTSTART]);
     const char *title = b->values[SUMMARY];
+    const bool same_title = title ? is(a->values[SUMMARY], title) : !a->values[SUMMARY];
+    const bool same_end = day_of(a->values[DTEND]) == day_of(b->values[DTEND]);
 
-    return a->sequence >= 0 && (a->occurrence != NO_DAY || from == to || to == NO_DAY ||
-                                (a->sequence < b->sequence && llabs(to - from) <= MOVE_DAYS_MAX &&
-                                 (title ? is(a->values[SUMMARY], title) : !a->values[SUMMARY])));
+    return a->sequence >= 0 &&
+           (a->occurrence != NO_DAY || to == NO_DAY ||
+            (from == to && (same_title || same_end || !title)) ||
+            (a->sequence < b->sequence && llabs(to - from) <= MOVE_DAYS_MAX && same_title));
 }
 
 /* Returns true if a later revision of its series cancels or excludes the occurrence @e. */
