@@ -462,10 +462,12 @@ class Calls:
         # A pause of all work hides a schedule's own pause.
         is_hidden = old.get("pause_scope") == "PAUSE_SCOPE_ALL_WORK"
         if is_hidden or not namespace.is_copy(target, old["spec"], spec):
-            problem = "cannot be merged with it while all work is paused" if is_hidden else "may belong to another app"
+            problem = ('all work is paused; repeat the call after "chronos cluster resume"' if is_hidden
+                       else "may belong to another app; delete or rename one of them")
             raise ApiError("ALREADY_EXISTS", f"schedule {former} cannot be renamed, because {name} exists and "
-                           f"{problem}; delete or rename one of them")
-        if old["paused"] and (not target["paused"]
+                           + problem)
+        old_end, target_end = (int(x["paused_until_ms"]) or math.inf for x in (old, target))
+        if old["paused"] and (not target["paused"] or old_end > target_end
                               or old.get("pause_scope") == "PAUSE_SCOPE_SCHEDULE" != target.get("pause_scope")):
             pause = {"name": name, "until_ms": old["paused_until_ms"], "reason": old["pause_reason"]}
             yield from self._send("POST", "/v1/PauseSchedule", to_json(pause))

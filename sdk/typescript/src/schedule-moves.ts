@@ -53,11 +53,13 @@ async function mergePredecessor(client: ScheduleCalls, former: string, name: str
   // A pause of all work hides a schedule's own pause.
   const isHidden = old.pauseScope === 'PAUSE_SCOPE_ALL_WORK';
   if (isHidden || !client.namespace.isCopy(target, old.spec, next)) {
-    const problem = isHidden ? 'cannot be merged with it while all work is paused' : 'may belong to another app';
-    const message = `schedule ${former} cannot be renamed, because ${name} exists and ${problem}; delete or rename one of them`;
-    throw new ChronosError('ALREADY_EXISTS', message);
+    const problem = isHidden
+      ? 'all work is paused; repeat the call after "chronos cluster resume"'
+      : 'may belong to another app; delete or rename one of them';
+    throw new ChronosError('ALREADY_EXISTS', `schedule ${former} cannot be renamed, because ${name} exists and ${problem}`);
   }
-  if (old.paused && (!target.paused || (old.pauseScope === 'PAUSE_SCOPE_SCHEDULE' && target.pauseScope !== old.pauseScope))) {
+  const endsLater = (old.pausedUntilMs || Infinity) > (target.pausedUntilMs || Infinity);
+  if (old.paused && (!target.paused || endsLater || (old.pauseScope === 'PAUSE_SCOPE_SCHEDULE' && target.pauseScope !== old.pauseScope))) {
     await client.json('POST', '/v1/PauseSchedule', { name, untilMs: old.pausedUntilMs, reason: old.pauseReason });
   }
   await deletePredecessor(client, former);

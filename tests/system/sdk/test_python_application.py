@@ -231,12 +231,14 @@ def test_switch_to_namespace(c: checks.Checks) -> None:
     cluster.must("schedule", "pause", "a.user-1")
     for name in ("user-1", "user-2"):
         App().client.schedule(name, "@manual", before.request())
+    cluster.must("schedule", "pause", "user-1", "--until", "1h")
     c.check("another app's schedule is not overwritten",
             "another app" in error_of(old.client.schedule, "user-2", "@manual", JobRequest.shell("true")))
     old.client.delete_schedule("user-2")
     for name in ("user-1", "a.user-3", "user-3"):
         old.client.schedule(name, "@manual", before.request())
-    c.check("a copy receives the pause", "paused" in cluster.must("schedule", "get", "user-1").lower())
+    merged = json.loads(cluster.must("schedule", "get", "user-1", "-o", "json"))
+    c.equal("a copy receives the longer pause", (merged["paused"], int(merged["paused_until_ms"])), (True, 0))
     c.equal("it moves or deletes only the schedules that the namespaced app stored", names(),
             ["a.user-3", "b.nightly", "b.user-1", "nightly", "user-1", "user-3"])
 
