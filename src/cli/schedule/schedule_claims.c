@@ -102,6 +102,14 @@ static const char *source_of(const Chronos__V1__ScheduleOwner *owner) {
     return owner->kind == OWNER_KIND(FILE) || owner->kind == OWNER_KIND(PIPE) ? owner->name : "";
 }
 
+/* Returns true if the file @source has moved and kept its name. Otherwise it may have been split.
+ */
+static bool has_moved_whole(const struct claims *c, const char *source) {
+    const struct claims_note *m = find_note(c->moves, source);
+
+    return m && (m->is_version || source_move(source, source, m->source, c->arena));
+}
+
 /* Returns a key that is equal for the schedules that one deployment has created. */
 static const char *creator_of(const struct claims *c, const Chronos__V1__Schedule *s) {
     const Chronos__V1__ScheduleOwner owner = schedule_owner_of(s);
@@ -162,6 +170,8 @@ static bool is_in_doubt(const struct claims *c, const Chronos__V1__Schedule *sto
     const bool is_beside = any_root(c, source, source_has_same_directory);
     const bool has_same_name = any_root(c, source, source_has_same_file_name);
 
+    if (find_note(c->moves, source))
+        return true;
     if (find_note(c->shared, source)) /* All pipes have one source, so it proves little. */
         return schedule_source_is_named(source) || (c->only_files && !c->owns);
     if (moved) /* If the file still exists, another command may apply it. */
@@ -187,7 +197,7 @@ bool claims_may_prune(void *arg, const Chronos__V1__Schedule *stored, bool knows
         return false;
     if (any_root(c, source, source_is_under)) /* For --check, other pipes are not drift. */
         return c->prune || owner.kind == OWNER_KIND(FILE);
-    if (find_note(c->moves, source) || (moved && any_root(c, moved, source_is_under)))
+    if (has_moved_whole(c, source) || (moved && any_root(c, moved, source_is_under)))
         return true;
     if (!c->prune)
         return false;
@@ -199,14 +209,11 @@ bool claims_may_prune(void *arg, const Chronos__V1__Schedule *stored, bool knows
     if (source[0]) {
         kept.flags |= !c->has_source && is_in_doubt(c, stored, source) ? KEPT_IN_DOUBT : 0;
     } else if (owner.kind == OWNER_KIND(NONE) || owner.kind == OWNER_KIND(EXTERNAL)) {
-        /* Until a deployment owns its schedules, it prunes as it did in release 0.4.0. */
+        /* In a cluster without sources, a deployment prunes as it did in release 0.4.0. */
         if (!knows_sources && !has_prefix(c))
             return true;
-        if (c->only_files && c->adopts && !c->owns && !c->moves && !c->shared) {
-            if (find_note(c->creators, creator_of(c, stored)))
-                return true;
-            kept.flags |= KEPT_IN_DOUBT;
-        }
+        if (c->only_files && c->adopts && !c->owns && !c->moves && !c->shared)
+            kept.flags |= KEPT_IN_DOUBT; /* it may have been created manually */
     }
     push_note(c, &c->kept, kept);
     return false;

@@ -274,7 +274,7 @@ MOVES = [("v1/s.yaml", "v2/s.yaml", "kept", 0, 2),
          ("app-1.9/etc/s.yaml", "app-1.10/etc/s.yaml", "kept", 0, 2),
          ("3f2a9c1/s.yaml", "b07e44d/s.yaml", "kept", 0, 2),
          ("tmp.abc/s.yaml", "tmp.xyz/s.yaml", "removed", 0, 2),
-         ("git/old.yaml", "git/new.yaml", "removed", 0, 2),
+         ("git/old.yaml", "git/new.yaml", "removed", 2, 2),
          ("red/s.yaml", "blue/s.yaml", "kept", 2, 0),
          ("tenants/1001/s.yaml", "tenants/1002/s.yaml", "kept", 2, 0),
          ("111122223333/s.yaml", "444455556666/s.yaml", "kept", 2, 0),
@@ -354,9 +354,10 @@ def test_first_prune(c: checks.Checks, w: World) -> None:
         clear(w)
         for name, token in (("stays", ""), ("removed", ""), ("theirs", other)):
             w.schedule("create", name, "--cron", NEVER, "--", "/bin/true", token=token)
-        expect(c, f"{path}: another caller's schedule is in doubt", deploy(w, path, "stays"), 2, "changed: theirs.")
+        expect(c, f"{path}: another caller's schedule is in doubt", deploy(w, path, "stays"), 2, "theirs")
         deploy(w, "theirs.yaml", "theirs", options=(), token=other)
-        expect(c, "the first prune deletes the caller's other schedules", deploy(w, path, "stays"), 0, "- removed")
+        expect(c, "so is the caller's, which may be manual", deploy(w, path, "stays"), 2, "changed: removed.")
+        expect(c, "--all deletes it", deploy(w, path, "stays", options=("--prune", "--all")), 0, "- removed")
         for name in ("adopted", "manual"):
             w.schedule("create", name, "--cron", NEVER, "--", "/bin/true")
         expect(c, "a later one keeps and names them", deploy(w, path, "adopted"), 0, "- stays", "schedule: manual.")
