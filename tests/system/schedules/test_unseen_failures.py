@@ -227,15 +227,15 @@ def test_renamed_schedule(c: checks.Checks, w: Runs) -> None:
 
 
 def test_deleted_schedule(c: checks.Checks, w: Runs) -> None:
-    w.define("gone", steps=[{"name": "early", "job": {"shell": "false"}},
+    w.define("gone", steps=[{"name": "early", "job": {"shell": "pwd; false"}},
                             {"name": "late", "job": w.shell("until test -e deleted; do sleep 0.05; done; false")}])
     w.finish(w.trigger("gone"))
     late, early = w.found("--schedule", "gone")
     w.must("schedule", "delete", "gone")
     (w.dir / "deleted").touch()
     w.finish(late)
-    c.equal("the failures before and after the deletion are reported",
-            [(x["type"], x["job_id"], x["job_name"]) for x in w.news()],
+    c.equal("the failures before and after the deletion are reported without output",
+            [(x["type"], x["job_id"], x["job_name"]) for x in w.news() if "output" not in x],
             [("job.broken", early, "gone"), ("job.broken", late, "gone")])
 
 

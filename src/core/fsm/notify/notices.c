@@ -156,7 +156,8 @@ int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct
     x.event = notices_pick(&rule, events);
     if (x.event == 0 || notify_rule_names(&rule, "none"))
         return 0;
-    x.output = fsm_notice_last_lines(x.output);
+    /* The rule of a deleted schedule may have kept the output from these recipients. */
+    x.output = record_job_schedule(rec) == 0 ? fsm_notice_last_lines(x.output) : (struct slice){0};
     /* The job's own message names an upstream job, which may belong to another team. */
     if (f->feature_level >= FSM_WHOLE_RUN_LEVEL && rec->state == (int32_t) S_CANCELLED &&
         rec->after.len > 0 && !rec->after_met && x.message.len > 0)
