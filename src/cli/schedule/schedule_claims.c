@@ -242,7 +242,8 @@ int claims_after_prune(void *arg) {
         return 0;
     return cli_usage(
         "--prune cannot determine whether this deployment defined %zu schedule%s, so nothing was "
-        "changed: %s. If it did, use \"chronos schedule delete\" first. Otherwise, name this "
+        "changed: %s. If it did, use \"chronos schedule delete\" first. If another file now "
+        "defines a schedule, first apply that file without --prune. Otherwise, name this "
         "deployment with --source NAME from now on, and add --take-over once",
         count, count == 1 ? "" : "s", names);
 }

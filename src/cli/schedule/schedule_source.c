@@ -214,6 +214,10 @@ static bool is_version(const char *word) {
 
     if (word_length(word) > 0 && strspn(word, "0123456789") == word_length(word))
         return is_version_number(word);
+    /* Services such as api-v1 and api-v2 can be deployed at the same time. */
+    if (word[0] == 'v' && word[-1] != '/' &&
+        !(word[word_length(word)] == '.' && isdigit((unsigned char) word[word_length(word) + 1])))
+        return false;
     for (size_t i = 0; i < ARRAY_LEN(prefixes); i++)
         if (strncasecmp(word, prefixes[i], strlen(prefixes[i])) == 0 &&
             isdigit((unsigned char) word[strlen(prefixes[i])]))
