@@ -310,9 +310,12 @@ def test_earlier_certificate(c: checks.Checks, w: World) -> None:
         "labels": {"crontab.file": "/etc/crontab", "crontab.entry": "1-1"}})
     c.equal("its crontab entries go to a queue of its scope",
             must(w.admin, "GetSchedule", name="old-entry")["schedule"]["spec"]["job"]["queue"], "legacy.cron")
-    w.cluster.must("schedule", "update", "old-entry", "--queue", "search.main")
+    c.check("and cannot leave it",
+            "outside the scope" in w.fails("schedule", "update", "old-entry", "--queue", "search.main"))
+    narrow = w.client(must(w.admin, "CreateToken", name="narrow", role="ROLE_WORKER", queues=["legacy.a"])["token"],
+                      "old")
     c.equal("it cannot run a schedule of another scope",
-            call(old, "ChangeCronEntry", host=host, change="CRON_CHANGE_RUN", name="old-entry")[0], "NOT_FOUND")
+            call(narrow, "ChangeCronEntry", host=host, change="CRON_CHANGE_RUN", name="old-entry")[0], "NOT_FOUND")
     w.cluster.must("worker", "revoke", "old")
     c.check("a revocation ends its session", ghost.has_ended())
     c.equal("for ever", (register(old, "old"), w.renew(old, "old-renewed")), ("PERMISSION_DENIED",) * 2)
