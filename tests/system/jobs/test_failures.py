@@ -257,7 +257,14 @@ def test_many_causes_and_queues(c: Checks) -> None:
     for first in range(0, 17_000, 1000):
         names = ("".join(chr(ord("g") + int(d)) for d in str(n)) for n in range(first, first + 1000))
         w.fail("t", [f"no user {name}" for name in names], "q")
-    page = w.post("ListJobs", {"group_by_error": True})[1]
+    page: Json = {}
+
+    def counts_in_time() -> bool:
+        """On a busy machine, the node can end a page at its time limit."""
+        page.update(w.post("ListJobs", {"group_by_error": True})[1])
+        return not page["next_page_token"]
+
+    checks.wait_for(counts_in_time, PATIENCE_S, 0.5)
     c.equal("the total includes the causes beyond the limit",
             (len(page["groups"]), page["other_failures"], page["next_page_token"]), (100, 16_900, ""))
     for first in range(0, 18_000, 1000):
