@@ -198,16 +198,19 @@ void channel_accept(struct keeper *k) {
     channel_tell(k, k->phase == KEEPER_PHASE_ENDED ? KEEPER_ENDED : KEEPER_RUNS, k->error);
 }
 
-/* Returns true if the attempt has finished and its result is no longer useful: the lease has
- * expired, so the job may have been reassigned; the data directory was removed; or no worker has
- * connected for FORGET_MS. A keeper that was told to terminate does not wait for a worker either,
- * because that would delay the shutdown of its host. */
+/* Returns true if the attempt has finished and its result is no longer useful: it was interrupted
+ * and its lease has expired; the data directory was removed; or no worker has connected for
+ * FORGET_MS. A success or failure outlasts the lease, because the cluster may still wait for it. A
+ * keeper that was told to terminate does not wait for a worker, because that would delay the
+ * shutdown of its host. */
 static bool pointless(const struct keeper *k, struct mono now, struct mono boot) {
+    const bool has_result = k->cause == KEEPER_CAUSE_NONE || k->cause == KEEPER_CAUSE_TIMEOUT;
+    const bool has_expired = !has_result && lease_check(&k->lease, boot) == LEASE_KILL;
     struct stat st;
 
     return k->phase == KEEPER_PHASE_ENDED &&
-           (k->signalled || lease_check(&k->lease, boot) == LEASE_KILL ||
-            mono_reached(now, k->forget_at) || fstat(KEEPER_DATA_FD, &st) < 0 || st.st_nlink == 0);
+           (k->signalled || has_expired || mono_reached(now, k->forget_at) ||
+            fstat(KEEPER_DATA_FD, &st) < 0 || st.st_nlink == 0);
 }
 
 void channel_on_time(struct keeper *k, struct mono now) {

@@ -320,6 +320,29 @@ static bool is_dead(void *arg) {
     return procstat_read_ids(*(const pid_t *) arg, &ids) < 0 || ids.state == 'Z';
 }
 
+/* Goal: the result of a job that finished without a worker outlasts the lease. Method: the keeper
+ * of a second job, which is stopped when the lease expires, shows that the time has passed. */
+static void test_result_outlasts_lease(void **state) {
+    struct scene s;
+    char line[100];
+    pid_t keeper;
+
+    (void) state;
+    begin(&s, NULL, 5000);
+    assign_waiting(&s, "j1");
+    (void) snprintf(line, sizeof(line), "sleep 1000 # endless-%s", s.needle);
+    node_assign_shell(&s.n, "endless", line);
+    worker_wait_processes(strstr(line, "endless-"), 1);
+    keeper = keeper_of("endless", s.needle);
+    kill_worker(&s.p);
+    touch(s.go);
+    node_wait(s.n.loop, is_dead, &keeper, "the lease has expired");
+    start_again(&s.n, &s.p);
+    assert_string_equal(s.n.gone, "endless/1 ");
+    assert_int_equal(node_wait_report(&s.n, "j1")->exit_code, 3);
+    node_finish(&s.n, &s.p);
+}
+
 /* Goal: a keeper that has no worker exits on SIGTERM, whether its job has ended or still runs. */
 static void test_terminated_alone(void **state) {
     (void) state;
@@ -555,6 +578,7 @@ int main(int argc, char **argv) {
         cmocka_unit_test(test_silence),
         cmocka_unit_test(test_assigned_too_late),
         cmocka_unit_test(test_keep_jobs),
+        cmocka_unit_test(test_result_outlasts_lease),
         cmocka_unit_test(test_terminated_alone),
         cmocka_unit_test(test_menu_cancelled),
         cmocka_unit_test(test_menu_worker_gone),
