@@ -1,6 +1,7 @@
 /* The model of notifications (docs/guide/notifications.md): which notifier must be sent which
  * message. sim_notices.c compares that with what the receivers got. */
 #include "sim/models/job_model.h"
+#include "sim/models/schedule_model.h"
 
 #include "chronos/internal/v1/notify.pb-c.h"
 
@@ -262,6 +263,8 @@ void jm_notify_output(struct job_model *m, const struct jm_job *j) {
     const struct jm_rule rule = jm_rule_for(m, own, j->queue_hash);
     const unsigned to = output_recipients(m, &rule);
 
+    if (m->level >= FSM_RUNS_LEVEL && model_is_orphan(m->schedules, run))
+        return;
     if (to != 0 && collect(m, j, FSM_NOTICE_OUTPUT))
         return;
     for (unsigned i = 0; i < JM_NOTIFIERS; i++) {

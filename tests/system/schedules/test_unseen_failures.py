@@ -238,6 +238,17 @@ def test_deleted_schedule(c: checks.Checks, w: Runs) -> None:
             [(x["type"], x["job_id"], x["job_name"]) for x in w.news() if "output" not in x],
             [("job.broken", early, "gone"), ("job.broken", late, "gone")])
 
+    w.must("notify", "rule", "--queue", "loud", "--to", "ops", "--when", "output")
+    job = w.shell("until test -e removed; do sleep 0.05; done; echo private") | {"queue": "loud"}
+    w.define("loud", job=job)
+    w.define("quiet", job=job, notify_output_to=["none"])
+    loud, quiet = w.trigger("loud"), w.trigger("quiet")
+    w.must("schedule", "delete", "quiet")
+    (w.dir / "removed").touch()
+    w.finish(loud)
+    w.finish(quiet)
+    c.equal("the queue's rule does not send a deleted schedule's output", [x["job_id"] for x in w.news()], [loud])
+
 
 def test_items(c: checks.Checks, w: Runs) -> None:
     errors = {"export": "the disk is full", "billing": "the card was declined"}

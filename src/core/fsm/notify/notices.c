@@ -200,6 +200,8 @@ int notices_job_output(struct fsm *f, struct apply *a, uint64_t seq, const struc
 
     if (!n || rec->output_tail.len == 0 || f->feature_level < FSM_CRON_LEVEL)
         return 0;
+    if (f->feature_level >= FSM_RUNS_LEVEL && schedule > 0 && !u64map_get(&f->schedules, schedule))
+        return 0; /* the rule of the deleted schedule may have excluded any recipient */
     r = schedule > 0 ? read_schedule(f, schedule, &name, &own) : 0;
     if (r == 0)
         r = notices_rule(f, a, rec->queue, own, &rule);
