@@ -289,17 +289,23 @@ static int compare_revisions(const void *x, const void *y) {
                                         : (a > b) - (a < b);
 }
 
+static bool same_value(const char *a, const char *b) {
+    return b ? is(a, b) : !a;
+}
+
 /* Returns true if @b, which follows @a with the same identity, appears to be the same event. Some
  * feeds use one UID for different holidays. A cancellation may omit DTSTART. */
 static bool is_same_event(const struct event *a, const struct event *b) {
     const int64_t from = day_of(a->values[DTSTART]), to = day_of(b->values[DTSTART]);
     const char *title = b->values[SUMMARY];
-    const bool same_title = title ? is(a->values[SUMMARY], title) : !a->values[SUMMARY];
-    const bool same_end = day_of(a->values[DTEND]) == day_of(b->values[DTEND]);
+    const bool same_title = same_value(a->values[SUMMARY], title);
+    const bool same_end = day_of(a->values[DTEND]) == day_of(b->values[DTEND]) &&
+                          same_value(a->values[DURATION], b->values[DURATION]);
+    const bool cancels = is(b->values[STATUS], "CANCELLED");
 
     return a->sequence >= 0 &&
            (a->occurrence != NO_DAY || to == NO_DAY ||
-            (from == to && (same_title || same_end || !title)) ||
+            (from == to && (same_title || same_end || cancels || !title)) ||
             (a->sequence < b->sequence && llabs(to - from) <= MOVE_DAYS_MAX && same_title));
 }
 
