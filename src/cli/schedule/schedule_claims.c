@@ -110,15 +110,6 @@ static bool has_moved_whole(const struct claims *c, const char *source) {
     return m && (m->is_version || source_move(source, source, m->source, c->arena));
 }
 
-/* Returns a key that is equal for the schedules that one deployment has created. */
-static const char *creator_of(const struct claims *c, const Chronos__V1__Schedule *s) {
-    const Chronos__V1__ScheduleOwner owner = schedule_owner_of(s);
-
-    if (owner.kind != OWNER_KIND(EXTERNAL))
-        return s->created_by;
-    return must_have(arena_printf(c->arena, "%s\n%s", s->created_by, owner.name));
-}
-
 enum schedule_claim claims_claim(void *arg, const Chronos__V1__Schedule *stored,
                                  const char *source) {
     struct claims *c = arg;
@@ -132,7 +123,7 @@ enum schedule_claim claims_claim(void *arg, const Chronos__V1__Schedule *stored,
     if (owner.kind == OWNER_KIND(MIRROR) ||
         (owner.kind == OWNER_KIND(IMPORT) && !schedule_source_is_named(source)))
         return SCHEDULE_CLAIM_EDIT;
-    add_once(c, &c->creators, creator_of(c, stored));
+    add_once(c, &c->creators, stored->created_by);
     if (any_root(c, old, source_is_under)) {
         c->owns = true;
     } else if (!old[0]) {
@@ -199,8 +190,8 @@ bool claims_may_prune(void *arg, const Chronos__V1__Schedule *stored, bool knows
         return c->prune || owner.kind == OWNER_KIND(FILE);
     if (has_moved_whole(c, source) || (moved && any_root(c, moved, source_is_under)))
         return true;
-    if (!c->prune)
-        return false;
+    if (!c->prune) /* For --check, the remaining schedules of a renamed file are drift. */
+        return find_note(c->moves, source);
     if (claim == SCHEDULE_CLAIM_NONE || claim == SCHEDULE_CLAIM_MATCH ||
         (claim == SCHEDULE_CLAIM_EDIT && !c->has_labels))
         kept.flags = KEPT_FOREIGN;

@@ -314,6 +314,11 @@ def test_moved_files(c: checks.Checks, w: World) -> None:
                     (result[0], set(w.sources("")) - {"theirs"}, "theirs" in w.sources("")), (code, left, True))
             c.check("and a rejection names the schedule", code == 0 or "removed (" in result[1], result)
     clear(w)
+    deploy(w, "git/before.yaml", "a", "b")
+    (w.dir / "git/before.yaml").unlink()
+    expect(c, "a renamed file's removed schedule is drift",
+           deploy(w, "git/after.yaml", "a", options=("--check",)), 1, "- b")
+    clear(w)
     deploy(w, "v1/s.yaml", "a", "b")
     expect(c, "a moved file can be applied without --prune", deploy(w, "v2/s.yaml", "a", "c", options=()), 0)
     expect(c, "its removed schedule is drift", deploy(w, "v2/s.yaml", "a", "c", options=("--check",)), 1, "- b")
