@@ -571,20 +571,13 @@ static void test_menu_worker_gone(void **state) {
 
 int main(int argc, char **argv) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_goes_on),
-        cmocka_unit_test(test_ends_alone),
-        cmocka_unit_test(test_keeper_killed),
-        cmocka_unit_test(test_both_killed),
-        cmocka_unit_test(test_silence),
-        cmocka_unit_test(test_assigned_too_late),
-        cmocka_unit_test(test_keep_jobs),
-        cmocka_unit_test(test_result_outlasts_lease),
-        cmocka_unit_test(test_terminated_alone),
-        cmocka_unit_test(test_menu_cancelled),
-        cmocka_unit_test(test_menu_worker_gone),
-        cmocka_unit_test(test_spares),
-        cmocka_unit_test(test_unread_plan_runs),
-        cmocka_unit_test(test_unread_plan_is_ended),
+        cmocka_unit_test(test_goes_on),          cmocka_unit_test(test_ends_alone),
+        cmocka_unit_test(test_keeper_killed),    cmocka_unit_test(test_both_killed),
+        cmocka_unit_test(test_silence),          cmocka_unit_test(test_assigned_too_late),
+        cmocka_unit_test(test_keep_jobs),        cmocka_unit_test(test_result_outlasts_lease),
+        cmocka_unit_test(test_terminated_alone), cmocka_unit_test(test_menu_cancelled),
+        cmocka_unit_test(test_menu_worker_gone), cmocka_unit_test(test_spares),
+        cmocka_unit_test(test_unread_plan_runs), cmocka_unit_test(test_unread_plan_is_ended),
     };
 
     return worker_tests_main(argc, argv, tests, ARRAY_LEN(tests));
