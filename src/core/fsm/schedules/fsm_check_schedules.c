@@ -15,7 +15,9 @@ static void check_line(const struct fsm *f, struct slice key, struct slice value
     ASSERT(u64map_get(&f->schedules, get_be64(key.data + 1)));
     ASSERT(rec.count > 0);
     ASSERT(rec.last_tick_s >= rec.tick_s);
-    ASSERT(rec.fired == (rec.reason < (int32_t) REASON_NOT_RUN_FIRST));
+    /* A host can hold a tick whether or not the cluster has created its job. */
+    ASSERT(rec.reason == (int32_t) REASON(HELD) ||
+           rec.fired == (rec.reason < (int32_t) REASON_NOT_RUN_FIRST));
     ASSERT(!rec.fired || rec.count == 1);
     ASSERT(!rec.fired || rec.job_seq > 0);
     ASSERT(!rec.waiting || rec.reason == (int32_t) REASON(BUFFERED));
