@@ -126,11 +126,14 @@ disable_services() {
     done
 }
 
-# Jobs can outlive the worker and the installation, and they write to the worker's data directory.
+# Jobs can outlive the worker and the installation, and they write to the worker's data directory. A keeper without
+# children only holds a result, and exits once that directory is gone.
 jobs_run() {
-    for program in /proc/[0-9]*/exe; do
-        case $(readlink "$program" 2>/dev/null) in
-        /var/lib/chronos-worker/* | /memfd:chronos-keeper*) return 0 ;;
+    for process in /proc/[0-9]*; do
+        case $(readlink "$process/exe" 2>/dev/null) in
+        /var/lib/chronos-worker/* | /memfd:chronos-keeper*)
+            ! grep -qsx "PPid:[[:space:]]*${process#/proc/}" /proc/[0-9]*/status || return 0
+            ;;
         esac
     done
     return 1

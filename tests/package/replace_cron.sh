@@ -178,7 +178,20 @@ removal() {
     ok "and runs the entries" next_minute 10 chronos
 }
 
-[[ $# -gt 0 ]] || set -- single worker node handover others timers removal
+finished_job() {
+    new_host 11
+    on 11 'echo "* * * * * root touch /root/started; until test -e /root/finish; do sleep 1; done" >/etc/cron.d/ledger'
+    early_in_minute
+    ok "Chronos takes over" on 11 'chronos cron enable --yes && rm -f /root/started'
+    ok "an entry starts" within 90 on 11 'test -e /root/started && rm /etc/cron.d/ledger'
+    on 11 'systemctl stop chronos-worker && touch /root/finish'
+    ok "and finishes without a worker" within 30 no on 11 'grep -qs "/root/[f]inish" /proc/[0-9]*/cmdline'
+    ok "its keeper holds the result" on 11 'grep -qs "^[c]hronos-keeper" /proc/[0-9]*/cmdline'
+    ok "a purge deletes the worker's data" on 11 'dpkg -P chronos && test ! -e /var/lib/chronos-worker'
+    ok "and the keeper exits" within 90 no on 11 'grep -qs "^[c]hronos-keeper" /proc/[0-9]*/cmdline'
+}
+
+[[ $# -gt 0 ]] || set -- single worker node handover others timers removal finished_job
 tools/hosts.sh fetch cron postfix busybox-static bcron systemd-cron || exit
 scenarios=()
 for scenario; do
