@@ -224,6 +224,7 @@ void sim_worker_removed(struct sim_worker *wk) {
                      (unsigned long long) a->seq);
     }
     sim_worker_free(wk);
+    wk->stopping = false;
     if (wk->world->healing)
         return;
     wk->directory += SIM_WORKERS_MAX;
