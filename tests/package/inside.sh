@@ -15,11 +15,6 @@ ip addr add 10.0.0.1/24 dev net0
 ip link set net0 up
 ip link set net1 up
 
-echo "== documentation"
-for file in docs/README.md docs/operations/membership.md examples/prometheus/alerts.yml examples/prometheus/scrape.yml; do
-    ok "$file is installed" test -s "$prefix/share/doc/chronos/$file"
-done
-
 echo "== not configured"
 for service in chronos chronos-worker; do
     ok "$service does not start" no systemctl start $service
@@ -79,6 +74,11 @@ ok "the same processes run" the_same
 ok "the worker goes on with them" within 60 both_run
 ended() { [[ $(chronos job list --all -s completed | wc -l) -gt $(wc -l </run/accepted) ]]; }
 ok "all that was accepted has run" within 120 ended
+
+echo "== documentation"
+for file in docs/README.md docs/operations/membership.md examples/prometheus/alerts.yml examples/prometheus/scrape.yml; do
+    ok "$file is installed" test -s "$prefix/share/doc/chronos/$file"
+done
 
 if [[ $kind == deb ]]; then # All downloads have the same units.
     echo "== a node that hangs"
