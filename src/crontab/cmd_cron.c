@@ -13,6 +13,7 @@
 #include "cli/must.h"
 #include "lib/cron/cron.h"
 #include "lib/schema/field_rules.h"
+#include "platform/os/files.h"
 
 #include <signal.h>
 #include <stdlib.h>
@@ -84,11 +85,25 @@ static int hand_back(struct mirror *x, const char *dir, enum cron_mode after,
     return 0;
 }
 
+/* Keeps a worker that was stopped from catching up the minutes of cron. Returns 0 or 1. */
+static int record_handover(const char *dir, int64_t minute_ms, struct errtext *reterr) {
+    char path[PATH_MAX], text[32];
+    int r = 0;
+
+    (void) snprintf(text, sizeof(text), "%lld\n", (long long) (minute_ms / 1000));
+    if (worker_dir_cron_mode(dir) != CRON_MODE_MIRROR || cron_daemon_runs())
+        r = files_replace(worker_dir_cron_path(dir, "handover", path), text);
+    if (r < 0)
+        errtext_set(reterr, "cannot write to %.256s: %s", dir, err_name(r));
+    return r < 0;
+}
+
 /* Until cron is stopped, a failure can be reverted. Migrated entries are not touched before that.
  */
 static int take_over(struct mirror *x, const char *dir, int64_t minute_ms, struct errtext *reterr) {
     if (cron_begin(x, dir, /* locks= */ true, /* reads= */ true, reterr) ||
-        mirror_fetch(x, reterr) || set_mode(x, CRON_MODE_MIRROR, reterr) ||
+        mirror_fetch(x, reterr) || record_handover(dir, minute_ms, reterr) ||
+        set_mode(x, CRON_MODE_MIRROR, reterr) ||
         mirror_allow(x, /* at_once= */ false, NULL, reterr) ||
         mirror_apply(x, /* with_migrated= */ false, reterr))
         return 1;

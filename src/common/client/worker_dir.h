@@ -2,6 +2,7 @@
  *
  *     connection     how to reach the cluster as this worker; written by a worker that runs as root
  *     cron/mode      whether the worker mirrors the host's crontabs
+ *     cron/handover  the last minute that belonged to the cron daemon, in seconds
  *     cron/entries   the mirrored entries that may run, one "LABEL [LAST_TICK_MS]" on each line
  *     cron/schedules the mirror's copy of the host's schedules (HostCache)
  *     cron/paused    pauses all entries until that copy is next read from the cluster

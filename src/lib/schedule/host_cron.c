@@ -268,6 +268,15 @@ int64_t host_entry_cursor(const struct host_cron *h, const struct host_entry *e)
     return e->times && timetable_follows_clock(e->times) ? h->claim.wild_s : h->claim.fixed_s;
 }
 
+void host_cron_take_over(struct host_cron *h, int64_t minute_s, struct wall now) {
+    struct host_claim *c = &h->claim;
+
+    if (minute_s <= c->woke_s || minute_s > minute_of(now))
+        return;
+    c->woke_s = c->wild_s = h->inherited_s = minute_s;
+    c->fixed_s = MAX(c->fixed_s, minute_s);
+}
+
 /* Chooses the minutes to decide, now that the clock shows the minute @now_s. */
 static void wake(struct host_cron *h, int64_t now_s) {
     const struct host_cron_rules *rules = h->o.rules;

@@ -82,6 +82,9 @@ void host_cron_save(struct host_cron *h, bool sync);
  * omitting some entries. */
 int host_cron_set_table(struct host_cron *h, const Chronos__Internal__V1__HostTable *table,
                         struct wall now) _must_check_;
+/* Leaves the minutes up to @minute_s to the cron daemon that has run them. A minute in the future
+ * is ignored, because the clock has gone back. Call host_cron_set_table() afterwards. */
+void host_cron_take_over(struct host_cron *h, int64_t minute_s, struct wall now);
 /* Decides the ticks that are due. Call this at the start of each minute, after a step of the clock,
  * and once a second while host_cron_is_behind(). */
 void host_cron_advance(struct host_cron *h, struct wall now, struct mono mono);

@@ -307,6 +307,19 @@ def test_pause_of_stopped_worker(c: checks.Checks, w: World) -> None:
     c.equal("and so do the later ones", w.minute(2), BOTH)
 
 
+def test_handover_after_restart(c: checks.Checks, w: World) -> None:
+    """A minute belongs to cron while the worker is stopped, and `cron enable` directly follows the restart."""
+    c.require("cron takes the entries back", (result := w.cron("disable"))[0] == 0, result)
+    with w.stopped_minute():
+        w.set_second(10)
+    c.require("Chronos takes over again", checks.wait_for(lambda: w.cron("enable", "--yes")[0] == 0, 30, 0.1))
+    since = w.now_ms()
+    c.require("the host starts the entries", w.await_start("one") and w.await_start("two"))
+    w.set_second(59.5)
+    checks.wait_for(lambda: w.outcomes("one", since) == w.outcomes("two", since) == ["COMPLETED"], 30, 0.2)
+    c.equal("only the minute after the handover runs", w.runs(2), BOTH)
+
+
 def test_cluster_setting(c: checks.Checks, w: World) -> None:
     since = w.now_ms()
     c.check("a setting that needs the cluster causes a warning",
@@ -579,7 +592,7 @@ def main() -> None:
     checks.run(*checks.bind(w, test_enable, test_without_cluster, test_silent_host, test_hold, test_cluster_setting,
                             test_retry_and_dependent, test_skipped, test_local_id, test_fencing_tokens, test_restore,
                             test_paused_restore, test_new_schedule_fires_first, test_unreadable_crontab,
-                            test_node_drain, test_pause_of_stopped_worker,
+                            test_node_drain, test_pause_of_stopped_worker, test_handover_after_restart,
                             test_dependent_of_silent_host, test_unconfirmed_resume, test_invalid_setting, test_boot,
                             test_full_disk, test_full_node),
                on_failure=lambda: print(pathlib.Path(w.cluster.directory, "web1.log").read_text()[-1000:]))
