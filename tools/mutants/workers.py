@@ -108,8 +108,10 @@ MUTANTS = [
      "l->is_new |= w->ephemeral;", "l->is_new |= false;", {"says": "test_ephemeral", "by": ["test_node_hosts"]}),
     ("new-leader-assigns-to-a-stopped-worker", "src/core/controllers/workers/leases.c",
      "w->poll_hash == 0 && !replica_leads(r)", "false", {"says": "test_failover", "by": ["test_node_hosts"]}),
+    # Each of these two conditions alone prevents the fault.
     ("worker-is-not-announced-after-a-late-welcome", "src/core/controllers/workers/session_hello.c",
      "s->term != raft_term(replica_raft(s->replica))", "false",
+     "src/core/controllers/workers/worker_session.c", "fsm_applied_term(replica_fsm(r)) != term", "false",
      {"says": "test_failover_during_hello", "by": ["test_node_hosts"]}),
     ("demand-ignores-running-jobs-of-a-key", "src/core/fsm/queues/demand.c",
      "max_running_per_key : 0, l->running)", "max_running_per_key : 0, 0)", {"says": "the demand of queue"}),
