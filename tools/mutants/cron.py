@@ -13,11 +13,11 @@ MUTANTS = [
     # Only test_sim_hosts runs the real host_cron module.
     ("host-claim-not-continued", "src/lib/schedule/host_cron.c",
      "old->start + 1 == o->start &&", "old->start == o->start &&",
-     {"says": "starts, but cron has", "by": ["test_sim_hosts"]}),
+     {"says": "test_each_tick_starts_once", "by": ["test_sim_hosts"]}),
     ("host-starts-an-assigned-tick", "src/lib/schedule/host_cron.c",
      "        e->assigned_s = tick_s;", "        e->assigned_s = tick_s - MINUTE_S;",
-     {"says": "starts, but cron has", "by": ["test_sim_hosts"]}),
+     {"says": "test_each_tick_starts_once", "by": ["test_sim_hosts"]}),
     ("host-run-recorded-twice", "src/core/fsm/schedules/apply_record_host_ticks.c",
      "ordinal != 0 && line.host_run == s->run) {", "ordinal != 0 && line.host_run == s->run && !s->resent) {",
-     {"says": "outcomes", "by": ["test_sim_hosts"]}),
+     {"says": "test_each_tick_starts_once", "by": ["test_sim_hosts"]}),
 ]

@@ -1,0 +1,129 @@
+/* The deadlines in the assignments of tasks.
+ *
+ * Goal: the cluster does not end an attempt while its assignment still allows the handler to run.
+ * Method: a worker polls a single replica in simulated time, and never reports its task. */
+#include "unit/core/fsm/fsm_fixture.h"
+#include "unit/core/node/node_world.h"
+
+#include "core/controllers/workers/polls.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#define STEP_MS 100
+#define RUN_TIMEOUT_MS 20000
+
+static struct node_world w;
+
+struct response {
+    char cursor[256];
+    size_t assignments;
+    int64_t lost_after_ms, limit_ms;
+};
+
+static void on_response(void *arg, enum replica_status status, _unused_ const char *why,
+                        const Chronos__V1__PollTasksResponse *m) {
+    struct response *r = arg;
+
+    assert_int_equal(status, REPLICA_OK);
+    (void) snprintf(r->cursor, sizeof(r->cursor), "%s", m->cursor);
+    r->assignments = m->n_assignments;
+    if (m->n_assignments > 0) {
+        r->lost_after_ms = m->assignments[0]->lost_after_ms;
+        r->limit_ms = m->assignments[0]->run_timeout_ms + m->assignments[0]->kill_grace_ms;
+    }
+}
+
+/* Polls without waiting for work, and lets STEP_MS pass. */
+static struct response poll_once(const char *cursor) {
+    Chronos__V1__PollTasksRequest m = CHRONOS__V1__POLL_TASKS_REQUEST__INIT;
+    struct response r = {0};
+    const struct poll_options o = {
+        .scope = "", .deadline = MONO_NEVER, .done = on_response, .arg = &r};
+    char *tasks[] = {pb_text("add")};
+    struct errtext why;
+    struct poll *p;
+
+    m.cursor = pb_text(cursor);
+    m.slots = 1;
+    m.no_wait = true;
+    m.tasks = tasks;
+    m.n_tasks = ARRAY_LEN(tasks);
+    assert_int_equal(poll_start(w.nodes[0].replica, &m, &o, &p, &why), 0);
+    node_world_run(&w, STEP_MS);
+    assert_string_not_equal(r.cursor, "");
+    return r;
+}
+
+static void keep_polling(const char *cursor, int64_t ms) {
+    for (; ms > 0; ms -= STEP_MS)
+        (void) poll_once(cursor);
+}
+
+/* Registers the worker and submits one task. Returns the response from before the assignment. */
+static struct response begin(int64_t run_timeout_ms) {
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
+    struct response registered;
+    struct bytes *command;
+    uint8_t packed[128];
+    struct answer a;
+
+    (void) node_world_begin(&w, 1);
+    node_world_run(&w, 5000);
+    registered = poll_once("");
+    task.name = pb_text("add");
+    spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
+    spec.task = &task;
+    spec.run_timeout_ms = run_timeout_ms;
+    command = log_submit(slice_of(packed, chronos__v1__job_spec__pack(&spec, packed)), "");
+    assert_int_equal(node_world_propose(&w, 0, command, 0, MONO_NEVER, &a), 0);
+    node_world_run(&w, STEP_MS);
+    assert_int_equal(a.code, FSM_OK);
+    return registered;
+}
+
+static uint64_t running_jobs(void) {
+    return fsm_jobs_count(replica_fsm(w.nodes[0].replica),
+                          CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING);
+}
+
+static void test_contact_deadline(_unused_ void **state) {
+    const struct response registered = begin(/* run_timeout_ms= */ -1);
+    const int64_t left_ms = poll_once(registered.cursor).lost_after_ms - STEP_MS;
+
+    assert_true(left_ms > STEP_MS);
+    node_world_run(&w, (uint64_t) (left_ms - STEP_MS));
+    assert_int_equal(running_jobs(), 1);
+    node_world_run(&w, FSM_TASK_MARGIN_MS);
+    assert_int_equal(running_jobs(), 0);
+    node_world_close(&w);
+}
+
+/* The responses are lost for longer than the cluster's margin, so the handler starts late. */
+static void test_late_assignment(_unused_ void **state) {
+    const struct response registered = begin(RUN_TIMEOUT_MS);
+    struct response assigned;
+
+    keep_polling(registered.cursor, FSM_TASK_MARGIN_MS + RUN_TIMEOUT_MS / 2);
+    assigned = poll_once(registered.cursor);
+    assert_int_equal(assigned.assignments, 1);
+    keep_polling(assigned.cursor, assigned.limit_ms);
+    assert_int_equal(running_jobs(), 1);
+    keep_polling(assigned.cursor, 2 * FSM_TASK_MARGIN_MS);
+    assert_int_equal(running_jobs(), 0);
+    node_world_close(&w);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_contact_deadline),
+        cmocka_unit_test(test_late_assignment),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
