@@ -133,8 +133,9 @@ static int use_store(const char *dir, struct kv **ret) {
 
 /* The disk becomes full after @writes writes. Returns true if the store met the full disk. */
 static bool survive_full_disk(const char *dir, long writes) {
-    time_t end = time(NULL) + HEALS_S;
     struct kv *kv = NULL;
+    struct errtext error;
+    time_t end;
     int r;
 
     atomic_store(&writes_left, writes);
@@ -146,10 +147,14 @@ static bool survive_full_disk(const char *dir, long writes) {
     atomic_store(&writes_left, LONG_MAX);
     if (!kv)
         ASSERT(kv_rocks_open(dir, &kv, NULL) == 0);
+    end = time(NULL) + HEALS_S; /* Under emulation, opening all the stores can take this long. */
     while ((r = put(kv, "b")) == -ENOSPC && time(NULL) < end)
         (void) usleep(10000);
     while (r == 0 && (r = kv->ops->flush(kv)) == -ENOSPC && time(NULL) < end)
         r = usleep(10000);
+    kv_rocks_last_error(kv, &error);
+    if (r < 0)
+        fprintf(stderr, "after %ld writes, error %d remains: %s\n", writes, r, error.s);
     ASSERT(r == 0);
     kv->ops->close(kv);
     return atomic_load(&failed) > 0;
