@@ -504,6 +504,30 @@ static void write_on_each(struct writer *w) {
     (void) failure_notice(w, write_pinned_failure(w, first, "host"));
 }
 
+/* The output of a run goes to the recipients of its queue, unless its schedule has been deleted. */
+static void write_deleted_output(struct writer *w) {
+    Chronos__Internal__V1__SetNotifier set = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
+    const uint64_t seq = write_schedule(w, "prints", NULL, /* on_each= */ false);
+
+    set.action = FSM_NOTIFIER_RULE;
+    set.queue = pb_text("team-*");
+    set.rule = pb_binary("\x2a\x04" NOTIFIER); /* output_to */
+    put_ok(w, "set_pattern", COMMAND(SET_NOTIFIER, set, w->now_ms));
+    for (int deleted = 0; deleted <= 1; deleted++) {
+        Chronos__Internal__V1__UpdateJobStatus end =
+            write_start(w, write_trigger(w, seq, NULL)->job_seq, WORKER);
+
+        if (deleted)
+            put_ok(w, "delete_running", cmd_delete_schedule("prints", 0, false, w->now_ms));
+        write_deliveries(w);
+        end.output_tail = pb_binary("17 orders\n");
+        write_end(w, end, "");
+        assert_int_equal(fsm_notifier_find(w->x.f, NOTIFIER)->waiting, !deleted);
+    }
+    set.rule = pb_binary("\x0a\x04" NOTIFIER);
+    put_ok(w, "set_pattern", COMMAND(SET_NOTIFIER, set, w->now_ms));
+}
+
 /* Three runs with their own values fail. The first is retried, and the second is dismissed. The
  * notification of the third stays queued, so no delivery may follow. */
 static void write_own_values(struct writer *w) {
@@ -792,6 +816,7 @@ void write_level_6(struct writer *w) {
     write_batch(w);
     write_runs(w);
     write_postponed(w);
+    write_deleted_output(w);
     write_on_each(w);
     write_host_handover(w);
     write_host_runs(w);
