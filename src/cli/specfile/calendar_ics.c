@@ -301,7 +301,8 @@ static bool is_same_event(const struct event *a, const struct event *b) {
     const bool same_title = same_value(a->values[SUMMARY], title);
     const bool same_end = day_of(a->values[DTEND]) == day_of(b->values[DTEND]) &&
                           same_value(a->values[DURATION], b->values[DURATION]);
-    const bool cancels = is(b->values[STATUS], "CANCELLED");
+    const bool cancels =
+        is(b->values[STATUS], "CANCELLED") && !b->values[DTEND] && !b->values[DURATION];
 
     return a->sequence >= 0 &&
            (a->occurrence != NO_DAY || to == NO_DAY ||

@@ -138,6 +138,8 @@ def test_revisions(c: checks.Checks) -> None:
                               ("@0301 SUMMARY:a DTEND:20270303|@0301 #1 SUMMARY:b", "03-01 03-02", "kept"),
                               ("@0301 SUMMARY:a DURATION:P2D|@0301 #1 SUMMARY:b", "03-01 03-02", "kept"),
                               ("@0301 SUMMARY:a DTEND:20270303|@0301 #1 SUMMARY:b STATUS:CANCELLED", "", "ignored"),
+                              ("@0301 SUMMARY:a DTEND:20270303|@0301 #1 SUMMARY:b DTEND:20270302 STATUS:CANCELLED",
+                               "03-01 03-02", "kept"),
                               ("@0101|@1231 #1", "01-01 12-31", "kept"),
                               ("@0301 #x|@0308 #1", "03-01 03-08", "kept"),
                               (f"{series} #3|{moved} @0205 #1|{moved} @0206 #2", "01-04 02-06", "02-05: ignored"),
