@@ -127,7 +127,7 @@ disable_services() {
 }
 
 # Jobs can outlive the worker and the installation, and they write to the worker's data directory. A keeper without
-# children only holds a result, and exits once that directory is gone.
+# children only holds a result, and exits once that directory is empty or gone.
 jobs_run() {
     for process in /proc/[0-9]*; do
         case $(readlink "$process/exe" 2>/dev/null) in

@@ -198,19 +198,25 @@ void channel_accept(struct keeper *k) {
     channel_tell(k, k->phase == KEEPER_PHASE_ENDED ? KEEPER_ENDED : KEEPER_RUNS, k->error);
 }
 
+/* Returns true if no worker can connect, because the data directory was removed or emptied. */
+static bool is_unreachable(const struct keeper *k) {
+    char name[128];
+    struct stat st;
+
+    (void) snprintf(name, sizeof(name), KEEPER_SOCKETS "/%s", k->listener < 0 ? "" : k->plan.key);
+    return fstatat(KEEPER_DATA_FD, name, &st, 0) < 0 && (errno == ENOENT || errno == ESTALE);
+}
+
 /* Returns true if the attempt has finished and its result is no longer useful: it was interrupted
- * and its lease has expired; the data directory was removed; or no worker has connected for
- * FORGET_MS. A success or failure outlasts the lease, because the cluster may still wait for it. A
- * keeper that was told to terminate does not wait for a worker, because that would delay the
- * shutdown of its host. */
+ * and its lease has expired; no worker can connect; or none has connected for FORGET_MS. A success
+ * or failure outlasts the lease, because the cluster may still wait for it. A keeper that was told
+ * to terminate does not wait for a worker, because that would delay the shutdown of its host. */
 static bool pointless(const struct keeper *k, struct mono now, struct mono boot) {
     const bool has_result = k->cause == KEEPER_CAUSE_NONE || k->cause == KEEPER_CAUSE_TIMEOUT;
     const bool has_expired = !has_result && lease_check(&k->lease, boot) == LEASE_KILL;
-    struct stat st;
 
     return k->phase == KEEPER_PHASE_ENDED &&
-           (k->signalled || has_expired || mono_reached(now, k->forget_at) ||
-            fstat(KEEPER_DATA_FD, &st) < 0 || st.st_nlink == 0);
+           (k->signalled || has_expired || mono_reached(now, k->forget_at) || is_unreachable(k));
 }
 
 void channel_on_time(struct keeper *k, struct mono now) {
@@ -231,6 +237,5 @@ void channel_on_time(struct keeper *k, struct mono now) {
         return;
     if (k->listener < 0)
         (void) open_listener(k); /* retried soon if it fails, as on a full disk */
-    /* Once the listener is open, only pointless() needs checking, so wake up less often. */
-    k->retry_at = mono_add_ms(now, k->listener < 0 ? RETRY_MS : 60 * RETRY_MS);
+    k->retry_at = mono_add_ms(now, RETRY_MS);
 }

@@ -176,7 +176,7 @@ static void on_exit_of(void *arg, const struct spawn_exit *e) {
 static void on_children(struct keeper *k) {
     siginfo_t info = {.si_pid = 0};
 
-    if (k->pid == 0 || k->phase == KEEPER_PHASE_ENDED)
+    if (k->pid == 0)
         return;
     /* If the main process has exited, kill the rest of its process group now. Until the main
      * process is reaped, the group id cannot be reused. */
@@ -185,7 +185,7 @@ static void on_children(struct keeper *k) {
         waitid(P_PID, (id_t) k->pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0 && info.si_pid != 0)
         (void) kill(-k->pid, SIGKILL);
     (void) spawn_reap(on_exit_of, k);
-    if (k->exited) {
+    if (k->exited && k->phase != KEEPER_PHASE_ENDED) {
         podman_exited(k);
         look(k);
     }

@@ -343,6 +343,58 @@ static void test_result_outlasts_lease(void **state) {
     node_finish(&s.n, &s.p);
 }
 
+/* Goal: a keeper whose socket was deleted gives up its result, and occupies no slot. */
+static void test_socket_deleted(void **state) {
+    struct scene s;
+    char path[100];
+    pid_t keeper;
+
+    (void) state;
+    begin(&s, NULL, 600000);
+    assign_waiting(&s, "j1");
+    keeper = keeper_of("j1", s.needle);
+    kill_worker(&s.p);
+    touch(s.go);
+    (void) snprintf(path, sizeof(path), "%s/" KEEPER_SOCKETS "/j1-1-7", s.p.dir);
+    node_wait(s.n.loop, file_is_there, path, "the keeper listens");
+    assert_int_equal(unlink(path), 0);
+    node_wait(s.n.loop, is_dead, &keeper, "the keeper exits");
+    start_again(&s.n, &s.p);
+    assert_string_equal(s.n.gone, "j1/1 ");
+    node_finish(&s.n, &s.p);
+}
+
+static bool is_reaped(void *arg) {
+    return kill(*(const pid_t *) arg, 0) < 0;
+}
+
+/* Goal: a keeper that holds a result reaps the processes that its job has left running. */
+static void test_reaps_after_end(void **state) {
+    char line[500], text[32] = "";
+    Chronos__V1__JobSpec spec;
+    struct scene s;
+    pid_t child;
+
+    (void) state;
+    begin(&s, NULL, 600000);
+    (void) snprintf(line, sizeof(line),
+                    "(while kill -0 $$; do sleep 0.02; done; sleep 0.1) & echo $! >pid; mv pid %s; "
+                    "until test -e %s; do sleep 0.02; done; exit 3",
+                    s.ready, s.go);
+    node_spec_shell(&spec, line);
+    spec.leave_running = true;
+    node_assign(&s.n, "j1", 1, 7, &spec);
+    node_wait(s.n.loop, file_is_there, s.ready, "the job runs");
+    assert_true(files_read_text(s.ready, text, sizeof(text)) > 0);
+    child = (pid_t) strtol(text, NULL, 10);
+    kill_worker(&s.p);
+    touch(s.go);
+    node_wait(s.n.loop, is_reaped, &child, "the child is reaped");
+    start_again(&s.n, &s.p);
+    assert_int_equal(node_wait_report(&s.n, "j1")->exit_code, 3);
+    node_finish(&s.n, &s.p);
+}
+
 /* Goal: a keeper that has no worker exits on SIGTERM, whether its job has ended or still runs. */
 static void test_terminated_alone(void **state) {
     (void) state;
@@ -578,6 +630,7 @@ int main(int argc, char **argv) {
         cmocka_unit_test(test_terminated_alone), cmocka_unit_test(test_menu_cancelled),
         cmocka_unit_test(test_menu_worker_gone), cmocka_unit_test(test_spares),
         cmocka_unit_test(test_unread_plan_runs), cmocka_unit_test(test_unread_plan_is_ended),
+        cmocka_unit_test(test_socket_deleted),   cmocka_unit_test(test_reaps_after_end),
     };
 
     return worker_tests_main(argc, argv, tests, ARRAY_LEN(tests));
