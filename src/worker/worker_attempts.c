@@ -155,8 +155,22 @@ void worker_held_free(struct worker *w, struct held *h) {
 
 /* --- assignments --- */
 
-static bool known(const struct worker *w, const struct ref *ref) {
-    return worker_find(w, ref) || reports_find(&w->reports, ref) || seen_has(&w->seen, ref);
+/* Returns true if @ref was assigned before. A node that lags can repeat a finished attempt, but so
+ * can a new cluster, whose job ids and tokens start again. The worker cannot distinguish them. */
+static bool is_duplicate(const struct worker *w, const struct ref *ref) {
+    const struct held *h = worker_find(w, ref);
+
+    if ((h && h->attempt->cause != KEEPER_CAUSE_DISCARDED) || reports_find(&w->reports, ref))
+        log_debug(w->log, "ignored a duplicate assignment", "job=%s attempt=%" PRIu32, ref->job_id,
+                  ref->attempt);
+    else if (h || seen_has(&w->seen, ref))
+        log_warn(w->log,
+                 "ignored an attempt that has already run here; if the cluster was created again, "
+                 "restart this worker with a new data directory",
+                 "job=%s attempt=%" PRIu32, ref->job_id, ref->attempt);
+    else
+        return false;
+    return true;
 }
 
 bool worker_is_cut_off(const struct worker *w) {
@@ -279,11 +293,8 @@ void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
         log_warn(w->log, "ignored a malformed assignment from the node", "%s", "");
         return;
     }
-    if (known(w, &ref)) {
-        log_debug(w->log, "ignored a duplicate assignment", "job=%s attempt=%" PRIu32, ref.job_id,
-                  ref.attempt);
+    if (is_duplicate(w, &ref))
         return;
-    }
     if (worker_is_cut_off(w)) { /* the node may be behind: a hello brings what still holds */
         session_abandon(w->session, "the node assigns jobs, but the leader does not respond");
         return;
