@@ -15,12 +15,14 @@
 #include "lib/schema/field_rules.h"
 #include "platform/os/files.h"
 
+#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #define MINUTE_MS 60000
+#define CATCH_UP_WAIT_S 60
 
 static int set_mode(const struct mirror *x, enum cron_mode mode, struct errtext *reterr) {
     const int r = worker_dir_set_cron_mode(x->dir, mode);
@@ -317,10 +319,51 @@ static void describe_paused(struct mirror *x, const char *dir, struct buf *out) 
     }
 }
 
+/* Returns the minutes that the worker has decided. An unknown claim counts as idle. */
+static struct host_claim read_claim(const char *dir) {
+    char path[PATH_MAX];
+    const int fd = open(worker_dir_cron_path(dir, "claim", path), O_RDONLY | O_CLOEXEC);
+    struct host_claim c;
+
+    if (fd < 0 || !worker_dir_read_claim(fd, &c))
+        c = (struct host_claim){.is_idle = true};
+    if (fd >= 0)
+        (void) close(fd);
+    return c;
+}
+
+/* Waits while a restarted worker catches up earlier minutes, because cron will not run them. */
+static void await_catch_up(const char *dir) {
+    for (int waited_s = 0; waited_s < CATCH_UP_WAIT_S; waited_s++) {
+        const struct host_claim c = read_claim(dir);
+
+        if (c.is_idle || MIN(c.fixed_s, c.wild_s) >= c.woke_s ||
+            cli_now_ms() / MINUTE_MS > c.woke_s * 1000 / MINUTE_MS + 1) /* the worker has stopped */
+            return;
+        if (waited_s == 0)
+            fputs("Waiting for the worker to catch up earlier minutes.\n", stderr);
+        (void) sleep(1);
+    }
+}
+
+/* Names the minutes up to @minute_ms that neither the worker with the claim @c nor cron has run. */
+static void warn_about_gap(const char *dir, const struct host_claim *c, int64_t minute_ms) {
+    const int64_t handover_s = worker_dir_handover_s(dir);
+    const int64_t last_ms = MAX(MIN(c->fixed_s, c->wild_s), handover_s) * 1000;
+    char from[32], to[32];
+
+    if (!c->is_idle && last_ms < minute_ms)
+        fprintf(stderr,
+                "The worker was stopped, so entries that were due from %s to %s may not have run. "
+                "Cron does not catch them up.\n",
+                text_time_zoned(last_ms + MINUTE_MS, from), text_time_zoned(minute_ms, to));
+}
+
 static int disable(struct mirror *x, const struct cron_values *v) {
     const enum cron_mode mode = worker_dir_cron_mode(v->data_dir);
     const bool is_mirrored = mode == CRON_MODE_MIRROR;
     _cleanup_(buf_done) struct buf paused = {0};
+    struct host_claim claim;
     struct errtext why;
     int64_t minute_ms;
     char when[32];
@@ -332,15 +375,20 @@ static int disable(struct mirror *x, const struct cron_values *v) {
         return 0;
     }
     buf_init(&paused, SCHEDULE_ARENA_BYTES);
-    if (is_mirrored)
+    if (is_mirrored) {
         describe_paused(x, v->data_dir, &paused);
+        await_catch_up(v->data_dir);
+    }
     minute_ms = begin_handover();
+    claim = read_claim(v->data_dir);
     if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &why)
                     : host_rules_start_daemon(v->data_dir, &why))
         return cli_error("cron disable: %s%s", why.s,
                          is_mirrored && cron_daemon_pid() == 0
                              ? "; Chronos still runs the entries until its worker stops"
                              : "");
+    if (is_mirrored)
+        warn_about_gap(v->data_dir, &claim, minute_ms);
     r = is_mirrored ? restore_lines() : 0;
     printf("Cron runs the entries from %s on. Schedules keep their history and settings.\n%.*s",
            text_time_zoned(minute_ms + MINUTE_MS, when), (int) paused.len,
@@ -394,7 +442,9 @@ static const struct arg_command cmd_enable = {
 static const struct arg_command cmd_disable = {
     .name = "disable",
     .summary = "give this host's crontabs back to cron",
-    .details = "No entry runs twice or is skipped. The command also works without the cluster.",
+    .details =
+        "No entry runs twice, and none is skipped if the worker is running.\n"
+        "The command also works without the cluster.",
     .examples = "  sudo chronos cron disable",
     ARG_OPTIONS(disable_options, struct cron_values),
     .run = run_disable,

@@ -1,6 +1,7 @@
 #include "worker/cron_store.h"
 
 #include "base/crc32c.h"
+#include "common/client/worker_dir.h"
 #include "lib/schedule/cron_entry.h"
 
 #include <errno.h>
@@ -8,12 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-
-/* The file is overwritten in place, which needs no free space. */
-struct claim_file {
-    struct host_claim claim;
-    uint64_t checksum;
-};
 
 /* This record follows the claim in the same file. */
 struct index_file {
@@ -58,12 +53,7 @@ void cron_store_done(struct cron_store *s) {
 /* ---- the claim ------------------------------------------------------------------------------- */
 
 bool cron_store_read_claim(const struct cron_store *s, struct host_claim *ret) {
-    struct claim_file f;
-
-    if (pread(s->claim_fd, &f, sizeof(f), 0) != sizeof(f))
-        return false;
-    *ret = f.claim;
-    return f.checksum == crc32c(&f.claim, sizeof(f.claim));
+    return worker_dir_read_claim(s->claim_fd, ret);
 }
 
 void cron_store_claim(struct cron_store *s, const struct host_claim *claim, bool sync) {

@@ -351,15 +351,6 @@ struct worker_cron *worker_cron_free(struct worker_cron *c) {
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-/* Returns the last minute that belonged to a cron daemon, or 0. */
-static int64_t read_handover(const struct worker *w) {
-    char path[PATH_MAX], text[32];
-
-    (void) !files_read_text(worker_dir_cron_path(w->data_path, "handover", path), text,
-                            sizeof(text));
-    return strtoll(text, NULL, 10);
-}
-
 void worker_cron_set_table(struct worker_cron *c, struct slice packed) {
     const uint64_t hash = XXH3_64bits(packed.data, packed.len) | 1;
     Chronos__Internal__V1__HostTable *old = c->table, *table;
@@ -375,7 +366,7 @@ void worker_cron_set_table(struct worker_cron *c, struct slice packed) {
     if (table->n_entries > 0 && !c->is_way_open)
         c->is_way_open = worker_open_way(c->w) == 0;
     c->table = table;
-    host_cron_take_over(c->host, read_handover(c->w), clock_wall());
+    host_cron_take_over(c->host, worker_dir_handover_s(c->w->data_path), clock_wall());
     c->table_hash = host_cron_set_table(c->host, table, clock_wall()) == 0 ? hash : 0;
     cron_store_sync(&c->store);
     /* The first table is a stored copy, whose pauses may have changed while no worker ran. */

@@ -1,5 +1,6 @@
 #include "common/client/worker_dir.h"
 
+#include "base/crc32c.h"
 #include "base/hex.h"
 #include "platform/crypto/digest.h"
 #include "platform/crypto/token.h"
@@ -102,6 +103,22 @@ void worker_dir_use_credentials(const struct worker_facts *f) {
 char *worker_dir_cron_path(const char *dir, const char *name, char out[PATH_MAX]) {
     (void) snprintf(out, PATH_MAX, "%s/cron/%s", dir, name);
     return out;
+}
+
+bool worker_dir_read_claim(int fd, struct host_claim *ret) {
+    struct claim_file f;
+
+    if (pread(fd, &f, sizeof(f), 0) != sizeof(f))
+        return false;
+    *ret = f.claim;
+    return f.checksum == crc32c(&f.claim, sizeof(f.claim));
+}
+
+int64_t worker_dir_handover_s(const char *dir) {
+    char path[PATH_MAX], text[32];
+
+    (void) !files_read_text(worker_dir_cron_path(dir, "handover", path), text, sizeof(text));
+    return strtoll(text, NULL, 10);
 }
 
 enum cron_mode worker_dir_cron_mode(const char *dir) {

@@ -13,6 +13,7 @@
 #pragma once
 
 #include "base/bytes.h"
+#include "lib/schedule/host_cron.h"
 
 #include "chronos/v1/job.pb-c.h"
 
@@ -65,6 +66,12 @@ struct worker_facts {
     char token_file[PATH_MAX], tls[3][PATH_MAX];
 };
 
+/* The start of cron/claim. The file is overwritten in place, which needs no free space. */
+struct claim_file {
+    struct host_claim claim;
+    uint64_t checksum;
+};
+
 /* Replaces the file @name in @dir atomically and durably. NAME.new keeps space for the next
  * version, so that this also works on a full disk. Returns 0 or -errno. */
 int worker_dir_replace(const char *dir, const char *name, struct slice data) _must_check_;
@@ -79,6 +86,10 @@ char *worker_dir_cron_path(const char *dir, const char *name, char out[PATH_MAX]
 enum cron_mode worker_dir_cron_mode(const char *dir);
 /* Stores the mode durably. cron/ must exist. Returns 0 or -errno. */
 int worker_dir_set_cron_mode(const char *dir, enum cron_mode mode) _must_check_;
+/* Reads cron/claim from @fd. Returns false if it is empty or damaged. */
+bool worker_dir_read_claim(int fd, struct host_claim *ret);
+/* Returns the minute in cron/handover, or 0. */
+int64_t worker_dir_handover_s(const char *dir);
 /* Labels are visible to viewers, so these digests are keyed with @directory, the random id of the
  * data directory. The second covers the fields of @job that a crontab determines, and is the end of
  * the label crontab.entry. They write hexadecimal digits, and return false if memory is exhausted.

@@ -320,6 +320,28 @@ def test_handover_after_restart(c: checks.Checks, w: World) -> None:
     c.equal("only the minute after the handover runs", w.runs(2), BOTH)
 
 
+def test_disable_after_stop(c: checks.Checks, w: World) -> None:
+    """`cron disable` waits for the minutes that a restarted worker catches up, and names those of a stopped one."""
+    def enable() -> None:
+        c.require("Chronos takes over again", checks.wait_for(lambda: w.cron("enable", "--yes")[0] == 0, 30, 0.1))
+        c.require("the host starts the entries", w.await_start("one") and w.await_start("two"))
+
+    with w.stopped_minute():
+        w.set_second(59)
+        w.set_second(10)
+    c.require("the first minute is caught up", checks.wait_for((OUT / "runs").read_text, 30, 0.05))
+    code, _, errors = w.cron("disable")
+    c.equal("both minutes run, without a warning", (code, w.runs(4), "stopped" in errors), (0, sorted(BOTH * 2), False))
+    enable()
+    c.equal("the next minute runs", w.minute(2), BOTH)
+    with w.stopped_minute():
+        w.set_second(10)
+        code, _, errors = w.cron("disable")
+    c.check("the minute of a stopped worker is reported", code == 0 and "not have run" in errors, errors)
+    enable()
+    c.equal("and does not run later", w.minute(2), BOTH)
+
+
 def test_cluster_setting(c: checks.Checks, w: World) -> None:
     since = w.now_ms()
     c.check("a setting that needs the cluster causes a warning",
@@ -593,6 +615,7 @@ def main() -> None:
                             test_retry_and_dependent, test_skipped, test_local_id, test_fencing_tokens, test_restore,
                             test_paused_restore, test_new_schedule_fires_first, test_unreadable_crontab,
                             test_node_drain, test_pause_of_stopped_worker, test_handover_after_restart,
+                            test_disable_after_stop,
                             test_dependent_of_silent_host, test_unconfirmed_resume, test_invalid_setting, test_boot,
                             test_full_disk, test_full_node),
                on_failure=lambda: print(pathlib.Path(w.cluster.directory, "web1.log").read_text()[-1000:]))
