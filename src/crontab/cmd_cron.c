@@ -22,7 +22,7 @@
 #include <unistd.h>
 
 #define MINUTE_MS 60000
-#define CATCH_UP_WAIT_S 60
+#define CATCH_UP_STALL_S 20 /* twice the pause between two minutes of a catch-up */
 
 static int set_mode(const struct mirror *x, enum cron_mode mode, struct errtext *reterr) {
     const int r = worker_dir_set_cron_mode(x->dir, mode);
@@ -319,51 +319,63 @@ static void describe_paused(struct mirror *x, const char *dir, struct buf *out) 
     }
 }
 
-/* Returns the minutes that the worker has decided. An unknown claim counts as idle. */
-static struct host_claim read_claim(const char *dir) {
+struct progress {
+    int64_t minute_ms; /* the last minute that has run; INT64_MAX if unknown or no tick is near */
+    bool is_worker_running;
+};
+
+static struct progress read_progress(const char *dir) {
+    const int64_t handover_s = worker_dir_handover_s(dir);
     char path[PATH_MAX];
     const int fd = open(worker_dir_cron_path(dir, "claim", path), O_RDONLY | O_CLOEXEC);
+    struct progress p = {.minute_ms = INT64_MAX};
+    struct flock lock = {.l_type = F_RDLCK};
     struct host_claim c;
 
-    if (fd < 0 || !worker_dir_read_claim(fd, &c))
-        c = (struct host_claim){.is_idle = true};
-    if (fd >= 0)
-        (void) close(fd);
-    return c;
+    if (fd < 0)
+        return p;
+    if (worker_dir_read_claim(fd, &c) && !c.is_idle)
+        p.minute_ms = MAX(MIN(c.fixed_s, c.wild_s), handover_s) * 1000;
+    p.is_worker_running = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    (void) close(fd);
+    return p;
 }
 
-/* Waits while a restarted worker catches up earlier minutes, because cron will not run them. */
+/* Waits while the worker catches up earlier minutes, because cron will not run them. */
 static void await_catch_up(const char *dir) {
-    for (int waited_s = 0; waited_s < CATCH_UP_WAIT_S; waited_s++) {
-        const struct host_claim c = read_claim(dir);
+    int64_t reached_ms = 0;
 
-        if (c.is_idle || MIN(c.fixed_s, c.wild_s) >= c.woke_s ||
-            cli_now_ms() / MINUTE_MS > c.woke_s * 1000 / MINUTE_MS + 1) /* the worker has stopped */
+    for (int stalled_s = 0; stalled_s < CATCH_UP_STALL_S; stalled_s++) {
+        const struct progress p = read_progress(dir);
+
+        if (!p.is_worker_running || p.minute_ms > cli_now_ms() - MINUTE_MS)
             return;
-        if (waited_s == 0)
+        if (reached_ms == 0)
             fputs("Waiting for the worker to catch up earlier minutes.\n", stderr);
+        if (p.minute_ms > reached_ms)
+            stalled_s = 0;
+        reached_ms = p.minute_ms;
         (void) sleep(1);
     }
 }
 
-/* Names the minutes up to @minute_ms that neither the worker with the claim @c nor cron has run. */
-static void warn_about_gap(const char *dir, const struct host_claim *c, int64_t minute_ms) {
-    const int64_t handover_s = worker_dir_handover_s(dir);
-    const int64_t last_ms = MAX(MIN(c->fixed_s, c->wild_s), handover_s) * 1000;
+/* Names the minutes up to @minute_ms that neither the worker nor cron has run. */
+static void warn_about_gap(struct progress p, int64_t minute_ms) {
     char from[32], to[32];
 
-    if (!c->is_idle && last_ms < minute_ms)
+    if (p.minute_ms < minute_ms)
         fprintf(stderr,
-                "The worker was stopped, so entries that were due from %s to %s may not have run. "
+                "The worker was %s, so entries that were due from %s to %s may not have run. "
                 "Cron does not catch them up.\n",
-                text_time_zoned(last_ms + MINUTE_MS, from), text_time_zoned(minute_ms, to));
+                p.is_worker_running ? "behind" : "stopped",
+                text_time_zoned(p.minute_ms + MINUTE_MS, from), text_time_zoned(minute_ms, to));
 }
 
 static int disable(struct mirror *x, const struct cron_values *v) {
     const enum cron_mode mode = worker_dir_cron_mode(v->data_dir);
     const bool is_mirrored = mode == CRON_MODE_MIRROR;
     _cleanup_(buf_done) struct buf paused = {0};
-    struct host_claim claim;
+    struct progress progress;
     struct errtext why;
     int64_t minute_ms;
     char when[32];
@@ -380,7 +392,7 @@ static int disable(struct mirror *x, const struct cron_values *v) {
         await_catch_up(v->data_dir);
     }
     minute_ms = begin_handover();
-    claim = read_claim(v->data_dir);
+    progress = read_progress(v->data_dir);
     if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &why)
                     : host_rules_start_daemon(v->data_dir, &why))
         return cli_error("cron disable: %s%s", why.s,
@@ -388,7 +400,7 @@ static int disable(struct mirror *x, const struct cron_values *v) {
                              ? "; Chronos still runs the entries until its worker stops"
                              : "");
     if (is_mirrored)
-        warn_about_gap(v->data_dir, &claim, minute_ms);
+        warn_about_gap(progress, minute_ms);
     r = is_mirrored ? restore_lines() : 0;
     printf("Cron runs the entries from %s on. Schedules keep their history and settings.\n%.*s",
            text_time_zoned(minute_ms + MINUTE_MS, when), (int) paused.len,

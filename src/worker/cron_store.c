@@ -29,6 +29,8 @@ void cron_store_open(struct cron_store *s) {
         return;
     if (s->claim_fd < 0)
         s->claim_fd = openat(s->dir_fd, "claim", O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    /* Unlike the lock of the data directory, this one can be tested without acquiring it. */
+    (void) fcntl(s->claim_fd, F_SETLK, &(struct flock){.l_type = F_WRLCK});
     if (s->index == 0 &&
         pread(s->claim_fd, &f, sizeof(f), sizeof(struct claim_file)) == sizeof(f) &&
         f.index == ~f.complement)

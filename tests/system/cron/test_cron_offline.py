@@ -331,7 +331,8 @@ def test_disable_after_stop(c: checks.Checks, w: World) -> None:
         w.set_second(10)
     c.require("the first minute is caught up", checks.wait_for((OUT / "runs").read_text, 30, 0.05))
     code, _, errors = w.cron("disable")
-    c.equal("both minutes run, without a warning", (code, w.runs(4), "stopped" in errors), (0, sorted(BOTH * 2), False))
+    c.equal("both minutes run, without a warning", (code, w.runs(4), "not have run" in errors),
+            (0, sorted(BOTH * 2), False))
     enable()
     c.equal("the next minute runs", w.minute(2), BOTH)
     with w.stopped_minute():
@@ -340,6 +341,28 @@ def test_disable_after_stop(c: checks.Checks, w: World) -> None:
     c.check("the minute of a stopped worker is reported", code == 0 and "not have run" in errors, errors)
     enable()
     c.equal("and does not run later", w.minute(2), BOTH)
+
+    w.worker.send_signal(signal.SIGSTOP)
+    w.set_second(59)
+    w.set_second(10)
+    threading.Timer(2, w.worker.send_signal, [signal.SIGCONT]).start()
+    code, _, errors = w.cron("disable")
+    c.equal("a catch-up that has not begun is awaited", (code, w.runs(2), "not have run" in errors), (0, BOTH, False))
+    enable()
+    c.equal("the following minute runs", w.minute(2), BOTH)
+
+    with w.stopped_minute():
+        w.set_second(59)
+        w.set_second(10)
+    c.equal("another catch-up begins", w.runs(2), BOTH)
+    w.worker.terminate()
+    w.worker.wait(30)
+    code, _, errors = w.cron("disable")
+    c.check("a worker that stopped in it is not awaited",
+            code == 0 and "was stopped" in errors and "Waiting for the worker" not in errors, errors)
+    w.start_worker()
+    enable()
+    c.equal("and its remaining minute does not run later", w.minute(2), BOTH)
 
 
 def test_cluster_setting(c: checks.Checks, w: World) -> None:
