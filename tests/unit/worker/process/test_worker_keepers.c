@@ -152,13 +152,13 @@ static void test_ends_alone(void **state) {
 }
 
 /* The keeper of an attempt has its key as its second argument. */
-static pid_t keeper_of(const char *job, const char *needle) {
+/* Searches only the children of the worker, because concurrent tests use the same job ids. */
+static pid_t keeper_of(const char *job, const struct worker_process *p) {
     char command[200], text[32] = "";
     FILE *f;
 
-    (void) needle;
-    (void) snprintf(command, sizeof(command), "pgrep -f '^" KEEPER_NAME " %s-1-7$' | tail -n 1",
-                    job);
+    (void) snprintf(command, sizeof(command), "pgrep -P %d -f '^" KEEPER_NAME " %s-1-7$'",
+                    (int) p->pid, job);
     f = popen(command, "r");
     assert_non_null(f);
     assert_non_null(fgets(text, sizeof(text), f));
@@ -174,7 +174,7 @@ static void test_keeper_killed(void **state) {
     (void) state;
     begin(&s, NULL, 0);
     assign_waiting(&s, "keeperless");
-    assert_int_equal(kill(keeper_of("keeperless", s.needle), SIGKILL), 0);
+    assert_int_equal(kill(keeper_of("keeperless", &s.p), SIGKILL), 0);
     r = node_wait_report(&s.n, "keeperless");
     assert_int_equal(r->outcome, RELEASED);
     assert_true(r->started);
@@ -191,7 +191,7 @@ static void test_both_killed(void **state) {
     (void) state;
     begin(&s, NULL, 0);
     assign_waiting(&s, "alone");
-    keeper = keeper_of("alone", s.needle);
+    keeper = keeper_of("alone", &s.p);
     assert_int_equal(kill(s.p.pid, SIGKILL), 0);
     assert_int_equal(kill(keeper, SIGKILL), 0);
     (void) worker_wait(&s.p);
@@ -333,7 +333,7 @@ static void test_result_outlasts_lease(void **state) {
     (void) snprintf(line, sizeof(line), "sleep 1000 # endless-%s", s.needle);
     node_assign_shell(&s.n, "endless", line);
     worker_wait_processes(strstr(line, "endless-"), 1);
-    keeper = keeper_of("endless", s.needle);
+    keeper = keeper_of("endless", &s.p);
     kill_worker(&s.p);
     touch(s.go);
     node_wait(s.n.loop, is_dead, &keeper, "the lease has expired");
@@ -352,7 +352,7 @@ static void test_socket_deleted(void **state) {
     (void) state;
     begin(&s, NULL, 600000);
     assign_waiting(&s, "j1");
-    keeper = keeper_of("j1", s.needle);
+    keeper = keeper_of("j1", &s.p);
     kill_worker(&s.p);
     touch(s.go);
     (void) snprintf(path, sizeof(path), "%s/" KEEPER_SOCKETS "/j1-1-7", s.p.dir);
