@@ -52,6 +52,10 @@ def test_dead_receiver(c):
     c.check("why names the circuit", f"the circuit for {key} in queue hooks is open" in why, why)
     c.check("so does queue get", f"{key}: since" in cli(cluster, "queue", "get", "hooks"))
 
+    # The attempts that began before the circuit opened are not probes, and their requests can arrive late.
+    for i in held:
+        c.require("the first attempt has ended or has not begun",
+                  checks.wait_for(lambda: (job := other.client.get(i)).attempt == 0 or job.earlier_attempts, 30))
     leader.kill(15)
     cluster.leader(seconds=10, other_than=leader)
     before = len(dead.requests)

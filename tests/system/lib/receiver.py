@@ -9,6 +9,10 @@ class Request:
         self.method, self.path, self.headers, self.body = method, path, headers, body
 
 
+class Server(http.server.ThreadingHTTPServer):
+    request_queue_size = 128  # With the default of 5, connections in a burst are delayed by a second or more.
+
+
 class Receiver:
     """Remembers all requests. Each path is answered with 204 until answer() says otherwise."""
 
@@ -39,7 +43,7 @@ class Receiver:
         self.requests = []
         self.answers = {}
         self.held = {}
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.server = Server(("127.0.0.1", 0), Handler)
         self.server.daemon_threads = True
         self.url = f"http://127.0.0.1:{self.server.server_address[1]}"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
