@@ -42,10 +42,12 @@ RELEASED_NOT_IN_CI = ("pages", "bench_scripts")
 # The system tests that need Django 6, and the CMake targets that any system test can run.
 NEED_DJANGO6 = ("django6", "python_libraries")
 SYSTEM_TARGETS = ("chronos", "interop_server", "cron_next_lines")
+# CI runs these unit tests only without sanitizers.
+LONG_UNITS = ("fsm_find", "fsm_queues", "node_queue_health", "node_snapshots", "replica_ticks", "sim_coverage",
+              "wal_damage", "wal_faults", "wal_reset")
 # These stages are slow and rarely fail, so they run before a release and not in CI.
 RELEASE_CHECKS = ("date.", "coverage", "chaos.", "package.", "load.", "mutant.kill", "sim.scenarios",
-                  "upgrade.", "compile.", "sim.campaign", "model", "asan.unit.fsm_queues", "asan.unit.node_snapshots",
-                  "asan.unit.replica_ticks", "asan.unit.sim_coverage")
+                  "upgrade.", "compile.", "sim.campaign", "model", *(f"asan.unit.{name}" for name in LONG_UNITS))
 LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck")
 
 
