@@ -455,7 +455,8 @@ static const struct arg_command cmd_disable = {
     .name = "disable",
     .summary = "give this host's crontabs back to cron",
     .details =
-        "No entry runs twice, and none is skipped if the worker is running.\n"
+        "No entry runs twice. If the worker is catching up earlier minutes, the command waits\n"
+        "for it. The minutes that a stopped or unresponsive worker has missed are skipped.\n"
         "The command also works without the cluster.",
     .examples = "  sudo chronos cron disable",
     ARG_OPTIONS(disable_options, struct cron_values),

@@ -44,6 +44,10 @@ void cron_store_open(struct cron_store *s) {
     (void) fsync(s->dir_fd);
 }
 
+void cron_store_unlock(const struct cron_store *s) {
+    (void) fcntl(s->claim_fd, F_SETLK, &(struct flock){.l_type = F_UNLCK});
+}
+
 void cron_store_done(struct cron_store *s) {
     s->journal = journal_free(s->journal);
     if (s->claim_fd >= 0)

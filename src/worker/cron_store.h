@@ -22,6 +22,8 @@ struct cron_store {
 void cron_store_init(struct cron_store *s, int data_fd, const struct logger *log);
 /* Opens the files that are not open yet, if the directory cron/ exists. */
 void cron_store_open(struct cron_store *s);
+/* Unlocks the claim, which tells `cron disable` that this worker decides no more minutes. */
+void cron_store_unlock(const struct cron_store *s);
 void cron_store_done(struct cron_store *s);
 
 /* Returns false if there is no valid claim. */

@@ -167,8 +167,9 @@ static void on_timer(uv_timer_t *t) {
     }
     c->clock_gap_ms = now.ms - (int64_t) loop_ms;
     cron_mirror_check(c->w->mirror);
-    if (c->w->phase == WORKER_RUNNING &&
-        (loop_ms >= c->catch_up_ms || cron_mirror_has_synced(c->w->mirror)))
+    if (c->w->phase != WORKER_RUNNING)
+        cron_store_unlock(&c->store);
+    else if (loop_ms >= c->catch_up_ms || cron_mirror_has_synced(c->w->mirror))
         host_cron_advance(c->host, now, clock_mono());
     cron_store_sync(&c->store);
     review_hold(c);

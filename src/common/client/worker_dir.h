@@ -6,7 +6,7 @@
  *     cron/entries   the mirrored entries that may run, one "LABEL [LAST_TICK_MS]" on each line
  *     cron/schedules the mirror's copy of the host's schedules (HostCache)
  *     cron/paused    pauses all entries until that copy is next read from the cluster
- *     cron/claim     the minutes that the worker has decided; locked while the worker runs
+ *     cron/claim     the minutes that the worker has decided; locked until it begins to stop
  *     cron/journal   the runs that the cluster has yet to record
  *
  * Thread: any, but worker_dir_use_credentials() modifies the environment. */

@@ -12,13 +12,14 @@ import pathlib
 import shutil
 import signal
 import socket
+import subprocess
 import threading
 import urllib.request
 import uuid
 from collections.abc import Iterator
 
-from tests.system.lib import checks, cron_host, mounts
-from tests.system.lib.cluster import Cluster, cli
+from tests.system.lib import checks, cron_host, mounts, processes
+from tests.system.lib.cluster import BIN, Cluster, cli
 from tests.system.lib.cron_host import OUT, write
 from tests.system.lib.receiver import Receiver
 
@@ -345,9 +346,12 @@ def test_disable_after_stop(c: checks.Checks, w: World) -> None:
     w.worker.send_signal(signal.SIGSTOP)
     w.set_second(59)
     w.set_second(10)
-    threading.Timer(2, w.worker.send_signal, [signal.SIGCONT]).start()
-    code, _, errors = w.cron("disable")
-    c.equal("a catch-up that has not begun is awaited", (code, w.runs(2), "not have run" in errors), (0, BOTH, False))
+    disable = processes.start([BIN, "cron", "disable", "--data-dir", w.dir], stdout=subprocess.DEVNULL,
+                              stderr=subprocess.PIPE, text=True)
+    c.check("a catch-up that has not begun is awaited", any("Waiting for the worker" in x for x in disable.stderr))
+    w.worker.send_signal(signal.SIGCONT)
+    errors = disable.communicate(timeout=60)[1]
+    c.equal("and runs its minute", (disable.returncode, w.runs(2), "not have run" in errors), (0, BOTH, False))
     enable()
     c.equal("the following minute runs", w.minute(2), BOTH)
 
@@ -363,6 +367,26 @@ def test_disable_after_stop(c: checks.Checks, w: World) -> None:
     w.start_worker()
     enable()
     c.equal("and its remaining minute does not run later", w.minute(2), BOTH)
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(30)
+        w.worker.terminate()
+        w.worker.wait(30)
+        w.start_worker("--drain", "10m", "--http-allow", "127.0.0.1")
+        w.must("job", "submit", "--http", f"http://127.0.0.1:{server.getsockname()[1]}/")
+        with server.accept()[0]:  # The unanswered request keeps the worker from exiting.
+            w.worker.terminate()
+            log = pathlib.Path(w.cluster.directory, "web1.log")
+            c.require("the worker waits", checks.wait_for(lambda: "waiting for HTTP requests" in log.read_text(), 10))
+            w.set_second(59)
+            w.set_second(10)
+            code, _, errors = w.cron("disable")
+            c.check("a worker that is still stopping is not awaited",
+                    code == 0 and "was stopped" in errors and w.worker.poll() is None, errors)
+    w.worker.wait(30)
+    w.start_worker()
+    enable()
+    c.equal("and its successor runs only the next minute", w.minute(2), BOTH)
 
 
 def test_cluster_setting(c: checks.Checks, w: World) -> None:
