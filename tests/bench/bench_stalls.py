@@ -74,7 +74,7 @@ class Bench:
             del os.environ["LD_PRELOAD"]
         assert self.cluster.wait_ready(30)
         self.leader = self.cluster.leader()
-        assert checks.wait_for(lambda: self.leader.status().feature_level >= 3, 30)
+        assert checks.poll_for(lambda: self.leader.status().feature_level >= 3, 30)
         self.token = ""
         self.token = self.cluster.token = self.call("CloseCluster", {})["token"]
         for n in self.cluster.nodes:
@@ -127,7 +127,7 @@ class Bench:
         status = send()
         index = self.leader.status(timeout=60).applied_index
         for n in self.cluster.nodes:
-            assert checks.wait_for(lambda n=n: n.status(timeout=60).applied_index >= index, 60)
+            assert checks.poll_for(lambda n=n: n.status(timeout=60).applied_index >= index, 60)
         ms = {n: int.from_bytes(p[:], sys.byteorder) / 1e6 for n, p in self.probes.items()}
         return status, ms.pop(self.leader), max(ms.values())
 

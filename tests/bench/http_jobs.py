@@ -54,7 +54,7 @@ def rate(node, spec, batch):
     """Submits batches for ROUND_S seconds, with up to two outstanding. Returns the jobs per second until all have
     completed."""
     def wait_until(completed):
-        assert checks.wait_for(lambda: node.client.status().jobs_completed >= first + completed, 30, 0.01), \
+        assert checks.poll_for(lambda: node.client.status().jobs_completed >= first + completed, 30, 0.01), \
             "jobs did not complete"
 
     first, count, start = node.client.status().jobs_completed, 0, time.monotonic()
@@ -84,7 +84,7 @@ def measure_memory(url):
     node = start_node(SLOW)
     HELD.value = 0
     node.client.submit_many([rpc.job_pb.JobSpec(http={"url": url + "/slow"})] * SLOW)
-    assert checks.wait_for(lambda: HELD.value == SLOW, 30), f"only {HELD.value} requests arrived"
+    assert checks.poll_for(lambda: HELD.value == SLOW, 30), f"only {HELD.value} requests arrived"
     pids = {node.worker_pid, *processes.descendants(node.worker_pid)}
     print(f"{SLOW:,} slow {url.split(':')[0]} requests: {mib(pids, 'RssAnon'):.0f} MiB private, "
           f"{mib(pids, 'VmRSS'):.0f} MiB resident")

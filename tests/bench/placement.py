@@ -20,7 +20,7 @@ def start_cluster():
     for host in range(HOSTS):
         processes.start([BIN, "worker", "--node", node.address, "--id", f"h{host}", "--slots", "8", "--drain", "1s",
                          "--data-dir", temporary_directory(), "--log-level", "error"])
-    assert checks.wait_for(lambda: len(node.client.status().workers) == HOSTS, 60), "the workers did not connect"
+    assert checks.poll_for(lambda: len(node.client.status().workers) == HOSTS, 60), "the workers did not connect"
     return node
 
 
@@ -31,7 +31,7 @@ def run_jobs(node, pinned):
     start = time.monotonic()
     for batch in batches:
         node.client.submit_many(batch)
-    assert checks.wait_for(lambda: node.client.status().jobs_completed >= goal, 120, 0.005), "jobs did not finish"
+    assert checks.poll_for(lambda: node.client.status().jobs_completed >= goal, 120, 0.005), "jobs did not finish"
     return time.monotonic() - start
 
 

@@ -8,7 +8,7 @@ import disks
 from tests.system.lib import mounts
 import nemesis as n
 import nodes
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for
 from world import HEAL_S, World
 
 ALL = []
@@ -242,7 +242,7 @@ def fill_once(w, who, left_mib):
         w.history.refresh()
         return numbers <= {o.node for o in w.history.ops[-3000:] if o.begun > begun and
                            o.d.get("code") == "RESOURCE_EXHAUSTED"}
-    w.check(wait_for(refused, 8, 0.2), f"full disk, {who}: nodes {numbers} neither refuse submits nor pass them on")
+    w.check(poll_for(refused, 8, 0.2), f"full disk, {who}: nodes {numbers} neither refuse submits nor pass them on")
     for x in victims:
         os.unlink(f"{x.data_dir}/stranger")
     since = n.now()
@@ -276,7 +276,7 @@ def failed_sync(w):
     if w.leader() is not bad:
         w.cluster.cli("cluster", "transfer-leader", "--to", str(bad.id))
     w.fault("EIO")
-    stopped = wait_for(lambda: not bad.running(), 60)
+    stopped = poll_for(lambda: not bad.running(), 60)
     if not w.check(stopped, "the node with the failing disk goes on for 60 s"):
         return
     w.check(bad.process.returncode == 1, f"it ended with {bad.process.returncode}, not 1")
@@ -286,7 +286,7 @@ def failed_sync(w):
     n.power_off([bad])  # a boot
     w.disks.repair()
     bad.start()
-    back = wait_for(lambda: not bad.running() or bad.status(), 10)
+    back = poll_for(lambda: not bad.running() or bad.status(), 10)
     w.check(back, "it neither serves nor refuses 10 s after its start")
     if bad.running():
         w.healed()
@@ -338,7 +338,7 @@ def slow_disk(w):
 
 def declare_lost(w, node):
     """A job that may begin only once is waited for until somebody says that its host is gone."""
-    w.check(wait_for(lambda: w.cluster.cli("cluster", "declare-lost", node.worker_id)[0] == 0, 10, 0.2),
+    w.check(poll_for(lambda: w.cluster.cli("cluster", "declare-lost", node.worker_id)[0] == 0, 10, 0.2),
             f"the worker of node {node.id} cannot be declared lost")
 
 
@@ -363,7 +363,7 @@ def disk_loss(w):
         w.check(code == 0, f"cluster replace: {code}: {out}{err}")
         begun = time.monotonic()
         new.start()
-        ok = wait_for(lambda: c.is_voter(new.id), 20, 0.05)
+        ok = poll_for(lambda: c.is_voter(new.id), 20, 0.05)
         w.limit("replaced", time.monotonic() - begun if ok else None, 20.0)
         declare_lost(w, old)
         w.healed()
@@ -389,7 +389,7 @@ def rot(w):
         w.fault(what)
         path, before = done
         node.start()
-        came = wait_for(lambda: not node.running() or node.status(), 10)
+        came = poll_for(lambda: not node.running() or node.status(), 10)
         w.check(came, f"{what} of {path}: neither serves nor refuses after 10 s")
         if node.running():
             w.pause(0.5)
@@ -420,7 +420,7 @@ def membership(w):
 
     def voter(node):
         begun = time.monotonic()
-        ok = wait_for(lambda: c.is_voter(node.id), 20, 0.05)
+        ok = poll_for(lambda: c.is_voter(node.id), 20, 0.05)
         w.limit("joined", time.monotonic() - begun if ok else None, 20.0)
     for number in (4, 5):
         node = c.new_node(number)

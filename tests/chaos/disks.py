@@ -6,7 +6,7 @@ import subprocess
 import grpc
 
 from tests.system.lib import mounts
-from tests.system.lib.checks import Abort, wait_for
+from tests.system.lib.checks import Abort, poll_for, wait_for
 
 from tests.system.storage.test_slow_disk import build_shim
 
@@ -19,7 +19,7 @@ def slow(cluster):
 
 
 def release(node):
-    if os.path.ismount(node.data_dir) and not wait_for(
+    if os.path.ismount(node.data_dir) and not poll_for(
             lambda: mounts.unmount(node.data_dir), 5, 0.1):
         raise Abort(f"the disk of node {node.id} is still in use")
 

@@ -6,7 +6,7 @@ import time
 import network
 import nodes
 from tests.system.lib import processes
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for, wait_for
 from world import HEAL_S, PROGRESS_S
 
 
@@ -60,13 +60,13 @@ def detect(w, name, apply, limit):
     w.fault(name)
     apply([(leader.id, other.id), (other.id, leader.id)])
     begun = now()
-    seen = wait_for(lambda: told("down", since), limit + 5, 0.005)
+    seen = poll_for(lambda: told("down", since), limit + 5, 0.005)
     w.limit(f"{name} seen", (now() - begun) / 1e9 if seen else None, limit)
     w.progress([leader.id], begun)
     since = len(leader.log())
     w.cluster.network.heal()
     w.healed()
-    w.check(wait_for(lambda: told("up", since), HEAL_S), f"{name}: the link is not taken up again")
+    w.check(poll_for(lambda: told("up", since), HEAL_S), f"{name}: the link is not taken up again")
 
 
 def lose(w, percent, hold):
@@ -152,7 +152,7 @@ def freeze(w, which, seconds):
 def worker(w, what, seconds=0):
     """Kill, end or stop one worker. The keepers of its jobs go on."""
     node = w.rng.choice(w.cluster.live())
-    pid = wait_for(lambda: node.worker_pid, 5)
+    pid = poll_for(lambda: node.worker_pid, 5)
     if not w.check(pid, f"node {node.id} has no worker for 5 s"):
         return
     w.fault(f"worker {what}")
@@ -165,7 +165,7 @@ def worker(w, what, seconds=0):
         w.pause(seconds)
         processes.signal_pid(pid, signal.SIGCONT)
     took = time.monotonic()
-    alive = wait_for(lambda: node.worker_pid and _worker_lives(w, node), 10, 0.05)
+    alive = poll_for(lambda: node.worker_pid and _worker_lives(w, node), 10, 0.05)
     w.limit("worker is back", time.monotonic() - took if alive else None, 10.0)
 
 

@@ -8,7 +8,7 @@ from tests.system.lib import cluster as lib
 import namespaces
 import network
 from tests.system.lib import processes
-from tests.system.lib.checks import Abort, wait_for
+from tests.system.lib.checks import Abort, poll_for
 
 LIBRARIES = sorted(pathlib.Path("/usr/lib").glob("*/faketime/libfaketime.so.1"))
 FLAGS = ("--wal.segment_bytes", "4MiB", "--worker.drain_timeout", "3s", "--worker.lease", "2s",
@@ -128,7 +128,7 @@ class Cluster(lib.Cluster):
         """All of them answer; the seconds it took, or None."""
         from time import monotonic  # pylint: disable=import-outside-toplevel
         begun = monotonic()
-        ok = wait_for(lambda: all(n.status(timeout=0.5) for n in nodes), seconds, 0.01)
+        ok = poll_for(lambda: all(n.status(timeout=0.5) for n in nodes), seconds, 0.01)
         return monotonic() - begun if ok else None
 
     def keep(self, target):

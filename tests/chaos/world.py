@@ -15,7 +15,7 @@ import judges
 import network
 from tests.system.lib import processes, rpc, schedules
 import wgl
-from tests.system.lib.checks import Abort, wait_for
+from tests.system.lib.checks import Abort, poll_for, wait_for
 
 # The fault menu's limits.
 PROGRESS_S = 5.0    # the majority's side acknowledges again
@@ -113,7 +113,7 @@ class World:
             self.load(name, **options)
         if self.book:
             self.open_book()
-        if not wait_for(lambda: self.history.rate(1) > 0, 15):
+        if not poll_for(lambda: self.history.rate(1) > 0, 15):
             raise Abort("no call succeeded within 15 s")
         begun = time.monotonic()
         wait_for(lambda: time.monotonic() - begun >= WARM_S, WARM_S + 1)
@@ -179,7 +179,7 @@ class World:
                 return self.leader().client.list(timeout=30)
             except grpc.RpcError:
                 return None
-        jobs = wait_for(listed, 20, 0.1)
+        jobs = poll_for(listed, 20, 0.1)
         if jobs is None:
             raise Abort("the jobs cannot be listed")
         return jobs
@@ -198,7 +198,7 @@ class World:
                     return n.client.get(job, timeout=5).id == job
                 except grpc.RpcError:
                     return False
-            self.check(wait_for(try_it, 10, 0.1), f"the final calls through node {n.id} fail")
+            self.check(poll_for(try_it, 10, 0.1), f"the final calls through node {n.id} fail")
 
     def _tick_books(self):
         class Checks:  # what schedules.Book wants
@@ -225,7 +225,7 @@ class World:
         self.quiet()
         self.say("the clients have ended")
         self._final_calls()
-        self.check(wait_for(lambda: self._count_open() == 0, 40, 0.1),
+        self.check(poll_for(lambda: self._count_open() == 0, 40, 0.1),
                    f"{self._count_open()} jobs have not ended 40 s after the faults")
         self.say("all jobs have ended")
         ticks = self._tick_books() if self.book else 0
@@ -252,7 +252,7 @@ class World:
         for p in self.loads:
             p.stdin.close()
         for p in self.loads:
-            if wait_for(lambda p=p: p.poll() is not None, 15) is None:
+            if poll_for(lambda p=p: p.poll() is not None, 15) is None:
                 p.kill()
         self.history.refresh()
 

@@ -55,10 +55,10 @@ def test_single(c):
     try:
         started = start_single("-e", "CHRONOS_SERVER_WORKER_SLOTS=3")
         c.require("the container starts", "FAILED" not in started, started)
-        hint = checks.wait_for(lambda: re.search(r"podman exec \S+ cat \S+", run("podman", "logs", NAME)), 20)
+        hint = checks.poll_for(lambda: re.search(r"podman exec \S+ cat \S+", run("podman", "logs", NAME)), 20)
         c.require("it prints how to log in", hint)
         c.require("that command prints a token",
-                  checks.wait_for(lambda: run(*hint[0].split()).startswith("chr_"), 20, 0.5))
+                  checks.poll_for(lambda: run(*hint[0].split()).startswith("chr_"), 20, 0.5))
         token, ca = run(*hint[0].split()), inside("cat", "chronos-data/pki/ca.crt")
         c.check("the log does not contain the token", token not in "".join(processes.run(["podman", "logs", NAME])[1:]))
         status, page = get(7400, "/", ca)
@@ -67,7 +67,7 @@ def test_single(c):
         c.check("a job runs, and not as root",
                 "uid=7400" in inside("chronos", "job", "submit", "--follow", "--", "id"))
         c.check("its output is in the container's log",
-                checks.wait_for(lambda: '"message":"uid=7400' in run("podman", "logs", NAME), 10, 0.2))
+                checks.poll_for(lambda: '"message":"uid=7400' in run("podman", "logs", NAME), 10, 0.2))
         c.check("a variable sets the worker's slots", "0/3" in inside("chronos", "worker", "list"))
         created = inside("chronos", "schedule", "create", "nightly", "--cron", "0 3 * * *", "--tz",
                          "Europe/Berlin", "--", "true")
@@ -78,7 +78,7 @@ def test_single(c):
         run("podman", "rm", NAME)
         start_single("--read-only", "--cap-drop=all", "--security-opt=no-new-privileges")
         c.check("a new container keeps the data, the CA and the token",
-                checks.wait_for(lambda: "nightly" in get(7400, "/v1/schedules", ca, token)[1], 20, 0.5))
+                checks.poll_for(lambda: "nightly" in get(7400, "/v1/schedules", ca, token)[1], 20, 0.5))
         c.check("jobs run with a read-only root and no capabilities",
                 "Completed" in inside("sh", "-c", "chronos job submit --follow -- true 2>&1"))
     finally:
@@ -91,7 +91,7 @@ def test_single(c):
 def test_other_user(c):
     try:
         start_single("--user", "12345:0", "--read-only")
-        c.check("a job runs under an arbitrary uid", checks.wait_for(lambda: "12345" in inside(
+        c.check("a job runs under an arbitrary uid", checks.poll_for(lambda: "12345" in inside(
             "chronos", "job", "submit", "--follow", "--", "id", "-u"), 30, 0.5), run("podman", "logs", NAME))
         preview = inside("chronos", "schedule", "preview", "--cron", "0 3 * * *", "--tz", "US/Eastern")
         c.check("the older names of time zones exist", "03:00:00" in preview, preview)
@@ -123,7 +123,7 @@ def test_compose(c):
     try:
         started = run("docker-compose", "up", "-d")
         c.require("the services start", "FAILED" not in started, started)
-        c.require("three nodes form a cluster", checks.wait_for(has_three_voters, 30, 0.5))
+        c.require("three nodes form a cluster", checks.poll_for(has_three_voters, 30, 0.5))
         token, ca = (on("node1", "cat", f"/etc/chronos/credentials/{name}") for name in ("admin-token", "ca.crt"))
         c.equal("each published port requires the token",
                 [get(port, "/v1/jobs", ca, t)[0] for port in (7400, 7410, 7420) for t in ("", token)],
@@ -135,7 +135,7 @@ def test_compose(c):
         check_job("a job runs while a node is stopped", "node3")
         run("docker-compose", "down")
         run("docker-compose", "up", "-d")
-        c.require("new containers resume the cluster", checks.wait_for(has_three_voters, 30, 0.5))
+        c.require("new containers resume the cluster", checks.poll_for(has_three_voters, 30, 0.5))
         c.check("with the same token and jobs", "it runs" in get(7400, "/v1/jobs", ca, token)[1])
         check_job("and run jobs", "node1")
     finally:

@@ -27,7 +27,7 @@ if len(sys.argv) != 3 or not os.path.isfile(sys.argv[2]):
     sys.exit("The program of the previous release is missing. Run: make test-upgrade OLD=path/to/chronos")
 
 from tests.system.lib import checks, processes, rpc  # noqa: E402
-from tests.system.lib.checks import wait_for  # noqa: E402
+from tests.system.lib.checks import poll_for, wait_for  # noqa: E402
 from tests.system.lib.cluster import BIN as NEW, FEATURE_LEVEL as NEW_LEVEL, Cluster, cli  # noqa: E402
 from tests.system.lib.receiver import Receiver  # noqa: E402
 from tests.system.lib.task_worker import TaskWorker, post  # noqa: E402
@@ -161,7 +161,7 @@ class World:
         return out.strip()
 
     def status(self):
-        status = wait_for(lambda: self.cluster.leader().status(local=False), 10)
+        status = poll_for(lambda: self.cluster.leader().status(local=False), 10)
         self.alarms.update(status.alarms)
         return status
 
@@ -183,7 +183,7 @@ class World:
         """Lets the load run for some rounds."""
         goals = {load: load.rounds + ROUNDS_PER_STAGE for load in self.loads}
         goals.update({application: application.rounds + 1 for application in self.applications})
-        c.require("all clients make progress", wait_for(
+        c.require("all clients make progress", poll_for(
             lambda: all(load.rounds >= goal for load, goal in goals.items()), 30),
             [application.log.read_text("utf-8")[-1500:] for application in self.applications])
         self.status()
@@ -198,7 +198,7 @@ class World:
                        for n in self.status().nodes)
 
         c.require(f"node {node.id} runs the {AGE[program]} program and all nodes are alive",
-                  self.cluster.wait_ready(20) and wait_for(alive, 20, 0.1))
+                  self.cluster.wait_ready(20) and poll_for(alive, 20, 0.1))
         self.work(c)
 
     def lead(self, c, node):
@@ -206,7 +206,7 @@ class World:
             self.cluster.cli("cluster", "transfer-leader", "--to", str(node.id), program=OLD)
             return self.cluster.leader() is node
 
-        c.require(f"node {node.id} ({AGE[node.program]}) leads", wait_for(transfer, 20, 0.1))
+        c.require(f"node {node.id} ({AGE[node.program]}) leads", poll_for(transfer, 20, 0.1))
 
 
 def start_old_cluster(c, w):
@@ -215,7 +215,7 @@ def start_old_cluster(c, w):
         os.makedirs(node.data_dir, mode=0o700)
         node.start()
     w.start_worker(OLD)
-    c.require(f"the old cluster has feature level {OLD_LEVEL}", w.cluster.wait_ready() and wait_for(
+    c.require(f"the old cluster has feature level {OLD_LEVEL}", w.cluster.wait_ready() and poll_for(
         lambda: w.status().feature_level == OLD_LEVEL, 10))
     w.run(OLD, "queue", "set", "limited", "--max-running", str(QUEUE_LIMIT))
     w.run(OLD, "schedule", "create", "spare", "--cron", "@manual", "--", "true")
@@ -229,7 +229,7 @@ def start_old_cluster(c, w):
     for worker in (WORKER, *(n.worker_id for n in w.cluster.nodes)):
         w.long_jobs.append(w.run(OLD, "job", "submit", "--host", worker, "--no-timeout", "--shell", w.line(
             "long", f"until test -e {w.directory}/finish; do sleep 0.5; done")))
-    c.require("a long job runs on each worker", wait_for(
+    c.require("a long job runs on each worker", poll_for(
         lambda: all(w.job(job).state == rpc.RUNNING for job in w.long_jobs), 10))
     w.first_tick = int(time.time() + 2 * checks.patience())
     w.run(OLD, "schedule", "create", "first", "--cron", "@every 1s", "--start", instant(w.first_tick),
@@ -316,7 +316,7 @@ def check_rejected(c, w):
 def check_forwarded_alarms(c, w, follower, stopped):
     """Before level 5, a node cannot redact structured alarms for a scoped token, so the leader must not send them."""
     stopped.kill(signal.SIGTERM)
-    c.require("an old follower reports the alarm", wait_for(lambda: follower.status(local=False).alarms, 30, 0.1))
+    c.require("an old follower reports the alarm", poll_for(lambda: follower.status(local=False).alarms, 30, 0.1))
     c.equal("as data only if it supports that", bool(follower.status(local=False).active_alarms), HAS_LEVEL_5)
     stopped.start()
     c.require("the node returns", w.cluster.wait_ready(20))
@@ -339,7 +339,7 @@ def upgrade_nodes(c, w):
     apply_beside_other_sources(c, w)
     w.lead(c, last)
     w.restart(c, last, NEW)
-    c.require(f"the cluster reaches feature level {NEW_LEVEL}", wait_for(
+    c.require(f"the cluster reaches feature level {NEW_LEVEL}", poll_for(
         lambda: all(s and s.feature_level == NEW_LEVEL for s in (n.status() for n in w.cluster.nodes)), 20))
 
 
@@ -468,9 +468,9 @@ def upgrade_worker(c, w):
         run = w.run(OLD, "schedule", "trigger", "flow")
         copy = json.loads(w.run(NEW, "workflow", "get", run, "-o", "json"))["steps"][1]["job_id"]
         c.check(f"the {age} worker passes a result to a step",
-                wait_for(lambda job=copy: w.job(job).result == '{"count":42}', 20), w.job(copy))
+                poll_for(lambda job=copy: w.job(job).result == '{"count":42}', 20), w.job(copy))
         c.check("a job that waits for the first run completes",
-                wait_for(lambda: w.job(w.after_run).state == rpc.COMPLETED, 20))
+                poll_for(lambda: w.job(w.after_run).state == rpc.COMPLETED, 20))
         w.work(c)
 
 
@@ -488,9 +488,9 @@ def finish_load(c, w):
                 application.process.wait(60) == 0, application.log.read_text("utf-8")[-1500:])
     (w.directory / "finish").touch()
     w.end_tick = int(time.time()) + 1
-    c.require("the schedules reach the last tick", wait_for(lambda: w.end_tick in ticks(w, "end", "second"), 30, 0.2))
+    c.require("the schedules reach the last tick", poll_for(lambda: w.end_tick in ticks(w, "end", "second"), 30, 0.2))
     w.run(OLD, "schedule", "pause", "first")
-    c.require("all jobs finish", wait_for(lambda: (s := w.status()).jobs_pending + s.jobs_running == 0, 60, 0.2))
+    c.require("all jobs finish", poll_for(lambda: (s := w.status()).jobs_pending + s.jobs_running == 0, 60, 0.2))
 
 
 def ticks(w, event, schedule):

@@ -131,7 +131,7 @@ def test_not_ready(c):
             return r.status, r.read()
         except OSError:
             return None
-    c.check("one node of three: alive", checks.wait_for(lambda: get("/healthz"), 10) ==
+    c.check("one node of three: alive", checks.poll_for(lambda: get("/healthz"), 10) ==
             (200, b"ok\n"), node.log()[-500:])
     c.equal("and not ready", get("/readyz"), (503, b"this node has no leader\n"))
     w.stop()

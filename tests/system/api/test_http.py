@@ -86,7 +86,7 @@ def test_schedules(c, world):
 
     def status_with(known):
         return ask(node, "GET", "/v1/schedules/nightly", None, [("If-None-Match", f'"other", W/{known}')])[0]
-    c.check("an unchanged response is not sent again", checks.wait_for(lambda: status_with(etag()) == 304, 10))
+    c.check("an unchanged response is not sent again", checks.poll_for(lambda: status_with(etag()) == 304, 10))
     tag = etag()
     ask(node, "POST", "/v1/schedules/nightly/trigger")
     c.equal("a run changes the ETag", status_with(tag), 200)
@@ -188,7 +188,7 @@ def test_events(c, world):
     world.nodes.sort(key=lambda n: n is not leader)  # the listener begins with it
     listener = Listener(world)
     listener.start()
-    c.require("it listens", checks.wait_for(lambda: listener.begun, 10))
+    c.require("it listens", checks.poll_for(lambda: listener.begun, 10))
     jobs = []
 
     def submit(node):
@@ -202,11 +202,11 @@ def test_events(c, world):
     leader.kill()
     others = world.live()
     for i in range(10):
-        c.require("others take jobs", checks.wait_for(lambda i=i: submit(others[i % 2]), 20))
+        c.require("others take jobs", checks.poll_for(lambda i=i: submit(others[i % 2]), 20))
 
     def ended():
         return {e["job_id"] for e in list(listener.events) if e["to"] in DONE} >= set(jobs)
-    c.check("the end of every job was told", checks.wait_for(ended, 30), (len(jobs), listener.last))
+    c.check("the end of every job was told", checks.poll_for(ended, 30), (len(jobs), listener.last))
     listener.over = True
     told = [(e["index"], e["job_id"], e["to"]) for e in listener.events]
     c.equal("nothing twice", len(told), len(set(told)))

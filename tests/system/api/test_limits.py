@@ -112,14 +112,14 @@ def test_files_run_out(c):
     c.check("it takes a job", submits(node, "first"))
     idle = hold(node.port, 400)
     c.check("with 400 idle connections it runs", node.running() and cpu_over(node.pid, 2) < 0.4)
-    c.check("nobody is left waiting: the others are closed", checks.wait_for(
+    c.check("nobody is left waiting: the others are closed", checks.poll_for(
         lambda: sum(closed_with(s) is not None for s in idle) >= 368, 10),
         sum(closed_with(s) is not None for s in idle))
     c.check("and it says so", "too many client connections" in node.log(), node.log()[-500:])
     for s in idle:
         s.close()
     c.check("with room again it takes new ones",
-            checks.wait_for(lambda: submits(node, "second"), 10, 0.2), node.log()[-500:])
+            checks.poll_for(lambda: submits(node, "second"), 10, 0.2), node.log()[-500:])
     c.equal("it stops well", node.kill(signal.SIGTERM), 0)
     w.stop()
 
@@ -129,9 +129,9 @@ def test_connections(c):
     node = w.nodes[0]
     node.forget_client()
     c.require("the node has no connection left of before",
-              checks.wait_for(lambda: nobody_connected(node.port), 10))
+              checks.poll_for(lambda: nobody_connected(node.port), 10))
     idle = hold(node.port, 60)
-    c.check("more than 40 are closed", checks.wait_for(
+    c.check("more than 40 are closed", checks.poll_for(
         lambda: sum(closed_with(s) is not None for s in idle) >= 20, 5),
         sum(closed_with(s) is not None for s in idle))
     left = [s for s in idle if closed_with(s) is None]
@@ -147,7 +147,7 @@ def test_connections(c):
     c.check("the command line fails with words", code == 4 and err.strip(), (code, err))
     for s in idle:
         s.close()
-    c.check("room again: the same client goes on", checks.wait_for(
+    c.check("room again: the same client goes on", checks.poll_for(
         lambda: refusal(lambda: client.submit(rpc.noop(name="y"), timeout=2))[0] is None, 10, 0.1))
     client.close()
     for i in range(200):
@@ -164,9 +164,9 @@ def test_one_address(c):
     node = w.nodes[0]
     node.forget_client()
     c.require("one address: the node has no connection left of before",
-              checks.wait_for(lambda: nobody_connected(node.port), 10))
+              checks.poll_for(lambda: nobody_connected(node.port), 10))
     idle = hold(node.port, 50)
-    c.check("one address: more than 20 are closed", checks.wait_for(
+    c.check("one address: more than 20 are closed", checks.poll_for(
         lambda: sum(closed_with(s) is not None for s in idle) == 30, 5),
         sum(closed_with(s) is not None for s in idle))
     c.equal("the next from there fails", cli("job", "list", "--timeout", "500ms",
@@ -175,7 +175,7 @@ def test_one_address(c):
             said_by("127.0.0.2", node.port).startswith(b"HTTP/1.1 200"))
     for s in idle:
         s.close()
-    c.check("with room again so is the first", checks.wait_for(lambda: submits(node, "x"), 10, 0.2))
+    c.check("with room again so is the first", checks.poll_for(lambda: submits(node, "x"), 10, 0.2))
     w.stop()
 
 
@@ -190,20 +190,20 @@ def streams(c, name, words, opened, is_open):
     """The first two are served, the third is refused, and room is made by one that leaves."""
     held = [opened() for _ in range(2)]
     for h in held:
-        c.check(f"{name}: two are served", checks.wait_for(lambda h=h: is_open(h), 5))
+        c.check(f"{name}: two are served", checks.poll_for(lambda h=h: is_open(h), 5))
     third = opened()
     c.check(f"{name}: the third is refused with words",
-            checks.wait_for(lambda: not third.is_active(), 5) and
+            checks.poll_for(lambda: not third.is_active(), 5) and
             third.code() == CODE.RESOURCE_EXHAUSTED and words in third.details(),
             (third.code() if not third.is_active() else None))
     held[0].cancel()
 
     def again():
         h = opened()
-        ok = checks.wait_for(lambda: is_open(h), 0.3)
+        ok = checks.poll_for(lambda: is_open(h), 0.3)
         h.cancel()
         return ok
-    c.check(f"{name}: with room again it is", checks.wait_for(again, 5))
+    c.check(f"{name}: with room again it is", checks.poll_for(again, 5))
     held[1].cancel()
 
 
@@ -213,7 +213,7 @@ def test_streams(c):
     node = w.nodes[0]
     client = node.client
     job = client.submit(rpc.shell("echo begun; sleep 60", run_timeout_ms=60000)).job_id
-    c.require("a job runs", checks.wait_for(lambda: client.get(job).state == rpc.RUNNING, 10))
+    c.require("a job runs", checks.poll_for(lambda: client.get(job).state == rpc.RUNNING, 10))
     first = {}
 
     def read_one(stream):
@@ -228,7 +228,7 @@ def test_streams(c):
                              "--data-dir", temporary_directory() + "/w"],
                             stderr=open(w.directory + "/worker.log", "wb"))
     log = pathlib.Path(w.directory, "worker.log")
-    c.check("a second worker is refused with words", checks.wait_for(
+    c.check("a second worker is refused with words", checks.poll_for(
         lambda: "at most 1 workers" in log.read_text(encoding="utf-8"), 10),
         log.read_text(encoding="utf-8")[-500:])
     begun = processes.cpu_seconds(other.pid)
@@ -281,7 +281,7 @@ def test_peer_connections(c):
     node = w.leader()
     before = cpu_over(node.pid, 1)
     held = hold(node.peer_port, 100)
-    c.check("100 strangers at the peer port: most are closed at once", checks.wait_for(
+    c.check("100 strangers at the peer port: most are closed at once", checks.poll_for(
         lambda: sum(closed_with(s) is not None for s in held) >= 90, 5),
         sum(closed_with(s) is not None for s in held))
     c.check("the cluster works on", submits(node, "x") and w.leader() is node)

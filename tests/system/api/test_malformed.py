@@ -205,7 +205,7 @@ class Target(Fixture):
         c.equal(f"{what}: no job appeared", len(self.follower.client.list()), self.jobs)
         self.jobs += 1
         job_id = self.follower.client.submit(rpc.shell("true")).job_id
-        c.check(f"{what}: jobs run", checks.wait_for(
+        c.check(f"{what}: jobs run", checks.poll_for(
             lambda: self.leader.client.get(job_id).state == rpc.COMPLETED, 5))
         growth = [processes.rss_kib(n.pid) - before for n, before in zip(cluster.nodes, rss)]
         c.check(f"{what}: memory does not grow", max(growth) < GROWTH_KIB, f"{growth} KiB")
@@ -327,7 +327,7 @@ def test_foreign_node(c, w):
         return [line for line in pathlib.Path(log_path).read_text(encoding="utf-8").splitlines()
                 if "cluster" in line and ("reject" in line.lower() or "refuse" in line.lower() or
                                           "foreign" in line.lower() or "another" in line.lower())]
-    c.check("a foreign node is refused and told why", checks.wait_for(said, 5),
+    c.check("a foreign node is refused and told why", checks.poll_for(said, 5),
             pathlib.Path(log_path).read_text(encoding="utf-8")[-500:])
     # Several of its election timeouts.
     client = rpc.Client(f"127.0.0.1:{base}")

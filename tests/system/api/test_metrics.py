@@ -65,7 +65,7 @@ class Watched:
 
     def done(self, finished):
         """Whether so many jobs have ended, by the counters of all nodes."""
-        return checks.wait_for(lambda: total(self.read(), "chronos_jobs_finished_total") >= finished, 20)
+        return checks.poll_for(lambda: total(self.read(), "chronos_jobs_finished_total") >= finished, 20)
 
 
 def test_counts(c, w):
@@ -144,7 +144,7 @@ def test_page(c, w):
     want = {("chronos_schedule_broken_since_timestamp_seconds", "bad.one"),
             ("chronos_schedule_late", "late_one")}
     c.check("what is wrong with schedules has their names",
-            checks.wait_for(lambda: troubles() == want, 10), troubles())
+            checks.poll_for(lambda: troubles() == want, 10), troubles())
     for line in ('chronos_queue_limit{queue="slow",state="running"} 7', 'chronos_queue_paused{queue="slow"} 1'):
         c.check(line, f"\n{line}\n" in "".join(texts))
     for text in texts:
@@ -168,14 +168,14 @@ def test_schedule_series(c, w):
     def run():
         before = total(w.read(), "chronos_jobs_finished_total", queue="nightly")
         w.cluster.leader().client.schedule("TriggerSchedule", name="books")
-        return checks.wait_for(lambda: total(w.read(), "chronos_jobs_finished_total", queue="nightly") > before, 20)
+        return checks.poll_for(lambda: total(w.read(), "chronos_jobs_finished_total", queue="nightly") > before, 20)
     mark = pathlib.Path(w.cluster.directory, "ran")
     w.cluster.cli("schedule", "create", "books", "--cron", "@manual", "--queue", "nightly", "--shell",
                   f"mkdir {mark} && sleep 0.3")
     failed = ("chronos_jobs_finished_total",
               frozenset({("queue", "nightly"), ("outcome", "failed"), ("reason", "timeout")}))
     c.check("every node has the counters of the schedule's queue before its first run",
-            checks.wait_for(lambda: [p.get(failed) for p in w.read()] == [0, 0, 0], 10))
+            checks.poll_for(lambda: [p.get(failed) for p in w.read()] == [0, 0, 0], 10))
     c.equal("there is no last success yet", (value("timestamp"), value("duration")), (0, None))
     started = time.time()
     c.require("a run succeeds", run())
@@ -190,7 +190,7 @@ def test_closed(c, w):
     c.require("the cluster is closed", code == 0 and admin, (code, out, err))
     node = w.cluster.live()[0]
     c.check("nobody sees the page without a token",
-            checks.wait_for(lambda: get(node)[0] == 401, 5), get(node))
+            checks.poll_for(lambda: get(node)[0] == 401, 5), get(node))
     code, out, err = w.cluster.cli("token", "create", "prometheus", "--role", "viewer",
                                    env={"CHRONOS_TOKEN": admin[0]})
     c.require("a viewer's token", code == 0, (code, out, err))

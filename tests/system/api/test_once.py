@@ -137,7 +137,7 @@ def voter(w, wanted):
     """Node 3 as a voter or a learner."""
     if w.membership(3) != wanted:
         w.cli("cluster", "promote" if wanted == "voter" else "demote", "3")
-    if not checks.wait_for(lambda: w.membership(3) == wanted, 20):
+    if not checks.poll_for(lambda: w.membership(3) == wanted, 20):
         raise checks.Abort(f"node 3 is no {wanted}")
 
 
@@ -174,7 +174,7 @@ def unreachable(w):
     job_id = w.client.submit(rpc.shell("true", max_attempts=1)).job_id
     ghost.until_assigned(job_id)
     ghost.leave()
-    if not checks.wait_for(lambda: w.client.get(job_id).unreachable_since_ms, 10):
+    if not checks.poll_for(lambda: w.client.get(job_id).unreachable_since_ms, 10):
         raise checks.Abort(f"{name} is not unreachable")
     return name, job_id
 
@@ -185,7 +185,7 @@ def lost(w):
     ghost = Ghost(w.client, name)
     ghost.until("welcome")
     ghost.leave()
-    if not checks.wait_for(lambda: state_of(w, name) == "lost", 10):
+    if not checks.poll_for(lambda: state_of(w, name) == "lost", 10):
         raise checks.Abort(f"{name} is not lost")
     return name
 

@@ -39,7 +39,7 @@ class ProxiedCluster(Cluster):
             shutil.copy(path("cluster.key"), f"{node.data_dir}/pki/ca.key")
             node.start()
         os.environ["CHRONOS_TLS_CA"] = path("cluster.pem")
-        self.token = checks.wait_for(lambda: self.cli("auth", "enable")[1].strip(), 30)
+        self.token = checks.poll_for(lambda: self.cli("auth", "enable")[1].strip(), 30)
         os.environ["CHRONOS_TOKEN"] = self.token
         self.proxy_port = free_base_port(1)
 
@@ -92,9 +92,9 @@ def test_company_certificate(c, w):
         os.replace(path(f"renewed.{suffix}"), path(f"public.{suffix}"))
     for each in w.nodes:
         each.process.send_signal(signal.SIGHUP)
-    c.check("SIGHUP loads a new certificate", checks.wait_for(lambda: issuer(node, NAME, ["h2"])[1] == "renewed", 10))
+    c.check("SIGHUP loads a new certificate", checks.poll_for(lambda: issuer(node, NAME, ["h2"])[1] == "renewed", 10))
     c.check("its expiry raises an alarm",
-            checks.wait_for(lambda: "public.pem expires in" in w.cli("status")[1], 10, 0.2), w.cli("status"))
+            checks.poll_for(lambda: "public.pem expires in" in w.cli("status")[1], 10, 0.2), w.cli("status"))
 
 
 def test_tokens_instead_of_client_certificates(c, _):
@@ -119,7 +119,7 @@ def test_tokens_instead_of_client_certificates(c, _):
     node.flags += ["--new-admin-token"]
     node.start()
     file = pathlib.Path(node.data_dir, "admin-token")
-    c.require("the suggested option creates a token", checks.wait_for(file.exists, 20))
+    c.require("the suggested option creates a token", checks.poll_for(file.exists, 20))
     c.equal("which admits a client without a certificate",
             curl(node.port, "/v1/jobs", "--oauth2-bearer", file.read_text(encoding="ascii").strip())[0], 200)
     node.kill()
@@ -141,9 +141,9 @@ def test_sessions(c, w):
             curl(w.node(1).port, "/v1/login", "--json", json.dumps({"token": cookie.partition("=")[2]}))[0], 401)
     short = log_in(w.node(3), token)[0]
     c.equal("a stream ends when its session expires", curl(w.node(1).port, "/v1/jobs/events", "-H", short)[0], 200)
-    c.check("and the session is then rejected", checks.wait_for(lambda: statuses(short) == [401] * 3, 2, 0.5))
+    c.check("and the session is then rejected", checks.poll_for(lambda: statuses(short) == [401] * 3, 2, 0.5))
     w.cli("token", "revoke", "eve")
-    c.check("revoking the token ends the session", checks.wait_for(lambda: statuses(cookie) == [401] * 3, 5, 0.5))
+    c.check("revoking the token ends the session", checks.poll_for(lambda: statuses(cookie) == [401] * 3, 5, 0.5))
 
 
 def last_address(w, port, prefix, *options):
@@ -218,7 +218,7 @@ def test_proxies(c, w):
     user = ("-u", f"alice:{PASSWORD}")
     job = w.cli("job", "submit", "--shell", "echo live; sleep 600")[1].strip()
     for name, port in (("nginx", nginx), ("Caddy", caddy)):
-        c.require(f"{name} starts", checks.wait_for(lambda p=port: curl(p, "/chronos/readyz", *user)[0] == 200, 20))
+        c.require(f"{name} starts", checks.poll_for(lambda p=port: curl(p, "/chronos/readyz", *user)[0] == 200, 20))
         c.equal(f"{name}: the audit trail has the client's address", last_address(
             w, port, "/chronos", *user, "--interface", CLIENT, "-H", "X-Forwarded-For: 192.0.2.1"), CLIENT)
         for route, text in (("/v1/jobs/events", "id: "), (f"/v1/jobs/{job}/logs?follow", "live")):

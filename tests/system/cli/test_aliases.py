@@ -100,7 +100,7 @@ def test_failing_state(c, w):
     must(w, "schedule create good --cron @manual -- true")
     must(w, "schedule create bad --cron @manual -- false")
     must(w, "schedule trigger bad")
-    c.require("the run fails", checks.wait_for(lambda: document(w, "schedule get bad")["consecutive_failures"], 30))
+    c.require("the run fails", checks.poll_for(lambda: document(w, "schedule get bad")["consecutive_failures"], 30))
     for state in ("failing", "broken"):
         rows = must(w, f"schedule list --state {state}").splitlines()[1:]
         c.equal(f"--state {state}", [row.split()[:2] for row in rows], [["bad", "failing"]])

@@ -96,7 +96,7 @@ def test_dev_killed(c):
     pids = dev.pids()
     dev.process.kill()
     dev.process.wait()
-    c.check("dev killed: its nodes and workers end within 10 s", checks.wait_for(
+    c.check("dev killed: its nodes and workers end within 10 s", checks.poll_for(
         lambda: not any(map(processes.alive, pids)), 10), [p for p in pids if processes.alive(p)])
 
 
@@ -108,7 +108,7 @@ def test_dev_data(c):
     c.require("data: a job ran", code == 0)
     job_id = json.loads(out)["id"]
     os.kill(dev.nodes[1]["server_pid"], signal.SIGKILL)
-    c.check("data: the rest goes on without a node", checks.wait_for(
+    c.check("data: the rest goes on without a node", checks.poll_for(
         lambda: dev.cli("job", "submit", "--wait", "--", "true")[0] == 0, 15))
     pids = dev.pids()
     code, _, err, _ = dev.end(signal.SIGTERM)
@@ -291,7 +291,7 @@ def test_server_without_files(c):
     def ran():
         code, out, _ = cli("job", "submit", "--follow", "--", "echo", "here", address=address)
         return (code, out) == (0, "here\n")
-    c.check("a node without standard files runs jobs", checks.wait_for(ran, 10, 0.1), p.poll())
+    c.check("a node without standard files runs jobs", checks.poll_for(ran, 10, 0.1), p.poll())
     p.send_signal(signal.SIGTERM)
     c.equal("and stops well", p.wait(20), 0)
     code, out, err = cli("inspect", "wal", data)
@@ -313,7 +313,7 @@ def test_watch_ends(c, dev):
     c.check("watch ID: a job that is not there is said so", code == 3 and "no job" in err, (code, err))
     more = processes.start([BIN, "job", "watch", "-f", job_id, "-a", dev.addresses],
                            stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-    c.check("watch -f ID: goes on", not checks.wait_for(lambda: more.poll() is not None, 1))
+    c.check("watch -f ID: goes on", not checks.poll_for(lambda: more.poll() is not None, 1))
     more.kill()
     cancelled = dev.cli("job", "submit", "--", "sleep", "300")[1].strip()
     codes = [dev.cli("job", "cancel", cancelled)[0]]
@@ -332,7 +332,7 @@ def test_cancel_and_watch(c, dev):
         ids.append(dev.cli("job", "submit", "--", "true")[1].strip())
         os.set_blocking(watch.stdout.fileno(), False)
         return watch.stdout.read()
-    c.check("watch: shows jobs as they happen", checks.wait_for(shown, 10, 0.2))
+    c.check("watch: shows jobs as they happen", checks.poll_for(shown, 10, 0.2))
     os.set_blocking(watch.stdout.fileno(), True)
     job_id = dev.cli("job", "submit", "--kill-grace", "1s", "--", "sleep", "300")[1].strip()
     checks.wait_for(lambda: dev.json("job", "get", job_id)["state"] == "JOB_STATE_RUNNING", 5)

@@ -94,7 +94,7 @@ def test_private(c: checks.Checks) -> None:
                     return False
                 return True
 
-            c.require(f"the {name} port becomes free", checks.wait_for(listens, 10))
+            c.require(f"the {name} port becomes free", checks.poll_for(listens, 10))
             if name == "client":
                 cli("status", "--timeout", "300ms", address=f"127.0.0.1:{port}", env={"CHRONOS_SAME_USER": "1"})
             with s.accept()[0] as connection:

@@ -19,7 +19,7 @@ def test_first_moments(c, w):
     first = w.nodes[0]
     for node in w.nodes[:2]:
         node.start()
-    c.require("the first node listens", checks.wait_for(first.status, 10))
+    c.require("the first node listens", checks.poll_for(first.status, 10))
     web = http.client.HTTPConnection(first.address, timeout=30)
     web.request("POST", "/v1/jobs",
                 json.dumps({"spec": {"shell": "sleep 600", "max_attempts": 1}, "traceparent": TRACE}),
@@ -64,7 +64,7 @@ def test_tail(c, w):
     c.equal("an invalid number", w.cli("job", "logs", "--tail", "-1", job)[0], 2)
     gate, seen = pathlib.Path(w.directory, "gate"), pathlib.Path(w.directory, "seen")
     job = w.cli("job", "submit", "--shell", f"seq 5; until [ -e {gate} ]; do sleep 0.05; done; echo last")[1].strip()
-    c.require("a job has started", checks.wait_for(lambda: "5" in w.cli("job", "logs", job)[1], 10))
+    c.require("a job has started", checks.poll_for(lambda: "5" in w.cli("job", "logs", job)[1], 10))
     with open(seen, "wb") as output:
         follower = processes.start([BIN, "job", "logs", "-a", w.nodes[0].address, "-f", "-n", "1", job], stdout=output)
     checks.wait_for(seen.read_text, 10)

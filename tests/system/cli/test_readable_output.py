@@ -59,7 +59,7 @@ def test_status(c, w):
     w.must("schedule", "create", "nightly", "--cron", "@daily", "--max-attempts", "2", "--queue-timeout", "1h",
            "--retry-final", "3", "--pause-on-failure", "--notify-after", "2", "--shell", SCRIPT)
     w.job = w.must("schedule", "trigger", "nightly").strip()
-    c.require("a failing schedule needs attention", checks.wait_for(lambda: re.match(
+    c.require("a failing schedule needs attention", checks.poll_for(lambda: re.match(
         "Health +needs attention\nFailing +schedule nightly: .*exit code 3\n", w.must("status")), 20),
         w.must("status"))
     w.must("cluster", "pause", "--reason", "storage")

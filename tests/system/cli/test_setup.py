@@ -48,7 +48,7 @@ def test_written(c, w):
         for host in where:
             for command in commands:
                 if command == "chronos status":
-                    c.require("three nodes and their workers", checks.wait_for(lambda: is_whole(w), 20),
+                    c.require("three nodes and their workers", checks.poll_for(lambda: is_whole(w), 20),
                               w.log(2)[-800:])
                 code, out, err = w.type(host, command)
                 c.require(f"server {host}: {command}", code == 0, (err, w.log(host)[-800:]))
@@ -102,7 +102,7 @@ def test_worker_settings(c, w):
         return next(x for x in json.loads(w.run(2, "chronos status -o json")[1])["workers"]
                     if x["id"] == "worker-server2")
 
-    c.require("slots and labels", checks.wait_for(
+    c.require("slots and labels", checks.poll_for(
         lambda: (worker()["slots"], worker()["labels"].get("zone")) == (3, "b"), 10), worker())
     for user in ("root", "daemon"):
         code, out, err = w.run(2, f"chronos job submit --follow --user {user} -- id -un")
@@ -116,11 +116,11 @@ def test_new_address(c, w):
     w.type(3, "systemctl stop chronos-worker chronos")
     w.move(3, 13)
     w.start(3, "chronos-worker")
-    c.check("it logs the failure", checks.wait_for(
+    c.check("it logs the failure", checks.poll_for(
         lambda: re.search(r"cannot connect to the node.*10\.0\.0\.3:7400", w.log(3)), 10), w.log(3)[-800:])
     w.run(3, r"sed -i 's/^node:$/&\n  listen: 10.0.0.13:7400/' /etc/chronos/chronos.yaml")
     w.start(3, "chronos")
-    c.check("it connects", checks.wait_for(
+    c.check("it connects", checks.poll_for(
         lambda: re.search(r"joined a node.*10\.0\.0\.13:7400", w.log(3)), 20), w.log(3)[-800:])
 
 
@@ -147,16 +147,16 @@ def test_replace_first(c, w):
     token = w.run(2, "chronos cluster join-token --for worker")[1].strip()
     w.run(4, f"chronos setup worker {token.split('@')[0]}@10.0.0.1:7400")
     w.start(4, "chronos-worker")
-    c.require("the worker host connects", checks.wait_for(lambda: "joined a node" in w.log(4), 10), w.log(4))
+    c.require("the worker host connects", checks.poll_for(lambda: "joined a node" in w.log(4), 10), w.log(4))
     old = (w.data(1) / "admin-token").read_text().strip()
     w.erase(1)
     w.type(4, "systemctl restart chronos-worker")
     c.check("after a restart, it finds another node",
-            checks.wait_for(lambda: w.log(4).count("joined a node") >= 2, 15), w.log(4))
+            checks.poll_for(lambda: w.log(4).count("joined a node") >= 2, 15), w.log(4))
     for host, command in ((2, "chronos cluster join-token --replace 1"), (1, "chronos setup node TOKEN"),
                           (1, "systemctl start chronos")):
         c.equal(command, w.type(host, command)[0], 0)
-    c.check("the old admin token is revoked", checks.wait_for(
+    c.check("the old admin token is revoked", checks.poll_for(
         lambda: "revoked" in w.run(2, f"CHRONOS_TOKEN={old} chronos job list")[2], 15), w.log(1)[-800:])
     new = (w.data(1) / "admin-token").read_text().strip()
     c.equal("the new node has a new one", w.run(2, f"CHRONOS_TOKEN={new} chronos token list")[0], 0)

@@ -91,7 +91,7 @@ def test_unpacked(c: checks.Checks, t: Tarball) -> None:
     def run(*arguments: str) -> str:
         return "".join(cli(*arguments, address=f"127.0.0.1:{port}", program=t.directory / "chronos")[1:])
 
-    c.require("chronos dev starts", checks.wait_for(lambda: "is ready" in printed.read_text(encoding="utf-8"), 30))
+    c.require("chronos dev starts", checks.poll_for(lambda: "is ready" in printed.read_text(encoding="utf-8"), 30))
     output = run("job", "submit", "--follow", "--", "sh", "-c", "grep Seccomp: /proc/self/status; ls -m /proc/self/fd")
     c.check("a job runs under the filter", "Seccomp:\t2" in output and "Completed" in output, output)
     c.check("it has only the standard descriptors, and that of ls", "\n0, 1, 2, 3\n" in output, output)

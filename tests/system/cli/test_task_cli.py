@@ -14,7 +14,7 @@ import re
 import urllib.request
 
 from tests.system.lib import checks
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for
 from tests.system.lib.cluster import Cluster
 from tests.system.lib.receiver import Receiver
 from tests.system.lib.task_worker import TaskWorker, post
@@ -116,7 +116,7 @@ def test_attempts(c, w):
             app.poll(running=progress, no_wait=True)
             return all("Progress" in cli(w, "job", "get", job, "--address", node.address)[1] for node in w.nodes)
 
-        c.require("the progress arrives", wait_for(is_on_every_node, 10))
+        c.require("the progress arrives", poll_for(is_on_every_node, 10))
         text = must(w, "job", "get", job)
         c.check("job get shows the input, the progress and the earlier attempts", re.search(
             r'Task +report\nInput +\{"pages":50\}\n.*Progress +42%: page 21\n.*failed \(KeyError: 7\)\n.*: snoozed',
@@ -241,7 +241,7 @@ def test_storm(c, w):
             post(address(w), "SubmitJobs",
                  {"jobs": [{"spec": {"task": {"name": task}, "queue": "mail"}}] * min(1000, count - first)})
         with worker(w, task, slots=count) as app:
-            c.require("all are assigned", wait_for(lambda: len(app.received) == count or app.poll(), 60))
+            c.require("all are assigned", poll_for(lambda: len(app.received) == count or app.poll(), 60))
             app.report(app.received, "FAILED", **FAILURE)
 
     receiver = Receiver()
@@ -256,7 +256,7 @@ def test_storm(c, w):
     leader.kill()
     leader.start()
     w.wait_ready()
-    c.require("the notifications survive a failover", wait_for(lambda: len(received()) >= 2, 30))
+    c.require("the notifications survive a failover", poll_for(lambda: len(received()) >= 2, 30))
     c.equal("10,000 failures cause one message, and another task has its own",
             [(x["task"], x["queue"], x.get("count"), x["why"], x["output"]) for x in received()],
             [("send", "mail", 10000, "KeyError: 7", TRACEBACK), ("bounce", "mail", None, "KeyError: 7", TRACEBACK)])
@@ -275,7 +275,7 @@ def test_token_kinds(c, w):
     must(w, "schedule", "create", "backup", "--cron", "@yearly", "--", "false")
     run = json.loads(must(w, "schedule", "trigger", "backup", "-o", "json"))["outcome"]["job_id"]
     command = must(w, "job", "submit", "--", "false")
-    c.require("the commands fail", wait_for(lambda: {run, command} <= set(listed(w, "-s", "failed")), 20))
+    c.require("the commands fail", poll_for(lambda: {run, command} <= set(listed(w, "-s", "failed")), 20))
     w.token = re.search(r"chr_\S+", must(w, "auth", "enable"))[0]
     shop = must(w, "token", "create", "shop", "--role", "operator", "--kind", "task", "--allow", "shell")
     c.check("token list shows the kinds", re.search(r"shop .* all \(task\)", must(w, "token", "list")))

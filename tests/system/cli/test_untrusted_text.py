@@ -42,7 +42,7 @@ def test_terminal(c, w):
     w.job = w.cli("job", "submit", "--name", "\u202e", *options)[1].strip()
     code, unstarted, err = w.cli("job", "submit", "--", "/missing/\u202e", TEXT)
     c.require("a job with a missing program is submitted", code == 0, err)
-    c.require("the jobs fail", checks.wait_for(lambda: w.cli("job", "list", "-s", "failed")[1].count("\nj") == 3, 20),
+    c.require("the jobs fail", checks.poll_for(lambda: w.cli("job", "list", "-s", "failed")[1].count("\nj") == 3, 20),
               w.cli("job", "list"))
     for command in (f"job get {w.job}", f"job get {unstarted.strip()}", "job list", f"job logs {w.job}", f"why {w.job}",
                     f"why {unstarted.strip()}", "job retry --failed --dry-run", "schedule get nightly", "schedule list",

@@ -8,7 +8,7 @@ import os
 import pwd
 
 from tests.system.lib import checks
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for
 from tests.system.lib.cluster import silent_address
 from tests.system.lib.fixture import Fixture
 
@@ -155,7 +155,7 @@ def test_private_addresses(c: checks.Checks, w: Warnings) -> None:
     c.equal("no warning for an allowed address",
             [submit(ALLOWED), submit("localhost"), notifier("allowed", ALLOWED)], [""] * 3)
     worker = w.cluster.start_worker("inside", "--http-allow", REJECTED)
-    c.check("no warning if one worker allows the address", wait_for(lambda: not submit(REJECTED), WAIT_S, 0.2))
+    c.check("no warning if one worker allows the address", poll_for(lambda: not submit(REJECTED), WAIT_S, 0.2))
     worker.terminate()
 
 
@@ -174,14 +174,14 @@ def test_settings(c: checks.Checks, w: Warnings) -> None:
         node.start()
 
     def raised_on(*expected: bool) -> bool:
-        return bool(wait_for(lambda: [any("sets" in text for text in own) for own in alarms()] == list(expected)
+        return bool(poll_for(lambda: [any("sets" in text for text in own) for own in alarms()] == list(expected)
                              and ["down"] not in alarms(), WAIT_S, 0.1))
 
     c.equal("equal settings raise no alarm", alarms(), [[], [], []])
     restart(1, "--notify.task_delay", "1m")
     c.check("the nodes that omit a setting raise the alarm", raised_on(False, True, True), alarms())
     has(c, "it names the node and the setting", alarms()[1][0], "node 1 sets notify.task_delay, but")
-    c.check("the status shows it", wait_for(lambda: "notify.task_delay" in w.cluster.cli("status")[1], WAIT_S, 0.2))
+    c.check("the status shows it", poll_for(lambda: "notify.task_delay" in w.cluster.cli("status")[1], WAIT_S, 0.2))
     restart(2, "--notify.task_delay", "30s")
     restart(1)
     c.check("it ends when the settings agree", raised_on(False, False, False), alarms())

@@ -17,7 +17,7 @@ import subprocess
 import termios
 
 from tests.system.lib import checks, processes
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for, wait_for
 from tests.system.lib.cluster import BIN, Cluster
 
 NIGHTLY = """\
@@ -201,7 +201,7 @@ def test_cancel(c, w):
     define(w, "j1z", step("wait", gate(w, "never")[1]), step("cleanup", "true", "wait", when="all_done"))
     run = w.must("schedule", "trigger", "j1z").strip()
     follower = Follower(run, w.addresses)
-    c.check("the step runs", wait_for(lambda: ("wait", "Running") in changes(follower.read()), 10), follower.read())
+    c.check("the step runs", poll_for(lambda: ("wait", "Running") in changes(follower.read()), 10), follower.read())
     c.check("cancel names the run", w.must("workflow", "cancel", run).startswith(run))
     c.equal("follow fails, and no cleanup runs", (follower.finish(), sorted(changes(follower.read())[1:])),
             (1, [("cleanup", "Cancelled"), ("wait", "Cancelled")]))
@@ -258,7 +258,7 @@ def test_waiting_run(c, w):
     w.must("queue", "pause", "held")
     run = w.must("schedule", "trigger", "held").strip()
     c.check("a step in a paused queue is waiting, not unreachable",
-            wait_for(lambda: "waiting in step second" in w.must("schedule", "history", "held"), 10),
+            poll_for(lambda: "waiting in step second" in w.must("schedule", "history", "held"), 10),
             w.must("schedule", "history", "held"))
     code, _, err = w.cli("job", "submit", "--after", run, "--", "true")
     c.check("--after with the id of a run warns", code == 0 and "only for the step first" in err, err)
@@ -271,7 +271,7 @@ def test_waiting_run(c, w):
         code, _, err = w.cli("job", "submit", "--after-run", value, "--", "true")
         c.check(f"--after-run {value} is rejected", code == want and words in err, (code, err))
     w.must("queue", "resume", "held")
-    c.check("the job runs after the whole run", wait_for(lambda: "Completed" in w.must("job", "get", job), 20))
+    c.check("the job runs after the whole run", poll_for(lambda: "Completed" in w.must("job", "get", job), 20))
 
 
 def test_terminal(c, w):
@@ -282,8 +282,8 @@ def test_terminal(c, w):
     def took():
         return next((m[1] for line in follower.screen() if (m := re.search(r"s50 +Running +(\d\S+)", line))), None)
 
-    before = wait_for(took, 20)
-    c.check("the duration of the running step advances", before and wait_for(lambda: took() not in (None, before), 10),
+    before = poll_for(took, 20)
+    c.check("the duration of the running step advances", before and poll_for(lambda: took() not in (None, before), 10),
             follower.screen())
     c.check("a frame fits the terminal", len(follower.screen()) < 20 and "not shown" in follower.read(),
             follower.screen())
@@ -301,7 +301,7 @@ def test_failover(c, w):
     define(w, "failover", step("a", wait, host=host), step("b", "false", "a", host=host, retry=1, retry_delay="10ms"))
     follower = Follower(w.must("schedule", "trigger", "failover").strip(),
                         ",".join(n.address for n in (leader, *others)))
-    c.require("the first step runs", wait_for(lambda: changes(follower.read()), 10), follower.read())
+    c.require("the first step runs", poll_for(lambda: changes(follower.read()), 10), follower.read())
     leader.kill()
     path.touch()
     c.equal("follow continues on another node without a gap", (follower.finish(), changes(follower.read())), (1, [

@@ -29,7 +29,7 @@ def test_calls(c, cluster):
         name = f"through node {writer.id}"
         answer = writer.client.submit(rpc.shell(f"echo {name}", name=name, labels={"a": "b"}))
         c.check(f"submit {name}: id and index", answer.job_id and answer.index > 0, answer)
-        ends = [checks.wait_for(lambda n=n, i=answer.job_id: (
+        ends = [checks.poll_for(lambda n=n, i=answer.job_id: (
             lambda j: j if j.state in rpc.TERMINAL else None)(n.client.get(i)), 10)
                 for n in cluster.nodes]
         same = {j.SerializeToString(deterministic=True) for j in ends if j}
@@ -47,7 +47,7 @@ def test_calls(c, cluster):
         long_job = writer.client.submit(rpc.shell("sleep 300", kill_grace_ms=500)).job_id
         other = cluster.nodes[writer.id % 3]
         other.client.cancel(long_job)
-        end = checks.wait_for(lambda i=long_job, n=other: (
+        end = checks.poll_for(lambda i=long_job, n=other: (
             lambda j: j if j.state in rpc.TERMINAL else None)(n.client.get(i)), 10)
         c.check(f"submitted {name}, cancelled through node {other.id}",
                 end and end.state == rpc.CANCELLED, end)
@@ -113,7 +113,7 @@ def test_status(c, cluster):
         views[:] = [n.client.status() for n in cluster.nodes]
         return (len({comparable(v) for v in views}) == 1 and
                 all(n.match_index == views[0].log_last_index for n in views[0].nodes))
-    c.check("the status is the same from every node", checks.wait_for(agree, 10), views)
+    c.check("the status is the same from every node", checks.poll_for(agree, 10), views)
     v = views[0]
     c.check("it is the leader's", v.answered_by == v.leader_id)
     c.check("three nodes are alive, one leads", len(v.nodes) == 3 and
@@ -148,11 +148,11 @@ def test_is_alive(c, cluster):
 
     def shown(alive):
         return lambda: leader.client.status().nodes[gone.id - 1].is_alive == alive
-    c.check("a dead node is shown as not alive", checks.wait_for(shown(False), 6))
+    c.check("a dead node is shown as not alive", checks.poll_for(shown(False), 6))
     seconds = time.monotonic() - died
     c.check("after 3 s without an answer", 2.5 < seconds < 4, f"{seconds:.2f} s")
     gone.start()
-    c.check("and as alive when it is back", checks.wait_for(shown(True), 5))
+    c.check("and as alive when it is back", checks.poll_for(shown(True), 5))
 
 
 def test_watch_everywhere(c, cluster):

@@ -71,7 +71,7 @@ def test_level(c, cluster):
     for n in cluster.nodes[:2]:
         start(n)
     leader, late = follower(cluster)
-    c.require("the leader knows the follower's version", checks.wait_for(
+    c.require("the leader knows the follower's version", checks.poll_for(
         lambda: cluster.member(late.id).client_address and cluster.member(late.id).version, 10))
 
     def raise_level():

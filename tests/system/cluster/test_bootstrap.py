@@ -71,7 +71,7 @@ def test_two_bootstraps(c):
     with open(stray.log_path, "ab") as log:
         stray.process = processes.start(argv, stdout=log, stderr=log)
     # Its own peers are away, so it tries where the flags say they are.
-    foreign = checks.wait_for(lambda: any("foreign" in n.log() for n in b.nodes), 10)
+    foreign = checks.poll_for(lambda: any("foreign" in n.log() for n in b.nodes), 10)
     views = [n.status() for n in b.nodes]
     c.check("the other cluster is as it was",
             all(v and len(v.nodes) == 3 and v.cluster_id == views[0].cluster_id for v in views))
@@ -103,7 +103,7 @@ def test_other_members(c):
 
     log = directory + ".log"
     node = start(base + 12)
-    c.require("it has begun", checks.wait_for(
+    c.require("it has begun", checks.poll_for(
         lambda: "role=pre-candidate" in read(log), 10), read(log))
     node.kill()
     node.wait()
@@ -112,7 +112,7 @@ def test_other_members(c):
     for word in ("different members", "cluster.name", directory):
         c.check(f"it says {word}", word in read(log), read(log))
     node = start(base + 12)
-    c.check("with the first ones it goes on", checks.wait_for(
+    c.check("with the first ones it goes on", checks.poll_for(
         lambda: "role=pre-candidate" in read(log), 10), read(log))
     node.kill()
     node.wait()
@@ -128,7 +128,7 @@ def test_wiped_disk(c):
     ids = {w.nodes[i % 3].client.submit(rpc.noop(name=f"j{i}")).job_id for i in range(60)}
     victim = next(n for n in w.nodes if n is not w.leader())
     # The binding of id and disk is a replicated fact; until then the first disk seen counts.
-    c.require("all are members", checks.wait_for(
+    c.require("all are members", checks.poll_for(
         lambda: all(m.is_alive for m in w.leader().status(local=False).nodes), 10))
     victim.kill(signal.SIGKILL)
     shutil.rmtree(victim.data_dir)
@@ -145,7 +145,7 @@ def test_wiped_disk(c):
     c.check("it says what comes next", "--join" in out, out + err)
     w.nodes.remove(victim)
     new.start()
-    c.check("the new one takes the place", checks.wait_for(
+    c.check("the new one takes the place", checks.poll_for(
         lambda: w.is_voter(4) and not w.member(victim.id), 20), str(w.member(4)))
     same, text = w.digests_equal()
     c.check("with the same state", same, text)

@@ -48,7 +48,7 @@ def upgraded_cluster(name):
 def start(node, passive=False):
     node.flags = PASSIVE if passive else []
     node.start()
-    if not checks.wait_for(node.status, 10):
+    if not checks.poll_for(node.status, 10):
         raise checks.Abort(f"node {node.id} does not start: {node.log()[-800:]}")
 
 
@@ -95,7 +95,7 @@ def reports(node, exit_code, alarm):
     def look():
         code, out, _ = cli("check", address=node.address)
         return code == exit_code and f": {alarm}: " in out.splitlines()[0]
-    return checks.wait_for(look, 15, 0.2)
+    return checks.poll_for(look, 15, 0.2)
 
 
 def check_recovered(c, w, expected_pending):
@@ -116,7 +116,7 @@ def test_quarantine_and_repair(c):
     before = inspect(bad)
     for n in w.nodes:
         start(n, passive=True)
-    c.require("node 3 quarantines itself", checks.wait_for(lambda: own_status(bad).quarantined, 10))
+    c.require("node 3 quarantines itself", checks.poll_for(lambda: own_status(bad).quarantined, 10))
     c.equal("the others do not", [own_status(n).quarantined for n in (one, two)], [False, False])
     rejected = ("UNAVAILABLE", "failed", True)
     c.equal("it rejects stale reads", failure_of(lambda: pending(bad)), rejected)
@@ -130,8 +130,8 @@ def test_quarantine_and_repair(c):
                          address=f"{bad.address},{one.address}")
     c.equal("a client fails over", (code, out.count(" Pending "), err), (0, len(pending(one)), ""))
 
-    c.require("it saves its state", checks.wait_for(lambda: "saved the diverged" in bad.log(), 10))
-    c.check("node 2 knows", checks.wait_for(lambda: two.status().nodes[2].quarantined, 10))
+    c.require("it saves its state", checks.poll_for(lambda: "saved the diverged" in bad.log(), 10))
+    c.check("node 2 knows", checks.poll_for(lambda: two.status().nodes[2].quarantined, 10))
     bad.lose_host()
     c.check("inspect shows the quarantine", inspect(bad)["quarantined"])
     one.lose_host()
@@ -147,7 +147,7 @@ def test_quarantine_and_repair(c):
     for n in (one, two):
         n.thaw()
 
-    c.require("it is repaired", checks.wait_for(lambda: own_status(bad).last_repair.count == 1, 20))
+    c.require("it is repaired", checks.poll_for(lambda: own_status(bad).last_repair.count == 1, 20))
     check_recovered(c, w, pending(one))
     c.check("check warns at every node", all(reports(n, WARNING, "state_repaired") for n in w.nodes))
     saved = inspect(bad, "--diverged")
@@ -161,7 +161,7 @@ def test_quarantine_and_repair(c):
     bad.kill(signal.SIGTERM)
     start(bad)
     c.equal("the repair is still counted after a restart", metric(bad, "chronos_state_repairs_total"), 1)
-    c.check("and cluster status shows it", checks.wait_for(
+    c.check("and cluster status shows it", checks.poll_for(
         lambda: "Repair            node 3 diverged" in cli("status", address=one.address)[1], 10))
     w.stop()
 
@@ -172,22 +172,22 @@ def test_diverged_leader(c):
     start(one, passive=True)
     start(bad)
     c.require("node 3 leads, because no majority contradicts it", w.leader(10) is bad)
-    c.require("its worker is connected to it", checks.wait_for(
+    c.require("its worker is connected to it", checks.poll_for(
         lambda: any(x.id == bad.worker_id and x.is_alive and x.node_id == bad.id
                     for x in bad.status().workers), 10))
     release = f"{w.directory}/release"
     code, job, err = cli("job", "submit", "--", "sh", "-c", f"until [ -e {release} ]; do sleep .1; done",
                          address=one.address)
     c.require("a job is submitted", code == 0, err)
-    c.require("it runs", checks.wait_for(lambda: one.client.get(job.strip()).state == rpc.RUNNING, 10))
+    c.require("it runs", checks.poll_for(lambda: one.client.get(job.strip()).state == rpc.RUNNING, 10))
     watch = bad.client.watch()
     next(watch)
     start(two, passive=True)
     c.equal("its watch ends when node 2 decides", failure_of(lambda: list(watch)),
             ("UNAVAILABLE", "failed", True))
-    c.check("its worker is disconnected", checks.wait_for(
+    c.check("its worker is disconnected", checks.poll_for(
         lambda: "state has diverged; connect to another node" in bad.log(), 10))
-    c.require("it is repaired", checks.wait_for(lambda: own_status(bad).last_repair.count == 1, 20))
+    c.require("it is repaired", checks.poll_for(lambda: own_status(bad).last_repair.count == 1, 20))
     c.check("another node leads", w.leader() is not bad)
     pathlib.Path(release).touch()
     checks.wait_for(lambda: one.client.get(job.strip()).state in rpc.TERMINAL, 20)
@@ -202,7 +202,7 @@ def test_no_majority(c):
         start(n)
     c.require("check is critical at every node",
               all(reports(n, CRITICAL, "diverged_no_majority") for n in w.nodes))
-    c.check("every node raises the metric", checks.wait_for(
+    c.check("every node raises the metric", checks.poll_for(
         lambda: all(metric(n, 'chronos_alarm{name="diverged_no_majority"}') for n in w.nodes), 10))
     jobs = [pending(n) for n in w.nodes]
     c.equal("all three states are still served", len({tuple(j) for j in jobs}), 3)
@@ -213,11 +213,11 @@ def test_no_majority(c):
     for step in ("transfer-leader --to 2", "demote 1", "demote 3"):
         code, _, err = w.cli("cluster", *step.split())
         c.require(step, code == 0, err)
-    c.require("nodes 1 and 3 are repaired", checks.wait_for(
+    c.require("nodes 1 and 3 are repaired", checks.poll_for(
         lambda: [own_status(n).last_repair.source_id for n in w.nodes] == [2, 0, 2], 20))
     for number in (1, 3):
         code, _, err = w.cli("cluster", "promote", str(number))
-        c.require(f"promote {number}", code == 0 and checks.wait_for(lambda: w.is_voter(number), 10), err)
+        c.require(f"promote {number}", code == 0 and checks.poll_for(lambda: w.is_voter(number), 10), err)
     check_recovered(c, w, jobs[1])
     c.check("the critical alarm ends", all(reports(n, WARNING, "state_repaired") for n in w.nodes))
     w.stop()

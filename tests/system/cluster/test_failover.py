@@ -123,7 +123,7 @@ def kill_leaders(c, w):
     killed = []
     for k in range(KILLS):
         goal = 40 + k * (JOBS - 80) // KILLS
-        if not checks.wait_for(lambda g=goal: len(w.acked) >= g or w.problems, 40, 0.002):
+        if not checks.poll_for(lambda g=goal: len(w.acked) >= g or w.problems, 40, 0.002):
             break
         leader = w.cluster.leader()
         if not leader:
@@ -193,7 +193,7 @@ def test_kill_leader(c):
     c.check("no call failed otherwise than by unreachable nodes", not w.problems, w.problems[:5])
     c.equal("all submits are acknowledged in the end", len(w.acked), JOBS)
     c.equal("each key has a job of its own", len(set(w.acked.values())), JOBS)
-    jobs = checks.wait_for(lambda: terminal_jobs(w), 60, 0.2)
+    jobs = checks.poll_for(lambda: terminal_jobs(w), 60, 0.2)
     if not jobs:
         jobs = w.any_client().list()
     c.equal("the list holds exactly the acknowledged jobs", sorted(j.id for j in jobs),

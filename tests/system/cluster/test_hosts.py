@@ -56,7 +56,7 @@ def members(address="10.0.0.1:7400"):
 
 
 def is_voter(number):
-    return checks.wait_for(lambda: (n := members().get(number)) and n.membership == "voter" and
+    return checks.poll_for(lambda: (n := members().get(number)) and n.membership == "voter" and
                            n.is_alive, 20)
 
 
@@ -114,17 +114,17 @@ def test_first_node_hides(c, world):
     for peer in ("127.0.0.1:7402", "0.0.0.0:7402"):
         one = Server(world, 4, *flags(4, 1, "--bootstrap", "--node.peer_listen", peer))
         address = "10.0.0.4:7400"
-        c.require(f"a node alone may tell {peer}", checks.wait_for(lambda: members(address), 10),
+        c.require(f"a node alone may tell {peer}", checks.poll_for(lambda: members(address), 10),
                   one.log()[-800:])
         two = flags(5, 2, "--join", address)
         refused(c, Server(world, 5, *two), f"joining a node that tells {peer}", REFUSED,
                 "node 1", "node.advertise_peer", peer)
         c.equal("the first one stops", one.stop(), 0)
         one = Server(world, 4, *flags(4, 1))
-        c.require("and comes back at an address for others", checks.wait_for(
+        c.require("and comes back at an address for others", checks.poll_for(
             lambda: (n := members(address).get(1)) and n.peer_address == "10.0.0.4:7402", 10))
         second = Server(world, 5, *two)
-        c.check("then the same join works", checks.wait_for(
+        c.check("then the same join works", checks.poll_for(
             lambda: (n := members(address).get(2)) and n.membership == "voter", 20),
             second.log()[-800:])
         for server in (second, one):
@@ -139,11 +139,11 @@ def test_one_host(c, world):
     servers = [Server(world, 4, *listen, "/var/lib/chronos/1", "--node.id", "1", "--node.listen",
                       "10.0.0.4:7400", "--bootstrap")]
     address = "10.0.0.4:7400"
-    c.require("the first one", checks.wait_for(lambda: members(address), 10))
+    c.require("the first one", checks.poll_for(lambda: members(address), 10))
     servers.append(Server(world, 4, *listen, "/var/lib/chronos/2", "--node.id", "2",
                           "--node.listen", "10.0.0.4:7410", "--node.peer_listen", "127.0.0.1:7412",
                           "--join", address))
-    c.check("the second one joins by loopback", checks.wait_for(
+    c.check("the second one joins by loopback", checks.poll_for(
         lambda: (n := members(address).get(2)) and n.membership == "voter", 20),
         servers[1].log()[-800:])
     for server in reversed(servers):

@@ -24,7 +24,7 @@ def names(node):
 def kill_when(c, node, what, condition):
     """Started, and killed as soon as the condition holds."""
     node.start()
-    c.require(f"it gets so far: {what}", checks.wait_for(condition, 15), node.log()[-600:])
+    c.require(f"it gets so far: {what}", checks.poll_for(condition, 15), node.log()[-600:])
     c.check("and no further", node.running(), node.log()[-600:])
     node.kill(signal.SIGKILL)
 
@@ -32,7 +32,7 @@ def kill_when(c, node, what, condition):
 def becomes_voter(c, w, node, after):
     node.start()
     c.check(f"stopped {after}: the next start goes on",
-            checks.wait_for(lambda: w.is_voter(node.id), 20),
+            checks.poll_for(lambda: w.is_voter(node.id), 20),
             f"{w.member(node.id)} {node.log()[-600:]}")
 
 
@@ -56,7 +56,7 @@ def test_identity_written(c):
     kill_when(c, node, "its identity is written", lambda: "meta" in names(node))
     for n in away:
         n.start()
-    c.require("the cluster is back", checks.wait_for(w.leader, 10))
+    c.require("the cluster is back", checks.poll_for(w.leader, 10))
     becomes_voter(c, w, node, "after its identity was written")
     w.stop()
 
@@ -67,7 +67,7 @@ def test_other_change_open(c):
     c.equal("a machine that is not up yet", w.cli("cluster", "add", "7", silent_address())[0], 0)
     kill_when(c, node, "it waits for that change", lambda: "change is in progress" in node.log())
     node.start()
-    c.check("the next start waits again", not checks.wait_for(
+    c.check("the next start waits again", not checks.poll_for(
         lambda: node.process.poll() is not None, 1), node.log()[-600:])
     node.kill(signal.SIGKILL)
     c.equal("the change is taken back", w.cli("cluster", "remove", "7")[0], 0)
@@ -105,7 +105,7 @@ def with_empty_log(c, w, node):
     node.join, node.flags = join, []
     c.check("its log is there", any(n.startswith("wal-") for n in names(node)), names(node))
     w.nodes[0].start()
-    c.require("the cluster is back", checks.wait_for(w.leader, 10))
+    c.require("the cluster is back", checks.poll_for(w.leader, 10))
 
 
 def test_log_is_empty(c):

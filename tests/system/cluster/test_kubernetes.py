@@ -169,7 +169,7 @@ class Pods:
                       if n["membership"] == "voter" and n.get("is_alive")) if code == 0 else []
 
     def is_ready(self, ids=(1, 2, 3)):
-        return checks.wait_for(lambda: all(n.probe("readinessProbe") for n in self.nodes) and
+        return checks.poll_for(lambda: all(n.probe("readinessProbe") for n in self.nodes) and
                                self.voters() == list(ids), 30, 0.1)
 
     def runs_job(self):
@@ -197,7 +197,7 @@ class Pods:
 def test_first_start(c, w):
     w.worker.start()
     w.nodes[0].start()
-    c.require("a node is live before any name resolves", checks.wait_for(lambda: w.nodes[0].probe("livenessProbe"), 10))
+    c.require("a node is live before any name resolves", checks.poll_for(lambda: w.nodes[0].probe("livenessProbe"), 10))
     c.check("it is not ready without a quorum", not w.nodes[0].probe("readinessProbe"))
     w.publish()
     code, _, err = w.cli("job", "list", "--stale", "--timeout", "1s", token="")
@@ -212,11 +212,11 @@ def test_first_start(c, w):
     c.check("a job runs, without the worker's variables",
             code == 0 and "CHRONOS_JOB_ID" in out and "CHRONOS_WORKER_" not in out, out + err)
     c.check("its output is in the pod's log",
-            checks.wait_for(lambda: '"message":"CHRONOS_JOB_ID=j' in w.worker.log(), 10))
+            checks.poll_for(lambda: '"message":"CHRONOS_JOB_ID=j' in w.worker.log(), 10))
     c.check("the worker is named after its pod", w.worker.name in w.cli("worker", "list")[1])
     c.equal("the worker has neither the CA key nor the admin token",
             sorted(os.listdir(w.worker.root / "etc/chronos/credentials")), ["ca.crt", "worker-token"])
-    c.check("the volumes hold neither", checks.wait_for(lambda: not [
+    c.check("the volumes hold neither", checks.poll_for(lambda: not [
         p for n in w.nodes for p in (n.root / "data").rglob("*") if p.name == "ca.key" or "admin-token" in p.name], 5))
     code, _, err = cli("status", cwd=w.nodes[1].root / "data", env={"HOME": w.directory})
     c.check("a command in a node's pod needs no options", code == 0, err)
@@ -227,16 +227,16 @@ def test_restart_with_exchanged_addresses(c, w):
     starts, release = f"{w.directory}/starts", f"{w.directory}/release"
     job = w.cli("job", "submit", "--", "sh", "-c",
                 f"echo started >>{starts}; until [ -e {release} ]; do sleep 0.1; done")[1].strip()
-    c.require("a job is running", checks.wait_for(lambda: os.path.exists(starts), 10))
+    c.require("a job is running", checks.poll_for(lambda: os.path.exists(starts), 10))
     w.restart(signal.SIGKILL, ["10.0.0.2", "10.0.0.3", "10.0.0.1"])
     c.check("with stale names, the nodes reach the wrong peers",
-            checks.wait_for(lambda: any("peer link rejected" in n.log() for n in w.nodes), 10))
+            checks.poll_for(lambda: any("peer link rejected" in n.log() for n in w.nodes), 10))
     w.publish()
     begun = time.monotonic()
     c.require("the cluster recovers when the names are updated", w.is_ready())
     print(f"#       ready {time.monotonic() - begun:.1f} s after the update")
     pathlib.Path(release).touch()
-    c.check("the job completes", checks.wait_for(lambda: job in w.cli("job", "list", "--state", "completed")[1], 20))
+    c.check("the job completes", checks.poll_for(lambda: job in w.cli("job", "list", "--state", "completed")[1], 20))
     c.equal("it ran once", pathlib.Path(starts).read_text(encoding="utf-8"), "started\n")
 
 
@@ -250,7 +250,7 @@ def test_restart_with_new_addresses(c, w):
     for node in w.nodes:  # This is the effect of fsGroup with a driver that ignores fsGroupChangePolicy.
         subprocess.run(["chmod", "-R", "g+rwX", node.root / "data"], check=True)
     w.restart(signal.SIGTERM, ["10.0.0.64", "10.0.0.128", "10.0.0.192"])
-    c.require("the nodes are live", checks.wait_for(lambda: all(n.probe("livenessProbe") for n in w.nodes), 10))
+    c.require("the nodes are live", checks.poll_for(lambda: all(n.probe("livenessProbe") for n in w.nodes), 10))
     unused = ["10.0.0.65", "10.0.0.129", "10.0.0.193"]  # The resolver sorts the nearest address first.
     for address in unused:
         subprocess.run(["ip", "-n", f"h{w.worker.host}", "addr", "add", f"{address}/24", "dev", "eth0"], check=True)
@@ -268,7 +268,7 @@ def test_lost_queries(c, w):
     code, _, err = cli("status", "--timeout", "1s", address="unanswered:7400", seconds=25)
     c.check("a command keeps its timeout", code == 4 and "unanswered" in w.dns.dropped, (code, err))
     w.restart(signal.SIGTERM, [n.address for n in w.nodes])
-    c.require("lookups are repeated", checks.wait_for(
+    c.require("lookups are repeated", checks.poll_for(
         lambda: all(w.dns.dropped.count(n.name) > 12 for n in w.nodes), 20), w.dns.dropped)
     w.dns.dropped = None
     c.require("the cluster recovers when DNS responds again", w.is_ready())
@@ -282,7 +282,7 @@ def test_dns_outage(c, w):
         c.check(name, code == 0, err)
 
     w.restart(signal.SIGTERM, [n.address for n in w.nodes])  # After lost queries, a node may have resolved no name.
-    c.require("each node has resolved its peers", w.is_ready() and checks.wait_for(
+    c.require("each node has resolved its peers", w.is_ready() and checks.poll_for(
         lambda: all(n.log().rpartition(" serving node=")[2].count("peer link up") >= 2 for n in w.nodes), 30))
     c.require("the worker is connected", w.runs_job())
     node = w.nodes[int(re.findall(r"joined a node.* node_id=(\d)", w.worker.log())[-1]) - 1]
@@ -290,7 +290,7 @@ def test_dns_outage(c, w):
     w.dns.dropped = []
     w.stop([node], signal.SIGKILL)
     node.start()
-    c.require("the worker's node restarts without DNS, and reaches both peers", checks.wait_for(
+    c.require("the worker's node restarts without DNS, and reaches both peers", checks.poll_for(
         lambda: node.log().count("peer link up") >= links + 2 and node.probe("readinessProbe"), 30, 0.1))
     c.check("it reports the failure", "the DNS server does not respond" in node.log())
     check_job("a command in its pod runs a job", node)
@@ -311,7 +311,7 @@ def test_remembered_address_gets_no_plain_token(c, w):
             with server.accept()[0]:
                 w.dns.dropped = []
             # Each lookup sends two queries. The third lookup starts only if the client is still waiting.
-            c.require("the client tries again", checks.wait_for(
+            c.require("the client tries again", checks.poll_for(
                 lambda: select.select([server], [], [], 0)[0] or w.dns.dropped.count("plain") > 4, 30))
             c.equal(f"whether it reconnects {'with' if env else 'without'} a token",
                     bool(select.select([server], [], [], 0)[0]), not env)
@@ -325,7 +325,7 @@ def test_lost_volume(c, w):
     w.stop([node], signal.SIGKILL)
     shutil.rmtree(node.root / "data")
     node.start()
-    c.check("a node that lost its volume is rejected", checks.wait_for(lambda: node.process.poll() == 78, 20))
+    c.check("a node that lost its volume is rejected", checks.poll_for(lambda: node.process.poll() == 78, 20))
     code, _, err = w.cli("cluster", "remove", "2")
     c.require("it can be removed", code == 0, err)
     w.node_ids["chronos-1"] = "4"

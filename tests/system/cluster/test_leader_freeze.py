@@ -84,7 +84,7 @@ def freeze_once(c, cluster, number):
     def stepped_down():
         v = old.status(timeout=1)
         return v and v.leader_id != old.id and v.term > term
-    c.check(f"{what}: it steps down when it wakes", checks.wait_for(stepped_down, 2, 0.005))
+    c.check(f"{what}: it steps down when it wakes", checks.poll_for(stepped_down, 2, 0.005))
     print(f"#       stepped down {1000 * (time.monotonic() - woke_at):.0f} ms after it woke")
     for t in threads:
         t.join(FREEZE_S + 6)
@@ -105,12 +105,12 @@ def test_freeze_leader(c):
     for number in range(1, ROUNDS + 1):
         before = len(stream.acked)
         freeze_once(c, cluster, number)
-        c.check(f"round {number}: submits go on", checks.wait_for(
+        c.check(f"round {number}: submits go on", checks.poll_for(
             lambda b=before: len(stream.acked) > b + 50, 10), len(stream.acked) - before)
     stream.stop = True
     stream.join(120)
     c.check("every submit was acknowledged in the end", not stream.gave_up, stream.gave_up[:5])
-    ended = checks.wait_for(lambda: all(
+    ended = checks.poll_for(lambda: all(
         j.state in rpc.TERMINAL for j in cluster.leader().client.list()), 20, 0.1)
     c.check("all jobs end", ended)
     jobs = [j for j in cluster.leader().client.list() if j.spec.name != "while asleep"]

@@ -76,7 +76,7 @@ def test_timeouts(c):
     lose_majority(cluster, leader)
     # At once: the node still leads and appends, so the outcome is unknown.
     early = [Call(leader.client, f"early{i}") for i in range(5)]
-    c.check("the leader alone steps down", checks.wait_for(lambda: no_leader(leader), 3))
+    c.check("the leader alone steps down", checks.poll_for(lambda: no_leader(leader), 3))
     # Later: nobody could have taken it.
     late = [Call(leader.client, f"late{i}") for i in range(5)]
     short = Call(leader.client, "short", timeout=1)
@@ -143,9 +143,9 @@ def test_full_channel(c):
     cluster = Cluster(3)
     leader = cluster.leader()
     lose_majority(cluster, leader)
-    c.require("no leader any more", checks.wait_for(lambda: no_leader(leader), 3))
+    c.require("no leader any more", checks.poll_for(lambda: no_leader(leader), 3))
     calls = [Call(leader.client, f"full{i}") for i in range(300)]
-    c.check("44 of 300 are refused", checks.wait_for(
+    c.check("44 of 300 are refused", checks.poll_for(
         lambda: sum(x.ended is not None for x in calls) == 44, 2),
         sum(x.ended is not None for x in calls))
     pending, refused = split(calls)

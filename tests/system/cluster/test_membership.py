@@ -151,16 +151,16 @@ def test_learner(c):
     if code != 0:
         print(err)
     node.start()
-    c.check("the learner has the state", checks.wait_for(node.status, 10) and w.wait_ready() and
+    c.check("the learner has the state", checks.poll_for(node.status, 10) and w.wait_ready() and
             w.digests_equal()[0] and node.running(), node.log()[-500:])
     c.equal("and stays one", w.member(2).membership, "learner")
     node.kill(signal.SIGKILL)
     c.check("its death stops nobody", w.nodes[0].client.submit(rpc.noop(name="x")).job_id)
     node.start()
     c.equal("promote: exit code", w.cli("cluster", "promote", "2")[0], 0)
-    c.check("it becomes a voter", checks.wait_for(lambda: w.is_voter(2), 15))
+    c.check("it becomes a voter", checks.poll_for(lambda: w.is_voter(2), 15))
     c.equal("demote: exit code", w.cli("cluster", "demote", "2")[0], 0)
-    c.check("and a learner again", checks.wait_for(lambda: w.member(2).membership == "learner", 15))
+    c.check("and a learner again", checks.poll_for(lambda: w.member(2).membership == "learner", 15))
     w.stop()
 
 
@@ -168,14 +168,14 @@ def test_new_addresses(c):
     w = Cluster(3, workers=False)
     ids = {w.nodes[i % 3].client.submit(rpc.noop(name=f"j{i}")).job_id for i in range(30)}
     # What everybody knows is replicated; it must have been before it can be relied on.
-    c.require("all are members", checks.wait_for(
+    c.require("all are members", checks.poll_for(
         lambda: all(m.is_alive for m in w.leader().status(local=False).nodes), 10))
     one = next(n for n in w.nodes if n is not w.leader())
     one.kill(signal.SIGTERM)
     one.move(free_base_port(1))
     one.start()
     c.check("one node at a new address comes back",
-            checks.wait_for(lambda: (m := w.member(one.id)) and m.is_alive and
+            checks.poll_for(lambda: (m := w.member(one.id)) and m.is_alive and
                             m.peer_address == one.peer_address, 10), str(w.member(one.id)))
     same, text = w.digests_equal()
     c.check("with the same state", same, text)
@@ -193,7 +193,7 @@ def test_new_addresses(c):
             w.nodes[0].log()[-800:])
     have = {j.id for j in w.nodes[0].client.list(consistency=1)}
     c.check("with every job", ids <= have)
-    c.check("and their new addresses are facts", checks.wait_for(
+    c.check("and their new addresses are facts", checks.poll_for(
         lambda: {m.peer_address for m in w.leader().status(local=False).nodes} ==
         {n.peer_address for n in w.nodes}, 10), str(w.leader().status(local=False).nodes))
     w.stop()

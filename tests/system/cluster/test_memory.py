@@ -108,7 +108,7 @@ def test_drain(c, w, cost):
     pending, full = node.status().jobs_pending, resident(node)
     code, _, err = w.cli("job", "cancel", "--state", "pending", seconds=120)
     c.require("the backlog is cancelled", code == 0 and node.status().jobs_pending == 0, err)
-    c.check("its memory is returned", checks.wait_for(lambda: resident(node) <= full - pending * cost["job"] / 2, 30),
+    c.check("its memory is returned", checks.poll_for(lambda: resident(node) <= full - pending * cost["job"] / 2, 30),
             (full, resident(node)))
     show("drained", resident(node), full)
 
@@ -129,7 +129,7 @@ def test_idle(c):
     w = Cluster(3)
     kib = [processes.rss_kib(node.pid) for node in w.nodes]
     c.check("an idle node needs less than 32 MiB", 0 < min(kib) and max(kib) < 32 * 1024, kib)
-    c.check("an idle worker needs less than 12 MiB", checks.wait_for(
+    c.check("an idle worker needs less than 12 MiB", checks.poll_for(
         lambda: w.nodes[0].worker_pid and processes.rss_kib(w.nodes[0].worker_pid) < 12 * 1024, 5),
         w.nodes[0].worker_pid and processes.rss_kib(w.nodes[0].worker_pid))
     for name, pid in (("node", w.nodes[0].pid), ("worker", w.nodes[0].worker_pid)):

@@ -37,7 +37,7 @@ class Runbooks(Servers):
         def states():
             return [(n["membership"], n["is_alive"]) for n in self.status(host, prefix)["nodes"]]
 
-        if not checks.wait_for(lambda: states() == [("voter", True)] * count, 30, 0.1):
+        if not checks.poll_for(lambda: states() == [("voter", True)] * count, 30, 0.1):
             c.require(f"host {host} sees {count} live voters", False, (states(), self.log(host)[-1500:]))
 
     def follow(self, c, page, heading, voters, after_command=None, instead=None):
@@ -65,7 +65,7 @@ class Runbooks(Servers):
         """Checks that the voters are at 10.0.0.N for N in addresses, have all jobs, and run new ones."""
         clients = {f"10.0.0.{n}:7400": rpc.Client(f"10.0.0.{n}:7400", self.credentials(1)) for n in addresses}
         first = clients["10.0.0.1:7400"]
-        c.require(f"{name}: the voters are {addresses}", checks.wait_for(
+        c.require(f"{name}: the voters are {addresses}", checks.poll_for(
             lambda: {n.client_address for n in first.status().nodes if n.membership == "voter"} == set(clients), 10),
             first.status().nodes)
         c.equal(f"{name}: the cluster id has changed", first.status().cluster_id != self.cluster_id, new_cluster)
@@ -74,7 +74,7 @@ class Runbooks(Servers):
             c.equal(f"{name}: jobs missing at {address}", self.jobs - {j.id for j in client.list()}, set())
             self.jobs |= {client.submit(rpc.noop(name=name)).job_id for _ in range(5)}
         c.check(f"{name}: the jobs run",
-                checks.wait_for(lambda: all(j.state in rpc.TERMINAL for j in first.list()), 30, 0.2),
+                checks.poll_for(lambda: all(j.state in rpc.TERMINAL for j in first.list()), 30, 0.2),
                 [(j.id, j.state, j.worker_id) for j in first.list() if j.state not in rpc.TERMINAL][:5])
         for client in clients.values():
             client.close()
@@ -89,7 +89,7 @@ class Runbooks(Servers):
 
     def wait_for_worker(self, c, host):
         name = f"worker-server{host}"
-        c.require(f"{name} is live", checks.wait_for(
+        c.require(f"{name} is live", checks.poll_for(
             lambda: any(x["id"] == name and x["state"] == "live" for x in self.status(1)["workers"]), 40, 0.2),
             self.log(host)[-1500:])
 
@@ -101,9 +101,9 @@ class Runbooks(Servers):
 
         self.wait_for_worker(c, host)
         self.run(1, f"chronos job submit --no-timeout --max-attempts 1 --host worker-server{host} -- sleep 600")
-        c.require("a job runs there", checks.wait_for(lambda: worker()["running"], 10), worker())
+        c.require("a job runs there", checks.poll_for(lambda: worker()["running"], 10), worker())
         self.lose(host)
-        c.require("the cluster notices", checks.wait_for(lambda: worker()["state"] == "unreachable", 30, 0.2), worker())
+        c.require("the cluster notices", checks.poll_for(lambda: worker()["state"] == "unreachable", 30, 0.2), worker())
 
     def run_job(self, c, host, user):
         """Checks that the host's worker runs a job as the user."""
@@ -162,7 +162,7 @@ def test_new_machine(c, w):
     w.start_over()
     w.jobs = in_backup
     w.procedure(c, BACKUP, "Restoring on a new machine", [1], new_cluster=True)
-    c.check("it has an admin token", checks.wait_for((w.data(1) / "admin-token").exists, 5))
+    c.check("it has an admin token", checks.poll_for((w.data(1) / "admin-token").exists, 5))
 
 
 def test_same_address(c, w):
@@ -182,7 +182,7 @@ def test_failures(c, w):
     w.procedure(c, MEMBERSHIP, "Replacing a failed node", [1, 2, 6], instead={3: 6})
     w.procedure(c, MEMBERSHIP, "Replacing a node on the same machine", [1, 2, 6])
     c.equal("the new nodes have new ids", [n["id"] for n in w.status(1)["nodes"]], [1, 4, 5])
-    c.check("the tokens of the old nodes are revoked", checks.wait_for(
+    c.check("the tokens of the old nodes are revoked", checks.poll_for(
         lambda: w.tokens(1) == {"admin-node1", "worker-node1", "worker-node4", "worker-node5"}, 10), w.tokens(1))
     w.move(6, 16)
     w.procedure(c, MEMBERSHIP, "Changing a node's address", [1, 2, 16])

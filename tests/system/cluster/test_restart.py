@@ -28,7 +28,7 @@ def wait_all_terminal(client, seconds=30):
         except grpc.RpcError:
             return None
         return jobs if jobs and all(j.state in rpc.TERMINAL for j in jobs) else None
-    return checks.wait_for(done, seconds, 0.05)
+    return checks.poll_for(done, seconds, 0.05)
 
 
 def submit_mixture(cluster):
@@ -71,7 +71,7 @@ def check_works(c, cluster, what):
     ended = []
     for n in cluster.nodes:
         job_id = n.client.submit(rpc.shell("echo again")).job_id
-        job = checks.wait_for(lambda n=n, i=job_id: (
+        job = checks.poll_for(lambda n=n, i=job_id: (
             lambda j: j if j.state in rpc.TERMINAL else None)(n.client.get(i)), 15)
         ended.append(job and job.output_tail)
     c.equal(f"{what}: new jobs run through every node", ended, [b"again\n"] * 3)
@@ -198,7 +198,7 @@ def test_rolling(c):
         c.equal(f"rolling: node {n.id} stops with 0", code, 0)
         before = len(acked)
         c.check(f"rolling: submits go on without node {n.id}",
-                checks.wait_for(lambda b=before: len(acked) > b + 20, 10))
+                checks.poll_for(lambda b=before: len(acked) > b + 20, 10))
         n.start()
         c.require(f"rolling: node {n.id} is back", cluster.wait_ready(10))
     stop.set()

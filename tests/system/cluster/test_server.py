@@ -189,7 +189,7 @@ def test_files_and_log(c):
     before = len(node.log())
     pathlib.Path(path).write_text("log: {level: debug, format: json}\n", encoding="utf-8")
     node.process.send_signal(signal.SIGHUP)
-    c.check("SIGHUP: the log says what was reloaded", checks.wait_for(
+    c.check("SIGHUP: the log says what was reloaded", checks.poll_for(
         lambda: "SIGHUP" in node.log()[before:] or "reload" in node.log()[before:], 5),
         node.log()[before:])
     bad = []
@@ -202,7 +202,7 @@ def test_files_and_log(c):
     before = len(node.log())
     pathlib.Path(path).write_text("log: {level: nonsense}\n", encoding="utf-8")
     node.process.send_signal(signal.SIGHUP)
-    c.check("SIGHUP with a broken file: said, and the node goes on", checks.wait_for(
+    c.check("SIGHUP with a broken file: said, and the node goes on", checks.poll_for(
         lambda: "nonsense" in node.log()[before:] or "debug" in node.log()[before:], 5) and
         node.running() and node.client.submit(rpc.noop()).job_id, node.log()[before:])
     cluster.stop()
@@ -231,7 +231,7 @@ def test_terminate(c):
     left = [p for p in left if p in processes.with_environment("CHRONOS_ATTEMPT=1\0")]
     c.check("its worker and the attempt's tree are gone", not processes.alive(worker) and not left,
             left)
-    job = checks.wait_for(lambda: (lambda j: j if j.state in rpc.TERMINAL else None)(
+    job = checks.poll_for(lambda: (lambda j: j if j.state in rpc.TERMINAL else None)(
         others[0].client.get(job_id)), 10)
     c.check("the job was tried again elsewhere", job and job.state == rpc.COMPLETED and
             job.attempt == 2 and job.worker_id != leader.worker_id, job)

@@ -13,7 +13,7 @@ from tests.system.lib.cluster import Cluster, silent_address
 
 def says(node, before, *words):
     """All words in one line that was written since."""
-    return checks.wait_for(lambda: any(all(w in line for w in words)
+    return checks.poll_for(lambda: any(all(w in line for w in words)
                                        for line in node.log()[before:].splitlines()), 20)
 
 
@@ -33,7 +33,7 @@ def test_no_majority(c):
     before = len(left.log())
     c.check("and says so again", says(left, before, "waiting to take part", "a leader; a quorum"), left.log()[-900:])
     away[0].start()
-    c.require("it has a leader again", checks.wait_for(w.leader, 15))
+    c.require("it has a leader again", checks.poll_for(w.leader, 15))
     w.stop()
 
 

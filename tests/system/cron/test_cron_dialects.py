@@ -190,7 +190,7 @@ def test_upgrade(c: checks.Checks, w: World) -> None:
     write(f"{UNIT}.d/path.conf", '[Service]\nEnvironment=A=1 "PATH=/usr/bin:/opt/bin"\n')
     write("/etc/crond", '# CRONDARGS=-s\nCRONDARGS="-P -c"\n')
     w.worker = w.cluster.start_worker("web1", "--users", "*,root")
-    c.require("the alarm lists the changes", checks.wait_for(lambda: "web1-stopped no longer runs" in w.alarms(), 30),
+    c.require("the alarm lists the changes", checks.poll_for(lambda: "web1-stopped no longer runs" in w.alarms(), 30),
               w.alarms())
     specs, out = w.settle(), w.cron("status")[1]
     for text in ("web1-started now runs", "web1-moved moves from Asia/Tokyo to Europe/Paris", "option -c",
@@ -204,7 +204,7 @@ def test_upgrade(c: checks.Checks, w: World) -> None:
         os.unlink(path)
     c.check("the report outlasts the files", "web1-stopped no longer runs" in w.cron("status")[1])
     c.equal("acknowledge", (w.cron("acknowledge")[0], w.cron("status")[0]), (0, 0))
-    c.check("ends the alarm", checks.wait_for(lambda: "cron status" not in w.alarms(), 30), w.alarms())
+    c.check("ends the alarm", checks.poll_for(lambda: "cron status" not in w.alarms(), 30), w.alarms())
     c.equal("the unit's options outlast the package", w.run("printenv"), "/usr/bin:/opt/bin\n")
 
 

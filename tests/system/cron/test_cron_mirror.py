@@ -85,7 +85,7 @@ class World(cron_host.Host):
             found = json.loads(self.cron("status", "-o", "json")[1] or "{}")
             pending = [p for p in found.get("problems", []) if "differ" in p or "be compared" in p]
             return found if found and not pending else None
-        return checks.wait_for(status, 20, 0.1)
+        return checks.poll_for(status, 20, 0.1)
 
     def visible_cron(self):
         text = pathlib.Path("/run/crond.pid").read_text() if os.path.exists("/run/crond.pid") else ""
@@ -126,15 +126,15 @@ BOTH = ["ann nightly", "root system"]
 
 def test_hanging_mail(c, w):
     c.check("a sendmail that hangs raises the alarm",
-            checks.wait_for(lambda: "sendmail did not exit within" in w.alarms(), 60, 0.5), w.alarms())
-    c.check("and is killed", checks.wait_for(lambda: not processes.alive(int((OUT / "hanging").read_text())), 10))
+            checks.poll_for(lambda: "sendmail did not exit within" in w.alarms(), 60, 0.5), w.alarms())
+    c.check("and is killed", checks.poll_for(lambda: not processes.alive(int((OUT / "hanging").read_text())), 10))
 
 
 def test_long_mail(c, w):
     def body(name, size, *options):
         w.cluster.must("job", "submit", "--host", "mailer", "--mail-to", name, *options,
                        "--shell", f"head -c {size} /dev/zero; echo last")
-        mails = checks.wait_for(lambda: [m for p in pathlib.Path("/var/spool/mail").iterdir()
+        mails = checks.poll_for(lambda: [m for p in pathlib.Path("/var/spool/mail").iterdir()
                                          if f"To: {name}\n".encode() in (m := p.read_bytes())], 30)
         return mails[0].count(0), mails[0].endswith(b"last\n")
     mib, tail = 1 << 20, 65536 - len("last\n")
@@ -165,7 +165,7 @@ def test_enable(c, w):
     c.equal("Chronos runs the next minute, without @reboot", w.minute(lambda r: len(r["chronos"]) >= 2),
             {"chronos": BOTH})
     c.equal("status", w.cron("status")[0], 0)
-    c.check("the output of an entry is forwarded with its schedule", checks.wait_for(lambda: [
+    c.check("the output of an entry is forwarded with its schedule", checks.poll_for(lambda: [
         x for x in forwarded.read(pathlib.Path(f"{w.dir}.jsonl"))
         if x["message"] == "nightly" and x["schedule"].startswith("web1-record")], 10))
 
@@ -209,12 +209,12 @@ def test_edits(c, w):
         c.check(f"{what}: both run the same", runs["chronos"] == runs["hidden"] and len(runs["hidden"]) == count,
                 (runs, status))
         if "invalid" in what:
-            c.check("the alarm names the line", checks.wait_for(
+            c.check("the alarm names the line", checks.poll_for(
                 lambda: f"{APP}:2 has an invalid minute" in w.alarms(), 10), w.alarms())
             c.equal("and status fails", w.cron("status")[0], 1)
     w.hidden.terminate()
     w.hidden = None
-    c.check("the alarm ends", checks.wait_for(lambda: "crontab" not in w.alarms(), 10), w.alarms())
+    c.check("the alarm ends", checks.poll_for(lambda: "crontab" not in w.alarms(), 10), w.alarms())
     c.check("no entry is unhealthy", "broken=0 late=0 missed=0" in w.admin("check")[1], w.admin("check"))
 
 
@@ -237,7 +237,7 @@ def test_overrides(c, w):
     os.unlink(APP)
     w.settle()
     c.check("a removed entry keeps its schedule", int(w.schedules()["web1-backup"]["spec"]["end_ms"]) > 0)
-    c.check("which is finished, also for @reboot", checks.wait_for(lambda: w.schedules()["web1-warm"]["finished"], 10))
+    c.check("which is finished, also for @reboot", checks.poll_for(lambda: w.schedules()["web1-warm"]["finished"], 10))
 
 
 def test_pause_follows_its_entry(c, w):
@@ -259,7 +259,7 @@ def test_pause_follows_its_entry(c, w):
     w.settle()
     c.equal("the pause stays with the most similar command", paused(), ["rsync -aH /srv/b /mnt/b"])
     c.check("an alarm reports the changed command",
-            checks.wait_for(lambda: f"{APP}:2: the entry has changed" in w.alarms(), 10), w.alarms())
+            checks.poll_for(lambda: f"{APP}:2: the entry has changed" in w.alarms(), 10), w.alarms())
     c.check("and so does status, after the update", "schedule resume web1-rsync-2" in w.cron("status")[1])
     tab(APP, "# chronos: web1-rsync-2", "0 2 31 1 * root rsync -aH /srv/b /mnt/b")
     c.equal("a comment confirms the pause", (w.settle()["problems"], len(paused())), ([], 1))
@@ -270,7 +270,7 @@ def test_pause_follows_its_entry(c, w):
     w.cluster.must("schedule", "resume", "web1-rsync-2")
     os.unlink(APP)
     w.settle()
-    c.check("the alarm ends", checks.wait_for(lambda: "crontab" not in w.alarms(), 10), w.alarms())
+    c.check("the alarm ends", checks.poll_for(lambda: "crontab" not in w.alarms(), 10), w.alarms())
 
 
 def test_adopted_pause(c, w):
@@ -313,7 +313,7 @@ def test_credential(c, w):
     c.equal("but only on itself, in the default queue", (job["host"], job["queue"]), ("web1", "default"))
     c.check("a command under a copied label does not run", copied_label_is_refused(w, incarnation, change))
     w.cluster.must("schedule", "trigger", "forged")
-    c.check("and the worker runs only what its files contain", checks.wait_for(
+    c.check("and the worker runs only what its files contain", checks.poll_for(
         lambda: "no longer have this version" in w.cluster.must("job", "list", "--schedule", "forged", "-o", "json"),
         10))
 
@@ -343,7 +343,7 @@ def copied_label_is_refused(w, incarnation, change):
     entry = {"name": "copied", "cron": ["@daily"], "labels": spec["labels"], "job": job}
     change(incarnation, change="CRON_CHANGE_PUT", entry=entry)
     run = w.cluster.must("schedule", "trigger", "copied").strip()
-    return checks.wait_for(lambda: "no longer have this version" in w.cluster.must("job", "get", run), 10)
+    return checks.poll_for(lambda: "no longer have this version" in w.cluster.must("job", "get", run), 10)
 
 
 def rpc_status(w, token, path, body):
@@ -358,7 +358,7 @@ def rpc_status(w, token, path, body):
 
 def test_cron_returns(c, w):
     processes.run(["/usr/sbin/cron"])
-    c.check("a daemon that runs again raises an alarm", checks.wait_for(lambda: "daemon runs again" in w.alarms(), 10))
+    c.check("a daemon that runs again raises an alarm", checks.poll_for(lambda: "daemon runs again" in w.alarms(), 10))
     c.equal("and nothing runs twice", w.minute(lambda r: len(r["cron"]) >= 2), {"cron": BOTH})
     c.equal("enable takes over again", w.cron("enable", "--yes")[0], 0)
     c.equal("without a gap", w.minute(lambda r: len(r["chronos"]) >= 2), {"chronos": BOTH})
@@ -371,9 +371,9 @@ def test_other_implementation(c, w):
     namesake = processes.start(["bash", "-c", "exec -a crond sleep 60"])
     c.equal("a name is not enough", w.cron("status")[0], 0)
     other = processes.start(["env", "/usr/local/sbin/cron", "-f"])
-    c.require("the daemon starts", checks.wait_for(w.visible_cron, 10))
+    c.require("the daemon starts", checks.poll_for(w.visible_cron, 10))
     os.unlink("/run/crond.pid")
-    c.check("an alarm reports it", checks.wait_for(lambda: "without a pid file" in w.alarms(), 30), w.alarms())
+    c.check("an alarm reports it", checks.poll_for(lambda: "without a pid file" in w.alarms(), 30), w.alarms())
     c.check("enable refuses", "remove it first" in w.cron("enable", "--yes")[2])
     for process in namesake, other:
         process.kill()
@@ -427,7 +427,7 @@ def test_disable(c, w):
     c.check("and says that it cannot list the paused entries", "cannot be listed" in out, out)
     node.start()
     c.check("the worker ends the schedules later",
-            checks.wait_for(lambda: not pathlib.Path(w.dir, "cron/mode").read_text(), 30))
+            checks.poll_for(lambda: not pathlib.Path(w.dir, "cron/mode").read_text(), 30))
     c.equal("cron runs the entries", w.minute(lambda r: r["cron"]), {"cron": ["root system"]})
 
 
@@ -442,7 +442,7 @@ def test_migrated_host(c, w):
     code, out, _ = w.cron("status")
     c.check("status reports a restored and a disabled line", code == 1 and "runs twice" in out and
             "commented out" in out, out)
-    c.check("and so does an alarm", checks.wait_for(lambda: "runs twice" in w.alarms(), 10), w.alarms())
+    c.check("and so does an alarm", checks.poll_for(lambda: "runs twice" in w.alarms(), 10), w.alarms())
     c.check("migrate-cron pauses the disabled entry", "web1-echo is paused" in migrate()[1])
     c.equal("which ends the disagreement", w.cron("status")[0], 0)
     name = next(name for name, s in w.schedules().items() if s["spec"]["job"].get("shell") == f"{R} app" and

@@ -102,7 +102,7 @@ class World(cron_host.Host):
         return json.loads(self.cluster.cli("schedule", "get", name, "-o", "json")[1] or "{}")
 
     def await_start(self, name: str, by_host: bool = True) -> bool:
-        return checks.wait_for(lambda: (self.get(name).get("cron_start") or {}).get("by_host") == by_host, 20, 0.1)
+        return checks.poll_for(lambda: (self.get(name).get("cron_start") or {}).get("by_host") == by_host, 20, 0.1)
 
     def runs(self, count: int) -> list[str]:
         """Returns and removes the recorded runs, once there are that many and the minute's starts are over."""
@@ -216,7 +216,7 @@ def test_silent_host(c: checks.Checks, w: World) -> None:
         c.check(f"{command[0]} shows it", "not confirmed the pause" in w.cluster.cli(*command)[1])
     w.set_second(59)
     w.set_second(5)
-    c.check("the schedule is not reported", checks.wait_for(
+    c.check("the schedule is not reported", checks.poll_for(
         lambda: "not reported" in w.must("schedule", "list"), 20, 0.1), w.must("schedule", "list"))
     c.equal("check fails", w.cluster.cli("check", "one")[0], 2)
     checks.wait_for(messages, 20)
@@ -245,7 +245,7 @@ def test_unconfirmed_resume(c: checks.Checks, w: World) -> None:
     code, out, _ = w.cluster.cli("check", "two")
     c.check("check reports it", code != 0 and "not confirmed the end of the pause" in out, out)
     w.worker.send_signal(signal.SIGCONT)
-    c.check("until the host confirms it", checks.wait_for(lambda: w.cluster.cli("check", "two")[0] == 0, 20, 0.1))
+    c.check("until the host confirms it", checks.poll_for(lambda: w.cluster.cli("check", "two")[0] == 0, 20, 0.1))
 
 
 def test_invalid_setting(c: checks.Checks, w: World) -> None:
@@ -268,7 +268,7 @@ def test_hold(c: checks.Checks, w: World) -> None:
     w.cron("hold")
     c.equal("a held host starts nothing", w.minute(0), [])
     c.check("status says so", "are held" in w.cron("status")[1])
-    c.check("and the entries are not healthy", checks.wait_for(lambda: w.cluster.cli("check", "one")[0] != 0, 10))
+    c.check("and the entries are not healthy", checks.poll_for(lambda: w.cluster.cli("check", "one")[0] != 0, 10))
     with w.stopped_minute():
         w.cron("release")
     w.expect(c, "one", since, ["HELD"] * 2)
@@ -288,7 +288,7 @@ def test_pause_of_stopped_worker(c: checks.Checks, w: World) -> None:
             return int(json.loads(w.must("job", "get", w.must("job", "submit", "--", "true").strip(),
                                          "-o", "json"))["created_at_ms"])
         minute_ms = w.now_ms() // 60000 * 60000
-        c.require("the node follows the clock", checks.wait_for(lambda: cluster_ms() > minute_ms, 10, 0.5))
+        c.require("the node follows the clock", checks.poll_for(lambda: cluster_ms() > minute_ms, 10, 0.5))
 
     since = w.now_ms()
     w.must("cluster", "pause")
@@ -313,7 +313,7 @@ def test_handover_after_restart(c: checks.Checks, w: World) -> None:
     c.require("cron takes the entries back", (result := w.cron("disable"))[0] == 0, result)
     with w.stopped_minute():
         w.set_second(10)
-    c.require("Chronos takes over again", checks.wait_for(lambda: w.cron("enable", "--yes")[0] == 0, 30, 0.1))
+    c.require("Chronos takes over again", checks.poll_for(lambda: w.cron("enable", "--yes")[0] == 0, 30, 0.1))
     since = w.now_ms()
     c.require("the host starts the entries", w.await_start("one") and w.await_start("two"))
     w.set_second(59.5)
@@ -324,13 +324,13 @@ def test_handover_after_restart(c: checks.Checks, w: World) -> None:
 def test_disable_after_stop(c: checks.Checks, w: World) -> None:
     """`cron disable` waits for the minutes that a restarted worker catches up, and names those of a stopped one."""
     def enable() -> None:
-        c.require("Chronos takes over again", checks.wait_for(lambda: w.cron("enable", "--yes")[0] == 0, 30, 0.1))
+        c.require("Chronos takes over again", checks.poll_for(lambda: w.cron("enable", "--yes")[0] == 0, 30, 0.1))
         c.require("the host starts the entries", w.await_start("one") and w.await_start("two"))
 
     with w.stopped_minute():
         w.set_second(59)
         w.set_second(10)
-    c.require("the first minute is caught up", checks.wait_for((OUT / "runs").read_text, 30, 0.05))
+    c.require("the first minute is caught up", checks.poll_for((OUT / "runs").read_text, 30, 0.05))
     code, _, errors = w.cron("disable")
     c.equal("both minutes run, without a warning", (code, w.runs(4), "not have run" in errors),
             (0, sorted(BOTH * 2), False))
@@ -377,7 +377,7 @@ def test_disable_after_stop(c: checks.Checks, w: World) -> None:
         with server.accept()[0]:  # The unanswered request keeps the worker from exiting.
             w.worker.terminate()
             log = pathlib.Path(w.cluster.directory, "web1.log")
-            c.require("the worker waits", checks.wait_for(lambda: "waiting for HTTP requests" in log.read_text(), 10))
+            c.require("the worker waits", checks.poll_for(lambda: "waiting for HTTP requests" in log.read_text(), 10))
             w.set_second(59)
             w.set_second(10)
             code, _, errors = w.cron("disable")
@@ -398,7 +398,7 @@ def test_cluster_setting(c: checks.Checks, w: World) -> None:
     w.expect(c, "two", since, ["COMPLETED"])
     w.cron("hold")
     c.equal("but not during a hold", w.minute(0), [])
-    c.check("that tick is missed", checks.wait_for(
+    c.check("that tick is missed", checks.poll_for(
         lambda: w.history("two")[-1]["job_id"] in w.cluster.cli("schedule", "missed", "two", "-o", "json")[1], 10, 0.1))
     c.check("and check reports it", w.cluster.cli("check", "two")[0] != 0)
     w.cron("release")
@@ -573,12 +573,12 @@ def test_dependent_of_silent_host(c: checks.Checks, w: World) -> None:
     w.worker.send_signal(signal.SIGSTOP)
     w.set_second(59)
     w.set_second(5)
-    c.check("the dependent schedule is failing", checks.wait_for(
+    c.check("the dependent schedule is failing", checks.poll_for(
         lambda: "upstream schedule is not reported" in w.cluster.cli("check", "later")[1], 20, 0.1))
     c.check("and is found among all schedules", "schedule later" in w.cluster.cli("check")[1])
     w.worker.send_signal(signal.SIGCONT)
     w.runs(2)
-    c.check("it recovers", checks.wait_for(lambda: w.cluster.cli("check", "later")[0] == 0, 20, 0.1))
+    c.check("it recovers", checks.poll_for(lambda: w.cluster.cli("check", "later")[0] == 0, 20, 0.1))
     w.must("schedule", "delete", "later")
 
 
@@ -620,12 +620,12 @@ def test_full_disk(c: checks.Checks, w: World) -> None:
     w.start_worker()
     c.check("the worker starts on a full disk", w.await_start("late"))
     c.equal("and runs old and new entries", w.minute(3), ["ann two", "root late", "root one"])
-    c.check("their output is mailed", checks.wait_for(mails, 10))
+    c.check("their output is mailed", checks.poll_for(mails, 10))
     w.restart_worker()
     c.equal("a restart still repeats nothing", w.minute(3), ["ann two", "root late", "root one"])
     w.expect(c, "late", since, ["COMPLETED"] * 2)
     c.check("status reaches the cluster",
-            checks.wait_for(lambda: "cannot be compared" not in "".join(w.cron("status")[1:]), 10, 0.1))
+            checks.poll_for(lambda: "cannot be compared" not in "".join(w.cron("status")[1:]), 10, 0.1))
     with w.learning(b"no space"):
         w.must("schedule", "pause", "late", "--reason", "no space")
     c.check("a pause is stored", b"no space" in pathlib.Path(w.dir, "cron/schedules").read_bytes())
@@ -651,7 +651,7 @@ def test_full_node(c: checks.Checks, w: World) -> None:
     w.node.flags = full.flags
     w.node.start()
     w.set_second(59)
-    c.check("status reports overdue ticks", checks.wait_for(
+    c.check("status reports overdue ticks", checks.poll_for(
         lambda: "schedule two is failing: its ticks do not run" in w.cron("status")[1], 30, 0.2), w.cron("status"))
 
 

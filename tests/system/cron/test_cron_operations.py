@@ -72,7 +72,7 @@ def main() -> None:
     w.set_second(5)
     cron_host.write(cron_host.OUT / "runs", "", 0o666)
     w.edit()
-    assert checks.wait_for(lambda: w.cron("enable", "--yes")[0] == 0, 30, 0.1)
+    assert checks.poll_for(lambda: w.cron("enable", "--yes")[0] == 0, 30, 0.1)
     assert w.await_start("one") and w.await_start("two")
     checks.run(*checks.bind(w, test_restore, test_unreachable_host, test_limit))
 

@@ -29,7 +29,7 @@ class Imports(Fixture):
     def start_worker(self, *prefix):
         users = ("--users", "root,daemon") if ROOT else ()
         self.worker = self.cluster.start_worker("w7", "--drain", "1s", *users, prefix=prefix)
-        if not checks.wait_for(lambda: self.worker_state() == "live", 20):
+        if not checks.poll_for(lambda: self.worker_state() == "live", 20):
             raise checks.Abort("the worker did not connect")
 
     def worker_state(self):
@@ -136,14 +136,14 @@ def test_earlier_release(c, w):
 def test_rename(c, w):
     w.ok("schedule", "create", "a-dump", "--cron", "@every 1s", "--", "true")
     w.ok("schedule", "create", "verify", "--after", "a-dump", "--", "true")
-    c.require("it runs", checks.wait_for(lambda: w.ticks("verify"), 20))
+    c.require("it runs", checks.poll_for(lambda: w.ticks("verify"), 20))
     first = w.ticks("a-dump")[-1]
     w.ok("schedule", "rename", "a-dump", "backup")
     c.equal("the history is kept", w.ticks("backup")[-1]["job_id"], first["job_id"])
     c.equal("the dependent follows", {n: s.get("after", []) for n, s in w.specs().items()},
             {"backup": [], "verify": ["backup"]})
     count = len(w.ticks("verify"))
-    c.check("and keeps running", checks.wait_for(lambda: len(w.ticks("verify")) > count, 20))
+    c.check("and keeps running", checks.poll_for(lambda: len(w.ticks("verify")) > count, 20))
     for args, want in ((("backup", "verify"), "already exists"), (("a-dump", "x"), "no schedule"),
                        (("backup", "a/b"), "the new name must")):
         code, _, err = w.cli("schedule", "rename", *args)
@@ -172,7 +172,7 @@ def test_missed(c, w):
     w.stop_worker()
     w.ok("schedule", "update", "entry", "--cron", "@every 1s", "--queue-timeout", "500ms")
     w.ok("schedule", "resume", "entry")
-    c.check("runs are missed while the host is down", checks.wait_for(lambda: len(w.ticks("entry", "missed")) > 2, 20))
+    c.check("runs are missed while the host is down", checks.poll_for(lambda: len(w.ticks("entry", "missed")) > 2, 20))
     w.ok("schedule", "pause", "entry")
     checks.wait_for(lambda: not w.json("schedule", "get", "entry").get("open_job_ids"), 10)
     c.check("the history says so", "missed" in w.ok("schedule", "history", "entry"))
@@ -192,7 +192,7 @@ def test_background(c, w):
     w.stop_worker(signal.SIGKILL)
     w.start_worker()
     size = beats.stat().st_size
-    c.check("its daemon lives on", checks.wait_for(lambda: beats.stat().st_size > size + 3, 10))
+    c.check("its daemon lives on", checks.poll_for(lambda: beats.stat().st_size > size + 3, 10))
     os.kill(int((w.dir / "pid").read_text("ascii")), signal.SIGKILL)
     code, _, _ = w.cli("job", "submit", "--wait", "--leave-running", "--timeout", "300ms", "--shell",
                        f"setsid sleep 600 & echo $! >{w.dir}/pid; sleep 600")
@@ -211,12 +211,12 @@ def test_reboot(c, w):
     for boots in 1, 2:
         w.stop_worker(signal.SIGKILL)
         w.start_worker("unshare", "--pid", "--mount-proc", "--kill-child", "sh", "-c", 'while :; do "$@"; done', "sh")
-        c.check(f"boot {boots} runs it", checks.wait_for(
+        c.check(f"boot {boots} runs it", checks.poll_for(
             lambda: w.json("schedule", "get", "boot").get("recent_runs", [])[boots - 1:], 20))
         w.cluster.node(1).kill()
         w.cluster.node(1).start()
         c.require("the worker reconnects",
-                  checks.wait_for(lambda: w.cli("job", "submit", "--wait", "--", "true")[0] == 0, 30))
+                  checks.poll_for(lambda: w.cli("job", "submit", "--wait", "--", "true")[0] == 0, 30))
         c.equal("once", [t["reason"] for t in w.ticks("boot")], ["TICK_REASON_BOOT"] * boots)
     w.stop_worker(signal.SIGKILL)
     w.start_worker()
@@ -231,7 +231,7 @@ def test_output_event(c, w):
     w.ok("queue", "set", "loud", "--notify-when", "output")
     for command in "true", "seq 1000":
         w.ok("job", "submit", "--wait", "-q", "loud", "--shell", command)
-    c.require("a job that prints is reported", checks.wait_for(lambda: hook.of("/hook"), 20))
+    c.require("a job that prints is reported", checks.poll_for(lambda: hook.of("/hook"), 20))
     body = json.loads(hook.of("/hook")[0].body)
     c.equal("with all of its output", (body["type"], body["data"]["output"].split()),
             ("job.output", [str(i) for i in range(1, 1001)]))
@@ -272,7 +272,7 @@ def test_without_sendmail(c):
     w = Imports("--notify.smtp", smtp.url, "--notify.mail_from", "chronos@example.test")
     w.imports(tab)
     w.run("loud")
-    c.require("the cluster sends the mail", checks.wait_for(lambda: smtp.mails, 20))
+    c.require("the cluster sends the mail", checks.poll_for(lambda: smtp.mails, 20))
     c.equal("with the output", [(to, b"disk full" in text) for _, to, text in smtp.mails],
             [(["ops@example.test"], True)])
     spec = w.specs()["loud"]

@@ -83,7 +83,7 @@ class World(cron_host.Host):
         """Returns true if three edits in a row apply sooner than the passes every 20 seconds can explain."""
         def sees(name: str) -> bool:
             cron_host.append("/etc/crontab", f"# chronos: {name}\n0 0 29 2 * root /bin/true {name}\n")
-            return bool(checks.wait_for(lambda: self.schedule(name), 5, 0.3))
+            return bool(checks.poll_for(lambda: self.schedule(name), 5, 0.3))
         return any(all(sees(f"{prefix}-{attempt}-{i}") for i in range(3)) for attempt in range(5))
 
 
@@ -102,7 +102,7 @@ def test_wakeups(c: checks.Checks, w: World) -> None:
     code, out, err = w.cron("enable", "--yes")
     c.require("enable succeeds", code == 0, (out, err))
     checks.wait_for(w.mirror_pid, 30, 0.2)
-    c.check("all threads together wake at most once a second", checks.wait_for(is_quiet, 60, 0.5), counts)
+    c.check("all threads together wake at most once a second", checks.poll_for(is_quiet, 60, 0.5), counts)
 
 
 def test_written_bytes(c: checks.Checks, w: World) -> None:
@@ -114,12 +114,12 @@ def test_written_bytes(c: checks.Checks, w: World) -> None:
         if w.now() % 60 < 57:
             return False  # The run has already started.
         with w.logging():
-            c.require("it runs", checks.wait_for(lambda: w.schedule("each")["last_success_ms"] != last, 30, 0.2))
+            c.require("it runs", checks.poll_for(lambda: w.schedule("each")["last_success_ms"] != last, 30, 0.2))
         sizes.append(w.written_kib() - before)
         return sizes[-1] <= RUN_KIB_MAX
     sizes: list[int] = []
     cron_host.append("/var/spool/target", "# chronos: each\n* * * * * root /bin/true\n")
-    c.require("an edit of a link's target is seen", checks.wait_for(
+    c.require("an edit of a link's target is seen", checks.poll_for(
         lambda: (w.schedule("each").get("cron_start") or {}).get("by_host"), 30, 0.2))
     # Any run may coincide with a snapshot, or with a checkpoint of the file system.
     c.check(f"a run writes at most {RUN_KIB_MAX} KiB", any(is_small() for _ in range(10)), sizes)
@@ -134,7 +134,7 @@ def test_silent_edit(c: checks.Checks, w: World) -> None:
         w.set_second(57)
         checks.wait_for(lambda: not 57 <= w.now() % 60 < 59.4, 10)  # The last regular pass is over.
         cron_host.mount("--bind", directory, "/etc/cron.d")
-        return bool(checks.wait_for((OUT / str(attempt)).exists, 5))
+        return bool(checks.poll_for((OUT / str(attempt)).exists, 5))
     c.check("a directory that is mounted over applies at the next minute", any(map(applies, range(5))))
 
 

@@ -47,8 +47,8 @@ def test_lock(c: checks.Checks, w: Fixture) -> None:
 def test_hanging_holder(c: checks.Checks, w: Fixture) -> None:
     create(w, "hangs", "flock -n hangs.lock -c 'touch locked; sleep 600'", "--overlap", "allow", "--longer-than", "1s")
     holder = w.cli("schedule", "trigger", "hangs").strip()
-    c.require("the first run takes the lock", checks.wait_for((w.dir / "locked").exists, 20))
-    c.require("it is reported as too long", checks.wait_for(lambda: "hangs" in w.cluster.cli("check")[1], 20, 0.2))
+    c.require("the first run takes the lock", checks.poll_for((w.dir / "locked").exists, 20))
+    c.require("it is reported as too long", checks.poll_for(lambda: "hangs" in w.cluster.cli("check")[1], 20, 0.2))
     c.check("the next run is skipped", trigger(w, "hangs")["skip_reason"])
     c.check("that does not end the report", "hangs" in w.cluster.cli("check")[1])
     c.check("why names the holder", holder in w.cli("why", "hangs"), w.cli("why", "hangs"))

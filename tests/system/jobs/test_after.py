@@ -27,7 +27,7 @@ def submit(w, *args):
 
 
 def ends_as(w, job_id, wanted):
-    return checks.wait_for(lambda: state(w, job_id) == wanted, 30)
+    return checks.poll_for(lambda: state(w, job_id) == wanted, 30)
 
 
 def test_command_line(c):
@@ -43,7 +43,7 @@ def test_command_line(c):
     c.equal("and is in its record", job(w, both)["after"], [first, then])
     leader = w.leader()
     leader.kill(signal.SIGKILL)
-    c.require("another leader", checks.wait_for(w.leader, 20))
+    c.require("another leader", checks.poll_for(w.leader, 20))
     c.equal("nothing has started", [state(w, j) for j in (then, both, alarm, clean)],
             ["PENDING"] * 4)
     leader.start()
@@ -79,7 +79,7 @@ def test_one_call(c):
     c.check("a job that was refused has no followers", not ids[1] and not ids[3] and
             "#1 is a job that was rejected" in results[3].message, results)
     c.check("nor one that comes later", not ids[5] and "#9" in results[5].message, results[5])
-    c.check("the others run", checks.wait_for(
+    c.check("the others run", checks.poll_for(
         lambda: client.get(ids[4]).state == rpc.COMPLETED, 20), client.get(ids[4]))
     c.equal("by their ids", (list(client.get(ids[2]).after), list(client.get(ids[4]).after)),
             ([ids[0]], [ids[2], ids[0]]))

@@ -238,7 +238,7 @@ def test_cancel_by_filter(c: Checks, w: Batches) -> None:
     waiting = [w.submit(rpc.noop(in_batch=batch, queue="some", delay_ms=3_600_000)) for batch in (busy, mixed)]
     w.client.submit_many([rpc.noop(in_batch=idle, queue="some", delay_ms=3_600_000)] * 600)
     other = w.submit(rpc.noop(in_batch=mixed, queue="elsewhere", delay_ms=3_600_000))
-    c.require("a member runs", checks.wait_for(lambda: w.client.get(running).state == RUNNING, 20))
+    c.require("a member runs", checks.poll_for(lambda: w.client.get(running).state == RUNNING, 20))
     command = ("job", "cancel", "-q", "some", "--state", "pending")
     c.check("a skipped batch is named", f"chronos job cancel {mixed}" in w.cluster.cli(*command, "--dry-run")[2])
     planned, result = w.json(*command, "--dry-run")["job_ids"], w.json(*command)
@@ -291,7 +291,7 @@ def test_notifications(c: Checks, w: Batches) -> None:
     receiver = Receiver()
     w.cli("notify", "create", "ops", "--webhook", receiver.url + "/ops")
     batch = w.failed_batch(w.shell("false"), 3)
-    c.require("a notification arrives", checks.wait_for(lambda: receiver.of("/ops"), 20))
+    c.require("a notification arrives", checks.poll_for(lambda: receiver.of("/ops"), 20))
     c.equal("only the batch is reported", {json.loads(r.body)["data"]["job_id"] for r in receiver.of("/ops")}, {batch})
     w.cli("notify", "delete", "ops")
 
@@ -454,14 +454,14 @@ def test_retention(c: Checks, w: Batches) -> None:
     w.close(batch)
     w.wait(batch)
     other = w.run(rpc.noop(queue="brief")).id
-    c.require("a newer job is removed", checks.wait_for(lambda: not exists(other), 30))
+    c.require("a newer job is removed", checks.poll_for(lambda: not exists(other), 30))
     c.equal("the members stay while the callback waits", [m.job_id for m in w.members(batch)], [member])
     w.client.cancel(callback)
-    c.check("they are removed after it", checks.wait_for(lambda: not exists(member), 30))
+    c.check("they are removed after it", checks.poll_for(lambda: not exists(member), 30))
     rejected(c, "NOT_FOUND", "removed by retention", lambda: w.members(batch))
     c.check("the callback is not retried without them", "removed a batch" in w.retry(callback).message)
     batch = w.failed_batch(w.shell("test -e orphan", labels={"orphan": "1"}), queue="brief")
-    c.require("a failed batch is removed", checks.wait_for(lambda: not exists(batch), 30))
+    c.require("a failed batch is removed", checks.poll_for(lambda: not exists(batch), 30))
     (w.dir / "orphan").touch()
     job = w.wait(w.json("job", "retry", "--failed", "--label", "orphan=1")[0]["job_id"])
     c.equal("its member is retried as an ordinary job", (job.state, job.member_of), (COMPLETED, ""))
@@ -478,7 +478,7 @@ def test_retention_of_callbacks(c: Checks, w: Batches) -> None:
     other = w.run(rpc.noop(queue="callbacks")).id
     w.cli("queue", "set", "callbacks", "--remove-after", "1s")
     c.require("a newer job is removed",
-              checks.wait_for(lambda: all(job.id != other for job in w.client.list(queue="callbacks")), 30))
+              checks.poll_for(lambda: all(job.id != other for job in w.client.list(queue="callbacks")), 30))
     (w.dir / "kept").touch()
     w.cli("job", "reopen", batch)
     c.equal("a failed batch keeps its callback, and the callback's other upstream job",

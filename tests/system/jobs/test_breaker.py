@@ -27,7 +27,7 @@ def submit(node, receiver, count):
 
 
 def completed(node, ids):
-    return checks.wait_for(lambda: all(node.client.get(i).state == rpc.COMPLETED for i in ids), 20)
+    return checks.poll_for(lambda: all(node.client.get(i).state == rpc.COMPLETED for i in ids), 20)
 
 
 def events(receiver):
@@ -46,21 +46,21 @@ def test_dead_receiver(c):
     leader = cluster.leader()
     other = next(n for n in cluster.nodes if n is not leader)
     held = submit(other, dead, JOBS)
-    c.require("the circuit opens", checks.wait_for(lambda: other.client.queue("hooks").open_circuits == 1, 10))
+    c.require("the circuit opens", checks.poll_for(lambda: other.client.queue("hooks").open_circuits == 1, 10))
     c.check("the jobs of another receiver complete", completed(other, submit(other, alive, JOBS)))
-    why = checks.wait_for(lambda: next((out for i in held if "circuit" in (out := cli(cluster, "why", i))), ""), 5)
+    why = checks.poll_for(lambda: next((out for i in held if "circuit" in (out := cli(cluster, "why", i))), ""), 5)
     c.check("why names the circuit", f"the circuit for {key} in queue hooks is open" in why, why)
     c.check("so does queue get", f"{key}: since" in cli(cluster, "queue", "get", "hooks"))
 
     # The attempts that began before the circuit opened are not probes, and their requests can arrive late.
     for i in held:
         c.require("the first attempt has ended or has not begun",
-                  checks.wait_for(lambda: (job := other.client.get(i)).attempt == 0 or job.earlier_attempts, 30))
+                  checks.poll_for(lambda: (job := other.client.get(i)).attempt == 0 or job.earlier_attempts, 30))
     leader.kill(15)
     cluster.leader(seconds=10, other_than=leader)
     before = len(dead.requests)
     circuit = other.client.queue("hooks").circuits[0]
-    c.check("probes continue after a failover", checks.wait_for(lambda: len(dead.requests) >= before + 5, 20))
+    c.check("probes continue after a failover", checks.poll_for(lambda: len(dead.requests) >= before + 5, 20))
     c.equal("the circuit has stayed open", other.client.queue("hooks").circuits[0].opened_at_ms, circuit.opened_at_ms)
     probes = dead.requests[before:before + 5]
     c.equal("the jobs take turns as probes", len({r.headers["webhook-id"] for r in probes}), 5)
@@ -89,15 +89,15 @@ def test_commands(c):
     cli(cluster, "queue", "set", "db", "--breaker", "1/1h")
     first = node.client.submit(rpc.shell(f"test -e {flag}", queue="db", retry={"times": 1})).job_id
     c.require("a command opens the circuit of the jobs without a key",
-              checks.wait_for(lambda: "1 circuit open" in cli(cluster, "queue", "list"), 10))
-    sent = checks.wait_for(lambda: receiver.requests, 10)
+              checks.poll_for(lambda: "1 circuit open" in cli(cluster, "queue", "list"), 10))
+    sent = checks.poll_for(lambda: receiver.requests, 10)
     c.check("the notification has the error", b"the circuit in queue db has opened: exit code 1" in sent[0].body,
             sent[0].body)
     node.kill(15)
     node.start()
     cluster.wait_ready()
     late = node.client.submit(rpc.noop(queue="db", queue_timeout_ms=300)).job_id
-    c.check("after a restart, new jobs wait until their queue timeout", checks.wait_for(
+    c.check("after a restart, new jobs wait until their queue timeout", checks.poll_for(
         lambda: node.client.get(late).failure_reason == rpc.job_pb.FAILURE_REASON_QUEUE_TIMEOUT, 10))
     flag.touch()
     cli(cluster, "queue", "resume", "db")

@@ -11,7 +11,7 @@ import urllib.request
 import grpc
 
 from tests.system.lib import checks, rpc
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for
 from tests.system.lib.cluster import Cluster
 
 PAGE = 500
@@ -110,11 +110,11 @@ def test_running(c, w):
 
     def jobs(state):
         return client(w).list(schedule="everywhere", states=[state])
-    c.require("one job runs on each worker", wait_for(lambda: len(jobs(rpc.RUNNING)) == 3, 20))
+    c.require("one job runs on each worker", poll_for(lambda: len(jobs(rpc.RUNNING)) == 3, 20))
     c.equal("--state pending spares them", cancel(w, "-s", "pending")["job_ids"], [])
     c.equal("--worker selects one", cancel(w, "--worker", "node2")["running"], 1)
     c.equal("--schedule selects the others", cancel(w, "--schedule", "everywhere")["running"], 2)
-    c.check("all of them stop", wait_for(lambda: len(jobs(rpc.CANCELLED)) == 3, 20))
+    c.check("all of them stop", poll_for(lambda: len(jobs(rpc.CANCELLED)) == 3, 20))
     c.check("the run is closed", must(w, "schedule", "trigger", "everywhere").startswith("j"))
     cancel(w, "--schedule", "everywhere")
 
@@ -132,7 +132,7 @@ def test_dependents(c, w):
     job = client(w).get(matching)
     c.equal("a matching dependent never starts", (job.state, job.attempt), (rpc.CANCELLED, 0))
     c.check("other dependents follow their rules",
-            wait_for(lambda: states(w, others) == [rpc.CANCELLED, rpc.COMPLETED], 20), states(w, others))
+            poll_for(lambda: states(w, others) == [rpc.CANCELLED, rpc.COMPLETED], 20), states(w, others))
 
 
 def test_page_bounds(c, w):

@@ -135,7 +135,7 @@ class Containers(Fixture):
             self.workers[name] = processes.start(
                 [BIN, "worker", "--node", self.cluster.addresses, "--id", name, "--data-dir", self.dir / name, *flags],
                 stdout=out, stderr=out, env=os.environ | env)
-        assert checks.wait_for(lambda: "worker started" in log.read_text(), 30), log.read_text()
+        assert checks.poll_for(lambda: "worker started" in log.read_text(), 30), log.read_text()
 
     def stop_worker(self, name="box", number=signal.SIGTERM):
         self.workers[name].send_signal(number)
@@ -157,7 +157,7 @@ class Containers(Fixture):
     def begin(self, *args):
         """Submits a job, and waits until it has printed "up"."""
         job_id = self.submit(*args)
-        is_up = checks.wait_for(lambda: "up" in self.cluster.cli("job", "logs", job_id)[1], 30, 0.1)
+        is_up = checks.poll_for(lambda: "up" in self.cluster.cli("job", "logs", job_id)[1], 30, 0.1)
         assert is_up, self.client.get(job_id)
         return job_id
 
@@ -187,7 +187,7 @@ class Containers(Fixture):
 def test_placement(c, w):
     w.start_worker("plain", flags=())
     job_id = w.submit()
-    c.check("without a container worker, the job waits and why explains it", checks.wait_for(
+    c.check("without a container worker, the job waits and why explains it", checks.poll_for(
         lambda: "a worker that supports container" in w.cluster.cli("why", job_id)[1], 10, 0.2),
         w.cluster.cli("why", job_id))
     c.equal("no worker has tried it", w.client.get(job_id).attempt, 0)
@@ -278,7 +278,7 @@ def test_pull_failures(c, w):
             "cannot pull" in job.failure_message and "time limit" in job.failure_message, job)
     Registry.paths.clear()
     job_id = w.submit(image=f"{w.registry}/team/slow:1")
-    c.require("the pull starts", checks.wait_for(lambda: any("slow" in p for p in Registry.paths), 20))
+    c.require("the pull starts", checks.poll_for(lambda: any("slow" in p for p in Registry.paths), 20))
     w.stop_worker(number=signal.SIGKILL)
     w.start_worker()
     w.cluster.cli("job", "cancel", job_id)
@@ -343,14 +343,14 @@ def test_kills(c, w):
         os.kill(pid, signal.SIGKILL)
     c.equal("keeper and guard killed: the attempt is lost", w.end(job_id).failure_reason,
             rpc.job_pb.FAILURE_REASON_WORKER_LOST)
-    c.check("keeper and guard killed: the worker removes the container", checks.wait_for(lambda: not w.left(), 2),
+    c.check("keeper and guard killed: the worker removes the container", checks.poll_for(lambda: not w.left(), 2),
             w.left())
 
     job_id = w.begin("--max-attempts", "1", "--shell", STUBBORN)
     w.stop_worker(number=signal.SIGKILL)
     os.kill(w.keeper(job_id), signal.SIGKILL)
     c.check("worker and keeper killed: the guard removes the container",
-            checks.wait_for(lambda: len(w.left()) == 1 and not w.contained(), 20, 0.2), w.left())
+            checks.poll_for(lambda: len(w.left()) == 1 and not w.contained(), 20, 0.2), w.left())
     w.start_worker()
     c.equal("worker and keeper killed: the next worker deletes the record", w.left(), [])
 
@@ -361,14 +361,14 @@ def test_kills(c, w):
     c.check("all killed: the container is still there", w.contained())
     w.start_worker(flags=())
     c.check("all killed: the next worker removes it, even with containers disabled",
-            checks.wait_for(lambda: not w.left(), 2), w.left())
+            checks.poll_for(lambda: not w.left(), 2), w.left())
     w.stop_worker()
     w.start_worker()
 
     job_id = w.begin("--lost-after", "2s", "--kill-grace", "200ms", "--shell", STUBBORN)
     w.stop_worker(number=signal.SIGKILL)
     c.check("worker killed: the keeper removes the container when the lease ends",
-            checks.wait_for(lambda: not w.contained() and not w.left(), 20, 0.2), w.left())
+            checks.poll_for(lambda: not w.contained() and not w.left(), 20, 0.2), w.left())
     w.cluster.cli("job", "cancel", job_id)
     w.start_worker()
     w.end(job_id)
@@ -397,7 +397,7 @@ def test_rootless(c, w):
     for pid in (*guards(), w.keeper(first)):
         os.kill(pid, signal.SIGKILL)
     w.end(first)
-    c.check("the worker removes the container as its user", checks.wait_for(lambda: not w.left(), 2) and
+    c.check("the worker removes the container as its user", checks.poll_for(lambda: not w.left(), 2) and
             not list(home.glob(".local/share/containers/storage/vfs-containers/*/")), w.left())
     c.check("the process that holds the user's namespace survives", processes.alive(int(pause)))
 
@@ -416,7 +416,7 @@ def test_inputs_and_results(c, w):
     c.check("a failure handler reads the upstream failures", f'"job_id":"{job.id}"'.encode() in handler.output_tail,
             handler)
     c.check("a link to a file of the host is rejected", "symbolic link" in job.failure_message, job)
-    c.check("the files are removed", checks.wait_for(lambda: not list(w.dir.glob("box/work/*")), 5))
+    c.check("the files are removed", checks.poll_for(lambda: not list(w.dir.glob("box/work/*")), 5))
 
 
 def test_submounts(c, w):
@@ -478,17 +478,17 @@ def test_leftover_files(c, w):
             ["setpriv", f"--reuid={UID}", f"--regid={UID}", "--clear-groups", program, "worker", "--node",
              w.cluster.addresses, "--id", "own", "--data-dir", data, "--container-images", "*"],
             stdout=out, stderr=out, env=env | {"HOME": "/run/home"})
-    c.require("a worker runs as the user", checks.wait_for(lambda: "worker started" in log.read_text(), 30),
+    c.require("a worker runs as the user", checks.poll_for(lambda: "worker started" in log.read_text(), 30),
               log.read_text())
     job = w.run("--host", "own", "--shell", "cd /run/chronos; busybox mkdir -p a/b; touch a/b/c; "
                 "busybox chown -R 1000:1000 a; echo 1 > $CHRONOS_RESULT")
     c.equal("a container leaves files of a subordinate id", (job.state, job.result), (rpc.COMPLETED, "1"))
-    c.check("they are removed", checks.wait_for(lambda: not list(data.glob("*/**/c")), 5), list(data.rglob("*")))
+    c.check("they are removed", checks.poll_for(lambda: not list(data.glob("*/**/c")), 5), list(data.rglob("*")))
     (data / "trash/old/inner").mkdir(parents=True)
     (data / "trash/old/inner/file").touch()
     w.cluster.cli("job", "submit", "--host", "own", "--", "touch", "starts-a-sweep")
     c.check("a sweep ends and reports the files that it cannot remove",
-            checks.wait_for(lambda: "cannot remove some files" in log.read_text(), 10), log.read_text())
+            checks.poll_for(lambda: "cannot remove some files" in log.read_text(), 10), log.read_text())
     w.stop_worker("own")
 
 
@@ -556,7 +556,7 @@ def test_forwarding(c, w):
     path = w.dir / "forwarded.jsonl"
     w.start_worker("forwards", ("--container-images", w.image, "--forward-output", path))
     job = w.run("--host", "forwards", "--shell", "echo from a container")
-    c.check("the output is forwarded", checks.wait_for(
+    c.check("the output is forwarded", checks.poll_for(
         lambda: b"from a container\n" in forwarded.rebuild(forwarded.read(path)), 10), job)
     w.stop_worker("forwards")
 

@@ -31,7 +31,7 @@ def test_node(c):
     client = next(n for n in w.nodes if n is not leader).client
     # One job for each slot of the cluster and more: all workers have some.
     short = [client.submit(rpc.shell("sleep 1")).job_id for _ in range(24)]
-    c.require("the leader's worker has work", checks.wait_for(
+    c.require("the leader's worker has work", checks.poll_for(
         lambda: (x := worker_of(w, leader.worker_id)) and x.running > 0, 10))
     code, out, err = w.cli("cluster", "drain", str(leader.id), "--wait", seconds=60)
     c.equal("drain --wait: exit code", code, 0)
@@ -42,7 +42,7 @@ def test_node(c):
     c.check("it is shown as draining", next(n for n in s.nodes if n.id == leader.id).draining)
     c.equal("nothing runs there", worker_of(w, leader.worker_id).running, 0)
     more = [client.submit(rpc.shell("true")).job_id for _ in range(30)]
-    done = checks.wait_for(lambda: all(client.get(j).state == rpc.COMPLETED
+    done = checks.poll_for(lambda: all(client.get(j).state == rpc.COMPLETED
                                        for j in short + more), 30, 0.1)
     c.check("all jobs end, on the others", done)
     ran = {client.get(j).worker_id for j in more}
@@ -54,9 +54,9 @@ def test_node(c):
     c.check("the drain holds over a restart", w.member(leader.id).draining)
     c.equal("undrain: exit code", w.cli("cluster", "undrain", str(leader.id))[0], 0)
     back = [client.submit(rpc.shell("sleep 0.2")).job_id for _ in range(24)]
-    c.check("it works again", checks.wait_for(
+    c.check("it works again", checks.poll_for(
         lambda: (x := worker_of(w, leader.worker_id)) and x.running > 0, 10))
-    c.check("and all is done", checks.wait_for(
+    c.check("and all is done", checks.poll_for(
         lambda: all(client.get(j).state == rpc.COMPLETED for j in back), 20, 0.1))
     w.stop()
 
@@ -69,7 +69,7 @@ def test_release(c):
     job = client.submit(rpc.shell("sleep 6", max_attempts=2)).job_id
     drained = []
     for _ in range(2):
-        c.require("it runs", checks.wait_for(
+        c.require("it runs", checks.poll_for(
             lambda: (j := client.get(job)).state == rpc.RUNNING and j.worker_id not in drained, 15),
             client.get(job))
         drained.append(client.get(job).worker_id)
@@ -79,17 +79,17 @@ def test_release(c):
         c.check("drain --worker --wait: exit code 1, because it was ended", code == 1, err)
         c.check("it lasts about its timeout", time.monotonic() - begun < 8,
                 time.monotonic() - begun)
-    c.check("the job completes on the third", checks.wait_for(
+    c.check("the job completes on the third", checks.poll_for(
         lambda: client.get(job).state == rpc.COMPLETED, 25, 0.1), client.get(job))
     c.check("which was not drained", client.get(job).worker_id not in drained)
     # One that may begin only once is not begun again; it fails and says so.
     for name in drained:
         c.equal("undrain", w.cli("cluster", "undrain", "--worker", name)[0], 0)
     once = client.submit(rpc.shell("sleep 6", max_attempts=1)).job_id
-    c.require("it runs", checks.wait_for(lambda: client.get(once).state == rpc.RUNNING, 15))
+    c.require("it runs", checks.poll_for(lambda: client.get(once).state == rpc.RUNNING, 15))
     name = client.get(once).worker_id
     c.equal("drain", w.cli("cluster", "drain", "--worker", name, "--timeout", "1s")[0], 0)
-    c.check("a job of one attempt fails", checks.wait_for(
+    c.check("a job of one attempt fails", checks.poll_for(
         lambda: client.get(once).state == rpc.FAILED, 15), client.get(once))
     w.stop()
 
@@ -99,7 +99,7 @@ def test_alone(c):
     w = Cluster(1)
     client = w.nodes[0].client
     job = client.submit(rpc.shell("sleep 2")).job_id
-    c.require("it runs", checks.wait_for(lambda: client.get(job).state == rpc.RUNNING, 10))
+    c.require("it runs", checks.poll_for(lambda: client.get(job).state == rpc.RUNNING, 10))
     w.cli("cluster", "drain", "1", "--timeout", "1m")
     _, out, _ = w.cli("why", job)
     c.check("why: what the drain does to it", "is draining. If the job is still running in 5"
@@ -121,7 +121,7 @@ def test_told(c):
         ("by itself", "sleep 8; exit 3", {}), ("again", "sleep 61", {}),
         ("once", "sleep 62", {"max_attempts": 1}),
         ("limited", "sleep 63", {"run_timeout_ms": 8000}))}
-    c.require("all run", checks.wait_for(
+    c.require("all run", checks.poll_for(
         lambda: all(client.get(j).state == rpc.RUNNING for j in jobs.values()), 15))
     code, out, err = w.cli("cluster", "drain", "--worker", "node1", "--timeout", "18s", "--wait",
                            "-o", "json", seconds=90)
@@ -153,7 +153,7 @@ def test_sigterm(c):
     leader = w.leader()
     client = next(n for n in w.nodes if n is not leader).client
     jobs = [client.submit(rpc.shell("sleep 1.5", max_attempts=1)).job_id for _ in range(12)]
-    c.require("the leader's worker has work", checks.wait_for(
+    c.require("the leader's worker has work", checks.poll_for(
         lambda: (x := worker_of(w, leader.worker_id)) and x.running > 0, 10))
     there = next(j for j in jobs if client.get(j).worker_id == leader.worker_id)
     leader.process.send_signal(signal.SIGTERM)
@@ -162,13 +162,13 @@ def test_sigterm(c):
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", leader.port)) as h:
             h.request("GET", "/readyz")
             return h.getresponse().read()
-    c.check("it is not ready any more, and still answers", checks.wait_for(
+    c.check("it is not ready any more, and still answers", checks.poll_for(
         lambda: ready() == b"this node is stopping\n", 1, 0.01))
-    c.check("why: what becomes of its jobs", checks.wait_for(
+    c.check("why: what becomes of its jobs", checks.poll_for(
         lambda: "is shutting down. If the job outlasts" in w.cli("why", there)[1], 1, 0.01),
         w.cli("why", there))
     c.equal("SIGTERM: exit code", leader.wait(40), 0)
-    c.check("every attempt finished or was released", checks.wait_for(
+    c.check("every attempt finished or was released", checks.poll_for(
         lambda: all(client.get(j).state == rpc.COMPLETED for j in jobs), 20, 0.1),
         [client.get(j).state for j in jobs])
     c.check("no attempt was lost", all(client.get(j).attempt == 1 for j in jobs),
@@ -232,7 +232,7 @@ def test_rolling_restart(c):
             # nodes away no single retry helps.
             was = [list(x.answered) for x in callers]
             at = w.nodes.index(node)
-            c.require(f"node {node.id} answers everybody again", checks.wait_for(
+            c.require(f"node {node.id} answers everybody again", checks.poll_for(
                 lambda was=was, at=at: all(x.answered[at] > a[at]
                                            for x, a in zip(callers, was)), 5))
     finally:

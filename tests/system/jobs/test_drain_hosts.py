@@ -34,10 +34,10 @@ def status_of(w: Cluster, name: str) -> tuple[int, str]:
 
 def run_until_gate(c: checks.Checks, w: Cluster, worker: str) -> str:
     """Starts a job that may run only once, and that ends when the file "gate" exists."""
-    c.require(f"{worker} is live", checks.wait_for(lambda: status_of(w, worker)[1] == "live", 20))
+    c.require(f"{worker} is live", checks.poll_for(lambda: status_of(w, worker)[1] == "live", 20))
     script = f"touch {w.directory}/{worker}.started; until test -e {w.directory}/gate; do sleep .05; done"
     job: str = w.must("job", "submit", "--host", worker, "--max-attempts", "1", "--shell", script).strip()
-    c.require("its job starts", checks.wait_for(pathlib.Path(w.directory, f"{worker}.started").exists, 20))
+    c.require("its job starts", checks.poll_for(pathlib.Path(w.directory, f"{worker}.started").exists, 20))
     return job
 
 
@@ -53,7 +53,7 @@ def check_drain(c: checks.Checks, w: Cluster, own: list[str], far_node: list[int
                 (code, sorted(x["worker_id"] for x in json.loads(out or '{"jobs":[]}')["jobs"])), (1, own))
         c.check("and does not warn about the other host", jobs["far"] not in err, err)
         c.check("whose worker is live on the right node",
-                checks.wait_for(lambda: status_of(w, "far") in [(n, "live") for n in far_node], 20),
+                checks.poll_for(lambda: status_of(w, "far") in [(n, "live") for n in far_node], 20),
                 status_of(w, "far"))
         c.equal("and takes new jobs", w.cli("job", "submit", "--host", "far", "--wait", "--", "true")[0], 0)
         w.must("job", "submit", "--task", "t")
@@ -61,10 +61,10 @@ def check_drain(c: checks.Checks, w: Cluster, own: list[str], far_node: list[int
     pathlib.Path(w.directory, "gate").touch()
     client = w.nodes[0].client
     for what, job in ("the job of the other host", jobs["far"]), ("the task", task["attempt"]["job_id"]):
-        c.check(f"{what} completes", checks.wait_for(lambda job=job: client.get(job).state == rpc.COMPLETED, 20),
+        c.check(f"{what} completes", checks.poll_for(lambda job=job: client.get(job).state == rpc.COMPLETED, 20),
                 client.get(job))
     job = w.must("job", "submit", "--host", "far", "--", "sleep", "60").strip()
-    c.require("another job runs there", checks.wait_for(lambda: client.get(job).state == rpc.RUNNING, 20))
+    c.require("another job runs there", checks.poll_for(lambda: client.get(job).state == rpc.RUNNING, 20))
     c.equal("which a drain of the worker itself stops",
             w.cli("worker", "drain", "far", "--timeout", "1s", "--wait", seconds=60)[0], 1)
     w.stop()
@@ -84,12 +84,12 @@ def test_unreported_run(c: checks.Checks) -> None:
     """A run that was assigned to a silent worker has no known start or duration."""
     w = Cluster(1, workers=False, flags=("--worker.lease", "3s", "--worker.heartbeat_interval", "300ms"))
     worker = start_far_worker(w, w.addresses)
-    c.require("the worker is live", checks.wait_for(lambda: status_of(w, "far")[1] == "live", 20))
+    c.require("the worker is live", checks.poll_for(lambda: status_of(w, "far")[1] == "live", 20))
     w.must("schedule", "create", "lost", "--cron", "@every 1s", "--max-runs", "1", "--max-attempts", "1",
            "--paused", "--", "true")
     worker.kill()
     w.must("schedule", "resume", "lost")
-    c.require("the run is assigned", checks.wait_for(lambda: status_of(w, "far")[1] == "unreachable", 20))
+    c.require("the run is assigned", checks.poll_for(lambda: status_of(w, "far")[1] == "unreachable", 20))
     w.must("worker", "declare-lost", "far")
     row = next(x for x in w.must("schedule", "history", "lost").splitlines() if "worker lost" in x)
     c.check("the history claims no duration and no start", row.split().count("-") == 2 and "on time" not in row, row)

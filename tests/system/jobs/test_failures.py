@@ -139,11 +139,11 @@ def test_dismissal_clears_warning(c: Checks, w: World) -> None:
         return "noisy" in w.cli("cluster", "status", "-o", "json")
 
     jobs = w.fail("noisy", ["boom"] * 6, "noise")
-    c.require("the task has a warning", checks.wait_for(warns, PATIENCE_S))
+    c.require("the task has a warning", checks.poll_for(warns, PATIENCE_S))
     w.cli("job", "dismiss", jobs[-1])
     c.check("one dismissal does not clear it", warns())
     w.cli("job", "dismiss", "--task", "noisy")
-    c.check("dismissing all its failures does", checks.wait_for(lambda: not warns(), PATIENCE_S))
+    c.check("dismissing all its failures does", checks.poll_for(lambda: not warns(), PATIENCE_S))
 
     def retry() -> None:
         w.cli("job", "retry", "--failed", "--task", "noisy")
@@ -170,9 +170,9 @@ def test_dismissal_clears_warning(c: Checks, w: World) -> None:
                 taken = worker.take()
                 worker.report([taken], "FAILED", reason="FAILURE_REASON_ERROR", message="boom")
                 w.wait(taken["attempt"]["job_id"])
-            c.require(f"failures after a {again.__name__} raise the warning", checks.wait_for(warns, PATIENCE_S))
+            c.require(f"failures after a {again.__name__} raise the warning", checks.poll_for(warns, PATIENCE_S))
             w.cli("job", "dismiss", "--task", "noisy")
-            c.check("dismissing the last one clears it", checks.wait_for(lambda: not warns(), PATIENCE_S))
+            c.check("dismissing the last one clears it", checks.poll_for(lambda: not warns(), PATIENCE_S))
     w.cli("schedule", "delete", "again")
 
 
@@ -227,24 +227,24 @@ def test_workflow_and_retention(c: Checks, w: World) -> None:
              {"name": "b", "after": ["a"], "job": {"shell": "echo disk 3 is full; exit 4", "queue": "flow"}}]
     w.post("CreateSchedule", {"spec": {"name": "flow", "cron": ["0 0 1 1 *"], "steps": steps}})
     run = w.cli("schedule", "trigger", "flow").strip()
-    c.require("the step fails", checks.wait_for(lambda: w.groups("--schedule", "flow"), PATIENCE_S))
+    c.require("the step fails", checks.poll_for(lambda: w.groups("--schedule", "flow"), PATIENCE_S))
     [first] = w.groups("--schedule", "flow")
     c.equal("a command's error is its last line", first["error"], "exit code 4: disk 3 is full")
     w.cli("workflow", "rerun", run)
-    c.check("a rerun replaces the open failure", checks.wait_for(
+    c.check("a rerun replaces the open failure", checks.poll_for(
         lambda: [(g["count"], g["job_id"] > first["job_id"]) for g in w.groups("-q", "flow")] == [(1, True)],
         PATIENCE_S))
     c.check("and marks the old step", w.job(first["job_id"])["rerun"])
     w.post("SetQueue", {"name": "brief", "settings": {"remove_after_ms": 1000}})
     w.fail("brief", ["gone"], "brief")
-    c.check("retention empties a group", checks.wait_for(lambda: not w.groups("-q", "brief"), PATIENCE_S))
+    c.check("retention empties a group", checks.poll_for(lambda: not w.groups("-q", "brief"), PATIENCE_S))
 
 
 def test_command_tail(c: Checks, w: World) -> None:
     host = w.cluster.start_worker("leaving")
     spec = {"shell": "echo first try; exit 1", "host": "leaving", "retry": {"delay_ms": 3_600_000}}
     job_id = w.post("jobs", {"spec": spec})[1]["job_id"]
-    c.require("the first attempt fails", checks.wait_for(lambda: w.job(job_id)["failures"], PATIENCE_S))
+    c.require("the first attempt fails", checks.poll_for(lambda: w.job(job_id)["failures"], PATIENCE_S))
     c.equal("its output is its error", w.ids("--error-contains", "exit code 1: first try"), [job_id])
     host.terminate()
     host.wait(PATIENCE_S)
@@ -270,7 +270,7 @@ def test_many_causes_and_queues(c: Checks) -> None:
     for first in range(0, 18_000, 1000):
         w.post("jobs/batch", {"jobs": [{"spec": {"task": {"name": "none"}, "queue": f"q{n}", "queue_timeout_ms": 1}}
                                        for n in range(first, first + 1000)]})
-    c.require("the jobs time out", checks.wait_for(lambda: not w.ids("--state", "pending"), PATIENCE_S, 0.5))
+    c.require("the jobs time out", checks.poll_for(lambda: not w.ids("--state", "pending"), PATIENCE_S, 0.5))
     c.check("they need several pages", w.post("ListJobs", {"group_by_error": True})[1]["next_page_token"])
     found = w.json("job", "list", "--group-by", "error", "--limit", "1")
     c.equal("the CLI adds up the pages", (found["groups"][0]["count"], found["other_failures"]), (18_000, 17_000))

@@ -209,7 +209,7 @@ def test_one_request(c, w):
             w.run(path, retry=QUICK)
         # Only recent requests count, because the kernel eventually gives a new connection an old port.
         return [r["port"] for r in w.server.requests[-10:]].count(w.of("/second")[-1]["port"]) > 1
-    c.check("a job with retries reuses connections", checks.wait_for(reuses, 10))
+    c.check("a job with retries reuses connections", checks.poll_for(reuses, 10))
 
 
 def test_trace_context(c, w):
@@ -353,7 +353,7 @@ def test_limits(c, w):
     checks.wait_for(lambda: w.of("/cancel"), 5)
     w.node.client.cancel(job_id)
     c.equal("a running request can be cancelled", w.wait(job_id).state, rpc.CANCELLED)
-    c.check("both connections are closed", checks.wait_for(lambda: {"/slow", "/cancel"} <= set(w.server.closed), 5))
+    c.check("both connections are closed", checks.poll_for(lambda: {"/slow", "/cancel"} <= set(w.server.closed), 5))
     job = w.run("/endless", endless, output_limit_bytes=100_000)
     c.check("an endless body is cut at the output limit",
             job.state == rpc.COMPLETED and job.output_truncated and job.output_bytes < 200_000, job.output_bytes)
@@ -522,7 +522,7 @@ def test_ids(c):
     node.start()
     cluster.wait_ready(30)
     cluster.cli("queue", "resume", "polling")
-    c.check("the old job continues", checks.wait_for(lambda: node.client.get(old).state == rpc.COMPLETED, 30))
+    c.check("the old job continues", checks.poll_for(lambda: node.client.get(old).state == rpc.COMPLETED, 30))
     send("/new")
     c.check("with the same id, which is not its job id", len(ids("/old")) == 1 and old not in ids("/old"), ids("/old"))
     c.equal("the ids of new jobs name different clusters", len({x.rsplit("_", 1)[1] for x in ids("/new")}), 2)
@@ -538,9 +538,9 @@ def test_lease(c):
     job_id = node.client.submit(PB.JobSpec(http={"url": server.url + "/"})).job_id
     checks.wait_for(lambda: server.requests, 5)
     node.freeze()
-    c.check("a worker that is cut off aborts its request", checks.wait_for(lambda: server.closed, 5))
+    c.check("a worker that is cut off aborts its request", checks.poll_for(lambda: server.closed, 5))
     node.thaw()
-    c.check("and the job runs again", checks.wait_for(lambda: node.client.get(job_id).state == rpc.COMPLETED, 15))
+    c.check("and the job runs again", checks.poll_for(lambda: node.client.get(job_id).state == rpc.COMPLETED, 15))
     cluster.stop()
 
 

@@ -33,7 +33,7 @@ class Jobs(Fixture):
         def none():
             s = self.client.status()
             return s.jobs_running == 0 and s.jobs_pending == 0
-        return checks.wait_for(none, 20)
+        return checks.poll_for(none, 20)
 
 
 def processes_of(job_id):
@@ -108,7 +108,7 @@ def test_environment(c, w):
     private = job.output_tail.decode().split()
     c.check("a fresh private directory", job.id in private[0] and private[1] == "2", private)
     c.check("it is removed afterwards",
-            checks.wait_for(lambda: not pathlib.Path(private[0]).exists(), 5))
+            checks.poll_for(lambda: not pathlib.Path(private[0]).exists(), 5))
     job = w.run(rpc.shell("pwd", working_dir="/usr/lib"))
     c.equal("a given directory", job.output_tail, b"/usr/lib\n")
     job = w.run(rpc.shell("pwd", working_dir="/no/such/dir"))
@@ -124,7 +124,7 @@ TREE = ("trap '' TERM; setsid sh -c 'trap \"\" TERM HUP; (sh -c \"trap \\\"\\\" 
 def test_timeout(c, w):
     begun = time.monotonic()
     job_id = w.submit(rpc.shell(TREE, run_timeout_ms=800, kill_grace_ms=500))
-    c.check("timeout: the tree runs", checks.wait_for(lambda: len(processes_of(job_id)) >= 4, 5))
+    c.check("timeout: the tree runs", checks.poll_for(lambda: len(processes_of(job_id)) >= 4, 5))
     job = w.wait(job_id)
     seconds = time.monotonic() - begun
     c.check("timeout: failed with that reason", job.state == rpc.FAILED and
@@ -141,7 +141,7 @@ def test_timeout(c, w):
     job_id = w.submit(rpc.shell("sleep 303 & sleep 304 & echo gone"))
     job = w.wait(job_id)
     c.check("an ended job leaves nothing behind", job.state == rpc.COMPLETED and
-            checks.wait_for(lambda: not processes_of(job_id), 5), processes_of(job_id))
+            checks.poll_for(lambda: not processes_of(job_id), 5), processes_of(job_id))
 
 
 def test_cancel(c, w):
@@ -156,7 +156,7 @@ def test_cancel(c, w):
     c.equal("cancel twice is the same", w.client.cancel(job_id).state, rpc.CANCELLED)
     blockers = [w.submit(rpc.shell("sleep 300", kill_grace_ms=300)) for _ in range(3 * SLOTS)]
     pending = w.submit(rpc.shell("echo never > /dev/null"))
-    c.check("with all slots taken it waits", checks.wait_for(
+    c.check("with all slots taken it waits", checks.poll_for(
         lambda: w.client.status().jobs_running == 3 * SLOTS, 5) and
         w.client.get(pending).state == rpc.PENDING)
     w.client.cancel(pending)
@@ -201,7 +201,7 @@ def test_logs(c, w):
 def test_placement(c, w):
     w.idle()
     ids = [w.submit(rpc.shell("sleep 1")) for _ in range(3 * SLOTS)]
-    full = checks.wait_for(lambda: w.client.status().jobs_running == 3 * SLOTS, 5)
+    full = checks.poll_for(lambda: w.client.status().jobs_running == 3 * SLOTS, 5)
     running = {x.id: x.running for x in w.client.status().workers}
     c.check("twelve jobs fill three workers of four slots evenly", full and
             set(running.values()) == {SLOTS}, running)

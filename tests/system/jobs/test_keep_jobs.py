@@ -20,7 +20,7 @@ def running(cluster, job_id):
     def there():
         job = cluster.leader().client.get(job_id)
         return job if job.state == rpc.RUNNING else None
-    return checks.wait_for(there, 10, 0.02)
+    return checks.poll_for(there, 10, 0.02)
 
 
 def ended(cluster, job_id, seconds=20):
@@ -30,7 +30,7 @@ def ended(cluster, job_id, seconds=20):
         except (rpc.grpc.RpcError, AttributeError):
             return None
         return job if job.state in rpc.TERMINAL else None
-    return checks.wait_for(there, seconds, 0.05)
+    return checks.poll_for(there, seconds, 0.05)
 
 
 def begin(c, cluster, number, **more):
@@ -40,7 +40,7 @@ def begin(c, cluster, number, **more):
     line = (f"echo x >> {begun}; echo one; until test -e {go}; do sleep 0.02; done; echo two; exit 5")
     job_id = cluster.leader().client.submit(rpc.shell(line, **more)).job_id
     job = running(cluster, job_id)
-    c.require("the job runs", job and checks.wait_for(begun.exists, 5))
+    c.require("the job runs", job and checks.poll_for(begun.exists, 5))
     return job, go, begun
 
 
@@ -83,7 +83,7 @@ def test_drained(c):
     def elsewhere():
         job = cluster.leader().client.get(first.id)
         return job.state == rpc.RUNNING and job.worker_id != first.worker_id
-    c.check("drained: the job runs elsewhere", checks.wait_for(elsewhere, 15), out + err)
+    c.check("drained: the job runs elsewhere", checks.poll_for(elsewhere, 15), out + err)
     go.touch()
     c.check("drained: it ends there", ended(cluster, first.id))
     cluster.stop()
@@ -94,7 +94,7 @@ def test_not_kept(c):
     first, go, _ = begin(c, cluster, 1)
     go_on = node_of(cluster, first)
     restart(c, cluster, go_on)
-    job = checks.wait_for(lambda: running(cluster, first.id), 10)
+    job = checks.poll_for(lambda: running(cluster, first.id), 10)
     c.check("not kept: it runs anew", job and job.fencing_token > first.fencing_token, job)
     go.touch()
     c.check("not kept: it ends", ended(cluster, first.id))

@@ -35,7 +35,7 @@ class Logs(Fixture):
         """A worker by itself; before: a shell line that changes what its host looks like."""
         prefix = ["unshare", "--mount", "sh", "-ec", before + '; exec "$@"', "sh"] if before else []
         process = self.cluster.start_worker(name, "--slots", str(slots), prefix=prefix)
-        if not checks.wait_for(lambda: any(x.id == name and x.is_alive
+        if not checks.poll_for(lambda: any(x.id == name and x.is_alive
                                            for x in self.client.status().workers), 10):
             raise checks.Abort(f"worker {name} does not come")
         self.workers.append(process)
@@ -68,7 +68,7 @@ def test_earlier_attempts(c, w):
         "echo attempt $CHRONOS_ATTEMPT; [ $CHRONOS_ATTEMPT != 1 ] || "
         f"{{ while [ ! -e {flag} ]; do sleep 0.05; done; kill -9 $PPID; sleep 60; }}"))
     w.wait(job_id, rpc.RUNNING)
-    c.require("the first attempt's output is there", checks.wait_for(
+    c.require("the first attempt's output is there", checks.poll_for(
         lambda: w.client.logs(job_id)[0] == b"attempt 1\n", 10))
     pathlib.Path(flag).touch()
     job = w.wait(job_id)
@@ -130,7 +130,7 @@ def test_full_disk(c, w):
                                output_limit_bytes=2 << 20))
     w.wait(small, rpc.RUNNING)
     w.wait(large, rpc.RUNNING)
-    c.require("the first lines are there", checks.wait_for(
+    c.require("the first lines are there", checks.poll_for(
         lambda: w.client.logs(large)[0].endswith(b"\n2000\n"), 10))
     mounts.fill(directory, 0)
     pathlib.Path(flag).touch()
@@ -168,7 +168,7 @@ def test_unlike_hosts(c, w):
     def said():
         texts = [w.cluster.cli("why", j)[1] for j in jobs]
         return next((t for t in texts if "is waiting" in t and "could not start on first" in t), None)
-    text = checks.wait_for(said, 3)
+    text = checks.poll_for(said, 3)
     c.check("why: it waits for the one that may have it", text and
             "All slots are in use (1 slot on 1 eligible worker)" in text, text)
     ended = [w.wait(j) for j in jobs]

@@ -23,7 +23,7 @@ FAILED_PRECONDITION = 1
 
 
 def ended(client, job_id, seconds=20):
-    return checks.wait_for(lambda: client.get(job_id).state in rpc.TERMINAL, seconds)
+    return checks.poll_for(lambda: client.get(job_id).state in rpc.TERMINAL, seconds)
 
 
 def test_all_nodes_away(c):
@@ -34,7 +34,7 @@ def test_all_nodes_away(c):
             f'echo "$CHRONOS_JOB_ID $CHRONOS_ATTEMPT ends" >> {notes}')
     once = client.submit(rpc.shell(line, max_attempts=1, run_timeout_ms=-1)).job_id
     often = client.submit(rpc.shell(line)).job_id
-    c.require("away: both run", checks.wait_for(
+    c.require("away: both run", checks.poll_for(
         lambda: os.path.exists(notes) and len(open(notes, encoding="ascii").readlines()) == 2, 5))
     for n in w.nodes:
         n.process.send_signal(signal.SIGSTOP)
@@ -72,7 +72,7 @@ def unreachable(w, worker_id, **fields):
     job_id = client.submit(rpc.shell("true", **fields)).job_id
     ghost.until("assign")
     ghost.leave()
-    if not checks.wait_for(lambda: worker(client, worker_id).state == "unreachable", 5):
+    if not checks.poll_for(lambda: worker(client, worker_id).state == "unreachable", 5):
         raise checks.Abort(f"{worker_id} is not unreachable: {worker(client, worker_id)}")
     return job_id
 

@@ -9,7 +9,7 @@ import pathlib
 from typing import Any
 
 from tests.system.lib import checks
-from tests.system.lib.checks import Checks, wait_for
+from tests.system.lib.checks import Checks, poll_for
 from tests.system.lib.cluster import Cluster
 from tests.system.lib.task_worker import post
 
@@ -66,12 +66,12 @@ def test_failover(c: Checks, w: Cluster) -> None:
     results = post(w.live()[0].address, "jobs/batch", {"jobs": [{"spec": spec} for spec in specs]})[1]["results"]
     ids = [result["job_id"] for result in results]
     w.must("job", "cancel", ids[JOBS - 2])
-    c.require("the first jobs run", wait_for(lambda: "2" in ledger.read_text("ascii").split(), WAIT_S))
+    c.require("the first jobs run", poll_for(lambda: "2" in ledger.read_text("ascii").split(), WAIT_S))
     leader = w.leader()
     leader.kill()
     c.require("a new leader is elected", w.leader(WAIT_S, other_than=leader))
     leader.start()
-    c.require("all jobs finish", wait_for(
+    c.require("all jobs finish", poll_for(
         lambda: not show(w, "job", "list", "--state", "pending", "--state", "running").get("jobs"), WAIT_S))
     lines = [int(line) for line in ledger.read_text("ascii").split()]
     c.equal("the jobs ran in order, without overlap", lines, sorted(lines))

@@ -36,7 +36,7 @@ def test_places(c):
     w.start_worker("plain")
     east = w.start_worker("east", "--label", "gpu=true", "--label", "zone=a")
     w.start_worker("west", "--label", "gpu=true", "--label", "zone=b")
-    c.require("three workers", checks.wait_for(
+    c.require("three workers", checks.poll_for(
         lambda: len(w.nodes[0].client.status().workers) == 3, 20))
     for args, wanted in ((("--require", "gpu=true, zone in (b,c)"), {"west"}),
                          (("--require", "!gpu"), {"plain"}), (("--host", "east"), {"east"}),

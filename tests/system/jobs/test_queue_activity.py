@@ -14,7 +14,7 @@ import urllib.request
 from typing import Any
 
 from tests.system.lib import checks
-from tests.system.lib.checks import Checks, wait_for
+from tests.system.lib.checks import Checks, poll_for, wait_for
 from tests.system.lib.cluster import Cluster
 from tests.system.lib.receiver import Receiver
 from tests.system.lib.task_worker import TaskWorker, post
@@ -110,7 +110,7 @@ def test_failing_task(c: Checks, w: Cluster) -> None:
     c.check("queue list shows it", re.search(r"^send +mail +failing ", w.must("queue", "list"), re.M))
     c.check("so do the metrics",
             'chronos_task_failing_since_timestamp_seconds{queue="mail",task="send"}' in metrics(w))
-    c.require("it is notified", wait_for(notified, 20))
+    c.require("it is notified", poll_for(notified, 20))
     leader = w.leader()
     leader.kill()
     w.leader(10, other_than=leader)
@@ -119,14 +119,14 @@ def test_failing_task(c: Checks, w: Cluster) -> None:
     c.check("the new leader also warns", "task send in queue mail" in w.cli("check")[1])
     time.sleep(2 * ALARM_DELAY_S)  # A wrong notification would follow within this time.
     run(w, "mail", "send", 100, "COMPLETED")
-    c.check("check recovers", wait_for(lambda: w.cli("check")[0] == 0, 20), w.cli("check")[1])
+    c.check("check recovers", poll_for(lambda: w.cli("check")[0] == 0, 20), w.cli("check")[1])
     c.check("and the metric is gone", "chronos_task_failing_since_timestamp_seconds{" not in metrics(w))
     wait_for(lambda: len(notified()) >= 2, 20)
     c.equal("there is one notification and one recovery", notified(),
             [("alarm.raised", "task send in queue mail"), ("alarm.cleared", "task send in queue mail")])
     for suffix in "12":
         run(w, "long", LONG_TASK + suffix, 5, "FAILED")
-    c.check("long names stay distinct", wait_for(lambda: len(set(notified())) == 4, 20), notified())
+    c.check("long names stay distinct", poll_for(lambda: len(set(notified())) == 4, 20), notified())
 
 
 def test_restarts(c: Checks, w: Cluster) -> None:
@@ -143,7 +143,7 @@ def test_restarts(c: Checks, w: Cluster) -> None:
         for node in w.nodes:
             node.start()
         w.wait_ready()
-        c.check(f"all nodes have the same history after {name}", wait_for(all_agree, 20))
+        c.check(f"all nodes have the same history after {name}", poll_for(all_agree, 20))
     c.check("and the warning remains", LONG_TASK + "1 in queue long" in w.cli("check")[1])
 
 
@@ -155,13 +155,13 @@ def test_unusable_file(c: Checks, w: Cluster) -> None:
         pathlib.Path(node.data_dir, name).mkdir()
     node.start()
     c.require("a node starts although it cannot read its history", w.wait_ready())
-    c.check("and fetches it", wait_for(lambda: intervals(node.address) == expected, 20))
+    c.check("and fetches it", poll_for(lambda: intervals(node.address) == expected, 20))
     node.kill(signal.SIGTERM)
     c.equal("it flushes its state although it cannot write the history", node.wait(30), 0)
     c.check("and logs the file's name", "cannot save a file" in node.log() and "file=queue-history" in node.log())
     node.start()
     c.check("it fetches the history again",
-            w.wait_ready() and wait_for(lambda: intervals(node.address) == expected, 20))
+            w.wait_ready() and poll_for(lambda: intervals(node.address) == expected, 20))
 
 
 def test_scopes(c: Checks, w: Cluster) -> None:

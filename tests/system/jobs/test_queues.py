@@ -75,7 +75,7 @@ def test_never_eleven(c):
     ids = submit_all(cluster, f"echo + >> {lines}; sleep 0.2; echo - >> {lines}")
     other = cluster.nodes[0].client.submit(rpc.noop()).job_id
     c.check("a job of another queue does not wait for them",
-            checks.wait_for(lambda: cluster.nodes[0].client.get(other).state == rpc.COMPLETED, 10))
+            checks.poll_for(lambda: cluster.nodes[0].client.get(other).state == rpc.COMPLETED, 10))
     kills, jobs = kill_until_done(cluster, ids)
     c.equal("every job has ended", len([j for j in jobs if j.state == rpc.COMPLETED]), JOBS)
     c.check("leaders were killed meanwhile", kills >= 2, kills)
@@ -108,7 +108,7 @@ class Small:
         return self.client.submit(rpc.shell(line, queue=queue, **fields)).job_id
 
     def runs(self, job_id):
-        return checks.wait_for(lambda: self.client.get(job_id).state == rpc.RUNNING, 20)
+        return checks.poll_for(lambda: self.client.get(job_id).state == rpc.RUNNING, 20)
 
 
 def test_why(c, w):
@@ -152,7 +152,7 @@ def test_keys(c, w):
 def test_rate(c, w):
     w.queue("set", "c", "--rate", "3/2s")
     ids = [w.submit("c", "true") for _ in range(10)]
-    done = checks.wait_for(lambda: all(w.client.get(i).state == rpc.COMPLETED for i in ids), 60)
+    done = checks.poll_for(lambda: all(w.client.get(i).state == rpc.COMPLETED for i in ids), 60)
     c.require("all start in the end, without anybody's doing", done)
     at = sorted(w.client.get(i).started_at_ms for i in ids)
     c.check("never more than 3 within 2 s", all(b - a >= 2000 for a, b in zip(at, at[3:])), at)
@@ -200,7 +200,7 @@ def test_list(c, w):
         w.queue("set", q, "--max-running", "none", "--per-key", "none", "--rate", "none",
                 "--max-pending", "none", "--fair=false")
     w.queue("resume", "d")
-    gone = checks.wait_for(lambda: "a" not in [q["name"] for q in json.loads(w.queue("list", "-o", "json"))["queues"]], 10)
+    gone = checks.poll_for(lambda: "a" not in [q["name"] for q in json.loads(w.queue("list", "-o", "json"))["queues"]], 10)
     c.check("without settings and jobs, a queue is listed only as an idle one", gone and "\na " in w.queue("list"),
             w.queue("list"))
     code, _, err = w.cluster.cli("queue", "set", "a", "--rate", "5")

@@ -103,7 +103,7 @@ def test_real_errors(c: Checks) -> None:
     def groups() -> list[Spec]:
         return list(w.json("job", "list", "--group-by", "error", "--all")["groups"])
 
-    c.require("all jobs fail", checks.wait_for(lambda: sum(g["count"] for g in groups()) == len(jobs), 120, 0.5))
+    c.require("all jobs fail", checks.poll_for(lambda: sum(g["count"] for g in groups()) == len(jobs), 120, 0.5))
     print(w.cli("job", "list", "--group-by", "error", "--all"))
     found = groups()
     for i, text in enumerate(runs[0]):

@@ -15,7 +15,7 @@ from typing import Any
 import grpc
 
 from tests.system.lib import checks, processes, rpc
-from tests.system.lib.checks import Checks, wait_for
+from tests.system.lib.checks import Checks, poll_for
 from tests.system.lib.cluster import BIN, Cluster
 from tests.system.lib.task_worker import post
 
@@ -44,7 +44,7 @@ def start(w: Cluster, *args: str) -> Any:
 def test_waiting(c: Checks, w: Cluster) -> None:
     gate = pathlib.Path(w.directory, "gate")
     running = submit(w, "wait", f"until [ -e {gate} ]; do sleep 0.05; done; exit 1")
-    c.require("the first job starts", wait_for(lambda: get(w, running)["attempt"] == 1, WAIT_S))
+    c.require("the first job starts", poll_for(lambda: get(w, running)["attempt"] == 1, WAIT_S))
     follower = start(w, "submit", "--follow", "--unique", "wait", *REPLACE, "--", "echo", "old")
     first = follower.stderr.readline().split()[-1]
     why = json.loads(w.must("why", first, "-o", "json"))
@@ -84,9 +84,9 @@ def test_inherited_deadline(c: Checks, w: Cluster) -> None:
         responses.append(post(w.live()[0].address, "SubmitJob", {"spec": spec})[1])
         return "of the total timeout" in str(responses[-1]["warnings"])
 
-    c.require("a replacement with little time left gets a warning", wait_for(warns, WAIT_S))
+    c.require("a replacement with little time left gets a warning", poll_for(warns, WAIT_S))
     c.equal("the first job gets none", responses[0]["warnings"], [])
-    c.check("why explains its failure", wait_for(
+    c.check("why explains its failure", poll_for(
         lambda: "a replacement keeps the deadline" in w.cli("why", responses[-1]["job_id"])[1], WAIT_S))
 
 
@@ -125,7 +125,7 @@ def test_errors(c: Checks, w: Cluster) -> None:
     c.equal("a full queue accepts a replacement", get(w, submit(w, "errors", "true"))["replaces"], holder)
     w.must("queue", "set", "default", "--max-pending", "none")
     started = submit(w, "full", "sleep 600", "--queue", "full")
-    c.require("a holder starts", wait_for(lambda: get(w, started)["attempt"] == 1, WAIT_S))
+    c.require("a holder starts", poll_for(lambda: get(w, started)["attempt"] == 1, WAIT_S))
     w.must("queue", "set", "full", "--max-pending", "1")
     w.must("job", "submit", "--queue", "full", "--delay", "1h", "--", "true")
     why = w.must("why", submit(w, "full", "true", "--queue", "full"))
@@ -168,12 +168,12 @@ def test_busy_key(c: Checks, w: Cluster) -> None:
     leader = w.leader()
     clients = [background.submit(hammer, node.client) for node in w.nodes if node is not leader]
     try:
-        c.check("a busy key runs", wait_for(lambda: runs() >= 3, WAIT_S))
+        c.check("a busy key runs", poll_for(lambda: runs() >= 3, WAIT_S))
         leader.kill()
         c.require("a new leader is elected", w.leader(WAIT_S, other_than=leader))
         leader.start()
         before = runs()
-        c.check("it also runs after a failover", wait_for(lambda: runs() >= before + 3, WAIT_S))
+        c.check("it also runs after a failover", poll_for(lambda: runs() >= before + 3, WAIT_S))
     finally:
         stop.set()
     for client in clients:

@@ -71,7 +71,7 @@ class Results(Fixture):
         return f"touch {self.dir}/{name}.reached; until [ -e {self.dir}/{name} ]; do sleep 0.02; done"
 
     def reached(self, name):
-        return checks.wait_for((self.dir / f"{name}.reached").exists, 20)
+        return checks.poll_for((self.dir / f"{name}.reached").exists, 20)
 
 
 def string(size):
@@ -286,7 +286,7 @@ def test_worker_restart(c, w):
     for node in w.cluster.nodes:
         node.freeze()
     (w.dir / "journal").touch()
-    journaled = checks.wait_for(lambda: b"in-the-journal" in (w.dir / "w/journal").read_bytes(), 20)
+    journaled = checks.poll_for(lambda: b"in-the-journal" in (w.dir / "w/journal").read_bytes(), 20)
     w.worker.send_signal(signal.SIGKILL)
     w.worker.wait()
     for node in w.cluster.nodes:  # They must not read the report from their sockets.
@@ -311,7 +311,7 @@ def test_failover(c, w):
     (w.dir / "late").touch()
     c.equal("the other job completes", w.wait(late).state, rpc.COMPLETED)
     leader.kill()
-    c.require("the remaining node knows a new leader", checks.wait_for(
+    c.require("the remaining node knows a new leader", checks.poll_for(
         lambda: (view := w.node.status()) and view.leader_id not in (0, leader.id), 20))
     worker.address, worker.request["cursor"] = w.node.address, cursor
     c.equal("a repeated assignment is the same", (worker.finish("FAILED"), first["inputs"]), (first, {"early": 1}))
@@ -320,7 +320,7 @@ def test_failover(c, w):
 
 def test_cleanup(c, w):
     w.run('touch "${CHRONOS_RESULT%/*}/other"', working_dir="/")
-    c.check("no file is left", checks.wait_for(lambda: not list(w.dir.glob("w/work/*")), 10),
+    c.check("no file is left", checks.poll_for(lambda: not list(w.dir.glob("w/work/*")), 10),
             list(w.dir.glob("w/work/*")))
 
 

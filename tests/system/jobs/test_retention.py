@@ -66,11 +66,11 @@ def test_jobs(c, w):
     watch = w.client.watch(after_index=w.client.status().applied_index)
     code, out, err = w.command("cluster", "retention", "--ended", "1s")
     c.check("rules are set", code == 0 and "1s" in out, err)
-    said = checks.wait_for(lambda: w.is_gone(plain), 30)
+    said = checks.poll_for(lambda: w.is_gone(plain), 30)
     c.check("an old job is removed, and that is said", said and "was removed" in said and "1s" in said, said)
     c.check("what a key names stays", not w.is_gone(keyed))
     c.equal("the key still leads there", w.client.submit(rpc.noop(), key="a-key").job_id, keyed)
-    c.check("a key from an SDK does not keep its job", checks.wait_for(lambda: w.is_gone(automatic), 30))
+    c.check("a key from an SDK does not keep its job", checks.poll_for(lambda: w.is_gone(automatic), 30))
     c.equal("but it still prevents a second job", w.client.submit(rpc.noop(), key="~auto:a-key").job_id, automatic)
     c.check("what has not ended stays", not w.is_gone(waits))
     c.check("it is in no list", plain not in [j.id for j in w.client.list()])
@@ -106,16 +106,16 @@ def test_keys(c, w):
     def alarms():
         return [a for a in w.client.status().alarms if "keys_full" in a]
 
-    c.check("a full table raises an alarm", checks.wait_for(alarms, 30) and "instead of 24 hours" in alarms()[0])
+    c.check("a full table raises an alarm", checks.poll_for(alarms, 30) and "instead of 24 hours" in alarms()[0])
     w.command("cluster", "retention", "--max-keys", "5000")
-    c.check("a higher limit clears it", checks.wait_for(lambda: not alarms(), 30))
+    c.check("a higher limit clears it", checks.poll_for(lambda: not alarms(), 30))
 
 
 def test_failover(c, w):
     plain = w.done()
     leader = w.cluster.leader()
     leader.kill()
-    c.check("the next leader goes on", checks.wait_for(lambda: w.is_gone(plain), 60))
+    c.check("the next leader goes on", checks.poll_for(lambda: w.is_gone(plain), 60))
     leader.start()
 
 
@@ -127,11 +127,11 @@ def test_runs(c, w):
     def runs():
         return [j.id for j in w.client.list(schedule="often") if j.state == rpc.COMPLETED]
 
-    fired = checks.wait_for(lambda: w.client.schedule(
+    fired = checks.poll_for(lambda: w.client.schedule(
         "GetSchedule", response="ScheduleResponse", name="often").schedule.fired >= 8, 60)
     c.require("it runs", fired)
     w.command("schedule", "pause", "often")
-    c.check("its last runs stay, the others go", checks.wait_for(lambda: len(runs()) == 3, 60), runs())
+    c.check("its last runs stay, the others go", checks.poll_for(lambda: len(runs()) == 3, 60), runs())
     code, out, err = w.command("schedule", "history", "often")
     c.check("its history tells of all", code == 0 and len(out.splitlines()) >= 8, out + err)
 
@@ -143,10 +143,10 @@ def test_queue(c, w):
     c.require("a queue has a rule", code == 0 and "Max jobs kept     2" in out, out + err)
     other = w.done()
     jobs = [w.done(queue="scratch") for _ in range(5)]
-    c.check("the last that ended stay", checks.wait_for(lambda: w.is_gone(jobs[2]), 30))
+    c.check("the last that ended stay", checks.poll_for(lambda: w.is_gone(jobs[2]), 30))
     c.equal("and no others", [bool(w.is_gone(j)) for j in jobs + [other]], [True] * 3 + [False] * 3)
     code, out, err = w.command("queue", "set", "scratch", "--keep-jobs-max", "none", "--remove-after", "1s")
-    c.check("by age", checks.wait_for(lambda: w.is_gone(jobs[4]), 30), out + err)
+    c.check("by age", checks.poll_for(lambda: w.is_gone(jobs[4]), 30), out + err)
     c.check("others stay", not w.is_gone(other))
     code, _, err = w.command("queue", "set", "scratch", "--remove-after", "soon")
     c.check("an age that is none is refused", code == 2 and "--remove-after" in err, err)
@@ -162,7 +162,7 @@ def test_worker(c, w):
     def state():
         return next((x.state for x in w.client.status().workers if x.id == "gone-for-good"), None)
 
-    c.require("it is lost", checks.wait_for(lambda: state() == "lost", 30), state())
+    c.require("it is lost", checks.poll_for(lambda: state() == "lost", 30), state())
     code, _, err = w.command("cluster", "forget-worker", "gone-for-good")
     c.check("a lost one is", code == 0, err)
     c.equal("it is off the list", state(), None)
@@ -176,9 +176,9 @@ def test_space(c):
         client.submit_many([rpc.job_pb.JobSpec(task={"name": "t", "input": f'"{noise.randbytes(50_000).hex()}"'},
                                                queue="bulk") for _ in range(10)])
     cluster.cli("job", "cancel", "--queue", "bulk")
-    c.require("the inputs reach the disk", checks.wait_for(lambda: client.status().state_bytes > 20 << 20, 30))
+    c.require("the inputs reach the disk", checks.poll_for(lambda: client.status().state_bytes > 20 << 20, 30))
     cluster.cli("queue", "set", "bulk", "--remove-after", "1s")
-    c.check("their space is freed", checks.wait_for(lambda: client.status().state_bytes < 5 << 20, 60),
+    c.check("their space is freed", checks.poll_for(lambda: client.status().state_bytes < 5 << 20, 60),
             client.status().state_bytes)
     cluster.stop()
 

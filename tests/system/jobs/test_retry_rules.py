@@ -39,9 +39,9 @@ def start(c, world):
         os.makedirs(n.data_dir, mode=0o700)
         n.start()
     path = pathlib.Path(world.nodes[0].data_dir, "admin-token")
-    c.require("the cluster starts with authentication", checks.wait_for(path.exists, 10))
+    c.require("the cluster starts with authentication", checks.poll_for(path.exists, 10))
     world.token = path.read_text("ascii").strip()
-    c.require("it reaches feature level 4", world.wait_ready() and checks.wait_for(
+    c.require("it reaches feature level 4", world.wait_ready() and checks.poll_for(
         lambda: all((s := n.status()) and s.feature_level >= 4 for n in world.nodes), 10))
 
 
@@ -95,7 +95,7 @@ def test_full_queue(c, world):
 def test_held_key(c, world):
     submit = ("job", "submit", "-q", "keyed", "--unique", "k")
     first = must(world, *submit, "--queue-timeout", "1s", "--", "true")
-    c.require("a job fails", checks.wait_for(lambda: world.leader().client.get(first).state == rpc.FAILED, 20))
+    c.require("a job fails", checks.poll_for(lambda: world.leader().client.get(first).state == rpc.FAILED, 20))
     holder = must(world, *submit, "--", "true")
     status, out, err = admin(world, "job", "retry", "--failed", "-q", "keyed", "--dry-run")
     c.check("the dry run lists the job, and says that it does not check the key",

@@ -22,7 +22,7 @@ class World(Fixture):
         super().__init__(3, workers=False, flags=FLAGS)
 
     def post(self, path, body):
-        return checks.wait_for(lambda: (r := post(self.node.address, path, body))[0] == 200 and r[1], 30)
+        return checks.poll_for(lambda: (r := post(self.node.address, path, body))[0] == 200 and r[1], 30)
 
     def start_task(self, name, **fields):
         """Returns a worker that has received a new job, and the assignment."""
@@ -43,7 +43,7 @@ class World(Fixture):
 
 
 def moves(w, assignment):
-    return checks.wait_for(lambda: w.job(assignment)["state"] == "JOB_STATE_PENDING", 30)
+    return checks.poll_for(lambda: w.job(assignment)["state"] == "JOB_STATE_PENDING", 30)
 
 
 def test_exit(c, w):
@@ -78,7 +78,7 @@ def test_no_evidence(c, w):
         cases.append((name, worker, assignment))
     for name, worker, assignment in cases:
         c.check(f"a worker whose lifeline {name} keeps its task",
-                checks.wait_for(lambda k=worker: w.worker_state(k) == "unreachable", 30), w.job(assignment))
+                checks.poll_for(lambda k=worker: w.worker_state(k) == "unreachable", 30), w.job(assignment))
         worker.report([assignment], "COMPLETED")
         c.equal("and its result counts", w.job(assignment)["state"], "JOB_STATE_COMPLETED")
 
@@ -99,7 +99,7 @@ def test_time_limit(c, w):
     c.check("and why says what follows", "is cancelled" in w.cli("why", cancelled["attempt"]["job_id"]))
     unaware.crash()
     c.check("until that worker is known to have exited",
-            checks.wait_for(lambda: w.job(cancelled)["state"] == "JOB_STATE_CANCELLED", 30))
+            checks.poll_for(lambda: w.job(cancelled)["state"] == "JOB_STATE_CANCELLED", 30))
     c.equal("the task of an unreachable worker does not time out", w.job(result)["state"], "JOB_STATE_RUNNING")
     finished.report([result], "COMPLETED")
     c.equal("so its result counts", w.job(result)["state"], "JOB_STATE_COMPLETED")

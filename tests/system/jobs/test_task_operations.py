@@ -62,7 +62,7 @@ def test_lost_tasks(c, w):
     def lost(worker, job_id):
         worker.crash()
         c.require("a crashed worker loses its job after the lease",
-                  checks.wait_for(lambda: w.job(job_id)["state"] != "JOB_STATE_RUNNING", 30))
+                  checks.poll_for(lambda: w.job(job_id)["state"] != "JOB_STATE_RUNNING", 30))
 
     lost(crash_with(3)[0], jobs[0])
     worker, taken = crash_with(1)
@@ -105,7 +105,7 @@ def test_short_time_limit(c):
     worker = TaskWorker(w.node.address, ["short"]).__enter__()
     worker.take()
     worker.crash()
-    c.require("the attempt ends", checks.wait_for(lambda: w.job(job_id)["state"] != "JOB_STATE_RUNNING", PATIENCE_S))
+    c.require("the attempt ends", checks.poll_for(lambda: w.job(job_id)["state"] != "JOB_STATE_RUNNING", PATIENCE_S))
     c.equal("the task of a crashed worker moves instead of timing out", w.job(job_id)["state"], "JOB_STATE_PENDING")
     w.cluster.stop()
 
@@ -221,13 +221,13 @@ def test_token_alarm(c, w):
     w.token("unused", "--role", "viewer", "--ttl", "10s")
     token = w.token("expiring", "--role", "viewer", "--ttl", "40s")
     c.equal("a new token causes no alarm", w.alarms(token), [])
-    alarms = checks.wait_for(lambda: w.alarms(token), PATIENCE_S)
+    alarms = checks.poll_for(lambda: w.alarms(token), PATIENCE_S)
     c.check("a token in use causes one before it expires", alarms and "expiring" in alarms[0], alarms)
     c.check("a scoped token does not learn its name", [("expiring" in a) for a in w.alarms(scoped)] == [False])
     w.alarms(token)
     out = w.cluster.cli("check", env={"CHRONOS_TOKEN": w.cluster.token})[1]
     c.check("check warns", any(x.startswith("WARNING") and "expiring" in x for x in out.splitlines()), out)
-    c.check("the alarm ends after the last use", checks.wait_for(lambda: not w.alarms(), PATIENCE_S))
+    c.check("the alarm ends after the last use", checks.poll_for(lambda: not w.alarms(), PATIENCE_S))
 
 
 def test_token_files(c, w):

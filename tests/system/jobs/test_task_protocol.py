@@ -43,7 +43,7 @@ class Api:
         def once():
             answer = self.ask(path, body)
             return answer[0] < 500 and answer
-        status, answer = checks.wait_for(once, PATIENCE_S)
+        status, answer = checks.poll_for(once, PATIENCE_S)
         if status >= 300:
             raise checks.Abort(f"{path}: {status} {answer}")
         return answer
@@ -75,7 +75,7 @@ class Worker:
         return response
 
     def until(self, key, **fields):
-        return checks.wait_for(lambda: self.poll(**fields)[key], PATIENCE_S)
+        return checks.poll_for(lambda: self.poll(**fields)[key], PATIENCE_S)
 
     def take(self):
         self.first = self.first or self.until("assignments")
@@ -113,7 +113,7 @@ def test_cursor(c, world):
     api = Api(world)
     worker = Worker(api, "echo", slots=10)
     job_id = api.submit("echo", {"n": 2 ** 70})
-    first = checks.wait_for(lambda: worker.peek()["assignments"], PATIENCE_S)
+    first = checks.poll_for(lambda: worker.peek()["assignments"], PATIENCE_S)
     c.equal("the input arrives unchanged", first[0]["input"], {"n": 2 ** 70})
     c.equal("a lost response is repeated by another node", worker.until("assignments"), first)
     c.equal("an acknowledged one is not", [worker.poll(no_wait=True)["assignments"] for _ in range(3)], [[]] * 3)
@@ -161,7 +161,7 @@ def test_minimal(c, world):
     c.equal("a batch omits defaults", [sorted(r) for r in results], [["job_id"]] * 4 + [["code", "message"]])
     fields = {"tasks": ["short"], "slots": 4}
     fields["cursor"] = api.call("/v1/workers/poll", fields)["cursor"]
-    response = checks.wait_for(lambda: (r := api.call("/v1/workers/poll", fields)).get("assignments") and r, PATIENCE_S)
+    response = checks.poll_for(lambda: (r := api.call("/v1/workers/poll", fields)).get("assignments") and r, PATIENCE_S)
     taken = response["assignments"]
     c.equal("inputs are never omitted", [a["input"] for a in taken], inputs)
     c.equal("an assignment omits defaults", {"failures", "schedule", "params"} & set(taken[0]), set())
@@ -243,7 +243,7 @@ def test_progress_and_stopping(c, world):
     taken = {a["attempt"]["job_id"]: a for a in (worker.take() for _ in range(3))}
     progress = {"done_milli": 250, "text": "copying"}
     running = [{"attempt": taken[obeys]["attempt"], "progress": progress}]
-    c.check("every node shows the progress", checks.wait_for(
+    c.check("every node shows the progress", checks.poll_for(
         lambda: worker.poll(running=running, no_wait=True) and
         all(api.job(obeys).get("progress") == progress for _ in world.nodes), PATIENCE_S))
     api.call(f"/v1/jobs/{obeys}/cancel", {"job_id": obeys})
@@ -255,7 +255,7 @@ def test_progress_and_stopping(c, world):
             ("JOB_STATE_CANCELLED", None))
     api.call(f"/v1/jobs/{ignores}/cancel", {"job_id": ignores})
     running = [{"attempt": taken[i]["attempt"]} for i in (ignores, overruns)]
-    c.check("the cluster ends attempts that the worker does not", checks.wait_for(
+    c.check("the cluster ends attempts that the worker does not", checks.poll_for(
         lambda: [k["cancelled"] for k in worker.poll(running=running)["kill"]] == [False, False], PATIENCE_S))
     c.equal("with the right outcomes", (api.job(ignores)["state"], api.job(overruns)["failure_reason"]),
             ("JOB_STATE_CANCELLED", "FAILURE_REASON_TIMEOUT"))

@@ -36,7 +36,7 @@ def test_placement(c, world):
     checks.need_root("run jobs as other users")
     directory = temporary_directory()
     db = start_worker(world, "db", directory, "--users", "daemon", "--slots", "2")
-    c.require("the worker is there", checks.wait_for(
+    c.require("the worker is there", checks.poll_for(
         lambda: any(w.id == "db" for w in world.leader().status(local=False).workers), 20))
     jobs = [submit(world, "--user", "daemon", "--", "id", "-un") for _ in range(5)]
     c.check("each runs where its user is allowed, at the first try",
@@ -49,12 +49,12 @@ def test_placement(c, world):
     db.wait()
     code, waiting, _ = world.cli("job", "submit", "--user", "daemon", "--", "true")
     c.equal("submitted while the worker is away", code, 0)
-    c.check("why says what it waits for", checks.wait_for(
+    c.check("why says what it waits for", checks.poll_for(
         lambda: "(user:daemon)" in world.cli("why", waiting.strip())[1], 30, 0.5),
         world.cli("why", waiting.strip()))
     db = start_worker(world, "db", directory, "--users", "daemon", "--slots", "2")
     client = world.live()[0].client
-    c.check("it runs when the worker is back", checks.wait_for(
+    c.check("it runs when the worker is back", checks.poll_for(
         lambda: client.get(waiting.strip()).state == rpc.COMPLETED, 30), client.get(waiting.strip()))
     db.send_signal(signal.SIGTERM)
     db.wait()
@@ -101,7 +101,7 @@ def test_misspelt(c, world):
     p = start_worker(world, "misspelt", directory, "--users", "daemon,nosuch", "--default-user",
                      "nobdy")
     log = pathlib.Path(f"{world.directory}/misspelt.log")
-    c.check("the worker's log names both", checks.wait_for(
+    c.check("the worker's log names both", checks.poll_for(
         lambda: 'user "nosuch"' in log.read_text("utf-8") and 'user "nobdy"' in
         log.read_text("utf-8"), 10) and '"daemon"' not in log.read_text("utf-8"),
             log.read_text("utf-8"))

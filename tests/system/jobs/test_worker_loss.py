@@ -40,7 +40,7 @@ class WorkerLoss(Fixture):
             except (rpc.grpc.RpcError, AttributeError):
                 return None
             return job if job.state in states and job.attempt >= attempt else None
-        return checks.wait_for(there, seconds, 0.02)
+        return checks.poll_for(there, seconds, 0.02)
 
     def node_of(self, job):
         return next(n for n in self.cluster.nodes if n.worker_id == job.worker_id)
@@ -51,7 +51,7 @@ class WorkerLoss(Fixture):
             job_id, path = submit()
             job = self.wait_state(job_id, (rpc.RUNNING,))
             if job and self.node_of(job) is not self.cluster.leader() and \
-                    checks.wait_for(lambda p=path: notes(p), 5):
+                    checks.poll_for(lambda p=path: notes(p), 5):
                 return job, path, self.node_of(job)
             self.cluster.leader().client.cancel(job_id)
             self.wait_state(job_id, rpc.TERMINAL)
@@ -104,9 +104,9 @@ def test_worker_killed(c):
         old = node.worker_pid
         processes.signal_pid(old, signal.SIGKILL)
         c.check("killed: the worker was started again",
-                checks.wait_for(lambda o=old: node.worker_pid not in (0, o), 5))
+                checks.poll_for(lambda o=old: node.worker_pid not in (0, o), 5))
     c.check("killed: the job's processes live", of_attempt(first.id, 1))
-    c.check("killed: the new worker is live", checks.wait_for(
+    c.check("killed: the new worker is live", checks.poll_for(
         lambda: worker_status(w, node.worker_id).is_alive and
         worker_status(w, node.worker_id).running == 1, 10), worker_status(w, node.worker_id))
     pathlib.Path(go).touch()
@@ -119,7 +119,7 @@ def test_worker_killed(c):
     c.check("killed: all its output is there", data == b"one\ntwo\n" and last.attempt == 1,
             (data, last))
     c.check("killed: nothing of it is left",
-            checks.wait_for(lambda: not of_attempt(first.id, 1), 5), of_attempt(first.id, 1))
+            checks.poll_for(lambda: not of_attempt(first.id, 1), 5), of_attempt(first.id, 1))
     same, text = w.cluster.digests_equal()
     c.check("killed: digests are equal", same, text)
     w.cluster.stop()
@@ -154,7 +154,7 @@ def test_host_lost(c):
     node.start()
     c.require("host lost: the node is back", w.cluster.wait_ready())
     c.check("host lost: nothing of attempt 1 lives once the host is back",
-            checks.wait_for(lambda: not of_attempt(first.id, 1), 5), of_attempt(first.id, 1))
+            checks.poll_for(lambda: not of_attempt(first.id, 1), 5), of_attempt(first.id, 1))
     w.cluster.stop()
 
 
@@ -179,7 +179,7 @@ def test_worker_frozen(c):
         short_id, short_path = submit_short()
         short_job = w.wait_state(short_id, (rpc.RUNNING,))
         if short_job.worker_id == long_job.worker_id and \
-                checks.wait_for(lambda p=short_path: notes(p), 0.6):
+                checks.poll_for(lambda p=short_path: notes(p), 0.6):
             break
     c.require("frozen: both jobs are on one worker", short_job.worker_id == long_job.worker_id)
     start = w.cluster.leader().client.status().applied_index + 1
@@ -201,7 +201,7 @@ def test_worker_frozen(c):
     c.require("frozen: the long job ends elsewhere", job)
     check_retried(c, "frozen, long job", long_job, job, long_path)
     processes.signal_pid(pid, signal.SIGCONT)
-    c.check("frozen: the woken worker is live again", checks.wait_for(
+    c.check("frozen: the woken worker is live again", checks.poll_for(
         lambda: any(x.id == node.worker_id and x.is_alive
                     for x in w.cluster.leader().client.status().workers), 10))
     now = w.job(short_id)
@@ -229,7 +229,7 @@ def test_at_most_once(c):
 
     first, path, node = w.follower_job(submit)
     node.lose_host()
-    c.check("at most once: its worker is lost", checks.wait_for(
+    c.check("at most once: its worker is lost", checks.poll_for(
         lambda: not worker_status(w, node.worker_id).is_alive, LEASE_S + 5))
     c.equal("at most once: the job is not ended by that", w.job(first.id).state, rpc.RUNNING)
     node.start()
@@ -248,7 +248,7 @@ def test_at_most_once_released(c):
     job_id = w.cluster.nodes[0].client.submit(
         rpc.shell(f"{NOTE}{path}; sleep 300", max_attempts=1)).job_id
     job = w.wait_state(job_id, (rpc.RUNNING,))
-    c.require("released: the job runs", job and checks.wait_for(lambda: notes(path), 5))
+    c.require("released: the job runs", job and checks.poll_for(lambda: notes(path), 5))
     pid = w.node_of(job).worker_pid
     processes.signal_pid(pid, signal.SIGTERM)
     processes.signal_pid(pid, signal.SIGTERM)  # the second one skips the drain
@@ -280,7 +280,7 @@ def test_drain(c):
     pid = node.worker_pid
     c.equal("drain: the worker was live", worker_status(w, node.worker_id).state, "live")
     processes.signal_pid(pid, signal.SIGTERM)
-    c.check("drain: it is shown as draining and alive", checks.wait_for(
+    c.check("drain: it is shown as draining and alive", checks.poll_for(
         lambda: worker_status(w, node.worker_id).state == "draining", 2) and
         worker_status(w, node.worker_id).is_alive, worker_status(w, node.worker_id))
     ids = [w.cluster.nodes[0].client.submit(rpc.shell("true")).job_id for _ in range(30)]
@@ -292,7 +292,7 @@ def test_drain(c):
     job = w.wait_state(first.id, rpc.TERMINAL)
     c.check("drain: the running job completes there", job and job.state == rpc.COMPLETED and
             job.attempt == 1 and job.worker_id == node.worker_id, job)
-    c.check("drain: the next process is live", checks.wait_for(
+    c.check("drain: the next process is live", checks.poll_for(
         lambda: node.worker_pid not in (0, pid) and
         worker_status(w, node.worker_id).state == "live" and
         worker_status(w, node.worker_id).is_alive, 10), worker_status(w, node.worker_id))
@@ -315,7 +315,7 @@ def test_two_with_one_id(c):
             [BIN, "worker", "--node", node.address, "--id", node.worker_id, "--data-dir",
              os.path.join(w.cluster.directory, "second")], stdout=log, stderr=log)
     text = "another worker is connected with this id; worker ids must be unique"
-    c.check("one id twice: the second says why", checks.wait_for(
+    c.check("one id twice: the second says why", checks.poll_for(
         lambda: pathlib.Path(log_path).read_text(encoding="utf-8").count(text) >= 2, 5))
     c.check("one id twice: its error names the id", f"worker={node.worker_id}" in
             pathlib.Path(log_path).read_text(encoding="utf-8"))
@@ -326,10 +326,10 @@ def test_two_with_one_id(c):
     c.check("one id twice: the first worker's job is untouched", job and
             job.state == rpc.COMPLETED and job.attempt == 1 and len(notes(path)) == 1, job)
     second.send_signal(signal.SIGTERM)
-    c.check("one id twice: the second stops", checks.wait_for(lambda: second.poll() == 0, 5))
+    c.check("one id twice: the second stops", checks.poll_for(lambda: second.poll() == 0, 5))
     pid = node.worker_pid
     processes.signal_pid(pid, signal.SIGKILL)
-    c.check("one id twice: killed and started again, the worker is back at once", checks.wait_for(
+    c.check("one id twice: killed and started again, the worker is back at once", checks.poll_for(
         lambda: node.worker_pid not in (0, pid) and node.log().count("joined a node") >= 2, 3))
     w.cluster.stop()
 
@@ -352,17 +352,17 @@ def test_server_of_worker_lost(c):
             job.attempt == 1 and len(notes(path)) == 1, job)
     data, _ = w.cluster.leader().client.logs(first.id)
     c.equal("server lost: the whole output is there", data, b"begin\nend\n")
-    c.check("server lost: the worker moved to another node", checks.wait_for(lambda: any(
+    c.check("server lost: the worker moved to another node", checks.poll_for(lambda: any(
         x.id == node.worker_id and x.is_alive and x.node_id != node.id
         for x in w.cluster.leader().client.status().workers), 5))
     node.start()
-    c.require("server lost: the node is back", checks.wait_for(node.status, 5))
-    c.check("server lost: it sees the worker of its predecessor", checks.wait_for(
+    c.require("server lost: the node is back", checks.poll_for(node.status, 5))
+    c.check("server lost: it sees the worker of its predecessor", checks.poll_for(
         lambda: "worker started by an earlier server is still running" in node.log(), 5))
     c.equal("server lost: the worker is still the same process", node.worker_pid, pid)
     node.kill(signal.SIGTERM)
     c.check("server lost: stopping the node stops that worker too",
-            checks.wait_for(lambda: not processes.alive(pid), 5))
+            checks.poll_for(lambda: not processes.alive(pid), 5))
     w.cluster.stop()
 
 

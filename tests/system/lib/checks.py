@@ -21,6 +21,10 @@ class Abort(Exception):
     """The rest of this test makes no sense."""
 
 
+class Timeout(Exception):
+    """A condition did not become true in time. It is not an Abort, so that run() prints where the test waited."""
+
+
 class Skip(Exception):
     """This machine cannot run this part of the test. The argument is the reason."""
 
@@ -115,12 +119,22 @@ def patience():
     return min(max(1.0, os.getloadavg()[0] / os.cpu_count()), PATIENCE_MAX)
 
 
-def wait_for(condition, seconds, interval=0.02):
-    """Poll until condition() is true; its value, or its last (false) value when time is up. The
-    seconds are those of a calm machine."""
+def poll_for(condition, seconds, interval=0.02):
+    """Returns the first true value of condition(), or its last false value at the time limit.
+
+    The limit is for an idle machine, and grows with the load. The caller must use the result.
+    """
     begun = time.monotonic()
     while True:
         value = condition()
         if value or time.monotonic() - begun >= seconds * patience():
             return value
         time.sleep(interval)
+
+
+def wait_for(condition, seconds, interval=0.02):
+    """Returns the first true value of condition(). Raises Timeout at the limit of poll_for()."""
+    value = poll_for(condition, seconds, interval)
+    if not value:
+        raise Timeout(f"the condition is still {value!r} after {seconds} s")
+    return value

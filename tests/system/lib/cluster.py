@@ -19,7 +19,7 @@ import tempfile
 import grpc
 
 from tests.system.lib import processes
-from tests.system.lib.checks import HOST_UID, Abort, wait_for
+from tests.system.lib.checks import HOST_UID, Abort, poll_for, wait_for
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 BIN = os.environ.get("CHRONOS_BIN") or (
@@ -28,7 +28,7 @@ BIN = os.environ.get("CHRONOS_BIN") or (
 BIN = str(pathlib.Path(BIN).resolve())
 READY_S = 10
 BROWSER_BLOCKED_PORT = 10080  # The highest of the ports to which browsers and fetch() refuse to connect.
-FEATURE_LEVEL = 6  # The newest level that the program supports.
+FEATURE_LEVEL = 7  # The newest level that the program supports.
 
 _directories = []
 _reserved = []  # files that are locked
@@ -94,7 +94,7 @@ def _reserve(ports, mode=fcntl.LOCK_EX):
 
 def reserve_ports(base, nodes):
     """Reserves fixed ports for the nodes, waiting while another script has them."""
-    if not wait_for(lambda: _reserve(range(base, base + 10 * nodes, 10)), 300, 0.2):
+    if not poll_for(lambda: _reserve(range(base, base + 10 * nodes, 10)), 300, 0.2):
         raise Abort(f"the ports from {base} on stay in use")
 
 
@@ -314,7 +314,7 @@ class Cluster:
         """A new node, running, and whether it is a voter within 20 s."""
         node = self.new_node(number)
         node.start()
-        return node, wait_for(lambda: self.is_voter(number), 20)
+        return node, poll_for(lambda: self.is_voter(number), 20)
 
     def cli(self, *args, **options):
         return cli(*args, address=self.addresses, **options)
@@ -353,7 +353,7 @@ class Cluster:
             # By name: a worker whose node was away may be connected to another one.
             alive = {w.id for w in s.workers if w.is_alive} if s else set()
             return all(n.worker_id in alive for n in self.live())
-        return wait_for(ready, seconds, 0.05)
+        return poll_for(ready, seconds, 0.05)
 
     def leader(self, seconds=5, other_than=None):
         """The node that leads in the newest term among those that answer, or None."""
@@ -361,7 +361,7 @@ class Cluster:
             views = [(n, n.status(timeout=0.5)) for n in self.live() if n is not other_than]
             views = [(v.term, n) for n, v in views if v and v.leader_id == n.id]
             return max(views, key=lambda v: v[0])[1] if views else None
-        return wait_for(find, seconds, 0.01)
+        return poll_for(find, seconds, 0.01)
 
     def digests_equal(self, seconds=10):
         """Wait until all running nodes have applied the same index and show the same digest there.

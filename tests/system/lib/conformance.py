@@ -12,7 +12,7 @@ import time
 
 from tests.system.lib import certificates, checks, conformance_application, conformance_isolation, processes, rpc
 from tests.system.lib import conformance_batches
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for, wait_for
 from tests.system.lib.cluster import Cluster, silent_address
 from tests.system.lib.http_proxy import HttpProxy
 from tests.system.lib.sdk_scenario import (FLAGS, LEASE_S, WAIT_S, Client, Scenario, SdkCluster, ends, exit_code, pb,
@@ -93,7 +93,7 @@ def cancel_and_progress(c, s):
             "JOB_CANCELLED")
     s.worker()
     job_id = s.started("hold")
-    c.equal("progress reaches the client", wait_for(lambda: s.client.call("get", id=job_id)["progress"], WAIT_S),
+    c.equal("progress reaches the client", poll_for(lambda: s.client.call("get", id=job_id)["progress"], WAIT_S),
             {"fraction": 0.25, "text": "holding"})
     s.client.call("cancel", id=job_id)
     c.equal("a running job is cancelled", s.finished(job_id).state, rpc.CANCELLED)
@@ -154,7 +154,7 @@ def worker_killed(c, s):
     job_id = s.started("hold")
     children = processes.descendants(worker.pid)
     worker.kill()
-    c.check("no handler process outlives the worker", wait_for(lambda: not any(map(processes.alive, children)), WAIT_S))
+    c.check("no handler process outlives the worker", poll_for(lambda: not any(map(processes.alive, children)), WAIT_S))
     s.open_gate(job_id, 2)
     s.worker()
     c.equal("another worker completes the job without waiting for lost_after", s.result(job_id), 2)
@@ -201,10 +201,10 @@ def relay_closed(c, s):
         relay, env = HttpProxy(cluster.nodes[0].port), {"CHRONOS_ADDRESS": cluster.addresses, "CHRONOS_TOKEN": ""}
         s.worker({**env, "CHRONOS_ADDRESS": relay.address})
         job_id = Client(s, env).call("submit", job=s.job("hold", {"path": str(s.directory / "gate")}))
-        c.require("the handler starts", wait_for(lambda: s.attempts(job_id), WAIT_S))
+        c.require("the handler starts", poll_for(lambda: s.attempts(job_id), WAIT_S))
         s.worker(env)
         relay.close()
-        c.require("the job moves", wait_for(lambda: s.attempts(job_id) == [1, 2], WAIT_S))
+        c.require("the job moves", poll_for(lambda: s.attempts(job_id) == [1, 2], WAIT_S))
         c.equal("with default job settings, the first handler has stopped before the second one starts",
                 [word for word in s.journal_words() if word in ("start", "stopped")], ["start", "stopped", "start"])
     finally:
@@ -224,7 +224,7 @@ def lost_responses(c, s):
     s.worker({"CHRONOS_ADDRESS": proxy.address}, concurrency=2)
     s.check_sums(c, "all jobs complete although assignments and acknowledgements were lost", ids)
     # A job completes before its acknowledgement is sent, and the worker repeats a report until one arrives.
-    c.check("the responses were lost", wait_for(lambda: not proxy.losses, WAIT_S), proxy.losses)
+    c.check("the responses were lost", poll_for(lambda: not proxy.losses, WAIT_S), proxy.losses)
     c.equal("each handler ran once", sorted(job_id for job_id, _ in s.journal("start")), sorted(ids))
 
 
@@ -239,7 +239,7 @@ def rolling_deploy(c, s):
     c.equal("the old worker exits", exit_code(old), 0)
     c.equal("the new worker runs the new task", s.result(new_task), "new")
     c.equal("no job is lost", s.result(ids[-1]), 1000)
-    c.check("all jobs complete", wait_for(lambda: len(s.jobs(states=[rpc.COMPLETED])) == 1002, WAIT_S, 0.2))
+    c.check("all jobs complete", poll_for(lambda: len(s.jobs(states=[rpc.COMPLETED])) == 1002, WAIT_S, 0.2))
     c.equal("each handler ran once", len(s.journal("start")), 1002)
 
 
@@ -249,7 +249,7 @@ def exit_when_idle(c, s):
     worker = s.worker(exit_when_idle_ms=300)
     s.await_journal("start", job_id)
     worker_id = s.get(job_id).worker_id
-    c.check("a busy worker is not idle", not wait_for(lambda: worker.poll() is not None, 0.6))
+    c.check("a busy worker is not idle", not poll_for(lambda: worker.poll() is not None, 0.6))
     s.open_gate(job_id, 1)
     wait_for(lambda: all(w.state == "draining" for w in s.world.api.status().workers if w.id == worker_id), WAIT_S)
     late = s.submit("add", {"a": 1, "b": 2})
@@ -269,13 +269,13 @@ def drain(c, s):
         return next((w for w in s.world.api.status().workers if w.id == worker_id), None)
 
     signal_tree(worker, signal.SIGTERM)  # systemd signals every process of a service.
-    c.require("the worker reports that it is draining", wait_for(lambda: entry().state == "draining", WAIT_S))
+    c.require("the worker reports that it is draining", poll_for(lambda: entry().state == "draining", WAIT_S))
     later = s.submit("add", {"a": 1, "b": 2})
     s.open_gate(job_id, 1)
     c.equal("it exits with 0", exit_code(worker), 0)
     c.equal("its result was acknowledged first", s.get(job_id).result, "1")
     c.equal("it took no new job", s.get(later).attempt, 0)
-    c.check("it has left the cluster", wait_for(lambda: entry() is None, WAIT_S))
+    c.check("it has left the cluster", poll_for(lambda: entry() is None, WAIT_S))
 
     worker = s.worker(drain_timeout_ms=100)
     job_id = s.started("hold")
@@ -294,7 +294,7 @@ def long_job_among_short_ones(c, s):
     s.worker()
     s.await_journal("start", long_job)
     c.check("the worker keeps no job waiting behind the long one",
-            wait_for(lambda: [job.id for job in s.jobs(states=[rpc.RUNNING])] == [long_job], 5, 0.1))
+            poll_for(lambda: [job.id for job in s.jobs(states=[rpc.RUNNING])] == [long_job], 5, 0.1))
     s.worker()
     wait_for(lambda: len(s.jobs(states=[rpc.COMPLETED])) == 700, WAIT_S, 0.2)
     c.equal("another worker runs them meanwhile", len(s.jobs(states=[rpc.COMPLETED])), 700)
@@ -305,7 +305,7 @@ def schedules(c, s):
     for cron in ("0 3 1 1 *", "@every 1s", "@every 1s"):
         s.client.call("schedule", name="sdk", cron=cron, job=s.job("context"))
     s.worker()
-    runs = wait_for(lambda: s.jobs(states=[rpc.COMPLETED]), WAIT_S, 0.1)
+    runs = poll_for(lambda: s.jobs(states=[rpc.COMPLETED]), WAIT_S, 0.1)
     c.check("a schedule is created, updated and runs its task",
             runs and json.loads(runs[0].result)["schedule"] == "sdk", runs)
     s.world.api.schedule("DeleteSchedule", name="sdk")
@@ -431,7 +431,7 @@ def tls(c, s):
     try:
         for node in cluster.nodes:
             node.start()
-        c.require("the cluster accepts tasks", wait_for(lambda: all(
+        c.require("the cluster accepts tasks", poll_for(lambda: all(
             json.loads(cluster.cli("cluster", "status", "-o", "json", "--address", node.address, env=env)[1] or "{}")
             .get("feature_level", 0) >= 4 for node in cluster.nodes), WAIT_S, 0.1))
         s.worker(env)
@@ -443,7 +443,7 @@ def tls(c, s):
         c.equal("a client that trusts another CA fails", client.error("submit", job=job)[0], "UNAVAILABLE")
         shutil.copy(path("ca.pem"), s.directory / "ca.pem")
         c.check("it reads the file again after a change",
-                wait_for(lambda: client.error("submit", job=job)[0] is None, WAIT_S))
+                poll_for(lambda: client.error("submit", job=job)[0] is None, WAIT_S))
         client = Client(s, {**env, "CHRONOS_TLS_CERT": "", "CHRONOS_TLS_KEY": "", "FIXTURE_CALL_TIMEOUT_MS": "300"})
         c.equal("a client that has no certificate fails", client.error("submit", job=job)[0], "UNAVAILABLE")
     finally:

@@ -2,7 +2,7 @@
 from datetime import datetime, timezone
 
 from tests.system.lib import rpc
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for
 from tests.system.lib.cluster import Cluster
 from tests.system.lib.sdk_scenario import WAIT_S, Client, exit_code
 
@@ -82,7 +82,7 @@ def logs(c, s):
     c.check("`job logs` prints it", f"line 2 {ids[0]}" in s.world.cli("job", "logs", ids[0]))
     c.check("the traceback follows the log", 0 <= bad.find("line 2") < bad.find("boom"), bad)
     c.check("the worker's own output has the log too",
-            wait_for(lambda: f"line 2 {ids[0]}" in s.log.read_text(), WAIT_S))
+            poll_for(lambda: f"line 2 {ids[0]}" in s.log.read_text(), WAIT_S))
     job = s.finished(s.submit("log", {"lines": 4000, "fail": False}))
     c.check("a long log keeps its end, and is marked as truncated",
             job.state == rpc.COMPLETED and b"line 3999 " in job.output_tail and job.output_truncated
@@ -95,7 +95,7 @@ def parallel_steps(c, s):
     s.client.call("workflow", name="wide", steps=[
         {"name": name, "job": s.job("hold", {"path": str(s.directory / "gate")})} for name in ("left", "right")])
     run_id = s.client.call("trigger", name="wide", params={})
-    c.check("independent steps use all slots of a worker", wait_for(lambda: len(s.journal("start")) == 2, WAIT_S))
+    c.check("independent steps use all slots of a worker", poll_for(lambda: len(s.journal("start")) == 2, WAIT_S))
     s.client.call("cancel_run", id=run_id)
     s.world.api.schedule("DeleteSchedule", name="wide")
 
@@ -107,7 +107,7 @@ def waiting_parent(c, s):
         client = Client(s, env)
         s.worker(env)
         job_id = client.call("submit", job=s.job("parent", {"queue": s.queue}))
-        c.check("a task that waits for its child in the last slot gets a warning with the alternative", wait_for(
+        c.check("a task that waits for its child in the last slot gets a warning with the alternative", poll_for(
             lambda: any("deadlock" in line and "after" in line for line in s.log.read_text().splitlines()), WAIT_S))
         s.worker(env)
         c.equal("it completes when another worker runs the child",

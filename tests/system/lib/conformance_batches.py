@@ -2,7 +2,7 @@
 from typing import Any
 
 from tests.system.lib import rpc
-from tests.system.lib.checks import Checks, patience, wait_for
+from tests.system.lib.checks import Checks, patience, poll_for
 from tests.system.lib.cluster import Cluster
 from tests.system.lib.http_proxy import HttpProxy
 from tests.system.lib.sdk_scenario import WAIT_S, Client, Scenario
@@ -37,7 +37,7 @@ def batches(c: Checks, s: Scenario) -> None:
             (s.finished(again["id"]).batch.reused, s.finished(again["callback"]).retry_of), (2, failed["callback"]))
     late = {"members": [s.job("final")], "idempotency_key": "late"}
     _, rejection = client.error("submit_batch", **late, callback=s.job("pid", limit_key=1))
-    c.require("a batch fails after its callback was rejected", wait_for(lambda: not s.jobs(states=UNFINISHED), WAIT_S))
+    c.require("a batch fails after its callback was rejected", poll_for(lambda: not s.jobs(states=UNFINISHED), WAIT_S))
     resumed = client.call("submit_batch", **late, callback=s.job("pid"))
     c.equal("a repeated call adds the callback, which is cancelled",
             (resumed["existing"], s.finished(resumed["callback"]).state), (True, rpc.CANCELLED))
@@ -92,11 +92,11 @@ def overlapping_batches(c: Checks, s: Scenario) -> None:
         closing, replacing = proxies[0].hold("/v1/CloseBatch"), proxies[1].hold("replaces-batch")
         finishing = proxies[0].hold('"after"')
         old.send("submit_batch", members=[one], **request)
-        c.require("the old call is about to close", wait_for(closing[0].is_set, WAIT_S))
+        c.require("the old call is about to close", poll_for(closing[0].is_set, WAIT_S))
         new.send("submit_batch", members=[two, three], **request)
-        c.require("the new call is about to replace", wait_for(replacing[0].is_set, WAIT_S))
+        c.require("the new call is about to replace", poll_for(replacing[0].is_set, WAIT_S))
         closing[1].set()
-        c.require("the old call closes", not callback or wait_for(finishing[0].is_set, WAIT_S))
+        c.require("the old call closes", not callback or poll_for(finishing[0].is_set, WAIT_S))
         results, order = [], [(old, finishing), (new, replacing)]
         for client, (_, released) in order if winner is old else reversed(order):
             released.set()
@@ -150,7 +150,7 @@ def planning_task(c: Checks, s: Scenario) -> None:
         job = s.job("plan", {"attempts": attempts, "callback": callback}, retry=len(attempts) - 1, retry_delay_ms=10)
         callback_id = client.call("result", id=client.call("submit", job=job), timeout_ms=60000)
         result = client.call("result", id=callback_id, timeout_ms=60000)
-        c.check("its batches finish", wait_for(lambda: not api.list(states=UNFINISHED), WAIT_S))
+        c.check("its batches finish", poll_for(lambda: not api.list(states=UNFINISHED), WAIT_S))
         jobs = sorted((job for job in api.list() if job.id not in before), key=lambda job: str(job.id))
         c.equal("it has one callback", [job.id for job in jobs if job.spec.after], [callback_id])
         return result, [job.state for job in jobs if job.HasField("batch")]

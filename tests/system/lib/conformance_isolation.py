@@ -1,6 +1,6 @@
 """The conformance scenarios in which one bad job or request must harm only itself."""
 from tests.system.lib import processes, rpc
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for, wait_for
 from tests.system.lib.sdk_scenario import WAIT_S, Client, ends, exit_code, pb
 
 
@@ -33,7 +33,7 @@ def stopped_handler(c, s):
 
 def leftovers(c, s):
     def program_ends(job_id):
-        return wait_for(lambda: not processes.alive(s.attempts(job_id, "child")[0]), WAIT_S)
+        return poll_for(lambda: not processes.alive(s.attempts(job_id, "child")[0]), WAIT_S)
 
     s.worker(concurrency=2, kill_leftovers=True)
     neighbour, job_id = s.started("hold"), s.gated("spawn")
@@ -57,7 +57,7 @@ def recycling(c, s):
     s.worker(max_jobs=2)
     pids = [s.result(job_id) for job_id in ids]
     c.equal("each process runs max_jobs jobs", sorted(map(pids.count, set(pids))), [2, 2, 2])
-    c.check("a replaced process runs its exit hook", wait_for(lambda: len(s.journal("exit")) >= 2, WAIT_S))
+    c.check("a replaced process runs its exit hook", poll_for(lambda: len(s.journal("exit")) >= 2, WAIT_S))
     c.equal("each handler ran once", sorted(job_id for job_id, _ in s.journal("start")), sorted(ids))
 
 

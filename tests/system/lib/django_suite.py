@@ -15,7 +15,7 @@ import threading
 import time
 
 from tests.system.lib import checks, manual, processes
-from tests.system.lib.checks import Abort, wait_for
+from tests.system.lib.checks import Abort, poll_for, wait_for
 from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
 from tests.system.lib.postgres import Postgres
 
@@ -44,7 +44,7 @@ class Project:
         self.directory = pathlib.Path(temporary_directory())
         self.postgres = Postgres()
         self.cluster = Cluster(3, workers=False)
-        self.cluster.token = wait_for(lambda: self.cluster.cli("auth", "enable")[1].strip(), WAIT_S)
+        self.cluster.token = poll_for(lambda: self.cluster.cli("auth", "enable")[1].strip(), WAIT_S)
         self.client = Client(self.cluster.addresses, token=self.cluster.token)
         self.env = {"PATH": os.environ["PATH"], "HOME": str(self.directory),
                     "PYTHONPATH": str(self.directory / "packages"),
@@ -94,7 +94,7 @@ class Project:
         """Starts a job that runs until the returned file exists."""
         path = self.directory / name
         job = self.submit(task, path=str(path))
-        if not wait_for(path.with_suffix(".started").exists, WAIT_S):
+        if not poll_for(path.with_suffix(".started").exists, WAIT_S):
             raise Abort(f"the job {name} did not start")
         return job, path
 
@@ -178,7 +178,7 @@ def connections(c, p):
     logged = len(p.log())
     p.worker(SHOP_QUERY_AT_IMPORT="1")
     job, path = p.hold("first")
-    c.check("the worker closes a connection that was opened at import", wait_for(lambda: not sessions(), WAIT_S))
+    c.check("the worker closes a connection that was opened at import", poll_for(lambda: not sessions(), WAIT_S))
     first = p.call("session")
     c.equal("a persistent connection is reused", p.call("session"), first)
     c.equal("a job does not inherit the time zone and language of the last one",
@@ -193,7 +193,7 @@ def connections(c, p):
     job, path = p.hold("second", "hold_async")
     session = p.call("session_async")[1]
     c.check("an async job does not wait for the thread of another, and closes its connection",
-            wait_for(lambda: session not in sessions(), WAIT_S))
+            poll_for(lambda: session not in sessions(), WAIT_S))
     path.touch()
     job.result(WAIT_S)
     p.stop_all()
@@ -212,16 +212,16 @@ def connections(c, p):
     sleeping = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
     for task in ("slow_statement", "slow_statement_async"):
         job = p.client.submit(JobRequest.task(f"shop:{task}", kill_grace=600))
-        c.require(f"{task} starts", wait_for(lambda: p.query(sleeping), WAIT_S))
+        c.require(f"{task} starts", poll_for(lambda: p.query(sleeping), WAIT_S))
         job.cancel()
         output = job.wait(WAIT_S).output
         c.check("stopping it cancels its statement, and lets it clean up",
-                wait_for(lambda: not p.query(sleeping), WAIT_S) and "cleaned up with" in output, output)
+                poll_for(lambda: not p.query(sleeping), WAIT_S) and "cleaned up with" in output, output)
     p.stop_all()
 
     p.worker(count=1, SHOP_DATABASE_SETTINGS='{"CONN_MAX_AGE": 0}')
     p.call("session")
-    c.check("with CONN_MAX_AGE=0, an idle worker has no connection", wait_for(lambda: not sessions(), WAIT_S))
+    c.check("with CONN_MAX_AGE=0, an idle worker has no connection", poll_for(lambda: not sessions(), WAIT_S))
     p.stop_all()
 
     if p.version >= 6:
@@ -246,7 +246,7 @@ def outbox(c, p):
     with psycopg.connect(p.postgres.dsn("shop")) as blocker:
         blocker.execute("LOCK chronos_tasks_outbox IN SHARE MODE")  # This blocks only the relay's DELETE.
         relay = p.relay()
-        c.require("the relay submits them", wait_for(lambda: len(submitted()) == 10, WAIT_S))
+        c.require("the relay submits them", poll_for(lambda: len(submitted()) == 10, WAIT_S))
         relay.kill()
         relay.wait()
         p.query("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE wait_event_type = 'Lock'")
@@ -254,7 +254,7 @@ def outbox(c, p):
     store(-1, 0)
     store(10, 600)
     relays = [p.relay() for _ in range(2)]
-    c.check("two new relays leave only the invalid row, with its error", wait_for(
+    c.check("two new relays leave only the invalid row, with its error", poll_for(
         lambda: p.query("SELECT left(error, 16) FROM chronos_tasks_outbox") == ["INVALID_ARGUMENT"], WAIT_S, 0.1))
     c.equal("each other row became one job", submitted(), list(range(600)))
     c.equal("a relay is still running", [relay.poll() for relay in relays], [None, None])
@@ -297,10 +297,10 @@ def survival(c, p):
 
     def new_orders():
         count = len(customers.orders) + 5
-        return wait_for(lambda: len(customers.orders) >= count, WAIT_S)
+        return poll_for(lambda: len(customers.orders) >= count, WAIT_S)
 
     def check_billing(incident):
-        c.require(f"{incident}: new orders are accepted and billed", new_orders() and wait_for(
+        c.require(f"{incident}: new orders are accepted and billed", new_orders() and poll_for(
             lambda last=customers.orders[-1]: p.query(f"SELECT 1 FROM shop_invoice WHERE order_id = {last}"),
             WAIT_S, 0.1), customers.errors[-1:])
 
@@ -318,7 +318,7 @@ def survival(c, p):
             ["created shop.report-2", "deleted shop.report-1", "updated shop.clear_sessions"])
     c.check("deploy: a schedule uses TIME_ZONE",
             "America/New_York" in p.cluster.must("schedule", "get", "shop.clear_sessions"))
-    c.check("deploy: the new release runs it", wait_for(
+    c.check("deploy: the new release runs it", poll_for(
         lambda: "2" in [job.result for job in p.client.jobs(schedule="shop.report-2")], WAIT_S, 0.2))
     old[2].terminate()
     c.equal("deploy: the old web server and relay exit", [stop(process) for process in old[:2]], [0, 0])
@@ -338,10 +338,10 @@ def survival(c, p):
 
     p.cluster.must("queue", "pause", "shop")  # This keeps some jobs for the time without a database.
     c.require("database restart: jobs are waiting",
-              wait_for(lambda: next(p.client.jobs(task="shop:bill", states=["pending"]), None), WAIT_S, 0.1))
+              poll_for(lambda: next(p.client.jobs(task="shop:bill", states=["pending"]), None), WAIT_S, 0.1))
     p.postgres.stop()
     p.cluster.must("queue", "resume", "shop")
-    c.check("database restart: jobs and the relay notice the outage", wait_for(
+    c.check("database restart: jobs and the relay notice the outage", poll_for(
         lambda: any(job.raw["failures"] for job in p.client.jobs(task="shop:bill"))
         and "cannot access the outbox table" in p.log(), WAIT_S, 0.1))
     p.postgres.start()
@@ -372,7 +372,7 @@ def survival(c, p):
         return poison.info().finished
 
     c.require("poison job: a job that kills every worker fails",
-              wait_for(supervise, 3 * WAIT_S, 0.1) and poison.info().state == "failed")
+              poll_for(supervise, 3 * WAIT_S, 0.1) and poison.info().state == "failed")
     c.equal("poison job: its neighbors complete", [job.wait(WAIT_S).result for job in neighbors], list(range(9)))
     check_billing("poison job")
 

@@ -27,7 +27,7 @@ class Ghost:
 
     def has_ended(self):
         """Waits for the node to end the stream."""
-        return checks.wait_for(self.stream.done, 10)
+        return checks.poll_for(self.stream.done, 10)
 
     def until(self, kind):
         """The next message of that kind."""

@@ -133,11 +133,11 @@ class Writer:
 
     def wait(self, job: str, state: int) -> None:
         client = self.w.nodes[0].client
-        if not checks.wait_for(lambda: client.get(job).state == state, 20):
+        if not checks.poll_for(lambda: client.get(job).state == state, 20):
             raise checks.Abort(f"the job has an unexpected state: {client.get(job)}")
 
     def wait_idle(self) -> None:
-        if not checks.wait_for(lambda: (s := self.w.nodes[0].status()).jobs_pending + s.jobs_running == 0, 20):
+        if not checks.poll_for(lambda: (s := self.w.nodes[0].status()).jobs_pending + s.jobs_running == 0, 20):
             raise checks.Abort("some jobs have not finished")
 
     def write_access(self) -> list[str]:
@@ -209,7 +209,7 @@ class Writer:
 
         def run_now(job: str, attempt: int) -> None:
             self.run("job", "run-now", job)
-            if not checks.wait_for(lambda: (j := client.get(second)).attempt == attempt and j.state == rpc.PENDING, 20):
+            if not checks.poll_for(lambda: (j := client.get(second)).attempt == attempt and j.state == rpc.PENDING, 20):
                 raise checks.Abort(f"the job does not wait for a retry: {client.get(second)}")
         run_now(first, 1)
         run_now(second, 2)

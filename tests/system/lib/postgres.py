@@ -6,7 +6,7 @@ import os
 import signal
 
 from tests.system.lib import checks, processes
-from tests.system.lib.checks import Abort, wait_for
+from tests.system.lib.checks import Abort, poll_for
 from tests.system.lib.cluster import temporary_directory
 
 SERVERS = [path for root in ("/usr/local/lib/chronos-test-postgresql", "")
@@ -40,7 +40,7 @@ class Postgres:
         with open(f"{self.directory}/log", "ab") as log:
             self._server = processes.start([SERVERS[0], "-D", "data", "-k", self.directory, "-h", "", "-F"],
                                            stderr=log, **self._options)
-        if not wait_for(lambda: psycopg.pq.PGconn.ping(self.dsn().encode()) == psycopg.pq.Ping.OK, 30):
+        if not poll_for(lambda: psycopg.pq.PGconn.ping(self.dsn().encode()) == psycopg.pq.Ping.OK, 30):
             raise Abort("PostgreSQL did not start")
 
     def stop(self):

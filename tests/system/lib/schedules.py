@@ -8,7 +8,7 @@ import time
 import grpc
 
 from tests.system.lib import rpc
-from tests.system.lib.checks import Abort, wait_for
+from tests.system.lib.checks import Abort, poll_for
 
 S = rpc.schedule_pb
 CALLS = 192  # under way at a time; a node lets 256 wait
@@ -155,7 +155,7 @@ class Book:
             state.update(self.calls.get(self.names))
             return all(state[n].watermark_ms >= ms and not state[n].open_job_ids and
                        not state[n].buffered for n, ms in last_ms.items())
-        c.check("all ticks are decided and all runs over", wait_for(decided, seconds, 0.3),
+        c.check("all ticks are decided and all runs over", poll_for(decided, seconds, 0.3),
                 [(n, s.watermark_ms, len(s.open_job_ids), s.buffered) for n, s in state.items()
                  if s.watermark_ms < last_ms[n] or s.open_job_ids or s.buffered][:5])
         return state

@@ -7,7 +7,7 @@ import signal
 import subprocess
 
 from tests.system.lib import checks, processes, rpc
-from tests.system.lib.checks import Abort, wait_for
+from tests.system.lib.checks import Abort, poll_for, wait_for
 from tests.system.lib.cluster import Cluster, temporary_directory
 
 # A busy machine needs a longer lease, or it would lose healthy workers.
@@ -29,7 +29,7 @@ class SdkCluster:
         self.command = command
         self.isolated = isolated
         self.cluster = Cluster(3, flags=(*FLAGS, "--worker.lost_after", LOST_AFTER), workers=False)
-        self.cluster.token = wait_for(lambda: self.cluster.cli("auth", "enable")[1].strip(), WAIT_S)
+        self.cluster.token = poll_for(lambda: self.cluster.cli("auth", "enable")[1].strip(), WAIT_S)
         for node in self.cluster.nodes:
             node.forget_client()
         self.env = {**{k: v for k, v in os.environ.items() if not k.startswith("CHRONOS_")}, **env,
@@ -159,14 +159,14 @@ class Scenario:
         return [attempt for other, attempt in self.journal(word) if other == job_id]
 
     def await_journal(self, word, job_id, count=1):
-        if not wait_for(lambda: len(self.attempts(job_id, word)) >= count, WAIT_S):
+        if not poll_for(lambda: len(self.attempts(job_id, word)) >= count, WAIT_S):
             raise Abort(f"the journal lacks '{word} {job_id}': {self.get(job_id)}")
 
     def get(self, job_id):
         return self.world.api.get(job_id)
 
     def finished(self, job_id):
-        if not wait_for(lambda: self.get(job_id).state in rpc.TERMINAL, WAIT_S):
+        if not poll_for(lambda: self.get(job_id).state in rpc.TERMINAL, WAIT_S):
             raise Abort(f"the job did not finish: {self.get(job_id)}")
         return self.get(job_id)
 

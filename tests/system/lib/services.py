@@ -86,7 +86,7 @@ class Servers:
     def stop(self, host, service, kill=False):
         if process := self.running.pop((host, service), None):
             (process.kill if kill else process.terminate)()
-            if not checks.wait_for(lambda: process.poll() is not None, 45):
+            if not checks.poll_for(lambda: process.poll() is not None, 45):
                 raise checks.Abort(f"{service} did not stop on host {host}:\n{self.log(host)[-1500:]}")
 
     def erase(self, host):

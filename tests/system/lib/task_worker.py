@@ -61,7 +61,7 @@ class TaskWorker:
 
     def take(self):
         """Waits for an assignment and returns it."""
-        if not checks.wait_for(lambda: self.received or self.poll() or self.received, 20):
+        if not checks.poll_for(lambda: self.received or self.poll() or self.received, 20):
             raise checks.Abort("no task was assigned")
         return self.received.pop(0)
 

@@ -31,7 +31,7 @@ def missed(w, name):
 
 
 def has_jobs(w, schedule, state, count):
-    return checks.wait_for(
+    return checks.poll_for(
         lambda: sum(j.state == state for j in w.nodes[0].client.list(schedule=schedule)) == count, 20)
 
 
@@ -40,7 +40,7 @@ def start(c, w):
         with open(f"{w.directory}/{name}.log", "ab") as log:
             processes.start([BIN, "worker", "--node", w.addresses, "--id", name, "--data-dir",
                              f"{w.directory}/{name}"], stdout=log, stderr=log)
-    c.require("two workers connect", checks.wait_for(lambda: len(w.nodes[0].client.status().workers) == 2, 20))
+    c.require("two workers connect", checks.poll_for(lambda: len(w.nodes[0].client.status().workers) == 2, 20))
 
 
 def test_reruns(c, w):
@@ -87,7 +87,7 @@ def test_stop_backfill(c, w):
 
 def test_partly_backfilled_range(c, w):
     must(w, "schedule create fast --paused --cron", "* * * * * *", "--", "true")
-    c.require("ticks are skipped", checks.wait_for(lambda: any(t["count"] >= 4 for t in missed(w, "fast")), 20, 0.5))
+    c.require("ticks are skipped", checks.poll_for(lambda: any(t["count"] >= 4 for t in missed(w, "fast")), 20, 0.5))
     first = missed(w, "fast")[-1]["tick_ms"]
     for offset in (0, 2000):
         bounds = (datetime.datetime.fromtimestamp((first + offset + ms) / 1000, datetime.timezone.utc)

@@ -72,7 +72,7 @@ class World(Fixture):
                 for t in reversed(self.call("ListTicks", name=name).ticks)]
 
     def decided(self, at_s: int, *names: str) -> bool:
-        return bool(checks.wait_for(lambda: all(
+        return bool(checks.poll_for(lambda: all(
             self.call("GetSchedule", name=n).schedule.watermark_ms >= at_s * 1000 for n in names), 30, 0.1))
 
     def error(self, *args: str, **options: Any) -> str:
@@ -165,14 +165,14 @@ def test_holidays(c: checks.Checks, w: World) -> None:
     c.equal("no skipped tick is a missed one", len(w.call("ListTicks", name="skip", only_missed=True).ticks), 0)
     c.check("a run that a pause kept from moving is one",
             "not postponed because of a pause" in w.cli("schedule", "missed", "paused-before"))
-    c.check("the calendar that ends raises an alarm", checks.wait_for(
+    c.check("the calendar that ends raises an alarm", checks.poll_for(
         lambda: "calendar edited is in use and has no date after 2027-03-28" in w.cluster.cli("check")[1], 20, 0.2))
 
 
 def test_moved_runs(c: checks.Checks, w: World) -> None:
     w.go_to(instant(30, 9) - 1)
     c.require("Tuesday is decided", w.decided(instant(30, 9), "weekly", "several", "each", "retimed", "reopened"))
-    c.require("the dependent schedule has run", checks.wait_for(lambda: len(w.history("report")) == 2, 30, 0.1))
+    c.require("the dependent schedule has run", checks.poll_for(lambda: len(w.history("report")) == 2, 30, 0.1))
     leader = w.cluster.leader()
     leader.kill()
     c.require("another node leads", w.cluster.leader(seconds=20, other_than=leader))
@@ -195,7 +195,7 @@ def test_moved_runs(c: checks.Checks, w: World) -> None:
             dry_run=True).ticks, count)
     w.cli("schedule", "delete", "reopened")
     c.check("the alarm ends with the last user",
-            checks.wait_for(lambda: "calendar edited" not in w.cluster.cli("check")[1], 20, 0.2))
+            checks.poll_for(lambda: "calendar edited" not in w.cluster.cli("check")[1], 20, 0.2))
     w.cli("calendar", "delete", "edited")
     c.check("the nodes agree after the old leader has caught up", w.start(w.cluster) and w.cluster.digests_equal())
 

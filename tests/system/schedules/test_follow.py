@@ -50,12 +50,12 @@ def test_command_line(c):
     w.cli("schedule", "trigger", "backup")
     leader = w.leader()
     leader.kill(signal.SIGKILL)
-    c.require("another leader", checks.wait_for(w.leader, 20))
+    c.require("another leader", checks.poll_for(w.leader, 20))
     c.equal("nothing has followed yet", history(w, "verify"), [])
     leader.start()
     go.touch()
-    c.require("it follows", checks.wait_for(lambda: history(w, "verify"), 30))
-    c.require("and is told on", checks.wait_for(lambda: history(w, "alarm"), 30))
+    c.require("it follows", checks.poll_for(lambda: history(w, "verify"), 30))
+    c.require("and is told on", checks.poll_for(lambda: history(w, "alarm"), 30))
     run, = history(w, "verify")
     c.check("once, for the same tick", run["tick_ms"] == history(w, "backup")[0]["tick_ms"] and
             run["reason"] == "TICK_REASON_FOLLOWED", run)
@@ -92,7 +92,7 @@ def test_files(c):
     c.check("an export is the same again", "3 unchanged" in w.cli(
         "schedule", "apply", "-f", "-", stdin=exported.encode())[1], exported)
     w.cli("schedule", "trigger", "z-backup")
-    c.require("a fan-in runs when all have ended", checks.wait_for(
+    c.require("a fan-in runs when all have ended", checks.poll_for(
         lambda: history(w, "a-report"), 20))
     c.equal("once", [t["fired"] for t in history(w, "a-report")], [True])
     circle = PIPELINE.replace('cron: "@manual"', "after: a-report")

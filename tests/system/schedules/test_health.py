@@ -56,10 +56,10 @@ def test_absent_worker(c):
     w.cli("notify", "create", "ops", "--webhook", receiver.url)
     w.cli("schedule", "create", "backup", "--cron", "@every 2s", "--require", "role=db", "--", "true")
     w.cli("schedule", "create", "upload", "--after", "backup", "--overlap", "buffer_one", "--", "true")
-    seen = checks.wait_for(lambda: (s := get(w, "backup"))["open_job_ids"] and s, 20)
+    seen = checks.poll_for(lambda: (s := get(w, "backup"))["open_job_ids"] and s, 20)
     c.check("the run is waiting, not running", seen["running_jobs"] == 0 and "role=db" in seen["waiting_reason"], seen)
     check_warnings(c, w)
-    c.require("the dependent schedule is notified", checks.wait_for(lambda: events(receiver, "upload"), 90))
+    c.require("the dependent schedule is notified", checks.poll_for(lambda: events(receiver, "upload"), 90))
     c.equal("its reason", get(w, "upload")["health"]["reason"], "HEALTH_REASON_UPSTREAM")
     out = w.cli("why", "upload")[1]
     c.check("its explanation names the upstream schedule", "the upstream schedule backup is failing" in out, out)
@@ -71,7 +71,7 @@ def test_absent_worker(c):
     with open(f"{w.directory}/db.log", "ab") as log:
         processes.start([BIN, "worker", "--node", w.addresses, "--id", "db", "--label", "role=db", "--data-dir",
                          f"{w.directory}/db"], stdout=log, stderr=log)
-    c.require("both recover", checks.wait_for(lambda: len(events(receiver, "upload")) > 1, 60))
+    c.require("both recover", checks.poll_for(lambda: len(events(receiver, "upload")) > 1, 60))
     for name in ("backup", "upload"):
         c.equal(f"{name}: one failure and one recovery", events(receiver, name), ["schedule.broken", "schedule.fixed"])
     first = w.cli("schedule", "history", "backup")[1].splitlines()[-1]

@@ -33,7 +33,7 @@ class Isolation(Fixture):
         def jobs():
             found = [j for j in self.client.list(schedule=schedule) if j.state == state]
             return found if len(found) == count else None
-        return checks.wait_for(jobs, 20, 0.1)
+        return checks.poll_for(jobs, 20, 0.1)
 
     def history(self, schedule):
         """Returns the lines of the history, newest first, without the padding of the columns."""
@@ -87,7 +87,7 @@ def test_slot_limit(c, w):
 
 def test_dead_host(c, w):
     w.workers["web2"].send_signal(signal.SIGKILL)
-    c.require("web2 is lost", checks.wait_for(
+    c.require("web2 is lost", checks.poll_for(
         lambda: any(line.split()[:1] == ["web2"] and " lost " in line for line in w.cli("worker", "list").splitlines()),
         30, 0.5))
     w.cli("schedule", "create", "partial", "--cron", "@manual", "--on", "each", "--", "true")

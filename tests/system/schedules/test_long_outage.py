@@ -71,7 +71,7 @@ def test_after(c, w):
         return [n for n, t in last.items() if t.reason not in LATE and
                 t.decided_at_ms - t.last_tick_ms <= 2000]
     c.check("the next ticks are on time",
-            checks.wait_for(lambda: len(on_time()) == len(w.names), 150, 0.5), len(on_time()))
+            checks.poll_for(lambda: len(on_time()) == len(w.names), 150, 0.5), len(on_time()))
     now = w.cluster.leader(seconds=10).status()
     print(f"#       all on time {time.monotonic() - began:.1f} s after the start, term {now.term}, "
           f"{now.schedules} schedules")

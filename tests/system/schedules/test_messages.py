@@ -50,7 +50,7 @@ class Messages(Fixture):
         def ended():
             return next((j for j in client.list() if j.retry_of == job and
                          j.state in rpc.TERMINAL), None)
-        return checks.wait_for(ended, 10)
+        return checks.poll_for(ended, 10)
 
     def told(self, path, count):
         """The messages that arrived there, when there are as many."""
@@ -130,10 +130,10 @@ def test_answers(c, w):
     c.check("so does the list", "returned HTTP 500" in w.cli("notify", "list"))
     both = w.told("/bad", 2)
     c.equal("it is tried again, with the same id", [id_of(r) for r in both], 2 * [id_of(both[0])])
-    c.check("and taken", checks.wait_for(lambda: w.notifier("bad")["delivered"] == 1, 5))
+    c.check("and taken", checks.poll_for(lambda: w.notifier("bad")["delivered"] == 1, 5))
     w.receiver.answer("/bad", 410)
     w.cluster.cli("notify", "test", "bad")
-    c.check("410 switches it off", checks.wait_for(lambda: w.notifier("bad")["switched_off"], 5))
+    c.check("410 switches it off", checks.poll_for(lambda: w.notifier("bad")["switched_off"], 5))
     w.cli("notify", "delete", "bad")
 
 

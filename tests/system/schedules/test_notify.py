@@ -69,7 +69,7 @@ def test_a_life(c):
     c.equal("and it does", cli("cluster", "status", "--local", address=address)[0], 0)
     c.check("it tells what it is in the cluster", m.wait_for("STATUS=node 1: leader, term "), m.said)
     c.check("signs of life come", m.wait_for("WATCHDOG=1") and m.wait_for("WATCHDOG=1"), m.said)
-    worker = checks.wait_for(lambda: pathlib.Path(f"{directory}/data/worker.pid").exists() and
+    worker = checks.poll_for(lambda: pathlib.Path(f"{directory}/data/worker.pid").exists() and
                              int(pathlib.Path(f"{directory}/data/worker.pid").read_text()), 10)
     c.check("its worker has heard nothing of the socket",
             worker and b"NOTIFY_SOCKET" not in pathlib.Path(f"/proc/{worker}/environ").read_bytes())

@@ -36,7 +36,7 @@ def test_content(c, w):
     w.cli("schedule", "create", "export", "--cron", "@yearly", "--env", "PASSWORD=hunter2",
           "--shell", 'test -n "$PASSWORD" && echo no space; exit 3')
     w.cli("schedule", "trigger", "export")
-    got = checks.wait_for(lambda: w.received("schedule.broken"), 10)
+    got = checks.poll_for(lambda: w.received("schedule.broken"), 10)
     c.require("the failure is reported", got)
     c.equal("it identifies the run",
             [got[0].get(k) for k in ("cluster", "schedule", "command", "exit_code", "output", "url")],
@@ -57,9 +57,9 @@ def test_storm(c, w):
         jobs.append(leader.client.submit(rpc.shell("exit 1")).job_id)
         if i == 20:
             w.cli("schedule", "trigger", "backup")
-    c.require("all jobs fail", checks.wait_for(lambda: leader.status().jobs_failed == STORM + 2, 20))
+    c.require("all jobs fail", checks.poll_for(lambda: leader.status().jobs_failed == STORM + 2, 20))
     w.receiver.release("/ops")
-    c.require("the queue drains", checks.wait_for(lambda: w.notifier()["waiting"] == 0, 20, 0.2))
+    c.require("the queue drains", checks.poll_for(lambda: w.notifier()["waiting"] == 0, 20, 0.2))
     got = w.received("job.broken")
     c.check("the failures are grouped", len(got) < 30, len(got))
     c.equal("the counts add up", sum(d.get("count", 1) for d in got), STORM)
@@ -78,8 +78,8 @@ def test_rejected(c, w):
     checks.wait_for(lambda: len(w.receiver.of("/ops")) > before, 10)
     later = client.submit(rpc.shell("exit 1")).job_id
     c.check("a later notification overtakes a rejected one",
-            checks.wait_for(lambda: later in [d["job_id"] for d in w.received("job.broken")], 15))
-    c.check("the rejected one is kept", checks.wait_for(lambda: w.notifier()["waiting"] == 1, 5, 0.2))
+            checks.poll_for(lambda: later in [d["job_id"] for d in w.received("job.broken")], 15))
+    c.check("the rejected one is kept", checks.poll_for(lambda: w.notifier()["waiting"] == 1, 5, 0.2))
     w.cli("notify", "test", "ops")
     c.equal("it is delivered later", (w.notifier()["waiting"], w.notifier()["lost"]), (0, 0))
 
@@ -91,9 +91,9 @@ def test_leader_lost(c, w):
         return [d for d in w.received(kind) if (d["alarm"], d.get("subject")) == ("dead", f"node {old.id}")]
     w.cli("notify", "rule", "--when", "inherit")
     old.kill()
-    c.require("the new leader reports the old one", checks.wait_for(lambda: reports("alarm.raised"), 20))
+    c.require("the new leader reports the old one", checks.poll_for(lambda: reports("alarm.raised"), 20))
     old.start()
-    c.require("it reports the recovery", checks.wait_for(lambda: reports("alarm.cleared"), 20))
+    c.require("it reports the recovery", checks.poll_for(lambda: reports("alarm.cleared"), 20))
     c.equal("each is reported once", (len(reports("alarm.raised")), len(reports("alarm.cleared"))), (1, 1))
 
 

@@ -49,14 +49,14 @@ def test_disk_reserve(c: checks.Checks) -> None:
                         ("later", "--cron", "@at 2100-01-01T00:00:00Z")):
         w.must("schedule", "create", name, *when, "--", "true")
     mounts.fill(directory, 16 << 20)
-    c.require("the node notices", checks.wait_for(lambda: "disk_full" in w.cli("check")[1], 30, 0.2))
+    c.require("the node notices", checks.poll_for(lambda: "disk_full" in w.cli("check")[1], 30, 0.2))
     end = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 4))
     w.must("schedule", "create", "once", "--cron", "@every 1s", "--end", end, "--", "true")
-    c.require("a schedule whose last ticks are overdue is failing", checks.wait_for(
+    c.require("a schedule whose last ticks are overdue is failing", checks.poll_for(
         lambda: "HEALTH_REASON_NOT_RUN" in w.must("schedule", "get", "once", "-o", "json"), 30, 0.2))
     check_views(c, w)
     os.unlink(f"{directory}/stranger")
-    c.check("all recover", checks.wait_for(lambda: w.cli("check", "often", "after")[0] == 0, 30, 0.2), w.cli("check"))
+    c.check("all recover", checks.poll_for(lambda: w.cli("check", "often", "after")[0] == 0, 30, 0.2), w.cli("check"))
     events = {json.loads(r.body)["type"] for r in receiver.requests}
     c.equal("only the alarm is notified", events - {"alarm.raised", "alarm.cleared"}, set())
     w.stop()
@@ -65,10 +65,10 @@ def test_disk_reserve(c: checks.Checks) -> None:
 def test_no_quorum(c: checks.Checks) -> None:
     w = Cluster(2, workers=False)
     w.must("schedule", "create", "often", "--cron", "@every 1s", "--", "true")
-    c.require("the follower has it", checks.wait_for(lambda: w.digests_equal()[0], 10))
+    c.require("the follower has it", checks.poll_for(lambda: w.digests_equal()[0], 10))
     w.nodes[1].kill()
     url = f"{w.nodes[0].address}/v1/schedules/often?consistency=CONSISTENCY_STALE"
-    c.check("a stale read shows the cause", checks.wait_for(lambda: "has no leader" in fetch(url), 45, 0.5), fetch(url))
+    c.check("a stale read shows the cause", checks.poll_for(lambda: "has no leader" in fetch(url), 45, 0.5), fetch(url))
     w.stop()
 
 

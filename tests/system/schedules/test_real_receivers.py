@@ -77,7 +77,7 @@ class Daemon:
         with open(self.dir / "output", "wb") as output:
             processes.start([self.program, *args], env=env, cwd=self.dir, stdout=output, stderr=output,
                             user=self.uid, group=self.gid, extra_groups=[] if os.getuid() == 0 else None)
-        if not checks.wait_for(self.listens, 20):
+        if not checks.poll_for(self.listens, 20):
             raise checks.Abort(f"{self.program} did not start: {self.log()}")
 
     def listens(self):
@@ -177,7 +177,7 @@ def test_stock_exim(c):
             contains(c, f"the error quotes the reply {reply}", node.test(f"{mailbox}@example.test"), reply)
         waiting = processes.start([BIN, "notify", "test", node.create("slow@example.test"),
                                    "--address", node.cluster.addresses])
-        c.require("Exim delays its reply to the content", checks.wait_for(lambda: "slowly" in exim.log(), 20))
+        c.require("Exim delays its reply to the content", checks.poll_for(lambda: "slowly" in exim.log(), 20))
         waiting.kill()
         c.equal("a webhook does not wait for that reply", node.test(receiver.url), "delivered")
         c.equal("a shutdown does not wait for it either", node.cluster.nodes[0].kill(signal.SIGTERM), 0)

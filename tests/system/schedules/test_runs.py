@@ -35,7 +35,7 @@ def test_broken(c):
     c.equal("nothing has run, all is well", w.cli("check", "a-well", "backup")[0], 0)
     for i in (1, 2):
         w.cli("schedule", "trigger", "backup")
-        c.require("it fails", checks.wait_for(ended(w, "backup", i), 20))
+        c.require("it fails", checks.poll_for(ended(w, "backup", i), 20))
     seen = get(w, "backup")
     c.equal("the last run", {k: seen["last_run"][k] for k in ("state", "exit_code", "last_line")},
             {"state": "JOB_STATE_FAILED", "exit_code": 3, "last_line": "\x1b[31mdisk | full"})
@@ -57,11 +57,11 @@ def test_broken(c):
             out.count("|") == 1 and "broken=1" in out, out)
     leader = w.leader()
     leader.kill(signal.SIGKILL)
-    c.require("another leader", checks.wait_for(w.leader, 20))
+    c.require("another leader", checks.poll_for(w.leader, 20))
     c.equal("who knows it as well", get(w, "backup")["broken_since_ms"], seen["broken_since_ms"])
     good.touch()
     w.cli("schedule", "trigger", "backup")
-    c.require("it completes", checks.wait_for(ended(w, "backup", 3), 30))
+    c.require("it completes", checks.poll_for(ended(w, "backup", 3), 30))
     seen = get(w, "backup")
     c.equal("and is well again", (seen["consecutive_failures"], seen["broken_since_ms"]), (0, 0))
     c.equal("check: fine", w.cli("check", "backup")[0], 0)
@@ -77,10 +77,10 @@ def test_codes(c):
     c.equal("all is well", w.cli("check")[0], 0)
     w.cli("schedule", "trigger", "long")
     c.require("check: a warning for what takes too long",
-              checks.wait_for(lambda: w.cli("check")[0] == 1, 20))
+              checks.poll_for(lambda: w.cli("check")[0] == 1, 20))
     c.check("with its reason", "is taking longer than expected" in w.cli("check")[1])
     (pathlib.Path(w.directory) / "go").touch()
-    c.require("and all is well again", checks.wait_for(lambda: w.cli("check")[0] == 0, 20))
+    c.require("and all is well again", checks.poll_for(lambda: w.cli("check")[0] == 0, 20))
     tick = json.loads(w.cli("schedule", "history", "long", "-o", "json")[1])["ticks"][0]
     c.equal("its history knows", tick["promises"]["length"], "PROMISE_OUTCOME_BROKEN")
     code, out, _ = w.cli("check", "long", "nosuch", "-o", "json")

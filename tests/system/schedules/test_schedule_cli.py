@@ -152,7 +152,7 @@ def wait_history(world, name, condition, seconds=15):
         code, out, _ = world.cli("schedule", "history", name, "-o", "json")
         found = json.loads(out)["ticks"] if code == 0 else []
         return found if condition(found) else None
-    return checks.wait_for(ticks, seconds, 0.1) or []
+    return checks.poll_for(ticks, seconds, 0.1) or []
 
 
 def get(world, name):
@@ -170,7 +170,7 @@ def output_of(world, job):
 
 
 def wait_job(world, job):
-    return checks.wait_for(lambda: (lambda j: j if j["state"] in (
+    return checks.poll_for(lambda: (lambda j: j if j["state"] in (
         "JOB_STATE_COMPLETED", "JOB_STATE_FAILED") else None)(output_of(world, job)), 15, 0.1)
 
 
@@ -198,7 +198,7 @@ def test_life(c, world):
     code, out, _ = world.cli("schedule", "list", "--state", "paused", "-o", "json")
     c.equal("list --state paused", [s["spec"]["name"] for s in json.loads(out)["schedules"]],
             ["beat"])
-    missed = checks.wait_for(lambda: [t for t in json.loads(world.cli(
+    missed = checks.poll_for(lambda: [t for t in json.loads(world.cli(
         "schedule", "missed", "beat", "-o", "json")[1])["ticks"]
         if t["reason"] == "TICK_REASON_PAUSED"], 10, 0.1)
     c.check("missed: ticks while paused", missed and not missed[0]["fired"], missed)

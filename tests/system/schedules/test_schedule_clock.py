@@ -51,7 +51,7 @@ class Clocks(Fixture):
         def find():
             s = next((n for n in self.cluster.live()), None).status(local=False)
             return [a for a in s.alarms if "clock_suspect" in a] if s else []
-        return checks.wait_for(find, seconds, 0.1)
+        return checks.poll_for(find, seconds, 0.1)
 
 
 def test_start(c, w):
@@ -77,7 +77,7 @@ def goes_on(c, w, what, more_s=0):
         now = fired(w)
         waiting[:] = [n for n in before if now[n] <= before[n]]
         return not waiting
-    c.check(f"{what}: every schedule fires again", checks.wait_for(all_fired, SOON_S + more_s, 0.2),
+    c.check(f"{what}: every schedule fires again", checks.poll_for(all_fired, SOON_S + more_s, 0.2),
             waiting[:5])
 
 
@@ -116,7 +116,7 @@ def test_all(c, w):
     def fresh():
         code, out, _ = w.cluster.cli("schedule", "get", "fresh", "-o", "json")
         return code == 0 and int(json.loads(out).get("fired", 0)) > 1
-    c.check("one that was created meanwhile fires, too", checks.wait_for(fresh, SOON_S, 0.2),
+    c.check("one that was created meanwhile fires, too", checks.poll_for(fresh, SOON_S, 0.2),
             w.cluster.cli("why", "fresh"))
     # What ran meanwhile does not run again: the next one is that far away.
     set_all(w, 2 * EVERY_S)

@@ -90,7 +90,7 @@ def test_burst(c, w):
     w.calls.create([spec(n, at) for n in names])
     c.require("they are created in time", time.time() < at_s - 1, time.time() - at_s)
     time.sleep(at_s - time.time() + 1)
-    c.check("all fired", checks.wait_for(
+    c.check("all fired", checks.poll_for(
         lambda: all(s.fired == 1 for s in w.calls.get(names).values()), 60, 0.5))
     ticks = w.calls.ticks(names)
     wrong = [(n, t) for n, t in ticks.items() if len(t) != 1 or not t[0].fired or
@@ -118,7 +118,7 @@ def test_steady(c, w):
     time.sleep(end_s - time.time() + 1)
     last = {n: range(start_s + -start_s % STEADY_EVERY_S, end_s, STEADY_EVERY_S)[-1] * 1000
             for n in names}
-    c.check("all ticks are decided", checks.wait_for(lambda: all(
+    c.check("all ticks are decided", checks.poll_for(lambda: all(
         s.watermark_ms >= last[n] for n, s in w.calls.get(names).items()), 30, 0.5))
     late_mib = w.rss_mib()
     ticks = w.calls.ticks(names)

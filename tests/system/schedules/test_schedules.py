@@ -281,7 +281,7 @@ def test_pause(c, w):
     c.equal("as it stands", (s.paused, s.pause_reason, s.next_run_ms), (True, "a reason", 0))
     c.check("explained", "held is paused. Reason: a reason" in api.explain(schedule="held"),
             api.explain(schedule="held"))
-    skipped = checks.wait_for(lambda: api.get("held").skipped, 10)
+    skipped = checks.poll_for(lambda: api.get("held").skipped, 10)
     line = api.ticks("held", only_missed=True).ticks[0]
     c.check("its ticks are recorded as skipped", skipped and not line.fired and
             line.reason == S.TICK_REASON_PAUSED, line)
@@ -294,7 +294,7 @@ def test_pause(c, w):
             outcome.fired and outcome.reason == S.TICK_REASON_TRIGGER, outcome)
     c.equal("only that", api.get("held").fired, fired + 1)
     c.check("resumed", api.resume("held").changed)
-    c.check("it goes on", checks.wait_for(lambda: api.get("held").fired > fired + 2, 10))
+    c.check("it goes on", checks.poll_for(lambda: api.get("held").fired > fired + 2, 10))
     c.check("all are paused", api.pause("", reason="maintenance").changed)
     s = api.get("held")
     c.check("and say so", s.paused and "all schedules are paused: maintenance" in s.pause_reason, s)
@@ -339,7 +339,7 @@ def test_trigger_and_why(c, w):
     c.check("a failed job explained", text.startswith(
         f"{failed} failed: its command returned exit code 3. It finished at 20"), text)
     api.delete("slow", cancel_open_runs=True)
-    c.check("its runs are cancelled with it", checks.wait_for(
+    c.check("its runs are cancelled with it", checks.poll_for(
         lambda: all(w.nodes[0].client.get(j).state == rpc.CANCELLED
                     for j in (first.job_id, beside.job_id)), 20))
 
@@ -400,7 +400,7 @@ def test_trigger_with_changes(c, w):
     api.create(spec("own", cron=["@manual"], job=job))
     done = api.trigger("own", env={"B": "3", "C": "4"}, args=["last one"], idempotency_key="k")
     client = w.nodes[0].client
-    c.check("variables and arguments of one run", checks.wait_for(
+    c.check("variables and arguments of one run", checks.poll_for(
         lambda: client.get(done.job_id).output_tail == b"1 3 first last one\n", 20),
         client.get(done.job_id))
     c.equal("the same key again is the same run", api.trigger(
@@ -410,7 +410,7 @@ def test_trigger_with_changes(c, w):
     refused(c, "a variable that jobs may not have", "INVALID_ARGUMENT", "env",
             lambda: api.trigger("own", env={"CHRONOS_X": "1"}))
     plain = api.trigger("own")
-    c.check("the next run is as ever", checks.wait_for(
+    c.check("the next run is as ever", checks.poll_for(
         lambda: client.get(plain.job_id).output_tail == b"1 2 first\n", 20),
         client.get(plain.job_id))
     api.delete("own")
@@ -460,7 +460,7 @@ def test_runs(c, w):
     api.create(spec("every", cron=["@every 1s"], job=rpc.shell(
         "echo $CHRONOS_SCHEDULE_ID $CHRONOS_SCHEDULED_AT $CHRONOS_STARTED_AT"), max_runs=5,
         overlap=S.OVERLAP_POLICY_ALLOW))
-    c.require("five runs, then it is finished", checks.wait_for(
+    c.require("five runs, then it is finished", checks.poll_for(
         lambda: api.get("every").finished, 30))
     s = api.get("every")
     c.equal("fired and left", (s.fired, s.remaining_runs, s.next_run_ms), (5, 0, 0))
@@ -468,7 +468,7 @@ def test_runs(c, w):
     c.equal("five different ticks", len({t.tick_ms for t in lines}), 5)
     client = w.nodes[0].client
     for t in lines:
-        job = checks.wait_for(lambda: (j := client.get(t.job_id)).state == rpc.COMPLETED and j, 20)
+        job = checks.poll_for(lambda: (j := client.get(t.job_id)).state == rpc.COMPLETED and j, 20)
         if not c.check(f"the run of {t.tick_ms} ends well", job):
             continue
         name, at, started = job.output_tail.decode().split()
@@ -486,14 +486,14 @@ def test_more_runs(c, w):
     s = spec("more", cron=["* * * * * *"], max_runs=2, missed=S.MISSED_POLICY_ALL,
              overlap=S.OVERLAP_POLICY_ALLOW)
     api.create(s)
-    c.require("its runs are used up", checks.wait_for(lambda: api.get("more").finished, 30))
+    c.require("its runs are used up", checks.poll_for(lambda: api.get("more").finished, 30))
     last = max(t.tick_ms for t in api.ticks("more").ticks if t.fired)
-    c.require("some ticks later", checks.wait_for(lambda: time.time() * 1000 > last + 5000, 20))
+    c.require("some ticks later", checks.poll_for(lambda: time.time() * 1000 > last + 5000, 20))
     edited = int(time.time()) * 1000
     s.max_runs = 4
     made = api.update(s)
     c.equal("another generation, two runs left", (made.generation, made.remaining_runs), (2, 2))
-    c.require("they run", checks.wait_for(lambda: api.get("more").fired == 4, 30))
+    c.require("they run", checks.poll_for(lambda: api.get("more").fired == 4, 30))
     fired = [t for t in api.ticks("more").ticks if t.fired and t.generation == 2]
     c.check("and were due after the edit", len(fired) == 2 and
             all(t.tick_ms >= edited for t in fired), (edited, fired))
@@ -526,14 +526,14 @@ def test_pending_edit(c, w):
         return tick > after_ms and 2000 <= tick + share(name, 9000) - now <= 5000 and tick
 
     created = api.create(s).created_at_ms
-    kept = checks.wait_for(lambda: pending(created), 30)
+    kept = checks.poll_for(lambda: pending(created), 30)
     c.require("a tick waits", kept)
     s.jitter_ms = 500
     c.equal("an edit in between", api.update(s).generation, 2)
-    got = checks.wait_for(lambda: [t for t in api.ticks(name).ticks if t.tick_ms == kept], 15)
+    got = checks.poll_for(lambda: [t for t in api.ticks(name).ticks if t.tick_ms == kept], 15)
     c.check("it ran, of the new generation", len(got) == 1 and got[0].fired and
             got[0].generation == 2 and got[0].reason == S.TICK_REASON_ON_TIME, got)
-    dropped = checks.wait_for(lambda: pending(kept), 20)
+    dropped = checks.poll_for(lambda: pending(kept), 20)
     c.require("the next one waits", dropped)
     s.cron[0] = "5 0 0 1 1 *"
     c.equal("an edit to other ticks", api.update(s).generation, 3)
@@ -554,21 +554,21 @@ def test_overlap_kills(c, w):
     api.create(spec("killer", cron=["@manual"], job=stubborn,
                     overlap=S.OVERLAP_POLICY_TERMINATE_OTHER))
     first = api.trigger("killer")
-    c.require("it runs", checks.wait_for(
+    c.require("it runs", checks.poll_for(
         lambda: client.get(first.job_id).state == rpc.RUNNING, 20))
     second = api.trigger("killer")
     c.check("the new one starts at once", second.fired and not second.waiting, second)
-    c.check("the old one is killed in spite of its grace", checks.wait_for(
+    c.check("the old one is killed in spite of its grace", checks.poll_for(
         lambda: client.get(first.job_id).state == rpc.CANCELLED, 20), client.get(first.job_id))
     polite = rpc.shell("trap 'exit 0' TERM; while :; do sleep 0.1; done")
     api.create(spec("asker", cron=["@manual"], job=polite, overlap=S.OVERLAP_POLICY_CANCEL_OTHER))
     first = api.trigger("asker")
-    c.require("it runs", checks.wait_for(
+    c.require("it runs", checks.poll_for(
         lambda: client.get(first.job_id).state == rpc.RUNNING, 20))
     waits = api.trigger("asker")
     c.check("the new one waits for the old one", waits.waiting and waits.job_id == first.job_id,
             waits)
-    c.check("and starts when it has ended", checks.wait_for(
+    c.check("and starts when it has ended", checks.poll_for(
         lambda: client.get(first.job_id).state == rpc.CANCELLED and
         [j for j in api.get("asker").open_job_ids if j != first.job_id], 20))
     for name in ("killer", "asker"):
@@ -602,12 +602,12 @@ def test_lost_zone(c):
     for name, zone in (("lost", "Lost"), ("fine", "UTC")):
         api.create(spec(name, cron=["@every 1s", "* * * * * *"], time_zone=zone,
                         overlap=S.OVERLAP_POLICY_ALLOW))
-    c.check("both fire", checks.wait_for(lambda: api.get("lost").fired and api.get("fine").fired, 10))
+    c.check("both fire", checks.poll_for(lambda: api.get("lost").fired and api.get("fine").fired, 10))
     (zones / "Lost").unlink()
     w.nodes[0].kill()
     w.nodes[0].start()
     c.require("restarted", w.wait_ready())
-    c.check("an alarm", checks.wait_for(lambda: "Lost" in api.get("lost").alarm, 10))
+    c.check("an alarm", checks.poll_for(lambda: "Lost" in api.get("lost").alarm, 10))
     s = api.get("lost")
     c.equal("that it does not fire", (s.next_run_ms, s.finished), (0, False))
     c.equal("is found by it", [x.spec.name for x in api("ListSchedules", only_alarmed=True).schedules],
@@ -620,10 +620,10 @@ def test_lost_zone(c):
             lambda: api("BackfillSchedule", name="lost", from_ms=1000, until_ms=2000))
     c.check("by hand it runs", api.trigger("lost").fired)
     fired = api.get("fine").fired
-    c.check("the other goes on", checks.wait_for(lambda: api.get("fine").fired > fired, 10))
+    c.check("the other goes on", checks.poll_for(lambda: api.get("fine").fired > fired, 10))
     s.spec.time_zone = "UTC"
     c.equal("another zone is a new generation", api.update(s.spec).generation, s.generation + 1)
-    c.check("healed", checks.wait_for(lambda: (x := api.get("lost")).alarm == "" and
+    c.check("healed", checks.poll_for(lambda: (x := api.get("lost")).alarm == "" and
                                       x.fired > s.fired + 1, 10), api.get("lost"))
     w.stop()
     del os.environ["CHRONOS_TZDIR"]

@@ -68,7 +68,7 @@ def test_callers_and_values(c: checks.Checks, w: Runs) -> None:
     c.equal("a notification has the caller and the values, without passwords",
             [(x["type"], x["single_run"], x["started_by"], x["params"]) for x in w.news()],
             [("schedule.broken", True, "support", {"ORDER": "9001", "API_TOKEN": "(hidden)", "NOTE": "..."})])
-    c.require("the mail arrives", checks.wait_for(lambda: w.mails.mails, 20))
+    c.require("the mail arrives", checks.poll_for(lambda: w.mails.mails, 20))
     c.check("so has a mail",
             all(text in w.mails.mails[0][2] for text in (b"started by: support", b"parameters: ORDER")))
     w.must("notify", "delete", "mail")

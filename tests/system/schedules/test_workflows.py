@@ -93,7 +93,7 @@ class Workflows(Fixture):
         return self("GetRun", id=run_id).run
 
     def until(self, run_id, condition):
-        if not checks.wait_for(lambda: condition(self.run(run_id)), 30):
+        if not checks.poll_for(lambda: condition(self.run(run_id)), 30):
             raise checks.Abort(f"the run did not reach the expected state: {self.run(run_id)}")
         return self.run(run_id)
 
@@ -218,7 +218,7 @@ def test_nightly(c, w):
         chats = (r.body.decode() for r in w.receiver.of("/chat"))
         mails = (email.message_from_bytes(m[2]).get_payload(decode=True).decode() for m in w.mails.mails)
         return [next((t for t in texts if "nightly is failing" in t), "") for texts in (chats, mails)]
-    c.require("notifications arrive", checks.wait_for(lambda: w.webhooks("nightly") and all(messages()), 30))
+    c.require("notifications arrive", checks.poll_for(lambda: w.webhooks("nightly") and all(messages()), 30))
     data = w.webhooks("nightly")[0]["data"]
     c.equal("the webhook", [data[k] for k in ("step", "run_id", "rerun_command", "job_id")],
             ["verify", run.id, command, verify.job_id])
@@ -237,7 +237,7 @@ def test_nightly(c, w):
     c.equal("a repeated call returns it", (again.existing, again.run.id, w.run(run.id).rerun_as),
             (True, rerun.id, rerun.id))
     c.equal("why points to it", w.why(job_id=verify.job_id).command, f"chronos workflow get {rerun.id}")
-    c.check("the dependent schedule runs", checks.wait_for(lambda: w.get("report").fired == 1, 30))
+    c.check("the dependent schedule runs", checks.poll_for(lambda: w.get("report").fired == 1, 30))
     checks.wait_for(lambda: len(w.webhooks("nightly")) >= 2, 30)
     c.equal("one notification for each run", [(b["type"], b["data"].get("step")) for b in w.webhooks("nightly")],
             [("schedule.broken", "verify"), ("schedule.fixed", None)])
@@ -479,7 +479,7 @@ def test_retention(c, w):
     """The runs come from ticks, because a manual run stays as long as an idempotency key could name it."""
     w.create("kept", step("a"), step("b", after=["a"]), step("c", after=["b"]), cron=["@every 1s"], max_runs=2,
              overlap=S.OVERLAP_POLICY_ALLOW, keep_runs_max=1, keep_runs=1)
-    c.require("two ticks run", checks.wait_for(lambda: len(w.get("kept").recent_runs) == 2, 30))
+    c.require("two ticks run", checks.poll_for(lambda: len(w.get("kept").recent_runs) == 2, 30))
     new, old = (t.run_id for t in w("ListTicks", name="kept").ticks if t.fired)
     seen = set()
 
@@ -490,7 +490,7 @@ def test_retention(c, w):
             seen.add(len(page.jobs))
         return 3 in seen
     w.cli("cluster", "retention", "--ended", "24h")  # starts a scan, which otherwise takes up to a minute
-    c.check("a run is removed as a whole", checks.wait_for(removed, 20) and seen <= {3, 6}, seen)
+    c.check("a run is removed as a whole", checks.poll_for(removed, 20) and seen <= {3, 6}, seen)
     c.equal("the newest run stays", len(w.run(new).steps), 3)
     rejected(c, "a removed run", "NOT_FOUND", "removed by retention", lambda: w.run(old))
 

@@ -51,7 +51,7 @@ def test_worker(c):
     worker.terminate()
     checks.wait_for(lambda: worker.poll() is not None, 10)
     c.equal("it exits with 0 on SIGTERM", worker.returncode, 0)
-    c.check("it has left the cluster", checks.wait_for(lambda: not node.status(local=False).workers, 10))
+    c.check("it has left the cluster", checks.poll_for(lambda: not node.status(local=False).workers, 10))
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ import subprocess
 import time
 
 from tests.system.lib import checks, node_sdk, processes, rpc
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for, wait_for
 from tests.system.lib.cluster import Cluster, temporary_directory
 
 MEMBERS = int(os.environ.get("MEMBERS", "5000"))
@@ -40,7 +40,7 @@ def run_batch(c: checks.Checks, project: pathlib.Path, kills: list[tuple[float, 
         def is_due(goal: tuple[float, float] = (added, completed)) -> bool:
             return all(count >= fraction * (MEMBERS - 1) for count, fraction in zip(stored(cluster), goal))
 
-        c.require("the batch advances", wait_for(is_due, WAIT_S, 0.005), stored(cluster))
+        c.require("the batch advances", poll_for(is_due, WAIT_S, 0.005), stored(cluster))
         c.equal("there was no election since the last kill", settled_term(c, cluster), term)
         leader = cluster.leader()
         print(f"killing node {leader.id} in term {term}, with (stored, completed) jobs {stored(cluster)}")
@@ -49,7 +49,7 @@ def run_batch(c: checks.Checks, project: pathlib.Path, kills: list[tuple[float, 
         leader.start()
     c.check("the callback has not started before the last member", not (directory / "callbacks").exists())
     (directory / "gate").touch()
-    c.require("the application ends", wait_for(lambda: program.poll() is not None, WAIT_S, 0.1), stored(cluster))
+    c.require("the application ends", poll_for(lambda: program.poll() is not None, WAIT_S, 0.1), stored(cluster))
     print(f"{MEMBERS} members and {len(kills)} kills took {time.monotonic() - start:.1f} s")
     c.equal("the callback has read every result in order", program.communicate()[0].strip(), str(MEMBERS).encode())
     c.equal("the load has caused no election", settled_term(c, cluster), term)

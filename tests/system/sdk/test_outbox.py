@@ -6,7 +6,7 @@ The test runs a PostgreSQL server on a socket in its own directory, and a Chrono
 import sys
 
 from tests.system.lib import checks, processes
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for
 from tests.system.lib.cluster import ROOT, Cluster
 from tests.system.lib.postgres import Postgres
 
@@ -42,7 +42,7 @@ def test_outbox(c):
         # This lock lets the relay select and submit the rows, but blocks its DELETE.
         application.execute("LOCK chronos_outbox IN SHARE MODE")
         relay = start("outbox.py", dsn)
-        c.require("the relay submits the committed rows", wait_for(lambda: len(submitted()) == 10, 30))
+        c.require("the relay submits the committed rows", poll_for(lambda: len(submitted()) == 10, 30))
         relay.kill()
         relay.wait()
         application.rollback()
@@ -56,7 +56,7 @@ def test_outbox(c):
             outbox.enqueue(application, add.request(i, 1))
         application.commit()
         relays = [start("outbox.py", dsn) for _ in range(2)]
-        c.check("two new relays leave only the invalid rows, with their errors", wait_for(
+        c.check("two new relays leave only the invalid rows, with their errors", poll_for(
             lambda: [str(error)[:16] for error, in admin.execute("SELECT error FROM chronos_outbox")]
             == ["INVALID_ARGUMENT"] * 2, 30, 0.1))
         c.equal("each committed row became one job, and the rolled back row none", submitted(), list(range(1200)))
@@ -70,7 +70,7 @@ def test_outbox(c):
         admin.execute("UPDATE chronos_outbox SET due = now() + '1h' WHERE spec::text NOT LIKE '%2001%'")
         c.equal("a row waits for a postponed row with its unique key", outbox.relay(admin, client), 0)
         admin.execute("UPDATE chronos_outbox SET due = now() WHERE unique_key = 'u'")
-        c.require("both rows are submitted", wait_for(lambda: outbox.relay(admin, client) and 2001 in submitted(), 30))
+        c.require("both rows are submitted", poll_for(lambda: outbox.relay(admin, client) and 2001 in submitted(), 30))
         c.equal("the newer job has replaced the older one",
                 [job.input["a"] for job in client.jobs(states=["cancelled"])], [2000])
         for _ in range(2):
@@ -84,7 +84,7 @@ def test_outbox(c):
                 admin.execute("SELECT left(error, 14) FROM chronos_outbox WHERE due = 'infinity'").fetchall(),
                 [("ALREADY_EXISTS",)])
     start("worker.py")
-    c.check("the jobs complete", wait_for(lambda: not next(client.jobs(states=["pending", "running"]), None), 30, 0.2)
+    c.check("the jobs complete", poll_for(lambda: not next(client.jobs(states=["pending", "running"]), None), 30, 0.2)
             and all(job.result == job.input["a"] + 1 for job in client.jobs() if not job.replaced_by))
 
 

@@ -16,7 +16,7 @@ from typing import Any
 from unittest import mock
 
 from tests.system.lib import checks, processes
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for, wait_for
 from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
 
 sys.path.insert(0, str(ROOT / "sdk/python"))
@@ -51,7 +51,7 @@ def test_namespaces(c: checks.Checks) -> None:
     blog = App(name="blog", namespaced=True).task("whoami")(whoami.function)
     jobs = [task.options(unique="u", idempotency_key="k").submit() for task in (whoami, blog)]
     _calls.EXPLAIN_AFTER = 0.01
-    c.check("a wait reports a job without a worker", wait_for(
+    c.check("a wait reports a job without a worker", poll_for(
         lambda: error_of(jobs[0].wait, 1) and any("still waiting" in text for text in warnings()), WAIT_S))
     start_worker("shop", "--plain-names", "--queue", "shop", "--queue", "default", "--queue", "pair=2")
     start_worker("blog", "--queue", "blog")
@@ -280,7 +280,7 @@ def test_queue_concurrency(c: checks.Checks) -> None:
     gate = directory / "gate"
     jobs = app.client.submit_many([hold.options(queue="pair").request(str(gate))] * 3)
     c.check("a queue runs as many jobs as its concurrency",
-            wait_for(lambda: [job.info().state for job in jobs] == ["running", "running", "pending"], WAIT_S))
+            poll_for(lambda: [job.info().state for job in jobs] == ["running", "running", "pending"], WAIT_S))
     c.equal("the other queues have their own processes", whoami.submit().result(WAIT_S)[0], "shop")
     c.equal("the third job still waits", jobs[2].info().state, "pending")
     gate.touch()

@@ -13,7 +13,7 @@ import sys
 import threading
 
 from tests.system.lib import checks, processes
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for
 from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -97,7 +97,7 @@ def test_opentelemetry(c):
         path = pathlib.Path(temporary_directory(), "spans")
         with open(path, "wb") as file:
             collector = processes.start([python, str(HERE / "span_collector.py")], env=ENV, stdout=file)
-        c.require("the collector starts", wait_for(lambda: path.read_text().endswith("\n"), WAIT_S))
+        c.require("the collector starts", poll_for(lambda: path.read_text().endswith("\n"), WAIT_S))
         ids = run_jobs(c, python, TEST_COLLECTOR=path.read_text().strip(), OTEL_PROPAGATORS="baggage")
         collector.kill()
         spans = [json.loads(line) for line in path.read_text().splitlines()[1:]]

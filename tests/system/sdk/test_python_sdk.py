@@ -16,7 +16,7 @@ import threading
 import time
 
 from tests.system.lib import checks, manual, processes
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for, wait_for
 from tests.system.lib.cluster import ROOT, Cluster, cli, silent_address, temporary_directory
 from tests.system.lib.http_proxy import HttpProxy
 from tests.system.lib.receiver import Receiver
@@ -140,15 +140,15 @@ def test_processes(c, w):
 
     path = w.directory / "subprocess"
     job = w.submit("with_subprocess", {"path": str(path)})
-    c.require("the handler starts a program", wait_for(path.exists, 20))
+    c.require("the handler starts a program", poll_for(path.exists, 20))
     job.cancel()
     c.check("the output of a stopped handler shows where it was", "child.wait()" in job.wait(WAIT_S).output)
-    c.check("its program is killed too", wait_for(lambda: not processes.alive(int(path.read_text())), 20))
+    c.check("its program is killed too", poll_for(lambda: not processes.alive(int(path.read_text())), 20))
 
     path = w.directory / "gate"
     siblings = [w.submit("wait_async", {"path": f"{path}{i}"}) for i in range(3)]
     c.require("async handlers run concurrently",
-              wait_for(lambda: all(os.path.exists(f"{path}{i}.1") for i in range(3)), 20))
+              poll_for(lambda: all(os.path.exists(f"{path}{i}.1") for i in range(3)), 20))
     c.equal("a handler that blocks the event loop is killed",
             w.submit("block_loop", timeout=0.1, kill_grace=0).wait(WAIT_S).failure_reason, "timeout")
     for i in range(3):
@@ -160,7 +160,7 @@ def test_processes(c, w):
 
     path = w.directory / "stubborn"
     job = w.submit("stubborn", {"path": str(path)}, kill_grace=600)
-    c.require("the handler starts", wait_for(path.exists, 20))
+    c.require("the handler starts", poll_for(path.exists, 20))
     worker.terminate()
     wait_for(lambda: "draining" in w.log.read_text(errors="replace"), 20)
     c.equal("a second signal ends the drain and releases the job", (stop(worker), job.info().state), (0, "pending"))
@@ -194,7 +194,7 @@ def test_worker_errors(c, w):
         c.check(f"{name} ends the worker with an error", worker().wait(WAIT_S) > 0 and text in w.log.read_text(),
                 w.log.read_text())
     worker = w.worker("faulty_tasks", "-p", "1", CHRONOS_ADDRESS=silent_address())
-    c.check("a worker without a cluster retries", wait_for(lambda: "retrying" in w.log.read_text(), 20))
+    c.check("a worker without a cluster retries", poll_for(lambda: "retrying" in w.log.read_text(), 20))
     c.equal("and stops on request", stop(worker), 0)
 
 
@@ -306,7 +306,7 @@ def test_advice(c, w):
     c.check("a timeout names its option", "the option `timeout`" in str(error) and
             "time limit was 100ms" in w.cluster.must("why", error.job.id), error)
     error = raises(sdk.WaitTimeout, w.submit("send_invoce", queue="advice").result, 0.05)
-    c.check("the timeout of a wait names a similar task", wait_for(lambda: "a worker has the task send_invoice" in str(
+    c.check("the timeout of a wait names a similar task", poll_for(lambda: "a worker has the task send_invoice" in str(
         raises(sdk.WaitTimeout, w.client.job(str(error).split()[1]).result, 0.05)), WAIT_S), error)
     stop(worker)
     w.run(str(w.directory / "venv/bin/chronos-tasks"), "advice:app", "--sync-schedules")
@@ -353,13 +353,13 @@ def test_two_tokens(c, w):
 
     w.cluster.cli("token", "revoke", "worker", env=admin)
     c.require("a worker waits if its token is revoked before the file changes",
-              wait_for(lambda: "waiting for a new one" in w.log.read_text(), 20))
+              poll_for(lambda: "waiting for a new one" in w.log.read_text(), 20))
     token = w.cluster.cli("token", "create", "successor", "--role", "worker", env=admin)[1]
     (w.directory / "token").write_text(token, encoding="ascii")
     c.check("it continues with the new token", client.submit(JobRequest.task("parent")).result(WAIT_S))
     warnings = w.log.read_text().count("waiting for a new one")
     w.cluster.cli("token", "revoke", "successor", env=admin)
-    c.check("a signal ends the wait, with an error", wait_for(
+    c.check("a signal ends the wait, with an error", poll_for(
         lambda: w.log.read_text().count("waiting for a new one") > warnings, 20) and stop(worker) == 1)
 
 

@@ -14,7 +14,7 @@ import time
 from unittest import mock
 
 from tests.system.lib import checks, processes
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for, wait_for
 from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
 from tests.system.lib.http_proxy import HttpProxy
 from tests.system.lib.sdk_scenario import LEASE_S
@@ -54,11 +54,11 @@ def call(task, value=None, **options):
 
 
 def logged(text):
-    return wait_for(lambda: text in log.read_text(errors="replace"), WAIT_S)
+    return poll_for(lambda: text in log.read_text(errors="replace"), WAIT_S)
 
 
 def ends(pid):
-    return wait_for(lambda: not processes.alive(int(pid)), WAIT_S)
+    return poll_for(lambda: not processes.alive(int(pid)), WAIT_S)
 
 
 def test_replacement(c):
@@ -80,7 +80,7 @@ def test_replacement(c):
     path, gate = directory / "thread", directory / "gate"
     neighbour = submit("wait_async", {"path": str(gate)})
     job = submit("stuck_thread", {"path": str(path)})
-    c.require("two async handlers start", wait_for(lambda: path.exists() and os.path.exists(f"{gate}.1"), WAIT_S))
+    c.require("two async handlers start", poll_for(lambda: path.exists() and os.path.exists(f"{gate}.1"), WAIT_S))
     job.cancel()
     job.wait(WAIT_S)
     c.check("after an async handler has left a thread, new jobs get a new process",
@@ -90,7 +90,7 @@ def test_replacement(c):
 
     path = directory / "blocker"
     blocker = submit("block_marked", {"path": str(path)})
-    c.require("a handler blocks the event loop", wait_for(lambda: os.path.exists(f"{path}.1"), WAIT_S))
+    c.require("a handler blocks the event loop", poll_for(lambda: os.path.exists(f"{path}.1"), WAIT_S))
     c.equal("a job whose time passes meanwhile is not charged",
             submit("process_async", timeout=1, kill_grace=0.5).wait(WAIT_S).state, "completed")
     path.touch()
@@ -101,7 +101,7 @@ def test_replacement(c):
 def test_background_work(c):
     def finishes(path, *kinds):
         path.touch()
-        return wait_for(lambda: all(os.path.exists(f"{path}.{kind}") for kind in kinds), WAIT_S)
+        return poll_for(lambda: all(os.path.exists(f"{path}.{kind}") for kind in kinds), WAIT_S)
 
     def fail(task, name):
         """Runs a handler that leaves work and fails. Returns the ids of its programs."""
@@ -149,7 +149,7 @@ def test_stop_with_process(c):
     for method in ("fork", "forkserver"):
         paths = [directory / f"{method}{i}" for i in range(2)]
         jobs = [submit("with_process", {"path": str(path), "method": method}) for path in paths]
-        c.require("two handlers start processes", wait_for(lambda: all(path.exists() for path in paths), WAIT_S))
+        c.require("two handlers start processes", poll_for(lambda: all(path.exists() for path in paths), WAIT_S))
         call("process_async")
         for job, path in zip(jobs, paths):
             was_alive = processes.alive(int(path.read_text()))
@@ -163,7 +163,7 @@ def test_complete_after_stop(c):
     worker = start("--complete-after-stop", "--drain-timeout", "0.1")
     paths = [directory / task for task in ("finish_after_stop", "finish_after_stop_async")]
     jobs = [submit(path.name, {"path": str(path)}) for path in paths]
-    c.require("two handlers start", wait_for(lambda: all(path.exists() for path in paths), WAIT_S))
+    c.require("two handlers start", poll_for(lambda: all(path.exists() for path in paths), WAIT_S))
     stop(worker)
     c.equal("with --complete-after-stop, a handler that returns at shutdown completes its job",
             [job.info().result for job in jobs], ["finished"] * 2)
@@ -178,7 +178,7 @@ def test_failing_hook(c):
     submit("crash").wait(WAIT_S)
     c.require("a failed replacement is tried again", logged("trying again"))
     c.check("a worker without a process leaves the cluster",
-            wait_for(lambda: len(cluster.nodes[0].client.status().workers) == 1, WAIT_S))
+            poll_for(lambda: len(cluster.nodes[0].client.status().workers) == 1, WAIT_S))
     job = submit("echo", {"value": 1}, max_attempts=1)
     outage.unlink()
     c.equal("it returns when the hook succeeds", (job.result(WAIT_S), job.info().attempt, stop(worker)), (1, 1, 0))
@@ -233,17 +233,17 @@ def test_crashes(c):
     path, gate = directory / "crash", directory / "shared"
     worker = start(CRASH_FILE=str(path))
     job = submit("crash")
-    c.require("the crash hook runs", wait_for(path.exists, WAIT_S))
+    c.require("the crash hook runs", poll_for(path.exists, WAIT_S))
     c.equal("it has the attempt and the cause, and follows the start hooks", path.read_text(),
             f"{job.id} ['sync'] the handler's process was killed by signal 9")
     c.equal("a slow hook delays no job", (job.wait(WAIT_S).state, call("echo", {"value": 1})), ("failed", 1))
     path.unlink()
 
     healthy, once = (submit("wait_async", {"path": f"{gate}{limit}"}, max_attempts=limit) for limit in (3, 1))
-    c.require("two async handlers start", wait_for(lambda: all(os.path.exists(f"{gate}{n}.1") for n in (3, 1)), WAIT_S))
+    c.require("two async handlers start", poll_for(lambda: all(os.path.exists(f"{gate}{n}.1") for n in (3, 1)), WAIT_S))
     job = submit("crash_async")
     c.check("the hook reports only the job that crashed a shared process",
-            wait_for(path.exists, WAIT_S) and path.read_text().startswith(f"{job.id} "))
+            poll_for(path.exists, WAIT_S) and path.read_text().startswith(f"{job.id} "))
     path.unlink()
     pathlib.Path(f"{gate}3").touch()
     c.equal("another job of that process runs again, unless it has max_attempts=1",
@@ -277,12 +277,12 @@ def test_report_wait(c):
     released.set()
     worker = start("--prefetch", "1", CHRONOS_ADDRESS=proxy.address)
     c.check("the poll with the last report waits for the next job",
-            wait_for(lambda: call("echo", {"value": 1}) == 1 and arrived.is_set(), WAIT_S))
+            poll_for(lambda: call("echo", {"value": 1}) == 1 and arrived.is_set(), WAIT_S))
     c.equal("the node accepts that poll", call("echo", {"value": 2}), 2)
     proxy.rename = b'"report_wait_ms"', b'"unknown_field_"'
     arrived.clear()
     c.check("a result is not lost if a node does not know the field",
-            wait_for(lambda: call("echo", {"value": 3}) == call("echo", {"value": 3}) and arrived.is_set(), WAIT_S))
+            poll_for(lambda: call("echo", {"value": 3}) == call("echo", {"value": 3}) and arrived.is_set(), WAIT_S))
     c.equal("the worker then exits normally", stop(worker), 0)
     proxy.close()
 
@@ -307,7 +307,7 @@ def test_main_process_killed(c):
     paths = {(task, detached): directory / f"{task}{detached}"
              for task in ("with_subprocess", "with_subprocess_async") for detached in (False, True)}
     jobs = [submit(task, {"path": str(path), "detached": detached}) for (task, detached), path in paths.items()]
-    c.require("handlers start programs", wait_for(lambda: all(path.exists() for path in paths.values()), WAIT_S))
+    c.require("handlers start programs", poll_for(lambda: all(path.exists() for path in paths.values()), WAIT_S))
     children = processes.descendants(worker.pid)
     worker.kill()
     c.check("all handlers and programs end if the main process is killed", all(map(ends, children)))
@@ -331,7 +331,7 @@ def test_cut_off(c):
 
     paths = [directory / task for task in ("ignore_stop", "ignore_stop_async")]
     jobs = [submit(path.name, {"path": str(path)}, lost_after=LEASE_S, kill_grace=600) for path in paths]
-    c.require("two handlers start", wait_for(lambda: all(path.exists() for path in paths), WAIT_S))
+    c.require("two handlers start", poll_for(lambda: all(path.exists() for path in paths), WAIT_S))
     proxy.partitioned = True
     successor = start()
     c.equal("handlers that ignore the stop, their threads and their programs have ended before the next attempt",
@@ -345,7 +345,7 @@ def test_shared_task(c):
     for symptom, options in (("raises", {}), ("hangs", {"timeout": 1 + checks.patience() / 2})):
         path = str(directory / symptom)
         bad = submit("share_task", {"path": path, "fail": True})
-        c.require("a job creates a shared asyncio task", wait_for(lambda: os.path.exists(f"{path}.True"), WAIT_S))
+        c.require("a job creates a shared asyncio task", poll_for(lambda: os.path.exists(f"{path}.True"), WAIT_S))
         good = submit("share_task", {"path": path, "fail": False}, **options).wait(WAIT_S)
         c.equal(f"a job that {symptom} after the task's cancellation runs again without a charge",
                 (good.state, good.attempt, good.result), ("completed", 2, 0))

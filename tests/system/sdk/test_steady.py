@@ -32,7 +32,7 @@ def test_steady(c):
     client = w.leader().client
     repeats = [client.submit(rpc.noop(), key=f"order-{n}") for n in range(0, KEYS - 1, 7)]
     c.check("the older keys of users have lasted too", all(r.existing for r in repeats))
-    c.check("retention has removed all but the limit", checks.wait_for(
+    c.check("retention has removed all but the limit", checks.poll_for(
         lambda: (s := client.status()).jobs_removed > 0 and s.jobs_completed <= JOBS, 30), client.status())
     try:
         next(iter(client.watch(after_index=1)))

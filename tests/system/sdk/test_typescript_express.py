@@ -14,7 +14,7 @@ import urllib.request
 from typing import Any
 
 from tests.system.lib import checks, node_sdk, processes
-from tests.system.lib.checks import Abort, wait_for
+from tests.system.lib.checks import Abort, poll_for, wait_for
 from tests.system.lib.cluster import Cluster
 
 LEASE_S = round(min(1 + checks.patience(), 6))
@@ -55,7 +55,7 @@ class Shop:
 
     def deploy(self, release: str) -> "tuple[subprocess.Popen[bytes], subprocess.Popen[bytes]]":
         started = self.start("server.js", release), self.start("worker.js", release)
-        if not (found := wait_for(lambda: re.search(r"listening on (\d+)", self.read(f"{release}.log")), WAIT_S)):
+        if not (found := poll_for(lambda: re.search(r"listening on (\d+)", self.read(f"{release}.log")), WAIT_S)):
             raise Abort(f"the server did not start: {self.read(f'{release}.log')}")
         self.url = f"http://127.0.0.1:{found[1]}"
         return started
@@ -79,7 +79,7 @@ class Shop:
 
     def start_export(self, name: str) -> str:
         job_id: str = self.http("/exports", name=name)
-        if not wait_for(lambda: f"exporting {name}\n" in self.read("ledger"), WAIT_S):
+        if not poll_for(lambda: f"exporting {name}\n" in self.read("ledger"), WAIT_S):
             raise Abort("the export did not start")
         return job_id
 
@@ -108,7 +108,7 @@ def test_poison_jobs(c: checks.Checks, shop: Shop) -> None:
         "the handler's process was killed by SIGKILL", "",
         "the task exceeded its time limit, and the handler did not stop", "", "", ""])
     c.check("the embedded worker logs an unhandled rejection",
-            wait_for(lambda: "Error: analytics is down" in shop.read("1.log"), WAIT_S))
+            poll_for(lambda: "Error: analytics is down" in shop.read("1.log"), WAIT_S))
     shop.check_export(c, "poisoning", export)
 
 
@@ -119,7 +119,7 @@ def test_token_rotation(c: checks.Checks, shop: Shop) -> None:
     c.equal("an order is confirmed with the new tokens", shop.order("c")["state"], COMPLETED)
     shop.revoke_tokens("second")
     c.check("both workers report a token that was revoked too early",
-            wait_for(lambda: shop.read("1.log").count("waiting for a new token") == 2, WAIT_S))
+            poll_for(lambda: shop.read("1.log").count("waiting for a new token") == 2, WAIT_S))
     c.equal("the web server still responds", shop.http("/health"), "ok")
     shop.issue_tokens("third")
     c.equal("the embedded worker resumes with the next token", shop.order("d")["state"], COMPLETED)

@@ -61,7 +61,7 @@ def test_every_node(c, w):
     follower = next(n for n in nodes if n is not w.cluster.leader())
     w.change(c, follower, ("cluster", "demote", "3"), ("DemoteNode", "node", "3", "", False))
     w.change(c, follower, ("cluster", "promote", "3"), ("PromoteNode", "node", "3", "", False))
-    c.require("node 3 votes again", checks.wait_for(lambda: w.cluster.is_voter(3), 10))
+    c.require("node 3 votes again", checks.poll_for(lambda: w.cluster.is_voter(3), 10))
     told = [trail(n) for n in nodes]
     c.equal("each change once, in order", rows(told[0]), w.expected)
     c.check("all nodes tell the same", told[0] == told[1] == told[2], told)

@@ -69,7 +69,7 @@ def test_kinds(c, w):
                 return any(line in entry and words in entry
                            for entry in node.log()[before:].splitlines())
             # The log has one such line a second from clients, and ten in ten seconds from nodes.
-            ok = checks.wait_for(told, 12, 0.25)
+            ok = checks.poll_for(told, 12, 0.25)
             c.check(f"{name}, {line}: the log says why", ok, node.log()[before:][-400:])
             if port == node.port:
                 c.check(f"{name}: no answer", not any("HTTP" in a for a in answers), answers)
@@ -89,7 +89,7 @@ if __name__ == "__main__":
                                            path("good.key"), "--tls.ca", path("ca.pem"),
                                            "--tls.peers", "required"))
     world.nodes[0].start()
-    if not checks.wait_for(lambda: is_ready(world.nodes[0]), 15):
+    if not checks.poll_for(lambda: is_ready(world.nodes[0]), 15):
         world.print_logs()
         sys.exit("the node is not ready")
     checks.run(*checks.bind(world, test_kinds), on_failure=world.print_logs)

@@ -78,7 +78,7 @@ def test_retry_with_rsa_ca(c):
     env = {"CHRONOS_TLS_CA": str(directory / "ca.crt"), "HOME": str(TOP)}
     token = {"CHRONOS_TOKEN": (directory / "admin-token").read_text().strip()}
     c.check("the second start registers the admin token",
-            checks.wait_for(lambda: cli("token", "list", address=ADDRESS, env=env | token)[0] == 0, 10))
+            checks.poll_for(lambda: cli("token", "list", address=ADDRESS, env=env | token)[0] == 0, 10))
     c.check("and requires a token", "UNAUTHENTICATED" in cli("job", "list", "-o", "json", address=ADDRESS, env=env)[2])
     server.terminate()
     server.wait()

@@ -107,7 +107,7 @@ def test_written(c, w):
         c.require(f"host {host}: {' '.join(words)}", code == 0 and out, err + w.log(1)[-800:])
         w.tokens.append(out.strip())
     c.require("three voters and their workers, and one on a host of its own",
-              checks.wait_for(w.is_whole, 20), (w.status(), w.log(2)[-600:], w.log(4)[-600:]))
+              checks.poll_for(w.is_whole, 20), (w.status(), w.log(2)[-600:], w.log(4)[-600:]))
     code, out, err = w.run(1, "chronos", "job", "submit", "--follow", "--host",
                            "worker-" + os.uname().nodename, "--", "echo", "from afar")
     c.check("a job runs there", code == 0 and "from afar" in out, (out, err))
@@ -147,7 +147,7 @@ def test_bad_tokens(c, w):
     for what, (text, words) in cases.items():
         code, out, err = join(w, text)
         c.check(f"{what} token", code not in (0, None) and words in out + err, (code, out + err))
-    c.check("one whose time is over", checks.wait_for(
+    c.check("one whose time is over", checks.poll_for(
         lambda: "has expired" in (last := join(w, token))[1] + last[2], 10, 0.4), join(w, token))
     code, out, err = join(w, new("--for", "worker"))
     c.check("a worker's, for a node", code == REFUSED and "for workers" in out + err, (code, err))
@@ -183,7 +183,7 @@ def test_interrupted(c, w):
     for name in ("machine.crt", "ca.crt"):
         (w.files(WORKER) / "chronos-worker/pki" / name).unlink()
     w.start(WORKER, "chronos", "worker", "--join", w.tokens[1])
-    c.check("an interrupted join goes on", checks.wait_for(
+    c.check("an interrupted join goes on", checks.poll_for(
         lambda: (w.files(WORKER) / "chronos-worker/pki/machine.crt").exists() and w.is_whole(), 20),
         w.log(WORKER)[-600:])
 
@@ -221,7 +221,7 @@ def test_restored(c, w):
     c.require("a backup is restored", code == 0, err)
     w.start(STRANGER, "chronos", "server", "--node.listen", "10.0.0.5:7400")
     checks.wait_for((w.files(STRANGER) / "chronos-data/server-address").exists, 10)
-    token = checks.wait_for(lambda: w.run(STRANGER, "chronos", "cluster", "join-token")[1], 20)
+    token = checks.poll_for(lambda: w.run(STRANGER, "chronos", "cluster", "join-token")[1], 20)
     c.check("its new cluster makes its own certificates", token, w.log(STRANGER))
     c.equal("the first join token has the node's address", token.strip().partition("@")[2], "10.0.0.5:7400")
     code, _, err = w.run(STRANGER, "chronos", "cluster", "status", "--address", "10.0.0.1:7400",
@@ -238,7 +238,7 @@ def test_renewal(c, w):
     c.check("good for two months", w.renewed(machines))
     w.clock.set(61 * DAY)
     c.check("after 61 days everybody has a new certificate",
-            checks.wait_for(lambda: w.renewed(machines), 20), w.log(WORKER)[-600:])
+            checks.poll_for(lambda: w.renewed(machines), 20), w.log(WORKER)[-600:])
     c.equal("without an election", w.status().get("term"), term)
     news = {i: w.log(i)[n:] for i, n in before.items()}
     c.check("and without a lost connection",
@@ -250,7 +250,7 @@ def test_renewal(c, w):
     c.equal("and a worker", w.stop(WORKER), 0)
     w.start(WORKER, "chronos", "worker", "--node", "10.0.0.2:7400")
     c.check("after 95 days both come back, without any option",
-            checks.wait_for(w.is_whole, 20), (w.log(3)[-800:], w.log(WORKER)[-800:]))
+            checks.poll_for(w.is_whole, 20), (w.log(3)[-800:], w.log(WORKER)[-800:]))
 
 
 def test_long_away(c, w):
@@ -263,7 +263,7 @@ def test_long_away(c, w):
     code, out, err = w.run(1, "chronos", "cluster", "join-token", "--for", "worker")
     c.require("a new token", code == 0, err)
     w.start(WORKER, "chronos", "worker", "--join", out.strip())
-    c.check("and does it", checks.wait_for(w.is_whole, 20), w.log(WORKER)[-600:])
+    c.check("and does it", checks.poll_for(w.is_whole, 20), w.log(WORKER)[-600:])
 
 
 def test_formed_ahead(c, w):
@@ -274,7 +274,7 @@ def test_formed_ahead(c, w):
     for days in (3, 0):
         w.clock.set(days * DAY)
         w.start(STRANGER, *server)
-        c.check(f"{days} days ahead, a job runs", checks.wait_for(
+        c.check(f"{days} days ahead, a job runs", checks.poll_for(
             lambda: w.run(STRANGER, "chronos", "job", "submit", "--wait", "--call-timeout", "1s", "--", "true")[0] == 0,
             15), w.log(STRANGER)[-800:])
         w.stop(STRANGER)
@@ -292,7 +292,7 @@ def test_removed(c, w):
     watched = pathlib.Path(w.hosts.directory, "watched")
     with watched.open("wb") as out:
         watch = processes.start(stdout=out, stderr=out, **w.on(3, [*as_node, "job", "watch"]))
-    c.require("it opens a stream", checks.wait_for(
+    c.require("it opens a stream", checks.poll_for(
         lambda: w.run(1, "chronos", "job", "submit", "--", "true")[0] == 0 and watched.read_bytes(), 10, 0.2))
     # Hosts 2 and 3 came at the same time: who is which node was chance.
     number = next(n["id"] for n in w.status()["nodes"] if n["peer_address"] == "10.0.0.3:7402")
@@ -301,7 +301,7 @@ def test_removed(c, w):
     c.equal("it ends", w.ends(3), REFUSED)
     code, _, err = look()
     c.check("and its certificate opens nothing", code != 0 and "requires a token" in err, err)
-    c.check("its open stream ends", checks.wait_for(lambda: watch.poll() is not None, 5),
+    c.check("its open stream ends", checks.poll_for(lambda: watch.poll() is not None, 5),
             watched.read_text("utf-8")[-300:])
 
 

@@ -123,7 +123,7 @@ def test_adding_key_file(c, w):
     for node in (one, two):
         restart(c, w.cluster, node, flags)
     c.check("an alarm asks for the rotation",
-            checks.wait_for(lambda: any("rotate-key" in a for a in key_alarms(w.cluster)), 10), key_alarms(w.cluster))
+            checks.poll_for(lambda: any("rotate-key" in a for a in key_alarms(w.cluster)), 10), key_alarms(w.cluster))
     w.cluster.must("cluster", "transfer-leader", "--to", "1")
     before = listing(w.cluster)
     c.equal("the rotation succeeds", cli("secret", "rotate-key", address=one.address)[0], 0)
@@ -133,7 +133,7 @@ def test_adding_key_file(c, w):
             *([(s["name"], s["version"]) for s in x["secrets"]] for x in (after, before)))
     c.equal("the values are intact", (problem(w.cluster, two.worker_id), w.delivers(w.cluster)), ("", True))
 
-    c.check("the node without the file raises an alarm", checks.wait_for(
+    c.check("the node without the file raises an alarm", checks.poll_for(
         lambda: [a[:7] for a in key_alarms(w.cluster) if "no secrets.key_file" in a] == ["node 3:"], 10))
     c.check("its worker's job fails with the reason",
             "node 3 cannot decrypt the secret db" in problem(w.cluster, three.worker_id))
@@ -143,7 +143,7 @@ def test_adding_key_file(c, w):
             "--without-key-file" in cli("secret", "rotate-key", address=three.address)[2])
     restart(c, w.cluster, three, flags)
     c.equal("with the file, it works", problem(w.cluster, three.worker_id), "")
-    c.check("and the alarms clear", checks.wait_for(lambda: not key_alarms(w.cluster), 10), key_alarms(w.cluster))
+    c.check("and the alarms clear", checks.poll_for(lambda: not key_alarms(w.cluster), 10), key_alarms(w.cluster))
 
 
 def test_changing_key_file(c, w):
@@ -181,7 +181,7 @@ def test_restore_without_key_file(c, w):
     c.equal("other jobs run", restored.cli("job", "submit", "--wait", "--", "true")[0], 0)
     c.check("a job with a secret fails with the remedy", "no secrets.key_file; set it" in problem(restored))
     c.check("the secrets are marked", all(s["unreadable"] for s in listing(restored)["secrets"]))
-    c.check("an alarm is raised", checks.wait_for(lambda: key_alarms(restored), 10))
+    c.check("an alarm is raised", checks.poll_for(lambda: key_alarms(restored), 10))
     code, out, err = restored.cli("notify", "test", "ops")
     c.check("the notifier shows the reason", code != 0 and "cannot decrypt" in out + err, out + err)
     restored.nodes[0].lose_host()
@@ -199,7 +199,7 @@ def test_lost_key(c, w):
     restored.must("notify", "delete", "ops")
     c.equal("the secret works again", problem(restored), "")
     c.check("the old key and the alarm disappear",
-            checks.wait_for(lambda: len(listing(restored)["keys"]) == 1 and not key_alarms(restored), 10))
+            checks.poll_for(lambda: len(listing(restored)["keys"]) == 1 and not key_alarms(restored), 10))
     restored.nodes[0].lose_host()
 
 

@@ -217,7 +217,7 @@ def test_changes(c, w):
     job_id = w.submit(f'case "$V" in new-*) exit 0;; esac; touch {gate}.seen; '
                       f"until [ -e {gate} ]; do sleep 0.02; done; exit 1",
                       "--secret", "V=turn", "--retry", "1", "--retry-delay", "10ms")
-    c.require("the first attempt has the old value", checks.wait_for(pathlib.Path(f"{gate}.seen").exists, 10))
+    c.require("the first attempt has the old value", checks.poll_for(pathlib.Path(f"{gate}.seen").exists, 10))
     w.cli("secret", "set", "turn", stdin=f"new-{CANARY}".encode())
     gate.touch()
     job = w.finished(job_id)
@@ -335,23 +335,23 @@ def test_interruptions(c, w):
     gate = pathlib.Path(w.cluster.directory, "gate2")
     options = ("--secret-file", "F=pem", "--host", node.worker_id, "--max-attempts", "1")
     job_id = w.submit(f'echo up; until [ -e {gate} ]; do sleep 0.02; done; cat "$F"', *options, "--secret", "V=db")
-    c.require("the job runs", checks.wait_for(lambda: w.run("job", "logs", job_id)[1] == "up\n", 10))
+    c.require("the job runs", checks.poll_for(lambda: w.run("job", "logs", job_id)[1] == "up\n", 10))
     arguments = subprocess.run(["ps", "axww"], capture_output=True, check=True).stdout
     c.check("ps shows the job, but no value", bytes(gate) in arguments and CANARY.encode() not in arguments)
     old = node.worker_pid
     processes.signal_pid(old, signal.SIGKILL)
-    c.require("the worker restarts", checks.wait_for(lambda: node.worker_pid not in (0, old), 20) and
-              checks.wait_for(lambda: w.run("job", "logs", job_id)[1] == "up\n", 20))
+    c.require("the worker restarts", checks.poll_for(lambda: node.worker_pid not in (0, old), 20) and
+              checks.poll_for(lambda: w.run("job", "logs", job_id)[1] == "up\n", 20))
     gate.touch()
     c.equal("the file and the masking survive the worker",
             (w.finished(job_id)["state"], w.cli("job", "logs", job_id)), ("JOB_STATE_COMPLETED", "up\n***\n"))
     for name, end in (("a cancellation", lambda i: w.cli("job", "cancel", i)),
                       ("a killed keeper", lambda i: [processes.signal_pid(p, signal.SIGKILL) for p in node.keepers()])):
         job_id = w.submit('cp "$F" "$F.copy"; echo up; sleep 60', *options)
-        c.require("the job runs", checks.wait_for(lambda: w.run("job", "logs", job_id)[1] == "up\n", 10))
+        c.require("the job runs", checks.poll_for(lambda: w.run("job", "logs", job_id)[1] == "up\n", 10))
         end(job_id)
         w.finished(job_id)
-        c.check(f"the files are removed after {name}", checks.wait_for(lambda: not w.secret_directories(), 10))
+        c.check(f"the files are removed after {name}", checks.poll_for(lambda: not w.secret_directories(), 10))
 
 
 def test_failover(c, w):
@@ -365,7 +365,7 @@ def test_failover(c, w):
     job = w.finished(w.submit('echo "leaked $V"; exit 1', "--secret", "V=db", "--host", leader.worker_id))
     c.equal("a new leader delivers the secret", base64.b64decode(job["output_tail"]), b"leaked ***\n")
     c.check("and the notification, with masked output",
-            checks.wait_for(lambda: any(b"leaked ***" in r.body for r in w.receiver.of(f"/{CANARY}")), 10), w.receiver)
+            checks.poll_for(lambda: any(b"leaked ***" in r.body for r in w.receiver.of(f"/{CANARY}")), 10), w.receiver)
     old.start()
     c.require("the node returns", w.cluster.wait_ready(30))
     c.check("all nodes agree", *w.cluster.digests_equal())

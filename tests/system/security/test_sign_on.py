@@ -188,7 +188,7 @@ class World(Cluster):
     def has_ended(self, **credentials: Any) -> bool:
         """Uses its own address, because nodes throttle an address after some invalid tokens."""
         credentials["source"] = "127.0.0.9"
-        return bool(checks.wait_for(lambda: all(post(node, "GetCaller", **credentials)[0] in (401, 429)
+        return bool(checks.poll_for(lambda: all(post(node, "GetCaller", **credentials)[0] in (401, 429)
                                                 for node in self.live()), 5, 0.2))
 
 
@@ -401,7 +401,7 @@ def test_switching(c: Checks, w: World) -> None:
             return not stream.read1()
         except (http.client.IncompleteRead, ConnectionError):
             return True
-    c.check("the call does not continue with the new scope", checks.wait_for(is_closed, 30))
+    c.check("the call does not continue with the new scope", checks.poll_for(is_closed, 30))
     connection.close()
 
 
@@ -509,13 +509,13 @@ def test_outages(c: Checks, w: World) -> None:
     requests = w.provider.token_requests
     with concurrent.futures.ThreadPoolExecutor(6) as pool:
         waiting = [pool.submit(post, w.node(3), "FinishSignOn", pending) for _ in range(6)]
-        c.require("the provider stalls", checks.wait_for(w.provider.stalled.is_set, 10))
+        c.require("the provider stalls", checks.poll_for(w.provider.stalled.is_set, 10))
         c.check("tokens and sessions work meanwhile", w.is_valid(token=w.token) and w.is_valid(token=session))
         c.equal("the logins time out", [x.result()[0] for x in waiting], [503] * 6)
     c.check("but not one after another", w.provider.token_requests - requests <= 2)
     w.provider.responds.set()
     c.check("logins work when the provider is back",
-            checks.wait_for(lambda: post(w.node(3), "FinishSignOn", pending)[0] == 200, 30, 0.2))
+            checks.poll_for(lambda: post(w.node(3), "FinishSignOn", pending)[0] == 200, 30, 0.2))
     w.provider.shutdown()
     w.provider.server_close()
     status, body = post(w.node(2), "FinishSignOn", pending)

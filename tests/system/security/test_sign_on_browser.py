@@ -56,7 +56,7 @@ def start_glewlwyd(port: int, redirect_uri: str) -> None:
         f"static_files_mime_types=({type_list});"
     ]), encoding="utf-8")
     processes.start([str(GLEWLWYD / "usr/bin/glewlwyd"), "-c", path("glewlwyd.conf")])
-    if not checks.wait_for(lambda: is_listening(port), 20):
+    if not checks.poll_for(lambda: is_listening(port), 20):
         raise checks.Abort("Glewlwyd did not start")
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}),
                                          urllib.request.HTTPCookieProcessor(http.cookiejar.CookieJar()))
@@ -90,7 +90,7 @@ def start_nginx(port: int, cluster: Cluster) -> None:
         daemon off; master_process off; pid {DIR}/pid; events {{}}
         http {{ access_log off; {directories} server {{ listen 127.0.0.1:{port}; {locations} }} }}""", encoding="utf-8")
     processes.start(["chronos-test-nginx", "-e", "stderr", "-c", path("nginx.conf")])
-    if not checks.wait_for(lambda: is_listening(port), 20):
+    if not checks.poll_for(lambda: is_listening(port), 20):
         raise checks.Abort("nginx did not start")
 
 

@@ -37,7 +37,7 @@ class Billing(Teams):
             bodies = [json.loads(r.body) for r in self.receiver.of(f"/{notifier}")]
             return [b["data"] for b in bodies
                     if b["type"] == kind and b["data"].get("schedule", b["data"].get("job_id")) == name]
-        if not checks.wait_for(find, 20, 0.05):
+        if not checks.poll_for(find, 20, 0.05):
             raise checks.Abort(f"{notifier} did not receive {kind} for {name}")
         return find()[0]
 
@@ -149,10 +149,10 @@ def test_calendar_alarms(c: checks.Checks, w: Billing) -> None:
         w.must("calendar", "set", f"{team}.old", "-", stdin="1999-01-01\n")
         w.must("schedule", "create", f"{team}-old", "-c", "@yearly", "-q", f"{team}.eu", "--skip-days", f"{team}.old",
                "--", "true")
-    c.require("each calendar has an alarm", checks.wait_for(lambda: reported("status") == teams, 20, 0.1))
+    c.require("each calendar has an alarm", checks.poll_for(lambda: reported("status") == teams, 20, 0.1))
     c.equal("a team sees only its own", reported("status", token=w.operator), ["billing"])
     w.must("notify", "create", "alarms", "--webhook", f"{w.receiver.url}/alarms")
-    c.check("each is notified", checks.wait_for(lambda: all(
+    c.check("each is notified", checks.poll_for(lambda: all(
         any(f"calendar {team}.old".encode() in r.body for r in w.receiver.of("/alarms")) for team in teams), 30, 0.1))
     w.must("notify", "delete", "alarms")
     w.must("schedule", "delete", "billing-old")
@@ -276,9 +276,9 @@ def test_foreign_alarms(c: checks.Checks, w: Billing) -> None:
         return {alarm["name"] for alarm in w.read("status", token=token).get("active_alarms", [])}
 
     worker = w.cluster.start_worker("doomed", "--token-file", str(w.dir / "any-token"))
-    c.require("a worker of one team connects", checks.wait_for(lambda: "doomed" in w.must("worker", "list"), 20, 0.05))
+    c.require("a worker of one team connects", checks.poll_for(lambda: "doomed" in w.must("worker", "list"), 20, 0.05))
     worker.kill()
-    c.require("that team sees its loss", checks.wait_for(lambda: "worker_lost" in alarms(w.shop), 60, 0.5))
+    c.require("that team sees its loss", checks.poll_for(lambda: "worker_lost" in alarms(w.shop), 60, 0.5))
     c.check("another team does not", "worker_lost" not in alarms(w.operator))
     w.must("schedule", "create", "stock", "--cron", "@manual", "-q", "shop.stock", "--", "true")
     named = [w.token(f"only-{name}", "viewer", "--schedules", name) for name in ("stock", "refund")]
@@ -287,7 +287,7 @@ def test_foreign_alarms(c: checks.Checks, w: Billing) -> None:
 
     w.must("notify", "create", "dead", "--webhook", f"http://{silent_address()}/", "--only-named")
     w.attempt("notify", "test", "dead", "--timeout", "1s")
-    c.require("a notifier fails", checks.wait_for(lambda: "notify" in alarms(w.admin), 30, 0.1))
+    c.require("a notifier fails", checks.poll_for(lambda: "notify" in alarms(w.admin), 30, 0.1))
     for rule, expected in ((("notify", "rule"), [False, False, False]),
                            (("queue", "set", "shop.other", "--notify-to", "dead"), [True, False, False]),
                            (("notify", "rule", "--queue", "billing.x*", "--to", "dead"), [True, True, False]),

@@ -57,7 +57,7 @@ def test_works(c, w):
         client = rpc.Client(node.address)
         client.channel = ch
         job = client.submit(rpc.shell("echo sealed; env")).job_id
-        done = checks.wait_for(lambda: client.get(job).state == rpc.COMPLETED, 15)
+        done = checks.poll_for(lambda: client.get(job).state == rpc.COMPLETED, 15)
         c.require("grpcio submits a job, and the node's worker runs it", done, node.log()[-800:])
         out = client.get(job).output_tail
         c.check("jobs see nothing of the certificates", b"sealed" in out and b"TLS" not in out, out)
@@ -77,7 +77,7 @@ def test_refused(c, w):
     def refused(name, act, words):
         before = len(node.log())
         # One line a second is written.
-        ok = checks.wait_for(lambda: [act(), words in node.log()[before:]][1], 5, 0.3)
+        ok = checks.poll_for(lambda: [act(), words in node.log()[before:]][1], 5, 0.3)
         c.check(f"{name}: refused, the log says why", ok, node.log()[before:][-400:])
     refused("no certificate", lambda: readyz(node), "did not return a certificate")
     for name, words in (("stranger", "issuer"), ("expired", "expired"), ("server", "purpose")):
@@ -110,13 +110,13 @@ def test_reload(c, w):
         before = number()
         certificate("node")
         os.kill(node.pid, signal.SIGHUP)
-        c.check("SIGHUP: the new certificate is used", checks.wait_for(lambda: number() != before, 5))
+        c.check("SIGHUP: the new certificate is used", checks.poll_for(lambda: number() != before, 5))
         began = time.monotonic()
         client.status()
         c.check("connections stay", time.monotonic() - began < 1)
         pathlib.Path(path("node.pem")).write_text("nonsense", encoding="ascii")
         os.kill(node.pid, signal.SIGHUP)
-        c.check("a bad file is refused and the old certificate stays", checks.wait_for(
+        c.check("a bad file is refused and the old certificate stays", checks.poll_for(
             lambda: "cannot reload the certificates" in node.log(), 5) and number() != before)
 
 
@@ -127,7 +127,7 @@ def test_expiry_alarm(c, w):
     def alarms_after_reload():
         before = node.log().count("reload")
         os.kill(node.pid, signal.SIGHUP)
-        c.require("the node handles SIGHUP", checks.wait_for(lambda: node.log().count("reload") > before, 5))
+        c.require("the node handles SIGHUP", checks.poll_for(lambda: node.log().count("reload") > before, 5))
         return cli("status", address=node.address, env=environment())[1]
     certificate("node", days="3")
     c.check("a certificate that expires soon raises the alarm", "expires in 2 days" in alarms_after_reload())
@@ -157,7 +157,7 @@ def test_peers(c):
     def ready(node):
         return readyz(node, "client").startswith("HTTP/1.1 200")
     if not c.check("peers: three nodes find a leader",
-                   checks.wait_for(lambda: all(map(ready, w.nodes)), 15)):
+                   checks.poll_for(lambda: all(map(ready, w.nodes)), 15)):
         w.print_logs()
     code, out, err = cli("job", "submit", "--wait", "--", "echo", "sealed",
                          address=w.nodes[0].address, env=environment())
@@ -179,11 +179,11 @@ def test_peers(c):
     before = leader()
     for node in w.nodes:
         os.kill(node.pid, signal.SIGHUP)
-    c.check("peers: all read their certificates again", checks.wait_for(
+    c.check("peers: all read their certificates again", checks.poll_for(
         lambda: all("certificates reloaded" in n.log() for n in w.nodes), 5))
     c.check("peers: without an election", before and leader() == before, (before, leader()))
     w.nodes[0].kill(signal.SIGKILL)
-    c.check("peers: two of them go on", checks.wait_for(
+    c.check("peers: two of them go on", checks.poll_for(
         lambda: cli("job", "submit", "--", "true", address=w.nodes[1].address,
                     env=environment())[0] == 0, 10))
     for node in w.nodes[1:]:
@@ -198,7 +198,7 @@ def owner_of_memory(directory, base, *options):
          f"127.0.0.1:{base}", "--node.peer_listen", f"127.0.0.1:{base + 2}", "--tls.cert",
          "client.pem", "--tls.key", "client.key", *options], cwd=directory, stderr=subprocess.DEVNULL)
     pid_file = f"{directory}/data/server.pid"
-    if not checks.wait_for(lambda: os.path.exists(pid_file), 10):
+    if not checks.poll_for(lambda: os.path.exists(pid_file), 10):
         raise checks.Abort("a server of another user does not start")
     owner = os.stat(f"/proc/{p.pid}/environ").st_uid
     p.send_signal(signal.SIGTERM)
@@ -231,7 +231,7 @@ if __name__ == "__main__":
     world = Cluster(1, start=False, flags=("--tls.cert", path("node.pem"), "--tls.key",
                                            path("node.key"), "--tls.ca", path("ca.pem")))
     world.nodes[0].start()
-    if not checks.wait_for(lambda: readyz(world.nodes[0], "client").startswith("HTTP/1.1 200"), 15):
+    if not checks.poll_for(lambda: readyz(world.nodes[0], "client").startswith("HTTP/1.1 200"), 15):
         world.print_logs()
         sys.exit("the node is not ready")
     checks.run(*checks.bind(world, test_works, test_refused, test_reload, test_expiry_alarm, test_memory),

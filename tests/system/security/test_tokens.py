@@ -55,7 +55,7 @@ def test_formed_closed(c, world):
     def formed():
         seen.update(code(lambda s=s: s.list_page(timeout=1)) for s in strangers)
         return path.exists()
-    c.require("the first admin's token is in a file", checks.wait_for(formed, 10))
+    c.require("the first admin's token is in a file", checks.poll_for(formed, 10))
     c.check("nobody came in before it was there", grpc.StatusCode.OK not in seen, seen)
     c.equal("which only its owner may read", stat.S_IMODE(path.stat().st_mode), 0o600)
     world.token = path.read_text("ascii").strip()
@@ -98,7 +98,7 @@ def test_revoked(c, world):
     status, _, err = world.cli("token", "revoke", "leaver", env={"CHRONOS_TOKEN": world.token})
     since = time.monotonic()
     c.equal(f"it is revoked {err}", status, 0)
-    c.check("after that no node takes it", checks.wait_for(
+    c.check("after that no node takes it", checks.poll_for(
         lambda: all(code(x.list_page) == DENIED for x in clients), 5, 0.01))
     took = time.monotonic() - since
     c.check(f"within a second: {took * 1000:.0f} ms", took < checks.patience(), took)
@@ -173,7 +173,7 @@ def test_cut_off(c, world):
     for n in others:
         n.freeze()
     try:
-        c.check("without contact a node answers no good token either", checks.wait_for(
+        c.check("without contact a node answers no good token either", checks.poll_for(
             lambda: code(lambda: last.client.list_page(consistency=1, timeout=1)) !=
             grpc.StatusCode.OK, 10))
         with contextlib.closing(http.client.HTTPConnection(last.address, timeout=30)) as connection:
@@ -195,7 +195,7 @@ def test_cut_off(c, world):
     finally:
         for n in others:
             n.thaw()
-    c.check("it goes on when the others are back", checks.wait_for(
+    c.check("it goes on when the others are back", checks.poll_for(
         lambda: code(lambda: last.client.list_page(timeout=1)) == grpc.StatusCode.OK, 10))
 
 
@@ -249,18 +249,18 @@ def test_closed_later(c):
     client = world.nodes[0].client
     release = pathlib.Path(world.directory, "release")
     job = client.submit(rpc.shell(f"until [ -e {release} ]; do sleep 0.05; done")).job_id
-    c.require("a job runs in an open cluster", checks.wait_for(
+    c.require("a job runs in an open cluster", checks.poll_for(
         lambda: client.get(job).state == rpc.RUNNING, 10))
     status, out, err = world.cli("cluster", "close")
     c.equal(f"it is closed {err}", status, 0)
-    c.check("and asks whoever was there already", checks.wait_for(
+    c.check("and asks whoever was there already", checks.poll_for(
         lambda: code(lambda: client.get(job)) == DENIED, 5))
     world.token = out.strip()
     world.nodes[0].forget_client()
     client = world.nodes[0].client
     c.require("its worker comes back by itself", world.wait_ready())
     release.touch()
-    c.check("the job goes on as if nothing had been", checks.wait_for(
+    c.check("the job goes on as if nothing had been", checks.poll_for(
         lambda: client.get(job).state == rpc.COMPLETED, 10) and client.get(job).attempt == 1,
             client.get(job))
     lost, node = world.token, world.nodes[0]
@@ -268,7 +268,7 @@ def test_closed_later(c):
     node.flags = ["--new-admin-token"]
     node.start()
     path = pathlib.Path(node.data_dir, "admin-token")
-    c.check("when the token is lost, who can start a node gets another one", checks.wait_for(
+    c.check("when the token is lost, who can start a node gets another one", checks.poll_for(
         lambda: path.read_text("ascii").strip() != lost, 10))
     world.token = path.read_text("ascii").strip()
     status, _, err = world.cli("cluster", "open", env={"CHRONOS_TOKEN": world.token})
@@ -298,26 +298,26 @@ def test_enabled_before_a_crash(c):
     world = Cluster(3, workers=False)
     first, crashed, absent = world.nodes
     # A node without the feature level would check each call again after a read barrier.
-    c.require("node 3 has the feature level", checks.wait_for(
+    c.require("node 3 has the feature level", checks.poll_for(
         lambda: (s := absent.status()) and s.feature_level >= 5, 10))
     c.check("without authentication, a token does not cause a read barrier for each write",
-            checks.wait_for(lambda: validates_alone(world), 20))
+            checks.poll_for(lambda: validates_alone(world), 20))
     absent.kill(signal.SIGTERM)
     world.leader()
     status, token, err = cli("auth", "enable", address=first.address)
     c.check("authentication is enabled", status == 0, err)
-    c.require("the change is flushed", checks.wait_for(lambda: "snapshot index=" in crashed.log(), 10))
+    c.require("the change is flushed", checks.poll_for(lambda: "snapshot index=" in crashed.log(), 10))
     first.kill()
     crashed.kill()
 
     crashed.start()
-    c.check("a crashed node requires a token without a quorum", checks.wait_for(
+    c.check("a crashed node requires a token without a quorum", checks.poll_for(
         lambda: code(lambda: rpc.Client(crashed.address).status(local=True)) == DENIED, 10))
     crashed.kill()
 
     absent.start()
     client = rpc.Client(absent.address)
-    c.require("the absent node serves", checks.wait_for(
+    c.require("the absent node serves", checks.poll_for(
         lambda: code(lambda: rpc.Client(absent.address).status(local=True)) == grpc.StatusCode.OK, 10))
     with concurrent.futures.ThreadPoolExecutor() as pool:
         write = pool.submit(code, lambda: client.submit(rpc.shell("true")))
@@ -332,7 +332,7 @@ def test_enabled_before_a_crash(c):
         c.equal("it accepts such a write with a token", admin_write.result(), grpc.StatusCode.OK)
         c.check("and such a read succeeds or can be retried",
                 admin_read.result() in (grpc.StatusCode.OK, grpc.StatusCode.UNAVAILABLE), admin_read.result())
-    c.check("it then requires a token", checks.wait_for(lambda: code(client.list_page) == DENIED, 10))
+    c.check("it then requires a token", checks.poll_for(lambda: code(client.list_page) == DENIED, 10))
 
 
 def main():

@@ -81,7 +81,7 @@ class World:
         for node in self.cluster.nodes:
             node.start()
         self.admin = self.client(self.cluster.token)
-        if not checks.wait_for(lambda: call(self.admin, "ListHosts")[0] == "OK", 30, 0.1):
+        if not checks.poll_for(lambda: call(self.admin, "ListHosts")[0] == "OK", 30, 0.1):
             raise checks.Abort(f"the cluster did not reach feature level {FEATURE_LEVEL}")
         self.teams = [Team(self, name) for name in ("billing", "search")]
 
@@ -141,7 +141,7 @@ class World:
         return code, answer
 
     def wait(self, job_id: str, state: str) -> None:
-        if not checks.wait_for(lambda: self.admin.get(job_id).state == getattr(rpc, state), 30, 0.05):
+        if not checks.poll_for(lambda: self.admin.get(job_id).state == getattr(rpc, state), 30, 0.05):
             raise checks.Abort(f"{job_id} is not {state}: {self.admin.get(job_id)}")
 
 
@@ -265,7 +265,7 @@ def test_worker_protocols(c: checks.Checks, w: World) -> None:
 
 def test_lost_worker(c: checks.Checks, w: World) -> None:
     billing, search = w.teams
-    c.require("a worker is lost", checks.wait_for(lambda: w.worker("search-ghost")["state"] == "lost", 30, 0.1))
+    c.require("a worker is lost", checks.poll_for(lambda: w.worker("search-ghost")["state"] == "lost", 30, 0.1))
     c.equal("another team cannot take its id", register(billing.application, "search-ghost"), "PERMISSION_DENIED")
     c.equal("its own team can, from a new directory", register(search.application, "search-ghost"), "OK")
     c.check("a worker without a certificate is not revoked in vain",
@@ -340,7 +340,7 @@ def test_revocation(c: checks.Checks, w: World) -> None:
     c.equal("a task that was assigned before a limit is not delivered after it",
             must(renewed[0], "PollTasks", tasks=["late"], cursor=cursor, no_wait=True).get("assignments"), None)
     w.wait(task, "PENDING")
-    c.check("a limited host reconnects", checks.wait_for(
+    c.check("a limited host reconnects", checks.poll_for(
         lambda: w.worker(billing.host)["queues"] == [billing.queue] and w.worker(billing.host).get("is_alive"),
         30, 0.1))
     c.equal("and keeps its job", (w.admin.get(billing.running).state, w.admin.get(billing.running).attempt),
@@ -353,11 +353,11 @@ def test_revocation(c: checks.Checks, w: World) -> None:
     c.equal("the listing shows it", {k: v for k, v in w.hosts().items() if k.endswith("-1")},
             {billing.host: ([billing.queue], True), search.host: (["search.*"], False)})
     c.check("so does the command", "search.*" in w.cluster.must("worker", "hosts"))
-    c.check("the worker logs the cause", checks.wait_for(
+    c.check("the worker logs the cause", checks.poll_for(
         lambda: "is revoked" in (w.dir / f"{billing.host}.log").read_text(), 30, 0.1))
-    c.check("and delays its attempts for longer than after a failure", checks.wait_for(
+    c.check("and delays its attempts for longer than after a failure", checks.poll_for(
         lambda: "backoff_ms=1600" in (w.dir / f"{billing.host}.log").read_text(), 30, 0.1))
-    c.check("every node rejects it", checks.wait_for(lambda: polls(billing.queue) == ["PERMISSION_DENIED"] * 2, 10))
+    c.check("every node rejects it", checks.poll_for(lambda: polls(billing.queue) == ["PERMISSION_DENIED"] * 2, 10))
     c.equal("it cannot renew, even with a token", w.renew(w.client(billing.worker_token, "renewed"), "again"),
             "PERMISSION_DENIED")
 
@@ -397,10 +397,10 @@ def test_limit_of_busy_host(c: checks.Checks, w: World) -> None:
         "queue": queue, "host": "busy", "max_attempts": 1,
         "shell": f"echo start >> {w.dir}/{queue}; until test -e {gate}; do sleep 0.2; done"})["job_id"]
         for queue in ("a.q", "b.q")]
-    c.require("a host runs two jobs", checks.wait_for(lambda: len(list(w.dir.glob("[ab].q"))) == 2, 30, 0.1))
+    c.require("a host runs two jobs", checks.poll_for(lambda: len(list(w.dir.glob("[ab].q"))) == 2, 30, 0.1))
     for scope, remaining in (("a.*", "b.x"), "a.q b.x"), (("c",), "(none)"):
         out = w.cluster.must("worker", "limit", "busy", *(f"--queue={queue}" for queue in scope))
-        c.require(f"after a limit to {scope}, it logs its remaining queues", checks.wait_for(
+        c.require(f"after a limit to {scope}, it logs its remaining queues", checks.poll_for(
             lambda: f'remaining="{remaining}"' in (w.dir / "busy.log").read_text(), 30, 0.1))
         c.check("the command mentions the option", "--queues" in out, out)
     gate.touch()
@@ -470,7 +470,7 @@ def test_narrower_return(c: checks.Checks, w: World) -> None:
     Ghost(host, "wiped").until_assigned(job)
     w.cluster.must("worker", "limit", "wiped", "--queue", "a.*")
     c.check("a limited host returns with an empty directory while it has a job",
-            checks.wait_for(lambda: register(host, "wiped") == "OK", 30, 0.1))
+            checks.poll_for(lambda: register(host, "wiped") == "OK", 30, 0.1))
     w.cluster.must("worker", "revoke", "wiped")
     error = w.enrol("wiped", "a.q")[1]
     c.check("a narrower token for a revoked host names the remedy", "chronos worker forget" in error, error)
@@ -525,7 +525,7 @@ def test_restore(c: checks.Checks, w: World) -> None:
         processes.start([BIN, "server", "--node.data_dir", str(w.dir / "restored"), "--node.listen", node.address,
                          "--node.peer_listen", node.peer_address, "--tls.ca_dir", str(w.ca.parent),
                          "--worker.enabled=false"], stdout=log, stderr=log)
-    c.require("a backup is restored with the same CA", checks.wait_for(
+    c.require("a backup is restored with the same CA", checks.poll_for(
         lambda: call(w.admin, "ListHosts")[0] == "OK", 30, 0.1), (w.dir / "restored.log").read_text())
     c.equal("it has the scopes", w.hosts(), hosts)
     c.equal("and the revocations", register(w.client(pki="old"), "old"), "PERMISSION_DENIED")

@@ -141,7 +141,7 @@ def test_restore(c, w):
                   f"3={w.nodes[2].peer_address}"]
     other.kill(signal.SIGTERM)
     node.start()
-    c.check("the old cluster refuses it", checks.wait_for(
+    c.check("the old cluster refuses it", checks.poll_for(
         lambda: any("foreign" in n.log() for n in w.nodes), 10), node.log()[-500:])
     c.equal("and is as it was", [m.id for m in w.leader().status(local=False).nodes], [1, 2, 3])
     target.stop()

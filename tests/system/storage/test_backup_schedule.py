@@ -59,7 +59,7 @@ class Backups(Fixture):
         def newer():
             b = self.last()
             return b if b and b.number > number else None
-        return checks.wait_for(newer, seconds, 0.2)
+        return checks.poll_for(newer, seconds, 0.2)
 
     def alarms(self):
         n = next(iter(self.cluster.live()))
@@ -122,16 +122,16 @@ def test_gone(c, w):
         os.rename(folder, folder + ".gone")
     w.pass_hours(13)
     c.check("folders that are gone: an alarm",
-            checks.wait_for(lambda: any("backup_failed" in a for a in w.alarms()), SOON, 0.2),
+            checks.poll_for(lambda: any("backup_failed" in a for a in w.alarms()), SOON, 0.2),
             w.alarms())
     c.check("and the age is one",
-            checks.wait_for(lambda: any("backup_overdue" in a for a in w.alarms()), 10, 0.2),
+            checks.poll_for(lambda: any("backup_overdue" in a for a in w.alarms()), 10, 0.2),
             w.alarms())
     for folder in set(w.folders.values()):
         os.rename(folder + ".gone", folder)
     c.equal("nothing was removed", w.files(), files)
     c.check("it is tried again", w.next_after(before, 60), w.alarms())
-    c.check("and the alarms end", checks.wait_for(lambda: not w.alarms(), 10, 0.2), w.alarms())
+    c.check("and the alarms end", checks.poll_for(lambda: not w.alarms(), 10, 0.2), w.alarms())
 
 
 def test_full(c, w):
@@ -142,9 +142,9 @@ def test_full(c, w):
     mounts.fill(folder, 0)
     w.pass_hours(7)
     c.check("a full folder: an alarm",
-            checks.wait_for(lambda: any("No space" in a for a in w.alarms()), SOON, 0.2), w.alarms())
+            checks.poll_for(lambda: any("No space" in a for a in w.alarms()), SOON, 0.2), w.alarms())
     c.check("no unfinished file stays",
-            checks.wait_for(lambda: not list(pathlib.Path(folder).glob("*.partial")), 5, 0.1))
+            checks.poll_for(lambda: not list(pathlib.Path(folder).glob("*.partial")), 5, 0.1))
     mounts.unmount(folder)
     c.equal("the others are there", w.files(), files)
     c.check("it is tried again", w.next_after(before, 60), w.alarms())
@@ -157,7 +157,7 @@ def test_restart(c, w):
     partial = f"{w.folders[1]}/{before.file.replace(f'node{before.node_id}-', 'node1-')}.partial"
     pathlib.Path(partial).write_bytes(b"a crash left this")
     w.cluster.start()
-    known = checks.wait_for(w.last, 10, 0.2)
+    known = checks.poll_for(w.last, 10, 0.2)
     c.equal("after a restart of all the last one is known", known and known.file, before.file)
     c.check("what a crash left is removed", not os.path.exists(partial))
 
@@ -219,15 +219,15 @@ def test_never_written(c):
     mounts.fill(folder, 0)
     start("1s")
     w.must("notify", "create", "ops", "--webhook", receiver.url)
-    c.require("the alarm is notified", checks.wait_for(
+    c.require("the alarm is notified", checks.poll_for(
         lambda: any(b"backup_overdue" in r.body for r in receiver.requests), SOON, 0.2), listed())
     for n in w.nodes:
         n.kill()
     start("6h")
     c.check("after a restart, each alarm is listed once",
-            checks.wait_for(lambda: listed() == ["backup_failed", "backup_overdue"], SOON, 0.2), listed())
+            checks.poll_for(lambda: listed() == ["backup_failed", "backup_overdue"], SOON, 0.2), listed())
     mounts.unmount(folder)
-    c.check("a backup ends them", checks.wait_for(lambda: listed() == [], 60, 0.2), listed())
+    c.check("a backup ends them", checks.poll_for(lambda: listed() == [], 60, 0.2), listed())
     w.stop()
 
 

@@ -37,7 +37,7 @@ class StoppedFollower(Fixture):
         if behind:
             index = self.leader.status().commit_index
             self.node.start()
-            if not checks.wait_for(lambda: (s := self.node.status()) and
+            if not checks.poll_for(lambda: (s := self.node.status()) and
                                    s.commit_index >= index, 10, 0.005):
                 raise checks.Abort("the node did not catch up")
         self.code = self.node.kill(number)
@@ -71,7 +71,7 @@ class StoppedFollower(Fixture):
 
     def start_works(self):
         self.node.start()
-        return checks.wait_for(lambda: not self.node.running() or self.node.status(), 8) and \
+        return checks.poll_for(lambda: not self.node.running() or self.node.status(), 8) and \
             self.node.running()
 
 
@@ -207,7 +207,7 @@ def test_newest_segment(c):
     old = w.path(name).read_bytes()
     long_ago = used_bytes(w.path(name))
     w.submit(100)
-    marked = checks.wait_for(lambda: place(w)[1] > long_ago + 4096, 10, 0.05)
+    marked = checks.poll_for(lambda: place(w)[1] > long_ago + 4096, 10, 0.05)
     c.check("meta says how far the log is durable", marked, place(w))
     c.equal("and in which segment", f"wal-{place(w)[0]:016x}.log", name)
     w.node.kill()

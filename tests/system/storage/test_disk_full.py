@@ -139,7 +139,7 @@ def check_refusal(c, w, case, victims, leave_bytes):
                 mounts.fill(n.data_dir, leave_bytes)
         return all(w.refused[n.id] for n in victims)
 
-    words = checks.wait_for(refused, 5)
+    words = checks.poll_for(refused, 5)
     c.check(f"{case}: new jobs are refused within 5 s", words, w.refused)
     text = w.refused[victims[0].id]
     c.check(f"{case}: with words", "not submitted" in text and "disk" in text, text)
@@ -155,10 +155,10 @@ def check_passes_on(c, w, case, victim, leave_bytes):
             mounts.fill(victim.data_dir, leave_bytes)
         return w.alarmed[victim.id]
 
-    c.check(f"{case}: an alarm within 10 s", checks.wait_for(alarmed, 10, 0.2), alarms(cluster))
-    c.check(f"{case}: another one leads", checks.wait_for(
+    c.check(f"{case}: an alarm within 10 s", checks.poll_for(alarmed, 10, 0.2), alarms(cluster))
+    c.check(f"{case}: another one leads", checks.poll_for(
         lambda: cluster.leader() not in (None, victim), 10))
-    c.check(f"{case}: jobs are taken through it", checks.wait_for(lambda: takes_jobs(victim), 10),
+    c.check(f"{case}: jobs are taken through it", checks.poll_for(lambda: takes_jobs(victim), 10),
             w.refused)
     ends = [cluster.cli("job", "submit", "--name", "cli", "--", "true") for _ in range(12)]
     c.check(f"{case}: 12 of 12 submits at the command line", all(e[0] == 0 for e in ends),
@@ -167,7 +167,7 @@ def check_passes_on(c, w, case, victim, leave_bytes):
 
 def check_alarms(c, w, case, victims):
     for n in victims:
-        seen = checks.wait_for(lambda n=n: w.alarmed[n.id], 5)
+        seen = checks.poll_for(lambda n=n: w.alarmed[n.id], 5)
         c.check(f"{case}: node {n.id}'s alarm is in the status", seen, alarms(w.cluster))
 
 
@@ -178,12 +178,12 @@ def check_service(c, w, case, victim, running, gate):
     c.check(f"{case}: a linearizable read", getattr(got, "id", None) == ended[0], got)
     got = patient(lambda: victim.client.cancel(running[0]))
     c.check(f"{case}: a cancel is taken", getattr(got, "id", None) == running[0], got)
-    c.check(f"{case}: and ends the job", checks.wait_for(
+    c.check(f"{case}: and ends the job", checks.poll_for(
         lambda: getattr(patient(lambda: victim.client.get(running[0])), "state", 0) ==
         rpc.CANCELLED, 10))
     pathlib.Path(gate).touch()
     for job in running[1:]:
-        c.check(f"{case}: a running job completes", checks.wait_for(
+        c.check(f"{case}: a running job completes", checks.poll_for(
             lambda job=job: getattr(patient(lambda: victim.client.get(job)), "state", 0) ==
             rpc.COMPLETED, 15), patient(lambda job=job: victim.client.get(job)))
 
@@ -198,7 +198,7 @@ def one_case(c, w, mode, who, leave_mib):
     wait = rpc.shell(f"while ! [ -e {gate} ]; do sleep 0.05; done", name="waits")
     # The case before may have left a node that does not take writes yet.
     running = [patient(lambda: leader.client.submit(wait)).job_id for _ in range(4)]
-    c.require(f"{case}: the jobs run", checks.wait_for(
+    c.require(f"{case}: the jobs run", checks.poll_for(
         lambda: all(leader.client.get(j).state == rpc.RUNNING for j in running), 10))
     for n in cluster.nodes:
         w.refused[n.id] = w.alarmed[n.id] = ""
@@ -218,8 +218,8 @@ def one_case(c, w, mode, who, leave_mib):
     begun = time.monotonic()
     for n in victims:
         c.check(f"{case}: node {n.id} takes jobs again within {HEALED_S} s",
-                checks.wait_for(lambda n=n: takes_jobs(n), HEALED_S), n.log()[-600:])
-    c.check(f"{case}: and has no alarm", checks.wait_for(
+                checks.poll_for(lambda n=n: takes_jobs(n), HEALED_S), n.log()[-600:])
+    c.check(f"{case}: and has no alarm", checks.poll_for(
         lambda: not alarms(cluster), 10), alarms(cluster))
     print(f"#       {case}: healed in {time.monotonic() - begun:.1f} s, "
           f"{len(w.acknowledged)} acknowledged, {w.restarts} restarts so far")
@@ -229,7 +229,7 @@ def run_world(c, mode, flags):
     w = SmallDisks(flags)
     cluster = w.cluster
     try:
-        c.require(f"{mode}: under load", checks.wait_for(lambda: len(w.acknowledged) > 50, 10))
+        c.require(f"{mode}: under load", checks.poll_for(lambda: len(w.acknowledged) > 50, 10))
         cases = [(who, left) for who in ("leader", "follower", "all") for left in (3, 0)]
         random.Random(SEED).shuffle(cases)
         for who, left in cases:
@@ -238,7 +238,7 @@ def run_world(c, mode, flags):
         w.end()
     c.check(f"{mode}: a node that stopped said why with exit code 1", w.exit_codes <= {1},
             w.exit_codes)
-    c.check(f"{mode}: all nodes run", checks.wait_for(
+    c.check(f"{mode}: all nodes run", checks.poll_for(
         lambda: len(cluster.live()) == 3 and cluster.wait_ready(1), 15))
     same, text = cluster.digests_equal(20)
     c.check(f"{mode}: equal digests", same, text)
@@ -276,11 +276,11 @@ def test_no_room_for_a_snapshot(c):
                                               env={"P": random.Random(SEED + i).randbytes(
                                                   8000).hex()})).job_id)
     last = behind.log().count("\n")
-    c.require("the log no longer reaches back", checks.wait_for(
+    c.require("the log no longer reaches back", checks.poll_for(
         lambda: leader.status().log_first_index > 200, 15), leader.status().log_first_index)
     mounts.fill(behind.data_dir, 5 << 20)
     behind.start()
-    c.check("it says that the state has no room", checks.wait_for(
+    c.check("it says that the state has no room", checks.poll_for(
         lambda: "space" in "\n".join(behind.log().splitlines()[last:]), 20), behind.log()[-800:])
     c.check("the others go on", leader.client.submit(rpc.noop(name="x")).job_id)
     os.unlink(f"{behind.data_dir}/stranger")
@@ -305,15 +305,15 @@ def test_no_room_for_the_log(c):
         leader = cluster.leader()
         full = next(n for n in cluster.nodes if n is not leader)
         mounts.fill(full.data_dir, 0)
-        c.require("the full node stops", checks.wait_for(lambda: w.restarts, 30))
+        c.require("the full node stops", checks.poll_for(lambda: w.restarts, 30))
         c.check("and names the segment that has no room",
                 "no space for a log segment" in full.log(), full.log()[-600:])
         before = len(w.acknowledged)
-        c.check("the others take jobs", checks.wait_for(lambda: len(w.acknowledged) > before + 50,
+        c.check("the others take jobs", checks.poll_for(lambda: len(w.acknowledged) > before + 50,
                                                         10), w.refused)
         os.unlink(f"{full.data_dir}/stranger")
         begun = time.monotonic()
-        back = checks.wait_for(lambda: takes_jobs(full), HEALED_S)
+        back = checks.poll_for(lambda: takes_jobs(full), HEALED_S)
         c.check(f"with room it is back in {time.monotonic() - begun:.1f} s", back,
                 full.log()[-600:])
     finally:
@@ -337,7 +337,7 @@ def test_disk_stays_full(c):
     node.data_dir, node.log_path = f"{disk}/node", f"{disk}/node.log"
     cluster.start()
     job = node.client.submit(rpc.shell(f"until [ -e {gate} ]; do sleep 0.05; done; echo done"))
-    c.require("the job runs", checks.wait_for(
+    c.require("the job runs", checks.poll_for(
         lambda: node.client.get(job.job_id).state == rpc.RUNNING, 10))
     worker = node.worker_pid
     mounts.fill(disk, 0)
@@ -349,9 +349,9 @@ def test_disk_stays_full(c):
     c.require(f"the node survives {STAYS_FULL_S} s", node.running(), node.process.returncode)
     c.check("the job has finished", node.client.get(job.job_id).state in rpc.TERMINAL)
     os.unlink(f"{disk}/stranger")
-    probe = checks.wait_for(lambda: takes_jobs(node), HEALED_S)
+    probe = checks.poll_for(lambda: takes_jobs(node), HEALED_S)
     c.require("the node accepts jobs again", probe)
-    c.check("the worker runs them", checks.wait_for(
+    c.check("the worker runs them", checks.poll_for(
         lambda: node.client.get(probe).state == rpc.COMPLETED, 60))
     c.equal("it is the same worker process", node.worker_pid, worker)
     c.check("the state store accepts writes again",
@@ -384,7 +384,7 @@ def test_failed_sync(c):
     cluster.start()
     if cluster.leader() is not bad:
         cluster.cli("cluster", "transfer-leader", "--to", str(bad.id))
-    c.require("the node with the bad disk leads", checks.wait_for(
+    c.require("the node with the bad disk leads", checks.poll_for(
         lambda: cluster.leader() is bad, 10))
     acknowledged = set()
     payload = random.Random(SEED)
@@ -397,7 +397,7 @@ def test_failed_sync(c):
                 break
             except grpc.RpcError:
                 n.forget_client()
-    c.require("the node stopped", checks.wait_for(lambda: not bad.running(), 5),
+    c.require("the node stopped", checks.poll_for(lambda: not bad.running(), 5),
               mounts.free_bytes(below))
     c.equal("with exit code", bad.process.returncode, 1)
     last = [line for line in bad.log().splitlines() if "after a fatal error" in line][-1:]
@@ -417,7 +417,7 @@ def test_failed_sync(c):
     c.require("the file system is repaired", checked <= 1, checked)
     mounts.loop(below + "/image", bad.data_dir)
     bad.start()
-    up = checks.wait_for(lambda: not bad.running() or cluster.digests_equal(1)[0], 20)
+    up = checks.poll_for(lambda: not bad.running() or cluster.digests_equal(1)[0], 20)
     if bad.running():
         c.check("started again it comes to the same state", up, bad.log()[-600:])
     else:

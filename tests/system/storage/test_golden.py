@@ -164,7 +164,7 @@ def cut_log(node):
     def cut():
         s = node.status()
         return s and s.log_first_index > 1 and s.jobs_pending + s.jobs_running == 0
-    if not checks.wait_for(cut, 20):
+    if not checks.poll_for(cut, 20):
         raise checks.Abort("the log was not cut")
 
 

@@ -108,7 +108,7 @@ def after_the_cut(c, cluster, disks, number, acknowledged):
             n.kill(signal.SIGKILL)
         n.forget_client()
         c.require(f"cut {number}: disk {n.id} is released",
-                  checks.wait_for(lambda n=n: mounts.unmount(n.data_dir), 5, 0.2))
+                  checks.poll_for(lambda n=n: mounts.unmount(n.data_dir), 5, 0.2))
 
 
 def test_cuts_lose_what_is_not_synced(c):
@@ -152,7 +152,7 @@ def test_power_cuts(c):
         n.kill(signal.SIGKILL)
         n.forget_client()
         c.require(f"disk {n.id} is released",
-                  checks.wait_for(lambda n=n: mounts.unmount(n.data_dir), 5, 0.2))
+                  checks.poll_for(lambda n=n: mounts.unmount(n.data_dir), 5, 0.2))
     c.check("each cut had new jobs before it", all(
         len(a) < len(b) for a, b in zip(sets, sets[1:])), [len(s) for s in sets])
     for number, acknowledged in enumerate(sets):

@@ -51,7 +51,7 @@ class Given:
         line = rpc.shell("echo $CHRONOS_FENCING_TOKEN")
         ids = [client.submit(line).job_id for _ in range(5)]
         run = client.schedule("TriggerSchedule", name="by-hand").outcome.job_id
-        self.c.require(f"{what}: all run", checks.wait_for(
+        self.c.require(f"{what}: all run", checks.poll_for(
             lambda: all(client.get(i).state == rpc.COMPLETED for i in ids + [run]), 20, 0.1))
         jobs = [client.get(i) for i in ids + [run]]
         self.c.check(f"{what}: the commands saw their tokens",
@@ -105,7 +105,7 @@ def test_worker(c):
     old = Cluster(1, flags=("--worker.lease", "2s", "--worker.heartbeat_interval", "500ms"))
     path = old.directory + "/backup"
     runs = old.nodes[0].client.submit(rpc.shell("sleep 600")).job_id
-    c.require("a job runs", checks.wait_for(
+    c.require("a job runs", checks.poll_for(
         lambda: old.nodes[0].client.get(runs).state == rpc.RUNNING, 10))
     c.require("backup", old.cli("backup", "create", path)[0] == 0)
     old.stop()
@@ -118,7 +118,7 @@ def test_worker(c):
     job = client.submit(rpc.noop()).job_id
     worker = client.status().workers[0]
     c.equal("the worker is awaited", (worker.state, worker.is_alive), ("awaited", False))
-    c.check("its lease is over", checks.wait_for(
+    c.check("its lease is over", checks.poll_for(
         lambda: client.get(runs).state == rpc.PENDING, 20, 0.1), client.get(runs))
     c.equal("it got nothing", client.get(job).attempt, 0)
     c.check("why says what is missing", "no worker is connected" in w.cli("why", job)[1])
@@ -131,7 +131,7 @@ def test_still_running(c):
     node = w.nodes[0]
     marks = pathlib.Path(w.directory, "marks")
     job = node.client.submit(rpc.shell(f"echo begin >>{marks}; sleep 4; echo end >>{marks}")).job_id
-    c.require("a job runs", checks.wait_for(marks.exists, 10))
+    c.require("a job runs", checks.poll_for(marks.exists, 10))
     path = w.directory + "/backup"
     c.require("backup", w.cli("backup", "create", path)[0] == 0)
     node.kill(signal.SIGKILL)
@@ -140,7 +140,7 @@ def test_still_running(c):
                        "--peer-address", node.peer_address)
     c.require("restore", code == 0, err)
     start(c, w)
-    c.check("the job ends", checks.wait_for(
+    c.check("the job ends", checks.poll_for(
         lambda: node.client.get(job).state == rpc.COMPLETED, 40, 0.1), node.client.get(job))
     c.equal("it ran once", marks.read_text(encoding="ascii").split(), ["begin", "end"])
     c.equal("its attempt", node.client.get(job).attempt, 1)
@@ -154,7 +154,7 @@ def test_drill(c):
     code, _, err = old.cli("schedule", "create", "often", "--cron", "@every 1s", "--overlap", "allow",
                            "--", "true")
     c.require("a schedule", code == 0, err)
-    c.require("it fires", checks.wait_for(lambda: old.nodes[0].client.list(), 10, 0.1))
+    c.require("it fires", checks.poll_for(lambda: old.nodes[0].client.list(), 10, 0.1))
     c.require("backup", old.cli("backup", "create", path)[0] == 0)
     old.stop()
     w = restore(c, path, "--paused")
@@ -162,7 +162,7 @@ def test_drill(c):
     client = w.nodes[0].client
     before = {j.id for j in client.list()}
     job = client.submit(rpc.noop()).job_id
-    c.check("ticks are recorded as paused", checks.wait_for(
+    c.check("ticks are recorded as paused", checks.poll_for(
         lambda: "paused" in w.cli("schedule", "missed", "often")[1], 20, 0.2))
     seen = {j.id: j.attempt for j in client.list()}
     c.equal("no schedule fired", set(seen) - before, {job})
@@ -176,9 +176,9 @@ def test_drill(c):
     c.check("and the list of schedules", "paused" in w.cli("schedule", "list")[1])
     code, out, err = w.cli("cluster", "resume")
     c.check("resume", code == 0 and "has resumed" in out, out + err)
-    c.check("the job runs", checks.wait_for(
+    c.check("the job runs", checks.poll_for(
         lambda: client.get(job).state == rpc.COMPLETED, 10, 0.1), client.get(job))
-    c.check("the schedule fires", checks.wait_for(
+    c.check("the schedule fires", checks.poll_for(
         lambda: {j.id for j in client.list()} - before - {job}, 10, 0.1))
     for word, again in (("resume", "was not"), ("pause", "is paused"), ("pause", "already")):
         c.check(f"{word}: {again}", again in w.cli("cluster", word)[1])

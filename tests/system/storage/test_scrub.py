@@ -75,7 +75,7 @@ def check_same(c, what, node, jobs):
         return all(got.get(i) == name for i, name in jobs.items())
 
     try:
-        same = checks.wait_for(told, 5)  # its own view, which may be a moment behind
+        same = checks.poll_for(told, 5)  # its own view, which may be a moment behind
     except grpc.RpcError as e:
         c.check(f"{what}: it refuses to read what is damaged", e.code().name in
                 ("DATA_LOSS", "UNAVAILABLE"), e)
@@ -91,23 +91,23 @@ def damage_log(c, cluster, node, what, rng, jobs):
     before = len(node.log())
     flip(path, at + rng.randrange(size))
     name = path.name
-    c.check(f"{what}: the alarm names node and file", checks.wait_for(
+    c.check(f"{what}: the alarm names node and file", checks.poll_for(
         lambda: any(f"node {node.id}" in a and "scrub" in a for a in alarms(cluster)), FOUND_S),
         alarms(cluster))
-    c.check(f"{what}: the node's log names file and offset", checks.wait_for(
+    c.check(f"{what}: the node's log names file and offset", checks.poll_for(
         lambda: name in node.log()[before:] and "offset" in node.log()[before:], 2),
         node.log()[-500:])
     jobs.update(submit(cluster, 40, what))  # entries for the snapshot that covers the damage
-    c.check(f"{what}: the damaged segment is given back", checks.wait_for(
+    c.check(f"{what}: the damaged segment is given back", checks.poll_for(
         lambda: "deleted corrupt log segments" in node.log()[before:], FOUND_S),
         node.log()[-500:])
     c.check(f"{what}: it is no part of the log any more", not path.exists())
     # Nodes tell each other once a second.
-    c.check(f"{what}: the alarm says so", checks.wait_for(
+    c.check(f"{what}: the alarm says so", checks.poll_for(
         lambda: any("were deleted" in a for a in alarms(cluster)), 5),
             alarms(cluster))
     check_same(c, what, node, jobs)
-    c.check(f"{what}: after a whole round without a find the alarm ends", checks.wait_for(
+    c.check(f"{what}: after a whole round without a find the alarm ends", checks.poll_for(
         lambda: not alarms(cluster), FOUND_S), alarms(cluster))
     c.check(f"{what}: the node still runs", node.running())
 
@@ -139,7 +139,7 @@ def tables(node):
 
 
 def state_on_disk(c, node):
-    c.require("its state is in files", checks.wait_for(
+    c.require("its state is in files", checks.poll_for(
         lambda: sum(p.stat().st_size for p in tables(node)) > 500_000, 15), tables(node))
 
 
@@ -152,7 +152,7 @@ def test_state(c):
     state_on_disk(c, victim)
     path = max(tables(victim), key=lambda p: p.stat().st_size)
     flip(path, rng.randrange(path.stat().st_size // 2))
-    c.check("the node stops by itself", checks.wait_for(lambda: not victim.running(), FOUND_S))
+    c.check("the node stops by itself", checks.poll_for(lambda: not victim.running(), FOUND_S))
     c.equal("with exit code", victim.process.returncode, 78)
     words = victim.log()[-1500:]
     c.check("and says what is damaged and what to do",
@@ -167,7 +167,7 @@ def test_state(c):
     if code:
         print(out, err)
     new.start()
-    c.check("the new node is a voter in its place", checks.wait_for(
+    c.check("the new node is a voter in its place", checks.poll_for(
         lambda: cluster.is_voter(4) and not cluster.member(victim.id), 20),
         str(cluster.member(4)) + new.log()[-500:])
     cluster.nodes.remove(victim)
@@ -180,7 +180,7 @@ def test_state(c):
 def damaged_start(c, cluster, victim, jobs):
     """Start on damaged files, and read. What came of it."""
     victim.start()
-    up = checks.wait_for(lambda: not victim.running() or victim.status(), 8)
+    up = checks.poll_for(lambda: not victim.running() or victim.status(), 8)
     if not (up and victim.running()):
         c.equal("a start refused: exit code", victim.wait(5), 78)
         return "did not start"
@@ -206,7 +206,7 @@ def test_state_without_scrub(c):
     cluster = Cluster(3, flags=FLAGS + ["--storage.scrub_interval", "0"])
     jobs = submit(cluster, 300, "first")
     victim = next(n for n in cluster.nodes if n is not cluster.leader())
-    c.require("all jobs have ended", checks.wait_for(
+    c.require("all jobs have ended", checks.poll_for(
         lambda: (s := cluster.leader().status(local=False)) and
         s.jobs_completed == len(jobs), 20))
     state_on_disk(c, victim)

@@ -60,7 +60,7 @@ def first_index(node):
 
 def log_is_cut(cluster, index):
     """All live nodes have cut their logs behind @index."""
-    return checks.wait_for(lambda: all(first_index(n) > index for n in cluster.live()), 20)
+    return checks.poll_for(lambda: all(first_index(n) > index for n in cluster.live()), 20)
 
 
 def installed(node):

@@ -11,7 +11,7 @@ import subprocess
 import urllib.request
 
 from tests.system.lib import checks, cluster, processes, rpc
-from tests.system.lib.checks import wait_for
+from tests.system.lib.checks import poll_for
 from tests.system.lib.fixture import Fixture
 
 WAIT_S = 60
@@ -58,7 +58,7 @@ def test_demand(c: checks.Checks, w: World) -> None:
         c.equal(f"{option} limits the demand", w.demands("q"), {demand})
     c.check("the CLI shows it", re.search(r"Demand:? +3\n", w.cli("queue", "get", "q")))
     w.cli("queue", "set", "q", "--scale-up-within", "1ms")
-    c.check("an overdue worker is critical", wait_for(w.lacks_worker, WAIT_S))
+    c.check("an overdue worker is critical", poll_for(w.lacks_worker, WAIT_S))
     c.check("and why reports it", "no worker is connected" in w.cli("why", jobs[0]))
     w.cli("queue", "pause", "q")
     c.equal("a paused queue has no demand", (w.demands("q"), w.lacks_worker()), ({0}, False))
@@ -83,7 +83,7 @@ def test_restart(c: checks.Checks, w: World) -> None:
             for _ in range(3)]
     options = ("again", "--max-jobs", "1", "--queues", "again")
     worker = w.cluster.start_worker(*options)
-    c.require("the first job starts", wait_for((w.dir / "began").exists, WAIT_S))
+    c.require("the first job starts", poll_for((w.dir / "began").exists, WAIT_S))
     worker.kill()
     worker.wait(WAIT_S)
     worker = w.cluster.start_worker(*options)
@@ -104,9 +104,9 @@ def test_forwarding(c: checks.Checks, w: World) -> None:
                 [cluster.BIN, "worker", "--node", w.node.address, "--id", name, "--data-dir", f"{w.dir}/{name}",
                  "--queues", "forward", "--max-jobs", "1", "--drain", "100ms", "--forward-output", "stdout"],
                 stdout=subprocess.PIPE, stderr=errors)
-        c.require("the worker leaves", wait_for(lambda: "left the cluster" in log.read_text(), WAIT_S))
+        c.require("the worker leaves", poll_for(lambda: "left the cluster" in log.read_text(), WAIT_S))
         if name == "late":
-            c.check("it waits for the reader", not wait_for(lambda: worker.poll() is not None, 1))
+            c.check("it waits for the reader", not poll_for(lambda: worker.poll() is not None, 1))
             lines = worker.communicate(timeout=WAIT_S)[0].splitlines()
             c.equal("and forwards all output", (len(lines), worker.returncode), (5000, 0))
         else:

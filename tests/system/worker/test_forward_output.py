@@ -20,7 +20,7 @@ from collections.abc import Callable
 from typing import Any
 
 from tests.system.lib import checks, manual, mounts, processes, rpc
-from tests.system.lib.checks import Checks, wait_for
+from tests.system.lib.checks import Checks, poll_for, wait_for
 from tests.system.lib.cluster import BIN, Cluster, cli, free_base_port
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.forwarded import Line, parse, read, rebuild
@@ -208,7 +208,7 @@ def test_split_secret(c: Checks, w: World) -> None:
     w.cli("secret", "set", "password", stdin=b"correct-horse-battery")
     job = w.start("node1", f"printf '%0300d correct-horse' 0; {w.gate('rest')}; echo '-battery!'",
                   "--secret", "PASSWORD=password")
-    c.check("an incomplete line is forwarded while the job waits", wait_for(lambda: w.collected(job), 20))
+    c.check("an incomplete line is forwarded while the job waits", poll_for(lambda: w.collected(job), 20))
     (w.dir / "rest").touch()
     w.arrives(c, "a secret that is split across two writes is masked", job, b"0" * 300 + b" ***!\n")
     c.check("no part of it is in the file", "correct" not in w.log.read_text())
@@ -247,12 +247,12 @@ def test_blocked_reader(c: Checks, w: World) -> None:
     worker = w.worker("blocked", "stdout", "--drain", "60s", "--log-level", "debug", pipe=writer)
     os.close(writer)
     first = w.finish("blocked", "seq 50000")
-    c.check("a blocked reader raises the alarm", wait_for(lambda: "not being read" in w.alarm("blocked"), 20))
+    c.check("a blocked reader raises the alarm", poll_for(lambda: "not being read" in w.alarm("blocked"), 20))
     second = w.finish("blocked", "echo still running")
     c.check("jobs and heartbeats continue, although the log shares the pipe",
-            wait_for(lambda: w.metric("waiting") == 2, 20))
+            poll_for(lambda: w.metric("waiting") == 2, 20))
     worker.terminate()
-    c.check("a stopping worker waits for the reader", not wait_for(lambda: worker.poll() is not None, 1))
+    c.check("a stopping worker waits for the reader", not poll_for(lambda: worker.poll() is not None, 1))
     with open(reader, "rb") as pipe:
         lines = parse(b"".join(x for x in pipe if x.startswith(b"{")))
     w.arrives(c, "the reader then gets everything", first, numbers(1, 50000), lambda: lines)
@@ -297,7 +297,7 @@ def test_restart(c: Checks, w: World) -> None:
         return parse(path.read_bytes().partition(b'{"torn\n')[2])
     w.arrives(c, "the backlog and its tail survive, and start on a new line", job, numbers(1, 1000), rest)
     w.arrives(c, "so does an attempt whose position is corrupt", corrupt, b"corrupt\n", rest)
-    c.check("no state remains", wait_for(lambda: not os.listdir(w.dir / "restart/forward"), 20))
+    c.check("no state remains", poll_for(lambda: not os.listdir(w.dir / "restart/forward"), 20))
     worker.terminate()
 
 
@@ -313,10 +313,10 @@ def test_pipe_reader_restarts(c: Checks, w: World) -> None:
         return parse(bytes(received))
     for recreate in (False, True):
         unread = w.finish("pipe", "seq 5")
-        c.require("the output is in the pipe", wait_for(lambda: not os.listdir(w.dir / "pipe/forward"), 20))
+        c.require("the output is in the pipe", poll_for(lambda: not os.listdir(w.dir / "pipe/forward"), 20))
         os.close(reader)
         later = w.finish("pipe", "seq 3")
-        c.check("a missing reader raises the alarm", wait_for(lambda: w.alarm("pipe"), 60))
+        c.check("a missing reader raises the alarm", poll_for(lambda: w.alarm("pipe"), 60))
         if recreate:
             fifo.unlink()
             os.mkfifo(fifo)
@@ -334,13 +334,13 @@ def test_full_destination(c: Checks, w: World) -> None:
     mounts.fill(disk, 8192)
     worker = w.worker("full", disk / "log", "--output-keep", "1")
     first = w.finish("full", "seq 5000")
-    c.check("a full disk raises the alarm", wait_for(lambda: "space" in w.alarm("full").lower(), 20), w.alarm("full"))
+    c.check("a full disk raises the alarm", poll_for(lambda: "space" in w.alarm("full").lower(), 20), w.alarm("full"))
     jobs = [w.finish("full", "echo deleted") for _ in range(17)]
     (disk / "stranger").unlink()
     lines = w.arrives(c, "with free space, the output arrives in whole lines", first, numbers(1, 5000),
                       lambda: read(disk / "log"))
     c.equal("exactly once", len(lines), 5000)
-    c.check("output that retention deleted first is counted", wait_for(lambda: w.metric("lost") == 2, 20))
+    c.check("output that retention deleted first is counted", poll_for(lambda: w.metric("lost") == 2, 20))
     c.check("and reported by the alarm", "2 attempts was lost" in w.alarm("full"), w.alarm("full"))
     c.equal("and by events", [(x["job"], x["event"], x["bytes"]) for x in read(disk / "log") if "event" in x],
             [(job, "lost", 8) for job in jobs[-2:]])
@@ -357,7 +357,7 @@ def test_full_data_directory(c: Checks, w: World) -> None:
     mounts.fill(w.dir / "small", 0)
     (w.dir / "filled").touch()
     whole = b"up\n" + numbers(1, 30000)
-    lost = wait_for(lambda: [x for x in w.collected(job) if x.get("event") == "lost"], 20)
+    lost = poll_for(lambda: [x for x in w.collected(job) if x.get("event") == "lost"], 20)
     c.require("output that the worker could not store is reported", lost)
     kept = lost[0]["offset"]
     w.arrives(c, "and its tail arrives", job, whole[:kept] + b"?" * (len(whole) - kept - 65536) + whole[-65536:])

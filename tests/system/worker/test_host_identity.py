@@ -35,14 +35,14 @@ class World(Fixture):
         return self.json("status")
 
     def worker(self, state="live"):
-        return checks.wait_for(lambda: next((w for w in self.status()["workers"] if w["state"] == state), None), 30)
+        return checks.poll_for(lambda: next((w for w in self.status()["workers"] if w["state"] == state), None), 30)
 
 
 def test_identity(c, w):
     w.host = w.boot("web1", "w", 0, "--label", "zone=east")
     c.equal("the id comes from the host name", w.worker()["id"], "worker-web1")
     # The cluster can list a worker that has not finished joining. Such a worker cannot report its shutdown.
-    c.require("the worker has joined", checks.wait_for(lambda: "joined a node" in (w.dir / "w.log").read_text(), 30))
+    c.require("the worker has joined", checks.poll_for(lambda: "joined a node" in (w.dir / "w.log").read_text(), 30))
     w.shut_down(w.host)
     c.check("a shutdown is recorded at once", w.status()["workers"][0]["stopped"], w.status())
     c.check("and is not a lost worker", "worker-web1" not in w.cluster.cli("check")[1])
@@ -55,7 +55,7 @@ def test_copy(c, w):
     shutil.copytree(w.dir / "w", w.dir / "copy", symlinks=True, ignore=shutil.ignore_patterns("*.new"))
     copy = w.boot("clone", "copy", 1)
     c.check("a copy on another node raises an alarm",
-            checks.wait_for(lambda: "on host clone" in json.dumps(w.status()["alarms"]), 30), w.status()["alarms"])
+            checks.poll_for(lambda: "on host clone" in json.dumps(w.status()["alarms"]), 30), w.status()["alarms"])
     c.equal("and the original keeps its jobs", w.cli("job", "submit", "--follow", "--", "hostname"),
             "web1.example.com\n")
     w.shut_down(copy)
@@ -63,7 +63,7 @@ def test_copy(c, w):
     w.shut_down(w.host)
     copy = w.boot("clone", "copy", 1)
     c.check("a known copy does not take over while the original is down",
-            checks.wait_for(lambda: (w.dir / "copy.log").read_text().count("worker started") == 2 and
+            checks.poll_for(lambda: (w.dir / "copy.log").read_text().count("worker started") == 2 and
                             "another machine" in (w.dir / "copy.log").read_text().split("worker started")[2], 30))
     w.shut_down(copy)
     w.host = w.boot("web1.example.com", "w", 0, "--label", "zone=east")
@@ -109,10 +109,10 @@ def test_container_stops(c, w):
         return len((w.dir / "starts").read_text()) if (w.dir / "starts").exists() else 0
     job = w.cli("job", "submit", "--shell", f"echo >>{w.dir}/starts; sleep 600").strip()
     for count in range(1, 6):
-        c.require(f"attempt {count} starts", checks.wait_for(lambda n=count: started() == n, 30))
+        c.require(f"attempt {count} starts", checks.poll_for(lambda n=count: started() == n, 30))
         w.shut_down(w.host)
         w.host = w.boot("web1", "w")
-    c.check("a job outlasts five stops of its worker's container", checks.wait_for(lambda: started() == 6, 30))
+    c.check("a job outlasts five stops of its worker's container", checks.poll_for(lambda: started() == 6, 30))
     w.cli("job", "cancel", job)
     c.check("a clean reboot logs no damage", "truncated" not in (w.dir / "w.log").read_text())
 
@@ -134,7 +134,7 @@ def test_restarts(c, w):
             worker = w.cluster.start_worker(name, "--drain", "100ms", "--label", f"init={name}", prefix=[
                 "unshare", "--mount", "sh", "-c", 'mount --bind "$0" /run && PATH=/run:$PATH exec "$@"', str(run)])
             c.require(f"{name}: attempt {count} starts",
-                      checks.wait_for(lambda n=count: starts.stat().st_size == n, 30))
+                      checks.poll_for(lambda n=count: starts.stat().st_size == n, 30))
             worker.terminate()
             worker.wait(30)
         return w.json("job", "get", job)["state"].removeprefix("JOB_STATE_")

@@ -34,12 +34,12 @@ def test_idle_worker(c: checks.Checks) -> None:
 
     w.cli("notify", "create", "ops", "--webhook", receiver.url + "/ops")
     worker = w.cluster.start_worker("web1")
-    c.require("the worker joins", checks.wait_for(lambda: "web1" in w.cli("status"), WAIT_S))
+    c.require("the worker joins", checks.poll_for(lambda: "web1" in w.cli("status"), WAIT_S))
     worker.kill()
-    c.require("its loss is notified", checks.wait_for(lambda: notified("alarm.raised"), WAIT_S))
+    c.require("its loss is notified", checks.poll_for(lambda: notified("alarm.raised"), WAIT_S))
     c.equal("and reported once everywhere", counts(), [1, 1, 1, 1])
     w.cli("worker", "forget", "web1")
-    c.require("the end is notified", checks.wait_for(lambda: notified("alarm.cleared"), WAIT_S))
+    c.require("the end is notified", checks.poll_for(lambda: notified("alarm.cleared"), WAIT_S))
     c.equal("and reported everywhere", counts(), [0, 0, 0, 0])
 
 
