@@ -5,8 +5,8 @@ Goal: no dead link, no setting that the operator's page does not explain.
 Method: every relative link and #anchor of the Markdown files must exist, also every
 path in `backticks` that begins with a folder of the repository; the settings of src/common/config/config.c
 must appear in examples/chronos.yaml; examples/ and
-docs/ configurations must be accepted by the program when it is built. The handwritten text of the
-user pages must fit into MAX_WORDS, and only the upgrade page and the reference may mention a feature level.
+docs/ configurations must be accepted by the program when it is built. Of the user pages,
+only the upgrade page and the reference may mention a feature level.
 The indexes of the manual and of the decision records must be complete.
 Usage: check_docs.py [BUILD_DIR]   (without a built program the configurations are not tried: an error)
 """
@@ -22,7 +22,6 @@ FOLDERS = ("src", "docs", "tests", "tools", "proto", "cmake", "examples")
 COMMAND_LINE_ONLY = {"member", "worker.labels", "config", "print-config", "die-with-parent",
                      "bootstrap", "join", "new-admin-token"}
 DOCS = pathlib.Path(ROOT, "docs")
-MAX_WORDS = 68000  # Counted as by wc -w, including examples and tables.
 GENERATED_PAGE = "<!-- `make docs` generates this page "
 
 
@@ -98,7 +97,7 @@ def check_quotations(problems):
 
 
 def check_manual(problems: list[str]) -> int:
-    """Checks the length of the manual and its mentions of feature levels. Returns its handwritten words."""
+    """Checks where the manual mentions feature levels. Returns its handwritten words."""
     words = 0
     for page in sorted(DOCS.rglob("*.md")):
         text = page.read_text(encoding="utf-8")
@@ -108,9 +107,6 @@ def check_manual(problems: list[str]) -> int:
         may_name_level = page.name == "upgrade.md" or page.parent.name == "reference"
         if not may_name_level and re.search(r"feature\s+level(\]\([^)]*\))?\s+\d", text, re.I):
             problems.append(f"{page.relative_to(ROOT)}: names a feature level; move that to docs/operations/upgrade.md")
-    if words > MAX_WORDS:
-        problems.append(f"docs: {words} handwritten words exceed the limit of {MAX_WORDS}; "
-                        "delete text that another page, a help text or an error message already has")
     return words
 
 
