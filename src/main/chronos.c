@@ -4,7 +4,7 @@
 #include "cli/host/cmd_backup.h"
 #include "cli/commands.h"
 #include "crontab/commands.h"
-#include "crontab/mirror.h"
+#include "crontab/mirror/mirror.h"
 #include "cli/help/complete.h"
 #include "cli/job/cli_job.h"
 #include "common/config/config.h"

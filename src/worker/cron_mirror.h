@@ -1,4 +1,4 @@
-/* Supervises the process that mirrors the host's crontabs (crontab/mirror_loop.c).
+/* Supervises the process that mirrors the host's crontabs (crontab/mirror/mirror_loop.c).
  *
  * That process runs while `chronos cron` or `migrate-cron` has set a mode in the data directory. It
  * is separate because looking up users and reading files can block. Thread: the loop. */

@@ -3,7 +3,7 @@
  * schedules as were not left out. The same bytes are also searched for passwords. */
 #include "fuzz.h"
 
-#include "crontab/crontab.h"
+#include "crontab/syntax/crontab.h"
 #include "lib/secrets/passwords.h"
 
 #include <string.h>

@@ -18,6 +18,9 @@ import sys
 from pathlib import Path
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+# The folders of src/crontab, lowest first.
+CRONTAB = ("crontab/syntax", "crontab/host", "crontab/import", "crontab/mirror", "crontab/handover")
+BELOW_CRONTAB = ("crontab/commands.h", "cli", "common", "net", "platform", "core", "lib")
 # The folders that each folder may include, besides itself and base. The longest matching key applies.
 USES = {
     "base": (),
@@ -35,7 +38,8 @@ USES = {
     "worker": ("common", "net", "platform", "lib"),
     "cli": ("common", "net", "platform", "core", "lib"),
     "server": ("worker", "common", "net", "platform", "core", "lib"),
-    "crontab": ("cli", "common", "net", "platform", "core", "lib"),
+    "crontab/commands.h": ("lib",),
+    **{folder: CRONTAB[:i] + BELOW_CRONTAB for i, folder in enumerate(CRONTAB)},
     "main": ("crontab", "cli", "server", "worker", "common", "net", "platform", "core", "lib"),
     "sim": ("core", "lib", "server/api/validate"),
 }
@@ -88,7 +92,7 @@ def sources(folder):
 
 
 def inside(path, folder):
-    return path.startswith(folder + "/")
+    return path == folder or path.startswith(folder + "/")
 
 
 def include_problem(name, layer, bracket, header):

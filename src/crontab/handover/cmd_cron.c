@@ -1,0 +1,477 @@
+/* `chronos cron`: replaces this host's cron daemon, and keeps its crontabs as the source. */
+#include "crontab/commands.h"
+
+#include "crontab/mirror/cmd_cron_status.h"
+#include "crontab/host/cron_daemon.h"
+#include "crontab/handover/cron_handover.h"
+#include "crontab/handover/cron_single.h"
+#include "crontab/host/crontab_edit.h"
+#include "crontab/mirror/host_rules.h"
+#include "crontab/host/host_units.h"
+#include "base/words.h"
+#include "cli/host/setup_single.h"
+#include "cli/must.h"
+#include "lib/cron/cron.h"
+#include "lib/schema/field_rules.h"
+#include "platform/os/files.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define MINUTE_MS 60000
+#define CATCH_UP_STALL_S 20 /* twice the pause between two minutes of a catch-up */
+
+static int set_mode(const struct mirror *x, enum cron_mode mode, struct errtext *reterr) {
+    const int r = worker_dir_set_cron_mode(x->dir, mode);
+
+    if (r < 0)
+        errtext_set(reterr, "cannot write to %.256s: %s", x->dir, err_name(r));
+    return r < 0;
+}
+
+/* ---- handing over ---------------------------------------------------------------------------- */
+
+/* Waits for the middle of a minute, and blocks all signals. Returns the start of that minute. */
+static int64_t begin_handover(void) {
+    const int64_t minute_ms = cron_handover_await();
+    sigset_t all;
+
+    (void) sigfillset(&all);
+    (void) sigprocmask(SIG_BLOCK, &all, NULL);
+    return minute_ms;
+}
+
+/* Turns the lines that migrate-cron has disabled into entries again. Returns 0 or the exit code. */
+static int restore_lines(void) {
+    _cleanup_(arena_done) struct arena arena = {0};
+    struct crontab_files files;
+    int worst;
+
+    arena_init(&arena, SCHEDULE_ARENA_BYTES);
+    worst = crontab_files_of_host(&arena, &files);
+    for (const struct crontab_file *f = files.items; f < files.items + files.count; f++) {
+        _cleanup_(freep) char *text = NULL;
+        struct errtext why;
+        size_t len;
+
+        if (schedule_read_file(f->path, CRONTAB_BYTES_MAX, &text, &len) == 0 &&
+            strstr(text, CRONTAB_MIGRATED) &&
+            crontab_replace(f->path, text, crontab_edit(text, /* disable= */ false, &arena),
+                            &why) != 0)
+            worst = cli_error("cron: %s", why.s);
+    }
+    return worst;
+}
+
+/* Lets cron run the entries, and then sets the mode @after. Cron starts first, because the mirror
+ * yields to it even if this process dies. The worker refuses the runs of the schedules from now on,
+ * even if they cannot be ended yet. Returns 0 or 1. */
+static int hand_back(struct mirror *x, const char *dir, enum cron_mode after,
+                     struct errtext *reterr) {
+    struct errtext why;
+
+    if (host_rules_start_daemon(dir, reterr) ||
+        cron_begin(x, dir, /* locks= */ true, /* reads= */ false, reterr) ||
+        set_mode(x, CRON_MODE_RETIRE, reterr) ||
+        mirror_allow(x, /* at_once= */ false, NULL, reterr))
+        return 1;
+    (void) unlink(CRON_HELD_FILE); /* it must not affect a later handover */
+    if (mirror_fetch(x, &why) || mirror_apply(x, /* with_migrated= */ true, &why) ||
+        set_mode(x, after, &why))
+        fprintf(stderr,
+                "The schedules run nothing, and will end when the worker is connected: %s\n",
+                why.s);
+    return 0;
+}
+
+/* Keeps a worker that was stopped from catching up the minutes of cron. Returns 0 or 1. */
+static int record_handover(const char *dir, int64_t minute_ms, struct errtext *reterr) {
+    char path[PATH_MAX], text[32];
+    int r = 0;
+
+    (void) snprintf(text, sizeof(text), "%lld\n", (long long) (minute_ms / 1000));
+    if (worker_dir_cron_mode(dir) != CRON_MODE_MIRROR || cron_daemon_runs())
+        r = files_replace(worker_dir_cron_path(dir, "handover", path), text);
+    if (r < 0)
+        errtext_set(reterr, "cannot write to %.256s: %s", dir, err_name(r));
+    return r < 0;
+}
+
+/* Until cron is stopped, a failure can be reverted. Migrated entries are not touched before that.
+ */
+static int take_over(struct mirror *x, const char *dir, int64_t minute_ms, struct errtext *reterr) {
+    if (cron_begin(x, dir, /* locks= */ true, /* reads= */ true, reterr) ||
+        mirror_fetch(x, reterr) || record_handover(dir, minute_ms, reterr) ||
+        set_mode(x, CRON_MODE_MIRROR, reterr) ||
+        mirror_allow(x, /* at_once= */ false, NULL, reterr) ||
+        mirror_apply(x, /* with_migrated= */ false, reterr))
+        return 1;
+    if (x->rejection.s[0]) {
+        *reterr = x->rejection;
+        return 1;
+    }
+    if (cli_now_ms() <= minute_ms + CRON_HANDOVER_END_MS)
+        return cron_daemon_stop(dir, reterr);
+    errtext_set(reterr, "the cluster responds too slowly to finish within the minute");
+    return 1;
+}
+
+static int check(struct mirror *x) {
+    const int64_t before_ms = cli_now_ms();
+    struct errtext why;
+    int64_t cluster_ms;
+    int r = mirror_check(x, &cluster_ms, &why) != 0
+                ? cli_error("cron enable: %s", why.s)
+                : cron_handover_check_clock("cron enable", before_ms, cluster_ms);
+
+    x->problems.len = 0;
+    mirror_find_disagreements(x, /* is_switch= */ true);
+    if (x->problems.len > 0)
+        r = cli_error("cron enable: migrated entries disagree with their schedules:\n%.*s",
+                      (int) x->problems.len - 1, (const char *) x->problems.data);
+    if (x->users_missing && !x->cache.new_entry)
+        r = cli_error(
+            "cron enable: with an older release in the cluster, worker.users must allow the users "
+            "of the crontabs. Upgrade all nodes and this worker, or set this in "
+            "/etc/chronos/chronos.yaml, and run \"systemctl restart "
+            "chronos-worker\":\n\n"
+            "  worker:\n    users: \"*,root\"\n\n"
+            "Every admin token can then run any command as root on this host.");
+    return r;
+}
+
+/* Finds the entries that the handover would lose, or for which the cluster would reject it. */
+static int check_entries(struct mirror *x) {
+    int r = x->m.loses_entry
+                ? cli_error("cron enable: an entry would stop running; correct its CRON_TZ")
+                : 0;
+
+    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++) {
+        Chronos__V1__ScheduleSpec *s = schedule_spec_copy(e->spec, &x->m.arena);
+        struct errtext why;
+
+        if (field_rules_check(&rules_schedule_spec, &s->base, "", &why) != 0 ||
+            field_rules_check(&rules_job_spec, &s->job->base, "", &why) != 0)
+            r = cli_error("cron enable: %s: %s; correct or remove the entry", e->place, why.s);
+    }
+    return r;
+}
+
+static int check_other_cron(void) {
+    const char *other = cron_daemon_other();
+
+    return other ? cli_error(
+                       "cron enable: %s runs the crontabs of this host; remove it first, or "
+                       "replace it with the package cron",
+                       other)
+                 : 0;
+}
+
+static void print_privileges(const struct mirror *x, FILE *out) {
+    /* The list ends with the default user. Without one, jobs run as the worker's user. */
+    const char *last = strrchr(x->worker.users, ',');
+    const bool has_root =
+        (last && !last[1]) || words_have(x->worker.users, ',', "root", strlen("root"));
+
+    fprintf(out,
+            "\nPrivileges:\n"
+            "  - The worker runs as root, and starts each entry as its user.\n"
+            "  - Tokens for the cluster can, by their role, read, trigger and pause the entries.\n"
+            "  - Admin tokens can also run any other command on this host, %s.\n",
+            has_root ? "even as root (see worker.users)" : "but not as root");
+}
+
+/* Returns true if cronie delays @job. The job's own RANDOM_DELAY overrides that of the daemon. */
+static bool is_delayed(struct mirror *x, const Chronos__V1__JobSpec *job) {
+    const char *minutes = cron_dialect_getenv(&x->m.daemon.dialect, "RANDOM_DELAY", &x->m.arena);
+
+    for (size_t i = 0; i < job->n_env; i++)
+        minutes = strcmp(job->env[i]->key, "RANDOM_DELAY") == 0 ? job->env[i]->value : minutes;
+    return x->m.daemon.dialect.family == CRON_CRONIE && minutes && strtol(minutes, NULL, 10) > 0;
+}
+
+static void print_differences(struct mirror *x, bool needs_cluster, FILE *out) {
+    fputs("\nDifferences from cron:\n", out);
+    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
+        if (is_delayed(x, e->spec->job) && !cron_is_reboot(e->spec->cron[0]))
+            fprintf(out, "  - %s starts on time, without its RANDOM_DELAY.\n", e->spec->name);
+    if (needs_cluster)
+        fputs(
+            "  - No entry starts while this host cannot reach a majority of the nodes.\n"
+            "  - A run that finds no free slot (worker.slots) within a minute is missed.\n",
+            out);
+    fprintf(
+        out,
+        "  - A missed run or a nonzero exit code counts as a failure, and goes to the notifiers.\n"
+        "  - Use \"chronos cron hold\" and \"release\" instead of stopping and starting "
+        "cron.\n%s\n",
+        !host_units_exist() ? "\nThis host does not use systemd. Make sure yourself that Chronos "
+                              "starts at the next boot, and that cron does not.\n"
+        : host_units_not_enabled() ? "\nThe running services of Chronos will be enabled, so that "
+                                     "they start at every boot.\n"
+                                   : "");
+}
+
+static bool is_single(const struct cron_values *v) {
+    return !v->has_data_dir && setup_single_is(SETUP_CONFIG_DIR);
+}
+
+/* Checks the host and shows the plan. If @is_new, the host has no worker yet. */
+static int plan(struct mirror *x, const struct cron_values *v, bool is_new) {
+    struct errtext why;
+    int r = is_new ? cron_single_preview(x, v->data_dir) : 0;
+
+    if (r != 0)
+        return r;
+    if (!is_new && (cron_begin(x, v->data_dir, /* locks= */ false, /* reads= */ true, &why) ||
+                    mirror_fetch(x, &why)))
+        return cli_error("cron enable: %s", why.s);
+    cron_print_plan(x, v->output);
+    (void) fflush(stdout);
+    import_warn_about_passwords(&x->m);
+    r = is_new ? 0 : check(x);
+    if (worker_dir_cron_mode(v->data_dir) == CRON_MODE_MIRROR && !cron_daemon_runs())
+        x->m.daemon.objection = NULL; /* the handover has already happened */
+    else if (check_entries(x) != 0)
+        r = EXIT_CODE_FAILED;
+    if (import_check_daemon(&x->m, cli_prose(v->output)) != 0)
+        r = EXIT_CODE_FAILED;
+    if (check_other_cron() != 0 || r != 0)
+        return EXIT_CODE_FAILED;
+    if (is_new || is_single(v))
+        cron_single_describe(is_new, cli_prose(v->output));
+    print_privileges(x, cli_prose(v->output));
+    print_differences(x, !is_new && (!x->cache.new_entry || x->cache.new_entry->needs_cluster[0]),
+                      cli_prose(v->output));
+    (void) fflush(stdout);
+    return 0;
+}
+
+/* Makes sure that the services run and are enabled, and that failures are reported. */
+static int prepare(struct mirror *x, const struct cron_values *v, bool is_new) {
+    struct errtext why;
+
+    if (is_new && (cron_single_start(x, v->data_dir) != 0 || check(x) != 0))
+        return EXIT_CODE_FAILED;
+    if (host_units_apply("enable", /* to_all= */ false, &why) != 0)
+        return cli_error("cron enable: %s", why.s);
+    if (is_single(v))
+        cron_single_add_notifier(x, cli_prose(v->output));
+    return 0;
+}
+
+static int enable(struct mirror *x, const struct cron_values *v) {
+    const enum cron_mode before = worker_dir_cron_mode(v->data_dir);
+    const bool is_new = !v->has_data_dir && cron_single_is_needed(v->data_dir);
+    struct errtext why, second;
+    int64_t minute_ms;
+    char when[32];
+    int r = plan(x, v, is_new);
+
+    if (r != 0 || v->dry_run)
+        return r;
+    if ((!v->yes && !cli_confirm("cron enable", "--yes")) || prepare(x, v, is_new) != 0)
+        return EXIT_CODE_FAILED;
+    minute_ms = begin_handover();
+    if (take_over(x, v->data_dir, minute_ms, &why) != 0) {
+        /* A host on which only Chronos ran the entries stays as it was. */
+        if (worker_dir_cron_mode(v->data_dir) != CRON_MODE_MIRROR ||
+            (before == CRON_MODE_MIRROR && cron_daemon_pid() == 0))
+            return cli_error("cron enable: %s; nothing was changed", why.s);
+        return hand_back(x, v->data_dir, before == CRON_MODE_WATCH ? before : CRON_MODE_OFF,
+                         &second) == 0
+                   ? cli_error("cron enable: %s; cron still runs the entries", why.s)
+                   : cli_error("cron enable: %s, and %s", why.s, second.s);
+    }
+    cron_daemon_mark_booted();
+    if (cron_begin(x, v->data_dir, /* locks= */ true, /* reads= */ true, &why) ||
+        mirror_fetch(x, &why) || mirror_apply(x, /* with_migrated= */ true, &why))
+        fprintf(stderr, "The worker will complete the schedules: %s\n", why.s);
+    else if (x->rejection.s[0])
+        r = cli_error("cron enable: %s", x->rejection.s);
+    else
+        r = restore_lines();
+    fprintf(cli_prose(v->output), "Cron is stopped. Chronos runs the entries from %s on.\n",
+            text_time_zoned(minute_ms + MINUTE_MS, when));
+    return r;
+}
+
+/* Describes the entries whose schedules are paused, because cron will run them. */
+static void describe_paused(struct mirror *x, const char *dir, struct buf *out) {
+    struct errtext why;
+
+    if (cron_begin(x, dir, /* locks= */ false, /* reads= */ true, &why) || mirror_fetch(x, &why)) {
+        must_print(out, "Cron also runs any paused entries. They cannot be listed: %s\n", why.s);
+        return;
+    }
+    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++) {
+        _cleanup_(freep) char *place = text_line(e->place);
+
+        if (e->stored && match_is_paused(&x->m, e->stored))
+            must_print(out, "%s  %s  %s\n",
+                       out->len ? ""
+                                : "Cron also runs these paused entries, unless you comment them "
+                                  "out:\n",
+                       place, e->stored->name);
+    }
+}
+
+struct progress {
+    int64_t minute_ms; /* the last minute that has run; INT64_MAX if unknown or no tick is near */
+    bool is_worker_running;
+};
+
+static struct progress read_progress(const char *dir) {
+    const int64_t handover_s = worker_dir_handover_s(dir);
+    char path[PATH_MAX];
+    const int fd = open(worker_dir_cron_path(dir, "claim", path), O_RDONLY | O_CLOEXEC);
+    struct progress p = {.minute_ms = INT64_MAX};
+    struct flock lock = {.l_type = F_RDLCK};
+    struct host_claim c;
+
+    if (fd < 0)
+        return p;
+    if (worker_dir_read_claim(fd, &c) && !c.is_idle)
+        p.minute_ms = MAX(MIN(c.fixed_s, c.wild_s), handover_s) * 1000;
+    p.is_worker_running = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    (void) close(fd);
+    return p;
+}
+
+/* Waits while the worker catches up earlier minutes, because cron will not run them. */
+static void await_catch_up(const char *dir) {
+    int64_t reached_ms = 0;
+
+    for (int stalled_s = 0; stalled_s < CATCH_UP_STALL_S; stalled_s++) {
+        const struct progress p = read_progress(dir);
+
+        if (!p.is_worker_running || p.minute_ms > cli_now_ms() - MINUTE_MS)
+            return;
+        if (reached_ms == 0)
+            fputs("Waiting for the worker to catch up earlier minutes.\n", stderr);
+        if (p.minute_ms > reached_ms)
+            stalled_s = 0;
+        reached_ms = p.minute_ms;
+        (void) sleep(1);
+    }
+}
+
+/* Names the minutes up to @minute_ms that neither the worker nor cron has run. */
+static void warn_about_gap(struct progress p, int64_t minute_ms) {
+    char from[32], to[32];
+
+    if (p.minute_ms < minute_ms)
+        fprintf(stderr,
+                "The worker was %s, so entries that were due from %s to %s may not have run. "
+                "Cron does not catch them up.\n",
+                p.is_worker_running ? "behind" : "stopped",
+                text_time_zoned(p.minute_ms + MINUTE_MS, from), text_time_zoned(minute_ms, to));
+}
+
+static int disable(struct mirror *x, const struct cron_values *v) {
+    const enum cron_mode mode = worker_dir_cron_mode(v->data_dir);
+    const bool is_mirrored = mode == CRON_MODE_MIRROR;
+    _cleanup_(buf_done) struct buf paused = {0};
+    struct progress progress;
+    struct errtext why;
+    int64_t minute_ms;
+    char when[32];
+    int r;
+
+    if (!is_mirrored &&
+        ((v->if_enabled && access(CRON_STOPPED_FILE, F_OK) < 0) || cron_daemon_pid() != 0)) {
+        fputs(v->if_enabled ? "" : "Cron already runs the entries.\n", stderr);
+        return 0;
+    }
+    buf_init(&paused, SCHEDULE_ARENA_BYTES);
+    if (is_mirrored) {
+        describe_paused(x, v->data_dir, &paused);
+        await_catch_up(v->data_dir);
+    }
+    minute_ms = begin_handover();
+    progress = read_progress(v->data_dir);
+    if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &why)
+                    : host_rules_start_daemon(v->data_dir, &why))
+        return cli_error("cron disable: %s%s", why.s,
+                         is_mirrored && cron_daemon_pid() == 0
+                             ? "; Chronos still runs the entries until its worker stops"
+                             : "");
+    if (is_mirrored)
+        warn_about_gap(progress, minute_ms);
+    r = is_mirrored ? restore_lines() : 0;
+    printf("Cron runs the entries from %s on. Schedules keep their history and settings.\n%.*s",
+           text_time_zoned(minute_ms + MINUTE_MS, when), (int) paused.len,
+           paused.len ? (const char *) paused.data : "");
+    return r;
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+static int run_enable(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
+    struct cron_values *v = values;
+
+    v->has_data_dir = v->data_dir;
+    return cron_run(v, enable);
+}
+
+static int run_disable(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
+    return cron_run(values, disable);
+}
+
+#define AT(field) offsetof(struct cron_values, field)
+
+static const struct arg_option enable_options[] = {
+    FLAG_OPTION("dry-run", 0, AT(dry_run), "run the checks and show the plan without applying it"),
+    FLAG_OPTION("yes", 0, AT(yes), "do not ask for confirmation"),
+    MIRROR_DATA_DIR_OPTION(AT(data_dir)),
+    CLI_OUTPUT_OPTION_AT(AT(output)),
+};
+static const struct arg_option disable_options[] = {
+    FLAG_OPTION("if-enabled", 0, AT(if_enabled),
+                "do not start cron unless this host mirrors its crontabs"),
+    FLAG_OPTION("yes", 0, AT(yes), "has no effect, because the command asks for no confirmation"),
+    MIRROR_DATA_DIR_OPTION(AT(data_dir))};
+
+static const struct arg_command cmd_enable = {
+    .name = "enable",
+    .summary = "stop cron, and run this host's crontabs with Chronos",
+    .details =
+        "Checks the worker and the clock, shows the plan, and asks for confirmation. It then\n"
+        "creates a schedule for each entry and stops cron within one minute, so that no entry\n"
+        "runs twice or is skipped. From then on, the worker applies every change of a crontab.\n\n"
+        "A host that is not set up first becomes a single server, which listens only on loopback\n"
+        "and mails failures and alarms to root. The command needs no token.",
+    .examples =
+        "  sudo chronos cron enable --dry-run\n  sudo chronos cron enable\n"
+        "  sudo chronos cron enable --yes",
+    ARG_OPTIONS(enable_options, struct cron_values),
+    .run = run_enable,
+};
+
+static const struct arg_command cmd_disable = {
+    .name = "disable",
+    .summary = "give this host's crontabs back to cron",
+    .details =
+        "No entry runs twice. If the worker is catching up earlier minutes, the command waits\n"
+        "for it. The minutes that a stopped or unresponsive worker has missed are skipped.\n"
+        "The command also works without the cluster.",
+    .examples = "  sudo chronos cron disable",
+    ARG_OPTIONS(disable_options, struct cron_values),
+    .run = run_disable,
+};
+
+static const struct arg_command *const children[] = {
+    &cmd_enable,           &cmd_disable, &cmd_cron_status, &cmd_cron_hold, &cmd_cron_release,
+    &cmd_cron_acknowledge, NULL};
+
+const struct arg_command cmd_cron = {
+    .name = "cron",
+    .summary = "replace this host's cron daemon, and keep its crontabs",
+    .examples =
+        "  sudo chronos cron enable\n  sudo chronos cron status\n"
+        "  sudo chronos cron disable",
+    .children = children,
+};

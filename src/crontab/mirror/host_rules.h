@@ -1,0 +1,20 @@
+/* Keeps the rules of a mirrored host, and reports their effect on entries that release 0.5.0 has
+ * mirrored. It uses two files in the worker's data directory:
+ *
+ *     cron/daemon    the record of crontab/host/cron_detect.h
+ *     cron/changes   the report, or nothing once it is acknowledged; absent in release 0.5.0
+ *
+ * If the disk is full, a later pass writes them. Thread: the caller's. */
+#pragma once
+
+#include "crontab/mirror/mirror.h"
+
+extern const struct arg_command cmd_cron_acknowledge;
+
+/* Sets x->m.daemon, and adds any unacknowledged report to x->problems. */
+void host_rules_detect(struct mirror *x);
+/* Calls cron_daemon_start() for the daemon that is recorded in the worker's directory @dir. */
+int host_rules_start_daemon(const char *dir, struct errtext *reterr) _must_check_;
+/* Writes the report, unless that has been done. @x must have paired its entries with the schedules,
+ * and must not have changed them yet. */
+void host_rules_report(struct mirror *x);
