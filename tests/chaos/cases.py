@@ -440,7 +440,7 @@ def membership(w):
         w.fault("remove")
         code, out, err = c.cli("cluster", "remove", str(node.id))
         w.check(code == 0, f"cluster remove {node.id}: {code}: {out}{err}")
-        ended = node.wait(15)
+        ended = node.poll_exit(15)
         w.check(ended == 78, f"removed node {node.id}: exit code {ended}, not 78")
         c.nodes.remove(node)
         declare_lost(w, node)

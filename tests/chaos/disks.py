@@ -99,7 +99,7 @@ def read_state(w, node):
     try:
         node.client.list(consistency=1, timeout=20)
     except grpc.RpcError as e:
-        w.check(node.wait(5) is not None,
+        w.check(node.poll_exit(5) is not None,
                 f"node {node.id} does not give its jobs, and goes on: {e.code().name}")
 
 

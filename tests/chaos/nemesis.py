@@ -204,7 +204,8 @@ def restart(w):
     """SIGTERM to one after the other, the next when the last one is whole again."""
     for n in list(w.cluster.live()):
         w.fault("SIGTERM")
-        code = n.kill(signal.SIGTERM)
+        n.process.terminate()
+        code = n.poll_exit(12)
         w.check(code == 0, f"SIGTERM: node {n.id} ended with {code}")
         if code is None:
             n.kill()

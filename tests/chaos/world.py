@@ -252,7 +252,7 @@ class World:
         for p in self.loads:
             p.stdin.close()
         for p in self.loads:
-            if poll_for(lambda p=p: p.poll() is not None, 15) is None:
+            if not poll_for(lambda p=p: p.poll() is not None, 15):
                 p.kill()
         self.history.refresh()
 

@@ -143,8 +143,8 @@ def page_test(page, examples):
                 last[:] = shell.check(command, documented)
                 return last[0] or not READ_ONLY.match(command)
 
-            checks.wait_for(attempt, 10, 0.1)
-            c.check(f"{test.__name__}: {command}", last[0], f"\n--- documented\n{documented}--- actual\n{last[1]}")
+            c.check(f"{test.__name__}: {command}", checks.poll_for(attempt, 10, 0.1) and last[0],
+                    f"\n--- documented\n{documented}--- actual\n{last[1]}")
         shell.close()
 
     test.__name__ = str(page.relative_to(ROOT))

@@ -45,8 +45,7 @@ def test_join_refused(c):
     nobody = w.new_node(5)
     nobody.join = f"127.0.0.1:{free_base_port(1)}"
     nobody.start()
-    checks.wait_for(lambda: nobody.process.poll() is not None, 1)
-    c.check("with nobody there it waits", nobody.running())
+    c.equal("with nobody there it waits", nobody.poll_exit(1), None)
     c.equal("and a signal ends the waiting", nobody.kill(signal.SIGTERM), 0)
     w.stop()
 

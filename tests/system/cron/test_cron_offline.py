@@ -128,8 +128,8 @@ class World(cron_host.Host):
                 if int(t["tick_ms"]) > since_ms for _ in range(int(t["count"]))]
 
     def expect(self, c: checks.Checks, name: str, since_ms: int, wanted: list[str]) -> None:
-        checks.wait_for(lambda: self.outcomes(name, since_ms) == wanted, 10, 0.1)
-        c.equal(f"the history of {name}", self.outcomes(name, since_ms), wanted)
+        c.check(f"the history of {name}", checks.poll_for(lambda: self.outcomes(name, since_ms) == wanted, 10, 0.1),
+                f"got {self.outcomes(name, since_ms)}, expected {wanted}")
 
     def now_ms(self) -> int:
         return int(self.now() * 1000)

@@ -156,7 +156,7 @@ def test_unusable_file(c: Checks, w: Cluster) -> None:
     node.start()
     c.require("a node starts although it cannot read its history", w.wait_ready())
     c.check("and fetches it", poll_for(lambda: intervals(node.address) == expected, 20))
-    node.kill(signal.SIGTERM)
+    node.process.terminate()
     c.equal("it flushes its state although it cannot write the history", node.wait(30), 0)
     c.check("and logs the file's name", "cannot save a file" in node.log() and "file=queue-history" in node.log())
     node.start()

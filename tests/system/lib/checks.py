@@ -126,8 +126,10 @@ def poll_for(condition, seconds, interval=0.02):
     """
     begun = time.monotonic()
     while True:
+        # The limit is tested first, so that the last value is from after the limit even if this process is starved.
+        expired = time.monotonic() - begun >= seconds * patience()
         value = condition()
-        if value or time.monotonic() - begun >= seconds * patience():
+        if value or expired:
             return value
         time.sleep(interval)
 

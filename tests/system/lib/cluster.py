@@ -202,13 +202,18 @@ class Node:
         return self.process is not None and self.process.poll() is None
 
     def kill(self, number=signal.SIGKILL):
-        """Send the signal and wait for the server's end. Its exit code, None when it stays."""
+        """Sends the signal and returns the server's exit code. Raises Timeout if the server keeps running."""
         self.process.send_signal(number)
         return self.wait(12)
 
     def wait(self, seconds):
-        wait_for(lambda: self.process.poll() is not None, seconds, 0.005)
+        """Returns the server's exit code. Raises Timeout if the server keeps running."""
+        wait_for(lambda: not self.running(), seconds, 0.005)
         return self.process.returncode
+
+    def poll_exit(self, seconds):
+        """Returns the server's exit code, or None if the server keeps running."""
+        return self.process.returncode if poll_for(lambda: not self.running(), seconds, 0.005) else None
 
     def keepers(self):
         """Ids of the processes that hold this node's jobs."""
@@ -280,8 +285,8 @@ class Cluster:
         if not self.wait_ready():
             self.print_logs()
             raise Abort("the cluster did not become ready")
-        # What came with the newest level is refused until every member has told that it knows it.
-        wait_for(lambda: all(s and s.feature_level >= FEATURE_LEVEL for s in map(Node.status, self.nodes)), READY_S)
+        # The features of a level are rejected until every member has reported that it supports that level.
+        wait_for(lambda: all(s and not s.feature_level_pending for s in map(Node.status, self.nodes)), READY_S)
 
     @property
     def addresses(self):
@@ -377,9 +382,9 @@ class Cluster:
             indexes = {i for i, _ in seen.values()}
             # Unequal digests at one index do not heal: no need to wait for more.
             return len(indexes) == 1
-        wait_for(same, seconds, 0.05)
+        settled = poll_for(same, seconds, 0.05)
         values = set(seen.values())
-        ok = len(values) == 1 and all(len(d) == 32 for _, d in values) and \
+        ok = settled and len(values) == 1 and all(len(d) == 32 for _, d in values) and \
             len(seen) == len(self.live())
         return ok, str(seen)
 

@@ -155,7 +155,7 @@ def test_holidays(c: checks.Checks, w: World) -> None:
     c.check("an empty backfill gives the reason", code == 0 and "which a backfill omits" in err, err)
     c.check("a trigger runs on a skipped day", w.call("TriggerSchedule", name="each").outcome.fired)
     for node in w.cluster.nodes:
-        node.kill(15)
+        node.process.terminate()
         node.wait(20)
     w.go_to(instant(29, 15))
     c.require("the cluster restarts on Monday", w.start(w.cluster) and w.decided(instant(29, 9), "skip", "daily"))

@@ -64,7 +64,7 @@ class StoppedFollower(Fixture):
         """(exit code, what it logged)"""
         before = len(self.node.log())
         self.node.start()
-        code = self.node.wait(8)
+        code = self.node.poll_exit(8)
         if code is None:
             self.node.kill()
         return code, self.node.log()[before:]

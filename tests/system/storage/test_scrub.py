@@ -159,7 +159,7 @@ def test_state(c):
             "state store is corrupt" in words and "cluster replace" in words, words)
     jobs.update(submit(cluster, 20, "meanwhile"))
     victim.start()
-    code = victim.wait(FOUND_S)
+    code = victim.poll_exit(FOUND_S)
     c.check("started again it does not serve for long", code == 78, (code, victim.log()[-500:]))
     new = cluster.new_node(4)
     code, out, err = cluster.cli("cluster", "replace", str(victim.id), "4", new.peer_address)
