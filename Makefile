@@ -4,8 +4,8 @@
 #   make run        a local cluster with a guided tour (ONCE=1: stop after the tour)
 #   make check      the tests that a change can affect, 300 seeds, and lint of the changed files
 #                   (compared with main, or with SINCE=COMMIT)
-#   make test       the tests in tests/quick.txt, within 10 minutes (ONLY='unit.wal tokens')
-#   make test-all   adds sanitizers, the other system tests and the browser (ONLY=asan)
+#   make test       the tier quick of tests/tiers.txt, within 10 minutes (ONLY='unit.wal tokens')
+#   make test-all   the tier ci: adds sanitizers, the other system tests, the model and lint (ONLY=asan)
 #   make lint       clang-format, clang-tidy, cppcheck, flake8, mypy and shellcheck (ONLY=tidy)
 #   make dist       the downloads in build/dist (ONLY='tar deb rpm sdk'; ARCH=arm64: cross-compiles)
 #
@@ -17,7 +17,7 @@
 #   make image      the container image chronos:VERSION, without a registry (ENGINE=docker)
 #
 # Before a release:
-#   make release-check  the slow stages that CI omits: more seeds, the model, other dates, chaos, coverage, test-package
+#   make release-check  everything that a release needs: all tiers, including the test-* targets below
 #   make test-released  the tests of earlier releases against today's program and SDKs (ONLY=0.4.0.http)
 #   make test-upgrade  a rolling upgrade under load from the previous release (OLD=path/to/chronos)
 #   make test-package  installs, upgrades and removes the downloads on Debian 11, 12 and 13
@@ -105,10 +105,10 @@ test:
 test-all:
 	@$(INSTALL) test test-all dist lint
 	@$(CONFIGURE_STRICT)
-	@tools/run_tests.py all $(TESTS)
+	@tools/run_tests.py ci $(TESTS)
 
 release-check:
-	@$(INSTALL) test test-all dist release-check fuzz
+	@$(INSTALL) test test-all dist lint release-check fuzz
 	@$(CONFIGURE_STRICT)
 	@tools/run_tests.py release $(TESTS)
 

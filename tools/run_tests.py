@@ -24,11 +24,13 @@ import time
 from collections.abc import Callable, Iterable
 
 import suite
+import tiers
 from suite import ROOT, Load, Task
+from tiers import read_list
 
 LOGS = ROOT / "build/test-logs"
 CORES = len(os.sched_getaffinity(0))
-LANES = CORES + 1  # The number of timed tasks that run concurrently.
+LANES = 3 * CORES  # The number of timed tasks that run concurrently.
 # These limits only end a task that hangs. A low-priority task can wait long for the CPU.
 TIMEOUT_S = {Load.COMPUTE: 3600, Load.TIMED: 600, Load.EXCLUSIVE: 900}
 EXIT_TIMEOUT = 124  # The exit status of timeout(1).
@@ -43,57 +45,10 @@ class Result:
     status: str
     seconds: float = 0.0
     cpu_seconds: float = 0.0
+    started: float = 0.0  # On the monotonic clock, which all runs of one journal share.
+    is_test: bool = True
     skips: list[str] = dataclasses.field(default_factory=list)
     detail: str = ""  # For a failure, the relevant lines of the output.
-
-
-def read_list(path: pathlib.Path) -> list[str]:
-    """Returns the lines of a file, without comments and empty lines."""
-    lines = (line.strip() for line in path.read_text(encoding="utf-8").splitlines())
-    return [line for line in lines if line and not line.startswith("#")]
-
-
-def matching(tests: list[Task], pattern: str) -> list[Task]:
-    """Returns the tests whose whole name matches a glob. If there are none, returns the tests whose
-    first or last name components match it."""
-    def named(*globs: str) -> list[Task]:
-        return [t for t in tests if any(fnmatch.fnmatchcase(t.name, glob) for glob in globs)]
-
-    return named(pattern) or named(f"{pattern}.*", f"*.{pattern}")
-
-
-def tier_of(test: Task) -> str:
-    if test.name.startswith("lint."):
-        return "lint"
-    return "release" if test.before_release or test.name.startswith(suite.RELEASE_CHECKS) else "all"
-
-
-def select(tests: list[Task], tier: str, only: list[str]) -> list[Task]:
-    """Returns the tests of a tier, or those that match `only`. If a pattern matches no test of
-    the tier, it is looked up among all tests."""
-    for name, count in collections.Counter(test.name for test in tests).items():
-        if count > 1:
-            sys.exit(f"Two tests are named {name}. Rename one of their files.")
-    if tier == "quick":
-        members: list[Task] = []
-        for pattern in read_list(ROOT / "tests/quick.txt"):
-            found = [test for test in tests if fnmatch.fnmatchcase(test.name, pattern.removeprefix("!"))]
-            if not found:
-                sys.exit(f"tests/quick.txt: no test matches {pattern}. Correct or remove it.")
-            members = [test for test in members if test not in found] + ([] if pattern[0] == "!" else found)
-    elif tier == "released":
-        members = [test for test in tests if test.name.startswith("released.")]
-    elif tier == "ci":
-        members = [test for test in tests if tier_of(test) in ("all", "lint") and not test.before_release]
-    else:
-        members = [test for test in tests if tier_of(test) == tier or (tier == "release" and test.before_release)]
-    chosen = set() if only else set(members)
-    for pattern in only:
-        found = matching(members, pattern) or matching(tests, pattern)
-        if not found:
-            sys.exit(f"No test matches {pattern}. `tools/run_tests.py all --list` lists them.")
-        chosen.update(found)
-    return [test for test in tests if test in chosen]
 
 
 def prerequisites(task: Task) -> list[Task]:
@@ -146,7 +101,7 @@ class Scheduler:
     mostly wait, so computing tasks use the idle CPU time at a low priority."""
 
     def __init__(self, tasks: list[Task], logs: pathlib.Path,
-                 on_result: Callable[[Task, Result], None]) -> None:
+                 on_result: Callable[[Result], None]) -> None:
         self.pending = list(tasks)
         self.timed_tests = [t for t in tasks if t.is_test and t.load is not Load.COMPUTE]
         self.logs = logs
@@ -181,8 +136,9 @@ class Scheduler:
         self.running[process.pid] = (task, process, time.monotonic())
 
     def finish(self, task: Task, result: Result) -> None:
+        result.is_test = task.is_test
         self.results[task] = result
-        self.on_result(task, result)
+        self.on_result(result)
 
     def start_ready(self) -> None:
         for task in list(self.pending):
@@ -204,7 +160,7 @@ class Scheduler:
         task, process, started = self.running.pop(pid)
         process.returncode = os.waitstatus_to_exitcode(status)
         result = judge(task, process.returncode, self.logs / f"{task.name}.log")
-        result.seconds = time.monotonic() - started
+        result.started, result.seconds = started, time.monotonic() - started
         result.cpu_seconds = usage.ru_utime + usage.ru_stime
         self.finish(task, result)
 
@@ -234,13 +190,29 @@ def unlisted_skips(results: Iterable[Result], allowed: list[str]) -> list[Result
     """Returns a failure for each skip that no line "GLOB -- reason" of `allowed` covers."""
     globs = [glob.strip() for glob, _, reason in (line.partition(" -- ") for line in allowed)
              if reason.strip()]
-    skips = (f"{result.name}: {skip}" for result in results for skip in result.skips)
+    skips = (f"{result.name}: {skip}" for result in results if result.is_test for skip in result.skips)
     return [Result(skip, FAILED, detail="This skip is not listed with a reason in tests/skips.txt.")
             for skip in skips if not any(fnmatch.fnmatchcase(skip, glob) for glob in globs)]
 
 
+def print_stages(results: list[Result]) -> None:
+    """Prints the times of each stage. A stage is a step, or all tests whose names start with the same word."""
+    stages = collections.defaultdict(list)
+    ran = sorted((result for result in results if result.started), key=lambda result: result.started)
+    for result in ran:
+        stages[result.name.partition(".")[0] if result.is_test else result.name].append(result)
+    print(f"\n{'STAGE':20} {'TASKS':>5} {'FIRST START':>13} {'LAST END':>10} {'RUNNING':>9} {'CPU':>9}")
+    for name, members in [*stages.items(), ("total", ran)] if ran else []:
+        start = members[0].started - ran[0].started
+        end = max(member.started + member.seconds for member in members) - ran[0].started
+        print(f"{name:20} {len(members):5} {start:11.0f} s {end:8.0f} s {sum(m.seconds for m in members):7.0f} s "
+              f"{sum(m.cpu_seconds for m in members):7.0f} s")
+
+
 def print_total(results: list[Result]) -> int:
-    """Prints the skips, the failures and the total. Returns the exit status."""
+    """Prints the stages, the skips, the failures and the total. Returns the exit status."""
+    print_stages(results)
+    results = [result for result in results if result.is_test or result.status == FAILED]
     print()
     for result in results:
         for skip in result.skips:
@@ -259,7 +231,7 @@ def print_total(results: list[Result]) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("tier", choices=("quick", "all", "lint", "ci", "release", "released", "report"))
+    parser.add_argument("tier", choices=(*tiers.TIERS, *tiers.GROUPS, "report"))
     parser.add_argument("only", nargs="*", help="test names or globs: unit.wal, tokens, 'fuzz.*'")
     parser.add_argument("--list", action="store_true", help="print the names and run nothing")
     args = parser.parse_intermixed_args()
@@ -271,18 +243,17 @@ def main() -> int:
         return print_total(results + unlisted_skips(results, read_list(ROOT / "tests/skips.txt")))
 
     done = {result.name for result in results}
-    tests = [t for t in select(suite.all_tests(), args.tier, args.only) if t.name not in done]
+    tests = [t for t in tiers.select(suite.all_tests(), args.tier, args.only) if t.name not in done]
     if args.list:
         print("\n".join(test.name for test in tests))
         return 0
 
-    def record(task: Task, result: Result) -> None:
+    def record(result: Result) -> None:
         print_result(result)
-        if task.is_test or result.status == FAILED:
-            results.append(result)
-            if journal:
-                with open(journal, "a", encoding="utf-8") as file:
-                    print(json.dumps(dataclasses.asdict(result)), file=file)
+        results.append(result)
+        if journal:
+            with open(journal, "a", encoding="utf-8") as file:
+                print(json.dumps(dataclasses.asdict(result)), file=file)
 
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda received, _: sys.exit(128 + received))

@@ -1,7 +1,7 @@
 """Lists every test of the project, with the builds and downloads that it needs.
 
 Tests are found by file name or through CMake, so adding one needs no change here.
-tests/quick.txt selects the tests of `make test`. tools/run_tests.py runs them.
+tests/tiers.txt assigns them to tiers, and tools/run_tests.py runs them.
 """
 import dataclasses
 import enum
@@ -33,21 +33,9 @@ CALENDAR_UNITS = re.compile(
     r"unit\.(api_(schedule_)?(calls|validate)|civil|cli_text|clock_watch|config|cron|crontab"
     r"|handover|os_small|preview|replica_ticks|schedule_yaml|ticker|tz|tzdir)")
 CALENDAR_SYSTEM = ("system.golden", "system.schedules", "system.schedule_cli")
-# The mutant that shows that `make mutants` still builds and detects bugs.
-MUTANT = "M1"
-# CI runs the released tests in these folders of tests/system, except for the slow ones that test no
-# interface for programs. The others run before a release.
-RELEASED_IN_CI = ("api", "cli", "sdk")
-RELEASED_NOT_IN_CI = ("pages", "bench_scripts")
 # The system tests that need Django 6, and the CMake targets that any system test can run.
 NEED_DJANGO6 = ("django6", "python_libraries")
 SYSTEM_TARGETS = ("chronos", "interop_server", "cron_next_lines")
-# CI runs these unit tests only without sanitizers.
-LONG_UNITS = ("fsm_find", "fsm_queues", "node_queue_health", "node_snapshots", "replica_ticks", "sim_coverage",
-              "wal_damage", "wal_faults", "wal_reset")
-# These stages are slow and rarely fail, so they run before a release and not in CI.
-RELEASE_CHECKS = ("date.", "coverage", "chaos.", "package.", "load.", "mutant.kill", "sim.scenarios",
-                  "upgrade.", "compile.", "sim.campaign", "model", *(f"asan.unit.{name}" for name in LONG_UNITS))
 LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck")
 
 
@@ -71,7 +59,6 @@ class Task:
     cwd: pathlib.Path = ROOT
     is_test: bool = True
     timeout_s: int | None = None  # By default, the load determines the time limit.
-    before_release: bool = False  # It runs before a release and not in CI, like those in RELEASE_CHECKS.
 
 
 @dataclasses.dataclass(frozen=True)
@@ -224,10 +211,9 @@ def released_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
             yield Task(f"released.{release.version}", ["sh", "-c", f"echo '{skip}'; exit {EXIT_SKIPPED}"])
         for name, script in (found or {}).items():
             needs = (build, web) if name == "tarball" else (build, django6) if name in NEED_DJANGO6 else (build,)
-            in_ci = script.split("/")[2] in RELEASED_IN_CI and name not in RELEASED_NOT_IN_CI
             yield Task(f"released.{release.version}.{name}",
                        [*script_command(ROOT / "tests/released/run.py"), CHRONOS, release.version, name],
-                       Load.TIMED, needs, SYSTEM_TARGETS, before_release=not in_ci,
+                       Load.TIMED, needs, SYSTEM_TARGETS,
                        timeout_s=1200)  # A check with an expected difference can wait until its time is up.
 
 
@@ -273,6 +259,11 @@ def all_tests() -> list[Task]:
                            *script_command(ROOT / "tests/upgrade/test_upgrade.py"), CHRONOS],
                     Load.EXCLUSIVE, (program, old, *needs), ("chronos",))
 
+    def make(name: str, *arguments: str) -> Task:
+        """Returns a test that runs a make target for up to a day. It inherits no variable from an outer make."""
+        return Task(name, ["env", "-u", "MAKEFLAGS", "-u", "ONLY", "make", *arguments], Load.EXCLUSIVE, (release,),
+                    ("all",), timeout_s=86400)
+
     units = list(cmake_tests(release))
     system = list(system_tests(program, web, django6))
     return [
@@ -283,12 +274,10 @@ def all_tests() -> list[Task]:
         Task("coverage", ["tools/coverage.sh"]),
         Task("compile.clang", ["sh", "-c", "cmake --preset clang && ninja -C build/clang"]),
         Task("compile.libfuzzer", ["sh", "-c", "cmake --preset fuzz && ninja -C build/fuzz fuzz_targets"]),
-        Task("mutant.kill", ["tools/mutate.py", "--only", MUTANT]),
         Task("mutant.entries", ["tools/mutate.py", "--check"]),
         simulator("campaign", SIM, "--seeds", "1-5000", "--stats", "--require-counters", "15"),
         simulator("scenarios", "tests/sim/run_scenarios.sh", SIM),
         simulator("regressions", "tests/seeds/replay.sh", SIM),
-        simulator("more_seeds", SIM, "--seeds", "301-1000"),
         simulator("seeds", SIM, "--seeds", "1-300"),
         *tree_checks(release, web),
         *units,
@@ -306,7 +295,14 @@ def all_tests() -> list[Task]:
                Load.EXCLUSIVE, (program, previous, older["0.4.0"]), ("chronos",), timeout_s=3600)
           for path in scripts("tests/package/test_*.sh")),
         # clang-tidy generates headers in build/release, so it must not run during the build.
-        *(Task(f"lint.{name}", ["tools/lint.sh", name], needs=(release,) if name == "tidy" else (),
-               before_release=name == "cppcheck") for name in LINTERS),
-        Task("deep_analysis", ["env", "TIDY_DEEP=1", "tools/lint.sh", "tidy"], needs=(release,), before_release=True),
+        *(Task(f"lint.{name}", ["tools/lint.sh", name], needs=(release,) if name == "tidy" else ())
+          for name in LINTERS),
+        Task("deep_analysis", ["env", "TIDY_DEEP=1", "tools/lint.sh", "tidy"], needs=(release,)),
+        make("image.podman", "test-image"),
+        make("image.kubernetes", "test-kubernetes"),
+        make("portable.debian13", "test-portable", "ONLY=debian13"),
+        make("portable.arm64", "test-portable", "ONLY=arm64"),
+        make("limits", "limits"),
+        make("races", "races"),
+        make("mutant.all", "mutants"),
     ]

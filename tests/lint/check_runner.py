@@ -13,6 +13,9 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tools"))
 
 import run_tests  # noqa: E402
+import suite  # noqa: E402
+import tiers  # noqa: E402
+import unchanged  # noqa: E402
 from run_tests import FAILED, PASSED, SKIPPED, Result  # noqa: E402
 from suite import Load, Task  # noqa: E402
 
@@ -30,6 +33,9 @@ class RunnerTest(unittest.TestCase):
     def setUp(self):
         self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.printed = self.enterContext(contextlib.redirect_stdout(io.StringIO()))
+        self.table = self.directory / "tiers.txt"
+        self.table.write_text("ci *\n")
+        self.enterContext(mock.patch("tiers.TABLE", str(self.table)))
 
     def task(self, name, script, **fields):
         return Task(name, ["sh", "-c", script, "sh"], cwd=self.directory, **fields)
@@ -112,16 +118,61 @@ class RunnerTest(unittest.TestCase):
 
     def test_selection(self):
         tests = [self.task(name, "true") for name in ("unit.wal", "unit.wal_damage", "fuzz.wal", "lint.tidy")]
+        self.table.write_text("release *\nci unit.* fuzz.*\nquick unit.wal\n")
 
         def names(tier, *only):
-            return [test.name for test in run_tests.select(tests, tier, list(only))]
-        self.assertEqual(names("all"), ["unit.wal", "unit.wal_damage", "fuzz.wal"])
+            return [test.name for test in tiers.select(tests, tier, list(only))]
+        self.assertEqual(names("quick"), ["unit.wal"])
+        self.assertEqual(names("ci"), ["unit.wal", "unit.wal_damage", "fuzz.wal"])
+        self.assertEqual(names("release"), [test.name for test in tests])
         self.assertEqual(names("lint"), ["lint.tidy"])
-        self.assertEqual(names("all", "wal"), ["unit.wal", "fuzz.wal"])
-        self.assertEqual(names("all", "fuzz", "wal_*", "tidy"), ["unit.wal_damage", "fuzz.wal", "lint.tidy"])
-        self.assertRaises(SystemExit, names, "all", "wa")
+        self.assertEqual(names("ci", "wal"), ["unit.wal", "fuzz.wal"])
+        self.assertEqual(names("ci", "fuzz", "wal_*", "tidy"), ["unit.wal_damage", "fuzz.wal", "lint.tidy"])
+        self.assertRaises(SystemExit, names, "ci", "wa")
         tests.append(self.task("asan.unit.wal", "true"))
-        self.assertEqual(names("all", "unit.wal"), ["unit.wal"])
+        self.assertEqual(names("ci", "unit.wal"), ["unit.wal"])
+
+    def test_the_table_must_be_complete_and_current(self):
+        tests = [self.task(name, "true") for name in "ab"]
+        for table, error in ((["ci a"], "b has no tier"), (["ci * c"], "no test matches c"), (["all *"], "with all")):
+            self.assertRaisesRegex(SystemExit, error, tiers.assign, tests, table)
+
+    def test_a_released_script_runs_if_it_or_its_support_code_has_changed(self):
+        files = {"tests/system/a/test_http.py": "from tests.system.lib import checks\n",
+                 "tests/system/a/test_plain.py": "from tests.system.lib import checks\nx = wait_for(1)\n",
+                 "tests/system/a/test_imports.py": "from tests.system.lib import (checks,\n    outer)\n",
+                 "tests/system/a/test_names.py": "run(HERE / 'app.mjs', ROOT / 'docs/guide')\n",
+                 "tests/system/a/app.mjs": "", "docs/guide/page.md": "", "docs/other.md": "",
+                 "tests/system/lib/outer.py": "from tests.system.lib.inner import x\n",
+                 "tests/system/lib/inner.py": "x = 1\n", "tests/system/lib/checks.py": "x = 1\n"}
+        for path, text in files.items():
+            (self.directory / path).parent.mkdir(parents=True, exist_ok=True)
+            (self.directory / path).write_text(text)
+        self.enterContext(mock.patch.dict("os.environ", GIT_CONFIG_GLOBAL="/dev/null", GIT_CONFIG_NOSYSTEM="1"))
+        self.enterContext(mock.patch("suite.ROOT", self.directory))
+        self.enterContext(mock.patch("unchanged.ROOT", self.directory))
+        unchanged.git("init", "-q")
+        unchanged.git("add", *files)
+        release = suite.Release("1.0", unchanged.git("write-tree").strip(), True)
+        plain = "tests/system/a/test_plain.py"
+        for path, text, changed in (
+                ("docs/other.md", "new", ""), (plain, files[plain].replace("wait", "poll") + "# A comment.", ""),
+                (plain, files[plain].replace("1", "2"), "plain"), ("tests/system/lib/inner.py", "x = 2", "imports"),
+                ("tests/system/a/app.mjs", "new", "names"), ("docs/guide/page.md", "new", "names"),
+                ("tests/system/lib/checks.py", "x = 2", "http")):
+            with self.subTest(path):
+                (self.directory / path).write_text(text)
+                omitted = {name.split(".")[-1] for name in unchanged.unchanged_tests(release)}
+                (self.directory / path).write_text(files[path])
+                self.assertEqual(omitted, {"http", "plain", "imports", "names"} - {changed})
+
+    def test_stages(self):
+        run_tests.print_total([Result("build.x", PASSED, 4, 8, started=100, is_test=False),
+                               Result("unit.a", PASSED, 2, 1, started=104), Result("unit.b", PASSED, 5, 3, started=105)])
+        rows = [line.replace(" s", "").split() for line in self.printed.getvalue().splitlines()]
+        self.assertIn(["build.x", "1", "0", "4", "4", "8"], rows)
+        self.assertIn(["unit", "2", "4", "10", "7", "4"], rows)
+        self.assertEqual(rows[-1], ["2", "passed,", "0", "failed"])
 
     def test_only_a_listed_skip_with_a_reason_is_allowed(self):
         results = [Result("a", PASSED, skips=["one", "two"]), Result("b", SKIPPED, skips=["three"])]
@@ -130,9 +181,9 @@ class RunnerTest(unittest.TestCase):
 
     def test_journal(self):
         tests = [self.task("a", "echo a >>ran"), self.task("b", "echo b >>ran; exit 77")]
-        self.assertEqual(self.main(tests, "all", "a"), 0)
+        self.assertEqual(self.main(tests, "ci", "a"), 0)
         self.assertEqual(self.main(tests, "report"), 0)
-        self.assertEqual(self.main(tests, "all"), 0)
+        self.assertEqual(self.main(tests, "ci"), 0)
         self.assertEqual((self.directory / "ran").read_text(), "a\nb\n")
         self.assertEqual(self.main(tests, "report"), 1)
         self.assertTrue(self.printed.getvalue().endswith("\n1 passed, 1 failed\n"))

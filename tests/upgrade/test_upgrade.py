@@ -37,7 +37,7 @@ OLD_SDKS = pathlib.Path(OLD).parents[1] / "sdk"
 # Until its release, the new program has the version of the previous one.
 VERSIONS = {program: cli("--version", program=program)[1].split()[1] for program in (OLD, NEW)}
 AGE = {OLD: "old", NEW: "new"}
-OLD_LEVEL = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5}[VERSIONS[OLD]]
+OLD_LEVEL = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5, "0.6.0": 6}[VERSIONS[OLD]]
 HAS_LEVEL_4 = OLD_LEVEL >= 4  # The old release has tasks, SDKs, workflows, secrets and HTTP jobs.
 HAS_LEVEL_5 = OLD_LEVEL >= 5  # It also has structured alarms, and owners, parameters and calendars for schedules.
 WORKER = "separate"

@@ -1,0 +1,74 @@
+"""Assigns each test to its tier, as the table tests/tiers.txt specifies, and selects the tests of a run."""
+import collections
+import fnmatch
+import pathlib
+import sys
+
+import suite
+import unchanged
+from suite import ROOT, Task
+
+TABLE = "tests/tiers.txt"
+TIERS = ("quick", "ci", "release")  # Each tier includes those before it.
+GROUPS = ("lint", "released")  # These select all tests whose name starts with that word.
+
+
+def read_list(path: pathlib.Path) -> list[str]:
+    """Returns the lines of a file, without comments and empty lines."""
+    lines = (line.strip() for line in path.read_text(encoding="utf-8").splitlines())
+    return [line for line in lines if line and not line.startswith("#")]
+
+
+def named(tests: list[Task], *globs: str) -> list[Task]:
+    return [test for test in tests if any(fnmatch.fnmatchcase(test.name, glob) for glob in globs)]
+
+
+def matching(tests: list[Task], pattern: str) -> list[Task]:
+    """Returns the tests whose whole name matches a glob. If there are none, returns the tests whose
+    first or last name components match it."""
+    return named(tests, pattern) or named(tests, f"{pattern}.*", f"*.{pattern}")
+
+
+def changed_released(tests: list[Task]) -> list[Task]:
+    """Returns the tests of the newest release, except for those that today's tests repeat."""
+    newest = suite.releases()[0]
+    omitted = unchanged.unchanged_tests(newest)
+    return [test for test in matching(tests, f"released.{newest.version}") if test.name not in omitted]
+
+
+def assign(tests: list[Task], table: list[str]) -> dict[Task, str]:
+    """Returns the tier of each test. Exits if the table is malformed, stale or incomplete."""
+    for name, count in collections.Counter(test.name for test in tests).items():
+        if count > 1:
+            sys.exit(f"Two tests are named {name}. Rename one of their files.")
+    tiers: dict[Task, str] = {}
+    for tier, *patterns in map(str.split, table):
+        if tier not in TIERS or not patterns:
+            sys.exit(f"{TABLE}: a line starts with {tier}. Write one of {', '.join(TIERS)}, and then patterns.")
+        for pattern in patterns:
+            if pattern == "@changed":
+                found = changed_released(tests)
+            elif not (found := named(tests, pattern)):
+                sys.exit(f"{TABLE}: no test matches {pattern}. Correct or remove it.")
+            tiers.update(dict.fromkeys(found, tier))
+    for test in tests:
+        if test not in tiers:
+            sys.exit(f"{TABLE}: {test.name} has no tier. Add a line for it.")
+    return tiers
+
+
+def select(tests: list[Task], selection: str, only: list[str]) -> list[Task]:
+    """Returns the tests of a tier or a group, or those that match `only`. If a pattern matches none of
+    these tests, it is looked up among all tests."""
+    tiers = assign(tests, read_list(ROOT / TABLE))
+    if selection in GROUPS:
+        members = named(tests, f"{selection}.*")
+    else:
+        members = [test for test in tests if TIERS.index(tiers[test]) <= TIERS.index(selection)]
+    chosen = set() if only else set(members)
+    for pattern in only:
+        found = matching(members, pattern) or matching(tests, pattern)
+        if not found:
+            sys.exit(f"No test matches {pattern}. `tools/run_tests.py release --list` lists them.")
+        chosen.update(found)
+    return [test for test in tests if test in chosen]
