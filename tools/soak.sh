@@ -112,6 +112,7 @@ schedules() {
         time_is_left || break
         keep_log load env CHRONOS_STRICT=1 "CHRONOS_LOAD_S=${CHRONOS_LOAD_S:-180}" \
             tools/python tests/system/schedules/test_schedule_load.py "$chronos"
+        keep_log slow_disk env CHRONOS_STRICT=1 tools/python tests/system/storage/test_slow_disk.py "$chronos"
     done
 }
 

@@ -59,12 +59,12 @@ def instructions() -> None:
     for node in cluster.nodes:
         node.program = str(wrapper)
         node.start()
-    cluster.wait_ready(300)
+    cluster.await_ready(300)
     leader = cluster.leader(60)
     pids = [str(node.pid) for node in cluster.nodes]
     subprocess.run(["callgrind_control", "--zero", *pids], check=True, capture_output=True)
     run_tasks(leader.address, count, 10, "COMPLETED")
-    cluster.digests_equal(60)
+    cluster.await_agreement(60)
     subprocess.run(["callgrind_control", "--dump", *pids], check=True, capture_output=True)
     for node in cluster.nodes:
         total = re.findall(r"^summary: (\d+)", pathlib.Path(f"{wrapper}.{node.pid}.1").read_text("utf-8"), re.M)[0]

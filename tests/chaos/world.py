@@ -15,7 +15,7 @@ import judges
 import network
 from tests.system.lib import processes, rpc, schedules
 import wgl
-from tests.system.lib.checks import Abort, poll_for, wait_for
+from tests.system.lib.checks import Abort, patience, poll_for, wait_for
 
 # The fault menu's limits.
 PROGRESS_S = 5.0    # the majority's side acknowledges again
@@ -83,10 +83,11 @@ class World:
         return bool(condition)
 
     def limit(self, name, took, seconds):
-        """@took: seconds, or None when it did not come about."""
+        """Checks a duration against a limit for an idle machine. @took is None if the event did not occur."""
+        seconds *= patience()
         if self.check(took is not None and took <= seconds,
                       f"{name}: {'not' if took is None else f'{took:.2f} s, not'} within "
-                      f"{seconds} s"):
+                      f"{seconds:.1f} s"):
             self.took[name].append(took)
             self.say(f"  {name} after {took:.2f} s")
         return took is not None

@@ -18,8 +18,11 @@ ok() { # NAME COMMAND...: the command must succeed
 
 no() { ! "$@"; }
 
-within() { # SECONDS COMMAND...
-    local end=$((SECONDS + $1))
+within() { # SECONDS COMMAND...: the limit is for an idle machine, and grows with the load
+    local load cpus end
+    read -r load _ </proc/loadavg
+    load=${load%.*} cpus=$(nproc)
+    end=$((SECONDS + $1 * (load > cpus ? load : cpus) / cpus))
     shift
     until "$@" >/dev/null 2>&1; do
         [[ $SECONDS -lt $end ]] || { "$@"; return 1; }

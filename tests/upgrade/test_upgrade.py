@@ -161,7 +161,7 @@ class World:
         return out.strip()
 
     def status(self):
-        status = poll_for(lambda: self.cluster.leader().status(local=False), 10)
+        status = wait_for(lambda: self.cluster.leader().status(local=False), 10)
         self.alarms.update(status.alarms)
         return status
 

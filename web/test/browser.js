@@ -2,6 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
+import { cpus, loadavg } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -50,7 +51,7 @@ export const openBrowser = process.env.DASHBOARD_BROWSER === 'firefox' ? openFir
 
 /* `chronos ARGUMENTS` against CHRONOS_ADDRESS; what it prints. */
 export async function chronos(...args) {
-  const { stdout } = await run(process.env.CHRONOS_BIN, args, { timeout: 30000 });
+  const { stdout } = await run(process.env.CHRONOS_BIN, args, { timeout: Math.round(30000 * patience()) });
   return stdout;
 }
 
@@ -66,9 +67,14 @@ export async function api(method, request = {}) {
   return response.json();
 }
 
-/* Waits until @condition returns a true value, and returns that value. */
+/* Returns the factor by which work may take longer than on an idle machine. */
+export function patience() {
+  return Math.max(1, loadavg()[0] / cpus().length);
+}
+
+/* Waits until @condition returns a true value, and returns that value. The time limit grows with the load. */
 export async function until(condition) {
-  for (const deadline = Date.now() + 30000; Date.now() < deadline; await sleep(100)) {
+  for (const begun = Date.now(); Date.now() - begun < 30000 * patience(); await sleep(100)) {
     const value = await condition();
     if (value) return value;
   }

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { address, api, openBrowser } from './browser.js';
+import { address, api, openBrowser, patience } from './browser.js';
 
 const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 export const directory = mkdtempSync(join(tmpdir(), 'chronos-pages-'));
@@ -24,7 +24,7 @@ const calm = process.env.DASHBOARD_BROWSER === 'firefox' ? {} : { reducedMotion:
 export const browser = await openBrowser();
 export const page = await browser.newPage({ viewport: { width: 1440, height: 900 }, timezoneId: 'Asia/Kolkata', ...calm });
 // A page waits ten times as long as its last load took before it refreshes, which is long on a busy machine.
-page.setDefaultTimeout(60000);
+page.setDefaultTimeout(60000 * patience());
 page.on('pageerror', (error) => complaints.push(`error: ${error}`));
 page.on('dialog', (dialog) => complaints.push(`dialog: ${dialog.message()}`));
 page.on('console', (message) => {

@@ -10,7 +10,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { api, chronos } from './browser.js';
+import { api, chronos, patience } from './browser.js';
 import { hostile } from './hostile.js';
 import {
   accessible,
@@ -707,7 +707,7 @@ async function tasks() {
     }
   })();
   const take = async () => {
-    for (const until = Date.now() + 15000; assignments.length === 0; await pause()) assert.ok(Date.now() < until);
+    for (const until = Date.now() + 15000 * patience(); assignments.length === 0; await pause()) assert.ok(Date.now() < until);
     return assignments.shift().attempt;
   };
   const report = (attempt, outcome, more) =>

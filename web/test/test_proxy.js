@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { chronos, openBrowser } from './browser.js';
+import { chronos, openBrowser, patience } from './browser.js';
 
 const [directory, ...urls] = process.argv.slice(2);
 const gate = join(directory, 'gate');
@@ -62,7 +62,7 @@ for (const url of urls) {
   const context = await browser.newContext({ ignoreHTTPSErrors: true, httpCredentials: { username: 'alice', password: 'secret' } });
   await context.addCookies([{ name: 'theme', value: 'dark', url: new URL(url).origin }]);
   const page = await context.newPage();
-  page.setDefaultTimeout(20000);
+  page.setDefaultTimeout(20000 * patience());
   try {
     await use(page, url);
     console.log(`ok      ${url}`);

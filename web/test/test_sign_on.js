@@ -7,7 +7,7 @@ import { execFileSync } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import Provider from 'oidc-provider';
-import { openBrowser } from './browser.js';
+import { openBrowser, patience } from './browser.js';
 
 const [port, url, glewlwydUrl] = process.argv.slice(2);
 const key = generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey.export({ format: 'jwk' });
@@ -24,7 +24,7 @@ await once(server, 'listening');
 
 const browser = await openBrowser();
 const page = await browser.newPage();
-page.setDefaultTimeout(60000);
+page.setDefaultTimeout(60000 * patience());
 const button = (name) => page.getByRole('button', { name, exact: true });
 const start = () => button('Log in with single sign-on').click();
 const whoAmI = (cookie) => page.request.get(url.replace('chronos.test', '127.0.0.1') + 'v1/caller', { headers: { cookie } });

@@ -19,7 +19,7 @@ import time
 import grpc
 
 PROTO_DIR = pathlib.Path(__file__).resolve().parents[3] / "proto"
-TIMEOUT_S = 30
+TIMEOUT_S = 30 * max(1, os.getloadavg()[0] / os.cpu_count())
 
 
 class Failure(Exception):

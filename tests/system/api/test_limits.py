@@ -46,7 +46,7 @@ def hold(port, count):
     out = []
     for _ in range(count):
         s = socket.socket()
-        s.settimeout(5)
+        s.settimeout(5 * checks.patience())
         s.connect(("127.0.0.1", port))
         out.append(s)
     return out
@@ -140,9 +140,9 @@ def test_connections(c):
             "limits.connections=40" in node.log(), node.log()[-500:])
     client = rpc.Client(node.address)
     begun = time.monotonic()
-    said = refusal(lambda: client.submit(rpc.noop(name="x"), timeout=5))
+    said = refusal(lambda: client.submit(rpc.noop(name="x")))
     c.check("a client of gRPC fails at once, with words", said[0] == CODE.UNAVAILABLE and
-            said[1] and time.monotonic() - begun < 2, said)
+            said[1] and time.monotonic() - begun < 2 * checks.patience(), said)
     code, _, err = cli("job", "list", "--timeout", "1s", address=node.address)
     c.check("the command line fails with words", code == 4 and err.strip(), (code, err))
     for s in idle:

@@ -179,7 +179,7 @@ class Target(Fixture):
         for n in self.cluster.nodes:
             for _ in range(20):
                 n.client.submit(rpc.noop())
-        self.cluster.digests_equal()
+        self.cluster.await_agreement()
         self.cluster_id = bytes.fromhex(self.leader.client.status().cluster_id)
         # Bytes that make each listener's buffers once: growth is measured from here.
         rng = random.Random(1)

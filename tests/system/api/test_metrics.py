@@ -165,7 +165,7 @@ def test_schedule_series(c, w):
         return parse(get(w.cluster.leader())[1]).get(
             (f"chronos_schedule_last_success_{name}_seconds", frozenset({("schedule", "books")})))
 
-    def run():
+    def trigger():
         before = total(w.read(), "chronos_jobs_finished_total", queue="nightly")
         w.cluster.leader().client.schedule("TriggerSchedule", name="books")
         return checks.poll_for(lambda: total(w.read(), "chronos_jobs_finished_total", queue="nightly") > before, 20)
@@ -178,7 +178,7 @@ def test_schedule_series(c, w):
             checks.poll_for(lambda: [p.get(failed) for p in w.read()] == [0, 0, 0], 10))
     c.equal("there is no last success yet", (value("timestamp"), value("duration")), (0, None))
     started = time.time()
-    c.require("a run succeeds", run())
+    c.require("a run succeeds", trigger())
     success = value("timestamp"), value("duration")
     c.check("its time and duration are reported",
             started - 1 <= success[0] <= time.time() + 1 and 0.3 <= success[1] <= time.time() - started, success)

@@ -39,7 +39,7 @@ class ProxiedCluster(Cluster):
             shutil.copy(path("cluster.key"), f"{node.data_dir}/pki/ca.key")
             node.start()
         os.environ["CHRONOS_TLS_CA"] = path("cluster.pem")
-        self.token = checks.poll_for(lambda: self.cli("auth", "enable")[1].strip(), 30)
+        self.token = checks.wait_for(lambda: self.cli("auth", "enable")[1].strip(), 30)
         os.environ["CHRONOS_TOKEN"] = self.token
         self.proxy_port = free_base_port(1)
 

@@ -9,6 +9,7 @@ in tests/lint/check_cli.sh.
 import base64
 import json
 import os
+import pathlib
 import signal
 import subprocess
 import time
@@ -83,7 +84,7 @@ def test_dev(c):
     before = processes.descendants(os.getpid())
     code, out, err, seconds = dev.end()
     c.check("dev: Ctrl-C ends it with 0", code == 0 and out == b"", (code, out, err))
-    c.check("dev: within 10 s", seconds < 10, f"{seconds:.1f} s")
+    c.check("dev: within 10 s", seconds < 10 * checks.patience(), f"{seconds:.1f} s")
     left = left_of(before)
     c.check("dev: no process is left, jobs included", not left, left)
     c.check("dev: its temporary directory is gone",
@@ -222,7 +223,7 @@ def test_errors(c, dev):
     begun = time.monotonic()
     code, out, err = cli("job", "list", "--timeout", "1s", address="127.0.0.1:1")
     c.check("no node: 4, in its time", code == 4 and out == "" and
-            time.monotonic() - begun < 3, (code, err))
+            time.monotonic() - begun < 1 + 2 * checks.patience(), (code, err))
     code, out, err = cli("job", "get", dev.cli("job", "submit", "--", "true")[1].strip(),
                          address=f"127.0.0.1:1,{dev.addresses}")
     c.check("a dead address before live ones does not matter", code == 0 and out, (code, err))
@@ -305,7 +306,7 @@ def test_watch_ends(c, dev):
     begun = time.monotonic()
     code, out, err = dev.cli("job", "watch", job_id)
     c.check("watch ID: of a job that has ended, at once", code == 0 and out == "" and
-            time.monotonic() - begun < 2, (code, out, err))
+            time.monotonic() - begun < 2 * checks.patience(), (code, out, err))
     code, out, err = dev.cli("job", "watch", "--from-start", job_id)
     c.check("watch --from-start ID: the whole life, then 0", code == 0 and "Pending" in out and
             "Completed" in out, (code, out, err))
@@ -358,12 +359,14 @@ def test_cancel_and_watch(c, dev):
 
 def test_leader_lost(c, dev):
     """`submit --wait` and `watch` go on when the leader is killed under them."""
-    waiting = [processes.start([BIN, "job", "submit", "--follow", "-a", dev.addresses, "--shell",
-                                "echo one; sleep 2; echo two"], stdout=subprocess.PIPE,
-                               stderr=subprocess.PIPE) for _ in range(3)]
+    gate = pathlib.Path(temporary_directory(), "gate")
+    line = f"echo one; until [ -e {gate} ]; do sleep 0.1; done; echo two"
+    waiting = [processes.start([BIN, "job", "submit", "--follow", "-a", dev.addresses, "--shell", line],
+                               stdout=subprocess.PIPE, stderr=subprocess.PIPE) for _ in range(3)]
     checks.wait_for(lambda: dev.json("cluster", "status")["jobs_running"] >= 3, 5)
     leader = dev.json("cluster", "status")["leader_id"]
     os.kill(dev.nodes[leader - 1]["server_pid"], signal.SIGKILL)
+    gate.touch()
     code, out, err = dev.cli("job", "submit", "--wait", "-o", "json", "--", "echo", "after")
     c.check("a submit right after the leader's death succeeds", code == 0 and
             json.loads(out)["output_text"] == "after\n", (code, err))

@@ -32,7 +32,7 @@ def test_first_moments(c, w):
     c.equal("and under its rules", job.get("traceparent"), TRACE)
     cli("job", "cancel", body["job_id"], address=first.address)
     w.nodes[2].start()
-    w.wait_ready()
+    w.await_ready()
 
 
 def create(c, w, name, *options):

@@ -255,7 +255,7 @@ def test_storm(c, w):
     leader = w.leader()
     leader.kill()
     leader.start()
-    w.wait_ready()
+    w.await_ready()
     c.require("the notifications survive a failover", poll_for(lambda: len(received()) >= 2, 30))
     c.equal("10,000 failures cause one message, and another task has its own",
             [(x["task"], x["queue"], x.get("count"), x["why"], x["output"]) for x in received()],

@@ -79,14 +79,16 @@ def test_monotonic_reads(c, cluster):
     ids = [cluster.nodes[0].client.submit(rpc.shell("sleep 0.2")).job_id for _ in range(10)]
     backwards = []
     seen = dict.fromkeys(ids, 0)
-    until = time.monotonic() + 10
-    while any(v < 2 for v in seen.values()) and time.monotonic() < until:
+
+    def all_have_ended():
         for n in cluster.nodes:
             for i in ids:
                 state = order.get(n.client.get(i).state, 2)
                 if state < seen[i]:
                     backwards.append((n.id, i, seen[i], state))
                 seen[i] = max(seen[i], state)
+        return all(v == 2 for v in seen.values())
+    checks.wait_for(all_have_ended, 10, 0)
     c.check("reads of all nodes never go back", not backwards, backwards[:3])
     c.check("all of them ended", all(v == 2 for v in seen.values()))
 
@@ -143,14 +145,15 @@ def test_is_alive(c, cluster):
     """A dead node is shown as such after 3 s, and as alive again when it is back."""
     leader = cluster.leader()
     gone = next(n for n in cluster.nodes if n is not leader)
-    gone.kill()
     died = time.monotonic()
+    gone.kill()
 
     def shown(alive):
         return lambda: leader.client.status().nodes[gone.id - 1].is_alive == alive
     c.check("a dead node is shown as not alive", checks.poll_for(shown(False), 6))
     seconds = time.monotonic() - died
-    c.check("after 3 s without an answer", 2.5 < seconds < 4, f"{seconds:.2f} s")
+    slack = checks.patience()  # The last answer precedes the kill, and the status is read after the change.
+    c.check("after 3 s without an answer", 3 - slack / 2 < seconds < 3 + slack, f"{seconds:.2f} s")
     gone.start()
     c.check("and as alive when it is back", checks.poll_for(shown(True), 5))
 

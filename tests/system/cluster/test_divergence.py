@@ -246,7 +246,11 @@ def submit_unique(w, node, command):
 def restart(w, node):
     node.kill(signal.SIGTERM)
     start(node)
-    w.wait_ready()
+    w.await_ready()
+
+
+def await_same_index(w):
+    checks.wait_for(lambda: len({n.client.status(local=True).applied_index for n in w.nodes}) == 1, 10)
 
 
 def rewrite(c):
@@ -270,11 +274,11 @@ def rewrite(c):
             holder = submit_unique(w, n, "true")
             run(w, "job", "retry", job)
             run(w, "job", "cancel", holder)
-            w.digests_equal()
+            await_same_index(w)
             restart(w, n)
         for n in victims:  # nodes that restarted after the retry reject this submit
             submit_unique(w, n, "true")
-        w.digests_equal()
+        await_same_index(w)
         for n in w.nodes:
             n.process.send_signal(signal.SIGTERM)
         (GOLDEN / name).mkdir(parents=True)

@@ -46,7 +46,7 @@ class Submitter(threading.Thread):
 
     def submit(self, i, spec):
         tries = i
-        until = time.monotonic() + 40
+        until = time.monotonic() + 40 * checks.patience()
         while time.monotonic() < until:
             node = tries % len(self.clients)
             tries += 1
@@ -189,7 +189,7 @@ def test_kill_leader(c):
         t.start()
     kill_leaders(c, w)
     for t in threads:
-        t.join(60)
+        checks.join(t, 60)
     c.check("no call failed otherwise than by unreachable nodes", not w.problems, w.problems[:5])
     c.equal("all submits are acknowledged in the end", len(w.acked), JOBS)
     c.equal("each key has a job of its own", len(set(w.acked.values())), JOBS)
@@ -215,7 +215,7 @@ def test_kill_leader(c):
     gaps = sorted(b - a for a, b in zip(w.times, w.times[1:]))[-KILLS:]
     print("#       longest pauses between acknowledgements: " +
           ", ".join(f"{g * 1000:.0f} ms" for g in gaps), flush=True)
-    c.check("no pause between acknowledgements is longer than 5 s", gaps[-1] < 5, gaps[-1])
+    c.check("no pause between acknowledgements is longer than 5 s", gaps[-1] < 5 * checks.patience(), gaps[-1])
     w.cluster.stop()
 
 

@@ -87,7 +87,7 @@ def freeze_once(c, cluster, number):
     c.check(f"{what}: it steps down when it wakes", checks.poll_for(stepped_down, 2, 0.005))
     print(f"#       stepped down {1000 * (time.monotonic() - woke_at):.0f} ms after it woke")
     for t in threads:
-        t.join(FREEZE_S + 6)
+        checks.join(t, FREEZE_S + 6)
     allowed = {written.job_id, "UNAVAILABLE", "DEADLINE_EXCEEDED"}
     c.check(f"{what}: no read from its past", len(results) == 8 and set(results) <= allowed, results)
     try:
@@ -108,7 +108,7 @@ def test_freeze_leader(c):
         c.check(f"round {number}: submits go on", checks.poll_for(
             lambda b=before: len(stream.acked) > b + 50, 10), len(stream.acked) - before)
     stream.stop = True
-    stream.join(120)
+    checks.join(stream, 120)
     c.check("every submit was acknowledged in the end", not stream.gave_up, stream.gave_up[:5])
     ended = checks.poll_for(lambda: all(
         j.state in rpc.TERMINAL for j in cluster.leader().client.list()), 20, 0.1)

@@ -34,7 +34,7 @@ class Call:
 
     def wait(self):
         checks.wait_for(lambda: self.ended is not None, 40)
-        return self.future.code() if self.ended else None
+        return self.future.code()
 
     @property
     def seconds(self):
@@ -61,8 +61,8 @@ def no_leader(node):
 def check_timeout(c, what, calls, texts):
     codes = {call.wait() for call in calls}
     c.equal(f"{what}: DEADLINE_EXCEEDED", codes, {CODE.DEADLINE_EXCEEDED})
-    worst = [call.seconds for call in calls if not COMMIT_S - SLACK_S < call.seconds <
-             COMMIT_S + SLACK_S]
+    latest = COMMIT_S + SLACK_S * checks.patience()
+    worst = [call.seconds for call in calls if not COMMIT_S - SLACK_S < call.seconds < latest]
     c.check(f"{what}: after 5 s", not worst, worst[:5])
     said = {call.future.details() for call in calls}
     c.check(f"{what}: the text says the outcome",
@@ -81,7 +81,7 @@ def test_timeouts(c):
     late = [Call(leader.client, f"late{i}") for i in range(5)]
     short = Call(leader.client, "short", timeout=1)
     c.equal("the client's own deadline is honoured", short.wait(), CODE.DEADLINE_EXCEEDED)
-    c.check("it is shorter", 0.8 < short.seconds < 1.7, short.seconds)
+    c.check("it is shorter", 0.8 < short.seconds < 1 + SLACK_S * checks.patience(), short.seconds)
     brief = [Call(leader.client, f"brief{i}", timeout=2 + i / 4) for i in range(3)]
     codes = {call.wait() for call in brief}
     said = {call.future.details() for call in brief}
@@ -90,12 +90,12 @@ def test_timeouts(c):
             any("not submitted" in s or "outcome unknown" in s for s in said), (codes, said))
     begun = time.monotonic()
     try:
-        leader.client.get(done, timeout=10)
+        leader.client.get(done, timeout=30)
         answer = "OK"
     except grpc.RpcError as e:
         answer = rpc.code_of(e)
     c.check("a linearizable read fails in bounded time", answer == "UNAVAILABLE" and
-            time.monotonic() - begun < COMMIT_S + SLACK_S, (answer, time.monotonic() - begun))
+            time.monotonic() - begun < COMMIT_S + SLACK_S * checks.patience(), (answer, time.monotonic() - begun))
     c.equal("a stale read is served", leader.client.get(done, stale=True).id, done)
     check_timeout(c, "appended, not committed", early, ("outcome unknown", "not submitted"))
     check_timeout(c, "no leader", late, ("not submitted",))
@@ -120,8 +120,8 @@ def test_timeouts(c):
 
 
 def split(calls):
-    """(pending, refused): what got RESOURCE_EXHAUSTED within half a second is refused."""
-    checks.wait_for(lambda: all(call.ended for call in calls[-1:]), 0.5)
+    """Returns the pending calls and the rejected ones, once the last call has been rejected."""
+    checks.wait_for(lambda: calls[-1].ended, 2)
     time_left = [call for call in calls if call.ended]
     refused = [x for x in time_left if x.future.code() == CODE.RESOURCE_EXHAUSTED]
     return [x for x in calls if x not in refused], refused

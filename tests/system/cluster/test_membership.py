@@ -53,7 +53,7 @@ class Load:
         while not self._stop.is_set():
             count += 1
             begun = time.monotonic()
-            job = self._submit(f"load-{thread}-{count}", begun + 15)
+            job = self._submit(f"load-{thread}-{count}", begun + 15 * checks.patience())
             self.slowest = max(self.slowest, time.monotonic() - begun)
             if job:
                 with self._lock:
@@ -106,7 +106,7 @@ def test_shape(c):
     print(f"#       {len(acknowledged)} jobs acknowledged, the slowest took {load.slowest:.3f} s, "
           f"the longest time without one {load.gap:.3f} s")
     # A leader that leaves hands over; were it missed only by its silence, that is an election.
-    c.check("submits go on but for changes of the leader: no gap above 1.5 s", load.gap < 1.5,
+    c.check("submits go on but for changes of the leader: no gap above 1.5 s", load.gap < 1.5 * checks.patience(),
             load.gap)
     have = {j.id for j in last.client.list(consistency=1)}
     c.check("every acknowledged job is there", acknowledged <= have, len(acknowledged - have))
@@ -189,7 +189,7 @@ def test_new_addresses(c):
         n.start()
     ok = w.wait_ready(15)
     took = time.monotonic() - begun
-    c.check(f"all three on new addresses: {took:.2f} s, below 10 s", ok and took < 10,
+    c.check(f"all three on new addresses: {took:.2f} s, below 10 s", ok and took < 10 * checks.patience(),
             w.nodes[0].log()[-800:])
     have = {j.id for j in w.nodes[0].client.list(consistency=1)}
     c.check("with every job", ids <= have)

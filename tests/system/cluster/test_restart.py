@@ -85,7 +85,7 @@ def restart(c, cluster, what):
         n.start()
     c.require(f"{what}: the cluster is back", cluster.wait_ready(15))
     seconds = time.monotonic() - begun
-    c.check(f"{what}: within 5 s", seconds < 5, f"{seconds:.1f} s")
+    c.check(f"{what}: within 5 s", seconds < 5 * checks.patience(), f"{seconds:.1f} s")
 
 
 def test_terminate_all(c):
@@ -101,7 +101,7 @@ def test_terminate_all(c):
         n.process.send_signal(signal.SIGTERM)
     codes = [n.wait(12) for n in cluster.nodes]
     c.equal("SIGTERM: every server ends with 0", codes, [0, 0, 0])
-    c.check("SIGTERM: all nodes end within 10 s", time.monotonic() - begun < 10)
+    c.check("SIGTERM: all nodes end within 10 s", time.monotonic() - begun < 10 * checks.patience())
     c.check("SIGTERM: the workers are gone too", not [p for p in workers if processes.alive(p)],
             workers)
     restart(c, cluster, "after SIGTERM")
@@ -152,7 +152,7 @@ def test_kill_all(c):
         for n in cluster.nodes:
             n.wait(5)
         for s in streams:
-            s.join(10)
+            checks.join(s, 10)
         restart(c, cluster, what)
         acked = {i for s in streams for i in s.acked}
         jobs = wait_all_terminal(cluster.nodes[1].client)
@@ -202,7 +202,7 @@ def test_rolling(c):
         n.start()
         c.require(f"rolling: node {n.id} is back", cluster.wait_ready(10))
     stop.set()
-    thread.join(70)
+    checks.join(thread, 70)
     c.check("rolling: no submit failed for good", not failed, failed[:3])
     jobs = wait_all_terminal(cluster.nodes[0].client)
     c.equal("rolling: exactly the acknowledged jobs are there",

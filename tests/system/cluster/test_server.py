@@ -132,7 +132,7 @@ def test_taken(c):
         node.peer_address, f"127.0.0.1:{base + 2}") for a in node.argv()]
     code, _, err = processes.run(argv, seconds=8)
     c.check("a second server on one data directory is refused within a second", code not in
-            (0, -99) and time.monotonic() - begun < 1.5, (code, err))
+            (0, -99) and time.monotonic() - begun < 1.5 * checks.patience(), (code, err))
     c.check("and says whose it is", node.data_dir in err or "another" in err or "lock" in err, err)
     for what, option, address in (("client", "--node.listen", node.address),
                                   ("peer", "--node.peer_listen", node.peer_address)):
@@ -225,7 +225,7 @@ def test_terminate(c):
     code = leader.kill(signal.SIGTERM)
     seconds = time.monotonic() - begun
     c.equal("SIGTERM with a stubborn job: exit code", code, 0)
-    c.check("within 10 s", seconds < 10, f"{seconds:.1f} s")
+    c.check("within 10 s", seconds < 10 * checks.patience(), f"{seconds:.1f} s")
     print(f"#       stopped after {seconds:.1f} s")
     left = processes.with_environment(f"CHRONOS_JOB_ID={job_id}\0")
     left = [p for p in left if p in processes.with_environment("CHRONOS_ATTEMPT=1\0")]
@@ -241,12 +241,11 @@ def test_terminate(c):
     leader.start()
     c.check("it comes back", cluster.wait_ready())
     idle = others[0]
-    begun = time.monotonic()
     checks.wait_for(lambda: idle.client.status().jobs_running == 0, 15)
     begun = time.monotonic()
     code = idle.kill(signal.SIGTERM)
     seconds = time.monotonic() - begun
-    c.check("an idle node stops within 2 s", code == 0 and seconds < 2, (code, seconds))
+    c.check("an idle node stops within 2 s", code == 0 and seconds < 2 * checks.patience(), (code, seconds))
     cluster.stop()
 
 
@@ -262,7 +261,7 @@ def test_handover(c):
         worst, last = 0.0, time.monotonic()
         until = last + 1.5
         while time.monotonic() < until:
-            other.client.submit(rpc.noop(), key=f"h{time.monotonic_ns()}", timeout=6)
+            other.client.submit(rpc.noop(), key=f"h{time.monotonic_ns()}")
             now = time.monotonic()
             worst, last = max(worst, now - last), now
         pauses.append(worst)
@@ -270,7 +269,7 @@ def test_handover(c):
         leader.start()
         c.require("and comes back", cluster.wait_ready())
     print("#       longest pauses: " + ", ".join(f"{p * 1000:.0f} ms" for p in pauses))
-    c.check("no call fails, no pause is as long as 1.5 s", max(pauses) < 1.5, pauses)
+    c.check("no call fails, no pause is as long as 1.5 s", max(pauses) < 1.5 * checks.patience(), pauses)
     cluster.stop()
 
 

@@ -20,6 +20,7 @@ from tests.system.lib.cluster import Cluster, cli
 from tests.system.lib.cron_host import OUT, write
 
 WINDOW_S = 10
+PASS_S = 20  # The interval of the regular passes over the crontabs, which does not depend on the load.
 RUN_KIB_MAX = 68 + 8  # The files may be spread over two more blocks of the inode table.
 
 
@@ -80,15 +81,25 @@ class World(cron_host.Host):
         return next((int(name.split()[1]) for name in self.wakeups() if name.startswith("chronos-cron ")), 0)
 
     def sees_edits(self, prefix: str) -> bool:
-        """Returns true if three edits in a row apply sooner than the passes every 20 seconds can explain."""
-        def sees(name: str) -> bool:
+        """Returns true if three consecutive edits apply within PASS_S seconds.
+
+        Any three count, because this is a proof and not a measurement: the timers cause at most two looks in that
+        time, a regular pass and the last look of a minute, and each edit is made after the previous one has applied.
+        """
+        made: list[float] = []
+
+        def sees_three() -> bool:
+            name = f"{prefix}-{len(made)}"
+            made.append(time.monotonic())
             cron_host.append("/etc/crontab", f"# chronos: {name}\n0 0 29 2 * root /bin/true {name}\n")
-            return bool(checks.poll_for(lambda: self.schedule(name), 5, 0.3))
-        return any(all(sees(f"{prefix}-{attempt}-{i}") for i in range(3)) for attempt in range(5))
+            checks.wait_for(lambda: self.schedule(name), PASS_S + 5, 0.3)
+            return len(made) >= 3 and time.monotonic() - made[-3] < PASS_S
+        return bool(checks.poll_for(sees_three, 3 * PASS_S, 0))
 
 
 def test_wakeups(c: checks.Checks, w: World) -> None:
-    """Any window counts, because the server takes some seconds to fall asleep. No timer of 1 Hz can hide in one."""
+    """Any window counts, because the server takes some seconds to fall asleep. A periodic timer shows in every
+    window, and the switches that other processes force are not counted."""
     samples: list[tuple[float, dict[str, int]]] = []
     counts: dict[str, int] = {}
 
@@ -106,7 +117,10 @@ def test_wakeups(c: checks.Checks, w: World) -> None:
 
 
 def test_written_bytes(c: checks.Checks, w: World) -> None:
-    def is_small() -> bool:
+    """The median of five runs counts, because a single run may coincide with a snapshot, or with a checkpoint of the
+    file system. The device has no other user, so the load does not change the sizes."""
+    def has_median() -> bool:
+        """Measures one run. Returns true once three runs are on the same side of the limit."""
         last = w.schedule("each")["last_success_ms"]
         with w.logging():
             w.set_second(57)  # The step of the clock is a log entry, which must not count.
@@ -116,23 +130,28 @@ def test_written_bytes(c: checks.Checks, w: World) -> None:
         with w.logging():
             c.require("it runs", checks.poll_for(lambda: w.schedule("each")["last_success_ms"] != last, 30, 0.2))
         sizes.append(w.written_kib() - before)
-        return sizes[-1] <= RUN_KIB_MAX
+        small = sum(size <= RUN_KIB_MAX for size in sizes)
+        return max(small, len(sizes) - small) == 3
     sizes: list[int] = []
     cron_host.append("/var/spool/target", "# chronos: each\n* * * * * root /bin/true\n")
     c.require("an edit of a link's target is seen", checks.poll_for(
         lambda: (w.schedule("each").get("cron_start") or {}).get("by_host"), 30, 0.2))
-    # Any run may coincide with a snapshot, or with a checkpoint of the file system.
-    c.check(f"a run writes at most {RUN_KIB_MAX} KiB", any(is_small() for _ in range(10)), sizes)
+    checks.wait_for(has_median, 60)
+    c.check(f"a run writes at most {RUN_KIB_MAX} KiB", sorted(sizes)[2] <= RUN_KIB_MAX, sizes)
     print(f"KiB for each run: {sizes}")
 
 
 def test_silent_edit(c: checks.Checks, w: World) -> None:
-    """A mount causes no event, like an edit on another host. A starved host may miss the end of one minute."""
+    """A mount causes no event, like an edit on another host.
+
+    The last look precedes the minute by 100 ms, which a starved process can miss, so the test has five attempts.
+    One success suffices: without that look, only an unrelated one within the same 600 ms could find the entry.
+    """
     def applies(attempt: int) -> bool:
         os.mkdir(directory := f"/run/cron.d.{attempt}")
         write(f"{directory}/app", f"* * * * * root touch {OUT}/{attempt}\n")
         w.set_second(57)
-        checks.wait_for(lambda: not 57 <= w.now() % 60 < 59.4, 10)  # The last regular pass is over.
+        checks.wait_for(lambda: not 57 <= w.now() % 60 < 59.4, 10)
         cron_host.mount("--bind", directory, "/etc/cron.d")
         return bool(checks.poll_for((OUT / str(attempt)).exists, 5))
     c.check("a directory that is mounted over applies at the next minute", any(map(applies, range(5))))

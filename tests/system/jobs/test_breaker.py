@@ -57,7 +57,7 @@ def test_dead_receiver(c):
         c.require("the first attempt has ended or has not begun",
                   checks.poll_for(lambda: (job := other.client.get(i)).attempt == 0 or job.earlier_attempts, 30))
     leader.kill(15)
-    cluster.leader(seconds=10, other_than=leader)
+    c.require("another node leads", cluster.leader(seconds=10, other_than=leader))
     before = len(dead.requests)
     circuit = other.client.queue("hooks").circuits[0]
     c.check("probes continue after a failover", checks.poll_for(lambda: len(dead.requests) >= before + 5, 20))
@@ -90,12 +90,12 @@ def test_commands(c):
     first = node.client.submit(rpc.shell(f"test -e {flag}", queue="db", retry={"times": 1})).job_id
     c.require("a command opens the circuit of the jobs without a key",
               checks.poll_for(lambda: "1 circuit open" in cli(cluster, "queue", "list"), 10))
-    sent = checks.poll_for(lambda: receiver.requests, 10)
+    sent = checks.wait_for(lambda: receiver.requests, 10)
     c.check("the notification has the error", b"the circuit in queue db has opened: exit code 1" in sent[0].body,
             sent[0].body)
     node.kill(15)
     node.start()
-    cluster.wait_ready()
+    cluster.await_ready()
     late = node.client.submit(rpc.noop(queue="db", queue_timeout_ms=300)).job_id
     c.check("after a restart, new jobs wait until their queue timeout", checks.poll_for(
         lambda: node.client.get(late).failure_reason == rpc.job_pb.FAILURE_REASON_QUEUE_TIMEOUT, 10))

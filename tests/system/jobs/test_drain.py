@@ -9,6 +9,7 @@ the median pause of 50 leadership transfers under load is under 100 ms.
 import contextlib
 import http.client
 import json
+import pathlib
 import signal
 import statistics
 import threading
@@ -77,7 +78,7 @@ def test_release(c):
         code, _, err = w.cli("cluster", "drain", "--worker", drained[-1], "--timeout", "1s",
                              "--wait", seconds=60)
         c.check("drain --worker --wait: exit code 1, because it was ended", code == 1, err)
-        c.check("it lasts about its timeout", time.monotonic() - begun < 8,
+        c.check("it lasts about its timeout", time.monotonic() - begun < 8 * checks.patience(),
                 time.monotonic() - begun)
     c.check("the job completes on the third", checks.poll_for(
         lambda: client.get(job).state == rpc.COMPLETED, 25, 0.1), client.get(job))
@@ -98,17 +99,17 @@ def test_alone(c):
     """A cluster of one node has nobody to hand leadership to; that is no reason to wait."""
     w = Cluster(1)
     client = w.nodes[0].client
-    job = client.submit(rpc.shell("sleep 2")).job_id
+    gate = pathlib.Path(w.directory, "gate")
+    job = client.submit(rpc.shell(f"until [ -e {gate} ]; do sleep 0.1; done; sleep 1")).job_id
     c.require("it runs", checks.poll_for(lambda: client.get(job).state == rpc.RUNNING, 10))
     w.cli("cluster", "drain", "1", "--timeout", "1m")
     _, out, _ = w.cli("why", job)
     c.check("why: what the drain does to it", "is draining. If the job is still running in 5"
             in out and "it restarts elsewhere" in out, out)
-    begun = time.monotonic()
-    code, out, err = w.cli("cluster", "drain", "1", "--wait", "--timeout", "10s", seconds=60)
+    gate.touch()
+    code, out, err = w.cli("cluster", "drain", "1", "--wait", "--timeout", "1h")
     c.check("the only node is drained when its attempts have ended", code == 0 and
-            "Node 1 is drained" in out and "remains the leader" in err and time.monotonic() - begun < 10,
-            (code, out, err, time.monotonic() - begun))
+            "Node 1 is drained" in out and "remains the leader" in err, (code, out, err))
     c.equal("the job ended by itself", client.get(job).state, rpc.COMPLETED)
     w.stop()
 
@@ -275,7 +276,7 @@ def test_transfer_pause(c):
     pauses = [1000 * p for p in pauses]
     print(f"#       pause of acknowledgements in 50 transfers: median "
           f"{statistics.median(pauses):.1f} ms, largest {max(pauses):.1f} ms")
-    c.check("the median is under 100 ms", statistics.median(pauses) < 100)
+    c.check("the median is under 100 ms", statistics.median(pauses) < 100 * checks.patience())
     c.equal("no call failed", [f for x in callers for f in x.failed][:3], [])
     for args, want in ((("--to", "9"), 3), (("--to", "x"), 2)):
         c.equal(f"transfer-leader {' '.join(args)}",

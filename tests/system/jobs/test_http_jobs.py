@@ -192,7 +192,7 @@ def test_one_request(c, w):
         together = threading.Barrier(3)
 
         def meet(handler, together=together):
-            together.wait(10)
+            together.wait(10 * checks.patience())
             handler.close_connection = False
             handler.send(200)
         for job_id in [w.submit(f"/warm-{name}", meet, retry=QUICK) for _ in range(3)]:
@@ -342,7 +342,8 @@ def test_waiting(c, w):
     c.check("Retry-After replaces the delay", second - first >= 0.95, second - first)
     for seconds, job_id in distant.items():
         wait_s = w.node.client.get(job_id).starts_at_ms / 1000 - time.time()
-        c.check(f"a distant Retry-After waits {seconds} s", seconds - 60 < wait_s <= seconds + 1, wait_s)
+        c.check(f"a distant Retry-After waits {seconds} s",
+                seconds - 60 * checks.patience() < wait_s <= seconds + 1, wait_s)
         w.node.client.cancel(job_id)
 
 
@@ -520,7 +521,7 @@ def test_ids(c):
     c.require("it is restored", code == 0, err)
     server.scripts["/old"] = [200]
     node.start()
-    cluster.wait_ready(30)
+    cluster.await_ready(30)
     cluster.cli("queue", "resume", "polling")
     c.check("the old job continues", checks.poll_for(lambda: node.client.get(old).state == rpc.COMPLETED, 30))
     send("/new")

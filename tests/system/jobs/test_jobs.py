@@ -123,21 +123,22 @@ TREE = ("trap '' TERM; setsid sh -c 'trap \"\" TERM HUP; (sh -c \"trap \\\"\\\" 
 
 def test_timeout(c, w):
     begun = time.monotonic()
-    job_id = w.submit(rpc.shell(TREE, run_timeout_ms=800, kill_grace_ms=500))
+    limit_ms = round(800 * checks.patience())  # The shell must start its children and set its trap within the limit.
+    job_id = w.submit(rpc.shell(TREE, run_timeout_ms=limit_ms, kill_grace_ms=500))
     c.check("timeout: the tree runs", checks.poll_for(lambda: len(processes_of(job_id)) >= 4, 5))
     job = w.wait(job_id)
     seconds = time.monotonic() - begun
     c.check("timeout: failed with that reason", job.state == rpc.FAILED and
             job.failure_reason == REASON.FAILURE_REASON_TIMEOUT and job.attempt == 1, job)
-    c.check("timeout: after it and the grace", 1.2 < seconds < 4, f"{seconds:.2f} s")
+    c.check("timeout: after it and the grace", 0.4 < seconds - limit_ms / 1000 < 3.2 * checks.patience(),
+            f"{seconds:.2f} s")
     c.check("timeout: the whole tree is dead", not processes_of(job_id), processes_of(job_id))
     c.equal("timeout: the output until then is kept", job.output_tail, b"started\n")
     job = w.run(rpc.shell("trap 'echo asked; exit 3' TERM; while :; do sleep 0.05; done",
-                          run_timeout_ms=500, kill_grace_ms=5000))
+                          run_timeout_ms=limit_ms, kill_grace_ms=600_000))
     c.check("timeout: a job that obeys SIGTERM is not waited for",
             job.failure_reason == REASON.FAILURE_REASON_TIMEOUT and
-            job.output_tail.endswith(b"asked\n") and
-            job.finished_at_ms - job.started_at_ms < 3000, job)
+            job.output_tail.endswith(b"asked\n"), job)
     job_id = w.submit(rpc.shell("sleep 303 & sleep 304 & echo gone"))
     job = w.wait(job_id)
     c.check("an ended job leaves nothing behind", job.state == rpc.COMPLETED and
@@ -199,28 +200,34 @@ def test_logs(c, w):
 
 
 def test_placement(c, w):
-    w.idle()
-    ids = [w.submit(rpc.shell("sleep 1")) for _ in range(3 * SLOTS)]
+    c.require("the workers are idle", w.idle())
+
+    def gated(name):
+        return rpc.shell(f"until [ -e {w.dir}/{name} ]; do sleep 0.1; done")
+    ids = [w.submit(gated("placed")) for _ in range(3 * SLOTS)]
     full = checks.poll_for(lambda: w.client.status().jobs_running == 3 * SLOTS, 5)
     running = {x.id: x.running for x in w.client.status().workers}
     c.check("twelve jobs fill three workers of four slots evenly", full and
             set(running.values()) == {SLOTS}, running)
     more = [w.submit(rpc.shell("sleep 0.3")) for _ in range(2 * SLOTS)]
-    peak, order = 0, []
-    until = time.monotonic() + 15
-    while time.monotonic() < until:
+    seen = list(running.values())
+    (w.dir / "placed").touch()
+
+    def all_have_ended():
         s = w.client.status()
-        peak = max([peak] + [x.running for x in s.workers])
-        if s.jobs_running == 0 and s.jobs_pending == 0:
-            break
-    c.equal("never more than its slots on a worker", peak, SLOTS)
+        seen.extend(x.running for x in s.workers)
+        return s.jobs_running == 0 and s.jobs_pending == 0
+    checks.wait_for(all_have_ended, 15, 0)
+    c.equal("never more than its slots on a worker", max(seen), SLOTS)
     jobs = {j.id: j for j in w.client.list()}
     order = [jobs[i].fencing_token for i in ids + more]
     c.equal("first in, first out", order, sorted(order))
     spread = collections.Counter(jobs[i].worker_id for i in ids)
     c.equal("four for each", sorted(spread.values()), [SLOTS] * 3)
     # One at a time on idle workers: any is least loaded, but two at once never share one.
-    pair = [w.submit(rpc.shell("sleep 0.2")) for _ in range(3)]
+    pair = [w.submit(gated("spread")) for _ in range(3)]
+    checks.wait_for(lambda: w.client.status().jobs_running == 3, 5)
+    (w.dir / "spread").touch()
     ended = [w.wait(i).worker_id for i in pair]
     c.equal("three jobs on idle workers run on three", len(set(ended)), 3)
 

@@ -17,8 +17,7 @@ from tests.system.lib.cluster import Cluster
 from tests.system.lib.ghost import Ghost
 
 LOST_AFTER_S = 3
-FLAGS = ("--worker.lease", "1s", "--worker.heartbeat_interval", "200ms",
-         "--worker.lost_after", f"{LOST_AFTER_S}s")
+FLAGS = ("--worker.lease", "1s", "--worker.heartbeat_interval", "200ms")
 FAILED_PRECONDITION = 1
 
 
@@ -27,7 +26,7 @@ def ended(client, job_id, seconds=20):
 
 
 def test_all_nodes_away(c):
-    w = Cluster(3, flags=FLAGS)
+    w = Cluster(3, flags=(*FLAGS, "--worker.lost_after", f"{LOST_AFTER_S}s"))
     client = w.nodes[0].client
     notes = os.path.join(w.directory, "notes")
     line = (f'echo "$CHRONOS_JOB_ID $CHRONOS_ATTEMPT begins" >> {notes}; sleep {LOST_AFTER_S + 3}; '
@@ -133,7 +132,7 @@ def test_again_elsewhere(c, w):
     other = Ghost(client, "web4")
     c.equal("elsewhere: the same job", other.until("assign").assignments[0].attempt.job_id, job_id)
     seconds = time.monotonic() - begun
-    c.check("elsewhere: when its time was over", 1.4 < seconds < LOST_AFTER_S, f"{seconds:.2f} s")
+    c.check("elsewhere: when its time was over", 1.4 < seconds < 1.5 + 1.5 * checks.patience(), f"{seconds:.2f} s")
     c.equal("elsewhere: as attempt 2", client.get(job_id).attempt, 2)
     client.cancel(job_id)  # or whoever comes next gets it
     leave(client, other, "web4")
@@ -158,6 +157,6 @@ def test_host_anew(c, w):
 
 
 if __name__ == "__main__":
-    streams = Cluster(1, flags=FLAGS, workers=False)
+    streams = Cluster(1, flags=(*FLAGS, "--worker.lost_after", "1h"), workers=False)
     checks.run(*checks.bind(streams, test_shown, test_declared, test_again_elsewhere,
                             test_host_anew), test_all_nodes_away)

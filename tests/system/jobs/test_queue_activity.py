@@ -113,9 +113,9 @@ def test_failing_task(c: Checks, w: Cluster) -> None:
     c.require("it is notified", poll_for(notified, 20))
     leader = w.leader()
     leader.kill()
-    w.leader(10, other_than=leader)
+    c.require("another node leads", w.leader(10, other_than=leader))
     leader.start()
-    w.wait_ready()
+    w.await_ready()
     c.check("the new leader also warns", "task send in queue mail" in w.cli("check")[1])
     time.sleep(2 * ALARM_DELAY_S)  # A wrong notification would follow within this time.
     run(w, "mail", "send", 100, "COMPLETED")
@@ -142,7 +142,7 @@ def test_restarts(c: Checks, w: Cluster) -> None:
             pathlib.Path(w.nodes[0].data_dir, "queue-history").unlink()
         for node in w.nodes:
             node.start()
-        w.wait_ready()
+        w.await_ready()
         c.check(f"all nodes have the same history after {name}", poll_for(all_agree, 20))
     c.check("and the warning remains", LONG_TASK + "1 in queue long" in w.cli("check")[1])
 

@@ -61,7 +61,8 @@ def kill_until_done(cluster, ids):
             pass
         leader.kill()
         kills += 1
-        cluster.leader(seconds=10, other_than=leader)
+        if not cluster.leader(seconds=10, other_than=leader):
+            raise checks.Abort("no other node leads")
         leader.start()
         checks.wait_for(leader.status, 10)
     return kills, []
@@ -114,7 +115,7 @@ class Small:
 def test_why(c, w):
     w.queue("set", "a", "--max-running", "1")
     first = w.submit("a")
-    w.runs(first)
+    c.require("the first job runs", w.runs(first))
     waits = [w.submit("a"), w.submit("a")]
     parts = json.loads(w.cluster.cli("why", waits[0], "-o", "json")[1])
     headline = f"{waits[0]} is waiting because queue a is at its concurrency limit"

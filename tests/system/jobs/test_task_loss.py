@@ -9,7 +9,7 @@ import socket
 import struct
 import time
 
-from tests.system.lib import checks
+from tests.system.lib import checks, rpc
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.task_worker import TaskWorker, post
 
@@ -22,7 +22,7 @@ class World(Fixture):
         super().__init__(3, workers=False, flags=FLAGS)
 
     def post(self, path, body):
-        return checks.poll_for(lambda: (r := post(self.node.address, path, body))[0] == 200 and r[1], 30)
+        return checks.wait_for(lambda: (r := post(self.node.address, path, body))[0] == 200 and r[1], 30)
 
     def start_task(self, name, **fields):
         """Returns a worker that has received a new job, and the assignment."""
@@ -106,6 +106,7 @@ def test_time_limit(c, w):
     checks.wait_for(lambda: hung.poll() or w.job(overdue)["state"] != "JOB_STATE_RUNNING", 60)
     c.equal("it times out if its worker returns without a result", w.job(overdue)["failure_reason"],
             "FAILURE_REASON_TIMEOUT")
+    c.check("the cluster has ended it", rpc.ENDED_BY_CLUSTER in w.job(overdue)["failure_message"], w.job(overdue))
 
 
 def test_failover(c, w):

@@ -43,7 +43,7 @@ class Api:
         def once():
             answer = self.ask(path, body)
             return answer[0] < 500 and answer
-        status, answer = checks.poll_for(once, PATIENCE_S)
+        status, answer = checks.wait_for(once, PATIENCE_S)
         if status >= 300:
             raise checks.Abort(f"{path}: {status} {answer}")
         return answer
@@ -113,7 +113,7 @@ def test_cursor(c, world):
     api = Api(world)
     worker = Worker(api, "echo", slots=10)
     job_id = api.submit("echo", {"n": 2 ** 70})
-    first = checks.poll_for(lambda: worker.peek()["assignments"], PATIENCE_S)
+    first = checks.wait_for(lambda: worker.peek()["assignments"], PATIENCE_S)
     c.equal("the input arrives unchanged", first[0]["input"], {"n": 2 ** 70})
     c.equal("a lost response is repeated by another node", worker.until("assignments"), first)
     c.equal("an acknowledged one is not", [worker.poll(no_wait=True)["assignments"] for _ in range(3)], [[]] * 3)
@@ -161,7 +161,7 @@ def test_minimal(c, world):
     c.equal("a batch omits defaults", [sorted(r) for r in results], [["job_id"]] * 4 + [["code", "message"]])
     fields = {"tasks": ["short"], "slots": 4}
     fields["cursor"] = api.call("/v1/workers/poll", fields)["cursor"]
-    response = checks.poll_for(lambda: (r := api.call("/v1/workers/poll", fields)).get("assignments") and r, PATIENCE_S)
+    response = checks.wait_for(lambda: (r := api.call("/v1/workers/poll", fields)).get("assignments") and r, PATIENCE_S)
     taken = response["assignments"]
     c.equal("inputs are never omitted", [a["input"] for a in taken], inputs)
     c.equal("an assignment omits defaults", {"failures", "schedule", "params"} & set(taken[0]), set())

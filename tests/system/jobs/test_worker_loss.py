@@ -54,7 +54,8 @@ class WorkerLoss(Fixture):
                     checks.poll_for(lambda p=path: notes(p), 5):
                 return job, path, self.node_of(job)
             self.cluster.leader().client.cancel(job_id)
-            self.wait_state(job_id, rpc.TERMINAL)
+            if not self.wait_state(job_id, rpc.TERMINAL):
+                raise checks.Abort(f"the cancelled job {job_id} does not finish")
         raise checks.Abort("no job on a follower's worker")
 
 

@@ -114,9 +114,14 @@ def run(*parts, on_failure=None):
 
 
 def patience():
-    """How many times longer all may take than on a machine with nothing else to do: as many as
-    there are processes for each processor."""
-    return min(max(1.0, os.getloadavg()[0] / os.cpu_count()), PATIENCE_MAX)
+    """Returns the factor by which work may take longer than on an idle machine: the runnable threads for each CPU.
+
+    The load average lags by a minute, so the current number of runnable threads counts too.
+    """
+    with open("/proc/loadavg", encoding="ascii") as f:
+        fields = f.read().split()
+    others = int(fields[3].partition("/")[0]) - 1
+    return min(max(1.0, max(float(fields[0]), others) / os.cpu_count()), PATIENCE_MAX)
 
 
 def poll_for(condition, seconds, interval=0.02):
@@ -140,3 +145,8 @@ def wait_for(condition, seconds, interval=0.02):
     if not value:
         raise Timeout(f"the condition is still {value!r} after {seconds} s")
     return value
+
+
+def join(thread, seconds):
+    """Waits for a thread to finish. Unlike Thread.join(), it raises Timeout at the limit of poll_for()."""
+    wait_for(lambda: not thread.is_alive(), seconds)

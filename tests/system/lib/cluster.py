@@ -15,11 +15,12 @@ import socket
 import subprocess
 import sys
 import tempfile
+import typing
 
 import grpc
 
 from tests.system.lib import processes
-from tests.system.lib.checks import HOST_UID, Abort, poll_for, wait_for
+from tests.system.lib.checks import HOST_UID, Abort, Timeout, poll_for, wait_for
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 BIN = os.environ.get("CHRONOS_BIN") or (
@@ -130,6 +131,16 @@ def cli(*args, address=None, seconds=30, env=None, stdin=None, cwd=None, program
         e["CHRONOS_ADDRESS"] = address
     e.update(env or {})
     return processes.run([program, *args], seconds=seconds, env=e, stdin=stdin, cwd=cwd)
+
+
+class Agreement(typing.NamedTuple):
+    """The result of Cluster.digests_equal(). Unlike a plain pair, it is false if the nodes disagree."""
+
+    same: bool
+    text: str
+
+    def __bool__(self):
+        return self.same
 
 
 class Node:
@@ -342,7 +353,7 @@ class Cluster:
         return [n for n in self.nodes if n.running()]
 
     def wait_ready(self, seconds=READY_S):
-        """A leader that all running nodes agree on, and a live worker of each of them."""
+        """Returns true once all running nodes agree on a leader and have a live worker, or false at the limit."""
         def ready():
             views = [n.status() for n in self.live()]
             if not views or not all(views):
@@ -360,6 +371,16 @@ class Cluster:
             return all(n.worker_id in alive for n in self.live())
         return poll_for(ready, seconds, 0.05)
 
+    def await_ready(self, seconds=READY_S):
+        """Like wait_ready(), but raises Timeout at the limit."""
+        if not self.wait_ready(seconds):
+            raise Timeout(f"the cluster is not ready after {seconds} s")
+
+    def await_agreement(self, seconds=10):
+        """Like digests_equal(), but raises Abort unless the nodes agree."""
+        if not (agreement := self.digests_equal(seconds)):
+            raise Abort(f"the nodes do not agree: {agreement.text}")
+
     def leader(self, seconds=5, other_than=None):
         """The node that leads in the newest term among those that answer, or None."""
         def find():
@@ -369,8 +390,7 @@ class Cluster:
         return poll_for(find, seconds, 0.01)
 
     def digests_equal(self, seconds=10):
-        """Wait until all running nodes have applied the same index and show the same digest there.
-        Returns (True, text) or (False, what they showed)."""
+        """Waits until all running nodes have applied the same index, and returns whether their digests agree."""
         seen = {}
 
         def same():
@@ -386,7 +406,7 @@ class Cluster:
         values = set(seen.values())
         ok = settled and len(values) == 1 and all(len(d) == 32 for _, d in values) and \
             len(seen) == len(self.live())
-        return ok, str(seen)
+        return Agreement(ok, str(seen))
 
     def stop(self):
         """End everything without ceremony."""

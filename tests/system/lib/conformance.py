@@ -134,7 +134,8 @@ def time_limits(c, s):
         job = s.finished(s.gated(task, timeout_ms=200 * LEASE_S, kill_grace_ms=grace))
         c.equal(f"{task} fails with TIMEOUT", (job.state, job.failure_reason), (rpc.FAILED, pb.FAILURE_REASON_TIMEOUT))
         c.check("the worker enforced the limit before the leader had to",
-                200 * LEASE_S <= job.finished_at_ms - job.started_at_ms < 200 * LEASE_S + 5000, job)
+                job.finished_at_ms - job.started_at_ms >= 200 * LEASE_S and
+                rpc.ENDED_BY_CLUSTER not in job.failure_message, job)
         if task == "hold":
             c.equal("its handler was asked to stop", s.attempts(job.id, "stopped"), [1])
             c.check("the worker continues", s.works())

@@ -44,7 +44,7 @@ class Project:
         self.directory = pathlib.Path(temporary_directory())
         self.postgres = Postgres()
         self.cluster = Cluster(3, workers=False)
-        self.cluster.token = poll_for(lambda: self.cluster.cli("auth", "enable")[1].strip(), WAIT_S)
+        self.cluster.token = wait_for(lambda: self.cluster.cli("auth", "enable")[1].strip(), WAIT_S)
         self.client = Client(self.cluster.addresses, token=self.cluster.token)
         self.env = {"PATH": os.environ["PATH"], "HOME": str(self.directory),
                     "PYTHONPATH": str(self.directory / "packages"),
@@ -108,7 +108,7 @@ class Project:
 
 def stop(process):
     process.terminate()
-    return process.wait(WAIT_S * checks.patience())
+    return process.wait(WAIT_S)
 
 
 def install(c, p):

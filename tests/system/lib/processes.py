@@ -112,11 +112,21 @@ def _reap():
                 pass
 
 
+class Process(subprocess.Popen):
+    """A child process whose timeouts are for an idle machine, and grow with the load."""
+
+    def wait(self, timeout=None):
+        return super().wait(timeout and timeout * patience())
+
+    def communicate(self, input=None, timeout=None):  # pylint: disable=redefined-builtin
+        return super().communicate(input, timeout and timeout * patience())
+
+
 def start(argv, **options):
     """A process in a session of its own; standard input is empty unless given."""
     options.setdefault("stdin", subprocess.DEVNULL)
     with _lock:  # the reaper must not see a child before it is known here
-        p = subprocess.Popen(argv, start_new_session=True, **options)
+        p = Process(argv, start_new_session=True, **options)
         _own[p.pid] = p
     return p
 
@@ -127,7 +137,7 @@ def run(argv, seconds=30, stdin=None, **options):
     p = start(argv, stdin=subprocess.PIPE if stdin is not None else subprocess.DEVNULL,
               stdout=subprocess.PIPE, stderr=subprocess.PIPE, **options)
     try:
-        out, err = p.communicate(stdin, timeout=seconds * patience())
+        out, err = p.communicate(stdin, timeout=seconds)
         code = p.returncode
     except subprocess.TimeoutExpired:
         p.kill()

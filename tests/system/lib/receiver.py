@@ -3,6 +3,8 @@ import http.server
 import socketserver
 import threading
 
+from tests.system.lib.checks import patience
+
 
 class Request:
     def __init__(self, method, path, headers, body):
@@ -25,7 +27,7 @@ class Receiver:
                 receiver.requests.append(Request(self.command, self.path, dict(self.headers), body))
                 held = receiver.held.get(self.path)
                 if held:
-                    held.wait(30)
+                    held.wait(30 * patience())
                 codes = receiver.answers.get(self.path, [204])
                 code = codes.pop(0) if len(codes) > 1 else codes[0]
                 try:

@@ -9,6 +9,9 @@ import tempfile
 
 import grpc
 
+from tests.system.lib.checks import patience
+
+CALL_S = 10  # The default deadline of a call on an idle machine.
 PROTO_DIR = pathlib.Path(__file__).resolve().parents[3] / "proto"
 _FILES = ("job", "job_service", "cluster_service", "worker_service", "schedule",
           "schedule_service", "queue_service", "access_service", "notify_service", "join_service",
@@ -35,6 +38,7 @@ COMPLETED = job_pb.JOB_STATE_COMPLETED
 FAILED = job_pb.JOB_STATE_FAILED
 CANCELLED = job_pb.JOB_STATE_CANCELLED
 TERMINAL = (COMPLETED, FAILED, CANCELLED)
+ENDED_BY_CLUSTER = "the worker did not stop the task in time"  # In failure_message, if no worker enforced the limit.
 
 # A channel on which no call waits is looked after this often; 5 s by default, which a client that
 # comes back after a refusal would wait for.
@@ -82,16 +86,17 @@ class Client:
         self.channel.close()
 
     def call(self, service, name, request, response, timeout, kind="unary_unary"):
+        """Makes a call. A timeout is exact; without one, the deadline grows with the load."""
         method = getattr(self.channel, kind)(
             f"/chronos.v1.{service}/{name}", request_serializer=type(request).SerializeToString,
             response_deserializer=response.FromString)
-        return method(request, timeout=timeout, metadata=self.metadata)
+        return method(request, timeout=timeout or CALL_S * patience(), metadata=self.metadata)
 
     def _job(self, name, timeout, kind="unary_unary", **fields):
         return self.call("JobService", name, getattr(service_pb, name + "Request")(**fields),
                          getattr(service_pb, name + "Response"), timeout, kind)
 
-    def submit(self, spec, key="", timeout=10):
+    def submit(self, spec, key="", timeout=None):
         return self._job("SubmitJob", timeout, spec=spec, idempotency_key=key)
 
     def submit_future(self, spec, key="", timeout=30, as_batch=False):
@@ -105,20 +110,20 @@ class Client:
         return method.future(service_pb.SubmitJobsRequest(jobs=[request] * 2) if as_batch else request,
                              timeout=timeout, metadata=self.metadata)
 
-    def submit_many(self, specs, timeout=10, key=""):
+    def submit_many(self, specs, timeout=None, key=""):
         return self._job("SubmitJobs", timeout, idempotency_key=key,
                          jobs=[service_pb.SubmitJobRequest(spec=s) for s in specs])
 
-    def get(self, job_id, stale=False, timeout=10):
+    def get(self, job_id, stale=False, timeout=None):
         return self._job("GetJob", timeout, job_id=job_id, consistency=1 if stale else 0).job
 
-    def cancel(self, job_id, timeout=10):
+    def cancel(self, job_id, timeout=None):
         return self._job("CancelJob", timeout, job_id=job_id).job
 
-    def list_page(self, timeout=10, **fields):
+    def list_page(self, timeout=None, **fields):
         return self._job("ListJobs", timeout, **fields)
 
-    def list(self, timeout=10, **fields):
+    def list(self, timeout=None, **fields):
         """All pages."""
         jobs, token = [], ""
         while True:
@@ -138,21 +143,21 @@ class Client:
             data += last.data
         return data, last
 
-    def schedule(self, method, /, timeout=10, response=None, **fields):
+    def schedule(self, method, /, timeout=None, response=None, **fields):
         """Any method of the ScheduleService by its name."""
         return self.call("ScheduleService", method, getattr(schedules_pb, method + "Request")(**fields),
                          getattr(schedules_pb, response or method + "Response"), timeout)
 
-    def queue(self, name, timeout=10):
+    def queue(self, name, timeout=None):
         return self.call("QueueService", "GetQueue", queues_pb.GetQueueRequest(name=name),
                          queues_pb.GetQueueResponse, timeout).queue
 
-    def status(self, local=False, timeout=5):
+    def status(self, local=False, timeout=None):
         return self.call("ClusterService", "GetClusterStatus",
                          cluster_pb.GetClusterStatusRequest(local_only=local),
                          cluster_pb.GetClusterStatusResponse, timeout)
 
-    def log_entries(self, first=0, limit=1000, timeout=5):
+    def log_entries(self, first=0, limit=1000, timeout=None):
         return self.call("ClusterService", "ListLogEntries",
                          cluster_pb.ListLogEntriesRequest(first_index=first, limit=limit),
                          cluster_pb.ListLogEntriesResponse, timeout)

@@ -8,7 +8,7 @@ import time
 import grpc
 
 from tests.system.lib import rpc
-from tests.system.lib.checks import Abort, poll_for
+from tests.system.lib.checks import Abort, patience, poll_for
 
 S = rpc.schedule_pb
 CALLS = 192  # under way at a time; a node lets 256 wait
@@ -41,11 +41,11 @@ class Calls:
             f"/chronos.v1.ScheduleService/{method}",
             request_serializer=type(request).SerializeToString,
             response_deserializer=response.FromString)
-        return call.future(request, timeout=10)
+        return call.future(request, timeout=10 * patience())
 
     def many(self, method, requests, response, seconds=60):
         """All answers, in the order of the requests."""
-        until = time.monotonic() + seconds
+        until = time.monotonic() + seconds * patience()
         answers = [None] * len(requests)
         todo = list(range(len(requests)))
         while todo:
@@ -140,7 +140,7 @@ class Book:
 
     def open(self, c, seconds):
         """Create them; their ticks begin soon after and go on so long."""
-        self.start_s = int(time.time()) + 4 + len(self.names) // 200
+        self.start_s = int(time.time() + 3 + (1 + len(self.names) // 200) * patience())
         self.end_s = self.start_s + seconds
         self.calls.create([self.spec(i) for i in range(len(self.names))])
         c.require("they are created before the first tick", time.time() < self.start_s,

@@ -29,7 +29,7 @@ class SdkCluster:
         self.command = command
         self.isolated = isolated
         self.cluster = Cluster(3, flags=(*FLAGS, "--worker.lost_after", LOST_AFTER), workers=False)
-        self.cluster.token = poll_for(lambda: self.cluster.cli("auth", "enable")[1].strip(), WAIT_S)
+        self.cluster.token = wait_for(lambda: self.cluster.cli("auth", "enable")[1].strip(), WAIT_S)
         for node in self.cluster.nodes:
             node.forget_client()
         self.env = {**{k: v for k, v in os.environ.items() if not k.startswith("CHRONOS_")}, **env,

@@ -47,7 +47,7 @@ class World(Fixture):
         super().__init__(3, start=False)
         self.clock = clocks.Clock(self.cluster.directory, by_s=instant(26, 6) - time.time())
 
-    def start(self, cluster: Cluster) -> bool:
+    def boot(self, cluster: Cluster) -> bool:
         with mock.patch.dict(os.environ, self.clock.environment):
             for node in cluster.nodes:
                 if not node.running():
@@ -81,7 +81,7 @@ class World(Fixture):
 
 
 def test_definitions(c: checks.Checks, w: World) -> None:
-    c.require("the cluster is ready", w.start(w.cluster))
+    c.require("the cluster is ready", w.boot(w.cluster))
     c.check("a missing calendar is rejected",
             "calendar easter does not exist" in w.error("schedule", "create", "x", "-c", "@daily", "--skip-days",
                                                         "easter",
@@ -158,7 +158,7 @@ def test_holidays(c: checks.Checks, w: World) -> None:
         node.process.terminate()
         node.wait(20)
     w.go_to(instant(29, 15))
-    c.require("the cluster restarts on Monday", w.start(w.cluster) and w.decided(instant(29, 9), "skip", "daily"))
+    c.require("the cluster restarts on Monday", w.boot(w.cluster) and w.decided(instant(29, 9), "skip", "daily"))
     w.cli("calendar", "set", "edited", "-", stdin=b"2027-03-26..2027-03-28\n")
     health = {s.spec.name: (s.health.message, s.missed) for s in w.call("ListSchedules").schedules}
     c.check("all schedules are healthy", set(health.values()) == {("", 0)}, health)
@@ -197,7 +197,7 @@ def test_moved_runs(c: checks.Checks, w: World) -> None:
     c.check("the alarm ends with the last user",
             checks.poll_for(lambda: "calendar edited" not in w.cluster.cli("check")[1], 20, 0.2))
     w.cli("calendar", "delete", "edited")
-    c.check("the nodes agree after the old leader has caught up", w.start(w.cluster) and w.cluster.digests_equal())
+    c.check("the nodes agree after the old leader has caught up", w.boot(w.cluster) and w.cluster.digests_equal())
 
 
 def test_restore(c: checks.Checks, w: World) -> None:
@@ -207,7 +207,7 @@ def test_restore(c: checks.Checks, w: World) -> None:
     code, _, err = cli("restore", str(w.dir / "backup"), "--data-dir", node.data_dir, "--node-id", "1",
                        "--peer-address",
                        node.peer_address, env=w.clock.environment)
-    c.require("the backup is restored", code == 0 and w.start(restored), err)
+    c.require("the backup is restored", code == 0 and w.boot(restored), err)
     c.equal("it has the calendar", restored.must("calendar", "get", "easter"), w.cli("calendar", "get", "easter"))
     c.check("which is still in use", "uses the calendar" in restored.cli("calendar", "delete", "easter")[2])
     node.kill()

@@ -56,7 +56,7 @@ def test_absent_worker(c):
     w.cli("notify", "create", "ops", "--webhook", receiver.url)
     w.cli("schedule", "create", "backup", "--cron", "@every 2s", "--require", "role=db", "--", "true")
     w.cli("schedule", "create", "upload", "--after", "backup", "--overlap", "buffer_one", "--", "true")
-    seen = checks.poll_for(lambda: (s := get(w, "backup"))["open_job_ids"] and s, 20)
+    seen = checks.wait_for(lambda: (s := get(w, "backup"))["open_job_ids"] and s, 20)
     c.check("the run is waiting, not running", seen["running_jobs"] == 0 and "role=db" in seen["waiting_reason"], seen)
     check_warnings(c, w)
     c.require("the dependent schedule is notified", checks.poll_for(lambda: events(receiver, "upload"), 90))

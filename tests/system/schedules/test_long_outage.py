@@ -69,7 +69,7 @@ def test_after(c, w):
         """Those whose newest tick was decided within 2 s."""
         last = {n: s.last_tick for n, s in w.calls.get(w.names).items()}
         return [n for n, t in last.items() if t.reason not in LATE and
-                t.decided_at_ms - t.last_tick_ms <= 2000]
+                t.decided_at_ms - t.last_tick_ms <= 2000 * checks.patience()]
     c.check("the next ticks are on time",
             checks.poll_for(lambda: len(on_time()) == len(w.names), 150, 0.5), len(on_time()))
     now = w.cluster.leader(seconds=10).status()

@@ -37,7 +37,7 @@ class Manager:
         return text
 
     def wait_for(self, words, seconds=15):
-        end = time.monotonic() + seconds
+        end = time.monotonic() + seconds * checks.patience()
         while time.monotonic() < end:
             text = self.hear(max(end - time.monotonic(), 0.01))
             if text and words in text:

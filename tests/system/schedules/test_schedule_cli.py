@@ -170,7 +170,7 @@ def output_of(world, job):
 
 
 def wait_job(world, job):
-    return checks.poll_for(lambda: (lambda j: j if j["state"] in (
+    return checks.wait_for(lambda: (lambda j: j if j["state"] in (
         "JOB_STATE_COMPLETED", "JOB_STATE_FAILED") else None)(output_of(world, job)), 15, 0.1)
 
 

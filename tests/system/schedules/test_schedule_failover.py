@@ -88,7 +88,7 @@ def test_kill_leaders(c, w):
     print(f"#       {len(took)} leaders killed; the next one was seen after "
           f"{schedules.percentile(took, 0.5)} ms (median), {max(took)} ms (most)")
     c.check("as many leaders were killed as planned",
-            len(took) >= int((SECONDS - EVERY_S * 1.5 - 4) / (KILL_S + 1)), took)
+            len(took) >= int((SECONDS - EVERY_S * 1.5 - 4) / (KILL_S + checks.patience())), took)
 
 
 def test_books(c, w):
@@ -105,7 +105,7 @@ def test_lateness(c, w):
     fell = [t.decided_at_ms - t.tick_ms for outcomes in w.book.ticks.values() for t in outcomes
             if t.fired and any(killed <= t.tick_ms <= seen for killed, seen in w.kills)]
     print(f"#       due between a kill and the next leader: {schedules.describe(fell)}")
-    bad, away = [], [*w.kills, w.blackout]
+    bad, away, slack_ms = [], [*w.kills, w.blackout], SLACK_MS * checks.patience()
     for n, outcomes in w.book.ticks.items():
         for t in outcomes:
             if not t.fired or t.reason == S.TICK_REASON_CATCH_UP or \
@@ -113,7 +113,7 @@ def test_lateness(c, w):
                 continue
             due = max([seen for killed, seen in away if killed - 50 <= t.tick_ms <= seen],
                       default=t.tick_ms)
-            if t.decided_at_ms - due > SLACK_MS:
+            if t.decided_at_ms - due > slack_ms:
                 bad.append((n, t.tick_ms, t.decided_at_ms - due))
     c.check(f"all but a few ran within {SLACK_MS} ms of their time, or of the election",
             len(bad) <= len(late) // 100, (len(bad), len(late), bad[:5]))

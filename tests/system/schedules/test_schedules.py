@@ -449,7 +449,7 @@ def test_preview(c, w):
     none = api("PreviewSchedule", count=1000, spec=S.ScheduleSpec(cron=["* * * * * *"],
                                                                   exclude=["* * * * *"]))
     c.check("what excludes itself ends soon, with nothing", len(none.instants) == 0 and
-            time.monotonic() - begun < 3, time.monotonic() - begun)
+            time.monotonic() - begun < 3 * checks.patience(), time.monotonic() - begun)
     refused(c, "bad input", "INVALID_ARGUMENT", "spec.cron[0]: column 1",
             lambda: api("PreviewSchedule", spec=S.ScheduleSpec(cron=["x * * * *"])))
 
@@ -475,7 +475,8 @@ def test_runs(c, w):
         c.equal("its environment", (name, at), ("every", time.strftime(
             "%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(t.tick_ms // 1000))))
         begun = calendar.timegm(time.strptime(started[:19], "%Y-%m-%dT%H:%M:%S")) * 1000
-        c.check("its start is not before its tick", t.tick_ms <= begun <= t.tick_ms + 20000, started)
+        c.check("its start is not before its tick", t.tick_ms <= begun <= t.tick_ms + 20000 * checks.patience(),
+                started)
     c.check("explained", "finished: it reached its limit of 5 runs" in api.explain(schedule="every"),
             api.explain(schedule="every"))
 
@@ -530,7 +531,7 @@ def test_pending_edit(c, w):
     c.require("a tick waits", kept)
     s.jitter_ms = 500
     c.equal("an edit in between", api.update(s).generation, 2)
-    got = checks.poll_for(lambda: [t for t in api.ticks(name).ticks if t.tick_ms == kept], 15)
+    got = checks.wait_for(lambda: [t for t in api.ticks(name).ticks if t.tick_ms == kept], 15)
     c.check("it ran, of the new generation", len(got) == 1 and got[0].fired and
             got[0].generation == 2 and got[0].reason == S.TICK_REASON_ON_TIME, got)
     dropped = checks.poll_for(lambda: pending(kept), 20)

@@ -283,7 +283,8 @@ def test_mistakes(c, w):
     error = raises(sdk.ApiError, sdk.Client(w.cluster.addresses, timeout=WAIT_S).submit,
                    JobRequest.task("none", queue="full"))
     c.check("a full queue rejects a submit without waiting for the timeout",
-            error and error.reason == "queue-full" and time.monotonic() - started < WAIT_S / 2, error)
+            error and error.reason == "queue-full" and
+            time.monotonic() - started < min(10 * checks.patience(), WAIT_S / 2), error)
 
 
 ADVICE_APP = """import time

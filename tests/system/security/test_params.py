@@ -124,7 +124,7 @@ def test_kinds_of_run(c: checks.Checks, w: Params) -> None:
     filled = w.read("schedule", "backfill", "daily", "--from", f"{now - datetime.timedelta(days=2):%Y-%m-%d}",
                     "--until", f"{now - datetime.timedelta(days=1):%Y-%m-%d}")
     c.equal("a backfill has the defaults, also after a rename", w.output(filled["outcomes"][0]["job_id"]), "metadata")
-    ticked = checks.poll_for(lambda: w.read("schedule", "get", "ticks").get("last_run"), 20, 0.1)
+    ticked = checks.wait_for(lambda: w.read("schedule", "get", "ticks").get("last_run"), 20, 0.1)
     c.equal("so has a tick", w.output(ticked["job_id"]), "metadata")
 
 

@@ -108,12 +108,14 @@ def test_reload(c, w):
                     context.wrap_socket(raw, server_hostname="127.0.0.1") as s:
                 return s.getpeercert()["serialNumber"]
         before = number()
+        stream = client.watch(timeout=600)
+        stream.initial_metadata()  # The node has accepted the stream.
         certificate("node")
         os.kill(node.pid, signal.SIGHUP)
         c.check("SIGHUP: the new certificate is used", checks.poll_for(lambda: number() != before, 5))
-        began = time.monotonic()
         client.status()
-        c.check("connections stay", time.monotonic() - began < 1)
+        c.check("connections stay", stream.is_active())
+        stream.cancel()
         pathlib.Path(path("node.pem")).write_text("nonsense", encoding="ascii")
         os.kill(node.pid, signal.SIGHUP)
         c.check("a bad file is refused and the old certificate stays", checks.poll_for(

@@ -61,7 +61,7 @@ def test_formed_closed(c, world):
     world.token = path.read_text("ascii").strip()
     c.require("with it the cluster is ready, workers included", world.wait_ready())
     c.equal("without it nobody is answered", {code(s.status) for s in strangers}, {DENIED})
-    with urllib.request.urlopen(f"http://{world.nodes[0].address}/healthz", timeout=5) as page:
+    with urllib.request.urlopen(f"http://{world.nodes[0].address}/healthz", timeout=5 * checks.patience()) as page:
         c.equal("but probes", page.status, 200)
     status, out, err = world.cli("job", "submit", "--follow", "--", "env",
                                  env={"CHRONOS_TOKEN": world.token})
@@ -303,7 +303,7 @@ def test_enabled_before_a_crash(c):
     c.check("without authentication, a token does not cause a read barrier for each write",
             checks.poll_for(lambda: validates_alone(world), 20))
     absent.kill(signal.SIGTERM)
-    world.leader()
+    c.require("the other nodes have a leader", world.leader())
     status, token, err = cli("auth", "enable", address=first.address)
     c.check("authentication is enabled", status == 0, err)
     c.require("the change is flushed", checks.poll_for(lambda: "snapshot index=" in crashed.log(), 10))

@@ -165,7 +165,7 @@ def test_million(c, _):
     c.equal("all of them", json.loads(out)["jobs"], 1000000)
     print(f"#       created in {created - begun:.2f} s, {os.path.getsize(path) >> 20} MiB, "
           f"restored in {restored - created:.2f} s")
-    c.check("in under 60 s", restored - created < 60)
+    c.check("in under 60 s", restored - created < 60 * checks.patience())
     w.stop()
 
 

@@ -108,7 +108,7 @@ class SmallDisks(Fixture):
 def patient(call, seconds=10):
     """The answer of a call that may meet an election or a restart."""
     last = None
-    until = time.monotonic() + seconds
+    until = time.monotonic() + seconds * checks.patience()
     while time.monotonic() < until:
         try:
             return call()
@@ -388,7 +388,7 @@ def test_failed_sync(c):
         lambda: cluster.leader() is bad, 10))
     acknowledged = set()
     payload = random.Random(SEED)
-    until = time.monotonic() + 60
+    until = time.monotonic() + 60 * checks.patience()
     while bad.running() and time.monotonic() < until:
         spec = rpc.noop(name="j", env={"PAYLOAD": payload.randbytes(50000).hex()})
         for n in cluster.live():

@@ -33,7 +33,7 @@ def test_show(c):
     w = Cluster(3, workers=False)
     for i in range(120):
         w.nodes[i % 3].client.submit(rpc.noop(name=f"j{i}"), key=f"k{i}")
-    w.digests_equal()
+    w.await_agreement()
     status = w.leader().status(local=False)
     node = w.leader()
     code, running, _ = look("meta", node.data_dir)

@@ -32,7 +32,7 @@ def test_recover(c):
     last = w.nodes[2]
     code, _, err = recover(last, "--yes")
     c.check("a directory in use is refused", code == 1 and "in use" in err, err)
-    w.digests_equal()
+    w.await_agreement()
     for n in w.nodes[:2]:
         n.kill(signal.SIGKILL)
         shutil.rmtree(n.data_dir)

@@ -29,7 +29,7 @@ def submit_many(cluster, count, tag, size=20000, threads=4):
     def run(thread):
         clients = {}
         for i in range(thread, count, threads):
-            until = time.monotonic() + 20
+            until = time.monotonic() + 20 * checks.patience()
             while time.monotonic() < until:
                 live = cluster.live()
                 node = live[i % len(live)]
@@ -108,7 +108,7 @@ def all_at_once(c, cluster):
         n.wait(10)
     for n in cluster.nodes:
         n.start()
-    cluster.wait_ready()
+    cluster.await_ready()
     c.check("equal digests", cluster.digests_equal(20))
     c.equal("all jobs are back", len(set(acked) & {j.id for j in cluster.nodes[0].client.list()}),
             len(acked))
@@ -116,13 +116,13 @@ def all_at_once(c, cluster):
         c.equal(f"node {n.id} stops in order", n.kill(signal.SIGTERM), 0)
     for n in cluster.nodes:
         n.start()
-    cluster.wait_ready()
+    cluster.await_ready()
     c.check("equal digests again", cluster.digests_equal(20))
 
 
 if __name__ == "__main__":
     print(f"seed {SEED}", flush=True)
     world = Cluster(3, FLAGS, workers=False)
-    world.wait_ready()
+    world.await_ready()
     checks.run(*checks.bind(world, small_log, behind_the_log, all_at_once),
                on_failure=world.print_logs)

@@ -18,7 +18,13 @@
 
 #include "base/defs.h"
 
-#define OS_TEST_DEADLINE_MS 20000
+/* Returns the time limit of a wait, which grows with the load of the machine. */
+static inline int os_test_deadline_ms(void) {
+    double load = 0;
+
+    assert_int_equal(getloadavg(&load, 1), 1);
+    return (int) (20000 * MAX(1.0, load / (double) sysconf(_SC_NPROCESSORS_ONLN)));
+}
 
 static inline void os_test_dir(char out[64]) {
     (void) snprintf(out, 64, "/tmp/chronos-os-XXXXXX");
@@ -42,14 +48,14 @@ static inline void os_test_tick(uv_timer_t *t) {
 
 /* Run @loop until *@flag is true; fails the test at the deadline. */
 static inline void os_test_run_until(uv_loop_t *loop, bool (*cond)(void *arg), void *arg) {
-    uint64_t end = uv_hrtime() + OS_TEST_DEADLINE_MS * 1000000ULL;
+    uint64_t end = uv_hrtime() + (uint64_t) os_test_deadline_ms() * 1000000;
     uv_timer_t timer;
 
     assert_int_equal(uv_timer_init(loop, &timer), 0);
     assert_int_equal(uv_timer_start(&timer, os_test_tick, 10, 10), 0);
     while (!cond(arg)) {
         if (uv_hrtime() > end)
-            fail_msg("condition not reached within %d ms", OS_TEST_DEADLINE_MS);
+            fail_msg("condition not reached within %d ms", os_test_deadline_ms());
         (void) uv_run(loop, UV_RUN_ONCE);
     }
     uv_close((uv_handle_t *) &timer, NULL);

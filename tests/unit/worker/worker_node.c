@@ -1,5 +1,6 @@
 #include "unit/worker/worker_node.h"
 
+#include "unit/platform/os_test.h"
 #include "worker/worker_main.h"
 
 #include <setjmp.h>
@@ -340,7 +341,7 @@ static void on_tick(uv_timer_t *t) {
 }
 
 void node_wait(uv_loop_t *loop, bool (*cond)(void *arg), void *arg, const char *what) {
-    uint64_t end = uv_hrtime() + NODE_WAIT_MS * NS_PER_MS;
+    uint64_t end = uv_hrtime() + (uint64_t) os_test_deadline_ms() * NS_PER_MS;
     uv_timer_t tick;
     bool met;
 
@@ -352,7 +353,7 @@ void node_wait(uv_loop_t *loop, bool (*cond)(void *arg), void *arg, const char *
     (void) uv_run(loop, UV_RUN_NOWAIT);
     /* Asked once: a process that becomes another program has no command line for a moment. */
     if (!met)
-        fail_msg("not in %d ms: %s", NODE_WAIT_MS, what);
+        fail_msg("not in %d ms: %s", os_test_deadline_ms(), what);
 }
 
 static bool is_active(void *arg) {

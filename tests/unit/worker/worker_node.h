@@ -13,7 +13,6 @@
 #include <uv.h>
 
 #define NODE_REPORTS_MAX 32768
-#define NODE_WAIT_MS 20000
 
 struct node_report {
     char job[40];
@@ -89,7 +88,7 @@ void worker_end(struct worker_process *p);
 /* Wait for its end with a deadline; returns the wait status. */
 int worker_wait(struct worker_process *p);
 
-/* Run the loop until @cond; fails the test after NODE_WAIT_MS. */
+/* Run the loop until @cond; fails the test after os_test_deadline_ms(). */
 void node_wait(uv_loop_t *loop, bool (*cond)(void *arg), void *arg, const char *what);
 void node_wait_active(struct node *n);
 struct node_report *node_report_of(struct node *n, const char *job);

@@ -6,12 +6,13 @@
  * The cluster must have at least one worker, for example `chronos dev`.
  * Prints one "ok" line per check; exits 1 at the first failure. */
 const assert = require('node:assert');
+const os = require('node:os');
 const path = require('node:path');
 const grpc = require('@grpc/grpc-js');
 const loader = require('@grpc/proto-loader');
 
 const PROTO_DIR = path.resolve(__dirname, '../../../../proto');
-const TIMEOUT_MS = 30000;
+const TIMEOUT_MS = Math.round(30000 * Math.max(1, os.loadavg()[0] / os.cpus().length));
 
 function load(file) {
   const definition = loader.loadSync(file, {

@@ -4,11 +4,12 @@ import { execFileSync, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { cpus, loadavg } from 'node:os';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { App } from 'chronos-tasks';
 
-const WAIT_MS = 90_000;
+const waitMs = () => 90_000 * Math.max(1, loadavg()[0] / cpus().length);
 
 /**
  * Defines a case. `task` registers a task in the case's queue, and `start` starts a worker for that queue. `launch`
@@ -57,7 +58,7 @@ export function cli(...words) {
 
 /** Waits until the condition has a true value, and returns that value. */
 export async function until(condition) {
-  for (const end = Date.now() + WAIT_MS; ; await sleep(20)) {
+  for (const end = Date.now() + waitMs(); ; await sleep(20)) {
     const value = await condition();
     if (value) return value;
     assert.ok(Date.now() < end, `timed out: ${condition}`);
@@ -65,7 +66,7 @@ export async function until(condition) {
 }
 
 export function blockUntil(condition) {
-  for (const end = Date.now() + WAIT_MS; !condition(); Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)) {
+  for (const end = Date.now() + waitMs(); !condition(); Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)) {
     assert.ok(Date.now() < end, `timed out: ${condition}`);
   }
 }

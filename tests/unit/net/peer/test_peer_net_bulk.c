@@ -221,7 +221,7 @@ static void test_beside(void **state) {
             received = b.received_bulk;
             progress = uv_hrtime();
         }
-        assert_true(uv_hrtime() - progress < OS_TEST_DEADLINE_MS * 1000000ULL);
+        assert_true(uv_hrtime() - progress < (uint64_t) os_test_deadline_ms() * 1000000);
         sent = fill(&a, 2, sent + 1, pieces);
         if (a.last == ping) {
             if (ping > 0)

@@ -36,7 +36,7 @@ static void on_exit_cb(void *arg, const struct spawn_exit *e) {
 }
 
 static uint64_t deadline(void) {
-    return uv_hrtime() + OS_TEST_DEADLINE_MS * 1000000ULL;
+    return uv_hrtime() + (uint64_t) os_test_deadline_ms() * 1000000;
 }
 
 static struct spawn_exit wait_for(pid_t pid) {
@@ -66,7 +66,7 @@ static size_t read_all(int fd, char *out, size_t cap) {
         struct pollfd p = {.fd = fd, .events = POLLIN};
         ssize_t n;
 
-        assert_int_equal(poll(&p, 1, OS_TEST_DEADLINE_MS), 1);
+        assert_int_equal(poll(&p, 1, os_test_deadline_ms()), 1);
         n = read(fd, out + len, cap - 1 - len);
         assert_true(n >= 0 || errno == EAGAIN);
         if (n == 0)
@@ -303,7 +303,7 @@ static void read_pids(int fd, pid_t *pids, size_t n) {
         struct pollfd p = {.fd = fd, .events = POLLIN};
         ssize_t got;
 
-        assert_int_equal(poll(&p, 1, OS_TEST_DEADLINE_MS), 1);
+        assert_int_equal(poll(&p, 1, os_test_deadline_ms()), 1);
         got = read(fd, out + len, sizeof(out) - 1 - len);
         assert_true(got > 0);
         len += (size_t) got;
