@@ -85,7 +85,7 @@ class World(cron_host.Host):
             found = json.loads(self.cron("status", "-o", "json")[1] or "{}")
             pending = [p for p in found.get("problems", []) if "differ" in p or "be compared" in p]
             return found if found and not pending else None
-        return checks.poll_for(status, 20, 0.1)
+        return checks.wait_for(status, 20, 0.1)
 
     def visible_cron(self):
         text = pathlib.Path("/run/crond.pid").read_text() if os.path.exists("/run/crond.pid") else ""

@@ -102,7 +102,7 @@ class World(cron_host.Host):
         return json.loads(self.cluster.cli("schedule", "get", name, "-o", "json")[1] or "{}")
 
     def await_start(self, name: str, by_host: bool = True) -> bool:
-        return checks.poll_for(lambda: (self.get(name).get("cron_start") or {}).get("by_host") == by_host, 20, 0.1)
+        return checks.wait_for(lambda: (self.get(name).get("cron_start") or {}).get("by_host") == by_host, 20, 0.1)
 
     def runs(self, count: int) -> list[str]:
         """Returns and removes the recorded runs, once there are that many and the minute's starts are over."""
