@@ -341,7 +341,7 @@ static void on_tick(uv_timer_t *t) {
 }
 
 void node_wait(uv_loop_t *loop, bool (*cond)(void *arg), void *arg, const char *what) {
-    uint64_t end = uv_hrtime() + (uint64_t) os_test_deadline_ms() * NS_PER_MS;
+    uint64_t end = uv_hrtime() + (uint64_t) os_test_deadline_ms() * 1000000;
     uv_timer_t tick;
     bool met;
 
