@@ -15,7 +15,9 @@ from unittest import mock
 from tests.released import compare, observe, run
 from tools import suite
 
-ENTRY = {"releases": ["1.0"], "part": "first", "check": "a: b", "class": "reworded text", "reason": "New wording."}
+ENTRY = {"releases": ["0.5.0"], "part": "first", "check": "a: b", "shows": "new text", "class": "reworded text",
+         "reason": "New wording."}
+RELEASES = {"0.4.0": ["y"], "0.5.0": ["x"], "0.6.0": ["x"], "0.10.0": ["x"]}
 SCRIPT = """import os, sys
 from tests.system.lib import checks
 def first(c):
@@ -30,7 +32,7 @@ FAILS = "c.check('a: b', False, 'new text')"
 def entries(*changes: dict[str, Any]) -> list[compare.Difference]:
     tables = ({key: value for key, value in (ENTRY | change).items() if value is not None} for change in changes)
     text = "".join("[[x]]\n" + "".join(f"{k} = {json.dumps(v)}\n" for k, v in table.items()) for table in tables)
-    return compare.parse(text, {"1.0": ["x"], "2.0": ["y"]})
+    return compare.parse(text, RELEASES)
 
 
 def observed(body: str) -> tuple[str, int]:
@@ -53,10 +55,10 @@ class ComparisonTest(unittest.TestCase):
 
     def test_an_entry_excuses_one_check(self) -> None:
         result = observed(FAILS)
-        for change in ({}, {"shows": "new text"}, {"check": "a: {}"}):
+        for change in ({}, {"check": "a: {}"}, {"shows": "n.w", "regex": True}):
             self.expect(result, [change])
         self.expect(result, [], "unexpected")
-        for change in ({"check": "a"}, {"part": "second"}, {"shows": "other"}):
+        for change in ({"check": "a"}, {"part": "second"}, {"shows": "other"}, {"shows": "n.w"}):
             self.expect(result, [change], "unexpected", "matches no failure")
         self.expect(observed(f"{FAILS}; {FAILS}"), [{}], "unexpected")
 
@@ -68,8 +70,9 @@ class ComparisonTest(unittest.TestCase):
         self.expect(observed("raise checks.Skip('no root')"), [{}])
 
     def test_an_abort_must_be_listed(self) -> None:
-        for body, check in (("c.require('a: b', False)", "a: b"), ("{}['key']", "KeyError at test_x.py:4"),
-                            ("raise checks.Abort('no cluster')", "Abort at test_x.py:4")):
+        for body, check in (("c.require('a: b', False, 'new text')", "a: b"),
+                            ("{}['new text']", "KeyError at test_x.py:4"),
+                            ("raise checks.Abort('new text')", "Abort at test_x.py:4")):
             result = observed(body)
             self.expect(result, [{"check": check}], "aborts the rest", "matches no failure")
             self.expect(result, [{"check": check, "aborts": "The rest."}])
@@ -84,16 +87,36 @@ class ComparisonTest(unittest.TestCase):
         self.expect(("ok a\n", 0), [])
         for result in (("", 0), ("Traceback\n", 1), ("ok a\n", -9)):
             self.expect(result, [], "exit status")
-        self.expect(("not ok a: b\n1 passed, 1 failed\n", 1), [{"part": None}])
-        self.expect(("not ok a: b\n", 1), [{"part": None}], "aborts the rest", "matches no failure")
-        self.expect(("not ok a: b\n", 1), [{"part": None, "aborts": "The rest."}])
+        self.expect(("not ok a: b\nnew text\n1 passed, 1 failed\n", 1), [{"part": None}])
+        self.expect(("not ok a: b\nnew text\n", 1), [{"part": None}], "aborts the rest", "matches no failure")
+        self.expect(("not ok a: b\nnew text\n", 1), [{"part": None, "aborts": "The rest."}])
 
     def test_malformed_entries(self) -> None:
         for change in ({"class": "break"}, {"reason": None}, {"reason": ""}, {"check": "{}"}, {"timing": "yes"},
-                       {"class": "releases disagree"}, {"way_back": "x"},
-                       {"abort": "x"}, {"releases": ["2.0"]}, {"releases": ["3.0"]}):
+                       {"shows": None}, {"shows": " "}, {"shows": "a: b"}, {"shows": "FAILED"}, {"way_back": "x"},
+                       {"shows": ".*", "regex": True}, {"shows": "(", "regex": True},
+                       {"no_way_back": "x"}, {"abort": "x"}, {"releases": ["0.4.0"]}, {"releases": ["3.0"]}):
             with self.subTest(change), self.assertRaisesRegex(ValueError, "malformed"):
                 entries(change)
+
+    def test_a_break_needs_a_way_back(self) -> None:
+        for kind in compare.BREAKS:
+            entries({"class": kind, "way_back": "--no-result"}, {"class": kind, "no_way_back": "Accept both values."})
+            for change, words in (({}, "either"), ({"way_back": "x", "no_way_back": "x"}, "either"),
+                                  ({"way_back": "None. See the notes."}, "use no_way_back"),
+                                  ({"way_back": "-"}, "use no_way_back")):
+                with self.subTest((kind, change)), self.assertRaisesRegex(ValueError, words):
+                    entries({"class": kind} | change)
+
+    def test_newer_releases_do_not_break(self) -> None:
+        entries({"class": "releases disagree", "way_back": "--all", "releases": ["0.6.0"]})
+        with self.assertRaisesRegex(ValueError, "none can disagree"):
+            entries({"class": "releases disagree", "way_back": "--all", "releases": ["0.10.0"]})
+        for releases in (["0.6.0"], ["0.10.0"], ["0.6.0", "0.5.0"]):
+            for change in ({"class": "changed default", "way_back": "--all"},
+                           {"class": "releases disagree", "no_way_back": "Accept both values."}):
+                with self.subTest((releases, change)), self.assertRaisesRegex(ValueError, "must keep working"):
+                    entries(change | {"releases": releases})
 
     def test_the_list_is_well_formed(self) -> None:
         run.differences()

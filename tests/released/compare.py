@@ -8,9 +8,11 @@ from typing import Any
 
 from tests.released.observe import MARK
 
-CLASSES = ("reworded text", "internal detail", "corrected wrong result", "releases disagree")
-REQUIRED = {"releases": list, "check": str, "class": str, "reason": str}
-OPTIONAL = {"part": str, "shows": str, "aborts": str, "timing": bool, "way_back": str}
+BREAKS = ("changed default", "releases disagree")  # These classes can harm a program that was written for the release.
+CLASSES = ("reworded text", "internal detail", "corrected wrong result", *BREAKS)
+REQUIRED = {"releases": list, "check": str, "shows": str, "class": str, "reason": str}
+OPTIONAL = {"part": str, "aborts": str, "timing": bool, "regex": bool, "way_back": str, "no_way_back": str}
+STABLE_SINCE = "0.6.0"  # The defaults of this release and of later ones never change.
 TOTAL = re.compile(r"^\d+ passed, (\d+) failed", re.M)
 # The failures of a script that does not use checks.py. The last form is an uncaught assertion in Node.js.
 PLAIN_FAILURE = re.compile(r"^(?:not ok|FAILED) +(.*)|^(AssertionError\b.*)", re.M)
@@ -35,14 +37,38 @@ class Difference:
     releases: tuple[str, ...]
     part: str
     check: str
-    shows: str
+    shows: re.Pattern[str]
     aborts: str
     timing: bool
 
     def matches(self, failure: Failure) -> bool:
         pattern = r"\S+".join(map(re.escape, self.check.split("{}")))
         return (self.part == failure.part and bool(re.fullmatch(pattern, failure.check))
-                and self.shows in failure.output and (bool(self.aborts) or not failure.aborts))
+                and bool(self.shows.search(failure.output)) and (bool(self.aborts) or not failure.aborts))
+
+
+def shown(entry: dict[str, Any]) -> re.Pattern[str]:
+    return re.compile(entry["shows"] if entry.get("regex") else re.escape(entry["shows"]))
+
+
+def order(version: str) -> tuple[int, ...]:
+    return tuple(map(int, version.split(".")))
+
+
+def fault_of_class(entry: dict[str, Any], newest: str) -> str | None:
+    """Returns the reason why an entry may not have its class or its way back, if there is one."""
+    kind, latest = entry["class"], max(entry["releases"], key=order)
+    if kind not in CLASSES:
+        return f"its class must be one of: {', '.join(CLASSES)}"
+    if len(entry.keys() & {"way_back", "no_way_back"}) != (kind in BREAKS):
+        return f"the classes {' and '.join(map(repr, BREAKS))}, and only they, need either way_back or no_way_back"
+    if re.match(r"(?i)\W*$|(none|no|nothing|n/a)\b", entry.get("way_back", "x")):
+        return "way_back must name a way back; if none exists, use no_way_back"
+    if order(latest) >= order(STABLE_SINCE) and (kind == "changed default" or "no_way_back" in entry):
+        return f"a program for {STABLE_SINCE} or later must keep working, so make the new behavior an option"
+    if kind == "releases disagree" and latest == newest:
+        return f"no release is later than {newest}, so none can disagree with it"
+    return None
 
 
 def fault_of(test: str, entry: dict[str, Any], tests: Mapping[str, Collection[str] | None]) -> str | None:
@@ -52,16 +78,17 @@ def fault_of(test: str, entry: dict[str, Any], tests: Mapping[str, Collection[st
     for key, value in entry.items():
         if type(value) is not (REQUIRED | OPTIONAL).get(key) or not value:
             return f"{key} is unknown, empty or of the wrong type"
-    if entry["class"] not in CLASSES:
-        return f"its class must be one of: {', '.join(CLASSES)}"
-    if (entry["class"] == "releases disagree") != ("way_back" in entry):
-        return 'way_back is required for the class "releases disagree", and only for that class'
     if not entry["check"].replace("{}", "").strip():
         return "it must name one check"
-    for release in map(str, entry["releases"]):
-        if release not in tests or (names := tests[release]) is not None and test not in names:
+    try:
+        if not entry["shows"].strip() or shown(entry).search(f"FAILED  {entry['check']}: "):
+            return "shows matches the name of the check, which every failure prints"
+    except re.error as error:
+        return f"shows is not a regular expression: {error}"
+    for release in entry["releases"]:
+        if release not in list(tests) or (names := tests[release]) is not None and test not in names:
             return f"release {release} has no such test"
-    return None
+    return fault_of_class(entry, max(tests, key=order))
 
 
 def parse(text: str, tests: Mapping[str, Collection[str] | None]) -> list[Difference]:
@@ -75,7 +102,7 @@ def parse(text: str, tests: Mapping[str, Collection[str] | None]) -> list[Differ
             if fault := fault_of(test, entry, tests):
                 raise ValueError(f"the entry {entry.get('check', '')!r} of {test} is malformed: {fault}")
             differences.append(Difference(test, tuple(entry["releases"]), entry.get("part", ""), entry["check"],
-                                          entry.get("shows", ""), entry.get("aborts", ""), entry.get("timing", False)))
+                                          shown(entry), entry.get("aborts", ""), entry.get("timing", False)))
     return differences
 
 
