@@ -2,6 +2,7 @@
 # tools/lint.sh files FILE...   runs every linter that applies to these files
 # tools/lint.sh LINTER          runs one linter on the whole tree (`make lint` runs them all):
 #                               clang-format, tidy, cppcheck, flake8, mypy or shellcheck
+# tools/lint.sh LINTER COMMIT   runs it only on the files that differ from COMMIT, if the rules are the same
 # tools/lint.sh format          rewrites the C files according to .clang-format
 #
 # clang-format and cppcheck check all C code. The others skip the files in tests/lint/exempt.txt.
@@ -54,7 +55,7 @@ lint() { # LINTER
         on_new '\.sh$|^\.ci/run$|^packaging/debian/p' shellcheck --external-sources
         ;;
     *)
-        sed -n '2,5s/^# //p' "$0" >&2
+        sed -n '2,6s/^# //p' "$0" >&2
         return 2
         ;;
     esac
@@ -76,6 +77,12 @@ fi
 mapfile -t files < <(git ls-files --cached --others --exclude-standard |
     grep -vxFf <(git ls-files --deleted))
 [[ ${#files[@]} -gt 0 ]] || { echo "git lists no files: run this in a clone" >&2; exit 2; }
+# If the history lacks the commit, git fails and every file is checked.
+if [[ -n ${2:-} ]] && git diff --quiet "$2" -- tools/tidy.py 2>/dev/null; then
+    mapfile -t files < <(git diff --name-only --no-renames --diff-filter=d "$2"
+        git ls-files --others --exclude-standard
+        git diff "$2" -- "$exempt" | sed -n 's/^-\([a-z]\)/\1/p' | grep -xFf <(printf '%s\n' "${files[@]}"))
+fi
 if [[ ${1:-} == format ]]; then
     on_all '^(src|tests)/.*\.[ch]$' clang-format -i
 else

@@ -9,8 +9,8 @@ release=${1:-$(awk '/^[0-9]/ { print $1; exit }' tools/releases.txt)}
 commit=$(awk -v release="$release" '/^[0-9]/ && $1 == release { print $2 }' tools/releases.txt)
 [ -n "$commit" ] || { echo "The release '$release' is not known. Specify one from tools/releases.txt." >&2; exit 2; }
 directory=$PWD/build/previous-$commit flags='-O2 -g1'
-# With -Og, GCC rejects the forced inlining in xxhash.h.
-[ -n "${OPTIMIZED:-}" ] || directory=$directory-quick flags='-Og -DXXH_NO_INLINE_HINTS'
+# Without optimization, GCC rejects the forced inlining in xxhash.h.
+[ -n "${OPTIMIZED:-}" ] || directory=$directory-quick flags='-O0 -DXXH_NO_INLINE_HINTS'
 
 if [ ! -x "$directory/build/chronos" ]; then
     if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then

@@ -297,7 +297,8 @@ def all_tests() -> list[Task]:
         # clang-tidy generates headers in build/release, so it must not run during the build.
         *(Task(f"lint.{name}", ["tools/lint.sh", name], needs=(release,) if name == "tidy" else ())
           for name in LINTERS),
-        Task("deep_analysis", ["env", "TIDY_DEEP=1", "tools/lint.sh", "tidy"], needs=(release,)),
+        Task("tidy.changed", ["tools/lint.sh", "tidy", releases()[0].commit], needs=(release,)),
+        Task("tidy.deep", ["env", "TIDY_DEEP=1", "tools/lint.sh", "tidy"], needs=(release,)),
         make("image.podman", "test-image"),
         make("image.kubernetes", "test-kubernetes"),
         make("portable.debian13", "test-portable", "ONLY=debian13"),

@@ -18,9 +18,9 @@ echo 'build chronos_proto: phony' >build/release/build.ninja
 echo "[{\"file\": \"$tree/tests/fuzz/fuzz_api.c\", \"command\": \"cc -Isrc -o x.o -c x.c\"}]" \
     >build/release/compile_commands.json
 
-expect() { # pass|fail LINTER TEXT
+expect() { # pass|fail LINTER TEXT [COMMIT]
     local outcome=pass output
-    output=$(tools/lint.sh "$2" 2>&1) || outcome=fail
+    output=$(tools/lint.sh "$2" "${@:4}" 2>&1) || outcome=fail
     [[ $outcome == "$1" && $output == *"$3"* ]] && return
     printf 'FAILED: %s should %s with "%s", but printed:\n%s\n' "$2" "$1" "$3" "$output"
     exit 1
@@ -33,6 +33,23 @@ expect pass tidy '2 files, 2 from the cache'
 echo '#define DIVISOR 0' >src/new.h
 expect fail tidy 'Division by zero'
 expect fail tidy 'Division by zero'
+
+# Compared with an earlier tree, a file is checked if it is new, has changed or has lost its exemption.
+echo /build >.gitignore
+echo src/new.c >>tests/lint/exempt.txt
+git add .
+earlier=$(git write-tree)
+expect pass tidy '' "$earlier"
+sed -i /new.c/d tests/lint/exempt.txt
+expect fail tidy 'Division by zero' "$earlier"
+git add .
+earlier=$(git write-tree)
+echo 'int g(void);' >src/other.h
+expect pass tidy '1 files' "$earlier"
+expect fail tidy 'Division by zero' 0123456789
+echo >>src/new.c
+expect fail tidy 'Division by zero' "$earlier"
+rm src/other.h
 
 printf 'import os\n\n\ndef f(x):\n    return x\n' | tee tools/new.py >tests/new.py
 printf '#!/bin/sh\ncd /tmp\n' >tools/new.sh
