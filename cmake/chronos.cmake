@@ -10,6 +10,12 @@ function(chronos_library name)
   target_link_libraries(chronos_${name} PRIVATE chronos_warnings PUBLIC chronos_options ${F_DEPS} ${F_LIBS})
 endfunction()
 
+# With the default linker, a third of the time for building the tests is spent on linking.
+include(CheckLinkerFlag)
+if(CHRONOS_TESTS AND NOT CMAKE_CROSSCOMPILING)
+  check_linker_flag(C -fuse-ld=lld HAVE_LLD)
+endif()
+
 # Builds a test program. It can use the fixtures, the simulator and the libraries named by DEPS.
 #   chronos_test_program(test_wal unit/core/storage/test_wal.c DEPS core)
 function(chronos_test_program name source)
@@ -18,6 +24,7 @@ function(chronos_test_program name source)
   set_target_properties(${name} PROPERTIES EXCLUDE_FROM_ALL ${T_EXCLUDE_FROM_ALL})
   list(TRANSFORM T_DEPS PREPEND chronos_)
   target_link_libraries(${name} PRIVATE chronos_warnings chronos_fixtures ${T_DEPS})
+  target_link_options(${name} PRIVATE $<$<BOOL:${HAVE_LLD}>:-fuse-ld=lld>)
   # Optimizing a test's own code takes longer than running it. Benchmarks and libFuzzer need the speed.
   if(NOT T_EXCLUDE_FROM_ALL AND NOT CHRONOS_FUZZ)
     target_compile_options(${name} PRIVATE $<$<CONFIG:RelWithDebInfo>:-Og -g1>)
