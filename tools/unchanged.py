@@ -2,10 +2,10 @@
 
 A released script is unchanged if it and its support code are the same today. The support code consists of the modules
 that it imports and the files and folders that it names, and of their support code. Comments and the layout of Python
-code do not count.
+code do not count. If tools/releases.txt names an equivalent commit, the comparison starts from there.
 
-The harness is support code of nearly every script, and states no expectation. A change of it counts only for two
-scripts, which are enough to run the released harness and schemas against today's program.
+The harness is support code of nearly every script, and states no expectation. It is not compared. Instead, two
+scripts always run, so that the released harness and schemas are used against today's program.
 """
 import ast
 import collections
@@ -18,7 +18,7 @@ import subprocess
 import suite
 from suite import ROOT
 
-HARNESS = ("tests/system/lib/checks.py", "tests/system/lib/cluster.py", "tests/system/lib/processes.py", "proto/",
+HARNESS = (*(f"tests/system/lib/{name}.py" for name in ("checks", "cluster", "processes", "rpc")), "proto/",
            "tools/generate/")
 HARNESS_SAMPLES = ("http", "clients")
 # Released tests use today's version of these paths (tests/released/tree.py), except for the guides of the SDKs.
@@ -41,12 +41,6 @@ def syntax(source: str) -> str:
     return ast.dump(tree)
 
 
-def same_code(*versions: str) -> bool:
-    """Compares two versions of Python code. Up to release 0.6.0, wait_for also did the work of poll_for."""
-    old, new = (text.replace("poll_for, wait_for", "wait_for").replace("poll_for", "wait_for") for text in versions)
-    return old == new or syntax(old) == syntax(new)
-
-
 class Comparison:
     """The files of a release, compared with the working tree."""
 
@@ -65,7 +59,7 @@ class Comparison:
             return False
         if not path.endswith(".py") or not (ROOT / path).exists():
             return True
-        return not same_code(git("show", f"{self.commit}:{path}"), (ROOT / path).read_text("utf-8"))
+        return syntax(git("show", f"{self.commit}:{path}")) != syntax((ROOT / path).read_text("utf-8"))
 
     @functools.cache
     def used_by(self, path: str) -> set[str]:
@@ -95,7 +89,8 @@ def unchanged_tests(release: suite.Release) -> set[str]:
     scripts = suite.released_scripts(release)
     if not scripts:
         return set()
-    comparison = Comparison(release.commit)
+    has_equivalent = release.equivalent and git("rev-list", "-1", "--ignore-missing", release.equivalent)
+    comparison = Comparison(release.equivalent if has_equivalent else release.commit)
     return {f"released.{release.version}.{name}" for name, script in scripts.items()
-            if not any(comparison.differs(path) for path in comparison.support(script)
-                       if name in HARNESS_SAMPLES or not path.startswith(HARNESS))}
+            if name not in HARNESS_SAMPLES and
+            not any(comparison.differs(path) for path in comparison.support(script) if not path.startswith(HARNESS))}

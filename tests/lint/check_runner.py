@@ -156,15 +156,15 @@ class RunnerTest(unittest.TestCase):
         release = suite.Release("1.0", unchanged.git("write-tree").strip(), True)
         plain = "tests/system/a/test_plain.py"
         for path, text, changed in (
-                ("docs/other.md", "new", ""), (plain, files[plain].replace("wait", "poll") + "# A comment.", ""),
+                ("docs/other.md", "new", ""), (plain, files[plain] + "# A comment.", ""),
                 (plain, files[plain].replace("1", "2"), "plain"), ("tests/system/lib/inner.py", "x = 2", "imports"),
                 ("tests/system/a/app.mjs", "new", "names"), ("docs/guide/page.md", "new", "names"),
-                ("tests/system/lib/checks.py", "x = 2", "http")):
+                ("tests/system/lib/checks.py", "x = 2", "")):
             with self.subTest(path):
                 (self.directory / path).write_text(text)
                 omitted = {name.split(".")[-1] for name in unchanged.unchanged_tests(release)}
                 (self.directory / path).write_text(files[path])
-                self.assertEqual(omitted, {"http", "plain", "imports", "names"} - {changed})
+                self.assertEqual(omitted, {"plain", "imports", "names"} - {changed})
 
     def test_stages(self):
         run_tests.print_total([Result("build.x", PASSED, 4, 8, started=100, is_test=False),
