@@ -7,6 +7,7 @@ install(CODE "
 install(SCRIPT ${CMAKE_SOURCE_DIR}/cmake/install_made.cmake)
 install(FILES packaging/systemd/chronos-sendmail.socket packaging/systemd/chronos-sendmail@.service
               packaging/systemd/chronos-failed.service packaging/systemd/chronos-worker-failed.service
+              packaging/systemd/chronos-worker-stop.service
         DESTINATION lib/systemd/system)
 install(FILES packaging/systemd/chronos.sysusers DESTINATION lib/sysusers.d RENAME chronos.conf)
 install(FILES packaging/systemd/chronos.tmpfiles DESTINATION lib/tmpfiles.d RENAME chronos.conf)

@@ -95,10 +95,11 @@ static int refuse_empty(const struct server *s, struct errtext *why) {
     const struct config *c = &s->config;
 
     errtext_set(why,
-                "the data directory %.160s is empty. To form a new cluster, run: chronos server "
+                "the data directory %.100s is empty. To form a new cluster, run: chronos server "
                 "--node.id %" PRIu64
-                " --node.data_dir %.160s --bootstrap. To join a cluster, use --join HOST:PORT (the "
-                "client address of any member) instead of --bootstrap",
+                " --node.data_dir %.100s --bootstrap. To join a cluster, use --join HOST:PORT (the "
+                "client address of any member) instead of --bootstrap. If the service has lost its "
+                "data, see \"chronos setup --help\"",
                 c->node.data_dir, c->node.id, c->node.data_dir);
     return ERR_CONFIG;
 }

@@ -417,20 +417,34 @@ static int read_token(struct session *s) {
     return r;
 }
 
-static void follow_local_node(struct session *s) {
-    char address[SESSION_ADDRESS_BYTES_MAX], *copy;
+/* Returns 0 or a negative error. */
+static int follow_local_node(struct session *s) {
+    char address[SESSION_ADDRESS_BYTES_MAX];
+    _cleanup_(freep) char *copy = NULL;
+    struct rpc_client *client;
+    struct errtext why;
+    int r;
 
     if (!s->node_dir || s->address_index != 0 ||
         !node_dir_address(s->node_dir, address, sizeof(address)) ||
         strcmp(address, s->addresses[0]) == 0)
-        return;
+        return 0;
     copy = strdup(address);
     if (!copy)
-        return; /* the next connection tries again */
+        return -ENOMEM;
+    if (!s->addresses[0][0]) { /* a node records its address after it has stored its certificates */
+        node_dir_set_variables(s->node_dir);
+        r = rpc_client_new(s->loop, &client, &why);
+        if (r < 0)
+            return r;
+        (void) rpc_client_free(s->client);
+        s->client = client;
+    }
     log_info(s->log, "the local node has a new address", "node=%s was=%s", copy, s->addresses[0]);
     free(s->addresses[0]);
-    s->addresses[0] = copy;
+    s->addresses[0] = TAKE_PTR(copy);
     s->warned &= ~UINT64_C(1);
+    return 0;
 }
 
 static int open_stream(struct session *s) {
@@ -439,8 +453,6 @@ static int open_stream(struct session *s) {
     _cleanup_(bytes_unrefp) struct bytes *hello = NULL;
     int r;
 
-    s->channel = rpc_channel_free(s->channel);
-    follow_local_node(s);
     r = read_token(s);
     if (r < 0)
         return r;
@@ -458,7 +470,14 @@ static void connect_now(struct session *s) {
     int r;
 
     set_state(s, SESSION_CONNECTING);
-    r = open_stream(s);
+    s->channel = rpc_channel_free(s->channel);
+    r = follow_local_node(s);
+    if (r == 0 && !session_node(s)[0]) {
+        leave(s, "the local node has not run yet, or its data directory cannot be read");
+        return;
+    }
+    if (r == 0)
+        r = open_stream(s);
     if (r < 0) {
         s->stream = NULL;
         leave(s, err_name(r));

@@ -35,7 +35,7 @@ struct worker_values {
     struct worker_containers containers;
     uint64_t slots, drain_ms, output_keep, exit_when_idle_ms, max_jobs;
     uint32_t log_level, log_format; /* enum log_level, enum log_format */
-    bool keep_jobs, no_new_privileges, die_with_parent, ephemeral;
+    bool keep_jobs, no_new_privileges, die_with_parent, ephemeral, await_node;
 };
 
 /* What the worker's options point into. */
@@ -100,21 +100,29 @@ static int take_token(struct main_options *o, const struct worker_values *v, str
     return add_nodes(o, o->token_nodes, e);
 }
 
-/* Uses the address and the credentials of the local node. Its address must be the first one. */
+/* Returns true if the worker runs its host's crontabs. It then starts even if it cannot connect. */
+static bool runs_crontabs(const char *data_dir) {
+    return worker_dir_cron_mode(data_dir) == CRON_MODE_MIRROR;
+}
+
+/* Uses the address and the credentials of the local node. Its address must be the first one, and is
+ * empty until that node has run. */
 static int take_beside(struct main_options *o, const struct worker_values *v, struct errtext *e) {
-    if (!node_dir_address(v->beside, o->beside, sizeof(o->beside))) {
+    if (node_dir_address(v->beside, o->beside, sizeof(o->beside))) {
+        node_dir_set_variables(v->beside);
+    } else if (!v->await_node && !runs_crontabs(v->data_dir)) {
         errtext_set(
             e,
             "--beside %.300s: no node has run in this directory yet, or this user cannot read it",
             v->beside);
         return EXIT_CODE_FAILED;
     }
-    node_dir_set_variables(v->beside);
     o->w.node_dir = v->beside;
     (void) snprintf(o->beside_token, sizeof(o->beside_token), "%s/worker-token", v->beside);
     if (!v->token_file)
         o->w.token_file = o->beside_token;
-    return add_nodes(o, o->beside, e);
+    o->nodes[o->w.nodes_count++] = o->beside;
+    return 0;
 }
 
 static int add_label(struct main_options *o, char *text, struct errtext *e) {
@@ -170,9 +178,8 @@ static bool read_own_settings(const struct worker_values *v, struct config *c) {
     config_init(c);
     c->only_worker = true;
     return config_read_file(c, v->config, &why) == 0 &&
-           worker_dir_cron_mode(c->worker.data_dir && c->worker.data_dir[0]
-                                    ? c->worker.data_dir
-                                    : v->data_dir) == CRON_MODE_MIRROR;
+           runs_crontabs(c->worker.data_dir && c->worker.data_dir[0] ? c->worker.data_dir
+                                                                     : v->data_dir);
 }
 
 /* Applies the settings of the file v->config to @v, which then borrows strings from @c. The file
@@ -371,6 +378,11 @@ static int run_worker(void *values, _unused_ char **rest, _unused_ size_t rest_c
             (void) signal(SIGHUP, SIG_IGN); /* Scripts that rotate logs often send it. */
         spawn_disable_own_core_dumps();
         r = certificate_take(v->data_dir, o.w.id, v->join ? &o.token : NULL, &log, &e);
+        if (r != 0 && runs_crontabs(v->data_dir)) {
+            log_error(&log, "cannot join the cluster; running only the crontabs until a restart",
+                      "error=\"%s\"", e.s);
+            r = 0;
+        }
         if (r == 0 && uv_loop_init(&m.loop) < 0)
             return EXIT_CODE_FAILED;
         if (r == 0) {
@@ -398,6 +410,8 @@ static const struct arg_option options[] = {
                   "join a cluster on first start; the token includes the node addresses"),
     STRING_OPTION("beside", 0, "DIR", AT(beside),
                   "use the address and certificates of the local node with this data directory"),
+    FLAG_OPTION("await-node", 0, AT(await_node),
+                "with --beside, start even if that node has not run yet, and connect when it does"),
     STRING_OPTION(
         "config", 0, "FILE", AT(config),
         "read worker.* and log.* from this file, if it exists; they override the options"),

@@ -7,6 +7,7 @@
 #include "base/arena.h"
 #include "base/words.h"
 #include "common/client/client.h"
+#include "common/client/node_dir.h"
 #include "lib/job/ephemeral.h"
 #include "platform/os/boot.h"
 #include "platform/os/clock.h"
@@ -111,8 +112,8 @@ static int add_host(struct buf *words) {
  * out of memory, so that jobs that need a capability go to other workers. */
 static char *abilities(struct worker *w, struct arena *a) {
     const uint64_t machine = identity_machine(w->inode);
+    char *text = NULL, node[SESSION_ADDRESS_BYTES_MAX];
     struct buf words;
-    char *text = NULL;
     int r = 0;
 
     buf_init(&words, ABILITIES_BYTES_MAX);
@@ -127,6 +128,8 @@ static char *abilities(struct worker *w, struct arena *a) {
         r = buf_append_str(&words, "no_sendmail ");
     if (r == 0 && machine != 0)
         r = buf_printf(&words, "machine:%" PRIx64 " ", machine);
+    if (r == 0 && w->o.node_dir && node_dir_address(w->o.node_dir, node, sizeof(node)))
+        r = buf_printf(&words, "beside:%s ", node);
     if (r == 0 && identity_is_copy(w->data_path))
         r = buf_append_str(&words, "copy ");
     if (r == 0 && add_host(&words) == 0)

@@ -20,6 +20,7 @@ COMMANDS = 20  # At least this many commands have a manual page.
 FILES = ("lib/systemd/system/chronos.service", "lib/systemd/system/chronos-worker.service",
          "lib/systemd/system/chronos-sendmail.socket", "lib/systemd/system/chronos-sendmail@.service",
          "lib/systemd/system/chronos-failed.service", "lib/systemd/system/chronos-worker-failed.service",
+         "lib/systemd/system/chronos-worker-stop.service",
          "lib/sysusers.d/chronos.conf", "lib/tmpfiles.d/chronos.conf", "share/man/man1/chronos.1.gz",
          "share/man/man1/chronos-job.1.gz", "share/bash-completion/completions/chronos",
          "share/fish/vendor_completions.d/chronos.fish", "share/doc/chronos/examples/chronos.yaml",

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Goal: `chronos cron enable` makes a single server that mails its failures, and each entry then runs once a minute
-# through reboots, a new address, other cron packages, and the procedures that make the server part of a cluster.
+# through reboots, a new address, other cron packages, and the procedures that add the server to a cluster or
+# remove it. The entries also run if the network, the time and the node are missing.
 # Method: the scenarios run concurrently on booted hosts with cron and Exim, which test_services.sh has prepared. Each
 # run of an entry records its minute and its service. Usage: replace_cron.sh [SCENARIO...]
 set -uo pipefail
@@ -191,8 +192,65 @@ finished_job() {
     ok "and the keeper exits" within 90 no on 11 'grep -qs "^[c]hronos-keeper" /proc/[0-9]*/cmdline'
 }
 
-[[ $# -gt 0 ]] || set -- single worker node handover others timers removal finished_job
-tools/hosts.sh fetch cron postfix busybox-static bcron systemd-cron || exit
+# Boots the host $1 with a unit that never finishes starting, and that precedes the targets $2.
+boot_blocked() {
+    tools/hosts.sh run "$1" 'cat >/etc/systemd/system/blocker.service && systemctl -q enable blocker' <<UNIT
+[Unit]
+Before=$2
+Wants=$2
+[Service]
+Type=oneshot
+ExecStart=/bin/sleep infinity
+[Install]
+WantedBy=multi-user.target
+UNIT
+    early_in_minute
+    on "$1" 'touch /run/old-boot; systemctl reboot'
+    within 180 on "$1" 'test ! -e /run/old-boot && systemctl is-active chronos-worker'
+}
+
+# Succeeds if the worker of the host $1 last stopped before its node was asked to.
+worker_stopped_first() {
+    on "$1" 'journalctl -q -o cat _PID=1 | grep -oE "^(Stopped chronos-worker|Stopping chronos)\.service" | tail -n 2' |
+        tr '\n' ' ' | grep -x 'Stopped chronos-worker.service Stopping chronos.service '
+}
+
+independent() {
+    new_host 12
+    ok "Chronos takes over" on 12 chronos cron enable --yes
+    ok "the host boots without the network and the time" boot_blocked 12 'network.target network-online.target time-sync.target'
+    ok "at the shutdown, the worker stopped before the node" worker_stopped_first 12
+    ok "the entries run" next_minute 12 chronos
+    ok "while the node still waits" says 'chronos.service' on 12 'systemctl list-jobs | grep waiting'
+    on 12 'find /var/lib/chronos -mindepth 1 -delete; systemctl restart chronos-worker; systemctl disable -q --now blocker'
+    ok "a node that has lost its data fails" within 60 on 12 systemctl is-failed chronos
+    ok "the entries still run" next_minute 12 chronos
+    ok "and root gets a mail" is_mailed 12 'node on server12 has failed'
+    ok "the server starts again" on 12 'chronos setup first --reset && systemctl restart chronos chronos-worker'
+    ok "with a notifier" says 'Created notifier root' on 12 chronos cron enable --yes
+    ok "and is healthy" within 90 on 12 chronos check
+    on 12 'chronos cron hold; systemctl disable -q --now chronos-worker'
+    ok "a disabled worker is mailed" is_mailed 12 'no crontab entry runs'
+    ok "the removal of the package names the hold" says 'hold has ended' on 12 dpkg -r chronos
+}
+
+leaves() {
+    new_host 13
+    new_host 14
+    ok "the first node starts" on 13 'chronos setup first && systemctl enable --now chronos chronos-worker'
+    ok "another joins" on 14 "chronos setup node $(within 30 on 13 chronos status && on 13 chronos cluster join-token) &&
+        systemctl enable --now chronos chronos-worker"
+    ok "and replaces cron" on 14 chronos cron enable --yes
+    ok "its entries run" next_minute 14 chronos
+    ok "its removal names the host" says 'server14, the host of node 2' on 13 chronos cluster remove 2
+    ok "the entries can still go back to cron" on 14 'chronos cron disable && systemctl disable --now chronos chronos-worker'
+    ok "which runs them" next_minute 14 cron
+    ok "the worker is forgotten" within 90 on 13 chronos worker forget worker-server14
+    ok "and the cluster is healthy" within 60 on 13 chronos check
+}
+
+[[ $# -gt 0 ]] || set -- single worker node handover others timers removal finished_job independent leaves
+[[ ! $* =~ handover|others|timers ]] || tools/hosts.sh fetch cron postfix busybox-static bcron systemd-cron || exit
 scenarios=()
 for scenario; do
     ("$scenario"; finish) 2>&1 | sed -u "s/^/$scenario: /" &

@@ -38,6 +38,12 @@ int cron_hosts_list(struct client *c, struct buf *hosts) {
     return schedule_each(c, &by_host, add_host, hosts);
 }
 
+bool cron_hosts_is_paused(const Chronos__V1__Schedule *s) {
+    return s->cron_start
+               ? s->cron_start->paused_until_ms < 0 || s->cron_start->paused_until_ms > cli_now_ms()
+               : s->paused;
+}
+
 void cron_hosts_warn(const char *worker, const char *change) {
     text_warn(
         "worker %s has not confirmed the %s, and may still start its crontab entries; \"chronos "

@@ -4,10 +4,16 @@
 
 #include "cli/call/common.h"
 
+#include "chronos/v1/schedule.pb-c.h"
+
 /* Adds to the empty @hosts the ids of the workers that start entries, each followed by a NUL.
  * Returns 0, or the exit code after printing an error. */
 int cron_hosts_list(struct client *c, struct buf *hosts) _must_check_;
 bool cron_hosts_contain(const struct buf *hosts, const char *worker);
+
+/* Returns true if a pause of the schedule @s, of its queue or of the cluster is in force. @s may be
+ * an old copy. */
+bool cron_hosts_is_paused(const Chronos__V1__Schedule *s);
 
 /* Waits briefly until the hosts of the entries in the @count @queues, or in all queues if @count is
  * 0, have confirmed a pause or its end. Prints a warning for each host that has not. */

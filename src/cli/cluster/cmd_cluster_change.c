@@ -5,11 +5,13 @@
 #include "base/address.h"
 #include "base/units.h"
 #include "cli/call/common.h"
+#include "cli/call/cron_hosts.h"
 #include "common/config/config.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 struct change_values {
     struct cli_common common;
@@ -39,13 +41,49 @@ static int check_address(const char *what, const char *text) {
     return EXIT_CODE_OK;
 }
 
-/* @done and @already say what the answer means, each with the node's id. */
+/* Warns if the worker that depends on the node @id runs the crontabs of its host. Cron is masked
+ * there, so stopping that worker would stop the entries. A failure is left to the next call. */
+static void warn_about_crontabs(struct client *c, uint64_t id) {
+    const Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
+    _cleanup_(buf_done) struct buf hosts = {0};
+    const char *address = "";
+    struct client_error e;
+    char embedded[32];
+
+    if (cli_try(c, &req.base, &s, &e) != 0 || s->leader_id == 0)
+        return;
+    (void) snprintf(embedded, sizeof(embedded), "node%" PRIu64, id);
+    for (size_t i = 0; i < s->n_nodes; i++)
+        address = s->nodes[i]->id == id ? s->nodes[i]->client_address : address;
+    if (!address[0] || cron_hosts_list(c, &hosts) != 0)
+        return;
+    for (size_t i = 0; i < s->n_workers; i++) {
+        const Chronos__V1__WorkerStatus *w = s->workers[i];
+
+        if ((strcmp(w->beside, address) == 0 || strcmp(w->id, embedded) == 0) &&
+            cron_hosts_contain(&hosts, w->id))
+            text_warn(
+                "%s, the host of node %" PRIu64
+                ", runs its crontabs with Chronos. Run \"chronos cron disable\" there before you "
+                "stop its worker, or no entry will run. Then run \"chronos worker forget %s\"",
+                w->host, id, w->id);
+    }
+}
+
+/* @done and @already describe the two results for the node @id. The change removes the node
+ * @leaving, unless that is 0. */
 static int change(const struct cli_common *common, const char *what,
-                  const ProtobufCMessage *request, uint64_t id, const char *done,
+                  const ProtobufCMessage *request, uint64_t id, uint64_t leaving, const char *done,
                   const char *already) {
     _cleanup_(cli_reply_freep) Chronos__V1__ChangeMembershipResponse *res = NULL;
-    int r = cli_request(common, what, request, &res);
+    _cleanup_(client_freep) struct client *c = NULL;
+    int r = leaving != 0 ? cli_connect(common, &c) : 0;
 
+    if (c)
+        warn_about_crontabs(c, leaving);
+    if (r == 0)
+        r = cli_request(common, what, request, &res);
     if (r == 0 && common->output == CLI_TABLE)
         printf("Node %" PRIu64 " %s (log index %" PRIu64 ").\n", id, res->changed ? done : already,
                res->index);
@@ -69,7 +107,7 @@ static int run_add(void *values, char **rest, _unused_ size_t rest_count) {
     if (v->client)
         req.client_address = (char *) (uintptr_t) v->client;
     req.stay_learner = v->learner;
-    return change(&v->common, "cluster add", &req.base, req.id,
+    return change(&v->common, "cluster add", &req.base, req.id, /* leaving= */ 0,
                   v->learner ? "is now a learner; start it with --join"
                              : "is now a learner and will become a voter when it has caught up; "
                                "start it with --join",
@@ -107,7 +145,7 @@ static int run_remove(void *values, char **rest, _unused_ size_t rest_count) {
     int r = cluster_parse_node(rest[0], &req.id);
 
     return r != EXIT_CODE_OK ? r
-                             : change(common, "cluster remove", &req.base, req.id,
+                             : change(common, "cluster remove", &req.base, req.id, req.id,
                                       "was removed and will shut down", "was already removed");
 }
 
@@ -119,7 +157,9 @@ const struct arg_command cmd_cluster_remove = {
         "The node shuts down with exit code 78. Its id and its data directory cannot be used\n"
         "in this cluster again.\n\n"
         "If the node had an embedded worker, run \"chronos worker forget nodeID\" afterwards.\n"
-        "Until then, jobs that may run only on that worker keep waiting.",
+        "Until then, jobs that may run only on that worker keep waiting.\n\n"
+        "If Chronos runs the crontabs of the node's host, run \"chronos cron disable\" there "
+        "first.",
     .examples = "  chronos cluster remove 3",
     CLI_ONLY_COMMON_OPTIONS,
     .run = run_remove,
@@ -132,7 +172,7 @@ static int run_promote(void *values, char **rest, _unused_ size_t rest_count) {
 
     return r != EXIT_CODE_OK
                ? r
-               : change(common, "cluster promote", &req.base, req.id,
+               : change(common, "cluster promote", &req.base, req.id, /* leaving= */ 0,
                         "will become a voter when it has caught up", "is already a voter");
 }
 
@@ -151,7 +191,7 @@ static int run_demote(void *values, char **rest, _unused_ size_t rest_count) {
     int r = cluster_parse_node(rest[0], &req.id);
 
     return r != EXIT_CODE_OK ? r
-                             : change(common, "cluster demote", &req.base, req.id,
+                             : change(common, "cluster demote", &req.base, req.id, /* leaving= */ 0,
                                       "is now a learner", "is already a learner");
 }
 
@@ -185,7 +225,7 @@ static int run_replace(void *values, char **rest, _unused_ size_t rest_count) {
     req.peer_address = rest[2];
     if (v->client)
         req.client_address = (char *) (uintptr_t) v->client;
-    return change(&v->common, "cluster replace", &req.base, req.new_id,
+    return change(&v->common, "cluster replace", &req.base, req.new_id, req.old_id,
                   "is now a learner and will replace the old node when it has caught up; start it "
                   "with --join",
                   "is already replacing that node");

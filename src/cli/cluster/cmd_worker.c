@@ -49,9 +49,10 @@ const struct arg_command cmd_worker_declare_lost = {
 static int run_forget(void *values, char **rest, _unused_ size_t rest_count) {
     const struct cli_common *common = values;
     Chronos__V1__ForgetWorkerRequest req = CHRONOS__V1__FORGET_WORKER_REQUEST__INIT;
-    Chronos__V1__ForgetWorkerResponse done = CHRONOS__V1__FORGET_WORKER_RESPONSE__INIT;
+    const Chronos__V1__ForgetWorkerResponse done = CHRONOS__V1__FORGET_WORKER_RESPONSE__INIT,
+                                            *shown;
     _cleanup_(client_freep) struct client *c = NULL;
-    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ForgetWorkerResponse *res = NULL;
     struct client_error e;
     int r = cli_connect(common, &c);
 
@@ -62,14 +63,15 @@ static int run_forget(void *values, char **rest, _unused_ size_t rest_count) {
     /* NOT_FOUND is a success if an earlier try, whose response was lost, may have removed it. */
     if (r != 0 && !(r == RPC_NOT_FOUND && client_maybe_done(c)))
         return cli_fail(rest[0], &e);
-    r = EXIT_CODE_OK;
+    shown = res ? res : &done;
     if (common->output == CLI_JSON)
-        r = cli_print_message(res ? res : &done.base);
-    else
-        printf("Worker %s was removed from the list.\n", req.worker_id);
-    if (res && common->output != CLI_JSON)
-        print_pinned(((const Chronos__V1__ForgetWorkerResponse *) (void *) res)->pinned_jobs);
-    return r;
+        return cli_print_message(&shown->base);
+    printf("Worker %s was removed from the list.\n", req.worker_id);
+    print_pinned(shown->pinned_jobs);
+    if (shown->ended_schedules > 0)
+        printf("%" PRIu64 " schedule%s of its crontabs ended. The history is kept.\n",
+               shown->ended_schedules, shown->ended_schedules == 1 ? "" : "s");
+    return EXIT_CODE_OK;
 }
 
 const struct arg_command cmd_worker_forget = {
@@ -77,8 +79,8 @@ const struct arg_command cmd_worker_forget = {
     .summary = "remove a lost worker from the list of workers",
     .positional = "WORKER",
     .details =
-        "The worker must be disconnected and have no jobs. If it reconnects later, it\n"
-        "registers as a new worker.",
+        "The worker must be disconnected and have no jobs. The schedules of its crontabs end.\n"
+        "If it reconnects later, it registers as a new worker, and they continue.",
     .examples = "  chronos worker forget web1",
     CLI_ONLY_COMMON_OPTIONS,
     .run = run_forget,

@@ -10,9 +10,9 @@
 #include "cli/commands.h"
 #include "cli/call/common.h"
 #include "cli/host/cmd_restore.h"
+#include "cli/host/setup_crontabs.h"
 #include "cli/host/setup_data.h"
 #include "cli/host/setup_single.h"
-#include "common/client/worker_dir.h"
 #include "common/config/config.h"
 #include "platform/os/files.h"
 #include "platform/crypto/join_token.h"
@@ -107,6 +107,21 @@ static int write_file(const struct setup_values *v, const struct setup_file *f) 
     return fail(path, -r);
 }
 
+/* New files can lead the worker to another cluster. */
+static void list_stops(const struct setup_values *v) {
+    _cleanup_(config_done) struct config c;
+    char path[PATH_MAX];
+    struct errtext why;
+
+    config_init(&c);
+    c.only_worker = true;
+    (void) snprintf(path, sizeof(path), "%s/chronos.yaml", v->dir);
+    if (config_read_file(&c, path, &why) == 0 && c.worker.data_dir && c.worker.data_dir[0])
+        setup_crontabs_list_stops(c.worker.data_dir);
+    else if (strcmp(v->dir, SETUP_CONFIG_DIR) == 0)
+        setup_crontabs_list_stops(SETUP_WORKER_DIR);
+}
+
 static int write_files(const struct setup_values *v, const struct setup_file *files, size_t count) {
     int r = 0;
 
@@ -115,6 +130,8 @@ static int write_files(const struct setup_values *v, const struct setup_file *fi
         r = fail(v->dir, errno);
     for (size_t i = 0; r == 0 && i < count; i++)
         r = write_file(v, &files[i]);
+    if (r == 0)
+        list_stops(v);
     return r;
 }
 
@@ -361,12 +378,37 @@ static int grow(const struct setup_values *v, const char *listen) {
     return 0;
 }
 
+/* Lets a machine with settings create a new cluster, as after the loss of its data. */
+static int start_again(const struct setup_values *v) {
+    _cleanup_(config_done) struct config c;
+    int r = read_settings(v, &c);
+
+    if (r == 0 && (v->address || !config_file_sets(&c, "node.listen")))
+        r = cli_usage(
+            "setup first: --reset uses node.listen in %s/chronos.yaml; set the address "
+            "there, and omit --address",
+            v->dir);
+    if (r == 0)
+        r = setup_data_set_aside(c.node.data_dir, cli_prose(v->common.output));
+    if (r == 0)
+        r = write_first(v, c.node.listen);
+    if (r == 0)
+        fputs(
+            "This machine will create a new, empty cluster. To start it, run:\n"
+            "  systemctl restart chronos chronos-worker\n"
+            "If Chronos runs its crontabs, then repeat \"chronos cron enable\".\n",
+            cli_prose(v->common.output));
+    return r;
+}
+
 static int run_first(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct setup_values *v = values;
     char host[HOST_BYTES], listen[ADDRESS_BYTES];
     bool is_single, grows;
     int r = check(v, NULL, NULL);
 
+    if (r == 0 && v->reset)
+        return start_again(v);
     if (r == 0)
         r = find_host(v, "first", host);
     if (r != 0)
@@ -543,22 +585,6 @@ static int place_restored(const struct setup_values *v, struct config *c, char h
     return 0;
 }
 
-/* Pauses the crontab entries that the worker in @dir would start before it reaches the restored
- * cluster. Returns 0 or the exit code. */
-static int pause_entries(const char *dir) {
-    char path[PATH_MAX];
-    int r;
-
-    if (worker_dir_cron_mode(dir) != CRON_MODE_MIRROR)
-        return 0;
-    r = files_replace(worker_dir_cron_path(dir, "paused", path), "");
-    if (r == 0)
-        r = files_sync_path(worker_dir_cron_path(dir, "", path));
-    if (r < 0)
-        return cli_error("setup restore: cannot pause the crontabs: %s: %s", path, err_name(r));
-    return 0;
-}
-
 static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     struct setup_values *v = values;
     _cleanup_(config_done) struct config c;
@@ -591,9 +617,9 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     if (r == 0)
         r = restore_backup(&restore, rest[0]);
     if (r == 0 && v->paused)
-        r = pause_entries(c.worker.data_dir);
+        r = setup_crontabs_pause(c.worker.data_dir);
     if (r == 0 && v->paused && strcmp(v->dir, SETUP_CONFIG_DIR) == 0)
-        r = pause_entries(SETUP_WORKER_DIR);
+        r = setup_crontabs_pause(SETUP_WORKER_DIR);
     if (r == 0 && c.tls.own)
         r = setup_data_secure(c.node.data_dir, c.node.id, host);
     if (r == 0)
@@ -635,7 +661,7 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
      NULL, AT(reset), 0, 0}
 /* clang-format on */
 
-static const struct arg_option first_options[] = {ADDRESS_OPTION, COMMON_OPTIONS,
+static const struct arg_option first_options[] = {ADDRESS_OPTION, RESET_OPTION, COMMON_OPTIONS,
                                                   CLI_OUTPUT_OPTION};
 static const struct arg_option other_options[] = {RESET_OPTION, COMMON_OPTIONS, CLI_OUTPUT_OPTION};
 static const struct arg_option restore_options[] = {
@@ -654,7 +680,8 @@ static const struct arg_command first = {
     .summary = "configure the first node of a new cluster",
     .details =
         "With --address 127.0.0.1, the machine is a single server, which opens no port to the\n"
-        "network. To let it grow later, repeat the command with another address.",
+        "network. To let it grow later, repeat the command with another address.\n\n"
+        "If the node's data is lost and there is no backup, --reset creates a new cluster.",
     .examples =
         "  chronos setup first\n  chronos setup first --address 10.0.0.1 --users backup,deploy\n"
         "  chronos setup first --replace",
@@ -712,6 +739,7 @@ const struct arg_command cmd_setup = {
     .examples =
         "  chronos setup first            # on the first machine\n"
         "  chronos setup node TOKEN       # on the others\n"
-        "  chronos setup worker TOKEN     # on machines that only run jobs",
+        "  chronos setup worker TOKEN     # on machines that only run jobs\n"
+        "  chronos setup restore FILE --reset   # after the loss of a single server's data",
     .children = children,
 };

@@ -9,10 +9,12 @@
 #include "crontab/mirror/host_rules.h"
 #include "crontab/host/host_units.h"
 #include "base/words.h"
+#include "cli/call/cron_hosts.h"
 #include "cli/host/setup_single.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
 #include "lib/schema/field_rules.h"
+#include "platform/os/clock.h"
 #include "platform/os/files.h"
 
 #include <fcntl.h>
@@ -22,6 +24,9 @@
 #include <unistd.h>
 
 #define MINUTE_MS 60000
+#define CONNECT_MS 10000     /* for a worker that is restarting to connect */
+#define FIRST_START_MS 30000 /* the same for the first start of a single server */
+#define CONNECT_PAUSE_MS 200
 #define CATCH_UP_STALL_S 20 /* twice the pause between two minutes of a catch-up */
 
 static int set_mode(const struct mirror *x, enum cron_mode mode, struct errtext *reterr) {
@@ -30,6 +35,21 @@ static int set_mode(const struct mirror *x, enum cron_mode mode, struct errtext 
     if (r < 0)
         errtext_set(reterr, "cannot write to %.256s: %s", x->dir, err_name(r));
     return r < 0;
+}
+
+/* Starts a pass without the lock, and compares the files with the cluster. It waits for a worker
+ * that is not connected, and with @is_new also for the node. Returns 0 or the exit code. */
+static int fetch(struct mirror *x, const char *dir, bool is_new) {
+    const struct mono end = mono_add_ms(clock_mono(), is_new ? FIRST_START_MS : CONNECT_MS);
+    struct errtext why;
+
+    while (cron_begin(x, dir, /* locks= */ false, /* reads= */ true, &why) ||
+           mirror_fetch(x, &why)) {
+        if ((!is_new && !x->is_disconnected) || mono_reached(clock_mono(), end))
+            return cli_error("cron enable: %s", why.s);
+        (void) usleep(CONNECT_PAUSE_MS * 1000);
+    }
+    return 0;
 }
 
 /* ---- handing over ---------------------------------------------------------------------------- */
@@ -101,7 +121,8 @@ static int record_handover(const char *dir, int64_t minute_ms, struct errtext *r
 }
 
 /* Until cron is stopped, a failure can be reverted. Migrated entries are not touched before that.
- */
+ * The schedules are stored first, so that the entries never depend on the cluster or on a worker
+ * that has yet to read them. */
 static int take_over(struct mirror *x, const char *dir, int64_t minute_ms, struct errtext *reterr) {
     if (cron_begin(x, dir, /* locks= */ true, /* reads= */ true, reterr) ||
         mirror_fetch(x, reterr) || record_handover(dir, minute_ms, reterr) ||
@@ -113,6 +134,8 @@ static int take_over(struct mirror *x, const char *dir, int64_t minute_ms, struc
         *reterr = x->rejection;
         return 1;
     }
+    if (mirror_save(x, reterr) != 0)
+        return 1;
     if (cli_now_ms() <= minute_ms + CRON_HANDOVER_END_MS)
         return cron_daemon_stop(dir, reterr);
     errtext_set(reterr, "the cluster responds too slowly to finish within the minute");
@@ -222,13 +245,14 @@ static bool is_single(const struct cron_values *v) {
 /* Checks the host and shows the plan. If @is_new, the host has no worker yet. */
 static int plan(struct mirror *x, const struct cron_values *v, bool is_new) {
     struct errtext why;
-    int r = is_new ? cron_single_preview(x, v->data_dir) : 0;
+    int r;
 
-    if (r != 0)
-        return r;
-    if (!is_new && (cron_begin(x, v->data_dir, /* locks= */ false, /* reads= */ true, &why) ||
-                    mirror_fetch(x, &why)))
+    if (is_new && (mirror_init_without_worker(x, v->data_dir, &why) || mirror_read(x, &why)))
         return cli_error("cron enable: %s", why.s);
+    if (is_new)
+        match_offline(&x->m);
+    else if (fetch(x, v->data_dir, is_new) != 0)
+        return EXIT_CODE_FAILED;
     cron_print_plan(x, v->output);
     (void) fflush(stdout);
     import_warn_about_passwords(&x->m);
@@ -243,6 +267,9 @@ static int plan(struct mirror *x, const struct cron_values *v, bool is_new) {
         return EXIT_CODE_FAILED;
     if (is_new || is_single(v))
         cron_single_describe(is_new, cli_prose(v->output));
+    if (worker_dir_cron_mode(v->data_dir) != CRON_MODE_MIRROR && !cron_daemon_runs())
+        fputs("\nCron is not running, so these entries do not run now. They will start to run.\n",
+              cli_prose(v->output));
     print_privileges(x, cli_prose(v->output));
     print_differences(x, !is_new && (!x->cache.new_entry || x->cache.new_entry->needs_cluster[0]),
                       cli_prose(v->output));
@@ -254,7 +281,7 @@ static int plan(struct mirror *x, const struct cron_values *v, bool is_new) {
 static int prepare(struct mirror *x, const struct cron_values *v, bool is_new) {
     struct errtext why;
 
-    if (is_new && (cron_single_start(x, v->data_dir) != 0 || check(x) != 0))
+    if (is_new && (cron_single_start() != 0 || fetch(x, v->data_dir, is_new) != 0 || check(x) != 0))
         return EXIT_CODE_FAILED;
     if (host_units_apply("enable", /* to_all= */ false, &why) != 0)
         return cli_error("cron enable: %s", why.s);
@@ -275,6 +302,10 @@ static int enable(struct mirror *x, const struct cron_values *v) {
         return r;
     if ((!v->yes && !cli_confirm("cron enable", "--yes")) || prepare(x, v, is_new) != 0)
         return EXIT_CODE_FAILED;
+    /* The worker may have restarted during the confirmation or the wait. */
+    (void) cron_handover_await();
+    if (fetch(x, v->data_dir, /* is_new= */ false) != 0)
+        return EXIT_CODE_FAILED;
     minute_ms = begin_handover();
     if (take_over(x, v->data_dir, minute_ms, &why) != 0) {
         /* A host on which only Chronos ran the entries stays as it was. */
@@ -288,7 +319,8 @@ static int enable(struct mirror *x, const struct cron_values *v) {
     }
     cron_daemon_mark_booted();
     if (cron_begin(x, v->data_dir, /* locks= */ true, /* reads= */ true, &why) ||
-        mirror_fetch(x, &why) || mirror_apply(x, /* with_migrated= */ true, &why))
+        mirror_fetch(x, &why) || mirror_apply(x, /* with_migrated= */ true, &why) ||
+        mirror_save(x, &why))
         fprintf(stderr, "The worker will complete the schedules: %s\n", why.s);
     else if (x->rejection.s[0])
         r = cli_error("cron enable: %s", x->rejection.s);
@@ -296,26 +328,34 @@ static int enable(struct mirror *x, const struct cron_values *v) {
         r = restore_lines();
     fprintf(cli_prose(v->output), "Cron is stopped. Chronos runs the entries from %s on.\n",
             text_time_zoned(minute_ms + MINUTE_MS, when));
+    if (access(CRON_HELD_FILE, F_OK) == 0)
+        text_warn("the entries are still held; run \"chronos cron release\"");
     return r;
 }
 
-/* Describes the entries whose schedules are paused, because cron will run them. */
-static void describe_paused(struct mirror *x, const char *dir, struct buf *out) {
+/* Describes the hold, the drain and the pauses, none of which applies to cron. */
+static void describe_stops(struct mirror *x, const char *dir, struct buf *out) {
+    const char *title = "Cron also runs these paused entries, unless you comment them out:\n";
     struct errtext why;
 
+    if (access(CRON_HELD_FILE, F_OK) == 0)
+        must_print(out, "The hold has ended. To stop the entries again, stop cron.\n");
     if (cron_begin(x, dir, /* locks= */ false, /* reads= */ true, &why) || mirror_fetch(x, &why)) {
-        must_print(out, "Cron also runs any paused entries. They cannot be listed: %s\n", why.s);
-        return;
+        must_print(out, "Pauses that this host has not learned of cannot be listed: %s\n", why.s);
+        mirror_load(x);
+        mirror_pair(x);
     }
+    if (x->cache.new_entry && x->cache.new_entry->drained)
+        must_print(out, "The worker is drained, but cron runs the entries nevertheless.\n");
     for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++) {
+        const Chronos__V1__Schedule *s =
+            e->stored ? bytesmap_get(&x->listed, slice_of_text(e->stored->name)) : NULL;
         _cleanup_(freep) char *place = text_line(e->place);
 
-        if (e->stored && match_is_paused(&x->m, e->stored))
-            must_print(out, "%s  %s  %s\n",
-                       out->len ? ""
-                                : "Cron also runs these paused entries, unless you comment them "
-                                  "out:\n",
-                       place, e->stored->name);
+        if (s && cron_hosts_is_paused(s)) {
+            must_print(out, "%s  %s  %s\n", title, place, s->spec->name);
+            title = "";
+        }
     }
 }
 
@@ -374,7 +414,7 @@ static void warn_about_gap(struct progress p, int64_t minute_ms) {
 static int disable(struct mirror *x, const struct cron_values *v) {
     const enum cron_mode mode = worker_dir_cron_mode(v->data_dir);
     const bool is_mirrored = mode == CRON_MODE_MIRROR;
-    _cleanup_(buf_done) struct buf paused = {0};
+    _cleanup_(buf_done) struct buf stops = {0};
     struct progress progress;
     struct errtext why;
     int64_t minute_ms;
@@ -386,9 +426,9 @@ static int disable(struct mirror *x, const struct cron_values *v) {
         fputs(v->if_enabled ? "" : "Cron already runs the entries.\n", stderr);
         return 0;
     }
-    buf_init(&paused, SCHEDULE_ARENA_BYTES);
+    buf_init(&stops, SCHEDULE_ARENA_BYTES);
     if (is_mirrored) {
-        describe_paused(x, v->data_dir, &paused);
+        describe_stops(x, v->data_dir, &stops);
         await_catch_up(v->data_dir);
     }
     minute_ms = begin_handover();
@@ -403,8 +443,8 @@ static int disable(struct mirror *x, const struct cron_values *v) {
         warn_about_gap(progress, minute_ms);
     r = is_mirrored ? restore_lines() : 0;
     printf("Cron runs the entries from %s on. Schedules keep their history and settings.\n%.*s",
-           text_time_zoned(minute_ms + MINUTE_MS, when), (int) paused.len,
-           paused.len ? (const char *) paused.data : "");
+           text_time_zoned(minute_ms + MINUTE_MS, when), (int) stops.len,
+           stops.len ? (const char *) stops.data : "");
     return r;
 }
 
@@ -457,7 +497,8 @@ static const struct arg_command cmd_disable = {
     .details =
         "No entry runs twice. If the worker is catching up earlier minutes, the command waits\n"
         "for it. The minutes that a stopped or unresponsive worker has missed are skipped.\n"
-        "The command also works without the cluster.",
+        "The command also works without the cluster. It lists any hold, drain and paused entries,\n"
+        "because cron runs all entries.",
     .examples = "  sudo chronos cron disable",
     ARG_OPTIONS(disable_options, struct cron_values),
     .run = run_disable,

@@ -307,11 +307,17 @@ static int undo(struct import *m, const struct migrate_values *v) {
     m->files = migrated;
     for (size_t i = 0; i < m->files.count; i++)
         fprintf(out, "enable the entries in %s\n", m->files.items[i].path);
-    for (size_t i = 0; i < h.schedules.count; i++)
-        fprintf(out, "pause %s%s\n", h.schedules.items[i]->name,
-                crontab_files_have(&migrated, match_file(m, h.schedules.items[i]))
-                    ? ""
-                    : ", whose crontab was deleted or replaced; cron may not have its entry");
+    for (size_t i = 0; i < h.schedules.count; i++) {
+        const Chronos__V1__ScheduleSpec *s = h.schedules.items[i];
+
+        fprintf(out, "pause %s%s\n", s->name,
+                !crontab_files_have(&migrated, match_file(m, s))
+                    ? ", whose crontab was deleted or replaced; cron may not have its entry"
+                : match_is_held(m, s) ? ", which is already paused; cron will run its entry"
+                                      : "");
+    }
+    if (v->force || m->hides_pauses)
+        fputs("Cron will also run any entries that are paused now.\n", out);
     if (v->dry_run)
         return 0;
     if (!v->yes && !cli_confirm(COMMAND, "--yes"))

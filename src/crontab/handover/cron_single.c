@@ -2,7 +2,6 @@
 
 #include "cli/host/setup_single.h"
 #include "cli/notify/notify_test.h"
-#include "crontab/mirror/cmd_cron_status.h"
 #include "crontab/host/host_units.h"
 
 #include "chronos/v1/notify_service.pb-c.h"
@@ -10,8 +9,6 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define CONNECT_TRIES 150
-#define CONNECT_PAUSE_MS 200
 #define TIMEOUT_MS 10000
 
 static bool has_sendmail(void) {
@@ -23,17 +20,6 @@ bool cron_single_is_needed(const char *dir) {
 
     return host_units_exist() && setup_is_missing() && worker_dir_read_facts(dir, &facts) < 0 &&
            host_units_run("/bin/systemctl", "cat", "chronos-worker.service");
-}
-
-int cron_single_preview(struct mirror *x, const char *dir) {
-    struct errtext why;
-
-    if (mirror_init_without_worker(x, dir, &why) != 0)
-        return cli_error("cron enable: %s", why.s);
-    if (mirror_read(x, &why) != 0)
-        return cli_error("cron enable: %s", why.s);
-    match_offline(&x->m);
-    return 0;
 }
 
 void cron_single_describe(bool is_new, FILE *out) {
@@ -53,20 +39,13 @@ void cron_single_describe(bool is_new, FILE *out) {
           out);
 }
 
-int cron_single_start(struct mirror *x, const char *dir) {
+int cron_single_start(void) {
     struct errtext why;
-    int r = setup_write_single();
+    const int r = setup_write_single();
 
-    if (r != 0)
+    if (r != 0 || (host_units_apply("enable", /* to_all= */ true, &why) == 0 &&
+                   host_units_apply("start", /* to_all= */ true, &why) == 0))
         return r;
-    r = host_units_apply("enable", /* to_all= */ true, &why) ||
-        host_units_apply("start", /* to_all= */ true, &why);
-    for (int i = 0; r == 0 && i < CONNECT_TRIES; i++) {
-        if (cron_begin(x, dir, /* locks= */ false, /* reads= */ true, &why) == 0 &&
-            mirror_fetch(x, &why) == 0)
-            return 0;
-        (void) usleep(CONNECT_PAUSE_MS * 1000);
-    }
     return cli_error(
         "cron enable: %s. The host is set up, but cron was not stopped. Fix the problem, run "
         "\"systemctl start chronos chronos-worker\", and repeat the command",

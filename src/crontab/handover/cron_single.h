@@ -6,12 +6,10 @@
 
 /* Returns true if the host has the packaged services, and they have never been set up. */
 bool cron_single_is_needed(const char *dir);
-/* Starts a pass that reads the crontabs as the new server's worker would. */
-int cron_single_preview(struct mirror *x, const char *dir) _must_check_;
 /* Describes the server and its mail. @is_new is true if it is still to be set up. */
 void cron_single_describe(bool is_new, FILE *out);
-/* Sets up, enables and starts the services, and waits until the worker in @dir is connected. */
-int cron_single_start(struct mirror *x, const char *dir) _must_check_;
+/* Sets up, enables and starts the services. */
+int cron_single_start(void) _must_check_;
 /* Creates and tests a notifier for root if the host has sendmail and the cluster has no notifier.
  * @x must have fetched the schedules. A failure is only reported, because the entries still run. */
 void cron_single_add_notifier(const struct mirror *x, FILE *out);

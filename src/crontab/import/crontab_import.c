@@ -45,6 +45,12 @@ void import_done(struct import *m) {
     arena_done(&m->arena);
 }
 
+void import_set_label(struct import *m, Chronos__V1__ScheduleSpec *spec, const char *key,
+                      const char *value) {
+    schedule_field_put(schedule_field_of("labels", /* job= */ false), &spec->base, key, value,
+                       &m->arena);
+}
+
 static struct schedule_list list_of(struct import *m) {
     struct schedule_list l = {0};
 

@@ -34,6 +34,10 @@ struct import_options {
 /* The reason of a pause that only leaves an entry to cron. The mirror ends no other pause. */
 #define IMPORT_PAUSE_REASON "the entry is left to cron"
 
+/* Has the name in the comment of a mirrored entry whose schedule has another name, because names
+ * are unique in the cluster and the same comment is often on many hosts. */
+#define IMPORT_NAME_LABEL CRONTAB_LABEL_PREFIX "name"
+
 /* One entry, or several lines that have the same name. */
 struct import_entry {
     Chronos__V1__ScheduleSpec *spec;
@@ -41,7 +45,7 @@ struct import_entry {
     Chronos__V1__ScheduleSpec *stored; /* the schedule that it replaces, or NULL */
     bool named;                        /* it has a `# chronos:` comment */
     bool is_displaced; /* its comment is ignored, because that schedule has an unchanged entry */
-    bool is_current;   /* for `chronos cron`: `stored` matches it, except perhaps in its name */
+    bool is_current;   /* for `chronos cron`: `stored` matches it */
     bool migrated;     /* its line is disabled for cron */
 };
 
@@ -96,6 +100,9 @@ const Chronos__V1__WorkerStatus *import_worker(const struct import *m);
 bool import_users_allowed(struct import *m);
 /* Prints a note about each entry that has a password in its command. */
 void import_warn_about_passwords(const struct import *m);
+/* Sets the label @key of @spec. */
+void import_set_label(struct import *m, Chronos__V1__ScheduleSpec *spec, const char *key,
+                      const char *value);
 /* Returns the schedules whose entries are no longer in the crontabs. */
 struct schedule_list import_deletions(struct import *m);
 /* Prints the plan and applies it, as @o specifies. The fields of @o that select the schedules to
@@ -132,6 +139,8 @@ bool match_is_foreign(const struct import *m, const Chronos__V1__ScheduleSpec *s
 struct schedule_list match_commented_out(struct import *m);
 /* Sets `stored` for the entries that have a schedule, and gives all entries their final names. */
 int match_entries(struct import *m) _must_check_;
+/* Returns the start of generated names: by default, the first part of the host name and "-". */
+const char *match_prefix(struct import *m);
 /* Gives all entries their final names without a cluster. */
 void match_offline(struct import *m);
 /* Replaces e->spec with a copy of e->stored that has the fields that a crontab determines. */

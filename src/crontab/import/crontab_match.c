@@ -27,8 +27,9 @@ struct candidate {
 
 struct matching {
     struct import *m;
-    struct bytesmap claimed; /* the names of stored and new schedules that entries have */
-    struct bytesmap numbers; /* a generated name -> the next number to append to it */
+    struct bytesmap claimed;  /* the names of stored and new schedules that entries have */
+    struct bytesmap numbers;  /* a generated name -> the next number to append to it */
+    struct bytesmap comments; /* the name in a comment -> the stored schedule of a mirrored host */
 };
 
 const char *match_user(const Chronos__V1__ScheduleSpec *spec) {
@@ -170,10 +171,30 @@ bool match_is_foreign(const struct import *m, const Chronos__V1__ScheduleSpec *s
            (!m->installation || strncmp(label, m->installation, strlen(m->installation)) != 0);
 }
 
+/* Fills x->comments. A retired schedule does not displace another. */
+static void index_comments(struct matching *x) {
+    for (size_t i = 0; i < x->m->ours.count; i++) {
+        Chronos__V1__ScheduleSpec *s = x->m->ours.items[i];
+        const char *label = schedule_spec_label(s, IMPORT_NAME_LABEL);
+        const struct slice name = slice_of_text(label[0] ? label : s->name);
+
+        if (!cron_entry_is_retired(s) || !bytesmap_get(&x->comments, name))
+            must_do(bytesmap_put(&x->comments, name, s));
+    }
+}
+
+/* Lets the mirrored entry @e keep the name that its schedule has because its own was taken. */
+static void keep_substitute(struct import *m, struct import_entry *e) {
+    if (strcmp(schedule_spec_label(e->stored, IMPORT_NAME_LABEL), e->spec->name) != 0)
+        return;
+    import_set_label(m, e->spec, IMPORT_NAME_LABEL, e->spec->name);
+    e->spec->name = e->stored->name;
+}
+
 /* Like pair_by_name(), for a mirrored entry with a comment. Any user can write such a comment, so
  * one that names another user's schedule has no effect. */
 static void pair_mirrored(struct matching *x, struct import_entry *e) {
-    Chronos__V1__ScheduleSpec *stored = bytesmap_get(&x->m->stored, slice_of_text(e->spec->name));
+    Chronos__V1__ScheduleSpec *stored = bytesmap_get(&x->comments, slice_of_text(e->spec->name));
 
     if (is_claimed(x, e->spec->name) ||
         (stored &&
@@ -453,8 +474,7 @@ static void pair_by_similarity(struct matching *x, enum likeness by, bool retire
         pair_group(x, &groups[i]);
 }
 
-/* Returns the start of generated names: by default, the first part of the host name and "-". */
-static const char *prefix_of(struct import *m) {
+const char *match_prefix(struct import *m) {
     char *prefix;
 
     if (m->o->prefix)
@@ -471,7 +491,7 @@ static int generate_name(struct matching *x, struct import_entry *e) {
     struct import *m = x->m;
     const char *program =
         crontab_program_name(crontab_command_text(e->spec->job, &m->arena), &m->arena);
-    char *name = must_have(arena_printf(&m->arena, "%s%s", prefix_of(m), program));
+    char *name = must_have(arena_printf(&m->arena, "%s%s", match_prefix(m), program));
     unsigned *number = bytesmap_get(&x->numbers, slice_of_text(name));
     Chronos__V1__ScheduleSpec *holder = NULL;
     int r = 0;
@@ -517,6 +537,7 @@ int match_entries(struct import *m) {
     int r = 0;
 
     put_other_owners_last(m);
+    index_comments(&x);
     for (struct import_entry *e = m->entries; r == 0 && e < end; e++) {
         if (!e->named)
             continue;
@@ -542,13 +563,17 @@ int match_entries(struct import *m) {
     for (struct import_entry *e = m->entries; r == 0 && e < end; e++)
         if (!e->stored && !e->named && !m->installation)
             r = pair_by_name(&x, e);
-    for (struct import_entry *e = m->entries; r == 0 && e < end; e++)
+    for (struct import_entry *e = m->entries; r == 0 && e < end; e++) {
         if (!e->stored && !e->named)
             r = generate_name(&x, e);
+        else if (e->stored && e->named && m->installation)
+            keep_substitute(m, e);
+    }
     if (r == 0)
         warn_of_other_owners(&x);
     bytesmap_done(&x.claimed);
     bytesmap_done(&x.numbers);
+    bytesmap_done(&x.comments);
     return r;
 }
 

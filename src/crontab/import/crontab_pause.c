@@ -147,8 +147,7 @@ static bool has_changed(struct review *v, const struct import_entry *e) {
 static void set_label(struct import *m, const struct import_entry *e, const char *key,
                       const char *value) {
     if (m->installation)
-        schedule_field_put(schedule_field_of("labels", /* job= */ false), &e->spec->base, key,
-                           value, &m->arena);
+        import_set_label(m, e->spec, key, value);
 }
 
 /* While the cluster is paused, labels are set as if every schedule were paused, and are not

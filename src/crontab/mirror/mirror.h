@@ -30,6 +30,7 @@ struct mirror {
     struct buf problems;      /* one on each line, with the file and the line number */
     struct errtext rejection; /* the first entry that the cluster has rejected, or "" */
     bool users_missing;       /* worker.users lacks the user of an entry that needs it */
+    bool is_disconnected;     /* mirror_list() has failed because the worker is not connected */
     uint64_t timeout_ms;      /* of a call; 0 selects MIRROR_TIMEOUT_MS */
     Chronos__Internal__V1__HostCache cache; /* the host's schedules, in the arena */
     struct bytesmap listed;                 /* cache.schedules by name, once they are paired */
@@ -68,6 +69,10 @@ int mirror_watch(const char *dir, const char *worker) _must_check_;
 
 /* Connects, and reads the host's schedules into x->cache. */
 int mirror_list(struct mirror *x, struct errtext *reterr) _must_check_;
+/* Sets x->cache from the host's stored copy of its schedules. */
+void mirror_load(struct mirror *x);
+/* Reads the schedules again, and stores that copy durably. The host can then run alone. */
+int mirror_save(struct mirror *x, struct errtext *reterr) _must_check_;
 /* Creates the schedules of the entries in x->cache.unstored that no longer exist, so that their
  * runs reach the history. Call it after mirror_list(). */
 int mirror_store_removed(struct mirror *x, struct errtext *reterr) _must_check_;

@@ -349,17 +349,30 @@ static void await_look(const struct loop *l) {
     (void) poll(fds, 1, (int) MIN(ms, ms < LOOK_MS ? LAST_LOOKS_MS : SETTLE_MS));
 }
 
+/* Reads the stored copy of the schedules, which `chronos cron enable` also writes. A copy in memory
+ * is kept if it is newer, or if the file cannot be read. */
+static void load_cache(struct loop *l) {
+    const size_t len = l->cache.len;
+
+    if (l->cache_is_unsaved && len > 0)
+        return;
+    l->cache.len = 0;
+    mirror_read_cache(l->dir, &l->cache);
+    if (l->cache.len == 0)
+        l->cache.len = len;
+}
+
 int mirror_main(const char *dir) {
     struct loop l = {.dir = dir, .inotify_fd = -1};
 
     (void) prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void) prctl(PR_SET_NAME, "chronos-cron");
     buf_init(&l.cache, SCHEDULE_ARENA_BYTES);
-    mirror_read_cache(dir, &l.cache);
     while (receive(&l)) {
         const uint64_t files = hash_files(&l);
 
         if (files != l.files || steady_ms() >= l.read_ms) {
+            load_cache(&l);
             publish(&l);
             if (!pass(&l))
                 break;

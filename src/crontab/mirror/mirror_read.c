@@ -157,10 +157,9 @@ static void complete(struct mirror *x, const struct crontab_file *f, const struc
         times = short_digest(x, must_have(arena_printf(&x->m.arena, "%s\n%s", times, s->cron[i])));
     s->job->mail_to = (char *) (uintptr_t) crontab_recipients(s);
     must_do(worker_dir_job_digest(x->worker.directory, s->job, job) ? 0 : -ENOMEM);
-    schedule_field_put(
-        schedule_field_of("labels", /* job= */ false), &s->base, CRONTAB_ENTRY_LABEL,
-        must_have(arena_printf(&x->m.arena, "%s-%s-%s", x->m.installation, times, job)),
-        &x->m.arena);
+    import_set_label(
+        &x->m, s, CRONTAB_ENTRY_LABEL,
+        must_have(arena_printf(&x->m.arena, "%s-%s-%s", x->m.installation, times, job)));
     if (!getpwnam(s->job->user))
         must_print(&x->problems, "%s: the user does not exist\n", e->place);
 }

@@ -7,6 +7,7 @@
 #include "cli/must.h"
 #include "lib/cron/cron.h"
 #include "lib/job/cron_rules.h"
+#include "platform/os/files.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -35,9 +36,8 @@ static bool is_current(struct mirror *x, const struct import_entry *e) {
     Chronos__V1__ScheduleSpec *wanted = schedule_spec_copy(e->stored, &x->m.arena);
 
     must_do(cron_entry_take(wanted, e->spec, &x->m.arena));
-    wanted->name = e->stored->name;
     wanted->job->mail_to = e->spec->job->mail_to;
-    return !cron_entry_is_retired(e->stored) &&
+    return !cron_entry_is_retired(e->stored) && strcmp(e->stored->name, wanted->name) == 0 &&
            !schedule_spec_changes(e->stored, wanted, &x->m.arena);
 }
 
@@ -101,6 +101,11 @@ int mirror_list(struct mirror *x, struct errtext *reterr) {
     Chronos__Internal__V1__HostCache *cache = &x->cache;
     struct client_error e;
 
+    x->is_disconnected = !x->worker.nodes[0];
+    if (x->is_disconnected) {
+        errtext_set(reterr, "the node of this host has not run; see \"systemctl status chronos\"");
+        return 1;
+    }
     worker_dir_use_credentials(&x->worker);
     if (!x->client &&
         client_new(x->worker.nodes, x->timeout_ms > 0 ? x->timeout_ms : MIRROR_TIMEOUT_MS,
@@ -112,8 +117,10 @@ int mirror_list(struct mirror *x, struct errtext *reterr) {
         _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
         Chronos__V1__Schedule **all;
 
-        if (cli_try(x->client, &req.base, &res, &e) != 0)
+        if (cli_try(x->client, &req.base, &res, &e) != 0) {
+            x->is_disconnected = e.code == RPC_FAILED_PRECONDITION;
             return fail(&e, reterr);
+        }
         all = must_have(
             arena_alloc(&x->m.arena, (cache->n_schedules + res->n_schedules + 1) * sizeof(*all)));
         for (size_t i = 0; i < cache->n_schedules; i++)
@@ -124,6 +131,29 @@ int mirror_list(struct mirror *x, struct errtext *reterr) {
         req.page_token = must_have(arena_strdup(&x->m.arena, res->next_page_token));
     } while (req.page_token[0]);
     return read_new_entry(x, reterr);
+}
+
+void mirror_load(struct mirror *x) {
+    _cleanup_(buf_done) struct buf packed = {.max = SCHEDULE_ARENA_BYTES};
+
+    mirror_read_cache(x->dir, &packed);
+    mirror_unpack_cache(x, &packed);
+}
+
+int mirror_save(struct mirror *x, struct errtext *reterr) {
+    _cleanup_(buf_done) struct buf packed = {.max = SCHEDULE_ARENA_BYTES};
+    int r;
+
+    mirror_load(x); /* for the entries that have no schedule yet */
+    if (mirror_list(x, reterr) != 0)
+        return 1;
+    (void) mirror_pack_cache(x, &packed);
+    r = mirror_write_cache(x->dir, &packed);
+    if (r == 0)
+        r = files_sync_path(x->dir); /* cron/ may be new */
+    if (r < 0)
+        errtext_set(reterr, "cannot write to %.256s: %s", x->dir, err_name(r));
+    return r < 0;
 }
 
 static bool may_run_as(const struct mirror *x, const char *user) {
@@ -195,8 +225,7 @@ enum mirror_action mirror_action_of(const struct import_entry *e) {
         return MIRROR_CREATE;
     if (!cron_entry_is_mirrored(e->stored))
         return MIRROR_ADOPT;
-    return e->is_current && strcmp(e->stored->name, e->spec->name) == 0 ? MIRROR_KEEP
-                                                                        : MIRROR_UPDATE;
+    return e->is_current ? MIRROR_KEEP : MIRROR_UPDATE;
 }
 
 struct schedule_list mirror_removed(struct mirror *x) {
@@ -228,26 +257,36 @@ static int change(struct mirror *x, Chronos__V1__CronChange kind, const char *na
     return r;
 }
 
+/* Returns the name for @e after @taken names, the first of which was @wanted, have been rejected. A
+ * schedule is not renamed from its own name to a substitute. */
+static char *next_name(struct mirror *x, const struct import_entry *e, const char *wanted,
+                       int taken) {
+    const char *digest = strrchr(schedule_spec_label(e->spec, CRONTAB_ENTRY_LABEL), '-') + 1;
+    const int number = e->named ? taken : taken + 1;
+    const char *base =
+        must_have(arena_printf(&x->m.arena, "%s%s", e->named ? match_prefix(&x->m) : "", wanted));
+
+    if (e->stored && !schedule_spec_label(e->stored, IMPORT_NAME_LABEL)[0])
+        return e->stored->name;
+    return must_have(number == 1 ? arena_printf(&x->m.arena, "%.110s", base)
+                                 : arena_printf(&x->m.arena, "%.110s-%.*s%d", base,
+                                                number > NUMBERS_TRIED ? 6 : 0, digest, number));
+}
+
 /* Names are unique in the cluster, and the host knows only those of its own schedules. */
 static int put(struct mirror *x, const struct import_entry *e, struct client_error *reterr) {
     const char *old = e->stored ? e->stored->name : "", *wanted = e->spec->name;
     const char *what = e->stored ? "updated" : "created";
     int r = change(x, CHANGE(PUT), old, e->spec, what, reterr);
 
-    for (int i = 2; r == RPC_ALREADY_EXISTS && i <= NAMES_TRIED; i++) {
-        e->spec->name =
-            e->stored
-                ? e->stored->name
-                : must_have(arena_printf(
-                      &x->m.arena, "%.110s-%.*s%d", wanted, i > NUMBERS_TRIED ? 6 : 0,
-                      strrchr(schedule_spec_label(e->spec, CRONTAB_ENTRY_LABEL), '-') + 1, i));
-        r = e->stored && e->is_current ? 0 : change(x, CHANGE(PUT), old, e->spec, what, reterr);
+    if (r == RPC_ALREADY_EXISTS && e->named)
+        import_set_label(&x->m, e->spec, IMPORT_NAME_LABEL, wanted);
+    for (int taken = 1; r == RPC_ALREADY_EXISTS && taken < NAMES_TRIED; taken++) {
+        e->spec->name = next_name(x, e, wanted, taken);
+        r = change(x, CHANGE(PUT), old, e->spec, what, reterr);
     }
     if (r == 0 && e->spec->name != wanted && !x->on_change) /* a plan has shown the other name */
         fprintf(stderr, "The name %s is taken, so the schedule is %s.\n", wanted, e->spec->name);
-    if (r == 0 && e->named && e->spec->name != wanted)
-        must_print(&x->problems, "%s: the name %s is taken, so the schedule is %s\n", e->place,
-                   wanted, e->spec->name);
     return r;
 }
 

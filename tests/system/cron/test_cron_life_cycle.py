@@ -1,0 +1,249 @@
+#!/usr/bin/env tools/python
+"""Each step in the life of a crontab host ends with its entries running and `check` at OK, or names what it stops.
+
+Method: one node, and hosts that share their crontabs but have their own names and workers. The clock is advanced to the
+minutes in which an entry must run.
+"""
+import json
+import os
+import pathlib
+import signal
+import subprocess
+import urllib.request
+
+from tests.system.lib import checks, cron_host, processes
+from tests.system.lib.cluster import BIN, Cluster, free_base_port
+from tests.system.lib.cron_host import OUT, write
+
+SITE = "/etc/cron.d/site"
+MINUTELY = f"# chronos: minutely\n* * * * * root echo >>{OUT}/runs\n"
+FLEET = 50
+
+
+class World(cron_host.Host):
+    def __init__(self):
+        super().__init__()
+        write("/etc/crontab", "")
+        os.environ.update(self.clock.environment)
+        self.cluster = Cluster(1, ["--worker.heartbeat_interval", "1s", "--worker.lease", "4s"], workers=False)
+        self.node = self.cluster.nodes[0]
+        self.workers = {}
+
+    def dir(self, host):
+        return f"{self.cluster.directory}/{host}"
+
+    def on(self, host, *args):
+        return ["unshare", "--uts", "sh", "-c", 'echo "$0" >/proc/sys/kernel/hostname && exec "$@"', host, BIN, *args,
+                "--data-dir", self.dir(host)]
+
+    def start(self, host, *options):
+        with open(f"{self.dir(host)}.log", "ab") as log:
+            self.workers[host] = processes.start(
+                self.on(host, "worker", "--id", host, "--default-user", "nobody", "--drain", "1s",
+                        *(options or ("--node", self.node.address))), stdout=log, stderr=log)
+        checks.wait_for(lambda: os.path.exists(f"{self.dir(host)}/connection"), 30)
+
+    def stop(self, host, number=signal.SIGTERM):
+        worker = self.workers.pop(host)
+        worker.send_signal(number)
+        worker.wait(30 * checks.patience())
+
+    def mid_minute(self):
+        if not 6 <= self.now() % 60 <= 25:
+            self.set_second(6)
+
+    def cron(self, host, *args):
+        self.mid_minute()
+        return processes.run(self.on(host, "cron", *args), seconds=120, stdin=b"")
+
+    def must(self, host, *args):
+        code, out, err = self.cron(host, *args)
+        if code != 0:
+            raise checks.Abort(f"{host}: {args}: {out}{err}")
+        return out
+
+    def next_minute_runs(self):
+        write(OUT / "runs", "")
+        self.set_second(58)
+        return checks.poll_for(lambda: (OUT / "runs").read_text(), 30)
+
+    def schedules(self):
+        found = json.loads(self.cluster.must("schedule", "list", "-o", "json"))["schedules"]
+        return {s["spec"]["name"]: s for s in found if not int(s["spec"]["end_ms"])}
+
+    def problems(self):
+        """Returns what `check` would report, except for the alarm about the test's own steps of the clock."""
+        alarms = json.loads(self.cluster.must("status", "-o", "json"))["alarms"]
+        code, out, _ = self.cluster.cli("check")
+        return [x for x in alarms if "clock_suspect" not in x] + (
+            [] if code < 2 and "broken=0 late=0 missed=0" in out else [out])
+
+    def is_ok(self):
+        return checks.poll_for(lambda: not self.problems(), 10, 0.5)
+
+    def forget(self, host):
+        return checks.wait_for(lambda: self.cluster.cli("worker", "forget", host)[1], 30, 0.3)
+
+
+def test_alone_after_enable(c, w):
+    """The worker is frozen, so only the command itself can have stored the schedules."""
+    write(SITE, MINUTELY)
+    w.start("web1")
+    c.check("the plan says that a stopped cron ran nothing",
+            "Cron is not running" in w.must("web1", "enable", "--dry-run"))
+    w.workers["web1"].send_signal(signal.SIGSTOP)
+    w.must("web1", "enable", "--yes")
+    w.node.kill()
+    w.stop("web1", signal.SIGKILL)
+    w.start("web1", "--beside", f"{w.cluster.directory}/empty")
+    c.check("the entry runs without the node and its directory", w.next_minute_runs())
+    w.stop("web1")
+    w.cluster.start()
+
+
+def test_enable_during_restart(c, w):
+    w.mid_minute()
+    enable = processes.start(w.on("web1", "cron", "enable", "--yes"), stdout=subprocess.DEVNULL)
+    c.check("enable waits for a disconnected worker", not checks.poll_for(lambda: enable.poll() is not None, 0.5))
+    w.start("web1", "--beside", w.node.data_dir)
+    c.equal("and then succeeds", enable.wait(60 * checks.patience()), 0)
+
+
+def test_removal_names_the_host(c, w):
+    """The cluster rejects the removal of its only node, but the warning comes first."""
+    def warning():
+        return w.cluster.cli("cluster", "remove", "1")[2]
+    c.check("cluster remove names the host and the remedy", checks.poll_for(
+        lambda: "web1, the host of node 1" in (text := warning()) and "cron disable" in text, 20, 0.2), warning())
+    c.check("but not for another node", "cron disable" not in w.cluster.cli("cluster", "remove", "2")[2])
+
+
+def test_node_starts_later(c, w):
+    data, port = f"{w.cluster.directory}/late", free_base_port(1)
+    c.equal("a worker without crontabs rejects an empty --beside",
+            processes.run(w.on("early", "worker", "--beside", data))[0], 1)
+    w.start("early", "--beside", data, "--await-node")
+    node = processes.start([BIN, "server", "--bootstrap", "--tls.automatic", "--worker.enabled=false",
+                            "--node.data_dir", data, "--node.listen", f"127.0.0.1:{port}", "--node.peer_listen",
+                            f"127.0.0.1:{port + 2}", "--wal.segment_bytes", "1MiB"], stderr=subprocess.DEVNULL)
+    log = pathlib.Path(f"{w.dir('early')}.log")
+    c.check("with --await-node, it connects with the certificates of the new node",
+            checks.poll_for(lambda: "joined a node" in log.read_text(), 30), log.read_text())
+    w.stop("early")
+    node.kill()
+
+
+def test_stops_are_listed(c, w):
+    def disable():
+        out = w.must("web1", "disable")
+        os.kill(int(pathlib.Path("/run/crond.pid").read_text()), signal.SIGKILL)
+        return out
+
+    def is_stored():
+        return b"kept" in pathlib.Path(w.dir("web1"), "cron/schedules").read_bytes()
+
+    write(SITE, "# chronos: yearly\n0 3 1 1 * root true\n")
+    w.must("web1", "enable", "--yes")
+    for stop, end in (["queue", "pause", "default"], ["queue", "resume", "default"]), (
+            ["cluster", "pause"], ["cluster", "resume"]):
+        w.cluster.must(*stop)
+        c.check(f"disable lists the entries of a {stop[0]} pause", f"{SITE}:2  yearly\n" in disable())
+        w.cluster.must(*end)
+        w.must("web1", "enable", "--yes")
+    w.must("web1", "hold")
+    w.cluster.must("worker", "drain", "web1")
+    w.cluster.must("schedule", "pause", "yearly", "--reason", "kept")
+    checks.wait_for(is_stored, 30)
+    w.node.kill()
+
+    etc = pathlib.Path(w.cluster.directory, "etc")
+    etc.mkdir()
+    write(etc / "chronos.yaml",
+          f"node:\n  data_dir: {etc}/node\n  listen: 127.0.0.1:1\nworker:\n  data_dir: {w.dir('web1')}\n")
+    code, _, err = processes.run([BIN, "setup", "first", "--reset", "--dir", str(etc)])
+    c.check("a change of the cluster lists the drain and the pause",
+            code == 0 and "drained" in err and "yearly" in err, err)
+    out = disable()
+    c.check("so does disable without the cluster, with the hold",
+            all(text in out for text in ("hold has ended", "drained", f"{SITE}:2  yearly\n")), out)
+    w.cluster.start()
+    w.cluster.must("worker", "undrain", "web1")
+    w.cluster.must("schedule", "resume", "yearly")
+    checks.wait_for(lambda: not w.schedules(), 30, 0.2)
+    w.must("web1", "enable", "--yes")
+
+
+def test_forget(c, w):
+    write(SITE, MINUTELY + "# chronos: app\n@reboot root true\n# chronos: serial\n0 3 1 1 * root false\n")
+    checks.wait_for(lambda: set(w.schedules()) == {"minutely", "app", "serial"}, 30, 0.2)
+    w.cluster.must("schedule", "update", "serial", "--overlap", "skip")  # The cluster now starts it.
+    w.cluster.must("schedule", "create", "pinned", "--cron", "0 3 1 1 *", "--host", "web1", "--shell", "true")
+    w.start("db1")
+    w.stop("web1")
+    c.check("forget reports the schedules that it ends", "3 schedules of its crontabs ended" in w.forget("web1"))
+    c.equal("other schedules stay", list(w.schedules()), ["pinned"])
+    w.cluster.must("schedule", "delete", "pinned", "--yes")
+    c.check("check is OK", w.is_ok(), w.problems())
+    c.check("the worker is now unknown", "no such worker" in w.cluster.cli("worker", "forget", "web1")[2])
+    w.start("web1")
+    c.check("if the host returns, so do its schedules",
+            checks.poll_for(lambda: set(w.schedules()) == {"minutely", "app", "serial"}, 30, 0.2), list(w.schedules()))
+    c.check("and its entry runs", w.next_minute_runs())
+
+
+def store_as_release_6(w, host, name):
+    """That release gave the schedule a number, and no label for the name in the comment."""
+    entry = w.schedules()[f"{host}-backup"]["spec"]
+    del entry["labels"]["crontab.name"]
+    incarnation = int(pathlib.Path(w.dir(host), "connection").read_text().split("\n")[1], 16)
+    body = {"host": {"worker_id": host, "incarnation": str(incarnation)}, "change": "CRON_CHANGE_PUT",
+            "name": entry["name"], "entry": {**entry, "name": name}}
+    request = urllib.request.Request(f"http://{w.node.address}/v1/cron/change", json.dumps(body).encode(),
+                                     {"Content-Type": "application/json"})
+    urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30).close()
+
+
+def test_fleet(c, w):
+    def states():
+        return {name: (s["created_at_ms"], s["spec"]["job"]["host"]) for name, s in w.schedules().items()}
+
+    def await_edit(text, done):
+        write(SITE, text)
+        checks.wait_for(lambda: [done(s["spec"]) for s in w.schedules().values()] == [True] * FLEET, 60, 0.5)
+
+    write(SITE, "# chronos: backup\n0 3 1 1 * root /opt/dump\n")
+    checks.wait_for(lambda: list(w.schedules()) == ["backup"], 30, 0.2)
+    hosts = [f"web{n}" for n in range(2, FLEET + 1)]
+    for host in hosts:
+        w.start(host)
+        w.must(host, "enable", "--yes")
+    c.equal("the other hosts qualify the name", {name: host for name, (_, host) in states().items()},
+            {"backup": "web1", **{f"{host}-backup": host for host in hosts}})
+    store_as_release_6(w, "web2", "backup-2")
+    checks.wait_for(lambda: "crontab.name" in w.schedules()["backup-2"]["spec"]["labels"], 30, 0.2)
+    before = states()
+    w.cluster.must("schedule", "pause", "web3-backup")
+    await_edit("# chronos: backup\n30 4 2 2 * root /opt/other --all\n", lambda s: s["cron"] == ["30 4 2 2 *"])
+    c.equal("after an edit, all schedules keep their names and identities", states(), before)
+    c.check("and their pauses", w.schedules()["web3-backup"]["paused"])
+    w.cluster.must("schedule", "resume", "web3-backup")
+    for host, name in ("web1", "backup"), ("web2", "backup-2"), ("web3", "web3-backup"):
+        status = json.loads(w.cron(host, "status", "-o", "json")[1])
+        c.equal(f"{host} shows its own schedule", ([(e["schedule"], e["state"]) for e in status["entries"][:1]],
+                                                   status["problems"]), ([(name, "mirrored")], []))
+    c.check("check is OK", w.is_ok(), w.problems())
+    await_edit("# chronos: dump\n30 4 2 2 * root /opt/other --all\n",
+               lambda s: s["labels"].get("crontab.name", s["name"]) == "dump")
+    c.equal("a new comment renames the same schedules", set(states().values()), set(before.values()))
+
+
+def main():
+    cron_host.enter()
+    w = World()
+    checks.run(*checks.bind(w, test_alone_after_enable, test_enable_during_restart, test_removal_names_the_host,
+                            test_node_starts_later, test_stops_are_listed, test_forget, test_fleet),
+               on_failure=lambda: print(pathlib.Path(f"{w.dir('web1')}.log").read_text()[-4000:]))
+
+
+if __name__ == "__main__":
+    main()
