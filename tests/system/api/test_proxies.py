@@ -186,7 +186,7 @@ def start_nginx(w, documented, bare):
                 location / {{ proxy_pass https://chronos; }}
                 location /v1/GetJobLogs {{
                     if (-f {DIR}/unavailable) {{ return 503; }}
-                    proxy_pass https://chronos; proxy_read_timeout 1s;
+                    proxy_pass https://chronos; proxy_read_timeout {round(1000 * checks.patience())}ms;
                 }}
             }}
         }}""", encoding="ascii")
