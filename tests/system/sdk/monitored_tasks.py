@@ -27,6 +27,9 @@ else:
     trace.get_tracer("test").start_span("start").end()
     provider.force_flush()  # The worker then forks with an open connection.
 
+# A handler must have started when its time limit expires, which takes longer on a busy machine.
+TIMEOUT_S = 0.2 * max(1, os.getloadavg()[0] / os.cpu_count())
+
 
 @app.task
 def fail():
@@ -44,7 +47,7 @@ def snooze():
         raise Snooze(0)
 
 
-@app.task(timeout=0.2)
+@app.task(timeout=TIMEOUT_S)
 def hang():
     time.sleep(600)
 
@@ -54,7 +57,7 @@ def crash():
     os.kill(os.getpid(), 9)
 
 
-@app.task(timeout=0.2, kill_grace=0.1)
+@app.task(timeout=TIMEOUT_S, kill_grace=0.1)
 def stubborn():
     while True:
         with contextlib.suppress(Stopped):
