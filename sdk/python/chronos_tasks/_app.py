@@ -18,7 +18,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mappin
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, Union, cast, overload
 
 from ._batches import is_batch_result
-from ._calls import TraceHook, log
+from ._calls import TraceHook, WarnOnce, log
 from ._client import AsyncClient, AsyncJob, Client, Job
 from ._credentials import Path
 from ._errors import ChronosError
@@ -136,14 +136,14 @@ class Task(Generic[P, R, C]):
         task = copy.copy(self)
         base = without_conflicts(self._options, options, self.app._strict)
         if not self.app._strict and "spec" not in options and base != without_conflicts(base, options):
-            self.app.client._calls._warn_once(
+            self.app._warn_once(
                 self.name, "conflict", f"the option spec or run_at of task {self.name} overrides an option of its job; "
                 "remove it from the task, or make the app strict")
         merged = inherit(base, options)
         for name, value in options.items():
             if not self.app._strict and merged[name] is not value and merged[name] != value:
                 merged[name] = value  # Release 0.5.0 replaces the whole option.
-                self.app.client._calls._warn_once(
+                self.app._warn_once(
                     self.name, name, f"a job of task {self.name} loses a part of the task's option {name}; repeat "
                     "that part in options(), or make the app strict")
         task._set_options(cast("Options", merged))
@@ -249,6 +249,7 @@ class App:
         self._namespace = Namespace(name if namespaced else "", self._has_task, plain_names, "" if namespaced else name)
         self._convert, self._strict = convert or strict, strict
         self._results = ResultTypes(self._prefix)
+        self._warn_once = WarnOnce()  # The client's own is not used, because a test can replace the client.
         self._hooks = Hooks(failure=[_failure_hook(on_failure)] if on_failure else [])
         self.client._middleware = self.async_client._middleware = self._hooks.around_submit
         self.client._prefix = self.async_client._prefix = self._prefix

@@ -177,20 +177,27 @@ def list_filter(queue: str, task: str, states: Iterable[State], labels: Mapping[
             **({"waiting": reasons} if reasons else {})}  # Older nodes reject the field.
 
 
+class WarnOnce:
+    """A function that logs one warning for each subject and topic."""
+
+    def __init__(self) -> None:
+        self._warned: set[tuple[str, str]] = set()
+
+    def __call__(self, subject: str, topic: str, message: str) -> None:
+        if (subject, topic) not in self._warned:
+            if len(self._warned) >= WARNINGS_MAX:
+                self._warned.clear()
+            self._warned.add((subject, topic))
+            log.warning("%s", message)
+
+
 class Calls:
     def __init__(self, endpoints: Endpoints, timeout: float, trace: TraceHook | None) -> None:
         self._endpoints = endpoints
         self._timeout = timeout
         self._trace = trace
         self.before_submit: Callable[[Sequence[JobRequest[Any]]], None] = lambda _: None
-        self._warned: set[tuple[str, str]] = set()
-
-    def _warn_once(self, subject: str, topic: str, message: str) -> None:
-        if (subject, topic) not in self._warned:
-            if len(self._warned) >= WARNINGS_MAX:
-                self._warned.clear()
-            self._warned.add((subject, topic))
-            log.warning("%s", message)
+        self._warn_once = WarnOnce()
 
     def _log_warnings(self, request: JobRequest[Any], warnings: Iterable[str]) -> None:
         name, key = task_name(request.spec), unique_key(request)

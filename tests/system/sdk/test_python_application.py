@@ -25,7 +25,7 @@ cluster = Cluster(1, workers=False)
 directory = pathlib.Path(temporary_directory())
 os.environ.update(CHRONOS_ADDRESS=cluster.addresses, CHRONOS_TOKEN="", JOURNAL=str(directory / "journal"))
 
-from chronos_tasks import App, ChronosError, Final, JobRequest, Retry, context, testing  # noqa: E402
+from chronos_tasks import App, ChronosError, Client, Final, JobRequest, Retry, context, testing  # noqa: E402
 from chronos_tasks import _calls, _eager, _execute  # noqa: E402
 from tests.system.sdk.application_tasks import app, fail, fail_async, hold, parameters, today, whoami  # noqa: E402
 
@@ -106,6 +106,19 @@ def test_nested_options(c: checks.Checks) -> None:
         spec = task.options(delay=0, queue="b").request().spec
         c.equal("other conflicts are resolved or reported", ("run_at_ms" in spec, spec["queue"], len(warnings())),
                 (False, "b", 0) if strict else (True, "a", 1))
+
+
+def test_options_without_cluster(c: checks.Checks) -> None:
+    """The warnings of options() need no real client."""
+    for name, stand_in in (("capture", testing.capture), ("eager", testing.eager),
+                           ("a mock", lambda owner: mock.patch.object(owner, "client", mock.create_autospec(Client)))):
+        owner = App(defaults={"labels": {"a": "1"}, "retry": Retry(1, delay=1), "spec": {"queue": "a"}})
+        task = owner.task("plain")(lambda: None)
+        warnings()
+        with stand_in(owner):
+            for _ in range(2):
+                task.options(labels={"b": "1"}, retry=5, queue="b").submit()
+        c.equal(f"with {name}, each lost option is reported once", len(warnings()), 3)
 
 
 def test_failures(c: checks.Checks) -> None:
@@ -308,4 +321,5 @@ def test_synchronization(c: checks.Checks) -> None:
 
 checks.run(test_namespaces, test_failures, test_parameters, test_repeated_batches, test_upstream_results,
            test_switch_to_namespace, test_queue_concurrency, test_synchronization, test_nested_options,
+           test_options_without_cluster,
            on_failure=lambda: print((directory / "log").read_text(errors="replace")[-3000:]))
