@@ -149,15 +149,16 @@ export class Batch<Result = unknown> {
    * was never closed. The results are plain JSON. In a strict app, or with `convert`, their schemas convert them.
    */
   async *results<Value = unknown>(options?: WaitOptions & { convert?: boolean | undefined }): AsyncGenerator<Value, void, undefined> {
+    const { convert = false, ...waitOptions } = options ?? {};
     let job = this.#local() ? undefined : await this.info();
     // A callback does not wait, so its worker does not warn of a deadlock.
-    if (job?.state === 'JOB_STATE_PENDING') job = await this.wait(options);
+    if (job?.state === 'JOB_STATE_PENDING') job = await this.wait(waitOptions);
     if (job?.batch?.closed === false) {
       const problem = `batch ${this.id} was never closed, so its results may be incomplete`;
       const remedy = 'use members() to read those that exist';
       throw new ChronosError('FAILED_PRECONDITION', `${problem} (${job.failureMessage || job.state}); ${remedy}`);
     }
-    for await (const { position, state, message, result = null } of this.#members([], options?.convert ?? false)) {
+    for await (const { position, state, message, result = null } of this.#members([], convert)) {
       if (state !== 'JOB_STATE_COMPLETED' || message) {
         const problem = `member ${position} of batch ${this.id} has no result (${message || state})`;
         throw new ChronosError('FAILED_PRECONDITION', `${problem}; use members() to read the others`);

@@ -511,7 +511,8 @@ export class Client {
   }
 
   #sending(task = ''): Sending {
-    return { what: 'the input', task, isStrict: this.schemas.isStrict };
+    const { isStrict } = this.schemas;
+    return { what: 'the input', task, isStrict, addsTimes: isStrict };
   }
 
   /** Encodes a job. If its task has a schema, the input must pass it, and gets its generated defaults. */

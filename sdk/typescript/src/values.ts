@@ -2,7 +2,8 @@
 //
 // A value travels in the form in which it was given, and the receiver applies the schema. The sender therefore compares
 // the schema's output for the given value with its output for the JSON text. It also adds the defaults that the schema
-// generates, such as random ids, which would otherwise differ in each attempt.
+// generates, such as random ids, which would otherwise differ in each attempt. Except in strict mode, a default of an
+// input that reads the clock is left to the worker, because the job can start long after its submit.
 import { types } from 'node:util';
 import { convert, HAS_TIMESTAMP, type Schema, UnknownMember } from './conversion';
 import { ChronosError } from './errors';
@@ -19,6 +20,8 @@ export interface Sending {
   isStrict: boolean;
   /** If true, each job generates its own defaults, so none are added. */
   isTemplate?: boolean;
+  /** If true, the defaults that read the clock are added too. */
+  addsTimes: boolean;
   /** The generated defaults are taken from this input of an earlier job. */
   earlier?: { value: unknown } | undefined;
 }
@@ -29,6 +32,8 @@ const PROBE = new (class Probe {
 })();
 /** A greater number may be a timestamp in seconds or milliseconds. */
 const TIMESTAMP_MIN = 1e9;
+/** Two readings of the clock differ by less than this fraction of their timestamp, which is about three minutes. */
+const TIMESTAMP_TOLERANCE = 1e-7;
 /** At most this many fields of a value are tested for being ignored, because each test converts the whole value. */
 const TESTED_FIELDS_MAX = 200;
 
@@ -77,6 +82,19 @@ function mayBeTime(value: unknown, depth = 0): boolean {
   return isContainer(value) && depth < 4 && Object.values(value).some((item) => mayBeTime(item, depth + 1));
 }
 
+/** Returns true if two evaluations of a default differ only as two readings of the clock do. */
+function differsOnlyInTime(first: unknown, second: unknown): boolean {
+  // The parts with an odd index are timestamps in seconds or milliseconds. Times of day are dropped.
+  const partsOf = (value: unknown): string[] =>
+    String(types.isDate(value) ? value.getTime() : value)
+      .replace(/\d\d:\d\d:\d\d(\.\d+)?/g, '')
+      .split(/(?<![\d.])(\d{13}|\d{10}(?:\.\d+)?)(?!\d)/);
+  const [left, right] = [partsOf(first), partsOf(second)];
+  const agrees = (part: string, i: number): boolean =>
+    i % 2 === 0 ? part === right[i] : Math.abs(Number(right[i]) / Number(part) - 1) < TIMESTAMP_TOLERANCE;
+  return mayBeTime(first) && (types.isDate(first) || !isContainer(first)) && left.length === right.length && left.every(agrees);
+}
+
 /**
  * Throws UnknownMember if the schema ignores a field of the JSON text. A field that the output lacks can also have been
  * transformed, so it counts as ignored only if neither another value nor its absence has an effect.
@@ -119,7 +137,7 @@ class Transfer {
 
   async run(): Promise<Container> {
     const { given, json } = this;
-    const { what, isStrict, isTemplate } = this.sending;
+    const { what, isStrict, isTemplate, addsTimes } = this.sending;
     // The receiver can read a timestamp or a long integer in two ways.
     const isUnambiguous = !lossOf(given.value) && !HAS_TIMESTAMP.test(json) && !/\d{16}/.test(json);
     const expected = isUnambiguous ? undefined : await outputOf(this.schema, given);
@@ -129,8 +147,9 @@ class Transfer {
     if (expected) await this.compare(expected, arrived, within(added));
     else if (isStrict) checkExact(given.value, what); // The schema may accept only the JSON form, such as a string for a Date.
     if (added.length === 0 || isTemplate) return given;
-    const again = await (expected ? outputOf(this.schema, given) : this.receive(json));
-    return this.addDefaults(output, added, differences(output, again ?? output));
+    const again = (await (expected ? outputOf(this.schema, given) : this.receive(json))) ?? output;
+    const isGenerated = (path: Path): boolean => addsTimes || !differsOnlyInTime(valueAt(output, path), valueAt(again, path));
+    return this.addDefaults(output, added, differences(output, again).filter(isGenerated));
   }
 
   /** Returns the value that the receiver makes of a JSON text. Throws INVALID_ARGUMENT if it rejects the text. */
@@ -175,10 +194,10 @@ class Transfer {
 
   /** Returns the value with its generated defaults. `varying` are the paths at which two outputs have differed. */
   private async addDefaults(output: Container, added: Path[], varying: Path[]): Promise<Container> {
-    const { what, task, isStrict, earlier } = this.sending;
+    const { what, task, isStrict, addsTimes, earlier } = this.sending;
     const defaultAt = (path: Path): unknown => valueAt(output, path);
     const varies = overlapping(varying);
-    let paths = added.filter((path) => isStrict || varies(path) || mayBeTime(defaultAt(path)));
+    let paths = added.filter((path) => isStrict || varies(path) || (addsTimes && mayBeTime(defaultAt(path))));
     if (paths.length === 0) return this.given;
     if (earlier) return this.jsonWith(paths, (path) => valueAt(earlier, path));
 
