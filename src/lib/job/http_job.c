@@ -211,3 +211,11 @@ bool http_job_is_document(struct slice tail, uint64_t total_bytes) {
         first++;
     return text.data[first] != '{' && text.data[first] != '[' && text.data[first] != '"';
 }
+
+bool http_job_can_omit(struct slice tail, uint64_t total_bytes) {
+    if (!http_job_is_document(tail, total_bytes))
+        return false;
+    /* Text has no NUL, and neither UTF-8 nor Latin-1 has a letter that starts with 10 in binary. */
+    return memchr(tail.data, 0, tail.len) ||
+           (total_bytes == tail.len && (tail.data[0] & 0xc0) == 0x80);
+}

@@ -91,14 +91,14 @@ static struct slice take_output(struct http_attempt *a) {
 }
 
 /* Sets the result of a completed attempt from the @tail of its body. If the body is unusable and a
- * dependent job needs it, the job fails. It is not retried, because its work is done. A document,
- * such as a page, is normally not needed. */
+ * dependent job needs it, the job fails. It is not retried, because its work is done. A binary
+ * document, such as an image, is normally not needed. */
 static void take_result(struct http_attempt *a, struct slice tail) {
     const bool masked = a->output.total != a->body_bytes; /* masking shortens the text */
     const bool too_large = a->body_bytes > REPORTS_RESULT_BYTES_MAX;
     const uint64_t total = too_large ? a->body_bytes : a->output.total;
-    const bool is_optional = !a->is_strict && http_job_is_document(tail, total);
-    const bool fails = a->result_needed && !is_optional;
+    const bool is_document = !a->is_strict && http_job_is_document(tail, total);
+    const bool fails = a->result_needed && (a->is_strict || !http_job_can_omit(tail, total));
     struct errtext why = {""};
     struct slice text;
 
@@ -108,7 +108,7 @@ static void take_result(struct http_attempt *a, struct slice tail) {
     if (masked && !too_large)
         errtext_set(&why, "the body of the response contains the value of a secret");
     /* A document is never the job's result, so there is nothing to explain without a dependent. */
-    if (why.s[0] == '\0' || (is_optional && !a->result_needed && !masked))
+    if (why.s[0] == '\0' || (is_document && !a->result_needed && !masked))
         return;
     (void) snprintf(
         a->message, sizeof(a->message), "%.200s%s", why.s,

@@ -263,15 +263,23 @@ def test_dependents(c, w):
         c.check("and a later dependent does not start", late.failure_reason == PB.FAILURE_REASON_START and
                 why in late.failure_message and alone.id in late.failure_message, late)
     page = b"<html>" + b"x" * 70_000 + b"</html>\n"
-    for body, fields in ((page, {}), (b'"a","b"\n' * 9000, {}), (b"\x89PNG\r\n", {}), (b"pin 12345678", signed)):
+    archive = b"PK\3\4\0" * 14_000
+    for body, fields in ((page, {}), (b'"a","b"\n' * 9000, {}), ("ä\n".encode() * 30_000, {}),
+                         ("Ärger,1\n".encode("latin-1"), {}), (b"pin 12345678", signed)):
         first, second = pair(body, **fields)
+        c.check(f"the text {body[:12]!r} is not omitted", (first.state, second.state) == (rpc.FAILED, rpc.CANCELLED) and
+                "--no-result" in first.failure_message, first)
+    c.equal("unless there is no result", json.loads(pair(page, no_result=True)[1].output_tail), {"up": None})
+    for body in (b"\x89PNG\r\n", archive):
+        first, second = pair(body)
         c.equal(f"the document {body[:12]!r} is omitted, with a reason",
                 (first.state, bool(first.result_error), second.output_tail), (rpc.COMPLETED, True, b"{}\n"))
-        c.equal("unless the result is required", [j.state for j in pair(body, require_result=True, **fields)],
+        c.equal("unless the result is required", [j.state for j in pair(body, require_result=True)],
                 [rpc.FAILED, rpc.CANCELLED])
-    for strict, state in ((False, rpc.COMPLETED), (True, rpc.FAILED)):
-        alone = w.run("/alone", (200, page), http_fields={"require_result": strict})
-        c.equal(f"a page and its later dependent, with require_result {strict}",
+    for body, strict, state in ((page, False, rpc.FAILED), (page, True, rpc.FAILED), (archive, False, rpc.COMPLETED),
+                                (archive, True, rpc.FAILED)):
+        alone = w.run("/alone", (200, body), http_fields={"require_result": strict})
+        c.equal(f"{body[:6]!r} and its later dependent, with require_result {strict}",
                 (bool(alone.result_error), w.wait(w.node.client.submit(dependent(alone.id)).job_id).state),
                 (strict, state))
     c.check("job get says that there is no result",

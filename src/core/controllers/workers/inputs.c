@@ -71,7 +71,7 @@ static bool is_optional(const struct record_job *rec) {
     return rec->item_run == 0 &&
            record_decode(&record_shape_job_spec, rec->spec, &spec, &at) == 0 &&
            read_http(&spec, &http) && !http.require_result &&
-           http_job_is_document(rec->output_tail, rec->output_bytes);
+           http_job_can_omit(rec->output_tail, rec->output_bytes);
 }
 
 /* Stores the result of the completed job @seq, with the record @rec, in *ret. Returns like
