@@ -92,7 +92,7 @@ function differsOnlyInTime(first: unknown, second: unknown): boolean {
   const [left, right] = [partsOf(first), partsOf(second)];
   const agrees = (part: string, i: number): boolean =>
     i % 2 === 0 ? part === right[i] : Math.abs(Number(right[i]) / Number(part) - 1) < TIMESTAMP_TOLERANCE;
-  return mayBeTime(first) && (types.isDate(first) || !isContainer(first)) && left.length === right.length && left.every(agrees);
+  return (types.isDate(first) || !isContainer(first)) && left.length === right.length && left.every(agrees);
 }
 
 /**
