@@ -7,6 +7,7 @@ minutes in which an entry must run.
 import json
 import os
 import pathlib
+import shutil
 import signal
 import subprocess
 import urllib.request
@@ -95,9 +96,14 @@ def test_alone_after_enable(c, w):
     w.must("web1", "enable", "--yes")
     w.node.kill()
     w.stop("web1", signal.SIGKILL)
+    pki = pathlib.Path(w.dir("web1"), "pki")
+    pki.mkdir()
+    write(pki / "machine.crt", "invalid")
     w.start("web1", "--beside", f"{w.cluster.directory}/empty")
-    c.check("the entry runs without the node and its directory", w.next_minute_runs())
+    c.check("the entry runs without the node, its directory and a valid certificate", w.next_minute_runs())
     w.stop("web1")
+    c.check("the log names the problem", "cannot join the cluster" in pathlib.Path(f"{w.dir('web1')}.log").read_text())
+    shutil.rmtree(pki)
     w.cluster.start()
 
 
