@@ -54,6 +54,46 @@ static int fetch(struct mirror *x, const char *dir, bool is_new) {
 
 /* ---- handing over ---------------------------------------------------------------------------- */
 
+struct progress {
+    int64_t minute_ms; /* the last minute that has run; INT64_MAX if unknown or no tick is near */
+    bool is_worker_running;
+};
+
+static struct progress read_progress(const char *dir) {
+    const int64_t handover_s = worker_dir_handover_s(dir);
+    char path[PATH_MAX];
+    const int fd = open(worker_dir_cron_path(dir, "claim", path), O_RDONLY | O_CLOEXEC);
+    struct progress p = {.minute_ms = INT64_MAX};
+    struct flock lock = {.l_type = F_RDLCK};
+    struct host_claim c;
+
+    if (fd < 0)
+        return p;
+    if (worker_dir_read_claim(fd, &c) && !c.is_idle)
+        p.minute_ms = MAX(MIN(c.fixed_s, c.wild_s), handover_s) * 1000;
+    p.is_worker_running = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    (void) close(fd);
+    return p;
+}
+
+/* Waits while the worker decides earlier minutes, which belong to the period before a handover. */
+static void await_catch_up(const char *dir) {
+    int64_t reached_ms = 0;
+
+    for (int stalled_s = 0; stalled_s < CATCH_UP_STALL_S; stalled_s++) {
+        const struct progress p = read_progress(dir);
+
+        if (!p.is_worker_running || p.minute_ms > cli_now_ms() - MINUTE_MS)
+            return;
+        if (reached_ms == 0)
+            fputs("Waiting for the worker to catch up earlier minutes.\n", stderr);
+        if (p.minute_ms > reached_ms)
+            stalled_s = 0;
+        reached_ms = p.minute_ms;
+        (void) sleep(1);
+    }
+}
+
 /* Waits for the middle of a minute, and blocks all signals. Returns the start of that minute. */
 static int64_t begin_handover(void) {
     const int64_t minute_ms = cron_handover_await();
@@ -302,6 +342,7 @@ static int enable(struct mirror *x, const struct cron_values *v) {
         return r;
     if ((!v->yes && !cli_confirm("cron enable", "--yes")) || prepare(x, v, is_new) != 0)
         return EXIT_CODE_FAILED;
+    await_catch_up(v->data_dir);
     /* The worker may have restarted during the confirmation or the wait. */
     (void) cron_handover_await();
     if (fetch(x, v->data_dir, /* is_new= */ false) != 0)
@@ -356,46 +397,6 @@ static void describe_stops(struct mirror *x, const char *dir, struct buf *out) {
             must_print(out, "%s  %s  %s\n", title, place, s->spec->name);
             title = "";
         }
-    }
-}
-
-struct progress {
-    int64_t minute_ms; /* the last minute that has run; INT64_MAX if unknown or no tick is near */
-    bool is_worker_running;
-};
-
-static struct progress read_progress(const char *dir) {
-    const int64_t handover_s = worker_dir_handover_s(dir);
-    char path[PATH_MAX];
-    const int fd = open(worker_dir_cron_path(dir, "claim", path), O_RDONLY | O_CLOEXEC);
-    struct progress p = {.minute_ms = INT64_MAX};
-    struct flock lock = {.l_type = F_RDLCK};
-    struct host_claim c;
-
-    if (fd < 0)
-        return p;
-    if (worker_dir_read_claim(fd, &c) && !c.is_idle)
-        p.minute_ms = MAX(MIN(c.fixed_s, c.wild_s), handover_s) * 1000;
-    p.is_worker_running = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-    (void) close(fd);
-    return p;
-}
-
-/* Waits while the worker catches up earlier minutes, because cron will not run them. */
-static void await_catch_up(const char *dir) {
-    int64_t reached_ms = 0;
-
-    for (int stalled_s = 0; stalled_s < CATCH_UP_STALL_S; stalled_s++) {
-        const struct progress p = read_progress(dir);
-
-        if (!p.is_worker_running || p.minute_ms > cli_now_ms() - MINUTE_MS)
-            return;
-        if (reached_ms == 0)
-            fputs("Waiting for the worker to catch up earlier minutes.\n", stderr);
-        if (p.minute_ms > reached_ms)
-            stalled_s = 0;
-        reached_ms = p.minute_ms;
-        (void) sleep(1);
     }
 }
 
