@@ -15,6 +15,7 @@ import { isHandlerProcess, serve } from './serve';
 import { checkOptions } from './settings';
 import { snapshot } from './snapshot';
 import { omittedPrefix, plainOptions, repeatable } from './switch';
+import { checkInputDefaults, type InputDefaults } from './task-schemas';
 import { Worker } from './worker';
 import type { WorkerOptions } from './worker-options';
 
@@ -28,6 +29,14 @@ export interface FailureOptions {
   onFailure?: FailureHook | undefined;
 }
 
+interface InputOptions {
+  /**
+   * With 'submit', the default, a submit stores the generated defaults of the `input` schema, such as ids and times.
+   * With 'worker', it stores no default, and the worker evaluates them in each attempt.
+   */
+  inputDefaults?: InputDefaults | undefined;
+}
+
 export interface AppOptions extends ClientOptions {
   /** This name marks the app's workers and schedules. It must be unique in the cluster. */
   name?: string | undefined;
@@ -36,13 +45,13 @@ export interface AppOptions extends ClientOptions {
   /** For the switch to `namespaced`: the app also runs its tasks without the prefix, and takes over their unowned schedules. */
   plainNames?: boolean | undefined;
   /** The options of all tasks. A task's own options override them, field by field. */
-  defaults?: (JobOptions & FailureOptions) | undefined;
+  defaults?: (JobOptions & FailureOptions & InputOptions) | undefined;
   /** This function is called like a task's `onFailure`, and after it, for all tasks. */
   onFailure?: FailureHook | undefined;
 }
 
 /** The defaults of a task's jobs, and its schemas. A caller passes a `Given`, and the handler receives an `Input`. */
-export type RemoteTaskOptions<Input = unknown, Result = unknown, Given = Input> = JobOptions & {
+export type RemoteTaskOptions<Input = unknown, Result = unknown, Given = Input> = JobOptions & InputOptions & {
   /** Checks the input at each submit, and converts it for the handler. */
   input?: Schema<Given, Input> | undefined;
   /** Checks the handler's result, and converts it for the caller. */
@@ -156,6 +165,7 @@ export class App {
   readonly #name: string;
   readonly #defaults: JobOptions;
   readonly #failureDefaults: FailureOptions;
+  readonly #inputDefaults: InputDefaults | undefined;
   readonly #onFailure: FailureHook | undefined;
   readonly #schedules = new Map<string, Declaration>();
 
@@ -169,13 +179,15 @@ export class App {
     // The schedules of "shop.eu" would be inside the namespace "shop".
     if (namespaced && name.includes('.')) throw new TypeError(`the name of the namespaced app ${name} cannot contain a dot; use - or _`);
     if (plainNames && !namespaced) throw new TypeError('plainNames needs an app with the option namespaced');
-    const { retryOn, onFailure, ...jobDefaults } = defaults;
+    const { retryOn, onFailure, inputDefaults, ...jobDefaults } = defaults;
+    checkInputDefaults(inputDefaults, 'the app');
     if (jobDefaults.unique ?? (jobDefaults as SubmitOptions).idempotencyKey) {
       throw new TypeError('the options unique and idempotencyKey cannot apply to all tasks of an app');
     }
     this.#name = name;
     this.#defaults = { ...defined(jobDefaults) };
     this.#failureDefaults = { retryOn, onFailure };
+    this.#inputDefaults = inputDefaults;
     this.#onFailure = appHook;
     this.client = new Client(connection);
     if (namespaced) {
@@ -222,13 +234,14 @@ export class App {
    */
   remoteTask<Input = unknown, Result = unknown, Given = Input>(
     name: string,
-    { input, result, ...options }: RemoteTaskOptions<Input, Result, Given> = {},
+    { input, result, inputDefaults = this.#inputDefaults, ...options }: RemoteTaskOptions<Input, Result, Given> = {},
   ): Task<Given, Result> {
     checkName(name);
     checkSchema(input, `the option input of task ${name}`);
     checkSchema(result, `the option result of task ${name}`);
+    checkInputDefaults(inputDefaults, `task ${name}`);
     const { schemas } = this.client;
-    schemas.set(name, input, result);
+    schemas.set(name, input, result, inputDefaults);
     const { queue = schemas.prefix && name.startsWith(schemas.prefix) ? this.#name : '', ...others } = this.#defaults;
     // The queue "default" is added for the switch to a namespace, so the earlier requests had no queue.
     return new Task(this.client, name, inherit(name, queue === 'default' ? others : this.#defaults, options, true), queue);

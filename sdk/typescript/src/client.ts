@@ -379,7 +379,7 @@ export class Client {
       const [input, schema] = [task?.input, this.schemas.inputOf(task?.name)];
       // A step with `forEach` has no input of its own.
       if (input === undefined || input === null) continue;
-      if (schema) await sendable(schema, input, { ...this.#sending(task?.name), isTemplate: true });
+      if (schema) await sendable(schema, input, { ...this.#sending(task?.name), omitsDefaults: true });
       else this.#checkInput(input, encode(input, 'the input'), false);
     }
     return spec;
@@ -511,8 +511,7 @@ export class Client {
   }
 
   #sending(task = ''): Sending {
-    const { isStrict } = this.schemas;
-    return { what: 'the input', task, isStrict, addsTimes: isStrict };
+    return { what: 'the input', task, isStrict: this.schemas.isStrict };
   }
 
   /** Encodes a job. If its task has a schema, the input must pass it, and gets its generated defaults. */
@@ -521,7 +520,10 @@ export class Client {
     const schema = this.schemas.inputOf(schemaName(job.task));
     if (!schema) return submit;
     const given = inputOf(job.task);
-    return sendable(schema, given, { ...this.#sending(job.task?.name), earlier }).then((input) => {
+    const choice = this.schemas.inputDefaultsOf(job.task?.name);
+    const isDelayed = (job.delayMs ?? 0) > 0 || Boolean(job.runAt ?? job.runAtMs);
+    const defaults = { earlier, omitsDefaults: choice === 'worker', warnsOfDefaults: isDelayed && !choice };
+    return sendable(schema, given, { ...this.#sending(job.task?.name), ...defaults }).then((input) => {
       if (input === given) return submit;
       this.#completed.add(job);
       return this.#encode({ ...job, task: { ...job.task, input } });

@@ -68,7 +68,7 @@ export class Registry {
       json = this.encodeResult(result, context.task);
       const schema = this.schemas.resultOf(context.task);
       if (!schema) return result;
-      const sending = { what: 'the result', task: context.task, isStrict: this.schemas.isStrict, addsTimes: true };
+      const sending = { what: 'the result', task: context.task, isStrict: this.schemas.isStrict };
       const sent = await sendable(schema, result, sending).catch(rethrowAs.bind(undefined, Final));
       if (sent !== result) json = encodeResult(sent, context.task);
       return result;

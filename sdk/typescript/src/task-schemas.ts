@@ -3,10 +3,20 @@ import type { Schema } from './conversion';
 import { reencode } from './json';
 import { received } from './values';
 
+/** Specifies whether a submit stores the generated defaults of an input, or the worker evaluates them in each attempt. */
+export type InputDefaults = 'submit' | 'worker';
+
+/** Throws TypeError unless the value is undefined or a valid choice. */
+export function checkInputDefaults(value: unknown, owner: string): void {
+  if (value === undefined || value === 'submit' || value === 'worker') return;
+  throw new TypeError(`the option inputDefaults of ${owner} must be 'submit' or 'worker'`);
+}
+
 export class TaskSchemas {
   /** The app's task names and keys start with this text. It is empty unless the app is namespaced. */
   prefix = '';
   private readonly inputs = new Map<string, Schema>();
+  private readonly inputDefaults = new Map<string, InputDefaults>();
   private readonly results = new Map<string, Schema>();
 
   /** If `isStrict` is true, a value that no schema describes must arrive equal too. */
@@ -20,7 +30,8 @@ export class TaskSchemas {
     return this.isStrict && this.hasResults;
   }
 
-  set(task: string, input: Schema | undefined, result: Schema | undefined): void {
+  set(task: string, input: Schema | undefined, result: Schema | undefined, inputDefaults: InputDefaults | undefined): void {
+    if (inputDefaults) this.inputDefaults.set(task, inputDefaults);
     if (input) this.inputs.set(task, input);
     if (result) this.results.set(task, result);
   }
@@ -31,6 +42,10 @@ export class TaskSchemas {
 
   inputOf(task = ''): Schema | undefined {
     return this.inputs.get(task);
+  }
+
+  inputDefaultsOf(task = ''): InputDefaults | undefined {
+    return this.inputDefaults.get(task);
   }
 
   resultOf(task: string): Schema | undefined {

@@ -2,8 +2,7 @@
 //
 // A value travels in the form in which it was given, and the receiver applies the schema. The sender therefore compares
 // the schema's output for the given value with its output for the JSON text. It also adds the defaults that the schema
-// generates, such as random ids, which would otherwise differ in each attempt. Except in strict mode, a default of an
-// input that reads the clock is left to the worker, because the job can start long after its submit.
+// generates, such as random ids, which would otherwise differ in each attempt.
 import { types } from 'node:util';
 import { convert, HAS_TIMESTAMP, type Schema, UnknownMember } from './conversion';
 import { ChronosError } from './errors';
@@ -18,10 +17,10 @@ export interface Sending {
   task: string;
   /** If true, the whole value must arrive equal, and all defaults are added. */
   isStrict: boolean;
-  /** If true, each job generates its own defaults, so none are added. */
-  isTemplate?: boolean;
-  /** If true, the defaults that read the clock are added too. */
-  addsTimes: boolean;
+  /** If true, each attempt generates its own defaults, so none are added. */
+  omitsDefaults?: boolean;
+  /** If true, adding a generated default causes a warning. */
+  warnsOfDefaults?: boolean;
   /** The generated defaults are taken from this input of an earlier job. */
   earlier?: { value: unknown } | undefined;
 }
@@ -32,8 +31,6 @@ const PROBE = new (class Probe {
 })();
 /** A greater number may be a timestamp in seconds or milliseconds. */
 const TIMESTAMP_MIN = 1e9;
-/** Two readings of the clock differ by less than this fraction of their timestamp, which is about three minutes. */
-const TIMESTAMP_TOLERANCE = 1e-7;
 /** At most this many fields of a value are tested for being ignored, because each test converts the whole value. */
 const TESTED_FIELDS_MAX = 200;
 
@@ -82,19 +79,6 @@ function mayBeTime(value: unknown, depth = 0): boolean {
   return isContainer(value) && depth < 4 && Object.values(value).some((item) => mayBeTime(item, depth + 1));
 }
 
-/** Returns true if two evaluations of a default differ only as two readings of the clock do. */
-function differsOnlyInTime(first: unknown, second: unknown): boolean {
-  // The parts with an odd index are timestamps in seconds or milliseconds. Times of day are dropped.
-  const partsOf = (value: unknown): string[] =>
-    String(types.isDate(value) ? value.getTime() : value)
-      .replace(/\d\d:\d\d:\d\d(\.\d+)?/g, '')
-      .split(/(?<![\d.])(\d{13}|\d{10}(?:\.\d+)?)(?!\d)/);
-  const [left, right] = [partsOf(first), partsOf(second)];
-  const agrees = (part: string, i: number): boolean =>
-    i % 2 === 0 ? part === right[i] : Math.abs(Number(right[i]) / Number(part) - 1) < TIMESTAMP_TOLERANCE;
-  return (types.isDate(first) || !isContainer(first)) && left.length === right.length && left.every(agrees);
-}
-
 /**
  * Throws UnknownMember if the schema ignores a field of the JSON text. A field that the output lacks can also have been
  * transformed, so it counts as ignored only if neither another value nor its absence has an effect.
@@ -137,7 +121,7 @@ class Transfer {
 
   async run(): Promise<Container> {
     const { given, json } = this;
-    const { what, isStrict, isTemplate, addsTimes } = this.sending;
+    const { what, isStrict, omitsDefaults } = this.sending;
     // The receiver can read a timestamp or a long integer in two ways.
     const isUnambiguous = !lossOf(given.value) && !HAS_TIMESTAMP.test(json) && !/\d{16}/.test(json);
     const expected = isUnambiguous ? undefined : await outputOf(this.schema, given);
@@ -146,10 +130,9 @@ class Transfer {
     const added = additions(given, { value: output.value ?? undefined });
     if (expected) await this.compare(expected, arrived, within(added));
     else if (isStrict) checkExact(given.value, what); // The schema may accept only the JSON form, such as a string for a Date.
-    if (added.length === 0 || isTemplate) return given;
-    const again = (await (expected ? outputOf(this.schema, given) : this.receive(json))) ?? output;
-    const isGenerated = (path: Path): boolean => addsTimes || !differsOnlyInTime(valueAt(output, path), valueAt(again, path));
-    return this.addDefaults(output, added, differences(output, again).filter(isGenerated));
+    if (added.length === 0 || omitsDefaults) return given;
+    const again = await (expected ? outputOf(this.schema, given) : this.receive(json));
+    return this.addDefaults(output, added, differences(output, again ?? output));
   }
 
   /** Returns the value that the receiver makes of a JSON text. Throws INVALID_ARGUMENT if it rejects the text. */
@@ -194,10 +177,11 @@ class Transfer {
 
   /** Returns the value with its generated defaults. `varying` are the paths at which two outputs have differed. */
   private async addDefaults(output: Container, added: Path[], varying: Path[]): Promise<Container> {
-    const { what, task, isStrict, addsTimes, earlier } = this.sending;
+    const { what, task, isStrict, earlier, warnsOfDefaults } = this.sending;
     const defaultAt = (path: Path): unknown => valueAt(output, path);
     const varies = overlapping(varying);
-    let paths = added.filter((path) => isStrict || varies(path) || (addsTimes && mayBeTime(defaultAt(path))));
+    const isGenerated = (path: Path): boolean => varies(path) || mayBeTime(defaultAt(path));
+    let paths = added.filter((path) => isStrict || isGenerated(path));
     if (paths.length === 0) return this.given;
     if (earlier) return this.jsonWith(paths, (path) => valueAt(earlier, path));
 
@@ -216,6 +200,12 @@ class Transfer {
     if (lost) {
       const problem = `the schema of task ${task} makes another value of ${what}${placeOf(lost)} each time`;
       warnOnce(`${problem}; generate that value in a default, or before the call`, `${task} ${what}`);
+    }
+    const stored = warnsOfDefaults && paths.find(isGenerated);
+    if (stored) {
+      const problem = `a delayed job of task ${task} stores the default of ${what}${placeOf(stored)} at its submit`;
+      const remedy = "set the task's inputDefaults to 'worker' to evaluate it in each attempt, or to 'submit' to keep it";
+      warnOnce(`${problem}; ${remedy}`, `${task} stores defaults`);
     }
     return paths.length > 0 ? this.jsonWith(paths, defaultAt) : this.given;
   }
