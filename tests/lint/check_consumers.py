@@ -20,13 +20,17 @@ from typing import NamedTuple
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUILD = ROOT / (sys.argv[1] if len(sys.argv) > 1 else "build/release")
-sys.path.insert(0, str(ROOT))
+sys.path[:0] = [str(ROOT), str(ROOT / "tools")]
 os.environ["CHRONOS_BIN"] = str(BUILD / "chronos")
+
+from suite import releases  # noqa: E402
 
 from tests.system.lib.cluster import Cluster, temporary_directory  # noqa: E402
 
 CONSUMERS = ROOT / "tests/released/consumers"
 TOOLS = ROOT / "sdk/typescript/node_modules"
+# No program for this release or a later one may break.
+FIRST_STABLE = (0, 6, 0)
 
 
 class Failure(NamedTuple):
@@ -76,6 +80,12 @@ def run_program(directory, file):
     return tests, found if tests and bool(found) == bool(code) else [Failure(file, output)]
 
 
+def may_break(where):
+    """Returns true if the place is in the folder of a release before FIRST_STABLE."""
+    version = re.match(r"(\d+)\.(\d+)\.(\d+)/", where)
+    return bool(version) and tuple(map(int, version.groups())) < FIRST_STABLE
+
+
 def compare(failures, breaks):
     """Returns the problems. Each listed break accounts for exactly one failure."""
     problems, left = [], list(failures)
@@ -84,7 +94,10 @@ def compare(failures, breaks):
             problems.append(f"breaks.toml: an entry needs exactly `reason` and a nonempty text in `shows`: {entry}")
             continue
         for where, text in entry["shows"].items():
-            if match := next((each for each in left if each.where == where and text in each.text), None):
+            if not may_break(where):
+                problems.append(f"{where}: breaks.toml may list only programs for releases before "
+                                f"{'.'.join(map(str, FIRST_STABLE))}; repair the SDK")
+            elif match := next((each for each in left if each.where == where and text in each.text), None):
                 left.remove(match)
             else:
                 problems.append(f"{where}: breaks.toml lists {text!r}, which no longer occurs; remove it")
@@ -92,15 +105,25 @@ def compare(failures, breaks):
 
 
 def test_compare():
-    failure, entry = Failure("a.ts:1", "TS1: missing x"), {"reason": "r", "shows": {"a.ts:1": "missing x"}}
+    def listed(where):
+        return Failure(where, "TS1: missing x"), {"reason": "r", "shows": {where: "missing x"}}
+
+    for where in ("0.6.0/a.ts:1", "0.10.0/a.ts:1", "1.0.0/a.ts:1", "tsc"):
+        failure, entry = listed(where)
+        assert compare([failure], [entry]), where
+    failure, entry = listed("0.5.0/a.ts:1")
     assert not compare([failure], [entry])
     for failures, breaks in (([failure], []), ([], [entry]), ([failure] * 2, [entry]),
-                             ([Failure("a.ts:1", "TS1: missing y")], [entry]), ([failure], [{**entry, "more": 1}])):
+                             ([failure._replace(text="missing y")], [entry]), ([failure], [{**entry, "more": 1}])):
         assert compare(failures, breaks), (failures, breaks)
 
 
 def main():
     test_compare()
+    for release in releases():
+        if release.has_suites and not all(any(CONSUMERS.glob(f"{release.version}/{name}")) for name in ("*.py", "*ts")):
+            raise SystemExit(f"{CONSUMERS}/{release.version}: tools/releases.txt lists this release with suites; "
+                             "add a Python and a TypeScript program for it")
     version, sdk = (sys.argv[2], pathlib.Path(sys.argv[3]).resolve()) if len(sys.argv) > 2 else ("*", ROOT / "sdk")
     if code := subprocess.run([ROOT / "sdk/typescript/build.sh"]).returncode:
         return code

@@ -2,11 +2,13 @@
 """The public names and defaults of the newest release are all still there and unchanged.
 
 The surface of the built tree is compared with the snapshot in tests/released/surface. It may only grow, and a new
-argument of an existing function needs a default. The check first tests itself on a changed copy of the sources.
+argument of an existing function, or a new property of a type that programs construct, must be optional. The check also
+tests itself on a changed copy of the sources.
 
-Usage: check_surface.py BUILD_DIR [--write VERSION]
+Usage: check_surface.py BUILD_DIR [--write CHECKOUT]
 
-With --write, a passing check replaces the snapshot with the surface of the tree.
+With --write, the snapshot is first replaced with the surface of CHECKOUT, which must be the newest release in
+tools/releases.txt. The programs chronos and print_tables must be built in its folder build/release.
 """
 import copy
 import json
@@ -18,9 +20,10 @@ import tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SNAPSHOTS = ROOT / "tests/released/surface"
-sys.path.insert(0, str(SNAPSHOTS))
+sys.path[:0] = [str(SNAPSHOTS), str(ROOT / "tools")]
 
 import collect  # noqa: E402
+from suite import releases  # noqa: E402
 
 # A change of a copied file, and the problem that it must cause.
 MUTANTS = [
@@ -35,7 +38,17 @@ MUTANTS = [
      "typescript useSentry() is missing"),
     ("sdk/typescript/src/client.ts", "30_000", "31_000",
      "typescript ClientOptions: callTimeoutMs default 30000 is missing"),
+    ("sdk/typescript/src/context.ts", "interface Context {", "interface Context { added: 1;",
+     "typescript Context: added is new and required"),
+    ("sdk/typescript/src/context.ts", " jobId:", " jobId?:", "typescript Context: jobId has changed"),
+    ("sdk/typescript/src/job.ts", "interface WaitOptions {", "interface WaitOptions { added: 1;",
+     "typescript WaitOptions: added is new and required"),
+    ("sdk/typescript/src/request.ts", "interface TraceContext {", "interface TraceContext { added: 1;",
+     "typescript TraceContext: added is new and required"),
 ]
+# Types that only the SDK returns may get new properties: the file, the interface and its public name.
+RETURNED = [("sdk/typescript/src/schema.ts", "Job", "JobInfo"),
+            ("sdk/typescript/src/schedules.ts", "ScheduleChanges", "ScheduleChanges")]
 
 
 def compare(old, new):
@@ -50,7 +63,7 @@ def compare(old, new):
             elif value not in ("required", new[owner][name]):
                 yield f"{owner}: {name} has changed from {value!r} to {new[owner][name]!r}"
         yield from (f"{owner}: {name} is new and required" for name, value in new[owner].items()
-                    if value == "required" and name not in members)
+                    if value.startswith("required") and name not in members)
 
 
 def test_comparison(surface):
@@ -74,11 +87,17 @@ def test_collection(surface):
             shutil.copytree(ROOT / folder, tree / folder)
         for file, old, new, _ in MUTANTS:
             (tree / file).write_text((tree / file).read_text("utf-8").replace(old, new), "utf-8")
+        for file, interface, _ in RETURNED:
+            start = f"interface {interface} {{"
+            (tree / file).write_text((tree / file).read_text("utf-8").replace(start, f"{start} added: 1;"), "utf-8")
         changed = dict([*collect.api(collect.Schema(tree / "proto")), *collect.sdks(tree / "sdk")])
     problems = list(compare({owner: members for owner, members in surface.items()
                              if owner.startswith(("message", "python", "typescript"))}, changed))
     for *change, expected in MUTANTS:
         assert any(problem.startswith(expected) for problem in problems), f"{change} did not cause {expected!r}"
+    for *_, returned in RETURNED:
+        assert changed[f"typescript {returned}"]["added"] == "", returned
+    assert collect.help_defaults("x", "(default: all jobs)") != collect.help_defaults("x", "(default: no jobs)")
 
 
 def write(path, surface):
@@ -87,13 +106,29 @@ def write(path, surface):
     path.write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")
 
 
+def replace_snapshot(snapshot, checkout, release):
+    head = subprocess.check_output(["git", "-C", checkout, "rev-parse", "HEAD"], text=True)
+    if not head.startswith(release.commit):
+        raise SystemExit(f"{checkout} is not release {release.version}; check out the commit {release.commit} there")
+    surface = collect.collect(checkout, checkout / "build/release")
+    for path in SNAPSHOTS.glob("*.json"):
+        path.unlink()
+    write(snapshot, surface)
+
+
 def main():
     build, *options = sys.argv[1:] or ["build/release"]
     if options and (len(options) != 2 or options[0] != "--write"):
         raise SystemExit(__doc__)
     if code := subprocess.run([ROOT / "sdk/typescript/build.sh"]).returncode:
         return code
-    (snapshot,) = SNAPSHOTS.glob("*.json")
+    newest = releases()[0]
+    snapshot = SNAPSHOTS / f"{newest.version}.json"
+    if options:
+        replace_snapshot(snapshot, pathlib.Path(options[1]).resolve(), newest)
+    if list(SNAPSHOTS.glob("*.json")) != [snapshot]:
+        raise SystemExit(f"{SNAPSHOTS} must contain only the snapshot of the newest release, {snapshot.name}; "
+                         "create it with --write")
     old, new = json.loads(snapshot.read_text("utf-8")), collect.collect(ROOT, ROOT / build)
     problems = list(compare(old, new))
     print(*problems, f"{sum(map(len, old.values()))} names and defaults of release {snapshot.stem}: "
@@ -102,9 +137,6 @@ def main():
         return 1
     test_comparison(new)
     test_collection(new)
-    if options:
-        snapshot.unlink()
-        write(SNAPSHOTS / f"{options[1]}.json", new)
     return 0
 
 

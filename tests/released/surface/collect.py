@@ -1,7 +1,8 @@
 """Derives the public names and defaults of a checkout from its program, schemas, C tables and SDKs.
 
 A surface maps each owner, such as a command or a message, to its members, and each member to a string that must not
-change. The string "required" marks an argument without a default.
+change. The string "required" marks an argument without a default, and "required property" a property that a program
+must provide.
 """
 import json
 import os
@@ -29,16 +30,10 @@ C_TABLES = {
 }
 
 
-def stated_default(text):
-    """Returns the words of a default that are values. The other words of a phrase may be reworded."""
-    words = re.split(r"[ ,]+", text)
-    return text if len(words) == 1 else " ".join(["a phrase", *(w for w in words if not re.fullmatch("[a-z'-]+", w))])
-
-
 def help_defaults(name, text):
     """The parser prints the default of its table without a colon. Any other default is part of the text."""
     stated = re.search(r"\(default: ([^)]*)\)", text)
-    return {f"{name} default": stated_default(stated[1])} if stated else {}
+    return {f"{name} default": stated[1]} if stated else {}
 
 
 def commands(program):

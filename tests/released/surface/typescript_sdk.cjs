@@ -11,8 +11,12 @@ const surface = {};
 /** The members of the surface that each declaration of an option stands for. */
 const places = new Map();
 const optionNames = new Set();
+/** The declarations of the properties that a program must provide. */
+const provided = new Set();
+const visited = { true: new Set(), false: new Set() };
 
 const isOwn = (node) => node.getSourceFile().fileName.startsWith(`${sdk}/src/`);
+const isGenerated = (node) => node.getSourceFile().fileName.endsWith('/schema.ts');
 const isPublic = (node) =>
   isOwn(node) &&
   !(ts.getCombinedModifierFlags(node) & (ts.ModifierFlags.Private | ts.ModifierFlags.Protected)) &&
@@ -27,6 +31,32 @@ function constantOf(node) {
   const type = checker.getTypeAtLocation(node);
   if (type.isLiteral() || type.flags & ts.TypeFlags.BooleanLiteral) return checker.typeToString(type);
   return node.getText() === 'Infinity' ? 'Infinity' : undefined;
+}
+
+/**
+ * Adds to `provided` the required properties of the types that flow into the SDK. The direction reverses at each parameter.
+ * Only the SDK creates instances of its classes, and the API's messages, which grow with the schemas.
+ */
+function findProvided(type, isInput) {
+  isInput &&= !(type.symbol?.flags & ts.SymbolFlags.Class);
+  if (visited[isInput].has(type)) return;
+  visited[isInput].add(type);
+  if (type.isUnionOrIntersection()) return type.types.forEach((part) => findProvided(part, isInput));
+  if (!(type.flags & ts.TypeFlags.Object)) return;
+  if (type.objectFlags & ts.ObjectFlags.Reference) for (const each of checker.getTypeArguments(type)) findProvided(each, isInput);
+  for (const signature of [...type.getCallSignatures(), ...type.getConstructSignatures()]) {
+    if (!signature.declaration || !isPublic(signature.declaration)) continue;
+    for (const parameter of signature.parameters) findProvided(checker.getTypeOfSymbol(parameter), !isInput);
+    // The declared type is used because each instantiation of a generic method would produce further types.
+    findProvided(checker.getSignatureFromDeclaration(signature.declaration).getReturnType(), isInput);
+  }
+  for (const index of checker.getIndexInfosOfType(type)) findProvided(index.type, isInput);
+  for (const property of checker.getPropertiesOfType(type)) {
+    const declarations = property.declarations?.filter((node) => isPublic(node) && !isGenerated(node)) ?? [];
+    if (declarations.length === 0) continue;
+    if (isInput && !(property.flags & ts.SymbolFlags.Optional)) for (const node of declarations) provided.add(node);
+    findProvided(checker.getTypeOfSymbol(property), isInput);
+  }
 }
 
 /** Callers pass arguments by position, so their names are not part of the surface. Overloads are merged. */
@@ -53,10 +83,11 @@ function addType(name, type) {
   for (const property of checker.getPropertiesOfType(type)) {
     const declarations = property.declarations?.filter(isPublic) ?? [];
     if (declarations.length === 0) continue;
-    members[property.name] = property.flags & ts.SymbolFlags.Optional ? 'optional' : '';
+    const isRequired = declarations.some((node) => provided.has(node));
+    members[property.name] = property.flags & ts.SymbolFlags.Optional ? 'optional' : isRequired ? 'required property' : '';
     if (property.flags & ts.SymbolFlags.Method) addFunction(`${name}.${property.name}`, checker.getTypeOfSymbol(property).getCallSignatures());
     // The defaults of the API's fields are in the schemas.
-    if (!name.endsWith('Options') || declarations[0].getSourceFile().fileName.endsWith('/schema.ts')) continue;
+    if (!name.endsWith('Options') || isGenerated(declarations[0])) continue;
     optionNames.add(property.name);
     for (const node of declarations) places.set(node, [...(places.get(node) ?? []), [members, property.name]]);
   }
@@ -90,10 +121,18 @@ function addDefaults(node) {
   ts.forEachChild(node, addDefaults);
 }
 
+const exportsOf = (entry) => checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(`${sdk}/src/${entry}.ts`)));
+const resolve = (alias) => (alias.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(alias) : alias);
+
+for (const symbol of ENTRIES.flatMap(exportsOf).map(resolve)) {
+  // The unit tests of a program build a Context by hand.
+  if (symbol.flags & ts.SymbolFlags.Type) findProvided(checker.getDeclaredTypeOfSymbol(symbol), /^Context$|Options$/.test(symbol.name));
+  if (symbol.flags & ts.SymbolFlags.Value) findProvided(checker.getTypeOfSymbol(symbol), false);
+}
 for (const entry of ENTRIES) {
   const exported = (surface[`typescript module ${entry}`] = {});
-  for (const alias of checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(`${sdk}/src/${entry}.ts`)))) {
-    const symbol = alias.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(alias) : alias;
+  for (const alias of exportsOf(entry)) {
+    const symbol = resolve(alias);
     const isValue = symbol.flags & ts.SymbolFlags.Value && !alias.declarations.some(ts.isTypeOnlyImportOrExportDeclaration);
     exported[isValue ? `value ${alias.name}` : alias.name] = exported[alias.name] = '';
     if (symbol.flags & ts.SymbolFlags.Type) addType(alias.name, checker.getDeclaredTypeOfSymbol(symbol));
