@@ -124,15 +124,16 @@ struct h2_conn {
     uint64_t odd_ms;     /* when `odd` was last reduced */
     /* The number of recent frames that count against the flood limit; see h2_frames.c. */
     unsigned odd;
-    bool spoke;   /* headers or data were sent since the peer's last ping */
-    bool greeted; /* the peer's SETTINGS frame has arrived */
-    bool told;    /* on_greeted has been called */
-    bool busy;    /* HTTP/1.1: a complete request awaits its response */
-    bool leaving; /* HTTP/1.1: close after the current response */
-    bool last;    /* HTTP/1.1: ignore further input */
-    bool heard;   /* some input has arrived */
-    bool ended;   /* the peer has closed its socket without a reset, and before this side did */
-    bool refused; /* TLS failed, or the server requires it */
+    bool spoke;     /* headers or data were sent since the peer's last ping */
+    bool greeted;   /* the peer's SETTINGS frame has arrived */
+    bool told;      /* on_greeted has been called */
+    bool busy;      /* HTTP/1.1: a complete request awaits its response */
+    bool leaving;   /* HTTP/1.1: close after the current response */
+    bool last;      /* HTTP/1.1: ignore further input */
+    bool heard;     /* some input has arrived */
+    bool ended;     /* the peer has closed its socket without a reset, and before this side did */
+    bool refused;   /* TLS failed, or the server requires it */
+    bool was_reset; /* the server accepted and reset the connection before we saw it complete */
     bool connecting, lingering, closing;
     bool is_proxy; /* the peer is a trusted reverse proxy */
     char peer[64]; /* "ipv4:127.0.0.1:5012"; filled in by h2_conn_peer() */

@@ -383,6 +383,7 @@ static void conn_connected(struct h2_conn *c) {
     if (getsockopt(c->fd, SOL_SOCKET, SO_ERROR, &error, &len) < 0)
         error = errno;
     c->connecting = false;
+    c->was_reset = error == ECONNRESET;
     if (error != 0)
         h2_conn_close(c, strerror(error));
     else if (!same_user_admits(c->fd, /* is_outgoing= */ true))

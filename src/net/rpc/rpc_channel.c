@@ -177,7 +177,8 @@ void rpc_channel_on_conn_end(struct h2_conn *c, const char *why) {
     if (!ch)
         return;
     ch->conn = NULL;
-    ch->turned_away = c->session && !c->refused && uv_is_active((uv_handle_t *) &ch->timer);
+    ch->turned_away =
+        (c->session || c->was_reset) && !c->refused && uv_is_active((uv_handle_t *) &ch->timer);
     (void) uv_timer_stop(&ch->timer);
     if (ch->state == RPC_CHANNEL_CONNECTING) {
         try_next(ch, why);

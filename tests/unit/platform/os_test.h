@@ -18,12 +18,17 @@
 
 #include "base/defs.h"
 
-/* Returns the time limit of a wait, which grows with the load of the machine. */
-static inline int os_test_deadline_ms(void) {
+/* Returns the time that corresponds to @idle_ms under the current load of the machine. */
+static inline int os_test_scaled_ms(int idle_ms) {
     double load = 0;
 
     assert_int_equal(getloadavg(&load, 1), 1);
-    return (int) (20000 * MAX(1.0, load / (double) sysconf(_SC_NPROCESSORS_ONLN)));
+    return (int) (idle_ms * MAX(1.0, load / (double) sysconf(_SC_NPROCESSORS_ONLN)));
+}
+
+/* Returns the time limit of a wait. */
+static inline int os_test_deadline_ms(void) {
+    return os_test_scaled_ms(20000);
 }
 
 static inline void os_test_dir(char out[64]) {

@@ -4,6 +4,7 @@
 #include "base/exit_code.h"
 #include "cli/call/job_level.h"
 #include "cli/job/cli_job.h"
+#include "unit/platform/os_test.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -355,7 +356,7 @@ static void test_gives_up(void **state) {
 
     (void) state;
     assert_int_equal(submit(c, true, &e), RPC_UNAVAILABLE);
-    assert_true(uv_hrtime() - start < 5 * NS_PER_S);
+    assert_true((uv_hrtime() - start) / NS_PER_MS < (uint64_t) os_test_scaled_ms(5000));
     assert_int_equal(client_exit_code(&e), EXIT_CODE_UNAVAILABLE); /* nothing was sent */
     (void) client_free(c);
 }
