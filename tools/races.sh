@@ -27,13 +27,13 @@ mkdir -p build/races
 
 one() { # name seed
     local log=build/races/$1.$2.log
-    if LD_PRELOAD=$directory/lag.so LAG_SEED=$2 timeout -k 10 900 \
-        tools/python tests/system/*/"test_$1.py" "$chronos" >"$log" 2>&1 </dev/null; then
-        echo "ok      $1, seed $2"
-        rm "$log"
-    else
-        echo "FAILED  $1, seed $2 (log: $log)"
-    fi
+    LD_PRELOAD=$directory/lag.so LAG_SEED=$2 timeout -k 10 1800 \
+        tools/python tests/system/*/"test_$1.py" "$chronos" >"$log" 2>&1 </dev/null
+    case $? in
+    0) echo "ok      $1, seed $2" && rm "$log" ;;
+    77) echo "SKIPPED $1: $(sed -n 's/^SKIPPED:* //p' "$log" | head -n 1)" && rm "$log" ;;
+    *) echo "FAILED  $1, seed $2 (log: $log)" ;;
+    esac
 }
 export -f one
 export directory chronos

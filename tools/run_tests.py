@@ -7,7 +7,8 @@ test is kept in build/test-logs.
 
 If CHRONOS_TEST_JOURNAL names a file, results are appended to that file, tests that are already
 in it do not run again, and no total is printed. `report` then prints the total of all runs, and
-counts each skip that tests/skips.txt does not allow as a failure.
+counts each skip that tests/skips.txt does not allow as a failure. The tier release also counts such
+skips, and repeats the tests that the journal records as failed.
 """
 import argparse
 import collections
@@ -32,7 +33,7 @@ LOGS = ROOT / "build/test-logs"
 CORES = len(os.sched_getaffinity(0))
 LANES = 3 * CORES  # The number of timed tasks that run concurrently.
 # These limits only end a task that hangs. A low-priority task can wait long for the CPU.
-TIMEOUT_S = {Load.COMPUTE: 3600, Load.TIMED: 600, Load.EXCLUSIVE: 900}
+TIMEOUT_S = {Load.COMPUTE: 3600, Load.TIMED: 1200, Load.EXCLUSIVE: 900, Load.ALONE: 86400}
 EXIT_TIMEOUT = 124  # The exit status of timeout(1).
 # Other CHRONOS_ variables would direct the tests at the user's own cluster or configuration.
 INHERITED = ("CHRONOS_KEEP", "CHRONOS_COVERAGE_SEEDS", "CHRONOS_SEED")
@@ -111,6 +112,8 @@ class Scheduler:
 
     def has_capacity(self, task: Task) -> bool:
         loads = collections.Counter(other.load for other, _, _ in self.running.values())
+        if task.load is Load.ALONE or loads[Load.ALONE]:
+            return not loads
         if task.load is Load.COMPUTE:
             return loads[Load.COMPUTE] < CORES
         limit = 1 if task.load is Load.EXCLUSIVE else LANES
@@ -228,6 +231,13 @@ def print_total(results: list[Result]) -> int:
     return 0 if count[PASSED] and not count[FAILED] else 1
 
 
+def read_journal(path: pathlib.Path) -> list[Result]:
+    """Returns the results in a journal, without the failures of tasks that ran again."""
+    results = [Result(**json.loads(line)) for line in read_list(path)]
+    last = {result.name: result for result in results}
+    return [result for result in results if result.status != FAILED or last[result.name] is result]
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -238,10 +248,13 @@ def main() -> int:
     journal = os.environ.get("CHRONOS_TEST_JOURNAL")
     results = []
     if journal and os.path.exists(journal):
-        results = [Result(**json.loads(line)) for line in read_list(pathlib.Path(journal))]
+        results = read_journal(pathlib.Path(journal))
+    allowed_skips = read_list(ROOT / "tests/skips.txt")
     if args.tier == "report":
-        return print_total(results + unlisted_skips(results, read_list(ROOT / "tests/skips.txt")))
+        return print_total(results + unlisted_skips(results, allowed_skips))
 
+    if args.tier == "release":
+        results = [result for result in results if result.status != FAILED]
     done = {result.name for result in results}
     tests = [t for t in tiers.select(suite.all_tests(), args.tier, args.only) if t.name not in done]
     if args.list:
@@ -265,7 +278,7 @@ def main() -> int:
           f"{times.children_user + times.children_system:.0f} s of CPU time.")
     if journal:
         return int(any(result.status == FAILED for result in results))
-    return print_total(results)
+    return print_total(results + (unlisted_skips(results, allowed_skips) if args.tier == "release" else []))
 
 
 if __name__ == "__main__":

@@ -45,6 +45,7 @@ class Load(enum.Enum):
     COMPUTE = enum.auto()  # Needs only CPU time, so it can run at a low priority.
     TIMED = enum.auto()  # Runs real processes or timers, and mostly waits.
     EXCLUSIVE = enum.auto()  # Timed, and no other timed task may run concurrently.
+    ALONE = enum.auto()  # It builds in the shared directories, so no other task may run concurrently.
 
 
 @dataclasses.dataclass(eq=False)
@@ -191,8 +192,7 @@ def system_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
             port += 30
             command = ["env", f"BASE_PORT={port}", str(ROOT / "tools/with_cluster.sh"), CHRONOS,
                        *script_command(path)]
-        yield Task(f"system.{name}", command, Load.TIMED, needs, SYSTEM_TARGETS,
-                   timeout_s=1200 if name == "pages" else None)  # It runs all the browser tests.
+        yield Task(f"system.{name}", command, Load.TIMED, needs, SYSTEM_TARGETS)
 
 
 def released_scripts(release: Release) -> dict[str, str] | None:
@@ -215,8 +215,7 @@ def released_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
             needs = (build, web) if name == "tarball" else (build, django6) if name in NEED_DJANGO6 else (build,)
             yield Task(f"released.{release.version}.{name}",
                        [*script_command(ROOT / "tests/released/run.py"), CHRONOS, release.version, name],
-                       Load.TIMED, needs, SYSTEM_TARGETS,
-                       timeout_s=1200)  # A check with an expected difference can wait until its time is up.
+                       Load.TIMED, needs, SYSTEM_TARGETS)
 
 
 def chaos_tests(build: Task) -> Iterator[Task]:
@@ -262,9 +261,9 @@ def all_tests() -> list[Task]:
                     Load.EXCLUSIVE, (program, old, *needs), ("chronos",))
 
     def make(name: str, *arguments: str) -> Task:
-        """Returns a test that runs a make target for up to a day. It inherits no variable from an outer make."""
-        return Task(name, ["env", "-u", "MAKEFLAGS", "-u", "ONLY", "make", *arguments], Load.EXCLUSIVE, (release,),
-                    ("all",), timeout_s=86400)
+        """Returns a test that runs a make target. It inherits no variable from an outer make."""
+        return Task(name, ["env", "-u", "MAKEFLAGS", "-u", "ONLY", "make", *arguments], Load.ALONE,
+                    (release, web, django6), ("all",))
 
     units = list(cmake_tests(release))
     system = list(system_tests(program, web, django6))
@@ -291,6 +290,9 @@ def all_tests() -> list[Task]:
         *chaos_tests(program),
         Task("load.batch", ["env", "MEMBERS=100000", *script_command(ROOT / "tests/system/sdk/test_large_batch.py"),
                             CHRONOS], Load.EXCLUSIVE, (program,), ("chronos",)),
+        Task("load.slow_disk", ["env", "CHRONOS_STRICT=1",
+                                *script_command(ROOT / "tests/system/storage/test_slow_disk.py"), CHRONOS],
+             Load.EXCLUSIVE, (program,), ("chronos",)),
         upgrade("upgrade", previous, previous_sdk),
         *(upgrade(f"upgrade.{version}", step) for version, step in older.items()),
         *(Task(f"package.{path.stem.removeprefix('test_')}", [*script_command(path), "build/release"],

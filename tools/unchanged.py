@@ -4,8 +4,8 @@ A released script is unchanged if it and its support code are the same today. Th
 that it imports and the files and folders that it names, and of their support code. Comments and the layout of Python
 code do not count. If tools/releases.txt names an equivalent commit, the comparison starts from there.
 
-The harness is support code of nearly every script, and states no expectation. It is not compared. Instead, two
-scripts always run, so that the released harness and schemas are used against today's program.
+The harness is support code of nearly every script, and is not compared. Instead, a few scripts always run: those that
+use the released harness and schemas most, and the one that expects the harness's feature level.
 """
 import ast
 import collections
@@ -20,7 +20,7 @@ from suite import ROOT
 
 HARNESS = (*(f"tests/system/lib/{name}.py" for name in ("checks", "cluster", "processes", "rpc")), "proto/",
            "tools/generate/")
-HARNESS_SAMPLES = ("http", "clients")
+HARNESS_SAMPLES = ("http", "clients", "first_contact")
 # Released tests use today's version of these paths (tests/released/tree.py), except for the guides of the SDKs.
 PRODUCT = re.compile(r"(src|web/src|sdk|packaging/systemd|packaging/container)/(?!\w+/README.md)")
 QUOTED_PATH = re.compile(r"""["']([\w.-]+/[\w./-]*|README\.md|docs|proto)(?=["'{])""")

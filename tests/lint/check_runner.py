@@ -104,6 +104,10 @@ class RunnerTest(unittest.TestCase):
                           load=Load.EXCLUSIVE)
         self.assertEqual(self.statuses(timed("a"), alone, timed("b")), [PASSED] * 3)
         self.assertEqual(self.statuses(alone, timed("a")), [PASSED] * 2)
+        computing = timed("c")
+        computing.load, alone.load = Load.COMPUTE, Load.ALONE
+        self.assertEqual(self.statuses(computing, alone), [PASSED] * 2)
+        self.assertEqual(self.statuses(alone, computing), [PASSED] * 2)
 
     def test_computing_tasks_keep_a_low_priority_after_the_timed_tests(self):
         timed = self.task("timed", "true", load=Load.TIMED)
@@ -168,7 +172,8 @@ class RunnerTest(unittest.TestCase):
 
     def test_stages(self):
         run_tests.print_total([Result("build.x", PASSED, 4, 8, started=100, is_test=False),
-                               Result("unit.a", PASSED, 2, 1, started=104), Result("unit.b", PASSED, 5, 3, started=105)])
+                               Result("unit.a", PASSED, 2, 1, started=104),
+                               Result("unit.b", PASSED, 5, 3, started=105)])
         rows = [line.replace(" s", "").split() for line in self.printed.getvalue().splitlines()]
         self.assertIn(["build.x", "1", "0", "4", "4", "8"], rows)
         self.assertIn(["unit", "2", "4", "10", "7", "4"], rows)
@@ -187,6 +192,14 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual((self.directory / "ran").read_text(), "a\nb\n")
         self.assertEqual(self.main(tests, "report"), 1)
         self.assertTrue(self.printed.getvalue().endswith("\n1 passed, 1 failed\n"))
+
+    def test_only_the_release_check_repeats_a_failure(self):
+        tests = [self.task("a", "echo a >>ran"), self.task("b", "echo b >>ran; test -e fixed")]
+        self.assertEqual(self.main(tests, "ci", "a") + self.main(tests, "ci", "b"), 1)
+        (self.directory / "fixed").touch()
+        self.assertEqual((self.main(tests, "ci"), self.main(tests, "report")), (1, 1))
+        self.assertEqual((self.main(tests, "release"), self.main(tests, "report")), (0, 0))
+        self.assertEqual((self.directory / "ran").read_text(), "a\nb\nb\n")
 
 
 if __name__ == "__main__":

@@ -153,7 +153,7 @@ def test_is_alive(c, cluster):
     c.check("a dead node is shown as not alive", checks.poll_for(shown(False), 6))
     seconds = time.monotonic() - died
     slack = checks.patience()  # The last answer precedes the kill, and the status is read after the change.
-    c.check("after 3 s without an answer", 3 - slack / 2 < seconds < 3 + slack, f"{seconds:.2f} s")
+    c.check("after 3 s without an answer", max(3 - slack / 2, 1) < seconds < 3 + slack, f"{seconds:.2f} s")
     gone.start()
     c.check("and as alive when it is back", checks.poll_for(shown(True), 5))
 
