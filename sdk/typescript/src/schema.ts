@@ -222,7 +222,7 @@ export interface JobSpec {
   tasks: number;
   /** If true, the job may also start on a host that cannot enforce memoryBytes, cpuMilli or tasks. At least one of these limits must be set. It requires feature level 2. */
   limitsOptional: boolean;
-  /** If the worker is unreachable for this many milliseconds, the attempt is declared lost and the job starts on another worker. The last allowed attempt of a command is not declared lost until its time limit has passed. The default is the cluster's worker.lostAfter setting, or for a task with attempts left, at most half of its remaining total time. Limits: 0 to 31,536,000,000 (365 days), or -1 (wait until the time limit). */
+  /** If the worker is unreachable for this many milliseconds, the attempt is declared lost and the job starts on another worker. The last allowed attempt of a command is not declared lost until its time limit has passed. The default is the cluster's worker.lostAfter setting, or for a task with attempts left, at most half of its remaining total time, but no less than the lease. Limits: 0 to 31,536,000,000 (365 days), or -1 (wait until the time limit). */
   lostAfterMs: number;
   /** This is the retry policy. If it is absent, a failed job is not retried. It requires feature level 2. */
   retry?: Retry;

@@ -35,5 +35,5 @@ enum http_body http_job_read_body(struct slice tail, uint64_t total_bytes, struc
  * as a page or an image. Only the end of a large body is known. */
 bool http_job_is_document(struct slice tail, uint64_t total_bytes);
 /* Returns true if dependent jobs can start without the unusable body, because it is a binary
- * document. They may rely on any text, which they receive while it is small and valid. */
+ * document. They may rely on UTF-8 text, which they receive while it is small and valid. */
 bool http_job_can_omit(struct slice tail, uint64_t total_bytes);
