@@ -32,6 +32,7 @@ struct entry {
 };
 
 struct journal {
+    uint64_t reserved; /* disk space is allocated up to this offset */
     int dir_fd;
     int fd;
     uint64_t size; /* where the next record goes */
@@ -367,6 +368,7 @@ static int compact(struct journal *j) {
     } else {
         (void) close(old.fd);
         j->must_compact = false;
+        j->reserved = 0;
         while ((s = bytesmap_next(&j->entries, &pos)) != NULL)
             ((struct entry *) s->value)->report_offset = ((struct entry *) s->value)->moved_offset;
     }
@@ -508,4 +510,17 @@ int journal_sync(struct journal *j) {
     if (end >= 0 && (uint64_t) end == j->size)
         (void) !write_all(j->fd, zeros, sizeof(zeros), j->size); /* the disk may be full */
     return fdatasync(j->fd) < 0 ? -errno : 0;
+}
+
+bool journal_reserve(struct journal *j, size_t bytes) {
+    /* An allocation makes the next sync write metadata, so this allocates ahead. */
+    for (size_t n = 2 * bytes; n >= bytes && j->reserved < j->size + bytes; n -= bytes)
+        if (fallocate(j->fd, FALLOC_FL_KEEP_SIZE, (off_t) j->size, (off_t) n) == 0 ||
+            (errno != ENOSPC && errno != EDQUOT))
+            j->reserved = j->size + n;
+    return j->reserved >= j->size + bytes;
+}
+
+bool journal_has(const struct journal *j, const struct ref *ref) {
+    return entry_find(j, ref);
 }

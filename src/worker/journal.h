@@ -77,3 +77,6 @@ int journal_forget(struct journal *j, const struct ref *ref) _must_check_;
 /* Makes the records so far durable, and pads the file with zeros, which count as torn bytes.
  * Returns 0 or -errno. */
 int journal_sync(struct journal *j) _must_check_;
+/* Allocates disk space for the next @bytes of records. Returns false if the disk is full. */
+bool journal_reserve(struct journal *j, size_t bytes);
+bool journal_has(const struct journal *j, const struct ref *ref);

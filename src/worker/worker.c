@@ -416,6 +416,12 @@ void worker_stop(struct worker *w) {
         w->forward_until = mono_add_ms(clock_mono(), w->o.drain_ms);
         (void) uv_timer_start(&w->phase_timer, on_phase, w->o.drain_ms, 0);
         session_tell(w->session);
+        /* An @reboot entry that still runs is a daemon, which would only delay the shutdown. */
+        for (struct held *h = w->host_stops ? w->first : NULL, *next; h; h = next) {
+            next = h->next;
+            if (worker_cron_is_boot_run(w->cron, &h->attempt->ref))
+                worker_stop_attempt(w, h, KEEPER_CAUSE_RELEASED, UINT64_MAX);
+        }
         worker_advance(w);
     } else if (w->phase == WORKER_DRAINING) {
         enter_releasing(w);
@@ -475,8 +481,14 @@ static void on_mirror_table(void *arg, struct slice packed) {
     worker_cron_set_table(((struct worker *) arg)->cron, packed);
 }
 
-static const struct cron_mirror_callbacks mirror_callbacks = {
-    .on_ready = on_mirror_ready, .on_problem = on_mirror_problem, .on_table = on_mirror_table};
+static void on_mirror_synced(void *arg) {
+    worker_cron_confirm(((struct worker *) arg)->cron);
+}
+
+static const struct cron_mirror_callbacks mirror_callbacks = {.on_ready = on_mirror_ready,
+                                                              .on_problem = on_mirror_problem,
+                                                              .on_table = on_mirror_table,
+                                                              .on_synced = on_mirror_synced};
 
 static int open_handles(struct worker *w, struct errtext *reterr) {
     int r = 0;

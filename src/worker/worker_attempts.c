@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #define HOST_STATE_MS 1000
+#define WAIT_S_MAX 60U /* between two assignments of an entry that must wait */
 #define MAIL_PROBLEM_MS (24ULL * 3600 * 1000) /* the alarm ends earlier if a message is sent */
 
 /* --- reporting --- */
@@ -232,7 +233,7 @@ static void assign_to_executor(struct worker *w, const struct ref *ref,
     r = attempt ? start_later(w, attempt) : 0;
     if (r < 0)
         give_up(w, ref, err_name(r));
-    else if (attempt && entry_label(a))
+    else if (attempt && (w->last->is_entry = entry_label(a)))
         worker_cron_assigned(w->cron, a);
 }
 
@@ -264,7 +265,9 @@ static bool is_boot_entry(const Chronos__V1__Assignment *a) {
  */
 static bool is_stale_entry(const struct worker *w, const Chronos__V1__Assignment *a) {
     const char *label = entry_label(a), *last = label ? strrchr(label, '-') : NULL;
-    const int64_t tick_ms = !is_boot_entry(a) && a->tick_ms > 0 ? a->tick_ms : clock_wall().ms;
+    /* A removed line may still run for an earlier tick, but is not retried. */
+    const bool has_tick = !is_boot_entry(a) && a->tick_ms > 0 && (!a->is_extra || a->is_manual);
+    const int64_t tick_ms = has_tick ? a->tick_ms : clock_wall().ms;
     char digest[WORKER_DIR_DIGEST_BYTES];
 
     return label && (!last || !worker_dir_job_digest(w->directory, a->spec, digest) ||
@@ -285,8 +288,34 @@ static void report_stale_entry(struct worker *w, const struct ref *ref,
                   "does not mirror them; run \"chronos cron status\" there");
 }
 
+/* Returns true if the host does not start the crontab entry of @a, after reporting that. */
+static bool refuses_entry(struct worker *w, const struct ref *ref,
+                          const Chronos__V1__Assignment *a) {
+    Chronos__V1__AttemptReport pb = CHRONOS__V1__ATTEMPT_REPORT__INIT;
+    enum host_permit why = HOST_PERMITTED;
+    const enum host_cron_verdict verdict = worker_cron_arbitrate(w->cron, a, entry_label(a), &why);
+    char message[160];
+
+    if (verdict == HOST_CRON_START || verdict == HOST_CRON_IGNORE)
+        return verdict == HOST_CRON_IGNORE;
+    (void) snprintf(message, sizeof(message), "the entry did not start, because %s",
+                    why != HOST_PERMITTED       ? host_permit_because(why)
+                    : verdict == HOST_CRON_WAIT ? "its host was reading its schedules"
+                                                : "its host has decided this start itself");
+    pb.message = message;
+    pb.started_at_ms = pb.finished_at_ms = clock_wall().ms;
+    if (verdict == HOST_CRON_WAIT) {
+        pb.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED;
+        pb.retry_after_ms = 1000L * MIN(ref->attempt, WAIT_S_MAX);
+    } else {
+        pb.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED;
+        pb.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+    }
+    keep_report(w, ref, &pb, false);
+    return true;
+}
+
 void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
-    enum host_cron_verdict verdict;
     struct ref ref;
 
     if (ref_from_pb(a->attempt, &ref) != 0 || !a->spec || worker_cron_is_local(&ref)) {
@@ -304,14 +333,9 @@ void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
         return;
     }
     w->jobs_taken += w->o.max_jobs > 0;
-    verdict = entry_label(a) ? worker_cron_arbitrate(w->cron, a, entry_label(a)) : HOST_CRON_START;
-    if (verdict == HOST_CRON_IGNORE)
+    if (entry_label(a) && refuses_entry(w, &ref, a))
         return;
-    if (verdict == HOST_CRON_WITHDRAW)
-        report_simple(w, &ref, CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED,
-                      CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START,
-                      "the host has started or held this tick itself");
-    else if (w->phase != WORKER_RUNNING)
+    if (w->phase != WORKER_RUNNING)
         report_released(w, &ref, "the worker is stopping");
     else if (w->drained)
         report_released(w, &ref, "the worker is drained");
@@ -403,6 +427,22 @@ static bool host_continues(struct worker *w) {
     return w->host_continues;
 }
 
+/* States why the worker has stopped @h. Without a reason, a job that may start only once is lost.
+ */
+static void explain_release(struct worker *w, const struct held *h,
+                            Chronos__V1__AttemptReport *io) {
+    const bool is_entry = h->is_entry || worker_cron_is_local(&h->attempt->ref);
+
+    if (!w->drained || is_entry) {
+        io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
+        io->host_continues = host_continues(w);
+    }
+    if (is_entry && (w->drained || w->host_stops))
+        io->message = (char *) (uintptr_t) (w->drained ? "the drain of its worker stopped it"
+                                                       : "the shutdown of its host stopped it");
+    worker_cron_interrupt(w->cron, &h->attempt->ref, io);
+}
+
 static void report_ended(struct worker *w, const struct held *h) {
     Chronos__V1__AttemptReport pb = CHRONOS__V1__ATTEMPT_REPORT__INIT;
     const struct attempt *a = h->attempt;
@@ -414,11 +454,9 @@ static void report_ended(struct worker *w, const struct held *h) {
     } else {
         a->executor->report(a, &pb);
     }
-    if (a->cause == KEEPER_CAUSE_RELEASED && !w->drained &&
-        pb.outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED) {
-        pb.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
-        pb.host_continues = host_continues(w);
-    }
+    if (a->cause == KEEPER_CAUSE_RELEASED &&
+        pb.outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED)
+        explain_release(w, h, &pb);
     forward_end(w->forward, &a->ref, &pb);
     if (pb.output_tail.len > tail_max) {
         pb.output_tail.data += pb.output_tail.len - tail_max;

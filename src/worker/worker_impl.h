@@ -2,7 +2,7 @@
  * worker_attempts.c (what attempts do). Not for anyone else. */
 #pragma once
 
-#include "worker/cron_mirror.h"
+#include "worker/cron/cron_mirror.h"
 #include "worker/executor.h"
 #include "worker/forward/forward.h"
 #include "worker/hold_off.h"
@@ -14,7 +14,7 @@
 #include "worker/session.h"
 #include "worker/sweep.h"
 #include "worker/worker.h"
-#include "worker/worker_cron.h"
+#include "worker/cron/worker_cron.h"
 
 #include <limits.h>
 
@@ -43,6 +43,7 @@ enum worker_phase {
 struct held {
     struct attempt *attempt; /* owned */
     bool queued;             /* it has not been started yet */
+    bool is_entry;           /* it runs a crontab entry; unknown if it was adopted */
     struct held *prev;
     struct held *next;
 };

@@ -123,7 +123,7 @@ static char *abilities(struct worker *w, struct arena *a) {
         r = buf_printf(&words, "secrets workflows for_each params mail place:%" PRIx64 " ",
                        w->place);
     if (r == 0 && w->cron)
-        r = buf_append_str(&words, "cron ");
+        r = buf_append_str(&words, "cron cron_waits ");
     if (r == 0 && access(SENDMAIL, X_OK) < 0)
         r = buf_append_str(&words, "no_sendmail ");
     if (r == 0 && machine != 0)
@@ -423,7 +423,7 @@ static void cb_describe(void *arg, Chronos__V1__WorkerHeartbeat *io) {
     struct worker *w = arg;
 
     io->trouble = w->hold_off.why;
-    io->crontab_problem = (char *) (uintptr_t) worker_cron_problem(w->cron); /* only read */
+    worker_cron_describe(w->cron, io);
     if (!mono_reached(clock_boot(), w->mail_problem_end))
         io->mail_problem = w->mail_problem;
     forward_describe(w->forward, io);

@@ -802,6 +802,8 @@ export interface CronStart {
   lastPauseEndMs: number;
   /** The last pause of all schedules or of all work ended at this timestamp, or 0. */
   clusterResumedMs: number;
+  /** The last drain of the worker, or the last pause of any queue, ended at this timestamp. It is 0 if that is unknown, as it is below feature level 7. */
+  hostResumedMs: number;
 }
 
 /** Schedule is a schedule with its current state. The fields from lastRun to lateRuns cover only the runs that finished at feature level 3 or higher. */

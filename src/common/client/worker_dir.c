@@ -12,7 +12,18 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/uio.h>
 #include <unistd.h>
+
+#define COPY_PATH "/run/chronos-cron-%016" PRIx64
+#define COPY_ITEMS_MAX 100000
+
+/* The start of the copy of the claim in /run. The items follow. */
+struct copy_file {
+    struct claim_file claim;
+    uint32_t boot, items_count;
+    uint64_t items_checksum;
+};
 
 static const char *const tls_variables[] = {"CHRONOS_TLS_CA", "CHRONOS_TLS_CERT",
                                             "CHRONOS_TLS_KEY"};
@@ -105,13 +116,98 @@ char *worker_dir_cron_path(const char *dir, const char *name, char out[PATH_MAX]
     return out;
 }
 
+struct claim_file worker_dir_pack_claim(const struct host_claim *c) {
+    struct claim_file f = {.boot_id = c->boot_id,
+                           .start = c->start,
+                           .booted_id = c->boot == HOST_BOOT_BEGUN ? c->boot_id : ~c->boot_id,
+                           .woke_s = c->woke_s,
+                           .fixed_s = c->fixed_s,
+                           .wild_s = c->wild_s,
+                           .high_s = c->high_s,
+                           .repeats = c->repeats,
+                           .is_idle = c->is_idle};
+
+    f.checksum = crc32c(&f, offsetof(struct claim_file, checksum));
+    return f;
+}
+
 bool worker_dir_read_claim(int fd, struct host_claim *ret) {
     struct claim_file f;
 
-    if (pread(fd, &f, sizeof(f), 0) != sizeof(f))
+    if (pread(fd, &f, sizeof(f), 0) != sizeof(f) ||
+        f.checksum != crc32c(&f, offsetof(struct claim_file, checksum)))
         return false;
-    *ret = f.claim;
-    return f.checksum == crc32c(&f.claim, sizeof(f.claim));
+    *ret =
+        (struct host_claim){.boot_id = f.boot_id,
+                            .start = f.start,
+                            .boot = f.booted_id == f.boot_id ? HOST_BOOT_BEGUN : HOST_BOOT_UNLISTED,
+                            .woke_s = f.woke_s,
+                            .fixed_s = f.fixed_s,
+                            .wild_s = f.wild_s,
+                            .high_s = f.high_s,
+                            .repeats = f.repeats,
+                            .is_idle = f.is_idle};
+    return true;
+}
+
+bool worker_dir_read_copy(uint64_t directory, struct host_claim *ret) {
+    _cleanup_(freep) struct host_boot_item *items = NULL;
+    struct copy_file f = {0};
+    char path[64];
+    bool is_valid;
+    size_t len;
+    int fd;
+
+    (void) snprintf(path, sizeof(path), COPY_PATH, directory);
+    fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    if (fd < 0)
+        return false;
+    is_valid = read(fd, &f, sizeof(f)) == sizeof(f) && f.items_count <= COPY_ITEMS_MAX &&
+               f.boot <= HOST_BOOT_BEGUN;
+    len = f.items_count * sizeof(*items);
+    items = is_valid ? malloc(len + 1) : NULL;
+    is_valid = items && read(fd, items, len) == (ssize_t) len &&
+               f.items_checksum == crc32c(items, len) && worker_dir_read_claim(fd, ret);
+    (void) close(fd);
+    if (!is_valid)
+        return false;
+    ret->boot = (enum host_boot_phase) f.boot;
+    ret->items = TAKE_PTR(items);
+    ret->items_count = f.items_count;
+    return true;
+}
+
+int worker_dir_write_copy(uint64_t directory, const struct host_claim *c) {
+    const size_t len = c->items_count * sizeof(*c->items);
+    struct copy_file f = {.claim = worker_dir_pack_claim(c),
+                          .boot = c->boot,
+                          .items_count = (uint32_t) c->items_count,
+                          .items_checksum = crc32c(len > 0 ? (const void *) c->items : "", len)};
+    const struct iovec parts[] = {{&f, sizeof(f)}, {c->items, len}};
+    char path[64];
+    ssize_t n;
+    int fd, r;
+
+    (void) snprintf(path, sizeof(path), COPY_PATH, directory);
+    fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    n = fd < 0 ? -1 : writev(fd, parts, ARRAY_LEN(parts));
+    r = n < 0 ? -errno : (size_t) n < sizeof(f) + len ? -ENOSPC : 0;
+    if (r < 0)
+        (void) unlink(path);
+    if (fd >= 0)
+        (void) close(fd);
+    return r;
+}
+
+bool worker_dir_is_held(void) {
+    return access(CRON_HELD_FILE, F_OK) == 0;
+}
+
+int64_t worker_dir_released_ms(void) {
+    char text[64];
+
+    (void) !files_read_text(CRON_RELEASED_FILE, text, sizeof(text));
+    return strtoll(text + strcspn(text, " "), NULL, 10);
 }
 
 int64_t worker_dir_handover_s(const char *dir) {

@@ -38,9 +38,8 @@ enum cron_mirror_packet {
 
 /* While this file exists, no crontab entry starts on this host. It starts with its timestamp. */
 #define CRON_HELD_FILE "/run/chronos-cron-held"
-/* The latest holds that have ended, newest first, with "START_MS END_MS" on each line. */
+/* Starts with "START_MS END_MS" of the last hold that has ended. */
 #define CRON_RELEASED_FILE "/run/chronos-cron-released"
-#define CRON_RELEASED_BYTES 1024
 
 /* Exists while Chronos keeps cron's service masked, and contains the path of the data directory. It
  * outlasts the loss of that directory. */
@@ -66,9 +65,14 @@ struct worker_facts {
     char token_file[PATH_MAX], tls[3][PATH_MAX];
 };
 
-/* The start of cron/claim. The file is overwritten in place, which needs no free space. */
+/* The start of cron/claim, which holds a struct host_claim without its items. The file is
+ * overwritten in place, which needs no free space. */
 struct claim_file {
-    struct host_claim claim;
+    uint64_t boot_id, start;
+    uint64_t
+        booted_id; /* equals boot_id in the phase HOST_BOOT_BEGUN, and is its complement before */
+    int64_t woke_s, fixed_s, wild_s, high_s, repeats;
+    uint64_t is_idle;
     uint64_t checksum;
 };
 
@@ -86,8 +90,16 @@ char *worker_dir_cron_path(const char *dir, const char *name, char out[PATH_MAX]
 enum cron_mode worker_dir_cron_mode(const char *dir);
 /* Stores the mode durably. cron/ must exist. Returns 0 or -errno. */
 int worker_dir_set_cron_mode(const char *dir, enum cron_mode mode) _must_check_;
+struct claim_file worker_dir_pack_claim(const struct host_claim *c);
 /* Reads cron/claim from @fd. Returns false if it is empty or damaged. */
 bool worker_dir_read_claim(int fd, struct host_claim *ret);
+/* These access the claim's copy in /run, which has the items too. @directory is the id of the data
+ * directory. The caller frees ret->items. Writing returns 0, or -errno after removing the copy. */
+bool worker_dir_read_copy(uint64_t directory, struct host_claim *ret);
+int worker_dir_write_copy(uint64_t directory, const struct host_claim *c) _must_check_;
+bool worker_dir_is_held(void);
+/* Returns the end of the last hold in this boot, or 0. */
+int64_t worker_dir_released_ms(void);
 /* Returns the minute in cron/handover, or 0. */
 int64_t worker_dir_handover_s(const char *dir);
 /* Labels are visible to viewers, so these digests are keyed with @directory, the random id of the

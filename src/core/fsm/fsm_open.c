@@ -256,6 +256,7 @@ static int load_worker(struct loader *l, struct slice key, struct slice value) {
     w->jobs_taken = rec.jobs_taken;
     w->own_draining = rec.draining;
     w->own_drain_until_ms = rec.drain_until_ms;
+    w->resumed_ms = rec.resumed_ms;
     r = workers_set_labels(w, value);
     if (r == 0)
         r = workers_set_work(w, rec.tasks, rec.queues, rec.poll_hash);

@@ -2,6 +2,8 @@
 #include "core/scheduler/ticker.h"
 
 #include "core/scheduler/ticker_internal.h"
+
+#include "lib/schedule/cron_entry.h"
 #include "base/array.h"
 
 #include <errno.h>
@@ -256,6 +258,7 @@ int ticker_put(struct ticker *t, const struct ticker_definition *d) {
     e->generation = d->generation;
     e->name_hash = timetable_name_hash(d->spec->name);
     e->missed = (uint8_t) d->spec->missed;
+    e->has_minute = cron_entry_is_mirrored(d->spec);
     e->window_s = window_of(d->spec);
     e->job_bytes = d->job_bytes;
     e->watermark_s = d->state.watermark_s;
@@ -388,6 +391,10 @@ void ticker_reset(struct ticker *t, struct wall now) {
     plans_forget(t);
     troubles_tell_again(t);
     t->leads_since_ms = now.ms;
+}
+
+void ticker_restored(struct ticker *t) {
+    t->restored_ms = t->leads_since_ms;
 }
 
 void ticker_stats(const struct ticker *t, struct ticker_stats *ret) {

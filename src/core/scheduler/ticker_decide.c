@@ -45,6 +45,11 @@ static void add(struct decision *d, int64_t first_s, int64_t last_s, uint64_t co
         .tick_s = first_s, .last_tick_s = last_s, .count = count, .reason = reason};
 }
 
+/* Returns the delay up to which a tick fires whatever the policy for missed ticks is. */
+static int64_t tolerance_ms(const struct entry *e) {
+    return e->has_minute ? TICKER_MINUTE_MS : TICKER_ON_TIME_MS;
+}
+
 static bool by_failover(const struct ticker *t, int64_t due_ms, int64_t now_ms) {
     return due_ms < t->leads_since_ms && now_ms - due_ms <= TICKER_FAILOVER_MS;
 }
@@ -173,7 +178,7 @@ static int64_t alike_until(const struct entry *e, int64_t now_ms,
     const struct catch_up *c = e->catch_up;
     /* Due below these is out of the window; late, and of the backlog that was found. */
     int64_t window_ms = c->began_ms - e->window_s * 1000LL;
-    int64_t late_ms = MIN(now_ms - TICKER_ON_TIME_MS, c->began_ms + 1);
+    int64_t late_ms = MIN(now_ms - tolerance_ms(e), c->began_ms + 1);
     int64_t delay_ms = timetable_delay_max_ms(e->times);
     int64_t until_s = (MIN(window_ms, late_ms) - delay_ms - 1) / 1000;
 
@@ -226,7 +231,7 @@ static bool late_run_follows(struct ticker *t, const struct entry *e, int64_t no
         i = calendar_walk_next_run(&walk, i.at_s, &t->turn_steps).instant;
     return i.is_tick && i.at_s != CRON_NEVER &&
            now_ms - i.at_s * 1000 - timetable_delay_ms(e->times, e->name_hash, i.at_s) >
-               TICKER_ON_TIME_MS;
+               tolerance_ms(e);
 }
 
 /* Records the tick @x, which is on a skipped day, and the later due ticks of that day. */
@@ -259,7 +264,7 @@ static int decide_next(struct ticker *t, struct entry *e, struct decision *d,
     const int64_t tick_s = x->instant.at_s;
     int rc;
 
-    if (now_ms - due_ms > TICKER_ON_TIME_MS) {
+    if (now_ms - due_ms > (due_ms < t->restored_ms ? TICKER_ON_TIME_MS : tolerance_ms(e))) {
         if (!e->catch_up && !catch_up_begin(t, e, now_ms))
             return -ENOMEM;
         if (x->moved_from_s == 0 && decide_many(t, e, d, x->day_end_s, now_ms) == 0)

@@ -28,7 +28,8 @@ struct entry {
     uint32_t job_bytes;
     uint8_t missed; /* Chronos__V1__MissedPolicy */
     bool finished, alarmed;
-    bool postponed; /* in the heap at an instant that is not a tick's */
+    bool has_minute; /* a crontab entry, whose tick fires until the end of its minute */
+    bool postponed;  /* in the heap at an instant that is not a tick's */
 };
 
 #define HEAP_SEARCH INT64_MIN /* due at once: the next instant is still to be searched */
@@ -110,6 +111,7 @@ struct ticker {
     struct plan *plans;
     uint64_t next_plan;
     int64_t leads_since_ms;
+    int64_t restored_ms;  /* see ticker_restored() */
     uint32_t leads;       /* grows with each ticker_reset; never 0 */
     int64_t postponed_ms; /* the latest such instant ever; see ticker_clock_back */
     size_t refreshed;     /* entries below have been looked at again; SIZE_MAX = all */

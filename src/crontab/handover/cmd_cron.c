@@ -369,7 +369,7 @@ static int enable(struct mirror *x, const struct cron_values *v) {
         r = restore_lines();
     fprintf(cli_prose(v->output), "Cron is stopped. Chronos runs the entries from %s on.\n",
             text_time_zoned(minute_ms + MINUTE_MS, when));
-    if (access(CRON_HELD_FILE, F_OK) == 0)
+    if (worker_dir_is_held())
         text_warn("the entries are still held; run \"chronos cron release\"");
     return r;
 }
@@ -398,6 +398,12 @@ static void describe_stops(struct mirror *x, const char *dir, struct buf *out) {
             title = "";
         }
     }
+    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
+        if (mirror_is_deferred(x, e))
+            must_print(
+                out,
+                "The @reboot entry %s has not started in this boot, and cron will not start it.\n",
+                e->stored->name);
 }
 
 /* Names the minutes up to @minute_ms that neither the worker nor cron has run. */

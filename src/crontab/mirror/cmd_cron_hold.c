@@ -19,7 +19,7 @@ static int hold(_unused_ struct mirror *x, const struct cron_values *v) {
             "restart it after an upgrade");
     (void) snprintf(text, sizeof(text), "%lld\nRemove this file with \"chronos cron release\".\n",
                     (long long) cli_now_ms());
-    r = access(CRON_HELD_FILE, F_OK) == 0 ? 0 : files_replace(CRON_HELD_FILE, text);
+    r = worker_dir_is_held() ? 0 : files_replace(CRON_HELD_FILE, text);
     if (r < 0)
         return cli_error("cron hold: " CRON_HELD_FILE ": %s", err_name(r));
     puts(
@@ -28,15 +28,13 @@ static int hold(_unused_ struct mirror *x, const struct cron_values *v) {
     return 0;
 }
 
-/* Stores the interval of the hold for a worker that catches up. Returns 0 or -errno.
- */
+/* Stores the interval of the hold for a worker that catches up. Returns 0 or -errno. */
 static int record_hold(void) {
-    char start[32], older[CRON_RELEASED_BYTES - 64], text[CRON_RELEASED_BYTES];
+    char start[32], text[64];
     const ssize_t n = files_read_text(CRON_HELD_FILE, start, sizeof(start));
 
-    (void) !files_read_text(CRON_RELEASED_FILE, older, sizeof(older));
-    (void) snprintf(text, sizeof(text), "%lld %lld\n%s", strtoll(start, NULL, 10),
-                    (long long) cli_now_ms(), older);
+    (void) snprintf(text, sizeof(text), "%lld %lld\n", strtoll(start, NULL, 10),
+                    (long long) cli_now_ms());
     return n < 0 ? (int) n : files_replace(CRON_RELEASED_FILE, text);
 }
 
@@ -69,7 +67,8 @@ const struct arg_command cmd_cron_hold = {
     .summary = "start no entries on this host, as if cron were stopped",
     .details =
         "The command works without the cluster. The ticks are recorded as held, and do not\n"
-        "run later. After an hour, the hold raises an alarm. A boot ends it.",
+        "run later. Retries and @reboot entries wait. After an hour, the hold raises an\n"
+        "alarm. A boot ends it.",
     .examples = "  sudo chronos cron hold",
     ARG_OPTIONS(options, struct cron_values),
     .run = run_hold,

@@ -41,6 +41,7 @@ struct row {
     const char *place, *name, *state;
     const char *needs_cluster; /* why the host cannot start it alone, or NULL */
     bool is_not_reported;
+    enum host_permit permit;
 };
 
 /* Returns the entries and the schedules without an entry, followed by a zeroed row. */
@@ -61,6 +62,7 @@ static struct row *rows_of(struct mirror *x, bool is_plan) {
                                            ? "paused"
                                            : states[is_plan][action],
                               .needs_cluster = is_plan ? NULL : mirror_needs_cluster(x, e),
+                              .permit = is_plan ? HOST_PERMITTED : mirror_permit(x, e),
                               .is_not_reported =
                                   !is_plan && e->stored &&
                                   bytesmap_get(&x->not_reported, slice_of_text(e->stored->name))};
@@ -87,9 +89,14 @@ static void print_rows(const struct row *rows) {
 
     table_init(&t, columns, ARRAY_LEN(columns));
     for (const struct row *row = rows; row->name; row++) {
+        const bool is_stopped = row->permit != HOST_PERMITTED && strcmp(row->state, "paused") != 0;
+
         table_add(&t, NULL, "%s", row->place);
         table_add(&t, NULL, "%s", row->name);
-        table_add(&t, NULL, "%s%s%s%s", row->state, row->is_not_reported ? "; not reported" : "",
+        table_add(&t, NULL, "%s%s%s%s%s%s", row->state,
+                  is_stopped ? "; does not start, because " : "",
+                  is_stopped ? host_permit_because(row->permit) : "",
+                  row->is_not_reported ? "; not reported" : "",
                   row->needs_cluster ? "; needs the cluster because of " : "",
                   row->needs_cluster ? row->needs_cluster : "");
     }
@@ -108,6 +115,7 @@ static void print_json(struct mirror *x, const char *mode, const struct row *row
         cli_json_add(&entries, AS_STRING("entry", row->place), AS_STRING("schedule", row->name),
                      AS_STRING("state", row->state),
                      AS_STRING("needs_cluster", row->needs_cluster ? row->needs_cluster : ""),
+                     AS_STRING("stopped_because", host_permit_because(row->permit)),
                      AS_BOOL("not_reported", row->is_not_reported));
     while (rest && rest[0]) {
         _cleanup_(freep) char *line = text_line(strsep(&rest, "\n"));
@@ -139,8 +147,12 @@ static void review(struct mirror *x, bool fetched) {
     struct errtext why;
     int64_t now_ms;
 
-    if (access(CRON_HELD_FILE, F_OK) == 0)
+    if (worker_dir_is_held())
         must_print(&x->problems, "all entries are held; run \"chronos cron release\"\n");
+    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
+        if (mirror_is_deferred(x, e))
+            must_print(&x->problems, "%s: the @reboot entry %s waits to start, because %s\n",
+                       e->place, e->stored->name, host_permit_because(mirror_permit(x, e)));
     if (fetched && mirror_check(x, &now_ms, &why) != 0)
         must_print(&x->problems, "%s\n", why.s);
     if (fetched && x->not_run)
@@ -153,13 +165,8 @@ static void review(struct mirror *x, bool fetched) {
 
 /* Without the cluster, the worker follows its last copy of the schedules. */
 static void print_offline(struct mirror *x) {
-    _cleanup_(buf_done) struct buf cache = {0};
     size_t local = 0;
 
-    buf_init(&cache, SCHEDULE_ARENA_BYTES);
-    mirror_read_cache(x->dir, &cache);
-    mirror_unpack_cache(x, &cache);
-    mirror_pair(x);
     for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
         local += !mirror_needs_cluster(x, e);
     printf(
@@ -189,6 +196,10 @@ static int status(struct mirror *x, const struct cron_values *v) {
         fprintf(stderr, "The crontabs cannot be compared with the cluster: %s\n", why.s);
     if (mode != CRON_MODE_MIRROR && fetched)
         mirror_find_disagreements(x, /* is_switch= */ false);
+    if (mode == CRON_MODE_MIRROR && !fetched) {
+        mirror_load(x);
+        mirror_pair(x);
+    }
     if (mode == CRON_MODE_MIRROR)
         review(x, fetched);
     if (mode != CRON_MODE_MIRROR && !cron_runs)

@@ -108,7 +108,11 @@ void mirror_pair(struct mirror *x);
 Chronos__Internal__V1__HostEntry *mirror_line(struct mirror *x, const struct import_entry *e);
 /* Returns why only the cluster may start the paired entry @e, or NULL if its host may. */
 const char *mirror_needs_cluster(struct mirror *x, const struct import_entry *e);
-/* Returns the packed table of the paired entries, and updates x->cache.unstored. */
+/* Returns the stop that keeps the paired entry @e from starting now, or HOST_PERMITTED. */
+enum host_permit mirror_permit(struct mirror *x, const struct import_entry *e);
+/* Returns true if the paired entry @e is an @reboot entry that a stop defers in this boot. */
+bool mirror_is_deferred(struct mirror *x, const struct import_entry *e);
+/* Returns the packed table of the paired entries, and updates the rest of x->cache. */
 struct slice mirror_table(struct mirror *x);
 
 /* ---- mirror_loop.c -------------------- */

@@ -206,10 +206,14 @@ static void publish(struct loop *l) {
         mirror_pair(&x);
         table = mirror_table(&x);
         l->cache_is_unsaved |= mirror_pack_cache(&x, &l->cache);
-    }
-    if (!l->has_read && x.cache.new_entry) {
-        l->host_ran_boots = true;
-        cron_daemon_mark_booted();
+        if (!l->has_read && x.cache.new_entry) {
+            l->host_ran_boots = true;
+            cron_daemon_mark_booted();
+        }
+    } else if (mirror_init(&x, l->dir, &why) == 0) {
+        mirror_unpack_cache(&x, &l->cache);
+        x.cache.cron_ran_ms = -1;
+        l->cache_is_unsaved |= mirror_pack_cache(&x, &l->cache);
     }
     for (size_t at = 0, len; at == 0 || at < table.len; at += MAX(len, (size_t) 1)) {
         char packet[1 + CRON_MIRROR_PART_BYTES];

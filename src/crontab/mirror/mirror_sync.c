@@ -53,6 +53,7 @@ static Chronos__V1__CronStart *copy_start(struct mirror *x, const Chronos__V1__C
     to.last_pause_start_ms = from->last_pause_start_ms;
     to.last_pause_end_ms = from->last_pause_end_ms;
     to.cluster_resumed_ms = from->cluster_resumed_ms;
+    to.host_resumed_ms = from->host_resumed_ms;
     return must_have(arena_memdup(&x->m.arena, &to, sizeof(to)));
 }
 

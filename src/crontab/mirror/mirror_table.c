@@ -5,11 +5,16 @@
 #include "crontab/mirror/mirror.h"
 
 #include "cli/must.h"
+#include "crontab/host/cron_daemon.h"
+#include "lib/cron/cron.h"
 #include "lib/schedule/host_cron.h"
 #include "platform/os/files.h"
 
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <xxhash.h>
 
@@ -70,6 +75,74 @@ void mirror_pair(struct mirror *x) {
     match_offline(&x->m);
 }
 
+/* ---- changes of files ------------------------------------------------------------------------ */
+
+static int64_t ctime_ms(const struct stat *st) {
+    return st->st_ctim.tv_sec * 1000 + st->st_ctim.tv_nsec / 1000000;
+}
+
+/* Returns the time of the clock that stamps files, which the process's own clock need not match. */
+static int64_t file_clock_ms(void) {
+    const int fd = memfd_create("now", MFD_CLOEXEC);
+    struct stat st;
+    const bool is_known = fd >= 0 && fstat(fd, &st) == 0;
+
+    if (fd >= 0)
+        (void) close(fd);
+    return is_known ? ctime_ms(&st) : cli_now_ms();
+}
+
+/* Appends the version of @path to @io, and returns when it last changed, or 0 if it does not exist.
+ * A version keeps the time that it got first, so a later step of the clock does not move it. */
+static int64_t note_file(struct mirror *x, const char *path, Chronos__Internal__V1__HostCache *io,
+                         bool *ret_is_new) {
+    Chronos__Internal__V1__HostFile f = CHRONOS__INTERNAL__V1__HOST_FILE__INIT;
+    struct stat st, link;
+
+    *ret_is_new = false;
+    if (stat(path, &st) < 0 || lstat(path, &link) < 0)
+        return 0;
+    f.stamp = XXH3_64bits_withSeed(
+        (int64_t[]){(int64_t) st.st_ino, st.st_size, ctime_ms(&st), ctime_ms(&link)},
+        4 * sizeof(int64_t), XXH3_64bits(path, strlen(path)));
+    for (size_t i = 0; i < x->cache.n_files; i++)
+        if (x->cache.files[i]->stamp == f.stamp)
+            f.edited_ms = x->cache.files[i]->edited_ms;
+    *ret_is_new = f.edited_ms == 0;
+    if (*ret_is_new)
+        f.edited_ms = cli_now_ms() - MAX(file_clock_ms() - MAX(ctime_ms(&st), ctime_ms(&link)), 0);
+    io->files[io->n_files++] = must_have(arena_memdup(&x->m.arena, &f, sizeof(f)));
+    return f.edited_ms;
+}
+
+/* Sets the times that keep the worker from catching up a tick. A new pid file shows that a daemon
+ * has started, but not when it has exited. */
+static void note_changes(struct mirror *x, Chronos__Internal__V1__HostTable *io) {
+    static const char *const pid_files[] = {CRON_PID_FILES};
+    Chronos__Internal__V1__HostCache now = x->cache;
+    const char *path = "";
+    int64_t edited_ms = 0;
+    bool is_new;
+
+    now.files = must_have(
+        arena_alloc(&x->m.arena, (x->m.count + ARRAY_LEN(pid_files)) * sizeof(*now.files)));
+    now.n_files = 0;
+    for (size_t i = 0; i < x->m.count; i++) {
+        const char *file = schedule_spec_label(io->entries[i]->spec, CRONTAB_FILE_LABEL);
+
+        if (strcmp(file, path) != 0)
+            edited_ms = note_file(x, path = file, &now, &is_new);
+        io->entries[i]->edited_ms = edited_ms;
+    }
+    for (size_t i = 0; i < ARRAY_LEN(pid_files); i++)
+        if (note_file(x, pid_files[i], &now, &is_new) != 0 && is_new && x->cache.n_files > 0)
+            now.cron_ran_ms = -1;
+    if (now.cron_ran_ms < 0)
+        now.cron_ran_ms = cli_now_ms();
+    io->cron_ran_ms = now.cron_ran_ms;
+    x->cache = now;
+}
+
 /* ---- the table ------------------------------------------------------------------------------- */
 
 /* A migrated entry has an ordinary schedule, which the cluster starts until it is taken over. */
@@ -100,6 +173,25 @@ const char *mirror_needs_cluster(struct mirror *x, const struct import_entry *e)
         return x->cache.new_entry ? "a pending takeover" : "an older release";
     return line->start->needs_cluster[0] ? line->start->needs_cluster
                                          : cron_entry_needs_cluster(line->spec);
+}
+
+enum host_permit mirror_permit(struct mirror *x, const struct import_entry *e) {
+    return host_permit(&(struct host_facts){.start = mirror_line(x, e)->start,
+                                            .is_held = worker_dir_is_held(),
+                                            .now_ms = cli_now_ms()});
+}
+
+bool mirror_is_deferred(struct mirror *x, const struct import_entry *e) {
+    struct host_claim c;
+    bool waits = false;
+
+    if (!e->stored || !cron_is_reboot(e->spec->cron[0]) || mirror_permit(x, e) == HOST_PERMITTED ||
+        !worker_dir_read_copy(x->worker.directory, &c))
+        return false;
+    for (const struct host_boot_item *b = c.items; b < c.items + c.items_count; b++)
+        waits = waits || (host_boot_is_waiting(b) && strcmp(b->schedule, e->stored->name) == 0);
+    free(c.items);
+    return waits;
 }
 
 /* Equal lines get different keys, in their order. */
@@ -151,5 +243,6 @@ struct slice mirror_table(struct mirror *x) {
     cache->unstored = unstored;
     cache->n_unstored = count;
     u64map_done(&keys);
+    note_changes(x, &table);
     return pack(&table.base, &x->m.arena);
 }

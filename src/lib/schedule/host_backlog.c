@@ -22,6 +22,7 @@
 /* ---- records --------------------------------------------------------------------------------- */
 
 static void drop_result(struct host_cron *h, struct host_record *r) {
+    ASSERT(!h || !r->run.result || h->tail_bytes >= r->run.result->output_tail.len);
     if (h && r->run.result)
         h->tail_bytes -= r->run.result->output_tail.len;
     if (r->run.result)
@@ -34,6 +35,7 @@ static bool copy_result(struct host_cron *h, struct host_record *r,
     Chronos__V1__AttemptReport x = *result;
     _cleanup_(freep) uint8_t *packed = NULL;
 
+    ASSERT(host_record_is_run(r) && !r->run.result);
     x.attempt = NULL;
     if (h->tail_bytes > TAILS_BYTES_MAX && x.output_tail.len > SHORT_TAIL_BYTES) {
         x.output_tail.data += x.output_tail.len - SHORT_TAIL_BYTES;
@@ -61,6 +63,7 @@ static struct host_record *append(struct host_entry *e, const Chronos__V1__CronR
 }
 
 static void remove_record(struct host_cron *h, struct host_record *r) {
+    ASSERT(!h || !r->in_flight);
     if (h)
         h->o.ops->forget(h->o.arg, &r->run);
     CHAIN_REMOVE_OF(r->entry->first, r->entry->last, r);
@@ -98,15 +101,35 @@ static bool extend(struct host_cron *h, struct host_record *r, Chronos__V1__Cron
 void host_backlog_add(struct host_cron *h, struct host_entry *e, const Chronos__V1__CronRun *run) {
     struct host_record *r = extend(h, e->last, run->outcome, run->tick_s) ? NULL : append(e, run);
 
+    ASSERT(run->entry == e->key && run->count == 1 && run->tick_s == e->decided_s);
     if (r)
         store(h, r);
 }
 
-int host_cron_restore(struct host_cron *h, const Chronos__V1__CronRun *run) {
+/* Finishes a run that has left no result. A daemon is meant to run until its host goes down. */
+static void lose(struct host_cron *h, const Chronos__V1__CronRun *run) {
+    Chronos__V1__AttemptReport lost = CHRONOS__V1__ATTEMPT_REPORT__INIT;
+    char message[] = "the run ended without a result, as in a crash of its host";
+
+    lost.message = message;
+    lost.started_at_ms = lost.finished_at_ms = run->id;
+    if (run->outcome == OUTCOME(BOOTED) && h->claim.boot == HOST_BOOT_UNLISTED) {
+        /* This is the form in which a worker cancels a job. */
+        lost.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED;
+        lost.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+    } else {
+        lost.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED;
+        lost.started = true;
+    }
+    host_cron_finish(h, run->entry, run->id, &lost);
+}
+
+int host_cron_restore(struct host_cron *h, const Chronos__V1__CronRun *run, bool is_running) {
     struct host_entry *e = host_entry_get(h, run->entry);
     struct host_record *r = e ? append(e, run) : NULL;
 
-    if (!r || (run->result && !copy_result(h, r, run->result)))
+    ASSERT(h->table_state == TABLE_NONE);
+    if (!r || (run->result && host_record_is_run(r) && !copy_result(h, r, run->result)))
         return -ENOMEM;
     if (run->schedule[0])
         (void) snprintf(e->schedule, sizeof(e->schedule), "%s", run->schedule);
@@ -115,6 +138,14 @@ int host_cron_restore(struct host_cron *h, const Chronos__V1__CronRun *run) {
     r->run.resent = true;
     e->decided_s = run->last_tick_s;
     h->last_id = run->id;
+    if (!is_running)
+        lose(h, run);
+    else if (run->outcome == OUTCOME(BOOTED) && !host_cron_is_boot_run(h, run->id))
+        return host_boot_add(/* release 0.6.0 has stored no list */
+                             h, (struct host_boot_item){.key = e->key,
+                                                        .tick_s = run->tick_s,
+                                                        .run = run->id,
+                                                        .state = BOOT_STARTED});
     return 0;
 }
 
@@ -129,6 +160,7 @@ static void limit_results(struct host_cron *h, struct host_entry *e) {
     }
     if (count <= HOST_CRON_RESULTS_MAX)
         return;
+    ASSERT(oldest && host_record_is_run(oldest));
     if (extend(h, oldest->prev, OUTCOME(DROPPED), oldest->run.tick_s)) {
         remove_record(h, oldest);
         return;
@@ -160,7 +192,9 @@ void host_cron_finish(struct host_cron *h, uint64_t entry, int64_t id,
 
 /* Ends the report in flight. Its records and states are due again, unless they were settled. */
 static void end_report(struct host_cron *h, size_t runs_settled, bool is_complete) {
+    ASSERT(runs_settled <= h->runs_count);
     for (size_t i = runs_settled; i < h->runs_count; i++) {
+        ASSERT(h->runs[i]->in_flight);
         h->runs[i]->in_flight = false;
         h->runs[i]->is_due = true;
         h->runs[i]->run.resent = true;
@@ -178,6 +212,8 @@ void host_cron_connect(struct host_cron *h, bool accepts_reports) {
     end_report(h, 0, /* is_complete= */ false);
     h->accepts_reports = accepts_reports;
     h->kept_is_due = true;
+    if (accepts_reports && h->table_state == TABLE_USABLE)
+        host_cron_set_table_state(h, TABLE_STALE);
     for (struct host_entry *e = h->first; e; e = e->next) {
         e->state_is_due = true;
         for (struct host_record *r = e->first; r; r = r->next)
@@ -198,6 +234,7 @@ static bool add_runs(struct host_cron *h, Chronos__V1__WorkerCronReport *ret) {
             if (h->runs_count == HOST_CRON_REPORT_RUNS_MAX || bytes > REPORT_BYTES ||
                 h->runs_count - before == REPORT_RUNS_OF_ENTRY_MAX)
                 return false;
+            ASSERT(!r->in_flight);
             r->is_due = false;
             r->in_flight = true;
             bytes += chronos__v1__cron_run__get_packed_size(&r->run);
@@ -213,20 +250,23 @@ static void add_states(struct host_cron *h, Chronos__V1__CronEntryState *states,
     for (struct host_entry *e = h->first; e && ret->n_entries < ARRAY_LEN(h->entries);
          e = e->next) {
         Chronos__V1__CronEntryState *s = &states[ret->n_entries];
+        const struct host_boot_item *b = e->state_is_due ? host_boot_find(h, e) : NULL;
+        /* The cluster would not start an @reboot entry that it gets back after the boot. */
+        const bool by_host = e->wants_host || (b && b->state == BOOT_OWED);
 
         if (!e->state_is_due || !e->schedule[0] || !e->line || !e->line->start)
             continue;
         chronos__v1__cron_entry_state__init(s);
         s->schedule = e->schedule;
         s->entry = e->key;
-        s->by_host = e->wants_host;
+        s->by_host = by_host;
         s->until_s = host_entry_cursor(h, e);
         s->paused_until_ms = e->line->start->paused_until_ms;
         s->reported_s = e->handled_s;
         e->state_is_due = false;
-        e->has_taken = e->has_taken || e->wants_host;
+        e->has_taken = e->has_taken || by_host;
         h->entries[h->entries_count].entry = e;
-        h->entries[h->entries_count++].by_host = e->wants_host;
+        h->entries[h->entries_count++].by_host = by_host;
         ret->entries[ret->n_entries++] = s;
     }
 }
@@ -252,6 +292,7 @@ bool host_cron_report(struct host_cron *h, struct mono now, struct arena *arena,
 
     if (!h->accepts_reports || !h->has_news || h->awaits_ack || !mono_reached(now, h->retry_at))
         return false;
+    ASSERT(h->runs_count == 0 && h->entries_count == 0);
     chronos__v1__worker_cron_report__init(ret);
     ret->runs = arena_alloc(arena, ARRAY_LEN(h->runs) * sizeof(*ret->runs));
     ret->entries = arena_alloc(arena, ARRAY_LEN(h->entries) * sizeof(*ret->entries));
@@ -277,6 +318,7 @@ static void orphan(struct host_record *r) {
 }
 
 static void settle(struct host_cron *h, struct host_record *r) {
+    ASSERT(r->in_flight);
     r->in_flight = false;
     r->run.resent = true;
     if (r->is_due) /* it has finished since it was sent, or it has no schedule */

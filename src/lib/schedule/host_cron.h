@@ -1,16 +1,30 @@
 /* Starts the crontab entries of one host by its own clock, and keeps their outcomes until the
  * cluster has recorded them (ADR-0088).
  *
+ * The rule: an entry starts once for each minute and each boot in which cron would have started
+ * it, unless host_permit() forbids that. A tick is decided either by this module or by an
+ * assignment that it has admitted, so the two cannot both start it.
+ *
+ * The host must work alone, so it cannot ask whether a tick has run. Instead it stores a claim,
+ * which says which minutes and which @reboot entries it has decided, before it starts any of them.
+ * A later worker continues after the claim. Its first table is a stored copy, so it waits a few
+ * seconds for the cluster's current stops, but no longer.
+ *
+ * What is not guaranteed: a crash between the claim and the start loses that start, because a
+ * doubled run is worse. Ticks are caught up only within cron's limit for a late wake-up. A host
+ * that is cloned, or restored with its memory, has a valid claim and runs its entries again.
+ *
  * The owner supplies the time, the table of entries and the node's responses, and performs the
- * effects in struct host_cron_ops. The module makes no system calls, so it can be simulated. Each
- * tick of an entry is decided once: by this module, or by an assignment that it has admitted.
+ * effects in struct host_cron_ops. The module makes no system calls, so it can be simulated.
  * Thread: the owner's. */
 #pragma once
 
 #include "base/arena.h"
 #include "base/time.h"
 #include "lib/cron/zones.h"
+#include "lib/schedule/host_permit.h"
 
+#include "chronos/generated/schema_limits.h"
 #include "chronos/internal/v1/host_table.pb-c.h"
 #include "chronos/v1/worker_service.pb-c.h"
 
@@ -27,27 +41,46 @@ struct host_cron_rules {
 };
 extern const struct host_cron_rules host_cron_debian_rules;
 
-/* The minutes that have been decided, as Unix seconds. It is stored before their runs start. */
+/* The progress of a boot's @reboot entries. It only advances. */
+enum host_boot_phase {
+    HOST_BOOT_UNLISTED, /* no table has been read in this boot */
+    HOST_BOOT_LISTED,   /* the entries are known, and none has started */
+    HOST_BOOT_BEGUN,    /* some may have started */
+};
+
+/* See host_boot.c. */
+enum host_boot_state { BOOT_OWED, BOOT_AWAITED, BOOT_STARTED, BOOT_ASSIGNED, BOOT_DROPPED };
+
+/* An @reboot entry that existed at the boot. */
+struct host_boot_item {
+    uint64_t key;
+    int64_t tick_s; /* of its last start */
+    int64_t run;    /* the CronRun.id of that start, or the fencing token of its assignment */
+    enum host_boot_state state;
+    char schedule[SCHEMA_SCHEDULE_SPEC_NAME_BYTES_MAX + 1];
+};
+
+/* The starts that have been decided. Minutes are Unix seconds. */
 struct host_claim {
     uint64_t boot_id;
     uint64_t start; /* counts the starts of the worker */
-    /* The last boot whose @reboot entries have been decided, or ~boot_id if a drain defers them. */
-    uint64_t booted_id;
+    enum host_boot_phase boot;
     int64_t woke_s;  /* the clock's minute at the last wake-up */
     int64_t fixed_s; /* the last minute of the entries with fixed times */
     int64_t wild_s;  /* the last minute of the entries whose minute or hour starts with "*" */
     int64_t high_s;  /* the latest minute from which the clock has gone back */
     int64_t repeats; /* how often it has gone back */
-    /* 1 if later minutes are not stored, because a restart would have no tick to catch up. */
-    uint64_t is_idle;
+    bool is_idle;    /* later minutes are not stored, because a restart has no tick to catch up */
+    struct host_boot_item *items; /* they need not survive the boot */
+    size_t items_count;
 };
 
 /* No effect can prevent a start, so none returns an error. */
 struct host_cron_ops {
     /* Stores @claim, and makes it durable if @sync is true. */
     void (*claim)(void *arg, const struct host_claim *claim, bool sync);
-    /* Returns true if the host's administrator holds all entries, or held them at @tick_s. */
-    bool (*is_held)(void *arg, int64_t tick_s);
+    /* Sets is_held, released_ms and is_drained, and cron_ran_ms for a handover. */
+    void (*describe)(void *arg, struct host_facts *io);
     /* Starts @run. The owner must call host_cron_finish() for it, and may do so at once. */
     void (*start)(void *arg, const Chronos__Internal__V1__HostEntry *entry,
                   const Chronos__V1__CronRun *run);
@@ -82,37 +115,51 @@ void host_cron_save(struct host_cron *h, bool sync);
  * omitting some entries. */
 int host_cron_set_table(struct host_cron *h, const Chronos__Internal__V1__HostTable *table,
                         struct wall now) _must_check_;
-/* Leaves the minutes up to @minute_s to the cron daemon that has run them. A minute in the future
- * is ignored, because the clock has gone back. Call host_cron_set_table() afterwards. */
-void host_cron_take_over(struct host_cron *h, int64_t minute_s, struct wall now);
-/* Decides the ticks that are due. Call this at the start of each minute, after a step of the clock,
- * and once a second while host_cron_is_behind(). */
+/* Notes that the table has the cluster's current state. */
+void host_cron_confirm(struct host_cron *h);
+/* Decides the ticks and the @reboot entries that are due. Call this at the start of each minute,
+ * after a step of the clock or a new table, and once a second while host_cron_is_behind(). */
 void host_cron_advance(struct host_cron *h, struct wall now, struct mono mono);
-/* Returns true if the minute of the last call is not decided yet. */
+/* Returns true if the last call has left something undecided. */
 bool host_cron_is_behind(const struct host_cron *h);
+
+/* ---- host_start.c -------------------- */
 
 enum host_cron_verdict {
     HOST_CRON_START,    /* start the attempt, and call host_cron_assigned() */
     HOST_CRON_IGNORE,   /* the host runs that tick, and its report takes over the job */
-    HOST_CRON_WITHDRAW, /* the host has decided that tick; cancel the job */
+    HOST_CRON_WITHDRAW, /* the tick is decided or forbidden; cancel the job */
+    HOST_CRON_WAIT,     /* return the job to the cluster, which must assign it again later */
 };
 /* Notes that the entry with this value of the label crontab.entry has the schedule @name. Call it
  * before host_cron_arbitrate(), because a new or renamed schedule can fire before the table has its
  * name. Returns true if that was the case. */
 bool host_cron_identify(struct host_cron *h, const char *name, const char *label);
-/* Decides what to do with the cluster's assignment of a tick of the schedule @name. */
-enum host_cron_verdict host_cron_arbitrate(const struct host_cron *h, const char *name,
-                                           int64_t tick_s);
-/* Call this after HOST_CRON_WITHDRAW. If a hold was the reason, it records the tick as held. */
-void host_cron_withdrawn(struct host_cron *h, const char *name, int64_t tick_s, struct wall now);
-/* Prevents a second start of a tick that an assignment starts. */
-void host_cron_assigned(struct host_cron *h, const char *name, int64_t tick_s);
+/* Decides what to do with @a. A manual run always starts. *ret_why is HOST_PERMITTED unless the
+ * rule is the reason. */
+enum host_cron_verdict host_cron_arbitrate(struct host_cron *h, const Chronos__V1__Assignment *a,
+                                           struct wall now, enum host_permit *ret_why);
+/* Prevents a second start of the tick or the boot that @a starts. */
+void host_cron_assigned(struct host_cron *h, const Chronos__V1__Assignment *a);
+
+/* ---- host_boot.c -------------------- */
+
+bool host_boot_is_waiting(const struct host_boot_item *b);
+/* Returns the name of an @reboot entry that a stop defers, and sets *ret_why. Else returns NULL. */
+const char *host_cron_deferred(const struct host_cron *h, struct wall now,
+                               enum host_permit *ret_why);
+bool host_cron_is_boot_run(const struct host_cron *h, int64_t run);
+/* Notes that the worker has stopped @run, whose report is @io. If that is the run of an @reboot
+ * entry, this makes @io a normal end, and the entry starts again when that is permitted. */
+void host_cron_interrupt(struct host_cron *h, int64_t run, bool host_stops,
+                         Chronos__V1__AttemptReport *io);
 
 /* ---- host_backlog.c -------------------- */
 
 /* Adds a copy of a record that an earlier process has stored. Add them in the order of their ids,
- * before the first table. Returns 0 or -ENOMEM. */
-int host_cron_restore(struct host_cron *h, const Chronos__V1__CronRun *run) _must_check_;
+ * before the first table. An unfinished run is lost unless @is_running. Returns 0 or -ENOMEM. */
+int host_cron_restore(struct host_cron *h, const Chronos__V1__CronRun *run,
+                      bool is_running) _must_check_;
 /* Records the end of the run @id of @entry. Only the first call counts. */
 void host_cron_finish(struct host_cron *h, uint64_t entry, int64_t id,
                       const Chronos__V1__AttemptReport *result);

@@ -1,13 +1,26 @@
-/* Declarations that are private to host_cron.c and host_backlog.c. */
+/* Declarations that are private to the files that implement host_cron.h. */
 #pragma once
 
 #include "base/map.h"
 #include "lib/cron/timetable.h"
 #include "lib/schedule/host_cron.h"
 
-#include "chronos/generated/schema_limits.h"
-
 #define OUTCOME(x) CHRONOS__V1__CRON_OUTCOME__CRON_OUTCOME_##x
+#define MINUTE_S 60
+#define MINUTE_MS 60000
+#define ON_TIME_MS 2000 /* cron itself reads the crontabs a second after the tick */
+/* A clock that was further ahead than this has not run through the time in between. */
+#define REPEAT_S_MAX (7 * 86400L)
+
+/* How far the table can be trusted. The cluster's response ends a wait, and so does a timeout.
+ *
+ *     NONE --- first table ---> STORED ---> USABLE --- new session ---> STALE ---> USABLE */
+enum host_table_state {
+    TABLE_NONE,
+    TABLE_STORED, /* its stops may have changed while no worker ran, so nothing starts */
+    TABLE_USABLE,
+    TABLE_STALE, /* they may have changed while the host was cut off, so assignments wait */
+};
 
 /* A run that is unfinished or unreported, or a range of ticks that is unreported. */
 struct host_record {
@@ -28,13 +41,17 @@ struct host_entry {
     bool wants_host; /* no setting needs the cluster */
     bool has_taken;  /* the cluster may believe that the host starts it */
     bool state_is_due;
-    bool is_due;         /* during one step: it has a tick */
-    unsigned idle_wakes; /* since it has left the table */
-    int64_t decided_s;   /* the last tick that the host has decided */
-    int64_t assigned_s;  /* the last tick that an assignment has started */
-    int64_t handled_s;   /* the ticks up to this one may have run, so they are never missed */
-    bool was_paused;     /* its previous line had a pause */
-    int64_t resumed_ms;  /* CronStart.cluster_resumed_ms of the line that followed the last pause */
+    bool is_due;             /* during one step: it has a tick */
+    unsigned idle_wakes;     /* since it has left the table */
+    unsigned nameless_wakes; /* those in which it had records, but no schedule to report them to */
+    int64_t decided_s;       /* the last tick that the host has decided */
+    int64_t assigned_s;      /* the last tick that an assignment has started */
+    int64_t handled_s;       /* the ticks up to this one may have run, so they are never missed */
+    bool was_stopped;        /* its last line had a pause or a drain */
+    bool was_paused;         /* the last such stop was a pause */
+    int64_t cluster_resumed_ms; /* host_permit_resumed_ms() of its last line */
+    int64_t resumed_ms;         /* as in struct host_facts */
+    int64_t returned_ms;        /* when its line came back after a minute had begun without it */
     struct host_record *first, *last;
     struct host_entry *prev, *next;
 };
@@ -45,8 +62,13 @@ struct host_cron {
     struct u64map by_key;
     struct host_entry *first, *last; /* an older version precedes a newer one */
 
-    struct host_claim claim;
-    bool has_table;
+    enum host_table_state table_state;
+    struct mono usable_at; /* when the wait for the cluster ends; 0 until it has begun */
+    int64_t cron_ran_ms;   /* as in the table */
+
+    struct host_claim claim; /* its items are owned */
+    size_t items_capacity;
+    int64_t watched_ms;    /* since then, the worker has woken up on time */
     int64_t inherited_s;   /* the last minute that an earlier worker has claimed, or 0 */
     int64_t seen_s;        /* the clock's minute at the last call */
     struct mono wake_at;   /* when cron's sleep would end */
@@ -72,10 +94,43 @@ static inline bool host_record_is_run(const struct host_record *r) {
     return r->run.outcome == OUTCOME(STARTED) || r->run.outcome == OUTCOME(BOOTED);
 }
 
+/* ---- host_cron.c -------------------- */
+
+void host_cron_set_table_state(struct host_cron *h, enum host_table_state to);
 /* Returns the entry @key, which is created if necessary, or NULL if out of memory. */
 struct host_entry *host_entry_get(struct host_cron *h, uint64_t key) _must_check_;
 /* Returns the last minute that has been decided for @e. */
 int64_t host_entry_cursor(const struct host_cron *h, const struct host_entry *e);
+bool host_entry_starts_here(const struct host_entry *e);
+/* Gives @e the schedule @name. If the schedule was renamed, the older versions of @e follow. */
+void host_entry_set_schedule(struct host_cron *h, struct host_entry *e, const char *name);
+
+/* ---- host_start.c -------------------- */
+
+/* Applies host_permit() to @e, which has a line or is NULL. @tick_s is 0 for a boot or a retry. */
+enum host_permit host_entry_permit(const struct host_cron *h, const struct host_entry *e,
+                                   int64_t tick_s, struct wall now);
+/* Decides a tick that the stored claim includes. Returns true if it has started a run. */
+bool host_start_tick(struct host_cron *h, struct host_entry *e, int64_t tick_s, struct wall now);
+/* Starts the @reboot entries that are owed and permitted. */
+void host_start_boots(struct host_cron *h, struct wall now);
+
+/* ---- host_boot.c -------------------- */
+
+/* Returns the item of @e unless it has none, or that was dropped. */
+struct host_boot_item *host_boot_find(const struct host_cron *h, const struct host_entry *e);
+/* Both return 0 or -ENOMEM. The second applies a new table to the list. */
+int host_boot_add(struct host_cron *h, struct host_boot_item item) _must_check_;
+int host_boot_review(struct host_cron *h) _must_check_;
+/* Gives up the start of @e, if it is still waiting. */
+void host_boot_drop(struct host_cron *h, const struct host_entry *e);
+/* Stores that @run is about to start. */
+void host_boot_begin(struct host_cron *h, struct host_boot_item *b, enum host_boot_state to,
+                     int64_t tick_s, int64_t run);
+/* Returns true if an assignment for @tick_s would not be a second start in this boot. */
+bool host_boot_admits(const struct host_boot_item *b, int64_t tick_s, bool is_retry);
+
+/* ---- host_backlog.c -------------------- */
 
 /* Records the decision @run about one tick of @e. Without memory, the tick gets no record. */
 void host_backlog_add(struct host_cron *h, struct host_entry *e, const Chronos__V1__CronRun *run);

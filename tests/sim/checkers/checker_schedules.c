@@ -57,6 +57,14 @@ static bool is_punctual(int reason) {
            reason == TICK_REASON(SKIPPED_DAY) || reason == TICK_REASON(POSTPONED);
 }
 
+/* Returns true if a crontab entry may have fired @tick_s within its minute. The entry's stamp is a
+ * little later than the decision. */
+static bool is_in_minute(struct schedule_model *m, const struct model_schedule *s, int64_t tick_s) {
+    return s->rule.has_minute &&
+           (m->other_clock || m->stamp_ms - tick_s * 1000 - leapt_ms(m) <=
+                                  60000 + oldest_run_ms(s) - s->rule.window_ms);
+}
+
 /* What becomes of late ticks, as far as the entry alone can tell. Its stamp is not before the plan
  * was made. */
 static void check_reason(struct schedule_model *m, const struct model_schedule *s,
@@ -70,6 +78,8 @@ static void check_reason(struct schedule_model *m, const struct model_schedule *
         wrong(m, s, last_s, "taken for late within 2 s of its time");
     if (s->mixed)
         return; /* decided by the policies of before an edit, perhaps */
+    if (reason < TICK_REASON(WINDOW) && is_in_minute(m, s, last_s))
+        return;
     if (reason < TICK_REASON(WINDOW) && s->rule.missed == MISSED_IS(SKIP))
         wrong(m, s, last_s, "runs late although none that is late is to run");
     if (reason < TICK_REASON(WINDOW) && late_ms - leapt_ms(m) > oldest_run_ms(s) &&
@@ -154,7 +164,8 @@ void checker_ticks(struct schedule_model *m, const struct model_schedule *s,
             wrong(m, s, last_s, "decided before its time by the leader's clock");
         check_reason(m, s, t, last_s);
         check_lateness(m, s, t);
-        late_runs += t->reason == TICK_REASON(CATCH_UP) || t->reason == TICK_REASON(FAILOVER);
+        late_runs += (t->reason == TICK_REASON(CATCH_UP) || t->reason == TICK_REASON(FAILOVER)) &&
+                     !is_in_minute(m, s, last_s);
         owes_newest = t->reason == TICK_REASON(MISSED);
         from_s = last_s + 1;
     }

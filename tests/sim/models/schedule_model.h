@@ -53,6 +53,7 @@ struct rule {
     int64_t window_ms;
     unsigned calendars; /* bit i stands for the calendar "ci" */
     bool moves;
+    bool has_minute; /* it mirrors a crontab entry, whose tick may fire throughout its minute */
 };
 
 /* False: not one of the forms that schedule_spec.c writes. */

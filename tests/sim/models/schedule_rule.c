@@ -45,6 +45,8 @@ bool rule_read(const Chronos__V1__ScheduleSpec *spec, struct rule *ret) {
                          .delay_max_ms = spec->spread_ms + spec->jitter_ms,
                          .missed = (int) spec->missed,
                          .window_ms = spec->catchup_window_ms ? spec->catchup_window_ms : 3600000};
+    for (size_t i = 0; i < spec->n_labels; i++)
+        ret->has_minute |= strcmp(spec->labels[i]->key, "crontab.entry") == 0;
     ret->moves = spec->on_skipped_day != 0;
     for (size_t i = 0; i < spec->n_skip_days; i++)
         ret->calendars |= 1U << (spec->skip_days[i][1] - '0');

@@ -134,6 +134,14 @@ class World(cron_host.Host):
     def now_ms(self) -> int:
         return int(self.now() * 1000)
 
+    def await_clock_step(self) -> None:
+        """Waits until the cluster time has reached the current minute."""
+        def cluster_ms() -> int:
+            job = self.must("job", "submit", "--", "true").strip()
+            return int(json.loads(self.must("job", "get", job, "-o", "json"))["created_at_ms"])
+        minute_ms = self.now_ms() // 60000 * 60000
+        checks.wait_for(lambda: cluster_ms() > minute_ms, 10, 0.5)
+
 
 def test_enable(c: checks.Checks, w: World) -> None:
     w.set_second(10)
@@ -276,30 +284,24 @@ def test_hold(c: checks.Checks, w: World) -> None:
     checks.wait_for(lambda: not w.get("one")["cron_start"]["pause_unconfirmed"], 10)
     c.equal("nor does a paused queue", w.minute(0), [])
     with w.learning(), w.stopped_minute():
+        w.await_clock_step()
         w.must("queue", "resume", "default")
-    c.equal("a tick is caught up after the queue's pause", w.runs(2), BOTH)
-    w.expect(c, "one", since, ["HELD", "HELD", "PAUSED", "COMPLETED"])
+    w.expect(c, "one", since, ["HELD", "HELD", "PAUSED", "PAUSED"])
+    c.equal("a tick in the queue's pause is not caught up", w.runs(0), [])
 
 
 def test_pause_of_stopped_worker(c: checks.Checks, w: World) -> None:
     """The first of two ticks is in a pause of the cluster, and the second in a pause of one schedule."""
-    def await_clock_step() -> None:
-        def cluster_ms() -> int:
-            return int(json.loads(w.must("job", "get", w.must("job", "submit", "--", "true").strip(),
-                                         "-o", "json"))["created_at_ms"])
-        minute_ms = w.now_ms() // 60000 * 60000
-        c.require("the node follows the clock", checks.poll_for(lambda: cluster_ms() > minute_ms, 10, 0.5))
-
     since = w.now_ms()
     w.must("cluster", "pause")
     checks.wait_for(lambda: not w.get("one")["cron_start"]["pause_unconfirmed"], 10)
     with w.stopped_minute():
-        await_clock_step()
+        w.await_clock_step()
         w.must("cluster", "resume")
         w.must("schedule", "pause", "two")
         w.set_second(59)
         w.set_second(5)
-        await_clock_step()
+        w.await_clock_step()
         w.must("schedule", "resume", "two")
     checks.wait_for(lambda: len(w.outcomes("one", since)) == 2, 20, 0.2)
     w.expect(c, "one", since, ["PAUSED", "COMPLETED"])
@@ -609,6 +611,62 @@ def test_boot(c: checks.Checks, w: World) -> None:
     c.equal("and only once", w.minute(2), BOTH)
 
 
+def boot(w: World) -> None:
+    """Gives the host another boot id, after test_boot has mounted the file, and starts its worker."""
+    pathlib.Path("/run/boot_id").write_text(f"{uuid.uuid4()}\n")
+    w.start_worker()
+
+
+def test_deferred_daemon(c: checks.Checks, w: World) -> None:
+    """The host boots during a pause and a hold, and is drained later."""
+    def is_deferred() -> bool:
+        return "waits to start" in w.cluster.cli("check")[1]
+
+    w.edit(daemon=f"@reboot root echo daemon >>{OUT}/runs; exec sleep 600")
+    w.await_start("daemon")
+    w.minute(2)
+    w.must("schedule", "pause", "daemon")
+    w.cron("hold")
+    w.worker.terminate()
+    w.worker.wait(30)
+    boot(w)
+    c.check("check reports a deferred entry", checks.poll_for(is_deferred, 20, 0.1), w.cluster.cli("check"))
+    c.check("and so does status", "entry daemon waits to start" in w.cron("status")[1], w.cron("status"))
+    w.must("schedule", "resume", "daemon")
+    w.restart_worker()
+    c.check("why names the hold", checks.poll_for(lambda: "cron hold" in w.cluster.cli("why", "daemon")[1], 20, 0.1))
+    c.equal("nothing has started", w.runs(0), [])
+    w.cron("release")
+    c.equal("the end of the last stop starts it", w.runs(1), ["daemon"])
+    w.cluster.cli("worker", "drain", "web1", "--wait", "--timeout", "100ms", seconds=60)
+    w.must("worker", "undrain", "web1")
+    c.equal("it starts again after a drain", w.runs(1), ["daemon"])
+    c.check("without a failure", checks.poll_for(
+        lambda: w.outcomes("daemon", 0)[-2:] == ["COMPLETED", "RUNNING"] and not is_deferred(), 10, 0.1))
+    w.must("job", "cancel", w.history("daemon")[-1]["job_id"])
+    with w.learning():
+        w.edit()
+
+
+def test_result_on_full_disk(c: checks.Checks, w: World) -> None:
+    """Neither the disk nor the cluster can take the output of the runs, and then the host reboots."""
+    w.edit(loud="* * * * * root sleep 0.2; seq 20000")
+    w.await_start("loud")
+    since = w.now_ms()
+    w.node.kill()
+    mounts.fill(w.dir, 0)
+    for _ in range(2):
+        w.minute(2)
+    w.worker.terminate()
+    w.worker.wait(30)
+    boot(w)
+    w.node.start()
+    w.expect(c, "loud", since, ["COMPLETED"] * 2)
+    os.unlink(f"{w.dir}/stranger")
+    with w.learning():
+        w.edit()
+
+
 def test_full_disk(c: checks.Checks, w: World) -> None:
     def mails() -> int:
         return sum(b"output of late" in p.read_bytes() for p in pathlib.Path("/var/spool/mail").iterdir())
@@ -664,7 +722,7 @@ def main() -> None:
                             test_node_drain, test_pause_of_stopped_worker, test_handover_after_restart,
                             test_disable_after_stop,
                             test_dependent_of_silent_host, test_unconfirmed_resume, test_invalid_setting, test_boot,
-                            test_full_disk, test_full_node),
+                            test_deferred_daemon, test_result_on_full_disk, test_full_disk, test_full_node),
                on_failure=lambda: print(pathlib.Path(w.cluster.directory, "web1.log").read_text()[-1000:]))
 
 

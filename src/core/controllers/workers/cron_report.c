@@ -65,6 +65,37 @@ Chronos__V1__ScheduleSpec *cron_report_entry(struct fsm *f, uint64_t seq, struct
     return spec->job ? spec : NULL;
 }
 
+bool cron_report_limits_starts(const struct fsm_queue *q) {
+    return q && (q->limits.max_running > 0 || q->limits.max_running_per_key > 0 ||
+                 q->limits.rate_starts > 0 || q->limits.key_rate_starts > 0 ||
+                 q->limits.breaker_failures > 0);
+}
+
+Chronos__V1__CronStart cron_report_start(const struct fsm *f, const struct fsm_worker *w,
+                                         const struct fsm_schedule *s,
+                                         const Chronos__Internal__V1__ScheduleRecord *rec,
+                                         const char *queue, int64_t now_ms) {
+    const struct fsm_queue *q = fsm_queue_find(f, queue);
+    Chronos__V1__CronStart start = CHRONOS__V1__CRON_START__INIT;
+
+    if (cron_report_limits_starts(q))
+        start.needs_cluster = (char *) (uintptr_t) "a limit of its queue";
+    else if (w->queues && !patterns_have(w->queues, slice_of_text(queue)))
+        start.needs_cluster = (char *) (uintptr_t) "worker.queues";
+    start.paused_until_ms = fsm_schedule_paused_until_ms(f, s, queue, now_ms);
+    start.cluster_resumed_ms = fsm_cluster_resumed_ms(f, now_ms);
+    start.drained = w->draining;
+    start.host_resumed_ms = w->resumed_ms;
+    if (q && q->limits.paused && q->limits.paused_until_ms <= now_ms) /* it has expired */
+        start.host_resumed_ms = MAX(w->resumed_ms, q->limits.paused_until_ms);
+    if (rec) {
+        start.by_host = rec->host[0] != '\0';
+        start.last_pause_start_ms = rec->paused_at_ms;
+        start.last_pause_end_ms = rec->paused ? rec->paused_until_ms : rec->resumed_ms;
+    }
+    return start;
+}
+
 /* Returns the schedule @name if it mirrors an entry of the reporting worker, or else NULL. */
 static struct target *find_target(struct conversion *c, const char *name) {
     const struct fsm_schedule *s = NULL;

@@ -35,3 +35,11 @@ void cron_report_check(const struct fsm_output *out, Chronos__V1__NodeCronAck *i
  * otherwise NULL. @ret_rec may be NULL. */
 Chronos__V1__ScheduleSpec *cron_report_entry(struct fsm *f, uint64_t seq, struct arena *arena,
                                              Chronos__Internal__V1__ScheduleRecord **ret_rec);
+
+/* Returns true if each start in @q needs the cluster's permission. @q may be NULL. */
+bool cron_report_limits_starts(const struct fsm_queue *q);
+/* Describes how @w starts the schedule @s in @queue. @s and its @rec are NULL for a new entry. */
+Chronos__V1__CronStart cron_report_start(const struct fsm *f, const struct fsm_worker *w,
+                                         const struct fsm_schedule *s,
+                                         const Chronos__Internal__V1__ScheduleRecord *rec,
+                                         const char *queue, int64_t now_ms);

@@ -259,6 +259,7 @@ void leases_beat(struct replica *r, const Chronos__Internal__V1__WorkerBeat *b) 
     l->draining |= b->draining; /* only a new process clears this */
     take_trouble(r, l, b->trouble, w->poll_hash != 0);
     keep_text(&l->crontab_problem, b->crontab_problem);
+    l->cron_held = b->cron_held;
     keep_text(&l->mail_problem, b->mail_problem);
     keep_text(&l->forward_problem, b->forward_problem);
     l->forward_waiting = b->forward_waiting;
@@ -322,6 +323,12 @@ const char *leases_trouble(struct replica *r, const struct fsm_worker *w) {
     const struct lease *l = replica_is_leader(r) ? lease_find(r, w->id) : NULL;
 
     return l && l->incarnation == w->incarnation ? l->trouble : NULL;
+}
+
+bool leases_cron_held(struct replica *r, const struct fsm_worker *w) {
+    const struct lease *l = replica_is_leader(r) ? lease_find(r, w->id) : NULL;
+
+    return l && l->incarnation == w->incarnation && !w->lost && l->cron_held;
 }
 
 static int64_t age_ms(struct replica *r, const char *worker_id) {

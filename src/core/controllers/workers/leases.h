@@ -27,6 +27,8 @@ bool leases_draining(struct replica *r, const struct fsm_worker *w);
 /* Returns a connected worker's own explanation of why it cannot start jobs. Returns NULL if it can,
  * or if this node is not the leader. */
 const char *leases_trouble(struct replica *r, const struct fsm_worker *w);
+/* Returns true if the host of @w reports "chronos cron hold". Only the leader knows that. */
+bool leases_cron_held(struct replica *r, const struct fsm_worker *w);
 /* Returns the worker's state as shown in the cluster status: "live", "draining", "held_off",
  * "awaited", "unreachable" or "lost". "held_off" means that the worker reports that it cannot start
  * jobs, and "awaited" that it has not registered since a restore. Only the leader knows that a

@@ -16,9 +16,10 @@ struct lease {
     bool is_new;   /* the worker is ephemeral or predates this leader, and must send a heartbeat */
     char *trouble; /* owned; why the worker reports that it cannot start jobs, or NULL */
     char *crontab_problem, *mail_problem; /* owned; NULL if there is none */
-    char *copy;                           /* owned; the host of another process with this id */
-    struct mono copy_first, copy_last;    /* when that process was rejected */
-    char *forward_problem;                /* owned; NULL if there is none */
+    bool cron_held;
+    char *copy;                        /* owned; the host of another process with this id */
+    struct mono copy_first, copy_last; /* when that process was rejected */
+    char *forward_problem;             /* owned; NULL if there is none */
     uint32_t forward_waiting, forward_lost;
 };
 

@@ -144,10 +144,10 @@ void session_cron_describe(struct worker_session *s, const struct record_job *re
     arena_init(&arena, SESSION_ARENA_BYTES_MAX);
     spec = cron_report_entry(replica_fsm(s->replica), record_job_schedule(rec), &arena, NULL);
     io->is_entry = spec && cron_entry_is_of(spec, s->worker_id);
-    io->is_extra = rec->retry_of > 0 || rec->host_attempt > 0 ||
-                   rec->failures + rec->excused_failures + rec->lost_attempts > 0 ||
-                   rec->tick_reason == (int32_t) REASON(TRIGGER) ||
-                   rec->tick_reason == (int32_t) REASON(BACKFILL);
+    io->is_manual = rec->retry_of > 0 || rec->tick_reason == (int32_t) REASON(TRIGGER) ||
+                    rec->tick_reason == (int32_t) REASON(BACKFILL);
+    io->is_extra = io->is_manual || rec->host_attempt > 0 ||
+                   rec->failures + rec->excused_failures + rec->lost_attempts > 0;
 }
 
 void session_cron_translate(struct worker_session *s, uint64_t job_seq,

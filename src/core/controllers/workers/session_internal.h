@@ -126,7 +126,7 @@ void session_cron_report(struct worker_session *s, const Chronos__V1__WorkerCron
 /* Notes the sessions whose crontab entries @out may affect. session_cron_flush() tells them. */
 void session_cron_applied(struct replica *r, const struct fsm_output *out);
 void session_cron_flush(struct worker_session *s);
-/* Sets is_entry and is_extra in the assignment of @rec. */
+/* Sets is_entry, is_extra and is_manual in the assignment of @rec. */
 void session_cron_describe(struct worker_session *s, const struct record_job *rec,
                            Chronos__Internal__V1__AssignmentBytes *io);
 /* If the worker has started the attempt @io itself, replaces @io with the worker's own reference.

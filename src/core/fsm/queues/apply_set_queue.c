@@ -6,6 +6,7 @@
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/store.h"
+#include "core/fsm/workers/workers_shared.h"
 
 #include <errno.h>
 
@@ -103,6 +104,10 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
     if (q->limits.breaker_failures > 0 &&
         (to.breaker_failures == 0 || ((s->fields & SET_PAUSE) && !s->paused)))
         r = circuits_reset(f, q);
+    /* The record of the queue may be deleted now, so the hosts keep the end of its pause. */
+    if (q->limits.paused && !to.paused)
+        for (struct fsm_worker *w = f->workers_first; w && r == 0; w = w->next)
+            r = workers_note_resume(f, a, w);
     if (r < 0)
         return r;
     if (to.rate_starts != q->limits.rate_starts || to.rate_period_ms != q->limits.rate_period_ms)

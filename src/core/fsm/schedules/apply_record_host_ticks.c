@@ -134,6 +134,8 @@ static int record_run(struct fsm *f, struct apply *a, const struct item_record_h
     uint64_t ordinal;
     int r = find_line(f, a, s, &line, &ordinal);
 
+    ASSERT(s->run > 0 && s->count == 1 && s->tick_s == s->last_tick_s);
+    ASSERT(r < 0 || ordinal == 0 || line.host_run == 0 || line.host_run == s->run);
     if (r == 0 && ordinal != 0 && line.host_run == s->run) {
         *ret_seq = line.job_seq;
         return 0;
@@ -149,6 +151,7 @@ static int record_run(struct fsm *f, struct apply *a, const struct item_record_h
     f->work->rerun = r > 0; /* the dependent schedules have skipped this tick */
     if (r > 0)
         r = history_retract(f, a, ordinal, s->tick_s, s->following_s);
+    ASSERT(r <= 0 || (ordinal != 0 && line.host_run == 0)); /* no run replaces another one */
     o.replaces = r > 0 ? ordinal : 0;
     if (ran_in_pause(f, a, s->run))
         o.reason = REASON(PAUSE_UNSEEN);
@@ -181,6 +184,7 @@ static int record_range(struct fsm *f, struct apply *a, const struct item_record
     uint64_t ordinal;
     int r = find_line(f, a, s, &line, &ordinal);
 
+    ASSERT(s->run <= 0 && s->count > 0 && !o.fired);
     if (r == 0 && ordinal != 0 && o.count == 1 && o.reason == (int32_t) REASON(HELD))
         return record_held_job(f, a, &o, &line, ordinal, w);
     if (r == 0 && ordinal == 0)
@@ -211,6 +215,7 @@ static int record(struct fsm *f, struct apply *a, const struct item_record_host_
         f->work->view = NULL;
         return 0;
     }
+    ASSERT(f->work->view == view && !f->work->rerun);
     if (s->count > 0)
         r = s->run > 0 ? record_run(f, a, s, w, &res->job_seq) : record_range(f, a, s, w);
     rec->watermark_s = s->watermark_s;

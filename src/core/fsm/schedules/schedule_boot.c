@@ -3,10 +3,19 @@
  * The tick is the time of the boot. It is decided in the entry that registers the worker, so a
  * failover can neither lose nor repeat it. A boot before the watermark, which starts at the
  * schedule's creation, has no tick. The boot's id prevents a second tick if a later registration
- * computes a slightly different time. Thread: the loop. */
+ * computes a slightly different time.
+ *
+ * A boot during a pause is skipped. The job of a crontab entry is created nevertheless if its host
+ * lets it wait for the end of the pause (ADR-0088). Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "base/words.h"
 #include "core/fsm/store.h"
+#include "core/fsm/workers/workers_shared.h"
+#include "lib/schedule/cron_entry.h"
+
+#include <errno.h>
+#include <string.h>
 
 uint32_t fsm_host_hash(struct slice id) {
     return id.len > 0 ? (uint32_t) store_digest(id) | 1U : 0;
@@ -14,6 +23,18 @@ uint32_t fsm_host_hash(struct slice id) {
 
 static bool may_be_of_worker(const struct fsm_schedule *s, const void *arg) {
     return s->boot_worker == fsm_host_hash(((const struct item_register *) arg)->worker_id);
+}
+
+int schedule_boot_waits_on_host(struct fsm *f) {
+    const struct record_schedule *rec = &f->work->rec;
+    const struct fsm_worker *w = workers_find(f, rec->boot_worker);
+    const Chronos__V1__ScheduleSpec *spec;
+
+    if (f->feature_level < FSM_STOPS_LEVEL || !w || !w->abilities ||
+        !words_have(w->abilities, ' ', "cron_waits", strlen("cron_waits")))
+        return 0;
+    spec = chronos__v1__schedule_spec__unpack(arena_pb(&f->arena), rec->spec.len, rec->spec.data);
+    return spec ? cron_entry_is_mirrored(spec) && !rec->retired : -ENOMEM;
 }
 
 static int decide(struct fsm *f, struct apply *a, const void *arg) {

@@ -449,6 +449,12 @@ int retries_release(struct fsm *f, struct apply *a) _must_check_;
 /* Cancels the jobs that still wait for that, because the schedule is being deleted. */
 int retries_cancel_waiting(struct fsm *f, struct apply *a) _must_check_;
 
+/* ---- schedule_boot.c -------------------- */
+
+/* Returns 1 if the host of the loaded @reboot schedule defers its job during a pause, 0 if not, or
+ * -ENOMEM. */
+int schedule_boot_waits_on_host(struct fsm *f) _must_check_;
+
 /* ---- schedule_host_start.c: f->work if its host starts it -------------------- */
 
 /* Expects the host to report the tick @next_s, which is 0 if there is none. */

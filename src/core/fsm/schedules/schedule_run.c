@@ -389,7 +389,10 @@ int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t tri
     ASSERT(w->rec.overlap >= 0 && w->rec.overlap <= (int32_t) OVERLAP(ALLOW));
     w->trigger = trigger;
     if (!schedules_by_hand(cause)) {
-        if (schedule_paused_at(f, &w->rec, at_ms))
+        r = cause == (int32_t) REASON(BOOT) ? schedule_boot_waits_on_host(f) : 0;
+        if (r < 0)
+            return r;
+        if (r == 0 && schedule_paused_at(f, &w->rec, at_ms))
             return skip(f, a, tick_s, cause, REASON(PAUSED));
         if (used_up(w))
             return skip(f, a, tick_s, cause, REASON(EXPIRED));

@@ -6,9 +6,10 @@
 #include "core/fsm/cluster/cluster_shared.h"
 #include "core/fsm/workers/workers_shared.h"
 
-static int drain_node(struct fsm *f, const struct item_drain *s, int64_t until_ms,
+static int drain_node(struct fsm *f, struct apply *a, const struct item_drain *s, int64_t until_ms,
                       struct fsm_result *res) {
     struct fsm_node *n = nodes_find(f, s->node_id);
+    int r = 0;
 
     if (!n) {
         res->code = FSM_NOT_FOUND;
@@ -22,18 +23,15 @@ static int drain_node(struct fsm *f, const struct item_drain *s, int64_t until_m
         return 0;
     n->draining = s->on;
     n->drain_until_ms = until_ms;
-    for (struct fsm_worker *w = f->workers_first; w; w = w->next) {
-        if (w->node_id != n->id)
-            continue;
-        workers_refresh_drain(f, w);
-        f->output.workers_changed = true;
-    }
-    return nodes_put(f, n);
+    for (struct fsm_worker *w = f->workers_first; w && r == 0; w = w->next)
+        r = w->node_id == n->id ? workers_review_drain(f, a, w) : 0;
+    return r < 0 ? r : nodes_put(f, n);
 }
 
 static int drain_worker(struct fsm *f, struct apply *a, const struct item_drain *s,
                         int64_t until_ms, struct fsm_result *res) {
     struct fsm_worker *w = workers_find(f, s->worker_id);
+    int r;
 
     if (!w) {
         res->code = FSM_NOT_FOUND;
@@ -43,9 +41,8 @@ static int drain_worker(struct fsm *f, struct apply *a, const struct item_drain 
         return 0;
     w->own_draining = s->on;
     w->own_drain_until_ms = until_ms;
-    workers_refresh_drain(f, w);
-    f->output.workers_changed = true;
-    return workers_put_again(f, a, w);
+    r = workers_review_drain(f, a, w);
+    return r < 0 ? r : workers_put_again(f, a, w);
 }
 
 int apply_drain(struct fsm *f, struct apply *a, const void *item, struct slice raw,
@@ -66,6 +63,6 @@ int apply_drain(struct fsm *f, struct apply *a, const void *item, struct slice r
     if (s->on)
         until_ms = a->now_ms <= INT64_MAX - s->timeout_ms ? a->now_ms + s->timeout_ms : INT64_MAX;
     if (s->node_id > 0)
-        return drain_node(f, s, until_ms, res);
+        return drain_node(f, a, s, until_ms, res);
     return drain_worker(f, a, s, until_ms, res);
 }

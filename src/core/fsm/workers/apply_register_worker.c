@@ -301,13 +301,13 @@ static int register_item(struct fsm *f, struct apply *a, const struct item_regis
     w->hello = s->hello;
     w->ephemeral = is_ephemeral(f, s);
     take_job_limit(w, s, n);
-    /* Its own draining outlives its process; its node may be another one now. */
-    workers_refresh_drain(f, w);
-    f->output.workers_changed = true;
     res->code = FSM_OK;
     r = workers_set_labels(w, raw);
     if (r == 0)
         r = workers_put(f, a, w, raw);
+    /* Its own draining outlives its process; its node may be another one now. */
+    if (r == 0)
+        r = workers_review_drain(f, a, w);
     if (r == 0 && (is_reinstalled || !fsm_worker_starts_entries(f, w)))
         r = schedules_host_downgraded(f, a, w);
     return r < 0 || w->tasks || w->ephemeral ? r : schedules_worker_registered(f, a, s);

@@ -26,6 +26,7 @@ struct fsm_worker {
     int64_t drain_until_ms;
     bool own_draining; /* the part of it that is the worker's own and stays when its node's ends */
     int64_t own_drain_until_ms;
+    int64_t resumed_ms; /* see WorkerRecord */
     uint64_t registered_index;
     uint64_t hello;            /* the newest of this incarnation; 0: it does not count them */
     uint64_t directory;        /* of its process; 0: it did not tell */

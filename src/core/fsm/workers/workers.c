@@ -211,6 +211,7 @@ int workers_put(struct fsm *f, struct apply *a, const struct fsm_worker *w, stru
     rec.registered_index = w->registered_index;
     rec.draining = w->own_draining;
     rec.drain_until_ms = w->own_drain_until_ms;
+    rec.resumed_ms = w->resumed_ms;
     rec.hello = w->hello;
     rec.directory = w->directory;
     rec.start = w->start;
@@ -366,4 +367,19 @@ void workers_refresh_drain(const struct fsm *f, struct fsm_worker *w) {
         return;
     w->drain_until_ms = w->draining ? MIN(w->drain_until_ms, n->drain_until_ms) : n->drain_until_ms;
     w->draining = true;
+}
+
+int workers_note_resume(struct fsm *f, struct apply *a, struct fsm_worker *w) {
+    if (f->feature_level < FSM_STOPS_LEVEL || w->apart || !fsm_worker_starts_entries(f, w))
+        return 0;
+    w->resumed_ms = a->now_ms;
+    return workers_put_again(f, a, w);
+}
+
+int workers_review_drain(struct fsm *f, struct apply *a, struct fsm_worker *w) {
+    const bool was_draining = w->draining;
+
+    workers_refresh_drain(f, w);
+    f->output.workers_changed = true;
+    return was_draining && !w->draining ? workers_note_resume(f, a, w) : 0;
 }

@@ -19,6 +19,11 @@ bool workers_is_disposable(const struct fsm_worker *w);
 const struct fsm_node *workers_home_node(const struct fsm *f, const struct fsm_worker *w);
 /* Recomputes the drain state of @w from its own drain and its node's drain. */
 void workers_refresh_drain(const struct fsm *f, struct fsm_worker *w);
+/* Does the same, and notes the end of a drain. @w must have a record. Returns 0 or a negative
+ * error. */
+int workers_review_drain(struct fsm *f, struct apply *a, struct fsm_worker *w) _must_check_;
+/* Stores that a stop of the crontab entries of @w ends now. Returns 0 or a negative error. */
+int workers_note_resume(struct fsm *f, struct apply *a, struct fsm_worker *w) _must_check_;
 /* Rewrites the record of @w from its current state in memory. */
 int workers_put_again(struct fsm *f, struct apply *a, const struct fsm_worker *w) _must_check_;
 

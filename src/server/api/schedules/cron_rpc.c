@@ -55,28 +55,6 @@ static char *entry_queue(struct api_call *call, const char *id, char out[QUEUE_B
     return out;
 }
 
-static bool limits_starts(const struct fsm_queue *q) {
-    return q && (q->limits.max_running > 0 || q->limits.max_running_per_key > 0 ||
-                 q->limits.rate_starts > 0 || q->limits.key_rate_starts > 0 ||
-                 q->limits.breaker_failures > 0);
-}
-
-/* Describes how @w starts the schedule @s in @queue. @s is NULL for a new entry. */
-static Chronos__V1__CronStart start_of(struct replica *r, const struct fsm_worker *w,
-                                       const struct fsm_schedule *s, const char *queue) {
-    const struct fsm *f = replica_fsm(r);
-    Chronos__V1__CronStart start = CHRONOS__V1__CRON_START__INIT;
-
-    if (limits_starts(fsm_queue_find(f, queue)))
-        start.needs_cluster = (char *) (uintptr_t) "a limit of its queue";
-    else if (w->queues && !patterns_have(w->queues, slice_of_text(queue)))
-        start.needs_cluster = (char *) (uintptr_t) "worker.queues";
-    start.paused_until_ms = fsm_schedule_paused_until_ms(f, s, queue, replica_wall(r).ms);
-    start.cluster_resumed_ms = fsm_cluster_resumed_ms(f, replica_wall(r).ms);
-    start.drained = w->draining;
-    return start;
-}
-
 /* Returns why the connected worker @w would start no entry, or NULL. */
 static const char *obstacle(struct replica *r, const struct fsm_worker *w, const char *queue) {
     const struct fsm_queue *q = fsm_queue_find(replica_fsm(r), queue);
@@ -110,7 +88,7 @@ void handle_check_cron_host(struct api_call *call, void *request) {
         api_fail(call, RPC_FAILED_PRECONDITION, "no entry can run, because %s", why);
         return;
     }
-    new_entry = start_of(call->api->replica, w, NULL, queue);
+    new_entry = cron_report_start(f, w, NULL, NULL, queue, replica_wall(call->api->replica).ms);
     resp.new_entry = fsm_worker_starts_entries(f, w) ? &new_entry : NULL;
     resp.now_ms = replica_wall(call->api->replica).ms;
     resp.index = call->index;
@@ -246,13 +224,10 @@ int cron_rpc_view(struct api *a, const struct fsm_schedule *s,
 
     if (!w || !fsm_worker_starts_entries(f, w))
         return 0;
-    start = start_of(a->replica, w, s, io->spec->job->queue);
+    start = cron_report_start(f, w, s, rec, io->spec->job->queue, replica_wall(a->replica).ms);
     setting = cron_entry_needs_cluster(io->spec);
     if (setting)
         start.needs_cluster = (char *) (uintptr_t) setting; /* only read */
-    start.by_host = rec->host[0] != '\0';
-    start.last_pause_start_ms = rec->paused_at_ms;
-    start.last_pause_end_ms = rec->paused ? rec->paused_until_ms : rec->resumed_ms;
     /* The host starts a new entry even before it has told the cluster. */
     start.pause_unconfirmed = (start.by_host || (!start.needs_cluster[0] && !rec->retired)) &&
                               rec->host_paused_until_ms != start.paused_until_ms &&
@@ -277,7 +252,8 @@ char *cron_rpc_warning(const Chronos__V1__Schedule *s, struct arena *arena) {
 const char *cron_rpc_queue_warning(struct api *a, const char *queue) {
     struct fsm *f = replica_fsm(a->replica);
     const struct fsm_schedule *s;
-    size_t pos = 0, reads = limits_starts(fsm_queue_find(f, queue)) ? WARNING_READS_MAX : 0;
+    size_t pos = 0,
+           reads = cron_report_limits_starts(fsm_queue_find(f, queue)) ? WARNING_READS_MAX : 0;
 
     while (reads-- > 0 && (s = fsm_schedule_next_by_host(f, &pos))) {
         _cleanup_(arena_done) struct arena arena = {0};

@@ -3,8 +3,10 @@
 #include "server/api/jobs/explain.h"
 
 #include "base/words.h"
+#include "core/controllers/workers/leases.h"
 #include "core/fsm/record.h"
 #include "lib/schedule/health.h"
+#include "lib/schedule/host_permit.h"
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
 #include "server/api/jobs/convert.h"
@@ -102,16 +104,30 @@ static void state_problems(struct explanation *x, const struct fsm_schedule *s,
                       explain_count(x, rec->open_failures, "open failure"), rec->name);
 }
 
-static void state_unconfirmed(struct explanation *x, const struct fsm_schedule *s,
-                              const Chronos__Internal__V1__ScheduleRecord *rec,
-                              Chronos__V1__ScheduleSpec *spec) {
+/* States what keeps the host from starting a crontab entry, by the rule that the host applies.
+ * @is_paused means that a pause has been stated. Returns true if there is a stop. */
+static bool state_host(struct explanation *x, const struct fsm_schedule *s,
+                       const Chronos__Internal__V1__ScheduleRecord *rec,
+                       Chronos__V1__ScheduleSpec *spec, bool is_paused) {
+    struct api *a = x->call->api;
     Chronos__V1__Schedule view = CHRONOS__V1__SCHEDULE__INIT;
+    struct host_facts facts = {.now_ms = replica_wall(a->replica).ms};
+    enum host_permit permit;
 
     view.spec = spec;
-    if (cron_rpc_view(x->call->api, s, rec, &x->call->api->scratch, &view) == 0 &&
-        cron_entry_unconfirmed(&view))
+    if (cron_rpc_view(a, s, rec, &a->scratch, &view) != 0 || !view.cron_start)
+        return false;
+    if (cron_entry_unconfirmed(&view))
         explain_state(x, SITUATION(NEEDS_ATTENTION), "needs attention: %s",
                       cron_entry_unconfirmed(&view));
+    facts.start = view.cron_start;
+    facts.is_held =
+        leases_cron_held(a->replica, fsm_worker_find(replica_fsm(a->replica), spec->job->host));
+    permit = rec->retired ? HOST_PERMITTED : host_permit(&facts);
+    if (permit != HOST_PERMITTED && !is_paused)
+        explain_state(x, SITUATION(PAUSED), "does not start, because %s",
+                      host_permit_because(permit));
+    return permit != HOST_PERMITTED;
 }
 
 static void state_placement(struct explanation *x, const Chronos__V1__ScheduleSpec *spec) {
@@ -155,6 +171,9 @@ static void state_no_next_run(struct explanation *x,
         explain_state(x, SITUATION(FINISHED), "has finished: it has no future ticks");
     else if (spec->n_after > 0)
         explain_state(x, SITUATION(SCHEDULED), "runs %s", after ? after : "after other schedules");
+    else if (rec->boot_worker[0] != '\0')
+        explain_state(x, SITUATION(SCHEDULED), "runs after each boot of the host of worker %s",
+                      rec->boot_worker);
     else if (!blocked)
         explain_state(x, SITUATION(SCHEDULED), "runs only when it is triggered");
 }
@@ -414,7 +433,7 @@ bool explain_schedule(struct explanation *x, const char *name) {
     struct api *a = x->call->api;
     struct errtext e = {0};
     const char *error;
-    bool open_workflow;
+    bool open_workflow, is_stopped;
 
     if (schedule_rpc_find(x->call, name, &s, &rec) != 0 ||
         schedule_rpc_definition(x->call, rec, &spec, &t, &e) != 0)
@@ -433,8 +452,10 @@ bool explain_schedule(struct explanation *x, const char *name) {
         explain_state(x, SITUATION(CANNOT_FIRE), "cannot fire: %s", error);
         explain_suggest(x, "To see its definition", ACTION(SHOW_SCHEDULE), rec->name);
     }
-    state_unconfirmed(x, s, rec, spec);
+    is_stopped = state_host(x, s, rec, spec, pause.paused);
     state_pause(x, s, &pause);
+    if (is_stopped && rec->boot_worker[0] != '\0')
+        explain_detail(x, "If it has not started since its host booted, it starts when that ends");
     if (!rec->retired)
         state_problems(x, s, rec);
     state_placement(x, spec);

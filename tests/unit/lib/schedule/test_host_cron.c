@@ -39,8 +39,7 @@ static void op_claim(_unused_ void *arg, const struct host_claim *claim, bool sy
     x.writes++;
 }
 
-static bool op_is_held(_unused_ void *arg, _unused_ int64_t tick_s) {
-    return false;
+static void op_describe(_unused_ void *arg, _unused_ struct host_facts *io) {
 }
 
 static void op_start(_unused_ void *arg, _unused_ const Chronos__Internal__V1__HostEntry *entry,
@@ -62,8 +61,9 @@ static int end(_unused_ void **state) {
     return 0;
 }
 
-static void begin_with(const char *times, int64_t now_s, struct host_cron_options o) {
-    static const struct host_cron_ops ops = {op_claim, op_is_held, op_start, op_ignore, op_ignore};
+static void begin_with(const char *times, int64_t now_s, struct host_cron_options o,
+                       bool is_offline) {
+    static const struct host_cron_ops ops = {op_claim, op_describe, op_start, op_ignore, op_ignore};
     static struct fake_zone berlin[] = {{"Europe/Berlin", FAKE_BERLIN, 0}, {0}};
     const struct env_zones zones = fake_zones(berlin);
 
@@ -92,10 +92,22 @@ static void begin_with(const char *times, int64_t now_s, struct host_cron_option
     o.start = 2;
     x.cron = host_cron_new(&o, (struct wall){.ms = now_s * 1000});
     assert_int_equal(host_cron_set_table(x.cron, &x.table, (struct wall){.ms = now_s * 1000}), 0);
+    if (!is_offline)
+        host_cron_confirm(x.cron);
+}
+
+/* Returns the claim of the previous worker, which has decided the minutes up to @at_s. */
+static struct host_claim claim_until(int64_t at_s) {
+    return (struct host_claim){.boot_id = 1,
+                               .start = 1,
+                               .boot = HOST_BOOT_BEGUN,
+                               .woke_s = at_s,
+                               .fixed_s = at_s,
+                               .wild_s = at_s};
 }
 
 static void begin(const char *times, int64_t now_s, const struct host_claim *stored) {
-    begin_with(times, now_s, (struct host_cron_options){.stored = stored});
+    begin_with(times, now_s, (struct host_cron_options){.stored = stored}, /* is_offline= */ false);
 }
 
 static void pass(int64_t seconds) {
@@ -151,10 +163,9 @@ static void test_rules_of_the_table(_unused_ void **state) {
 }
 
 static void test_claim_in_the_future_does_not_block(_unused_ void **state) {
-    const int64_t later_s = NOON_S + 1000 * HOUR_S;
+    const struct host_claim claim = claim_until(NOON_S + 1000 * HOUR_S);
 
-    begin("1 12 * * *", NOON_S,
-          &(struct host_claim){1, 1, 1, later_s, later_s, later_s, later_s, 0, 0});
+    begin("1 12 * * *", NOON_S, &claim);
     pass(90);
     assert_int_equal(x.starts, 1);
 }
@@ -195,7 +206,8 @@ static void test_worker_catches_up_the_minutes_since_the_boot(_unused_ void **st
         begin_with(cases[i].times, NOON_S + cases[i].start_s,
                    (struct host_cron_options){.stored = claim.start > 0 ? &claim : NULL,
                                               .booted_s = NOON_S + 20,
-                                              .cron_has_run = cases[i].cron_has_run});
+                                              .cron_has_run = cases[i].cron_has_run},
+                   /* is_offline= */ false);
         pass(45);
         if (x.starts != cases[i].starts)
             fail_msg("case %zu has %u starts", i, x.starts);
@@ -210,7 +222,8 @@ static void test_name_of_a_schedule_is_no_local_id(_unused_ void **state) {
 }
 
 static void test_boot_at_time_zero_has_a_valid_tick(_unused_ void **state) {
-    begin("@reboot", NOON_S, &(struct host_claim){.boot_id = 2, .booted_id = 2});
+    begin("@reboot", NOON_S, &(struct host_claim){.boot_id = 2, .boot = HOST_BOOT_BEGUN});
+    pass(1);
     assert_int_equal(x.starts, 1);
 }
 
@@ -256,7 +269,7 @@ static int64_t missed_after(void) {
 }
 
 static void test_only_ticks_that_cannot_have_run_are_missed(_unused_ void **state) {
-    const struct host_claim claim = {1, 1, 1, NOON_S, NOON_S, NOON_S, 0, 0, 0};
+    const struct host_claim claim = claim_until(NOON_S);
 
     begin("* * * * *", NOON_S + HOUR_S, &claim);
     assert_int_equal(missed_after(), NOON_S);
@@ -332,34 +345,79 @@ static void set_stops(int64_t paused_until_ms, bool drained) {
 /* The worker is three minutes behind when it learns that a pause or a drain has ended. */
 static void test_catch_up_after_a_pause(_unused_ void **state) {
     static const struct {
-        int64_t seen_until_ms, start_s, end_s, cluster_end_s;
+        int64_t seen_until_ms, end_s, cluster_end_s, host_end_s;
         bool drained;
         unsigned starts;
     } cases[] = {
-        {.drained = true, .starts = 4},
-        {.seen_until_ms = -1, .starts = 4}, /* a pause of the queue */
+        {.starts = 4},
+        /* Feature level 6 has no time for the end of a drain or of a queue's pause. */
+        {.drained = true, .starts = 1},
+        {.seen_until_ms = -1, .starts = 1},
+        {.drained = true, .host_end_s = 90, .starts = 3},
         {.seen_until_ms = -1, .end_s = 90, .starts = 3},
-        {.start_s = 90, .end_s = 150, .starts = 3},
-        {.seen_until_ms = -1, .cluster_end_s = 90, .starts = 3},
-        {.seen_until_ms = (NOON_S + 150) * 1000, .cluster_end_s = 30, .starts = 4},
-        {.cluster_end_s = 90, .starts = 4},
+        {.seen_until_ms = -1, .cluster_end_s = 30, .starts = 4},
+        /* The host has not seen these. */
+        {.end_s = 150, .starts = 2},
+        {.cluster_end_s = 90, .starts = 3},
+        {.host_end_s = 90, .starts = 3},
     };
+    const struct host_claim claim = claim_until(NOON_S);
 
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        begin("* * * * *", NOON_S + 185,
-              &(struct host_claim){1, 1, 1, NOON_S, NOON_S, NOON_S, 0, 0, 0});
+        begin_with("* * * * *", NOON_S + 185, (struct host_cron_options){.stored = &claim},
+                   /* is_offline= */ true);
         set_stops(cases[i].seen_until_ms, cases[i].drained);
-        x.start.last_pause_start_ms = (NOON_S + cases[i].start_s) * 1000;
-        x.start.last_pause_end_ms = (NOON_S + cases[i].end_s) * 1000;
-        x.start.cluster_resumed_ms = (NOON_S + cases[i].cluster_end_s) * 1000;
+        x.start.last_pause_end_ms = cases[i].end_s ? (NOON_S + cases[i].end_s) * 1000 : 0;
+        x.start.cluster_resumed_ms =
+            cases[i].cluster_end_s ? (NOON_S + cases[i].cluster_end_s) * 1000 : 0;
+        x.start.host_resumed_ms = cases[i].host_end_s ? (NOON_S + cases[i].host_end_s) * 1000 : 0;
         set_stops(0, /* drained= */ false);
         pass(60);
-        assert_int_equal(x.starts, cases[i].starts);
+        if (x.starts != cases[i].starts)
+            fail_msg("case %zu has %u starts", i, x.starts);
         x.starts = 0;
         x.now_s -= HOUR_S; /* this does not restore the pause */
         pass(60);
         assert_int_equal(x.starts, 1);
     }
+}
+
+/* Goal: a daemon that the cluster has assigned is requeued by a drain, and ends with its host. */
+static void test_interrupted_daemon_of_the_cluster(_unused_ void **state) {
+    Chronos__V1__AttemptRef ref = CHRONOS__V1__ATTEMPT_REF__INIT;
+    Chronos__V1__Assignment a = CHRONOS__V1__ASSIGNMENT__INIT;
+    const struct wall now = {NOON_S * 1000};
+    enum host_permit why;
+
+    begin("@reboot", NOON_S,
+          &(struct host_claim){.boot_id = 1,
+                               .boot = HOST_BOOT_LISTED,
+                               .items_count = 1,
+                               .items = &(struct host_boot_item){.key = 1, .state = BOOT_AWAITED}});
+    a.attempt = &ref;
+    a.schedule_id = x.entry.schedule;
+    a.is_entry = true;
+    a.tick_ms = now.ms;
+    for (int host_stops = 0; host_stops <= 1; host_stops++) {
+        Chronos__V1__AttemptReport report = CHRONOS__V1__ATTEMPT_REPORT__INIT;
+
+        ref.fencing_token = ++ref.attempt;
+        assert_int_equal(host_cron_arbitrate(x.cron, &a, now, &why), HOST_CRON_START);
+        host_cron_assigned(x.cron, &a);
+        a.tick_ms -= 1000; /* the job of another boot */
+        assert_int_equal(host_cron_arbitrate(x.cron, &a, now, &why), HOST_CRON_WITHDRAW);
+        a.tick_ms += 1000;
+        report.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED;
+        report.started = true;
+        host_cron_interrupt(x.cron, ref.attempt, host_stops, &report);
+        assert_int_equal(report.outcome,
+                         host_stops ? CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED
+                                    : CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED);
+    }
+    set_stops(-1, /* drained= */ false);
+    assert_int_equal(host_cron_arbitrate(x.cron, &a, now, &why), HOST_CRON_WAIT);
+    a.is_extra = a.is_manual = true;
+    assert_int_equal(host_cron_arbitrate(x.cron, &a, now, &why), HOST_CRON_START);
 }
 
 static void test_settings_that_need_the_cluster(_unused_ void **state) {
@@ -389,6 +447,7 @@ int main(void) {
         cmocka_unit_test_teardown(test_crash_of_an_idle_host, end),
         cmocka_unit_test_teardown(test_edit_while_an_idle_host_restarts, end),
         cmocka_unit_test_teardown(test_catch_up_after_a_pause, end),
+        cmocka_unit_test_teardown(test_interrupted_daemon_of_the_cluster, end),
         cmocka_unit_test_teardown(test_settings_that_need_the_cluster, end),
     };
 

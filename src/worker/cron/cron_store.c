@@ -1,6 +1,5 @@
-#include "worker/cron_store.h"
+#include "worker/cron/cron_store.h"
 
-#include "base/crc32c.h"
 #include "common/client/worker_dir.h"
 #include "lib/schedule/cron_entry.h"
 
@@ -10,13 +9,17 @@
 #include <string.h>
 #include <unistd.h>
 
+#define RESERVE_BYTES (256UL * 1024) /* in the journal, for the results of running entries */
+
 /* This record follows the claim in the same file. */
 struct index_file {
     uint64_t index, complement;
 };
 
-void cron_store_init(struct cron_store *s, int data_fd, const struct logger *log) {
+void cron_store_init(struct cron_store *s, int data_fd, uint64_t directory,
+                     const struct logger *log) {
     *s = (struct cron_store){.log = log, .data_fd = data_fd, .dir_fd = -1, .claim_fd = -1};
+    s->directory = directory;
 }
 
 void cron_store_open(struct cron_store *s) {
@@ -39,6 +42,8 @@ void cron_store_open(struct cron_store *s) {
     /* The records do not depend on the boot. */
     if (!s->journal && journal_open(s->dir_fd, "", NULL, NULL, &s->journal, &why) < 0)
         log_warn(s->log, "cannot store the runs of crontab entries", "error=\"%s\"", why.s);
+    if (s->journal)
+        (void) journal_reserve(s->journal, RESERVE_BYTES);
     s->has_started = true;
     cron_store_sync(s);
     (void) fsync(s->dir_fd);
@@ -58,20 +63,34 @@ void cron_store_done(struct cron_store *s) {
 
 /* ---- the claim ------------------------------------------------------------------------------- */
 
+/* The copy is outdated only if a worker of release 0.6.0 has run since, or /run outlasts boots. */
 bool cron_store_read_claim(const struct cron_store *s, struct host_claim *ret) {
-    return worker_dir_read_claim(s->claim_fd, ret);
+    const bool has_claim = worker_dir_read_claim(s->claim_fd, ret);
+    struct host_claim copy;
+
+    if (!worker_dir_read_copy(s->directory, &copy))
+        return has_claim;
+    if (has_claim && ret->start > copy.start)
+        free(copy.items);
+    else
+        *ret = copy;
+    return true;
 }
 
 void cron_store_claim(struct cron_store *s, const struct host_claim *claim, bool sync) {
     const struct {
         struct claim_file claim;
         struct index_file index; /* the runs need it next, so it shares the sync */
-    } f = {{.claim = *claim, .checksum = crc32c(claim, sizeof(*claim))},
-           {.index = s->index, .complement = ~s->index}};
+    } f = {worker_dir_pack_claim(claim), {.index = s->index, .complement = ~s->index}};
     const size_t len = sync ? sizeof(f) : sizeof(f.claim);
+    int r;
 
     if (s->claim_fd < 0)
         return;
+    r = worker_dir_write_copy(s->directory, claim);
+    if (r < 0 && !s->copy_is_failing)
+        log_warn(s->log, "cannot write to /run", "error=\"%s\"", err_name(r));
+    s->copy_is_failing = r < 0;
     if (pwrite(s->claim_fd, &f, len, 0) == (ssize_t) len &&
         (!sync || fdatasync(s->claim_fd) == 0)) {
         s->stored_index = sync ? s->index : s->stored_index;
@@ -119,14 +138,33 @@ static void note(struct cron_store *s, int r) {
     s->is_failing = r < 0;
 }
 
+/* A stored start without a result would be reported as lost. On a full disk, the journal's reserve
+ * is therefore kept for the results of the starts that it has, without their output. */
 void cron_store_put(struct cron_store *s, const Chronos__V1__CronRun *run) {
     const struct ref ref = cron_store_ref(run);
-    const size_t len = chronos__v1__cron_run__get_packed_size(run);
-    _cleanup_(freep) uint8_t *packed = s->journal ? malloc(len) : NULL;
+    _cleanup_(freep) uint8_t *packed = NULL;
+    Chronos__V1__AttemptReport result;
+    Chronos__V1__CronRun x = *run;
+    size_t len = chronos__v1__cron_run__get_packed_size(run);
 
+    if (!s->journal)
+        return;
+    if (!journal_reserve(s->journal, len + RESERVE_BYTES)) {
+        if (!journal_has(s->journal, &ref) &&
+            (!run->result || !journal_reserve(s->journal, RESERVE_BYTES / 2))) {
+            note(s, -ENOSPC);
+            return;
+        }
+        if (run->result) {
+            result = *run->result;
+            result.output_tail.len = 0;
+            x.result = &result;
+        }
+    }
+    packed = malloc(len);
     if (!packed)
         return;
-    (void) chronos__v1__cron_run__pack(run, packed);
+    len = chronos__v1__cron_run__pack(&x, packed);
     note(s, journal_ended(s->journal, &ref, slice_of(packed, len)));
     s->has_started = s->has_started || !run->result;
 }

@@ -1,4 +1,4 @@
-#include "worker/cron_mirror.h"
+#include "worker/cron/cron_mirror.h"
 
 #include "base/buf.h"
 #include "platform/os/files.h"
@@ -31,7 +31,6 @@ struct cron_mirror {
     pid_t pid;
     uint64_t created_ms, heard_ms; /* of the loop's clock */
     char problem[CRON_MIRROR_PACKET_BYTES];
-    bool has_synced;
 };
 
 static void set_problem(struct cron_mirror *m, const char *problem) {
@@ -80,14 +79,14 @@ static void take_part(struct cron_mirror *m, struct slice part, bool is_last) {
     }
 }
 
-static void on_readable(uv_poll_t *p, _unused_ int status, _unused_ int events) {
-    struct cron_mirror *m = p->data;
+/* Handles one packet. Returns false if there is none. */
+static bool receive(struct cron_mirror *m) {
     char packet[1 + CRON_MIRROR_PART_BYTES + 1] = "";
     const ssize_t n = recv(m->fd, packet, sizeof(packet) - 1, MSG_DONTWAIT);
 
     if (n < 0 && (errno == EAGAIN || errno == EINTR))
-        return;
-    m->heard_ms = uv_now(p->loop);
+        return false;
+    m->heard_ms = uv_now(m->loop);
     if (n <= 0) {
         hang_up(m);
         set_problem(
@@ -98,13 +97,18 @@ static void on_readable(uv_poll_t *p, _unused_ int status, _unused_ int events) 
     } else if (packet[0] == CRON_MIRROR_TABLE || packet[0] == CRON_MIRROR_TABLE_END) {
         take_part(m, slice_of(packet + 1, (size_t) n - 1), packet[0] == CRON_MIRROR_TABLE_END);
     } else if (packet[0] == CRON_MIRROR_SYNCED) {
-        m->has_synced = true;
+        m->cb->on_synced(m->arg);
     } else if (packet[0] == CRON_MIRROR_LOG) {
         log_info(m->log, "mirrored a crontab entry", "change=\"%s\"", packet + 1);
     } else {
         set_problem(m, packet + 1);
         be_ready(m);
     }
+    return true;
+}
+
+static void on_readable(uv_poll_t *p, _unused_ int status, _unused_ int events) {
+    (void) receive(p->data);
 }
 
 /* Returns 0 or -errno. */
@@ -157,6 +161,9 @@ static bool has_stopped_cron(const struct cron_mirror *m) {
 void cron_mirror_check(struct cron_mirror *m) {
     const enum cron_mode mode = worker_dir_cron_mode(m->data_dir);
 
+    /* After a freeze, the timer precedes the tables that have arrived in the meantime. */
+    while (m->poll && receive(m))
+        continue;
     if (m->poll && uv_now(m->loop) - m->heard_ms > SILENCE_MS) {
         (void) kill(m->pid, SIGKILL); /* its socket is open, so the pid is still its own */
         hang_up(m);
@@ -175,10 +182,6 @@ void cron_mirror_check(struct cron_mirror *m) {
         m->cb->on_table(m->arg, slice_of("", 0));
     if (mode != CRON_MODE_MIRROR || uv_now(m->loop) - m->created_ms >= READY_MS)
         be_ready(m);
-}
-
-bool cron_mirror_has_synced(const struct cron_mirror *m) {
-    return m->has_synced;
 }
 
 bool cron_mirror_is_running(const struct cron_mirror *m) {

@@ -18,6 +18,7 @@ struct cron_mirror_callbacks {
     void (*on_problem)(void *arg); /* the problem has changed */
     /* Passes a packed HostTable, which may equal the previous one. */
     void (*on_table)(void *arg, struct slice packed);
+    void (*on_synced)(void *arg); /* the last table has the cluster's current state */
 };
 
 /* @data_dir and @cb are borrowed. Returns 0 or -ENOMEM. */
@@ -31,8 +32,6 @@ struct cron_mirror *cron_mirror_free(struct cron_mirror *m);
  * second unless cron_mirror_is_running(). */
 void cron_mirror_check(struct cron_mirror *m);
 bool cron_mirror_is_running(const struct cron_mirror *m);
-/* Returns true if the process has read the schedules from the cluster since the worker started. */
-bool cron_mirror_has_synced(const struct cron_mirror *m);
 /* Makes the process compute the end of the minute again. */
 void cron_mirror_clock_changed(struct cron_mirror *m);
 /* Reports that the worker has connected, which is the first time in this boot if @booted. */

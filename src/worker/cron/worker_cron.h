@@ -18,18 +18,25 @@ struct worker_cron *worker_cron_free(struct worker_cron *c);
 
 /* Replaces the entries with the HostTable @packed. */
 void worker_cron_set_table(struct worker_cron *c, struct slice packed);
+/* Notes that the table has the cluster's current state. */
+void worker_cron_confirm(struct worker_cron *c);
 /* Returns true if an entry of the table has this value of the label crontab.entry. */
 bool worker_cron_has_entry(const struct worker_cron *c, const char *label);
-/* Returns the cause of the alarm crontab, or "". */
-const char *worker_cron_problem(const struct worker_cron *c);
+/* Sets crontab_problem, which borrows from @c, and cron_held. */
+void worker_cron_describe(struct worker_cron *c, Chronos__V1__WorkerHeartbeat *io);
 
 bool worker_cron_is_local(const struct ref *ref);
 /* Takes the result of @ref if that is a local run. Otherwise returns false. */
 bool worker_cron_finish(struct worker_cron *c, const struct ref *ref,
                         const Chronos__V1__AttemptReport *result);
+/* These are like the functions of host_cron.h, for any attempt @ref. */
+bool worker_cron_is_boot_run(const struct worker_cron *c, const struct ref *ref);
+void worker_cron_interrupt(struct worker_cron *c, const struct ref *ref,
+                           Chronos__V1__AttemptReport *io);
 /* These take an assignment of the crontab entry @label. Call the second if it is started. */
 enum host_cron_verdict worker_cron_arbitrate(struct worker_cron *c,
-                                             const Chronos__V1__Assignment *a, const char *label);
+                                             const Chronos__V1__Assignment *a, const char *label,
+                                             enum host_permit *ret_why);
 void worker_cron_assigned(struct worker_cron *c, const Chronos__V1__Assignment *a);
 
 /* Notes a new session with a cluster of the feature level @level. 0 means that it has ended. */
