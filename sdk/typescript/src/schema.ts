@@ -114,9 +114,9 @@ export interface Http {
   pollMs: number;
   /** If true, the body is the JSON object {"inputs": ..., "params": ...} with the results of the job's dependencies and the parameters of its run. With the rule ALL_DONE or ANY_FAILED, it also has "upstreamFailures", and with Step.forEach, "item". It cannot be combined with body. */
   sendInputs: boolean;
-  /** If true, the job has no result, and its dependents receive null. Otherwise, a job with dependents fails if its response is text or JSON and cannot be passed on, for example because it exceeds 64 KiB. It requires feature level 5. */
+  /** If true, the job has no result, and its dependents receive null. Otherwise, a job with dependents fails if its response is UTF-8 text or JSON and cannot be passed on, for example because it exceeds 64 KiB. It requires feature level 5. */
   noResult: boolean;
-  /** If true, a job with dependents fails for any response that cannot be passed on. Otherwise, their inputs omit such a response if it is binary, such as an image. It requires feature level 6. */
+  /** If true, a job with dependents fails for any response that cannot be passed on. Otherwise, their inputs omit such a response if it is not UTF-8 text, such as an image. It requires feature level 6. */
   requireResult: boolean;
 }
 
@@ -222,7 +222,7 @@ export interface JobSpec {
   tasks: number;
   /** If true, the job may also start on a host that cannot enforce memoryBytes, cpuMilli or tasks. At least one of these limits must be set. It requires feature level 2. */
   limitsOptional: boolean;
-  /** If the worker is unreachable for this many milliseconds, the attempt is declared lost and the job starts on another worker. The last allowed attempt of a command is not declared lost until its time limit has passed. The default is the cluster's worker.lostAfter setting, or for a task with attempts left, at most half of its remaining total time, but no less than the lease. Limits: 0 to 31,536,000,000 (365 days), or -1 (wait until the time limit). */
+  /** If the worker is unreachable for this many milliseconds, the attempt is declared lost and the job starts on another worker. The last allowed attempt of a command is not declared lost until its time limit has passed. The default is the cluster's worker.lostAfter setting. Limits: 0 to 31,536,000,000 (365 days), or -1 (wait until the time limit). */
   lostAfterMs: number;
   /** This is the retry policy. If it is absent, a failed job is not retried. It requires feature level 2. */
   retry?: Retry;

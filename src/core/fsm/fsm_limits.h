@@ -34,7 +34,6 @@
 #define FSM_HOST_SCOPE_LEVEL 6  /* certificates have scopes, and calendars can be private */
 #define FSM_ELASTIC_LEVEL 6     /* ephemeral workers, and queues whose workers start on demand */
 #define FSM_PER_KEY_LEVEL 6     /* order for each unique key, and a rate for each limit key */
-#define FSM_RESCUE_LEVEL 7      /* a lost task moves before its total timeout expires */
 #define FSM_STOPS_LEVEL 7       /* hosts learn when stops ended, and defer @reboot (ADR-0088) */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */

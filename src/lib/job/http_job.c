@@ -213,9 +213,11 @@ bool http_job_is_document(struct slice tail, uint64_t total_bytes) {
 }
 
 bool http_job_can_omit(struct slice tail, uint64_t total_bytes) {
-    if (!http_job_is_document(tail, total_bytes))
-        return false;
-    /* Text has no NUL, and neither UTF-8 nor Latin-1 has a letter that starts with 10 in binary. */
-    return memchr(tail.data, 0, tail.len) ||
-           (total_bytes == tail.len && (tail.data[0] & 0xc0) == 0x80);
+    struct slice text = tail;
+
+    /* The end of a large body can start within a character. */
+    while (total_bytes > tail.len && text.len > 0 && tail.len - text.len < 3 &&
+           (text.data[0] & 0xc0) == 0x80)
+        text = slice_of(text.data + 1, text.len - 1);
+    return http_job_is_document(tail, total_bytes) && utf8_text_bytes(text) < text.len;
 }

@@ -18,17 +18,12 @@ static const struct job_model *model_with(const struct world *w, uint64_t index)
     return !w->restored && m->index >= index ? m : NULL;
 }
 
-/* J13: a task gets as much time without contact as a command, less the slack of its polls,
- * unless its total timeout leaves less. */
+/* J13: a task gets as much time without contact as a command, less the slack of its polls. */
 static void check_deadline(struct world *w, const struct job_model *m, uint64_t seq,
                            const Chronos__V1__TaskAssignment *a) {
+    const int64_t least_ms = (int64_t) ((w->lost_after_ns - w->beat_ns / 4) / NS_PER_MS) - 1;
     const struct jm_job *j = job_model_find(m, seq);
-    uint64_t allowed_ns = w->lost_after_ns;
-    int64_t least_ms;
 
-    if (j->assigned_level >= JM_RESCUE_LEVEL && j->spec.times.total_ms > 0)
-        allowed_ns = MIN(allowed_ns, (uint64_t) j->borne_ms * NS_PER_MS);
-    least_ms = (int64_t) ((allowed_ns - w->beat_ns / 4) / NS_PER_MS) - 1;
     if (j->token == a->attempt->fencing_token && j->assigned_level >= JM_DEADLINE_LEVEL &&
         j->spec.limits.lost_after_ms == 0 && a->lost_after_ms >= 0 && a->lost_after_ms < least_ms)
         sim_fail(w,

@@ -32,7 +32,6 @@
     5 /* a 202 ends a series of failures, and an unusable response is recorded                     \
        */
 #define JM_DEADLINE_LEVEL 6 /* tasks wait for an unreachable worker as long as commands */
-#define JM_RESCUE_LEVEL 7   /* a total timeout shortens that wait */
 #define JM_APPS_LEVEL 5     /* shared losses of tasks are excused, and steps use all slots */
 #define JM_BACKSTOP_LEVEL 5 /* a breaker excuses a limited number of failures */
 #define JM_HOSTS_LEVEL 5    /* interruptions, goodbyes and retired schedules */

@@ -20,12 +20,6 @@ static int64_t end_of(const struct job_model *m, const struct jm_job *j) {
     return m->now_ms - m->steps_ms + j->spec.limits.run_ms + j->spec.limits.grace_ms + MARGIN_MS;
 }
 
-/* Returns true if the total timeout of @j limits the wait for its unreachable worker. */
-static bool is_hurried(const struct jm_job *j) {
-    return j->assigned_level >= JM_RESCUE_LEVEL && j->spec.wants.task[0] && j->ends_ms != 0 &&
-           j->spec.limits.lost_after_ms <= 0 && j->lost + 1 < j->max_attempts;
-}
-
 void jm_bear(const struct job_model *m, struct jm_job *j,
              const Chronos__Internal__V1__AssignJobItem *x) {
     int64_t own_ms = j->spec.limits.lost_after_ms;
@@ -41,8 +35,6 @@ void jm_bear(const struct job_model *m, struct jm_job *j,
     j->borne_ms = own_ms > 0 || (j->worker->tasks[0] && m->level < JM_DEADLINE_LEVEL)
                       ? own_ms
                       : x->lost_after_ms;
-    if (is_hurried(j))
-        j->borne_ms = MIN(j->borne_ms, (j->ends_ms - m->now_ms) / 2);
     if (!j->last && own_ms < 0)
         j->borne_ms = (j->spec.limits.run_ms + j->spec.limits.grace_ms + MARGIN_MS) / 4 * 5;
     j->borne_ms = MAX(j->borne_ms, x->lease_ms);

@@ -265,12 +265,12 @@ def test_dependents(c, w):
     page = b"<html>" + b"x" * 70_000 + b"</html>\n"
     archive = b"PK\3\4\0" * 14_000
     for body, fields in ((page, {}), (b'"a","b"\n' * 9000, {}), ("ä\n".encode() * 30_000, {}),
-                         ("Ärger,1\n".encode("latin-1"), {}), (b"pin 12345678", signed)):
+                         ("€".encode() * 30_000, {}), (b"pin 12345678", signed)):
         first, second = pair(body, **fields)
         c.check(f"the text {body[:12]!r} is not omitted", (first.state, second.state) == (rpc.FAILED, rpc.CANCELLED) and
                 "--no-result" in first.failure_message, first)
     c.equal("unless there is no result", json.loads(pair(page, no_result=True)[1].output_tail), {"up": None})
-    for body in (b"\x89PNG\r\n", archive):
+    for body in (b"\x89PNG\r\n", archive, "<p>Café</p>".encode("latin-1"), b"\x08\x96\x01"):
         first, second = pair(body)
         c.equal(f"the document {body[:12]!r} is omitted, with a reason",
                 (first.state, bool(first.result_error), second.output_tail), (rpc.COMPLETED, True, b"{}\n"))

@@ -14,8 +14,6 @@
  * Even its last attempt is therefore lost after lost_after, although the worker keeps running it in
  * case the whole cluster is down. The cluster itself ends an attempt that outlasts its time limit,
  * unless the worker is unreachable. Below feature level 6, a task's default timeout is the lease.
- * From level 7, it is at most half of the time that the job's total timeout leaves, so that the
- * next attempt has time to run.
  *
  * The timeouts of an attempt are recorded when the job is assigned. Times are stored minus the sum
  * of all clock steps, so setting the clock does not expire a timeout. Pure. */
@@ -57,21 +55,6 @@ static int64_t not_before(const struct fsm *f, const struct apply *a,
     return life_ms == 0 ? -1 : MAX(a->now_ms - f->clock_steps_ms + life_ms, 1);
 }
 
-static bool is_last_attempt(const struct record_job *rec) {
-    return rec->lost_attempts + 1 >= rec->max_attempts;
-}
-
-/* Returns the timeout of a task that sets none, given the cluster's @default_ms. The caller raises
- * it to the lease. Giving up a last attempt sooner would gain nothing. */
-static int64_t task_default_ms(const struct fsm *f, const struct apply *a,
-                               const struct record_job *rec, int64_t default_ms) {
-    if (f->feature_level < FSM_COMPAT_LEVEL)
-        return 0;
-    if (f->feature_level < FSM_RESCUE_LEVEL || rec->end_by_ms <= 0 || is_last_attempt(rec))
-        return default_ms;
-    return MIN(default_ms, (rec->end_by_ms - (a->now_ms - f->clock_steps_ms)) / 2);
-}
-
 void lost_timeout_set(const struct fsm *f, const struct apply *a, const struct item_assign *s,
                       const struct fsm_worker *w, struct record_job *rec) {
     struct record_job_spec l;
@@ -85,10 +68,9 @@ void lost_timeout_set(const struct fsm *f, const struct apply *a, const struct i
     l = limits_of(rec->spec);
     if (l.lost_after_ms > 0)
         rec->lost_after_ms = l.lost_after_ms;
-    else
-        rec->lost_after_ms =
-            w->tasks ? task_default_ms(f, a, rec, s->lost_after_ms) : s->lost_after_ms;
-    if (is_last_attempt(rec) && !w->tasks && !w->ephemeral)
+    else if (!w->tasks || f->feature_level >= FSM_COMPAT_LEVEL)
+        rec->lost_after_ms = s->lost_after_ms;
+    if (rec->lost_attempts + 1 >= rec->max_attempts && !w->tasks && !w->ephemeral)
         rec->lost_not_before_ms = not_before(f, a, &l);
     else if (l.lost_after_ms < 0 && longest_life_ms(&l) == 0)
         rec->lost_not_before_ms = -1;
@@ -151,8 +133,9 @@ int64_t fsm_job_lost_after_ms(const struct fsm_job *j) {
 
 int64_t fsm_job_stop_after_ms(const struct fsm_job *j, const struct record_job *rec) {
     const int64_t lost_after_ms = fsm_job_lost_after_ms(j);
+    const bool is_last = rec->lost_attempts + 1 >= rec->max_attempts;
 
-    return j->worker->tasks && lost_after_ms > 0 && is_last_attempt(rec) ? -1 : lost_after_ms;
+    return j->worker->tasks && lost_after_ms > 0 && is_last ? -1 : lost_after_ms;
 }
 
 bool fsm_task_is_late(const struct fsm *f, const struct record_job *rec, int64_t now_ms) {

@@ -546,7 +546,6 @@ static size_t pack_job(const struct job_args *job, uint8_t out[SPEC_BYTES_MAX]) 
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
     Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
     Chronos__V1__Retry retry = CHRONOS__V1__RETRY__INIT;
-    Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
     char ids[FSM_AFTER_MAX + 1][JOB_ID_BYTES_MAX], *after[FSM_AFTER_MAX + 1];
 
     spec.after = after;
@@ -561,11 +560,6 @@ static size_t pack_job(const struct job_args *job, uint8_t out[SPEC_BYTES_MAX]) 
     unique.on_conflict = job->on_conflict;
     spec.unique = job->unique ? &unique : NULL;
     spec.retry = job->retry ? &retry : NULL;
-    if (job->task) {
-        task.name = pb_text(job->task);
-        spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
-        spec.task = &task;
-    }
     spec.queue = pb_text(job->queue);
     spec.limit_key = pb_text(job->limit_key);
     spec.host = pb_text(job->host);

@@ -44,7 +44,6 @@ struct fixture_setup {
 struct job_args {
     const char *queue, *idempotency_key, *limit_key, *host, *require;
     const char *unique; /* the unique key */
-    const char *task;   /* the name of the task */
     Chronos__V1__UniqueConflict on_conflict;
     uint64_t after; /* the only upstream job; use `upstreams` for several */
     const uint64_t *upstreams;

@@ -210,18 +210,17 @@ static void test_both_killed(void **state) {
 }
 
 /* Goal: without contact to the cluster a job is dead before its time is over, whether its worker
- * lives, is stopped, or was killed for good; it is then given back. Method: a lease of 1.6 s on an
- * idle machine, and a job that ignores SIGTERM. */
+ * lives, is stopped, or was killed for good; it is then given back. Method: a lease of 1.6 s and a
+ * job that ignores SIGTERM. The bound is exact on an idle machine. */
 static void test_silence(void **state) {
     (void) state;
     for (int how = 0; how < 3; how++) {
-        const uint32_t lease_ms = (uint32_t) os_test_scaled_ms(1600);
         struct node_report *r;
         uint64_t silent_ns;
         struct scene s;
         char line[300];
 
-        begin(&s, NULL, lease_ms);
+        begin(&s, NULL, 1600);
         (void) snprintf(line, sizeof(line),
                         "trap '' TERM; echo > %s; while :; do sleep 0.05; done # %s", s.ready,
                         s.needle);
@@ -234,7 +233,7 @@ static void test_silence(void **state) {
         if (how == 2)
             kill_worker(&s.p);
         worker_wait_processes(s.needle, 0);
-        assert_true((uv_hrtime() - silent_ns) / NS_PER_MS < lease_ms);
+        assert_true((uv_hrtime() - silent_ns) / NS_PER_MS < (uint64_t) os_test_scaled_ms(1600));
         s.n.ack_heartbeats = true;
         if (how == 1)
             assert_int_equal(kill(s.p.pid, SIGCONT), 0);

@@ -24,7 +24,6 @@ struct hello {
     uint64_t incarnation, directory, start;
     uint64_t held[4][2], gone[4][2]; /* up to a job 0 */
     bool silent;                     /* a program that does not tell what is gone */
-    const char *tasks;               /* those of an application worker */
 };
 
 static size_t name(const uint64_t (*list)[2], Chronos__Internal__V1__HeldAttempt *h,
@@ -54,8 +53,6 @@ static enum fsm_code say_hello(struct fixture *x, const char *id, const struct h
     item.directory = of->directory;
     item.start = of->start;
     item.tells_gone = !of->silent;
-    item.tasks = pb_text(of->tasks);
-    item.poll_hash = of->tasks ? 1 : 0;
     item.held = held_of;
     item.n_held = name((const uint64_t(*)[2]) of->held, held, held_of);
     item.gone = gone_of;
@@ -201,44 +198,6 @@ static void test_own_patience(void **state) {
         assert_int_equal(fixture_update(&x, seq, token(&x, seq), O(COMPLETED)), FSM_OK);
     }
     fixture_done(&x);
-}
-
-/* Goal: from level 7, the total timeout of a task leaves time for the attempt after a lost one.
- * Method: a job waits, the clock is set, and the job is assigned. */
-static void test_total_timeout(void **state) {
-    static const struct {
-        uint32_t level, max_attempts;
-        const char *task;
-        int64_t total_ms, waited_ms, own_ms, expected_ms;
-    } rows[] = {
-        {7, 3, "t", 60000, 0, 0, 30000},          {7, 3, "t", 600000, 520000, 0, 40000},
-        {7, 3, "t", 20000, 0, 0, LEASE_MS},       {7, 3, "t", 20000, 30000, 0, LEASE_MS},
-        {7, 3, "t", 600000, 0, 0, LOST_AFTER_MS}, {7, 3, "t", 0, 0, 0, LOST_AFTER_MS},
-        {7, 3, "t", 60000, 0, 50000, 50000},      {7, 1, "t", 60000, 0, 0, LOST_AFTER_MS},
-        {7, 3, NULL, 60000, 0, 0, LOST_AFTER_MS}, {6, 3, "t", 60000, 0, 0, LOST_AFTER_MS},
-    };
-
-    (void) state;
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        const struct hello h = {.incarnation = 7, .directory = 5, .tasks = rows[i].task};
-        const uint32_t level = rows[i].level;
-        struct fixture x;
-
-        fixture_begin(&x, (struct fixture_setup){.node_level = level, .level = level});
-        (void) fixture_add_job(&x, JOB(.task = rows[i].task, .max_attempts = rows[i].max_attempts,
-                                       .total_timeout_ms = rows[i].total_ms,
-                                       .lost_after_ms = rows[i].own_ms));
-        x.now_ms += rows[i].waited_ms + 3600000;
-        assert_int_equal(fixture_do(&x, cmd_step_clock(3600000, x.now_ms)), FSM_OK);
-        assert_int_equal(say_hello(&x, "w1", &h), FSM_OK);
-        assert_int_equal(assign(&x, 1, "w1", 7), FSM_OK);
-        assert_int_equal(fsm_job_lost_after_ms(fsm_job_find(x.f, 1)), rows[i].expected_ms);
-        assert_int_equal(lose(&x, "w1", 7, rows[i].expected_ms - 1, false), FSM_OK);
-        assert_int_equal(fsm_job_find(x.f, 1)->state, S(RUNNING));
-        assert_int_equal(lose(&x, "w1", 7, rows[i].expected_ms, false), FSM_OK);
-        assert_int_equal(x.out->events_count, 1);
-        fixture_done(&x);
-    }
 }
 
 /* Goal: the result of an attempt that was out of reach counts; one that its worker never began is
@@ -405,10 +364,9 @@ static void test_set_apart(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_silence),       cmocka_unit_test(test_own_patience),
-        cmocka_unit_test(test_comes_back),    cmocka_unit_test(test_older_workers),
-        cmocka_unit_test(test_declared),      cmocka_unit_test(test_set_apart),
-        cmocka_unit_test(test_total_timeout),
+        cmocka_unit_test(test_silence),    cmocka_unit_test(test_own_patience),
+        cmocka_unit_test(test_comes_back), cmocka_unit_test(test_older_workers),
+        cmocka_unit_test(test_declared),   cmocka_unit_test(test_set_apart),
     };
 
     return cmocka_run_group_tests_name("fsm_patience", tests, NULL, NULL);
