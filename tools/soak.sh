@@ -10,6 +10,8 @@
 #   schedules   real processes: 1,000 schedules every 10 s while the leader is killed every 7 s for
 #               CHRONOS_FAILOVER_S (600 s); then 4,000 every 5 s for CHRONOS_LOAD_S (180 s), against
 #               the goals for a machine with nothing else to do. Logs of what fails are kept, too.
+#   NAME        the generated test tests/system/*/test_NAME_generated.py, such as cron, in rounds of two
+#               minutes. The log of a round that fails is kept, and has the shrunk sequence.
 # CHRONOS_SOAK_EVENTS: events of each seed's time of faults (2000). Exit 1 when anything failed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -116,6 +118,27 @@ schedules() {
     done
 }
 
+# Each round ends by itself, so that the time limit does not interrupt shrinking.
+generated() { # script
+    local log round
+    while time_is_left; do
+        log=$kept/$part-$(date +%s).log
+        round=$(($(left) < 120 ? $(left) : 120))
+        runs=$((runs + 1))
+        if tools/python "$1" "$chronos" --seeds "$(($(date +%s) * 1000))-" --seconds "$round" >"$log" 2>&1; then
+            grep -E '^# +[0-9]+ sequences' "$log"
+        elif grep -q '^SKIPPED' "$log"; then
+            cat "$log" >&2
+            exit 2
+        elif [[ $stopped -eq 0 ]] || grep -q '^FAILED' "$log"; then
+            failures=$((failures + 1))
+            echo "$part failed: $log"
+            continue
+        fi
+        rm -f "$log"
+    done
+}
+
 [[ -x $sim ]] || { echo "$sim is not built" >&2; exit 1; }
 trap 'stopped=1' INT TERM
 case $part in
@@ -124,6 +147,11 @@ schedules)
     [[ -x $chronos ]] || { echo "$chronos is not built" >&2; exit 1; }
     schedules
     ;;
-*) echo "PART=$part: sim or schedules" >&2; exit 2 ;;
+*)
+    scripts=(tests/system/*/"test_${part}_generated.py")
+    [[ -f ${scripts[0]} ]] || { echo "PART=$part: sim, schedules or a generated test, such as cron" >&2; exit 2; }
+    [[ -x $chronos ]] || { echo "$chronos is not built" >&2; exit 1; }
+    generated "${scripts[0]}"
+    ;;
 esac
 summary

@@ -105,13 +105,13 @@ def use_service_defaults():
         resource.setrlimit(limit, (soft, resource.getrlimit(limit)[1]))
 
 
-def enter():
-    """Restarts the script in its own namespaces."""
+def enter(*options):
+    """Restarts the script in its own namespaces. The options of unshare(1) add further ones."""
     if checks.HOST_UID != 0 or not CRON:
         checks.skip_script("this test needs root and Debian's cron")
     if not os.environ.get("CHRONOS_TEST_HOST"):
         os.environ["CHRONOS_TEST_HOST"] = "yes"
-        checks.restart_in_namespaces("--mount", "--uts")
+        checks.restart_in_namespaces("--mount", "--uts", *options)
 
 
 class Host:

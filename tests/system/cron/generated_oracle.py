@@ -1,0 +1,358 @@
+"""The rules for the entries of a crontab host. A stop is a hold, a drain, or a pause of a schedule, queue or cluster.
+
+Once      An entry starts at most once for a minute or a boot, whether cron or Chronos starts it.
+Allowed   When Chronos starts an entry, the line is in its file, cron is stopped, and no stop is in force. The same was
+          true when the tick was due. An @reboot line was in its file at the boot.
+Complete  A tick that nothing hinders starts if cron or the worker runs in its minute. Each @reboot line starts for each
+          boot, when its stops have ended.
+Honest    The history, `check` and `why` agree with the ledger and the stops, `cron disable` names the stops that it
+          ends, and `check` returns to OK.
+
+Each exception quotes the manual. The oracle reads only the record of the test, and knows nothing else of Chronos.
+"""
+import bisect
+import collections
+import itertools
+import re
+import time
+
+from tests.system.cron.generated_record import AT_BOOT, CLUSTER_STOPS, TIMED
+from tests.system.lib.generated import Violation
+
+EFFECT_S = 1  # An operation takes effect within this time.
+CONNECT_S = 20  # A worker that can reach the node has done so, and has exchanged all news, after this time.
+START_S = 20  # A due entry starts within this time.
+CATCH_UP_S = 10  # Like cron, the worker takes this long for each minute that it catches up.
+CONTACT = {"worker", "link", "node"}
+HOST_STOPS = {"hold", *CLUSTER_STOPS}
+WORDS = {"hold": r"\b(hold|held)\b", "pause": r"\bpaused?\b", "drain": r"\bdrain"}
+EXITED = {"COMPLETED", "FAILED"}  # These outcomes state that the command has run.
+RUN_STATES = EXITED | {"RUNNING", "PENDING", "LOST", "CANCELLED"}
+
+
+def stops_of(entry, facts):
+    return facts & (HOST_STOPS | {f"schedule pause {entry}"})
+
+
+def kind_of(stops):
+    return " ".join(min(stops).split()[:2])
+
+
+def names(text, stop):
+    return re.search(next(pattern for word, pattern in WORDS.items() if word in stop), text, re.IGNORECASE)
+
+
+def clock(seconds):
+    return time.strftime("%H:%M:%S", time.gmtime(seconds))
+
+
+class Timeline:
+    """Answers questions about the moments of a record, which it identifies by their indexes."""
+
+    def __init__(self, record):
+        self.record, self.moments = record, record.moments
+        self.times = [m.time for m in self.moments]
+        self.steps = [i for i, m in enumerate(self.moments) if m.event.startswith("step")]
+        self.due = collections.defaultdict(list)  # The moments at which the clock has reached each minute.
+        for i in range(1, len(self.moments)):
+            before, now = (int(m.wall) // 60 * 60 for m in self.moments[i - 1:i + 1])
+            for minute in range(before + 60, now + 1, 60) if now >= before else [now]:
+                self.due[minute].append(i)
+        self.known, self.suspected = self._knowledge()
+
+    def at(self, i, seconds):
+        """Returns the moment that lasts at this time after moment i, or None if the record ends earlier."""
+        wanted = self.times[i] + seconds
+        return max(bisect.bisect_right(self.times, wanted) - 1, 0) if wanted <= self.times[-1] else None
+
+    def always(self, first, last):
+        return frozenset.intersection(*(m.facts for m in self.moments[first:last + 1]))
+
+    def ever(self, first, last):
+        return frozenset.union(*(m.facts for m in self.moments[first:last + 1]))
+
+    def settled(self, i):
+        """Returns the facts that have taken effect at moment i."""
+        return self.always(self.at(i, -EFFECT_S), i)
+
+    def recent(self, i):
+        return self.ever(self.at(i, -EFFECT_S), i)
+
+    def is_connected(self, i):
+        return CONTACT <= self.always(self.at(i, -CONNECT_S), i)
+
+    def can_ask(self, i):
+        """Returns true if the worker is connected, or has been able to reach the node ever since it started."""
+        first = self.at(i, -CONNECT_S)
+        return self.is_connected(i) or ({"link", "node"} <= self.always(first, i) and any(
+            self.moments[k].event == "start worker" and "worker" in self.always(k, i) for k in range(first, i + 1)))
+
+    def _knowledge(self):
+        """Returns, for each moment, the facts that the host must know, and those that it may still believe.
+
+        "A pause, or a drain of the host's worker or node, applies once the host has learned of it."
+        """
+        known, suspected, copy = [frozenset()], [frozenset()], None
+        for i, m in enumerate(self.moments):
+            known.append(self.settled(i) & (m.facts if self.can_ask(i) else known[-1] | {"hold"}))
+            suspected.append(self.recent(i) | (frozenset() if self.is_connected(i) else suspected[-1] - {"hold"}))
+            if m.event == "snapshot":
+                copy = known[-1] | {"hold"}, suspected[-1] - {"hold"}
+            if m.event == "rolled back":
+                known[-1], suspected[-1] = known[-1] & copy[0], suspected[-1] | copy[1]
+        return known[1:], suspected[1:]
+
+    def version(self, entry, i):
+        return {fact for fact in self.moments[i].facts if fact.startswith(f"line {entry} ")}
+
+    def happened(self, event, first, last):
+        return any(m.event == event for m in self.moments[first:last + 1])
+
+    def boot(self, number):
+        """Returns the first moment of a boot, the first at which cron or the worker runs, and the last."""
+        indexes = [i for i, m in enumerate(self.moments) if m.boot == number and "up" in m.facts]
+        return indexes[0], next((i for i in indexes if {"cron", "worker"} & self.moments[i].facts), None), indexes[-1]
+
+
+class Oracle(Timeline):
+    def __init__(self, record):
+        super().__init__(record)
+        self.starts = collections.defaultdict(list)  # The starts of each entry, by minute or by boot.
+        for s in record.starts:
+            self.starts[s.entry, self.moments[s.moment].boot if s.entry in AT_BOOT else s.tick].append(s)
+        self.ticks = [(entry, minute, due[0]) for minute, due in self.due.items() for entry in TIMED
+                      if f"line {entry}" in self.moments[due[0]].facts and (entry != "even" or minute % 120 == 0)]
+        self.boots = range(1, self.moments[-1].boot + 1)
+
+    def violations(self):
+        return [Violation(f"{rule.__name__.capitalize()}: {kind}", detail)
+                for rule in (self.once, self.allowed, self.complete, self.honest) for kind, detail in rule()]
+
+    def counts(self):
+        return {"ticks": len(self.ticks), "required ticks": sum(self.must_start(*tick) for tick in self.ticks),
+                "starts": len(self.record.starts), "minutes": len(self.due), "boots": len(self.boots)}
+
+    def describe(self, s):
+        return f"{s.entry} started at {clock(self.moments[s.moment].wall)} for {clock(s.tick)}"
+
+    def is_retry(self, s):
+        return s.attempt > 1 and any(f"retry {s.entry}" in facts for facts in self.suspected[:s.moment])
+
+    def was_drained(self, s):
+        return s.ended and s.exit_code is None and {"worker drain", "node drain"} & self.suspected[s.ended]
+
+    def is_uninformed(self, s):
+        """The host cannot take account of "an edit, or the start of a cron daemon, while all processes of the worker
+        were frozen". Returns true if this start directly follows such a freeze."""
+        thaw = next((i for i in range(self.at(s.moment, -EFFECT_S), s.moment + 1)
+                     if re.match("thaw.* worker", self.moments[i].event)), None)
+        if thaw is None:
+            return False
+        awake = next(i for i in range(thaw - 1, -1, -1) if "worker" in self.moments[i].facts)
+        changed = self.ever(awake, thaw) - self.always(awake, thaw)
+        return any(fact == "cron" or fact.startswith(f"line {s.entry}") for fact in changed)
+
+    def may_follow(self, earlier, s):
+        """Returns true if the manual permits this second start for the same minute or boot."""
+        if earlier.attempt == 0 and self.is_uninformed(s):
+            return True
+        # After a rollback, "a run that the cluster has started and that is still running can start again."
+        if self.happened("rolled back", earlier.moment, min(earlier.ended or s.moment, s.moment)) and \
+                (self.is_retry(earlier) or self.may_need_cluster(s.entry, earlier.moment, earlier.moment)):
+            return True
+        if self.is_retry(s):
+            return earlier.exit_code != 0 and earlier.attempt == 1
+        # An entry that the cluster starts "can run again after the cluster is restored from a backup".
+        if self.happened("restored", earlier.moment, s.moment) and self.may_need_cluster(s.entry, s.moment, s.moment):
+            return True
+        # "An @reboot entry that Chronos itself has stopped starts again."
+        if s.entry in AT_BOOT:
+            return self.was_drained(earlier)
+        # "The clock goes back by less than 3 hours: Only entries with * in the minute or hour run again."
+        return s.entry != "fixed" and any(earlier.moment < i <= s.moment for i in self.due.get(s.tick, []))
+
+    def once(self):
+        for starts in self.starts.values():
+            for earlier, s in zip(starts, starts[1:]):
+                if not self.may_follow(earlier, s):
+                    who = "cron and Chronos" if (earlier.attempt == 0) != (s.attempt == 0) else "one daemon"
+                    yield f"{who} repeated a {'boot' if s.entry in AT_BOOT else 'minute'}", self.describe(s)
+
+    def obstacle(self, s, i, stops):
+        """Returns the reason why the start was forbidden at moment i, or None."""
+        if f"line {s.entry}" not in self.recent(i) and not self.is_uninformed(s):
+            return "the line was absent"
+        if "cron" in self.settled(i) and not self.is_uninformed(s):
+            return "cron ran"
+        return f"a {kind_of(stops)} was in force" if (stops := stops_of(s.entry, stops)) else None
+
+    def allowed(self):
+        for s in (s for s in self.record.starts if s.attempt > 0):
+            what = "a retry" if self.is_retry(s) else "an @reboot entry" if s.entry in AT_BOOT else "a tick"
+            if reason := self.obstacle(s, s.moment, self.known[s.moment]):
+                yield f"{what} started while {reason}", self.describe(s)
+            elif f"line {s.entry} {s.version}" not in self.recent(s.moment) and not self.is_uninformed(s):
+                yield f"{what} ran an outdated command", self.describe(s)
+            elif s.entry in AT_BOOT:
+                first, served, _ = self.boot(self.moments[s.moment].boot)
+                # The cluster also starts a line that "was restored between the boot and the host's first contact".
+                if self.may_need_cluster(s.entry, first, s.moment):
+                    served = next((i for i in range(served, s.moment) if self.can_ask(i)), s.moment)
+                if f"line {s.entry}" not in self.ever(first, served):
+                    yield "an @reboot line ran that was added after the boot", self.describe(s)
+            elif not self.is_retry(s):
+                # An operation in the very instant of a tick can count as before or after it.
+                instants = [k for i in self.due.get(s.tick, []) if i <= s.moment for k in (i, self.at(i, 0))]
+                reasons = [self.obstacle(s, i, self.settled(i) if self.can_ask(s.moment) else self.known[i])
+                           for i in instants]
+                if all(reasons):
+                    yield f"a tick ran that was {f'due while {reasons[0]}' if reasons else 'not due'}", self.describe(s)
+
+    def may_need_cluster(self, entry, first, last):
+        """ "A few settings [...] make an entry depend on the cluster." """
+        return any({f"overlap {entry}", "queue limit"} & facts for facts in self.suspected[first:last + 1])
+
+    def is_unhindered(self, entry, first, last):
+        return ({"enabled", f"line {entry}"} <= self.always(first, last) and "cron" not in self.ever(first, last) and
+                not any(stops_of(entry, facts) for facts in self.suspected[first:last + 1]))
+
+    def must_start(self, entry, minute, due):
+        first, end = self.at(due, -2 * EFFECT_S), self.at(due, 60)
+        # Like cron, the host notices a step of the clock only at its next wake-up.
+        if end is None or any(self.at(due, -70) <= i <= end for i in self.steps):
+            return False
+        if {"cron", f"line {entry}"} <= self.always(first, self.at(due, 2 * EFFECT_S)):
+            return True
+        served = next((i for i in range(due, end) if "worker" in self.moments[i].facts), None)
+        # "The worker is stopped for longer [than 5 minutes], or the host is off: The ticks are missed."
+        if served is None or "up" not in self.always(first, served) or \
+                "worker" not in self.ever(self.at(due, -240), due):
+            return False
+        behind = sum(self.at(due, -300) <= i < due and (i in self.steps or "worker" not in self.moments[i].facts)
+                     for moments in self.due.values() for i in moments)
+        last = self.at(served, START_S + CATCH_UP_S * behind)
+        if last is None or "worker" not in self.always(served, last) or not self.is_unhindered(entry, first, last):
+            return False
+        # A late tick starts only if "the entry's file" has not changed since.
+        # And if the worker has not seen cron exit, cron "counts as running until the worker starts".
+        awake = next(i for i in range(due, -1, -1) if "worker" in self.moments[i].facts)
+        if (served > due or behind) and (self.version(entry, first) != self.version(entry, last) or
+                                         "cron" in self.ever(self.at(awake, -CONNECT_S), due)):
+            return False
+        if not self.may_need_cluster(entry, self.at(due, -60), last):
+            return True
+        # With the overlap policy "skip", a tick does not run while an earlier run is open.
+        # A run is also open while it waits for a retry, or for a host that is out of contact.
+        previous = self.at(due, -60 - EFFECT_S)
+        is_open = f"overlap {entry}" in self.ever(previous, due) and (
+            {f"running {entry}", f"retry {entry}"} & self.ever(previous, due) or
+            not CONTACT <= self.always(previous, self.at(due, -55)))
+        contact = next((i for i in range(served, self.at(due, 60 - CONNECT_S)) if CONTACT <= self.moments[i].facts), 0)
+        if is_open or not contact or (last := self.at(contact, CONNECT_S + START_S)) is None:
+            return False
+        # The cluster can start only a line that the host has been able to report. If an entry stops needing it
+        # meanwhile, it "remains responsible for its ticks until the host has learned of that, so they can be missed."
+        reported = next((i for i in range(due, 0, -1) if self.is_connected(i)), 0)
+        if f"line {entry}" not in self.always(reported, due) or \
+                not {f"overlap {entry}", "queue limit"} & self.always(reported, last):
+            return False
+        # A restored cluster cannot know whether the tick has run.
+        return (CONTACT <= self.always(contact, last) and self.is_unhindered(entry, first, last) and
+                not self.happened("restored", due, last))
+
+    def could_boot(self, entry, first, last):
+        """Returns true if the @reboot entry has had the opportunity to start between these moments."""
+        for i in range(first, last):
+            # If the cluster starts the entry, it "starts within a minute after a stop".
+            needs_cluster = self.may_need_cluster(entry, first, i)
+            end = self.at(i, START_S + 60 * needs_cluster)
+            if end is None or end > last or f"line {entry}" not in self.always(first, end):
+                return False
+            if self.is_unhindered(entry, i, end) and (CONTACT if needs_cluster else {"worker"}) <= self.always(i, end):
+                return True
+        return False
+
+    def must_retry(self, s):
+        """Returns true if this run has failed under a retry policy, and its entry has stayed as it was."""
+        last = len(self.moments) - 1
+        reported = next((i for i in range(s.ended or last, last) if self.is_connected(i)), None)
+        return (s.exit_code == 1 and reported and any(seen.is_final for seen in self.record.inspections) and
+                all(f"retry {s.entry}" in facts for facts in self.known[self.at(s.moment, -CONNECT_S):reported]) and
+                f"line {s.entry} {s.version}" in self.always(s.moment, last) and
+                "cron" not in self.ever(s.moment, last) and self.was_collected(s) and
+                not any(self.happened(event, s.moment, last) for event in ("restored", "rolled back")))
+
+    def complete(self):
+        for entry, minute, due in self.ticks:
+            if not self.starts.get((entry, minute)) and self.must_start(entry, minute, due):
+                who = "the cluster" if self.may_need_cluster(entry, due, due) else "the host"
+                late = "" if {"worker", "cron"} & self.moments[due].facts else " after a delay"
+                yield f"{who} did not start a tick{late}", f"{entry} for {clock(minute)}"
+        for *_, s in self.starts.values():
+            if self.must_retry(s):
+                yield "a retry never started", self.describe(s)
+        for number, entry in itertools.product(self.boots, AT_BOOT):
+            (first, served, last), starts = self.boot(number), self.starts.get((entry, number))
+            if not starts and self.could_boot(entry, first, last):
+                stops, old = (stops_of(entry, f) for f in (self.moments[served].facts, self.suspected[served]))
+                when = f" in a {kind_of(stops)}" if stops else " after a stop" if old else ""
+                yield f"an @reboot entry never ran for a boot{when}", f"{entry}, {clock(self.moments[first].wall)}"
+            elif starts and self.was_drained(starts[-1]) and self.could_boot(entry, starts[-1].ended, last):
+                yield "an @reboot entry stayed stopped after a drain", self.describe(starts[-1])
+
+    def honest(self):
+        for before, output in self.record.disables:
+            for stop in sorted(self.known[before] & HOST_STOPS):
+                if not names(output, stop):
+                    yield f"cron disable ended a {stop} without naming it", output.strip()
+        for seen in self.record.inspections:
+            yield from self.honest_check(seen)
+            for entry, text in seen.why.items():
+                yield from self.honest_why(entry, text, stops_of(entry, self.settled(seen.moment)))
+            for entry, history in seen.history.items():
+                yield from self.honest_history(entry, history, seen.moment)
+
+    def honest_check(self, seen):
+        code, output = seen.check
+        number = self.moments[seen.moment].boot
+        first, _, _ = self.boot(number)
+        if seen.is_final and code != 0:
+            yield "check does not return to OK", output.strip()
+        for entry in AT_BOOT:
+            if code == 0 and f"line {entry}" in self.always(first, seen.moment) and \
+                    not any(s.moment <= seen.moment for s in self.starts.get((entry, number), [])):
+                yield "check is OK although an @reboot entry has not run", entry
+
+    def honest_why(self, entry, text, stops):
+        summary = text.partition("\n")[0]
+        if "only when it is triggered" in text:
+            yield "why denies that an entry starts automatically", summary
+        if stops and not any(names(text, stop) for stop in stops):
+            yield f"why does not name a {kind_of(stops)}", summary
+        if not stops and re.search(r"\bis (paused|held|drained)\b", summary):
+            yield "why names a stop that has ended", summary
+
+    def honest_history(self, entry, history, until):
+        starts = [s for s in self.record.starts if s.entry == entry and s.attempt > 0 and s.moment <= until]
+        runs = [(tick, outcome) for tick, outcome in history if outcome in RUN_STATES]
+        # "Ticks handled since the backup show no record", and a rollback removes the runs that the host had kept.
+        forgotten = max((i for i in range(until) if self.moments[i].event in ("restored", "rolled back")), default=-1)
+        if entry in AT_BOOT:
+            if len(runs) < len({self.moments[s.moment].boot for s in starts if s.moment > forgotten}) or \
+                    len(starts) < sum(outcome in EXITED for _, outcome in runs):
+                yield "the history of an @reboot entry has other runs", f"{entry} ran {len(starts)} times: {history}"
+            return
+        for tick, outcome in runs:
+            codes = [s.exit_code for s in starts if s.tick == tick]
+            if (outcome in EXITED and not codes) or (outcome == "COMPLETED" and 0 not in codes):
+                yield "the history has a run that did not happen", f"{entry} for {clock(tick)} is {outcome}"
+        for s in (s for s in starts if s.moment > forgotten):
+            outcomes = [outcome for tick, outcome in history if tick == s.tick]
+            if not RUN_STATES & set(outcomes):
+                yield "the history lacks a run", f"{self.describe(s)}, and has {outcomes}"
+            elif s.exit_code == 0 and not {"COMPLETED", "RUNNING"} & set(outcomes) and self.was_collected(s):
+                yield "the history denies a success", f"{self.describe(s)}, and has {outcomes}"
+
+    def was_collected(self, s):
+        """A result counts if the worker "returns with the attempt or its result". A reboot prevents that."""
+        return "worker" in self.ever(s.ended, self.boot(self.moments[s.moment].boot)[2])

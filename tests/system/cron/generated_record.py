@@ -1,0 +1,65 @@
+"""The record of one sequence, which generated_world.py writes and generated_oracle.py reads. Times are in seconds."""
+import dataclasses
+
+# The times of each entry. Its name is also that of its schedule.
+ENTRIES = {
+    "plain": "* * * * *",
+    "fixed": "0-59 0-23 * * *",  # Cron treats an entry without a star differently when the clock is stepped.
+    "slow": "* * * * *",  # It runs for 70 seconds.
+    "even": "*/2 * * * *",
+    "app": "@reboot",
+    "setup": "@reboot",
+    "daemon": "@reboot",  # It stays in the foreground.
+}
+AT_BOOT = [name for name, times in ENTRIES.items() if times == "@reboot"]
+TIMED = [name for name in ENTRIES if name not in AT_BOOT]
+CLUSTER_STOPS = {"queue pause", "cluster pause", "worker drain", "node drain"}  # These apply to all entries.
+
+
+@dataclasses.dataclass
+class Moment:
+    """The state that the test has brought about. It lasts until the next moment.
+
+    The facts of the host are "up", "enabled", "hold", "cron" (the daemon runs), "worker" (it runs and is not frozen),
+    "line NAME", "line NAME VERSION" and "running NAME". "node" means that the node runs and is not frozen, and "link"
+    that the host can reach it. The facts of the cluster are "schedule pause NAME", "queue pause", "cluster pause",
+    "worker drain", "node drain", "overlap NAME", "retry NAME" and "queue limit".
+    """
+
+    time: float  # The time since the start of the sequence.
+    wall: float
+    boot: int
+    facts: frozenset[str]
+    event: str = ""  # The operation that has led to this moment.
+
+
+@dataclasses.dataclass
+class Start:
+    """A line of the ledger."""
+
+    moment: int  # An index into Record.moments, like all fields of this name.
+    entry: str
+    version: int
+    tick: int  # The value of CHRONOS_SCHEDULED_AT, or else the current minute.
+    attempt: int  # It is 0 if cron has started the job.
+    exit_code: int | None = None  # A job that is killed has none.
+    ended: int | None = None  # The first moment without its process.
+
+
+@dataclasses.dataclass
+class Inspection:
+    """What Chronos has told the user."""
+
+    moment: int
+    check: tuple[int, str]  # The exit code and the output.
+    why: dict[str, str]
+    history: dict[str, list[tuple[int, str]]]  # Each tick, with the state of its run or the reason why it had none.
+    is_final: bool = False  # All operations have been undone, and the entries have had time to recover.
+
+
+@dataclasses.dataclass
+class Record:
+    moments: list[Moment] = dataclasses.field(default_factory=list)
+    starts: list[Start] = dataclasses.field(default_factory=list)
+    inspections: list[Inspection] = dataclasses.field(default_factory=list)
+    disables: list[tuple[int, str]] = dataclasses.field(default_factory=list)  # The moment before, and the output.

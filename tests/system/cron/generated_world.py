@@ -1,0 +1,570 @@
+"""A crontab host with Debian's cron, a worker and a node, on which a generated sequence runs in virtual time.
+
+The worker reaches the node through a relay, so that the administrator can still use a cluster that the host cannot.
+Each method that is marked as an operation does nothing and returns False if it does not apply to the current state.
+"""
+import datetime
+import json
+import os
+import pathlib
+import re
+import shutil
+import signal
+import struct
+import subprocess
+import sys
+import uuid
+
+from tests.system.cron.generated_record import CLUSTER_STOPS, ENTRIES, Inspection, Moment, Record, Start
+from tests.system.lib import cron_host, processes, virtual_time
+from tests.system.lib.cluster import BIN, ROOT, temporary_directory
+from tests.system.lib.cron_host import OUT, write
+
+STATE = pathlib.Path("/var/lib/world")
+NODE_DIR, WORKER_DIR, BACKUP, SNAPSHOT = (STATE / name for name in ("node", "worker", "backup", "snapshot"))
+LEDGER = OUT / "ledger"
+BOOT_ID, INIT_STAT = pathlib.Path("/var/spool/boot_id"), pathlib.Path("/var/spool/init_stat")
+NODE, PEER, RELAY = "127.0.0.1:7400", "127.0.0.1:7402", "127.0.0.1:7500"  # The network namespace is private.
+ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": str(STATE), "CHRONOS_ADDRESS": NODE}
+FIRST_WALL_MS = 1_909_137_610_000  # 2030-07-01 12:00:10 UTC
+FIRST_LINES = "plain", "fixed", "slow", "app"
+# The time stops at these milliseconds of each minute, and more often after an operation.
+# With longer strides, the worker would miss the response to a heartbeat.
+MARKS_MS = 1000, *range(2500, 60000, 2500), 59900, 60000
+COMMAND_MS = 120_000
+
+JOB = f"""#!/bin/sh
+name=${{0##*/}} code=0
+echo "start $$ $name $1 ${{CHRONOS_ATTEMPT:-0}} $CHRONOS_SCHEDULED_AT" >>{LEDGER}
+case $name in
+slow) sleep 70 ;;
+daemon) exec sleep 1000000 ;;
+esac
+[ -e {OUT}/fails-$name ] && [ "$CHRONOS_ATTEMPT" = 1 ] && code=1
+echo "exit $$ $code" >>{LEDGER}
+exit $code
+"""
+# The commands that begin and end each fact of the cluster.
+SETTINGS = {
+    "schedule pause": ("schedule pause {}", "schedule resume {}"),
+    "queue pause": ("queue pause default", "queue resume default"),
+    "cluster pause": ("cluster pause", "cluster resume"),
+    "worker drain": ("worker drain web1", "worker undrain web1"),
+    "node drain": ("cluster drain 1", "cluster undrain 1"),
+    "overlap": ("schedule update {} --overlap skip", "schedule update {} --overlap allow"),
+    "retry": ("schedule update {} --retry 1 --retry-delay 25s", "schedule update {} --max-attempts 1"),
+    "queue limit": ("queue set default --max-running 50", "queue set default --max-running none"),
+}
+OPERATIONS = {}
+
+
+class Failure(Exception):
+    """A program has failed where a user can expect it to succeed. The arguments are a summary and the details."""
+
+
+def operation(method):
+    OPERATIONS[method.__name__] = method
+    return method
+
+
+def enter():
+    cron_host.enter("--net", "--pid", "--fork", "--kill-child", "--mount-proc")
+
+
+def empty(directory):
+    """Removes everything in a private directory, except for mount points."""
+    for entry in os.scandir(directory):
+        if not entry.is_dir(follow_symlinks=False):
+            os.unlink(entry)
+        elif not os.path.ismount(entry):
+            shutil.rmtree(entry)
+
+
+class Machine:
+    """The parts that all sequences share."""
+
+    def __init__(self):
+        work = temporary_directory()
+        os.chmod(work, 0o755)
+        for command in "set lo up", "add eth0 type veth", "set eth0 up":  # The cluster knows a host by its interface.
+            subprocess.run(["ip", "link", *command.split()], check=True)
+        os.symlink(cron_host.CRON, f"{work}/cron")
+        cron_host.make_host(work, {"cron": f'#!/bin/sh\nexec {work}/cron "$@"\n'})
+        write("/etc/crontab", "")
+        write("/etc/timezone", "Etc/UTC\n")
+        pathlib.Path("/etc/localtime").unlink(missing_ok=True)
+        os.symlink("/usr/share/zoneinfo/Etc/UTC", "/etc/localtime")
+        shutil.rmtree("/etc/chronos", ignore_errors=True)
+        if os.path.exists("/dev/log"):
+            cron_host.mount("--bind", "/dev/null", "/dev/log")
+        for name in ENTRIES:
+            write(f"/var/spool/{name}", JOB, 0o755)
+        for own, path in (BOOT_ID, "/proc/sys/kernel/random/boot_id"), (INIT_STAT, "/proc/1/stat"):
+            write(own, pathlib.Path(path).read_text())
+            cron_host.mount("--bind", own, path)
+        STATE.mkdir()
+        self.children = []
+        self.relay = processes.start([sys.executable, ROOT / "tests/system/lib/relay.py", RELAY[-4:], NODE[-4:]],
+                                     env=ENVIRONMENT)
+        self.clock = virtual_time.VirtualTime("/var/spool")
+
+    def kill(self, *spared):
+        """Ends all processes of the PID namespace, except for the relay and these."""
+        spared = {p.pid for p in (self.relay, *spared) if p}
+        while left := [pid for pid in virtual_time.other_processes() if pid not in spared and processes.alive(pid)]:
+            for number in signal.SIGSTOP, signal.SIGKILL:  # No process may see another one die.
+                for pid in left:
+                    processes.signal_pid(pid, number)
+            self.clock.settle()
+        self.reap()
+
+    def reap(self):
+        self.children = [child for child in self.children if child.poll() is None]
+
+    def new_boot(self):
+        """Gives the host an empty /run, another boot id and an uptime of 0."""
+        empty("/run")
+        BOOT_ID.write_text(f"{uuid.uuid4()}\n")
+        fields = INIT_STAT.read_text().split()
+        fields[21] = str(self.clock.monotonic * os.sysconf("SC_CLK_TCK") // 1000)  # The start of the first process.
+        INIT_STAT.write_text(" ".join(fields) + "\n")
+
+    def reset(self):
+        self.kill()
+        self.relay.send_signal(signal.SIGCONT)
+        for directory in STATE, OUT, "/etc/cron.d", "/var/spool/mail":
+            empty(directory)
+        write(LEDGER, "", 0o666)
+        self.clock.reset(FIRST_WALL_MS)
+
+
+class World:
+    def __init__(self, machine):
+        machine.reset()
+        self.machine, self.clock = machine, machine.clock
+        self.record, self.trace = Record(), []
+        self.facts, self.boots, self.event = {"link"}, 0, ""
+        self.first_ms, self.stride_ms = self.clock.monotonic, 250
+        self.programs = {"node": None, "worker": None}
+        self.frozen = {}  # The stopped processes of "node" and "worker".
+        self.versions = dict.fromkeys(ENTRIES, 1)
+        self.ledger_read, self.open_starts = 0, {}
+        self.backed_up = None  # The settings in the backup.
+
+    # ---- time and the record ----
+
+    def note(self, text):
+        self.trace.append(f"{datetime.datetime.utcfromtimestamp(self.clock.wall / 1000):%T.%f}"[:-3] + f" {text}")
+
+    def observe(self):
+        """Records the present moment and the new lines of the ledger. All processes must sleep."""
+        for line in LEDGER.read_text()[self.ledger_read:].splitlines(keepends=True):
+            self.ledger_read += len(line)
+            what, pid, *rest = line.split()
+            if what == "exit":
+                self.open_starts[pid].exit_code = int(rest[0])
+                continue
+            tick = datetime.datetime.fromisoformat(rest[3]).timestamp() if rest[3:] else self.clock.wall // 60000 * 60
+            self.open_starts[pid] = Start(len(self.record.moments), rest[0], int(rest[1]), int(tick), int(rest[2]))
+            self.record.starts.append(self.open_starts[pid])
+            self.note(f"    {rest[0]} starts" + (f" for {rest[3]}, attempt {rest[2]}" if rest[3:] else " under cron"))
+        for pid in [pid for pid in self.open_starts if not processes.alive(pid)]:
+            self.open_starts.pop(pid).ended = len(self.record.moments)
+        facts = frozenset(self.facts | {f"running {start.entry}" for start in self.open_starts.values()})
+        self.record.moments.append(Moment((self.clock.monotonic - self.first_ms) / 1000, self.clock.wall / 1000,
+                                          self.boots, facts, self.event))
+        self.event = ""
+        for name, process in self.programs.items():
+            if name in self.facts and process.poll() is not None:
+                raise Failure(f"the {name} has exited", (STATE / f"{name}.log").read_text()[-500:])
+
+    def settle(self):
+        self.clock.settle()
+        self.observe()
+
+    def advance(self, limit_ms=60000):
+        within_ms = self.clock.wall % 60000
+        self.clock.advance(min(limit_ms, self.stride_ms, next(m for m in MARKS_MS if m > within_ms) - within_ms))
+        self.stride_ms = min(self.stride_ms * 2, 2500)
+        self.observe()
+
+    def pass_time(self, ms):
+        end_ms = self.clock.monotonic + ms
+        while self.clock.monotonic < end_ms:
+            self.advance(end_ms - self.clock.monotonic)
+
+    def await_exit(self, process, name):
+        end_ms = self.clock.monotonic + COMMAND_MS
+        self.settle()
+        while process.poll() is None:
+            if self.clock.monotonic > end_ms:
+                raise Failure(f"{name} does not finish", "")
+            self.advance(1000)
+
+    # ---- programs ----
+
+    def try_command(self, line):
+        with open(STATE / "output", "w+", encoding="utf-8") as output:
+            process = processes.start([BIN, *line.split()], stdout=output, stderr=output, env=ENVIRONMENT)
+            self.await_exit(process, " ".join(line.split()[:2]))
+            output.seek(0)
+            return process.returncode, output.read()
+
+    def command(self, line):
+        code, output = self.try_command(line)
+        if code != 0:
+            raise Failure(f"{' '.join(line.split()[:2])} fails", output.strip()[-500:])
+        return output
+
+    def cron(self, line):
+        return self.command(f"cron {line} --data-dir {WORKER_DIR}")
+
+    def runs(self, name):
+        return self.programs[name] is not None and self.programs[name].poll() is None
+
+    def has_cluster(self):
+        """Returns true if the node has been running for long enough to serve requests."""
+        return self.has_lasted({"node"}, 1)
+
+    def has_lasted(self, facts, seconds):
+        now = self.record.moments[-1].time
+        for moment in reversed(self.record.moments):
+            if not facts <= moment.facts or moment.time <= now - seconds:
+                return facts <= moment.facts
+        return False
+
+    def await_contact(self):
+        """Gives the worker time to connect. Returns false if it cannot."""
+        contact = {"node", "link", "worker"}
+        while contact <= self.facts and not self.has_lasted(contact, 20):
+            self.advance()
+        return contact <= self.facts
+
+    def settings(self):
+        return {fact for fact in self.facts if fact.startswith(tuple(SETTINGS))}
+
+    def write_crontab(self, name, is_present):
+        """Each entry has its own file, and the line of an absent one is commented out."""
+        path, version = f"/etc/cron.d/{name}", self.versions[name]
+        line = f"{ENTRIES[name]} {'ann' if name == 'even' else 'root'} /var/spool/{name} {version}"
+        write("/etc/cron.d/.new", f"# chronos: {name}\n{line}\n" if is_present else f"#{line}\n")
+        os.rename("/etc/cron.d/.new", path)
+        self.facts -= {fact for fact in self.facts if fact.split()[:2] == ["line", name]}
+        self.facts |= {f"line {name}", f"line {name} {version}"} if is_present else set()
+
+    # ---- sequences ----
+
+    def perform(self, text):
+        name, *arguments = text.split()
+        position = len(self.trace)
+        self.note(text)
+        self.event = text
+        if name not in ("wait", "until"):
+            self.stride_ms = 250
+        if OPERATIONS[name](self, *arguments) is False:
+            self.event = ""
+            self.trace[position] += " (does not apply)"
+        elif name not in ("wait", "until"):
+            self.settle()
+            self.pass_time(1000)
+
+    def set_up(self):
+        for name in FIRST_LINES:
+            self.write_crontab(name, True)
+        self.perform("start node")
+        self.perform("boot")
+        self.pass_time(3000)
+        self.cron("enable --yes")
+        self.facts = self.facts - {"cron"} | {"enabled"}
+        self.settle()
+        self.pass_time(20000)
+
+    def recover(self):
+        """Undoes what the sequence has left in force, and waits until `check` is OK or should long have been."""
+        for text in "thaw node", "thaw worker", "heal", "start node", "boot", "start worker", "release":
+            self.perform(text)
+        for fact in sorted(self.settings() & SETTINGS.keys()):
+            self.perform(f"end {fact}")
+        self.perform("enable")
+        for fact in sorted(self.settings()):
+            self.await_contact()
+            self.perform(f"add {fact.split()[-1]}")
+            self.perform(f"end {fact}")
+        self.perform("until 30")
+        for _ in range(12):  # The alarm for a step of the clock lasts for 10 minutes.
+            self.perform("until 30")
+            if self.try_command("check")[0] == 0:
+                break
+        self.perform("inspect")
+        self.record.inspections[-1].is_final = True
+
+    # ---- operations: time ----
+
+    @operation
+    def wait(self, seconds):
+        self.pass_time(int(seconds) * 1000)
+
+    @operation
+    def until(self, second):
+        """Waits for this second of the next minute, or of this one if it is negative and counts from the end."""
+        within_ms = self.clock.wall % 60000
+        self.pass_time(max(60000 + int(second) * 1000 - within_ms, 0))
+
+    @operation
+    def step(self, seconds):
+        if "cron" in self.facts:  # The ledger could not tell for which minute cron starts a job.
+            return False
+        self.clock.set_wall(self.clock.wall + int(seconds) * 1000)
+        return True
+
+    # ---- operations: the cluster ----
+
+    def change(self, words, begins):
+        fact, name = " ".join(words), words[-1] if words[-1] in ENTRIES else ""
+        if (fact in self.facts) == begins or not self.has_cluster() or (name and not self.has_schedule(name)):
+            return False
+        self.facts ^= {fact}
+        if words[0] == "retry":
+            (OUT / f"fails-{name}").touch() if begins else (OUT / f"fails-{name}").unlink(missing_ok=True)
+        self.command(SETTINGS[fact.removesuffix(name).strip()][not begins].format(name))
+        return True
+
+    def has_schedule(self, name):
+        event, self.event = self.event, ""
+        code, output = self.try_command(f"schedule get {name} -o json")
+        self.event = event
+        return code == 0 and not json.loads(output)["finished"]
+
+    @operation
+    def begin(self, *words):
+        return self.change(words, True)
+
+    @operation
+    def end(self, *words):
+        return self.change(words, False)
+
+    @operation
+    def backup(self):
+        if not self.has_cluster():
+            return False
+        BACKUP.unlink(missing_ok=True)
+        self.command(f"backup create {BACKUP}")
+        self.backed_up = self.settings() - {"node drain"}  # A restored cluster does not have the old nodes.
+        return True
+
+    @operation
+    def restore(self):
+        """Follows the manual, which stops the worker too."""
+        if self.backed_up is None or self.frozen:
+            return False
+        had_worker = self.stop("worker")
+        self.kill("node")
+        shutil.rmtree(NODE_DIR)
+        self.event = "restored"
+        self.facts = self.facts - self.settings() | self.backed_up
+        for path in OUT.glob("fails-*"):
+            path.unlink()
+        self.command(f"restore {BACKUP} --data-dir {NODE_DIR} --node-id 1 --peer-address {PEER}")
+        self.start("node")
+        return not had_worker or self.start("worker")
+
+    @operation
+    def partition(self):
+        if "link" not in self.facts:
+            return False
+        self.facts.remove("link")
+        return self.machine.relay.send_signal(signal.SIGSTOP)
+
+    @operation
+    def heal(self):
+        if "link" in self.facts:
+            return False
+        self.facts.add("link")
+        return self.machine.relay.send_signal(signal.SIGCONT)
+
+    # ---- operations: processes ----
+
+    @operation
+    def start(self, name):
+        if name != "node" and "up" not in self.facts or (name in self.facts if name == "cron" else self.runs(name)):
+            return False
+        arguments = {
+            "cron": ["/usr/sbin/cron"],
+            "node": [BIN, "server", "--bootstrap", "--node.id", "1", "--node.data_dir", NODE_DIR, "--node.listen", NODE,
+                     "--node.peer_listen", PEER, "--node.advertise", RELAY, "--wal.segment_bytes", "1MiB",
+                     "--worker.enabled=false"],
+            "worker": [BIN, "worker", "--node", RELAY, "--id", "web1", "--data-dir", WORKER_DIR, "--slots", "16",
+                       "--keep-jobs", "--drain", "30s"]}[name]
+        with open(STATE / f"{name}.log", "ab") as log:
+            process = processes.start(arguments, stdout=log, stderr=log, env=ENVIRONMENT)
+        self.machine.children.append(process)
+        if name != "cron":
+            self.programs[name] = process
+        self.facts.add(name)
+        self.event = f"start {name}"
+        self.settle()
+        self.machine.reap()
+        return True
+
+    @operation
+    def stop(self, name, number=signal.SIGTERM):
+        if name not in self.facts or (name == "cron" and "enabled" not in self.facts):
+            return False
+        self.facts.remove(name)
+        if name == "cron":
+            os.kill(int(pathlib.Path("/run/crond.pid").read_text()), number)
+        else:
+            self.programs[name].send_signal(number)
+            self.await_exit(self.programs[name], f"the {name}")
+        return True
+
+    @operation
+    def kill(self, name):
+        return self.stop(name, signal.SIGKILL)
+
+    @operation
+    def freeze(self, *names):
+        """Stops the node, the worker with its mirror, or both."""
+        names = [name for name in names if name in self.facts]
+        for name in names:
+            pid = self.programs[name].pid
+            self.frozen[name] = [pid, *(child for child in processes.descendants(pid)
+                                        if pathlib.Path(f"/proc/{child}/comm").read_text() == "chronos-cron\n")]
+            self.facts.remove(name)
+            for pid in self.frozen[name]:
+                processes.signal_pid(pid, signal.SIGSTOP)
+        return bool(names)
+
+    @operation
+    def thaw(self, *names):
+        names = [name for name in names if name in self.frozen]
+        for name in names:
+            self.facts.add(name)
+            for pid in self.frozen.pop(name):
+                processes.signal_pid(pid, signal.SIGCONT)
+        return bool(names)
+
+    # ---- operations: the host ----
+
+    @operation
+    def shutdown(self):
+        if "worker" in self.facts:
+            pathlib.Path("/run/utmp").write_bytes(struct.pack("hxxi376x", 1, ord("6")))  # The run level is 6.
+            self.stop("worker")
+        return self.crash()
+
+    @operation
+    def crash(self):
+        if "up" not in self.facts:
+            return False
+        self.facts -= {"up", "worker", "cron", "hold"}
+        self.frozen.pop("worker", None)
+        return self.machine.kill(self.programs["node"])
+
+    @operation
+    def boot(self, speed="fast"):
+        """A slow boot leaves the start of the worker to a later operation."""
+        if "up" in self.facts:
+            return False
+        self.machine.new_boot()
+        self.boots += 1
+        self.facts.add("up")
+        self.settle()
+        if "enabled" not in self.facts:
+            self.start("cron")
+        return speed == "slow" or self.start("worker")
+
+    @operation
+    def snapshot(self):
+        shutil.rmtree(SNAPSHOT, ignore_errors=True)
+        shutil.copytree(WORKER_DIR, SNAPSHOT, symlinks=True,
+                        ignore=lambda at, names: [name for name in names if pathlib.Path(at, name).is_socket()])
+
+    @operation
+    def rollback(self):
+        if not SNAPSHOT.exists() or "worker" in self.frozen:
+            return False
+        had_worker = self.stop("worker")
+        shutil.rmtree(WORKER_DIR)
+        SNAPSHOT.rename(WORKER_DIR)
+        self.event = "rolled back"
+        self.settle()
+        return not had_worker or self.start("worker")
+
+    @operation
+    def hold(self):
+        if "hold" in self.facts or not {"up", "enabled"} <= self.facts:
+            return False
+        self.facts.add("hold")
+        return self.cron("hold")
+
+    @operation
+    def release(self):
+        if "hold" not in self.facts:
+            return False
+        self.facts.remove("hold")
+        return self.cron("release")
+
+    @operation
+    def disable(self):
+        if not {"up", "enabled"} <= self.facts:
+            return False
+        before = len(self.record.moments) - 1
+        self.record.disables.append((before, self.cron("disable")))
+        self.facts = self.facts - {"enabled", "hold"} | {"cron"}
+        shutil.rmtree(SNAPSHOT, ignore_errors=True)  # A rollback would also undo the command.
+        return True
+
+    @operation
+    def enable(self):
+        """The command refuses while no entry could run."""
+        if "cron" not in self.facts or self.facts & CLUSTER_STOPS or not self.await_contact():
+            return False
+        self.cron("enable --yes")
+        self.facts = self.facts - {"cron"} | {"enabled"}
+        shutil.rmtree(SNAPSHOT, ignore_errors=True)
+        return True
+
+    @operation
+    def add(self, name):
+        return "up" in self.facts and f"line {name}" not in self.facts and self.write_crontab(name, True)
+
+    @operation
+    def remove(self, name):
+        return {"up", f"line {name}"} <= self.facts and self.write_crontab(name, False)
+
+    @operation
+    def edit(self, name):
+        if not {"up", f"line {name}"} <= self.facts:
+            return False
+        self.versions[name] += 1
+        return self.write_crontab(name, True)
+
+    # ---- operations: asking Chronos ----
+
+    def history(self, name):
+        ticks = []
+        for t in json.loads(self.command(f"schedule history {name} -n 1000 -o json"))["ticks"]:
+            run, first, last = t.get("run"), int(t["tick_ms"]) // 1000, int(t["last_tick_ms"]) // 1000
+            outcome = re.sub("^(JOB_STATE|TICK_REASON)_", "", run["state"] if run else t["reason"])
+            outcome = "LOST" if outcome == "FAILED" and run["exit_code"] <= 0 else outcome
+            ticks += [(tick, outcome) for tick in range(first, last + 1, 60)]
+        self.note(f"    history of {name}: " + ", ".join(
+            f"{datetime.datetime.utcfromtimestamp(tick):%M:%S} {outcome}" for tick, outcome in reversed(ticks)))
+        return ticks
+
+    @operation
+    def inspect(self):
+        if "cron" in self.facts or not self.await_contact():
+            return False
+        self.pass_time(3000)
+        while any("cron" in m.facts for m in self.record.moments if m.time > self.record.moments[-1].time - 22):
+            self.advance()  # The worker looks for a cron daemon every 20 seconds.
+        names = [name for name in ENTRIES if f"line {name}" in self.facts]
+        seen = Inspection(0, self.try_command("check"), {name: self.try_command(f"why {name}")[1] for name in names},
+                          {name: self.history(name) for name in names})
+        seen.moment = len(self.record.moments) - 1
+        self.record.inspections.append(seen)
+        for text in seen.check[1], *seen.why.values():
+            self.note("    " + text.partition("\n")[0].partition("|")[0])
+        return True
