@@ -30,7 +30,8 @@
 # Finding rare faults:
 #   make sim        the simulator: build/release/chronos-sim
 #   make soak       the simulator with fresh seeds, until it is stopped or for SECONDS=600
-#                   (PART=schedules: schedules on real processes while leaders are killed)
+#                   (PART=schedules: schedules on real processes while leaders are killed;
+#                   PART=cron: generated sequences on a crontab host)
 #   make races      the system tests with delayed connections and disks (ROUNDS=1; ONLY=tokens)
 #   make chaos      real processes under network, disk and clock faults (FULL=1: hours; ONLY=NAME)
 #   make fuzz       coverage-guided fuzzing of each target for SECONDS=60 (TARGET=wal)

@@ -11,8 +11,12 @@ static size_t open_on(const struct schedule_model *m, const struct model_schedul
                       const char *id) {
     size_t count = 0;
 
-    for (size_t i = 0; i < s->open_count; i++)
-        count += strcmp(job_model_find(m->job_model, s->open[i])->spec.wants.host, id) == 0;
+    for (size_t i = 0; i < s->open_count; i++) {
+        const struct jm_job *j = job_model_find(m->job_model, s->open[i]);
+
+        /* A step with for_each runs on no worker. Its host applies to its items. */
+        count += strcmp(j->batch ? "" : j->spec.wants.host, id) == 0;
+    }
     return count;
 }
 
