@@ -127,6 +127,10 @@ static void lose(struct host_cron *h, const Chronos__V1__CronRun *run) {
 int host_cron_restore(struct host_cron *h, const Chronos__V1__CronRun *run, bool is_running) {
     struct host_entry *e = host_entry_get(h, run->entry);
     struct host_record *r = e ? append(e, run) : NULL;
+    struct host_boot_item b = {.key = run->entry,
+                               .tick_s = run->tick_s,
+                               .token = (uint64_t) run->tick_s,
+                               .state = BOOT_STARTED};
 
     ASSERT(h->table_state == TABLE_NONE);
     if (!r || (run->result && host_record_is_run(r) && !copy_result(h, r, run->result)))
@@ -140,12 +144,9 @@ int host_cron_restore(struct host_cron *h, const Chronos__V1__CronRun *run, bool
     h->last_id = run->id;
     if (!is_running)
         lose(h, run);
-    else if (run->outcome == OUTCOME(BOOTED) && !host_cron_is_boot_run(h, run->id))
-        return host_boot_add(/* release 0.6.0 has stored no list */
-                             h, (struct host_boot_item){.key = e->key,
-                                                        .tick_s = run->tick_s,
-                                                        .run = run->id,
-                                                        .state = BOOT_STARTED});
+    else if (run->outcome == OUTCOME(BOOTED) &&
+             !host_cron_is_boot_run(h, cron_run_format(run->entry, run->id, b.job_id), b.token))
+        return host_boot_add(h, b); /* release 0.6.0 has stored no list */
     return 0;
 }
 

@@ -14,6 +14,7 @@
 #include "base/array.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #define REPORT(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
@@ -100,11 +101,12 @@ void host_boot_drop(struct host_cron *h, const struct host_entry *e) {
 }
 
 void host_boot_begin(struct host_cron *h, struct host_boot_item *b, enum host_boot_state to,
-                     int64_t tick_s, int64_t run) {
+                     int64_t tick_s, const char *job_id, uint64_t token) {
     set_state(b, to);
     set_phase(h, HOST_BOOT_BEGUN);
     b->tick_s = tick_s;
-    b->run = run;
+    b->token = token;
+    (void) snprintf(b->job_id, sizeof(b->job_id), "%s", job_id);
     host_cron_save(h, /* sync= */ true);
 }
 
@@ -137,22 +139,26 @@ const char *host_cron_deferred(const struct host_cron *h, struct wall now,
     return NULL;
 }
 
-static struct host_boot_item *find_run(const struct host_cron *h, int64_t run) {
-    for (size_t i = 0; i < h->claim.items_count; i++)
-        if (h->claim.items[i].run == run && !host_boot_is_waiting(&h->claim.items[i]) &&
-            h->claim.items[i].state != BOOT_DROPPED)
-            return &h->claim.items[i];
+static struct host_boot_item *find_run(const struct host_cron *h, const char *job_id,
+                                       uint64_t token) {
+    for (size_t i = 0; i < h->claim.items_count; i++) {
+        struct host_boot_item *b = &h->claim.items[i];
+
+        if ((b->state == BOOT_STARTED || b->state == BOOT_ASSIGNED) && b->token == token &&
+            strcmp(b->job_id, job_id) == 0)
+            return b;
+    }
     return NULL;
 }
 
-bool host_cron_is_boot_run(const struct host_cron *h, int64_t run) {
-    return find_run(h, run);
+bool host_cron_is_boot_run(const struct host_cron *h, const char *job_id, uint64_t token) {
+    return find_run(h, job_id, token);
 }
 
 /* A daemon never exits by itself, so a failure here would never be followed by a success. */
-void host_cron_interrupt(struct host_cron *h, int64_t run, bool host_stops,
+void host_cron_interrupt(struct host_cron *h, const char *job_id, uint64_t token, bool host_stops,
                          Chronos__V1__AttemptReport *io) {
-    struct host_boot_item *b = find_run(h, run);
+    struct host_boot_item *b = find_run(h, job_id, token);
 
     ASSERT(io->outcome == REPORT(RELEASED));
     if (!b)

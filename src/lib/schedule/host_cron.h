@@ -22,6 +22,7 @@
 #include "base/arena.h"
 #include "base/time.h"
 #include "lib/cron/zones.h"
+#include "lib/schedule/cron_entry.h"
 #include "lib/schedule/host_permit.h"
 
 #include "chronos/generated/schema_limits.h"
@@ -55,7 +56,9 @@ enum host_boot_state { BOOT_OWED, BOOT_AWAITED, BOOT_STARTED, BOOT_ASSIGNED, BOO
 struct host_boot_item {
     uint64_t key;
     int64_t tick_s; /* of its last start */
-    int64_t run;    /* the CronRun.id of that start, or the fencing token of its assignment */
+    /* The attempt of that start. Jobs can share a token, and a restored cluster reuses ids. */
+    char job_id[CRON_RUN_NAME_BYTES];
+    uint64_t token; /* a run of the host has its tick */
     enum host_boot_state state;
     char schedule[SCHEMA_SCHEDULE_SPEC_NAME_BYTES_MAX + 1];
 };
@@ -148,10 +151,10 @@ bool host_boot_is_waiting(const struct host_boot_item *b);
 /* Returns the name of an @reboot entry that a stop defers, and sets *ret_why. Else returns NULL. */
 const char *host_cron_deferred(const struct host_cron *h, struct wall now,
                                enum host_permit *ret_why);
-bool host_cron_is_boot_run(const struct host_cron *h, int64_t run);
-/* Notes that the worker has stopped @run, whose report is @io. If that is the run of an @reboot
+bool host_cron_is_boot_run(const struct host_cron *h, const char *job_id, uint64_t token);
+/* Notes that the worker has stopped an attempt, whose report is @io. If it belongs to an @reboot
  * entry, this makes @io a normal end, and the entry starts again when that is permitted. */
-void host_cron_interrupt(struct host_cron *h, int64_t run, bool host_stops,
+void host_cron_interrupt(struct host_cron *h, const char *job_id, uint64_t token, bool host_stops,
                          Chronos__V1__AttemptReport *io);
 
 /* ---- host_backlog.c -------------------- */

@@ -124,9 +124,9 @@ int host_boot_add(struct host_cron *h, struct host_boot_item item) _must_check_;
 int host_boot_review(struct host_cron *h) _must_check_;
 /* Gives up the start of @e, if it is still waiting. */
 void host_boot_drop(struct host_cron *h, const struct host_entry *e);
-/* Stores that @run is about to start. */
+/* Stores that an attempt is about to start. */
 void host_boot_begin(struct host_cron *h, struct host_boot_item *b, enum host_boot_state to,
-                     int64_t tick_s, int64_t run);
+                     int64_t tick_s, const char *job_id, uint64_t token);
 /* Returns true if an assignment for @tick_s would not be a second start in this boot. */
 bool host_boot_admits(const struct host_boot_item *b, int64_t tick_s, bool is_retry);
 

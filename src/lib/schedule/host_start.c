@@ -86,6 +86,7 @@ void host_start_boots(struct host_cron *h, struct wall now) {
     for (size_t i = 0; i < h->claim.items_count; i++) {
         struct host_boot_item *b = &h->claim.items[i];
         struct host_entry *e = u64map_get(&h->by_key, b->key);
+        char name[CRON_RUN_NAME_BYTES];
         Chronos__V1__CronRun run;
 
         if (b->state != BOOT_OWED || !e || !e->line ||
@@ -93,7 +94,8 @@ void host_start_boots(struct host_cron *h, struct wall now) {
             continue;
         /* A host without a hardware clock can boot at the time 0, which is not a valid tick. */
         run = take_tick(h, e, MAX(h->o.booted_s, (int64_t) 1), OUTCOME(BOOTED), now);
-        host_boot_begin(h, b, BOOT_STARTED, run.tick_s, run.id);
+        host_boot_begin(h, b, BOOT_STARTED, run.tick_s, cron_run_format(run.entry, run.id, name),
+                        (uint64_t) run.tick_s);
         h->has_news = e->state_is_due = true; /* the entry may now return to the cluster */
         host_backlog_add(h, e, &run);
         h->o.ops->start(h->o.arg, e->line, &run);
@@ -207,7 +209,7 @@ void host_cron_assigned(struct host_cron *h, const Chronos__V1__Assignment *a) {
     const int64_t tick_s = a->tick_ms / 1000;
 
     if (b && cause_of(a) != CAUSE_USER)
-        host_boot_begin(h, b, BOOT_ASSIGNED, tick_s, (int64_t) a->attempt->fencing_token);
+        host_boot_begin(h, b, BOOT_ASSIGNED, tick_s, a->attempt->job_id, a->attempt->fencing_token);
     for (struct host_entry *e = cause_of(a) == CAUSE_TICK ? h->first : NULL; e; e = e->next) {
         if (strcmp(e->schedule, a->schedule_id) != 0)
             continue;

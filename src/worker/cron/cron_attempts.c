@@ -38,22 +38,14 @@ bool worker_cron_finish(struct worker_cron *c, const struct ref *ref,
     return true;
 }
 
-/* Returns the number by which host_cron.h knows the attempt @ref. */
-static int64_t run_of(const struct ref *ref) {
-    uint64_t entry;
-    int64_t id;
-
-    return cron_run_parse(ref->job_id, &entry, &id) ? id : (int64_t) ref->token;
-}
-
 bool worker_cron_is_boot_run(const struct worker_cron *c, const struct ref *ref) {
-    return c && host_cron_is_boot_run(c->host, run_of(ref));
+    return c && host_cron_is_boot_run(c->host, ref->job_id, ref->token);
 }
 
 void worker_cron_interrupt(struct worker_cron *c, const struct ref *ref,
                            Chronos__V1__AttemptReport *io) {
     if (c)
-        host_cron_interrupt(c->host, run_of(ref), c->w->host_stops, io);
+        host_cron_interrupt(c->host, ref->job_id, ref->token, c->w->host_stops, io);
 }
 
 enum host_cron_verdict worker_cron_arbitrate(struct worker_cron *c,

@@ -57,6 +57,7 @@ static void op_start(_unused_ void *arg, const Chronos__Internal__V1__HostEntry 
         .entry = e,
         .key = run->entry,
         .id = run->id,
+        .tick_s = run->tick_s,
         .state = e == FLAKY && rng_chance(&hw.rng, 500) ? S(FAILED) : S(COMPLETED),
         .end_ms = e == DAEMON
                       ? FOREVER
@@ -93,6 +94,7 @@ static void op_forget(_unused_ void *arg, const Chronos__V1__CronRun *run) {
 static void finish_runs(bool stops) {
     for (struct run *r = hw.runs; r < hw.runs + hw.runs_count; r++) {
         Chronos__V1__AttemptReport result = CHRONOS__V1__ATTEMPT_REPORT__INIT;
+        char name[CRON_RUN_NAME_BYTES];
 
         if (r->end_ms == 0 || (world_ms() < r->end_ms && !stops))
             continue;
@@ -106,7 +108,8 @@ static void finish_runs(bool stops) {
             result.reason = FAILURE_REASON(INTERRUPTED);
             r->state = r->entry >= BOOT ? S(COMPLETED) : S(FAILED);
             oracle_interrupted(r->entry);
-            host_cron_interrupt(hw.cron, r->id, /* host_stops= */ false, &result);
+            host_cron_interrupt(hw.cron, cron_run_format(r->key, r->id, name), (uint64_t) r->tick_s,
+                                /* host_stops= */ false, &result);
         }
         r->end_ms = 0;
         host_cron_finish(hw.cron, r->key, r->id, &result);

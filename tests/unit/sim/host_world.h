@@ -58,7 +58,7 @@ struct stops {
 struct run {
     int entry;
     uint64_t key;
-    int64_t id;
+    int64_t id, tick_s;
     int64_t end_ms;              /* 0 once it has ended */
     Chronos__V1__JobState state; /* that its job must reach, unless it is retried */
     bool is_settled;             /* the host has dropped its record */

@@ -394,6 +394,7 @@ static void test_interrupted_daemon_of_the_cluster(_unused_ void **state) {
                                .boot = HOST_BOOT_LISTED,
                                .items_count = 1,
                                .items = &(struct host_boot_item){.key = 1, .state = BOOT_AWAITED}});
+    ref.job_id = TEXT("job_1");
     a.attempt = &ref;
     a.schedule_id = x.entry.schedule;
     a.is_entry = true;
@@ -409,7 +410,11 @@ static void test_interrupted_daemon_of_the_cluster(_unused_ void **state) {
         a.tick_ms += 1000;
         report.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED;
         report.started = true;
-        host_cron_interrupt(x.cron, ref.attempt, host_stops, &report);
+        /* The jobs that one log entry assigns have the same token. */
+        assert_false(host_cron_is_boot_run(x.cron, "job_2", ref.fencing_token));
+        host_cron_interrupt(x.cron, "job_2", ref.fencing_token, host_stops, &report);
+        assert_int_equal(report.outcome, CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED);
+        host_cron_interrupt(x.cron, ref.job_id, ref.fencing_token, host_stops, &report);
         assert_int_equal(report.outcome,
                          host_stops ? CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED
                                     : CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED);
