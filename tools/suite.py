@@ -213,9 +213,11 @@ def released_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
             yield Task(f"released.{release.version}", ["sh", "-c", f"echo '{skip}'; exit {EXIT_SKIPPED}"])
         for name, script in (found or {}).items():
             needs = (build, web) if name == "tarball" else (build, django6) if name in NEED_DJANGO6 else (build,)
+            # The purge in the released tarball tests notices the jobs of other tests.
+            load = Load.EXCLUSIVE if name == "tarball" else Load.TIMED
             yield Task(f"released.{release.version}.{name}",
                        [*script_command(ROOT / "tests/released/run.py"), CHRONOS, release.version, name],
-                       Load.TIMED, needs, SYSTEM_TARGETS)
+                       load, needs, SYSTEM_TARGETS)
 
 
 def chaos_tests(build: Task) -> Iterator[Task]:

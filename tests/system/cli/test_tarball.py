@@ -138,9 +138,10 @@ def test_install(c: checks.Checks, t: Tarball) -> None:
     checks.need_root("create users")
     if os.path.exists("/usr/bin/chronos"):
         raise checks.Skip("the installer refuses a machine on which the package is installed")
-    code, output, errors = processes.run(
-        ["unshare", "--mount", "--propagation", "private", "sh", "-ec", INSTALL, "sh", temporary_directory()],
-        seconds=120, cwd=t.directory)
+    # The PID namespace hides the jobs of other tests, for which the purge would keep the worker's directory.
+    unshare = ["unshare", "--mount", "--propagation", "private", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    code, output, errors = processes.run([*unshare, "sh", "-ec", INSTALL, "sh", temporary_directory()],
+                                         seconds=120, cwd=t.directory)
     c.check("the tarball is installed, upgraded, removed and purged", code == 0, output + errors)
 
 
