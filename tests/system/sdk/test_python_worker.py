@@ -330,12 +330,14 @@ def test_cut_off(c):
             [(job.wait(WAIT_S).state, job.info().attempt) for job in jobs], [("completed", 2)] * 2)
 
     paths = [directory / task for task in ("ignore_stop", "ignore_stop_async")]
-    jobs = [submit(path.name, {"path": str(path)}, lost_after=LEASE_S, kill_grace=600) for path in paths]
+    # The worker has only the last 2.5% of this time to kill the processes.
+    lost_after = round(LEASE_S * checks.patience())
+    jobs = [submit(path.name, {"path": str(path)}, lost_after=lost_after, kill_grace=600) for path in paths]
     c.require("two handlers start", poll_for(lambda: all(path.exists() for path in paths), WAIT_S))
     proxy.partitioned = True
     successor = start()
     c.equal("handlers that ignore the stop, their threads and their programs have ended before the next attempt",
-            [job.result(WAIT_S) for job in jobs], [[], []])
+            [job.result(lost_after + WAIT_S) for job in jobs], [[], []])
     worker.kill()
     stop(successor)
 
