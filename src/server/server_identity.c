@@ -5,13 +5,16 @@
  * back as a node that has forgotten its votes. */
 #include "server/server_internal.h"
 
+#include "common/client/node_dir.h"
 #include "core/node/new_cluster.h"
 
 #include <xxhash.h>
 
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <string.h>
+#include <unistd.h>
 
 #define NAME_BYTES_MAX 64 /* of a file of the log */
 
@@ -91,16 +94,31 @@ static int check_empty(const struct file_kinds *files, struct errtext *why) {
     return ERR_CORRUPT;
 }
 
-static int refuse_empty(const struct server *s, struct errtext *why) {
-    const struct config *c = &s->config;
+/* Returns 0 if the empty data directory may become a new cluster, or else ERR_CONFIG. */
+static int check_bootstrap(const struct config *c, struct errtext *why) {
+    char marker[PATH_MAX];
 
+    if (!c->bootstrap) {
+        errtext_set(
+            why,
+            "the data directory %.100s is empty. To form a new cluster, run: chronos server "
+            "--node.id %" PRIu64
+            " --node.data_dir %.100s --bootstrap. To join a cluster, use --join HOST:PORT (the "
+            "client address of any member) instead of --bootstrap. If the service has lost its "
+            "data, see \"chronos setup --help\"",
+            c->node.data_dir, c->node.id, c->node.data_dir);
+        return ERR_CONFIG;
+    }
+    if (!c->file)
+        return 0;
+    (void) snprintf(marker, sizeof(marker), "%s" NODE_STARTED_SUFFIX, c->file);
+    if (access(marker, F_OK) < 0)
+        return 0;
     errtext_set(why,
-                "the data directory %.100s is empty. To form a new cluster, run: chronos server "
-                "--node.id %" PRIu64
-                " --node.data_dir %.100s --bootstrap. To join a cluster, use --join HOST:PORT (the "
-                "client address of any member) instead of --bootstrap. If the service has lost its "
-                "data, see \"chronos setup --help\"",
-                c->node.data_dir, c->node.id, c->node.data_dir);
+                "the data directory %.100s is empty, but this node has run before. Mount its disk, "
+                "or restore a backup (chronos setup restore FILE --reset), or replace the node "
+                "(chronos setup node TOKEN --reset). To create a new, empty cluster, remove %.140s",
+                c->node.data_dir, marker);
     return ERR_CONFIG;
 }
 
@@ -247,8 +265,9 @@ static int identity_new(struct server *s, const struct disk *disk, const struct 
         return rc;
     if (s->config.join)
         return join(s, disk, &none, why);
-    if (!s->config.bootstrap)
-        return refuse_empty(s, why);
+    rc = check_bootstrap(&s->config, why);
+    if (rc < 0)
+        return rc;
     new_cluster_id(s, s->cluster_id);
     s->forming = true;
     return 0;

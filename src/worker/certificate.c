@@ -10,6 +10,7 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,22 +19,26 @@
 #define RENEW_PATH "/chronos.v1.JoinService/RenewCertificate"
 #define LOOK_MS 1000
 #define ASK_MS 10000
-/* The delay before a failed renewal is retried. Renewal starts a month before expiry. */
+/* The interval between attempts to join or to renew. Renewal starts a month before expiry. */
 #define AGAIN_MS (60 * 1000)
 
 struct certificate {
     uv_loop_t *loop;
-    const struct logger *log;
+    struct certificate_options o;
     char dir[PATH_MAX];
-    const char *(*node)(void *arg);
-    void *arg;
+    struct errtext problem; /* "" once the worker may connect */
     struct wall renew_at;
     uint64_t look_ms; /* the loop time of the next check */
     uv_check_t check; /* heartbeats or attempts to connect wake the loop at least once a minute */
     struct rpc_client *client; /* owned; set during a renewal request */
+    atomic_bool is_stopping;
+    bool is_joining; /* another thread owns the next three fields, and reads `o` and `dir` */
+    uv_work_t join;
+    int join_result;
+    struct errtext join_error;
 };
 
-/* ---- startup --------------------------------------------------------------------------------- */
+/* ---- obtaining the certificate --------------------------------------------------------------- */
 
 static int tell(const char *dir, const char *variable, const char *name) {
     char path[PATH_MAX];
@@ -75,45 +80,43 @@ static bool is_of_cluster(const char *dir, const struct join_token *token) {
            cert_hash(ca, hash, &ignored) == 0 && memcmp(hash, token->authority, sizeof(hash)) == 0;
 }
 
-int certificate_take(const char *data_dir, const char *worker_id, const struct join_token *token,
-                     const struct logger *log, struct errtext *reterr) {
-    const struct join_self self = {.worker_id = worker_id};
-    char dir[PATH_MAX];
-    int r;
-
-    (void) snprintf(dir, sizeof(dir), "%s/pki", data_dir);
-    r = look_at_own(dir, reterr);
-    if (r == 0 && token && !is_of_cluster(dir, token))
-        r = PKI_DIR_NONE;
-    if (r == 0 && token)
-        log_info(log, "ignoring --join, because this worker has already joined",
-                 "note=\"it keeps its scope; to change that, run chronos worker limit %s\"",
-                 worker_id);
-    if (r == PKI_DIR_NONE && !token) {
-        if (!is_there(dir))
-            return 0;
-        errtext_set(reterr,
-                    "the worker's certificate in %.300s has expired; rejoin with --join and a new "
-                    "token (chronos cluster join-token --for worker)",
-                    dir);
-        return ERR_CONFIG;
-    }
-    if (r == PKI_DIR_NONE) {
-        if (mkdir(data_dir, 0700) < 0 && errno != EEXIST) {
-            r = -errno;
-            errtext_set(reterr, "cannot create %.300s: %s", data_dir, strerror(-r));
-            return r;
-        }
-        r = join_with_token(token, dir, &self, reterr);
-    }
-    if (r == 0)
-        r = tell(dir, "CHRONOS_TLS_CA", PKI_CA_CERT);
-    if (r == 0)
-        r = tell(dir, "CHRONOS_TLS_CERT", PKI_CERT);
-    return r == 0 ? tell(dir, "CHRONOS_TLS_KEY", PKI_KEY) : r;
+static bool is_stopping(void *arg) {
+    return atomic_load(&((struct certificate *) arg)->is_stopping);
 }
 
-/* ---- renewal --------------------------------------------------------------------------------- */
+/* Checks the stored certificate. Returns 0, also if the worker has neither a certificate nor a
+ * token, PKI_DIR_NONE if it must join, or a negative error with *reterr. Thread: any. */
+static int inspect(const struct certificate *c, struct errtext *reterr) {
+    const int r = look_at_own(c->dir, reterr);
+
+    if (c->o.token)
+        return r == 0 && !is_of_cluster(c->dir, c->o.token) ? PKI_DIR_NONE : r;
+    if (r != PKI_DIR_NONE)
+        return r;
+    if (!is_there(c->dir))
+        return 0;
+    errtext_set(reterr,
+                "the worker's certificate in %.300s has expired; rejoin with --join and a new "
+                "token (chronos cluster join-token --for worker)",
+                c->dir);
+    return ERR_CONFIG;
+}
+
+/* Joins if that is necessary. Returns 0, or a negative error with *reterr. Thread: any. */
+static int obtain(struct certificate *c, struct errtext *reterr) {
+    const struct join_self self = {
+        .worker_id = c->o.worker_id, .is_stopped = is_stopping, .arg = c};
+    int r = inspect(c, reterr);
+
+    if (r != PKI_DIR_NONE)
+        return r;
+    if (mkdir(c->o.data_dir, 0700) < 0 && errno != EEXIST) {
+        r = -errno;
+        errtext_set(reterr, "cannot create %.300s: %s", c->o.data_dir, err_name(r));
+        return r;
+    }
+    return join_with_token(c->o.token, c->dir, &self, reterr);
+}
 
 static int read_own(struct certificate *c, struct errtext *why) {
     _cleanup_(cert_freep) char *cert = NULL;
@@ -127,8 +130,59 @@ static int read_own(struct certificate *c, struct errtext *why) {
     return r;
 }
 
+/* Makes new connections use the stored certificate, if any. Returns 0 or a negative error. */
+static int use(struct certificate *c, struct errtext *reterr) {
+    int r = read_own(c, reterr);
+
+    if (r != 0)
+        return r == PKI_DIR_NONE ? 0 : r;
+    r = tell(c->dir, "CHRONOS_TLS_CA", PKI_CA_CERT);
+    if (r == 0)
+        r = tell(c->dir, "CHRONOS_TLS_CERT", PKI_CERT);
+    if (r == 0)
+        r = tell(c->dir, "CHRONOS_TLS_KEY", PKI_KEY);
+    if (r < 0)
+        errtext_set(reterr, "cannot use the certificate in %.300s: %s", c->dir, err_name(r));
+    return r;
+}
+
+static void on_closed(uv_handle_t *h) {
+    free(h->data);
+}
+
+static void join_in_thread(uv_work_t *work) {
+    struct certificate *c = work->data;
+
+    c->join_result = obtain(c, &c->join_error);
+}
+
+static void on_joined(uv_work_t *work, _unused_ int status) {
+    struct certificate *c = work->data;
+
+    c->is_joining = false;
+    if (is_stopping(c)) {
+        uv_close((uv_handle_t *) &c->check, on_closed);
+    } else if (c->join_result == 0 && use(c, &c->join_error) == 0) {
+        c->problem.s[0] = '\0';
+    } else {
+        c->problem = c->join_error;
+        log_error(c->o.log, "cannot join the cluster; running only the crontabs, and retrying",
+                  "error=\"%s\"", c->problem.s);
+    }
+}
+
+/* Even a rejected attempt is repeated, because the cause may be a clock that is not set yet. An
+ * attempt that times out takes the whole interval, so the next one follows at once. */
+static void start_join(struct certificate *c) {
+    c->look_ms = uv_now(c->loop) + AGAIN_MS;
+    c->join.data = c;
+    c->is_joining = uv_queue_work(c->loop, &c->join, join_in_thread, on_joined) == 0;
+}
+
+/* ---- renewal --------------------------------------------------------------------------------- */
+
 static void failed(struct certificate *c, const char *why) {
-    log_warn(c->log, "certificate renewal failed; retrying in one minute", "reason=\"%s\"", why);
+    log_warn(c->o.log, "certificate renewal failed; retrying in one minute", "reason=\"%s\"", why);
     c->renew_at.ms = clock_wall().ms + AGAIN_MS;
 }
 
@@ -159,7 +213,7 @@ static void on_answer(void *arg, const struct rpc_result *res) {
     else if (keep(c, res->reply, &why) != 0)
         failed(c, why.s);
     else
-        log_info(c->log, "certificate renewed", "file=%s/" PKI_CERT, c->dir);
+        log_info(c->o.log, "certificate renewed", "file=%s/" PKI_CERT, c->dir);
     c->client = rpc_client_free(c->client);
 }
 
@@ -181,7 +235,7 @@ static int ask(struct certificate *c, struct errtext *why) {
     (void) chronos__v1__renew_certificate_request__pack(&req, b->data);
     r = rpc_client_new(c->loop, &c->client, why);
     if (r == 0)
-        r = rpc_channel_new(c->client, c->node(c->arg), 0, &channel);
+        r = rpc_channel_new(c->client, c->o.node(c->o.arg), 0, &channel);
     return r == 0 ? rpc_unary(channel, RENEW_PATH, b, ASK_MS, true, on_answer, c) : r;
 }
 
@@ -189,8 +243,12 @@ static void on_check(uv_check_t *h) {
     struct certificate *c = h->data;
     struct errtext why = {0};
 
-    if (uv_now(c->loop) < c->look_ms)
+    if (c->is_joining || uv_now(c->loop) < c->look_ms)
         return;
+    if (certificate_problem(c)) {
+        start_join(c);
+        return;
+    }
     c->look_ms = uv_now(c->loop) + LOOK_MS;
     if (c->client || clock_wall().ms < c->renew_at.ms)
         return;
@@ -200,36 +258,48 @@ static void on_check(uv_check_t *h) {
     c->client = rpc_client_free(c->client);
 }
 
-int certificate_watch(uv_loop_t *loop, const struct logger *log, const char *data_dir,
-                      const char *(*node)(void *arg), void *arg, struct certificate **ret) {
-    struct certificate *c = calloc(1, sizeof(*c));
-    struct errtext ignored;
+int certificate_new(uv_loop_t *loop, const struct certificate_options *o, struct certificate **ret,
+                    struct errtext *reterr) {
+    _cleanup_(freep) struct certificate *c = calloc(1, sizeof(*c));
+    int r;
 
-    *ret = NULL;
-    if (!c)
+    if (!c) {
+        errtext_set(reterr, "out of memory");
         return -ENOMEM;
-    *c = (struct certificate){
-        .loop = loop, .log = log, .node = node, .arg = arg, .look_ms = uv_now(loop) + LOOK_MS};
-    (void) snprintf(c->dir, sizeof(c->dir), "%s/pki", data_dir);
-    if (read_own(c, &ignored) != 0) {
-        free(c);
-        return 0;
+    }
+    c->loop = loop;
+    c->o = *o;
+    c->renew_at.ms = INT64_MAX;
+    c->look_ms = uv_now(loop) + LOOK_MS;
+    (void) snprintf(c->dir, sizeof(c->dir), "%s/pki", o->data_dir);
+    r = inspect(c, reterr);
+    if (r == 0 && o->token)
+        log_info(o->log, "ignoring --join, because this worker has already joined",
+                 "note=\"it keeps its scope; to change that, run chronos worker limit %s\"",
+                 o->worker_id);
+    if (r != 0 && o->in_background) {
+        errtext_set(&c->problem, "the worker has not joined the cluster yet");
+        start_join(c);
+    } else if ((r != 0 && (r = obtain(c, reterr)) != 0) || (r = use(c, reterr)) != 0) {
+        return r;
     }
     (void) uv_check_init(loop, &c->check);
     c->check.data = c;
     (void) uv_check_start(&c->check, on_check);
-    *ret = c;
+    *ret = TAKE_PTR(c);
     return 0;
 }
 
-static void on_closed(uv_handle_t *h) {
-    free(h->data);
+const char *certificate_problem(const struct certificate *c) {
+    return c->problem.s[0] ? c->problem.s : NULL;
 }
 
 struct certificate *certificate_free(struct certificate *c) {
     if (!c)
         return NULL;
     (void) rpc_client_free(c->client);
-    uv_close((uv_handle_t *) &c->check, on_closed);
+    atomic_store(&c->is_stopping, true);
+    if (!c->is_joining) /* otherwise on_joined() closes it, when the current request has ended */
+        uv_close((uv_handle_t *) &c->check, on_closed);
     return NULL;
 }

@@ -11,16 +11,24 @@
 
 struct certificate;
 
-/* Joins with @token unless @data_dir already has a valid certificate, then points CHRONOS_TLS_* at
- * the files. If @token is NULL, uses the existing files, if any. Call it before connecting. Returns
- * 0, or a negative error with *reterr, like join_with_token(). */
-int certificate_take(const char *data_dir, const char *worker_id, const struct join_token *token,
-                     const struct logger *log, struct errtext *reterr) _must_check_;
+/* The pointers are borrowed until the loop has ended. */
+struct certificate_options {
+    const char *data_dir, *worker_id;
+    const struct join_token *token; /* may be NULL */
+    const struct logger *log;
+    bool in_background;             /* the worker starts without waiting for a certificate */
+    const char *(*node)(void *arg); /* returns the "host:port" to contact for a renewal */
+    void *arg;
+};
 
-/* Starts renewing the certificate before it expires. @node returns the "host:port" to contact. Sets
- * *ret to NULL if the worker has no such certificate. Returns 0 or -ENOMEM. */
-int certificate_watch(uv_loop_t *loop, const struct logger *log, const char *data_dir,
-                      const char *(*node)(void *arg), void *arg,
-                      struct certificate **ret) _must_check_;
+/* Joins with the token unless the data directory has a valid certificate, and points CHRONOS_TLS_*
+ * at the files. Without a token, it uses the existing files, if any. It then renews the certificate
+ * before it expires. Returns 0, or a negative error with *reterr, like join_with_token().
+ *
+ * With `in_background`, another thread joins, and a failure leads to another attempt. */
+int certificate_new(uv_loop_t *loop, const struct certificate_options *o, struct certificate **ret,
+                    struct errtext *reterr) _must_check_;
+/* Returns why the worker cannot connect yet, or NULL. The string is borrowed. */
+const char *certificate_problem(const struct certificate *c);
 /* Accepts NULL and returns NULL. Handles close asynchronously, so run the loop once more. */
 struct certificate *certificate_free(struct certificate *c);

@@ -51,7 +51,8 @@ struct session {
     struct arena arena;
     uint64_t heartbeat_ms;
     uint64_t backoff_ms;
-    bool is_denied; /* a node has denied permission since the last welcome */
+    bool client_is_stale; /* it was created before the credentials existed */
+    bool is_denied;       /* a node has denied permission since the last welcome */
     unsigned taken; /* ends in a row because another process uses the id; eviction counts twice */
     uint64_t sequence;
     uint64_t drain_sequence; /* of the first heartbeat of this stream that said draining; or 0 */
@@ -417,34 +418,43 @@ static int read_token(struct session *s) {
     return r;
 }
 
-/* Returns 0 or a negative error. */
-static int follow_local_node(struct session *s) {
-    char address[SESSION_ADDRESS_BYTES_MAX];
-    _cleanup_(freep) char *copy = NULL;
-    struct rpc_client *client;
-    struct errtext why;
-    int r;
+static void follow_local_node(struct session *s) {
+    char address[SESSION_ADDRESS_BYTES_MAX], *copy;
 
     if (!s->node_dir || s->address_index != 0 ||
         !node_dir_address(s->node_dir, address, sizeof(address)) ||
         strcmp(address, s->addresses[0]) == 0)
-        return 0;
+        return;
     copy = strdup(address);
     if (!copy)
-        return -ENOMEM;
-    if (!s->addresses[0][0]) { /* a node records its address after it has stored its certificates */
+        return;              /* the next connection tries again */
+    if (!s->addresses[0][0]) /* a node records its address after it has stored its certificates */
         node_dir_set_variables(s->node_dir);
-        r = rpc_client_new(s->loop, &client, &why);
-        if (r < 0)
-            return r;
-        (void) rpc_client_free(s->client);
-        s->client = client;
-    }
     log_info(s->log, "the local node has a new address", "node=%s was=%s", copy, s->addresses[0]);
     free(s->addresses[0]);
-    s->addresses[0] = TAKE_PTR(copy);
+    s->addresses[0] = copy;
     s->warned &= ~UINT64_C(1);
-    return 0;
+}
+
+/* Returns why no connection can be attempted now, or NULL. The string may be in @scratch. */
+static const char *prepare_client(struct session *s, struct errtext *scratch) {
+    const char *why = s->cb.obstacle ? s->cb.obstacle(s->arg) : NULL;
+    struct rpc_client *client;
+    int r;
+
+    s->client_is_stale |= !session_node(s)[0];
+    follow_local_node(s);
+    if (!session_node(s)[0])
+        return "the local node has not run yet, or its data directory cannot be read";
+    if (why || !s->client_is_stale)
+        return why;
+    r = rpc_client_new(s->loop, &client, scratch);
+    if (r < 0)
+        return scratch->s[0] ? scratch->s : err_name(r);
+    (void) rpc_client_free(s->client);
+    s->client = client;
+    s->client_is_stale = false;
+    return NULL;
 }
 
 static int open_stream(struct session *s) {
@@ -467,17 +477,18 @@ static int open_stream(struct session *s) {
 }
 
 static void connect_now(struct session *s) {
+    struct errtext scratch = {""};
+    const char *why;
     int r;
 
     set_state(s, SESSION_CONNECTING);
     s->channel = rpc_channel_free(s->channel);
-    r = follow_local_node(s);
-    if (r == 0 && !session_node(s)[0]) {
-        leave(s, "the local node has not run yet, or its data directory cannot be read");
+    why = prepare_client(s, &scratch);
+    if (why) {
+        leave(s, why);
         return;
     }
-    if (r == 0)
-        r = open_stream(s);
+    r = open_stream(s);
     if (r < 0) {
         s->stream = NULL;
         leave(s, err_name(r));
@@ -563,6 +574,7 @@ int session_new(uv_loop_t *loop, const struct logger *log, const char *const *ad
     s->heartbeat_ms = SESSION_HEARTBEAT_MS_DEFAULT;
     lease_init(&s->lease);
     arena_init(&s->arena, ARENA_BYTES_MAX);
+    s->client_is_stale = cb->obstacle && cb->obstacle(arg);
     r = rpc_client_new(loop, &s->client, reterr);
     for (size_t i = 0; r == 0 && i < addresses_count; i++) {
         s->addresses[i] = strdup(addresses[i]);

@@ -45,6 +45,9 @@ enum session_state {
 #define SESSION_HEARTBEAT_MS_DEFAULT 5000
 
 struct session_callbacks {
+    /* Returns why the owner lacks its credentials, or NULL. The session does not connect until it
+     * has them, and then reads CHRONOS_TLS_* again. May be NULL. */
+    const char *(*obstacle)(void *arg);
     /* A packed WorkerMessage with the hello, as a new reference; NULL when memory is out. */
     struct bytes *(*hello)(void *arg);
     uint32_t (*running)(void *arg);

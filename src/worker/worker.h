@@ -71,6 +71,8 @@ struct worker_options {
     void (*on_stopped)(void *arg);
     /* Receives one line about the connection whenever that changes. May be NULL. */
     void (*on_status)(void *arg, const char *status);
+    /* See session_callbacks.obstacle. May be NULL. */
+    const char *(*obstacle)(void *arg);
     void *arg;
 };
 

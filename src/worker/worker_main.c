@@ -316,14 +316,31 @@ static const char *on_node(void *arg) {
     return worker_node(m->worker);
 }
 
-static int run(struct main_loop *m, struct worker_options *o, struct errtext *e) {
+static const char *obstacle(void *arg) {
+    return certificate_problem(((const struct main_loop *) arg)->certificate);
+}
+
+/* @token may be NULL. Returns the exit code, with *e unless it is 0. */
+static int run(struct main_loop *m, struct worker_options *o, const struct join_token *token,
+               struct errtext *e) {
+    const struct certificate_options certificate = {.data_dir = o->data_dir,
+                                                    .worker_id = o->id,
+                                                    .token = token,
+                                                    .log = o->log,
+                                                    .in_background = runs_crontabs(o->data_dir),
+                                                    .node = on_node,
+                                                    .arg = m};
     int r;
 
+    if (certificate_new(&m->loop, &certificate, &m->certificate, e) != 0)
+        return EXIT_CODE_FAILED;
+    o->obstacle = obstacle;
     o->on_stopped = on_stopped;
     o->on_status = on_status;
     o->arg = m;
     r = worker_new(&m->loop, o, &m->worker, e);
     if (r < 0) {
+        m->certificate = certificate_free(m->certificate);
         (void) uv_run(&m->loop, UV_RUN_DEFAULT); /* what was opened closes */
         return r == ERR_CONFIG ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
     }
@@ -335,8 +352,6 @@ static int run(struct main_loop *m, struct worker_options *o, struct errtext *e)
         errtext_set(e, "cannot install signal handlers");
         return EXIT_CODE_FAILED;
     }
-    if (certificate_watch(&m->loop, o->log, o->data_dir, on_node, m, &m->certificate) < 0)
-        return EXIT_CODE_FAILED;
     notify_send(&m->notify, "READY=1\nSTATUS=%s is connecting", o->id);
     (void) uv_run(&m->loop, UV_RUN_DEFAULT);
     errtext_set(e, "%s", m->failure ? m->failure : "");
@@ -377,20 +392,10 @@ static int run_worker(void *values, _unused_ char **rest, _unused_ size_t rest_c
         if (sink_is_file(v->forward_output))
             (void) signal(SIGHUP, SIG_IGN); /* Scripts that rotate logs often send it. */
         spawn_disable_own_core_dumps();
-        r = certificate_take(v->data_dir, o.w.id, v->join ? &o.token : NULL, &log, &e);
-        if (r != 0 && runs_crontabs(v->data_dir)) {
-            log_error(&log, "cannot join the cluster; running only the crontabs until a restart",
-                      "error=\"%s\"", e.s);
-            r = 0;
-        }
-        if (r == 0 && uv_loop_init(&m.loop) < 0)
+        if (uv_loop_init(&m.loop) < 0)
             return EXIT_CODE_FAILED;
-        if (r == 0) {
-            r = run(&m, &o.w, &e);
-            (void) uv_loop_close(&m.loop);
-        } else {
-            r = EXIT_CODE_FAILED;
-        }
+        r = run(&m, &o.w, v->join ? &o.token : NULL, &e);
+        (void) uv_loop_close(&m.loop);
     }
     if (r != 0)
         (void) fprintf(stderr, "chronos worker: %s\n%s", e.s,

@@ -429,7 +429,14 @@ static void cb_describe(void *arg, Chronos__V1__WorkerHeartbeat *io) {
     forward_describe(w->forward, io);
 }
 
+static const char *cb_obstacle(void *arg) {
+    const struct worker *w = arg;
+
+    return w->o.obstacle ? w->o.obstacle(w->o.arg) : NULL;
+}
+
 const struct session_callbacks worker_session_callbacks = {
+    .obstacle = cb_obstacle,
     .hello = cb_hello,
     .running = cb_running,
     .draining = cb_draining,

@@ -224,6 +224,7 @@ independent() {
     ok "while the node still waits" says 'chronos.service' on 12 'systemctl list-jobs | grep waiting'
     on 12 'find /var/lib/chronos -mindepth 1 -delete; systemctl restart chronos-worker; systemctl disable -q --now blocker'
     ok "a node that has lost its data fails" within 60 on 12 systemctl is-failed chronos
+    ok "and names the remedy" says 'remove /etc/chronos/chronos.yaml.started' on 12 journalctl -u chronos
     ok "the entries still run" next_minute 12 chronos
     ok "and root gets a mail" is_mailed 12 'node on server12 has failed'
     ok "the server starts again" on 12 'chronos setup first --reset && systemctl restart chronos chronos-worker'

@@ -13,6 +13,7 @@
 #include "cli/host/setup_crontabs.h"
 #include "cli/host/setup_data.h"
 #include "cli/host/setup_single.h"
+#include "common/client/node_dir.h"
 #include "common/config/config.h"
 #include "platform/os/files.h"
 #include "platform/crypto/join_token.h"
@@ -27,6 +28,7 @@
 #include <unistd.h>
 
 #define NODE_DATA_DIR "/var/lib/chronos"
+#define FIRST_COMMAND "chronos server --bootstrap --config " SETUP_CONFIG_DIR "/chronos.yaml"
 #define TEXT_BYTES 4096
 #define CLIENT_PORT 7400
 #define HOST_BYTES 512
@@ -313,6 +315,15 @@ static int check_data(const struct setup_values *v, const char *dir) {
 
 /* ---- the next command ------------------------------------------------------------------------ */
 
+/* Prints the result if the output is JSON. @dashboard may be NULL. */
+static void print_json(const struct setup_values *v, const char *services, const char *by_hand,
+                       const char *dashboard) {
+    if (v->common.output == CLI_JSON)
+        cli_print_object(AS_STRING("dir", v->dir), AS_STRING("services", services),
+                         AS_STRING("command", by_hand),
+                         ONLY_IF(dashboard, AS_STRING("dashboard", dashboard)));
+}
+
 /* Prints how to start the services. @address is the node's client address, or NULL if unknown. */
 static void say_next(const struct setup_values *v, const char *services, const char *by_hand,
                      const char *scheme, const char *address) {
@@ -320,10 +331,7 @@ static void say_next(const struct setup_values *v, const char *services, const c
     char url[ADDRESS_BYTES + 16];
 
     (void) snprintf(url, sizeof(url), "%s://%s/", scheme, address ? address : "");
-    if (v->common.output == CLI_JSON)
-        cli_print_object(AS_STRING("dir", v->dir), AS_STRING("services", services),
-                         AS_STRING("command", by_hand),
-                         ONLY_IF(address, AS_STRING("dashboard", url)));
+    print_json(v, services, by_hand, address ? url : NULL);
     if (access("/run/systemd/system", F_OK) == 0)
         fprintf(out, "To start Chronos now and at every boot, run:\n  systemctl enable --now %s\n",
                 services);
@@ -343,13 +351,20 @@ static void say_join(const struct setup_values *v) {
             "  chronos cluster join-token --uses 2\n");
 }
 
-static int write_first(const struct setup_values *v, const char *listen) {
+/* If @data_dir is empty, this also permits the next start to create a cluster there. */
+static int write_first(const struct setup_values *v, const char *listen, const char *data_dir) {
     struct setup_file files[3];
+    char marker[PATH_MAX];
     int r;
 
     fill_node(files, v, listen, "--bootstrap", "");
+    path_of(v, &files[0], NODE_STARTED_SUFFIX, marker);
     r = check_free(v, files, ARRAY_LEN(files));
-    return r != 0 ? r : write_files(v, files, ARRAY_LEN(files));
+    if (r == 0)
+        r = write_files(v, files, ARRAY_LEN(files));
+    if (r == 0 && !setup_data_exists(data_dir) && unlink(marker) < 0 && errno != ENOENT)
+        r = fail(marker, errno);
+    return r;
 }
 
 bool setup_is_missing(void) {
@@ -358,7 +373,7 @@ bool setup_is_missing(void) {
 
 int setup_write_single(void) {
     return write_first(&(struct setup_values){.users = "", .dir = SETUP_CONFIG_DIR},
-                       SETUP_SINGLE_ADDRESS);
+                       SETUP_SINGLE_ADDRESS, NODE_DATA_DIR);
 }
 
 /* Lets a single server listen on @listen. It keeps its data and its other settings. */
@@ -391,14 +406,16 @@ static int start_again(const struct setup_values *v) {
     if (r == 0)
         r = setup_data_set_aside(c.node.data_dir, cli_prose(v->common.output));
     if (r == 0)
-        r = write_first(v, c.node.listen);
-    if (r == 0)
-        fputs(
-            "This machine will create a new, empty cluster. To start it, run:\n"
-            "  systemctl restart chronos chronos-worker\n"
-            "If Chronos runs its crontabs, then repeat \"chronos cron enable\".\n",
-            cli_prose(v->common.output));
-    return r;
+        r = write_first(v, c.node.listen, c.node.data_dir);
+    if (r != 0)
+        return r;
+    print_json(v, "chronos chronos-worker", FIRST_COMMAND, /* dashboard= */ NULL);
+    fputs(
+        "This machine will create a new, empty cluster. To start it, run:\n"
+        "  systemctl restart chronos chronos-worker\n"
+        "If Chronos runs its crontabs, then repeat \"chronos cron enable\".\n",
+        cli_prose(v->common.output));
+    return 0;
 }
 
 static int run_first(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
@@ -416,15 +433,13 @@ static int run_first(void *values, _unused_ char **rest, _unused_ size_t rest_co
     format_address(host, CLIENT_PORT, listen);
     is_single = strcmp(listen, SETUP_SINGLE_ADDRESS) == 0;
     grows = !is_single && !v->replace && setup_single_is(v->dir);
-    r = grows ? grow(v, listen) : write_first(v, listen);
+    r = grows ? grow(v, listen) : write_first(v, listen, NODE_DATA_DIR);
     if (r != 0)
         return r;
     if (!grows)
         fprintf(cli_prose(v->common.output), "This machine is set up as %s, at %s.\n",
                 is_single ? "a single server" : "the first node of a cluster", listen);
-    say_next(v, "chronos chronos-worker",
-             "chronos server --bootstrap --config " SETUP_CONFIG_DIR "/chronos.yaml", "https",
-             listen);
+    say_next(v, "chronos chronos-worker", FIRST_COMMAND, "https", listen);
     if (!is_single)
         say_join(v);
     return 0;

@@ -6,6 +6,10 @@
 
 #include <stddef.h>
 
+/* The packaged service marks its first start with a file that has the path of its configuration
+ * file and this suffix. The marker outlasts the loss of the data directory. */
+#define NODE_STARTED_SUFFIX ".started"
+
 /* Reads the advertised "host:port" of the node whose data directory is @dir. Returns false if no
  * node has recorded an address there. */
 bool node_dir_address(const char *dir, char *out, size_t bytes) _must_check_;

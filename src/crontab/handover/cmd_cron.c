@@ -398,12 +398,6 @@ static void describe_stops(struct mirror *x, const char *dir, struct buf *out) {
             title = "";
         }
     }
-    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
-        if (mirror_is_deferred(x, e))
-            must_print(
-                out,
-                "The @reboot entry %s has not started in this boot, and cron will not start it.\n",
-                e->stored->name);
 }
 
 /* Names the minutes up to @minute_ms that neither the worker nor cron has run. */
@@ -440,6 +434,8 @@ static int disable(struct mirror *x, const struct cron_values *v) {
     }
     minute_ms = begin_handover();
     progress = read_progress(v->data_dir);
+    if (is_mirrored)
+        cron_hosts_describe_boots(v->data_dir, /* to_cron= */ true, &stops);
     if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &why)
                     : host_rules_start_daemon(v->data_dir, &why))
         return cli_error("cron disable: %s%s", why.s,

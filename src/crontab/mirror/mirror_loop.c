@@ -45,6 +45,7 @@ struct loop {
     int64_t failing_since_ms; /* 0 unless the last comparison has failed */
     uint64_t incarnation;     /* of the worker; 0 unless it is connected */
     struct buf cache;         /* the packed HostCache */
+    uint64_t stored;          /* the hash of cron/schedules when it was last read or written */
     bool cache_is_unsaved;
     bool has_complete_table; /* the worker has the entries of all files */
     bool has_read, booted;
@@ -183,6 +184,32 @@ static void pause_if_restored(const struct loop *l, Chronos__Internal__V1__HostC
         cache->new_entry->paused_until_ms = -1;
 }
 
+/* Reads the stored copy of the schedules if another process has replaced it, as `chronos cron
+ * enable` does, or if there is none in memory. Returns true if it has read the copy. */
+static bool load_cache(struct loop *l) {
+    _cleanup_(buf_done) struct buf file = {.max = SCHEDULE_ARENA_BYTES};
+
+    mirror_read_cache(l->dir, &file);
+    if (file.len == 0 || (l->cache.len > 0 && XXH3_64bits(file.data, file.len) == l->stored))
+        return false;
+    l->cache.len = 0;
+    must_do(buf_append(&l->cache, file.data, file.len));
+    l->stored = XXH3_64bits(file.data, file.len);
+    l->cache_is_unsaved = false;
+    return true;
+}
+
+/* Stores the copy if it has changed. The pass @x must have called load_cache() under its lock. */
+static void store_cache(struct loop *l, const struct mirror *x) {
+    ASSERT(x->lock_fd >= 0);
+    if (!l->cache_is_unsaved || l->cache.len == 0 ||
+        worker_dir_cron_mode(l->dir) != CRON_MODE_MIRROR ||
+        mirror_write_cache(l->dir, &l->cache) < 0)
+        return;
+    l->stored = XXH3_64bits(l->cache.data, l->cache.len);
+    l->cache_is_unsaved = false;
+}
+
 /* Sends the worker the entries that it may start. This needs neither the cluster nor the lock, nor
  * space on the disk. If a crontab cannot be read, the worker keeps its table. Without a complete
  * one, it gets the entries of the other files. */
@@ -223,8 +250,6 @@ static void publish(struct loop *l) {
         memcpy(packet + 1, table.data + at, len);
         (void) send(STDIN_FILENO, packet, 1 + len, MSG_NOSIGNAL);
     }
-    if (l->cache_is_unsaved)
-        l->cache_is_unsaved = mirror_write_cache(l->dir, &l->cache) < 0;
 }
 
 /* Reads the schedules, and passes their changes on to the worker. Returns 0 or 1. */
@@ -243,6 +268,7 @@ static int fetch(struct loop *l, struct mirror *x, struct errtext *reterr) {
     if (mirror_pack_cache(x, &l->cache)) {
         l->cache_is_unsaved = true;
         publish(l);
+        store_cache(l, x);
     }
     tell(CRON_MIRROR_SYNCED, "");
     mirror_compare(x);
@@ -294,6 +320,11 @@ static bool pass(struct loop *l) {
     int r = mirror_init(&x, l->dir, &why) || mirror_lock(&x, &why);
     const enum cron_mode mode = worker_dir_cron_mode(l->dir);
 
+    if (r == 0 && mode == CRON_MODE_MIRROR &&
+        load_cache(l)) /* the previous holder of the lock has replaced the copy */
+        publish(l);
+    if (r == 0)
+        store_cache(l, &x);
     /* One pass falls into the last second of each minute, to find a cron that has just started. */
     l->read_ms = steady_ms() + READ_MS - (cli_now_ms() + LOOK_MS) % READ_MS;
     if (r == 0 && mode == CRON_MODE_WATCH)
@@ -353,19 +384,6 @@ static void await_look(const struct loop *l) {
     (void) poll(fds, 1, (int) MIN(ms, ms < LOOK_MS ? LAST_LOOKS_MS : SETTLE_MS));
 }
 
-/* Reads the stored copy of the schedules, which `chronos cron enable` also writes. A copy in memory
- * is kept if it is newer, or if the file cannot be read. */
-static void load_cache(struct loop *l) {
-    const size_t len = l->cache.len;
-
-    if (l->cache_is_unsaved && len > 0)
-        return;
-    l->cache.len = 0;
-    mirror_read_cache(l->dir, &l->cache);
-    if (l->cache.len == 0)
-        l->cache.len = len;
-}
-
 int mirror_main(const char *dir) {
     struct loop l = {.dir = dir, .inotify_fd = -1};
 
@@ -376,7 +394,7 @@ int mirror_main(const char *dir) {
         const uint64_t files = hash_files(&l);
 
         if (files != l.files || steady_ms() >= l.read_ms) {
-            load_cache(&l);
+            (void) load_cache(&l);
             publish(&l);
             if (!pass(&l))
                 break;

@@ -11,6 +11,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 
 from tests.system.lib import hosts
 
@@ -18,6 +19,8 @@ hosts.own_namespace()
 
 from tests.system.lib import checks, manual  # noqa: E402
 from tests.system.lib.services import Servers  # noqa: E402
+
+MARKER = "chronos.yaml.started"
 
 
 def is_whole(w):
@@ -134,9 +137,11 @@ def test_again(c, w):
     code, _, err = w.run(1, "chronos setup first --replace --users backup,deploy")
     c.equal("--replace does it", code, 0)
     c.check("with the users", b'users: "backup,deploy"' in (etc / "chronos.yaml").read_bytes())
+    c.check("a node with data stays marked as started", (etc / MARKER).exists())
+    del before[MARKER]
     c.equal("and keeps the old files", {p.name[:-4]: p.read_bytes() for p in etc.glob("*.old")}, before)
     c.equal("secrets are root's", {p.name: oct(p.stat().st_mode & 0o777) for p in
-                                   w.etc(2).iterdir()},
+                                   w.etc(2).iterdir() if p.name != MARKER},
             {"chronos.yaml": "0o644", "server.env": "0o600", "worker.env": "0o600"})
 
 
@@ -183,7 +188,32 @@ def test_single_server(c, w):
             "kept" in w.run(5, "chronos schedule list")[1] and "slots: 3" in settings.read_text())
 
 
+def test_lost_data(c, w):
+    """The service creates a cluster in an emptied directory only on request, and edits no settings."""
+    def lose_data():
+        w.stop(5, "chronos")
+        shutil.rmtree(w.data(5))
+        code, _, err = w.run(5, w.command(5, "chronos")[1])
+        c.check("the node refuses to start, and names the remedies", code == 78 and all(
+            text in err for text in ("has run before", "setup restore", f"remove {w.etc(5) / MARKER}")), (code, err))
+
+    def is_new():
+        w.start(5, "chronos")
+        code, out, _ = w.run(5, "chronos schedule list")
+        return code == 0 and "kept" not in out
+
+    c.check("server.env is unchanged", '"--bootstrap"' in (w.etc(5) / "server.env").read_text())
+    lose_data()
+    (w.etc(5) / MARKER).unlink()
+    c.check("without the marker, it creates a cluster", is_new())
+    lose_data()
+    code, out, _ = w.run(5, "chronos setup first --reset -o json")
+    c.equal("--reset prints JSON", (code, json.loads(out)["services"]), (0, "chronos chronos-worker"))
+    c.check("and also permits a new cluster", is_new())
+
+
 if __name__ == "__main__":
     WORLD = Servers(5)
     checks.run(*checks.bind(WORLD, test_unknown, test_written, test_users, test_plain_text, test_login_string,
-                            test_worker_settings, test_new_address, test_again, test_replace_first, test_single_server))
+                            test_worker_settings, test_new_address, test_again, test_replace_first, test_single_server,
+                            test_lost_data))

@@ -4,9 +4,11 @@
 Method: one node, and hosts that share their crontabs but have their own names and workers. The clock is advanced to the
 minutes in which an entry must run.
 """
+import fcntl
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -19,6 +21,10 @@ from tests.system.lib.cron_host import OUT, write
 SITE = "/etc/cron.d/site"
 MINUTELY = f"# chronos: minutely\n* * * * * root echo >>{OUT}/runs\n"
 FLEET = 50
+
+
+def kill_cron():
+    os.kill(int(pathlib.Path("/run/crond.pid").read_text()), signal.SIGKILL)
 
 
 class World(cron_host.Host):
@@ -63,6 +69,21 @@ class World(cron_host.Host):
             raise checks.Abort(f"{host}: {args}: {out}{err}")
         return out
 
+    def disable(self, host):
+        out = self.must(host, "disable")
+        kill_cron()
+        return out
+
+    def set_up_again(self, host):
+        etc = pathlib.Path(self.cluster.directory, "etc")
+        etc.mkdir(exist_ok=True)
+        write(etc / "chronos.yaml",
+              f"node:\n  data_dir: {etc}/node\n  listen: 127.0.0.1:1\nworker:\n  data_dir: {self.dir(host)}\n")
+        return processes.run([BIN, "setup", "first", "--reset", "--dir", str(etc)])
+
+    def copy(self, host):
+        return pathlib.Path(self.dir(host), "cron/schedules")
+
     def next_minute_runs(self):
         write(OUT / "runs", "")
         self.set_second(58)
@@ -84,6 +105,15 @@ class World(cron_host.Host):
 
     def forget(self, host):
         return checks.wait_for(lambda: self.cluster.cli("worker", "forget", host)[1], 30, 0.3)
+
+
+def start_node(data, port):
+    """Starts the only node of another cluster, which issues certificates."""
+    node = processes.start([BIN, "server", "--bootstrap", "--tls.automatic", "--worker.enabled=false",
+                            "--node.data_dir", data, "--node.listen", f"127.0.0.1:{port}", "--node.peer_listen",
+                            f"127.0.0.1:{port + 2}", "--wal.segment_bytes", "1MiB"], stderr=subprocess.DEVNULL)
+    checks.wait_for(lambda: os.path.exists(f"{data}/admin-token"), 30)
+    return node
 
 
 def test_alone_after_enable(c, w):
@@ -129,9 +159,7 @@ def test_node_starts_later(c, w):
     c.equal("a worker without crontabs rejects an empty --beside",
             processes.run(w.on("early", "worker", "--beside", data))[0], 1)
     w.start("early", "--beside", data, "--await-node")
-    node = processes.start([BIN, "server", "--bootstrap", "--tls.automatic", "--worker.enabled=false",
-                            "--node.data_dir", data, "--node.listen", f"127.0.0.1:{port}", "--node.peer_listen",
-                            f"127.0.0.1:{port + 2}", "--wal.segment_bytes", "1MiB"], stderr=subprocess.DEVNULL)
+    node = start_node(data, port)
     log = pathlib.Path(f"{w.dir('early')}.log")
     c.check("with --await-node, it connects with the certificates of the new node",
             checks.poll_for(lambda: "joined a node" in log.read_text(), 30), log.read_text())
@@ -139,21 +167,94 @@ def test_node_starts_later(c, w):
     node.kill()
 
 
-def test_stops_are_listed(c, w):
-    def disable():
-        out = w.must("web1", "disable")
-        os.kill(int(pathlib.Path("/run/crond.pid").read_text()), signal.SIGKILL)
-        return out
+def test_join_is_retried(c, w):
+    """A host that runs its crontabs moves to a cluster that is unreachable at first."""
+    data, port = f"{w.cluster.directory}/other", free_base_port(1)
+    log = pathlib.Path(f"{w.dir('web1')}.log")
 
+    def ask(*args):
+        return processes.run([BIN, *args, "-a", f"127.0.0.1:{port}"], env={
+            "CHRONOS_TLS_CA": f"{data}/pki/ca.crt",
+            "CHRONOS_TOKEN": pathlib.Path(data, "admin-token").read_text().strip()})[1]
+
+    node = start_node(data, port)
+    token = checks.wait_for(lambda: ask("cluster", "join-token", "--for", "worker"), 30).strip()
+    node.kill()
+    node.wait()
+    w.stop("web1")
+    w.start("web1", "--join", token)
+    checks.wait_for(lambda: "has not joined the cluster yet" in log.read_text(), 30)
+    c.check("the entry runs while the worker cannot join", w.next_minute_runs())
+    node = start_node(data, port)
+    c.check("the worker joins without a restart, and mirrors its crontabs",
+            checks.poll_for(lambda: "minutely" in ask("schedule", "list"), 30, 0.2), log.read_text())
+    ask("schedule", "pause", "minutely", "--reason", "joined")
+    c.check("it learns of a new pause", checks.poll_for(lambda: b"joined" in w.copy("web1").read_bytes(), 30))
+    w.stop("web1")
+    node.kill()
+    shutil.rmtree(f"{w.dir('web1')}/pki")
+    w.start("web1")
+    checks.wait_for(lambda: b"joined" not in w.copy("web1").read_bytes(), 30)
+
+
+def test_copy_is_written_under_the_lock(c, w):
+    """The test acts as `cron enable`, which stores a newer copy of the schedules while cron still runs."""
+    copy = w.copy("web1")
+    w.cluster.must("schedule", "pause", "minutely", "--reason", "newer")
+    newer = checks.wait_for(lambda: b"newer" in (stored := copy.read_bytes()) and stored, 30)
+    w.cluster.must("schedule", "resume", "minutely")
+    checks.wait_for(lambda: b"newer" not in copy.read_bytes(), 30)
+    w.stop("web1")
+    w.node.kill()
+    older, lock = copy.read_bytes(), os.open(copy.parent, os.O_RDONLY)
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    subprocess.run(["/usr/sbin/cron"], check=True)
+    w.start("web1")
+    checks.wait_for(lambda: re.search(rf"-> FLOCK .*:{os.fstat(lock).st_ino} ",
+                                      pathlib.Path("/proc/locks").read_text()), 30)
+    c.check("the worker writes nothing while it waits for the lock", copy.read_bytes() == older)
+    copy.write_bytes(newer)
+    os.close(lock)
+    checks.wait_for(lambda: copy.read_bytes() != newer, 30)
+    c.check("it then adds its changes to the newer copy", b"newer" in copy.read_bytes())
+    kill_cron()
+    w.cluster.start()
+
+
+def test_deferred_boots_are_listed(c, w):
+    write(SITE, "# chronos: local\n@reboot root true\n# chronos: remote\n@reboot root false\n")
+    checks.wait_for(lambda: set(w.schedules()) == {"local", "remote"}, 30, 0.2)
+    w.cluster.must("schedule", "update", "remote", "--overlap", "skip")  # The cluster now starts it.
+    w.cluster.must("cluster", "pause")
+    w.stop("web1")
+    write("/run/boot_id", "00000000-0000-4000-8000-000000000002\n")
+    cron_host.mount("--bind", "/run/boot_id", "/proc/sys/kernel/random/boot_id")
+    for mark in pathlib.Path("/run").glob("cron*.reboot"):
+        mark.unlink()
+    w.start("web1")
+    checks.wait_for(lambda: w.cron("web1", "status")[1].count("waits to start") == 2, 30, 0.5)
+    err = w.set_up_again("web1")[2]
+    c.equal("setup lists the entry that another cluster drops", re.findall(r"@reboot entry (\w+)", err), ["remote"])
+    w.stop("web1")
+    w.cluster.must("cluster", "resume")
+    c.equal("disable lists both, even if the stop has ended",
+            sorted(re.findall(r"@reboot entry (\w+)", w.disable("web1"))), ["local", "remote"])
+    write(SITE, "")
+    w.start("web1")
+    checks.wait_for(lambda: not w.schedules(), 30, 0.2)
+    w.must("web1", "enable", "--yes")
+
+
+def test_stops_are_listed(c, w):
     def is_stored():
-        return b"kept" in pathlib.Path(w.dir("web1"), "cron/schedules").read_bytes()
+        return b"kept" in w.copy("web1").read_bytes()
 
     write(SITE, "# chronos: yearly\n0 3 1 1 * root true\n")
     w.must("web1", "enable", "--yes")
     for stop, end in (["queue", "pause", "default"], ["queue", "resume", "default"]), (
             ["cluster", "pause"], ["cluster", "resume"]):
         w.cluster.must(*stop)
-        c.check(f"disable lists the entries of a {stop[0]} pause", f"{SITE}:2  yearly\n" in disable())
+        c.check(f"disable lists the entries of a {stop[0]} pause", f"{SITE}:2  yearly\n" in w.disable("web1"))
         w.cluster.must(*end)
         w.must("web1", "enable", "--yes")
     w.must("web1", "hold")
@@ -161,15 +262,10 @@ def test_stops_are_listed(c, w):
     w.cluster.must("schedule", "pause", "yearly", "--reason", "kept")
     checks.wait_for(is_stored, 30)
     w.node.kill()
-
-    etc = pathlib.Path(w.cluster.directory, "etc")
-    etc.mkdir()
-    write(etc / "chronos.yaml",
-          f"node:\n  data_dir: {etc}/node\n  listen: 127.0.0.1:1\nworker:\n  data_dir: {w.dir('web1')}\n")
-    code, _, err = processes.run([BIN, "setup", "first", "--reset", "--dir", str(etc)])
+    code, _, err = w.set_up_again("web1")
     c.check("a change of the cluster lists the drain and the pause",
             code == 0 and "drained" in err and "yearly" in err, err)
-    out = disable()
+    out = w.disable("web1")
     c.check("so does disable without the cluster, with the hold",
             all(text in out for text in ("hold has ended", "drained", f"{SITE}:2  yearly\n")), out)
     w.cluster.start()
@@ -247,7 +343,8 @@ def main():
     cron_host.enter()
     w = World()
     checks.run(*checks.bind(w, test_alone_after_enable, test_enable_during_restart, test_removal_names_the_host,
-                            test_node_starts_later, test_stops_are_listed, test_forget, test_fleet),
+                            test_node_starts_later, test_join_is_retried, test_copy_is_written_under_the_lock,
+                            test_deferred_boots_are_listed, test_stops_are_listed, test_forget, test_fleet),
                on_failure=lambda: print(pathlib.Path(f"{w.dir('web1')}.log").read_text()[-4000:]))
 
 

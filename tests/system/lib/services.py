@@ -75,13 +75,22 @@ class Servers:
             except TimeoutError as error:
                 raise checks.Abort(f"{service} did not start on host {host}:\n{self.log(host)[-1500:]}") from error
 
-    def start(self, host, service):
+    def command(self, host, service):
+        """Returns the text of the unit, and the command line that it has on the host."""
         unit = (ROOT / f"packaging/systemd/{service}.service.in").read_text(encoding="utf-8")
         file = re.search(r"^EnvironmentFile=-/etc/chronos/(.*)$", unit, re.M)[1]
         settings = (self.etc(host) / file).read_text(encoding="utf-8")
         name, options = re.search(r'^(CHRONOS_\w+)="(.*)"$', settings, re.M).groups()
         command = re.search(r"^ExecStart=@CMAKE_INSTALL_PREFIX@/bin/(.*)$", unit, re.M)[1]
-        self.launch(host, service, command.replace("chronos-jobs", "nobody").replace(f"${name}", options))
+        return unit, command.replace("chronos-jobs", "nobody").replace(f"${name}", options)
+
+    def start(self, host, service):
+        unit, command = self.command(host, service)
+        self.launch(host, service, command)
+        for post in re.findall(r"^ExecStartPost=\+(.*)$", unit.replace("\\\n", " "), re.M):
+            code, _, err = self.run(host, post.replace("$$", "$"))
+            if code != 0:
+                raise checks.Abort(f"ExecStartPost of {service} failed on host {host}: {err}")
 
     def stop(self, host, service, kill=False):
         if process := self.running.pop((host, service), None):
