@@ -1,6 +1,7 @@
 /* `chronos cron status`: compares this host's crontabs with the cluster. */
 #include "crontab/mirror/cmd_cron_status.h"
 
+#include "lib/schedule/host_cron.h"
 #include "crontab/host/cron_daemon.h"
 #include "cli/must.h"
 
@@ -150,9 +151,9 @@ static void review(struct mirror *x, bool fetched) {
     if (worker_dir_is_held())
         must_print(&x->problems, "all entries are held; run \"chronos cron release\"\n");
     for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
-        if (mirror_is_deferred(x, e))
+        if (mirror_is_deferred(x, e) && !match_is_paused(&x->m, e->stored))
             must_print(&x->problems, "%s: the @reboot entry %s waits to start, because %s\n",
-                       e->place, e->stored->name, host_permit_because(mirror_permit(x, e)));
+                       e->place, e->stored->name, host_boot_because(mirror_permit(x, e)));
     if (fetched && mirror_check(x, &now_ms, &why) != 0)
         must_print(&x->problems, "%s\n", why.s);
     if (fetched && x->not_run)

@@ -110,7 +110,9 @@ Chronos__Internal__V1__HostEntry *mirror_line(struct mirror *x, const struct imp
 const char *mirror_needs_cluster(struct mirror *x, const struct import_entry *e);
 /* Returns the stop that keeps the paired entry @e from starting now, or HOST_PERMITTED. */
 enum host_permit mirror_permit(struct mirror *x, const struct import_entry *e);
-/* Returns true if the paired entry @e is an @reboot entry that a stop defers in this boot. */
+/* Return true if the paired entry @e is an @reboot entry that has yet to start in this boot,
+ * because the cluster has not assigned it. The second also counts an entry that a stop defers. */
+bool mirror_is_awaited(struct mirror *x, const struct import_entry *e);
 bool mirror_is_deferred(struct mirror *x, const struct import_entry *e);
 /* Returns the packed table of the paired entries, and updates the rest of x->cache. */
 struct slice mirror_table(struct mirror *x);

@@ -294,15 +294,17 @@ static int put(struct mirror *x, const struct import_entry *e, struct client_err
 static int apply_entry(struct mirror *x, const struct import_entry *e,
                        struct client_error *reterr) {
     const enum mirror_action action = mirror_action_of(e);
+    /* The cluster has no job for this boot, or only that of another version. */
+    const bool lacks_job =
+        (action == MIRROR_CREATE ||
+         (action == MIRROR_UPDATE && !was_allowed(e) && !match_is_paused(&x->m, e->stored))) &&
+        mirror_is_awaited(x, e);
     int r = action == MIRROR_KEEP ? 0 : put(x, e, reterr);
 
     if (r == 0 && action == MIRROR_ADOPT && match_is_paused(&x->m, e->stored) &&
         !match_is_held(&x->m, e->stored))
         r = change(x, CHANGE(RESUME), e->spec->name, NULL, "resumed", reterr);
-    if (r == 0 && x->runs_new_boots && cron_is_reboot(e->spec->cron[0]) &&
-        (!x->host_ran_boots || mirror_needs_cluster(x, e)) &&
-        (action == MIRROR_CREATE ||
-         (action == MIRROR_UPDATE && !was_allowed(e) && !match_is_paused(&x->m, e->stored))))
+    if (r == 0 && lacks_job)
         r = change(x, CHANGE(RUN), e->spec->name, NULL, "started", reterr);
     return r;
 }

@@ -159,6 +159,8 @@ Chronos__Internal__V1__HostEntry *mirror_line(struct mirror *x, const struct imp
         line.schedule = s->spec->name;
         line.version = s->version;
         line.start = s->cron_start;
+        if (match_is_paused(&x->m, s->spec))
+            import_set_label(&x->m, line.spec, HOST_OWN_PAUSE_LABEL, "true");
     } else {
         line.spec->job->queue = must_have(arena_strdup(&x->m.arena, "default"));
         line.start = e->migrated ? NULL : x->cache.new_entry;
@@ -181,19 +183,6 @@ enum host_permit mirror_permit(struct mirror *x, const struct import_entry *e) {
                                             .now_ms = cli_now_ms()});
 }
 
-bool mirror_is_deferred(struct mirror *x, const struct import_entry *e) {
-    struct host_claim c;
-    bool waits = false;
-
-    if (!e->stored || !cron_is_reboot(e->spec->cron[0]) || mirror_permit(x, e) == HOST_PERMITTED ||
-        !worker_dir_read_copy(x->worker.directory, &c))
-        return false;
-    for (const struct host_boot_item *b = c.items; b < c.items + c.items_count; b++)
-        waits = waits || (host_boot_is_waiting(b) && strcmp(b->schedule, e->stored->name) == 0);
-    free(c.items);
-    return waits;
-}
-
 /* Equal lines get different keys, in their order. */
 static uint64_t key_of(const Chronos__V1__ScheduleSpec *spec, const struct u64map *taken) {
     const char *label = schedule_spec_label(spec, CRONTAB_ENTRY_LABEL);
@@ -203,6 +192,32 @@ static uint64_t key_of(const Chronos__V1__ScheduleSpec *spec, const struct u64ma
     while (rest == 0 || u64map_get(taken, times | rest))
         rest++;
     return times | rest;
+}
+
+/* Returns true if the worker's list for this boot has @e in @state. */
+static bool is_listed(struct mirror *x, const struct import_entry *e, enum host_boot_state state) {
+    struct host_claim c;
+    bool found = false;
+    uint64_t key;
+
+    if (!cron_is_reboot(e->spec->cron[0]) || !worker_dir_read_copy(x->worker.directory, &c))
+        return false;
+    key = key_of(mirror_line(x, e)->spec, &(struct u64map){0});
+    for (const struct host_boot_item *b = c.items; b < c.items + c.items_count; b++)
+        found = found || (b->state == state &&
+                          (e->stored && b->schedule[0] ? strcmp(b->schedule, e->stored->name) == 0
+                                                       : b->key == key));
+    free(c.items);
+    return found;
+}
+
+bool mirror_is_awaited(struct mirror *x, const struct import_entry *e) {
+    return is_listed(x, e, BOOT_AWAITED);
+}
+
+bool mirror_is_deferred(struct mirror *x, const struct import_entry *e) {
+    return e->stored && (mirror_is_awaited(x, e) ||
+                         (is_listed(x, e, BOOT_OWED) && mirror_permit(x, e) != HOST_PERMITTED));
 }
 
 struct slice mirror_table(struct mirror *x) {

@@ -18,6 +18,7 @@
 #include <string.h>
 
 #define REPORT(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
+#define AWAITED_WAKES_MAX 2 /* a snoozed assignment returns within a minute */
 
 static void set_state(struct host_boot_item *b, enum host_boot_state to) {
     static const unsigned next[] = {
@@ -127,13 +128,30 @@ bool host_boot_admits(const struct host_boot_item *b, int64_t tick_s, bool is_re
     return false;
 }
 
+bool host_boot_is_awaited(const struct host_cron *h, const struct host_entry *e, struct wall now) {
+    const struct host_boot_item *b = e->line && e->line->start ? host_boot_find(h, e) : NULL;
+
+    return b && b->state == BOOT_AWAITED &&
+           host_entry_permit(h, e, /* tick_s= */ 0, now) == HOST_PERMITTED;
+}
+
+const char *host_boot_because(enum host_permit p) {
+    return p != HOST_PERMITTED
+               ? host_permit_because(p)
+               : "the cluster has not started it; start it with \"chronos schedule trigger\"";
+}
+
 const char *host_cron_deferred(const struct host_cron *h, struct wall now,
                                enum host_permit *ret_why) {
     for (size_t i = 0; h->table_state != TABLE_STORED && i < h->claim.items_count; i++) {
         const struct host_entry *e = u64map_get(&h->by_key, h->claim.items[i].key);
 
-        if (host_boot_is_waiting(&h->claim.items[i]) && e && e->line &&
-            (*ret_why = host_entry_permit(h, e, /* tick_s= */ 0, now)) != HOST_PERMITTED)
+        if (!host_boot_is_waiting(&h->claim.items[i]) || !e || !e->line)
+            continue;
+        *ret_why = host_entry_permit(h, e, /* tick_s= */ 0, now);
+        if (*ret_why == HOST_PAUSED && schedule_spec_label(e->line->spec, HOST_OWN_PAUSE_LABEL)[0])
+            continue;
+        if (*ret_why != HOST_PERMITTED || e->awaited_wakes > AWAITED_WAKES_MAX)
             return e->line->spec->name;
     }
     return NULL;
@@ -155,7 +173,8 @@ bool host_cron_is_boot_run(const struct host_cron *h, const char *job_id, uint64
     return find_run(h, job_id, token);
 }
 
-/* A daemon never exits by itself, so a failure here would never be followed by a success. */
+/* A failure would be permanent for a daemon, which never exits by itself. A success would be false
+ * for a command that is half done. */
 void host_cron_interrupt(struct host_cron *h, const char *job_id, uint64_t token, bool host_stops,
                          Chronos__V1__AttemptReport *io) {
     struct host_boot_item *b = find_run(h, job_id, token);
@@ -163,11 +182,14 @@ void host_cron_interrupt(struct host_cron *h, const char *job_id, uint64_t token
     ASSERT(io->outcome == REPORT(RELEASED));
     if (!b)
         return;
-    if (io->started)
-        io->outcome =
-            b->state == BOOT_ASSIGNED && !host_stops ? REPORT(SNOOZED) : REPORT(COMPLETED);
-    io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_UNSPECIFIED;
-    io->exit_code = io->term_signal = 0;
+    if (b->state == BOOT_ASSIGNED && !host_stops) {
+        io->outcome = REPORT(SNOOZED);
+        io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_UNSPECIFIED;
+    } else { /* the cluster accepts a worker's cancellation only in this form */
+        io->outcome = REPORT(CANCELLED);
+        io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+        io->started = false;
+    }
     set_state(b, b->state == BOOT_STARTED ? BOOT_OWED : BOOT_AWAITED);
     host_cron_save(h, /* sync= */ false);
 }

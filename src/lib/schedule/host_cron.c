@@ -76,8 +76,9 @@ static struct host_claim first_claim(const struct host_cron_options *o, int64_t 
     c.start = o->start;
     if (is_same_boot)
         c.boot = old->boot;
-    else /* a first worker, or a successor of one without a claim, cannot know what has run */
-        c.boot = old && !o->boot_is_known ? HOST_BOOT_UNLISTED : HOST_BOOT_BEGUN;
+    else /* without a claim, only the marks of cron and the mirror show what may have run */
+        c.boot =
+            (old || !o->cron_has_run) && !o->boot_is_known ? HOST_BOOT_UNLISTED : HOST_BOOT_BEGUN;
     c.items = NULL;
     c.items_count = 0;
     return c;
@@ -302,6 +303,7 @@ static void wake(struct host_cron *h, struct wall now) {
     for (struct host_entry *e = h->first, *next; e; e = next) {
         next = e->next;
         e->state_is_due = e->state_is_due || !is_regular;
+        e->awaited_wakes = host_boot_is_awaited(h, e, now) ? e->awaited_wakes + 1 : 0;
         if (e->line || ++e->idle_wakes <= IDLE_WAKES_MAX)
             continue;
         host_boot_drop(h, e);
@@ -389,9 +391,16 @@ void host_cron_advance(struct host_cron *h, struct wall now, struct mono mono) {
 bool host_cron_is_behind(const struct host_cron *h) {
     const struct host_claim *c = &h->claim;
 
-    for (size_t i = 0; i < c->items_count; i++)
-        if (c->items[i].state == BOOT_OWED)
-            return true; /* nothing announces the end of a hold */
+    /* A new table announces a resume, but nothing announces the end of a hold or a timed pause. */
+    for (size_t i = 0; i < c->items_count; i++) {
+        const struct host_entry *e = u64map_get(&h->by_key, c->items[i].key);
+        const int64_t until_ms =
+            e && e->line && e->line->start ? e->line->start->paused_until_ms : 0;
+
+        if (c->items[i].state == BOOT_OWED && until_ms >= 0 &&
+            until_ms <= (h->seen_s + MINUTE_S) * 1000)
+            return true;
+    }
     return h->table_state != TABLE_USABLE || c->woke_s != h->seen_s ||
            MIN(c->fixed_s, c->wild_s) < c->woke_s;
 }

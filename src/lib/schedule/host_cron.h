@@ -32,6 +32,8 @@
 #define HOST_CRON_RESULTS_MAX 100 /* of one entry; older runs are only counted */
 #define HOST_CRON_REPORT_RUNS_MAX 100
 #define HOST_CRON_REPORT_ENTRIES_MAX 200
+/* Marks an entry whose own schedule is paused. The label exists only in the table. */
+#define HOST_OWN_PAUSE_LABEL "crontab.paused"
 
 /* How a cron daemon reacts if a minute does not follow the previous one. */
 struct host_cron_rules {
@@ -148,12 +150,15 @@ void host_cron_assigned(struct host_cron *h, const Chronos__V1__Assignment *a);
 /* ---- host_boot.c -------------------- */
 
 bool host_boot_is_waiting(const struct host_boot_item *b);
-/* Returns the name of an @reboot entry that a stop defers, and sets *ret_why. Else returns NULL. */
+/* Returns a clause for an @reboot entry that waits, like host_permit_because(). */
+const char *host_boot_because(enum host_permit p);
+/* Returns the name of an @reboot entry that needs attention, or NULL. A stop other than its own
+ * pause defers it, or *ret_why is HOST_PERMITTED and the cluster's assignment is overdue. */
 const char *host_cron_deferred(const struct host_cron *h, struct wall now,
                                enum host_permit *ret_why);
 bool host_cron_is_boot_run(const struct host_cron *h, const char *job_id, uint64_t token);
 /* Notes that the worker has stopped an attempt, whose report is @io. If it belongs to an @reboot
- * entry, this makes @io a normal end, and the entry starts again when that is permitted. */
+ * entry, this makes @io a cancellation, and the entry starts again when that is permitted. */
 void host_cron_interrupt(struct host_cron *h, const char *job_id, uint64_t token, bool host_stops,
                          Chronos__V1__AttemptReport *io);
 

@@ -44,6 +44,7 @@ struct host_entry {
     bool is_due;             /* during one step: it has a tick */
     unsigned idle_wakes;     /* since it has left the table */
     unsigned nameless_wakes; /* those in which it had records, but no schedule to report them to */
+    unsigned awaited_wakes;  /* those in a row in which only its @reboot assignment was missing */
     int64_t decided_s;       /* the last tick that the host has decided */
     int64_t assigned_s;      /* the last tick that an assignment has started */
     int64_t handled_s;       /* the ticks up to this one may have run, so they are never missed */
@@ -124,6 +125,8 @@ int host_boot_add(struct host_cron *h, struct host_boot_item item) _must_check_;
 int host_boot_review(struct host_cron *h) _must_check_;
 /* Gives up the start of @e, if it is still waiting. */
 void host_boot_drop(struct host_cron *h, const struct host_entry *e);
+/* Returns true if @e may start, and only the cluster's assignment for this boot is missing. */
+bool host_boot_is_awaited(const struct host_cron *h, const struct host_entry *e, struct wall now);
 /* Stores that an attempt is about to start. */
 void host_boot_begin(struct host_cron *h, struct host_boot_item *b, enum host_boot_state to,
                      int64_t tick_s, const char *job_id, uint64_t token);

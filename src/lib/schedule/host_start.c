@@ -208,7 +208,8 @@ void host_cron_assigned(struct host_cron *h, const Chronos__V1__Assignment *a) {
     struct host_boot_item *b = current ? host_boot_find(h, current) : NULL;
     const int64_t tick_s = a->tick_ms / 1000;
 
-    if (b && cause_of(a) != CAUSE_USER)
+    /* A manual run takes the place of a start that the cluster has lost. */
+    if (b && (cause_of(a) != CAUSE_USER || b->state == BOOT_AWAITED))
         host_boot_begin(h, b, BOOT_ASSIGNED, tick_s, a->attempt->job_id, a->attempt->fencing_token);
     for (struct host_entry *e = cause_of(a) == CAUSE_TICK ? h->first : NULL; e; e = e->next) {
         if (strcmp(e->schedule, a->schedule_id) != 0)

@@ -48,7 +48,7 @@ void worker_cron_describe(struct worker_cron *c, Chronos__V1__WorkerHeartbeat *i
     if (deferred)
         (void) snprintf(c->deferred_problem, sizeof(c->deferred_problem),
                         "the @reboot entry %s waits to start, because %s", deferred,
-                        host_permit_because(why));
+                        host_boot_because(why));
     problem = c->held_problem ? c->held_problem : cron_mirror_problem(c->w->mirror);
     io->crontab_problem =
         (char *) (uintptr_t) (deferred && !problem[0] ? c->deferred_problem : problem);

@@ -32,6 +32,7 @@
     5 /* a 202 ends a series of failures, and an unusable response is recorded                     \
        */
 #define JM_DEADLINE_LEVEL 6 /* tasks wait for an unreachable worker as long as commands */
+#define JM_STOPS_LEVEL 7    /* the retry of a crontab entry has no queue timeout */
 #define JM_APPS_LEVEL 5     /* shared losses of tasks are excused, and steps use all slots */
 #define JM_BACKSTOP_LEVEL 5 /* a breaker excuses a limited number of failures */
 #define JM_HOSTS_LEVEL 5    /* interruptions, goodbyes and retired schedules */
@@ -105,6 +106,7 @@ struct jm_spec {
     uint64_t hash;       /* of the encoded specification */
     uint64_t name_hash;  /* 0 if it has no name */
     bool ignores_inputs; /* it is an HTTP job without send_inputs */
+    bool is_entry;       /* it has the label crontab.entry */
     struct jm_limits limits;
     struct jm_times times;
     struct jm_place place;

@@ -71,6 +71,8 @@ static struct jm_spec read_spec(const Chronos__V1__JobSpec *s) {
 
     spec.name_hash = s->name[0] ? jm_text_hash(s->name) : 0;
     read_wants(s, &spec.wants);
+    for (size_t i = 0; i < s->n_labels; i++)
+        spec.is_entry |= strcmp(s->labels[i]->key, "crontab.entry") == 0;
     spec.ignores_inputs = spec.wants.http && !s->http->send_inputs;
     if (s->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH)
         spec.close_ms = or_default(s->batch->close_timeout_ms, 24LL * 3600 * 1000);

@@ -22,9 +22,12 @@ bool jm_is_held(const struct jm_job *j) {
 
 /* Starts the timeouts of a job that now waits for a worker. */
 static void may_start(const struct job_model *m, struct jm_job *j) {
+    const bool is_retry_of_entry =
+        j->spec.is_entry && j->schedule_seq != 0 && j->failures + j->excused > j->excused_before;
+
     if (m->level < 2)
         return;
-    if (j->spec.times.queue_ms > 0)
+    if (j->spec.times.queue_ms > 0 && !(is_retry_of_entry && m->level >= JM_STOPS_LEVEL))
         j->queue_ends_ms = m->now_ms + j->spec.times.queue_ms;
     if (j->spec.times.total_ms > 0 && j->ends_ms == 0)
         j->ends_ms = m->now_ms + j->spec.times.total_ms;

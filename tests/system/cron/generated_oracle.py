@@ -21,6 +21,7 @@ from tests.system.lib.generated import Violation
 
 EFFECT_S = 1  # An operation takes effect within this time.
 CONNECT_S = 20  # A worker that can reach the node has done so, and has exchanged all news, after this time.
+HEARTBEAT_S = 5
 START_S = 20  # A due entry starts within this time.
 CATCH_UP_S = 10  # Like cron, the worker takes this long for each minute that it catches up.
 CONTACT = {"worker", "link", "node"}
@@ -307,8 +308,10 @@ class Oracle(Timeline):
                     yield f"cron disable ended a {stop} without naming it", output.strip()
         for seen in self.record.inspections:
             yield from self.honest_check(seen)
+            # The leader learns of a hold "from the worker's next heartbeat".
+            unheard = {"hold"} - self.always(self.at(seen.moment, -HEARTBEAT_S - EFFECT_S), seen.moment)
             for entry, text in seen.why.items():
-                yield from self.honest_why(entry, text, stops_of(entry, self.settled(seen.moment)))
+                yield from self.honest_why(entry, text, stops_of(entry, self.settled(seen.moment)) - unheard)
             for entry, history in seen.history.items():
                 yield from self.honest_history(entry, history, seen.moment)
 
@@ -318,7 +321,8 @@ class Oracle(Timeline):
         first, _, _ = self.boot(number)
         if seen.is_final and code != 0:
             yield "check does not return to OK", output.strip()
-        for entry in AT_BOOT:
+        # "An entry whose own schedule is paused raises no alarm".
+        for entry in (e for e in AT_BOOT if f"schedule pause {e}" not in self.suspected[seen.moment]):
             if code == 0 and f"line {entry}" in self.always(first, seen.moment) and \
                     not any(s.moment <= seen.moment for s in self.starts.get((entry, number), [])):
                 yield "check is OK although an @reboot entry has not run", entry

@@ -8,7 +8,7 @@ the operations (generated_oracle.py).
 from tests.system.cron import generated_oracle, generated_sequences, generated_world
 from tests.system.lib import generated
 
-SEEDS = range(1, 13)
+SEEDS = [*range(1, 13), 221]  # In the last, cron starts a line that the cluster does not know yet.
 
 
 def execute(machine, sequence):

@@ -630,9 +630,11 @@ def test_deferred_daemon(c: checks.Checks, w: World) -> None:
     w.worker.terminate()
     w.worker.wait(30)
     boot(w)
+    checks.wait_for(lambda: "all entries are held" in w.cron("status")[1], 20)
+    c.check("its own pause is no problem", "waits to start" not in w.cron("status")[1], w.cron("status"))
+    w.must("schedule", "resume", "daemon")
     c.check("check reports a deferred entry", checks.poll_for(is_deferred, 20, 0.1), w.cluster.cli("check"))
     c.check("and so does status", "entry daemon waits to start" in w.cron("status")[1], w.cron("status"))
-    w.must("schedule", "resume", "daemon")
     w.restart_worker()
     c.check("why names the hold", checks.poll_for(lambda: "cron hold" in w.cluster.cli("why", "daemon")[1], 20, 0.1))
     c.equal("nothing has started", w.runs(0), [])
@@ -642,7 +644,7 @@ def test_deferred_daemon(c: checks.Checks, w: World) -> None:
     w.must("worker", "undrain", "web1")
     c.equal("it starts again after a drain", w.runs(1), ["daemon"])
     c.check("without a failure", checks.poll_for(
-        lambda: w.outcomes("daemon", 0)[-2:] == ["COMPLETED", "RUNNING"] and not is_deferred(), 10, 0.1))
+        lambda: w.outcomes("daemon", 0)[-2:] == ["CANCELLED", "RUNNING"] and not is_deferred(), 10, 0.1))
     w.must("job", "cancel", w.history("daemon")[-1]["job_id"])
     with w.learning():
         w.edit()

@@ -3,23 +3,26 @@
  * Once: an entry starts at most once for a minute or a boot, counting the starts by cron.
  * Allowed: no hold or confirmed stop is in force at a start, or was in force for its tick. The line
  *     is in its file, and was there at the tick.
- * Complete: an allowed tick starts, and so does each @reboot entry once its stops have ended.
+ * Complete: an allowed tick starts, and so does each retry and each @reboot entry once its stops
+ *     have ended.
  * Honest: the history has one outcome for each tick, a deferred entry is reported, and all
  *     schedules are healthy in the end.
  *
  * Each exception is one that docs/reference/crontabs.md states. */
 #include "unit/sim/host_world.h"
 
-#define SKEW_MS 3000 /* covers the usual difference of the clocks */
+#define REPORT_MS 10000 /* a connected host reports a result within this time */
+#define SKEW_MS 3000    /* covers the usual difference of the clocks */
 
 struct tick {
     unsigned due, started, retried;
-    unsigned required;     /* the starts that must have happened by its deadline */
-    int64_t at_ms;         /* when it was last due */
+    unsigned required; /* the starts that must have happened by its deadline */
+    int64_t at_ms;     /* when it was last due */
+    int64_t failed_ms;
     const char *forbidden; /* why it must not start, or NULL */
     const char *unseen;    /* the same, once the worker has read the schedules */
     bool is_in_stop;       /* of the cluster */
-    bool is_late, cron_ran, may_repeat;
+    bool is_late, cron_ran, may_repeat, owes_retry;
 };
 
 static struct {
@@ -33,7 +36,7 @@ static struct {
     uint64_t boot_id, processes;
     struct {
         unsigned allowed, started;
-        bool is_required;
+        bool is_listed, is_required;
         const char *stop; /* that the boot has met, for messages */
     } boots[ENTRIES];
 } o;
@@ -94,6 +97,7 @@ void oracle_forget(bool is_restore) {
         oracle_disturb(e);
         for (struct tick *t = o.ticks[e]; t < o.ticks[e] + MINUTES; t++) {
             t->forbidden = t->unseen = NULL;
+            t->owes_retry = false;
             t->may_repeat |= is_restore && t->due > 0;
         }
     }
@@ -115,6 +119,7 @@ static void list_boot(void) {
         /* The cluster cannot know that a line has returned since the boot. */
         o.boots[e].allowed = is_listed || (is_remote(e) && !hw.cron_has_run);
         o.boots[e].started = 0;
+        o.boots[e].is_listed = is_listed;
         o.boots[e].stop = stop                                            ? stop
                           : obstacle(e)                                   ? obstacle(e)
                           : stop_of(e, &hw.disk.stops, &hw.disk.stops, 0) ? "a stop that has ended"
@@ -137,6 +142,7 @@ void oracle_start(int e, int64_t tick_s, bool is_retry) {
               o.boots[e].allowed > 0 ? "twice in a boot" : "although it was added after the boot");
     } else if (is_retry) {
         CHECK(++t->retried <= t->started || t->may_repeat, "Once: %s is retried twice", name);
+        t->owes_retry = false;
     } else {
         CHECK(!t->forbidden || t->due > 1, "Allowed: %s starts for minute %d, which was in %s",
               name, m, t->forbidden);
@@ -150,6 +156,14 @@ void oracle_start(int e, int64_t tick_s, bool is_retry) {
 
 void oracle_interrupted(int e) {
     o.boots[e].allowed += e >= BOOT;
+}
+
+/* A failure that is reported over a minute after the entry's next tick is not retried. */
+void oracle_failed(int e, int64_t tick_s) {
+    struct tick *t = &o.ticks[e][tick_s / 60 - FIRST_MINUTE];
+
+    t->owes_retry = WALL0_MS + world_ms() + REPORT_MS < (tick_s + 120) * 1000;
+    t->failed_ms = world_ms();
 }
 
 /* ---- time ------------------------------------------------------------------------------------ */
@@ -233,13 +247,14 @@ static void check_boot(int e) {
     enum host_permit why;
 
     if (!hw.lines[e].is_present || hw.cron_runs)
-        o.boots[e].is_required = false;
+        o.boots[e].is_listed = o.boots[e].is_required = false;
     if (!o.boots[e].is_required || o.boots[e].started >= o.boots[e].allowed)
         return;
     CHECK(world_ms() - since_ms < (is_remote(e) ? 75000 : 7000),
           "Complete: %s has not started after a boot with %s", sim_entries[e].name,
           o.boots[e].stop);
     CHECK(world_ms() - o.awake_ms < 7000 || !obstacle(e) ||
+              hw.disk.stops.until_ms[STOP_OWN + e] != 0 ||
               host_cron_deferred(hw.cron, host_wall(), &why),
           "Honest: %s is deferred, but not reported", sim_entries[e].name);
 }
@@ -268,6 +283,10 @@ void oracle_step(void) {
             oracle_disturb(e);
         if (is_remote(e) && o.calm_ms == world_ms())
             excuse(e);
+        /* A line that is removed, or that cron runs, is not retried. Nor may a late report be. */
+        for (struct tick *t = o.ticks[e]; e == FLAKY && t < o.ticks[e] + MINUTES; t++)
+            t->owes_retry = t->owes_retry && hw.lines[e].is_present && !hw.cron_runs &&
+                            (o.calm_ms < world_ms() || world_ms() - t->failed_ms > REPORT_MS);
         allow_for_skew(e);
         if (e < BOOT)
             check_deadlines(e);
@@ -354,20 +373,30 @@ static void check_history(int e, const struct fsm_schedule *x) {
 unsigned oracle_end(void) {
     const struct fsm_schedule *x = fsm_schedule_first(host_fsm());
     enum host_permit why;
+    const char *deferred = host_cron_deferred(hw.cron, host_wall(), &why);
     unsigned ticks = 0;
 
-    CHECK(!host_cron_deferred(hw.cron, host_wall(), &why), "Honest: %s", "an entry stays deferred");
+    /* The cluster can lose its start, for example in a restore. The host must then report that. */
+    CHECK(!deferred || (strcmp(deferred, sim_entries[BOOT_REMOTE].name) == 0 &&
+                        o.boots[BOOT_REMOTE].started == 0),
+          "Honest: %s stays deferred", deferred);
+    CHECK(deferred || !o.boots[BOOT_REMOTE].is_listed || o.boots[BOOT_REMOTE].started > 0,
+          "Honest: %s has not started, but is not reported", sim_entries[BOOT_REMOTE].name);
     for (int e = 0; e < ENTRIES; e++, x = x->next) {
         bool has_lost_run = false;
 
         for (size_t i = 0; i < hw.runs_count; i++)
             has_lost_run |= hw.runs[i].entry == e && hw.runs[i].may_be_unrecorded;
         check_history(e, x);
+        CHECK(e < BOOT || x->broken || x->health == 0 || hw.has_old_nodes,
+              "Honest: %s has a warning", sim_entries[e].name);
         CHECK(!x->broken || e == FLAKY || (e >= BOOT && has_lost_run) || hw.steps_clock,
               "Honest: %s stays failing", sim_entries[e].name);
         for (int m = 0; m < MINUTES; m++) {
             CHECK(is_remote(e) || o.ticks[e][m].started <= o.ticks[e][m].due,
                   "Once: %s has started again for minute %d", sim_entries[e].name, m);
+            CHECK(!o.ticks[e][m].owes_retry || m + FIRST_MINUTE == host_wall().ms / 60000,
+                  "Complete: %s is not retried for minute %d", sim_entries[e].name, m);
             ticks += o.ticks[e][m].due;
         }
     }

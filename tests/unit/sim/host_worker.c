@@ -106,10 +106,12 @@ static void finish_runs(bool stops) {
         if (world_ms() < r->end_ms) {
             result.outcome = O(RELEASED);
             result.reason = FAILURE_REASON(INTERRUPTED);
-            r->state = r->entry >= BOOT ? S(COMPLETED) : S(FAILED);
+            r->state = r->entry >= BOOT ? S(CANCELLED) : S(FAILED);
             oracle_interrupted(r->entry);
             host_cron_interrupt(hw.cron, cron_run_format(r->key, r->id, name), (uint64_t) r->tick_s,
                                 /* host_stops= */ false, &result);
+        } else if (r->state == S(FAILED) && !r->may_be_unrecorded) {
+            oracle_failed(r->entry, r->tick_s);
         }
         r->end_ms = 0;
         host_cron_finish(hw.cron, r->key, r->id, &result);
@@ -160,6 +162,8 @@ static void fetch(void) {
         lines[e].key = (uint64_t) cron_entry_times(lines[e].spec) << 32 | (e + 1);
         lines[e].schedule = lines[e].spec->name;
         lines[e].start = &starts[e];
+        if (hw.stops.until_ms[STOP_OWN + e] > WALL0_MS + world_ms()) /* the host ignores the file */
+            lines[e].spec->labels[1]->key = pb_text(HOST_OWN_PAUSE_LABEL);
         starts[e] = cron_report_start(f, fsm_worker_find(f, "web1"), x, rec, "default",
                                       WALL0_MS + world_ms());
         starts[e].host_resumed_ms *= !hw.has_old_nodes;

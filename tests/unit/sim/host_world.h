@@ -143,6 +143,8 @@ void oracle_step(void);
 /* These write the ledger. */
 void oracle_start(int e, int64_t tick_s, bool is_retry);
 void oracle_interrupted(int e);
+/* Notes that the command of a run that has a retry policy has failed. */
+void oracle_failed(int e, int64_t tick_s);
 /* Notes an event after which the manual lets the late ticks of @e be missed. */
 void oracle_disturb(int e);
 /* The worker has read the schedules, or a restore or a rollback has made the past unknown. */

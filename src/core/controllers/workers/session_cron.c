@@ -6,6 +6,7 @@
 #include "core/controllers/workers/cron_report.h"
 #include "core/fsm/command.h"
 #include "core/fsm/record.h"
+#include "lib/cron/cron.h"
 #include "lib/schedule/cron_entry.h"
 
 #include <errno.h>
@@ -144,8 +145,10 @@ void session_cron_describe(struct worker_session *s, const struct record_job *re
     arena_init(&arena, SESSION_ARENA_BYTES_MAX);
     spec = cron_report_entry(replica_fsm(s->replica), record_job_schedule(rec), &arena, NULL);
     io->is_entry = spec && cron_entry_is_of(spec, s->worker_id);
+    /* An @reboot schedule has no ticks that a user could backfill. Its host has asked for this. */
     io->is_manual = rec->retry_of > 0 || rec->tick_reason == (int32_t) REASON(TRIGGER) ||
-                    rec->tick_reason == (int32_t) REASON(BACKFILL);
+                    (rec->tick_reason == (int32_t) REASON(BACKFILL) &&
+                     !(spec && spec->n_cron > 0 && cron_is_reboot(spec->cron[0])));
     io->is_extra = io->is_manual || rec->host_attempt > 0 ||
                    rec->failures + rec->excused_failures + rec->lost_attempts > 0;
 }

@@ -18,6 +18,7 @@
 #include "core/fsm/jobs/replace_internal.h"
 #include "base/array.h"
 #include "base/heap.h"
+#include "lib/schedule/cron_entry.h"
 
 #include <stdlib.h>
 
@@ -128,6 +129,25 @@ static void begin(const struct fsm *f, const struct apply *a, const struct recor
     rec->wait_until_ms = replace_limit_delay(f, a, t, rec);
 }
 
+/* Returns true if @rec is the retry of a crontab entry. It waits for the end of a stop, and the
+ * queue timeout only keeps the first start within its minute (ADR-0088). */
+static bool is_retry_of_entry(const struct fsm *f, const struct record_job *rec) {
+    struct wire_reader r = wire_reader_of(rec->spec);
+    struct slice key = {0}, value;
+    struct wire_field field;
+
+    if (f->feature_level < FSM_STOPS_LEVEL || record_job_schedule(rec) == 0 ||
+        rec->failures + rec->excused_failures == 0)
+        return false;
+    while (wire_next(&r, &field) == 0) {
+        if (field.number == FIELD_JOB_SPEC_LABELS && field.type == WIRE_LEN)
+            record_map_entry(field.bytes, &key, &value);
+        if (slice_equal(key, slice_of_text(CRONTAB_ENTRY_LABEL)))
+            return true;
+    }
+    return false;
+}
+
 void due_enter(const struct fsm *f, const struct apply *a, struct record_job *rec,
                Chronos__V1__JobState from) {
     struct record_job_spec t;
@@ -154,7 +174,8 @@ void due_enter(const struct fsm *f, const struct apply *a, struct record_job *re
         rec->queue_until_ms = rec->end_by_ms = 0;
     if (jobs_holds(rec) != 0)
         return;
-    if (t.queue_timeout_ms > 0 && (from != S_NONE || rec->queue_until_ms == 0))
+    if (t.queue_timeout_ms > 0 && (from != S_NONE || rec->queue_until_ms == 0) &&
+        !is_retry_of_entry(f, rec))
         rec->queue_until_ms = due_in(f, a, t.queue_timeout_ms);
     if (t.total_timeout_ms > 0 && rec->end_by_ms == 0)
         rec->end_by_ms = due_in(f, a, t.total_timeout_ms);

@@ -365,9 +365,10 @@ static int add_run(struct fsm *f, const struct fsm_run *run) {
 }
 
 /* Returns the schedule's health after its newest run, @run, has finished. A run that skipped a busy
- * worker (@is_partial) does not end a failure, because that worker may be the failing one. */
+ * worker (@is_partial) does not end a failure, because that worker may be the failing one. A
+ * daemon never succeeds, so a run that its host has stopped (@is_stopped) ends one instead. */
 static struct health_change change_by(const struct fsm *f, const struct fsm_run *run,
-                                      bool is_partial) {
+                                      bool is_partial, bool is_stopped) {
     struct health_change c = health_unchanged(f, HEALTH_ENDED);
 
     c.run = run;
@@ -376,7 +377,7 @@ static struct health_change change_by(const struct fsm *f, const struct fsm_run 
     } else if (run->state == S_FAILED) {
         c.kind = HEALTH_FAILED;
         c.broken_since_ms = c.failures++ == 0 ? MAX(run->ended_ms, (int64_t) 1) : c.broken_since_ms;
-    } else if (counts_as_success(f, run) && !is_partial) {
+    } else if (is_stopped || (counts_as_success(f, run) && !is_partial)) {
         c.kind = c.failures > 0 ? HEALTH_FIXED : HEALTH_ENDED;
         c.failures = c.missed = 0;
         c.broken_since_ms = 0;
@@ -405,11 +406,15 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     };
     struct fsm_run failed;
     struct health_change c;
-    bool is_partial = false;
-    int r;
+    bool is_partial = false, is_stopped;
+    int r = 0;
 
     if (f->feature_level < LEVEL)
         return 0;
+    if (run.state == S_CANCELLED && !run.skipped && !rec->cancel_requested &&
+        f->work->rec.boot_worker.len > 0 && (r = schedule_boot_waits_on_host(f)) < 0)
+        return r;
+    is_stopped = r > 0;
     if (run.job_seq == end->last) {
         take_facts(&run, rec);
         r = keep_line(f, rec);
@@ -420,7 +425,7 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
         r = add_run(f, &run);
     if (r == 0 && f->work->rec.on_each && f->work->rec.consecutive_failures > 0)
         r = history_skipped_workers(f, a, end->first, &is_partial);
-    c = change_by(f, &run, is_partial);
+    c = change_by(f, &run, is_partial, is_stopped);
     c.at_ms = run.ended_ms;
     c.before_ms = health_last_failed(f, /* skip= */ 1, &failed) ? failed.ended_ms : 0;
     c.stall = stall_run_ended(f, a, &run, /* is_retry= */ false);
@@ -429,11 +434,13 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
         c.single_run = FSM_NOTICE_FIXED;
     if (run.state == S_COMPLETED)
         backstop_run_completed(f, run.ended_ms);
+    if (is_stopped) /* the host reports an entry that does not start */
+        f->work->rec.unsuccessful_ticks = 0;
     if (r == 0)
         r = schedule_health_set(f, a, &c);
     if (r == 0 && run.skipped)
         return backstop_run_skipped(f, a, run.ended_ms);
-    return r == 0 && run.state == S_CANCELLED ? backstop_run_cancelled(f, a) : r;
+    return r == 0 && run.state == S_CANCELLED && !is_stopped ? backstop_run_cancelled(f, a) : r;
 }
 
 /* ---- manual retries -------------------------------------------------------------------------- */

@@ -178,7 +178,11 @@ static void act(struct api_call *call, Chronos__V1__CronChange what,
     };
 
     resume.name = run.name = remove.name = rec->name;
-    run.reason = CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER;
+    /* A run for a boot is not manual (session_cron_describe()). It replaces any job of an older
+     * version of the entry, which the host cancels. */
+    run.ignore_overlap = rec->boot_worker[0] != '\0';
+    run.reason = run.ignore_overlap ? CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL
+                                    : CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER;
     remove.version = rec->version;
     api_propose(call, &commands[what], 0, on_changed);
 }

@@ -105,13 +105,16 @@ static void state_problems(struct explanation *x, const struct fsm_schedule *s,
 }
 
 /* States what keeps the host from starting a crontab entry, by the rule that the host applies.
- * @is_paused means that a pause has been stated. Returns true if there is a stop. */
+ * @is_paused means that a pause has been stated. Returns true if a stop defers the start for a
+ * boot, which needs a worker with `cron_waits`, and feature level 7 unless the host starts the
+ * entry. */
 static bool state_host(struct explanation *x, const struct fsm_schedule *s,
                        const Chronos__Internal__V1__ScheduleRecord *rec,
                        Chronos__V1__ScheduleSpec *spec, bool is_paused) {
     struct api *a = x->call->api;
     Chronos__V1__Schedule view = CHRONOS__V1__SCHEDULE__INIT;
     struct host_facts facts = {.now_ms = replica_wall(a->replica).ms};
+    const struct fsm_worker *w;
     enum host_permit permit;
 
     view.spec = spec;
@@ -121,13 +124,16 @@ static bool state_host(struct explanation *x, const struct fsm_schedule *s,
         explain_state(x, SITUATION(NEEDS_ATTENTION), "needs attention: %s",
                       cron_entry_unconfirmed(&view));
     facts.start = view.cron_start;
-    facts.is_held =
-        leases_cron_held(a->replica, fsm_worker_find(replica_fsm(a->replica), spec->job->host));
+    w = fsm_worker_find(replica_fsm(a->replica), spec->job->host);
+    facts.is_held = leases_cron_held(a->replica, w);
     permit = rec->retired ? HOST_PERMITTED : host_permit(&facts);
     if (permit != HOST_PERMITTED && !is_paused)
         explain_state(x, SITUATION(PAUSED), "does not start, because %s",
                       host_permit_because(permit));
-    return permit != HOST_PERMITTED;
+    return permit != HOST_PERMITTED && rec->boot_worker[0] != '\0' &&
+           words_have(w->abilities, ' ', "cron_waits", strlen("cron_waits")) &&
+           (view.cron_start->by_host ||
+            fsm_feature_level(replica_fsm(a->replica)) >= FSM_STOPS_LEVEL);
 }
 
 static void state_placement(struct explanation *x, const Chronos__V1__ScheduleSpec *spec) {
@@ -433,7 +439,7 @@ bool explain_schedule(struct explanation *x, const char *name) {
     struct api *a = x->call->api;
     struct errtext e = {0};
     const char *error;
-    bool open_workflow, is_stopped;
+    bool open_workflow, is_deferred;
 
     if (schedule_rpc_find(x->call, name, &s, &rec) != 0 ||
         schedule_rpc_definition(x->call, rec, &spec, &t, &e) != 0)
@@ -452,9 +458,9 @@ bool explain_schedule(struct explanation *x, const char *name) {
         explain_state(x, SITUATION(CANNOT_FIRE), "cannot fire: %s", error);
         explain_suggest(x, "To see its definition", ACTION(SHOW_SCHEDULE), rec->name);
     }
-    is_stopped = state_host(x, s, rec, spec, pause.paused);
+    is_deferred = state_host(x, s, rec, spec, pause.paused);
     state_pause(x, s, &pause);
-    if (is_stopped && rec->boot_worker[0] != '\0')
+    if (is_deferred)
         explain_detail(x, "If it has not started since its host booted, it starts when that ends");
     if (!rec->retired)
         state_problems(x, s, rec);

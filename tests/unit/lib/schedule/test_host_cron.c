@@ -416,13 +416,68 @@ static void test_interrupted_daemon_of_the_cluster(_unused_ void **state) {
         assert_int_equal(report.outcome, CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED);
         host_cron_interrupt(x.cron, ref.job_id, ref.fencing_token, host_stops, &report);
         assert_int_equal(report.outcome,
-                         host_stops ? CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED
+                         host_stops ? CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED
                                     : CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED);
     }
     set_stops(-1, /* drained= */ false);
     assert_int_equal(host_cron_arbitrate(x.cron, &a, now, &why), HOST_CRON_WAIT);
     a.is_extra = a.is_manual = true;
     assert_int_equal(host_cron_arbitrate(x.cron, &a, now, &why), HOST_CRON_START);
+}
+
+/* Goal: a write error empties the claim, but the next boot still starts the @reboot entries. */
+static void test_boot_without_a_claim(_unused_ void **state) {
+    for (int has_run = 0; has_run <= 1; has_run++) {
+        begin_with("@reboot", NOON_S, (struct host_cron_options){.cron_has_run = has_run},
+                   /* is_offline= */ false);
+        pass(1);
+        assert_int_equal(x.starts, !has_run);
+    }
+}
+
+static void test_entry_with_its_own_pause_is_quiet(_unused_ void **state) {
+    Chronos__V1__ScheduleSpec__LabelsEntry label = {.key = TEXT(HOST_OWN_PAUSE_LABEL),
+                                                    .value = TEXT("true")},
+                                           *labels = &label;
+    enum host_permit why;
+
+    begin("@reboot", NOON_S, NULL);
+    set_stops(-1, /* drained= */ false);
+    pass(1);
+    assert_false(host_cron_is_behind(x.cron));
+    assert_non_null(host_cron_deferred(x.cron, (struct wall){x.now_s * 1000}, &why));
+    x.spec.labels = &labels;
+    x.spec.n_labels = 1;
+    assert_null(host_cron_deferred(x.cron, (struct wall){x.now_s * 1000}, &why));
+    set_stops((NOON_S + 90) * 1000, /* drained= */ false);
+    assert_false(host_cron_is_behind(x.cron));
+    pass(60);
+    assert_true(host_cron_is_behind(x.cron));
+    assert_int_equal(x.starts, 0);
+    pass(30);
+    assert_int_equal(x.starts, 1);
+}
+
+static void test_lost_start_is_reported_until_a_manual_run(_unused_ void **state) {
+    Chronos__V1__AttemptRef ref = CHRONOS__V1__ATTEMPT_REF__INIT;
+    Chronos__V1__Assignment a = CHRONOS__V1__ASSIGNMENT__INIT;
+    enum host_permit why;
+
+    begin("@reboot", NOON_S,
+          &(struct host_claim){.boot_id = 1,
+                               .boot = HOST_BOOT_LISTED,
+                               .items_count = 1,
+                               .items = &(struct host_boot_item){.key = 1, .state = BOOT_AWAITED}});
+    pass(120);
+    assert_null(host_cron_deferred(x.cron, (struct wall){x.now_s * 1000}, &why));
+    pass(60);
+    assert_non_null(host_cron_deferred(x.cron, (struct wall){x.now_s * 1000}, &why));
+    assert_int_equal(why, HOST_PERMITTED);
+    a.attempt = &ref;
+    a.schedule_id = x.entry.schedule;
+    a.is_manual = true;
+    host_cron_assigned(x.cron, &a);
+    assert_null(host_cron_deferred(x.cron, (struct wall){x.now_s * 1000}, &why));
 }
 
 static void test_settings_that_need_the_cluster(_unused_ void **state) {
@@ -453,6 +508,9 @@ int main(void) {
         cmocka_unit_test_teardown(test_edit_while_an_idle_host_restarts, end),
         cmocka_unit_test_teardown(test_catch_up_after_a_pause, end),
         cmocka_unit_test_teardown(test_interrupted_daemon_of_the_cluster, end),
+        cmocka_unit_test_teardown(test_boot_without_a_claim, end),
+        cmocka_unit_test_teardown(test_entry_with_its_own_pause_is_quiet, end),
+        cmocka_unit_test_teardown(test_lost_start_is_reported_until_a_manual_run, end),
         cmocka_unit_test_teardown(test_settings_that_need_the_cluster, end),
     };
 
