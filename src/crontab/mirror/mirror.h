@@ -36,8 +36,6 @@ struct mirror {
     struct bytesmap listed;                 /* cache.schedules by name, once they are paired */
     struct bytesmap not_reported;           /* the names of those that have this state */
     const char *not_run;                    /* describes one whose due ticks do not run, or NULL */
-    bool runs_new_boots; /* run the @reboot entries whose schedules were missing at the boot */
-    bool host_ran_boots; /* except for those that the host can start itself */
     void (*on_change)(const char *what, const char *name); /* may be NULL */
 };
 

@@ -49,7 +49,6 @@ struct loop {
     bool cache_is_unsaved;
     bool has_complete_table; /* the worker has the entries of all files */
     bool has_read, booted;
-    bool host_ran_boots;                     /* at the boot, the cache let the host start entries */
     char rejected[CRON_MIRROR_PACKET_BYTES]; /* the problem of the last comparison */
 };
 
@@ -233,10 +232,8 @@ static void publish(struct loop *l) {
         mirror_pair(&x);
         table = mirror_table(&x);
         l->cache_is_unsaved |= mirror_pack_cache(&x, &l->cache);
-        if (!l->has_read && x.cache.new_entry) {
-            l->host_ran_boots = true;
+        if (!l->has_read && x.cache.new_entry)
             cron_daemon_mark_booted();
-        }
     } else if (mirror_init(&x, l->dir, &why) == 0) {
         mirror_unpack_cache(&x, &l->cache);
         x.cache.cron_ran_ms = -1;
@@ -279,8 +276,6 @@ static void compare(struct loop *l, struct mirror *x, enum cron_mode mode) {
     const size_t before = x->problems.len;
     struct errtext why = {""};
 
-    x->runs_new_boots = l->booted;
-    x->host_ran_boots = l->host_ran_boots;
     x->on_change = log_change;
     if (fetch(l, x, &why) != 0 || mirror_apply(x, /* with_migrated= */ true, &why) != 0) {
         note_failure(l, why.s);
