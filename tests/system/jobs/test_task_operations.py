@@ -8,6 +8,7 @@ import base64
 import json
 import os
 import socket
+import signal
 import subprocess
 import time
 
@@ -246,10 +247,13 @@ def test_token_files(c, w):
     c.require("a command uses CHRONOS_TOKEN_FILE", logs.stdout.readline() == b"started\n")
     for role in ("worker", "viewer"):
         rotate(f"{role}2", role)
-        w.cluster.must("token", "revoke", f"{role}1")
+    # A revocation would end the command's open stream, so the node restarts first, while the command cannot reconnect.
+    logs.send_signal(signal.SIGSTOP)
     w.node.kill()
-    w.node.wait(PATIENCE_S)
     w.node.start()
+    for role in ("worker", "viewer"):
+        w.cluster.must("token", "revoke", f"{role}1")
+    logs.send_signal(signal.SIGCONT)
     (w.dir / "go").touch()
     c.equal("the command and the worker continue with the new tokens", (logs.stdout.read(), logs.wait()),
             (b"finished\n", 0))
