@@ -145,7 +145,7 @@ class World:
         self.record, self.trace = Record(), []
         self.facts, self.boots, self.event = {"link"}, 0, ""
         self.first_ms, self.stride_ms = self.clock.monotonic, 250
-        self.programs = {"node": None, "worker": None}
+        self.programs: dict = {"node": None, "worker": None}
         self.frozen = {}  # The stopped processes of "node" and "worker".
         self.versions = dict.fromkeys(ENTRIES, 1)
         self.ledger_read, self.open_starts = 0, {}

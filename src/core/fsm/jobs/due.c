@@ -136,7 +136,7 @@ static bool is_retry_of_entry(const struct fsm *f, const struct record_job *rec)
     struct slice key = {0}, value;
     struct wire_field field;
 
-    if (f->feature_level < FSM_STOPS_LEVEL || record_job_schedule(rec) == 0 ||
+    if (f->feature_level < FSM_STOPS_LEVEL || rec->schedule_seq == 0 ||
         rec->failures + rec->excused_failures == 0)
         return false;
     while (wire_next(&r, &field) == 0) {
