@@ -24,10 +24,8 @@
 #include <unistd.h>
 
 #define MINUTE_MS 60000
-#define CONNECT_MS 10000     /* for a worker that is restarting to connect */
-#define FIRST_START_MS 30000 /* the same for the first start of a single server */
-#define CONNECT_PAUSE_MS 200
-#define CATCH_UP_STALL_S 20 /* twice the pause between two minutes of a catch-up */
+#define FIRST_START_MS 30000 /* for the first start of a single server */
+#define CATCH_UP_STALL_S 20  /* twice the pause between two minutes of a catch-up */
 
 static int set_mode(const struct mirror *x, enum cron_mode mode, struct errtext *reterr) {
     const int r = worker_dir_set_cron_mode(x->dir, mode);
@@ -37,17 +35,25 @@ static int set_mode(const struct mirror *x, enum cron_mode mode, struct errtext 
     return r < 0;
 }
 
+/* Starts a pass of `cron enable` that survives a restart of the worker, and compares the files with
+ * the cluster. Returns 0 or 1. */
+static int begin_enable(struct mirror *x, const char *dir, bool locks, struct errtext *reterr) {
+    if (cron_begin(x, dir, locks, /* reads= */ true, reterr))
+        return 1;
+    x->awaits_worker = true;
+    return mirror_fetch(x, reterr);
+}
+
 /* Starts a pass without the lock, and compares the files with the cluster. It waits for a worker
  * that is not connected, and with @is_new also for the node. Returns 0 or the exit code. */
 static int fetch(struct mirror *x, const char *dir, bool is_new) {
-    const struct mono end = mono_add_ms(clock_mono(), is_new ? FIRST_START_MS : CONNECT_MS);
+    const struct mono end = mono_add_ms(clock_mono(), is_new ? FIRST_START_MS : MIRROR_CONNECT_MS);
     struct errtext why;
 
-    while (cron_begin(x, dir, /* locks= */ false, /* reads= */ true, &why) ||
-           mirror_fetch(x, &why)) {
+    while (begin_enable(x, dir, /* locks= */ false, &why)) {
         if ((!is_new && !x->is_disconnected) || mono_reached(clock_mono(), end))
             return cli_error("cron enable: %s", why.s);
-        (void) usleep(CONNECT_PAUSE_MS * 1000);
+        (void) usleep(MIRROR_CONNECT_PAUSE_MS * 1000);
     }
     return 0;
 }
@@ -164,9 +170,8 @@ static int record_handover(const char *dir, int64_t minute_ms, struct errtext *r
  * The schedules are stored first, so that the entries never depend on the cluster or on a worker
  * that has yet to read them. */
 static int take_over(struct mirror *x, const char *dir, int64_t minute_ms, struct errtext *reterr) {
-    if (cron_begin(x, dir, /* locks= */ true, /* reads= */ true, reterr) ||
-        mirror_fetch(x, reterr) || record_handover(dir, minute_ms, reterr) ||
-        set_mode(x, CRON_MODE_MIRROR, reterr) ||
+    if (begin_enable(x, dir, /* locks= */ true, reterr) ||
+        record_handover(dir, minute_ms, reterr) || set_mode(x, CRON_MODE_MIRROR, reterr) ||
         mirror_allow(x, /* at_once= */ false, NULL, reterr) ||
         mirror_apply(x, /* with_migrated= */ false, reterr))
         return 1;
@@ -359,9 +364,8 @@ static int enable(struct mirror *x, const struct cron_values *v) {
                    : cli_error("cron enable: %s, and %s", why.s, second.s);
     }
     cron_daemon_mark_booted();
-    if (cron_begin(x, v->data_dir, /* locks= */ true, /* reads= */ true, &why) ||
-        mirror_fetch(x, &why) || mirror_apply(x, /* with_migrated= */ true, &why) ||
-        mirror_save(x, &why))
+    if (begin_enable(x, v->data_dir, /* locks= */ true, &why) ||
+        mirror_apply(x, /* with_migrated= */ true, &why) || mirror_save(x, &why))
         fprintf(stderr, "The worker will complete the schedules: %s\n", why.s);
     else if (x->rejection.s[0])
         r = cli_error("cron enable: %s", x->rejection.s);

@@ -16,6 +16,8 @@
                   "data directory of this host's worker (default: the service's)")
 
 #define MIRROR_TIMEOUT_MS 5000
+#define MIRROR_CONNECT_MS 10000 /* for a worker that is restarting to connect */
+#define MIRROR_CONNECT_PAUSE_MS 200
 
 enum mirror_action { MIRROR_KEEP, MIRROR_CREATE, MIRROR_UPDATE, MIRROR_ADOPT };
 
@@ -30,7 +32,8 @@ struct mirror {
     struct buf problems;      /* one on each line, with the file and the line number */
     struct errtext rejection; /* the first entry that the cluster has rejected, or "" */
     bool users_missing;       /* worker.users lacks the user of an entry that needs it */
-    bool is_disconnected;     /* mirror_list() has failed because the worker is not connected */
+    bool is_disconnected;     /* the last call has failed because the worker is not connected */
+    bool awaits_worker;       /* each call waits for the worker to connect */
     uint64_t timeout_ms;      /* of a call; 0 selects MIRROR_TIMEOUT_MS */
     Chronos__Internal__V1__HostCache cache; /* the host's schedules, in the arena */
     struct bytesmap listed;                 /* cache.schedules by name, once they are paired */

@@ -7,10 +7,12 @@
 #include "cli/must.h"
 #include "lib/cron/cron.h"
 #include "lib/job/cron_rules.h"
+#include "platform/os/clock.h"
 #include "platform/os/files.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #define CHANGE(x) CHRONOS__V1__CRON_CHANGE__CRON_CHANGE_##x
 #define ALIAS_MS (3600 * 1000LL)             /* for the worker to learn a removed entry's name */
@@ -28,6 +30,26 @@ static int fail(const struct client_error *e, struct errtext *reterr) {
         errtext_set(reterr, "%.400s",
                     e->code == RPC_UNIMPLEMENTED ? "upgrade all nodes first" : e->message);
     return 1;
+}
+
+/* Like cli_try(), for a request that names x->host. A worker that restarts gets a new incarnation,
+ * and the cluster accepts the old one until then, so any call can be the first to fail. */
+static int call(struct mirror *x, const ProtobufCMessage *request, void *ret_reply,
+                struct client_error *reterr) {
+    const struct mono end = mono_add_ms(clock_mono(), x->awaits_worker ? MIRROR_CONNECT_MS : 0);
+
+    for (;;) {
+        const int r = cli_try(x->client, request, ret_reply, reterr);
+        struct worker_facts now;
+
+        x->is_disconnected =
+            r == RPC_FAILED_PRECONDITION && strstr(reterr->message, CRON_HOST_DISCONNECTED);
+        if (!x->is_disconnected || mono_reached(clock_mono(), end))
+            return r;
+        (void) usleep(MIRROR_CONNECT_PAUSE_MS * 1000);
+        if (worker_dir_read_facts(x->dir, &now) == 0)
+            x->host.incarnation = now.incarnation;
+    }
 }
 
 /* Compares the fields and not only the labels, which another holder of a worker's token could copy.
@@ -86,11 +108,12 @@ static int read_new_entry(struct mirror *x, struct errtext *reterr) {
 
     req.host = &x->host;
     req.allow_held = true;
-    if (cli_try(x->client, &req.base, &res, &e) == 0) {
+    if (call(x, &req.base, &res, &e) == 0) {
         x->cache.new_entry = copy_start(x, res->new_entry);
         return 0;
     }
-    is_old = e.code == RPC_FAILED_PRECONDITION || e.code == RPC_INVALID_ARGUMENT;
+    is_old = !x->is_disconnected &&
+             (e.code == RPC_FAILED_PRECONDITION || e.code == RPC_INVALID_ARGUMENT);
     for (size_t i = 0; i < x->cache.n_schedules; i++)
         is_old = is_old && !x->cache.schedules[i]->cron_start;
     x->cache.new_entry = NULL;
@@ -118,10 +141,8 @@ int mirror_list(struct mirror *x, struct errtext *reterr) {
         _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
         Chronos__V1__Schedule **all;
 
-        if (cli_try(x->client, &req.base, &res, &e) != 0) {
-            x->is_disconnected = e.code == RPC_FAILED_PRECONDITION;
+        if (call(x, &req.base, &res, &e) != 0)
             return fail(&e, reterr);
-        }
         all = must_have(
             arena_alloc(&x->m.arena, (cache->n_schedules + res->n_schedules + 1) * sizeof(*all)));
         for (size_t i = 0; i < cache->n_schedules; i++)
@@ -205,7 +226,7 @@ int mirror_check(struct mirror *x, int64_t *ret_ms, struct errtext *reterr) {
     struct client_error e;
 
     req.host = &x->host;
-    if (cli_try(x->client, &req.base, &res, &e) != 0)
+    if (call(x, &req.base, &res, &e) != 0)
         return fail(&e, reterr);
     *ret_ms = res->now_ms;
     return 0;
@@ -252,7 +273,7 @@ static int change(struct mirror *x, Chronos__V1__CronChange kind, const char *na
     req.change = kind;
     req.name = (char *) (uintptr_t) name; /* serializing does not modify it */
     req.entry = entry;
-    r = cli_try(x->client, &req.base, &res, reterr);
+    r = call(x, &req.base, &res, reterr);
     if (r == 0 && x->on_change)
         x->on_change(what, entry ? entry->name : name);
     return r;

@@ -32,7 +32,8 @@ class World(cron_host.Host):
         super().__init__()
         write("/etc/crontab", "")
         os.environ.update(self.clock.environment)
-        self.cluster = Cluster(1, ["--worker.heartbeat_interval", "1s", "--worker.lease", "4s"], workers=False)
+        # The first test freezes a worker, which must count as connected under any load. It then shortens the lease.
+        self.cluster = Cluster(1, ["--worker.heartbeat_interval", "1s", "--worker.lease", "5m"], workers=False)
         self.node = self.cluster.nodes[0]
         self.workers = {}
 
@@ -134,6 +135,7 @@ def test_alone_after_enable(c, w):
     w.stop("web1")
     c.check("the log names the problem", "cannot join the cluster" in pathlib.Path(f"{w.dir('web1')}.log").read_text())
     shutil.rmtree(pki)
+    w.node.flags = ["--worker.lease", "4s"]
     w.cluster.start()
 
 
@@ -143,6 +145,29 @@ def test_enable_during_restart(c, w):
     c.check("enable waits for a disconnected worker", not checks.poll_for(lambda: enable.poll() is not None, 0.5))
     w.start("web1", "--beside", w.node.data_dir)
     c.equal("and then succeeds", enable.wait(60 * checks.patience()), 0)
+
+
+def test_restart_during_enable(c, w):
+    """The command has read the worker's old incarnation when a full pipe keeps it from printing the plan."""
+    def is_blocked():
+        return pathlib.Path(f"/proc/{enable.pid}/syscall").read_text().split()[1:2] == ["0x1"]  # On its output.
+
+    def restart():
+        w.stop("web1")
+        joined = pathlib.Path(f"{w.dir('web1')}.log").read_text().count("joined a node")
+        w.start("web1", "--beside", w.node.data_dir)
+        checks.wait_for(lambda: pathlib.Path(f"{w.dir('web1')}.log").read_text().count("joined a node") > joined, 30)
+
+    reader, writer = os.pipe()
+    os.write(writer, bytes(fcntl.fcntl(writer, fcntl.F_GETPIPE_SZ)))
+    w.set_second(6)
+    enable = processes.start(w.on("web1", "cron", "enable", "--dry-run"), stdout=writer)
+    os.close(writer)
+    checks.wait_for(is_blocked, 30)
+    restart()
+    with open(reader, "rb") as plan:
+        plan.read()
+    c.equal("enable survives a restart between its plan and its checks", enable.wait(60 * checks.patience()), 0)
 
 
 def test_removal_names_the_host(c, w):
@@ -342,9 +367,10 @@ def test_fleet(c, w):
 def main():
     cron_host.enter()
     w = World()
-    checks.run(*checks.bind(w, test_alone_after_enable, test_enable_during_restart, test_removal_names_the_host,
-                            test_node_starts_later, test_join_is_retried, test_copy_is_written_under_the_lock,
-                            test_deferred_boots_are_listed, test_stops_are_listed, test_forget, test_fleet),
+    checks.run(*checks.bind(w, test_alone_after_enable, test_enable_during_restart, test_restart_during_enable,
+                            test_removal_names_the_host, test_node_starts_later, test_join_is_retried,
+                            test_copy_is_written_under_the_lock, test_deferred_boots_are_listed, test_stops_are_listed,
+                            test_forget, test_fleet),
                on_failure=lambda: print(pathlib.Path(f"{w.dir('web1')}.log").read_text()[-4000:]))
 
 
