@@ -4,6 +4,7 @@
 Method: small scripts use today's checks.py and run under the real observer. Their output is compared with small lists.
 """
 import json
+import os
 import pathlib
 import subprocess
 import sys
@@ -35,13 +36,14 @@ def entries(*changes: dict[str, Any]) -> list[compare.Difference]:
     return compare.parse(text, RELEASES)
 
 
-def observed(body: str) -> tuple[str, int]:
+def observed(body: str, omitted: str = "{}") -> tuple[str, int]:
     with tempfile.TemporaryDirectory() as directory:
         pathlib.Path(directory, "lib").symlink_to(suite.ROOT / "tests/system/lib")
         script = pathlib.Path(directory, "api/test_x.py")
         script.parent.mkdir()
         script.write_text(SCRIPT.format(body), "utf-8")
-        done = subprocess.run([sys.executable, observe.__file__, script], capture_output=True, text=True, check=False)
+        done = subprocess.run([sys.executable, observe.__file__, script], capture_output=True, text=True, check=False,
+                              env=os.environ | {observe.OMITTED: omitted})
     return done.stdout, done.returncode
 
 
@@ -69,6 +71,11 @@ class ComparisonTest(unittest.TestCase):
         self.expect(result, [{"timing": True}])
         self.expect(observed("raise checks.Skip('no root')"), [{}])
 
+    def test_an_omitted_part_is_skipped(self) -> None:
+        result = observed("os._exit(1)", '{"first": "too slow"}')
+        self.expect(result, [{"omits": "too slow"}])
+        self.assertRegex(result[0], r"(?s)SKIPPED first: too slow.*ok +last")
+
     def test_an_abort_must_be_listed(self) -> None:
         for body, check in (("c.require('a: b', False, 'new text')", "a: b"),
                             ("{}['new text']", "KeyError at test_x.py:4"),
@@ -94,7 +101,7 @@ class ComparisonTest(unittest.TestCase):
     def test_malformed_entries(self) -> None:
         for change in ({"class": "break"}, {"reason": None}, {"reason": ""}, {"check": "{}"}, {"timing": "yes"},
                        {"shows": None}, {"shows": " "}, {"shows": "a: b"}, {"shows": "FAILED"}, {"way_back": "x"},
-                       {"shows": ".*", "regex": True}, {"shows": "(", "regex": True},
+                       {"shows": ".*", "regex": True}, {"shows": "(", "regex": True}, {"omits": "x", "part": None},
                        {"no_way_back": "x"}, {"abort": "x"}, {"releases": ["0.4.0"]}, {"releases": ["3.0"]}):
             with self.subTest(change), self.assertRaisesRegex(ValueError, "malformed"):
                 entries(change)

@@ -11,7 +11,8 @@ from tests.released.observe import MARK
 BREAKS = ("changed default", "releases disagree")  # These classes can harm a program that was written for the release.
 CLASSES = ("reworded text", "internal detail", "corrected wrong result", *BREAKS)
 REQUIRED = {"releases": list, "check": str, "shows": str, "class": str, "reason": str}
-OPTIONAL = {"part": str, "aborts": str, "timing": bool, "regex": bool, "way_back": str, "no_way_back": str}
+OPTIONAL = {"part": str, "aborts": str, "omits": str, "timing": bool, "regex": bool, "way_back": str,
+            "no_way_back": str}
 STABLE_SINCE = "0.6.0"  # The defaults of this release and of later ones never change.
 TOTAL = re.compile(r"^\d+ passed, (\d+) failed", re.M)
 # The failures of a script that does not use checks.py. The last form is an uncaught assertion in Node.js.
@@ -40,6 +41,7 @@ class Difference:
     shows: re.Pattern[str]
     aborts: str
     timing: bool
+    omits: str = ""
 
     def matches(self, failure: Failure) -> bool:
         pattern = r"\S+".join(map(re.escape, self.check.split("{}")))
@@ -80,6 +82,8 @@ def fault_of(test: str, entry: dict[str, Any], tests: Mapping[str, Collection[st
             return f"{key} is unknown, empty or of the wrong type"
     if not entry["check"].replace("{}", "").strip():
         return "it must name one check"
+    if "omits" in entry and "part" not in entry:
+        return "omits needs a part"
     try:
         if not entry["shows"].strip() or shown(entry).search(f"FAILED  {entry['check']}: "):
             return "shows matches the name of the check, which every failure prints"
@@ -102,7 +106,8 @@ def parse(text: str, tests: Mapping[str, Collection[str] | None]) -> list[Differ
             if fault := fault_of(test, entry, tests):
                 raise ValueError(f"the entry {entry.get('check', '')!r} of {test} is malformed: {fault}")
             differences.append(Difference(test, tuple(entry["releases"]), entry.get("part", ""), entry["check"],
-                                          shown(entry), entry.get("aborts", ""), entry.get("timing", False)))
+                                          shown(entry), entry.get("aborts", ""), entry.get("timing", False),
+                                          entry.get("omits", "")))
     return differences
 
 

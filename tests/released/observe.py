@@ -1,7 +1,8 @@
 """Runs a released Python test unchanged, and reports its progress in its output. Usage: observe.py SCRIPT ARGUMENT...
 
 The released checks.py does not print which parts it will run, where a check's name ends, or whether a failure ended its
-part. This program wraps its functions to add those facts, as lines that compare.py reads. It alters no result.
+part. This program wraps its functions to add those facts, as lines that compare.py reads. It alters no result, but
+reports the parts that differences.toml omits as skipped.
 It runs in the released tree, so it must not import today's tests.
 """
 import functools
@@ -17,6 +18,7 @@ from types import ModuleType
 from typing import Any
 
 MARK = "#released "
+OMITTED = "RELEASED_OMITTED"  # This variable maps the parts that must not run to their reasons, as JSON.
 
 
 def report(event: str, value: object) -> None:
@@ -41,6 +43,8 @@ def observe(checks: ModuleType, script: pathlib.Path) -> None:
             raised.clear()
             report("part", part.__name__)
             try:
+                if reason := json.loads(os.environ.get(OMITTED, "{}")).get(part.__name__):
+                    raise checks.Skip(reason)
                 part(c)
             except checks.Skip:
                 report("skipped", None)

@@ -5,12 +5,13 @@ Method: one system test of that release runs unchanged against today's program a
 exactly those that differences.toml lists. The script's own output is kept in build/released/VERSION/build/NAME.log.
 Usage: run.py PROGRAM VERSION NAME
 """
+import json
 import os
 import pathlib
 import re
 import sys
 
-from tests.released import compare, tree
+from tests.released import compare, observe, tree
 from tests.system.lib import checks, processes
 from tests.system.lib.cluster import BIN, free_base_port, withhold_blocked_port
 from tools import suite
@@ -26,7 +27,7 @@ def differences() -> list[compare.Difference]:
         sys.exit(f"FAILED  tests/released/differences.toml: {error}")
 
 
-def run_script(root: pathlib.Path, script: pathlib.Path, log: pathlib.Path) -> int:
+def run_script(root: pathlib.Path, script: pathlib.Path, log: pathlib.Path, omitted: dict[str, str]) -> int:
     """Runs a script as the test runner of its release did, and returns its exit status."""
     if script.suffix == ".js" and not tree.install_packages(script.parent):
         checks.skip_script(f"the npm packages of {script.parent} could not be installed")
@@ -36,6 +37,7 @@ def run_script(root: pathlib.Path, script: pathlib.Path, log: pathlib.Path) -> i
     command = [str(root / "tools/with_cluster.sh"), BIN, *command] if needs_cluster else [*command, BIN]
     # SCENARIOS would select only some parts.
     env = {name: value for name, value in os.environ.items() if name != "SCENARIOS"} | {"PYTHONPATH": str(root)}
+    env[observe.OMITTED] = json.dumps(omitted)
     if needs_cluster or script.suffix == ".sh":  # The other scripts reserve their own ports.
         env["BASE_PORT"] = str(free_base_port())
     if script.name == "test_interop.js":  # This script ignores its argument.
@@ -58,7 +60,7 @@ def main() -> int:
     root = tree.prepare(release.version, release.commit)
     log = root / "build" / f"{name}.log"
     print(f"The output of {scripts[name]} is in {log}", flush=True)
-    code = run_script(root, root / scripts[name], log)
+    code = run_script(root, root / scripts[name], log, {entry.part: entry.omits for entry in expected if entry.omits})
     output = log.read_text("utf-8", "replace")
     print(*re.findall(r"^SKIPPED.*|^\d+ passed, .*", output, re.M), sep="\n")
     if code == checks.EXIT_SKIPPED:
