@@ -50,6 +50,7 @@ class Release:
     glibc: str
     sysroot: pathlib.Path
     epoch: int
+    xz_level: int
 
     def fill(self, name: str, prefix: str = "/usr", **more: str) -> str:
         """Returns a file of packaging/, with lifecycle.sh in place of its inclusion, and its @NAMES@ replaced."""
@@ -154,7 +155,7 @@ def deb(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
         write(work / "DEBIAN" / name, r.fill(f"debian/{name}"), 0o755)
     r.normalize(work)
     package = r.out / f"chronos_{r.version}_{r.arch}.deb"
-    run("dpkg-deb", "--root-owner-group", "-Zxz", "--build", work, package)
+    run("dpkg-deb", "--root-owner-group", "-Zxz", f"-z{r.xz_level}", "--build", work, package)
     return [package]
 
 
@@ -171,7 +172,7 @@ def rpm(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
     package = r.out / f"chronos-{r.version}-1.{r.machine}.rpm"
     macros = {"staged": root, "_topdir": work, "_tmppath": work, "_rpmdir": r.out, "_build_name_fmt": package.name,
               "__os_install_post": "%{nil}", "debug_package": "%{nil}", "_build_id_links": "none",
-              "_binary_payload": "w6.xzdio", "_binary_filedigest_algorithm": 8,  # SHA-256
+              "_binary_payload": f"w{r.xz_level}.xzdio", "_binary_filedigest_algorithm": 8,  # SHA-256
               "_buildhost": "localhost", "use_source_date_epoch_as_buildtime": 1,
               "clamp_mtime_to_source_date_epoch": 1}
     run("rpmbuild", "-bb", "--nodeps", "--target", f"{r.machine}-linux",
@@ -187,7 +188,7 @@ PARTS: dict[str, Callable[[Release, pathlib.Path], list[pathlib.Path]]] = {
     "tar": tarball, "deb": deb, "rpm": rpm, "sdk": sdks}
 
 
-def examine(build: pathlib.Path, out: pathlib.Path, version: str | None) -> Release:
+def examine(build: pathlib.Path, out: pathlib.Path, version: str | None, xz_level: int) -> Release:
     """Reads the properties of a build. The program exits if the build is not fit for release."""
     if not (build / "chronos").exists():
         sys.exit(f"tools/dist.py: {build} has no program. Run `make dist`.")
@@ -208,7 +209,7 @@ def examine(build: pathlib.Path, out: pathlib.Path, version: str | None) -> Rele
     date = os.environ.get("SOURCE_DATE_EPOCH") or (
         run("git", "log", "-1", "--format=%ct") if (ROOT / ".git").exists() else (ROOT / "LICENSE").stat().st_mtime)
     return Release(build, out, version or cache["CMAKE_PROJECT_VERSION"], arch, machine, glibc,
-                   pathlib.Path(cache.get("CHRONOS_SYSROOT", "/")), int(date))
+                   pathlib.Path(cache.get("CHRONOS_SYSROOT", "/")), int(date), xz_level)
 
 
 def main() -> None:
@@ -216,11 +217,13 @@ def main() -> None:
     parser.add_argument("--build", type=pathlib.Path, default=ROOT / "build/release")
     parser.add_argument("--out", type=pathlib.Path, default=ROOT / "build/dist")
     parser.add_argument("--version", help="another version for the packages, for tests of upgrades")
+    parser.add_argument("--xz-level", type=int, choices=range(10), default=6,
+                        help="the compression level of the packages; tests use a fast one")
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)}; the default is all of them")
     args = parser.parse_args()
     if unknown := [part for part in args.parts if part not in PARTS]:
         parser.error(f"there is no part {unknown[0]!r}; choose from {', '.join(PARTS)}")
-    release = examine(args.build.resolve(), args.out.resolve(), args.version)
+    release = examine(args.build.resolve(), args.out.resolve(), args.version, args.xz_level)
     os.environ["SOURCE_DATE_EPOCH"] = str(release.epoch)
     os.umask(0o022)
     release.out.mkdir(parents=True, exist_ok=True)

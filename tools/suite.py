@@ -278,7 +278,8 @@ def all_tests() -> list[Task]:
         Task("compile.clang", ["sh", "-c", "cmake --preset clang && ninja -C build/clang"]),
         Task("compile.libfuzzer", ["sh", "-c", "cmake --preset fuzz && ninja -C build/fuzz fuzz_targets"]),
         Task("mutant.entries", ["tools/mutate.py", "--check"]),
-        simulator("campaign", SIM, "--seeds", "1-5000", "--stats", "--require-counters", "15"),
+        # The campaign continues where sim.seeds ends.
+        simulator("campaign", SIM, "--seeds", "301-5000", "--stats", "--require-counters", "15"),
         simulator("scenarios", "tests/sim/run_scenarios.sh", SIM),
         simulator("regressions", "tests/seeds/replay.sh", SIM),
         simulator("seeds", SIM, "--seeds", "1-300"),

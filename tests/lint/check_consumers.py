@@ -54,7 +54,7 @@ def compile_typescript(directory, files):
     """Also writes the JavaScript, which tsc does in spite of type errors."""
     return diagnostics("tsc", r"^(\S+)\((\d+),\d+\): error (.*(?:\n .*)*)", *execute(
         directory, "node", TOOLS / "typescript/bin/tsc", "--strict", "--exactOptionalPropertyTypes",
-        "--noUncheckedIndexedAccess", "--noImplicitOverride", "--noPropertyAccessFromIndexSignature", "--skipLibCheck",
+        "--noUncheckedIndexedAccess", "--noImplicitOverride", "--noPropertyAccessFromIndexSignature",
         "--noErrorTruncation", "--module", "nodenext", "--target", "es2022", "--lib", "es2022", "--types", "node",
         *files))
 
