@@ -15,6 +15,7 @@ node:
   # peer_listen: 127.0.0.1:7402  # default: this member's address
   # advertise: 127.0.0.1:7400    # address given to clients; default: this member's client_address
   # advertise_peer: 127.0.0.1:7402 # address given to peers; default: peer_listen
+  bootstrap_once: false          # true is recommended: a packaged node that has lost its data then refuses to start
 
 cluster:
   name: chronos                  # the cluster id is derived from it at --bootstrap

@@ -7,12 +7,14 @@
 
 #include "common/client/node_dir.h"
 #include "core/node/new_cluster.h"
+#include "platform/os/files.h"
 
 #include <xxhash.h>
 
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -94,8 +96,28 @@ static int check_empty(const struct file_kinds *files, struct errtext *why) {
     return ERR_CORRUPT;
 }
 
+/* Reports that a node which has run before creates a new cluster. The notifiers were lost with the
+ * data, so a file in the service's runtime directory asks the service to mail root. */
+static void report_lost_data(struct server *s) {
+    const char *runtime = getenv("RUNTIME_DIRECTORY");
+    char path[PATH_MAX];
+    int rc;
+
+    log_error(&s->log, "this node has run before, but has no data; creating a new, empty cluster",
+              "dir=%s remedy=\"if the data was lost, run chronos setup restore FILE --reset; set "
+              "node.bootstrap_once to refuse such a start\"",
+              s->config.node.data_dir);
+    if (!runtime)
+        return;
+    (void) snprintf(path, sizeof(path), "%s/lost-data", runtime);
+    rc = files_replace(path, "");
+    if (rc < 0)
+        log_error(&s->log, "cannot request a mail to root", "file=%s error=%s", path, err_name(rc));
+}
+
 /* Returns 0 if the empty data directory may become a new cluster, or else ERR_CONFIG. */
-static int check_bootstrap(const struct config *c, struct errtext *why) {
+static int check_bootstrap(struct server *s, struct errtext *why) {
+    const struct config *c = &s->config;
     char marker[PATH_MAX];
 
     if (!c->bootstrap) {
@@ -114,6 +136,10 @@ static int check_bootstrap(const struct config *c, struct errtext *why) {
     (void) snprintf(marker, sizeof(marker), "%s" NODE_STARTED_SUFFIX, c->file);
     if (access(marker, F_OK) < 0)
         return 0;
+    if (!c->node.bootstrap_once) {
+        report_lost_data(s);
+        return 0;
+    }
     errtext_set(why,
                 "the data directory %.100s is empty, but this node has run before. Mount its disk, "
                 "or restore a backup (chronos setup restore FILE --reset), or replace the node "
@@ -265,7 +291,7 @@ static int identity_new(struct server *s, const struct disk *disk, const struct 
         return rc;
     if (s->config.join)
         return join(s, disk, &none, why);
-    rc = check_bootstrap(&s->config, why);
+    rc = check_bootstrap(s, why);
     if (rc < 0)
         return rc;
     new_cluster_id(s, s->cluster_id);

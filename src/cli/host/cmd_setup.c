@@ -1,143 +1,24 @@
-/* `chronos setup`: writes the configuration files of a machine's services.
- *
- *   DIR/chronos.yaml  settings of the node and the worker
- *   DIR/server.env    options for the node's first start, including the join token
- *   DIR/worker.env    how the worker finds the cluster
- *
- * Existing files are overwritten only with --replace, which keeps each as FILE.old. --reset keeps
- * the machine's settings and changes only its cluster. */
+/* The commands of `chronos setup`, which configure the services of a machine. */
 #include "base/address.h"
 #include "cli/commands.h"
 #include "cli/call/common.h"
 #include "cli/host/cmd_restore.h"
 #include "cli/host/setup_crontabs.h"
 #include "cli/host/setup_data.h"
+#include "cli/host/setup_files.h"
 #include "cli/host/setup_single.h"
-#include "common/client/node_dir.h"
 #include "common/config/config.h"
-#include "platform/os/files.h"
 #include "platform/crypto/join_token.h"
 #include "platform/os/own_address.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
-#define NODE_DATA_DIR "/var/lib/chronos"
 #define FIRST_COMMAND "chronos server --bootstrap --config " SETUP_CONFIG_DIR "/chronos.yaml"
-#define TEXT_BYTES 4096
 #define CLIENT_PORT 7400
-#define HOST_BYTES 512
-#define ADDRESS_BYTES (HOST_BYTES + 16)
-
-struct setup_values {
-    struct cli_common common;
-    const char *address, *users, *dir;
-    bool replace, reset, paused, clock_is_right;
-    bool can_reset; /* the command has that option */
-};
-
-struct setup_file {
-    const char *name;
-    mode_t mode;
-    bool is_settings; /* --reset keeps an existing file */
-    char text[TEXT_BYTES];
-};
-
-/* ---- files ----------------------------------------------------------------------------------- */
-
-static int fail(const char *path, int error) {
-    fprintf(stderr, "chronos setup: %s: %s%s\n", path, strerror(error),
-            error == EACCES || error == EPERM ? "; run the command as root" : "");
-    return EXIT_CODE_FAILED;
-}
-
-static void path_of(const struct setup_values *v, const struct setup_file *f, const char *end,
-                    char out[PATH_MAX]) {
-    (void) snprintf(out, PATH_MAX, "%s/%s%s", v->dir, f->name, end);
-}
-
-/* Returns 0, or the exit code if one of the files exists and --replace was not given. */
-static int check_free(const struct setup_values *v, const struct setup_file *files, size_t count) {
-    char path[PATH_MAX];
-
-    for (size_t i = 0; i < count && !v->replace && !v->reset; i++) {
-        path_of(v, &files[i], "", path);
-        if (access(path, F_OK) == 0) {
-            fprintf(stderr,
-                    "chronos setup: %s already exists; nothing was changed.\n"
-                    "Use --replace to overwrite it and keep the current file as %s.old\n%s",
-                    path, path,
-                    v->can_reset ? "Use --reset to keep this machine's settings.\n" : "");
-            return EXIT_CODE_FAILED;
-        }
-    }
-    return 0;
-}
-
-/* Writes a temporary file and renames it, so that a service never reads a partial file. Returns 0
- * or the exit code. */
-static int write_file(const struct setup_values *v, const struct setup_file *f) {
-    char path[PATH_MAX], fresh[PATH_MAX], old[PATH_MAX];
-    int fd, r;
-
-    path_of(v, f, "", path);
-    path_of(v, f, ".new", fresh);
-    path_of(v, f, ".old", old);
-    if (f->is_settings && v->reset && access(path, F_OK) == 0)
-        return 0;
-    (void) unlink(fresh);
-    fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, f->mode);
-    if (fd < 0)
-        return fail(fresh, errno);
-    r = fchmod(fd, f->mode) < 0 ? -errno : files_write_all(fd, f->text, strlen(f->text));
-    if (r == 0 && fsync(fd) < 0)
-        r = -errno;
-    if (close(fd) < 0 && r == 0)
-        r = -errno;
-    if (r == 0 && rename(path, old) < 0 && errno != ENOENT)
-        r = -errno;
-    if (r == 0 && rename(fresh, path) < 0)
-        r = -errno;
-    if (r == 0)
-        return 0;
-    (void) unlink(fresh);
-    return fail(path, -r);
-}
-
-/* New files can lead the worker to another cluster. */
-static void list_stops(const struct setup_values *v) {
-    _cleanup_(config_done) struct config c;
-    char path[PATH_MAX];
-    struct errtext why;
-
-    config_init(&c);
-    c.only_worker = true;
-    (void) snprintf(path, sizeof(path), "%s/chronos.yaml", v->dir);
-    if (config_read_file(&c, path, &why) == 0 && c.worker.data_dir && c.worker.data_dir[0])
-        setup_crontabs_list_stops(c.worker.data_dir);
-    else if (strcmp(v->dir, SETUP_CONFIG_DIR) == 0)
-        setup_crontabs_list_stops(SETUP_WORKER_DIR);
-}
-
-static int write_files(const struct setup_values *v, const struct setup_file *files, size_t count) {
-    int r = 0;
-
-    /* The node does not run as root, so the mode must not depend on the umask. */
-    if (mkdir(v->dir, 0755) == 0 ? chmod(v->dir, 0755) < 0 : errno != EEXIST)
-        r = fail(v->dir, errno);
-    for (size_t i = 0; r == 0 && i < count; i++)
-        r = write_file(v, &files[i]);
-    if (r == 0)
-        list_stops(v);
-    return r;
-}
-
-/* ---- file contents -------------------------------------------------------------------------- */
 
 /* Returns true if @text is not empty and has only letters, digits and characters from @more. Such
  * text needs no escaping in systemd, shell or YAML files. */
@@ -181,77 +62,6 @@ static int check(const struct setup_values *v, const char *token, struct join_to
     if (!is_plain(ret->addresses, ".-_:,[]%"))
         return cli_usage("setup: invalid join token: its addresses contain other text");
     return 0;
-}
-
-static void fill_yaml(struct setup_file *f, const struct setup_values *v, const char *listen) {
-    char node[ADDRESS_BYTES + 16] = "";
-
-    if (listen[0])
-        (void) snprintf(node, sizeof(node), "  listen: \"%s\"\n", listen);
-    *f = (struct setup_file){.name = "chronos.yaml", .mode = 0644, .is_settings = true};
-    (void) snprintf(
-        f->text, sizeof(f->text),
-        "# Settings of this machine, written by \"chronos setup\". For all settings, see\n"
-        "# \"chronos server --help\". After a change, restart chronos and chronos-worker.\n"
-        "node:\n"
-        "  data_dir: " NODE_DATA_DIR
-        "\n%s"
-        "worker:\n"
-        "  # The users that jobs may run as, besides chronos-jobs, such as \"root,backup\".\n"
-        "  # \"*\" stands for all users except root.\n"
-        "  users: \"%s\"\n",
-        strcmp(listen, SETUP_SINGLE_ADDRESS) == 0 ? SETUP_SINGLE_LINE
-            "tls:\n  automatic: true\nnotify:\n  sendmail: true\n"
-                                                  : node,
-        v->users);
-}
-
-static void fill_server(struct setup_file *f, const char *how, const char *token) {
-    *f = (struct setup_file){.name = "server.env", .mode = 0600};
-    (void) snprintf(f->text, sizeof(f->text),
-                    "# How this node joins its cluster. Only the first start uses these options.\n"
-                    "CHRONOS_SERVER_OPTIONS=\"%s%s\"\n",
-                    how, token);
-}
-
-static void fill_worker(struct setup_file *f, const char *where) {
-    *f = (struct setup_file){.name = "worker.env", .mode = 0600};
-    (void) snprintf(f->text, sizeof(f->text),
-                    "# How the worker finds its cluster. Its settings are in chronos.yaml.\n"
-                    "CHRONOS_WORKER_OPTIONS=\"%s\"\n",
-                    where);
-}
-
-/* Fills the three files of a node's machine. */
-static void fill_node(struct setup_file files[3], const struct setup_values *v, const char *listen,
-                      const char *how, const char *token) {
-    char path[PATH_MAX], old[TEXT_BYTES];
-
-    fill_yaml(&files[0], v, listen);
-    fill_server(&files[1], how, token);
-    fill_worker(&files[2], "--beside " NODE_DATA_DIR);
-    /* The options of a host that only ran a worker lead to the old cluster, and cannot be kept. */
-    path_of(v, &files[2], "", path);
-    files[2].is_settings =
-        files_read_text(path, old, sizeof(old)) > 0 && !strstr(old, JOIN_TOKEN_PREFIX);
-    explicit_bzero(old, sizeof(old));
-}
-
-/* With --reset, makes @f the existing worker.env with @token in place of its join token, so that
- * its other options are kept. */
-static void keep_worker_options(struct setup_file *f, const struct setup_values *v,
-                                const char *token) {
-    char path[PATH_MAX], old[TEXT_BYTES - JOIN_TOKEN_TEXT_BYTES];
-    const char *at;
-
-    path_of(v, f, "", path);
-    if (!v->reset || files_read_text(path, old, sizeof(old)) < 0)
-        return;
-    at = strstr(old, JOIN_TOKEN_PREFIX);
-    if (at)
-        (void) snprintf(f->text, sizeof(f->text), "%.*s%s%s", (int) (at - old), old, token,
-                        at + strcspn(at, " \"'\n"));
-    explicit_bzero(old, sizeof(old));
 }
 
 /* ---- this machine ---------------------------------------------------------------------------- */
@@ -351,29 +161,13 @@ static void say_join(const struct setup_values *v) {
             "  chronos cluster join-token --uses 2\n");
 }
 
-/* If @data_dir is empty, this also permits the next start to create a cluster there. */
-static int write_first(const struct setup_values *v, const char *listen, const char *data_dir) {
-    struct setup_file files[3];
-    char marker[PATH_MAX];
-    int r;
-
-    fill_node(files, v, listen, "--bootstrap", "");
-    path_of(v, &files[0], NODE_STARTED_SUFFIX, marker);
-    r = check_free(v, files, ARRAY_LEN(files));
-    if (r == 0)
-        r = write_files(v, files, ARRAY_LEN(files));
-    if (r == 0 && !setup_data_exists(data_dir) && unlink(marker) < 0 && errno != ENOENT)
-        r = fail(marker, errno);
-    return r;
-}
-
 bool setup_is_missing(void) {
     return !setup_data_exists(SETUP_CONFIG_DIR) && !setup_data_exists(NODE_DATA_DIR);
 }
 
 int setup_write_single(void) {
-    return write_first(&(struct setup_values){.users = "", .dir = SETUP_CONFIG_DIR},
-                       SETUP_SINGLE_ADDRESS, NODE_DATA_DIR);
+    return setup_files_write_first(&(struct setup_values){.users = "", .dir = SETUP_CONFIG_DIR},
+                                   SETUP_SINGLE_ADDRESS, NODE_DATA_DIR);
 }
 
 /* Lets a single server listen on @listen. It keeps its data and its other settings. */
@@ -406,7 +200,7 @@ static int start_again(const struct setup_values *v) {
     if (r == 0)
         r = setup_data_set_aside(c.node.data_dir, cli_prose(v->common.output));
     if (r == 0)
-        r = write_first(v, c.node.listen, c.node.data_dir);
+        r = setup_files_write_first(v, c.node.listen, c.node.data_dir);
     if (r != 0)
         return r;
     print_json(v, "chronos chronos-worker", FIRST_COMMAND, /* dashboard= */ NULL);
@@ -433,7 +227,7 @@ static int run_first(void *values, _unused_ char **rest, _unused_ size_t rest_co
     format_address(host, CLIENT_PORT, listen);
     is_single = strcmp(listen, SETUP_SINGLE_ADDRESS) == 0;
     grows = !is_single && !v->replace && setup_single_is(v->dir);
-    r = grows ? grow(v, listen) : write_first(v, listen, NODE_DATA_DIR);
+    r = grows ? grow(v, listen) : setup_files_write_first(v, listen, NODE_DATA_DIR);
     if (r != 0)
         return r;
     if (!grows)
@@ -480,8 +274,8 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
             "setup node: %s/chronos.yaml sets node.id to the id of the replaced node, "
             "which cannot be reused; remove that line",
             v->dir);
-    fill_node(files, v, "", "--join ", rest[0]);
-    r = check_free(v, files, ARRAY_LEN(files));
+    setup_files_fill_node(files, v, "", "--join ", rest[0]);
+    r = setup_files_check_free(v, files, ARRAY_LEN(files));
     if (r == 0 && t.replaces > 0)
         r = check_data(v, c.node.data_dir);
     if (r == 0 && v->reset)
@@ -489,7 +283,7 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     if (r == 0 && v->reset)
         r = setup_single_leave(v->dir, NULL);
     if (r == 0)
-        r = write_files(v, files, ARRAY_LEN(files));
+        r = setup_files_write(v, files, ARRAY_LEN(files));
     explicit_bzero(files, sizeof(files));
     if (r != 0)
         return r;
@@ -529,14 +323,14 @@ static int run_worker(void *values, char **rest, _unused_ size_t rest_count) {
     if (r != 0)
         return r;
     (void) snprintf(where, sizeof(where), "--join %s", rest[0]);
-    fill_yaml(&files[0], v, "");
-    fill_worker(&files[1], where);
-    keep_worker_options(&files[1], v, rest[0]);
-    r = check_free(v, files, ARRAY_LEN(files));
+    setup_files_fill_yaml(&files[0], v, "");
+    setup_files_fill_worker(&files[1], where);
+    setup_files_keep_worker_options(&files[1], v, rest[0]);
+    r = setup_files_check_free(v, files, ARRAY_LEN(files));
     if (r == 0 && v->reset)
         r = setup_single_leave(v->dir, NULL);
     if (r == 0)
-        r = write_files(v, files, ARRAY_LEN(files));
+        r = setup_files_write(v, files, ARRAY_LEN(files));
     explicit_bzero(files, sizeof(files));
     explicit_bzero(where, sizeof(where));
     if (r != 0)
@@ -620,13 +414,13 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
         r = place_restored(v, &c, host);
     if (r != 0)
         return r;
-    fill_node(files, v, c.node.listen, "", "");
+    setup_files_fill_node(files, v, c.node.listen, "", "");
     restore.data_dir = x.data_dir = c.node.data_dir;
     restore.node_id = c.node.id;
     restore.peer_address = c.node.advertise_peer;
     restore.client_address = c.node.advertise;
     restore.certificates = c.tls.own;
-    r = check_free(v, files, ARRAY_LEN(files));
+    r = setup_files_check_free(v, files, ARRAY_LEN(files));
     if (r == 0)
         r = check_data(v, c.node.data_dir);
     if (r == 0)
@@ -640,7 +434,7 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     if (r == 0)
         r = setup_data_give_to_service(c.node.data_dir);
     if (r == 0)
-        r = write_files(v, files, ARRAY_LEN(files));
+        r = setup_files_write(v, files, ARRAY_LEN(files));
     if (r != 0)
         return r;
     fprintf(cli_prose(v->common.output),

@@ -51,6 +51,9 @@ const struct arg_option config_options[] = {
                   "peer address to advertise (default: node.peer_listen, or the member's address "
                   "if that is a "
                   "wildcard)"),
+    {"node.bootstrap_once", 0, ARG_FLAG, NULL,
+     "refuse to create a new cluster if this packaged node has run before and has lost its data",
+     "false", NULL, AT(node.bootstrap_once), 0, 0},
 
     {"cluster.name", 0, ARG_STRING, "NAME",
      "cluster name; part of the cluster's identity at --bootstrap", "chronos", NULL,

@@ -57,6 +57,7 @@ struct config {
         const char *peer_listen;    /* Raft */
         const char *advertise;      /* the client address told to others */
         const char *advertise_peer; /* the peer address told to others */
+        bool bootstrap_once;
     } node;
     struct {
         const char *name;

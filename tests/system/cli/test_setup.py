@@ -189,7 +189,7 @@ def test_single_server(c, w):
 
 
 def test_lost_data(c, w):
-    """The service creates a cluster in an emptied directory only on request, and edits no settings."""
+    """The service creates a cluster in an emptied directory and reports that, or else only on request."""
     def lose_data():
         w.stop(5, "chronos")
         shutil.rmtree(w.data(5))
@@ -202,6 +202,11 @@ def test_lost_data(c, w):
         code, out, _ = w.run(5, "chronos schedule list")
         return code == 0 and "kept" not in out
 
+    w.stop(5, "chronos")
+    shutil.rmtree(w.data(5))
+    c.check("by default, it creates a cluster", is_new())
+    c.check("and logs an error", re.search(r"ERROR this node has run before.*node.bootstrap_once", w.log(5)), w.log(5))
+    w.run(5, r"sed -i 's/^node:$/&\n  bootstrap_once: true/' /etc/chronos/chronos.yaml")
     c.check("server.env is unchanged", '"--bootstrap"' in (w.etc(5) / "server.env").read_text())
     lose_data()
     (w.etc(5) / MARKER).unlink()

@@ -1,0 +1,55 @@
+/* The configuration files that `chronos setup` writes for a machine's services.
+ *
+ *   DIR/chronos.yaml  settings of the node and the worker
+ *   DIR/server.env    options for the node's first start, including the join token
+ *   DIR/worker.env    how the worker finds the cluster
+ *
+ * Existing files are overwritten only with --replace, which keeps each as FILE.old. --reset keeps
+ * the machine's settings and changes only its cluster. Each function that returns an int
+ * returns 0, or the exit code after printing the reason. Thread: the caller's. */
+#pragma once
+
+#include "cli/call/common.h"
+
+#include <sys/types.h>
+
+#define NODE_DATA_DIR "/var/lib/chronos"
+#define TEXT_BYTES 4096
+#define HOST_BYTES 512
+#define ADDRESS_BYTES (HOST_BYTES + 16)
+
+struct setup_values {
+    struct cli_common common;
+    const char *address, *users, *dir;
+    bool replace, reset, paused, clock_is_right;
+    bool can_reset; /* the command has that option */
+};
+
+struct setup_file {
+    const char *name;
+    mode_t mode;
+    bool is_settings; /* --reset keeps an existing file */
+    char text[TEXT_BYTES];
+};
+
+/* Returns 0, or the exit code if one of the files exists and --replace was not given. */
+int setup_files_check_free(const struct setup_values *v, const struct setup_file *files,
+                           size_t count) _must_check_;
+/* Writes the files, and lists the stops that another cluster would not know. */
+int setup_files_write(const struct setup_values *v, const struct setup_file *files,
+                      size_t count) _must_check_;
+/* Fills chronos.yaml. @listen is empty if the machine chooses its address when it joins. */
+void setup_files_fill_yaml(struct setup_file *f, const struct setup_values *v, const char *listen);
+/* Fills worker.env with the options @where. */
+void setup_files_fill_worker(struct setup_file *f, const char *where);
+/* Fills the three files of a node's machine. */
+void setup_files_fill_node(struct setup_file files[3], const struct setup_values *v,
+                           const char *listen, const char *how, const char *token);
+/* With --reset, makes @f the existing worker.env with @token in place of its join token, so that
+ * its other options are kept. */
+void setup_files_keep_worker_options(struct setup_file *f, const struct setup_values *v,
+                                     const char *token);
+/* Writes the files of a cluster's first node. If @data_dir is empty, the node then counts as one
+ * that has never run. */
+int setup_files_write_first(const struct setup_values *v, const char *listen,
+                            const char *data_dir) _must_check_;
