@@ -82,6 +82,7 @@ worker:
   # container_images: registry.example.com/team/*  # enables container jobs with these images
   # container_mounts: /srv/data,/etc/ssl:ro  # host paths that container jobs may mount
   no_new_privileges: false       # if true, jobs cannot use sudo or other setuid programs
+  no_cron_guards: false          # if true, crontab lines are not rewritten to recognize guards and locks
   # http_allow: 10.0.0.0/8       # private addresses that HTTP jobs may call
   # http_ca: /etc/chronos/internal-ca.pem   # CAs for HTTP jobs (default: the system's)
   # forward_output: /var/log/chronos/jobs.jsonl  # or stdout; job output as JSON lines

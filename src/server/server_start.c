@@ -405,6 +405,8 @@ static void worker_arguments(struct server *s) {
         a[n++] = "--keep-jobs";
     if (c->worker.no_new_privileges)
         a[n++] = "--no-new-privileges";
+    if (c->worker.no_cron_guards)
+        a[n++] = "--no-cron-guards";
     if (c->worker.queues && c->worker.queues[0]) {
         a[n++] = "--queues";
         a[n++] = c->worker.queues;

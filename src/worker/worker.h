@@ -55,6 +55,7 @@ struct worker_options {
     int parent_fd;             /* -1, or a pipe whose end means that the parent is gone */
     bool die_with_parent;      /* then stop as by worker_stop; else only note it */
     bool keep_jobs;            /* worker_stop leaves them running, for the next worker */
+    bool no_cron_guards;       /* the default for jobs without the variable CRON_GUARDS */
     bool no_new_privileges;    /* jobs cannot gain any by set-user-id programs */
     const char *cgroup;        /* directory for control groups; "" = the worker's own */
     const char *http_allow;    /* non-public addresses that HTTP jobs may call; may be NULL */

@@ -35,7 +35,7 @@ struct worker_values {
     struct worker_containers containers;
     uint64_t slots, drain_ms, output_keep, exit_when_idle_ms, max_jobs;
     uint32_t log_level, log_format; /* enum log_level, enum log_format */
-    bool keep_jobs, no_new_privileges, die_with_parent, ephemeral, await_node;
+    bool keep_jobs, no_new_privileges, no_cron_guards, die_with_parent, ephemeral, await_node;
 };
 
 /* What the worker's options point into. */
@@ -221,6 +221,8 @@ static int read_config(struct worker_values *v, struct config *c, struct errtext
         v->keep_jobs = c->worker.keep_jobs;
     if (config_file_sets(c, "worker.no_new_privileges"))
         v->no_new_privileges = c->worker.no_new_privileges;
+    if (config_file_sets(c, "worker.no_cron_guards"))
+        v->no_cron_guards = c->worker.no_cron_guards;
     if (config_file_sets(c, "log.level"))
         v->log_level = c->log.level;
     if (config_file_sets(c, "log.format"))
@@ -261,6 +263,7 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                                     .die_with_parent = v->die_with_parent,
                                     .keep_jobs = v->keep_jobs,
                                     .no_new_privileges = v->no_new_privileges,
+                                    .no_cron_guards = v->no_cron_guards,
                                     .cgroup = v->cgroup,
                                     .containers = v->containers,
                                     .http_allow = v->http_allow,
@@ -474,6 +477,8 @@ static const struct arg_option options[] = {
      "", NULL, AT(http_ca), 0, 0},
     FLAG_OPTION("no-new-privileges", 0, AT(no_new_privileges),
                 "prevent jobs from gaining privileges with sudo or other setuid programs"),
+    FLAG_OPTION("no-cron-guards", 0, AT(no_cron_guards),
+                "run crontab lines as written, so that a false guard or a held lock can fail"),
     STRING_OPTION("parent-fd", 0, "N", AT(parent_fd),
                   "file descriptor of a pipe that closes when the parent process exits"),
     FLAG_OPTION("die-with-parent", 0, AT(die_with_parent),

@@ -114,7 +114,7 @@ struct config {
         uint64_t drain_timeout_ms;
         const char *data_dir;
         bool keep_jobs;
-        bool no_new_privileges;
+        bool no_new_privileges, no_cron_guards;
         const char *queues;       /* "a,b"; NULL or "" = all */
         const char *users;        /* "a,b", NULL = none: as whom jobs may ask to run */
         const char *cgroup;       /* for those of jobs with limits; NULL = the server's own */

@@ -224,6 +224,9 @@ static int assign(struct reader *r, const char *name, const char *value) {
         return refuse(r, name, "variables that start with CHRONOS_ are reserved");
     if (strcmp(name, CRON_RULES) == 0 && !r->o->is_lenient)
         return refuse(r, name, "this variable is reserved");
+    if (strcmp(name, CRON_GUARDS) == 0 && value[0] &&
+        !words_have("on off", ' ', value, strlen(value)))
+        note(r, name, "must be on or off; this value counts as off");
     if (strcmp(name, "RANDOM_DELAY") == 0)
         note(r, name, "has no effect in Chronos, and is only passed to the command");
     /* Cron overrides LOGNAME, and the shell is /bin/sh anyway. */

@@ -4,6 +4,8 @@
 #pragma once
 
 #define CRON_RULES "CRON_RULES"
+/* A variable that users set. With any value but "on", the worker does not rewrite the line. */
+#define CRON_GUARDS "CRON_GUARDS"
 
 /* As under cronie, USER is set, the home directory is required, and mail has an envelope sender. */
 #define CRON_RULE_CRONIE "cronie"

@@ -388,7 +388,7 @@ int launch_new(const struct launch_base *base, const struct ref *ref,
         r = find_user(l, base, a, reterr);
     if (r == 0 && spec->mail_to[0] && !spec->container)
         r = launch_set_mail(l, home_of(l, base), ref, a);
-    if (r == 0 && spec->like_cron && !spec->container)
+    if (r == 0 && spec->like_cron && !spec->container && launch_has_guards(spec, base))
         r = launch_guards_mark(l->argv, &l->arena);
     if (r == 0)
         r = set_cwd(l, base, ref, spec, reterr);

@@ -58,6 +58,7 @@ struct launch_base {
     const char *home;      /* HOME of a job that runs as the worker does */
     const char *work_path; /* absolute; private directories are made in it */
     struct cgroups *cgroups;
+    bool no_cron_guards;
     const char *instance; /* names the data directory, so that the marks of two workers on one host
                            * do not mix: job ids repeat from cluster to cluster */
     uint64_t lease_ms;    /* of the last welcome: how long a silence lasts at most, unless the
@@ -77,6 +78,8 @@ int launch_set_secrets(struct launch *l, const struct launch_base *base, const s
 const char *launch_cron_rules(const Chronos__V1__JobSpec *spec);
 /* Returns true if that value has the word @rule. */
 bool launch_has_rule(const Chronos__V1__JobSpec *spec, const char *rule);
+/* Returns true if the line of @spec may be rewritten. The job's choice overrides the host's. */
+bool launch_has_guards(const Chronos__V1__JobSpec *spec, const struct launch_base *base);
 /* Sets the mail fields, as a step of launch_new() (launch_cron.c). Returns 0 or -ENOMEM. */
 int launch_set_mail(struct launch *l, const char *home, const struct ref *ref,
                     const Chronos__V1__Assignment *a) _must_check_;

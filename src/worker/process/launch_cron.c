@@ -31,6 +31,10 @@ bool launch_has_rule(const Chronos__V1__JobSpec *spec, const char *rule) {
     return words_have(launch_cron_rules(spec), ' ', rule, strlen(rule));
 }
 
+bool launch_has_guards(const Chronos__V1__JobSpec *spec, const struct launch_base *base) {
+    return strcmp(variable(spec, CRON_GUARDS, base->no_cron_guards ? "off" : "on"), "on") == 0;
+}
+
 /* Returns the start of @text without control characters, which could begin another header field. */
 static const char *one_line(struct launch *l, const char *text) {
     char *line =

@@ -1,5 +1,5 @@
-/* Recognizes the idioms with which a crontab entry skips its own command: a guard such as
- * `mountpoint -q DIR && ...`, and `flock -n` with a held lock.
+/* Rewrites the idioms with which a crontab entry skips its own command: a guard such as
+ * `test -x FILE && ...`, and `flock -n` with a held lock.
  *
  * The exit code of the shell cannot distinguish these from a failure. The line is therefore
  * extended, so that the shell writes the reason to $CHRONOS_RESULT at the point where it has
@@ -10,6 +10,9 @@
 
 #include "base/arena.h"
 #include "base/bytes.h"
+
+/* A reason that starts with these words explains a failure, and does not skip the run. */
+#define LAUNCH_GUARDS_FAILURE "the mount check"
 
 /* Changes @argv if it is "SHELL -c LINE" and the line has such an idiom. Returns 0 or -ENOMEM. */
 int launch_guards_mark(char **argv, struct arena *arena) _must_check_;

@@ -48,6 +48,7 @@ static int open_host(const struct executor_env *env, void **ret_state, struct er
     h->env = env;
     h->base = (struct launch_base){.users = env->options->users,
                                    .cgroups = &h->cgroups,
+                                   .no_cron_guards = env->options->no_cron_guards,
                                    .home = h->home,
                                    .work_path = env->work_path,
                                    .instance = env->instance};

@@ -550,8 +550,9 @@ static void report_exit(const struct process_attempt *a, Chronos__V1__AttemptRep
         ret->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL;
     else if (!well)
         ret->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE;
-    ret->skipped =
-        a->skipped && ret->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE;
+    ret->skipped = a->skipped &&
+                   ret->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE &&
+                   strncmp(a->message, LAUNCH_GUARDS_FAILURE, strlen(LAUNCH_GUARDS_FAILURE)) != 0;
 }
 
 static void report_released(Chronos__V1__AttemptReport *ret, const char *why) {

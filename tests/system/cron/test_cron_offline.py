@@ -169,14 +169,14 @@ def test_enable(c: checks.Checks, w: World) -> None:
 
 
 def test_skipped(c: checks.Checks, w: World) -> None:
-    w.edit(guarded="*/1 * * * * john.doe mountpoint -q /var/spool/out && true")
+    w.edit(guarded="*/1 * * * * john.doe grep -q a /dev/null && true")
     c.require("the host starts the entry", w.await_start("guarded"))
     since = w.now_ms()
     c.equal("its guard is false", w.minute(2), BOTH)
     w.expect(c, "guarded", since, ["CANCELLED"])
     s = w.get("guarded")
     c.equal("the run is skipped, and is neither a failure nor a success",
-            ("mountpoint" in s["last_run"]["skip_reason"], s["health"]["status"], int(s["last_success_ms"])),
+            ("grep" in s["last_run"]["skip_reason"], s["health"]["status"], int(s["last_success_ms"])),
             (True, "HEALTH_STATUS_OK", 0))
     w.edit()
 

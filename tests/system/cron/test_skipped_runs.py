@@ -1,5 +1,5 @@
 #!/usr/bin/env tools/python
-"""Goal: a held lock and a missing mount appear as skipped runs, and real failures remain failures.
+"""Goal: a held lock and a false guard appear as skipped runs, and real failures such as a missing mount do not.
 
 Method: schedules with --like-cron run the real flock and mountpoint. The test has its own mount namespace.
 """
@@ -59,10 +59,13 @@ def test_mount(c: checks.Checks, w: Fixture) -> None:
     disk = w.dir / "disk"
     disk.mkdir()
     create(w, "backup", "mountpoint -q disk && touch disk/copy")
-    create(w, "strict", "mountpoint -q disk && touch disk/copy || exit $?")
-    c.equal("a missing mount is skipped", trigger(w, "backup")["skip_reason"],
-            "the guard `mountpoint -q disk` was false")
-    c.equal("unless the line makes it a failure", trigger(w, "strict")["state"], "JOB_STATE_FAILED")
+    w.cli("schedule", "create", "page", "--after", "backup", "--when", "any_failed", "--shell", "true")
+    job = trigger(w, "backup")
+    c.equal("a missing mount is a failure, with its cause", (job["state"], job["skip_reason"], job["failure_message"]),
+            ("JOB_STATE_FAILED", "", "the mount check `mountpoint -q disk` was false"))
+    code, out, _ = w.cluster.cli("check")
+    c.check("check reports it at once", code == 2 and "backup" in out, out)
+    c.check("the handler of failures runs", w.json("schedule", "history", "page")["ticks"][0]["fired"])
     c.check("the command has not run", not (disk / "copy").exists())
     subprocess.run(["mount", "-t", "tmpfs", "none", disk], check=True)
     job = trigger(w, "backup")
@@ -73,10 +76,10 @@ def test_mount(c: checks.Checks, w: Fixture) -> None:
 
 def test_successes_of_0_5_0(c: checks.Checks, w: Fixture) -> None:
     """A line that succeeded in release 0.5.0 still does, and one that was retried still is."""
-    absent = "mountpoint -q . && true"
+    absent = "grep -q a /dev/null && true"
     for i, (line, options, state) in enumerate([
             ("test -d /none && true", [], "COMPLETED"), ("test -d / || true", [], "COMPLETED"),
-            (absent, ["--ok-exit", "32"], "COMPLETED"), (absent, [], "CANCELLED"),
+            (absent, ["--ok-exit", "1"], "COMPLETED"), (absent, [], "CANCELLED"),
             (absent, ["--retry", "1", "--retry-delay", "1s"], "FAILED"),
             ("echo '{' >$CHRONOS_RESULT; exit 3", [], "FAILED")]):
         create(w, f"up{i}", line, *options)
@@ -91,9 +94,23 @@ def test_successes_of_0_5_0(c: checks.Checks, w: Fixture) -> None:
             w.cluster.cli("job", "submit", "--wait", "--like-cron", "--cwd", str(w.dir), "--shell", absent)[0], 1)
 
 
+def test_switches(c: checks.Checks, w: Fixture) -> None:
+    """The job's variable overrides the worker's setting."""
+    line = "grep -q a /dev/null && true"
+    w.cluster.start_worker("plain", "--no-cron-guards")
+    for host, value, is_rewritten in (("node1", "", True), ("node1", "off", False), ("plain", "", False),
+                                      ("plain", "on", True)):
+        job_id = w.cli("job", "submit", "--like-cron", "--host", host, "--env", f"CRON_GUARDS={value}", "--shell",
+                       line).strip()
+        w.wait(job_id)
+        c.equal(f"CRON_GUARDS={value} on {host}", w.json("job", "get", job_id)["state"],
+                "JOB_STATE_CANCELLED" if is_rewritten else "JOB_STATE_FAILED")
+
+
 def main() -> None:
     mounts.own_namespace()
-    checks.run(*checks.bind(Fixture(1), test_lock, test_hanging_holder, test_mount, test_successes_of_0_5_0))
+    checks.run(*checks.bind(Fixture(1), test_lock, test_hanging_holder, test_mount, test_successes_of_0_5_0,
+                            test_switches))
 
 
 if __name__ == "__main__":

@@ -47,7 +47,7 @@ SCHEDULES = """schedules:
   - {name: export, cron: "@manual", params: [{name: DAY, default: a}], job: {shell: 'test "$DAY" = a'}}
   - name: guarded
     cron: "@manual"
-    job: {like_cron: true, working_dir: /, shell: "mountpoint -q /proc/self && echo ran"}
+    job: {like_cron: true, working_dir: /, shell: "grep -q a /dev/null && echo ran"}
 """
 
 

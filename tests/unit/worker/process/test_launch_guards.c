@@ -16,6 +16,7 @@
 
 #define HELD "the lock held was held"
 #define FALSE(guard) "the guard `" guard "` was false"
+#define MISSING(guard) "the mount check `" guard "` was false"
 
 /* A line and its reason, or "" if it is not skipped. The test holds the lock `held`. */
 static const char *const idioms[][2] = {
@@ -29,8 +30,12 @@ static const char *const idioms[][2] = {
     {"command -v none >/dev/null 2>&1 && none", FALSE("command -v none >/dev/null 2>&1")},
     {"cd . && grep -q a held && echo a", FALSE("grep -q a held")},
     {"sleep 0; ! test -d / && echo a", FALSE("! test -d /")},
-    {"mountpoint -q . && echo a", FALSE("mountpoint -q .")},
-    {"mountpoint -q /none && echo a", FALSE("mountpoint -q /none")},
+    {"mountpoint -q . && echo a", MISSING("mountpoint -q .")},
+    {"mountpoint -q held/a && echo a", MISSING("mountpoint -q held/a")},
+    {"grep -qs ' /none ' /proc/mounts && echo a", MISSING("grep -qs  /none  /proc/mounts")},
+    {"! mountpoint -q / && echo a", FALSE("! mountpoint -q /")},
+    {"mountpoint -q / || echo a", "the guard `mountpoint -q /` was true"},
+    {"mountpoint -q /none && echo a", MISSING("mountpoint -q /none")},
     {"[ -d / ] && grep -q a held && echo a", FALSE("grep -q a held")},
     {"[ `echo 1` = 2 ] && echo a", FALSE("[ `echo 1` = 2 ]")},
     {"[ \"$(echo 'f() > 1')\" = c ] && echo a", FALSE("[ $(echo f() > 1) = c ]")},
@@ -74,7 +79,6 @@ static const char *const idioms[][2] = {
     {"[ '$(echo a)' != a ] && echo a", ""},
     {"grep -q \"$(find /none)x\" held && echo a", ""},
     {"cd . && [ -n \"$(find /none | cat)\" ] && echo a", ""},
-    {"mountpoint -q held/a && echo a", ""},
     {"mountpoint -q / >>/none/log 2>&1 && echo a", ""},
     {"grep -q a </none && echo a", ""},
     {"grep root /etc/passwd >log || echo a", ""},
@@ -85,7 +89,7 @@ static const char *const idioms[][2] = {
     {"[ -d /none ] && echo a#b; echo ${none:-c; d}", ""},
     {"pgrep -f '[s]kipped.*RESULT' || echo a", ""},
     {"flock -n free false", ""},
-    {"flock -n free -c 'echo a; exit 213'", ""},
+    {"flock -n free -c 'echo a; exit 212'", ""},
     {"flock -n free echo a >|log && cat log", ""},
     {"flock -n free none", ""},
     {"flock -n /none/lock echo a", ""},
