@@ -7,6 +7,7 @@
 #include "cli/must.h"
 #include "crontab/host/cron_daemon.h"
 #include "lib/cron/cron.h"
+#include "lib/job/cron_command.h"
 #include "lib/schedule/host_cron.h"
 #include "platform/os/files.h"
 
@@ -150,9 +151,11 @@ Chronos__Internal__V1__HostEntry *mirror_line(struct mirror *x, const struct imp
     const Chronos__V1__Schedule *s =
         e->stored ? bytesmap_get(&x->listed, slice_of_text(e->stored->name)) : NULL;
     Chronos__Internal__V1__HostEntry line = CHRONOS__INTERNAL__V1__HOST_ENTRY__INIT;
+    struct cron_command command;
 
     line.spec = schedule_spec_copy(s ? s->spec : e->spec, &x->m.arena);
-    line.command = (char *) (uintptr_t) crontab_command_text(e->spec->job, &x->m.arena);
+    must_do(cron_command_unpack(e->spec->job, &x->m.arena, &command));
+    line.command = command.text;
     if (s) {
         must_do(cron_entry_take(line.spec, e->spec, &x->m.arena));
         line.spec->job->mail_to = e->spec->job->mail_to;

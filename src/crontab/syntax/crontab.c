@@ -9,6 +9,7 @@
 #include "crontab/syntax/host_zone.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
+#include "lib/job/cron_command.h"
 #include "lib/job/cron_rules.h"
 
 #include <ctype.h>
@@ -39,6 +40,7 @@ struct reader {
     const char *common_rules, *sender_rule, *zone_rule; /* words of CRON_RULES, or "" */
     const char *rules;                                  /* all those words for the last job */
     const char *user;                                   /* of the last job */
+    const char *blanks;                                 /* at the end of the current line */
     const char *given_name;                             /* by the comment above, or NULL */
     /* The last job, while no variable has changed. Those that follow share its environment. */
     const Chronos__V1__JobSpec *alike;
@@ -315,11 +317,12 @@ static int set_payload(struct reader *r, Chronos__V1__JobSpec *job, const char *
         note(r, "%",
              "ends the command, as in cron, and the rest is its standard input; write \\% for a "
              "literal percent sign");
+    input = input ? must_have(arena_printf(r->arena, "%s%s", input, r->blanks)) : NULL;
     if (input && !input[0] && r->o->dialect.family != CRON_ANY)
         input = NULL;
     script = command;
     if (input)
-        script = script_with_input(r, input, sh ? command : CRONTAB_OTHER_SHELL);
+        script = script_with_input(r, input, sh ? command : CRON_COMMAND_OTHER_SHELL);
     if (sh) {
         job->shell = (char *) (uintptr_t) script;
         job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
@@ -746,8 +749,11 @@ static int read_line(struct reader *r, const char *text) {
     return r->o->is_lenient && line[strcspn(line, " \t=")] == '=' ? 0 : read_entry(r, line);
 }
 
-/* A copy of the line at @text, without its end and the spaces before that, which say nothing. */
+/* Reads the line at @text. The blanks at its end matter only as part of an entry's input. */
 static int read_raw_line(struct reader *r, const char *text, size_t len) {
+    const size_t whole = len;
+    char *blanks;
+
     if (len > 1 && memchr(text, '\r', len - 1) && text[len - 2] != '\r')
         return refuse(r, "",
                       "the line contains a carriage return; lines must end with a line feed");
@@ -755,6 +761,8 @@ static int read_raw_line(struct reader *r, const char *text, size_t len) {
         return refuse(r, "", "the line contains a NUL byte; the file may be UTF-16");
     while (len > 0 && strchr(" \t\r", text[len - 1]) && (len < 2 || text[len - 2] != '\\'))
         len--;
+    r->blanks = blanks = must_have(arena_printf(r->arena, "%.*s", (int) (whole - len), text + len));
+    blanks[strcspn(blanks, "\r")] = '\0';
     return read_line(r, must_have(arena_printf(r->arena, "%.*s", (int) len, text)));
 }
 

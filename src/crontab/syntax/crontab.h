@@ -77,12 +77,3 @@ const char *crontab_input_text(const Chronos__V1__JobSpec *job, struct arena *ar
  * by a comment with the reason. Returns the number of those schedules. */
 size_t crontab_write(const struct schedule_list *l, bool user_column, const char *default_user,
                      struct arena *arena, struct buf *out);
-
-/* ---- shared by the reader and the writer ------------------------------------------------------
- */
-
-/* A command with its standard input as a script of sh: `exec <<'CRON_INPUT'` with the input, then
- * the command. */
-#define CRONTAB_HERE "exec <<'CRON_INPUT"
-/* The script's last line when another shell runs the command: its arguments are shell, command. */
-#define CRONTAB_OTHER_SHELL "exec \"$0\" -c \"$1\""

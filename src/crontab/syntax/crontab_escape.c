@@ -3,7 +3,7 @@
 #include "base/utf8.h"
 #include "cli/must.h"
 #include "crontab/syntax/crontab.h"
-#include "lib/job/cron_rules.h"
+#include "lib/job/cron_command.h"
 #include "lib/job/job_payload.h"
 
 #include <string.h>
@@ -22,8 +22,7 @@ bool crontab_is_plain(const char *text) {
 }
 
 bool crontab_needs_export(const struct crontab_variable *v) {
-    return strncmp(v->name, "CHRONOS_", 8) == 0 || strcmp(v->name, CRON_RULES) == 0 ||
-           !crontab_is_plain(v->value);
+    return cron_command_is_reserved(v->name) || !crontab_is_plain(v->value);
 }
 
 /* Appends @text as one word of sh that consists of plain text. */

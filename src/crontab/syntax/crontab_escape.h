@@ -14,7 +14,7 @@ bool crontab_is_plain(const char *text);
 /* Returns true if a job's environment cannot hold @v. */
 bool crontab_needs_export(const struct crontab_variable *v);
 /* If the command of @job or one of the variables cannot be stored, replaces the command with a
- * script that restores them. lib/secrets/passwords.c recognizes the script by its form, in order to
- * mask the values. */
+ * script that restores them. lib/job/cron_command.c unpacks the script, and lib/secrets/passwords.c
+ * masks its values, so its form must not change. */
 void crontab_escape(const struct crontab_variable *variables, size_t variables_count,
                     Chronos__V1__JobSpec *job, struct arena *arena);

@@ -5,6 +5,7 @@
 #include "base/words.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
+#include "lib/job/cron_command.h"
 #include "lib/job/cron_rules.h"
 #include "lib/job/job_path.h"
 
@@ -138,50 +139,20 @@ static void append_word(struct buf *out, const char *word) {
     must_print(out, "'");
 }
 
-/* Take apart what the reader put together: here-document, then *ret_rest. False: it is none. */
-static bool split_here(struct arena *arena, const char *script, const char **ret_input,
-                       const char **ret_rest) {
-    static const char begin[] = CRONTAB_HERE;
-    const char *mark = script + strlen("exec <<'"), *quote, *body, *end;
-    char *closing;
-
-    if (strncmp(script, begin, sizeof(begin) - 1) != 0)
-        return false;
-    quote = strchr(mark, '\'');
-    if (!quote || quote[1] != '\n')
-        return false;
-    body = quote + 2;
-    closing = must_have(arena_printf(arena, "\n%.*s\n", (int) (quote - mark), mark));
-    end = strstr(body - 1, closing);
-    if (!end)
-        return false;
-    *ret_input =
-        end >= body ? must_have(arena_printf(arena, "%.*s", (int) (end - body), body)) : "";
-    *ret_rest = end + strlen(closing);
-    return true;
-}
-
+/* An escaped command stays packed, because a crontab that can be imported cannot have its parts. */
 static struct command command_of(struct arena *arena, const Chronos__V1__JobSpec *j) {
-    struct command ret = {.shell = "/bin/sh"};
     const Chronos__V1__Command *c = j->command;
+    struct cron_command x;
+    const int r = cron_command_unpack(j, arena, &x);
+    struct command ret;
     struct buf line;
 
-    if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL) {
-        ret.text = j->shell;
-        (void) split_here(arena, j->shell, &ret.input, &ret.text);
-        return ret;
-    }
+    must_do(MIN(r, 0));
+    if (r == 0)
+        return x.is_escaped ? (struct command){"/bin/sh", j->shell, NULL}
+                            : (struct command){x.shell, x.text, x.input};
     if (j->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND)
         return (struct command){.shell = "/bin/sh", .text = ""};
-    if (c->n_argv == 5 && strcmp(c->argv[1], "-c") == 0 &&
-        split_here(arena, c->argv[2], &ret.input, &ret.text) &&
-        strcmp(ret.text, CRONTAB_OTHER_SHELL) == 0) {
-        ret.shell = c->argv[3];
-        ret.text = c->argv[4];
-        return ret;
-    }
-    if (c->n_argv == 3 && strcmp(c->argv[1], "-c") == 0 && c->argv[0][0] == '/')
-        return (struct command){.shell = c->argv[0], .text = c->argv[2]};
     buf_init(&line, (size_t) 8 * 1024 * 1024);
     for (size_t i = 0; i < c->n_argv; i++) {
         if (i > 0)

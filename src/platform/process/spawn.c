@@ -65,7 +65,7 @@ const char *spawn_step_to_string(enum spawn_step step) {
 struct child {
     const struct spawn_request *req;
     const char *path; /* PATH of req->env, NULL when it has none */
-    int null_fd;      /* both above 2 */
+    int in_fd;        /* both above 2 */
     int out_fd;
     pid_t parent;
     /* written by the child */
@@ -76,7 +76,7 @@ struct child {
 /* --- in the child --------------------------------------------------------------------------- */
 
 static CHILD_CODE int child_stdio(const struct child *c) {
-    if (dup2(c->req->stdin_fd ? c->req->stdin_fd : c->null_fd, STDIN_FILENO) < 0 ||
+    if (dup2(c->req->stdin_fd ? c->req->stdin_fd : c->in_fd, STDIN_FILENO) < 0 ||
         dup2(c->out_fd, STDOUT_FILENO) < 0 || dup2(c->out_fd, STDERR_FILENO) < 0)
         return -1;
     return 0;
@@ -318,6 +318,27 @@ static int move_above_stdio(int *fd) {
     return 0;
 }
 
+/* Opens /dev/null, or a pipe that already contains the whole input, so that nothing has to wait for
+ * the process to read it. The caller closes *io_fd even after a failure. Returns 0 or -errno. */
+static int open_input(const struct spawn_request *req, int *io_fd) {
+    const size_t len = req->input ? strlen(req->input) : 0;
+    _cleanup_(close_fdp) int write_fd = -1;
+    int fds[2];
+
+    if (!req->input)
+        return (*io_fd = open("/dev/null", O_RDONLY | O_CLOEXEC)) < 0 ? -errno : 0;
+    if (pipe2(fds, O_CLOEXEC) < 0)
+        return -errno;
+    *io_fd = fds[0];
+    write_fd = fds[1];
+    if (req->user) /* for a process that opens /dev/stdin */
+        (void) !fchown(write_fd, req->user->uid, req->user->gid);
+    return fcntl(write_fd, F_SETPIPE_SZ, (int) len + 1) < 0 ||
+                   write(write_fd, req->input, len) < 0 || write(write_fd, "\n", 1) < 0
+               ? -errno
+               : 0;
+}
+
 static int run_child(struct child *c, pid_t *ret_pid, enum spawn_step *ret_step) {
     sigset_t all, old;
     _Alignas(16) char stack[CHILD_STACK_BYTES]; /* this thread sleeps while the child uses it */
@@ -346,7 +367,7 @@ static int run_child(struct child *c, pid_t *ret_pid, enum spawn_step *ret_step)
 
 int spawn_start(const struct spawn_request *req, struct spawn_result *ret,
                 enum spawn_step *ret_step) {
-    _cleanup_(close_fdp) int null_fd = -1;
+    _cleanup_(close_fdp) int in_fd = -1;
     _cleanup_(close_fdp) int read_fd = -1;
     _cleanup_(close_fdp) int write_fd = -1;
     struct child c = {.req = req, .step = SPAWN_STEP_NONE};
@@ -366,16 +387,15 @@ int spawn_start(const struct spawn_request *req, struct spawn_result *ret,
     /* For who opens /dev/stdout by its name: a pipe is a file with an owner there. */
     if (req->user)
         (void) !fchown(write_fd, req->user->uid, req->user->gid);
-    null_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    if (null_fd < 0)
-        return -errno;
-    r = move_above_stdio(&null_fd);
+    r = open_input(req, &in_fd);
+    if (r == 0)
+        r = move_above_stdio(&in_fd);
     if (r == 0)
         r = move_above_stdio(&write_fd);
     if (r < 0)
         return r;
     c.path = find_path(req->env);
-    c.null_fd = null_fd;
+    c.in_fd = in_fd;
     c.out_fd = write_fd;
     c.parent = getpid();
     dumpable = prctl(PR_GET_DUMPABLE);

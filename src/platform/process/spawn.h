@@ -68,7 +68,8 @@ struct spawn_request {
     size_t limits_count;              /* at most SPAWN_LIMITS_MAX */
     bool no_new_privileges;           /* set-user-id programs run as the caller */
     int stdin_fd;                     /* above 2, or 0 for /dev/null */
-    bool outlives_parent;             /* do not kill the process when this one exits */
+    const char *input;    /* if set, a pipe with this text and a newline replaces /dev/null */
+    bool outlives_parent; /* do not kill the process when this one exits */
 };
 
 struct spawn_result {

@@ -326,6 +326,7 @@ void keeper_iterate(struct keeper *k, int extra_fd) {
 
 static void start(struct keeper *k) {
     struct spawn_request req = {.argv = k->plan.argv,
+                                .input = k->plan.input,
                                 .cwd = k->plan.cwd,
                                 .own_cwd = k->plan.own_cwd,
                                 .cwd_optional = k->plan.cwd_optional,

@@ -24,7 +24,7 @@ struct head {
     uint32_t secrets_bytes; /* the secrets follow the strings */
     /* A container has three strings and then Podman's variables, which precede `argv`. */
     uint32_t has_container, podman_envc, pull, limits_optional;
-    uint32_t mail_is_optional, mail_is_quiet, skips_pam;
+    uint32_t mail_is_optional, mail_is_quiet, skips_pam, has_input;
     struct keeper_codes ok_codes;
 };
 STATIC_ASSERT(sizeof(struct head) % 8 == 0, "groups and pointers beside it are aligned");
@@ -66,6 +66,7 @@ int plan_write(const struct keeper_plan *p, int *ret_fd) {
                      .mail_is_optional = p->mail_is_optional,
                      .mail_is_quiet = p->mail_is_quiet,
                      .skips_pam = p->skips_pam,
+                     .has_input = p->input != NULL,
                      .ok_codes = p->ok_codes,
                      .secrets_bytes = (uint32_t) p->secrets.len,
                      .uid = p->user.uid,
@@ -81,6 +82,7 @@ int plan_write(const struct keeper_plan *p, int *ret_fd) {
                            p->env_file,
                            p->cgroup,
                            p->pam_user,
+                           p->input ? p->input : "",
                            p->mail_header ? p->mail_header : "",
                            p->mail_home ? p->mail_home : "",
                            p->mail_sender ? p->mail_sender : "",
@@ -182,6 +184,8 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
     ret->env_file = next(&at, end);
     ret->cgroup = next(&at, end);
     ret->pam_user = next(&at, end);
+    ret->input = next(&at, end);
+    ret->input = h.has_input ? ret->input : NULL;
     ret->mail_header = next(&at, end);
     ret->mail_home = next(&at, end);
     ret->mail_sender = next(&at, end);

@@ -55,6 +55,7 @@ struct keeper_plan {
     bool leave_running;      /* do not kill the processes that outlive the main process */
     const char *const *argv; /* NULL-terminated */
     const char *const *env;  /* NULL-terminated */
+    const char *input;       /* see struct spawn_request */
     const char *mail_header; /* if it is not "", any output is mailed with this header */
     const char *mail_home;   /* "HOME=..." for sendmail */
     const char *mail_sender; /* if it is not "", sendmail gets cronie's options with this sender */

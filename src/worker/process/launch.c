@@ -184,11 +184,12 @@ static int build_env(struct launch *l, const struct launch_base *base, const str
                      const Chronos__V1__Assignment *a, struct errtext *reterr) {
     const Chronos__V1__JobSpec *spec = a->spec;
     struct env_list e = {.arena = &l->arena};
+    const char *name = l->command.variables;
     char mark[LAUNCH_MARK_BYTES_MAX], key[REF_KEY_TEXT_BYTES_MAX], number[24];
     int r;
 
     e.items = arena_alloc(&l->arena, (BASE_VARIABLES + RULE_VARIABLES + OWN_VARIABLES + 1 +
-                                      spec->n_env + a->n_params) *
+                                      spec->n_env + a->n_params + l->command.variables_count) *
                                          sizeof(*e.items));
     l->start = arena_zalloc(&l->arena, sizeof(ENV_START) + CIVIL_TEXT_BYTES);
     if (!e.items || !l->start)
@@ -222,24 +223,33 @@ static int build_env(struct launch *l, const struct launch_base *base, const str
     r = a->item[0] != '\0' ? set_item(&e, a, reterr) : 0;
     launch_set_start(l, (struct wall){0});
     e.items[e.count++] = l->start;
+    for (size_t i = 0; i < l->command.variables_count; i++) {
+        const char *value = name + strlen(name) + 1;
+
+        env_set(&e, name, value);
+        name = value + strlen(value) + 1;
+    }
     e.items[e.count] = NULL;
     l->envp = e.items;
     return e.failed ? -ENOMEM : r;
 }
 
 static int copy_argv(struct launch *l, const Chronos__V1__JobSpec *spec, struct errtext *reterr) {
-    const char *shell[] = {"/bin/sh", "-c", NULL};
+    struct cron_command *c = &l->command;
+    const int r = cron_command_unpack(spec, &l->arena, c);
+    const char *shell[] = {c->shell, "-c", c->text};
     size_t n = 0;
     char **from = NULL;
 
-    if (spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL) {
-        shell[2] = spec->shell;
+    if (r < 0)
+        return r;
+    if (r == 0) {
         n = ARRAY_LEN(shell);
     } else if (spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND) {
         n = spec->command->n_argv;
         from = spec->command->argv;
     }
-    if (n == 0 || n > ARGV_COUNT_MAX || spec->n_env > ENV_COUNT_MAX) {
+    if (n == 0 || n > ARGV_COUNT_MAX || spec->n_env + c->variables_count > ENV_COUNT_MAX) {
         errtext_set(reterr,
                     "the job's payload is empty, or this worker's version does not support it");
         return LAUNCH_E_INVALID;
@@ -389,7 +399,7 @@ int launch_new(const struct launch_base *base, const struct ref *ref,
     if (r == 0 && spec->mail_to[0] && !spec->container)
         r = launch_set_mail(l, home_of(l, base), ref, a);
     if (r == 0 && spec->like_cron && !spec->container && launch_has_guards(spec, base))
-        r = launch_guards_mark(l->argv, &l->arena);
+        r = launch_guards_mark(l->argv, l->command.input || l->command.is_escaped, &l->arena);
     if (r == 0)
         r = set_cwd(l, base, ref, spec, reterr);
     if (r == 0)

@@ -2,13 +2,15 @@
  *
  * What it is: a job specification turned into what execve(2) takes. The environment is clean: a
  * fixed base, then the job's own variables, its run's parameters, and CHRONOS_*. CHRONOS_*
- * variables of the job are dropped here too, although the API refuses them. What it is not: the
- * starting itself. Thread: any; no state. */
+ * variables of the job are dropped here too, although the API refuses them. The variables that a
+ * crontab entry has packed into its command come last. What it is not: the starting itself. Thread:
+ * any; no state. */
 #pragma once
 
 #include "base/arena.h"
 #include "base/err.h"
 #include "base/time.h"
+#include "lib/job/cron_command.h"
 #include "worker/executor.h"
 #include "worker/keeper/plan.h"
 #include "worker/process/cgroups.h"
@@ -24,10 +26,11 @@
 #define LAUNCH_NO_TIMEOUT KEEPER_NEVER
 
 struct launch {
-    struct arena arena; /* owns everything below */
-    char *start;        /* the entry of envp that launch_set_start writes */
-    char **argv;        /* NULL-terminated */
-    char **envp;        /* NULL-terminated */
+    struct arena arena;          /* owns everything below */
+    char *start;                 /* the entry of envp that launch_set_start writes */
+    char **argv;                 /* NULL-terminated */
+    char **envp;                 /* NULL-terminated */
+    struct cron_command command; /* for its input and variables, which are in the arena */
     struct run_as as;
     bool pam;          /* open a PAM session for that user */
     bool skips_pam;    /* with `pam`, apply only the defaults of a session, and no modules */

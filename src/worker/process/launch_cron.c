@@ -2,8 +2,6 @@
 #include "worker/process/launch.h"
 
 #include "base/utf8.h"
-#include "lib/job/cron_input.h"
-#include "lib/secrets/masked.h"
 #include "base/words.h"
 #include "lib/job/cron_rules.h"
 
@@ -46,21 +44,11 @@ static const char *one_line(struct launch *l, const char *text) {
     return line ? line : "";
 }
 
-static bool is_shell_line(char *const *argv) {
-    return argv[1] && strcmp(argv[1], "-c") == 0 && argv[2] && !argv[3];
-}
-
-/* Returns the command of the entry, without its standard input. */
-static const char *subject_of(struct launch *l) {
+/* Returns the command of the entry. */
+static const char *subject_of(const struct launch *l) {
     char *const *argv = l->argv;
-    const char *line = argv[1] && argv[2] ? cron_input_skip(argv[2]) : NULL;
-    struct cron_input input;
 
-    if (!is_shell_line(argv)) /* an entry with input passes its SHELL and command as arguments */
-        return line && line != argv[2] && argv[3] && argv[4] ? argv[4] : argv[0];
-    if (cron_input_find(slice_of_text(line), &input)) /* it is quoted inside another script */
-        line = masked_command_line(line, &l->arena);
-    return line ? line : "";
+    return argv[1] && strcmp(argv[1], "-c") == 0 && argv[2] && !argv[3] ? argv[2] : argv[0];
 }
 
 /* The subject and the sender are those of cron, because mail filters rely on them. */

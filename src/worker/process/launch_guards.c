@@ -2,7 +2,6 @@
  * subshells, quotes its expansions, and lets no command fail outside a condition. */
 #include "worker/process/launch_guards.h"
 
-#include "lib/job/cron_input.h"
 #include "lib/secrets/masked.h"
 #include "worker/keeper/exchange.h"
 #include "worker/process/idioms.h"
@@ -136,7 +135,7 @@ static const char *accepted_test(const struct shell_command *c, struct arena *ar
                         (int) (c->end - c->start), c->start, idiom_false_codes(c));
 }
 
-int launch_guards_mark(char **argv, struct arena *arena) {
+int launch_guards_mark(char **argv, bool was_packed, struct arena *arena) {
     const char *shell = strrchr(argv[0], '/'), *line = "", *copied;
     struct shell_command commands[SHELL_COMMANDS_MAX];
     bool has_worked = false, only_tests = true, accepts_tests;
@@ -147,9 +146,8 @@ int launch_guards_mark(char **argv, struct arena *arena) {
         return 0;
     copied = argv[2];
     /* In these lines, release 0.5.0 accepted any false test at the start. */
-    accepts_tests =
-        strcmp(shell, "/zsh") != 0 && cron_input_skip(copied) == copied && !strstr(copied, "$?");
-    n = shell_split(cron_input_skip(copied), resolves_to("bash zsh", argv[0]), commands);
+    accepts_tests = strcmp(shell, "/zsh") != 0 && !was_packed && !strstr(copied, "$?");
+    n = shell_split(copied, resolves_to("bash zsh", argv[0]), commands);
     for (const struct shell_command *c = commands; c < commands + n; c++) {
         const char *codes = has_worked ? NULL : idiom_false_codes(c), *text = "";
         const char *conflict_code = "1", *lock = idiom_find_lock(c, &conflict_code);

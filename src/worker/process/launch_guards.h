@@ -14,7 +14,8 @@
 /* A reason that starts with these words explains a failure, and does not skip the run. */
 #define LAUNCH_GUARDS_FAILURE "the mount check"
 
-/* Changes @argv if it is "SHELL -c LINE" and the line has such an idiom. Returns 0 or -ENOMEM. */
-int launch_guards_mark(char **argv, struct arena *arena) _must_check_;
+/* Changes @argv if it is "SHELL -c LINE" and the line has such an idiom. @was_packed is true if
+ * the line was part of a script (lib/job/cron_command.h). Returns 0 or -ENOMEM. */
+int launch_guards_mark(char **argv, bool was_packed, struct arena *arena) _must_check_;
 /* If @result is that of a skipped command, stores the reason in @out and returns true. */
 bool launch_guards_reason(struct slice result, char *out, size_t bytes);

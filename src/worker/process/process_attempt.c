@@ -485,6 +485,7 @@ int process_attempt_start(struct attempt *base, struct mono contact) {
                                .ok_codes = l->ok_codes,
                                .container = l->container,
                                .argv = (const char *const *) l->argv,
+                               .input = l->command.input,
                                .env = (const char *const *) l->envp,
                                .secrets = l->secrets,
                                .run_timeout_ms = l->run_timeout_ms,

@@ -27,7 +27,7 @@ static const char *quote(struct generator *g, const char *text, bool in_parts) {
     static const char *const marks[] = {"", "'", "\""};
     char *out = arena_alloc(&g->arena, 6 * strlen(text) + 3), *end = out;
     /* Only Chronos quotes the input of an entry, and always with single quotes. */
-    const char *mark = strstr(text, CRONTAB_HERE) ? "'" : PICK(g, marks);
+    const char *mark = strstr(text, "exec <<'CRON_INPUT") ? "'" : PICK(g, marks);
 
     end = stpcpy(end, mark);
     for (const char *p = text; *p; p++) {

@@ -45,7 +45,6 @@ static const char *const idioms[][2] = {
     {"flock -n --conflict-exit-code='9' held echo a", HELD},
     {"pgrep -x no-such-name && echo a", FALSE("pgrep -x no-such-name")},
     {"test -d / || { echo a && echo b; }", "the guard `test -d /` was true"},
-    {"exec <<'CRON_INPUT'\nit's\nCRON_INPUT\n[ -d /none ] && cat", FALSE("[ -d /none ]")},
     {"flock -n held echo a", HELD},
     {"/usr/bin/flock -xn held -c 'echo a; exit 1' >/dev/null 2>&1", HELD},
     {"flock --nonblock --verbose 'held' echo a && echo b", HELD},
@@ -165,7 +164,7 @@ static void check(const char *shell, const char *line, const char *expected) {
     argv[1] = arena_strdup(&arena, "-c");
     argv[2] = arena_strdup(&arena, line);
     plain = run(argv);
-    assert_int_equal(launch_guards_mark(argv, &arena), 0);
+    assert_int_equal(launch_guards_mark(argv, /* was_packed= */ false, &arena), 0);
     marked = run(argv);
     (void) take_file("result", result);
     (void) launch_guards_reason(slice_of(result, strcspn(result, "\n")), reason, sizeof(reason));

@@ -1,0 +1,111 @@
+#!/usr/bin/env tools/python
+"""A mirrored entry runs as written, and its input and variables stay private.
+
+Method: in private namespaces, each entry records the arguments of all processes, its input and its
+environment. The test also receives syslog and the mail.
+"""
+import os
+import pathlib
+import socket
+import threading
+
+from tests.system.lib import checks, cron_host
+from tests.system.lib.cluster import Cluster, cli
+from tests.system.lib.cron_host import OUT, write
+
+RECORDER = r"""#!/bin/sh
+cd /var/spool/out && mkdir "$1" 2>/dev/null && cd "$1" || exit 0
+cat /proc/[0-9]*/cmdline >arguments 2>/dev/null
+test -p /dev/stdin && cat /dev/stdin >input
+cat /proc/$$/environ >environment
+echo done
+"""
+
+
+def receive_syslog():
+    """Replaces /dev. Returns a list that receives the messages to /dev/log."""
+    os.mkdir("/run/dev")
+    cron_host.mount("--rbind", "/dev", "/run/dev")
+    cron_host.mount("-t", "tmpfs", "-o", "mode=755", "tmpfs", "/dev")
+    for name in set(os.listdir("/run/dev")) - {"log"}:
+        os.symlink(f"/run/dev/{name}", f"/dev/{name}")
+    log, messages = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM), []
+    log.bind("/dev/log")
+
+    def receive():
+        while True:
+            messages.append(log.recv(4096))
+    threading.Thread(target=receive, daemon=True).start()
+    return messages
+
+
+class World(cron_host.Host):
+    def __init__(self):
+        super().__init__()
+        os.environ.update(self.clock.environment)
+        os.environ.pop("TZ", None)
+        write("/etc/crontab", "")
+        write("/var/spool/record", RECORDER, 0o755)
+        self.logged = receive_syslog()
+        self.cluster = Cluster(1, workers=False)
+        self.dir = f"{self.cluster.directory}/web1"
+        self.cluster.start_worker("web1", "--users", "*,root")
+        checks.wait_for(lambda: self.cron("enable", "--dry-run")[0] == 0, 30, 0.1)
+
+    def cron(self, *args):
+        self.set_second(max(10, self.now() % 60 + 0.01) if self.now() % 60 < 40 else 10)
+        return cli("cron", *args, "--data-dir", self.dir, seconds=60, stdin=b"")
+
+    def tick(self, text, has_started):
+        """Hands the crontab over, and advances the clock to the next minute until the entries start."""
+        pathlib.Path("/etc/cron.d/app").write_bytes(text.encode("latin-1"))
+        os.chmod("/etc/cron.d/app", 0o600)
+        code, out, err = self.cron("enable", "--yes")
+        if code != 0:
+            raise checks.Abort(f"cron enable: {out}{err}")
+        checks.wait_for(lambda: has_started() or self.set_second(59.5), 60, 1.5)
+
+
+def entry(name, command, times="* * * * *"):
+    return f"# chronos: {name}\n{times} ann {command}\n"
+
+
+def test_privacy(c, w):
+    def record(name):
+        return entry(name, f"/var/spool/record {name}; true%Private input%it's 50\\% ")
+    names = "plain", "bash", "packed", "both"
+    text = (record("plain") + "SHELL=/bin/bash\n" + record("bash") +
+            "SHELL=/bin/sh\nCHRONOS_TOKEN=Private'token\nLATIN=Private\xe9\n" + record("packed") +
+            "SHELL=/bin/bash\n" + record("both"))
+    w.tick(text, (OUT / "plain").exists)
+    checks.wait_for(lambda: len(os.listdir("/var/spool/mail")) >= len(names) and
+                    sum(b" CMD " in x for x in w.logged) >= len(names), 90, 0.1)
+    for name in names:
+        arguments, given, variables = ((OUT / name / x).read_bytes() for x in ("arguments", "input", "environment"))
+        c.check(f"{name}: the shell gets the command",
+                f"sh\0-c\0/var/spool/record {name}; true\0".encode() in arguments)
+        c.check(f"{name}: no process has a private argument", b"Private" not in arguments, arguments)
+        c.equal(f"{name}: the input", given, b"Private input\nit's 50% \n")
+        c.equal(f"{name}: the variables", {x for x in variables.split(b"\0") if b"Private" in x},
+                {b"CHRONOS_TOKEN=Private'token", b"LATIN=Private\xe9"} if name in names[2:] else set())
+    mails = [p.read_bytes() for p in pathlib.Path("/var/spool/mail").iterdir()]
+    for kind, texts in ("syslog", w.logged), ("the mail", mails):
+        c.check(f"{kind} has the commands and nothing private",
+                sum(b"/var/spool/record" in x for x in texts) >= 4 and not any(b"Private" in x for x in texts), texts)
+
+
+def test_long_input(c, w):
+    lines = "x" * 99 + "\n"
+    script = f"exec <<'CRON_INPUT'\n{lines * 1000}CRON_INPUT\n"
+    for command, expected in ("wc -c", "100000\n"), ("echo unread", "unread\n"):
+        c.equal(f"an input above the usual capacity of a pipe: {command}",
+                w.cluster.cli("job", "submit", "--follow", "--shell", script + command)[1], expected)
+
+
+def main():
+    cron_host.enter("--pid", "--fork", "--kill-child", "--mount-proc")
+    checks.run(*checks.bind(World(), test_privacy, test_long_input))
+
+
+if __name__ == "__main__":
+    main()
