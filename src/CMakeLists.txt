@@ -37,7 +37,8 @@ endif()
 file(GLOB keeper_sources CONFIGURE_DEPENDS worker/keeper/*.c)
 add_library(keeper_objects OBJECT ${keeper_sources} platform/os/clock.c platform/os/files.c
   platform/process/cgroup.c platform/process/descendants.c platform/process/procstat.c platform/process/spawn.c
-  base/array.c base/buf.c base/defs.c base/err.c base/words.c lib/codec/json_valid.c lib/job/lease.c)
+  base/array.c base/buf.c base/defs.c base/err.c base/words.c lib/codec/json_valid.c lib/codec/mail_body.c
+  lib/job/lease.c)
 target_link_libraries(keeper_objects PUBLIC chronos_warnings chronos_options)
 target_include_directories(keeper_objects SYSTEM PUBLIC ${CMAKE_BINARY_DIR}/proto) # generated constants only
 add_dependencies(keeper_objects chronos_proto)
@@ -46,7 +47,8 @@ target_link_options(keeper_objects INTERFACE -Wl,--gc-sections)
 add_executable(chronos-keeper main/chronos_keeper.c)
 target_link_libraries(chronos-keeper PRIVATE keeper_objects)
 # A static program cannot load PAM modules, so jobs that need them get a second keeper.
-add_executable(chronos-keeper-pam main/chronos_keeper_pam.c platform/pam/pam_session.c)
+add_executable(chronos-keeper-pam main/chronos_keeper_pam.c platform/pam/pam_session.c
+  platform/process/service_settings.c base/units.c)
 target_link_libraries(chronos-keeper-pam PRIVATE keeper_objects PkgConfig::PAM)
 set_target_properties(chronos-keeper chronos-keeper-pam PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 if(NOT CHRONOS_SANITIZE AND NOT CMAKE_C_FLAGS MATCHES coverage)

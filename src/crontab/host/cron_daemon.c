@@ -2,6 +2,7 @@
 
 #include "cli/must.h"
 #include "common/client/worker_dir.h"
+#include "crontab/host/cron_unit.h"
 #include "crontab/host/host_units.h"
 #include "platform/os/files.h"
 
@@ -18,8 +19,7 @@
 #define WAIT_MS 5000
 #define LOOK_MS 20
 
-/* All are masked, so that a cron package that is installed later does not start either. */
-static const char *const units[] = {"cron.service", "crond.service", "cronie.service"};
+static const char *const units[] = {CRON_UNITS};
 
 /* Also sets *ret_file to the status of the pid file. */
 static pid_t find_daemon(struct stat *ret_file) {

@@ -4,6 +4,7 @@
 
 #include "cli/must.h"
 #include "crontab/host/cron_daemon.h"
+#include "crontab/host/cron_unit.h"
 #include "crontab/syntax/host_zone.h"
 #include "platform/os/files.h"
 
@@ -22,6 +23,7 @@
 struct facts {
     struct arena *arena;
     const char *name, *additions, *spool, *arguments, *environment;
+    struct cron_unit unit;
 };
 
 #define FORMAT(f, ...) ((char *) must_have(arena_printf((f)->arena, __VA_ARGS__)))
@@ -114,7 +116,6 @@ static void add_variables(struct facts *f, const char *text, const char *separat
 }
 
 static const char *setting(const char *line, const char *key) {
-    line += strspn(line, BLANKS);
     return strncmp(line, key, strlen(key)) == 0 ? line + strlen(key) : NULL;
 }
 
@@ -135,24 +136,13 @@ static const char *expand_arguments(struct facts *f, char *rest) {
     return arguments;
 }
 
-/* Reads the unit @name as systemd would if it were not masked. Returns false if there is none. */
-static bool read_unit(struct facts *f, const char *name) {
-    static const char *const places[] = {"/etc", "/usr/lib", "/lib"};
-    const char *text = "", *files = "", *start = "", *value;
-    glob_t drop_ins;
+/* Takes the options and variables from the unit. */
+static void use_unit(struct facts *f) {
+    const char *files = "", *start = "", *value;
 
-    for (size_t i = 0; i < ARRAY_LEN(places) && !text[0]; i++)
-        text = (const char *) read_file(f, FORMAT(f, "%s/systemd/system/%s", places[i], name)).data;
-    if (!text[0])
-        return false;
-    (void) glob(FORMAT(f, "{/usr/lib,/etc}/systemd/system/%s.d/*.conf", name), GLOB_BRACE, NULL,
-                &drop_ins);
-    for (size_t i = 0; i < drop_ins.gl_pathc; i++)
-        text = FORMAT(f, "%s\n%s", text, (const char *) read_file(f, drop_ins.gl_pathv[i]).data);
-    globfree(&drop_ins);
     f->environment = "\nPATH=" SYSTEMD_PATH;
     add_variables(f, (const char *) read_file(f, "/etc/locale.conf").data, "");
-    for (char *rest = FORMAT(f, "%s", text), *line; (line = strsep(&rest, "\n"));) {
+    for (char *rest = FORMAT(f, "%s", f->unit.settings), *line; (line = strsep(&rest, "\n"));) {
         if ((value = setting(line, "Environment=")))
             add_variables(f, value, BLANKS);
         else if ((value = setting(line, "EnvironmentFile=")))
@@ -163,7 +153,6 @@ static bool read_unit(struct facts *f, const char *name) {
     }
     add_variables(f, files, "");
     f->arguments = expand_arguments(f, FORMAT(f, "%s", start));
-    return true;
 }
 
 /* ---- the result ------------------------------------------------------------------------------ */
@@ -182,7 +171,6 @@ static void recall(struct facts *f, const char *record) {
 
 /* Returns the path of the daemon's executable if it is unknown, or NULL. */
 static const char *gather(struct facts *f) {
-    static const char *const units[] = {"cron.service", "crond.service", "cronie.service"};
     const pid_t pid = cron_daemon_pid();
     char path[PATH_MAX];
     const char *process = FORMAT(f, "/proc/%d/exe", (int) pid), *program;
@@ -194,8 +182,8 @@ static const char *gather(struct facts *f) {
         f->environment = read_strings(f, pid, "environ", '\n');
         program = process;
     } else {
-        for (size_t i = 0; i < ARRAY_LEN(units) && !f->environment[0]; i++)
-            (void) read_unit(f, units[i]);
+        if (!f->environment[0] && !f->arguments[0] && f->unit.exists)
+            use_unit(f);
         program = exists("/usr/sbin/cron") ? "/usr/sbin/cron" : "/usr/sbin/crond";
     }
     if (identify(f, program))
@@ -204,7 +192,7 @@ static const char *gather(struct facts *f) {
 }
 
 struct cron_detection cron_detect(const char *record, struct arena *arena) {
-    struct facts f = {.arena = arena};
+    struct facts f = {.arena = arena, .unit = cron_unit_read(arena)};
     struct cron_detection h = {0};
     const struct cron_dialect *row;
     const char *unknown, *tz;
@@ -219,6 +207,9 @@ struct cron_detection cron_detect(const char *record, struct arena *arena) {
     h.dialect.spool = f.spool[0] ? f.spool : NULL;
     h.dialect.environment = f.environment;
     option = cron_dialect_set_options(&h.dialect, f.arguments);
+    h.dialect.service = f.unit.reproduced;
+    h.dropped = FORMAT(&f, "%s%s", f.unit.dropped,
+                       h.dialect.logs_more ? " -L (only starts are logged)" : "");
     tz = cron_dialect_getenv(&h.dialect, "TZ", arena);
     h.zone = host_zone_find(tz, arena, &h.zone_is_exact);
     h.description = FORMAT(&f, "%s%s%s%s",

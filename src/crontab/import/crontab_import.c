@@ -81,8 +81,16 @@ int import_detect(struct import *m) {
 
 int import_check_daemon(const struct import *m, FILE *out) {
     _cleanup_(freep) char *description = text_line(m->daemon.description);
+    _cleanup_(freep) char *dropped = text_line(m->daemon.dropped);
+    const char *kept = m->daemon.dialect.service;
 
     fprintf(out, "\nCron daemon: %s\nTime zone: %s\n", description, m->daemon.zone);
+    if (kept && kept[0])
+        fprintf(out, "Settings of cron's service that the entries keep%s:%s\n",
+                m->installation ? "" : ", unless they raise a priority or a hard limit", kept);
+    if (dropped[0])
+        fprintf(out, "Settings of cron's service that the entries lose: %s\n",
+                dropped + (dropped[0] == ' '));
     (void) fflush(out);
     return m->daemon.objection ? cli_error("%s: %s", m->command, m->daemon.objection) : 0;
 }
@@ -104,7 +112,8 @@ static struct cron_dialect dialect_of(const struct import *m, const struct cront
 
     if (m->o->dialect || is_handed_over(m, f) || (is_daemons(m, f) && d->family == CRON_CRONIE))
         return *d;
-    return (struct cron_dialect){.inherits_path = is_daemons(m, f) && d->inherits_path};
+    return (struct cron_dialect){.inherits_path = is_daemons(m, f) && d->inherits_path,
+                                 .service = is_daemons(m, f) ? d->service : NULL};
 }
 
 static const char *zone_of(struct import *m, const struct crontab_file *f) {

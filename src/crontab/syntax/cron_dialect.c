@@ -5,6 +5,7 @@
 #include "lib/schedule/host_cron.h"
 
 #include <ctype.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define DEBIAN                                                                                     \
@@ -65,6 +66,10 @@ char cron_dialect_set_options(struct cron_dialect *d, const char *arguments) {
         d->inherits_path = d->inherits_path || letter == 'P';
         d->stays_in_foreground |= letter == 'f' || (is_cronie && letter == 'n');
         d->sends_no_mail = d->sends_no_mail || is_off || (is_cronie && letter == 's');
+        if (letter == 'L') {
+            d->logs_no_start = !(strtol(value, NULL, 10) & 1);
+            d->logs_more = strtol(value, NULL, 10) > 1;
+        }
         if (!unsupported && !is_off && !strchr(harmless, letter))
             unsupported = letter;
         if (strchr(with_value, letter))
@@ -94,11 +99,16 @@ const char *cron_dialect_rules(const struct cron_dialect *d, struct arena *arena
         "LANG LANGUAGE LC_ADDRESS LC_ALL LC_COLLATE LC_CTYPE LC_IDENTIFICATION LC_MEASUREMENT "
         "LC_MESSAGES LC_MONETARY LC_NAME LC_NUMERIC LC_PAPER LC_TELEPHONE LC_TIME RANDOM_DELAY "
         "MAILFROM";
-    const char *path = d->inherits_path ? cron_dialect_getenv(d, "PATH", arena) : NULL, *rules;
+    const char *path = d->inherits_path ? cron_dialect_getenv(d, "PATH", arena) : NULL;
+    const char *rules = must_have(arena_printf(arena, "%s%s",
+                                               d->family == CRON_CRONIE ? " " CRON_RULE_CRONIE
+                                               : d->inherits_path       ? " " CRON_RULE_PAM_PATH
+                                                                        : "",
+                                               d->service ? d->service : ""));
 
     if (d->family != CRON_CRONIE)
-        return d->inherits_path ? " " CRON_RULE_PAM_PATH : "";
-    rules = add_default(" " CRON_RULE_CRONIE, "PATH", path ? path : d->path, arena);
+        return rules;
+    rules = add_default(rules, "PATH", path ? path : d->path, arena);
     for (char *rest = inherited, *name; (name = strsep(&rest, " "));)
         if (d->inherits_sender || strcmp(name, "MAILFROM") != 0)
             rules = add_default(rules, name, cron_dialect_getenv(d, name, arena), arena);

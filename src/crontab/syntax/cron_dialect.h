@@ -31,6 +31,9 @@ struct cron_dialect {
     bool inherits_sender;  /* entries inherit the daemon's MAILFROM */
     /* The options and the installation of a daemon determine the rest. */
     bool inherits_path, sends_no_mail, stays_in_foreground;
+    bool logs_no_start,
+        logs_more;           /* -L omits the start of a job, or adds its end, failure or pid */
+    const char *service;     /* as in cron_unit.reproduced; or NULL */
     const char *arguments;   /* separated by spaces; or NULL */
     const char *spool;       /* the directory of the users' crontabs, with a final slash; or NULL */
     const char *environment; /* the daemon's variables, each as "\nNAME=VALUE"; or NULL */

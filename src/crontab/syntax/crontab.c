@@ -48,7 +48,8 @@ struct reader {
     bool migrated; /* the current line starts with CRONTAB_MIGRATED */
     bool is_valid; /* the daemon of the dialect accepts the current line */
     bool lacks_newline;
-    bool is_quiet; /* the current entry has -n */
+    bool is_quiet;    /* the current entry has -n */
+    bool is_unlogged; /* cron would not log its start */
     bool user_noted;
     size_t stored_bytes;   /* estimates the size of the entries, each with all its variables */
     bool given_name_used;  /* an entry above has @given_name */
@@ -519,9 +520,10 @@ static void set_environment(struct reader *r, const char *user, Chronos__V1__Job
     const struct schedule_field *env = schedule_field_of("env", /* job= */ true);
     const bool is_cronie = r->o->dialect.family == CRON_CRONIE, sets_user = is_cronie && user[0];
     const bool skips_pam = is_cronie && r->o->user_column && strcmp(user, "root") == 0;
-    const char *rules = must_have(arena_printf(
-        r->arena, "%s%s%s%s%s", r->common_rules, r->zone_rule, r->sender_rule,
-        skips_pam ? " " CRON_RULE_NO_PAM : "", r->is_quiet ? " " CRON_RULE_QUIET : ""));
+    const char *rules = must_have(
+        arena_printf(r->arena, "%s%s%s%s%s%s", r->common_rules, r->zone_rule, r->sender_rule,
+                     skips_pam ? " " CRON_RULE_NO_PAM : "", r->is_quiet ? " " CRON_RULE_QUIET : "",
+                     r->is_unlogged ? " " CRON_RULE_NO_LOG : ""));
 
     if (user[0] && !r->o->users_as_labels)
         job->user = (char *) (uintptr_t) user;
@@ -654,6 +656,9 @@ static int read_entry(struct reader *r, const char *line) {
     Chronos__V1__ScheduleSpec *spec = NULL, *merged = NULL;
     int rc = take_expression(r, &p, &expression);
 
+    /* Only mirrored entries are logged. */
+    r->is_unlogged =
+        r->o->is_lenient && !r->migrated && (line[0] == '-' || r->o->dialect.logs_no_start);
     if (rc == 0)
         rc = take_user(r, &p, &user);
     if (rc != 0 || !expression)

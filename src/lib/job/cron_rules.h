@@ -1,6 +1,7 @@
 /* A variable with which a job that has like_cron asks for other behaviour than that of Debian's
  * cron. The crontab reader sets it, and the worker does not pass it to the command. Its value is a
- * list of the following words, separated by spaces. */
+ * list of the following words and of the settings of cron's service, such as UMask=0077, separated
+ * by spaces. */
 #pragma once
 
 #define CRON_RULES "CRON_RULES"
@@ -12,5 +13,6 @@
 #define CRON_RULE_NO_PAM "no-pam"     /* root gets no PAM session */
 #define CRON_RULE_PAM_PATH "pam-path" /* the PAM session provides the default PATH */
 #define CRON_RULE_QUIET "quiet"       /* output is mailed only after a failure */
+#define CRON_RULE_NO_LOG "no-log"     /* the start is not written to syslog */
 #define CRON_RULE_FROM "from:"        /* followed by the sender of the mail */
 #define CRON_RULE_SET "set:"          /* followed by NAME=VALUE, the default of a variable */

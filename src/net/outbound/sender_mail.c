@@ -2,6 +2,7 @@
 
 #include "base/base64.h"
 #include "base/utf8.h"
+#include "lib/codec/mail_body.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -9,7 +10,6 @@
 #include <time.h>
 
 #define PLAIN_LINE_BYTES 900 /* SMTP allows 998 */
-#define QUOTED_LINE_BYTES 76
 #define WORD_BYTES 42 /* subject bytes per encoded word, which may have at most 75 characters */
 
 static bool is_printable(uint8_t c) {
@@ -46,30 +46,6 @@ static int write_subject(struct buf *out, const char *subject) {
     return r;
 }
 
-/* Writes @body with CRLF line ends and, if @quoted, in the quoted-printable encoding (RFC 2045). */
-static int write_body(struct buf *out, struct slice body, bool quoted) {
-    const uint8_t *end = body.data + body.len;
-    size_t start = out->len; /* of the current line */
-    int r = 0;
-
-    for (const uint8_t *p = body.data; r == 0 && p < end; p++) {
-        const bool is_last = p + 1 == end || p[1] == '\n';
-
-        if (*p == '\n' || (quoted && out->len - start > QUOTED_LINE_BYTES - strlen("=XX="))) {
-            r = buf_append_str(out, *p == '\n' ? "\r\n" : "=\r\n");
-            start = out->len;
-        }
-        if (r != 0 || *p == '\n')
-            continue;
-        if (quoted && (!is_printable(*p) || *p == '=' || (*p == '.' && out->len == start) ||
-                       (is_last && (*p == ' ' || *p == '\t'))))
-            r = buf_printf(out, "=%02X", *p);
-        else
-            r = buf_append(out, p, 1);
-    }
-    return r == 0 && out->len > start ? buf_append_str(out, "\r\n") : r;
-}
-
 static int write_date(struct buf *out, int64_t at_s) {
     char date[64];
     time_t t = (time_t) at_s;
@@ -98,7 +74,7 @@ static int write_mail(const struct env_message *m, const char *from, struct buf 
                        "Content-Type: text/plain; charset=utf-8\r\n"
                        "Content-Transfer-Encoding: %s\r\n\r\n",
                        quoted ? "quoted-printable" : "7bit");
-    return r == 0 ? write_body(out, m->body, quoted) : r;
+    return r == 0 ? mail_body_write(out, m->body, quoted, "\r\n") : r;
 }
 
 int sender_mail_write(const struct env_message *m, const char *from, struct buf *out) {

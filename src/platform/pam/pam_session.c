@@ -1,5 +1,7 @@
 #include "platform/pam/pam_session.h"
 
+#include "platform/process/service_settings.h"
+
 #include <errno.h>
 #include <grp.h>
 #include <security/pam_appl.h>
@@ -18,6 +20,7 @@ struct pam_session {
     char **variables;
     gid_t *groups;
     mode_t umask;
+    int nice;
     struct rlimit limits[RLIM_NLIMITS];
 };
 
@@ -32,11 +35,16 @@ static int converse(int count, const struct pam_message **messages, struct pam_r
     return *ret ? PAM_SUCCESS : PAM_BUF_ERR;
 }
 
-/* Returns the path of the host's PAM configuration for jobs, or NULL if there is none. */
-static const char *find_configuration(void) {
-    static const char *const paths[] = {("/etc/pam.d/" PAM_SESSION_SERVICE), "/etc/pam.d/cron",
-                                        "/etc/pam.d/crond", "/usr/lib/pam.d/crond",
-                                        "/usr/etc/pam.d/crond"};
+/* Returns the path of the host's PAM configuration for jobs, or NULL if there is none. A package
+ * that was removed leaves its file behind, so the order depends on the daemon. */
+static const char *find_configuration(bool is_cronie) {
+    const char *const paths[] = {("/etc/pam.d/" PAM_SESSION_SERVICE),
+                                 is_cronie ? "/etc/pam.d/cronie" : "/etc/pam.d/cron",
+                                 "/etc/pam.d/crond",
+                                 "/usr/lib/pam.d/crond",
+                                 "/usr/etc/pam.d/crond",
+                                 "/etc/pam.d/cron",
+                                 "/etc/pam.d/cronie"};
 
     for (size_t i = 0; i < ARRAY_LEN(paths); i++)
         if (access(paths[i], F_OK) == 0)
@@ -54,16 +62,19 @@ static void lower_soft_limit(int resource, rlim_t value) {
 }
 
 /* Saves this process's settings, and replaces them with those of a cron daemon. */
-static void save(struct pam_session *s) {
+static void save(struct pam_session *s, const struct pam_session_daemon *daemon) {
     s->umask = umask(022);
+    s->nice = getpriority(PRIO_PROCESS, 0);
     for (int i = 0; i < RLIM_NLIMITS; i++)
         (void) getrlimit((__rlimit_resource_t) i, &s->limits[i]);
     lower_soft_limit(RLIMIT_NOFILE, SPAWN_NOFILE_DEFAULT);
     lower_soft_limit(RLIMIT_CORE, 0);
+    service_settings_apply(daemon->settings, daemon->may_raise);
 }
 
 static void restore(const struct pam_session *s) {
     (void) umask(s->umask);
+    (void) setpriority(PRIO_PROCESS, 0, s->nice);
     for (int i = 0; i < RLIM_NLIMITS; i++)
         (void) setrlimit((__rlimit_resource_t) i, &s->limits[i]);
 }
@@ -117,10 +128,10 @@ static int collect(struct pam_session *s, struct spawn_user *io_user) {
     return 0;
 }
 
-static int start(struct pam_session *s, const char *name, const char *fallback_dir,
-                 struct errtext *reterr) {
+static int start(struct pam_session *s, const char *name, const char *path,
+                 const char *fallback_dir, struct errtext *reterr) {
     static const struct pam_conv conversation = {.conv = converse};
-    const char *path = find_configuration(), *step = "cannot read the configuration";
+    const char *step = "cannot read the configuration";
     int r;
 
     (void) alarm(MODULES_TIMEOUT_S);
@@ -137,19 +148,20 @@ static int start(struct pam_session *s, const char *name, const char *fallback_d
     return -EPERM;
 }
 
-static int open_session(const char *name, const char *fallback_dir, struct spawn_user *io_user,
+static int open_session(const char *name, const struct pam_session_daemon *daemon,
+                        const char *fallback_dir, struct spawn_user *io_user,
                         struct pam_session **ret, struct errtext *reterr) {
     struct pam_session *s = calloc(1, sizeof(*s));
     int r;
 
     if (!s)
         return -ENOMEM;
-    save(s);
+    save(s, daemon);
     r = name && setgroups(io_user->groups_count, io_user->groups) < 0 ? -errno : 0;
     if (r < 0)
         errtext_set(reterr, "user \"%.64s\": cannot set the groups: %s", name, err_name(r));
     if (r == 0 && name)
-        r = start(s, name, fallback_dir, reterr);
+        r = start(s, name, find_configuration(daemon->is_cronie), fallback_dir, reterr);
     if (r == 0 && name)
         r = collect(s, io_user);
     if (r < 0) {

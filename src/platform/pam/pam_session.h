@@ -7,10 +7,9 @@
 
 #include "platform/process/spawn.h"
 
-/* The configuration is the first of /etc/pam.d/chronos, cron and crond that exists, or the
- * vendor's crond. If there is none, it is the file PAM_SESSION_SERVICE in the fallback directory,
- * which should have this content. @locale is the path of the file with the host's default locale.
- */
+/* The configuration is /etc/pam.d/chronos, or else that of a cron daemon. If there is none, it is
+ * the file PAM_SESSION_SERVICE in the fallback directory, which should have this content. @locale
+ * is the path of the file with the host's default locale. */
 #define PAM_SESSION_SERVICE "chronos"
 #define PAM_SESSION_FALLBACK(locale)                                                               \
     "auth required pam_permit.so\n"                                                                \
@@ -23,16 +22,22 @@
 
 struct pam_session;
 
+/* The daemon that would start the job. */
+struct pam_session_daemon {
+    const char *settings; /* they apply before the modules; see service_settings_apply() */
+    bool may_raise, is_cronie;
+};
+
 struct pam_session_ops {
     /* Opens a session for the user @name. The caller must be root. Modules can add supplementary
      * groups, so io_user->groups then points into the session. Returns 0, or -errno with a message
      * in *reterr. If @name is NULL, no module runs, and only the umask and limits are reset. */
-    int (*open)(const char *name, const char *fallback_dir, struct spawn_user *io_user,
-                struct pam_session **ret, struct errtext *reterr);
+    int (*open)(const char *name, const struct pam_session_daemon *daemon, const char *fallback_dir,
+                struct spawn_user *io_user, struct pam_session **ret, struct errtext *reterr);
     /* Returns the session's variables, a NULL-terminated list that the session owns. */
     const char *const *(*variables)(const struct pam_session *s);
-    /* Restores this process's umask and, as far as it is permitted, its resource limits. Call it
-     * after the job has inherited them. */
+    /* Restores this process's umask and, as far as it is permitted, its priority and limits. Call
+     * it after the job has inherited them. */
     void (*restore)(const struct pam_session *s);
     void (*close)(struct pam_session *s);
 };

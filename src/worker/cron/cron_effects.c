@@ -3,6 +3,8 @@
 
 #include "base/array.h"
 #include "lib/schedule/cron_entry.h"
+#include "lib/secrets/masked.h"
+#include "worker/process/launch.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -15,13 +17,20 @@
 
 void cron_effects_log_start(const Chronos__Internal__V1__HostEntry *entry) {
     const struct sockaddr_un to = {.sun_family = AF_UNIX, .sun_path = "/dev/log"};
-    const int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    _cleanup_(arena_done) struct arena arena = {0};
+    const char *command;
     char line[1200];
+    int fd;
 
+    arena_init(&arena, LAUNCH_BYTES_MAX);
+    command = launch_has_rule(entry->spec->job, CRON_RULE_NO_LOG)
+                  ? NULL
+                  : masked_command_line(entry->command, &arena);
+    fd = command ? socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0) : -1;
     if (fd < 0)
         return;
     (void) snprintf(line, sizeof(line), "<%d>CRON[%d]: (%.64s) CMD (%.1000s)", LOG_CRON | LOG_INFO,
-                    (int) getpid(), entry->spec->job->user, entry->command);
+                    (int) getpid(), entry->spec->job->user, command);
     (void) sendto(fd, line, strlen(line), 0, (const struct sockaddr *) &to, sizeof(to));
     (void) close(fd);
 }

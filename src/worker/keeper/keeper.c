@@ -55,8 +55,10 @@ static bool read_output(struct keeper *k) {
         close_output(k);
         return false;
     }
-    if (k->finished.ms != 0)
-        return true; /* the output of processes that were left running is discarded */
+    if (k->finished.ms != 0) { /* it comes from processes that were left running */
+        mail_collect(k->late, buf, (size_t) n);
+        return true;
+    }
     r = output_append(&k->output, buf, (size_t) n);
     if (r < 0)
         channel_tell(k, KEEPER_TROUBLE, r);
@@ -98,6 +100,11 @@ static bool remove_directory(const char *path) {
     return gone;
 }
 
+static bool wants_mail(const struct keeper *k) {
+    return k->plan.mail_header[0] && !(plan_has_rule(&k->plan, CRON_RULE_QUIET) && k->exited &&
+                                       k->end.exit_code == 0 && k->end.term_signal == 0);
+}
+
 static void end(struct keeper *k) {
     for (int i = 0; i < DRAIN_READS_MAX && k->output_fd >= 0; i++)
         if (!read_output(k))
@@ -112,9 +119,11 @@ static void end(struct keeper *k) {
     if (k->plan.container.name)
         podman_finish(k);
     k->finished = clock_wall();
-    if (k->plan.mail_header[0] && k->output.total > 0 &&
-        !(k->plan.mail_is_quiet && k->exited && k->end.exit_code == 0 && k->end.term_signal == 0))
-        mail_send(k);
+    if (wants_mail(k) && k->output.total > 0)
+        mail_send(k, NULL);
+    /* Cronie reads the output until it is closed. Secrets can no longer be masked. */
+    if (wants_mail(k) && plan_has_rule(&k->plan, CRON_RULE_CRONIE) && k->plan.secrets.len == 0)
+        buf_init(k->late, MIN(k->output.limit, MAIL_BODY_BYTES_MAX));
     if (k->session)
         k->pam->close(TAKE_PTR(k->session));
     k->run_end = k->grace_end = k->look_at = MONO_NEVER;
@@ -389,10 +398,11 @@ static void keeper_done(struct keeper *k) {
 }
 
 bool keeper_hold(const struct keeper_plan *plan, const struct pam_session_ops *pam, int signal_fd,
-                 int *ret_output_fd) {
+                 struct buf *late, int *ret_output_fd) {
     _cleanup_(keeper_done) struct keeper k = {.plan = *plan,
                                               .pam = pam,
                                               .signal_fd = signal_fd,
+                                              .late = late,
                                               .phase = KEEPER_PHASE_STARTING,
                                               .output_fd = -1,
                                               .lease_fd = -1,

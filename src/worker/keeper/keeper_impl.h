@@ -2,6 +2,7 @@
  * worker) supervise one attempt. life.c moves from one attempt to the next. */
 #pragma once
 
+#include "base/buf.h"
 #include "lib/job/lease.h"
 #include "worker/keeper/env_file.h"
 #include "worker/keeper/keeper.h"
@@ -32,7 +33,8 @@ struct keeper {
     struct podman podman; /* used only if the plan has a container */
     struct wall started, finished;
     struct output output;
-    int output_fd; /* owned; the job's output pipe, or -1 once closed */
+    struct buf *late; /* borrowed; output after the end, or without capacity if that is discarded */
+    int output_fd;    /* owned; the job's output pipe, or -1 once closed */
     int output_dir_fd;
     uint8_t *result; /* owned; compact JSON of result_bytes, which is 0 if there is no result */
     size_t result_bytes;
@@ -73,9 +75,9 @@ void prepare_done(struct keeper *k);
 /* keeper.c. Supervises the attempt of @plan until its result is recorded. Returns true if this
  * process can take another attempt on the same channel. If processes that were left running still
  * have the output pipe open, *ret_output_fd is its read end, which the caller owns. Otherwise it is
- * -1. */
+ * -1. If their output must be mailed, the zeroed @late gets a capacity and the output so far. */
 bool keeper_hold(const struct keeper_plan *plan, const struct pam_session_ops *pam, int signal_fd,
-                 int *ret_output_fd);
+                 struct buf *late, int *ret_output_fd);
 /* Waits for events, including input on @extra_fd unless that is -1, and handles those of the
  * keeper. */
 void keeper_iterate(struct keeper *k, int extra_fd);
@@ -83,8 +85,13 @@ void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms);
 void keeper_kill(struct keeper *k, uint32_t cause);
 void keeper_contact(struct keeper *k, uint64_t contact_ns);
 
-/* mail.c. Passes the output to sendmail, and waits a few seconds for its exit. */
-void mail_send(struct keeper *k);
+#define MAIL_BODY_BYTES_MAX (8U << 20) /* below the default limits of Postfix and Exim */
+
+/* mail.c. Passes the attempt's output, or else @late, to sendmail, and waits a few seconds for its
+ * exit. */
+void mail_send(struct keeper *k, const struct buf *late);
+/* Appends output to @body as far as it fits, and marks the cut. */
+void mail_collect(struct buf *body, const void *data, size_t len);
 
 /* channel.c */
 void channel_tell(struct keeper *k, enum keeper_news news, int error);

@@ -43,10 +43,10 @@ static void show_key(const struct life *l, const char *key) {
     write_key(l->mark, key);
 }
 
-/* Discards the output of processes that were left running, until they close the pipe. Without a
+/* Reads the output of processes that were left running, until they close the pipe. Without a
  * reader, SIGPIPE would kill them at their next write. This process first removes its mark, so that
  * a restarted worker does not take it for a keeper. */
-static void discard_output(const struct life *l, int fd) {
+static void drain_output(const struct life *l, int fd, struct buf *late) {
     struct pollfd p = {.fd = fd, .events = POLLIN};
     char buf[4096];
 
@@ -57,12 +57,13 @@ static void discard_output(const struct life *l, int fd) {
     (void) signal(SIGCHLD, SIG_IGN);
     while (waitpid(-1, NULL, WNOHANG) > 0)
         continue;
-    while (read(fd, buf, sizeof(buf)) != 0)
-        (void) poll(&p, 1, -1);
+    for (ssize_t n; (n = read(fd, buf, sizeof(buf))) != 0; (void) poll(&p, 1, -1))
+        mail_collect(late, buf, (size_t) MAX(n, 0));
 }
 
 static bool hold_next(const struct life *l) {
     _cleanup_(freep) void *memory = NULL;
+    _cleanup_(buf_done) struct buf late = {0};
     struct keeper_plan plan;
     int output_fd;
     bool reusable;
@@ -70,9 +71,11 @@ static bool hold_next(const struct life *l) {
     if (plan_receive(KEEPER_CHANNEL_FD, &plan, &memory) < 0)
         return false;
     show_key(l, plan.key);
-    reusable = keeper_hold(&plan, l->pam, l->signal_fd, &output_fd);
+    reusable = keeper_hold(&plan, l->pam, l->signal_fd, &late, &output_fd);
     if (output_fd >= 0)
-        discard_output(l, output_fd);
+        drain_output(l, output_fd, &late);
+    if (late.len > 0)
+        mail_send(&(struct keeper){.plan = plan}, &late);
     return reusable;
 }
 

@@ -2,6 +2,7 @@
 #include "worker/keeper/keeper_impl.h"
 
 #include "base/words.h"
+#include "lib/codec/mail_body.h"
 #include "platform/os/clock.h"
 #include "platform/os/files.h"
 
@@ -9,49 +10,69 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/sendfile.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define BODY_BYTES_MAX (8U << 20) /* below the default limits of Postfix and Exim */
+#define LINE_BYTES_MAX 998 /* RFC 5322 */
 #define WAIT_S 30
 #define LOOK_MS 5
 
-/* Writes the end of the output to @fd if the body lacks it. Returns 0 or -errno. */
-static int append_tail(const struct output *o, int fd) {
-    static const char mark[] = "[chronos: the end of the output follows]\n";
-    const uint64_t missing = o->total - MIN(o->kept, (uint64_t) BODY_BYTES_MAX);
-    const size_t len = (size_t) MIN(missing, (uint64_t) o->tail_len);
-    _cleanup_(freep) uint8_t *tail = NULL;
-    int r;
+static const char cut[] =
+    "\n[chronos: the output is cut here, because it is too long for a mail]\n";
 
-    if (len == 0)
-        return 0;
-    tail = malloc(len);
-    r = tail ? files_write_all(fd, mark, strlen(mark)) : -ENOMEM;
-    return r == 0 ? files_write_all(fd, tail, output_tail(o, tail, len)) : r;
+void mail_collect(struct buf *body, const void *data, size_t len) {
+    const size_t fits = MIN(len, MAX(body->max - body->len, sizeof(cut)) - sizeof(cut));
+
+    if (body->len < body->max && buf_append(body, data, fits) == 0 && fits < len &&
+        buf_append_str(body, cut) == 0)
+        body->max = body->len;
 }
 
-/* Writes the message to @fd. Returns 0 or -errno. */
-static int compose(const struct keeper *k, int fd) {
-    static const char cut[] =
-        "\n[chronos: the output is cut here, because it is too long for a mail]\n";
-    const int output = openat(k->output_dir_fd, k->plan.output, O_RDONLY | O_CLOEXEC);
+/* Reads the output into @body, followed by its end if it is cut. Returns 0 or -errno. */
+static int read_body(const struct keeper *k, struct buf *body) {
+    const struct output *o = &k->output;
+    const uint64_t missing = o->total - MIN(o->kept, (uint64_t) MAIL_BODY_BYTES_MAX);
+    const int fd = openat(k->output_dir_fd, k->plan.output, O_RDONLY | O_CLOEXEC);
     /* On a full disk there may be no file, so that only the tail is mailed. */
-    int r = output < 0 && k->output.kept > 0
-                ? -errno
-                : files_write_all(fd, k->plan.mail_header, strlen(k->plan.mail_header));
+    int r = fd < 0 && o->kept > 0 ? -errno : 0;
+    uint8_t part[OUTPUT_TAIL_BYTES];
+    ssize_t n = 0;
 
-    if (r == 0 && output >= 0 && sendfile(fd, output, NULL, BODY_BYTES_MAX) < 0)
-        r = -errno;
-    if (r == 0 && k->output.stored > BODY_BYTES_MAX)
-        r = files_write_all(fd, cut, strlen(cut));
+    buf_init(body, MAIL_BODY_BYTES_MAX + sizeof(cut));
+    while (fd >= 0 && body->len < body->max && (n = files_read_all(fd, part, sizeof(part))) > 0)
+        mail_collect(body, part, (size_t) n);
+    if (fd >= 0)
+        (void) close(fd);
+    if (r < 0 || n < 0 || missing == 0)
+        return n < 0 ? (int) n : r;
+    body->max += 2 * sizeof(part);
+    r = buf_append_str(body, "[chronos: the end of the output follows]\n");
+    return r == 0 ? buf_append(body, part, output_tail(o, part, MIN(missing, sizeof(part)))) : r;
+}
+
+/* Writes the message to @fd. A mail server may bounce a long line, so such a body is encoded,
+ * unless the header names an encoding. Returns 0 or -errno. */
+static int compose(const char *header, struct slice body, int fd) {
+    const bool may_choose = !strstr(header, "\n" MAIL_ENCODING_FIELD);
+    _cleanup_(buf_done) struct buf out = {0};
+    size_t column = 0;
+    bool quoted;
+    int r;
+
+    for (size_t i = 0; i < body.len && column <= LINE_BYTES_MAX; i++)
+        column = body.data[i] == '\n' ? 0 : column + 1;
+    quoted = may_choose && column > LINE_BYTES_MAX;
+    buf_init(&out, 4 * (size_t) MAIL_BODY_BYTES_MAX);
+    r = buf_printf(&out, "%s%s\n", header,
+                   quoted       ? MAIL_ENCODING_FIELD "quoted-printable\n"
+                   : may_choose ? MAIL_ENCODING_FIELD "8bit\n"
+                                : "");
     if (r == 0)
-        r = append_tail(&k->output, fd);
-    if (output >= 0)
-        (void) close(output);
+        r = quoted ? mail_body_write(&out, body, quoted, "\n")
+                   : buf_append(&out, body.data, body.len);
+    if (r == 0)
+        r = files_write_all(fd, out.data, out.len);
     return r == 0 && lseek(fd, 0, SEEK_SET) < 0 ? -errno : r;
 }
 
@@ -81,7 +102,7 @@ static void await_exit(struct keeper *k, const struct spawn_result *sendmail) {
                         said[0] ? ": " : "", words_plain(said, plain, sizeof(plain)));
 }
 
-void mail_send(struct keeper *k) {
+void mail_send(struct keeper *k, const struct buf *late) {
     const char *const debian[] = {SENDMAIL, "-FCronDaemon", "-i", "-B8BITMIME", "-oem", "-t", NULL};
     const char *const cronie[] = {SENDMAIL, "-FCronDaemon",      "-i", "-odi", "-oem", "-oi", "-t",
                                   "-f",     k->plan.mail_sender, NULL};
@@ -92,6 +113,8 @@ void mail_send(struct keeper *k) {
                                 .shares_files = true,
                                 .outlives_parent = true,
                                 .user = k->plan.other_user ? &k->plan.user : NULL};
+    _cleanup_(buf_done) struct buf own = {0};
+    const struct buf *body = late ? late : &own;
     struct spawn_result res;
     enum spawn_step step;
     int r = access(SENDMAIL, X_OK) < 0 ? -errno : 0;
@@ -101,9 +124,13 @@ void mail_send(struct keeper *k) {
     k->has_mail = true;
     k->spent =
         true; /* the mail server may leave processes, which must not belong to the next job */
+    if (r == 0 && !late)
+        r = read_body(k, &own);
     req.stdin_fd = r < 0 ? -1 : plan_memory_file();
     if (r == 0)
-        r = req.stdin_fd < 0 ? -errno : compose(k, req.stdin_fd);
+        r = req.stdin_fd < 0
+                ? -errno
+                : compose(k->plan.mail_header, slice_of(body->data, body->len), req.stdin_fd);
     if (r == 0)
         r = spawn_start(&req, &res, &step);
     if (req.stdin_fd >= 0)

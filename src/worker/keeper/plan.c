@@ -1,5 +1,7 @@
 #include "worker/keeper/plan.h"
 
+#include "base/words.h"
+
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -24,7 +26,7 @@ struct head {
     uint32_t secrets_bytes; /* the secrets follow the strings */
     /* A container has three strings and then Podman's variables, which precede `argv`. */
     uint32_t has_container, podman_envc, pull, limits_optional;
-    uint32_t mail_is_optional, mail_is_quiet, skips_pam, has_input;
+    uint32_t mail_is_optional, is_entry, has_input;
     struct keeper_codes ok_codes;
 };
 STATIC_ASSERT(sizeof(struct head) % 8 == 0, "groups and pointers beside it are aligned");
@@ -39,6 +41,10 @@ static size_t count(const char *const *list, size_t *bytes) {
 
 static char *put(char *at, const char *s) {
     return stpcpy(at, s) + 1;
+}
+
+bool plan_has_rule(const struct keeper_plan *p, const char *rule) {
+    return words_have(p->cron_rules, ' ', rule, strlen(rule));
 }
 
 /* Linux 6.3 and later can require MFD_NOEXEC_SEAL, and earlier kernels reject it. */
@@ -64,8 +70,7 @@ int plan_write(const struct keeper_plan *p, int *ret_fd) {
                      .cwd_optional = p->cwd_optional,
                      .leave_running = p->leave_running,
                      .mail_is_optional = p->mail_is_optional,
-                     .mail_is_quiet = p->mail_is_quiet,
-                     .skips_pam = p->skips_pam,
+                     .is_entry = p->is_entry,
                      .has_input = p->input != NULL,
                      .ok_codes = p->ok_codes,
                      .secrets_bytes = (uint32_t) p->secrets.len,
@@ -83,6 +88,7 @@ int plan_write(const struct keeper_plan *p, int *ret_fd) {
                            p->cgroup,
                            p->pam_user,
                            p->input ? p->input : "",
+                           p->cron_rules ? p->cron_rules : "",
                            p->mail_header ? p->mail_header : "",
                            p->mail_home ? p->mail_home : "",
                            p->mail_sender ? p->mail_sender : "",
@@ -167,8 +173,7 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
         .cwd_optional = h.cwd_optional != 0,
         .leave_running = h.leave_running != 0,
         .mail_is_optional = h.mail_is_optional != 0,
-        .mail_is_quiet = h.mail_is_quiet != 0,
-        .skips_pam = h.skips_pam != 0,
+        .is_entry = h.is_entry != 0,
         .ok_codes = h.ok_codes,
         .user = {.uid = h.uid, .gid = h.gid, .groups_count = h.groups}};
     if (h.groups > (size_t) (end - at) / sizeof(gid_t))
@@ -186,6 +191,7 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
     ret->pam_user = next(&at, end);
     ret->input = next(&at, end);
     ret->input = h.has_input ? ret->input : NULL;
+    ret->cron_rules = next(&at, end);
     ret->mail_header = next(&at, end);
     ret->mail_home = next(&at, end);
     ret->mail_sender = next(&at, end);

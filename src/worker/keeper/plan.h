@@ -8,10 +8,14 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "lib/job/cron_rules.h"
 #include "platform/process/cgroup.h"
 #include "platform/process/spawn.h"
 
 #define SENDMAIL "/usr/sbin/sendmail"
+#define MAIL_ENCODING_FIELD                                                                        \
+    "Content-Transfer-Encoding: " /* the keeper adds it if it is missing                           \
+                                   */
 
 /* This variable lists the declared parameters, separated by spaces. */
 #define KEEPER_ENV_PARAMS "CHRONOS_PARAMS"
@@ -50,16 +54,16 @@ struct keeper_plan {
     bool other_user;   /* run as `user` instead of the keeper's user */
     struct spawn_user user;
     const char *pam_user;    /* open a PAM session for this user, or "" for none */
-    bool skips_pam;          /* apply only the defaults of that session, and no modules */
+    const char *cron_rules;  /* the words of lib/job/cron_rules.h, or "" */
+    bool is_entry;           /* they come from this host, so that they may raise limits */
     bool cwd_optional;       /* start in / if `cwd` cannot be entered */
     bool leave_running;      /* do not kill the processes that outlive the main process */
     const char *const *argv; /* NULL-terminated */
     const char *const *env;  /* NULL-terminated */
     const char *input;       /* see struct spawn_request */
-    const char *mail_header; /* if it is not "", any output is mailed with this header */
+    const char *mail_header; /* if it is not "", any output is mailed with these fields */
     const char *mail_home;   /* "HOME=..." for sendmail */
     const char *mail_sender; /* if it is not "", sendmail gets cronie's options with this sender */
-    bool mail_is_quiet;      /* mail the output only if the command fails */
     bool mail_is_optional;   /* a host without sendmail is not a problem */
     struct keeper_codes ok_codes;
     struct keeper_container container;
@@ -71,6 +75,7 @@ struct keeper_plan {
     uint64_t contact_ns;    /* the last contact with the cluster, on CLOCK_BOOTTIME */
 };
 
+bool plan_has_rule(const struct keeper_plan *p, const char *rule);
 /* Creates a non-executable memory file. Returns its descriptor, or -1 with errno. */
 int plan_memory_file(void);
 /* Writes the plan to a memory file. The caller closes *ret_fd. Returns 0 or -errno. */

@@ -352,11 +352,12 @@ static int find_user(struct launch *l, const struct launch_base *base,
     if (r == 0 && spec->like_cron && !l->as.name)
         r = run_as_self(&l->arena, &l->as);
     l->pam = spec->like_cron && l->as.changes;
-    l->skips_pam = l->as.ids.uid == 0 && launch_has_rule(spec, CRON_RULE_NO_PAM);
+    l->cron_rules = arena_strdup(&l->arena, launch_cron_rules(spec));
+    l->is_entry = a->is_entry;
     l->cwd_optional =
         spec->like_cron && starts_at_home(spec) && !launch_has_rule(spec, CRON_RULE_CRONIE);
     l->leave_running = spec->leave_running;
-    return r;
+    return l->cron_rules ? r : -ENOMEM;
 }
 
 /* What the job may use, and what only this host knows. */

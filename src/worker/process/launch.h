@@ -32,13 +32,13 @@ struct launch {
     char **envp;                 /* NULL-terminated */
     struct cron_command command; /* for its input and variables, which are in the arena */
     struct run_as as;
-    bool pam;          /* open a PAM session for that user */
-    bool skips_pam;    /* with `pam`, apply only the defaults of a session, and no modules */
-    bool cwd_optional; /* start in / if cwd cannot be entered */
+    bool pam;               /* open a PAM session for that user */
+    const char *cron_rules; /* see struct keeper_plan */
+    bool cwd_optional;      /* start in / if cwd cannot be entered */
     bool leave_running;
     const char *mail_header, *mail_home; /* NULL if no mail is sent; see struct keeper_plan */
     const char *mail_sender;
-    bool mail_is_optional, mail_is_quiet;
+    bool mail_is_optional, is_entry;
     struct keeper_codes ok_codes;
     const char *env_file;          /* absolute; "" = none */
     const char *cgroup;            /* absolute; "" = none */

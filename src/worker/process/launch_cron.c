@@ -57,6 +57,11 @@ int launch_set_mail(struct launch *l, const char *home, const struct ref *ref,
     const Chronos__V1__JobSpec *spec = a->spec;
     const bool is_cronie = launch_has_rule(spec, CRON_RULE_CRONIE);
     const char *user = l->as.name ? l->as.name : "chronos", *from;
+    const char *type = variable(spec, "CONTENT_TYPE", "text/plain; charset=UTF-8");
+    /* MIME does not allow the keeper to encode a body that has several parts. */
+    const char *encoding = variable(spec, "CONTENT_TRANSFER_ENCODING",
+                                    strcasestr(type, "multipart/") ? "8bit" : "auto");
+    const bool is_auto = strcmp(encoding, "auto") == 0;
     char host[HOST_NAME_MAX + 1] = "", sender[FIELD_BYTES_MAX];
 
     from = one_line(l, words_value(launch_cron_rules(spec), CRON_RULE_FROM, sender, sizeof(sender))
@@ -64,20 +69,18 @@ int launch_set_mail(struct launch *l, const char *home, const struct ref *ref,
                        : is_cronie ? user
                                    : variable(spec, "MAILFROM", "root"));
     l->mail_sender = is_cronie ? from : "";
-    l->mail_is_quiet = launch_has_rule(spec, CRON_RULE_QUIET);
     (void) gethostname(host, sizeof(host) - 1);
     l->mail_is_optional = !strchr(spec->mail_to, '@');
     l->mail_home = arena_printf(&l->arena, "HOME=%s", home);
-    l->mail_header = arena_printf(
-        &l->arena,
-        "From: %s%s%s\nTo: %s\nSubject: Cron <%s@%.*s> %s\nMIME-Version: "
-        "1.0\nContent-Type: %s\n"
-        "Content-Transfer-Encoding: %s\nAuto-Submitted: auto-generated\n%sX-Chronos-Job: %s\n\n",
-        is_cronie ? "\"(Cron Daemon)\" <" : "", from, is_cronie ? ">" : " (Cron Daemon)",
-        one_line(l, spec->mail_to), user, (int) strcspn(host, "."), host,
-        one_line(l, subject_of(l)),
-        one_line(l, variable(spec, "CONTENT_TYPE", "text/plain; charset=UTF-8")),
-        one_line(l, variable(spec, "CONTENT_TRANSFER_ENCODING", "8bit")),
-        is_cronie ? "Precedence: bulk\n" : "", ref->job_id);
+    l->mail_header =
+        arena_printf(&l->arena,
+                     "From: %s%s%s\nTo: %s\nSubject: Cron <%s@%.*s> %s\nMIME-Version: "
+                     "1.0\nContent-Type: %s\n"
+                     "%s%s%sAuto-Submitted: auto-generated\n%sX-Chronos-Job: %s\n",
+                     is_cronie ? "\"(Cron Daemon)\" <" : "", from,
+                     is_cronie ? ">" : " (Cron Daemon)", one_line(l, spec->mail_to), user,
+                     (int) strcspn(host, "."), host, one_line(l, subject_of(l)), one_line(l, type),
+                     is_auto ? "" : MAIL_ENCODING_FIELD, is_auto ? "" : one_line(l, encoding),
+                     is_auto ? "" : "\n", is_cronie ? "Precedence: bulk\n" : "", ref->job_id);
     return l->mail_home && l->mail_header ? 0 : -ENOMEM;
 }

@@ -1,0 +1,101 @@
+#include "crontab/host/cron_unit.h"
+
+#include "base/words.h"
+#include "cli/must.h"
+#include "platform/os/files.h"
+#include "platform/process/service_settings.h"
+
+#include <glob.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define FILE_BYTES_MAX 65536
+/* A file hides those with the same name in later directories. */
+#define DIRECTORIES                                                                                \
+    "{{/etc,/run}/systemd/system.control,{/etc,/run,/usr/local/lib,/usr/lib,/lib}/systemd/system}"
+#define FORMAT(...) ((char *) must_have(arena_printf(arena, __VA_ARGS__)))
+
+/* These keys concern only the daemon, or cron_detect.c interprets them. The assignments at the end
+ * describe what the worker does too. Any other setting is reported. */
+static const char harmless[] =
+    "Description Documentation Before WantedBy Alias RefuseManualStop Type PIDFile ExecReload "
+    "Environment EnvironmentFile Restart RestartSec StartLimitInterval StartLimitIntervalSec "
+    "StartLimitBurst TimeoutStartSec TimeoutStopFailureMode SyslogFacility SyslogIdentifier "
+    "StandardOutput StandardError KillMode=process IgnoreSIGPIPE=false IgnoreSIGPIPE=no "
+    "TasksMax=infinity ExecStart=/usr/sbin/cron ExecStart=/usr/sbin/crond ExecStart=/usr/bin/crond";
+
+/* Returns the assignments of the file @path, each as "\nKEY=VALUE". */
+static const char *read_settings(const char *path, struct arena *arena) {
+    char text[FILE_BYTES_MAX] = "";
+    const char *all = "";
+
+    (void) !files_read_text(path, text, sizeof(text));
+    for (char *rest = text, *line; (line = strsep(&rest, "\n"));) {
+        char *end = strchr(line += strspn(line, " \t"), '\0');
+        const char *value = strchr(line, '=');
+
+        while (end > line && strchr(" \t\r", end[-1]))
+            *--end = '\0';
+        if (strchr("#;", *line))
+            continue;
+        if (end[-1] == '\\' && rest) { /* the next line continues this one */
+            memset(end - 1, ' ', (size_t) (rest - end + 1));
+            rest = line;
+        } else if (value) {
+            all = FORMAT("%s\n%.*s=%s", all, (int) strcspn(line, " \t="), line,
+                         value + 1 + strspn(value + 1, " \t"));
+        }
+    }
+    return all;
+}
+
+/* Returns the settings of the drop-ins of the units @names, in the order of their file names. */
+static const char *read_drop_ins(const char *names, struct arena *arena) {
+    const char *all = "", *last = "", *next;
+    glob_t found = {0};
+
+    (void) glob(FORMAT("{" DIRECTORIES "/{%s}.d," DIRECTORIES "/service.d}/*.conf", names),
+                GLOB_BRACE, NULL, &found);
+    do {
+        next = NULL;
+        for (size_t i = 0; i < found.gl_pathc; i++)
+            if (strcmp(basename(found.gl_pathv[i]), last) > 0 &&
+                (!next || strcmp(basename(found.gl_pathv[i]), basename(next)) < 0))
+                next = found.gl_pathv[i];
+        all = next ? FORMAT("%s%s", all, read_settings(next, arena)) : all;
+    } while (next && (last = basename(next)));
+    globfree(&found);
+    return all;
+}
+
+struct cron_unit cron_unit_read(struct arena *arena) {
+    static const char *const units[] = {CRON_UNITS};
+    const char *names = FORMAT("%s,%s,%s", units[0], units[1], units[2]);
+    /* The names can be aliases of one unit, which then has the drop-ins of all. */
+    const char *added = read_drop_ins(names, arena);
+    struct cron_unit u = {.settings = "", .reproduced = "", .dropped = ""};
+    glob_t found = {0};
+
+    (void) glob(FORMAT(DIRECTORIES "/{%s}", names), GLOB_BRACE, NULL, &found);
+    for (size_t i = 0; i < found.gl_pathc && !u.settings[0]; i++) /* a mask is empty */
+        u.settings = read_settings(found.gl_pathv[i], arena);
+    globfree(&found);
+    u.exists = u.settings[0];
+    u.settings = FORMAT("%s%s", u.settings, added);
+    for (char *rest = FORMAT("%s", u.settings), *line; (line = strsep(&rest, "\n"));) {
+        const int len = (int) strcspn(line, "=");
+
+        /* The last assignment of a key decides, and an empty one restores the default. */
+        if (!line[0] || !line[len + 1] ||
+            strstr(FORMAT("\n%s", rest ? rest : ""), FORMAT("\n%.*s=", len, line)))
+            continue;
+        if (service_setting_is_known(line))
+            u.reproduced = FORMAT("%s %s", u.reproduced, line);
+        else if (!words_have(harmless, ' ', line, (size_t) len) &&
+                 !words_have(harmless, ' ', line, strcspn(line, " ")) &&
+                 (strncmp(line, "After=", 6) != 0 ||
+                  strstr(added, "\nAfter="))) /* the worker has the usual ordering */
+            u.dropped = FORMAT("%s %.*s=", u.dropped, len, line);
+    }
+    return u;
+}
