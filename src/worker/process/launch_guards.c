@@ -14,6 +14,7 @@
 
 #define SKIP(why)                                                                                  \
     "{ echo '" EXCHANGE_SKIP_START why "\"' >|\"${CHRONOS_RESULT-}\"; } 2>/dev/null || :"
+#define MOUNT_CHECK "the mount check"
 #define CONFLICT "213" /* the exit code with which flock reports a held lock to the added text */
 
 /* Returns true if @path, after resolving links, has one of the file names in @list. */
@@ -125,8 +126,7 @@ static const char *marked_guard(const struct shell_command *c, bool succeeds, bo
                               check, name, after)
                : arena_printf(arena, if_false, before, (int) (test.end - test.start), test.start,
                               idiom_false_codes(c), check,
-                              idiom_needs_mount(c) ? LAUNCH_GUARDS_FAILURE : "the guard", name,
-                              code, after);
+                              idiom_needs_mount(c) ? MOUNT_CHECK : "the guard", name, code, after);
 }
 
 /* Returns the text that exits with 0 if the test @c is false, without reporting a skip. */
@@ -182,11 +182,12 @@ int launch_guards_mark(char **argv, bool was_packed, struct arena *arena) {
     return argv[2] ? 0 : -ENOMEM;
 }
 
-bool launch_guards_reason(struct slice result, char *out, size_t bytes) {
+enum launch_skip launch_guards_reason(struct slice result, char *out, size_t bytes) {
     const size_t start = strlen(EXCHANGE_SKIP_START);
 
     if (result.len <= start || memcmp(result.data, EXCHANGE_SKIP_START, start) != 0)
-        return false;
+        return LAUNCH_SKIP_NONE;
     (void) snprintf(out, bytes, "%.*s", (int) (result.len - start - 1), result.data + start);
-    return true;
+    return strncmp(out, MOUNT_CHECK, strlen(MOUNT_CHECK)) == 0 ? LAUNCH_SKIP_NO_MOUNT
+                                                               : LAUNCH_SKIP_INTENDED;
 }

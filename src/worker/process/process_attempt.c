@@ -39,9 +39,9 @@ struct process_attempt {
     struct keeper_state said;
     uint8_t *tail; /* owned */
     size_t tail_bytes;
-    char *result;    /* owned; NULL if there is none */
-    bool bad_result; /* `message` describes the problem */
-    bool skipped;    /* a guard or a lock kept the command from running; `message` says which */
+    char *result;          /* owned; NULL if there is none */
+    bool bad_result;       /* `message` describes the problem */
+    enum launch_skip skip; /* a guard or a lock kept the command from running; see `message` */
 
     uv_timer_t timer; /* looks for the socket of an adopted keeper, or for what a dead one left */
     uint64_t look_ms;
@@ -243,9 +243,10 @@ static void take_result(struct process_attempt *a, const char *text, size_t len)
     a->bad_result = a->said.flags & KEEPER_FLAG_BAD_RESULT;
     if (a->bad_result) {
         (void) snprintf(a->message, sizeof(a->message), "%.*s", (int) len, text);
-    } else if (launch_guards_reason(slice_of(text, len), a->message, sizeof(a->message))) {
-        a->skipped = true;
-    } else if (len > 0 && !(a->result = strndup(text, len))) {
+        return;
+    }
+    a->skip = launch_guards_reason(slice_of(text, len), a->message, sizeof(a->message));
+    if (a->skip == LAUNCH_SKIP_NONE && len > 0 && !(a->result = strndup(text, len))) {
         a->bad_result = true;
         (void) snprintf(a->message, sizeof(a->message), "the worker has no memory for the result");
     }
@@ -534,7 +535,7 @@ static void report_exit(const struct process_attempt *a, Chronos__V1__AttemptRep
 
     if (a->result)
         ret->result = a->result;
-    if (a->skipped)
+    if (a->skip != LAUNCH_SKIP_NONE)
         ret->message = (char *) (uintptr_t) a->message; /* only read */
     ret->outcome = well ? CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED
                         : CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED;
@@ -551,9 +552,8 @@ static void report_exit(const struct process_attempt *a, Chronos__V1__AttemptRep
         ret->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL;
     else if (!well)
         ret->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE;
-    ret->skipped = a->skipped &&
-                   ret->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE &&
-                   strncmp(a->message, LAUNCH_GUARDS_FAILURE, strlen(LAUNCH_GUARDS_FAILURE)) != 0;
+    ret->skipped = a->skip == LAUNCH_SKIP_INTENDED &&
+                   ret->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE;
 }
 
 static void report_released(Chronos__V1__AttemptReport *ret, const char *why) {
