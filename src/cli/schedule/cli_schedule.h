@@ -43,7 +43,7 @@ int schedule_print_agenda(const struct cli_common *common, const char *name,
 enum schedule_claim {
     SCHEDULE_CLAIM_OWN,       /* change it, and record the file as its source */
     SCHEDULE_CLAIM_TAKE_OVER, /* the same, but the plan shows that it had another owner */
-    SCHEDULE_CLAIM_MOVED,     /* change it; only a prune records the file's new path */
+    SCHEDULE_CLAIM_MOVED,     /* change it; only a prune records the new source */
     SCHEDULE_CLAIM_EDIT,      /* change it with a warning; it keeps its owner */
     SCHEDULE_CLAIM_MATCH,     /* only equal it */
     SCHEDULE_CLAIM_NONE,
@@ -59,18 +59,22 @@ struct schedule_plan_options {
     bool prune;                    /* delete what is not among them */
     const struct arg_list *labels; /* prune only schedules with these; NULL = all */
     bool paused;                   /* those that are created begin so */
-    /* Which of those @prune may delete; NULL = all. @knows_sources is true if the cluster records
-     * ScheduleSpec.source. */
-    bool (*may_prune)(void *arg, const Chronos__V1__Schedule *stored, bool knows_sources);
-    /* These are called before and after the calls of may_prune, and may be NULL. They return 0, or
-     * the exit code after printing the error. */
-    int (*before_prune)(void *arg, struct client *client);
-    int (*after_prune)(void *arg);
+    /* Which of those @prune may delete; NULL = all. */
+    bool (*may_prune)(void *arg, const Chronos__V1__Schedule *stored);
+    /* These may be NULL. The first returns 0, or the exit code after printing the error.
+     * @knows_sources is true if the cluster records ScheduleSpec.source. */
+    int (*before_plan)(void *arg, struct client *client, bool knows_sources);
+    void (*before_changes)(void *arg, struct client *client);
+    /* If this is set, the schedules are read again after the changes, and *ret_raced reports
+     * whether another client has changed them. It returns true if that holds for @stored, which is
+     * not among the definitions. */
+    bool (*is_stray)(void *arg, const Chronos__V1__Schedule *stored);
+    bool *ret_raced;
+    bool repeats; /* the caller starts again after a race, so the JSON is not printed then */
     /* Returns the stored name of the schedule @name if it is to be renamed, or else NULL. May be
      * NULL. */
     const char *(*old_name)(void *arg, const char *name);
-    /* Returns what the file @source may do to @stored. If NULL, the claim is SCHEDULE_CLAIM_OWN.
-     * All calls precede those of may_prune. */
+    /* Returns what the file @source may do to @stored. If NULL, the claim is SCHEDULE_CLAIM_OWN. */
     enum schedule_claim (*claim)(void *arg, const Chronos__V1__Schedule *stored,
                                  const char *source);
     void *arg;

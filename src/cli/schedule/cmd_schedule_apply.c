@@ -3,12 +3,15 @@
 
 #include "cli/call/field_options.h"
 #include "cli/must.h"
-#include "cli/schedule/schedule_claims.h"
+#include "cli/schedule/schedule_prune.h"
 
-#include <stdlib.h>
-#include <string.h>
+#include <errno.h>
+#include <sys/random.h>
+#include <unistd.h>
 
 #define FILES_MAX 1000
+#define ROUNDS_MAX 6
+#define BACKOFF_US 50000U /* each round doubles this bound of the random wait */
 
 struct apply_values {
     struct cli_common common;
@@ -18,74 +21,115 @@ struct apply_values {
 };
 
 static int check_options(const struct apply_values *v, size_t paths) {
-    static const char name_chars[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
-
     if (paths == 0)
         return cli_usage("a file is required: chronos schedule apply -f FILE.yaml, or a directory");
     if ((v->labels.count > 0 || v->all) && !v->prune)
         return cli_usage("--%s requires --prune", v->all ? "all" : "label");
-    if (v->source && v->source[strspn(v->source, name_chars)] != '\0')
+    if (v->source && !schedule_yaml_is_source_name(v->source))
         return cli_usage("--source: must consist of [A-Za-z0-9._-]");
     return field_options_check_labels(&v->labels);
 }
 
-static int read_paths(const struct apply_values *v, char **rest, struct claims *c,
-                      struct schedule_list *ret) {
-    struct source_root *roots = must_have(arena_zalloc(c->arena, c->count * sizeof(*roots)));
+static int read_paths(const struct apply_values *v, char **rest, struct arena *arena,
+                      struct claims *c, struct schedule_list *ret) {
+    struct source_path *paths = must_have(arena_zalloc(arena, c->count * sizeof(*paths)));
     struct errtext why = {""};
 
-    c->roots = roots;
-    c->only_files = c->count == v->files.count;
+    c->paths = paths;
     for (size_t i = 0; i < c->count; i++) {
         const char *path = i < v->files.count ? v->files.items[i] : rest[i - v->files.count];
-        int r = source_read(path, v->source, c->arena, ret, &roots[i]);
+        int r = source_read(path, v->source, arena, ret, &paths[i]);
 
         if (r != 0)
             return r;
-        c->only_files &= !roots[i].is_prefix;
     }
-    return schedule_list_check_names(ret, c->arena, &why) != 0 ? cli_usage("%s", why.s) : 0;
+    return schedule_list_check_names(ret, arena, &why) != 0 ? cli_usage("%s", why.s) : 0;
 }
 
-static int run_apply(void *values, char **rest, size_t rest_count) {
-    const struct apply_values *v = values;
-    _cleanup_(arena_done) struct arena arena = {0};
-    struct claims claims = {.arena = &arena,
-                            .count = v->files.count + rest_count,
-                            .prune = v->prune,
-                            .all = v->all,
-                            .has_labels = v->labels.count > 0,
-                            .take_over = v->take_over,
-                            .has_source = v->source};
-    struct schedule_list l = {0};
+static uint64_t random_number(void) {
+    uint64_t n = 0;
+
+    if (getrandom(&n, sizeof(n), 0) != (ssize_t) sizeof(n))
+        must_do(-errno);
+    return n;
+}
+
+/* Plans and applies the definitions @l once. Returns the exit code. */
+static int apply_once(const struct apply_values *v, struct prune *p, const struct schedule_list *l,
+                      bool repeats, bool *ret_raced) {
     size_t changes = 0;
     const struct schedule_plan_options o = {.common = &v->common,
                                             .dry_run = v->dry_run || v->check,
                                             .prune = v->prune || v->check,
                                             .labels = &v->labels,
-                                            .may_prune = claims_may_prune,
-                                            .before_prune = claims_before_prune,
-                                            .after_prune = claims_after_prune,
-                                            .claim = claims_claim,
-                                            .arg = &claims,
+                                            .may_prune = prune_deletes,
+                                            .before_plan = prune_survey,
+                                            .before_changes = prune_mark_left,
+                                            .is_stray = prune_is_stray,
+                                            .ret_raced = ret_raced,
+                                            .repeats = repeats,
+                                            .claim = prune_claim,
+                                            .arg = p,
                                             .ret_changes = &changes};
-    int r = check_options(v, claims.count);
+    size_t left = 0;
+    int r;
 
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
-    if (r == 0)
-        r = read_paths(v, rest, &claims, &l);
-    if (r == 0)
-        r = schedule_carry_out(&o, &l, &arena);
-    if (r != EXIT_CODE_USAGE)
-        claims_print_kept(&claims);
+    p->wanted = schedule_list_sorted(l, NULL, p->arena);
+    for (size_t i = 0; i < l->count; i++) /* A plan modifies the definitions. */
+        p->wanted.items[i] = schedule_spec_copy(p->wanted.items[i], p->arena);
+    r = schedule_carry_out(&o, &p->wanted, p->arena);
+    if (r == 0 && !*ret_raced)
+        left = prune_report(p);
     if (!v->check)
         return r;
     if (r != 0) /* With --check, only drift has the exit code 1. */
         return r == EXIT_CODE_FAILED ? EXIT_CODE_USAGE : r;
+    changes += left;
     return changes == 0 ? 0
                         : cli_error("drift: %zu schedule%s from the files", changes,
                                     changes == 1 ? " differs" : "s differ");
+}
+
+/* Applies @l until no other client has interfered. Returns the exit code. */
+static int apply_all(const struct apply_values *v, const struct claims *command,
+                     const struct schedule_list *l) {
+    for (unsigned round = 1; round <= ROUNDS_MAX; round++) {
+        _cleanup_(arena_done) struct arena arena = {0};
+        _cleanup_(prune_done) struct prune p = {
+            .claims = command, .arena = &arena, .new_pipe_id = random_number()};
+        bool raced = false;
+        int r;
+
+        arena_init(&arena, SCHEDULE_ARENA_BYTES);
+        r = apply_once(v, &p, l, /* repeats= */ round < ROUNDS_MAX, &raced);
+        if (!raced && (r == 0 || round == 1))
+            return r;
+        if (!raced || round == ROUNDS_MAX)
+            break;
+        fprintf(stderr, "Another client has changed these schedules meanwhile. Planning again.\n");
+        (void) usleep((useconds_t) (random_number() % (BACKOFF_US << round)));
+    }
+    return cli_error(
+        "another client has changed these schedules at the same time, so they may match neither "
+        "its files nor these; repeat this command after the other has finished");
+}
+
+static int run_apply(void *values, char **rest, size_t rest_count) {
+    const struct apply_values *v = values;
+    _cleanup_(arena_done) struct arena arena = {0};
+    struct claims command = {.count = v->files.count + rest_count,
+                             .labels = &v->labels,
+                             .prune = v->prune,
+                             .check = v->check,
+                             .all = v->all,
+                             .take_over = v->take_over};
+    struct schedule_list l = {0};
+    int r = check_options(v, command.count);
+
+    arena_init(&arena, SCHEDULE_ARENA_BYTES);
+    if (r == 0)
+        r = read_paths(v, rest, &arena, &command, &l);
+    return r == 0 ? apply_all(v, &command, &l) : r;
 }
 
 #define AT(field) offsetof(struct apply_values, field)
@@ -97,12 +141,13 @@ static const struct arg_option apply_options[] = {
     FLAG_OPTION("check", 0, AT(check),
                 "change nothing, and exit with 1 if the files and their schedules differ"),
     FLAG_OPTION("prune", 0, AT(prune),
-                "delete the schedules that these paths own and no longer define"),
+                "delete the schedules that this deployment owns and no longer defines"),
     FLAG_OPTION("all", 0, AT(all), "with --prune, also delete schedules that have no owner"),
     LIST_OPTION("label", 'l', "KEY=VALUE", AT(labels),
                 "with --prune, delete only schedules with this label, even if they have no owner"),
     STRING_OPTION("source", 0, "NAME", AT(source),
-                  "name of the owner (default: the git repository and the path in it)"),
+                  "name of the deployment, like the key \"source\" (default: the git repository "
+                  "and the path in it)"),
     FLAG_OPTION("take-over", 0, AT(take_over), "also change schedules that another source owns"),
     CLI_COMMON_OPTIONS,
 };
@@ -114,9 +159,10 @@ const struct arg_command cmd_schedule_apply = {
     .details =
         "Prints a plan of the schedules to create (+), change (~) and delete (-), with their\n"
         "next runs, and then applies it. If another client changes a schedule at the same\n"
-        "time, that schedule is skipped and the exit code is 1.\n\n"
+        "time, the command plans again. If that keeps happening, the exit code is 1.\n\n"
         "A PATH is a file, or a directory whose .yaml, .yml and .json files are read\n"
-        "recursively. Each schedule records its file as its owner.\n\n"
+        "recursively. The key \"source: NAME\" in the files names the deployment that owns\n"
+        "their schedules. Without a name, the path identifies it.\n\n"
         "\"chronos schedule export\" writes files in this format.",
     .examples =
         "  chronos schedule apply -f schedules.yaml --dry-run\n"

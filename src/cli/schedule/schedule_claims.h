@@ -1,36 +1,29 @@
-/* Decides which stored schedules one `schedule apply` may change and delete (ADR-0097).
- * Thread: the caller's. */
+/* Decides which stored schedules one `schedule apply` may change (ADR-0097). Thread: the caller's.
+ */
 #pragma once
 
 #include "cli/schedule/cli_schedule.h"
 #include "cli/schedule/schedule_source.h"
 
+/* The command line. */
 struct claims {
-    /* The command line. */
-    struct arena *arena;
-    const struct source_root *roots; /* one for each path */
+    const struct source_path *paths;
     size_t count;
-    bool prune, all, has_labels, take_over;
-    bool has_source; /* --source names the deployment */
-    bool only_files; /* all paths are files after -f, as in release 0.4.0 */
-
-    /* The evidence from the stored schedules that the files define. */
-    struct claims_note *moves;    /* the earlier sources of the files */
-    struct claims_note *shared;   /* the other sources that own one of them */
-    struct claims_note *creators; /* the callers that created them */
-    bool owns;                    /* the paths already own a schedule */
-    bool adopts;                  /* one of them has no owner */
-
-    /* The schedules that --prune keeps. */
-    struct claims_note *kept;
+    const struct arg_list *labels;
+    bool prune, check, all, take_over;
 };
 
-/* These are the callbacks of struct schedule_plan_options. @arg is a struct claims. */
-enum schedule_claim claims_claim(void *arg, const Chronos__V1__Schedule *stored,
-                                 const char *source);
-int claims_before_prune(void *arg, struct client *client) _must_check_;
-bool claims_may_prune(void *arg, const Chronos__V1__Schedule *stored, bool knows_sources);
-int claims_after_prune(void *arg) _must_check_;
-
-/* Reports the schedules that --prune has kept. */
-void claims_print_kept(const struct claims *c);
+/* Returns the source of the file or pipe that owns @stored, or "". */
+const char *claims_source_of(const Chronos__V1__Schedule *stored);
+/* Returns true if the command's names or paths own @source. */
+bool claims_own(const struct claims *c, const char *source);
+/* Returns true if @test holds for @source and the location of any of the paths. */
+bool claims_locate(const struct claims *c, const char *source,
+                   bool (*test)(const char *source, const struct source_root *root));
+/* Returns true if any path is a directory or has a name. */
+bool claims_have_prefix(const struct claims *c);
+/* Returns the claim to @stored by its owner alone, without regard to moves. */
+enum schedule_claim claims_by_owner(const struct claims *c, const Chronos__V1__Schedule *stored);
+/* Returns what a definition with the source @source may do to @stored. */
+enum schedule_claim claims_decide(const struct claims *c, const Chronos__V1__Schedule *stored,
+                                  const char *source);

@@ -5,7 +5,9 @@
 #include "cli/call/job_level.h"
 #include "cli/must.h"
 #include "cli/schedule/owner_edits.h"
+#include "cli/schedule/source_root.h"
 #include "core/fsm/fsm.h"
+#include "lib/schedule/schedule_owner.h"
 #include "lib/secrets/masked.h"
 
 #include <stdlib.h>
@@ -27,7 +29,7 @@ struct step {
     Chronos__V1__ScheduleSpec *spec; /* NULL: DELETE */
     const char *const *step_places;  /* of the steps of a workflow; otherwise NULL */
     char *new_source;                /* to be recorded after the deletions; otherwise NULL */
-    uint64_t version;                /* of the stored one */
+    uint64_t version;                /* of the stored one; 0 = there is none */
     const char *differences;         /* "cron, job.command" */
     int64_t run_before_ms, run_after_ms; /* next runs; 0 = none */
     int64_t postponed_tick_ms;           /* of the stored one, if it is redefined */
@@ -49,6 +51,7 @@ struct plan {
     struct step *steps;                 /* in the arena */
     size_t count, capacity;
     bool knows_sources;
+    bool has_conflict;    /* a change failed, because its schedule was changed or deleted */
     size_t partly_hidden; /* schedules with values that the token cannot compare */
     int worst;            /* exit code of what failed */
 };
@@ -180,7 +183,8 @@ static int compare_owner(struct plan *p, struct step *s, const Chronos__V1__Sche
     if (claim == SCHEDULE_CLAIM_NONE || (claim == SCHEDULE_CLAIM_MATCH && keys->len > 0))
         return cli_usage(
             "%s: belongs to %s; change it there, choose another name, or add --take-over; if this "
-            "is a copy without .git, apply from a checkout, or always use the same --source",
+            "is a copy without .git, apply from a checkout, or always use the same name in the key "
+            "\"source\" or in --source",
             s->label, owner);
     if (claim == SCHEDULE_CLAIM_EDIT || claim == SCHEDULE_CLAIM_MATCH)
         source = (char *) (uintptr_t) "";
@@ -193,11 +197,13 @@ static int compare_owner(struct plan *p, struct step *s, const Chronos__V1__Sche
     if (lacks_source && !s->redefined) /* The file's notation would make a new revision. */
         s->spec = schedule_spec_copy(stored, p->arena);
     s->spec->source = source;
-    if (lacks_source && claim != SCHEDULE_CLAIM_TAKE_OVER) {
-        s->new_source = source;
-    } else if (lacks_source) {
+    s->new_source = lacks_source ? source : NULL;
+    if (lacks_source && claim == SCHEDULE_CLAIM_TAKE_OVER) {
+        /* A pipe's id is random, so a dry run could not show it. */
+        const char *shown = source_is_pipe(source) ? PIPE_SOURCE : source;
+
         s->redefined = true;
-        add_change(p, s, (struct schedule_change){"source", owner, source, NULL}, keys);
+        add_change(p, s, (struct schedule_change){"source", owner, shown, NULL}, keys);
     }
     return 0;
 }
@@ -303,7 +309,7 @@ static int plan_prune(void *arg, const Chronos__V1__Schedule *stored) {
     struct step *s;
 
     if (schedule_list_find(p->wanted, stored->spec->name) != SIZE_MAX ||
-        (p->o->may_prune && !p->o->may_prune(p->o->arg, stored, p->knows_sources)))
+        (p->o->may_prune && !p->o->may_prune(p->o->arg, stored)))
         return 0;
     if (stored->has_hidden_dependents)
         return cli_usage(
@@ -317,15 +323,6 @@ static int plan_prune(void *arg, const Chronos__V1__Schedule *stored) {
     s->version = stored->version;
     s->run_before_ms = stored->next_run_ms;
     return 0;
-}
-
-static int plan_deletions(struct plan *p) {
-    const struct schedule_plan_options *o = p->o;
-    int r = o->before_prune ? o->before_prune(o->arg, p->client) : 0;
-
-    if (r == 0)
-        r = schedule_each(p->client, &(struct schedule_filter){.labels = o->labels}, plan_prune, p);
-    return r == 0 && o->after_prune ? o->after_prune(o->arg) : r;
 }
 
 /* The node checks each definition alone. It cannot know which others the plan makes or deletes. */
@@ -418,6 +415,8 @@ static int make_plan(struct plan *p) {
     int r = client_feature_level(p->client, &level, &e) != 0 ? cli_fail("plan", &e) : 0;
 
     p->knows_sources = level >= FSM_HOSTS_LEVEL;
+    if (r == 0 && p->o->before_plan)
+        r = p->o->before_plan(p->o->arg, p->client, p->knows_sources);
     for (size_t i = 0; r == 0 && i < p->wanted->count; i++) {
         r = plan_one(p, i);
         if (r == EXIT_CODE_USAGE || p->steps[i].failed) {
@@ -432,7 +431,8 @@ static int make_plan(struct plan *p) {
         return code;
     }
     if (r == 0 && p->o->prune)
-        r = plan_deletions(p);
+        r = schedule_each(p->client, &(struct schedule_filter){.labels = p->o->labels}, plan_prune,
+                          p);
     for (size_t i = 0; r == 0 && i < p->wanted->count; i++)
         r = check_followed(p, &p->steps[i]);
     if (r == 0)
@@ -599,6 +599,8 @@ static void record_sources(struct plan *p) {
         s->spec->source = s->new_source;
         if (schedule_try_update(p->client, s->spec, s->version, &res, &e) != 0)
             text_warn("%s: this file was not recorded as its owner: %s", s->label, e.message);
+        else
+            s->version = res->schedule->version;
     }
 }
 
@@ -614,6 +616,7 @@ static int take_step(struct plan *p, struct step *s, struct client_error *e) {
     case ACTION_CREATE:
         r = schedule_try_create(p->client, s->spec, s->pause == SCHEDULE_PAUSE_ON,
                                 cli_key(NULL, key), &res, e);
+        s->version = r == 0 ? res->schedule->version : 0;
         break;
     case ACTION_UPDATE:
         r = redefine(p, s, e);
@@ -641,6 +644,7 @@ static size_t take_level(struct plan *p, uint32_t depth, bool deletes) {
             continue;
         s->failed = true;
         failed++;
+        p->has_conflict |= r == RPC_ABORTED || (r == RPC_NOT_FOUND && deletes);
         r = fail(p, s, &e);
         p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
     }
@@ -651,6 +655,8 @@ static void take_steps(struct plan *p) {
     uint32_t deepest = 0;
     size_t failed = 0;
 
+    if (p->o->before_changes)
+        p->o->before_changes(p->o->arg, p->client);
     for (size_t i = 0; i < p->count; i++)
         deepest = MAX(deepest, p->steps[i].depth);
     for (uint32_t depth = 0; depth <= deepest; depth++)
@@ -669,6 +675,48 @@ static void take_steps(struct plan *p) {
         fprintf(stderr, "chronos: %zu of the changes failed%s\n", failed,
                 failed < p->count - count_action(p, ACTION_NONE) ? "; the others were applied"
                                                                  : "");
+}
+
+/* The stored schedules after the changes, compared with what the plan has read or written. */
+struct outcome {
+    const struct plan *plan;
+    size_t missing; /* of the wanted schedules that should exist */
+    bool differs;
+};
+
+static int compare_outcome(void *arg, const Chronos__V1__Schedule *stored) {
+    struct outcome *x = arg;
+    const struct plan *p = x->plan;
+    const size_t i = schedule_list_find(p->wanted, stored->spec->name);
+    const enum schedule_pause pause = schedule_own_pause(stored);
+
+    if (i == SIZE_MAX) {
+        x->differs |= p->o->is_stray(p->o->arg, stored);
+        return 0;
+    }
+    x->missing -= p->steps[i].version != 0;
+    x->differs |= stored->version != p->steps[i].version ||
+                  (!p->steps[i].failed && pause != SCHEDULE_PAUSE_UNSAID &&
+                   p->wanted->pauses[i] != SCHEDULE_PAUSE_UNSAID && pause != p->wanted->pauses[i]);
+    return 0;
+}
+
+/* Sets *ret_raced. Of several simultaneous commands, the one that writes last reads after all
+ * writes, so it detects any mixture. */
+static void detect_race(struct plan *p) {
+    struct outcome x = {.plan = p};
+    bool wrote = false;
+    int r;
+
+    for (size_t i = 0; i < p->count; i++) {
+        wrote |= p->steps[i].action != ACTION_NONE || p->steps[i].new_source;
+        x.missing += i < p->wanted->count && p->steps[i].version != 0;
+    }
+    if (!wrote || p->worst == EXIT_CODE_UNAVAILABLE || p->worst == EXIT_CODE_UNCLEAR)
+        return;
+    r = schedule_each(p->client, &(struct schedule_filter){0}, compare_outcome, &x);
+    *p->o->ret_raced = r == 0 && (x.differs || x.missing > 0 || p->has_conflict);
+    p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
 }
 
 /* Warns once about the new schedules whose author may have meant local times. */
@@ -721,7 +769,9 @@ int schedule_carry_out(const struct schedule_plan_options *o, const struct sched
         return r;
     if (r == 0 && !o->dry_run)
         take_steps(&p);
-    if (r == 0 && o->common->output == CLI_JSON)
+    if (r == 0 && !o->dry_run && o->is_stray)
+        detect_race(&p);
+    if (r == 0 && o->common->output == CLI_JSON && !(o->repeats && *o->ret_raced))
         print_json(&p);
     return r != 0 ? r : p.worst;
 }

@@ -573,6 +573,22 @@ static int read_list(const struct reader *r, const yaml_node_t *n, struct schedu
     return rc == 0 ? schedule_list_check_names(ret, r->arena, r->tree.reterr) : rc;
 }
 
+bool schedule_yaml_is_source_name(const char *text) {
+    return text[0] && text[strspn(text, SOURCE_NAME_CHARS)] == '\0';
+}
+
+static int read_source(const struct reader *r, const yaml_node_t *n, struct schedule_list *ret) {
+    const char *name = yaml_tree_text(n);
+
+    if (ret->source)
+        return refuse(r, n, "source", "duplicate key; remove one");
+    /* An empty value is probably an unset variable of a template, so it does not mean "absent". */
+    if (!name || yaml_tree_is_null(n) || !schedule_yaml_is_source_name(name))
+        return refuse(r, n, "source", "must be a name of [A-Za-z0-9._-], such as billing");
+    ret->source = must_have(arena_strdup(r->arena, name));
+    return 0;
+}
+
 static int read_document(struct reader *r, struct schedule_list *ret) {
     const yaml_node_t *root = yaml_document_get_root_node(&r->tree.document);
     const yaml_node_t *key, *list = NULL;
@@ -589,10 +605,16 @@ static int read_document(struct reader *r, struct schedule_list *ret) {
         key = node(r, p->key);
         if (is_extension(yaml_tree_text(key)))
             continue;
+        if (yaml_tree_text(key) && strcmp(yaml_tree_text(key), "source") == 0) {
+            if (read_source(r, node(r, p->value), ret) != 0)
+                return 1;
+            continue;
+        }
         if (!yaml_tree_text(key) || strcmp(yaml_tree_text(key), "schedules") != 0)
-            return refuse(r, key, yaml_tree_text(key) ? yaml_tree_text(key) : "a key",
-                          "unknown key; the top level allows only schedules and custom keys that "
-                          "start with x-");
+            return refuse(
+                r, key, yaml_tree_text(key) ? yaml_tree_text(key) : "a key",
+                "unknown key; the top level allows only schedules, source and custom keys "
+                "that start with x-");
         if (list)
             return refuse(r, key, "schedules", "duplicate key; remove one");
         list = node(r, p->value);

@@ -1,5 +1,6 @@
 /* Schedules in YAML: what `schedule apply` reads and `schedule export` writes.
  *
+ *   source: backups              # optional
  *   schedules:
  *     - name: nightly
  *       cron: "0 2 * * *"          # one, or a list
@@ -17,6 +18,7 @@
 
 #define SCHEDULE_YAML_BYTES_MAX ((size_t) 64 * 1024 * 1024)
 #define SCHEDULE_YAML_COUNT_MAX 100000
+#define SOURCE_NAME_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 
 /* What a file says of a pause. A pause is state, and no part of the definition. */
 enum schedule_pause { SCHEDULE_PAUSE_UNSAID, SCHEDULE_PAUSE_ON, SCHEDULE_PAUSE_OFF };
@@ -28,7 +30,11 @@ struct schedule_list {
     enum schedule_pause *pauses;       /* of each */
     const char ***step_places; /* of each, the places of its steps; NULL if it has none in a file */
     size_t count;
+    const char *source; /* the key `source` of a whole file, or NULL */
 };
+
+/* Returns true if @text is valid as the key `source`, or as the option --source. */
+bool schedule_yaml_is_source_name(const char *text);
 
 /* Append one. @spec and @place are borrowed. */
 void schedule_list_add(struct schedule_list *l, Chronos__V1__ScheduleSpec *spec, const char *place,

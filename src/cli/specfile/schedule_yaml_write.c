@@ -213,6 +213,11 @@ static void write_schedule(const Chronos__V1__ScheduleSpec *spec, bool paused, s
 }
 
 void schedule_yaml_write(const struct schedule_list *l, struct buf *out) {
+    if (l->source) {
+        must_print(out, "source: ");
+        write_text(l->source, out);
+        must_print(out, "\n");
+    }
     must_print(out, l->count > 0 ? "schedules:" : "schedules: []\n");
     for (size_t i = 0; i < l->count; i++) {
         must_print(out, "\n");
@@ -294,7 +299,8 @@ static void put_params(struct buf *out, const Chronos__V1__ScheduleSpec *spec) {
 }
 
 void schedule_yaml_as_json(const struct schedule_list *l, struct buf *out) {
-    cli_json_put(out, AS_TEXT(NULL, "{"), AS_TEXT("schedules", "["));
+    cli_json_put(out, AS_TEXT(NULL, "{"), ONLY_IF(l->source, AS_STRING("source", l->source)),
+                 AS_TEXT("schedules", "["));
     for (size_t i = 0; i < l->count; i++) {
         cli_json_put(out, AS_TEXT(NULL, "{"));
         for (size_t k = 0; k < schedule_fields_count; k++)

@@ -13,7 +13,7 @@
 struct export_values {
     struct cli_common common;
     struct arg_list labels;
-    const char *default_user, *revision;
+    const char *default_user, *revision, *source;
     bool crontab, user_column;
 };
 
@@ -97,11 +97,15 @@ static int run_export(void *values, char **rest, size_t rest_count) {
     const struct export_values *v = values;
     struct schedule_filter f = {.labels = &v->labels};
     _cleanup_(client_freep) struct client *c = NULL;
-    struct export x = {.is_crontab = v->crontab};
+    struct export x = {.is_crontab = v->crontab, .list.source = v->source};
     int r = 0;
 
     if (v->common.output == CLI_JSON && v->crontab)
         return cli_usage("--crontab cannot be combined with --output json");
+    if (v->source && v->crontab)
+        return cli_usage("--crontab cannot be combined with --source");
+    if (v->source && !schedule_yaml_is_source_name(v->source))
+        return cli_usage("--source: must consist of [A-Za-z0-9._-]");
     if (v->user_column && !v->crontab)
         r = cli_usage("--user-column requires --crontab");
     if (v->default_user && !v->user_column)
@@ -132,6 +136,8 @@ static const struct arg_option export_options[] = {
                 "only schedules with this label"),
     STRING_OPTION("revision", 0, "N", offsetof(struct export_values, revision),
                   "export this revision of one schedule"),
+    STRING_OPTION("source", 0, "NAME", offsetof(struct export_values, source),
+                  "write this name as the file's key \"source\"; it selects no schedules"),
     FLAG_OPTION("crontab", 0, offsetof(struct export_values, crontab),
                 "write a crontab instead of YAML"),
     FLAG_OPTION("user-column", 0, offsetof(struct export_values, user_column),
@@ -149,7 +155,7 @@ const struct arg_command cmd_schedule_export = {
         "Fields that have their default value are omitted. A schedule that a crontab cannot\n"
         "express is replaced by a comment, and counted on standard error.",
     .examples =
-        "  chronos schedule export > schedules.yaml\n"
+        "  chronos schedule export --source billing > schedules.yaml\n"
         "  chronos schedule export --crontab -l team=billing\n"
         "  chronos schedule export report backup",
     ARG_OPTIONS(export_options, struct export_values),

@@ -507,7 +507,7 @@ struct applying {
     struct bytesmap doomed;    /* the names of the schedules that have no entry */
 };
 
-static bool may_prune(void *arg, const Chronos__V1__Schedule *stored, _unused_ bool knows_sources) {
+static bool may_prune(void *arg, const Chronos__V1__Schedule *stored) {
     return bytesmap_get(&((struct applying *) arg)->doomed, slice_of_text(stored->spec->name));
 }
 

@@ -44,9 +44,10 @@ Chronos__V1__ScheduleOwner schedule_owner_of(const Chronos__V1__Schedule *s) {
 bool schedule_owner_is_mark(const char *key) {
     return strstr(key, CRONTAB_LABEL_PREFIX) == key || strcmp(key, APP_LABEL) == 0 ||
            strcmp(key, SDK_LABEL) == 0 || strcmp(key, PROGRAM_LABEL) == 0 ||
-           strcmp(key, EXTERNAL_LABEL) == 0;
+           strcmp(key, EXTERNAL_LABEL) == 0 || strcmp(key, LEFT_BY_LABEL) == 0;
 }
 
 bool schedule_source_is_named(const char *source) {
-    return source[0] && strcmp(source, PIPE_SOURCE) != 0 && strstr(source, LONG_SOURCE) != source;
+    return source[0] && strcmp(source, PIPE_SOURCE) != 0 && strstr(source, PIPE_PREFIX) != source &&
+           strstr(source, LONG_SOURCE) != source;
 }

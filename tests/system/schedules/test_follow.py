@@ -112,7 +112,7 @@ def test_files(c):
             out = w.cli("schedule", "apply", "-f", "-", *options, *dry, stdin=text.encode())
             c.check(f"a conflict with stored schedules changes nothing {dry}: {expected}",
                     out[0] == 2 and expected in out[2] and w.cli("schedule", "export")[1] == before, out)
-    out = w.cli("schedule", "apply", "--prune", "-f", "-", stdin=b"schedules: []\n")
+    out = w.cli("schedule", "apply", "--prune", "--all", "-f", "-", stdin=b"schedules: []\n")
     c.check("and goes after them", out[0] == 0 and "3 to delete" in out[1], out)
     c.equal("all of them", json.loads(w.cli("schedule", "list", "-o", "json")[1])["schedules"], [])
     w.stop()

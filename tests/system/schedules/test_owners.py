@@ -39,7 +39,7 @@ rename           =      =      =      =      =      =      =
 rollback         =      =      =      =      =      =      none
 copy_by_api      none   none   none   none   none   none   none
 copy_by_file     file   file   file   file   file   no     file
-copy_by_pipe     pipe   pipe   gone   pipe   pipe   no     pipe
+copy_by_pipe     pipe   pipe   pipe   pipe   pipe   no     pipe
 apply            file   no     file   no     file   =      file
 apply_by_pipe    pipe   =      =      =      =      =      pipe
 take_over        file   file   file   file   file   =      file
@@ -109,8 +109,8 @@ class World(Fixture):
         text = json.dumps({"schedules": [{"name": NAME, "cron": NEVER, "job": {"task": "work"}}] * defines})
         if kind == "file":
             return self.apply_file("ours", text, "--prune")
-        if kind == "pipe":
-            return self.schedule("apply", "-f", "-", "--prune", stdin=text)
+        if kind == "pipe":  # An empty pipe has nothing that identifies its earlier schedules.
+            return self.schedule(*(["apply", "-f", "-", "--prune"] if defines else ["delete", NAME]), stdin=text)
         if kind == "app":
             return self.sync("shop", *[NAME] * defines)
         if kind == "import":

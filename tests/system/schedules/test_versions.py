@@ -15,7 +15,7 @@ from tests.system.lib import checks, manual, processes
 from tests.system.lib.cluster import BIN, Cluster, cli
 from tests.system.lib.fixture import Fixture
 
-PIPE = "standard input"
+PIPE = "pipe://"
 GUIDE = "docs/guide/schedules-in-git.md"
 NEVER = "0 3 29 2 *"
 Result = tuple[int, str]  # the exit code, and both output streams
@@ -226,8 +226,9 @@ def test_ownership(c: checks.Checks, w: World) -> None:
     c.equal("none of that changed a schedule or its owner", w.sources(""), before)
     expect(c, "an export of all owners can be applied",
            w.schedule("apply", "-f", "-", stdin=w.cli("schedule", "export")), 0, "0 to change")
-    c.equal("it adopts only the schedules without an owner", w.sources(""),
-            {name: source or ("" if name == "o-app" else PIPE) for name, source in before.items()})
+    c.equal("it adopts only the schedules without an owner",
+            {name: source[:len(PIPE)] for name, source in w.sources("").items() if source != before[name]},
+            {name: PIPE for name, source in before.items() if not source and name != "o-app"})
     w.write("temporary.yaml", document("o-blue", more="description: edited"))
     expect(c, "a local file can edit the schedule of another", w.schedule("apply", "-f", "temporary.yaml"), 0, "undo")
     w.write("temporary.yaml", document("n-a", more="description: edited"))
@@ -239,11 +240,11 @@ def test_ownership(c: checks.Checks, w: World) -> None:
 
 
 def test_plain_files(c: checks.Checks, w: World) -> None:
-    """--prune keeps the schedules that no file defined. A pipe prunes those that pipes defined."""
+    """--prune keeps the schedules that no file defined, and those of other pipes."""
     deep = "/".join(["d" * 100] * 3) + "/a.yaml"
     w.git("init plain")
     w.schedule("import", "-", "--anywhere", "-u", "root", "--prefix", "f-cron-", stdin=f"{NEVER} /bin/true\n")
-    owned = {name for name, source in w.sources("").items() if source != PIPE} | {"f-manual"}
+    owned = {*w.sources(""), "f-manual", "f-piped"}
     w.cli("schedule", "create", "f-manual", "--cron", NEVER, "--", "true")
     w.schedule("apply", "-f", "-", stdin=document("f-piped"))
     c.check("a crontab entry is imported", any(name.startswith("f-cron") for name in owned), owned)
@@ -252,10 +253,10 @@ def test_plain_files(c: checks.Checks, w: World) -> None:
         for args in ((), ("--check",)):
             expect(c, f"{path[:20]} {args} deletes nothing",
                    w.schedule("apply", "-f", path, *args, stdin=document("f-kept")), 0, "0 to delete")
-        expect(c, "--prune names what it deletes and counts what it keeps",
+        expect(c, "--prune names or counts what it keeps",
                w.schedule("apply", "-f", path, "--prune", stdin=document("f-kept")), 0, "add --all",
-               "of other sources", "- f-piped" if path == "-" else "0 to delete")
-        c.equal("only the schedules of pipes are gone", set(w.sources("")), owned | {"f-kept"})
+               "of other sources", "0 to delete", "f-piped")
+        c.equal("no schedule is gone", set(w.sources("")), owned | {"f-kept"})
         result = w.schedule("delete", "f-kept")
         c.equal("deleting a schedule warns if it has an owner", (result[0], "next apply will recreate" in result[1]),
                 (0, path not in ("-", deep)))
@@ -268,110 +269,6 @@ def test_plain_files(c: checks.Checks, w: World) -> None:
            "not recorded as its owner", "--allow shell")
 
 
-# Each case has the earlier path of a file, its present path, what became of the earlier file, and the exit codes of a
-# prune if the file still defines one of its schedules, and if it defines only new ones.
-MOVES = [("v1/s.yaml", "v2/s.yaml", "kept", 0, 2),
-         ("app-1.9/etc/s.yaml", "app-1.10/etc/s.yaml", "kept", 0, 2),
-         ("3f2a9c1/s.yaml", "b07e44d/s.yaml", "kept", 0, 2),
-         ("tmp.abc/s.yaml", "tmp.xyz/s.yaml", "removed", 0, 2),
-         ("git/old.yaml", "git/new.yaml", "removed", 2, 2),
-         ("app-v1.9/s.yaml", "app-v2.0/s.yaml", "kept", 0, 2),
-         ("api-v1/s.yaml", "api-v2/s.yaml", "kept", 2, 0),
-         ("red/s.yaml", "blue/s.yaml", "kept", 2, 0),
-         ("tenants/1001/s.yaml", "tenants/1002/s.yaml", "kept", 2, 0),
-         ("111122223333/s.yaml", "444455556666/s.yaml", "kept", 2, 0),
-         ("10.0.0.1/s.yaml", "10.0.0.2/s.yaml", "kept", 2, 0),
-         ("20260101120000/s.yaml", "20260102093000/s.yaml", "kept", 0, 2),
-         ("us-east-1/s.yaml", "us-east-2/s.yaml", "kept", 2, 0),
-         ("team1.yaml", "team2.yaml", "kept", 2, 0),
-         ("s.yaml", "-", "kept", 2, 0),
-         ("-", "s.yaml", "kept", 2, 0)]
-
-
-def deploy(w: World, path: str, *names: str, options: tuple[str, ...] = ("--prune",), token: str = "") -> Result:
-    if path != "-":
-        w.write(path, document(*names))
-    return w.schedule("apply", "-f", path, *options, stdin=document(*names), token=token)
-
-
-def clear(w: World) -> None:
-    w.cli("schedule", "apply", "-f", "-", "--prune", "--all", "--take-over", stdin=document().encode())
-
-
-def test_moved_files(c: checks.Checks, w: World) -> None:
-    """A prune deletes the schedules that were removed from a moved file, or changes nothing and fails."""
-    w.git("init git")
-    for old, new, fate, *codes in MOVES:
-        for name, code in zip(("stays", "fresh"), codes, strict=True):
-            clear(w)
-            deploy(w, "other/team.yaml", "theirs")
-            deploy(w, old, "stays", "removed")
-            if fate == "removed":
-                (w.dir / old).unlink()
-            result = deploy(w, new, name)
-            left = {"stays", "removed"} if code else {"stays"} if name == "stays" else {"stays", "removed", "fresh"}
-            c.equal(f"{old} becomes {new} and defines {name}",
-                    (result[0], set(w.sources("")) - {"theirs"}, "theirs" in w.sources("")), (code, left, True))
-            c.check("and a rejection names the schedule", code == 0 or "removed (" in result[1], result)
-    clear(w)
-    deploy(w, "git/before.yaml", "a", "b")
-    (w.dir / "git/before.yaml").unlink()
-    expect(c, "a renamed file's removed schedule is drift",
-           deploy(w, "git/after.yaml", "a", options=("--check",)), 1, "- b")
-    clear(w)
-    deploy(w, "v1/s.yaml", "a", "b")
-    expect(c, "a moved file can be applied without --prune", deploy(w, "v2/s.yaml", "a", "c", options=()), 0)
-    expect(c, "its removed schedule is drift", deploy(w, "v2/s.yaml", "a", "c", options=("--check",)), 1, "- b")
-    expect(c, "and is pruned later", deploy(w, "v2/s.yaml", "a", "c"), 0, "- b")
-    expect(c, "the next version prunes again", deploy(w, "v3/s.yaml", "a"), 0, "- c")
-    deploy(w, "v3/emptied.yaml", "d")
-    deploy(w, "v3/separate.yaml", "e")
-    w.write("v4/emptied.yaml", document())
-    both = ("-f", "v4/emptied.yaml", "--prune")
-    expect(c, "a file that the new version lacks is in doubt", deploy(w, "v4/s.yaml", "a", options=both), 2, "e (")
-    w.write("v4/separate.yaml", document("e"))
-    expect(c, "an emptied file moves with its neighbor", deploy(w, "v4/s.yaml", "a", options=both), 0, "- d",
-           "1 to delete")
-    deploy(w, "v4/separate.yaml", "e")
-    (w.dir / "v4/separate.yaml").unlink()
-    expect(c, "a removed file is in doubt", deploy(w, "v4/s.yaml", "a"), 2, "e (")
-    expect(c, "--source ends the doubt",
-           deploy(w, "v4/s.yaml", "a", options=("--prune", "--source", "mine", "--take-over")), 0, "0 to delete")
-    for version, names in (("r1", ("f", "g")), ("r2", ("f",))):
-        w.write(f"{version}/all/s.yaml", document(*names))
-        expect(c, f"a directory is applied as {version}", w.schedule("apply", f"{version}/all", "--prune"), 0)
-    c.equal("and is pruned like a file", set(w.sources("")), {"a", "e", "f"})
-    deploy(w, "releases/41/s.yaml", "l", "m")
-    expect(c, "--take-over does not hide a numbered release's removed schedule",
-           deploy(w, "releases/42/s.yaml", "l", options=("--prune", "--take-over")), 2, "m (")
-    for path, name in (("left/moves.yaml", "j"), ("left/remains.yaml", "k")):
-        deploy(w, path, name)
-    (w.dir / "right").mkdir()
-    (w.dir / "left/moves.yaml").rename(w.dir / "right/moves.yaml")
-    expect(c, "a file moves without its former neighbor", w.schedule("apply", "right", "--prune"), 0, "0 to delete")
-    for names, summary in ((("h", "i"), "2 to create"), (("h",), "- i")):
-        expect(c, f"a path that is too long for a source prunes: {summary}",
-               deploy(w, "/".join(["e" * 100] * 3), *names), 0, summary)
-
-
-def test_first_prune(c: checks.Checks, w: World) -> None:
-    """The schedules of release 0.4.0 have no owner, like those of `schedule create`."""
-    other = w.token("other-team", "--role", "operator")
-    for path in ("first.yaml", "-"):
-        clear(w)
-        for name, token in (("stays", ""), ("removed", ""), ("theirs", other)):
-            w.schedule("create", name, "--cron", NEVER, "--", "/bin/true", token=token)
-        expect(c, f"{path}: another caller's schedule is in doubt", deploy(w, path, "stays"), 2, "theirs")
-        deploy(w, "theirs.yaml", "theirs", options=(), token=other)
-        expect(c, "so is the caller's, which may be manual", deploy(w, path, "stays"), 2, "changed: removed.")
-        expect(c, "--all deletes it", deploy(w, path, "stays", options=("--prune", "--all")), 0, "- removed")
-        for name in ("adopted", "manual"):
-            w.schedule("create", name, "--cron", NEVER, "--", "/bin/true")
-        expect(c, "a later one keeps and names them", deploy(w, path, "adopted"), 0, "- stays", "schedule: manual.")
-        c.equal("the other team's schedule remains", set(w.sources("")), {"adopted", "manual", "theirs"})
-    clear(w)
-
-
 def test_recipe(c: checks.Checks, w: World) -> None:
     recipe = manual.section(GUIDE, "A CI recipe")
     review, deploy = (w.cli(*shlex.split(line)[1:]).strip() for line in manual.blocks(recipe, "sh")[0].splitlines())
@@ -382,7 +279,7 @@ def test_recipe(c: checks.Checks, w: World) -> None:
 
     def commit(text: str) -> pathlib.Path:
         """Returns a new checkout, as a CI job gets one."""
-        w.write("repo/schedules/all.yaml", text)
+        w.write("repo/schedules/all.yaml", text + "source: billing\n")
         checkout = f"checkout{len(list(w.dir.glob('checkout*')))}"
         w.git("-C repo add .", "-C repo commit -m change", f"clone --depth 1 file://{w.dir}/repo {checkout}")
         return pathlib.Path(w.dir, checkout)
@@ -425,5 +322,4 @@ def test_recipe(c: checks.Checks, w: World) -> None:
 
 if __name__ == "__main__":
     checks.run(*checks.bind(World(), test_revisions, test_all_keys, test_limit_and_restore, test_permissions,
-                            test_source_names, test_ownership, test_plain_files, test_moved_files,
-                            test_first_prune, test_recipe))
+                            test_source_names, test_ownership, test_plain_files, test_recipe))

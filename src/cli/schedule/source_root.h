@@ -1,0 +1,39 @@
+/* The sources that own schedules, and their relation to an argument of `apply` (ADR-0097).
+ *
+ *   billing:a.yaml                          with the name billing
+ *   example.com/acme/ops:schedules/a.yaml   in a git repository, by its remote
+ *   web1:/etc/schedules/a.yaml              a local file, by the host's name
+ *   pipe://5f0c2a9d41e7b386                 the schedules that a pipe has applied together
+ *
+ * An argument has a root: the source of a file, or the common prefix of the sources in a directory
+ * or with a name. Thread: the caller's. */
+#pragma once
+
+#include "cli/specfile/schedule_yaml.h"
+
+struct source_root {
+    const char *name;
+    const char *origin; /* "ORIGIN:" of a host or a repository; otherwise NULL */
+    const char *top;    /* with origin: the directory that PATH is relative to, or "" for a host */
+    bool is_prefix;
+    bool is_directory;
+};
+
+/* Returns the prefix of the sources in the directory @dir, which is absolute and has no final
+ * slash. Sets the origin and the top of @root. */
+const char *source_prefix_of(const char *dir, struct arena *arena, struct source_root *root);
+/* Returns true if a file of this name is read with its directory. */
+bool source_is_schedule_file(const char *name);
+/* Returns true if @source is the file of @root, or a file that is read with its directory. */
+bool source_is_under(const char *source, const struct source_root *root);
+/* Returns true if @source may be an earlier path of @root: it differs only in versions or in a
+ * container's id, or its file no longer exists. */
+bool source_is_similar(const char *source, const struct source_root *root);
+/* Returns true if @source is not similar to @root, and is a file of the same git checkout. */
+bool source_is_in_checkout(const char *source, const struct source_root *root);
+/* Returns true if @source is empty, or names a pipe or a local file. */
+bool source_is_local(const char *source);
+/* Returns true if @source is that of a pipe without a name. */
+bool source_is_pipe(const char *source);
+/* Returns true if @source starts with a name from the key `source` or from --source. */
+bool source_has_name(const char *source);
