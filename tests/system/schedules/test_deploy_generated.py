@@ -1,0 +1,240 @@
+#!/usr/bin/env tools/python
+"""Generated deployments of three teams on one cluster.
+
+Goal: `schedule apply` obeys the rules of deploy_oracle.py. It is also stable: --dry-run shows the same plan and changes
+nothing, and a repetition changes nothing.
+Method: the teams edit, move, split, name and roll back their files. Their hosts, paths, pipes and some names of their
+schedules are drawn independently of the team. One node serves all sequences, and a UTS namespace provides host names.
+
+The operations are the methods of Sequence whose names start with "op_".
+"""
+import collections
+import copy
+import dataclasses
+import functools
+import json
+import os
+import shutil
+import socket
+
+from tests.system.lib import checks, generated, processes
+from tests.system.lib.cluster import BIN
+from tests.system.lib.fixture import Fixture
+from tests.system.schedules.deploy_oracle import PIPE, Command, Oracle, Stored
+
+TEAMS = ("red", "green", "blue")
+HOSTS = ("ci", "ci", "3f9a1c27be04", "a81d44c09e7b", "77c0de41aa92")
+REPOSITORIES = ("mono", "mono", "tools")
+LOCAL_DIRECTORIES = ("app", "app", "svc-v1.0", "svc-v2.0", "svc-v2.1", "releases/41", "releases/42", "tmp.abc")
+REPOSITORY_DIRECTORIES = ("ops", "billing", "search", "deploy")
+FILES = ("schedules.yaml", "schedules.yaml", "schedules.yaml", "jobs.yaml", "more.yaml")
+SHARED_NAMES = ("cleanup", "report")
+SANITIZER_OPTIONS = {key: value for key, value in os.environ.items() if key.endswith("SAN_OPTIONS")}
+IN_NAMESPACE = "CHRONOS_TEST_UTS"
+
+
+def draw_place(rng, kind):
+    if kind == PIPE:
+        return f"{PIPE} -"
+    if kind == "repository":
+        return f"{rng.choice(REPOSITORIES)} {rng.choice(REPOSITORY_DIRECTORIES)}"
+    return f"{rng.choice(HOSTS)} {rng.choice(LOCAL_DIRECTORIES)}"
+
+
+def generate(rng):
+    kinds = [rng.choice(("host", "host", "repository", "repository", PIPE)) for _ in range(2)]
+    numbers = iter(range(1, 1000))
+
+    def add(team):
+        name = rng.choice(SHARED_NAMES) if rng.random() < 0.25 else f"job{next(numbers)}"
+        return f"add {team} {name} {rng.choice(FILES)}"
+
+    def move(team):
+        return (f"move {team} {draw_place(rng, rng.choice(kinds))} {rng.choice(('files', 'directory'))} "
+                f"{rng.choice(('copy', 'rename'))}")
+
+    def apply(team):
+        options = [word for word, chance in (("prune", 0.85), ("insist", 0.6), ("twice", 0.2)) if rng.random() < chance]
+        return " ".join(["apply", team, *options])
+
+    sequence = []
+    for team in TEAMS:
+        sequence += [move(team), *(add(team) for _ in range(rng.randint(1, 5))), apply(team)]
+    for _ in range(rng.randint(4, 8)):
+        team, other = rng.sample(TEAMS, 2)
+        for _ in range(rng.randint(1, 3)):
+            pick = rng.randrange(6)
+            sequence += rng.choices([
+                [add(team)], [f"remove {team} {pick}"], [f"remove {team} {pick}", add(team)], [move(team)],
+                [f"rename-file {team} {pick} {rng.choice(FILES)}"], [f"give {team} {other} {pick}", apply(other)],
+                [f"roll-back {team} {pick}"], [f"pause {team} {pick}"], [f"by-hand job{next(numbers)}"],
+                [f"name {team} {rng.choice(('key', 'key', 'option'))}"]], (3, 5, 2, 6, 1, 2, 2, 2, 1, 1))[0]
+        sequence.append(apply(team))
+    return sequence
+
+
+@dataclasses.dataclass
+class Deployment:
+    origin: str = PIPE
+    directory: str = "-"
+    form: str = "files"
+    naming: str = ""  # "key" or "option"
+    files: dict[str, str] = dataclasses.field(default_factory=dict)  # the file of each schedule
+
+
+@functools.cache
+def world():
+    return Fixture(1, workers=False)
+
+
+class Sequence:
+    def __init__(self):
+        self.w = world()
+        self.tree = self.w.dir / "tree"
+        self.oracle = Oracle()
+        self.teams = collections.defaultdict(Deployment)
+        self.disks = collections.defaultdict(dict)  # for each origin, the team and the text of each path
+        self.history = collections.defaultdict(list)  # for each team, its applied deployments with their disks
+        self.counts = collections.Counter()
+        self.trace = []
+        for name in self.stored():
+            self.w.client.schedule("DeleteSchedule", name=name)
+
+    def stored(self):
+        return {s.spec.name: Stored(s.spec.source, s.version, s.paused)
+                for s in self.w.client.schedule("ListSchedules").schedules}
+
+    def pick(self, team, number):
+        names = list(self.teams[team].files)
+        return names[int(number) % len(names)] if names else None
+
+    def remove_files(self, team):
+        d = self.teams[team]
+        self.disks[d.origin] = {path: file for path, file in self.disks[d.origin].items()
+                                if file[0] != team or not path.startswith(f"{d.directory}/")}
+
+    def op_add(self, team, name, file):
+        self.teams[team].files[name] = file
+
+    def op_remove(self, team, number):
+        self.teams[team].files.pop(self.pick(team, number), None)
+
+    def op_give(self, team, other, number):
+        if name := self.pick(team, number):
+            self.teams[other].files[name] = self.teams[team].files.pop(name)
+            self.write(team)
+
+    def op_rename_file(self, team, number, new):
+        d = self.teams[team]
+        old = d.files.get(self.pick(team, number))
+        d.files = {name: new if file == old else file for name, file in d.files.items()}
+
+    def op_move(self, team, origin, directory, form, how):
+        if how == "rename":
+            self.remove_files(team)
+        d = self.teams[team]
+        d.origin, d.directory, d.form = origin, directory, form
+
+    def op_name(self, team, how):
+        self.teams[team].naming = how
+
+    def op_roll_back(self, team, number):
+        """Returns to an earlier deployment. In a repository, that also reverts the files of the other teams."""
+        if self.history[team]:
+            d, disk = copy.deepcopy(self.history[team][int(number) % len(self.history[team])])
+            self.teams[team] = d
+            if d.origin in REPOSITORIES:
+                self.disks[d.origin] = disk
+
+    def op_pause(self, team, number):
+        if (name := self.pick(team, number)) in self.stored():
+            self.w.client.schedule("PauseSchedule", name=name)
+
+    def op_by_hand(self, name):
+        self.w.cli("schedule", "create", name, "--cron", "@manual", "--task", "work")
+        self.oracle.create_by_hand(name)
+
+    def document(self, team, names):
+        return json.dumps({**({"source": team} if self.teams[team].naming == "key" else {}), "schedules": [
+            {"name": name, "cron": "@manual", "job": {"task": team}} for name in names]})
+
+    def write(self, team):
+        """Replaces the team's files on its disk, and returns the paths to apply."""
+        d = self.teams[team]
+        self.remove_files(team)
+        disk = self.disks[d.origin]
+        files = {f"{d.directory}/{file}": file for file in sorted(d.files.values()) or FILES[:1]}
+        if d.form == "directory":
+            for path in [path for path in disk if path.startswith(f"{d.directory}/")]:
+                del disk[path]
+        for path, file in files.items():
+            disk[path] = team, self.document(team, [name for name in d.files if d.files[name] == file])
+        return ("-",) if d.origin == PIPE else (f"{d.directory}/",) if d.form == "directory" else tuple(files)
+
+    def enter(self, origin):
+        """Gives the test the files and the host name of the origin."""
+        shutil.rmtree(self.tree, ignore_errors=True)
+        self.tree.mkdir()
+        files = {path: text for path, (_, text) in self.disks[origin].items() if origin != PIPE}
+        if origin in REPOSITORIES:
+            files[".git/config"] = f'[remote "origin"]\nurl = https://git.example.com/acme/{origin}.git\n'
+        for path, text in files.items():
+            (self.tree / path).parent.mkdir(parents=True, exist_ok=True)
+            (self.tree / path).write_text(text, encoding="utf-8")
+        socket.sethostname(origin)
+
+    def run(self, command, *options):
+        args = [*(f"--file={path}" for path in command.paths), *options,
+                *(["--source", command.name] if command.name and not command.has_key else [])]
+        code, out, err = processes.run(
+            [BIN, "schedule", "apply", *args], cwd=self.tree, stdin=self.document(command.team, command.files).encode(),
+            env={"CHRONOS_ADDRESS": self.w.cluster.addresses, "HOME": str(self.w.dir), **SANITIZER_OPTIONS})
+        self.trace.append(f"    on {command.origin}: apply {' '.join(args)}: exit code {code}\n{out}{err}")
+        return code, out, err
+
+    def apply(self, command, options, is_twice):
+        before = self.stored()
+        preview = self.run(command, *options, "--dry-run") if is_twice else None
+        if is_twice and self.stored() != before:
+            self.oracle.fail("Stable: --dry-run changed something", command.team)
+        code, out, err = self.run(command, *options)
+        after = self.stored()
+        self.oracle.judge(command, code, out + err, before, after)
+        self.counts.update(applies=1, rejections=code == 2, deletions=len(before.keys() - after.keys()))
+        if preview and (preview[0], preview[1].replace(" (dry run: nothing was changed)", "")) != (code, out):
+            self.oracle.fail("Stable: --dry-run showed another plan", f"{preview[1]} instead of {out}")
+        if code == 0 and is_twice and (self.run(command, *options)[0], self.stored()) != (0, after):
+            self.oracle.fail("Stable: a repetition changed something", command.team)
+        if code == 0 and self.oracle.left_by(command.team):
+            self.counts.update(reminders=1)
+            self.oracle.judge_check(command.team, "".join(self.run(command, "--check")[1:]))
+        return code
+
+    def op_apply(self, team, *words):
+        """With "insist", a rejected command is repeated with --take-over. "twice" also checks its stability."""
+        d = self.teams[team]
+        paths = self.write(team)
+        self.enter(d.origin)
+        command = Command(team, team if d.naming else "", d.naming == "key", d.origin, paths,
+                          {name: f"{d.directory}/{file}" for name, file in d.files.items()},
+                          frozenset(self.disks[d.origin] if d.origin in REPOSITORIES else ()), "prune" in words)
+        options = ["--prune"] * command.prune
+        if self.apply(command, options, "twice" in words) == 2 and "insist" in words:
+            self.apply(command, [*options, "--take-over"], "twice" in words)
+        self.history[team].append(copy.deepcopy((d, self.disks[d.origin])))
+
+
+def execute(operations):
+    s = Sequence()
+    for operation in operations:
+        verb, *arguments = operation.split()
+        s.trace.append(operation)
+        getattr(s, f"op_{verb.replace('-', '_')}")(*arguments)
+    return generated.Result(s.oracle.violations, s.counts, s.trace)
+
+
+if __name__ == "__main__":
+    if not os.environ.get(IN_NAMESPACE):
+        os.environ[IN_NAMESPACE] = "yes"
+        checks.restart_in_namespaces("--uts")
+    generated.main(generate, execute, range(1, 61))
