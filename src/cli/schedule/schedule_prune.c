@@ -253,11 +253,26 @@ static bool is_doubtful(const struct prune *p, const struct prune_source *s) {
     return s->defined > 0;
 }
 
+/* Returns the source that stands for the deployment in the label @left_by, if the files define a
+ * schedule of it. The label names only one file, which may have been removed from its directory. */
+static const struct prune_source *find_mover(const struct prune *p, const char *left_by) {
+    const struct prune_source *s = bytesmap_get(&p->sources, slice_of_text(left_by));
+    const size_t len = source_is_pipe(left_by) ? 0 : parent_length(left_by, strlen(left_by));
+
+    if (s && s->defined > 0)
+        return s;
+    for (s = len > 0 ? p->first_source : NULL; s; s = s->next)
+        if (s->defined > 0 && parent_length(s->name, strlen(s->name)) == len &&
+            strncmp(s->name, left_by, len) == 0)
+            return s;
+    return NULL;
+}
+
 /* Applies the rules for a schedule of another source. */
 static void judge_by_move(const struct prune *p, struct prune_extra *x) {
     const struct claims *c = p->claims;
     const struct prune_source *d = predecessor(p, x->source);
-    const struct prune_source *mover = bytesmap_get(&p->sources, slice_of_text(x->left_by));
+    const struct prune_source *mover = find_mover(p, x->left_by);
     const struct prune_source *heir = d ? d : mover ? mover->deployment : NULL;
 
     if (is_superseded(p, d) && !x->is_paused) {
@@ -265,10 +280,10 @@ static void judge_by_move(const struct prune *p, struct prune_extra *x) {
     } else if (heir && !claims_own(c, x->left_by)) {
         x->fate = FATE_LEFT;
         x->new_left_by = source_is_pipe(heir->taker) ? p->pipe : heir->taker;
-    } else if (claims_own(c, x->left_by) || (mover && mover->defined > 0) ||
+    } else if (claims_own(c, x->left_by) || mover ||
                claims_locate(c, x->left_by, source_is_under)) {
         x->fate = FATE_LEFT;
-    } else if (is_doubtful(p, x->source)) {
+    } else if (is_doubtful(p, x->source) || claims_locate(c, x->left_by, source_is_similar)) {
         x->fate = FATE_DOUBTFUL;
     }
 }
