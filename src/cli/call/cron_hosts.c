@@ -2,9 +2,7 @@
 
 #include "cli/call/schedule_calls.h"
 #include "cli/must.h"
-#include "common/client/worker_dir.h"
 
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -44,22 +42,6 @@ bool cron_hosts_is_paused(const Chronos__V1__Schedule *s) {
     return s->cron_start
                ? s->cron_start->paused_until_ms < 0 || s->cron_start->paused_until_ms > cli_now_ms()
                : s->paused;
-}
-
-void cron_hosts_describe_boots(const char *dir, bool to_cron, struct buf *out) {
-    struct worker_facts worker;
-    struct host_claim c;
-
-    if (worker_dir_read_facts(dir, &worker) < 0 || !worker_dir_read_copy(worker.directory, &c))
-        return;
-    for (const struct host_boot_item *b = c.items; b < c.items + c.items_count; b++)
-        if (to_cron ? host_boot_is_waiting(b) : b->state == BOOT_AWAITED)
-            must_print(
-                out,
-                "The @reboot entry %s has not started in this boot, and %s will not start it.\n",
-                b->schedule[0] ? b->schedule : "without a schedule",
-                to_cron ? "cron" : "another cluster");
-    free(c.items);
 }
 
 void cron_hosts_warn(const char *worker, const char *change) {

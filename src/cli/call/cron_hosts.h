@@ -15,11 +15,6 @@ bool cron_hosts_contain(const struct buf *hosts, const char *worker);
  * an old copy. */
 bool cron_hosts_is_paused(const Chronos__V1__Schedule *s);
 
-/* Appends to @out a line for each @reboot entry that the worker in @dir has yet to start in this
- * boot, and that a handover drops. Cron starts none of them, while another cluster drops only those
- * that the host does not start itself. */
-void cron_hosts_describe_boots(const char *dir, bool to_cron, struct buf *out);
-
 /* Waits briefly until the hosts of the entries in the @count @queues, or in all queues if @count is
  * 0, have confirmed a pause or its end. Prints a warning for each host that has not. */
 void cron_hosts_await_pause(struct client *c, char *const *queues, size_t count);

@@ -2,12 +2,14 @@
 
 #include "cli/job/cli_job.h"
 #include "cli/must.h"
+#include "lib/schedule/cron_entry.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #define PAGE_SIZE 1000
 #define COMMAND_BYTES 200
+#define AT_BOOT "starts again after the drain"
 
 struct drain_job {
     struct drain_job *next;
@@ -17,6 +19,7 @@ struct drain_job {
     uint64_t token;  /* fencing token of the attempt on the drained worker */
     int64_t ends_ms; /* when the job's time limit expires; INT64_MAX if none */
     bool once;       /* max_attempts is 1, so it cannot be requeued */
+    bool at_boot;    /* it is the run of an @reboot entry */
     bool running;    /* it was running at the last drain_jobs_look() */
     bool alone;      /* finished without being stopped; set by drain_jobs_settle */
     char outcome[256];
@@ -42,6 +45,14 @@ static struct drain_job *find(const struct drain_jobs *d, const char *id) {
 
 /* ---- running jobs --------------------------------------------------------------------------- */
 
+/* Of the mirrored crontab entries, only those with @reboot have no limit for their start. */
+static bool is_boot_run(const Chronos__V1__Job *job) {
+    for (size_t i = 0; job->spec->queue_timeout_ms == 0 && i < job->spec->n_labels; i++)
+        if (strcmp(job->spec->labels[i]->key, CRONTAB_ENTRY_LABEL) == 0)
+            return true;
+    return false;
+}
+
 static void note(struct drain_jobs *d, const Chronos__V1__Job *job) {
     struct drain_job *j = find(d, job->id);
 
@@ -55,6 +66,7 @@ static void note(struct drain_jobs *d, const Chronos__V1__Job *job) {
     (void) snprintf(j->worker, sizeof(j->worker), "%s", job->worker_id);
     (void) cli_job_command_text(job->spec, j->command, sizeof(j->command));
     j->token = job->fencing_token;
+    j->at_boot = is_boot_run(job);
     j->once = job->spec->max_attempts == 1;
     j->ends_ms = job->spec->run_timeout_ms > 0 && job->started_at_ms > 0
                      ? job->started_at_ms + job->spec->run_timeout_ms
@@ -145,7 +157,10 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
         n++;
         table_add(&t, NULL, "%s", j->id);
         table_add(&t, NULL, "%s", j->worker);
-        table_add(&t, NULL, "%s", j->once ? "fails: --max-attempts is 1" : "requeued");
+        table_add(&t, NULL, "%s",
+                  j->at_boot ? AT_BOOT
+                  : j->once  ? "fails: --max-attempts is 1"
+                             : "requeued");
         table_add(&t, NULL, "%s", j->command);
     }
     if (n > 0) {
@@ -165,12 +180,16 @@ static void judge(struct drain_job *j, const Chronos__V1__Job *now) {
     bool same = now->fencing_token == j->token;
     bool lost = now->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST ||
                 now->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
+    bool cancelled = j->at_boot && now->state == CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED &&
+                     !now->cancel_requested && !now->skip_reason[0];
 
-    j->alone = same && job_state_is_terminal(now->state) && !lost;
+    j->alone = same && job_state_is_terminal(now->state) && !lost && !cancelled;
     (void) cli_job_result_text(now, result, sizeof(result));
     if (j->alone)
         (void) snprintf(j->outcome, sizeof(j->outcome), "%s%s%s", job_state_label(now->state),
                         result[0] ? ": " : "", result);
+    else if (same && cancelled)
+        (void) snprintf(j->outcome, sizeof(j->outcome), "stopped by the drain; " AT_BOOT);
     else if (same && lost)
         (void) snprintf(j->outcome, sizeof(j->outcome), "stopped by the drain; failed: %s",
                         now->failure_message[0] ? now->failure_message : "--max-attempts is 1");

@@ -31,7 +31,6 @@ void setup_crontabs_list_stops(const char *dir) {
         "host uses from now on has the same pauses:\n";
     _cleanup_(cli_reply_freep) Chronos__Internal__V1__HostCache *cache = NULL;
     _cleanup_(freep) char *packed = NULL;
-    _cleanup_(buf_done) struct buf boots = {.max = SCHEDULE_ARENA_BYTES};
     char path[PATH_MAX];
     size_t len;
 
@@ -52,7 +51,4 @@ void setup_crontabs_list_stops(const char *dir) {
             title = "";
         }
     }
-    cron_hosts_describe_boots(dir, /* to_cron= */ false, &boots);
-    if (boots.len > 0)
-        (void) fwrite(boots.data, 1, boots.len, stderr);
 }

@@ -27,6 +27,9 @@ enum cron_mirror_packet {
     CRON_MIRROR_CONNECTED = 'C',
     CRON_MIRROR_BOOTED = 'B', /* the same, for the first connection since the host booted */
     CRON_MIRROR_DISCONNECTED = 'D',
+    /* Asks the mirror to compare the files at once. Its response follows any new table, and has the
+     * time of the comparison, in nanoseconds of the monotonic clock. */
+    CRON_MIRROR_LOOK = 'K',
     CRON_MIRROR_TABLE = 'T',     /* from the mirror: a part of a packed HostTable */
     CRON_MIRROR_TABLE_END = 'E', /* from the mirror: the last part */
     CRON_MIRROR_SYNCED = 'S',    /* from the mirror: the table has the cluster's current state */

@@ -404,6 +404,21 @@ static void describe_stops(struct mirror *x, const char *dir, struct buf *out) {
     }
 }
 
+/* Describes the @reboot entries that the worker has yet to start in this boot. */
+static void describe_boots(const struct mirror *x, struct buf *out) {
+    struct host_claim c;
+
+    if (!worker_dir_read_copy(x->worker.directory, &c))
+        return;
+    for (const struct host_boot_item *b = c.items; b < c.items + c.items_count; b++)
+        if (host_boot_is_waiting(b))
+            must_print(
+                out,
+                "The @reboot entry %s has not started in this boot, and cron will not start it.\n",
+                b->schedule[0] ? b->schedule : "without a schedule");
+    free(c.items);
+}
+
 /* Names the minutes up to @minute_ms that neither the worker nor cron has run. */
 static void warn_about_gap(struct progress p, int64_t minute_ms) {
     char from[32], to[32];
@@ -439,7 +454,7 @@ static int disable(struct mirror *x, const struct cron_values *v) {
     minute_ms = begin_handover();
     progress = read_progress(v->data_dir);
     if (is_mirrored)
-        cron_hosts_describe_boots(v->data_dir, /* to_cron= */ true, &stops);
+        describe_boots(x, &stops);
     if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &why)
                     : host_rules_start_daemon(v->data_dir, &why))
         return cli_error("cron disable: %s%s", why.s,

@@ -8,6 +8,7 @@
 #include "base/utf8.h"
 #include "crontab/host/cron_daemon.h"
 #include "cli/must.h"
+#include "platform/os/clock.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -17,7 +18,6 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 #include <xxhash.h>
 
@@ -49,14 +49,12 @@ struct loop {
     bool cache_is_unsaved;
     bool has_complete_table; /* the worker has the entries of all files */
     bool has_read, booted;
+    bool is_asked;                           /* the worker waits for CRON_MIRROR_LOOK */
     char rejected[CRON_MIRROR_PACKET_BYTES]; /* the problem of the last comparison */
 };
 
 static int64_t steady_ms(void) {
-    struct timespec t;
-
-    (void) clock_gettime(CLOCK_MONOTONIC, &t);
-    return t.tv_sec * 1000 + t.tv_nsec / 1000000;
+    return (int64_t) (clock_mono().ns / 1000000);
 }
 
 static void tell(char type, const char *text) {
@@ -353,6 +351,9 @@ static bool receive(struct loop *l) {
     ssize_t n;
 
     while ((n = recv(STDIN_FILENO, packet, sizeof(packet), MSG_DONTWAIT)) == sizeof(packet)) {
+        l->is_asked = l->is_asked || packet[0] == CRON_MIRROR_LOOK;
+        if (packet[0] == CRON_MIRROR_LOOK)
+            continue;
         memcpy(&l->incarnation, packet + 1, sizeof(l->incarnation));
         l->booted = l->booted || packet[0] == CRON_MIRROR_BOOTED;
         l->read_ms = l->compare_ms = 0;
@@ -379,6 +380,13 @@ static void await_look(const struct loop *l) {
     (void) poll(fds, 1, (int) MIN(ms, ms < LOOK_MS ? LAST_LOOKS_MS : SETTLE_MS));
 }
 
+static void tell_look(struct mono at) {
+    char packet[1 + sizeof(at)] = {CRON_MIRROR_LOOK};
+
+    memcpy(packet + 1, &at, sizeof(at));
+    (void) send(STDIN_FILENO, packet, sizeof(packet), MSG_NOSIGNAL);
+}
+
 int mirror_main(const char *dir) {
     struct loop l = {.dir = dir, .inotify_fd = -1};
 
@@ -386,14 +394,19 @@ int mirror_main(const char *dir) {
     (void) prctl(PR_SET_NAME, "chronos-cron");
     buf_init(&l.cache, SCHEDULE_ARENA_BYTES);
     while (receive(&l)) {
+        const struct mono at = clock_mono();
         const uint64_t files = hash_files(&l);
+        const bool is_due = files != l.files || steady_ms() >= l.read_ms;
 
-        if (files != l.files || steady_ms() >= l.read_ms) {
+        if (is_due) {
             (void) load_cache(&l);
             publish(&l);
-            if (!pass(&l))
-                break;
         }
+        if (is_due || l.is_asked)
+            tell_look(at);
+        l.is_asked = false;
+        if (is_due && !pass(&l))
+            break;
         l.files = files;
         await_look(&l);
     }

@@ -32,24 +32,35 @@ static int fail(const struct client_error *e, struct errtext *reterr) {
     return 1;
 }
 
+/* Returns false if the worker does not connect in time. A listing has no other precondition. */
+static bool await_worker(struct mirror *x) {
+    const struct mono end = mono_add_ms(clock_mono(), MIRROR_CONNECT_MS);
+    Chronos__V1__ListCronEntriesRequest req = CHRONOS__V1__LIST_CRON_ENTRIES_REQUEST__INIT;
+
+    req.host = &x->host;
+    do {
+        _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
+        struct worker_facts now;
+        struct client_error e;
+
+        if (worker_dir_read_facts(x->dir, &now) == 0)
+            x->host.incarnation = now.incarnation;
+        if (cli_try(x->client, &req.base, &res, &e) != RPC_FAILED_PRECONDITION)
+            return true;
+        (void) usleep(MIRROR_CONNECT_PAUSE_MS * 1000);
+    } while (!mono_reached(clock_mono(), end));
+    return false;
+}
+
 /* Like cli_try(), for a request that names x->host. A worker that restarts gets a new incarnation,
  * and the cluster accepts the old one until then, so any call can be the first to fail. */
 static int call(struct mirror *x, const ProtobufCMessage *request, void *ret_reply,
                 struct client_error *reterr) {
-    const struct mono end = mono_add_ms(clock_mono(), x->awaits_worker ? MIRROR_CONNECT_MS : 0);
+    const int r = cli_try(x->client, request, ret_reply, reterr);
 
-    for (;;) {
-        const int r = cli_try(x->client, request, ret_reply, reterr);
-        struct worker_facts now;
-
-        x->is_disconnected =
-            r == RPC_FAILED_PRECONDITION && strstr(reterr->message, CRON_HOST_DISCONNECTED);
-        if (!x->is_disconnected || mono_reached(clock_mono(), end))
-            return r;
-        (void) usleep(MIRROR_CONNECT_PAUSE_MS * 1000);
-        if (worker_dir_read_facts(x->dir, &now) == 0)
-            x->host.incarnation = now.incarnation;
-    }
+    return r == RPC_FAILED_PRECONDITION && x->awaits_worker && await_worker(x)
+               ? cli_try(x->client, request, ret_reply, reterr)
+               : r;
 }
 
 /* Compares the fields and not only the labels, which another holder of a worker's token could copy.
@@ -112,8 +123,7 @@ static int read_new_entry(struct mirror *x, struct errtext *reterr) {
         x->cache.new_entry = copy_start(x, res->new_entry);
         return 0;
     }
-    is_old = !x->is_disconnected &&
-             (e.code == RPC_FAILED_PRECONDITION || e.code == RPC_INVALID_ARGUMENT);
+    is_old = e.code == RPC_FAILED_PRECONDITION || e.code == RPC_INVALID_ARGUMENT;
     for (size_t i = 0; i < x->cache.n_schedules; i++)
         is_old = is_old && !x->cache.schedules[i]->cron_start;
     x->cache.new_entry = NULL;

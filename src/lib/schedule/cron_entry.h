@@ -15,9 +15,6 @@
 /* Marks a mirrored schedule. The value is "INSTALLATION-TIMES-JOB", three digests. */
 #define CRONTAB_ENTRY_LABEL "crontab.entry"
 
-/* Part of the error with which every release rejects a call for a host without a connection. */
-#define CRON_HOST_DISCONNECTED "is not connected from this host"
-
 /* Returns the value of the label @key, or "". */
 const char *schedule_spec_label(const Chronos__V1__ScheduleSpec *spec, const char *key);
 

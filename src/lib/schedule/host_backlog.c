@@ -106,17 +106,21 @@ void host_backlog_add(struct host_cron *h, struct host_entry *e, const Chronos__
         store(h, r);
 }
 
-/* Finishes a run that has left no result. A daemon is meant to run until its host goes down. */
+/* Finishes a run that has left no result. A daemon is meant to run until its host goes down, and it
+ * outlives a restore, after which the worker cannot find it. */
 static void lose(struct host_cron *h, const Chronos__V1__CronRun *run) {
     Chronos__V1__AttemptReport lost = CHRONOS__V1__ATTEMPT_REPORT__INIT;
-    char message[] = "the run ended without a result, as in a crash of its host";
+    char crashed[] = "the run ended without a result, as in a crash of its host";
+    char restored[] = "its worker's directory was restored; the process may still be running";
 
-    lost.message = message;
+    lost.message = h->o.is_restored ? restored : crashed;
     lost.started_at_ms = lost.finished_at_ms = run->id;
-    if (run->outcome == OUTCOME(BOOTED) && h->claim.boot == HOST_BOOT_UNLISTED) {
+    if (run->outcome == OUTCOME(BOOTED) &&
+        (h->claim.boot == HOST_BOOT_UNLISTED || h->o.is_restored)) {
         /* This is the form in which a worker cancels a job. */
         lost.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED;
         lost.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+        lost.stopped = true;
     } else {
         lost.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED;
         lost.started = true;

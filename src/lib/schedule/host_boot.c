@@ -8,7 +8,7 @@
  *                                     v
  *     AWAITED --- assignment ----> ASSIGNED -- stopped by the worker ---> AWAITED
  *
- * An item whose line is removed becomes DROPPED. */
+ * A manual run makes an item that waits ASSIGNED. One whose line is removed becomes DROPPED. */
 #include "lib/schedule/host_cron_internal.h"
 
 #include "base/array.h"
@@ -22,7 +22,7 @@
 
 static void set_state(struct host_boot_item *b, enum host_boot_state to) {
     static const unsigned next[] = {
-        [BOOT_OWED] = 1U << BOOT_STARTED | 1U << BOOT_DROPPED,
+        [BOOT_OWED] = 1U << BOOT_STARTED | 1U << BOOT_ASSIGNED | 1U << BOOT_DROPPED,
         [BOOT_AWAITED] = 1U << BOOT_ASSIGNED | 1U << BOOT_DROPPED,
         [BOOT_STARTED] = 1U << BOOT_OWED | 1U << BOOT_ASSIGNED,
         [BOOT_ASSIGNED] = 1U << BOOT_AWAITED | 1U << BOOT_ASSIGNED,
@@ -136,9 +136,9 @@ bool host_boot_is_awaited(const struct host_cron *h, const struct host_entry *e,
 }
 
 const char *host_boot_because(enum host_permit p) {
-    return p != HOST_PERMITTED
-               ? host_permit_because(p)
-               : "the cluster has not started it; start it with \"chronos schedule trigger\"";
+    return p != HOST_PERMITTED ? host_permit_because(p)
+                               : "the cluster has not started it; use \"chronos schedule trigger\" "
+                                 "only if \"chronos schedule history\" shows no pending run";
 }
 
 const char *host_cron_deferred(const struct host_cron *h, struct wall now,
@@ -189,6 +189,7 @@ void host_cron_interrupt(struct host_cron *h, const char *job_id, uint64_t token
         io->outcome = REPORT(CANCELLED);
         io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
         io->started = false;
+        io->stopped = true;
     }
     set_state(b, b->state == BOOT_STARTED ? BOOT_OWED : BOOT_AWAITED);
     host_cron_save(h, /* sync= */ false);

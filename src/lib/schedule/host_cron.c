@@ -238,6 +238,8 @@ int host_cron_set_table(struct host_cron *h, const Chronos__Internal__V1__HostTa
 
     for (struct host_entry *e = h->first; e; e = e->next) {
         had_lines = had_lines || e->line;
+        e->left_ms = e->line ? now.ms : e->left_ms;
+        e->left_after_s = e->line ? h->claim.woke_s : e->left_after_s;
         e->line = NULL;
         e->times = timetable_unref(e->times);
     }
@@ -403,4 +405,8 @@ bool host_cron_is_behind(const struct host_cron *h) {
     }
     return h->table_state != TABLE_USABLE || c->woke_s != h->seen_s ||
            MIN(c->fixed_s, c->wild_s) < c->woke_s;
+}
+
+bool host_cron_may_start(const struct host_cron *h, struct wall now) {
+    return minute_of(now) != h->seen_s || host_cron_is_behind(h);
 }

@@ -104,6 +104,7 @@ struct host_cron_options {
     int64_t booted_s;   /* the time of the boot */
     bool boot_is_known; /* the cluster has already learned of this boot */
     bool cron_has_run;  /* a cron daemon may have run in this boot */
+    bool is_restored;   /* the stored records are those of a copy */
 };
 
 struct host_cron;
@@ -127,6 +128,8 @@ void host_cron_confirm(struct host_cron *h);
 void host_cron_advance(struct host_cron *h, struct wall now, struct mono mono);
 /* Returns true if the last call has left something undecided. */
 bool host_cron_is_behind(const struct host_cron *h);
+/* Returns false if a call at @now is certain to start nothing. */
+bool host_cron_may_start(const struct host_cron *h, struct wall now);
 
 /* ---- host_start.c -------------------- */
 

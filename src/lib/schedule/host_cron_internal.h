@@ -53,6 +53,8 @@ struct host_entry {
     int64_t cluster_resumed_ms; /* host_permit_resumed_ms() of its last line */
     int64_t resumed_ms;         /* as in struct host_facts */
     int64_t returned_ms;        /* when its line came back after a minute had begun without it */
+    int64_t left_ms;            /* without a line: when the first table without it arrived, or 0 */
+    int64_t left_after_s;       /* the minute of the last wake-up before that */
     struct host_record *first, *last;
     struct host_entry *prev, *next;
 };

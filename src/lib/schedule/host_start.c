@@ -4,12 +4,20 @@
 
 #include "lib/schedule/cron_entry.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #define REPEATS_MAX 20
 #define ID_SHIFT_MS 500
+#define LEAVING_MS                                                                                 \
+    3000 /* the mirror has then stopped permitting a line that has left the table                  \
+          */
 
 /* A schedule that catches up missed ticks by its own policy has asked for late starts. */
+static bool skips_missed(const struct host_entry *e) {
+    return e->line->spec->missed == CHRONOS__V1__MISSED_POLICY__MISSED_POLICY_SKIP;
+}
+
 enum host_permit host_entry_permit(const struct host_cron *h, const struct host_entry *e,
                                    int64_t tick_s, struct wall now) {
     struct host_facts f = {.now_ms = now.ms, .tick_ms = tick_s * 1000};
@@ -18,8 +26,7 @@ enum host_permit host_entry_permit(const struct host_cron *h, const struct host_
     if (e) {
         f.start = e->line->start;
         f.is_unwatched = tick_s != 0 && now.ms - f.tick_ms > ON_TIME_MS &&
-                         (f.tick_ms < h->watched_ms || tick_s > h->claim.woke_s) &&
-                         e->line->spec->missed == CHRONOS__V1__MISSED_POLICY__MISSED_POLICY_SKIP;
+                         (f.tick_ms < h->watched_ms || tick_s > h->claim.woke_s) && skips_missed(e);
         f.edited_ms = f.is_unwatched ? e->line->edited_ms : e->returned_ms;
         /* A boot ends a hold without a trace. */
         f.resumed_ms = MAX(e->resumed_ms, f.is_unwatched ? h->o.booted_s * 1000 : 0);
@@ -160,6 +167,25 @@ static enum host_cron_verdict compare_ticks(const struct host_cron *h, const cha
     return is_decided ? HOST_CRON_WITHDRAW : HOST_CRON_START;
 }
 
+/* The mirror lets the old version of an entry run for a moment, because its schedule may not be
+ * updated yet. That is meant only for a tick that the host has not slept through. Returns the
+ * verdict for any other start of the schedule @name, whose line is @current. @tick_s is 0 unless it
+ * is a tick. */
+static enum host_cron_verdict compare_lines(const struct host_cron *h, const char *name,
+                                            const struct host_entry *current, int64_t tick_s,
+                                            struct wall now) {
+    for (const struct host_entry *e = h->first; e; e = e->next) {
+        if (e->line || e->left_ms == 0 || strcmp(e->schedule, name) != 0)
+            continue;
+        if (tick_s == 0 && llabs(now.ms - e->left_ms) <= LEAVING_MS)
+            return HOST_CRON_WAIT;
+        if (tick_s > e->left_after_s && tick_s * 1000 <= e->left_ms &&
+            (!current || skips_missed(current)))
+            return HOST_CRON_WITHDRAW;
+    }
+    return HOST_CRON_START;
+}
+
 static bool is_awaited(const struct host_cron *h, const char *name) {
     for (size_t i = 0; i < h->claim.items_count; i++)
         if (h->claim.items[i].state == BOOT_AWAITED &&
@@ -175,7 +201,7 @@ enum host_cron_verdict host_cron_arbitrate(struct host_cron *h, const Chronos__V
     const int64_t tick_s = a->tick_ms / 1000;
     const enum cause cause = cause_of(a);
     const bool is_tick = cause == CAUSE_TICK && !(e && e->at_boot);
-    const enum host_cron_verdict verdict =
+    enum host_cron_verdict verdict =
         is_tick ? compare_ticks(h, a->schedule_id, tick_s) : HOST_CRON_START;
     Chronos__V1__CronRun run;
 
@@ -189,8 +215,11 @@ enum host_cron_verdict host_cron_arbitrate(struct host_cron *h, const Chronos__V
     if (e ? e->line->start && h->table_state != TABLE_USABLE : is_awaited(h, a->schedule_id))
         return HOST_CRON_WAIT;
     *ret_why = host_entry_permit(h, e, is_tick ? tick_s : 0, now);
-    if (*ret_why == HOST_PERMITTED)
-        return HOST_CRON_START;
+    if (*ret_why == HOST_PERMITTED) {
+        verdict = compare_lines(h, a->schedule_id, e, is_tick ? tick_s : 0, now);
+        *ret_why = verdict == HOST_CRON_WITHDRAW ? HOST_WAS_EDITED : HOST_PERMITTED;
+        return verdict;
+    }
     if (!is_tick)
         return HOST_CRON_WAIT;
     /* This record makes the tick count as missed. If the host has the entry, its clock adds it. */
@@ -204,12 +233,14 @@ enum host_cron_verdict host_cron_arbitrate(struct host_cron *h, const Chronos__V
 }
 
 void host_cron_assigned(struct host_cron *h, const Chronos__V1__Assignment *a) {
-    const struct host_entry *current = find_line(h, a->schedule_id);
+    struct host_entry *current = find_line(h, a->schedule_id);
     struct host_boot_item *b = current ? host_boot_find(h, current) : NULL;
     const int64_t tick_s = a->tick_ms / 1000;
 
-    /* A manual run takes the place of a start that the cluster has lost. */
-    if (b && (cause_of(a) != CAUSE_USER || b->state == BOOT_AWAITED))
+    if (b && b->state == BOOT_OWED) /* the entry may now return to the cluster */
+        h->has_news = current->state_is_due = true;
+    /* A manual run takes the place of a start that is deferred, or that the cluster has lost. */
+    if (b && (cause_of(a) != CAUSE_USER || host_boot_is_waiting(b)))
         host_boot_begin(h, b, BOOT_ASSIGNED, tick_s, a->attempt->job_id, a->attempt->fencing_token);
     for (struct host_entry *e = cause_of(a) == CAUSE_TICK ? h->first : NULL; e; e = e->next) {
         if (strcmp(e->schedule, a->schedule_id) != 0)

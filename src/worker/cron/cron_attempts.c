@@ -53,6 +53,7 @@ enum host_cron_verdict worker_cron_arbitrate(struct worker_cron *c,
                                              enum host_permit *ret_why) {
     if (!c)
         return HOST_CRON_START;
+    cron_mirror_await_look(c->w->mirror);
     if (a->is_entry && host_cron_identify(c->host, a->schedule_id, label))
         c->table_hash = 0;
     return host_cron_arbitrate(c->host, a, clock_wall(), ret_why);
@@ -69,4 +70,5 @@ void worker_cron_assigned(struct worker_cron *c, const Chronos__V1__Assignment *
     c->store.index = MAX(c->store.index, a->attempt->fencing_token);
     cron_store_keep_index(&c->store);
     host_cron_assigned(c->host, a);
+    host_cron_save(c->host, /* sync= */ false); /* an older copy of the directory now differs */
 }

@@ -60,9 +60,13 @@ void worker_cron_describe(struct worker_cron *c, Chronos__V1__WorkerHeartbeat *i
 /* A worker that is stopping leaves the next minute to its successor. */
 static void on_timer(uv_timer_t *t) {
     struct worker_cron *c = t->data;
-    const struct wall now = clock_wall();
+    struct wall now = clock_wall();
     uint64_t loop_ms;
 
+    if (c->table && c->table->n_entries > 0 && host_cron_may_start(c->host, now)) {
+        cron_mirror_await_look(c->w->mirror);
+        now = clock_wall();
+    }
     uv_update_time(t->loop);
     loop_ms = uv_now(t->loop);
     c->timer_ms = 0;

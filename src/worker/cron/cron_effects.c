@@ -108,35 +108,49 @@ static int by_id(const void *a, const void *b) {
     return (x > y) - (x < y);
 }
 
-/* Lists the stored records, and the adopted runs that a full disk has left without one. */
-static int list_runs(struct worker_cron *c, struct runs *l) {
+/* Adds the local run @ref unless it has a record. */
+static int add_unstored(struct worker_cron *c, struct runs *l, const struct ref *ref,
+                        Chronos__V1__CronOutcome outcome) {
+    Chronos__V1__CronRun run = CHRONOS__V1__CRON_RUN__INIT;
+
+    run.outcome = outcome;
+    run.tick_s = run.last_tick_s = (int64_t) ref->token;
+    run.count = 1;
+    if (!cron_run_parse(ref->job_id, &run.entry, &run.id) ||
+        cron_store_get(&c->store, ref, &l->arena))
+        return 0;
+    return add_run(l, arena_memdup(&l->arena, &run, sizeof(run)));
+}
+
+/* Lists the stored records, the adopted runs that a full disk has left without one, and the runs of
+ * @reboot entries whose records a restore has removed. */
+static int list_runs(struct worker_cron *c, const struct host_claim *stored, struct runs *l) {
     struct journal_entry e;
     int r = 0;
 
     for (size_t pos = 0; r == 0 && c->store.journal && journal_next(c->store.journal, &pos, &e);)
         if (e.state == JOURNAL_ENDED)
             r = add_run(l, cron_store_get(&c->store, &e.ref, &l->arena));
-    for (const struct held *h = c->w->first; r == 0 && h; h = h->next) {
-        const struct ref *ref = &h->attempt->ref;
-        Chronos__V1__CronRun run = CHRONOS__V1__CRON_RUN__INIT;
+    for (const struct held *h = c->w->first; r == 0 && h; h = h->next)
+        r = add_unstored(c, l, &h->attempt->ref, CHRONOS__V1__CRON_OUTCOME__CRON_OUTCOME_STARTED);
+    for (size_t i = 0; r == 0 && c->store.is_restored && i < stored->items_count; i++) {
+        struct ref ref = {.attempt = 1, .token = stored->items[i].token};
 
-        run.tick_s = run.last_tick_s = (int64_t) ref->token;
-        run.count = 1;
-        if (cron_run_parse(ref->job_id, &run.entry, &run.id) &&
-            !cron_store_get(&c->store, ref, &l->arena))
-            r = add_run(l, arena_memdup(&l->arena, &run, sizeof(run)));
+        (void) snprintf(ref.job_id, sizeof(ref.job_id), "%s", stored->items[i].job_id);
+        if (stored->items[i].state == BOOT_STARTED && !worker_find(c->w, &ref))
+            r = add_unstored(c, l, &ref, CHRONOS__V1__CRON_OUTCOME__CRON_OUTCOME_BOOTED);
     }
     if (l->count > 0)
         qsort(l->items, l->count, sizeof(*l->items), by_id);
     return r;
 }
 
-void cron_effects_restore(struct worker_cron *c) {
+void cron_effects_restore(struct worker_cron *c, const struct host_claim *stored) {
     struct runs l = {0};
     int r;
 
     arena_init(&l.arena, ARENA_BYTES_MAX);
-    r = list_runs(c, &l);
+    r = list_runs(c, stored, &l);
     for (size_t i = 0; i < l.count; i++) {
         const Chronos__V1__CronRun *run = l.items[i];
         const struct ref ref = cron_store_ref(run);

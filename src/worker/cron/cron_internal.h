@@ -49,4 +49,4 @@ extern const struct host_cron_ops cron_effects;
 /* Writes cron's line to the system log. Unlike syslog(3), this cannot block. */
 void cron_effects_log_start(const Chronos__Internal__V1__HostEntry *entry);
 /* Passes the stored records to c->host. Those that cannot be read are left for the next worker. */
-void cron_effects_restore(struct worker_cron *c);
+void cron_effects_restore(struct worker_cron *c, const struct host_claim *stored);

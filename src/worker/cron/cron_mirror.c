@@ -1,10 +1,12 @@
 #include "worker/cron/cron_mirror.h"
 
 #include "base/buf.h"
+#include "platform/os/clock.h"
 #include "platform/os/files.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
@@ -14,6 +16,8 @@
 #include <unistd.h>
 
 #define READY_MS 5000
+#define FRESH_MS 1500 /* the process looks by itself in the last second of each minute */
+#define LOOK_MS 2000  /* the process may be waiting for the cluster or for its lock */
 #define TABLE_BYTES_MAX (1UL << 30)
 #define SILENCE_MS 90000 /* the process sends its problem every few seconds */
 
@@ -30,6 +34,8 @@ struct cron_mirror {
     int fd;               /* owned, with `poll` */
     pid_t pid;
     uint64_t created_ms, heard_ms; /* of the loop's clock */
+    struct mono looked_at;         /* the last table matched the files at this time */
+    bool is_asked;                 /* a request for a look has no response yet */
     char problem[CRON_MIRROR_PACKET_BYTES];
 };
 
@@ -60,6 +66,7 @@ static void hang_up(struct cron_mirror *m) {
     uv_close((uv_handle_t *) TAKE_PTR(m->poll), free_handle);
     (void) close(m->fd);
     m->table.len = 0;
+    m->is_asked = false;
 }
 
 static void tell(const struct cron_mirror *m, char type) {
@@ -96,6 +103,9 @@ static bool receive(struct cron_mirror *m) {
                 : "the schedules are out of date: the process that reads the crontabs has exited");
     } else if (packet[0] == CRON_MIRROR_TABLE || packet[0] == CRON_MIRROR_TABLE_END) {
         take_part(m, slice_of(packet + 1, (size_t) n - 1), packet[0] == CRON_MIRROR_TABLE_END);
+    } else if (packet[0] == CRON_MIRROR_LOOK) {
+        memcpy(&m->looked_at, packet + 1, sizeof(m->looked_at));
+        m->is_asked = false;
     } else if (packet[0] == CRON_MIRROR_SYNCED) {
         m->cb->on_synced(m->arg);
     } else if (packet[0] == CRON_MIRROR_LOG) {
@@ -156,6 +166,26 @@ static bool has_stopped_cron(const struct cron_mirror *m) {
 
     return files_read_text(CRON_STOPPED_FILE, dir, sizeof(dir)) > 0 &&
            strcmp(dir, m->data_dir) == 0;
+}
+
+/* The loop blocks, because an assignment cannot wait without using up an attempt. A response takes
+ * a few calls of stat(), and a process that misses the limit is not awaited again before it
+ * responds. */
+void cron_mirror_await_look(struct cron_mirror *m) {
+    const struct mono now = clock_mono(), end = mono_add_ms(now, LOOK_MS);
+
+    while (m->poll && receive(m))
+        continue;
+    if (!cron_mirror_is_running(m) || m->is_asked)
+        return;
+    while (m->poll && mono_reached(now, mono_add_ms(m->looked_at, FRESH_MS)) &&
+           !mono_reached(clock_mono(), end)) {
+        if (!m->is_asked)
+            tell(m, CRON_MIRROR_LOOK);
+        m->is_asked = true;
+        (void) poll(&(struct pollfd){.fd = m->fd, .events = POLLIN}, 1, LOOK_MS / 10);
+        (void) receive(m);
+    }
 }
 
 void cron_mirror_check(struct cron_mirror *m) {

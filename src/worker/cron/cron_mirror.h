@@ -31,6 +31,9 @@ struct cron_mirror *cron_mirror_free(struct cron_mirror *m);
 /* Follows the mode, and starts or kills the process. Call this before entries start, and once a
  * second unless cron_mirror_is_running(). */
 void cron_mirror_check(struct cron_mirror *m);
+/* Makes sure that the last table is current, unless the process does not respond within 2 seconds.
+ * Call this before any start, because a freeze of both processes leaves no other trace. */
+void cron_mirror_await_look(struct cron_mirror *m);
 bool cron_mirror_is_running(const struct cron_mirror *m);
 /* Makes the process compute the end of the minute again. */
 void cron_mirror_clock_changed(struct cron_mirror *m);

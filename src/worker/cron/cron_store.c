@@ -5,10 +5,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#define VERSION_PATH "/run/chronos-cron-%016" PRIx64 ".version"
 #define RESERVE_BYTES (256UL * 1024) /* in the journal, for the results of running entries */
 
 /* This record follows the claim in the same file. */
@@ -16,10 +20,58 @@ struct index_file {
     uint64_t index, complement;
 };
 
+/* A restore of any kind gives the file another inode or an earlier time. */
+struct version {
+    uint64_t inode;
+    struct timespec modified;
+};
+
+static struct version read_version(const struct cron_store *s) {
+    struct stat st = {0};
+
+    (void) fstatat(s->data_fd, "cron/claim", &st, AT_SYMLINK_NOFOLLOW);
+    return (struct version){st.st_ino, st.st_mtim};
+}
+
+static int open_version(const struct cron_store *s, int flags) {
+    char path[64];
+
+    (void) snprintf(path, sizeof(path), VERSION_PATH, s->directory);
+    return open(path, flags | O_CLOEXEC | O_NOFOLLOW, 0600);
+}
+
+/* The old version stays until the cluster knows of a restore, in case the worker restarts again. */
+static void note_version(const struct cron_store *s) {
+    const struct version v = read_version(s);
+    const int fd = s->is_restored ? -1 : open_version(s, O_WRONLY | O_CREAT);
+
+    if (fd < 0)
+        return;
+    (void) !write(fd, &v, sizeof(v)); /* only the first write can fail, and leaves no version */
+    (void) close(fd);
+}
+
+void cron_store_end_restore(struct cron_store *s) {
+    if (!s->is_restored)
+        return;
+    s->is_restored = false;
+    note_version(s);
+}
+
 void cron_store_init(struct cron_store *s, int data_fd, uint64_t directory,
                      const struct logger *log) {
+    struct version found, noted;
+    int fd;
+
     *s = (struct cron_store){.log = log, .data_fd = data_fd, .dir_fd = -1, .claim_fd = -1};
     s->directory = directory;
+    fd = open_version(s, O_RDONLY);
+    if (fd < 0)
+        return;
+    found = read_version(s);
+    s->is_restored = read(fd, &noted, sizeof(noted)) == sizeof(noted) &&
+                     memcmp(&noted, &found, sizeof(found)) != 0;
+    (void) close(fd);
 }
 
 void cron_store_open(struct cron_store *s) {
@@ -77,6 +129,14 @@ bool cron_store_read_claim(const struct cron_store *s, struct host_claim *ret) {
     return true;
 }
 
+/* Writes a part of cron/claim. Returns false if that fails. */
+static bool write_claim(const struct cron_store *s, struct slice data, size_t at, bool sync) {
+    if (pwrite(s->claim_fd, data.data, data.len, (off_t) at) != (ssize_t) data.len)
+        return false;
+    note_version(s);
+    return !sync || fdatasync(s->claim_fd) == 0;
+}
+
 void cron_store_claim(struct cron_store *s, const struct host_claim *claim, bool sync) {
     const struct {
         struct claim_file claim;
@@ -91,14 +151,14 @@ void cron_store_claim(struct cron_store *s, const struct host_claim *claim, bool
     if (r < 0 && !s->copy_is_failing)
         log_warn(s->log, "cannot write to /run", "error=\"%s\"", err_name(r));
     s->copy_is_failing = r < 0;
-    if (pwrite(s->claim_fd, &f, len, 0) == (ssize_t) len &&
-        (!sync || fdatasync(s->claim_fd) == 0)) {
+    if (write_claim(s, slice_of(&f, len), 0, sync)) {
         s->stored_index = sync ? s->index : s->stored_index;
         return;
     }
     log_warn(s->log, "cannot write to the data directory", "file=cron/claim error=\"%s\"",
              err_name(-errno));
     (void) !ftruncate(s->claim_fd, 0); /* the next worker must not repeat these minutes */
+    note_version(s);
     s->stored_index = 0;
 }
 
@@ -106,8 +166,7 @@ void cron_store_keep_index(struct cron_store *s) {
     const struct index_file f = {.index = s->index, .complement = ~s->index};
 
     if (s->claim_fd >= 0 && s->index != s->stored_index &&
-        pwrite(s->claim_fd, &f, sizeof(f), sizeof(struct claim_file)) == sizeof(f) &&
-        fdatasync(s->claim_fd) == 0)
+        write_claim(s, slice_of(&f, sizeof(f)), sizeof(struct claim_file), /* sync= */ true))
         s->stored_index = s->index;
 }
 

@@ -55,12 +55,14 @@ int worker_cron_new(struct worker *w, struct worker_cron **ret) {
     o.boot_id = boot.id;
     o.cron_has_run = boot.id == 0 || cron_has_run();
     o.booted_s = (clock_wall().ms - boot.uptime_ms) / 1000;
+    o.is_restored = c->store.is_restored = c->store.is_restored && claim.boot_id == boot.id;
+    /* The journal may lack attempts that have started, which the cluster must not send again. */
+    w->knows_all = w->knows_all && !o.is_restored;
     c->host = host_cron_new(&o, clock_wall());
+    if (c->host)
+        cron_effects_restore(c, &claim);
     free(claim.items);
-    if (!c->host)
-        return -ENOMEM;
-    cron_effects_restore(c);
-    return 0;
+    return c->host ? 0 : -ENOMEM;
 }
 
 struct worker_cron *worker_cron_free(struct worker_cron *c) {
@@ -111,6 +113,8 @@ void worker_cron_confirm(struct worker_cron *c) {
 void worker_cron_connect(struct worker_cron *c, uint32_t level) {
     if (!c)
         return;
+    if (level > 0)
+        cron_store_end_restore(&c->store);
     c->accepts_reports = level >= REPORTS_LEVEL;
     host_cron_connect(c->host, c->accepts_reports);
 }

@@ -142,25 +142,8 @@ class Oracle(Timeline):
     def was_drained(self, s):
         return s.ended and s.exit_code is None and {"worker drain", "node drain"} & self.suspected[s.ended]
 
-    def is_uninformed(self, s):
-        """The host cannot take account of "an edit, or the start of a cron daemon, while all processes of the worker
-        were frozen". Returns true if this start directly follows such a freeze."""
-        thaw = next((i for i in range(self.at(s.moment, -EFFECT_S), s.moment + 1)
-                     if re.match("thaw.* worker", self.moments[i].event)), None)
-        if thaw is None:
-            return False
-        awake = next(i for i in range(thaw - 1, -1, -1) if "worker" in self.moments[i].facts)
-        changed = self.ever(awake, thaw) - self.always(awake, thaw)
-        return any(fact == "cron" or fact.startswith(f"line {s.entry}") for fact in changed)
-
     def may_follow(self, earlier, s):
         """Returns true if the manual permits this second start for the same minute or boot."""
-        if earlier.attempt == 0 and self.is_uninformed(s):
-            return True
-        # After a rollback, "a run that the cluster has started and that is still running can start again."
-        if self.happened("rolled back", earlier.moment, min(earlier.ended or s.moment, s.moment)) and \
-                (self.is_retry(earlier) or self.may_need_cluster(s.entry, earlier.moment, earlier.moment)):
-            return True
         if self.is_retry(s):
             return earlier.exit_code != 0 and earlier.attempt == 1
         # An entry that the cluster starts "can run again after the cluster is restored from a backup".
@@ -181,9 +164,9 @@ class Oracle(Timeline):
 
     def obstacle(self, s, i, stops):
         """Returns the reason why the start was forbidden at moment i, or None."""
-        if f"line {s.entry}" not in self.recent(i) and not self.is_uninformed(s):
+        if f"line {s.entry}" not in self.recent(i):
             return "the line was absent"
-        if "cron" in self.settled(i) and not self.is_uninformed(s):
+        if "cron" in self.settled(i):
             return "cron ran"
         return f"a {kind_of(stops)} was in force" if (stops := stops_of(s.entry, stops)) else None
 
@@ -192,7 +175,7 @@ class Oracle(Timeline):
             what = "a retry" if self.is_retry(s) else "an @reboot entry" if s.entry in AT_BOOT else "a tick"
             if reason := self.obstacle(s, s.moment, self.known[s.moment]):
                 yield f"{what} started while {reason}", self.describe(s)
-            elif f"line {s.entry} {s.version}" not in self.recent(s.moment) and not self.is_uninformed(s):
+            elif f"line {s.entry} {s.version}" not in self.recent(s.moment):
                 yield f"{what} ran an outdated command", self.describe(s)
             elif s.entry in AT_BOOT:
                 first, served, _ = self.boot(self.moments[s.moment].boot)
@@ -202,7 +185,7 @@ class Oracle(Timeline):
                 if f"line {s.entry}" not in self.ever(first, served):
                     yield "an @reboot line ran that was added after the boot", self.describe(s)
             elif not self.is_retry(s):
-                # An operation in the very instant of a tick can count as before or after it.
+                # "A change in the very instant of a tick can count as before or after it."
                 instants = [k for i in self.due.get(s.tick, []) if i <= s.moment for k in (i, self.at(i, 0))]
                 reasons = [self.obstacle(s, i, self.settled(i) if self.can_ask(s.moment) else self.known[i])
                            for i in instants]
@@ -219,7 +202,7 @@ class Oracle(Timeline):
 
     def must_start(self, entry, minute, due):
         first, end = self.at(due, -2 * EFFECT_S), self.at(due, 60)
-        # Like cron, the host notices a step of the clock only at its next wake-up.
+        # "Like cron, the host notices a step of the clock only when it next wakes up".
         if end is None or any(self.at(due, -70) <= i <= end for i in self.steps):
             return False
         if {"cron", f"line {entry}"} <= self.always(first, self.at(due, 2 * EFFECT_S)):
@@ -242,8 +225,7 @@ class Oracle(Timeline):
             return False
         if not self.may_need_cluster(entry, self.at(due, -60), last):
             return True
-        # With the overlap policy "skip", a tick does not run while an earlier run is open.
-        # A run is also open while it waits for a retry, or for a host that is out of contact.
+        # With the overlap policy "skip", an earlier run counts "while it waits for a retry or for its host".
         previous = self.at(due, -60 - EFFECT_S)
         is_open = f"overlap {entry}" in self.ever(previous, due) and (
             {f"running {entry}", f"retry {entry}"} & self.ever(previous, due) or
@@ -251,15 +233,13 @@ class Oracle(Timeline):
         contact = next((i for i in range(served, self.at(due, 60 - CONNECT_S)) if CONTACT <= self.moments[i].facts), 0)
         if is_open or not contact or (last := self.at(contact, CONNECT_S + START_S)) is None:
             return False
-        # The cluster can start only a line that the host has been able to report. If an entry stops needing it
-        # meanwhile, it "remains responsible for its ticks until the host has learned of that, so they can be missed."
+        # "The cluster starts an entry only after its host has reported the line."
         reported = next((i for i in range(due, 0, -1) if self.is_connected(i)), 0)
-        if f"line {entry}" not in self.always(reported, due) or \
-                not {f"overlap {entry}", "queue limit"} & self.always(reported, last):
+        if f"line {entry}" not in self.always(reported, due):
             return False
-        # A restored cluster cannot know whether the tick has run.
+        # "A restored cluster starts no tick that was due before its leader was elected, until a worker has joined it".
         return (CONTACT <= self.always(contact, last) and self.is_unhindered(entry, first, last) and
-                not self.happened("restored", due, last))
+                not self.happened("restored", min(reported, due), last))
 
     def could_boot(self, entry, first, last):
         """Returns true if the @reboot entry has had the opportunity to start between these moments."""
@@ -326,6 +306,10 @@ class Oracle(Timeline):
             if code == 0 and f"line {entry}" in self.always(first, seen.moment) and \
                     not any(s.moment <= seen.moment for s in self.starts.get((entry, number), [])):
                 yield "check is OK although an @reboot entry has not run", entry
+            starts = [s for s in self.starts.get((entry, number), []) if s.moment <= seen.moment]
+            if code == 0 and starts and starts[-1].exit_code == 1 and starts[-1].attempt > 0 and \
+                    starts[-1].ended <= self.at(seen.moment, -EFFECT_S):
+                yield "check is OK although an @reboot entry has failed", entry
 
     def honest_why(self, entry, text, stops):
         summary = text.partition("\n")[0]
@@ -339,7 +323,7 @@ class Oracle(Timeline):
     def honest_history(self, entry, history, until):
         starts = [s for s in self.record.starts if s.entry == entry and s.attempt > 0 and s.moment <= until]
         runs = [(tick, outcome) for tick, outcome in history if outcome in RUN_STATES]
-        # "Ticks handled since the backup show no record", and a rollback removes the runs that the host had kept.
+        # "Ticks handled since the backup show no record", and a rollback "loses the results" that the host had kept.
         forgotten = max((i for i in range(until) if self.moments[i].event in ("restored", "rolled back")), default=-1)
         if entry in AT_BOOT:
             if len(runs) < len({self.moments[s.moment].boot for s in starts if s.moment > forgotten}) or \

@@ -38,9 +38,10 @@ name=${{0##*/}} code=0
 echo "start $$ $name $1 ${{CHRONOS_ATTEMPT:-0}} $CHRONOS_SCHEDULED_AT" >>{LEDGER}
 case $name in
 slow) sleep 70 ;;
-daemon) exec sleep 1000000 ;;
+daemon) [ -e {OUT}/broken-$name ] || exec sleep 1000000 ;;
 esac
 [ -e {OUT}/fails-$name ] && [ "$CHRONOS_ATTEMPT" = 1 ] && code=1
+[ -e {OUT}/broken-$name ] && code=1
 echo "exit $$ $code" >>{LEDGER}
 exit $code
 """
@@ -290,6 +291,10 @@ class World:
             self.await_contact()
             self.perform(f"add {fact.split()[-1]}")
             self.perform(f"end {fact}")
+        for path in list(OUT.glob("broken-*")):  # A daemon's failure ends when a shutdown stops its next run.
+            path.unlink()
+            for text in ("shutdown", "boot", "wait 15") * 2:
+                self.perform(text)
         self.perform("until 30")
         for _ in range(12):  # The alarm for a step of the clock lasts for 10 minutes.
             self.perform("until 30")
@@ -539,6 +544,11 @@ class World:
             return False
         self.versions[name] += 1
         return self.write_crontab(name, True)
+
+    @operation
+    def break_entry(self, name):
+        """Makes all runs fail from now on."""
+        (OUT / f"broken-{name}").touch()
 
     # ---- operations: asking Chronos ----
 

@@ -9,6 +9,22 @@ from tests.system.cron import generated_oracle, generated_sequences, generated_w
 from tests.system.lib import generated
 
 SEEDS = [*range(1, 13), 221]  # In the last, cron starts a line that the cluster does not know yet.
+FIXED = [
+    # The worker and its mirror sleep through a change.
+    "wait 15; freeze worker; remove fixed; until 0; thaw worker; wait 15; add fixed; freeze worker; start cron; "
+    "until 3; thaw worker",
+    "begin overlap plain; wait 15; freeze worker; edit plain; until 0; thaw worker",
+    # A rollback or a crash takes runs from the worker.
+    "begin overlap slow; add daemon; snapshot; shutdown; boot; until 5; rollback; wait 15; inspect; shutdown; boot; "
+    "wait 15; snapshot; rollback",
+    "add daemon; wait 6; begin overlap daemon; wait 6; shutdown; boot; wait 15; crash; boot; wait 15; inspect; "
+    "snapshot; rollback",
+    # The cluster leaves a tick to a host that leaves it to the cluster.
+    "begin overlap plain; wait 25; snapshot; end overlap plain; wait 6; partition; rollback; until 10; heal; wait 70",
+    # The job of one boot is withdrawn after that of another has failed.
+    "add daemon; wait 6; begin queue limit; begin schedule pause daemon; shutdown; boot; wait 40; shutdown; boot; "
+    "break_entry daemon; end schedule pause daemon; wait 70; inspect",
+]
 
 
 def execute(machine, sequence):
@@ -27,7 +43,7 @@ def execute(machine, sequence):
 def main():
     generated_world.enter()
     machine = generated_world.Machine()
-    generated.main(generated_sequences.generate, lambda sequence: execute(machine, sequence), SEEDS)
+    generated.main(generated_sequences.generate, lambda sequence: execute(machine, sequence), SEEDS, FIXED)
 
 
 if __name__ == "__main__":

@@ -258,8 +258,6 @@ def test_deferred_boots_are_listed(c, w):
         mark.unlink()
     w.start("web1")
     checks.wait_for(lambda: w.cron("web1", "status")[1].count("waits to start") == 2, 30, 0.5)
-    err = w.set_up_again("web1")[2]
-    c.equal("setup lists the entry that another cluster drops", re.findall(r"@reboot entry (\w+)", err), ["remote"])
     w.stop("web1")
     w.cluster.must("cluster", "resume")
     c.equal("disable lists both, even if the stop has ended",

@@ -119,10 +119,16 @@ def _search(c, generate, execute, options):
     print("#       " + ", ".join(f"{count} {name}" for name, count in totals.items()))
 
 
-def main(generate, execute, seeds):
-    """Runs the test as the command line requests, by default with these seeds, and exits."""
+def main(generate, execute, seeds, fixed=()):
+    """Runs the test as the command line requests, and exits.
+
+    By default, it runs these seeds, and the fixed sequences, which few seeds draw. They are written as for --replay.
+    """
     def sequences(c):
         if options.replay is None:
+            for text in fixed if options.seeds is seeds else ():
+                found = execute(text.split("; ")).violations
+                c.check(text, not found, "; ".join(f"{v.kind}: {v.detail}" for v in found))
             _search(c, generate, execute, options)
         else:
             _replay(c, execute, options)

@@ -17,6 +17,7 @@
 #define ITEMS_EACH 3              /* two ranges of earlier ticks can precede a run or a state */
 #define TICK_S_MAX 253402300799LL /* the end of the year 9999 */
 #define COUNT_STEPS_MAX 20000
+#define MINUTE_S (TICKER_MINUTE_MS / 1000) /* the ticker still fires a tick of this age */
 #define SKEW_S_MAX 300      /* the difference between the clocks that a switch allows for */
 #define QUIET_S_MAX 3600    /* a missed tick causes no notification if the next is this near */
 #define SUPERSEDED_MS 60000 /* a run is not retried if a later tick has been due for this long */
@@ -297,7 +298,7 @@ static bool is_between(const struct conversion *c, const struct target *t,
         next_tick(t, s->by_host ? t->watermark_s : MAX(t->watermark_s, s->until_s));
 
     if (s->by_host)
-        return next_s <= s->until_s && next_s >= now_s - TICKER_ON_TIME_MS / 1000 &&
+        return next_s <= s->until_s && next_s >= now_s - MINUTE_S &&
                s->until_s <= now_s + SKEW_S_MAX;
     return next_s <= now_s + 1 && next_s > now_s - SKEW_S_MAX;
 }
@@ -320,7 +321,9 @@ static bool take_state(struct conversion *c, const Chronos__V1__CronEntryState *
         return true;
     if (by_host != s->by_host && is_between(c, t, s))
         return false;
-    add_gap(c, t, s->entry, s->reported_s, s->until_s);
+    /* After a restore of either side, the host may have left the current tick to the cluster. */
+    add_gap(c, t, s->entry, s->reported_s,
+            s->by_host ? s->until_s : MIN(s->until_s, MAX(s->reported_s, now_s - MINUTE_S - 1)));
     /* The host's clock was far ahead, and has been corrected. */
     watermark_s = t->watermark_s > now_s + SKEW_S_MAX && s->until_s < t->watermark_s
                       ? MAX(s->until_s, now_s - SKEW_S_MAX)

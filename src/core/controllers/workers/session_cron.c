@@ -149,8 +149,7 @@ void session_cron_describe(struct worker_session *s, const struct record_job *re
     io->is_manual = rec->retry_of > 0 || rec->tick_reason == (int32_t) REASON(TRIGGER) ||
                     (rec->tick_reason == (int32_t) REASON(BACKFILL) &&
                      !(spec && spec->n_cron > 0 && cron_is_reboot(spec->cron[0])));
-    io->is_extra = io->is_manual || rec->host_attempt > 0 ||
-                   rec->failures + rec->excused_failures + rec->lost_attempts > 0;
+    io->is_extra = io->is_manual || fsm_job_is_repeated(rec);
 }
 
 void session_cron_translate(struct worker_session *s, uint64_t job_seq,

@@ -81,6 +81,8 @@ static enum job_event take_outcome(const struct fsm *f, const struct item_update
         rec->failure_reason = s->reason;
         return JOB_EVENT_FAIL;
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED:
+        rec->host_stopped = f->feature_level >= FSM_STOPS_LEVEL && s->stopped &&
+                            !rec->cancel_requested && is_withdrawal(f, s);
         if (rec->cancel_requested || is_withdrawal(f, s))
             return JOB_EVENT_REPORT_CANCELLED;
         rec->failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL;
@@ -275,6 +277,23 @@ static int keep(struct fsm *f, const struct apply *a, const struct item_update *
     return r;
 }
 
+/* Returns true if @rec is a run of a mirrored @reboot entry, to which the rules for stops apply. */
+static bool is_boot_run(const struct fsm *f, const struct record_job *rec) {
+    const struct fsm_schedule *s =
+        rec->schedule_seq ? fsm_schedule_by_seq(f, rec->schedule_seq) : NULL;
+
+    return f->feature_level >= FSM_STOPS_LEVEL && s && s->boot_worker != 0 && jobs_is_entry(rec);
+}
+
+/* Returns @s in the form in which a worker reports that it has stopped an @reboot entry. */
+static struct item_update as_stopped(struct item_update s) {
+    s.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED;
+    s.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+    s.started = false;
+    s.stopped = true;
+    return s;
+}
+
 /* If a host has taken an assigned job over, the worker may still withdraw that assignment. Only
  * the result that comes @from_host finishes such a job. */
 static int update(struct fsm *f, struct apply *a, const struct item_update *s, bool from_host,
@@ -282,6 +301,7 @@ static int update(struct fsm *f, struct apply *a, const struct item_update *s, b
     struct fsm_job *j = seqmap_get(&f->jobs, s->job_seq);
     struct overlay_entry *e;
     struct record_job rec;
+    struct item_update stopped;
     enum job_event event;
     bool refused;
     int r;
@@ -299,6 +319,12 @@ static int update(struct fsm *f, struct apply *a, const struct item_update *s, b
     r = jobs_load(f, a, j, &rec, &e);
     if (r < 0)
         return r;
+    /* A worker does not recognize the run if release 0.6.0 or a user has started it. */
+    if (s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED &&
+        is_interruption(f, s) && !s->host_continues && is_boot_run(f, &rec)) {
+        stopped = as_stopped(*s);
+        s = &stopped;
+    }
     refused = is_refusal(f, s, &rec);
     if (refused)
         r = take_refusal(f, j, s, &rec, &event);
@@ -338,4 +364,23 @@ int jobs_finish_by_host(struct fsm *f, struct apply *a, const struct fsm_job *j,
     result->job_seq = j->seq;
     result->fencing_token = j->fencing_token;
     return update(f, a, result, /* from_host= */ true, &ignored);
+}
+
+int jobs_cancel_boot_run(struct fsm *f, struct apply *a, struct fsm_job *j) {
+    const struct item_update report = as_stopped((struct item_update){
+        .job_seq = j->seq,
+        .fencing_token = j->fencing_token,
+        .message = slice_of_text("its host has crashed, or its worker's directory was restored")});
+    struct fsm_result ignored = {0};
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r;
+
+    if (j->by_host || j->schedule_seq == 0)
+        return 0;
+    r = jobs_load(f, a, j, &rec, &e);
+    if (r < 0 || !is_boot_run(f, &rec))
+        return r;
+    r = update(f, a, &report, /* from_host= */ false, &ignored);
+    return r < 0 ? r : 1;
 }

@@ -129,16 +129,11 @@ static void begin(const struct fsm *f, const struct apply *a, const struct recor
     rec->wait_until_ms = replace_limit_delay(f, a, t, rec);
 }
 
-/* Returns true if @rec is the retry of a crontab entry. It waits for the end of a stop, and the
- * queue timeout only keeps the first start within its minute (ADR-0088). */
-static bool is_retry_of_entry(const struct fsm *f, const struct record_job *rec) {
+bool jobs_is_entry(const struct record_job *rec) {
     struct wire_reader r = wire_reader_of(rec->spec);
     struct slice key = {0}, value;
     struct wire_field field;
 
-    if (f->feature_level < FSM_STOPS_LEVEL || rec->schedule_seq == 0 ||
-        rec->failures + rec->excused_failures == 0)
-        return false;
     while (wire_next(&r, &field) == 0) {
         if (field.number == FIELD_JOB_SPEC_LABELS && field.type == WIRE_LEN)
             record_map_entry(field.bytes, &key, &value);
@@ -146,6 +141,19 @@ static bool is_retry_of_entry(const struct fsm *f, const struct record_job *rec)
             return true;
     }
     return false;
+}
+
+bool fsm_job_is_repeated(const struct record_job *rec) {
+    return rec->host_attempt > 0 || rec->failures + rec->excused_failures + rec->lost_attempts > 0;
+}
+
+/* Returns true if @rec repeats an automatic run of a crontab entry. It waits for the end of a stop,
+ * and the queue timeout only keeps the first start within its minute (ADR-0088). */
+static bool is_retry_of_entry(const struct fsm *f, const struct record_job *rec) {
+    return f->feature_level >= FSM_STOPS_LEVEL && rec->schedule_seq != 0 &&
+           rec->tick_reason != (int32_t) CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER &&
+           rec->tick_reason != (int32_t) CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL &&
+           fsm_job_is_repeated(rec) && jobs_is_entry(rec);
 }
 
 void due_enter(const struct fsm *f, const struct apply *a, struct record_job *rec,

@@ -61,6 +61,10 @@ int jobs_start_by_host(struct fsm *f, struct apply *a, struct fsm_job *j, struct
 /* Applies @result to @j, whose attempt its host has started. */
 int jobs_finish_by_host(struct fsm *f, struct apply *a, const struct fsm_job *j,
                         struct item_update *result) _must_check_;
+/* Cancels the running job @j if the cluster has started it for an @reboot entry, because its worker
+ * has lost track of all attempts. A daemon never succeeds, so a failure would be permanent. Returns
+ * 1 if it has done so, 0 if not, or a negative error. */
+int jobs_cancel_boot_run(struct fsm *f, struct apply *a, struct fsm_job *j) _must_check_;
 
 /* ---- apply_dismiss_jobs.c -------------------- */
 

@@ -406,15 +406,12 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     };
     struct fsm_run failed;
     struct health_change c;
-    bool is_partial = false, is_stopped;
-    int r = 0;
+    const bool is_stopped = run.state == S_CANCELLED && rec->host_stopped;
+    bool is_partial = false;
+    int r;
 
     if (f->feature_level < LEVEL)
         return 0;
-    if (run.state == S_CANCELLED && !run.skipped && !rec->cancel_requested &&
-        f->work->rec.boot_worker.len > 0 && (r = schedule_boot_waits_on_host(f)) < 0)
-        return r;
-    is_stopped = r > 0;
     if (run.job_seq == end->last) {
         take_facts(&run, rec);
         r = keep_line(f, rec);

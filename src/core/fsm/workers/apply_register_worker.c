@@ -132,8 +132,10 @@ static int take_back(struct fsm *f, struct apply *a, struct fsm_worker *w,
 /* What is left was this process's own, or its directory's. When it tells which attempts are gone,
  * one that it does not name was never begun; unless the state is older than the attempt's end,
  * which the worker has forgotten by now. */
-static int settle_attempts(struct fsm *f, struct apply *a, struct fsm_worker *w, bool tells_gone,
-                           bool starts_entries, const struct named *n) {
+static int settle_attempts(struct fsm *f, struct apply *a, struct fsm_worker *w,
+                           const struct item_register *s, const struct named *n) {
+    const bool tells_gone = f->feature_level >= 2 && s->tells_gone && !s->others_gone;
+    const bool starts_entries = workers_start_entries(s->abilities);
     const bool shared = w->running > 1;
     struct fsm_job *next;
 
@@ -148,7 +150,7 @@ static int settle_attempts(struct fsm *f, struct apply *a, struct fsm_worker *w,
         if (tells_gone && !j->by_host && j->lost_after_ms != 0 && !names(&n->gone, j) &&
             j->fencing_token > f->begun_index)
             r = jobs_start_anew(f, a, j);
-        else
+        else if ((r = s->others_gone ? jobs_cancel_boot_run(f, a, j) : 0) == 0)
             r = jobs_lose(f, a, j, shared, NULL);
         if (r < 0)
             return r;
@@ -253,8 +255,7 @@ static int register_item(struct fsm *f, struct apply *a, const struct item_regis
     enum hello_order order = w                                ? hello_order(f, w, s)
                              : workers_is_apart(s->worker_id) ? HELLO_LATE
                                                               : HELLO_NEW;
-    bool apart = leaves_some(w, s, n),
-         tells_gone = f->feature_level >= 2 && s->tells_gone && !s->others_gone;
+    bool apart = leaves_some(w, s, n);
     const bool is_reinstalled = w && w->directory != s->directory;
     int r = 0;
 
@@ -281,7 +282,7 @@ static int register_item(struct fsm *f, struct apply *a, const struct item_regis
     /* A polling worker keeps its attempts, except for those of a restored backup: it may have
      * reported them to the old cluster, and will not do so again. */
     if (r == 0 && (w->poll_hash == 0 || w->registered_index < f->begun_index))
-        r = settle_attempts(f, a, w, tells_gone, workers_start_entries(s->abilities), n);
+        r = settle_attempts(f, a, w, s, n);
     /* A polling worker also registers whenever its slots change, which must extend no time limit.
      */
     if (r == 0 && w->tasks && f->feature_level >= FSM_COMPAT_LEVEL)

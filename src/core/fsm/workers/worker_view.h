@@ -75,6 +75,8 @@ int64_t fsm_job_lost_after_ms(const struct fsm_job *j);
  * above only for the last attempt of a task, which no other attempt follows. */
 struct record_job;
 int64_t fsm_job_stop_after_ms(const struct fsm_job *j, const struct record_job *rec);
+/* Returns true if an attempt of @rec has failed, was lost, or was started by its host. */
+bool fsm_job_is_repeated(const struct record_job *rec);
 /* Returns the delay after which the policy of the running job @rec retries a failure of its
  * attempt, or -1 if the job has no retries left. */
 int64_t fsm_retry_delay_ms(uint64_t seq, const struct record_job *rec);

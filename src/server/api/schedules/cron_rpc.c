@@ -34,9 +34,10 @@ static bool is_host(struct api_call *call, const Chronos__V1__CronHost *host) {
     if (w && fsm_worker_is_connected(f, w) && w->incarnation == host->incarnation && !w->tasks)
         return true;
     if (!api_look_again(call))
-        api_fail(call, RPC_FAILED_PRECONDITION,
-                 "worker %s " CRON_HOST_DISCONNECTED "; see \"systemctl status chronos-worker\"",
-                 host->worker_id);
+        api_fail(
+            call, RPC_FAILED_PRECONDITION,
+            "worker %s is not connected from this host; see \"systemctl status chronos-worker\"",
+            host->worker_id);
     return false;
 }
 

@@ -425,6 +425,27 @@ static void test_interrupted_daemon_of_the_cluster(_unused_ void **state) {
     assert_int_equal(host_cron_arbitrate(x.cron, &a, now, &why), HOST_CRON_START);
 }
 
+/* Goal: a daemon that a user has triggered during a pause does not start again at its end. */
+static void test_trigger_replaces_a_deferred_start(_unused_ void **state) {
+    Chronos__V1__AttemptRef ref = CHRONOS__V1__ATTEMPT_REF__INIT;
+    Chronos__V1__Assignment a = CHRONOS__V1__ASSIGNMENT__INIT;
+
+    for (unsigned triggers = 0; triggers <= 1; triggers++) {
+        begin("@reboot", NOON_S, NULL);
+        set_stops(-1, /* drained= */ false);
+        pass(2);
+        ref.job_id = TEXT("job_1");
+        a.attempt = &ref;
+        a.schedule_id = x.entry.schedule;
+        a.is_entry = a.is_extra = a.is_manual = true;
+        if (triggers > 0)
+            host_cron_assigned(x.cron, &a);
+        set_stops(0, /* drained= */ false);
+        pass(2);
+        assert_int_equal(x.starts + triggers, 1);
+    }
+}
+
 /* Goal: a write error empties the claim, but the next boot still starts the @reboot entries. */
 static void test_boot_without_a_claim(_unused_ void **state) {
     for (int has_run = 0; has_run <= 1; has_run++) {
@@ -508,6 +529,7 @@ int main(void) {
         cmocka_unit_test_teardown(test_edit_while_an_idle_host_restarts, end),
         cmocka_unit_test_teardown(test_catch_up_after_a_pause, end),
         cmocka_unit_test_teardown(test_interrupted_daemon_of_the_cluster, end),
+        cmocka_unit_test_teardown(test_trigger_replaces_a_deferred_start, end),
         cmocka_unit_test_teardown(test_boot_without_a_claim, end),
         cmocka_unit_test_teardown(test_entry_with_its_own_pause_is_quiet, end),
         cmocka_unit_test_teardown(test_lost_start_is_reported_until_a_manual_run, end),
