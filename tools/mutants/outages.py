@@ -6,7 +6,7 @@ MUTANTS = [
      "    if",
      {"says": "may not run again and is given up, although|transitions after|must be job"}),
     ("outage-host-anew-gets-the-old-jobs", "src/core/fsm/workers/apply_register_worker.c",
-     "    bool apart = leaves_some(w, s, n),", "    bool apart = false && leaves_some(w, s, n),",
+     "    bool apart = leaves_some(w, s, n);", "    bool apart = false && leaves_some(w, s, n);",
      {"says": "should not be there|is not as it must be|of it runs at worker"}),
     ("outage-never-begun-is-lost", "src/core/fsm/workers/apply_register_worker.c",
      "!j->by_host && j->lost_after_ms != 0 &&", "!j->by_host && j->lost_after_ms < 0 &&",

@@ -196,6 +196,37 @@ static void finish(struct sim_worker *wk, struct record *r, Chronos__V1__Attempt
     r->result.skipped = rng_chance(&wk->world->rng, 200);
 }
 
+/* Ends the run of an @reboot entry as a drain or a crash does. A job that is cancelled in the same
+ * way, but has not run, leaves the health of its schedule unchanged. */
+static void stop(struct sim_worker *wk, struct record *r) {
+    if (rng_chance(&wk->world->rng, 300)) { /* as release 0.6.0 reports it */
+        finish(wk, r, OUTCOME(RELEASED));
+        r->result.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
+        r->result.host_continues = rng_chance(&wk->world->rng, 300);
+        return;
+    }
+    finish(wk, r, OUTCOME(CANCELLED));
+    r->result.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+    r->result.started = false;
+    r->result.stopped = rng_chance(&wk->world->rng, 800);
+}
+
+/* An @reboot entry often starts again, as after a drain. */
+static void end_run(struct sim_worker *wk, struct record *r) {
+    struct entry *e =
+        r->run.outcome == DECISION(BOOTED) ? find_entry(wk->cron, r->run.entry) : NULL;
+    struct world *w = wk->world;
+
+    if (e && !w->healing && rng_chance(&w->rng, 500))
+        stop(wk, r);
+    else
+        finish(wk, r,
+               !w->healing && rng_chance(&w->rng, e ? 600 : 250) ? OUTCOME(FAILED)
+                                                                 : OUTCOME(COMPLETED));
+    if (e && !w->healing && rng_chance(&w->rng, 750))
+        decide(wk, e, r->run.tick_s);
+}
+
 /* The clock usually steps by a few seconds, and rarely by more than the cluster allows for. */
 static void step_clock(struct sim_worker *wk) {
     struct world *w = wk->world;
@@ -218,6 +249,10 @@ static void pass_seconds(struct sim_worker *wk) {
         for (struct entry *e = c->entries; e < c->entries + c->entries_count; e++)
             if (rule_is_tick(&e->rule, at))
                 decide(wk, e, at);
+    /* A world has too few boots, so an @reboot entry also starts without one. */
+    for (struct entry *e = c->entries; e < c->entries + c->entries_count; e++)
+        if (e->at_boot && e->wants_host && !wk->world->healing && rng_chance(&wk->world->rng, 300))
+            decide(wk, e, now_s);
     c->cursor_s = now_s;
     c->backs_off = false;
 }
@@ -230,14 +265,31 @@ void sim_cron_advance(struct sim_worker *wk) {
         return;
     for (struct record *r = c->records; r < c->records + c->records_count; r++)
         if (r->ends_at != 0 && r->ends_at <= w->now_ns)
-            finish(wk, r,
-                   !w->healing && rng_chance(&w->rng, 250) ? OUTCOME(FAILED) : OUTCOME(COMPLETED));
+            end_run(wk, r);
     if (!wk->stopping && now_ms(wk) / 1000 != c->cursor_s)
         pass_seconds(wk);
     if (c->entries_count + c->records_count == 0 || c->wake_at > w->now_ns)
         return;
     c->wake_at = w->now_ns + (uint64_t) (1000 - now_ms(wk) % 1000) * NS_PER_MS;
     sim_worker_wake_in(wk, c->wake_at - w->now_ns);
+}
+
+static bool runs_daemon(const struct sim_worker *wk, const struct fsm *f) {
+    for (const struct sim_attempt *a = wk->attempts; a; a = a->next) {
+        const struct fsm_job *j = a->ended || a->gone ? NULL : fsm_job_find(f, a->seq);
+        const struct fsm_schedule *s =
+            j && j->schedule_seq != 0 ? fsm_schedule_by_seq(f, j->schedule_seq) : NULL;
+
+        if (s && s->boot_worker != 0)
+            return true;
+    }
+    return false;
+}
+
+bool sim_cron_crashes(struct sim_worker *wk) {
+    const struct fsm *f = cron_of(wk) && !wk->world->healing && !wk->stopping ? state_of(wk) : NULL;
+
+    return f && runs_daemon(wk, f) && rng_chance(&wk->world->rng, 400);
 }
 
 /* Some records of running entries do not survive the boot. */
@@ -250,7 +302,9 @@ void sim_cron_boot(struct sim_worker *wk) {
     for (struct record *r = c->records; r < c->records + c->records_count; r++) {
         if (r->ends_at != 0 && rng_chance(&wk->world->rng, 300))
             continue;
-        if (r->ends_at != 0)
+        if (r->ends_at != 0 && r->run.outcome == DECISION(BOOTED))
+            stop(wk, r);
+        else if (r->ends_at != 0)
             finish(wk, r, OUTCOME(RELEASED));
         c->records[kept++] = *r;
     }

@@ -580,6 +580,10 @@ void sim_worker_wake(struct sim_worker *wk) {
     if (sim_worker_stop_ends(wk))
         return;
     sim_worker_stop_settles(wk);
+    if (sim_cron_crashes(wk)) {
+        sim_worker_crash(wk);
+        return;
+    }
     sim_cron_advance(wk);
     for (struct sim_attempt *a = wk->attempts; a; a = a->next)
         if (sim_attempt_lives(a) && !a->lease_lost && w->now_ns >= a->ends_at) {

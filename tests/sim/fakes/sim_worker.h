@@ -138,6 +138,8 @@ void sim_worker_kill(struct sim_worker *wk);
 void sim_worker_cut(struct sim_worker *wk);
 /* Destroys the worker's host and disk. The replacement is unreachable for a while. */
 void sim_worker_destroy(struct sim_worker *wk);
+/* Boots its host, after which the worker reports all earlier attempts as gone. */
+void sim_worker_crash(struct sim_worker *wk);
 /* Handles NodeGoodbye. Unless the world is healing, a new process on a new directory follows. */
 void sim_worker_removed(struct sim_worker *wk);
 /* Stops the worker gracefully and then restarts it. */

@@ -49,7 +49,8 @@ void sim_worker_describe(const struct sim_worker *wk, struct sim_labels *x,
             sim_format(wk->world, "%s%shost:h%u place:%" PRIu64 "-%" PRIu64, h->abilities,
                        h->abilities[0] ? " " : "", wk->slot, wk->directory, wk->boot_id);
     if (sim_cron_is_host(wk))
-        h->abilities = sim_format(wk->world, "cron%s%s", h->abilities[0] ? " " : "", h->abilities);
+        h->abilities = sim_format(wk->world, "cron%s%s%s", wk->starts % 4 == 3 ? "" : " cron_waits",
+                                  h->abilities[0] ? " " : "", h->abilities);
     if (strstr(h->abilities, "http"))
         h->level = 5;
     h->version = sim_text(wk->tells_gone ? "sim" : "");

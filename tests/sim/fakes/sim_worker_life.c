@@ -244,6 +244,13 @@ void sim_worker_kill(struct sim_worker *wk) {
     start_again(wk, wk->tells_gone && dice < 40);
 }
 
+void sim_worker_crash(struct sim_worker *wk) {
+    sim_trace(wk->world, "worker %s: its host crashes", wk->id);
+    wk->world->journals_lost++;
+    wk->others_gone = true;
+    start_again(wk, /* lives_on= */ false);
+}
+
 void sim_worker_destroy(struct sim_worker *wk) {
     if (wk->up && wk->tells_gone)
         set_up_anew(wk);

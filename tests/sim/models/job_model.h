@@ -32,7 +32,7 @@
     5 /* a 202 ends a series of failures, and an unusable response is recorded                     \
        */
 #define JM_DEADLINE_LEVEL 6 /* tasks wait for an unreachable worker as long as commands */
-#define JM_STOPS_LEVEL 7    /* the retry of a crontab entry has no queue timeout */
+#define JM_STOPS_LEVEL 7    /* the rules for the stops of crontab entries */
 #define JM_APPS_LEVEL 5     /* shared losses of tasks are excused, and steps use all slots */
 #define JM_BACKSTOP_LEVEL 5 /* a breaker excuses a limited number of failures */
 #define JM_HOSTS_LEVEL 5    /* interruptions, goodbyes and retired schedules */
@@ -299,6 +299,7 @@ struct jm_job {
     int failure_reason;
     int32_t exit_code, term_signal;
     bool command_skipped; /* a report of a skipped command has cancelled it */
+    bool host_stopped;    /* it is an @reboot entry that was cancelled while it ran */
     bool printed;         /* the attempt that finished it had output */
     uint64_t lost, released;
     uint32_t interruptions; /* started attempts that a stopping worker has released */
@@ -676,6 +677,9 @@ struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__Ass
 struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__UpdateJobStatus *x);
 /* Notes that @w has started @j, which is pending or assigned to it, and notes its result. */
 void jm_start_by_host(struct job_model *m, struct jm_job *j, struct jm_worker *w, int64_t run);
+/* Returns true if @j is the run of an @reboot entry, which a shutdown or a crash cancels. */
+bool jm_is_boot_run(struct job_model *m, const struct jm_job *j);
+void jm_cancel_boot_run(struct job_model *m, struct jm_job *j);
 void jm_finish_by_host(struct job_model *m, struct jm_job *j,
                        const Chronos__Internal__V1__UpdateJobStatus *x);
 struct jm_result jm_cancel(struct job_model *m, uint64_t seq, bool only_pending);
@@ -914,6 +918,8 @@ void jm_notify_permit(struct job_model *m, const struct jm_rule *rule, int event
 uint64_t jm_rollup_hash(const struct job_model *m, ProtobufCBinaryData spec);
 void jm_notify_job_ended(struct job_model *m, const struct jm_job *j);
 void jm_notify_output(struct job_model *m, const struct jm_job *j);
+/* Returns true if the schedule @seq exists, and has @reboot. It is in schedule_model.c. */
+bool schedule_model_is_at_boot(struct schedule_model *m, uint64_t seq);
 /* These two are in schedule_model.c. The first decides the ticks of @reboot schedules for the
  * accepted registration @x. The second returns the rule of the schedule @seq and replaces
  * *io_subject with its subject, if that schedule exists. */

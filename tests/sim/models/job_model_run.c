@@ -515,11 +515,25 @@ static bool goes_on(const struct job_model *m, struct jm_job *j,
     return j->refusals < FSM_REFUSALS_MAX && jm_has_candidate(m, j);
 }
 
+bool jm_is_boot_run(struct job_model *m, const struct jm_job *j) {
+    return m->level >= JM_STOPS_LEVEL && j->spec.is_entry && j->schedule_seq != 0 &&
+           schedule_model_is_at_boot(m->schedules, j->schedule_seq);
+}
+
+static Chronos__Internal__V1__UpdateJobStatus as_stopped(Chronos__Internal__V1__UpdateJobStatus x) {
+    x.outcome = OUTCOME(CANCELLED);
+    x.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+    x.started = false;
+    x.stopped = true;
+    return x;
+}
+
 /* @from_host is true if @x is the result of a run that its host has started. */
 static struct jm_result update(struct job_model *m, const Chronos__Internal__V1__UpdateJobStatus *x,
                                bool from_host) {
     struct jm_job *j = u64map_get(&m->jobs, x->job_seq);
     bool is_known = m->level >= FSM_TASKS_LEVEL || x->outcome != OUTCOME(SNOOZED);
+    Chronos__Internal__V1__UpdateJobStatus stopped;
     int to, reason = 0;
 
     if (!j || j->removed)
@@ -529,6 +543,11 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
     if (j->state != JM_STATE(RUNNING) || j->token != x->fencing_token || j->by_host != from_host ||
         (x->incarnation != 0 && x->incarnation != j->worker->incarnation))
         return note_report(m, x, FSM_STALE);
+    if (is_interruption(m, x) && !x->host_continues && jm_is_boot_run(m, j)) {
+        m->stats[SIM_STAT_BOOT_RUNS_SHUT_DOWN]++;
+        stopped = as_stopped(*x);
+        x = &stopped;
+    }
     to = is_known ? report_leads_to(m, j, x, &reason) : 0;
     if (to == 0)
         return note_report(m, x, FSM_REFUSED);
@@ -562,6 +581,8 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
         (void) snprintf(j->result, sizeof(j->result), "%s", j->result_hash ? x->result : "");
         j->bad_response = x->result_error[0] != '\0';
         j->command_skipped = is_skip(m, j, x);
+        j->host_stopped =
+            m->level >= JM_STOPS_LEVEL && x->stopped && to == JM_STATE(CANCELLED) && !j->cancel;
         if (from_host && x->finished_at_ms > 0)
             j->finished_ms = MIN(MAX(x->finished_at_ms, j->started_ms), m->now_ms);
         j->failure_reason = reason;
@@ -577,6 +598,16 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
 
 struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__UpdateJobStatus *x) {
     return update(m, x, /* from_host= */ false);
+}
+
+void jm_cancel_boot_run(struct job_model *m, struct jm_job *j) {
+    Chronos__Internal__V1__UpdateJobStatus x = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
+
+    m->stats[SIM_STAT_BOOT_RUNS_LOST]++;
+    x = as_stopped(x);
+    x.job_seq = j->seq;
+    x.fencing_token = j->token;
+    (void) jm_update(m, &x);
 }
 
 void jm_finish_by_host(struct job_model *m, struct jm_job *j,

@@ -23,7 +23,10 @@ bool jm_is_held(const struct jm_job *j) {
 /* Starts the timeouts of a job that now waits for a worker. */
 static void may_start(const struct job_model *m, struct jm_job *j) {
     const bool is_retry_of_entry =
-        j->spec.is_entry && j->schedule_seq != 0 && j->failures + j->excused > j->excused_before;
+        j->spec.is_entry && j->schedule_seq != 0 &&
+        j->tick_reason != CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER &&
+        j->tick_reason != CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL &&
+        (j->failures + j->excused > j->excused_before || j->lost > 0 || j->host_attempt > 0);
 
     if (m->level < 2)
         return;

@@ -280,6 +280,10 @@ static void settle(struct job_model *m, const struct jm_worker *w,
     for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq)) {
         if (j->by_host ? jm_starts_entries(m, x->abilities) : named(x->held, x->n_held, j))
             continue;
+        if (x->others_gone && !j->by_host && jm_is_boot_run(m, j)) {
+            jm_cancel_boot_run(m, j);
+            continue;
+        }
         if (j->by_host || !x->tells_gone || x->others_gone || j->borne_ms == 0 ||
             named(x->gone, x->n_gone, j)) {
             lose(m, j, held);

@@ -183,6 +183,11 @@ static void add_run(struct schedule_model *m, struct model_schedule *s, struct m
     } else if (is_success(s, &run) && !is_partial) {
         s->missed = 0;
         recount(s);
+    } else if (run.stopped) {
+        sim_count(m->world,
+                  s->failures > 0 ? SIM_STAT_BOOT_FAILURES_CLEARED : SIM_STAT_BOOT_RUNS_STOPPED);
+        s->failures = s->missed = 0;
+        s->broken_since_ms = 0;
     } else if (run.skipped && !s->has_succeeded) {
         s->missed = 0;
     }
@@ -199,6 +204,8 @@ static void add_run(struct schedule_model *m, struct model_schedule *s, struct m
     }
     if (run.skipped)
         model_backstop_skip(m, s);
+    else if (run.stopped)
+        s->backstop.certain = s->backstop.possible = 0;
     else
         model_backstop_run(m, s, run.state, run.ended_ms);
     expect_earlier_runs(m, s);
@@ -233,6 +240,7 @@ void model_health_job(struct schedule_model *m, struct model_schedule *s, const 
                                .not_completed = first->not_completed,
                                .tick_s = j->tick_s,
                                .own_values = job_model_find(m->job_model, j->seq)->own_values,
+                               .stopped = job_model_find(m->job_model, j->seq)->host_stopped,
                                .is_rerun = j->reason == TICK_REASON(RERUN),
                                .ended_ms = job_model_find(m->job_model, j->seq)->finished_ms,
                                .skipped = !first->many &&

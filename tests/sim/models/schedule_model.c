@@ -111,10 +111,12 @@ static void define_queues(struct model_schedule *s, const Chronos__V1__ScheduleS
 /* J42: a schedule is retired if it mirrors a crontab entry and has an end. */
 static void define_retired(struct schedule_model *m, struct model_schedule *s,
                            const Chronos__V1__ScheduleSpec *spec) {
-    bool retired = false;
+    bool retired;
 
-    for (size_t i = 0; i < spec->n_labels && spec->end_ms != 0 && m->level >= JM_HOSTS_LEVEL; i++)
-        retired = retired || strcmp(spec->labels[i]->key, "crontab.entry") == 0;
+    s->is_entry = false;
+    for (size_t i = 0; i < spec->n_labels; i++)
+        s->is_entry = s->is_entry || strcmp(spec->labels[i]->key, "crontab.entry") == 0;
+    retired = s->is_entry && spec->end_ms != 0 && m->level >= JM_HOSTS_LEVEL;
     if (retired != s->retired)
         sim_count(m->world, retired ? SIM_STAT_SCHEDULES_RETIRED : SIM_STAT_SCHEDULES_REVIVED);
     if (retired && !s->retired && s->failures > 0)
@@ -462,6 +464,12 @@ static void process(struct schedule_model *m, const Chronos__Internal__V1__Sched
         s->behind = rule_next(&s->rule, s->watermark_s, s->decided_at_ms / 1000 - 1) != RULE_NEVER;
 }
 
+bool schedule_model_is_at_boot(struct schedule_model *m, uint64_t seq) {
+    const struct model_schedule *s = schedule_model_find(m, seq);
+
+    return s && s->boot_worker != 0;
+}
+
 void schedule_model_boot(struct schedule_model *m,
                          const Chronos__Internal__V1__RegisterWorkerItem *x) {
     const int64_t tick_s = (m->now_ms - x->uptime_ms) / 1000;
@@ -471,7 +479,11 @@ void schedule_model_boot(struct schedule_model *m,
             s->host != 0 || tick_s <= s->watermark_s)
             continue;
         model_touch(m, &s->pause);
+        m->host_waits =
+            m->level >= JM_STOPS_LEVEL && s->is_entry && !s->retired &&
+            strstr(job_model_worker(m->job_model, x->worker_id)->abilities, "cron_waits");
         model_decide(m, s, tick_s, 0, TICK_REASON(BOOT), false);
+        m->host_waits = false;
         s->watermark_s = tick_s;
         s->boot_id = x->boot_id;
         sim_count(m->world, SIM_STAT_BOOT_TICKS);

@@ -163,6 +163,7 @@ struct model_run {
     int64_t tick_s, ended_ms;
     int state;
     bool skipped, own_values, is_rerun;
+    bool stopped; /* it is a cancelled run of an @reboot entry that counts like a success */
 };
 
 #define MODEL_STALL_LEVEL 4
@@ -260,7 +261,8 @@ struct model_schedule {
     struct model_promises promises;
     struct jm_rule notify;
     bool alarmed;
-    bool retired; /* its crontab entry no longer exists, so it counts as healthy */
+    bool is_entry; /* it mirrors a crontab entry */
+    bool retired;  /* its crontab entry no longer exists, so it counts as healthy */
     struct model_run runs[FSM_SCHEDULE_RUNS_MAX]; /* newest first */
     size_t runs_count;
     uint64_t failures, missed;
@@ -312,10 +314,11 @@ struct schedule_model {
     uint64_t ticks_term;                /* of the last plan */
     uint64_t origin;                    /* id of the node that proposed that entry */
     const ProtobufCBinaryData *own_job; /* while a trigger with its own JobSpec is decided */
-    bool has_users_key;      /* while a trigger or a backfill with such a key is decided */
-    uint64_t params_hash;    /* while a trigger with parameters is decided */
-    uint64_t trigger;        /* of the tick that is being decided */
-    bool revising;           /* while a skipped tick is decided again */
+    bool has_users_key;   /* while a trigger or a backfill with such a key is decided */
+    uint64_t params_hash; /* while a trigger with parameters is decided */
+    uint64_t trigger;     /* of the tick that is being decided */
+    bool host_waits;      /* the host of the boot that is being decided defers its job in a pause */
+    bool revising;        /* while a skipped tick is decided again */
     struct model_news *news; /* owned */
     size_t news_count, news_cap;
     uint64_t streaks;             /* the newest model_stall.streak */

@@ -599,7 +599,8 @@ void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t ti
     int64_t at_ms = cause == TICK_REASON(FOLLOWED) ? m->now_ms : tick_s * 1000;
 
     m->trigger = trigger;
-    if (!model_is_manual(cause) && model_paused(m, s, at_ms)) {
+    if (!model_is_manual(cause) && model_paused(m, s, at_ms) &&
+        !(m->host_waits && cause == TICK_REASON(BOOT))) {
         skip(m, s, tick_s, cause, TICK_REASON(PAUSED));
         return;
     }
