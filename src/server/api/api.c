@@ -45,6 +45,7 @@ static void on_tick(uv_timer_t *t) {
     health_tick(a);
     access_tick(a, replica_now(a->replica));
     web_tick(a, replica_now(a->replica));
+    api_calls_tick(a);
     api_tick_update(a);
 }
 
@@ -70,7 +71,7 @@ void api_check(struct api *a) {
 }
 
 void api_tick_update(struct api *a) {
-    bool wanted = needs_tick(a);
+    bool wanted = a->awaiting || needs_tick(a);
     bool active = uv_is_active((uv_handle_t *) &a->tick) != 0;
 
     if (uv_is_closing((uv_handle_t *) &a->tick))

@@ -132,6 +132,25 @@ static void ask(struct api_call *call) {
         api_fail_unsent(call, STATUS_READ, r);
 }
 
+static void await_tick(struct api_call *call) {
+    if (api_keep_request(call) < 0) {
+        api_fail_memory(call);
+        return;
+    }
+    call->next_awaiting = call->api->awaiting;
+    call->api->awaiting = call;
+    api_tick_update(call->api);
+}
+
+void api_calls_tick(struct api *a) {
+    for (struct api_call *call = TAKE_PTR(a->awaiting), *next; call; call = next) {
+        next = call->next_awaiting;
+        call->is_fresh = false;
+        if (!call->ended)
+            start(call, NULL);
+    }
+}
+
 bool api_look_again(struct api_call *call) {
     /* If the call has already waited for a read barrier or a proposal, the local state includes
      * every write that preceded the call. A streaming call is never restarted. */
@@ -232,6 +251,8 @@ static void start(struct api_call *call, void *message) {
     }
     if (verdict == ACCESS_ASK)
         ask(call);
+    if (verdict == ACCESS_AWAIT)
+        await_tick(call);
     if (verdict == ACCESS_LATER)
         api_yield(call, message, start);
     if (verdict != ACCESS_YES || (m->rules && !validate(call, message)))
@@ -269,6 +290,12 @@ void api_call_gone(struct api_call *call) {
         api_call_ended(call, RPC_CANCELLED);
     call->rpc = NULL;
     api_cancel_deferred(call);
+    for (struct api_call **p = &call->api->awaiting; *p; p = &(*p)->next_awaiting) {
+        if (*p == call) {
+            *p = call->next_awaiting;
+            break;
+        }
+    }
     if (call->served->method->kind != RPC_UNARY) {
         CHAIN_REMOVE(call->api->streams, call);
         api_tick_update(call->api);

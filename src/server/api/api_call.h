@@ -55,6 +55,7 @@ struct api_call {
     } then;                /* runs when the replica calls back */
     struct api_call *next; /* in the free pool or the list of open streams */
     struct api_call *prev;
+    struct api_call *next_awaiting; /* in api.awaiting */
     /* Set by the access checks: */
     char token_id[FSM_TOKEN_ID_BYTES_MAX + 1]; /* "" if the call needs no token */
     char host[FSM_WORKER_ID_BYTES_MAX + 1];    /* the worker id in the certificate, or "" */
@@ -185,6 +186,8 @@ struct api_call *api_call_new(struct api *a, struct rpc_call *rpc, struct api_se
 /* Checks the call and passes it to its handler. @request is borrowed until this function
  * returns. */
 void api_call_run(struct api_call *call, struct slice request);
+/* Restarts the calls that have got ACCESS_AWAIT. */
+void api_calls_tick(struct api *a);
 /* Reports that the send queue of a stream has free space again. */
 void api_call_writable(struct api_call *call);
 /* Reports that the response was delivered or the client has disconnected. @call must not be used

@@ -68,6 +68,7 @@ struct api {
     struct access *access;          /* owned */
     struct issuers *issuers;        /* owned; NULL if single sign-on is not configured */
     struct api_call *streams;       /* calls that are not unary; the head is next */
+    struct api_call *awaiting;      /* calls that wait for the next tick */
     struct api_call *calls_free;    /* pool */
     size_t calls_free_count;
     size_t calls_count;
@@ -107,7 +108,7 @@ void api_calls_done(struct api *a);
 struct api_served *api_served_find(struct api *a, const ProtobufCServiceDescriptor *service,
                                    const char *method);
 
-/* Start or stop the tick as the open streams demand. */
+/* Start or stop the tick as the open streams and the awaiting calls demand. */
 void api_tick_update(struct api *a);
 
 /* ---- listings under way (scan.c) --------------------------------------------------------------

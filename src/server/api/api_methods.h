@@ -26,6 +26,7 @@ enum access_verdict {
     ACCESS_NO,    /* the call has been failed with an error message */
     ACCESS_ASK,   /* the local state may be too stale to decide */
     ACCESS_LATER, /* the scope check used up its time slice; call it again later */
+    ACCESS_AWAIT, /* the request names a run that its host may be about to report */
 };
 
 /* Checks that the caller's token covers the jobs, queues and schedules that @request refers to. */

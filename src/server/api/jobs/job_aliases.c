@@ -9,7 +9,8 @@
 #include <errno.h>
 #include <string.h>
 
-#define LOOKUPS_MAX 1000  /* each reads a record, and the call cannot yield */
+#define LOOKUPS_MAX 1000 /* each reads a record, and the call cannot yield */
+#define REPORT_WAIT_MS 5000
 #define SCANNED_MAX 10000 /* jobs that one request may read while the index is being built */
 
 /* The fields of requests and of JobSpec that contain job ids. */
@@ -69,6 +70,12 @@ static int find_run(struct resolver *x, uint64_t entry, int64_t id, uint64_t *re
     return r < 0 ? r : s.seq == 0;
 }
 
+/* A host starts a run before it reports it, so the run's own requests can arrive first. */
+static bool may_await_report(const struct api_call *call) {
+    return !mono_reached(mono_add_ms((struct mono){uv_hrtime()}, API_TICK_MS),
+                         mono_min(mono_add_ms(call->started, REPORT_WAIT_MS), call->deadline));
+}
+
 /* Overwrites @text, the value of @field, with the job's id if it is an alias. */
 static enum access_verdict resolve(struct resolver *x, const char *field, char *text,
                                    bool in_spec) {
@@ -98,6 +105,8 @@ static enum access_verdict resolve(struct resolver *x, const char *field, char *
         api_fail_read(call, "a job", r);
     else if (!call->is_fresh)
         return ACCESS_ASK;
+    else if (is_run && may_await_report(call))
+        return ACCESS_AWAIT;
     else if (!in_spec && is_run)
         api_fail(call, RPC_NOT_FOUND,
                  "%s: this run has not been reported yet by its host, or its job has been removed",

@@ -7,6 +7,7 @@
 #include "server/api/api_call.h"
 
 /* Replaces the aliases in @request and in call->request. Returns ACCESS_YES, ACCESS_ASK if the
- * local state may be stale, or ACCESS_NO if the call has failed. A value that names no job of this
- * cluster fails the call, except in a JobSpec, where validation rejects only that job. */
+ * local state may be stale, ACCESS_AWAIT, or ACCESS_NO if the call has failed. A value that names
+ * no job of this cluster fails the call, except in a JobSpec, where validation rejects only that
+ * job. */
 enum access_verdict job_aliases_resolve(struct api_call *call, ProtobufCMessage *request);
