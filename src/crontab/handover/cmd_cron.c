@@ -195,6 +195,9 @@ static int check(struct mirror *x) {
                 ? cli_error("cron enable: %s", why.s)
                 : cron_handover_check_clock("cron enable", before_ms, cluster_ms);
 
+    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
+        if (mirror_lacks_level(x, e->spec))
+            r = cli_error("cron enable: %s: " MIRROR_LACKS_LEVEL, e->place);
     x->problems.len = 0;
     mirror_find_disagreements(x, /* is_switch= */ true);
     if (x->problems.len > 0)
@@ -213,9 +216,12 @@ static int check(struct mirror *x) {
 
 /* Finds the entries that the handover would lose, or for which the cluster would reject it. */
 static int check_entries(struct mirror *x) {
-    int r = x->m.loses_entry
-                ? cli_error("cron enable: an entry would stop running; correct its CRON_TZ")
-                : 0;
+    int r =
+        x->lost.len > 0
+            ? cli_error(
+                  "cron enable: entries that cron runs would stop; correct or remove them:\n%.*s",
+                  (int) x->lost.len - 1, (const char *) x->lost.data)
+            : 0;
 
     for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++) {
         Chronos__V1__ScheduleSpec *s = schedule_spec_copy(e->spec, &x->m.arena);

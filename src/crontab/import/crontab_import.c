@@ -152,7 +152,6 @@ struct crontab_options import_reader_options(struct import *m, const struct cron
         .user_column = !f->user,
         .users_as_labels = v->without_users,
         .dialect = dialect_of(m, f),
-        .loses_entry = &m->loses_entry,
         .on_entry = add_entry,
         .arg = m,
     };

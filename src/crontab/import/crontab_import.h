@@ -74,7 +74,6 @@ struct import {
     const char *worker; /* the id of the worker that runs new entries; NULL = any */
     /* The cluster or the worker is too old for like_cron, @reboot and the output event. */
     bool is_old;
-    bool loses_entry;  /* see struct crontab_options */
     bool has_repeats;  /* see crontab_without_repeats() */
     bool has_sendmail; /* the cluster and the worker support JobSpec.mail_to */
 };

@@ -172,7 +172,7 @@ static const char *restriction_of(const Chronos__V1__ScheduleSpec *s) {
         return "exclude";
     if (s->start_ms > cli_now_ms())
         return "start";
-    if (s->day_match == CHRONOS__V1__DAY_MATCH__DAY_MATCH_AND)
+    if (s->day_match == CHRONOS__V1__DAY_MATCH__DAY_MATCH_AND && !cron_entry_sets_day_match(s))
         return "day_match";
     return s->max_runs > 0 ? "max_runs" : NULL;
 }

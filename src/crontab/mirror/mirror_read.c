@@ -50,6 +50,7 @@ static const char *short_digest(struct mirror *x, const char *text) {
 int mirror_init_without_worker(struct mirror *x, const char *dir, struct errtext *reterr) {
     *x = (struct mirror){.o = {.is_migration = true}, .dir = dir, .lock_fd = -1};
     buf_init(&x->problems, TEXT_BYTES_MAX);
+    buf_init(&x->lost, TEXT_BYTES_MAX);
     chronos__internal__v1__host_cache__init(&x->cache);
     if (import_init(&x->m, &x->o, "cron") != 0) {
         errtext_set(reterr, "this host has no name");
@@ -87,6 +88,7 @@ void mirror_done(struct mirror *x) {
         (void) close(x->lock_fd);
     client_free(x->client);
     buf_done(&x->problems);
+    buf_done(&x->lost);
     bytesmap_done(&x->listed);
     bytesmap_done(&x->not_reported);
     import_done(&x->m);
@@ -150,7 +152,8 @@ static bool are_unchanged(const struct mirror *x, size_t first) {
 /* Sets the recipients and the label of @e. */
 static void complete(struct mirror *x, const struct crontab_file *f, const struct import_entry *e) {
     Chronos__V1__ScheduleSpec *s = e->spec;
-    const char *times = must_have(arena_printf(&x->m.arena, "%s\n%s", f->identity, s->time_zone));
+    const char *times = must_have(arena_printf(&x->m.arena, "%s\n%s%s", f->identity, s->time_zone,
+                                               schedule_spec_label(s, CRONTAB_DAYS_LABEL)));
     char job[WORKER_DIR_DIGEST_BYTES];
 
     for (size_t i = 0; i < s->n_cron; i++)
@@ -178,9 +181,12 @@ static int read_crontab(struct mirror *x, struct crontab_file *f, struct errtext
         return len == -ENOENT ? 0 : fail_file(f->path, (int) len, reterr);
     ignored = len == ERR_LIMIT ? "it is larger than 16 MiB"
                                : crontab_files_fault(&o.dialect, f, o.user_column, &x->m.arena);
+    if (len == ERR_LIMIT || (ignored && o.dialect.family != CRON_DEBIAN)) /* our own limits */
+        must_print(&x->lost, "%s: %s\n", f->path, ignored);
     ignored = ignored ? ignored : crontab_files_problem(&o.dialect, f, &x->m.arena, &lacks_user);
     buf_init(&notes, TEXT_BYTES_MAX);
     o.faults = &x->problems;
+    o.lost = ignored ? NULL : &x->lost;
     o.is_lenient = true;
     if ((!ignored || lacks_user) &&
         crontab_read(f->text, (size_t) len, &o, &x->m.arena, &list, &notes, reterr) != 0 &&

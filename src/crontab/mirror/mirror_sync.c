@@ -121,6 +121,7 @@ static int read_new_entry(struct mirror *x, struct errtext *reterr) {
     req.allow_held = true;
     if (call(x, &req.base, &res, &e) == 0) {
         x->cache.new_entry = copy_start(x, res->new_entry);
+        x->feature_level = res->feature_level;
         return 0;
     }
     is_old = e.code == RPC_FAILED_PRECONDITION || e.code == RPC_INVALID_ARGUMENT;
@@ -305,12 +306,22 @@ static char *next_name(struct mirror *x, const struct import_entry *e, const cha
                                                 number > NUMBERS_TRIED ? 6 : 0, digest, number));
 }
 
+bool mirror_lacks_level(const struct mirror *x, const Chronos__V1__ScheduleSpec *spec) {
+    return cron_entry_sets_day_match(spec) && x->feature_level < CRON_ENTRY_DAYS_LEVEL;
+}
+
 /* Names are unique in the cluster, and the host knows only those of its own schedules. */
 static int put(struct mirror *x, const struct import_entry *e, struct client_error *reterr) {
     const char *old = e->stored ? e->stored->name : "", *wanted = e->spec->name;
     const char *what = e->stored ? "updated" : "created";
-    int r = change(x, CHANGE(PUT), old, e->spec, what, reterr);
+    int r;
 
+    if (mirror_lacks_level(x, e->spec)) {
+        *reterr =
+            (struct client_error){.code = RPC_FAILED_PRECONDITION, .message = MIRROR_LACKS_LEVEL};
+        return RPC_FAILED_PRECONDITION;
+    }
+    r = change(x, CHANGE(PUT), old, e->spec, what, reterr);
     if (r == RPC_ALREADY_EXISTS && e->named)
         import_set_label(&x->m, e->spec, IMPORT_NAME_LABEL, wanted);
     for (int taken = 1; r == RPC_ALREADY_EXISTS && taken < NAMES_TRIED; taken++) {

@@ -47,6 +47,8 @@ struct reader {
     bool full;     /* there are too many variables, and reading ends */
     bool migrated; /* the current line starts with CRONTAB_MIGRATED */
     bool is_valid; /* the daemon of the dialect accepts the current line */
+    bool is_run;   /* that daemon would run it as an entry */
+    bool and_days; /* the current entry needs day_match: and */
     bool lacks_newline;
     bool is_quiet;    /* the current entry has -n */
     bool is_unlogged; /* cron would not log its start */
@@ -66,6 +68,12 @@ static int refuse(const struct reader *r, const char *what, const char *why) {
     errtext_set(r->reterr, "%.128s:%u: %.96s%s%.280s", r->o->name, r->line, what,
                 what[0] ? ": " : "", why);
     return 1;
+}
+
+/* Refuses an entry that has no effect under cron either. */
+static int refuse_idle(struct reader *r, const char *what, const char *why) {
+    r->is_run = false;
+    return refuse(r, what, why);
 }
 
 static void note(struct reader *r, const char *what, const char *why) {
@@ -313,7 +321,7 @@ static int set_payload(struct reader *r, Chronos__V1__JobSpec *job, const char *
 
     split_input(r, text, &command, &input);
     if (!command[0])
-        return refuse(r, "", "the command is empty");
+        return refuse_idle(r, "", "the command is empty");
     if (input)
         note(r, "%",
              "ends the command, as in cron, and the rest is its standard input; write \\% for a "
@@ -447,7 +455,7 @@ static char *make_name(struct reader *r, const char *user, const char *command) 
 static int take_fields(struct reader *r, const char **p, const char **ret) {
     enum { DAY = 2, WEEKDAY = 4 };
     const char *fields[5], *written[5];
-    const char *why;
+    const char *why = NULL, *day;
     struct buf out;
 
     for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
@@ -465,15 +473,26 @@ static int take_fields(struct reader *r, const char **p, const char **ret) {
         /* The schedule of a line that an earlier release has migrated keeps running. */
         fields[i] = !fields[i][0] && r->migrated ? written[i] : fields[i];
         if (!fields[i][0])
-            return refuse(r, "",
-                          "as under cron, the entry never runs, because a reversed range such as "
-                          "22-6 or mon-sun matches nothing");
+            return refuse_idle(
+                r, "",
+                "as under cron, the entry never runs, because a reversed range such as "
+                "22-6 or mon-sun matches nothing");
     }
     buf_init(&out, CRON_TEXT_BYTES_MAX * 4);
-    why = crontab_times(fields, r->arena, &out);
+    if (r->is_valid)
+        must_print(&out, "%s %s %s %s %s", fields[0], fields[1], fields[2], fields[3], fields[4]);
+    else
+        why = crontab_times(fields, r->arena, &out);
     *ret = must_have(arena_printf(r->arena, "%.*s", (int) out.len, (const char *) out.data));
     buf_done(&out);
-    return why ? refuse(r, *ret, why) : 0;
+    if (why)
+        return refuse(r, *ret, why);
+    /* Both day fields must match if one starts with a star. An expression has no star for a single
+     * value, such as every 100th day. */
+    day = strchr(strchr(*ret, ' ') + 1, ' ') + 1;
+    r->and_days = (written[DAY][0] == '*' || written[WEEKDAY][0] == '*') && !strchr("*?", *day) &&
+                  !strchr("*?", strrchr(*ret, ' ')[1]);
+    return 0;
 }
 
 /* The five fields, or the word with '@', with one space between them, or NULL if no date matches
@@ -483,6 +502,7 @@ static int take_expression(struct reader *r, const char **p, const char **ret) {
     struct cron c;
     int rc = 0;
 
+    r->and_days = false;
     if (**p == '@')
         *ret = take_word(r, p);
     else
@@ -491,7 +511,7 @@ static int take_expression(struct reader *r, const char **p, const char **ret) {
         return refuse(r, "", SIXTH_FIELD);
     if (rc != 0)
         return rc;
-    rc = cron_parse(*ret, "", /* and_days= */ false, &c, &why);
+    rc = cron_parse(*ret, "", r->and_days, &c, &why);
     if (rc == CRON_E_NO_DATE) { /* a common way to disable an entry */
         note(r, *ret, "skipped, because no date matches");
         *ret = NULL;
@@ -512,6 +532,8 @@ static void set_labels(struct reader *r, Chronos__V1__ScheduleSpec *spec, const 
         schedule_field_put(labels, &spec->base, CRONTAB_HOST_LABEL, r->o->host, r->arena);
         schedule_field_put(labels, &spec->base, CRONTAB_FILE_LABEL, r->o->file, r->arena);
     }
+    if (r->and_days)
+        schedule_field_put(labels, &spec->base, CRONTAB_DAYS_LABEL, "and", r->arena);
     if (r->mailto)
         schedule_field_put(labels, &spec->base, CRONTAB_MAILTO_LABEL, r->mailto, r->arena);
 }
@@ -563,6 +585,8 @@ static int build(struct reader *r, const char *expression, const char *user, con
     chronos__v1__job_spec__init(job);
     spec->job = job;
     spec->time_zone = (char *) (uintptr_t) r->time_zone;
+    if (r->and_days)
+        spec->day_match = CHRONOS__V1__DAY_MATCH__DAY_MATCH_AND;
     cron_entry_set_policies(spec, cron_is_reboot(expression));
     rc = set_payload(r, job, command);
     if (rc == 0 && r->o->is_lenient)
@@ -614,24 +638,26 @@ static int take_user(struct reader *r, const char **p, const char **ret) {
     if (r->o->user_column)
         *ret = take_word(r, p);
     if (strchr(*ret, '/'))
-        return refuse(r, *ret,
-                      "not a valid user name; if the crontab has no user column, specify "
-                      "--user-column=false");
+        return refuse_idle(r, *ret,
+                           "not a valid user name; if the crontab has no user column, specify "
+                           "--user-column=false");
     if (r->o->dialect.family == CRON_CRONIE && (**ret == '-' || strchr(*ret, ':')))
-        return refuse(r, "", "cron ignores this line, which has an invalid user name");
+        return refuse_idle(r, "", "cron ignores this line, which has an invalid user name");
     if (**p == '-' && r->o->dialect.family != CRON_ANY && !r->o->dialect.has_quiet && !r->migrated)
-        return refuse(r, "", "the entry cannot run, because this cron has no options such as -n");
+        return refuse_idle(r, "",
+                           "the entry cannot run, because this cron has no options such as -n");
     r->is_quiet = strncmp(*p, "-n", 2) == 0 && isblank((unsigned char) (*p)[2]);
     *p = r->is_quiet ? skip_space(*p + 3) : *p;
     r->is_quiet = r->is_quiet && r->o->dialect.has_quiet;
     if (!**p)
-        return refuse(r, "",
-                      r->o->user_column
-                          ? "an entry needs a user and a command after the time fields"
-                          : "the command is missing");
+        return refuse_idle(r, "",
+                           r->o->user_column
+                               ? "an entry needs a user and a command after the time fields"
+                               : "the command is missing");
     if (**p == '-')
-        return refuse(r, take_word(r, p), "-n is the only option allowed before a command");
-    if (**p == '*' || (**p != '%' && strspn(*p, "0123456789*?,-") == strcspn(*p, " \t%")))
+        return refuse_idle(r, take_word(r, p), "-n is the only option allowed before a command");
+    if (!(r->o->is_lenient && r->is_run) && **p != '%' &&
+        (**p == '*' || strspn(*p, "0123456789*?,-") == strcspn(*p, " \t%")))
         return refuse(r, "", SIXTH_FIELD);
     return 0;
 }
@@ -664,9 +690,7 @@ static int read_entry(struct reader *r, const char *line) {
     if (rc != 0 || !expression)
         return rc;
     if (r->shell[0] != '/')
-        return refuse(r, "", "the entry cannot run, because SHELL is not an absolute path");
-    if (!r->time_zone && r->o->loses_entry)
-        *r->o->loses_entry = true;
+        return refuse_idle(r, "", "the entry cannot run, because SHELL is not an absolute path");
     if (!r->time_zone)
         return refuse(r, "",
                       "the entry does not run, because no time zone was found for its CRON_TZ; use "
@@ -717,6 +741,7 @@ static int check_grammar(struct reader *r, const char *line) {
     r->is_valid = d->family != CRON_ANY && !fault;
     if (!fault && r->lacks_newline)
         fault = "does not end with a newline";
+    r->is_run = r->is_valid && !fault && !r->migrated && !crontab_grammar_is_assignment(d, line);
     return fault && d->family == CRON_CRONIE && !r->migrated
                ? refuse(
                      r, "",
@@ -751,7 +776,10 @@ static int read_line(struct reader *r, const char *text) {
     if (split_assignment(r, line, &name, &value))
         return assign(r, name, value);
     /* Cron accepts any name, such as my.var, but a shell cannot use it. */
-    return r->o->is_lenient && line[strcspn(line, " \t=")] == '=' ? 0 : read_entry(r, line);
+    return r->o->is_lenient && (line[strcspn(line, " \t=")] == '=' ||
+                                crontab_grammar_is_assignment(&r->o->dialect, line))
+               ? 0
+               : read_entry(r, line);
 }
 
 /* Reads the line at @text. The blanks at its end matter only as part of an entry's input. */
@@ -759,10 +787,11 @@ static int read_raw_line(struct reader *r, const char *text, size_t len) {
     const size_t whole = len;
     char *blanks;
 
-    if (len > 1 && memchr(text, '\r', len - 1) && text[len - 2] != '\r')
+    r->is_run = memchr(text, '\0', len); /* cron may run the text before it */
+    if (!r->o->is_lenient && len > 1 && memchr(text, '\r', len - 1) && text[len - 2] != '\r')
         return refuse(r, "",
                       "the line contains a carriage return; lines must end with a line feed");
-    if (memchr(text, '\0', len))
+    if (r->is_run)
         return refuse(r, "", "the line contains a NUL byte; the file may be UTF-16");
     while (len > 0 && strchr(" \t\r", text[len - 1]) && (len < 2 || text[len - 2] != '\\'))
         len--;
@@ -790,6 +819,8 @@ static int read_lines(struct reader *r, const char *text, size_t len) {
                 first = why;
             if (r->o->faults)
                 must_print(r->o->faults, "%s\n", why.s);
+            if (r->o->lost && (r->is_run || r->full))
+                must_print(r->o->lost, "%s\n", why.s);
         }
         at += n + 1;
     }

@@ -35,7 +35,7 @@ struct crontab_options {
     const char *file;      /* of @host */
     const char *user;      /* whose crontab it is, when there is no user column; NULL = nobody's */
     struct buf *faults;    /* gets a line for each that is refused; may be NULL */
-    bool *loses_entry;     /* set if cron runs an entry that is refused for its zone; may be NULL */
+    struct buf *lost;      /* gets those lines that concern entries which cron runs; may be NULL */
     bool user_column;      /* the form of /etc/crontab */
     bool users_as_labels;  /* jobs run as the worker decides; the user is a label */
     struct cron_dialect dialect;

@@ -3,6 +3,7 @@
 #include "base/buf.h"
 #include "base/words.h"
 #include "cli/must.h"
+#include "lib/cron/cron.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -85,25 +86,45 @@ static bool take_item(const struct cron_dialect *d, const char **p, const struct
     return is_valid && is_valid_range(d, f, *ret) && (skips_rest || strchr(BLANKS ",", **p));
 }
 
+/* Returns the values of @it, which is not a random range, as bits. */
+static uint64_t values_of(struct item it) {
+    uint64_t values = 0;
+
+    for (long v = it.first; v <= it.last; v += MIN(it.step, 64))
+        values |= 1ULL << v;
+    return values;
+}
+
 const char *crontab_grammar_field(const struct cron_dialect *d, const char *text, size_t i,
                                   struct arena *arena) {
     const struct field *f = &fields[i];
+    const long top = f->high - (f->high == 7); /* Sunday is also 0 */
     _cleanup_(buf_done) struct buf out = {0};
+    size_t commas = 0;
+    uint64_t seen = 0;
     struct item it;
 
-    buf_init(&out, 4 * strlen(text) + 16);
+    for (const char *p = text; *p; p++)
+        commas += *p == ',';
+    buf_init(&out, 8 * strlen(text) + 16);
     for (const char *p = text, *start = p; take_item(d, &p, f, &it); start = ++p) {
         const char *comma = out.len > 0 ? "," : "";
+        const long last = MIN(it.last, *start == '*' ? top : f->high);
+        const uint64_t values = it.step ? values_of((struct item){it.first, last, it.step}) : 0;
 
-        if (it.step == 0 && strspn(start, "0123456789~") < (size_t) (p - start))
-            must_print(&out, "%s%ld~%ld", comma, it.first, it.last);
-        else if (it.first <= it.last && *start != '*' && it.step > 1 &&
-                 it.step > MIN(it.last, f->high) - it.first)
+        if (it.step == 0)
+            must_print(&out, "%sH(%ld-%ld)", comma, it.first,
+                       p[-1] == '~' && !isalpha((unsigned char) *start) ? MAX(top, it.first)
+                                                                        : last);
+        else if (!(values & ~seen))
+            ; /* a reversed range, or a repetition in a long list */
+        else if (it.step > 1 && it.step > last - it.first)
             must_print(&out, "%s%ld", comma, it.first);
-        else if (it.first <= it.last && it.last > f->high)
-            must_print(&out, "%s%ld-%ld/%ld", comma, it.first, f->high, it.step);
-        else if (it.first <= it.last)
+        else if (it.last > f->high || (*start == '*' && start > text && out.len == 0))
+            must_print(&out, "%s%ld-%ld/%ld", comma, it.first, last, it.step);
+        else
             must_print(&out, "%s%.*s", comma, (int) (p - start), start);
+        seen |= commas >= CRON_ITEMS_MAX ? values : 0;
         if (*p != ',')
             break;
     }
@@ -115,7 +136,7 @@ static const char *after_word(const char *p) {
     return p + strspn(p, BLANKS);
 }
 
-static bool is_assignment(const struct cron_dialect *d, const char *p) {
+bool crontab_grammar_is_assignment(const struct cron_dialect *d, const char *p) {
     const char *end = strchr("'\"", *p) ? strchr(p + 1, *p) : NULL;
 
     p = end ? end + 1 : p + strcspn(p, BLANKS "=");
@@ -135,7 +156,7 @@ const char *crontab_grammar_fault(const struct cron_dialect *d, const char *line
     struct item ignored;
     bool is_word;
 
-    if (!*p || *p == '#' || is_assignment(d, p))
+    if (!*p || *p == '#' || crontab_grammar_is_assignment(d, p))
         return NULL;
     if (strncmp(line, "\xef\xbb\xbf", 3) == 0)
         return "starts with a byte order mark";

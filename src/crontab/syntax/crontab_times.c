@@ -39,16 +39,14 @@ static bool leaves_range(const char *item, const char *slash, size_t field) {
     return sscanf(slash, "/%u%n", &step, &used) == 1 && !slash[used] && hi >= lo && step > hi - lo;
 }
 
-/* Appends one comma-separated item of a time field. @alone is true if a "*" in this field may be
- * replaced with a number. That is not always so for the day of month and the weekday, because cron
- * combines those two differently if one starts with "*". Returns NULL or an error message. */
-static const char *add_item(const char *item, size_t field, bool alone, struct buf *out) {
+/* Appends one comma-separated item of a time field. Returns NULL or an error message. */
+static const char *add_item(const char *item, size_t field, struct buf *out) {
     const char *slash = strchr(item, '/');
     unsigned lo = lowest[field];
 
     if (strchr(item, '~'))
         return add_chosen(item, field, out);
-    if (slash && alone && leaves_range(item, slash, field)) {
+    if (slash && leaves_range(item, slash, field)) {
         (void) !sscanf(item, "%u", &lo);
         must_print(out, "%u", lo);
         return NULL;
@@ -69,15 +67,13 @@ const char *crontab_times(const char *const fields[5], struct arena *arena, stru
 
     for (size_t f = MINUTE; !why && f <= WEEKDAY; f++) {
         char *copy = must_have(arena_strdup(arena, fields[f])), *rest = copy, *item;
-        bool alone =
-            (f != DAY && f != WEEKDAY) || strcmp(fields[f == DAY ? WEEKDAY : DAY], "*") == 0;
 
         if (f > MINUTE)
             must_print(out, " ");
         while (!why && (item = strsep(&rest, ",")) != NULL) {
             if (item != copy)
                 must_print(out, ",");
-            why = add_item(item, f, alone, out);
+            why = add_item(item, f, out);
         }
     }
     return why;

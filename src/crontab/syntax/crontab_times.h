@@ -1,5 +1,6 @@
-/* Translates the five time fields of a crontab entry into a Chronos cron expression. Syntax that
- * cron rejects is rejected, and cron-specific syntax is rewritten. Thread: any. */
+/* Translates the five time fields of a crontab entry into a Chronos cron expression, if no dialect
+ * has read them (crontab_grammar.h). Syntax that cron rejects is rejected, and cron-specific syntax
+ * is rewritten. Thread: any. */
 #pragma once
 
 #include "base/arena.h"

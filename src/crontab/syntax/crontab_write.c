@@ -16,6 +16,8 @@
 #define SCRATCH_BYTES_MAX (16 * CRONTAB_BYTES_MAX)
 #define COMMAND_BYTES_MAX 998 /* of Debian's cron: MAX_COMMAND with its end */
 
+#define NO_AND "cron does not support day_match: and"
+
 /* What the assignments written so far say. */
 struct writer {
     struct buf *out;
@@ -73,8 +75,8 @@ static const char *why_not(const Chronos__V1__ScheduleSpec *s) {
         return "it has spread or jitter";
     if (s->dst != CHRONOS__V1__DST_POLICY__DST_POLICY_ONCE)
         return "cron supports only dst: once";
-    if (s->day_match != CHRONOS__V1__DAY_MATCH__DAY_MATCH_OR)
-        return "cron does not support day_match: and";
+    if (s->day_match != CHRONOS__V1__DAY_MATCH__DAY_MATCH_OR && !cron_entry_sets_day_match(s))
+        return NO_AND;
     if (s->job && s->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK)
         return "it runs a task, and cron can run only commands";
     if (!s->job || (s->job->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL &&
@@ -99,8 +101,19 @@ static const char *make_plain(struct cron_item *item, size_t field) {
     return NULL;
 }
 
-/* The expression as five fields into @out; a reason when it cannot be. */
-static const char *five_fields(const char *text, char out[CRON_TEXT_BYTES_MAX]) {
+/* If @item is only the value @lowest, spells it as a star with the step @count, and returns true.
+ */
+static bool make_star(struct cron_item *item, uint16_t lowest, uint16_t count) {
+    if (item->star || item->lo != lowest || item->hi != lowest)
+        return item->star;
+    *item = (struct cron_item){.star = true, .step = count};
+    return true;
+}
+
+/* Writes expression @n of @s as five fields. Returns NULL, or the reason why that is impossible. */
+static const char *five_fields(const Chronos__V1__ScheduleSpec *s, size_t n,
+                               char out[CRON_TEXT_BYTES_MAX]) {
+    const char *text = s->cron[n];
     struct cron c;
 
     if (cron_parse(text, "", /* and_days= */ false, &c, NULL) != 0)
@@ -117,6 +130,10 @@ static const char *five_fields(const char *text, char out[CRON_TEXT_BYTES_MAX]) 
                 return why;
         }
     }
+    if (s->day_match == CHRONOS__V1__DAY_MATCH__DAY_MATCH_AND &&
+        (strlen(text) + strlen("*/3") >= CRON_TEXT_BYTES_MAX ||
+         !(make_star(c.items[CRON_DAY], 1, 31) || make_star(c.items[CRON_WEEKDAY], 0, 7))))
+        return NO_AND;
     cron_print(&c, out);
     return NULL;
 }
@@ -327,7 +344,7 @@ static void write_entry(struct writer *w, const struct entry *e, bool paused) {
     for (size_t i = 0; i < s->n_cron; i++) {
         char fields[CRON_TEXT_BYTES_MAX];
 
-        if (five_fields(s->cron[i], fields))
+        if (five_fields(s, i, fields))
             continue; /* cannot happen: looked at before */
         must_print(w->out, "%s%s ", paused ? "# paused: " : "", fields);
         if (w->user_column)
@@ -404,7 +421,7 @@ static const char *prepare(const struct writer *w, struct entry *e) {
     char fields[CRON_TEXT_BYTES_MAX];
 
     for (size_t i = 0; !why && i < s->n_cron; i++)
-        why = five_fields(s->cron[i], fields);
+        why = five_fields(s, i, fields);
     if (why)
         return why;
     if (s->job->user[0] && !w->user_column)

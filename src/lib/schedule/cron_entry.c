@@ -37,6 +37,10 @@ bool cron_entry_is_mirrored(const Chronos__V1__ScheduleSpec *spec) {
     return schedule_spec_label(spec, CRONTAB_ENTRY_LABEL)[0] != '\0';
 }
 
+bool cron_entry_sets_day_match(const Chronos__V1__ScheduleSpec *spec) {
+    return schedule_spec_label(spec, CRONTAB_DAYS_LABEL)[0] != '\0';
+}
+
 bool cron_entry_is_retired(const Chronos__V1__ScheduleSpec *spec) {
     return spec->end_ms != 0 && cron_entry_is_mirrored(spec);
 }
@@ -60,6 +64,8 @@ int cron_entry_take(Chronos__V1__ScheduleSpec *to, const Chronos__V1__ScheduleSp
         return -ENOMEM;
     if (cron_entry_is_mirrored(to) || cron_entry_is_mirrored(from))
         to->end_ms = from->end_ms;
+    if (cron_entry_sets_day_match(to) || cron_entry_sets_day_match(from))
+        to->day_match = from->day_match;
     for (size_t i = 0; i < from->n_labels; i++)
         if (starts_with(from->labels[i]->key, CRONTAB_LABEL_PREFIX))
             labels[count++] = from->labels[i];
@@ -125,8 +131,11 @@ const char *cron_entry_difference(const Chronos__V1__ScheduleSpec *a,
         {a->n_steps == b->n_steps, "steps"},
         {same_texts(a->cron, a->n_cron, b->cron, b->n_cron), "cron"},
         {strcmp(a->time_zone, b->time_zone) == 0, "time_zone"},
+        {!cron_entry_sets_day_match(b) || a->day_match == b->day_match, "day_match"},
         {a->end_ms == b->end_ms, "end_ms"},
-        {same_label(a, b, CRONTAB_ENTRY_LABEL) && same_label(a, b, CRONTAB_FILE_LABEL), "labels"},
+        {same_label(a, b, CRONTAB_ENTRY_LABEL) && same_label(a, b, CRONTAB_FILE_LABEL) &&
+             same_label(a, b, CRONTAB_DAYS_LABEL),
+         "labels"},
         {same_command(a->job, b->job) && !a->job->container == !b->job->container, "job.command"},
         {same_env(a->job, b->job), "job.env"},
         {strcmp(a->job->user, b->job->user) == 0, "job.user"},

@@ -9,6 +9,9 @@
 #define CRONTAB_LABEL_PREFIX "crontab."
 #define CRONTAB_USER_LABEL "crontab.user"
 #define CRONTAB_MAILTO_LABEL "crontab.mailto"
+/* Marks a schedule whose day_match comes from its entry, and is not an override. */
+#define CRONTAB_DAYS_LABEL "crontab.day_match"
+#define CRON_ENTRY_DAYS_LEVEL 7 /* from this feature level on, every node obeys that label */
 /* The origin of an entry. Schedules that releases before 0.3.0 imported lack these two. */
 #define CRONTAB_HOST_LABEL "crontab.host"
 #define CRONTAB_FILE_LABEL "crontab.file"
@@ -23,6 +26,8 @@ bool cron_entry_is_crons_file(const char *path);
 /* Returns true if @spec came from a file of cron, and runs only on @worker. */
 bool cron_entry_is_of(const Chronos__V1__ScheduleSpec *spec, const char *worker);
 bool cron_entry_is_mirrored(const Chronos__V1__ScheduleSpec *spec);
+/* Returns true if @spec has CRONTAB_DAYS_LABEL. */
+bool cron_entry_sets_day_match(const Chronos__V1__ScheduleSpec *spec);
 /* Returns true if @spec is mirrored, and its host no longer runs the entry. */
 bool cron_entry_is_retired(const Chronos__V1__ScheduleSpec *spec);
 

@@ -8,9 +8,10 @@ import os
 import pathlib
 import socket
 import threading
+import time
 
-from tests.system.lib import checks, cron_host
-from tests.system.lib.cluster import Cluster, cli
+from tests.system.lib import checks, cron_host, processes
+from tests.system.lib.cluster import BIN, Cluster, cli
 from tests.system.lib.cron_host import OUT, write
 
 RECORDER = r"""#!/bin/sh
@@ -20,6 +21,15 @@ test -p /dev/stdin && cat /dev/stdin >input
 cat /proc/$$/environ >environment
 echo done
 """
+SUBMIT = """#!/bin/sh
+cd /var/spool/out && mkdir "submit$1" 2>/dev/null || exit 0
+read start rest </proc/uptime
+{chronos} job submit -a {address} --after "$CHRONOS_JOB_ID" --queue uploads --task upload >/dev/null 2>&1
+code=$?
+read end rest </proc/uptime
+echo $code $start $end $CHRONOS_JOB_ID >>submitted
+"""
+WAIT_S = 4.5  # A node waits at least this long for a host's report.
 
 
 def receive_syslog():
@@ -63,7 +73,12 @@ class World(cron_host.Host):
         code, out, err = self.cron("enable", "--yes")
         if code != 0:
             raise checks.Abort(f"cron enable: {out}{err}")
-        checks.wait_for(lambda: has_started() or self.set_second(59.5), 60, 1.5)
+
+        def advance():
+            self.set_second(59.5)
+            # The kernel does not report this step, so an edit must wake the worker.
+            write("/etc/cron.d/wake", entry("wake", f"true {self.offset}", "0 0 30 1 *"))
+        checks.wait_for(lambda: has_started() or advance(), 60, 1.5)
 
 
 def entry(name, command, times="* * * * *"):
@@ -102,9 +117,56 @@ def test_long_input(c, w):
                 w.cluster.cli("job", "submit", "--follow", "--shell", script + command)[1], expected)
 
 
+def test_job_id(c, w):
+    """An overloaded host can miss the node's limit, so a request may fail, but only after the wait."""
+    count, results = 8, OUT / "submitted"
+    write("/var/spool/submit", SUBMIT.format(chronos=BIN, address=w.cluster.nodes[0].address), 0o755)
+    w.tick("".join(f"* * * * * root /var/spool/submit {i}\n" for i in range(count)), (OUT / "submit0").exists)
+    checks.wait_for(lambda: results.exists() and results.read_text("ascii").count("\n") == count, 90, 0.1)
+    runs = [line.split() for line in results.read_text("ascii").splitlines()]
+    c.check("a run can use its local id at once",
+            all(name.startswith("cron_") and (code == "0" or float(end) - float(start) > WAIT_S)
+                for code, start, end, name in runs), runs)
+    unknown, start = runs[0][3] + "0", time.monotonic()
+    abandoned = processes.start([BIN, "job", "watch", unknown, "-a", w.cluster.nodes[0].address])
+    threading.Timer(1, abandoned.kill).start()
+    code, _, err = w.cluster.cli("job", "get", unknown)
+    c.check("an unknown one is rejected after the wait",
+            code != 0 and "not been reported" in err and time.monotonic() - start > WAIT_S, err)
+
+
+def days(w, name):
+    out = w.cluster.cli("schedule", "preview", name, "--from", "2099-01-01T00:00:00Z", "-n", "3")[1]
+    return [line.split()[1][5:10] for line in out.splitlines()[1:]]
+
+
+def test_days(c, w):
+    mondays, sundays, either = ["01-05", "02-02", "03-02"], ["01-04", "02-01", "03-01"], ["01-01", "01-02", "01-03"]
+    for times, expected in ("*/100,1-7 * MON", mondays), ("1,1-7 * MON", either), ("1-7 * */7", sundays):
+        write("/etc/cron.d/app", entry("monthly", "true", f"0 12 {times}"))
+        c.check(times, checks.poll_for(lambda x=expected: days(w, "monthly") == x, 30, 0.1), days(w, "monthly"))
+    code, _, err = w.cluster.cli("schedule", "update", "monthly", "--day-match", "or")
+    c.check("the crontab determines day_match", code != 0 and "edit that file" in err, err)
+    out = w.cluster.cli("schedule", "export", "--crontab", "--user-column")[1]
+    c.check("the export has the star", "\n0 12 1-7 * */7 ann true\n" in out, out)
+
+
+def test_refusal(c, w):
+    long_list = ",".join(f"{x:09}" for x in range(60))
+    for text, place, is_refused in ((entry("long", "true", f"{long_list} * * * *"), "app:2", True),
+                                    ("".join(f"V{i}=1\n" for i in range(257)) + entry("many", "true"), "app:257", True),
+                                    (entry("never", "true", "0 22-6 * * *"), "app:2", False),
+                                    ("my.name = 1\n" + entry("odd", "7; true"), "", False)):
+        write("/etc/cron.d/app", text)
+        code, out, err = w.cron("enable", "--dry-run")
+        c.check(f"{text[:20]!r} {'stops' if is_refused else 'does not stop'} the handover",
+                (code, "would stop" in err) == (is_refused, is_refused) and place in (err if is_refused else out + err),
+                (out, err))
+
+
 def main():
     cron_host.enter("--pid", "--fork", "--kill-child", "--mount-proc")
-    checks.run(*checks.bind(World(), test_privacy, test_long_input))
+    checks.run(*checks.bind(World(), test_refusal, test_privacy, test_job_id, test_days, test_long_input))
 
 
 if __name__ == "__main__":
