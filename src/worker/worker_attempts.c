@@ -569,12 +569,35 @@ void worker_kill(struct worker *w, const struct ref *ref, bool cancelled, bool n
         worker_acknowledge(w, ref); /* it has ended, and its report is no longer needed */
 }
 
+/* Cancels the job of @h, and leaves its process running. Its keeper still collects the output. */
+static void abandon(struct worker *w, struct held *h) {
+    Chronos__V1__AttemptReport pb = CHRONOS__V1__ATTEMPT_REPORT__INIT;
+    char message[] = "cron runs the crontabs again, so the process was left running";
+
+    host_boot_cancel(&pb);
+    pb.message = message;
+    pb.started_at_ms = pb.finished_at_ms = clock_wall().ms;
+    keep_report(w, &h->attempt->ref, &pb, true);
+    worker_held_free(w, h);
+    worker_advance(w);
+}
+
+/* After `cron disable`, nothing would start a stopped @reboot entry again before the next boot. */
+static bool belongs_to_cron(const struct worker *w, const struct held *h) {
+    return !h->queued && !w->host_stops && worker_cron_is_boot_run(w->cron, &h->attempt->ref) &&
+           worker_dir_cron_mode(w->data_path) != CRON_MODE_MIRROR;
+}
+
 void worker_stop_all(struct worker *w, enum keeper_cause cause, uint64_t grace_ms_max) {
     struct held *next;
 
     for (struct held *h = w->first; h; h = next) {
         next = h->next;
-        if (!w->leaving || !h->attempt->executor->survives_restart)
+        if (w->leaving && h->attempt->executor->survives_restart)
+            continue;
+        if (cause == KEEPER_CAUSE_RELEASED && belongs_to_cron(w, h))
+            abandon(w, h);
+        else
             worker_stop_attempt(w, h, cause, grace_ms_max);
     }
 }

@@ -9,7 +9,6 @@
 
 #define PAGE_SIZE 1000
 #define COMMAND_BYTES 200
-#define AT_BOOT "starts again after the drain"
 
 struct drain_job {
     struct drain_job *next;
@@ -158,7 +157,7 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
         table_add(&t, NULL, "%s", j->id);
         table_add(&t, NULL, "%s", j->worker);
         table_add(&t, NULL, "%s",
-                  j->at_boot ? AT_BOOT
+                  j->at_boot ? "starts again, or is left to cron"
                   : j->once  ? "fails: --max-attempts is 1"
                              : "requeued");
         table_add(&t, NULL, "%s", j->command);
@@ -189,7 +188,7 @@ static void judge(struct drain_job *j, const Chronos__V1__Job *now) {
         (void) snprintf(j->outcome, sizeof(j->outcome), "%s%s%s", job_state_label(now->state),
                         result[0] ? ": " : "", result);
     else if (same && cancelled)
-        (void) snprintf(j->outcome, sizeof(j->outcome), "stopped by the drain; " AT_BOOT);
+        (void) snprintf(j->outcome, sizeof(j->outcome), "cancelled: %s", now->failure_message);
     else if (same && lost)
         (void) snprintf(j->outcome, sizeof(j->outcome), "stopped by the drain; failed: %s",
                         now->failure_message[0] ? now->failure_message : "--max-attempts is 1");

@@ -420,7 +420,7 @@ static void describe_boots(const struct mirror *x, struct buf *out) {
         if (host_boot_is_waiting(b))
             must_print(
                 out,
-                "The @reboot entry %s has not started in this boot, and cron will not start it.\n",
+                "The @reboot entry %s waits to start, and cron will not start it in this boot.\n",
                 b->schedule[0] ? b->schedule : "without a schedule");
     free(c.items);
 }

@@ -117,10 +117,7 @@ static void lose(struct host_cron *h, const Chronos__V1__CronRun *run) {
     lost.started_at_ms = lost.finished_at_ms = run->id;
     if (run->outcome == OUTCOME(BOOTED) &&
         (h->claim.boot == HOST_BOOT_UNLISTED || h->o.is_restored)) {
-        /* This is the form in which a worker cancels a job. */
-        lost.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED;
-        lost.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
-        lost.stopped = true;
+        host_boot_cancel(&lost);
     } else {
         lost.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED;
         lost.started = true;

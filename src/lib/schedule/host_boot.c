@@ -173,6 +173,14 @@ bool host_cron_is_boot_run(const struct host_cron *h, const char *job_id, uint64
     return find_run(h, job_id, token);
 }
 
+/* A node of release 0.6.0 accepts a worker's cancellation only for a job that has not started. */
+void host_boot_cancel(Chronos__V1__AttemptReport *io) {
+    io->outcome = REPORT(CANCELLED);
+    io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+    io->started = false;
+    io->stopped = true;
+}
+
 /* A failure would be permanent for a daemon, which never exits by itself. A success would be false
  * for a command that is half done. */
 void host_cron_interrupt(struct host_cron *h, const char *job_id, uint64_t token, bool host_stops,
@@ -185,11 +193,8 @@ void host_cron_interrupt(struct host_cron *h, const char *job_id, uint64_t token
     if (b->state == BOOT_ASSIGNED && !host_stops) {
         io->outcome = REPORT(SNOOZED);
         io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_UNSPECIFIED;
-    } else { /* the cluster accepts a worker's cancellation only in this form */
-        io->outcome = REPORT(CANCELLED);
-        io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
-        io->started = false;
-        io->stopped = true;
+    } else {
+        host_boot_cancel(io);
     }
     set_state(b, b->state == BOOT_STARTED ? BOOT_OWED : BOOT_AWAITED);
     host_cron_save(h, /* sync= */ false);

@@ -160,6 +160,8 @@ const char *host_boot_because(enum host_permit p);
 const char *host_cron_deferred(const struct host_cron *h, struct wall now,
                                enum host_permit *ret_why);
 bool host_cron_is_boot_run(const struct host_cron *h, const char *job_id, uint64_t token);
+/* Makes @io the report of an @reboot run that has ended without a result of its own. */
+void host_boot_cancel(Chronos__V1__AttemptReport *io);
 /* Notes that the worker has stopped an attempt, whose report is @io. If it belongs to an @reboot
  * entry, this makes @io a cancellation, and the entry starts again when that is permitted. */
 void host_cron_interrupt(struct host_cron *h, const char *job_id, uint64_t token, bool host_stops,

@@ -223,7 +223,7 @@ static void end_run(struct sim_worker *wk, struct record *r) {
         finish(wk, r,
                !w->healing && rng_chance(&w->rng, e ? 600 : 250) ? OUTCOME(FAILED)
                                                                  : OUTCOME(COMPLETED));
-    if (e && !w->healing && rng_chance(&w->rng, 750))
+    if (e && !w->healing && rng_chance(&w->rng, 900))
         decide(wk, e, r->run.tick_s);
 }
 
@@ -251,7 +251,7 @@ static void pass_seconds(struct sim_worker *wk) {
                 decide(wk, e, at);
     /* A world has too few boots, so an @reboot entry also starts without one. */
     for (struct entry *e = c->entries; e < c->entries + c->entries_count; e++)
-        if (e->at_boot && e->wants_host && !wk->world->healing && rng_chance(&wk->world->rng, 300))
+        if (e->at_boot && e->wants_host && !wk->world->healing && rng_chance(&wk->world->rng, 900))
             decide(wk, e, now_s);
     c->cursor_s = now_s;
     c->backs_off = false;
@@ -288,8 +288,12 @@ static bool runs_daemon(const struct sim_worker *wk, const struct fsm *f) {
 
 bool sim_cron_crashes(struct sim_worker *wk) {
     const struct fsm *f = cron_of(wk) && !wk->world->healing && !wk->stopping ? state_of(wk) : NULL;
+    bool awaits_boot = false;
 
-    return f && runs_daemon(wk, f) && rng_chance(&wk->world->rng, 400);
+    for (size_t i = 0; f && i < wk->cron->entries_count; i++)
+        awaits_boot |= wk->cron->entries[i].at_boot && !wk->cron->entries[i].wants_host;
+    return f && (runs_daemon(wk, f) ? rng_chance(&wk->world->rng, 600)
+                                    : awaits_boot && rng_chance(&wk->world->rng, 50));
 }
 
 /* Some records of running entries do not survive the boot. */

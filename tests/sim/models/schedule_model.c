@@ -482,7 +482,7 @@ void schedule_model_boot(struct schedule_model *m,
         m->host_waits =
             m->level >= JM_STOPS_LEVEL && s->is_entry && !s->retired &&
             strstr(job_model_worker(m->job_model, x->worker_id)->abilities, "cron_waits");
-        model_decide(m, s, tick_s, 0, TICK_REASON(BOOT), false);
+        model_decide(m, s, tick_s, 0, TICK_REASON(BOOT), /* ignore_overlap= */ m->host_waits);
         m->host_waits = false;
         s->watermark_s = tick_s;
         s->boot_id = x->boot_id;

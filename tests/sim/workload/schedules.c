@@ -165,8 +165,11 @@ static bool draft_create(struct draft *d) {
     Chronos__Internal__V1__PutSchedule *put;
 
     d->is_entry = d->world->cron_hosts && can_be_entry(spec) && rng_chance(&d->world->rng, 800);
-    if (d->is_entry && spec->n_cron == 1 && rng_chance(&d->world->rng, 250))
+    if (d->world->cron_hosts && can_be_entry(spec) && !d->is_entry && spec->n_cron == 1 &&
+        rng_chance(&d->world->rng, 800)) {
+        d->is_entry = true;
         spec->cron[0] = sim_text("@reboot");
+    }
     put = put_of(d, spec);
     if (!put)
         return false;

@@ -280,6 +280,9 @@ class Oracle(Timeline):
                 yield f"an @reboot entry never ran for a boot{when}", f"{entry}, {clock(self.moments[first].wall)}"
             elif starts and self.was_drained(starts[-1]) and self.could_boot(entry, starts[-1].ended, last):
                 yield "an @reboot entry stayed stopped after a drain", self.describe(starts[-1])
+            for s in (s for s in starts or [] if self.was_drained(s)):
+                if "worker" in self.settled(s.ended) and "enabled" not in self.recent(s.ended):
+                    yield "a drain stopped an @reboot entry that belongs to cron", self.describe(s)
 
     def honest(self):
         for before, output in self.record.disables:

@@ -640,7 +640,9 @@ def test_deferred_daemon(c: checks.Checks, w: World) -> None:
     c.equal("nothing has started", w.runs(0), [])
     w.cron("release")
     c.equal("the end of the last stop starts it", w.runs(1), ["daemon"])
-    w.cluster.cli("worker", "drain", "web1", "--wait", "--timeout", "100ms", seconds=60)
+    checks.wait_for(lambda: w.outcomes("daemon", 0)[-1:] == ["RUNNING"], 20, 0.1)
+    _, out, err = w.cluster.cli("worker", "drain", "web1", "--wait", "--timeout", "100ms", seconds=60)
+    c.check("the drain reports that it has stopped the entry", "cancelled: the drain" in out, out + err)
     w.must("worker", "undrain", "web1")
     c.equal("it starts again after a drain", w.runs(1), ["daemon"])
     c.check("without a failure", checks.poll_for(

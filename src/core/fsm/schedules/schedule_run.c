@@ -394,6 +394,8 @@ int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t tri
             return r;
         if (r == 0 && schedule_paused_at(f, &w->rec, at_ms))
             return skip(f, a, tick_s, cause, REASON(PAUSED));
+        /* The runs of earlier boots are over, and the host starts only one job for this boot. */
+        ignore_overlap = ignore_overlap || r > 0;
         if (used_up(w))
             return skip(f, a, tick_s, cause, REASON(EXPIRED));
     }
