@@ -9,6 +9,7 @@ import collections
 import json
 import os
 import pathlib
+import quopri
 import shutil
 import signal
 import urllib.error
@@ -136,7 +137,8 @@ def test_long_mail(c, w):
                        "--shell", f"head -c {size} /dev/zero; echo last")
         mails = checks.poll_for(lambda: [m for p in pathlib.Path("/var/spool/mail").iterdir()
                                          if f"To: {name}\n".encode() in (m := p.read_bytes())], 30)
-        return mails[0].count(0), mails[0].endswith(b"last\n")
+        text = quopri.decodestring(mails[0].partition(b"\n\n")[2])  # The long line is encoded.
+        return text.count(0), text.endswith(b"last\n")
     mib, tail = 1 << 20, 65536 - len("last\n")
     c.equal("a mail has the output up to its limit, and its end", body("cut", 2 * mib), (mib + tail, True))
     c.equal("without repeating a part", body("near", mib + 9), (mib + 9, True))
