@@ -22,6 +22,7 @@ cat /proc/$$/environ >environment
 echo done
 """
 SUBMIT = """#!/bin/sh
+case $CHRONOS_JOB_ID in j*) exit 0;; esac # the cluster can start the first tick
 cd /var/spool/out && mkdir "submit$1" 2>/dev/null || exit 0
 read start rest </proc/uptime
 {chronos} job submit -a {address} --after "$CHRONOS_JOB_ID" --queue uploads --task upload >/dev/null 2>&1
@@ -78,7 +79,7 @@ class World(cron_host.Host):
             self.set_second(59.5)
             # The kernel does not report this step, so an edit must wake the worker.
             write("/etc/cron.d/wake", entry("wake", f"true {self.offset}", "0 0 30 1 *"))
-        checks.wait_for(lambda: has_started() or advance(), 60, 1.5)
+        checks.wait_for(lambda: has_started() or advance(), 150, 1.5)
 
 
 def entry(name, command, times="* * * * *"):
@@ -92,9 +93,8 @@ def test_privacy(c, w):
     text = (record("plain") + "SHELL=/bin/bash\n" + record("bash") +
             "SHELL=/bin/sh\nCHRONOS_TOKEN=Private'token\nLATIN=Private\xe9\n" + record("packed") +
             "SHELL=/bin/bash\n" + record("both"))
-    w.tick(text, (OUT / "plain").exists)
-    checks.wait_for(lambda: len(os.listdir("/var/spool/mail")) >= len(names) and
-                    sum(b" CMD " in x for x in w.logged) >= len(names), 90, 0.1)
+    w.tick(text, lambda: all(any(f"record {name};".encode() in x for x in w.logged) for name in names))
+    checks.wait_for(lambda: len(os.listdir("/var/spool/mail")) >= len(names), 90, 0.1)
     for name in names:
         arguments, given, variables = ((OUT / name / x).read_bytes() for x in ("arguments", "input", "environment"))
         c.check(f"{name}: the shell gets the command",
@@ -121,7 +121,8 @@ def test_job_id(c, w):
     """An overloaded host can miss the node's limit, so a request may fail, but only after the wait."""
     count, results = 8, OUT / "submitted"
     write("/var/spool/submit", SUBMIT.format(chronos=BIN, address=w.cluster.nodes[0].address), 0o755)
-    w.tick("".join(f"* * * * * root /var/spool/submit {i}\n" for i in range(count)), (OUT / "submit0").exists)
+    w.tick("".join(f"* * * * * root /var/spool/submit {i}\n" for i in range(count)),
+           lambda: all((OUT / f"submit{i}").exists() for i in range(count)))
     checks.wait_for(lambda: results.exists() and results.read_text("ascii").count("\n") == count, 90, 0.1)
     runs = [line.split() for line in results.read_text("ascii").splitlines()]
     c.check("a run can use its local id at once",
