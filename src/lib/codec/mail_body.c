@@ -5,6 +5,7 @@
 #define QUOTED_LINE_BYTES 76
 
 int mail_body_write(struct buf *out, struct slice body, bool quoted, const char *eol) {
+    static const char hex[] = "0123456789ABCDEF";
     const uint8_t *end = body.data + body.len;
     size_t start = out->len; /* of the current line */
     int r = 0;
@@ -20,7 +21,7 @@ int mail_body_write(struct buf *out, struct slice body, bool quoted, const char 
             continue;
         if (quoted && ((*p < ' ' && *p != '\t') || *p > '~' || *p == '=' ||
                        (*p == '.' && out->len == start) || (is_last && (*p == ' ' || *p == '\t'))))
-            r = buf_printf(out, "=%02X", *p);
+            r = buf_append(out, (const char[]){'=', hex[*p >> 4], hex[*p & 15]}, 3);
         else
             r = buf_append(out, p, 1);
     }
