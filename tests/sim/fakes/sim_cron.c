@@ -159,7 +159,7 @@ static void decide(struct sim_worker *wk, struct entry *e, int64_t tick_s) {
     struct sim_cron *c = wk->cron;
     struct world *w = wk->world;
     /* While an entry changes sides, both decide its ticks. This host prolongs that time. */
-    const bool starts = e->wants_host || e->by_host || (!w->healing && rng_chance(&w->rng, 600));
+    const bool starts = e->wants_host || e->by_host || (!w->healing && rng_chance(&w->rng, 900));
     struct record *r;
 
     if (!starts || tick_s <= e->assigned_s || c->records_count == RECORDS_MAX)
@@ -288,12 +288,8 @@ static bool runs_daemon(const struct sim_worker *wk, const struct fsm *f) {
 
 bool sim_cron_crashes(struct sim_worker *wk) {
     const struct fsm *f = cron_of(wk) && !wk->world->healing && !wk->stopping ? state_of(wk) : NULL;
-    bool awaits_boot = false;
 
-    for (size_t i = 0; f && i < wk->cron->entries_count; i++)
-        awaits_boot |= wk->cron->entries[i].at_boot && !wk->cron->entries[i].wants_host;
-    return f && (runs_daemon(wk, f) ? rng_chance(&wk->world->rng, 600)
-                                    : awaits_boot && rng_chance(&wk->world->rng, 50));
+    return f && runs_daemon(wk, f) && rng_chance(&wk->world->rng, 400);
 }
 
 /* Some records of running entries do not survive the boot. */

@@ -15,7 +15,7 @@ void sim_cron_free(struct sim_worker *wk);
 
 /* Decides the due ticks, and finishes the runs whose time is over. */
 void sim_cron_advance(struct sim_worker *wk);
-/* Returns true if the host crashes now. It often does if the cluster starts an @reboot entry. */
+/* Returns true if the host crashes now. It often does under an assigned run of an @reboot entry. */
 bool sim_cron_crashes(struct sim_worker *wk);
 /* Loses the running entries, and starts those with @reboot. */
 void sim_cron_boot(struct sim_worker *wk);
