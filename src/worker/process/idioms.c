@@ -60,13 +60,8 @@ bool idiom_is_test(const struct shell_command *c) {
 }
 
 bool idiom_needs_mount(const struct shell_command *c) {
-    static const char *const marks[] = {"mountpoint ", "/proc/mounts", "/proc/self/mount",
-                                        "/etc/mtab", ".mount"};
-
-    for (size_t i = 0; i < ARRAY_LEN(marks); i++)
-        if (shell_has(c->start, c->end, marks[i]))
-            return c->next == SHELL_AND && c->start[0] != '!' && !idiom_is_test(c);
-    return false;
+    return *c->start != '!' &&
+           shell_is_one_of("mountpoint", name_of(c), strpbrk(name_of(c), " \t&|"));
 }
 
 bool idiom_is_search(const struct shell_command *c) {

@@ -7,7 +7,7 @@
 const char *idiom_false_codes(const struct shell_command *c);
 /* Returns true if @c is a test. If a line starts with tests and `&&`, a false one is a success. */
 bool idiom_is_test(const struct shell_command *c);
-/* Returns true if the guard @c requires a mounted file system. A missing one is a failure. */
+/* Returns true if the guard @c runs mountpoint. If that is false, the line has failed. */
 bool idiom_needs_mount(const struct shell_command *c);
 /* Returns true if @c is a guard or another search, which also fails if it finds nothing. */
 bool idiom_is_search(const struct shell_command *c);

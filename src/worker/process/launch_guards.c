@@ -8,13 +8,17 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #define SKIP(why)                                                                                  \
     "{ echo '" EXCHANGE_SKIP_START why "\"' >|\"${CHRONOS_RESULT-}\"; } 2>/dev/null || :"
-#define MOUNT_CHECK "the mount check"
+/* Exits with 0 if a test is false, without reporting a skip. */
+#define ACCEPTED_TEST "{ %.*s || case $? in %s) exit 0;; *) exit \"$?\";; esac; }"
+#define NO_MOUNT "the mount " /* starts a cause that is a failure */
+#define DELIMITERS " \t\n'\"`=<>;&|()"
 #define CONFLICT "213" /* the exit code with which flock reports a held lock to the added text */
 
 /* Returns true if @path, after resolving links, has one of the file names in @list. */
@@ -23,6 +27,33 @@ static bool resolves_to(const char *list, const char *path) {
 
     return realpath(path, real) &&
            shell_is_one_of(list, strrchr(real, '/') + 1, strchr(real, '\0'));
+}
+
+/* Returns the first mount point in the table @path for which @compare returns 0, or NULL. */
+static const char *find_mount(const char *path, int (*compare)(const char *dir, const char *text),
+                              const char *text, char buffer[PATH_MAX]) {
+    FILE *table = setmntent(path, "re");
+    const char *found = NULL;
+
+    for (struct mntent e; table && !found && getmntent_r(table, &e, buffer, PATH_MAX);) {
+        for (char *end = strchr(e.mnt_dir, '\0'); end > e.mnt_dir && end[-1] == '/';)
+            *--end = '\0';
+        found = e.mnt_dir[0] == '/' && compare(e.mnt_dir, text) == 0 ? e.mnt_dir : NULL;
+    }
+    (void) endmntent(table);
+    return found;
+}
+
+/* Returns 0 if @line names a path at or below @dir, and nothing is mounted on @dir. Links are
+ * resolved last, because that can block on a mounted file system. */
+static int check_mount(const char *dir, const char *line) {
+    char real[PATH_MAX], buffer[PATH_MAX];
+
+    for (const char *p = line; (p = strstr(p, dir)); p++)
+        if ((p == line || strchr(DELIMITERS, p[-1])) && strchr("/" DELIMITERS, p[strlen(dir)]))
+            return find_mount("/proc/self/mounts", strcmp, dir, buffer) ||
+                   (realpath(dir, real) && find_mount("/proc/self/mounts", strcmp, real, buffer));
+    return 1;
 }
 
 /* A test ignores the exit code of a command substitution. If that is one simple command whose
@@ -96,9 +127,21 @@ static const char *marked_lock(const struct shell_command *c, const char *lock, 
                 : NULL;
 }
 
+/* Returns the start of the cause to report if the false guard @c ends @line with an error. */
+static const char *subject_of(const struct shell_command *c, const char *line,
+                              struct arena *arena) {
+    char buffer[PATH_MAX];
+    const char *dir = find_mount("/etc/fstab", check_mount, line, buffer);
+
+    if (!dir)
+        return idiom_needs_mount(c) ? NO_MOUNT "check" : "the guard";
+    dir = shown(dir, strchr(dir, '\0'), arena);
+    return dir ? arena_printf(arena, NO_MOUNT "point %s is not mounted, and the guard", dir) : NULL;
+}
+
 /* Returns "" if the outcome of @c is ambiguous. */
-static const char *marked_guard(const struct shell_command *c, bool succeeds, bool may_substitute,
-                                struct arena *arena) {
+static const char *marked_guard(const struct shell_command *c, const char *line, bool succeeds,
+                                bool may_substitute, struct arena *arena) {
     static const char if_true[] =
         "{ %s%.*s && { %s" SKIP("the guard `%s` was true") "; exit 0; }; %s}";
     static const char if_false[] = "{ %s%.*s || { (set -- \"$?\"; case $1 in %s) %s" SKIP(
@@ -106,6 +149,8 @@ static const char *marked_guard(const struct shell_command *c, bool succeeds, bo
     struct shell_command test = *c;
     const char *name = shown(c->start, c->end, arena), *code = succeeds ? "0" : "\"$1\"";
     const char *before = may_substitute && idiom_is_test(c) ? take_substitution(&test, arena) : "";
+    const char *subject =
+        succeeds || c->next == SHELL_OR ? "the guard" : subject_of(c, line, arena);
     const char *check = "", *after = "";
 
     if (before && before[0]) {
@@ -117,7 +162,7 @@ static const char *marked_guard(const struct shell_command *c, bool succeeds, bo
                                                    code);
         after = "eval \"unset chronos_text chronos_code; (exit $?)\"; ";
     }
-    if (!name || !before || !check)
+    if (!name || !before || !check || !subject)
         return NULL;
     if (!idiom_is_unambiguous(&test))
         return "";
@@ -125,14 +170,7 @@ static const char *marked_guard(const struct shell_command *c, bool succeeds, bo
                ? arena_printf(arena, if_true, before, (int) (test.end - test.start), test.start,
                               check, name, after)
                : arena_printf(arena, if_false, before, (int) (test.end - test.start), test.start,
-                              idiom_false_codes(c), check,
-                              idiom_needs_mount(c) ? MOUNT_CHECK : "the guard", name, code, after);
-}
-
-/* Returns the text that exits with 0 if the test @c is false, without reporting a skip. */
-static const char *accepted_test(const struct shell_command *c, struct arena *arena) {
-    return arena_printf(arena, "{ %.*s || case $? in %s) exit 0;; *) exit \"$?\";; esac; }",
-                        (int) (c->end - c->start), c->start, idiom_false_codes(c));
+                              idiom_false_codes(c), check, subject, name, code, after);
 }
 
 int launch_guards_mark(char **argv, bool was_packed, struct arena *arena) {
@@ -158,14 +196,14 @@ int launch_guards_mark(char **argv, bool was_packed, struct arena *arena) {
         only_tests = only_tests && idiom_is_test(c) && c->next == SHELL_AND;
         /* `TEST || exit 1` is a check, and has done its work if the test is true. */
         if (codes && decides && (c->next == SHELL_AND || strncmp(c[1].start, "exit ", 5) != 0))
-            text = marked_guard(c, only_tests, accepts_tests, arena);
+            text = marked_guard(c, argv[2], only_tests, accepts_tests, arena);
         else if (lock &&
                  ((decides && c->next == SHELL_AND) || c->later == 0 || c->later == SHELL_PIPE) &&
                  resolves_to("flock", "/usr/bin/flock")) /* that of BusyBox lacks -E */
             text = marked_lock(c, lock, conflict_code, arena);
         if (text && !text[0] && codes && only_tests && accepts_tests &&
             shell_ends_after(c, commands + n))
-            text = accepted_test(c, arena);
+            text = arena_printf(arena, ACCEPTED_TEST, (int) (c->end - c->start), c->start, codes);
         if (text && text[0]) {
             line = arena_printf(arena, "%s%.*s%s", line, (int) (c->start - copied), copied, text);
             copied = c->end;
@@ -188,6 +226,6 @@ enum launch_skip launch_guards_reason(struct slice result, char *out, size_t byt
     if (result.len <= start || memcmp(result.data, EXCHANGE_SKIP_START, start) != 0)
         return LAUNCH_SKIP_NONE;
     (void) snprintf(out, bytes, "%.*s", (int) (result.len - start - 1), result.data + start);
-    return strncmp(out, MOUNT_CHECK, strlen(MOUNT_CHECK)) == 0 ? LAUNCH_SKIP_NO_MOUNT
-                                                               : LAUNCH_SKIP_INTENDED;
+    return strncmp(out, NO_MOUNT, strlen(NO_MOUNT)) == 0 ? LAUNCH_SKIP_NO_MOUNT
+                                                         : LAUNCH_SKIP_INTENDED;
 }

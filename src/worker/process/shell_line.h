@@ -1,5 +1,4 @@
-/* Splits a shell line into its top-level commands, without expanding anything. Pure. Thread: any.
- */
+/* Splits a shell line into its top-level commands, without expansion. Pure. Thread: any. */
 #pragma once
 
 #include "base/defs.h"
