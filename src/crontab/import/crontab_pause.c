@@ -9,6 +9,7 @@
 #include "base/words.h"
 #include "cli/must.h"
 #include "crontab/syntax/crontab_name.h"
+#include "lib/job/job_payload.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -83,10 +84,7 @@ static struct owner *program_of(struct review *v, const Chronos__V1__ScheduleSpe
 /* ---- changes --------------------------------------------------------------------------------- */
 
 static const char *variable_of(const Chronos__V1__ScheduleSpec *s, const char *name) {
-    for (size_t i = 0; i < s->job->n_env; i++)
-        if (strcmp(s->job->env[i]->key, name) == 0)
-            return s->job->env[i]->value;
-    return "\n"; /* no assignment has this value */
+    return job_payload_env(s->job, name, "\n"); /* no assignment has this value */
 }
 
 /* Counts @s if it is from @file. Returns false if its variable @name differs from *io_value. */

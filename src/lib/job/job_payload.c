@@ -1,5 +1,7 @@
 #include "lib/job/job_payload.h"
 
+#include <string.h>
+
 const char *job_payload_name(const Chronos__V1__JobSpec *spec) {
     const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field(
         &chronos__v1__job_spec__descriptor, (unsigned) spec->payload_case);
@@ -29,4 +31,12 @@ size_t job_payload_words(const Chronos__V1__JobSpec *spec, char *const **ret) {
     }
     *ret = NULL;
     return 0;
+}
+
+const char *job_payload_env(const Chronos__V1__JobSpec *spec, const char *name,
+                            const char *fallback) {
+    for (size_t i = 0; i < spec->n_env; i++)
+        if (strcmp(spec->env[i]->key, name) == 0)
+            return spec->env[i]->value;
+    return fallback;
 }

@@ -10,3 +10,7 @@ const char *job_payload_name(const Chronos__V1__JobSpec *spec);
 /* Returns the number of strings that specify what the job runs, and points *ret to them: the
  * arguments of a command, the shell line, the name of a task or the URL of a request. */
 size_t job_payload_words(const Chronos__V1__JobSpec *spec, char *const **ret);
+
+/* Returns the value of the variable @name in spec->env, or @fallback if it is not set. */
+const char *job_payload_env(const Chronos__V1__JobSpec *spec, const char *name,
+                            const char *fallback);

@@ -5,6 +5,7 @@
 #include "lib/cron/civil.h"
 #include "lib/job/cron_rules.h"
 #include "lib/job/job_path.h"
+#include "lib/job/job_payload.h"
 #include "lib/schedule/cron_entry.h"
 #include "worker/keeper/exchange.h"
 #include "worker/process/launch_guards.h"
@@ -330,14 +331,6 @@ static void set_limits(struct launch *l, const struct launch_base *base,
     }
 }
 
-/* Debian's cron starts a job even if it cannot enter the home directory. */
-static bool starts_at_home(const Chronos__V1__JobSpec *spec) {
-    for (size_t i = 0; i < spec->n_env; i++)
-        if (strcmp(spec->env[i]->key, "HOME") == 0)
-            return strcmp(spec->env[i]->value, spec->working_dir) == 0;
-    return strcmp(spec->working_dir, "~") == 0;
-}
-
 /* The worker has checked that a job with is_entry is a line of this host's crontabs. That line may
  * run as its user, unless the cluster could influence which code it runs. */
 static int find_user(struct launch *l, const struct launch_base *base,
@@ -354,8 +347,9 @@ static int find_user(struct launch *l, const struct launch_base *base,
     l->pam = spec->like_cron && l->as.changes;
     l->cron_rules = arena_strdup(&l->arena, launch_cron_rules(spec));
     l->is_entry = a->is_entry;
-    l->cwd_optional =
-        spec->like_cron && starts_at_home(spec) && !launch_has_rule(spec, CRON_RULE_CRONIE);
+    /* Debian's cron starts a job even if it cannot enter the home directory. */
+    l->cwd_optional = spec->like_cron && !launch_has_rule(spec, CRON_RULE_CRONIE) &&
+                      strcmp(job_payload_env(spec, "HOME", "~"), spec->working_dir) == 0;
     l->leave_running = spec->leave_running;
     return l->cron_rules ? r : -ENOMEM;
 }

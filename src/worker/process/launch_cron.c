@@ -4,6 +4,7 @@
 #include "base/utf8.h"
 #include "base/words.h"
 #include "lib/job/cron_rules.h"
+#include "lib/job/job_payload.h"
 
 #include <errno.h>
 #include <string.h>
@@ -15,10 +16,7 @@
 
 static const char *variable(const Chronos__V1__JobSpec *spec, const char *name,
                             const char *fallback) {
-    for (size_t i = 0; i < spec->n_env; i++)
-        if (strcmp(spec->env[i]->key, name) == 0 && spec->env[i]->value[0])
-            return spec->env[i]->value;
-    return fallback;
+    return job_payload_env(spec, name, "")[0] ? job_payload_env(spec, name, "") : fallback;
 }
 
 const char *launch_cron_rules(const Chronos__V1__JobSpec *spec) {

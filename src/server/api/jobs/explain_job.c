@@ -6,6 +6,7 @@
 #include "core/controllers/workers/leases.h"
 #include "core/fsm/access/hosts.h"
 #include "lib/job/job_path.h"
+#include "lib/job/job_payload.h"
 #include "lib/schema/labels.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/validate/validate_job.h"
@@ -210,10 +211,8 @@ static bool has_default_path(const Chronos__Internal__V1__JobRecord *rec,
     for (size_t i = 0; run && i < run->n_params; i++)
         if (strcmp(run->params[i]->key, "PATH") == 0)
             return false;
-    for (size_t i = 0; i < spec->n_env; i++)
-        if (strcmp(spec->env[i]->key, "PATH") == 0)
-            return false;
-    return !spec->like_cron && !spec->env_file[0] && !validate_job_has_secret(spec, "PATH");
+    return !job_payload_env(spec, "PATH", NULL) && !spec->like_cron && !spec->env_file[0] &&
+           !validate_job_has_secret(spec, "PATH");
 }
 
 /* Adds the differences from a user's shell that may have made a command fail. */

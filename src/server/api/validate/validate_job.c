@@ -4,6 +4,7 @@
 #include "lib/job/container_rules.h"
 #include "lib/job/http_job.h"
 #include "lib/job/job_id.h"
+#include "lib/job/job_payload.h"
 #include "lib/job/require.h"
 
 #include <errno.h>
@@ -222,22 +223,15 @@ static int check_secret(const char *field, const char *variable, const char *nam
     return VALIDATE_BAD;
 }
 
-static bool is_in_env(const Chronos__V1__JobSpec *s, const char *variable) {
-    for (size_t i = 0; i < s->n_env; i++)
-        if (strcmp(s->env[i]->key, variable) == 0)
-            return true;
-    return false;
-}
-
 static int check_secrets(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
     int r = 0;
 
     for (size_t i = 0; r == 0 && i < s->n_secrets; i++)
         r = check_secret("secrets", s->secrets[i]->key, s->secrets[i]->value,
-                         is_in_env(s, s->secrets[i]->key), reterr);
+                         job_payload_env(s, s->secrets[i]->key, NULL), reterr);
     for (size_t i = 0; r == 0 && i < s->n_secret_files; i++) {
         const char *variable = s->secret_files[i]->key;
-        bool taken = is_in_env(s, variable);
+        bool taken = job_payload_env(s, variable, NULL);
 
         for (size_t k = 0; k < s->n_secrets; k++)
             taken = taken || strcmp(s->secrets[k]->key, variable) == 0;

@@ -6,6 +6,7 @@
 #include "base/words.h"
 #include "core/fsm/fsm_limits.h"
 #include "lib/cron/civil.h"
+#include "lib/job/job_payload.h"
 #include "lib/schedule/cron_entry.h"
 
 #include "chronos/generated/schema_limits.h"
@@ -240,10 +241,7 @@ bool validate_params_required(const Chronos__V1__ScheduleSpec *spec) {
 }
 
 static bool sets_variable(const Chronos__V1__JobSpec *job, const char *name) {
-    for (size_t i = 0; job && i < job->n_env; i++)
-        if (strcmp(job->env[i]->key, name) == 0)
-            return true;
-    return job && validate_job_has_secret(job, name);
+    return job && (job_payload_env(job, name, NULL) || validate_job_has_secret(job, name));
 }
 
 static const char *name_problem(const Chronos__V1__ScheduleSpec *s, size_t i) {
