@@ -49,13 +49,12 @@ static const char *read_settings(const char *path, struct arena *arena) {
     return all;
 }
 
-/* Returns the settings of the drop-ins of the units @names, in the order of their file names. */
-static const char *read_drop_ins(const char *names, struct arena *arena) {
+/* Returns the settings of the files that match @pattern, in the order of their names. */
+static const char *read_drop_ins(const char *pattern, struct arena *arena) {
     const char *all = "", *last = "", *next;
     glob_t found = {0};
 
-    (void) glob(FORMAT("{" DIRECTORIES "/{%s}.d," DIRECTORIES "/service.d}/*.conf", names),
-                GLOB_BRACE, NULL, &found);
+    (void) glob(pattern, GLOB_BRACE, NULL, &found);
     do {
         next = NULL;
         for (size_t i = 0; i < found.gl_pathc; i++)
@@ -72,7 +71,11 @@ struct cron_unit cron_unit_read(struct arena *arena) {
     static const char *const units[] = {CRON_UNITS};
     const char *names = FORMAT("%s,%s,%s", units[0], units[1], units[2]);
     /* The names can be aliases of one unit, which then has the drop-ins of all. */
-    const char *added = read_drop_ins(names, arena);
+    const char *added = read_drop_ins(
+        FORMAT("{" DIRECTORIES "/{%s}.d," DIRECTORIES "/service.d}/*.conf", names), arena);
+    const char *manager = FORMAT("%s%s", read_settings("/etc/systemd/system.conf", arena),
+                                 read_drop_ins(DIRECTORIES ".conf.d/*.conf", arena));
+    const char *defaults = "";
     struct cron_unit u = {.settings = "", .reproduced = "", .dropped = ""};
     glob_t found = {0};
 
@@ -81,7 +84,11 @@ struct cron_unit cron_unit_read(struct arena *arena) {
         u.settings = read_settings(found.gl_pathv[i], arena);
     globfree(&found);
     u.exists = u.settings[0];
-    u.settings = FORMAT("%s%s", u.settings, added);
+    while (u.exists && (manager = strstr(manager, "\nDefaultLimit"))) {
+        manager += strlen("\nDefault");
+        defaults = FORMAT("%s\n%.*s", defaults, (int) strcspn(manager, "\n"), manager);
+    }
+    u.settings = FORMAT("%s%s%s", defaults, u.settings, added);
     for (char *rest = FORMAT("%s", u.settings), *line; (line = strsep(&rest, "\n"));) {
         const int len = (int) strcspn(line, "=");
 
@@ -89,7 +96,7 @@ struct cron_unit cron_unit_read(struct arena *arena) {
         if (!line[0] || !line[len + 1] ||
             strstr(FORMAT("\n%s", rest ? rest : ""), FORMAT("\n%.*s=", len, line)))
             continue;
-        if (service_setting_is_known(line))
+        if (!strchr(line, ' ') && service_setting_read(line, &(struct spawn_settings){0}))
             u.reproduced = FORMAT("%s %s", u.reproduced, line);
         else if (!words_have(harmless, ' ', line, (size_t) len) &&
                  !words_have(harmless, ' ', line, strcspn(line, " ")) &&

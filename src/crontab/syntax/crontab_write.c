@@ -8,6 +8,7 @@
 #include "lib/job/cron_command.h"
 #include "lib/job/cron_rules.h"
 #include "lib/job/job_path.h"
+#include "lib/job/job_payload.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -101,8 +102,7 @@ static const char *make_plain(struct cron_item *item, size_t field) {
     return NULL;
 }
 
-/* If @item is only the value @lowest, spells it as a star with the step @count, and returns true.
- */
+/* If @item is only the value @lowest, makes it a star with the step @count, and returns true. */
 static bool make_star(struct cron_item *item, uint16_t lowest, uint16_t count) {
     if (item->star || item->lo != lowest || item->hi != lowest)
         return item->star;
@@ -161,10 +161,11 @@ static struct command command_of(struct arena *arena, const Chronos__V1__JobSpec
     const Chronos__V1__Command *c = j->command;
     struct cron_command x;
     const int r = cron_command_unpack(j, arena, &x);
-    struct command ret;
-    struct buf line;
+    _cleanup_(buf_done) struct buf line = {0};
 
     must_do(MIN(r, 0));
+    if (r == 0 && x.input) /* a crontab implies the final newline */
+        *strrchr(x.input, '\n') = '\0';
     if (r == 0)
         return x.is_escaped ? (struct command){"/bin/sh", j->shell, NULL}
                             : (struct command){x.shell, x.text, x.input};
@@ -177,12 +178,7 @@ static struct command command_of(struct arena *arena, const Chronos__V1__JobSpec
         append_word(&line, c->argv[i]);
     }
     must_do(buf_append(&line, "", 1));
-    ret = (struct command){
-        .shell = "/bin/sh",
-        .text = must_have(arena_memdup(arena, line.data, line.len)),
-    };
-    buf_done(&line);
-    return ret;
+    return (struct command){"/bin/sh", must_have(arena_memdup(arena, line.data, line.len)), NULL};
 }
 
 const char *crontab_command_text(const Chronos__V1__JobSpec *job, struct arena *arena) {
@@ -406,12 +402,8 @@ static bool reads_back(const struct writer *w, const struct entry *e) {
 
 /* Returns true if the job of @s finds programs where cron does not. */
 static bool needs_path(const Chronos__V1__ScheduleSpec *s) {
-    if (!s->job || s->job->like_cron || schedule_spec_label(s, CRONTAB_FILE_LABEL)[0])
-        return false;
-    for (size_t i = 0; i < s->job->n_env; i++)
-        if (strcmp(s->job->env[i]->key, "PATH") == 0)
-            return false;
-    return true;
+    return s->job && !s->job->like_cron && !schedule_spec_label(s, CRONTAB_FILE_LABEL)[0] &&
+           !job_payload_env(s->job, "PATH", NULL);
 }
 
 /* Fills in @e from its spec. Returns the reason why it must be left out, or NULL. */

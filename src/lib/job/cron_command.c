@@ -103,7 +103,7 @@ static int split(char *const *words, size_t count, bool is_script, struct arena 
     /* The reader writes nothing after the delimiter, and at least one line of input. */
     if (x.start != x.command - x.end + strlen("exec <<'"))
         return !is_script;
-    io->input = arena_printf(arena, "%.*s", (int) (x.end - x.start), io->text + x.start);
+    io->input = arena_printf(arena, "%.*s", (int) (x.end + 1 - x.start), io->text + x.start);
     io->shell = is_script ? io->shell : words[3];
     io->text = is_script ? io->text + x.command : words[4];
     return io->input ? 0 : -ENOMEM;

@@ -21,7 +21,7 @@
 
 struct cron_command {
     char *shell, *text; /* it runs as `shell -c text` */
-    char *input;        /* without its final newline; NULL if there is none */
+    char *input;        /* it ends with a newline; NULL if there is none */
     char *variables;    /* NAME and VALUE of each, as consecutive strings */
     size_t variables_count;
     bool is_escaped; /* the job has the second form, so the strings can have any bytes */

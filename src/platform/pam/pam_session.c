@@ -19,9 +19,6 @@ struct pam_session {
     bool is_open;
     char **variables;
     gid_t *groups;
-    mode_t umask;
-    int nice;
-    struct rlimit limits[RLIM_NLIMITS];
 };
 
 /* There is no user to answer a prompt. */
@@ -52,31 +49,55 @@ static const char *find_configuration(bool is_cronie) {
     return NULL;
 }
 
-static void lower_soft_limit(int resource, rlim_t value) {
-    struct rlimit limit;
+static struct spawn_settings own_settings(void) {
+    struct spawn_settings s = {.umask = umask(022), .nice = getpriority(PRIO_PROCESS, 0)};
 
-    if (getrlimit((__rlimit_resource_t) resource, &limit) < 0)
-        return;
-    limit.rlim_cur = MIN(limit.rlim_max, value);
-    (void) setrlimit((__rlimit_resource_t) resource, &limit);
+    (void) umask(s.umask);
+    for (__rlimit_resource_t i = 0; i < RLIM_NLIMITS; i++)
+        (void) getrlimit(i, &s.limits[i]);
+    return s;
 }
 
-/* Saves this process's settings, and replaces them with those of a cron daemon. */
-static void save(struct pam_session *s, const struct pam_session_daemon *daemon) {
-    s->umask = umask(022);
-    s->nice = getpriority(PRIO_PROCESS, 0);
-    for (int i = 0; i < RLIM_NLIMITS; i++)
-        (void) getrlimit((__rlimit_resource_t) i, &s->limits[i]);
-    lower_soft_limit(RLIMIT_NOFILE, SPAWN_NOFILE_DEFAULT);
-    lower_soft_limit(RLIMIT_CORE, 0);
-    service_settings_apply(daemon->settings, daemon->may_raise);
+/* Turns *io into the settings under which the modules run, and returns those of the daemon. The
+ * modules run as root, so they get none of a submitter's settings. They get only those of the host
+ * that this process can undo. */
+static struct spawn_settings choose(const struct pam_session_daemon *daemon,
+                                    struct spawn_settings *io) {
+    struct spawn_settings wanted;
+
+    io->umask = 022;
+    io->limits[RLIMIT_NOFILE].rlim_cur =
+        MIN(io->limits[RLIMIT_NOFILE].rlim_max, SPAWN_NOFILE_DEFAULT);
+    io->limits[RLIMIT_CORE].rlim_cur = 0;
+    wanted = *io;
+    for (const char *p = daemon->settings; *(p += strspn(p, " ")); p += strcspn(p, " "))
+        (void) service_setting_read(p, &wanted);
+    io->umask = daemon->is_entry ? wanted.umask : io->umask;
+    wanted.nice = daemon->is_entry ? wanted.nice : MAX(wanted.nice, io->nice);
+    for (int i = 0; i < RLIM_NLIMITS; i++) {
+        if (daemon->is_entry)
+            io->limits[i].rlim_cur = MIN(wanted.limits[i].rlim_cur, io->limits[i].rlim_max);
+        else
+            wanted.limits[i].rlim_max = MIN(wanted.limits[i].rlim_max, io->limits[i].rlim_max);
+    }
+    return wanted;
 }
 
-static void restore(const struct pam_session *s) {
-    (void) umask(s->umask);
-    (void) setpriority(PRIO_PROCESS, 0, s->nice);
-    for (int i = 0; i < RLIM_NLIMITS; i++)
-        (void) setrlimit((__rlimit_resource_t) i, &s->limits[i]);
+/* Copies to *io each setting of this process that the modules have changed since @before. */
+static void take_changes(const struct spawn_settings *before, struct spawn_settings *io) {
+    const struct spawn_settings now = own_settings();
+
+    io->umask = now.umask != before->umask ? now.umask : io->umask;
+    io->nice = now.nice != before->nice ? now.nice : io->nice;
+    for (int i = 0; i < RLIM_NLIMITS; i++) {
+        const rlim_t soft = now.limits[i].rlim_cur, hard = now.limits[i].rlim_max;
+
+        if (soft != before->limits[i].rlim_cur)
+            io->limits[i] = (struct rlimit){soft, MAX(soft, io->limits[i].rlim_max)};
+        if (hard != before->limits[i].rlim_max)
+            io->limits[i].rlim_max = hard;
+        io->limits[i].rlim_cur = MIN(io->limits[i].rlim_cur, io->limits[i].rlim_max);
+    }
 }
 
 static void close_session(struct pam_session *s) {
@@ -150,13 +171,16 @@ static int start(struct pam_session *s, const char *name, const char *path,
 
 static int open_session(const char *name, const struct pam_session_daemon *daemon,
                         const char *fallback_dir, struct spawn_user *io_user,
-                        struct pam_session **ret, struct errtext *reterr) {
+                        struct spawn_settings *ret_settings, struct pam_session **ret,
+                        struct errtext *reterr) {
     struct pam_session *s = calloc(1, sizeof(*s));
+    struct spawn_settings own = own_settings(), before = own;
     int r;
 
     if (!s)
         return -ENOMEM;
-    save(s, daemon);
+    *ret_settings = choose(daemon, &before);
+    spawn_settings_apply(&before);
     r = name && setgroups(io_user->groups_count, io_user->groups) < 0 ? -errno : 0;
     if (r < 0)
         errtext_set(reterr, "user \"%.64s\": cannot set the groups: %s", name, err_name(r));
@@ -164,8 +188,9 @@ static int open_session(const char *name, const struct pam_session_daemon *daemo
         r = start(s, name, find_configuration(daemon->is_cronie), fallback_dir, reterr);
     if (r == 0 && name)
         r = collect(s, io_user);
+    take_changes(&before, ret_settings);
+    spawn_settings_apply(&own);
     if (r < 0) {
-        restore(s);
         close_session(s);
         return r;
     }
@@ -180,4 +205,4 @@ static const char *const *variables(const struct pam_session *s) {
 }
 
 const struct pam_session_ops pam_session_ops = {
-    .open = open_session, .variables = variables, .restore = restore, .close = close_session};
+    .open = open_session, .variables = variables, .close = close_session};

@@ -24,21 +24,20 @@ struct pam_session;
 
 /* The daemon that would start the job. */
 struct pam_session_daemon {
-    const char *settings; /* they apply before the modules; see service_settings_apply() */
-    bool may_raise, is_cronie;
+    const char *settings; /* words of service_settings.h; the modules override them */
+    bool is_entry;        /* they are this host's own, and not those of a submitter */
+    bool is_cronie;
 };
 
 struct pam_session_ops {
-    /* Opens a session for the user @name. The caller must be root. Modules can add supplementary
-     * groups, so io_user->groups then points into the session. Returns 0, or -errno with a message
-     * in *reterr. If @name is NULL, no module runs, and only the umask and limits are reset. */
+    /* Opens a session for the user @name, or runs no module if that is NULL. The caller must be
+     * root. Modules can add groups, so io_user->groups then points into the session. The job must
+     * be started with *ret_settings. Returns 0, or -errno with a message in *reterr. */
     int (*open)(const char *name, const struct pam_session_daemon *daemon, const char *fallback_dir,
-                struct spawn_user *io_user, struct pam_session **ret, struct errtext *reterr);
+                struct spawn_user *io_user, struct spawn_settings *ret_settings,
+                struct pam_session **ret, struct errtext *reterr);
     /* Returns the session's variables, a NULL-terminated list that the session owns. */
     const char *const *(*variables)(const struct pam_session *s);
-    /* Restores this process's umask and, as far as it is permitted, its priority and limits. Call
-     * it after the job has inherited them. */
-    void (*restore)(const struct pam_session *s);
     void (*close)(struct pam_session *s);
 };
 

@@ -2,10 +2,8 @@
  * Each is one word, such as "LimitNOFILE=1024:4096". Thread: the only one. */
 #pragma once
 
-#include "base/defs.h"
+#include "platform/process/spawn.h"
 
-/* Returns true if @word is such a setting, with a value that is understood. */
-bool service_setting_is_known(const char *word);
-/* Applies those of the space-separated @words that are known to this process, as far as the kernel
- * permits. Without @may_raise, it raises neither the priority nor a hard limit. */
-void service_settings_apply(const char *words, bool may_raise);
+/* If the first word of @word is such a setting, with a value that is understood, stores it in @io
+ * and returns true. */
+bool service_setting_read(const char *word, struct spawn_settings *io);

@@ -82,40 +82,29 @@ static CHILD_CODE int child_stdio(const struct child *c) {
     return 0;
 }
 
-static CHILD_CODE int child_limit(int resource, uint64_t value) {
-    struct rlimit old;
-    struct rlimit new;
+CHILD_CODE void spawn_settings_apply(const struct spawn_settings *s) {
+    struct rlimit own;
 
-    new.rlim_cur = value;
-    new.rlim_max = value;
-    if (setrlimit((__rlimit_resource_t) resource, &new) == 0)
-        return 0;
-    /* Above the hard limit without the privilege to raise it: the nearest that is possible. */
-    if (errno != EPERM || getrlimit((__rlimit_resource_t) resource, &old) < 0)
-        return -1;
-    new.rlim_cur = old.rlim_max;
-    new.rlim_max = old.rlim_max;
-    return setrlimit((__rlimit_resource_t) resource, &new);
+    (void) umask(s->umask);
+    for (__rlimit_resource_t i = 0; i < RLIM_NLIMITS; i++) {
+        if (setrlimit(i, &s->limits[i]) == 0 || getrlimit(i, &own) < 0)
+            continue;
+        own.rlim_max = MIN(own.rlim_max, s->limits[i].rlim_max);
+        own.rlim_cur = MIN(own.rlim_max, s->limits[i].rlim_cur);
+        (void) setrlimit(i, &own);
+    }
+    (void) setpriority(PRIO_PROCESS, 0, s->nice);
 }
 
 /* Programs that need more files than usual may raise it by themselves, as everywhere. */
-static CHILD_CODE int child_files(void) {
+static CHILD_CODE int child_limits(void) {
+    static const struct rlimit none = {0, 0};
     struct rlimit files;
 
-    if (getrlimit(RLIMIT_NOFILE, &files) < 0)
+    if (setrlimit(RLIMIT_CORE, &none) < 0 || getrlimit(RLIMIT_NOFILE, &files) < 0)
         return -1;
     files.rlim_cur = MIN(files.rlim_max, (rlim_t) SPAWN_NOFILE_DEFAULT);
     return setrlimit(RLIMIT_NOFILE, &files);
-}
-
-static CHILD_CODE int child_limits(const struct spawn_request *req) {
-    if (!req->inherits && (child_limit(RLIMIT_CORE, 0) < 0 || child_files() < 0))
-        return -1;
-    for (size_t i = 0; i < req->limits_count; i++) {
-        if (child_limit(req->limits[i].resource, req->limits[i].value) < 0)
-            return -1;
-    }
-    return 0;
 }
 
 /* Best effort: a container may forbid it, and the job runs as well without. */
@@ -253,7 +242,7 @@ static CHILD_CODE enum spawn_step child_steps(const struct child *c) {
         return SPAWN_STEP_STDIO;
     if (spawn_close_from(STDERR_FILENO + 1) < 0)
         return SPAWN_STEP_CLOSE_FDS;
-    if (!req->inherits) {
+    if (!req->settings) {
         (void) umask(req->shares_files ? 022 : 077);
         child_oom_score();
     }
@@ -261,7 +250,9 @@ static CHILD_CODE enum spawn_step child_steps(const struct child *c) {
         return SPAWN_STEP_CGROUP;
     if (req->own_cwd && !child_cwd(req))
         return SPAWN_STEP_CWD;
-    if (child_limits(req) < 0)
+    if (req->settings)
+        spawn_settings_apply(req->settings);
+    else if (child_limits() < 0)
         return SPAWN_STEP_RLIMIT;
     if (req->user && child_user(req->user) < 0)
         return SPAWN_STEP_USER;
@@ -325,7 +316,7 @@ static int open_input(const struct spawn_request *req, int *io_fd) {
     _cleanup_(close_fdp) int write_fd = -1;
     int fds[2];
 
-    if (!req->input)
+    if (len == 0)
         return (*io_fd = open("/dev/null", O_RDONLY | O_CLOEXEC)) < 0 ? -errno : 0;
     if (pipe2(fds, O_CLOEXEC) < 0)
         return -errno;
@@ -333,10 +324,9 @@ static int open_input(const struct spawn_request *req, int *io_fd) {
     write_fd = fds[1];
     if (req->user) /* for a process that opens /dev/stdin */
         (void) !fchown(write_fd, req->user->uid, req->user->gid);
-    return fcntl(write_fd, F_SETPIPE_SZ, (int) len + 1) < 0 ||
-                   write(write_fd, req->input, len) < 0 || write(write_fd, "\n", 1) < 0
-               ? -errno
-               : 0;
+    if (fcntl(write_fd, F_SETPIPE_SZ, (int) len) < 0)
+        return -errno;
+    return write(write_fd, req->input, len) < 0 ? -errno : 0;
 }
 
 static int run_child(struct child *c, pid_t *ret_pid, enum spawn_step *ret_step) {
@@ -375,7 +365,6 @@ int spawn_start(const struct spawn_request *req, struct spawn_result *ret,
 
     ASSERT(req && ret && ret_step);
     ASSERT(req->argv && req->argv[0] && req->env);
-    ASSERT(req->limits_count <= SPAWN_LIMITS_MAX);
     *ret_step = SPAWN_STEP_PREPARE;
     if (pipe2(fds, O_CLOEXEC) < 0)
         return -errno;

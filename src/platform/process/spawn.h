@@ -35,9 +35,10 @@ enum spawn_step {
 };
 const char *spawn_step_to_string(enum spawn_step step);
 
-struct spawn_limit {
-    int resource; /* RLIMIT_* */
-    uint64_t value;
+struct spawn_settings {
+    mode_t umask;
+    int nice;
+    struct rlimit limits[RLIM_NLIMITS];
 };
 
 /* Whom a process runs as. Only root can be asked for this. */
@@ -48,7 +49,6 @@ struct spawn_user {
     size_t groups_count;
 };
 
-#define SPAWN_LIMITS_MAX 16U
 #define SPAWN_NOFILE_DEFAULT 1024U
 
 struct spawn_request {
@@ -60,16 +60,13 @@ struct spawn_request {
     const struct spawn_user *user; /* NULL: whoever this process is */
     bool shares_files;             /* umask 022, as at a login, instead of 077 */
     bool cwd_optional;             /* start in / if cwd cannot be entered */
-    /* Keep this process's umask, resource limits and OOM score, which a PAM session has set. */
-    bool inherits;
+    /* If set, these replace the usual umask and limits, and the OOM score is not raised. */
+    const struct spawn_settings *settings;
     const char *cgroup_procs; /* cgroup.procs of the control group that it joins; NULL: stays */
-    const struct spawn_limit *limits; /* soft and hard; override the defaults: CORE 0, NOFILE 1024
-                                         with this process's hard limit */
-    size_t limits_count;              /* at most SPAWN_LIMITS_MAX */
-    bool no_new_privileges;           /* set-user-id programs run as the caller */
-    int stdin_fd;                     /* above 2, or 0 for /dev/null */
-    const char *input;    /* if set, a pipe with this text and a newline replaces /dev/null */
-    bool outlives_parent; /* do not kill the process when this one exits */
+    bool no_new_privileges;   /* set-user-id programs run as the caller */
+    int stdin_fd;             /* above 2, or 0 for /dev/null */
+    const char *input;        /* unless NULL or "", a pipe with this text replaces /dev/null */
+    bool outlives_parent;     /* do not kill the process when this one exits */
 };
 
 struct spawn_result {
@@ -86,6 +83,9 @@ struct spawn_result {
  * Returns 0 or the -errno of the failed step: -ENOENT at SPAWN_STEP_EXEC is "no such program". */
 int spawn_start(const struct spawn_request *req, struct spawn_result *ret,
                 enum spawn_step *ret_step) _must_check_;
+
+/* Gives this process the settings @s, or the nearest that the kernel permits. */
+void spawn_settings_apply(const struct spawn_settings *s);
 
 /* Closes all descriptors from @first on, which must be above 0. It makes only system calls. Returns
  * 0, or -1 with errno set. */

@@ -339,7 +339,7 @@ static void start(struct keeper *k) {
                                 .cwd = k->plan.cwd,
                                 .own_cwd = k->plan.own_cwd,
                                 .cwd_optional = k->plan.cwd_optional,
-                                .inherits = k->plan.pam_user[0] != '\0',
+                                .settings = k->plan.pam_user[0] ? &k->settings : NULL,
                                 .user = k->plan.other_user ? &k->plan.user : NULL,
                                 .shares_files = k->plan.shares_files,
                                 .no_new_privileges = k->plan.no_new_privileges};

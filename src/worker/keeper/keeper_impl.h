@@ -26,7 +26,8 @@ struct keeper {
     struct errtext reason;  /* why the job's request cannot be met, or "" */
     const char *const *env; /* `plan.env`, or an owned copy merged with other variables */
     const struct pam_session_ops *pam;
-    struct pam_session *session; /* owned; NULL if none is open */
+    struct pam_session *session;    /* owned; NULL if none is open */
+    struct spawn_settings settings; /* the job's, if there is a session */
     struct env_file env_file;
     char *cgroup_procs; /* owned; the path of the job's cgroup.procs file */
     bool out_of_memory;

@@ -71,6 +71,15 @@ static int compose(const char *header, struct slice body, int fd) {
     if (r == 0)
         r = quoted ? mail_body_write(&out, body, quoted, "\n")
                    : buf_append(&out, body.data, body.len);
+    /* The encoding can triple the size. Its lines are short, so remove some before the tail. */
+    if (r == 0 && quoted && out.len > MAIL_BODY_BYTES_MAX + 2 * OUTPUT_TAIL_BYTES) {
+        uint8_t *to = (uint8_t *) rawmemchr(out.data + MAIL_BODY_BYTES_MAX, '\n') + 1;
+        const uint8_t *tail = rawmemchr(out.data + out.len - OUTPUT_TAIL_BYTES, '\n');
+
+        to = mempcpy(to, cut, strlen(cut) - 1);
+        memmove(to, tail, (size_t) (out.data + out.len - tail));
+        out.len -= (size_t) (tail - to);
+    }
     if (r == 0)
         r = files_write_all(fd, out.data, out.len);
     return r == 0 && lseek(fd, 0, SEEK_SET) < 0 ? -errno : r;

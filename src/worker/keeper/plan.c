@@ -16,18 +16,10 @@
 
 #define LISTS 3 /* each list of strings ends with a NULL pointer */
 
+/* The group ids follow this header, then the strings, and then the secrets. */
 struct head {
-    uint64_t run_timeout_ms, kill_grace_ms, output_limit_bytes, lost_after_ms, contact_ns;
-    uint64_t memory_bytes;
-    uint32_t argc, envc;
-    uint32_t own_cwd, no_new_privileges, shares_files;
-    uint32_t other_user, uid, gid, groups; /* the group ids follow this header, then the strings */
-    uint32_t cpu_milli, tasks, cwd_optional, leave_running;
-    uint32_t secrets_bytes; /* the secrets follow the strings */
-    /* A container has three strings and then Podman's variables, which precede `argv`. */
-    uint32_t has_container, podman_envc, pull, limits_optional;
-    uint32_t mail_is_optional, is_entry, has_input;
-    struct keeper_codes ok_codes;
+    struct keeper_plan plan; /* the reader replaces every pointer */
+    uint32_t argc, envc, podman_envc;
 };
 STATIC_ASSERT(sizeof(struct head) % 8 == 0, "groups and pointers beside it are aligned");
 
@@ -55,28 +47,7 @@ int plan_memory_file(void) {
 }
 
 int plan_write(const struct keeper_plan *p, int *ret_fd) {
-    struct head h = {.run_timeout_ms = p->run_timeout_ms,
-                     .kill_grace_ms = p->kill_grace_ms,
-                     .output_limit_bytes = p->output_limit_bytes,
-                     .lost_after_ms = p->lost_after_ms,
-                     .contact_ns = p->contact_ns,
-                     .memory_bytes = p->limits.memory_bytes,
-                     .cpu_milli = p->limits.cpu_milli,
-                     .tasks = p->limits.tasks,
-                     .own_cwd = p->own_cwd,
-                     .no_new_privileges = p->no_new_privileges,
-                     .shares_files = p->shares_files,
-                     .other_user = p->other_user,
-                     .cwd_optional = p->cwd_optional,
-                     .leave_running = p->leave_running,
-                     .mail_is_optional = p->mail_is_optional,
-                     .is_entry = p->is_entry,
-                     .has_input = p->input != NULL,
-                     .ok_codes = p->ok_codes,
-                     .secrets_bytes = (uint32_t) p->secrets.len,
-                     .uid = p->user.uid,
-                     .gid = p->user.gid,
-                     .groups = (uint32_t) p->user.groups_count};
+    struct head h = {.plan = *p};
     const size_t groups_bytes = p->user.groups_count * sizeof(gid_t);
     const char *names[] = {p->key,
                            p->output,
@@ -103,10 +74,7 @@ int plan_write(const struct keeper_plan *p, int *ret_fd) {
     (void) count(names, &bytes);
     if (c->name) {
         (void) count(container, &bytes);
-        h.has_container = true;
         h.podman_envc = (uint32_t) count(c->podman_env, &bytes);
-        h.pull = c->pull;
-        h.limits_optional = c->limits_optional;
     }
     h.argc = (uint32_t) count(p->argv, &bytes);
     h.envc = (uint32_t) count(p->env, &bytes);
@@ -159,27 +127,11 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
     const char **list = pointers;
 
     memcpy(&h, all, sizeof(h));
-    *ret = (struct keeper_plan){
-        .run_timeout_ms = h.run_timeout_ms,
-        .kill_grace_ms = h.kill_grace_ms,
-        .output_limit_bytes = h.output_limit_bytes,
-        .lost_after_ms = h.lost_after_ms,
-        .contact_ns = h.contact_ns,
-        .limits = {.memory_bytes = h.memory_bytes, .cpu_milli = h.cpu_milli, .tasks = h.tasks},
-        .own_cwd = h.own_cwd != 0,
-        .no_new_privileges = h.no_new_privileges != 0,
-        .shares_files = h.shares_files != 0,
-        .other_user = h.other_user != 0,
-        .cwd_optional = h.cwd_optional != 0,
-        .leave_running = h.leave_running != 0,
-        .mail_is_optional = h.mail_is_optional != 0,
-        .is_entry = h.is_entry != 0,
-        .ok_codes = h.ok_codes,
-        .user = {.uid = h.uid, .gid = h.gid, .groups_count = h.groups}};
-    if (h.groups > (size_t) (end - at) / sizeof(gid_t))
+    *ret = h.plan;
+    if (ret->user.groups_count > (size_t) (end - at) / sizeof(gid_t))
         return ERR_PROTO;
     ret->user.groups = (const gid_t *) (const void *) at; /* the header's size keeps it aligned */
-    at += h.groups * sizeof(gid_t);
+    at += ret->user.groups_count * sizeof(gid_t);
     ret->key = next(&at, end);
     ret->output = next(&at, end);
     ret->cwd = next(&at, end);
@@ -190,19 +142,16 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
     ret->cgroup = next(&at, end);
     ret->pam_user = next(&at, end);
     ret->input = next(&at, end);
-    ret->input = h.has_input ? ret->input : NULL;
     ret->cron_rules = next(&at, end);
     ret->mail_header = next(&at, end);
     ret->mail_home = next(&at, end);
     ret->mail_sender = next(&at, end);
-    if (h.has_container) {
+    if (ret->container.name) {
         struct keeper_container *c = &ret->container;
 
         c->name = next(&at, end);
         c->image = next(&at, end);
         c->user = next(&at, end);
-        c->pull = h.pull;
-        c->limits_optional = h.limits_optional != 0;
         c->podman_env = list;
         for (uint32_t i = 0; i < h.podman_envc; i++)
             *list++ = next(&at, end);
@@ -220,8 +169,8 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
      * failure. */
     if (h.argc == 0 || !ret->argv[h.argc - 1] || (h.envc > 0 && !list[-1]))
         return ERR_PROTO;
-    ret->secrets = slice_of(at, h.secrets_bytes);
-    return h.secrets_bytes == (size_t) (end - at) ? 0 : ERR_PROTO;
+    ret->secrets = slice_of(at, ret->secrets.len);
+    return ret->secrets.len == (size_t) (end - at) ? 0 : ERR_PROTO;
 }
 
 int plan_read(int fd, struct keeper_plan *ret, void **ret_memory) {

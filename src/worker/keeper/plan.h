@@ -13,9 +13,7 @@
 #include "platform/process/spawn.h"
 
 #define SENDMAIL "/usr/sbin/sendmail"
-#define MAIL_ENCODING_FIELD                                                                        \
-    "Content-Transfer-Encoding: " /* the keeper adds it if it is missing                           \
-                                   */
+#define MAIL_ENCODING_FIELD "Content-Transfer-Encoding: " /* the keeper adds a missing one */
 
 /* This variable lists the declared parameters, separated by spaces. */
 #define KEEPER_ENV_PARAMS "CHRONOS_PARAMS"

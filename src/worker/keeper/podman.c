@@ -96,6 +96,8 @@ static bool run(struct keeper *k, struct command *c) {
         return false;
     req.env = c->env ? c->env : req.env;
     req.stdin_fd = c->stdin_fd;
+    /* Podman records its own limits in a new container, and must still have them at the start. */
+    req.settings = k->session && k->phase == KEEPER_PHASE_STARTING ? &k->settings : NULL;
     /* Rootless Podman leaves a process that holds the user namespace of all the user's containers.
      * It must not become a child of this keeper, which would kill it. */
     (void) prctl(PR_SET_CHILD_SUBREAPER, 0UL);

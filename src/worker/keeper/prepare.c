@@ -161,13 +161,12 @@ static int add_missing(struct keeper *k, const char *const *more) {
     return 0;
 }
 
-/* The session changes this process, and the job inherits the changes. As in cron, the job's own
- * variables override those of the session. */
+/* As in cron, the job's own variables override those of the session. */
 static int open_session(struct keeper *k) {
     const struct pam_session_daemon daemon = {.is_cronie =
                                                   plan_has_rule(&k->plan, CRON_RULE_CRONIE),
                                               .settings = k->plan.cron_rules,
-                                              .may_raise = k->plan.is_entry};
+                                              .is_entry = k->plan.is_entry};
     const bool skips = k->plan.user.uid == 0 && plan_has_rule(&k->plan, CRON_RULE_NO_PAM);
     char fallback[40];
     int r;
@@ -175,8 +174,8 @@ static int open_session(struct keeper *k) {
     ASSERT(k->pam);
     k->spent = true;
     (void) snprintf(fallback, sizeof(fallback), "/proc/self/fd/%d/" KEEPER_PAM, KEEPER_DATA_FD);
-    r = k->pam->open(skips ? NULL : k->plan.pam_user, &daemon, fallback, &k->plan.user, &k->session,
-                     &k->reason);
+    r = k->pam->open(skips ? NULL : k->plan.pam_user, &daemon, fallback, &k->plan.user,
+                     &k->settings, &k->session, &k->reason);
     return r < 0 ? r : add_missing(k, k->pam->variables(k->session));
 }
 
@@ -201,8 +200,6 @@ int prepare(struct keeper *k) {
 }
 
 void prepare_done(struct keeper *k) {
-    if (k->session)
-        k->pam->restore(k->session);
     if (k->env != k->plan.env)
         free((void *) (uintptr_t) k->env);
     k->env = NULL;

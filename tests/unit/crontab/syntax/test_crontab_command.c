@@ -79,7 +79,8 @@ static void check_entry(struct rng *rng, struct arena *arena) {
     assert_int_equal(c.input != NULL, len > 0);
     if (len > 0 && input[len - 1] == '\n')
         input[len - 1] = '\0';
-    assert_string_equal(c.input ? c.input : "", input);
+    if (c.input)
+        assert_string_equal(c.input, arena_printf(arena, "%s\n", input));
 }
 
 static void test_generated(void **state) {

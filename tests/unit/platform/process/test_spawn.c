@@ -228,12 +228,6 @@ static void test_failures(void **state) {
         {{.argv = good, .env = rel_path, .cwd = "/usr"}, -ENOENT, SPAWN_STEP_EXEC},
         {{.argv = empty, .env = clean_env}, -ENOENT, SPAWN_STEP_EXEC},
         {{.argv = good, .env = clean_env, .cwd = "/no/such/dir"}, -ENOENT, SPAWN_STEP_CWD},
-        {{.argv = good,
-          .env = clean_env,
-          .limits = &(const struct spawn_limit){9999, 1},
-          .limits_count = 1},
-         -EINVAL,
-         SPAWN_STEP_RLIMIT},
     };
     int next_fd = dup(0);
 
@@ -262,9 +256,8 @@ static void test_exits(void **state) {
                                 "ulimit -n; i=0; while [ $i -lt 100000 ]; do i=$((i+1)); "
                                 "done; exit 37",
                                 NULL};
-    const struct spawn_limit limits[] = {{RLIMIT_NOFILE, 64}};
-    struct spawn_request req = {
-        .argv = argv, .env = clean_env, .cwd = "/", .limits = limits, .limits_count = 1};
+    struct spawn_settings settings = {.umask = 022};
+    struct spawn_request req = {.argv = argv, .env = clean_env, .cwd = "/", .settings = &settings};
     struct spawn_result res;
     enum spawn_step step;
     struct spawn_exit e;
@@ -272,6 +265,10 @@ static void test_exits(void **state) {
     int fd;
 
     (void) state;
+    for (__rlimit_resource_t i = 0; i < RLIM_NLIMITS; i++)
+        assert_int_equal(getrlimit(i, &settings.limits[i]), 0);
+    settings.limits[RLIMIT_NOFILE] =
+        (struct rlimit){64, RLIM_INFINITY}; /* no process may have it */
     assert_int_equal(spawn_start(&req, &res, &step), 0);
     (void) read_all(res.output_fd, out, sizeof(out));
     assert_string_equal(out, "64\n");
