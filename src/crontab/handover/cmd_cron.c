@@ -3,6 +3,7 @@
 
 #include "crontab/mirror/cmd_cron_status.h"
 #include "crontab/host/cron_daemon.h"
+#include "crontab/host/cron_unit.h"
 #include "crontab/handover/cron_handover.h"
 #include "crontab/handover/cron_single.h"
 #include "crontab/host/crontab_edit.h"
@@ -13,12 +14,14 @@
 #include "cli/host/setup_single.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
+#include "lib/job/job_payload.h"
 #include "lib/schema/field_rules.h"
 #include "platform/os/clock.h"
 #include "platform/os/files.h"
 
 #include <fcntl.h>
 #include <signal.h>
+#include <sys/stat.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -235,8 +238,19 @@ static int check_entries(struct mirror *x) {
 }
 
 static int check_other_cron(void) {
+    static const char *const units[] = {CRON_UNITS};
     const char *other = cron_daemon_other();
+    char path[128];
+    struct stat st;
 
+    for (size_t i = 0; host_units_exist() && i < ARRAY_LEN(units); i++) {
+        (void) snprintf(path, sizeof(path), HOST_UNITS_DIR "/%s", units[i]);
+        if (lstat(path, &st) == 0 && S_ISREG(st.st_mode) && host_units_starts_at_boot(units[i]))
+            return cli_error(
+                "cron enable: systemd cannot mask cron while %s exists; move its changes to a "
+                "drop-in in %s.d, and delete the file",
+                path, path);
+    }
     return other ? cli_error(
                        "cron enable: %s runs the crontabs of this host; remove it first, or "
                        "replace it with the package cron",
@@ -262,8 +276,7 @@ static void print_privileges(const struct mirror *x, FILE *out) {
 static bool is_delayed(struct mirror *x, const Chronos__V1__JobSpec *job) {
     const char *minutes = cron_dialect_getenv(&x->m.daemon.dialect, "RANDOM_DELAY", &x->m.arena);
 
-    for (size_t i = 0; i < job->n_env; i++)
-        minutes = strcmp(job->env[i]->key, "RANDOM_DELAY") == 0 ? job->env[i]->value : minutes;
+    minutes = job_payload_env(job, "RANDOM_DELAY", minutes);
     return x->m.daemon.dialect.family == CRON_CRONIE && minutes && strtol(minutes, NULL, 10) > 0;
 }
 

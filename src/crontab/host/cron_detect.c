@@ -207,7 +207,7 @@ struct cron_detection cron_detect(const char *record, struct arena *arena) {
     h.dialect.spool = f.spool[0] ? f.spool : NULL;
     h.dialect.environment = f.environment;
     option = cron_dialect_set_options(&h.dialect, f.arguments);
-    h.dialect.service = f.unit.reproduced;
+    h.service = f.unit.reproduced;
     h.dropped = FORMAT(&f, "%s%s", f.unit.dropped,
                        h.dialect.logs_more ? " -L (only starts are logged)" : "");
     tz = cron_dialect_getenv(&h.dialect, "TZ", arena);

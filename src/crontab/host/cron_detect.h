@@ -13,6 +13,7 @@ struct cron_detection {
     bool zone_is_exact;
     bool is_identified;      /* the dialect was not merely inferred from leftover files */
     const char *description; /* of the daemon, for the plan */
+    const char *service;     /* its settings that entries get, as in cron_dialect.service */
     const char *dropped;     /* its settings that entries do not get, each after a space */
     const char *objection;   /* why Chronos might behave unlike the daemon, or NULL */
     const char *record;      /* the text to keep for later detections */

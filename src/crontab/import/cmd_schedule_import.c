@@ -21,15 +21,15 @@ static void print_specs(struct import *m, bool paused) {
     struct buf b;
 
     for (size_t i = 0; i < l.count; i++) {
-        has_mail = has_mail || schedule_spec_label(l.items[i], CRONTAB_MAILTO_LABEL)[0];
+        has_mail = has_mail || crontab_recipients(l.items[i])[0];
         schedule_spec_strip(l.items[i]);
         if (paused)
             l.pauses[i] = SCHEDULE_PAUSE_ON;
     }
     if (has_mail)
         fputs(
-            "MAILTO is exported only as a label. To send email, add notify_to and "
-            "notify_output_to to the file.\n",
+            "MAILTO is exported only as a label, and no output is mailed. To send email, add "
+            "job.mail_to, or notify_to and notify_output_to, to the file.\n",
             stderr);
     if (m->o->common.output == CLI_JSON) {
         schedule_print_json(&l);

@@ -82,7 +82,7 @@ int import_detect(struct import *m) {
 int import_check_daemon(const struct import *m, FILE *out) {
     _cleanup_(freep) char *description = text_line(m->daemon.description);
     _cleanup_(freep) char *dropped = text_line(m->daemon.dropped);
-    const char *kept = m->daemon.dialect.service;
+    const char *kept = m->daemon.service;
 
     fprintf(out, "\nCron daemon: %s\nTime zone: %s\n", description, m->daemon.zone);
     if (kept && kept[0])
@@ -109,11 +109,12 @@ static bool is_daemons(const struct import *m, const struct crontab_file *f) {
  * lacks, as earlier releases did. Otherwise, a repeated import would move entries or fail. */
 static struct cron_dialect dialect_of(const struct import *m, const struct crontab_file *f) {
     const struct cron_dialect *d = &m->daemon.dialect;
+    struct cron_dialect result = {.inherits_path = is_daemons(m, f) && d->inherits_path};
 
     if (m->o->dialect || is_handed_over(m, f) || (is_daemons(m, f) && d->family == CRON_CRONIE))
-        return *d;
-    return (struct cron_dialect){.inherits_path = is_daemons(m, f) && d->inherits_path,
-                                 .service = is_daemons(m, f) ? d->service : NULL};
+        result = *d;
+    result.service = m->is_local || is_handed_over(m, f) ? m->daemon.service : NULL;
+    return result;
 }
 
 static const char *zone_of(struct import *m, const struct crontab_file *f) {
@@ -468,7 +469,8 @@ void import_warn_about_passwords(const struct import *m) {
     for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++)
         if (masked_hides_password(e->spec->job))
             fprintf(stderr,
-                    "%s: the command seems to contain a password. It is stored in the cluster and "
+                    "%s: the command or a variable seems to contain a password. It is stored in "
+                    "the cluster and "
                     "its backups, "
                     "and is hidden only in notifications and from tokens that may not see "
                     "environment variables\n",

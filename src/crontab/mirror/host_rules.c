@@ -30,7 +30,13 @@ static int store(const char *dir, const char *name, const char *text) {
 static bool has_report(const struct mirror *x) {
     char path[PATH_MAX];
 
-    return access(worker_dir_cron_path(x->dir, "changes", path), F_OK) == 0;
+    return access(worker_dir_cron_path(x->dir, "changes", path), F_OK) == 0 &&
+           access(worker_dir_cron_path(x->dir, "compared", path), F_OK) == 0;
+}
+
+static void store_report(const struct mirror *x, const char *report) {
+    if (store(x->dir, "changes", report) == 0)
+        (void) !store(x->dir, "compared", "");
 }
 
 void host_rules_detect(struct mirror *x) {
@@ -43,7 +49,7 @@ void host_rules_detect(struct mirror *x) {
         (void) !store(x->dir, "daemon", x->m.daemon.record);
     /* A new handover shows its own plan. */
     if (x->lock_fd >= 0 && !is_mirrored && (report[0] || !has_report(x)))
-        (void) !store(x->dir, "changes", "");
+        store_report(x, "");
     if (is_mirrored && report[0])
         must_print(&x->problems, "%.*s\n", (int) strcspn(report, "\n"), report);
     if (is_mirrored && !x->m.daemon.zone_is_exact)
@@ -90,7 +96,7 @@ static void describe(const struct mirror *x, const struct import_entry *e, struc
 void host_rules_report(struct mirror *x) {
     _cleanup_(buf_done) struct buf list = {0};
     struct schedule_list removed;
-    const char *report = "";
+    const char *report;
 
     if (x->lock_fd < 0 || !x->m.daemon.record || has_report(x))
         return;
@@ -100,18 +106,23 @@ void host_rules_report(struct mirror *x) {
         must_print(&list, "; %s no longer runs", removed.items[i]->name);
     for (size_t i = 0; i < x->m.count; i++)
         describe(x, &x->m.entries[i], &list);
+    if (x->m.count > 0 && x->m.daemon.service[0])
+        must_print(&list, "; the entries now get%s", x->m.daemon.service);
     if (x->m.daemon.objection && x->m.daemon.zone_is_exact)
         must_print(&list,
                    "; correct the following between \"chronos cron disable\" and \"chronos cron "
                    "enable\": %s",
                    x->m.daemon.objection);
+    report = load(x->dir, "changes", &x->m.arena); /* that of an earlier upgrade may remain */
     if (list.len > 0)
-        report = must_have(arena_printf(
-            &x->m.arena,
-            "the upgrade applied the rules of the host's cron (see \"chronos cron status\", and "
-            "then run \"chronos cron acknowledge\"):%.*s",
-            (int) list.len - 1, (const char *) list.data + 1));
-    (void) !store(x->dir, "changes", report);
+        report = must_have(arena_printf(&x->m.arena, "%s%c%.*s",
+                                        report[0] ? report
+                                                  : "the upgrade applied the rules of the host's "
+                                                    "cron (see \"chronos cron status\", and "
+                                                    "then run \"chronos cron acknowledge\")",
+                                        report[0] ? ';' : ':', (int) list.len - 1,
+                                        (const char *) list.data + 1));
+    store_report(x, report);
 }
 
 static int acknowledge(struct mirror *x, const struct cron_values *v) {

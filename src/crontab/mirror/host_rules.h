@@ -1,8 +1,9 @@
-/* Keeps the rules of a mirrored host, and reports their effect on entries that release 0.5.0 has
- * mirrored. It uses two files in the worker's data directory:
+/* Keeps the rules of a mirrored host, and reports their effect on entries that an earlier release
+ * has mirrored. It uses these files in the worker's data directory:
  *
  *     cron/daemon    the record of crontab/host/cron_detect.h
  *     cron/changes   the report, or nothing once it is acknowledged; absent in release 0.5.0
+ *     cron/compared  empty; absent if release 0.6.0 has written the report
  *
  * If the disk is full, a later pass writes them. Thread: the caller's. */
 #pragma once

@@ -7,6 +7,7 @@
 #include "cli/must.h"
 #include "lib/cron/cron.h"
 #include "lib/job/cron_rules.h"
+#include "lib/job/job_payload.h"
 #include "platform/os/clock.h"
 #include "platform/os/files.h"
 
@@ -451,13 +452,6 @@ static bool was_edited(struct mirror *x, const struct import_entry *e) {
     return false;
 }
 
-static const char *rules_of(const Chronos__V1__JobSpec *job) {
-    for (size_t i = 0; i < job->n_env; i++)
-        if (strcmp(job->env[i]->key, CRON_RULES) == 0)
-            return job->env[i]->value;
-    return "";
-}
-
 void mirror_find_disagreements(struct mirror *x, bool is_switch) {
     const struct schedule_list disabled = match_commented_out(&x->m);
     const bool cron_runs = cron_daemon_runs();
@@ -472,12 +466,13 @@ void mirror_find_disagreements(struct mirror *x, bool is_switch) {
                        "delete the line\n",
                        e->place);
         else if (is_switch && e->migrated && is_scheduled && was_edited(x, e))
-            must_print(&x->problems,
-                       "%s: schedule %s has other times or another command; edit the line to match "
-                       "it, or delete the line\n",
-                       e->place, e->stored->name);
-        else if (!is_switch && e->migrated && rules_of(e->spec->job)[0] &&
-                 !rules_of(e->stored->job)[0])
+            must_print(
+                &x->problems,
+                "%s: schedule %s has other times or another command; run \"chronos "
+                "migrate-cron\" to update it, edit the line to match it, or delete the line\n",
+                e->place, e->stored->name);
+        else if (!is_switch && e->migrated && job_payload_env(e->spec->job, CRON_RULES, "")[0] &&
+                 !job_payload_env(e->stored->job, CRON_RULES, "")[0])
             must_print(&x->problems,
                        "%s: schedule %s lacks the rules of this host's cron; run \"chronos "
                        "migrate-cron\"\n",

@@ -81,9 +81,7 @@ static void note(struct reader *r, const char *what, const char *why) {
 }
 
 static const char *skip_space(const char *s) {
-    while (*s == ' ' || *s == '\t')
-        s++;
-    return s;
+    return s + strspn(s, " \t");
 }
 
 /* The word at *p as a new text; *p moves behind it and the space after it. */
@@ -775,11 +773,12 @@ static int read_line(struct reader *r, const char *text) {
         return 1;
     if (split_assignment(r, line, &name, &value))
         return assign(r, name, value);
-    /* Cron accepts any name, such as my.var, but a shell cannot use it. */
-    return r->o->is_lenient && (line[strcspn(line, " \t=")] == '=' ||
-                                crontab_grammar_is_assignment(&r->o->dialect, line))
-               ? 0
-               : read_entry(r, line);
+    if (!r->o->is_lenient || (line[strcspn(line, " \t=")] != '=' &&
+                              !crontab_grammar_is_assignment(&r->o->dialect, line)))
+        return read_entry(r, line);
+    return refuse_idle(r, "",
+                       "this variable is not set, because its name is not a shell identifier; pass "
+                       "it with env(1)");
 }
 
 /* Reads the line at @text. The blanks at its end matter only as part of an entry's input. */

@@ -4,12 +4,14 @@
 Method: in private namespaces, each entry records the arguments of all processes, its input and its
 environment. The test also receives syslog and the mail.
 """
+import json
 import os
 import pathlib
-import socket
+import signal
 import threading
 import time
 
+from tests.system.cron.test_cron_offline import private_syslog
 from tests.system.lib import checks, cron_host, processes
 from tests.system.lib.cluster import BIN, Cluster, cli
 from tests.system.lib.cron_host import OUT, write
@@ -33,23 +35,6 @@ echo $code $start $end $CHRONOS_JOB_ID >>submitted
 WAIT_S = 4.5  # A node waits at least this long for a host's report.
 
 
-def receive_syslog():
-    """Replaces /dev. Returns a list that receives the messages to /dev/log."""
-    os.mkdir("/run/dev")
-    cron_host.mount("--rbind", "/dev", "/run/dev")
-    cron_host.mount("-t", "tmpfs", "-o", "mode=755", "tmpfs", "/dev")
-    for name in set(os.listdir("/run/dev")) - {"log"}:
-        os.symlink(f"/run/dev/{name}", f"/dev/{name}")
-    log, messages = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM), []
-    log.bind("/dev/log")
-
-    def receive():
-        while True:
-            messages.append(log.recv(4096))
-    threading.Thread(target=receive, daemon=True).start()
-    return messages
-
-
 class World(cron_host.Host):
     def __init__(self):
         super().__init__()
@@ -57,10 +42,10 @@ class World(cron_host.Host):
         os.environ.pop("TZ", None)
         write("/etc/crontab", "")
         write("/var/spool/record", RECORDER, 0o755)
-        self.logged = receive_syslog()
+        self.logged = private_syslog()
         self.cluster = Cluster(1, workers=False)
         self.dir = f"{self.cluster.directory}/web1"
-        self.cluster.start_worker("web1", "--users", "*,root")
+        self.worker = self.cluster.start_worker("web1", "--users", "*,root")
         checks.wait_for(lambda: self.cron("enable", "--dry-run")[0] == 0, 30, 0.1)
 
     def cron(self, *args):
@@ -74,7 +59,9 @@ class World(cron_host.Host):
         code, out, err = self.cron("enable", "--yes")
         if code != 0:
             raise checks.Abort(f"cron enable: {out}{err}")
+        self.await_start(has_started)
 
+    def await_start(self, has_started):
         def advance():
             self.set_second(59.5)
             # The kernel does not report this step, so an edit must wake the worker.
@@ -93,8 +80,10 @@ def test_privacy(c, w):
     text = (record("plain") + "SHELL=/bin/bash\n" + record("bash") +
             "SHELL=/bin/sh\nCHRONOS_TOKEN=Private'token\nLATIN=Private\xe9\n" + record("packed") +
             "SHELL=/bin/bash\n" + record("both"))
-    w.tick(text, lambda: all(any(f"record {name};".encode() in x for x in w.logged) for name in names))
+    w.tick(text, lambda: all(any(f"record {name};" in x for x in w.logged) for name in names))
     checks.wait_for(lambda: len(os.listdir("/var/spool/mail")) >= len(names), 90, 0.1)
+    err = w.cron("enable", "--dry-run")[2]
+    c.check("the warning allows for a variable", "the command or a variable seems to contain a password" in err, err)
     for name in names:
         arguments, given, variables = ((OUT / name / x).read_bytes() for x in ("arguments", "input", "environment"))
         c.check(f"{name}: the shell gets the command",
@@ -104,7 +93,7 @@ def test_privacy(c, w):
         c.equal(f"{name}: the variables", {x for x in variables.split(b"\0") if b"Private" in x},
                 {b"CHRONOS_TOKEN=Private'token", b"LATIN=Private\xe9"} if name in names[2:] else set())
     mails = [p.read_bytes() for p in pathlib.Path("/var/spool/mail").iterdir()]
-    for kind, texts in ("syslog", w.logged), ("the mail", mails):
+    for kind, texts in ("syslog", [x.encode() for x in w.logged]), ("the mail", mails):
         c.check(f"{kind} has the commands and nothing private",
                 sum(b"/var/spool/record" in x for x in texts) >= 4 and not any(b"Private" in x for x in texts), texts)
 
@@ -136,6 +125,63 @@ def test_job_id(c, w):
             code != 0 and "not been reported" in err and time.monotonic() - start > WAIT_S, err)
 
 
+def test_late_report(c, w):
+    """The host starts a run while the node is down, and is stopped before the node returns. If its report then misses
+    the node's limit, the test repeats."""
+    node, late = w.cluster.nodes[0], pathlib.Path("/run/late")
+
+    def start_run():
+        write(late, "")
+        w.await_start(lambda: late.read_text("ascii").startswith("cron_"))
+        return late.read_text("ascii").strip()
+
+    def succeeds_after_waiting():
+        node.kill()
+        node.wait(30)
+        run_id = start_run()
+        w.worker.send_signal(signal.SIGSTOP)
+        try:
+            node.start()
+            w.cluster.await_ready()
+            request = processes.start([BIN, "job", "get", run_id, "-a", node.address])
+            w.cluster.must("job", "list")
+            has_waited = not checks.poll_for(lambda: request.poll() is not None, 0.5, 0.05)
+        finally:
+            w.worker.send_signal(signal.SIGCONT)
+        return request.wait(60) == 0 and has_waited
+
+    w.tick(f"* * * * * root echo $CHRONOS_JOB_ID >{late}\n", lambda: True)
+    start_run()
+    c.check("a request that waits finds the report", any(succeeds_after_waiting() for _ in range(8)))
+
+
+def test_mounts(c, w):
+    def run(line):
+        job_id = w.cluster.must("job", "submit", "--like-cron", "--user", "root", "--shell", line).strip()
+        w.cluster.cli("job", "wait", job_id, seconds=90)
+        job = json.loads(w.cluster.must("job", "get", job_id, "-o", "json"))
+        return job["state"].removeprefix("JOB_STATE_"), job["failure_message"].partition(", and the guard `")[0]
+
+    for path in "/run/disk", "/run/disk2", "/run/my disk":
+        os.mkdir(path)
+        os.chmod(path, 0o755)
+    os.symlink("/run/disk", "/run/link")
+    write("/etc/fstab", "# /dev/a /run/disk2 ext4 rw\n/dev/b / ext4 rw\n/dev/c none swap sw\n"
+          "/dev/d\t/run/disk/ ext4 nofail\n/dev/e /run/my\\040disk ext4 rw\n/dev/f /run/link ext4 rw\n")
+    lines = {"cd /run/disk && test -f .disk && true": "/run/disk",
+             "sleep 0; [ -d '/run/my disk/daily' ] && true": "/run/my disk",
+             "grep -q /run/disk /proc/self/mounts && grep -q a /dev/null && true": "/run/disk",
+             "grep -q a /dev/null && true --to=/run/link/a": "/run/link"}
+    for line, point in lines.items():
+        c.equal(line, run(line), ("FAILED", f"the mount point {point} is not mounted"))
+    for line, state in (("[ -d /run/disk/daily ] && true", "COMPLETED"), ("cd /run/disk && true", "COMPLETED"),
+                        ("cd /run/disk2 && test -f none && true /old/run/disk b:/run/disk /", "CANCELLED")):
+        c.equal(line, run(line)[0], state)
+    for path in "/run/disk", "/run/my disk":
+        cron_host.mount("-t", "tmpfs", "tmpfs", path)
+    c.equal("with the disks, those lines are skipped", [run(line)[0] for line in lines], ["CANCELLED"] * len(lines))
+
+
 def days(w, name):
     out = w.cluster.cli("schedule", "preview", name, "--from", "2099-01-01T00:00:00Z", "-n", "3")[1]
     return [line.split()[1][5:10] for line in out.splitlines()[1:]]
@@ -157,7 +203,8 @@ def test_refusal(c, w):
     for text, place, is_refused in ((entry("long", "true", f"{long_list} * * * *"), "app:2", True),
                                     ("".join(f"V{i}=1\n" for i in range(257)) + entry("many", "true"), "app:257", True),
                                     (entry("never", "true", "0 22-6 * * *"), "app:2", False),
-                                    ("my.name = 1\n" + entry("odd", "7; true"), "", False)):
+                                    ("my.name = 1\n" + entry("odd", "7; true"), "app:1: this variable is not set",
+                                     False)):
         write("/etc/cron.d/app", text)
         code, out, err = w.cron("enable", "--dry-run")
         c.check(f"{text[:20]!r} {'stops' if is_refused else 'does not stop'} the handover",
@@ -167,7 +214,8 @@ def test_refusal(c, w):
 
 def main():
     cron_host.enter("--pid", "--fork", "--kill-child", "--mount-proc")
-    checks.run(*checks.bind(World(), test_refusal, test_privacy, test_job_id, test_days, test_long_input))
+    checks.run(*checks.bind(World(), test_refusal, test_privacy, test_job_id, test_days, test_long_input, test_mounts,
+                            test_late_report))
 
 
 if __name__ == "__main__":

@@ -450,8 +450,9 @@ def test_migrated_host(c, w):
     name = next(name for name, s in w.schedules().items() if s["spec"]["job"].get("shell") == f"{R} app" and
                 not int(s["spec"]["end_ms"]))
     w.cluster.must("schedule", "update", name, "--cron", "@daily")
-    c.check("mirroring would revert an update, so it is refused", "other times" in w.cron("enable", "--yes")[2])
-    w.cluster.must("schedule", "update", name, "--cron", "* * * * *")
+    err = w.cron("enable", "--yes")[2]
+    c.check("mirroring would revert an update, so it is refused", "other times" in err and "migrate-cron" in err, err)
+    c.equal("migrate-cron reverts it", (migrate()[0], w.schedules()[name]["spec"]["cron"]), (0, ["* * * * *"]))
     code, out, err = w.cron("enable", "--yes")
     c.check("the host can switch to mirroring", code == 0 and "taken over" in out, (out, err))
     c.equal("its lines are entries again", crontabs()["/etc/crontab"], original["/etc/crontab"])
