@@ -132,9 +132,9 @@ def test_hanging_mail(c, w):
 
 
 def test_long_mail(c, w):
-    def body(name, size, *options):
+    def body(name, size, *options, source="cat /dev/zero"):
         w.cluster.must("job", "submit", "--host", "mailer", "--mail-to", name, *options,
-                       "--shell", f"head -c {size} /dev/zero; echo last")
+                       "--shell", f"{source} | head -c {size}; echo last")
         mails = checks.poll_for(lambda: [m for p in pathlib.Path("/var/spool/mail").iterdir()
                                          if f"To: {name}\n".encode() in (m := p.read_bytes())], 30)
         text = quopri.decodestring(mails[0].partition(b"\n\n")[2])  # The long line is encoded.
@@ -142,8 +142,9 @@ def test_long_mail(c, w):
     mib, tail = 1 << 20, 65536 - len("last\n")
     c.equal("a mail has the output up to its limit, and its end", body("cut", 2 * mib), (mib + tail, True))
     c.equal("without repeating a part", body("near", mib + 9), (mib + 9, True))
-    c.equal("and at most 8 MiB before the end", body("large", 9 * mib, "--output-limit", "16MiB"),
-            (8 * mib + tail, True))
+    # These lines need no encoding, which would count towards the limit. Half of their bytes are zero.
+    c.equal("and at most 8 MiB before the end",
+            body("large", 9 * mib, "--output-limit", "16MiB", source="yes | tr y '\\0'"), ((8 * mib + tail) // 2, True))
     w.mailer.terminate()
     w.mailer.wait(30)
 
