@@ -3,8 +3,9 @@
 
 Goal: `schedule apply` obeys the rules of deploy_oracle.py. It is also stable: --dry-run shows the same plan and changes
 nothing, and a repetition changes nothing.
-Method: the teams edit, move, split, name and roll back their files. Their hosts, paths, pipes and some names of their
-schedules are drawn independently of the team. One node serves all sequences, and a UTS namespace provides host names.
+Method: the teams edit, move, split, name and roll back their files, and apply them together or one by one. Their hosts,
+paths, pipes and some names of their schedules are drawn independently of the team. One node serves all sequences, and a
+UTS namespace provides host names.
 
 The operations are the methods of Sequence whose names start with "op_".
 """
@@ -20,7 +21,7 @@ import socket
 from tests.system.lib import checks, generated, processes
 from tests.system.lib.cluster import BIN
 from tests.system.lib.fixture import Fixture
-from tests.system.schedules.deploy_oracle import PIPE, Command, Oracle, Stored
+from tests.system.schedules.deploy_oracle import PIPE, Command, Oracle, Stored, has_label
 
 TEAMS = ("red", "green", "blue")
 HOSTS = ("ci", "ci", "3f9a1c27be04", "a81d44c09e7b", "77c0de41aa92")
@@ -29,6 +30,7 @@ LOCAL_DIRECTORIES = ("app", "app", "svc-v1.0", "svc-v2.0", "svc-v2.1", "releases
 REPOSITORY_DIRECTORIES = ("ops", "billing", "search", "deploy")
 FILES = ("schedules.yaml", "schedules.yaml", "schedules.yaml", "jobs.yaml", "more.yaml")
 SHARED_NAMES = ("cleanup", "report")
+APPLY_WORDS = {"prune": 0.85, "label": 0.15, "all": 0.03, "insist": 0.6, "twice": 0.25}  # with their probabilities
 SANITIZER_OPTIONS = {key: value for key, value in os.environ.items() if key.endswith("SAN_OPTIONS")}
 IN_NAMESPACE = "CHRONOS_TEST_UTS"
 
@@ -50,12 +52,11 @@ def generate(rng):
         return f"add {team} {name} {rng.choice(FILES)}"
 
     def move(team):
-        return (f"move {team} {draw_place(rng, rng.choice(kinds))} {rng.choice(('files', 'directory'))} "
+        return (f"move {team} {draw_place(rng, rng.choice(kinds))} {rng.choice(('files', 'each', 'directory'))} "
                 f"{rng.choice(('copy', 'rename'))}")
 
     def apply(team):
-        options = [word for word, chance in (("prune", 0.85), ("insist", 0.6), ("twice", 0.2)) if rng.random() < chance]
-        return " ".join(["apply", team, *options])
+        return " ".join(["apply", team, *(word for word, chance in APPLY_WORDS.items() if rng.random() < chance)])
 
     sequence = []
     for team in TEAMS:
@@ -67,8 +68,8 @@ def generate(rng):
             sequence += rng.choices([
                 [add(team)], [f"remove {team} {pick}"], [f"remove {team} {pick}", add(team)], [move(team)],
                 [f"rename-file {team} {pick} {rng.choice(FILES)}"], [f"give {team} {other} {pick}", apply(other)],
-                [f"roll-back {team} {pick}"], [f"pause {team} {pick}"], [f"by-hand job{next(numbers)}"],
-                [f"name {team} {rng.choice(('key', 'key', 'option'))}"]], (3, 5, 2, 6, 1, 2, 2, 2, 1, 1))[0]
+                [f"roll-back {team} {pick}"], [f"pause {team} {pick}"], [f"by-hand job{next(numbers)}"], ["legacy"],
+                [f"name {team} {rng.choice(('key', 'key', 'option'))}"]], (3, 5, 2, 6, 1, 2, 2, 2, 1, 1, 2))[0]
         sequence.append(apply(team))
     return sequence
 
@@ -77,7 +78,7 @@ def generate(rng):
 class Deployment:
     origin: str = PIPE
     directory: str = "-"
-    form: str = "files"
+    form: str = "files"  # or "each" for a command for each file, or "directory"
     naming: str = ""  # "key" or "option"
     files: dict[str, str] = dataclasses.field(default_factory=dict)  # the file of each schedule
 
@@ -101,7 +102,7 @@ class Sequence:
             self.w.client.schedule("DeleteSchedule", name=name)
 
     def stored(self):
-        return {s.spec.name: Stored(s.spec.source, s.version, s.paused)
+        return {s.spec.name: Stored(s.spec.source, s.version, s.paused, s.spec.job.task.name)
                 for s in self.w.client.schedule("ListSchedules").schedules}
 
     def pick(self, team, number):
@@ -151,12 +152,22 @@ class Sequence:
             self.w.client.schedule("PauseSchedule", name=name)
 
     def op_by_hand(self, name):
-        self.w.cli("schedule", "create", name, "--cron", "@manual", "--task", "work")
+        self.w.cli("schedule", "create", name, "--cron", "@manual", "--task", "work", "-l",
+                   "env=prod" if has_label(name) else "env=test")
         self.oracle.create_by_hand(name)
+
+    def op_legacy(self):
+        """Gives the schedules of all pipes the one source that release 0.6.0 records."""
+        piped = self.oracle.make_legacy()
+        for s in self.w.client.schedule("ListSchedules").schedules:
+            if s.spec.name in piped:
+                s.spec.source = "standard input"
+                self.w.client.schedule("UpdateSchedule", spec=s.spec, response="ScheduleResponse")
 
     def document(self, team, names):
         return json.dumps({**({"source": team} if self.teams[team].naming == "key" else {}), "schedules": [
-            {"name": name, "cron": "@manual", "job": {"task": team}} for name in names]})
+            {"name": name, "cron": "@manual", "labels": {"env": "prod" if has_label(name) else "test"},
+             "job": {"task": team}} for name in names]})
 
     def write(self, team):
         """Replaces the team's files on its disk, and returns the paths to apply."""
@@ -192,22 +203,32 @@ class Sequence:
         self.trace.append(f"    on {command.origin}: apply {' '.join(args)}: exit code {code}\n{out}{err}")
         return code, out, err
 
-    def apply(self, command, options, is_twice):
+    def check(self, command, stored):
+        code, out, err = self.run(command, "--check", *command.options & {"--take-over"})
+        self.oracle.judge_check(command, code, out + err, stored)
+        self.counts.update(checks=1)
+        return code
+
+    def apply(self, command, is_twice):
+        options = ["--label=env=prod" if option == "--label" else option for option in sorted(command.options)]
         before = self.stored()
         preview = self.run(command, *options, "--dry-run") if is_twice else None
+        passed = is_twice and self.check(command, before) == 0
         if is_twice and self.stored() != before:
-            self.oracle.fail("Stable: --dry-run changed something", command.team)
+            self.oracle.fail("Stable: --dry-run or --check changed something", command.team)
         code, out, err = self.run(command, *options)
         after = self.stored()
         self.oracle.judge(command, code, out + err, before, after)
         self.counts.update(applies=1, rejections=code == 2, deletions=len(before.keys() - after.keys()))
+        if passed and before.keys() - after.keys() and not command.options & {"--all", "--label"}:
+            self.oracle.fail("Honest: --check passed before a deletion", out)
         if preview and (preview[0], preview[1].replace(" (dry run: nothing was changed)", "")) != (code, out):
             self.oracle.fail("Stable: --dry-run showed another plan", f"{preview[1]} instead of {out}")
         if code == 0 and is_twice and (self.run(command, *options)[0], self.stored()) != (0, after):
             self.oracle.fail("Stable: a repetition changed something", command.team)
-        if code == 0 and self.oracle.left_by(command.team):
+        if code == 0 and self.oracle.reminders(command):
             self.counts.update(reminders=1)
-            self.oracle.judge_check(command.team, "".join(self.run(command, "--check")[1:]))
+            self.check(command, after)
         return code
 
     def op_apply(self, team, *words):
@@ -215,12 +236,14 @@ class Sequence:
         d = self.teams[team]
         paths = self.write(team)
         self.enter(d.origin)
-        command = Command(team, team if d.naming else "", d.naming == "key", d.origin, paths,
-                          {name: f"{d.directory}/{file}" for name, file in d.files.items()},
-                          frozenset(self.disks[d.origin] if d.origin in REPOSITORIES else ()), "prune" in words)
-        options = ["--prune"] * command.prune
-        if self.apply(command, options, "twice" in words) == 2 and "insist" in words:
-            self.apply(command, [*options, "--take-over"], "twice" in words)
+        options = frozenset(f"--{word}" for word in ("prune", "label", "all") if word in words and "prune" in words)
+        for passed in [(path,) for path in paths] if d.form == "each" else [paths]:
+            files = {name: path for name, file in d.files.items()
+                     if (path := f"{d.directory}/{file}") in passed or passed[0].endswith(("/", "-"))}
+            command = Command(team, team if d.naming else "", d.naming == "key", d.origin, d.origin in REPOSITORIES,
+                              passed, files, frozenset(self.disks[d.origin]), options)
+            if self.apply(command, "twice" in words) == 2 and "insist" in words:
+                self.apply(dataclasses.replace(command, options=options | {"--take-over"}), "twice" in words)
         self.history[team].append(copy.deepcopy((d, self.disks[d.origin])))
 
 
