@@ -39,7 +39,8 @@ int schedule_read_revision(const struct cli_common *common, const char *name, co
 int schedule_print_agenda(const struct cli_common *common, const char *name,
                           const struct arg_list *labels, int64_t from_ms) _must_check_;
 
-/* What a definition in a file may do to the stored schedule of the same name. */
+/* What a definition in a file may do to the stored schedule of the same name, from most to least.
+ */
 enum schedule_claim {
     SCHEDULE_CLAIM_OWN,       /* change it, and record the file as its source */
     SCHEDULE_CLAIM_TAKE_OVER, /* the same, but the plan shows that it had another owner */
@@ -65,10 +66,9 @@ struct schedule_plan_options {
      * @knows_sources is true if the cluster records ScheduleSpec.source. */
     int (*before_plan)(void *arg, struct client *client, bool knows_sources);
     void (*before_changes)(void *arg, struct client *client);
-    /* If this is set, the schedules are read again after the changes, and *ret_raced reports
-     * whether another client has changed them. It returns true if that holds for @stored, which is
-     * not among the definitions. */
-    bool (*is_stray)(void *arg, const Chronos__V1__Schedule *stored);
+    /* Prints the lines of the plan for schedules that are left behind, or appends them to @json. */
+    void (*show_left)(void *arg, struct buf *json);
+    /* If not NULL, receives whether another client has changed the schedules at the same time. */
     bool *ret_raced;
     bool repeats; /* the caller starts again after a race, so the JSON is not printed then */
     /* Returns the stored name of the schedule @name if it is to be renamed, or else NULL. May be
@@ -89,6 +89,10 @@ int schedule_order(const struct schedule_list *l, struct arena *arena, uint32_t 
 int schedule_check_groups(const struct schedule_list *l, struct arena *arena,
                           struct errtext *reterr) _must_check_;
 
+/* Like schedule_each(), but may omit the schedules that are not in @l, unless @l is NULL. */
+int schedule_each_of(struct client *client, const struct schedule_list *l,
+                     int (*each)(void *arg, const Chronos__V1__Schedule *s),
+                     void *arg) _must_check_;
 /* Show what would change, and change it unless dry_run. Returns the exit code. */
 int schedule_carry_out(const struct schedule_plan_options *o, const struct schedule_list *l,
                        struct arena *arena) _must_check_;

@@ -4,8 +4,10 @@
 #include "cli/call/field_options.h"
 #include "cli/must.h"
 #include "cli/schedule/schedule_prune.h"
+#include "lib/schedule/schedule_owner.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <sys/random.h>
 #include <unistd.h>
 
@@ -60,18 +62,16 @@ static int apply_once(const struct apply_values *v, struct prune *p, const struc
     size_t changes = 0;
     const struct schedule_plan_options o = {.common = &v->common,
                                             .dry_run = v->dry_run || v->check,
-                                            .prune = v->prune || v->check,
-                                            .labels = &v->labels,
-                                            .may_prune = prune_deletes,
+                                            .prune = p->claims->prunes,
+                                            .may_prune = prune_judge,
+                                            .show_left = prune_show_left,
                                             .before_plan = prune_survey,
                                             .before_changes = prune_mark_left,
-                                            .is_stray = prune_is_stray,
                                             .ret_raced = ret_raced,
                                             .repeats = repeats,
                                             .claim = prune_claim,
                                             .arg = p,
                                             .ret_changes = &changes};
-    size_t left = 0;
     int r;
 
     p->wanted = schedule_list_sorted(l, NULL, p->arena);
@@ -79,12 +79,12 @@ static int apply_once(const struct apply_values *v, struct prune *p, const struc
         p->wanted.items[i] = schedule_spec_copy(p->wanted.items[i], p->arena);
     r = schedule_carry_out(&o, &p->wanted, p->arena);
     if (r == 0 && !*ret_raced)
-        left = prune_report(p);
+        prune_report(p);
     if (!v->check)
         return r;
     if (r != 0) /* With --check, only drift has the exit code 1. */
         return r == EXIT_CODE_FAILED ? EXIT_CODE_USAGE : r;
-    changes += left;
+    changes += p->left;
     return changes == 0 ? 0
                         : cli_error("drift: %zu schedule%s from the files", changes,
                                     changes == 1 ? " differs" : "s differ");
@@ -95,12 +95,12 @@ static int apply_all(const struct apply_values *v, const struct claims *command,
                      const struct schedule_list *l) {
     for (unsigned round = 1; round <= ROUNDS_MAX; round++) {
         _cleanup_(arena_done) struct arena arena = {0};
-        _cleanup_(prune_done) struct prune p = {
-            .claims = command, .arena = &arena, .new_pipe_id = random_number()};
+        struct prune p = {.claims = command, .arena = &arena};
         bool raced = false;
         int r;
 
         arena_init(&arena, SCHEDULE_ARENA_BYTES);
+        p.pipe = must_have(arena_printf(&arena, PIPE_PREFIX "%016" PRIx64, random_number()));
         r = apply_once(v, &p, l, /* repeats= */ round < ROUNDS_MAX, &raced);
         if (!raced && (r == 0 || round == 1))
             return r;
@@ -121,6 +121,7 @@ static int run_apply(void *values, char **rest, size_t rest_count) {
                              .labels = &v->labels,
                              .prune = v->prune,
                              .check = v->check,
+                             .prunes = v->prune || v->check,
                              .all = v->all,
                              .take_over = v->take_over};
     struct schedule_list l = {0};
@@ -142,7 +143,8 @@ static const struct arg_option apply_options[] = {
                 "change nothing, and exit with 1 if the files and their schedules differ"),
     FLAG_OPTION("prune", 0, AT(prune),
                 "delete the schedules that this deployment owns and no longer defines"),
-    FLAG_OPTION("all", 0, AT(all), "with --prune, also delete schedules that have no owner"),
+    FLAG_OPTION("all", 0, AT(all),
+                "with --prune, also delete schedules that no file or application owns"),
     LIST_OPTION("label", 'l', "KEY=VALUE", AT(labels),
                 "with --prune, delete only schedules with this label, even if they have no owner"),
     STRING_OPTION("source", 0, "NAME", AT(source),

@@ -5,6 +5,8 @@
 #include "cli/text.h"
 #include "lib/schedule/cron_entry.h"
 
+#include <string.h>
+
 const char *owner_text(const Chronos__V1__Schedule *s, struct arena *arena) {
     const Chronos__V1__ScheduleOwner owner = schedule_owner_of(s);
     const bool is_app = owner.kind == OWNER_KIND(APP);
@@ -22,9 +24,9 @@ static void warn(const Chronos__V1__Schedule *s, const char *effect) {
     arena_init(&arena, SCHEDULE_ARENA_BYTES);
     owner = owner_text(s, &arena);
     if (owner)
-        fprintf(stderr, "warning: %s belongs to %s; its next %s will %s there\n", s->spec->name,
-                owner, schedule_owner_of(s).kind == OWNER_KIND(APP) ? "deployment" : "apply",
-                effect);
+        fprintf(stderr, "warning: %s belongs to %s; %sits next %s will %s there\n", s->spec->name,
+                owner, schedule_spec_label(s->spec, LEFT_BY_LABEL)[0] ? "if that is in use, " : "",
+                schedule_owner_of(s).kind == OWNER_KIND(APP) ? "deployment" : "apply", effect);
 }
 
 void owner_warn_of_edit(const Chronos__V1__Schedule *s) {
@@ -41,10 +43,20 @@ void owner_warn_of_deletion(const Chronos__V1__Schedule *s) {
     warn(s, "recreate the schedule unless you also remove it");
 }
 
+void owner_set_left_by(Chronos__V1__ScheduleSpec *spec, const char *value, struct arena *arena) {
+    for (size_t i = 0; i < spec->n_labels; i++)
+        if (strcmp(spec->labels[i]->key, LEFT_BY_LABEL) == 0)
+            spec->labels[i] = spec->labels[--spec->n_labels];
+    if (value[0])
+        schedule_field_put(schedule_field_of("labels", /* job= */ false), &spec->base,
+                           LEFT_BY_LABEL, must_have(arena_strdup(arena, value)), arena);
+}
+
 void owner_keep_marks(Chronos__V1__ScheduleSpec *spec, const Chronos__V1__ScheduleSpec *stored,
                       struct arena *arena) {
     const struct schedule_field *labels = schedule_field_of("labels", /* job= */ false);
 
+    owner_set_left_by(spec, "", arena); /* An old revision can have an obsolete one. */
     if (schedule_owner_derive(stored).kind == OWNER_KIND(EXTERNAL))
         return; /* The user maintains that label. */
     for (size_t i = 0; i < stored->n_labels; i++) {

@@ -14,3 +14,5 @@ void owner_warn_of_deletion(const Chronos__V1__Schedule *s);
  * Without them, an import would create a second schedule, and an app could not delete this one. */
 void owner_keep_marks(Chronos__V1__ScheduleSpec *spec, const Chronos__V1__ScheduleSpec *stored,
                       struct arena *arena);
+/* Sets the label LEFT_BY_LABEL of @spec, or removes it if @value is empty. */
+void owner_set_left_by(Chronos__V1__ScheduleSpec *spec, const char *value, struct arena *arena);

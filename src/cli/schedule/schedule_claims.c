@@ -3,6 +3,8 @@
 
 #include "lib/schedule/schedule_owner.h"
 
+#include <string.h>
+
 const char *claims_source_of(const Chronos__V1__Schedule *stored) {
     const Chronos__V1__ScheduleOwner owner = schedule_owner_of(stored);
 
@@ -16,12 +18,52 @@ bool claims_own(const struct claims *c, const char *source) {
     return false;
 }
 
-bool claims_locate(const struct claims *c, const char *source,
-                   bool (*test)(const char *source, const struct source_root *root)) {
-    for (size_t i = 0; i < c->count; i++)
-        if (c->paths[i].location.name && test(source, &c->paths[i].location))
-            return true;
-    return false;
+const struct source_path *claims_path_of(const struct claims *c, const char *source) {
+    const struct source_path *p = c->paths;
+
+    while (p + 1 < c->paths + c->count && !source_is_under(source, &p->owner) &&
+           !(source_is_pipe(source) && source_is_pipe(p->owner.name)))
+        p++;
+    return p;
+}
+
+enum source_relation claims_relation(const struct claims *c, const char *source) {
+    enum source_relation best = SOURCE_UNRELATED;
+
+    for (size_t i = 0; source[0] && i < c->count; i++)
+        if (c->paths[i].location.name)
+            best = source_relate(source, &c->paths[i].location, best);
+    return best;
+}
+
+bool claims_omit(const struct claims *c, const char *source) {
+    bool exists = false;
+
+    for (const struct source_path *p = c->paths; p < c->paths + c->count; p++) {
+        const char *file;
+
+        if (!source_has_name(source) || !p->location.name || !source_is_under(source, &p->owner))
+            continue;
+        file = source + strlen(p->owner.name);
+        if (p->file ? strcmp(file, p->file) == 0 : source_path_has(p, file))
+            return false;
+        exists = exists || source_path_has(p, file);
+    }
+    return exists;
+}
+
+bool claims_select(const struct claims *c, const Chronos__V1__Schedule *stored) {
+    const Chronos__V1__ScheduleSpec *spec = stored->spec;
+    size_t found = 0;
+
+    for (size_t i = 0; i < c->labels->count; i++)
+        for (size_t k = 0; k < spec->n_labels; k++) {
+            const char *label = c->labels->items[i], *key = spec->labels[k]->key;
+
+            found += strstr(label, key) == label && label[strlen(key)] == '=' &&
+                     strcmp(label + strlen(key) + 1, spec->labels[k]->value) == 0;
+        }
+    return found == c->labels->count;
 }
 
 bool claims_have_prefix(const struct claims *c) {
@@ -29,14 +71,6 @@ bool claims_have_prefix(const struct claims *c) {
         if (c->paths[i].owner.is_prefix)
             return true;
     return false;
-}
-
-/* Returns true if there are only pipes and single files outside of repositories. */
-static bool is_loose(const struct claims *c) {
-    for (const struct source_path *p = c->paths; p < c->paths + c->count; p++)
-        if (!p->location.name || p->location.is_prefix || !source_is_local(p->location.name))
-            return false;
-    return true;
 }
 
 /* Scripts apply temporary files, which may therefore edit the schedules of other local files, and
@@ -49,8 +83,9 @@ enum schedule_claim claims_by_owner(const struct claims *c, const Chronos__V1__S
         return SCHEDULE_CLAIM_OWN;
     if (c->take_over)
         return SCHEDULE_CLAIM_TAKE_OVER;
-    if (!is_loose(c) || claims_have_prefix(c))
-        return SCHEDULE_CLAIM_NONE;
+    for (size_t i = 0; i < c->count; i++)
+        if (c->paths[i].owner.is_prefix || !source_is_local(c->paths[i].owner.name))
+            return SCHEDULE_CLAIM_NONE;
     return old[0] && source_is_local(old) ? SCHEDULE_CLAIM_EDIT : SCHEDULE_CLAIM_MATCH;
 }
 
@@ -59,21 +94,23 @@ enum schedule_claim claims_decide(const struct claims *c, const Chronos__V1__Sch
     const Chronos__V1__OwnerKind kind = schedule_owner_of(stored).kind;
     const enum schedule_claim claim = claims_by_owner(c, stored);
     const char *old = claims_source_of(stored);
-    bool is_similar;
+    enum source_relation relation;
 
     /* An export that is edited in a pipe does not take an entry away from its crontab. */
     if (kind == OWNER_KIND(MIRROR) ||
         (kind == OWNER_KIND(IMPORT) && !schedule_source_is_named(source)))
         return SCHEDULE_CLAIM_EDIT;
-    if (source_is_pipe(old) && source_is_pipe(source))
-        return SCHEDULE_CLAIM_MOVED;
-    if (claim == SCHEDULE_CLAIM_OWN || claim == SCHEDULE_CLAIM_TAKE_OVER || !old[0])
+    /* Every pipe records its own id at once, so that those of earlier releases separate. */
+    if (!old[0] || claims_own(c, old) || strcmp(old, PIPE_SOURCE) == 0 ||
+        claim == SCHEDULE_CLAIM_TAKE_OVER)
         return claim;
-    is_similar = claims_locate(c, old, source_is_similar);
-    if (!source_has_name(source))
-        return is_similar ? SCHEDULE_CLAIM_MOVED : claim;
-    /* With the key `source`, a file adopts the schedules that it could change without the key. */
-    if (claims_locate(c, old, source_is_under))
-        return SCHEDULE_CLAIM_OWN;
-    return is_similar || (is_loose(c) && source_is_local(old)) ? SCHEDULE_CLAIM_TAKE_OVER : claim;
+    relation = claims_relation(c, old);
+    if (!source_has_name(source) || !claims_path_of(c, source)->location.name)
+        return relation == SOURCE_SIMILAR && (claim != SCHEDULE_CLAIM_OWN || source_is_pipe(source))
+                   ? SCHEDULE_CLAIM_MOVED
+                   : claim;
+    /* The file has the key `source`. */
+    if (relation == SOURCE_HERE || c->take_over)
+        return SCHEDULE_CLAIM_TAKE_OVER;
+    return relation == SOURCE_SIMILAR || source_is_pipe(old) ? SCHEDULE_CLAIM_MOVED : claim;
 }

@@ -11,19 +11,27 @@ struct claims {
     size_t count;
     const struct arg_list *labels;
     bool prune, check, all, take_over;
+    bool prunes; /* the plan is that of a prune, also with --check */
 };
 
 /* Returns the source of the file or pipe that owns @stored, or "". */
 const char *claims_source_of(const Chronos__V1__Schedule *stored);
 /* Returns true if the command's names or paths own @source. */
 bool claims_own(const struct claims *c, const char *source);
-/* Returns true if @test holds for @source and the location of any of the paths. */
-bool claims_locate(const struct claims *c, const char *source,
-                   bool (*test)(const char *source, const struct source_root *root));
+/* Returns the argument that the definitions with @source come from. */
+const struct source_path *claims_path_of(const struct claims *c, const char *source);
+/* Returns the closest relation of @source to the location of any argument. */
+enum source_relation claims_relation(const struct claims *c, const char *source);
+/* Returns true if @source is a file of a name from the key `source` that is beside the given files,
+ * but is not among them. */
+bool claims_omit(const struct claims *c, const char *source);
+/* Returns true if @stored has the labels of --label. */
+bool claims_select(const struct claims *c, const Chronos__V1__Schedule *stored);
 /* Returns true if any path is a directory or has a name. */
 bool claims_have_prefix(const struct claims *c);
 /* Returns the claim to @stored by its owner alone, without regard to moves. */
 enum schedule_claim claims_by_owner(const struct claims *c, const Chronos__V1__Schedule *stored);
-/* Returns what a definition with the source @source may do to @stored. */
+/* Returns what a definition with the source @source may do to @stored. For a source with a name,
+ * SCHEDULE_CLAIM_MOVED holds only if the name is new, and takes over most of the deployment. */
 enum schedule_claim claims_decide(const struct claims *c, const Chronos__V1__Schedule *stored,
                                   const char *source);

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #define DIFFERENCES_BYTES_MAX ((size_t) 64 * 1024)
+#define SINGLE_READS_MAX 200 /* For more schedules, a listing is faster. */
 
 enum action { ACTION_NONE, ACTION_CREATE, ACTION_UPDATE, ACTION_DELETE };
 
@@ -180,12 +181,15 @@ static int compare_owner(struct plan *p, struct step *s, const Chronos__V1__Sche
                                           : SCHEDULE_CLAIM_OWN;
     bool lacks_source;
 
+    owner = owner ? owner : must_have(arena_strdup(p->arena, stored->source));
     if (claim == SCHEDULE_CLAIM_NONE || (claim == SCHEDULE_CLAIM_MATCH && keys->len > 0))
         return cli_usage(
-            "%s: belongs to %s; change it there, choose another name, or add --take-over; if this "
-            "is a copy without .git, apply from a checkout, or always use the same name in the key "
-            "\"source\" or in --source",
-            s->label, owner);
+            "%s: belongs to %s; change it there, choose another name, or add --take-over%s",
+            s->label, owner,
+            source_has_name(source)
+                ? ""
+                : "; if this is a copy without .git, apply from a checkout, or always use the same "
+                  "name in the key \"source\" or in --source");
     if (claim == SCHEDULE_CLAIM_EDIT || claim == SCHEDULE_CLAIM_MATCH)
         source = (char *) (uintptr_t) "";
     if (s->redefined && (!p->o->claim || !source[0]) && !p->o->dry_run && !p->o->check_only)
@@ -540,6 +544,8 @@ static void print_plan(const struct plan *p) {
         if (p->steps[i].action != ACTION_NONE)
             print_step(&p->steps[i], colour);
     }
+    if (p->o->show_left)
+        p->o->show_left(p->o->arg, NULL);
     printf("%zu to create, %zu to change, %zu to delete, %zu unchanged%s\n",
            count_action(p, ACTION_CREATE), count_action(p, ACTION_UPDATE),
            count_action(p, ACTION_DELETE), count_action(p, ACTION_NONE),
@@ -548,7 +554,7 @@ static void print_plan(const struct plan *p) {
 }
 
 static void print_json(const struct plan *p) {
-    _cleanup_(buf_done) struct buf steps = {0};
+    _cleanup_(buf_done) struct buf steps = {0}, left = {0};
 
     for (size_t i = 0; i < p->count; i++) {
         const struct step *s = &p->steps[i];
@@ -562,7 +568,10 @@ static void print_json(const struct plan *p) {
                      AS_NUMBER("next_run_after_ms", s->run_after_ms), AS_BOOL("failed", s->failed),
                      AS_LIST("values", &values));
     }
-    cli_print_object(AS_LIST("plan", &steps), AS_BOOL("dry_run", p->o->dry_run));
+    if (p->o->show_left)
+        p->o->show_left(p->o->arg, &left);
+    cli_print_object(AS_LIST("plan", &steps), AS_LIST("left_behind", &left),
+                     AS_BOOL("dry_run", p->o->dry_run));
 }
 
 /* ---- carrying out -----------------------------------------------------------------------------
@@ -677,6 +686,25 @@ static void take_steps(struct plan *p) {
                                                                  : "");
 }
 
+int schedule_each_of(struct client *client, const struct schedule_list *l,
+                     int (*each)(void *arg, const Chronos__V1__Schedule *s), void *arg) {
+    int r = 0;
+
+    if (!l || l->count > SINGLE_READS_MAX)
+        return schedule_each(client, &(struct schedule_filter){0}, each, arg);
+    for (size_t i = 0; r == 0 && i < l->count; i++) {
+        _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
+        struct client_error e;
+
+        r = schedule_try_get(client, l->items[i]->name, &res, &e);
+        r = r == 0 ? each(arg, res->schedule)
+            : r == RPC_NOT_FOUND || r == RPC_INVALID_ARGUMENT || r == RPC_PERMISSION_DENIED
+                ? 0
+                : cli_fail_in_file(l->places[i], &e);
+    }
+    return r;
+}
+
 /* The stored schedules after the changes, compared with what the plan has read or written. */
 struct outcome {
     const struct plan *plan;
@@ -691,7 +719,10 @@ static int compare_outcome(void *arg, const Chronos__V1__Schedule *stored) {
     const enum schedule_pause pause = schedule_own_pause(stored);
 
     if (i == SIZE_MAX) {
-        x->differs |= p->o->is_stray(p->o->arg, stored);
+        const size_t k = schedule_list_find(&p->pruned, stored->spec->name);
+
+        x->differs |= k == SIZE_MAX ? p->o->prune && p->o->may_prune(p->o->arg, stored)
+                                    : stored->version != p->steps[p->wanted->count + k].version;
         return 0;
     }
     x->missing -= p->steps[i].version != 0;
@@ -714,7 +745,7 @@ static void detect_race(struct plan *p) {
     }
     if (!wrote || p->worst == EXIT_CODE_UNAVAILABLE || p->worst == EXIT_CODE_UNCLEAR)
         return;
-    r = schedule_each(p->client, &(struct schedule_filter){0}, compare_outcome, &x);
+    r = schedule_each_of(p->client, p->o->prune ? NULL : p->wanted, compare_outcome, &x);
     *p->o->ret_raced = r == 0 && (x.differs || x.missing > 0 || p->has_conflict);
     p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
 }
@@ -769,7 +800,7 @@ int schedule_carry_out(const struct schedule_plan_options *o, const struct sched
         return r;
     if (r == 0 && !o->dry_run)
         take_steps(&p);
-    if (r == 0 && !o->dry_run && o->is_stray)
+    if (r == 0 && !o->dry_run && o->ret_raced)
         detect_race(&p);
     if (r == 0 && o->common->output == CLI_JSON && !(o->repeats && *o->ret_raced))
         print_json(&p);

@@ -2,7 +2,6 @@
  * (ADR-0097). Thread: the caller's. */
 #pragma once
 
-#include "base/map.h"
 #include "cli/schedule/schedule_claims.h"
 
 struct prune {
@@ -10,24 +9,20 @@ struct prune {
     const struct claims *claims;
     struct arena *arena;
     struct schedule_list wanted; /* the definitions, by name */
-    uint64_t new_pipe_id;        /* a random number */
+    const char *pipe;            /* a new source for pipes, unless the survey finds their old one */
 
-    /* The survey sets these. */
-    const char *pipe;        /* the source of the definitions from pipes without a name */
-    struct bytesmap sources; /* by source */
-    struct bytesmap extras;  /* the stored schedules without a definition, by name */
-    struct prune_source *first_source;
+    bool knows_sources;
+    size_t left; /* the schedules that are drift, because this deployment has left them behind */
+    struct prune_deployment *first_deployment;
     struct prune_extra *first_extra, **last_extra;
 };
-
-void prune_done(struct prune *p);
 
 /* These are the callbacks of struct schedule_plan_options. @arg is a struct prune. */
 int prune_survey(void *arg, struct client *client, bool knows_sources) _must_check_;
 enum schedule_claim prune_claim(void *arg, const Chronos__V1__Schedule *stored, const char *source);
-bool prune_deletes(void *arg, const Chronos__V1__Schedule *stored);
+bool prune_judge(void *arg, const Chronos__V1__Schedule *stored);
+void prune_show_left(void *arg, struct buf *json);
 void prune_mark_left(void *arg, struct client *client);
-bool prune_is_stray(void *arg, const Chronos__V1__Schedule *stored);
 
-/* Prints the schedules that were kept. Returns how many of them this deployment has left behind. */
-size_t prune_report(const struct prune *p);
+/* Prints the schedules that were kept, and the reason for deleting those of another source. */
+void prune_report(const struct prune *p);

@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 #include <xxhash.h>
 
 #define ENTRIES_MAX 100000
@@ -37,6 +38,37 @@ static char *escaped(const char *text, struct arena *arena) {
     for (const unsigned char *c = (const unsigned char *) text; *c; c++)
         end += snprintf(end, sizeof("%XX"), *c < ' ' || *c > '~' ? "%%%02X" : "%c", *c);
     return out;
+}
+
+bool source_path_has(const struct source_path *path, const char *relative) {
+    char name[PATH_MAX + SCHEMA_SCHEDULE_SPEC_SOURCE_BYTES_MAX + 1], *end = name;
+
+    if (!path->directory || !relative[0])
+        return false;
+    (void) snprintf(name, sizeof(name), "%s/%s", path->directory, relative);
+    if (access(name, F_OK) == 0)
+        return true;
+    end += strlen(path->directory);
+    for (const char *c = end; (*end = *c); c++, end++) /* Reverses escaped(). */
+        if (*c == '%' && strspn(c + 1, "0123456789ABCDEF") >= 2) {
+            *end = (char) strtoul((char[]){c[1], c[2], '\0'}, NULL, 16);
+            c += 2;
+        }
+    return access(name, F_OK) == 0;
+}
+
+struct source_root source_old_root(const char *old, const char *source,
+                                   const struct source_path *path, struct arena *arena) {
+    const char *relative = path->file ? old : source + strlen(path->owner.name);
+    const size_t len = strlen(old) - MIN(strlen(old), strlen(relative));
+
+    if (source_has_name(old))
+        return (struct source_root){.name = TEXT(arena, "%.*s:", (int) strcspn(old, ":"), old),
+                                    .is_prefix = true};
+    if (len == 0 || strcmp(old + len, relative) != 0 || !strchr("/:", old[len - 1]))
+        return (struct source_root){.name = TEXT(arena, "%s", old)};
+    return (struct source_root){
+        .name = TEXT(arena, "%.*s", (int) len, old), .is_prefix = true, .is_directory = true};
 }
 
 /* Checks that the file @path, whose key `source` is @key or NULL, has the name of the others. If a
@@ -142,7 +174,7 @@ static int read_directory(struct reading *r, const char *path, const char *prefi
     if (code == 0 && !r->first)
         return cli_usage(
             "%s: the directory has no .yaml, .yml or .json file; to define no schedules, add a "
-            "file that contains \"schedules: []\"",
+            "file that contains \"schedules: []\", and the key \"source\" if its files had one",
             path);
     return code;
 }
@@ -180,7 +212,8 @@ int source_read(const char *path, const char *option, struct arena *arena, struc
         return code;
     if (is_long && !r.name)
         text_warn("%s: the path is too long to protect its schedules; use --source NAME", path);
-    *ret = (struct source_path){.owner = root, .location = root};
+    *ret = (struct source_path){root, root, root.origin ? TEXT(arena, "%s", real) : NULL,
+                                root.is_directory ? NULL : escaped(file, arena)};
     if (r.name)
         ret->owner = (struct source_root){.name = TEXT(arena, "%s:", r.name), .is_prefix = true};
     if (r.name && !r.has_key)

@@ -7,7 +7,16 @@
 struct source_path {
     struct source_root owner;    /* its name if it has one, or else the same as `location` */
     struct source_root location; /* Its name is NULL if only --source identifies the files. */
+    const char *directory;       /* the directory, or that of the file; NULL for a pipe */
+    const char *file;            /* the file's name, as in a source; NULL for a directory */
 };
+
+/* Returns true if @path's directory has the file @relative, which is written as in a source. */
+bool source_path_has(const struct source_path *path, const char *relative);
+/* Returns the deployment of the source @old, whose schedule @source of @path defines: its name, its
+ * directory if @path is one that has the file under the same relative name, or else @old itself. */
+struct source_root source_old_root(const char *old, const char *source,
+                                   const struct source_path *path, struct arena *arena);
 
 /* Appends the schedules of the file or directory @path to @io, with their sources. @option is the
  * value of --source, or NULL. Returns 0, or the exit code after printing the error. */

@@ -36,14 +36,11 @@ bool source_is_under(const char *source, const struct source_root *root) {
            source_is_schedule_file(source + len);
 }
 
-/* Returns true if @source names a file of @root's host or repository that does not exist. */
+/* Returns true if @source, without its origin, is missing in @root's host or repository. */
 static bool is_gone(const char *source, const struct source_root *root) {
     char path[PATH_MAX];
     struct stat st;
 
-    if (!root->origin || strstr(source, root->origin) != source)
-        return false;
-    source += strlen(root->origin);
     /* A name with % may be escaped, and --source may have the name of the host. */
     if (strchr(source, '%') || (!root->top[0] && source[0] != '/') ||
         snprintf(path, sizeof(path), "%s%s", root->top, source) >= (int) sizeof(path))
@@ -144,14 +141,23 @@ static bool is_in_other_container(const char *source, const struct source_root *
            completes(skip_similar(source, root->name, strlen(root->name), is_hash), root);
 }
 
-bool source_is_similar(const char *source, const struct source_root *root) {
-    return is_other_version(source, root) || is_in_other_container(source, root) ||
-           is_gone(source, root);
+enum source_relation source_relate(const char *source, const struct source_root *root,
+                                   enum source_relation known) {
+    if (known == SOURCE_HERE || source_is_under(source, root))
+        return SOURCE_HERE;
+    if (is_other_version(source, root) || is_in_other_container(source, root) ||
+        (source_is_pipe(source) && source_is_pipe(root->name)))
+        return SOURCE_SIMILAR;
+    if (known != SOURCE_UNRELATED || !root->origin || strstr(source, root->origin) != source)
+        return known;
+    return is_gone(source + strlen(root->origin), root) ? SOURCE_SIMILAR : SOURCE_PRESENT;
 }
 
-bool source_is_in_checkout(const char *source, const struct source_root *root) {
-    return root->origin && root->top[0] && strstr(source, root->origin) == source &&
-           !source_is_similar(source, root);
+bool source_roots_overlap(const char *a, const char *b) {
+    const size_t len = MIN(strlen(a), strlen(b));
+
+    return len > 0 && strncmp(a, b, len) == 0 &&
+           (a[len] == b[len] || (strchr("/:", a[len - 1]) && a[len] != '/' && b[len] != '/'));
 }
 
 bool source_is_local(const char *source) {

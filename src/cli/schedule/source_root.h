@@ -19,6 +19,14 @@ struct source_root {
     bool is_directory;
 };
 
+enum source_relation {
+    SOURCE_UNRELATED,
+    SOURCE_PRESENT, /* an existing file of the same host or repository */
+    SOURCE_SIMILAR, /* it differs only in versions or a container's id, is gone, or both are pipes
+                     */
+    SOURCE_HERE,    /* under the root */
+};
+
 /* Returns the prefix of the sources in the directory @dir, which is absolute and has no final
  * slash. Sets the origin and the top of @root. */
 const char *source_prefix_of(const char *dir, struct arena *arena, struct source_root *root);
@@ -26,11 +34,12 @@ const char *source_prefix_of(const char *dir, struct arena *arena, struct source
 bool source_is_schedule_file(const char *name);
 /* Returns true if @source is the file of @root, or a file that is read with its directory. */
 bool source_is_under(const char *source, const struct source_root *root);
-/* Returns true if @source may be an earlier path of @root: it differs only in versions or in a
- * container's id, or its file no longer exists. */
-bool source_is_similar(const char *source, const struct source_root *root);
-/* Returns true if @source is not similar to @root, and is a file of the same git checkout. */
-bool source_is_in_checkout(const char *source, const struct source_root *root);
+/* Returns the relation of @source to @root, or @known if that is closer. @known is the relation to
+ * the preceding roots, which saves looking for the file again. */
+enum source_relation source_relate(const char *source, const struct source_root *root,
+                                   enum source_relation known);
+/* Returns true if the names @a and @b of two roots are equal, or one contains the other. */
+bool source_roots_overlap(const char *a, const char *b);
 /* Returns true if @source is empty, or names a pipe or a local file. */
 bool source_is_local(const char *source);
 /* Returns true if @source is that of a pipe without a name. */

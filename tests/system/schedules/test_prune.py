@@ -66,7 +66,7 @@ def expect(c, name, result, code, *parts):
 MOVES = [("v1/s.yaml", "v2/s.yaml", False, ()),
          ("git/old.yaml", "git/new.yaml", True, ()),
          ("tmp.abc/s.yaml", "tmp.xyz/s.yaml", True, ()),
-         ("releases/41/s.yaml", "releases/42/s.yaml", False, ()),
+         ("releases/41/s.yaml", "releases/42/s.yaml", False, ("--take-over",)),
          ("git/s.yaml", "fork/s.yaml", False, ("--take-over",)),
          ("-", "-", False, ()),
          ("-", "s.yaml", False, ())]
@@ -102,16 +102,41 @@ def test_similar_paths(c, w):
         c.equal(f"{old} becomes {new}", (w.apply(new, "--prune")[0], w.names()), (code, "abc" if code else "ab"))
 
 
+def test_unrelated_files(c, w):
+    w.clear()
+    w.deploy("red/s.yaml", "abc", labels={"env": "prod"})
+    before = {name: s.spec.source for name, s in w.stored().items()}
+    for options in ((), ("--label", "env=prod")):
+        expect(c, f"--prune {options} names the rest", w.deploy("blue/s.yaml", "ab", "--prune", *options), 0, "  c (")
+        c.equal("and neither takes nor deletes", {name: s.spec.source for name, s in w.stored().items()}, before)
+    expect(c, "the key adopts nothing there", w.deploy("blue/s.yaml", "ab", source="blue"), 2, "--take-over")
+    w.deploy("git/billing.yaml", "mnop")
+    w.cli("schedule", "update", "p", "-l", "env=prod")
+    (w.tree / "git/billing.yaml").unlink()
+    expect(c, "--label does not change the count", w.deploy("git/ops.yaml", "mn", "--prune", "-l", "env=prod"), 0,
+           "0 to delete", "! o", "! p")
+    report = json.loads(w.cli("schedule", "apply", str(w.tree / "git/ops.yaml"), "--dry-run", "-o", "json"))
+    c.equal("the JSON has the marks", [(s["name"], s["gets_label"]) for s in report["left_behind"]],
+            [("o", False), ("p", False)])
+    w.cli("schedule", "delete", "p")
+    expect(c, "a mark is no drift for its owner", w.deploy("git/billing.yaml", "o", "--check"), 0)
+    w.deploy("git/billing.yaml", "o")
+    w.cli("schedule", "rollback", "o", "2")
+    c.check("whose apply removes it, also for a rollback", LABEL not in w.stored()["o"].spec.labels)
+
+
 def test_directories(c, w):
     w.clear()
-    for path, names in (("v1/sub/a.yaml", "abcd"), ("v1/b.yaml", "e"), ("v1/c.yaml", "f"), ("v2/sub/a.yaml", "abcd")):
+    for path, names in (("v1/sub/a.yaml", "abcd"), ("v1/\u00e9.yaml", "ef"), ("v1/c.yaml", "g"),
+                        ("v2/sub/a.yaml", "abcd"), ("v2/\u00e9.yaml", "")):
         w.write(path, document(names))
     w.apply("v1", "--prune")
     w.cli("schedule", "pause", "f")
     expect(c, "a moved directory can be applied without --prune", w.apply("v2"), 0, "  e (")
-    expect(c, "its removed file is drift", w.apply("v2", "--check"), 1, "- e")
-    expect(c, "and is pruned, except for a paused schedule", w.apply("v2", "--prune"), 0, "- e", "1 to delete",
-           ", paused)")
+    expect(c, "its emptied file is drift", w.apply("v2", "--check"), 1, "- e")
+    expect(c, "and is pruned, except for a paused schedule and a file without a counterpart", w.apply("v2", "--prune"),
+           0, "- e", "1 to delete", ", paused)", "! f", "! g")
+    w.cli("schedule", "delete", "g")
     w.write("git/ops/a.yaml", document("abcd"))
     w.apply("git/ops", "--take-over")
     expect(c, "which is still named after the next move", w.apply("git/ops", "--check"), 1, "  f (")
@@ -134,26 +159,29 @@ def test_schedules_of_older_releases(c, w):
     for name in "abc":
         w.cli("schedule", "create", name, "--cron", "@manual", "--task", "work")
     expect(c, "those without an owner are kept", w.deploy("s.yaml", "ab", "--prune"), 0, "0 to delete", "schedule: c.")
-    for path, remaining in (("s.yaml", "abc"), ("-", "ab")):
+    for path, source in (("s.yaml", None), ("-", None), ("-", "shop")):
         w.clear()
-        w.deploy("-", "abc")
+        w.deploy("-", "abcxy")
         for s in w.stored().values():
             s.spec.source = "standard input"
             w.client.schedule("UpdateSchedule", spec=s.spec, response="ScheduleResponse")
-        c.equal(f"only a pipe prunes the source of all pipes: {path}", (w.deploy(path, "ab", "--prune")[0], w.names()),
-                (0, remaining))
+        expect(c, f"{path} of {source} keeps the rest of all pipes", w.deploy(path, "abc", "--prune", source=source), 0,
+               "0 to delete", "! x")
+        expect(c, "which is drift", w.deploy(path, "abc", "--check", source=source), 1, "  x (")
+        w.deploy("-", "xy")
+        expect(c, "until its own pipe is applied", w.deploy(path, "abc", "--check", source=source), 0)
 
 
 def test_adding_the_key(c, w):
     steps = [{"name": "first", "job": JOB}]
-    for old, new in (("git/s.yaml", "git/s.yaml"), ("v1/s.yaml", "v2/s.yaml"), ("41/s.yaml", "42/s.yaml"), ("-", "-")):
+    for old, new in (("git/s.yaml", "git/s.yaml"), ("v1/s.yaml", "v2/s.yaml"), ("-", "-")):
         w.clear()
         w.deploy(old, "abc", steps=steps)
         w.cli("schedule", "trigger", "a")
         w.cli("schedule", "pause", "a")
         before = w.stored()["a"]
         expect(c, f"{old} gets a name as {new}", w.deploy(new, "ab", "--prune", source="shop", steps=steps), 0,
-               "0 to delete", "  c (")
+               "2 to change, 0 to delete", "  c (")
         after = w.stored()["a"]
         c.equal("its schedules keep their state",
                 (after.spec.source.split(":")[0], after.paused, after.revision, after.last_tick, after.open_job_ids),
@@ -168,9 +196,12 @@ def test_names(c, w):
     for keys in ({"source": "blog"}, {}):
         expect(c, f"the same path with {keys} is another source", w.deploy("s.yaml", "ab", description="x", **keys), 2,
                "belongs to shop:s.yaml")
+    w.deploy("blog.yaml", "x", source="blog")
+    w.deploy("blog.yaml", "xa", "--prune", "--take-over", source="blog")
+    expect(c, "an established name leaves nothing behind", w.deploy("blog.yaml", "xa", "--check", source="blog"), 0)
     expect(c, "a name loses only what is taken over", w.deploy("s.yaml", "ab", "--prune", "--take-over"), 0,
            "0 to delete")
-    c.check("and gets no label", LABEL not in w.stored()["c"].spec.labels)
+    expect(c, "a new deployment is reminded of the rest", w.deploy("s.yaml", "ab", "--check"), 1, "  c (")
     expect(c, "--source alone adopts nothing", w.deploy("s.yaml", "ab", "--source", "shop"), 2, "--take-over")
     expect(c, "it must equal the key", w.deploy("s.yaml", "c", "--source", "blog", source="shop"), 2, "differs from")
     for value in ("", "~", "''", "a b", "a:b", "[a]", "a\nsource: a", "x" * 255):
@@ -182,6 +213,10 @@ def test_names(c, w):
         w.write("d/b.yaml", document("d", other))
         expect(c, f"a directory has one name, not also {other}", w.apply("d"), 2, "d/a.yaml", "d/b.yaml")
     expect(c, "--source names its other files", w.apply("d", "--source", "shop"), 0, "1 to create")
+    w.write("d/b.yaml", document("d", "shop"))
+    expect(c, "a prune needs all files of the name", w.apply("d/a.yaml", "--prune"), 2, "shop:b.yaml", "not passed")
+    expect(c, "except with --source alone", w.deploy("d/a.yaml", "c", "--prune", "--dry-run", "--source", "shop"), 0,
+           "- d")
     for options in ((), ("-o", "json")):
         text = w.cli("schedule", "export", "c", "d", "--source", "shop", *options)
         expect(c, f"export {options} writes the name", w.apply("-f", "-", "--check", stdin=text), 0, "2 unchanged")
@@ -220,5 +255,6 @@ def test_simultaneous(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_moves, test_similar_paths, test_directories, test_schedules_of_older_releases,
-                            test_adding_the_key, test_names, test_label, test_simultaneous))
+    checks.run(*checks.bind(World(), test_moves, test_similar_paths, test_unrelated_files, test_directories,
+                            test_schedules_of_older_releases, test_adding_the_key, test_names, test_label,
+                            test_simultaneous))
