@@ -236,7 +236,8 @@ int prune_survey(void *arg, struct client *client, bool knows_sources) {
     if (r == 0 && (p->first_deployment || c->prunes))
         r = schedule_each(client, &filter, count_schedule, p);
     for (const struct prune_deployment *d = p->first_deployment; d; d = d->next)
-        if (strstr(d->root.name, PIPE_PREFIX) == d->root.name && 2 * d->defined > d->total)
+        if (source_is_pipe(d->heir->owner.name) &&
+            strstr(d->root.name, PIPE_PREFIX) == d->root.name && 2 * d->defined > d->total)
             p->pipe = d->root.name;
     for (size_t i = 0; i < p->wanted.count; i++)
         if (source_is_pipe(p->wanted.items[i]->source))

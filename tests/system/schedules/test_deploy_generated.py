@@ -260,4 +260,4 @@ if __name__ == "__main__":
     if not os.environ.get(IN_NAMESPACE):
         os.environ[IN_NAMESPACE] = "yes"
         checks.restart_in_namespaces("--uts")
-    generated.main(generate, execute, range(1, 61))
+    generated.main(generate, execute, [*range(1, 51), 103, 194, 195, 197, 214])
