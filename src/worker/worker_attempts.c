@@ -98,7 +98,7 @@ static int held_add(struct worker *w, struct attempt *a, struct held **ret) {
     }
     CHAIN_APPEND(w->first, w->last, h);
     w->transient_count += !a->executor->survives_restart;
-    w->local_count += worker_cron_is_local(&a->ref);
+    w->local_count += cron_run_is_name(a->ref.job_id);
     *ret = h;
     return 0;
 }
@@ -148,7 +148,7 @@ void worker_held_free(struct worker *w, struct held *h) {
     if (h->queued)
         queue_remove(w, h);
     w->transient_count -= !h->attempt->executor->survives_restart;
-    w->local_count -= worker_cron_is_local(&h->attempt->ref);
+    w->local_count -= cron_run_is_name(h->attempt->ref.job_id);
     CHAIN_REMOVE_OF(w->first, w->last, h);
     h->attempt->executor->free(h->attempt);
     free(h);
@@ -318,7 +318,7 @@ static bool refuses_entry(struct worker *w, const struct ref *ref,
 void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
     struct ref ref;
 
-    if (ref_from_pb(a->attempt, &ref) != 0 || !a->spec || worker_cron_is_local(&ref)) {
+    if (ref_from_pb(a->attempt, &ref) != 0 || !a->spec || cron_run_is_name(ref.job_id)) {
         log_warn(w->log, "ignored a malformed assignment from the node", "%s", "");
         return;
     }
@@ -431,7 +431,7 @@ static bool host_continues(struct worker *w) {
  */
 static void explain_release(struct worker *w, const struct held *h,
                             Chronos__V1__AttemptReport *io) {
-    const bool is_entry = h->is_entry || worker_cron_is_local(&h->attempt->ref);
+    const bool is_entry = h->is_entry || cron_run_is_name(h->attempt->ref.job_id);
 
     if (!w->drained || is_entry) {
         io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;

@@ -7,7 +7,6 @@
 #include "base/arena.h"
 #include "base/words.h"
 #include "common/client/client.h"
-#include "common/client/node_dir.h"
 #include "lib/job/ephemeral.h"
 #include "platform/os/boot.h"
 #include "platform/os/clock.h"
@@ -31,7 +30,7 @@ static size_t collect_running(struct worker *w, struct arena *a, Chronos__V1__At
     size_t n = 0;
 
     for (struct held *h = w->first; h; h = h->next) {
-        if (h->attempt->cause == KEEPER_CAUSE_DISCARDED || worker_cron_is_local(&h->attempt->ref))
+        if (h->attempt->cause == KEEPER_CAUSE_DISCARDED || cron_run_is_name(h->attempt->ref.job_id))
             continue;
         out[n] = arena_alloc(a, sizeof(*out[n]));
         if (!out[n])
@@ -112,7 +111,7 @@ static int add_host(struct buf *words) {
  * out of memory, so that jobs that need a capability go to other workers. */
 static char *abilities(struct worker *w, struct arena *a) {
     const uint64_t machine = identity_machine(w->inode);
-    char *text = NULL, node[SESSION_ADDRESS_BYTES_MAX];
+    char *text = NULL;
     struct buf words;
     int r = 0;
 
@@ -128,8 +127,6 @@ static char *abilities(struct worker *w, struct arena *a) {
         r = buf_append_str(&words, "no_sendmail ");
     if (r == 0 && machine != 0)
         r = buf_printf(&words, "machine:%" PRIx64 " ", machine);
-    if (r == 0 && w->o.node_dir && node_dir_address(w->o.node_dir, node, sizeof(node)))
-        r = buf_printf(&words, "beside:%s ", node);
     if (r == 0 && identity_is_copy(w->data_path))
         r = buf_append_str(&words, "copy ");
     if (r == 0 && add_host(&words) == 0)
@@ -381,7 +378,7 @@ static void cb_lost(void *arg) {
     struct worker *w = (struct worker *) arg;
 
     logread_clear(&w->logread);
-    cron_mirror_disconnected(w->mirror);
+    cron_mirror_connected(w->mirror, /* incarnation= */ 0, /* booted= */ false);
     worker_cron_connect(w->cron, /* level= */ 0);
     worker_on_disconnected(w);
 }

@@ -315,6 +315,7 @@ static const char *const names[] = {
     [SIM_STAT_HOST_RUNS] = "runs that a host has started itself",
     [SIM_STAT_HOST_TAKEOVERS] = "such runs that took over a job of the cluster",
     [SIM_STAT_HOST_CORRECTIONS] = "such runs that corrected an outcome",
+    [SIM_STAT_ENTRY_TICKS_STOPPED] = "ticks of entries that the cluster skipped in a stop",
     [SIM_STAT_HOST_REPORTS_STALE] = "stale items in the reports of hosts",
     [SIM_STAT_HOST_STARTS_ENDED] = "schedules that returned from their host to the cluster",
     [SIM_STAT_BOOT_RUNS_STOPPED] = "stopped runs of healthy @reboot entries",

@@ -756,6 +756,8 @@ export interface TickOutcome {
   droppedByPause: boolean;
   /** If `run` describes a manual retry, this is its caller, if known. Only ListTicks sets this field. */
   retriedBy: string;
+  /** With TICK_REASON_HELD, this is true if the stop was a drain. It is false below feature level 7, and if a worker of release 0.6.0 has reported the tick. */
+  drained: boolean;
 }
 
 /** ScheduleHealth summarizes whether the due runs of a schedule start and succeed. */

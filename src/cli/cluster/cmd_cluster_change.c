@@ -41,34 +41,20 @@ static int check_address(const char *what, const char *text) {
     return EXIT_CODE_OK;
 }
 
-/* Warns if the worker that depends on the node @id runs the crontabs of its host. Cron is masked
- * there, so stopping that worker would stop the entries. A failure is left to the next call. */
+/* Cron is masked on a mirrored host, so stopping its worker would stop the entries. */
 static void warn_about_crontabs(struct client *c, uint64_t id) {
     const Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
     _cleanup_(buf_done) struct buf hosts = {0};
-    const char *address = "";
     struct client_error e;
-    char embedded[32];
 
-    if (cli_try(c, &req.base, &s, &e) != 0 || s->leader_id == 0)
-        return;
-    (void) snprintf(embedded, sizeof(embedded), "node%" PRIu64, id);
-    for (size_t i = 0; i < s->n_nodes; i++)
-        address = s->nodes[i]->id == id ? s->nodes[i]->client_address : address;
-    if (!address[0] || cron_hosts_list(c, &hosts) != 0)
-        return;
-    for (size_t i = 0; i < s->n_workers; i++) {
-        const Chronos__V1__WorkerStatus *w = s->workers[i];
-
-        if ((strcmp(w->beside, address) == 0 || strcmp(w->id, embedded) == 0) &&
-            cron_hosts_contain(&hosts, w->id))
-            text_warn(
-                "%s, the host of node %" PRIu64
-                ", runs its crontabs with Chronos. Run \"chronos cron disable\" there before you "
-                "stop its worker, or no entry will run. Then run \"chronos worker forget %s\"",
-                w->host, id, w->id);
-    }
+    /* The report of an unavailable cluster is left to the next call. */
+    if (cli_try(c, &req.base, &s, &e) == 0 && s->leader_id != 0 &&
+        cron_hosts_list(c, &hosts) == 0 && hosts.len > 0)
+        text_warn("if the host of node %" PRIu64
+                  " runs its crontabs with Chronos, run \"chronos cron disable\" there before you "
+                  "stop its worker, or no entry will run. Then run \"chronos worker forget\"",
+                  id);
 }
 
 /* @done and @already describe the two results for the node @id. The change removes the node

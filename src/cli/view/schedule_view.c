@@ -129,6 +129,9 @@ static const char *reason_of(const Chronos__V1__TickOutcome *o, char out[256]) {
                         text_elapsed(MAX(o->run->started_at_ms - o->decided_at_ms, 0L), waited));
         return o->run->started_at_ms - o->decided_at_ms > ON_TIME_MS ? out : "on time";
     }
+    if (o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_HELD)
+        return o->drained ? "its worker was drained; \"undrain\" ends a drain"
+                          : "held on its host; \"cron release\" ends a hold";
     if (o->dropped_by_pause)
         return "skipped day, not postponed because of a pause";
     if (o->after[0] == '\0')

@@ -23,10 +23,9 @@
  * The first byte of each packet is its type, and the rest is its data. */
 #define CRON_MIRROR_COMMAND "cron-mirror"
 enum cron_mirror_packet {
-    /* The worker is connected, and the schedules may have changed. The data is its incarnation. */
+    /* Asks for a pass. The data is the worker's incarnation, or 0 if it is disconnected. */
     CRON_MIRROR_CONNECTED = 'C',
     CRON_MIRROR_BOOTED = 'B', /* the same, for the first connection since the host booted */
-    CRON_MIRROR_DISCONNECTED = 'D',
     /* Asks the mirror to compare the files at once. Its response follows any new table, and has the
      * time of the comparison, in nanoseconds of the monotonic clock. */
     CRON_MIRROR_LOOK = 'K',

@@ -1,7 +1,6 @@
 /* `chronos cron status`: compares this host's crontabs with the cluster. */
 #include "crontab/mirror/cmd_cron_status.h"
 
-#include "lib/schedule/host_cron.h"
 #include "crontab/host/cron_daemon.h"
 #include "cli/must.h"
 
@@ -143,6 +142,18 @@ static bool differs(struct mirror *x) {
     return mirror_removed(x).count > 0;
 }
 
+/* A trigger is advised only if the boot has no job, because that job could start first. */
+static const char *why_deferred(struct mirror *x, const struct import_entry *e, bool fetched) {
+    const char *job = bytesmap_get(&x->open_jobs, slice_of_text(e->stored->name));
+
+    if (mirror_permit(x, e) != HOST_PERMITTED)
+        return host_permit_because(mirror_permit(x, e));
+    if (job)
+        return must_have(arena_printf(&x->m.arena, "its job waits; see \"chronos why %s\"", job));
+    return fetched ? "the cluster has no job for it; start it with \"chronos schedule trigger\""
+                   : "it needs the cluster";
+}
+
 /* Adds the problems that keep a mirrored host's entries from running or from being recorded. */
 static void review(struct mirror *x, bool fetched) {
     struct errtext why;
@@ -151,9 +162,11 @@ static void review(struct mirror *x, bool fetched) {
     if (worker_dir_is_held())
         must_print(&x->problems, "all entries are held; run \"chronos cron release\"\n");
     for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
-        if (mirror_is_deferred(x, e) && !match_is_paused(&x->m, e->stored))
+        if (e->stored && !match_is_paused(&x->m, e->stored) &&
+            (mirror_is_listed(x, e, BOOT_AWAITED) ||
+             (mirror_is_listed(x, e, BOOT_OWED) && mirror_permit(x, e) != HOST_PERMITTED)))
             must_print(&x->problems, "%s: the @reboot entry %s waits to start, because %s\n",
-                       e->place, e->stored->name, host_boot_because(mirror_permit(x, e)));
+                       e->place, e->stored->name, why_deferred(x, e, fetched));
     if (fetched && mirror_check(x, &now_ms, &why) != 0)
         must_print(&x->problems, "%s\n", why.s);
     if (fetched && x->not_run)

@@ -40,6 +40,7 @@ struct mirror {
     Chronos__Internal__V1__HostCache cache; /* the host's schedules, in the arena */
     struct bytesmap listed;                 /* cache.schedules by name, once they are paired */
     struct bytesmap not_reported;           /* the names of those that have this state */
+    struct bytesmap open_jobs;              /* the oldest unfinished job of each that has one */
     const char *not_run;                    /* describes one whose due ticks do not run, or NULL */
     void (*on_change)(const char *what, const char *name); /* may be NULL */
 };
@@ -116,10 +117,8 @@ Chronos__Internal__V1__HostEntry *mirror_line(struct mirror *x, const struct imp
 const char *mirror_needs_cluster(struct mirror *x, const struct import_entry *e);
 /* Returns the stop that keeps the paired entry @e from starting now, or HOST_PERMITTED. */
 enum host_permit mirror_permit(struct mirror *x, const struct import_entry *e);
-/* Return true if the paired entry @e is an @reboot entry that has yet to start in this boot,
- * because the cluster has not assigned it. The second also counts an entry that a stop defers. */
-bool mirror_is_awaited(struct mirror *x, const struct import_entry *e);
-bool mirror_is_deferred(struct mirror *x, const struct import_entry *e);
+/* Returns true if the worker's list for this boot has the paired entry @e in @state. */
+bool mirror_is_listed(struct mirror *x, const struct import_entry *e, enum host_boot_state state);
 /* Returns the packed table of the paired entries, and updates the rest of x->cache. */
 struct slice mirror_table(struct mirror *x);
 

@@ -357,7 +357,7 @@ static bool receive(struct loop *l) {
         memcpy(&l->incarnation, packet + 1, sizeof(l->incarnation));
         l->booted = l->booted || packet[0] == CRON_MIRROR_BOOTED;
         l->read_ms = l->compare_ms = 0;
-        if (packet[0] == CRON_MIRROR_DISCONNECTED)
+        if (l->incarnation == 0)
             l->failing_since_ms = 0;
     }
     return n < 0 && (errno == EAGAIN || errno == EINTR);

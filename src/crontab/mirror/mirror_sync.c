@@ -76,19 +76,15 @@ static bool is_current(struct mirror *x, const struct import_entry *e) {
 }
 
 static Chronos__V1__CronStart *copy_start(struct mirror *x, const Chronos__V1__CronStart *from) {
-    Chronos__V1__CronStart to = CHRONOS__V1__CRON_START__INIT;
+    Chronos__V1__CronStart *to =
+        from ? must_have(arena_memdup(&x->m.arena, from, sizeof(*from))) : NULL;
 
-    if (!from)
-        return NULL;
-    to.by_host = from->by_host;
-    to.needs_cluster = must_have(arena_strdup(&x->m.arena, from->needs_cluster));
-    to.paused_until_ms = from->paused_until_ms;
-    to.drained = from->drained;
-    to.last_pause_start_ms = from->last_pause_start_ms;
-    to.last_pause_end_ms = from->last_pause_end_ms;
-    to.cluster_resumed_ms = from->cluster_resumed_ms;
-    to.host_resumed_ms = from->host_resumed_ms;
-    return must_have(arena_memdup(&x->m.arena, &to, sizeof(to)));
+    if (to) {
+        to->base = (ProtobufCMessage) PROTOBUF_C_MESSAGE_INIT(from->base.descriptor);
+        to->needs_cluster = must_have(arena_strdup(&x->m.arena, from->needs_cluster));
+        to->pause_unconfirmed = false; /* the host's own reports change it */
+    }
+    return to;
 }
 
 /* Returns a copy of the fields of @s that the host uses. The others change with every run. */
@@ -102,6 +98,9 @@ static Chronos__V1__Schedule *trim(struct mirror *x, const Chronos__V1__Schedule
     t.pause_scope = s->pause_scope;
     t.pause_reason = must_have(arena_strdup(&x->m.arena, s->pause_reason));
     t.cron_start = copy_start(x, s->cron_start);
+    if (s->n_open_job_ids > 0)
+        must_do(bytesmap_put(&x->open_jobs, slice_of_text(t.spec->name),
+                             must_have(arena_strdup(&x->m.arena, s->open_job_ids[0]))));
     if (s->health && s->health->reason == CHRONOS__V1__HEALTH_REASON__HEALTH_REASON_NOT_REPORTED)
         must_do(bytesmap_put(&x->not_reported, slice_of_text(t.spec->name), x));
     if (s->health && s->health->reason == CHRONOS__V1__HEALTH_REASON__HEALTH_REASON_NOT_RUN &&
@@ -341,7 +340,7 @@ static int apply_entry(struct mirror *x, const struct import_entry *e,
     const bool lacks_job =
         (action == MIRROR_CREATE ||
          (action == MIRROR_UPDATE && !was_allowed(e) && !match_is_paused(&x->m, e->stored))) &&
-        mirror_is_awaited(x, e);
+        mirror_is_listed(x, e, BOOT_AWAITED);
     int r = action == MIRROR_KEEP ? 0 : put(x, e, reterr);
 
     if (r == 0 && action == MIRROR_ADOPT && match_is_paused(&x->m, e->stored) &&

@@ -197,8 +197,7 @@ static uint64_t key_of(const Chronos__V1__ScheduleSpec *spec, const struct u64ma
     return times | rest;
 }
 
-/* Returns true if the worker's list for this boot has @e in @state. */
-static bool is_listed(struct mirror *x, const struct import_entry *e, enum host_boot_state state) {
+bool mirror_is_listed(struct mirror *x, const struct import_entry *e, enum host_boot_state state) {
     struct host_claim c;
     bool found = false;
     uint64_t key;
@@ -212,15 +211,6 @@ static bool is_listed(struct mirror *x, const struct import_entry *e, enum host_
                                                        : b->key == key));
     free(c.items);
     return found;
-}
-
-bool mirror_is_awaited(struct mirror *x, const struct import_entry *e) {
-    return is_listed(x, e, BOOT_AWAITED);
-}
-
-bool mirror_is_deferred(struct mirror *x, const struct import_entry *e) {
-    return e->stored && (mirror_is_awaited(x, e) ||
-                         (is_listed(x, e, BOOT_OWED) && mirror_permit(x, e) != HOST_PERMITTED));
 }
 
 struct slice mirror_table(struct mirror *x) {

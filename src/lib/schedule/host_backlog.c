@@ -88,9 +88,9 @@ static void store(struct host_cron *h, struct host_record *r) {
 
 /* Adds @tick_s to @r if that is a range of @outcome that has never been sent. */
 static bool extend(struct host_cron *h, struct host_record *r, Chronos__V1__CronOutcome outcome,
-                   int64_t tick_s) {
-    if (!r || host_record_is_run(r) || r->run.outcome != outcome || r->run.resent || r->in_flight ||
-        tick_s <= r->run.last_tick_s)
+                   bool drained, int64_t tick_s) {
+    if (!r || host_record_is_run(r) || r->run.outcome != outcome || r->run.drained != drained ||
+        r->run.resent || r->in_flight || tick_s <= r->run.last_tick_s)
         return false;
     r->run.last_tick_s = tick_s;
     r->run.count++;
@@ -99,7 +99,8 @@ static bool extend(struct host_cron *h, struct host_record *r, Chronos__V1__Cron
 }
 
 void host_backlog_add(struct host_cron *h, struct host_entry *e, const Chronos__V1__CronRun *run) {
-    struct host_record *r = extend(h, e->last, run->outcome, run->tick_s) ? NULL : append(e, run);
+    struct host_record *r =
+        extend(h, e->last, run->outcome, run->drained, run->tick_s) ? NULL : append(e, run);
 
     ASSERT(run->entry == e->key && run->count == 1 && run->tick_s == e->decided_s);
     if (r)
@@ -163,7 +164,7 @@ static void limit_results(struct host_cron *h, struct host_entry *e) {
     if (count <= HOST_CRON_RESULTS_MAX)
         return;
     ASSERT(oldest && host_record_is_run(oldest));
-    if (extend(h, oldest->prev, OUTCOME(DROPPED), oldest->run.tick_s)) {
+    if (extend(h, oldest->prev, OUTCOME(DROPPED), /* drained= */ false, oldest->run.tick_s)) {
         remove_record(h, oldest);
         return;
     }

@@ -135,12 +135,6 @@ bool host_boot_is_awaited(const struct host_cron *h, const struct host_entry *e,
            host_entry_permit(h, e, /* tick_s= */ 0, now) == HOST_PERMITTED;
 }
 
-const char *host_boot_because(enum host_permit p) {
-    return p != HOST_PERMITTED ? host_permit_because(p)
-                               : "the cluster has not started it; use \"chronos schedule trigger\" "
-                                 "only if \"chronos schedule history\" shows no pending run";
-}
-
 const char *host_cron_deferred(const struct host_cron *h, struct wall now,
                                enum host_permit *ret_why) {
     for (size_t i = 0; h->table_state != TABLE_STORED && i < h->claim.items_count; i++) {

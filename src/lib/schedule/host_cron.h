@@ -153,8 +153,6 @@ void host_cron_assigned(struct host_cron *h, const Chronos__V1__Assignment *a);
 /* ---- host_boot.c -------------------- */
 
 bool host_boot_is_waiting(const struct host_boot_item *b);
-/* Returns a clause for an @reboot entry that waits, like host_permit_because(). */
-const char *host_boot_because(enum host_permit p);
 /* Returns the name of an @reboot entry that needs attention, or NULL. A stop other than its own
  * pause defers it, or *ret_why is HOST_PERMITTED and the cluster's assignment is overdue. */
 const char *host_cron_deferred(const struct host_cron *h, struct wall now,

@@ -45,8 +45,8 @@ const char *host_permit_because(enum host_permit p) {
     static const char *const clauses[] = {
         [HOST_PERMITTED] = "",
         [HOST_PAUSED] = "its schedule, its queue or the cluster is paused",
-        [HOST_DRAINED] = "its worker is drained",
-        [HOST_HELD] = "of \"chronos cron hold\" on its host",
+        [HOST_DRAINED] = "its worker is drained, which \"undrain\" ends",
+        [HOST_HELD] = "of \"chronos cron hold\" on its host, which \"chronos cron release\" ends",
         [HOST_WAS_STOPPED] = "a stop has ended since the tick, or its host has booted",
         [HOST_WAS_EDITED] = "its crontab has changed since the tick",
         [HOST_CRON_RAN] = "a cron daemon may have run the tick",

@@ -9,9 +9,7 @@
 
 #define REPEATS_MAX 20
 #define ID_SHIFT_MS 500
-#define LEAVING_MS                                                                                 \
-    3000 /* the mirror has then stopped permitting a line that has left the table                  \
-          */
+#define LEAVING_MS 3000 /* the mirror then no longer permits a line that has left the table */
 
 /* A schedule that catches up missed ticks by its own policy has asked for late starts. */
 static bool skips_missed(const struct host_entry *e) {
@@ -76,6 +74,7 @@ bool host_start_tick(struct host_cron *h, struct host_entry *e, int64_t tick_s, 
     case HOST_DRAINED:
     case HOST_HELD:
         run = take_tick(h, e, tick_s, permit == HOST_PAUSED ? OUTCOME(PAUSED) : OUTCOME(HELD), now);
+        run.drained = permit == HOST_DRAINED;
         host_backlog_add(h, e, &run);
         return false;
     case HOST_CRON_RAN:
@@ -226,6 +225,7 @@ enum host_cron_verdict host_cron_arbitrate(struct host_cron *h, const Chronos__V
     if ((*ret_why == HOST_HELD || *ret_why == HOST_DRAINED) && e && e->line->start &&
         !host_entry_starts_here(e) && e->assigned_s != tick_s) {
         run = take_tick(h, e, tick_s, OUTCOME(HELD), now);
+        run.drained = *ret_why == HOST_DRAINED;
         run.resent = true; /* the cluster has a line for each tick, so this must not be a range */
         host_backlog_add(h, e, &run);
     }

@@ -34,15 +34,6 @@ struct worker_cron {
     char deferred_problem[CRON_MIRROR_PACKET_BYTES];
 };
 
-/* ---- cron_clock.c -------------------- */
-
-/* Starts the timer. Returns 0 or a negative error. */
-int cron_clock_open(struct worker_cron *c) _must_check_;
-/* Frees @c once its handles are closed. */
-void cron_clock_close(struct worker_cron *c);
-/* Sets the timer. Call this before the loop blocks, so that no change of state is overlooked. */
-void cron_clock_arm(struct worker_cron *c);
-
 /* ---- cron_effects.c -------------------- */
 
 extern const struct host_cron_ops cron_effects;

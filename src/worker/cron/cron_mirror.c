@@ -157,7 +157,8 @@ static int start(struct cron_mirror *m) {
     m->heard_ms = uv_now(m->loop);
     m->poll = TAKE_PTR(poll);
     m->poll->data = m;
-    cron_mirror_refresh(m);
+    if (m->incarnation != 0)
+        cron_mirror_refresh(m);
     return uv_poll_start(m->poll, UV_READABLE | UV_DISCONNECT, on_readable);
 }
 
@@ -252,20 +253,9 @@ void cron_mirror_connected(struct cron_mirror *m, uint64_t incarnation, bool boo
     tell(m, booted ? CRON_MIRROR_BOOTED : CRON_MIRROR_CONNECTED);
 }
 
-void cron_mirror_disconnected(struct cron_mirror *m) {
-    if (!m)
-        return;
-    m->incarnation = 0;
-    tell(m, CRON_MIRROR_DISCONNECTED);
-}
-
 void cron_mirror_refresh(struct cron_mirror *m) {
-    if (m && m->incarnation != 0)
+    if (m)
         tell(m, CRON_MIRROR_CONNECTED);
-}
-
-void cron_mirror_clock_changed(struct cron_mirror *m) {
-    tell(m, m->incarnation != 0 ? CRON_MIRROR_CONNECTED : CRON_MIRROR_DISCONNECTED);
 }
 
 const char *cron_mirror_problem(const struct cron_mirror *m) {

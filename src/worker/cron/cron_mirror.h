@@ -35,12 +35,10 @@ void cron_mirror_check(struct cron_mirror *m);
  * Call this before any start, because a freeze of both processes leaves no other trace. */
 void cron_mirror_await_look(struct cron_mirror *m);
 bool cron_mirror_is_running(const struct cron_mirror *m);
-/* Makes the process compute the end of the minute again. */
-void cron_mirror_clock_changed(struct cron_mirror *m);
-/* Reports that the worker has connected, which is the first time in this boot if @booted. */
+/* Reports that the worker has connected, which is the first time in this boot if @booted.
+ * @incarnation is 0 if it has lost the connection. */
 void cron_mirror_connected(struct cron_mirror *m, uint64_t incarnation, bool booted);
-void cron_mirror_disconnected(struct cron_mirror *m);
-/* Makes the process read the schedules again, if the worker is connected. */
+/* Makes the process read the clock, the crontabs and the schedules again. */
 void cron_mirror_refresh(struct cron_mirror *m);
 /* Returns the cause of the alarm crontab, or "". @m may be NULL. */
 const char *cron_mirror_problem(const struct cron_mirror *m);

@@ -1,8 +1,8 @@
 /* Connects lib/schedule/host_cron.h to the worker's clock, files, executors and session (ADR-0088).
  *
  * A run that the worker starts itself is called local. It has no slot and no lease, and it is not
- * in the worker's journal or its hello message. All functions accept NULL for @c, which is the case
- * of a worker that does not run as root. Thread: the loop. */
+ * in the worker's journal or its hello message. cron_run_is_name() recognizes its id. All functions
+ * accept NULL for @c, which is the case of a worker that does not run as root. Thread: the loop. */
 #pragma once
 
 #include "lib/schedule/host_cron.h"
@@ -25,7 +25,6 @@ bool worker_cron_has_entry(const struct worker_cron *c, const char *label);
 /* Sets crontab_problem, which borrows from @c, and cron_held. */
 void worker_cron_describe(struct worker_cron *c, Chronos__V1__WorkerHeartbeat *io);
 
-bool worker_cron_is_local(const struct ref *ref);
 /* Takes the result of @ref if that is a local run. Otherwise returns false. */
 bool worker_cron_finish(struct worker_cron *c, const struct ref *ref,
                         const Chronos__V1__AttemptReport *result);

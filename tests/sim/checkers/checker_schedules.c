@@ -330,6 +330,8 @@ static void check_line(struct schedule_model *m, struct sim_node *n, struct mode
                  (unsigned long long) l->job_seq);
     else if (t->trigger != l->trigger)
         differs(w, n, s, "the trigger", t->trigger, l->trigger);
+    else if ((bool) t->drained != l->drained)
+        differs(w, n, s, "the drain of a tick", (uint64_t) t->drained, l->drained);
     else if (t->host_run != l->host_run)
         differs(w, n, s, "the run of the host", (uint64_t) t->host_run, (uint64_t) l->host_run);
     else if (t->skipped_workers != l->skipped_workers)

@@ -174,7 +174,11 @@ static void decide(struct sim_worker *wk, struct entry *e, int64_t tick_s) {
     r->run.tick_s = r->run.last_tick_s = tick_s;
     r->run.count = 1;
     r->run.outcome = draw_decision(w, e, tick_s);
+    r->run.drained = r->run.outcome == DECISION(HELD) && rng_chance(&w->rng, 500);
     e->decided_s = MAX(e->decided_s, tick_s);
+    /* A late report finds the job that the cluster has created for the tick. */
+    if (!e->by_host && !e->at_boot && !w->healing && rng_chance(&w->rng, 700))
+        c->backs_off = true;
     sim_trace(w, "worker %s: decides tick %lld of %s: outcome=%d id=%lld", wk->id,
               (long long) tick_s, e->name, (int) r->run.outcome, (long long) r->run.id);
     if (!is_run(r))
@@ -242,6 +246,7 @@ static void pass_seconds(struct sim_worker *wk) {
     struct sim_cron *c = wk->cron;
     int64_t now_s;
 
+    c->backs_off = false;
     step_clock(wk);
     read_table(wk);
     now_s = now_ms(wk) / 1000;
@@ -254,7 +259,6 @@ static void pass_seconds(struct sim_worker *wk) {
         if (e->at_boot && e->wants_host && !wk->world->healing && rng_chance(&wk->world->rng, 900))
             decide(wk, e, now_s);
     c->cursor_s = now_s;
-    c->backs_off = false;
 }
 
 void sim_cron_advance(struct sim_worker *wk) {

@@ -100,6 +100,7 @@ static struct model_line line_of(const host_item *x) {
                                .fired = x->run > 0,
                                .by_host = true,
                                .quiet = x->quiet,
+                               .drained = x->drained,
                                .host_run = x->run};
 }
 
@@ -176,6 +177,7 @@ static void record_range(struct schedule_model *m, struct model_schedule *s, con
         old->host_run == 0 && old->reason != l.reason &&
         has_not_run(job_model_find(m->job_model, old->job_seq), w)) {
         old->reason = l.reason;
+        old->drained = l.drained;
         old->news = true;
         model_health_line(m, s, &l, /* withdrawn= */ false);
     }

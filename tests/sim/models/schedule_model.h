@@ -90,6 +90,7 @@ struct model_line { /* of the history */
     bool news;           /* not compared yet */
     bool revised;        /* a manual retry completed this run, or caused it (schedule_retries.c) */
     bool by_host, quiet; /* as in RecordHostTicksItem */
+    bool drained;        /* as in TickRecord */
     int64_t host_run;
     uint64_t replaces; /* while it is added: the ordinal of the line that it overwrites, or 0 */
     /* schedule_deadlines.c, less the steps of the clock; 0: none. */

@@ -128,7 +128,7 @@ static bool joins(const struct model_line *last, const struct model_line *l) {
            last->cause == l->cause && last->job_seq == l->job_seq &&
            last->generation == l->generation && last->last_tick_s < l->tick_s &&
            last->trigger == l->trigger && last->after == l->after && !l->apart &&
-           last->promises == l->promises && !last->alone;
+           last->promises == l->promises && last->drained == l->drained && !last->alone;
 }
 
 static uint64_t add_line(struct schedule_model *m, struct model_schedule *s, struct model_line l) {
@@ -594,6 +594,33 @@ static void decide_per_host(struct schedule_model *m, struct model_schedule *s, 
     start(m, s, tick_s, cause, true, true);
 }
 
+/* Skips a tick of a crontab entry whose queue is paused or whose worker is drained. */
+static bool skip_stopped_entry(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
+                               int cause) {
+    const struct jm_queue *q = jm_find_queue(m->job_model, s->queue_hash);
+    struct model_line l = line_of(tick_s, m->trigger, cause, TICK_REASON(HELD));
+    const struct jm_worker *w;
+    struct jm_spec spec;
+    int64_t until_ms;
+
+    if (m->level < JM_STOPS_LEVEL || !s->is_entry || cause == TICK_REASON(BOOT))
+        return false;
+    spec =
+        jm_spec_read((ProtobufCBinaryData){.data = s->job->data, .len = bytes_slice(s->job).len});
+    if (!spec.is_entry)
+        return false;
+    w = job_model_worker(m->job_model, spec.wants.host);
+    if (q && q->paused && (q->paused_until_ms == 0 || tick_s * 1000 < q->paused_until_ms))
+        l.reason = TICK_REASON(PAUSED);
+    else if (w && job_model_drains(m->job_model, w, &until_ms))
+        l.drained = l.by_host = true;
+    else
+        return false;
+    sim_count(m->world, SIM_STAT_ENTRY_TICKS_STOPPED);
+    (void) model_add_line(m, s, l);
+    return true;
+}
+
 void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
                   uint64_t trigger, int cause, bool ignore_overlap) {
     int64_t at_ms = cause == TICK_REASON(FOLLOWED) ? m->now_ms : tick_s * 1000;
@@ -608,6 +635,8 @@ void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t ti
         skip(m, s, tick_s, cause, TICK_REASON(EXPIRED));
         return;
     }
+    if (!model_is_manual(cause) && skip_stopped_entry(m, s, tick_s, cause))
+        return;
     if (m->revising && s->open_count > 0 && s->overlap != OVERLAP_IS(ALLOW)) {
         if (s->waits_count < FSM_SCHEDULE_BUFFERED_MAX)
             hold(m, s, tick_s, cause);

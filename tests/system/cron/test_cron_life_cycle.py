@@ -170,13 +170,12 @@ def test_restart_during_enable(c, w):
     c.equal("enable survives a restart between its plan and its checks", enable.wait(60 * checks.patience()), 0)
 
 
-def test_removal_names_the_host(c, w):
+def test_removal_names_the_remedy(c, w):
     """The cluster rejects the removal of its only node, but the warning comes first."""
     def warning():
         return w.cluster.cli("cluster", "remove", "1")[2]
-    c.check("cluster remove names the host and the remedy", checks.poll_for(
-        lambda: "web1, the host of node 1" in (text := warning()) and "cron disable" in text, 20, 0.2), warning())
-    c.check("but not for another node", "cron disable" not in w.cluster.cli("cluster", "remove", "2")[2])
+    c.check("cluster remove warns about the crontabs", checks.poll_for(
+        lambda: "the host of node 1" in (text := warning()) and "cron disable" in text, 20, 0.2), warning())
 
 
 def test_node_starts_later(c, w):
@@ -266,6 +265,36 @@ def test_deferred_boots_are_listed(c, w):
     w.start("web1")
     checks.wait_for(lambda: not w.schedules(), 30, 0.2)
     w.must("web1", "enable", "--yes")
+
+
+def test_waiting_boot_job(c, w):
+    """A trigger would start a second daemon if the boot's job started first."""
+    def status():
+        return w.cron("web1", "status")[1]
+
+    w.cluster.must("queue", "set", "default", "--max-running", "1")
+    checks.wait_for(lambda: b"a limit of its queue" in w.copy("web1").read_bytes(), 30)
+    blocker = w.cluster.must("job", "submit", "--host", "spare", "--", "sleep", "3600").strip()
+    w.start("spare")
+    checks.wait_for(lambda: "JOB_STATE_RUNNING" in w.cluster.must("job", "get", blocker, "-o", "json"), 30, 0.2)
+    w.stop("web1")
+    write(SITE, "# chronos: limited\n@reboot root /opt/limited\n")
+    write("/run/boot_id", "00000000-0000-4000-8000-000000000003\n")
+    for mark in pathlib.Path("/run").glob("cron*.reboot"):
+        mark.unlink()
+    w.start("web1")
+    job = checks.wait_for(lambda: w.schedules().get("limited", {}).get("open_job_ids"), 30, 0.2)[0]
+    c.check("status names the waiting job, and advises no trigger",
+            checks.poll_for(lambda: f"chronos why {job}" in (text := status()) and "trigger" not in text, 30, 0.5),
+            status())
+    w.cluster.must("job", "cancel", job)
+    c.check("without a job, it does", checks.poll_for(lambda: "schedule trigger" in status(), 30, 0.5), status())
+    w.cluster.must("job", "cancel", blocker)
+    w.cluster.must("queue", "set", "default", "--max-running", "none")
+    w.stop("spare")
+    w.forget("spare")
+    write(SITE, "")
+    checks.wait_for(lambda: not w.schedules(), 30, 0.2)
 
 
 def test_stops_are_listed(c, w):
@@ -366,9 +395,9 @@ def main():
     cron_host.enter()
     w = World()
     checks.run(*checks.bind(w, test_alone_after_enable, test_enable_during_restart, test_restart_during_enable,
-                            test_removal_names_the_host, test_node_starts_later, test_join_is_retried,
-                            test_copy_is_written_under_the_lock, test_deferred_boots_are_listed, test_stops_are_listed,
-                            test_forget, test_fleet),
+                            test_removal_names_the_remedy, test_node_starts_later, test_join_is_retried,
+                            test_copy_is_written_under_the_lock, test_deferred_boots_are_listed, test_waiting_boot_job,
+                            test_stops_are_listed, test_forget, test_fleet),
                on_failure=lambda: print(pathlib.Path(f"{w.dir('web1')}.log").read_text()[-4000:]))
 
 

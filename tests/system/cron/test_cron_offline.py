@@ -570,6 +570,44 @@ def test_node_drain(c: checks.Checks, w: World) -> None:
     c.equal("until it ends", w.minute(2), BOTH)
 
 
+def test_stops_are_named(c: checks.Checks, w: World) -> None:
+    """The cluster starts `serial`, and the host starts `one`."""
+    def last(name: str) -> tuple[str, bool, bool]:
+        tick = w.history(name)[-1]
+        return tick["reason"].split("_", 2)[2], tick["fired"], tick["drained"]
+
+    w.edit(serial=f"* * * * * root {R} serial")
+    w.await_start("serial")
+    w.must("schedule", "update", "serial", "--overlap", "skip")
+    w.await_start("serial", by_host=False)
+    since, reasons = w.now_ms(), []
+    for stop, end, reason, text in (
+            ("worker drain web1", "worker undrain web1", "HELD", "its worker was drained"),
+            ("cluster drain 1", "cluster undrain 1", "HELD", "its worker was drained"),
+            ("queue pause default", "queue resume default", "PAUSED", "paused")):
+        with w.learning():
+            w.must(*stop.split())
+        reasons.append(reason)
+        c.equal(f"{stop}: nothing starts", w.minute(0), [])
+        w.await_clock_step()
+        for name in "one", "serial":
+            w.expect(c, name, since, reasons)
+            c.equal(f"{name} has no job that could time out", last(name), (reason, False, reason == "HELD"))
+            c.check("its history names the stop", text in w.must("schedule", "history", name, "-n", "1"))
+            why = w.cluster.cli("why", name)[1]
+            c.check("why gives the remedy, and no next run", f"chronos {end}" in why and "runs next" not in why, why)
+            c.check("check is not critical", w.cluster.cli("check", name)[0] < 2)
+        with w.learning():
+            w.must(*end.split())
+    w.cron("hold")
+    c.check("why gives the remedy for a hold",
+            checks.poll_for(lambda: "chronos cron release" in w.cluster.cli("why", "serial")[1], 10, 0.1))
+    w.cron("release")
+    w.edit()
+    checks.wait_for(lambda: int(w.get("serial")["spec"]["end_ms"]), 20, 0.1)
+    c.equal("the entries run again", w.minute(2), BOTH)
+
+
 def test_dependent_of_silent_host(c: checks.Checks, w: World) -> None:
     w.must("schedule", "create", "later", "--after", "one", "--", "true")
     w.worker.send_signal(signal.SIGSTOP)
@@ -723,8 +761,8 @@ def main() -> None:
     checks.run(*checks.bind(w, test_enable, test_without_cluster, test_silent_host, test_hold, test_cluster_setting,
                             test_retry_and_dependent, test_skipped, test_local_id, test_fencing_tokens, test_restore,
                             test_paused_restore, test_new_schedule_fires_first, test_unreadable_crontab,
-                            test_node_drain, test_pause_of_stopped_worker, test_handover_after_restart,
-                            test_disable_after_stop,
+                            test_node_drain, test_stops_are_named, test_pause_of_stopped_worker,
+                            test_handover_after_restart, test_disable_after_stop,
                             test_dependent_of_silent_host, test_unconfirmed_resume, test_invalid_setting, test_boot,
                             test_deferred_daemon, test_result_on_full_disk, test_full_disk, test_full_node),
                on_failure=lambda: print(pathlib.Path(w.cluster.directory, "web1.log").read_text()[-1000:]))

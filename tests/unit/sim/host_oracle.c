@@ -34,6 +34,7 @@ static struct {
     int64_t cron_clock, cron_virtual; /* the minutes of the model; 0 while the host is off */
     struct stops recent;              /* the stops of a few seconds ago */
     uint64_t boot_id, processes;
+    int64_t restored_ms; /* the time of the last restore of the cluster, or 0 */
     struct {
         unsigned allowed, started;
         bool is_listed, is_required;
@@ -102,6 +103,7 @@ void oracle_forget(bool is_restore) {
         }
     }
     o.recent = (struct stops){0};
+    o.restored_ms = is_restore ? WALL0_MS + world_ms() : o.restored_ms;
     o.boots[BOOT_REMOTE].allowed += is_restore; /* a restored cluster repeats its pending jobs */
     o.boots[BOOT_REMOTE].is_required = false;
 }
@@ -370,6 +372,19 @@ static void check_history(int e, const struct fsm_schedule *x) {
         check_outcomes(e, ticks + 1, rec->next_ordinal - 1);
 }
 
+/* Returns true if the last run of @x was running in a backup, so that the restore has lost it. */
+static bool is_lost_in_restore(const struct fsm_schedule *x) {
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
+    size_t count;
+
+    assert_int_equal(fsm_read_schedule(host_fsm(), x->seq, &hw.arena, &rec), 0);
+    count = fsm_schedule_runs(rec, runs);
+    return count > 0 && o.restored_ms != 0 && runs[count - 1].ended_ms >= o.restored_ms &&
+           runs[count - 1].began_ms < o.restored_ms &&
+           runs[count - 1].reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
+}
+
 unsigned oracle_end(void) {
     const struct fsm_schedule *x = fsm_schedule_first(host_fsm());
     enum host_permit why;
@@ -387,6 +402,7 @@ unsigned oracle_end(void) {
 
         for (size_t i = 0; i < hw.runs_count; i++)
             has_lost_run |= hw.runs[i].entry == e && hw.runs[i].may_be_unrecorded;
+        has_lost_run |= e == BOOT_REMOTE && is_lost_in_restore(x);
         check_history(e, x);
         CHECK(e < BOOT || x->broken || x->health == 0 || hw.has_old_nodes,
               "Honest: %s has a warning", sim_entries[e].name);

@@ -354,6 +354,7 @@ function tickReasonText(t: TickOutcome): string {
     if (isUnreported(t.run)) return 'assigned, but no result was received';
     return waited > ON_TIME_MS ? `waited ${elapsedText(waited)} to start` : 'on time';
   }
+  if (t.drained) return 'its worker was drained';
   if (t.dropped_by_pause) return `${reason}, not postponed because of a pause`;
   if (!t.after) return reason;
   if (t.reason !== 'TICK_REASON_NOT_FOLLOWED') return `${reason}, while waiting for ${t.after}`;

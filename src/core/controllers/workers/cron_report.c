@@ -173,8 +173,9 @@ static void add(struct conversion *c, struct target *t, int64_t watermark_s,
         c->error = -ENOMEM;
 }
 
+/* @from is the host's record of these ticks, or NULL. */
 static void add_range(struct conversion *c, struct target *t, struct timetable_run run,
-                      Chronos__V1__TickReason reason, bool resent) {
+                      Chronos__V1__TickReason reason, const Chronos__V1__CronRun *from) {
     Chronos__Internal__V1__RecordHostTicksItem x =
         CHRONOS__INTERNAL__V1__RECORD_HOST_TICKS_ITEM__INIT;
 
@@ -182,7 +183,8 @@ static void add_range(struct conversion *c, struct target *t, struct timetable_r
     x.tick_s = run.first_s;
     x.last_tick_s = run.last_s;
     x.reason = reason;
-    x.resent = resent;
+    x.resent = from && from->resent;
+    x.drained = from && from->drained && fsm_feature_level(c->from->fsm) >= FSM_STOPS_LEVEL;
     if (run.count > 0)
         add(c, t, MAX(t->watermark_s, run.last_s), x);
 }
@@ -193,8 +195,8 @@ static void add_gap(struct conversion *c, struct target *t, uint64_t entry, int6
                     int64_t until_s) {
     if (until_s > c->from->now_ms / 1000 + SKEW_S_MAX)
         until_s = c->from->now_ms / 1000;
-    add_range(c, t, count_ticks(t, entry, MIN(reported_s, until_s)), REASON(UNRECORDED), false);
-    add_range(c, t, count_ticks(t, entry, until_s), REASON(MISSED), false);
+    add_range(c, t, count_ticks(t, entry, MIN(reported_s, until_s)), REASON(UNRECORDED), NULL);
+    add_range(c, t, count_ticks(t, entry, until_s), REASON(MISSED), NULL);
 }
 
 /* Returns the result of @run for the job @seq, which is 0 if the job is yet to be created. */
@@ -258,7 +260,7 @@ static void add_ticks(struct conversion *c, struct target *t, const Chronos__V1_
               run->outcome == OUTCOME(PAUSED) ? REASON(PAUSED)
               : run->outcome == OUTCOME(HELD) ? REASON(HELD)
                                               : REASON(UNRECORDED),
-              run->resent);
+              run);
 }
 
 /* ---- the parts of a report ------------------------------------------------------------------- */

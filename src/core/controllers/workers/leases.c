@@ -552,8 +552,6 @@ static bool describe_host(const struct fsm_worker *w, struct arena *a,
             st->users[st->n_users++] = word + strlen("user:");
         else if (strncmp(word, "host:", strlen("host:")) == 0)
             st->host = word + strlen("host:");
-        else if (strncmp(word, "beside:", strlen("beside:")) == 0)
-            st->beside = word + strlen("beside:");
         else if (strcmp(word, "pam") == 0)
             st->has_pam = true;
         else if (strcmp(word, "mail") == 0)

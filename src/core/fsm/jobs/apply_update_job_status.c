@@ -282,7 +282,8 @@ static bool is_boot_run(const struct fsm *f, const struct record_job *rec) {
     const struct fsm_schedule *s =
         rec->schedule_seq ? fsm_schedule_by_seq(f, rec->schedule_seq) : NULL;
 
-    return f->feature_level >= FSM_STOPS_LEVEL && s && s->boot_worker != 0 && jobs_is_entry(rec);
+    return f->feature_level >= FSM_STOPS_LEVEL && s && s->boot_worker != 0 &&
+           jobs_is_entry(rec->spec);
 }
 
 /* Returns @s in the form in which a worker reports that it has stopped an @reboot entry. */

@@ -129,8 +129,8 @@ static void begin(const struct fsm *f, const struct apply *a, const struct recor
     rec->wait_until_ms = replace_limit_delay(f, a, t, rec);
 }
 
-bool jobs_is_entry(const struct record_job *rec) {
-    struct wire_reader r = wire_reader_of(rec->spec);
+bool jobs_is_entry(struct slice spec) {
+    struct wire_reader r = wire_reader_of(spec);
     struct slice key = {0}, value;
     struct wire_field field;
 
@@ -153,7 +153,7 @@ static bool is_retry_of_entry(const struct fsm *f, const struct record_job *rec)
     return f->feature_level >= FSM_STOPS_LEVEL && rec->schedule_seq != 0 &&
            rec->tick_reason != (int32_t) CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER &&
            rec->tick_reason != (int32_t) CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL &&
-           fsm_job_is_repeated(rec) && jobs_is_entry(rec);
+           fsm_job_is_repeated(rec) && jobs_is_entry(rec->spec);
 }
 
 void due_enter(const struct fsm *f, const struct apply *a, struct record_job *rec,

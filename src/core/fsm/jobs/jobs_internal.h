@@ -37,8 +37,6 @@ int jobs_note_key(struct fsm *f, struct apply *a, struct fsm_job *j) _must_check
 void jobs_began(const struct fsm *f, struct record_job *rec);
 /* Undoes jobs_began() for an attempt that never started a process. */
 void jobs_began_not(const struct fsm *f, struct record_job *rec);
-/* Returns true if @rec has the label of a crontab entry. */
-bool jobs_is_entry(const struct record_job *rec);
 int jobs_put_ended(struct fsm *f, const struct record_job *rec,
                    struct overlay_entry *e) _must_check_;
 

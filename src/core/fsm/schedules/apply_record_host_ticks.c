@@ -41,7 +41,7 @@ static bool is_valid(const struct item_record_host_ticks *s) {
             s->reason == (int32_t) REASON(HELD) || s->reason == (int32_t) REASON(UNRECORDED));
 }
 
-static struct outcome outcome_of(const struct item_record_host_ticks *s) {
+static struct outcome outcome_of(const struct fsm *f, const struct item_record_host_ticks *s) {
     return (struct outcome){.tick_s = s->tick_s,
                             .last_tick_s = s->last_tick_s,
                             .count = s->count,
@@ -50,6 +50,7 @@ static struct outcome outcome_of(const struct item_record_host_ticks *s) {
                             .fired = s->run > 0,
                             .by_host = true,
                             .quiet = s->quiet,
+                            .drained = s->drained && f->feature_level >= FSM_STOPS_LEVEL,
                             .host_run = s->run};
 }
 
@@ -129,7 +130,7 @@ static bool ran_in_pause(const struct fsm *f, const struct apply *a, int64_t at_
 /* Stores the number of the run's job in *ret_seq, or 0 if it has none. */
 static int record_run(struct fsm *f, struct apply *a, const struct item_record_host_ticks *s,
                       const struct fsm_worker *w, uint64_t *ret_seq) {
-    struct outcome o = outcome_of(s);
+    struct outcome o = outcome_of(f, s);
     struct record_tick line = {0};
     uint64_t ordinal;
     int r = find_line(f, a, s, &line, &ordinal);
@@ -146,7 +147,7 @@ static int record_run(struct fsm *f, struct apply *a, const struct item_record_h
         r = line.fired ? has_not_run(f, a, line.job_seq, w) : 1;
     if (r > 0 && line.fired && seqmap_get(&f->jobs, line.job_seq)) {
         *ret_seq = line.job_seq;
-        return history_note_host_run(f, a, ordinal, s->run);
+        return history_note_host_run(f, a, ordinal, &o);
     }
     f->work->rerun = r > 0; /* the dependent schedules have skipped this tick */
     if (r > 0)
@@ -173,13 +174,13 @@ static int record_held_job(struct fsm *f, struct apply *a, const struct outcome 
     r = has_not_run(f, a, line->job_seq, w);
     if (r <= 0)
         return r;
-    r = history_note_host_run(f, a, ordinal, /* run= */ 0);
+    r = history_note_host_run(f, a, ordinal, o);
     return r < 0 ? r : health_not_run(f, a, o);
 }
 
 static int record_range(struct fsm *f, struct apply *a, const struct item_record_host_ticks *s,
                         const struct fsm_worker *w) {
-    struct outcome o = outcome_of(s);
+    struct outcome o = outcome_of(f, s);
     struct record_tick line = {0};
     uint64_t ordinal;
     int r = find_line(f, a, s, &line, &ordinal);

@@ -91,6 +91,7 @@ static struct record_tick line_of(const struct fsm *f, const struct apply *a,
         .lost_worker_ids = o->lost_worker_ids,
         .started_by = o->started_by,
         .host_run = o->host_run,
+        .drained = o->drained,
     };
 }
 
@@ -106,7 +107,8 @@ static int extend(struct fsm *f, struct apply *a, const struct outcome *o, uint6
     if (rec.fired || rec.reason != o->reason || rec.cause != o->cause ||
         rec.job_seq != o->job_seq || rec.generation != f->work->rec.generation ||
         rec.last_tick_s >= o->tick_s || o->apart || !slice_equal(rec.after, o->after) ||
-        rec.promises != deadlines_not_run(f, o) || rec.alone || rec.trigger != o->trigger)
+        rec.promises != deadlines_not_run(f, o) || rec.alone || rec.trigger != o->trigger ||
+        rec.drained != o->drained)
         return 1;
     rec.last_tick_s = o->last_tick_s;
     rec.count += o->count;
@@ -290,15 +292,17 @@ int history_skipped_workers(struct fsm *f, struct apply *a, uint64_t first, bool
     return MIN(r, 0);
 }
 
-int history_note_host_run(struct fsm *f, struct apply *a, uint64_t ordinal, int64_t run) {
+int history_note_host_run(struct fsm *f, struct apply *a, uint64_t ordinal,
+                          const struct outcome *o) {
     struct overlay_entry *e;
     struct record_tick rec;
     int r = open_line(f, a, ordinal, &rec, &e);
 
     if (r < 0)
         return r;
-    rec.host_run = run;
-    rec.reason = run == 0 ? (int32_t) REASON(HELD) : rec.reason;
+    rec.host_run = o->host_run;
+    rec.reason = o->fired ? rec.reason : o->reason;
+    rec.drained = o->drained;
     return put_line(f, &rec, e);
 }
 

@@ -196,8 +196,9 @@ struct outcome {
     uint32_t lost_workers;
     struct slice skipped_worker_ids, lost_worker_ids;
     struct slice started_by; /* history_add() sets it */
-    bool by_host;            /* the schedule's host has decided it */
+    bool by_host;            /* the schedule's host has decided it, or is drained */
     bool quiet;              /* as in RecordHostTicksItem */
+    bool drained;            /* as in TickRecord */
     int64_t host_run;        /* as in TickRecord */
     uint64_t replaces;       /* the ordinal of the line to overwrite, or 0 to add a line */
 };
@@ -226,9 +227,9 @@ int history_note(struct fsm *f, struct apply *a, uint64_t ordinal, unsigned prom
  * STORE_NOT_FOUND or a negative error. */
 int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s, int64_t tick_s,
                  uint64_t trigger, struct record_tick *ret, uint64_t *ret_ordinal) _must_check_;
-/* Sets `host_run` in the line @ordinal of f->work. If @run is 0, the host has held the tick. */
+/* Notes in the line @ordinal of f->work that the host has run or held its tick, as @o says. */
 int history_note_host_run(struct fsm *f, struct apply *a, uint64_t ordinal,
-                          int64_t run) _must_check_;
+                          const struct outcome *o) _must_check_;
 /* Takes the tick @tick_s out of the line @ordinal, which has recorded it as not run, or with a job
  * that never ran. @following_s is the next tick. Returns 1 if the line has no other tick and must
  * be replaced, 0 if not, or a negative error. */

@@ -4,6 +4,7 @@
  * "The schedule pauses itself after a run has failed with all its attempts".
  * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
+#include "core/fsm/workers/workers_shared.h"
 #include "core/fsm/workflows/workflows_shared.h"
 
 #include "core/fsm/jobs/jobs_shared.h"
@@ -12,6 +13,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 
 static bool in_pause(bool paused, int64_t until_ms, int64_t resumed_ms, int64_t at_ms) {
     return (paused && (until_ms == 0 || at_ms < until_ms)) || at_ms < resumed_ms;
@@ -376,6 +378,36 @@ static int hold_rerun(struct fsm *f, struct apply *a, int64_t tick_s, int32_t ca
     return r < 0 ? r : schedule_settle(f, a);
 }
 
+/* Records a tick of a crontab entry as its host would if a pause of its queue or a drain forbids
+ * it. Its job would only wait for its queue timeout, and fail. Returns 1 if it has done so, 0 if
+ * the tick may run, or a negative error. */
+static int skip_stopped_entry(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
+    const struct record_schedule *rec = &f->work->rec;
+    struct outcome o = outcome_of(tick_s, f->work->trigger, cause, REASON(HELD));
+    const struct fsm_worker *w;
+    const struct fsm_queue *q;
+    struct record_job_spec job;
+    char queue[FSM_QUEUE_BYTES_MAX + 1];
+    size_t at;
+    int r;
+
+    if (f->feature_level < FSM_STOPS_LEVEL || cause == (int32_t) REASON(BOOT) ||
+        !jobs_is_entry(rec->job) || record_decode(&record_shape_job_spec, rec->job, &job, &at) < 0)
+        return 0;
+    (void) snprintf(queue, sizeof(queue), "%.*s", (int) rec->queue.len,
+                    (const char *) rec->queue.data);
+    q = fsm_queue_find(f, queue);
+    w = workers_find(f, job.host);
+    if (q && fsm_queue_paused(q, tick_s * 1000))
+        o.reason = REASON(PAUSED);
+    else if (w && w->draining)
+        o.drained = o.by_host = true;
+    else
+        return 0;
+    r = history_add(f, a, &o, NULL);
+    return r < 0 ? r : 1;
+}
+
 int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t trigger, int32_t cause,
                     bool ignore_overlap) {
     struct schedule_work *w = f->work;
@@ -398,6 +430,9 @@ int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t tri
         ignore_overlap = ignore_overlap || r > 0;
         if (used_up(w))
             return skip(f, a, tick_s, cause, REASON(EXPIRED));
+        r = skip_stopped_entry(f, a, tick_s, cause);
+        if (r != 0)
+            return MIN(r, 0);
     }
     if (w->open_count == 0 || ignore_overlap)
         return start(f, a, tick_s, cause, ignore_overlap, NULL);

@@ -77,6 +77,9 @@ bool explain_schedule(struct explanation *x, const char *name) _must_check_;
 /* States why the pending job @j has not started. */
 void explain_wait(struct explanation *x, const struct fsm_job *j,
                   const Chronos__Internal__V1__JobRecord *rec);
+/* States that the subject @what, such as "is waiting", because @w is drained, and the remedy. */
+void explain_drain(struct explanation *x, Chronos__V1__Situation situation, const char *what,
+                   const struct fsm_worker *w);
 /* States why the unfinished job @j is waiting, or where it is running. */
 void explain_unfinished(struct explanation *x, const struct fsm_job *j,
                         const Chronos__Internal__V1__JobRecord *rec);

@@ -260,11 +260,24 @@ static bool state_scaling(const struct waiting *w) {
     return true;
 }
 
+void explain_drain(struct explanation *x, Chronos__V1__Situation situation, const char *what,
+                   const struct fsm_worker *w) {
+    explain_state(x, situation, "%s because worker %s is drained", what, w->id);
+    explain_detail(x, "To end the drain, run \"chronos %s\"",
+                   w->own_draining ? explain_text(x, "worker undrain %s", w->id)
+                                   : explain_text(x, "cluster undrain %" PRIu64, w->node_id));
+}
+
 static bool state_no_match(const struct waiting *w) {
     char labels[FSM_REQUIRE_BYTES_MAX], near[256], needed[400];
     struct slice id = fsm_job_host(w->job);
-    const struct fsm_worker *host;
+    const struct fsm_worker *host =
+        fsm_worker_find(w->fsm, explain_text(w->x, "%.*s", (int) id.len, (const char *) id.data));
 
+    if (host && host->draining && !host->lost) {
+        explain_drain(w->x, SITUATION(NO_WORKER), "is waiting", host);
+        return true;
+    }
     if (!fsm_nobody_fits(w->fsm, w->job, near, sizeof(near)))
         return false;
     if (state_scaling(w))
@@ -278,8 +291,6 @@ static bool state_no_match(const struct waiting *w) {
         explain_detail(w->x, "The worker must also have the labels %s", labels);
     explain_detail(w->x, "Currently, %s", near);
     add_nearest_task(w);
-    host =
-        fsm_worker_find(w->fsm, explain_text(w->x, "%.*s", (int) id.len, (const char *) id.data));
     if (host && host->ephemeral)
         explain_detail(w->x, "Worker %s is ephemeral, and takes no pinned jobs", host->id);
     if (host && host->lost && fsm_feature_level(w->fsm) >= FSM_ISOLATION_LEVEL)

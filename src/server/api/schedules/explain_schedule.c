@@ -104,18 +104,17 @@ static void state_problems(struct explanation *x, const struct fsm_schedule *s,
                       explain_count(x, rec->open_failures, "open failure"), rec->name);
 }
 
-/* States what keeps the host from starting a crontab entry, by the rule that the host applies.
- * @is_paused means that a pause has been stated. Returns true if a stop defers the start for a
- * boot, which needs a worker with `cron_waits`, and feature level 7 unless the host starts the
- * entry. */
+/* States each stop of a crontab entry, other than those of state_pause(). Returns true if the rule
+ * that its host applies forbids a start. */
 static bool state_host(struct explanation *x, const struct fsm_schedule *s,
                        const Chronos__Internal__V1__ScheduleRecord *rec,
-                       Chronos__V1__ScheduleSpec *spec, bool is_paused) {
+                       Chronos__V1__ScheduleSpec *spec, bool *ret_defers_boot) {
     struct api *a = x->call->api;
+    const struct fsm *f = replica_fsm(a->replica);
+    const struct fsm_queue *q = fsm_queue_find(f, rec->queue);
     Chronos__V1__Schedule view = CHRONOS__V1__SCHEDULE__INIT;
     struct host_facts facts = {.now_ms = replica_wall(a->replica).ms};
     const struct fsm_worker *w;
-    enum host_permit permit;
 
     view.spec = spec;
     if (cron_rpc_view(a, s, rec, &a->scratch, &view) != 0 || !view.cron_start)
@@ -124,16 +123,23 @@ static bool state_host(struct explanation *x, const struct fsm_schedule *s,
         explain_state(x, SITUATION(NEEDS_ATTENTION), "needs attention: %s",
                       cron_entry_unconfirmed(&view));
     facts.start = view.cron_start;
-    w = fsm_worker_find(replica_fsm(a->replica), spec->job->host);
+    w = fsm_worker_find(f, spec->job->host);
     facts.is_held = leases_cron_held(a->replica, w);
-    permit = rec->retired ? HOST_PERMITTED : host_permit(&facts);
-    if (permit != HOST_PERMITTED && !is_paused)
+    if (rec->retired || host_permit(&facts) == HOST_PERMITTED)
+        return false;
+    if (q && fsm_queue_paused(q, facts.now_ms)) {
+        explain_state(x, SITUATION(PAUSED), "does not start, because queue %s is paused", q->name);
+        explain_suggest(x, "To resume the queue", ACTION(RESUME_QUEUE), q->name);
+    }
+    if (w->draining)
+        explain_drain(x, SITUATION(PAUSED), "does not start,", w);
+    if (facts.is_held)
         explain_state(x, SITUATION(PAUSED), "does not start, because %s",
-                      host_permit_because(permit));
-    return permit != HOST_PERMITTED && rec->boot_worker[0] != '\0' &&
-           words_have(w->abilities, ' ', "cron_waits", strlen("cron_waits")) &&
-           (view.cron_start->by_host ||
-            fsm_feature_level(replica_fsm(a->replica)) >= FSM_STOPS_LEVEL);
+                      host_permit_because(HOST_HELD));
+    *ret_defers_boot = rec->boot_worker[0] != '\0' &&
+                       words_have(w->abilities, ' ', "cron_waits", strlen("cron_waits")) &&
+                       (view.cron_start->by_host || fsm_feature_level(f) >= FSM_STOPS_LEVEL);
+    return true;
 }
 
 static void state_placement(struct explanation *x, const Chronos__V1__ScheduleSpec *spec) {
@@ -252,7 +258,7 @@ static const char *skip_reason(struct explanation *x, const Chronos__Internal__V
     if (t->reason == REASON(NOT_FOLLOWED))
         return explain_text(x, "of the outcome of run %s of %s", explain_id(x, t->job_seq),
                             t->after);
-    return tick_reason_because(t->reason);
+    return t->drained ? "its worker was drained" : tick_reason_because(t->reason);
 }
 
 static void add_last_tick(struct explanation *x, const Chronos__Internal__V1__ScheduleRecord *rec) {
@@ -439,7 +445,7 @@ bool explain_schedule(struct explanation *x, const char *name) {
     struct api *a = x->call->api;
     struct errtext e = {0};
     const char *error;
-    bool open_workflow, is_deferred;
+    bool open_workflow, is_stopped, is_deferred = false;
 
     if (schedule_rpc_find(x->call, name, &s, &rec) != 0 ||
         schedule_rpc_definition(x->call, rec, &spec, &t, &e) != 0)
@@ -458,7 +464,7 @@ bool explain_schedule(struct explanation *x, const char *name) {
         explain_state(x, SITUATION(CANNOT_FIRE), "cannot fire: %s", error);
         explain_suggest(x, "To see its definition", ACTION(SHOW_SCHEDULE), rec->name);
     }
-    is_deferred = state_host(x, s, rec, spec, pause.paused);
+    is_stopped = state_host(x, s, rec, spec, &is_deferred);
     state_pause(x, s, &pause);
     if (is_deferred)
         explain_detail(x, "If it has not started since its host booted, it starts when that ends");
@@ -466,11 +472,11 @@ bool explain_schedule(struct explanation *x, const char *name) {
         state_problems(x, s, rec);
     state_placement(x, spec);
     open_workflow = state_open_workflow(x, rec);
-    if (next.run_ms != 0)
+    if (next.run_ms != 0 && (!is_stopped || pause.until_ms > 0))
         state_next_run(x, &next, t);
     else
         state_no_next_run(x, rec, spec, next.finished,
-                          error[0] != '\0' || pause.paused || next.awaits_last);
+                          error[0] != '\0' || pause.paused || is_stopped || next.awaits_last);
     if (rec->postponed_s != 0)
         explain_detail(x,
                        next.finished
