@@ -3,6 +3,8 @@
 
 #include "lib/schedule/schedule_owner.h"
 
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
 
 const char *claims_source_of(const Chronos__V1__Schedule *stored) {
@@ -40,14 +42,26 @@ bool claims_omit(const struct claims *c, const char *source) {
     bool exists = false;
 
     for (const struct source_path *p = c->paths; p < c->paths + c->count; p++) {
-        const char *file;
+        char dir[PATH_MAX], path[2 * PATH_MAX];
+        const struct source_path above = {.directory = dir};
+        const char *file, *rest;
 
-        if (!source_has_name(source) || !p->location.name || !source_is_under(source, &p->owner))
+        if (!source_has_name(source) || !p->directory || !p->location.name ||
+            !source_is_under(source, &p->owner))
             continue;
         file = source + strlen(p->owner.name);
-        if (p->file ? strcmp(file, p->file) == 0 : source_path_has(p, file))
-            return false;
-        exists = exists || source_path_has(p, file);
+        /* The source is relative to an earlier argument, which may have been a parent directory. */
+        (void) snprintf(dir, sizeof(dir), "%s", p->directory);
+        for (char *end = strchr(dir, '\0'); end; end = strrchr(dir, '/')) {
+            *end = '\0';
+            if (!source_path_has(&above, file))
+                continue;
+            (void) snprintf(path, sizeof(path), "%s/%s", dir, file);
+            rest = strstr(path, p->directory) == path ? path + strlen(p->directory) : "";
+            if (rest[0] == '/' && (!p->file || strcmp(rest + 1, p->file) == 0))
+                return false;
+            exists = true;
+        }
     }
     return exists;
 }

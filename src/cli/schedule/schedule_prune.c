@@ -21,7 +21,10 @@ struct prune_deployment {
     struct source_root root;
     const struct source_path *heir; /* the argument that defines the schedule */
     size_t total, defined, taken;   /* its schedules, those in the files, and those taken over */
-    bool has_established_heir;      /* the heir already owns a schedule */
+    /* A single file can be part of a directory. If the heir is one, these count the file's
+     * directory, which is the first `parent_len` bytes of its name. */
+    size_t parent_len, parent_total, parent_taken;
+    bool has_established_heir; /* the heir already owns a schedule */
 };
 
 enum fate {
@@ -83,6 +86,9 @@ static int find_deployment(void *arg, const Chronos__V1__Schedule *stored) {
         return 0;
     d.heir = claims_path_of(p->claims, spec->source);
     d.root = source_old_root(old, spec->source, d.heir, p->arena);
+    if (d.heir->owner.is_directory && !d.root.is_prefix && !source_is_pipe(old))
+        for (d.parent_len = strlen(old); d.parent_len > 0 && !strchr("/:", old[d.parent_len - 1]);)
+            d.parent_len--;
     if (!deployment_of(p, old) || strlen(deployment_of(p, old)->root.name) > strlen(d.root.name))
         p->first_deployment = must_have(arena_memdup(p->arena, &d, sizeof(d)));
     return 0;
@@ -94,15 +100,22 @@ static int count_schedule(void *arg, const Chronos__V1__Schedule *stored) {
     const size_t i = schedule_list_find(&p->wanted, stored->spec->name);
     const char *old = claims_source_of(stored);
     const char *source = i == SIZE_MAX ? NULL : p->wanted.items[i]->source;
+    const bool is_taken = source && takes_over(p, claims_decide(p->claims, stored, source), source);
     struct prune_deployment *d = deployment_of(p, old);
 
     if (d) {
         d->total++;
         d->defined += source != NULL;
-        d->taken += source && takes_over(p, claims_decide(p->claims, stored, source), source);
+        d->taken += is_taken;
     }
-    for (d = p->first_deployment; d; d = d->next)
+    for (d = p->first_deployment; d; d = d->next) {
         d->has_established_heir |= source_is_under(old, &d->heir->owner);
+        if (d->parent_len > 0 && strncmp(old, d->root.name, d->parent_len) == 0 &&
+            !claims_own(p->claims, old)) {
+            d->parent_total++;
+            d->parent_taken += is_taken;
+        }
+    }
     if (!source && p->claims->prunes && claims_select(p->claims, stored) &&
         claims_omit(p->claims, old))
         return cli_usage(
@@ -141,7 +154,8 @@ static enum fate judge_by_move(const struct prune *p, const Chronos__V1__Schedul
     const enum source_relation relation = claims_relation(c, source);
     /* The schedules with PIPE_SOURCE may come from any number of pipes. */
     const bool is_named = source_has_name(source), is_mixed = strcmp(source, PIPE_SOURCE) == 0;
-    const bool has_most = d && 2 * d->taken > d->total;
+    const bool has_most = d && 2 * d->taken > d->total &&
+                          (d->parent_len == 0 || 2 * d->parent_taken > d->parent_total);
     /* A file that is still in the checkout has not moved, nor has a name to an established one. */
     const bool has_moved = d && d->taken > 0 && (has_most || !is_mixed) &&
                            (relation != SOURCE_PRESENT || source_is_local(source)) &&
@@ -150,7 +164,8 @@ static enum fate judge_by_move(const struct prune *p, const Chronos__V1__Schedul
     /* If a pause of the whole cluster hides its own, the schedule counts as paused. */
     if (has_moved && has_most && c->prunes && claims_select(c, stored) && !is_named && !is_mixed &&
         !source_has_name(d->heir->owner.name) && schedule_own_pause(stored) == SCHEDULE_PAUSE_OFF &&
-        (!d->root.is_prefix || source_path_has(d->heir, source + strlen(d->root.name))))
+        (!d->root.is_prefix || source_path_has(d->heir, source + strlen(d->root.name)) ||
+         source_is_other_version(source, &d->heir->owner)))
         return FATE_SUPERSEDED;
     *ret_heir = has_moved ? d->heir : find_heir(p, source, left_by);
     if (*ret_heir)
@@ -310,8 +325,10 @@ static void print_hints(const struct prune *p) {
     size_t unowned = 0, foreign = 0;
 
     for (const struct prune_extra *x = p->first_extra; x; x = x->next) {
-        foreign += x->fate == FATE_NEEDS_TAKE_OVER;
-        if (x->fate == FATE_NEEDS_ALL && unowned++ < HINT_NAMES_MAX)
+        const bool has_owner = x->source[0] && !source_is_pipe(x->source);
+
+        foreign += x->fate == FATE_NEEDS_TAKE_OVER || (x->fate == FATE_NEEDS_ALL && has_owner);
+        if (x->fate == FATE_NEEDS_ALL && !has_owner && unowned++ < HINT_NAMES_MAX)
             names = TEXT(p, "%s%s%s", names, names[0] ? ", " : "", x->text);
     }
     if (unowned > 0)

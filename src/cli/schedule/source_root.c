@@ -124,8 +124,7 @@ static bool completes(const char *rest, const struct source_root *root) {
     return rest && root->origin && (root->is_prefix ? source_is_schedule_file(rest) : !rest[0]);
 }
 
-/* Returns true if @source would be under @root but for version numbers, timestamps or hashes. */
-static bool is_other_version(const char *source, const struct source_root *root) {
+bool source_is_other_version(const char *source, const struct source_root *root) {
     const size_t len = host_length(root);
     const char *path = root->name + len, *rest = skip_similar(source, root->name, len, is_hash);
 
@@ -145,7 +144,7 @@ enum source_relation source_relate(const char *source, const struct source_root 
                                    enum source_relation known) {
     if (known == SOURCE_HERE || source_is_under(source, root))
         return SOURCE_HERE;
-    if (is_other_version(source, root) || is_in_other_container(source, root) ||
+    if (source_is_other_version(source, root) || is_in_other_container(source, root) ||
         (source_is_pipe(source) && source_is_pipe(root->name)))
         return SOURCE_SIMILAR;
     if (known != SOURCE_UNRELATED || !root->origin || strstr(source, root->origin) != source)

@@ -27,6 +27,8 @@ enum source_relation {
     SOURCE_HERE,    /* under the root */
 };
 
+/* Returns true if @source would be under @root but for version numbers, timestamps or hashes. */
+bool source_is_other_version(const char *source, const struct source_root *root);
 /* Returns the prefix of the sources in the directory @dir, which is absolute and has no final
  * slash. Sets the origin and the top of @root. */
 const char *source_prefix_of(const char *dir, struct arena *arena, struct source_root *root);

@@ -134,9 +134,8 @@ def test_directories(c, w):
     w.cli("schedule", "pause", "f")
     expect(c, "a moved directory can be applied without --prune", w.apply("v2"), 0, "  e (")
     expect(c, "its emptied file is drift", w.apply("v2", "--check"), 1, "- e")
-    expect(c, "and is pruned, except for a paused schedule and a file without a counterpart", w.apply("v2", "--prune"),
-           0, "- e", "1 to delete", ", paused)", "! f", "! g")
-    w.cli("schedule", "delete", "g")
+    expect(c, "and is pruned like a removed file, except for a paused schedule", w.apply("v2", "--prune"),
+           0, "- e", "- g", "2 to delete", ", paused)", "! f")
     w.write("git/ops/a.yaml", document("abcd"))
     w.apply("git/ops", "--take-over")
     expect(c, "which is still named after the next move", w.apply("git/ops", "--check"), 1, "  f (")
@@ -188,6 +187,34 @@ def test_adding_the_key(c, w):
                 ("shop", True, 1, before.last_tick, before.open_job_ids))
         expect(c, "the name prunes from any path", w.deploy("fork/x.yaml", "", "--prune", source="shop"), 0, "- a",
                "2 to delete", "  c (")
+
+
+def test_replaced_directories(c, w):
+    """The old directory is gone, and its files may have been separate deployments."""
+    for name, file, names, kept in (("a file that the new directory lacks", "big.yaml", "abcde", "xyz"),
+                                    ("most of one file, but not of its directory", "s.yaml", "xy", "abcdez")):
+        w.clear()
+        w.write("git/old/big.yaml", document("abcde"))
+        w.write("git/old/ops.yaml", document("xyz"))
+        w.apply("git/old")
+        shutil.rmtree(w.tree / "git/old")
+        w.write(f"git/new/{file}", document(names))
+        expect(c, f"nothing is deleted for {name}", w.apply("git/new", "--prune"), 0, "0 to delete", f"  {kept[-1]} (")
+        c.equal("and all schedules remain", sorted(w.names()), sorted(names + kept))
+
+
+def test_omitted_files(c, w):
+    w.clear()
+    for path, names in (("s/a.yaml", "a"), ("s/sub/b.yaml", "bc"), ("s/sub/d.yaml", "d")):
+        w.write(path, document(names, "shop"))
+    w.apply("s")
+    for paths in (["s/sub/b.yaml"], ["s/sub"], ["s/a.yaml", "s/sub/b.yaml"]):
+        expect(c, f"a prune of only {paths} is rejected", w.apply(*paths, "--prune"), 2, "not passed")
+    w.write("s/sub/b.yaml", document("b", "shop"))
+    expect(c, "other arguments can cover the same files", w.apply("s/a.yaml", "s/sub", "--prune"), 0, "- c",
+           "1 to delete")
+    w.write("t.yaml", document("t", "blog"))
+    c.check("no hint advises deleting another name", "--all" not in w.apply("t.yaml", "--prune", "--take-over")[1])
 
 
 def test_names(c, w):
@@ -256,5 +283,6 @@ def test_simultaneous(c, w):
 
 if __name__ == "__main__":
     checks.run(*checks.bind(World(), test_moves, test_similar_paths, test_unrelated_files, test_directories,
-                            test_schedules_of_older_releases, test_adding_the_key, test_names, test_label,
+                            test_schedules_of_older_releases, test_replaced_directories, test_omitted_files,
+                            test_adding_the_key, test_names, test_label,
                             test_simultaneous))
