@@ -393,14 +393,15 @@ int launch_new(const struct launch_base *base, const struct ref *ref,
         r = find_user(l, base, a, reterr);
     if (r == 0 && spec->mail_to[0] && !spec->container)
         r = launch_set_mail(l, home_of(l, base), ref, a);
-    if (r == 0 && spec->like_cron && !spec->container && launch_has_guards(spec, base))
-        r = launch_guards_mark(l->argv, l->command.input || l->command.is_escaped, &l->arena);
     if (r == 0)
         r = set_cwd(l, base, ref, spec, reterr);
     if (r == 0)
         r = set_exchange(l, base, ref, a);
     if (r == 0)
         r = build_env(l, base, ref, a, reterr);
+    if (r == 0 && spec->like_cron && !spec->container && launch_has_guards(spec, base))
+        r = launch_guards_mark(l->argv, l->envp, l->command.input || l->command.is_escaped,
+                               &l->arena);
     if (r == 0)
         r = set_host_things(l, base, ref, spec, reterr);
     if (r == 0)

@@ -6,6 +6,7 @@
 #include "worker/keeper/exchange.h"
 #include "worker/process/idioms.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <limits.h>
 #include <mntent.h>
@@ -173,8 +174,27 @@ static const char *marked_guard(const struct shell_command *c, const char *line,
                               idiom_false_codes(c), check, subject, name, code, after);
 }
 
-int launch_guards_mark(char **argv, bool was_packed, struct arena *arena) {
-    const char *shell = strrchr(argv[0], '/'), *line = "", *copied;
+/* Returns @line followed by the values of the variables of @envp that it uses, or NULL. */
+static const char *with_values(const char *line, char *const *envp, struct arena *arena) {
+    const char *text = line;
+
+    for (char *const *e = envp; text && *e; e++) {
+        const size_t len = strcspn(*e, "=");
+        const char *p = line;
+
+        while ((p = strchr(p, '$'))) {
+            p += 1 + (p[1] == '{');
+            if (strncmp(p, *e, len) == 0 && !isalnum((unsigned char) p[len]) && p[len] != '_')
+                break;
+        }
+        if (p)
+            text = arena_printf(arena, "%s %s", text, *e + len);
+    }
+    return text;
+}
+
+int launch_guards_mark(char **argv, char *const *envp, bool was_packed, struct arena *arena) {
+    const char *shell = strrchr(argv[0], '/'), *line = "", *copied, *paths;
     struct shell_command commands[SHELL_COMMANDS_MAX];
     bool has_worked = false, only_tests = true, accepts_tests;
     size_t n;
@@ -183,6 +203,9 @@ int launch_guards_mark(char **argv, bool was_packed, struct arena *arena) {
         !argv[1] || strcmp(argv[1], "-c") != 0 || !argv[2] || argv[3])
         return 0;
     copied = argv[2];
+    paths = with_values(copied, envp, arena);
+    if (!paths)
+        return -ENOMEM;
     /* In these lines, release 0.5.0 accepted any false test at the start. */
     accepts_tests = strcmp(shell, "/zsh") != 0 && !was_packed && !strstr(copied, "$?");
     n = shell_split(copied, resolves_to("bash zsh", argv[0]), commands);
@@ -196,7 +219,7 @@ int launch_guards_mark(char **argv, bool was_packed, struct arena *arena) {
         only_tests = only_tests && idiom_is_test(c) && c->next == SHELL_AND;
         /* `TEST || exit 1` is a check, and has done its work if the test is true. */
         if (codes && decides && (c->next == SHELL_AND || strncmp(c[1].start, "exit ", 5) != 0))
-            text = marked_guard(c, argv[2], only_tests, accepts_tests, arena);
+            text = marked_guard(c, paths, only_tests, accepts_tests, arena);
         else if (lock &&
                  ((decides && c->next == SHELL_AND) || c->later == 0 || c->later == SHELL_PIPE) &&
                  resolves_to("flock", "/usr/bin/flock")) /* that of BusyBox lacks -E */

@@ -15,6 +15,7 @@ enum launch_skip { LAUNCH_SKIP_NONE, LAUNCH_SKIP_INTENDED, LAUNCH_SKIP_NO_MOUNT 
 
 /* Changes @argv if it is "SHELL -c LINE" and the line has such an idiom. @was_packed is true if
  * the line was part of a script (lib/job/cron_command.h). Returns 0 or -ENOMEM. */
-int launch_guards_mark(char **argv, bool was_packed, struct arena *arena) _must_check_;
+int launch_guards_mark(char **argv, char *const *envp, bool was_packed,
+                       struct arena *arena) _must_check_;
 /* If @result is that of a skipped command, stores the reason in @out and returns its kind. */
 enum launch_skip launch_guards_reason(struct slice result, char *out, size_t bytes);

@@ -157,7 +157,8 @@ def test_late_report(c, w):
 
 def test_mounts(c, w):
     def run(line):
-        job_id = w.cluster.must("job", "submit", "--like-cron", "--user", "root", "--shell", line).strip()
+        job_id = w.cluster.must("job", "submit", "--like-cron", "--user", "root", "--env", "DEST=/run/disk",
+                                "--shell", line).strip()
         w.cluster.cli("job", "wait", job_id, seconds=90)
         job = json.loads(w.cluster.must("job", "get", job_id, "-o", "json"))
         return job["state"].removeprefix("JOB_STATE_"), job["failure_message"].partition(", and the guard `")[0]
@@ -171,6 +172,7 @@ def test_mounts(c, w):
     lines = {"cd /run/disk && test -f .disk && true": "/run/disk",
              "sleep 0; [ -d '/run/my disk/daily' ] && true": "/run/my disk",
              "grep -q /run/disk /proc/self/mounts && grep -q a /dev/null && true": "/run/disk",
+             "cd ${DEST} && test -f .disk && true": "/run/disk",
              "grep -q a /dev/null && true --to=/run/link/a": "/run/link"}
     for line, point in lines.items():
         c.equal(line, run(line), ("FAILED", f"the mount point {point} is not mounted"))

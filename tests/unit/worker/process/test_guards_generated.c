@@ -215,7 +215,8 @@ static bool check(unsigned seed, const char *shell, unsigned *io_skipped) {
     argv[0] = arena_strdup(&arena, shell);
     argv[1] = arena_strdup(&arena, "-c");
     argv[2] = s.line;
-    assert_int_equal(launch_guards_mark(argv, /* was_packed= */ false, &arena), 0);
+    assert_int_equal(launch_guards_mark(argv, (char *[]){NULL}, /* was_packed= */ false, &arena),
+                     0);
     if (strcmp(argv[2], s.line) == 0 && !s.succeeds)
         return true;
     plain = run(shell, s.setup, s.line);

@@ -165,7 +165,8 @@ static void check(const char *shell, const char *line, const char *expected) {
     argv[1] = arena_strdup(&arena, "-c");
     argv[2] = arena_strdup(&arena, line);
     plain = run(argv);
-    assert_int_equal(launch_guards_mark(argv, /* was_packed= */ false, &arena), 0);
+    assert_int_equal(launch_guards_mark(argv, (char *[]){NULL}, /* was_packed= */ false, &arena),
+                     0);
     marked = run(argv);
     (void) take_file("result", result);
     (void) launch_guards_reason(slice_of(result, strcspn(result, "\n")), reason, sizeof(reason));
