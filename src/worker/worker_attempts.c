@@ -492,6 +492,7 @@ void worker_on_ended(void *arg, struct attempt *a) {
         r = journal_forget(w->journal, &ref);
     else
         report_ended(w, h);
+    worker_cron_end_boot_run(w->cron, &ref);
     if (r == 0 && a->output_stored > 0)
         r = retention_add(&w->retention, name, a->output_stored);
     if (r == 0 && a->directory_left)
@@ -557,18 +558,6 @@ void worker_stop_attempt(struct worker *w, struct held *h, enum keeper_cause cau
     }
 }
 
-void worker_kill(struct worker *w, const struct ref *ref, bool cancelled, bool now) {
-    enum keeper_cause cause = cancelled ? KEEPER_CAUSE_CANCELLED : KEEPER_CAUSE_DISCARDED;
-    struct held *h = worker_find(w, ref);
-
-    if (h && (h->queued || (cancelled && !now)))
-        worker_stop_attempt(w, h, cause, UINT64_MAX);
-    else if (h)
-        h->attempt->executor->kill(h->attempt, cause);
-    else if (!cancelled)
-        worker_acknowledge(w, ref); /* it has ended, and its report is no longer needed */
-}
-
 /* Cancels the job of @h, and leaves its process running. Its keeper still collects the output. */
 static void abandon(struct worker *w, struct held *h) {
     Chronos__V1__AttemptReport pb = CHRONOS__V1__ATTEMPT_REPORT__INIT;
@@ -586,6 +575,29 @@ static void abandon(struct worker *w, struct held *h) {
 static bool belongs_to_cron(const struct worker *w, const struct held *h) {
     return !h->queued && !w->host_stops && worker_cron_is_boot_run(w->cron, &h->attempt->ref) &&
            worker_dir_cron_mode(w->data_path) != CRON_MODE_MIRROR;
+}
+
+void worker_kill(struct worker *w, const struct ref *ref, bool cancelled, bool now) {
+    enum keeper_cause cause = cancelled ? KEEPER_CAUSE_CANCELLED : KEEPER_CAUSE_DISCARDED;
+    struct held *h = worker_find(w, ref);
+
+    if (h && !cancelled && belongs_to_cron(w, h)) {
+        abandon(w, h);
+        return;
+    }
+    /* No result is reported, as after a move to another cluster, so an @reboot entry is due again.
+     */
+    if (h && !cancelled)
+        worker_cron_interrupt(
+            w->cron, ref,
+            &(Chronos__V1__AttemptReport){
+                .outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED});
+    if (h && (h->queued || (cancelled && !now)))
+        worker_stop_attempt(w, h, cause, UINT64_MAX);
+    else if (h)
+        h->attempt->executor->kill(h->attempt, cause);
+    else if (!cancelled)
+        worker_acknowledge(w, ref); /* it has ended, and its report is no longer needed */
 }
 
 void worker_stop_all(struct worker *w, enum keeper_cause cause, uint64_t grace_ms_max) {

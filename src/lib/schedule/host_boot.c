@@ -8,7 +8,8 @@
  *                                     v
  *     AWAITED --- assignment ----> ASSIGNED -- stopped by the worker ---> AWAITED
  *
- * A manual run makes an item that waits ASSIGNED. One whose line is removed becomes DROPPED. */
+ * A manual run makes an item ASSIGNED unless its run is in progress. A waiting item whose line is
+ * removed becomes DROPPED. */
 #include "lib/schedule/host_cron_internal.h"
 
 #include "base/array.h"
@@ -165,6 +166,15 @@ static struct host_boot_item *find_run(const struct host_cron *h, const char *jo
 
 bool host_cron_is_boot_run(const struct host_cron *h, const char *job_id, uint64_t token) {
     return find_run(h, job_id, token);
+}
+
+void host_cron_end_boot_run(struct host_cron *h, const char *job_id, uint64_t token) {
+    struct host_boot_item *b = find_run(h, job_id, token);
+
+    if (!b)
+        return;
+    b->job_id[0] = '\0';
+    host_cron_save(h, /* sync= */ false);
 }
 
 /* A node of release 0.6.0 accepts a worker's cancellation only for a job that has not started. */

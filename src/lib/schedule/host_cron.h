@@ -158,6 +158,8 @@ bool host_boot_is_waiting(const struct host_boot_item *b);
 const char *host_cron_deferred(const struct host_cron *h, struct wall now,
                                enum host_permit *ret_why);
 bool host_cron_is_boot_run(const struct host_cron *h, const char *job_id, uint64_t token);
+/* Notes that an attempt has ended. If it was such a run, a manual run can take its place. */
+void host_cron_end_boot_run(struct host_cron *h, const char *job_id, uint64_t token);
 /* Makes @io the report of an @reboot run that has ended without a result of its own. */
 void host_boot_cancel(Chronos__V1__AttemptReport *io);
 /* Notes that the worker has stopped an attempt, whose report is @io. If it belongs to an @reboot

@@ -239,8 +239,8 @@ void host_cron_assigned(struct host_cron *h, const Chronos__V1__Assignment *a) {
 
     if (b && b->state == BOOT_OWED) /* the entry may now return to the cluster */
         h->has_news = current->state_is_due = true;
-    /* A manual run takes the place of a start that is deferred, or that the cluster has lost. */
-    if (b && (cause_of(a) != CAUSE_USER || host_boot_is_waiting(b)))
+    /* A manual run takes the place of a start that is deferred or lost, or whose run has ended. */
+    if (b && (cause_of(a) != CAUSE_USER || host_boot_is_waiting(b) || !b->job_id[0]))
         host_boot_begin(h, b, BOOT_ASSIGNED, tick_s, a->attempt->job_id, a->attempt->fencing_token);
     for (struct host_entry *e = cause_of(a) == CAUSE_TICK ? h->first : NULL; e; e = e->next) {
         if (strcmp(e->schedule, a->schedule_id) != 0)

@@ -323,6 +323,11 @@ bool worker_cron_is_boot_run(const struct worker_cron *c, const struct ref *ref)
     return c && host_cron_is_boot_run(c->host, ref->job_id, ref->token);
 }
 
+void worker_cron_end_boot_run(struct worker_cron *c, const struct ref *ref) {
+    if (c)
+        host_cron_end_boot_run(c->host, ref->job_id, ref->token);
+}
+
 void worker_cron_interrupt(struct worker_cron *c, const struct ref *ref,
                            Chronos__V1__AttemptReport *io) {
     if (c)

@@ -30,6 +30,7 @@ bool worker_cron_finish(struct worker_cron *c, const struct ref *ref,
                         const Chronos__V1__AttemptReport *result);
 /* These are like the functions of host_cron.h, for any attempt @ref. */
 bool worker_cron_is_boot_run(const struct worker_cron *c, const struct ref *ref);
+void worker_cron_end_boot_run(struct worker_cron *c, const struct ref *ref);
 void worker_cron_interrupt(struct worker_cron *c, const struct ref *ref,
                            Chronos__V1__AttemptReport *io);
 /* These take an assignment of the crontab entry @label. Call the second if it is started. */
