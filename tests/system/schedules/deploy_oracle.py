@@ -102,8 +102,11 @@ def has_counterpart(command, holder):
 
 
 def is_omitted(command, holder):
-    """Returns true if a command with the key has omitted the holder's file, which is beside its own."""
-    return (command.has_key and holder.name == command.name and command.origin != PIPE and
+    """Returns true if a command with the key has omitted the holder's file, which is beside its own.
+
+    A schedule that a pipe has applied has no file, and belongs only to its name.
+    """
+    return (command.has_key and holder.name == command.name and PIPE not in (command.origin, holder.origin) and
             (path := f"{command.directory}/{holder.file.rpartition('/')[2]}") in command.disk and
             not command.paths[0].endswith("/") and path not in command.paths)
 
