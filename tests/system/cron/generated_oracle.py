@@ -145,7 +145,9 @@ class Oracle(Timeline):
     def may_follow(self, earlier, s):
         """Returns true if the manual permits this second start for the same minute or boot."""
         if self.is_retry(s):
-            return earlier.exit_code != 0 and earlier.attempt == 1
+            # After a restore of the cluster, "a retry of any entry" can run again.
+            return (earlier.exit_code != 0 and earlier.attempt == 1) or (
+                earlier.attempt == s.attempt and self.happened("restored", earlier.moment, s.moment))
         # An entry that the cluster starts "can run again after the cluster is restored from a backup".
         if self.happened("restored", earlier.moment, s.moment) and self.may_need_cluster(s.entry, s.moment, s.moment):
             return True
