@@ -15,6 +15,12 @@
 #define HINT_NAMES_MAX 10
 #define TEXT(p, ...) ((char *) must_have(arena_printf((p)->arena, __VA_ARGS__)))
 
+/* A stored source of which the files take over a schedule. */
+struct prune_donor {
+    struct prune_donor *next;
+    const char *source;
+};
+
 /* Another name, directory, file or pipe, of which the files define a schedule. */
 struct prune_deployment {
     struct prune_deployment *next;
@@ -24,6 +30,7 @@ struct prune_deployment {
     /* A single file can be part of a directory. If the heir is one, these count the file's
      * directory, which is the first `parent_len` bytes of its name. */
     size_t parent_len, parent_total, parent_taken;
+    struct prune_donor *first_donor;
     bool has_established_heir; /* the heir already owns a schedule */
 };
 
@@ -94,6 +101,31 @@ static int find_deployment(void *arg, const Chronos__V1__Schedule *stored) {
     return 0;
 }
 
+static bool is_donor(const struct prune_deployment *d, const char *source) {
+    const struct prune_donor *x = d->first_donor;
+
+    while (x && strcmp(x->source, source) != 0)
+        x = x->next;
+    return x;
+}
+
+/* Returns true if the file @source has moved with its directory @d. An equal name proves nothing,
+ * so the new file must also be empty, or a schedule of the old one must be taken over. */
+static bool has_moved_along(const struct prune *p, const struct prune_deployment *d,
+                            const char *source) {
+    const char *relative = source + strlen(d->root.name), *root = d->heir->owner.name;
+
+    if (!source_path_has(d->heir, relative))
+        return false;
+    if (is_donor(d, source))
+        return true;
+    for (size_t i = 0; i < p->wanted.count; i++)
+        if (source_is_under(p->wanted.items[i]->source, &d->heir->owner) &&
+            strcmp(p->wanted.items[i]->source + strlen(root), relative) == 0)
+            return false;
+    return true;
+}
+
 /* Counts @stored for its deployment. Returns 0, or the exit code after printing the error. */
 static int count_schedule(void *arg, const Chronos__V1__Schedule *stored) {
     const struct prune *p = arg;
@@ -107,6 +139,11 @@ static int count_schedule(void *arg, const Chronos__V1__Schedule *stored) {
         d->total++;
         d->defined += source != NULL;
         d->taken += is_taken;
+    }
+    if (d && is_taken && !is_donor(d, old)) {
+        const struct prune_donor x = {d->first_donor, TEXT(p, "%s", old)};
+
+        d->first_donor = must_have(arena_memdup(p->arena, &x, sizeof(x)));
     }
     for (d = p->first_deployment; d; d = d->next) {
         d->has_established_heir |= source_is_under(old, &d->heir->owner);
@@ -164,7 +201,7 @@ static enum fate judge_by_move(const struct prune *p, const Chronos__V1__Schedul
     /* If a pause of the whole cluster hides its own, the schedule counts as paused. */
     if (has_moved && has_most && c->prunes && claims_select(c, stored) && !is_named && !is_mixed &&
         !source_has_name(d->heir->owner.name) && schedule_own_pause(stored) == SCHEDULE_PAUSE_OFF &&
-        (!d->root.is_prefix || source_path_has(d->heir, source + strlen(d->root.name)) ||
+        (!d->root.is_prefix || has_moved_along(p, d, source) ||
          source_is_other_version(source, &d->heir->owner)))
         return FATE_SUPERSEDED;
     *ret_heir = has_moved ? d->heir : find_heir(p, source, left_by);

@@ -201,6 +201,13 @@ def test_replaced_directories(c, w):
         w.write(f"git/new/{file}", document(names))
         expect(c, f"nothing is deleted for {name}", w.apply("git/new", "--prune"), 0, "0 to delete", f"  {kept[-1]} (")
         c.equal("and all schedules remain", sorted(w.names()), sorted(names + kept))
+    w.clear()
+    for path, names in (("git/old/big.yaml", "abcde"), ("git/old/ops.yaml", "xyz")):
+        w.deploy(path, names)
+    shutil.rmtree(w.tree / "git/old")
+    w.write("git/new/big.yaml", document("abcde"))
+    w.write("git/new/ops.yaml", document("q"))
+    expect(c, "nor for a file that only has the same name", w.apply("git/new", "--prune"), 0, "0 to delete", "  x (")
 
 
 def test_omitted_files(c, w):
