@@ -42,6 +42,7 @@ RECORDS = {
     INTERNAL + "SecretKeyRecord": "record_secret_key",
     INTERNAL + "SecretRecord": "record_secret",
     INTERNAL + "SessionRecord": "record_session",
+    INTERNAL + "TaskPauseRecord": "record_task_pause",
     INTERNAL + "TickRecord": "record_tick",
     INTERNAL + "TokenRecord": "record_token",
     INTERNAL + "WorkerRecord": "record_worker",

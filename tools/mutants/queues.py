@@ -23,4 +23,16 @@ MUTANTS = [
     ("queue-stays-closed-after-a-step", "src/core/controllers/scheduler.c",
      "out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK", "false",
      {"says": "test_step_opens_a_queue", "by": ["test_node_scheduler"]}),
+    # An assignment that was planned before the pause is applied after it.
+    ("task-pause-ignored-by-apply", "src/core/fsm/queues/queues.c",
+     "if (w != FSM_QUEUE_PAUSED && b->paused) {", "if (w != FSM_QUEUE_PAUSED && b->paused && false) {",
+     {"says": "transitions after|must be", "else": ["test_fsm_task_pauses"], "sim": ["--scenario", "workload"]}),
+    ("task-pause-counts-as-demand", "src/core/fsm/queues/backlogs.c",
+     "        f->paused_ready += (uint64_t) n;\n        return;\n    }\n",
+     "        f->paused_ready += (uint64_t) n;\n    }\n", {"says": "the demand of queue"}),
+    ("task-pause-has-no-timer", "src/core/fsm/jobs/due.c", "MIN(due_ms, task_pauses_due_ms(f))", "due_ms",
+     {"says": "no timer ends the pause"}),
+    ("task-resume-leaves-groups-out", "src/core/fsm/queues/backlogs.c",
+     "if (j->group->ready.first == &j->line)", "if (paused && j->group->ready.first == &j->line)",
+     {"says": "starts before job|beside a free worker|not settled|in check_group"}),
 ]

@@ -1,4 +1,4 @@
-/* `chronos queue`: shows queues, sets their limits, and pauses and resumes them. */
+/* `chronos queue`: shows queues, sets their limits, and pauses and resumes them or their tasks. */
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/call/cron_hosts.h"
@@ -66,8 +66,10 @@ static const char *state_text(const Chronos__V1__Queue *q, char out[64]) {
     }
     if (!q->paused && q->activity && q->activity->unhealthy_since_ms != 0)
         return "stalled";
+    if (!q->paused && queue_metrics_failing(q) > 0)
+        return "failing";
     if (!q->paused)
-        return queue_metrics_failing(q) > 0 ? "failing" : "active";
+        return q->paused_tasks > 0 ? "partly paused" : "active";
     if (q->paused_until_ms == 0)
         return "paused";
     (void) snprintf(out, 64, "paused until %s", text_time(q->paused_until_ms, at));
@@ -171,7 +173,7 @@ static int show(struct client *c, const ProtobufCMessage *response, const Chrono
     else
         print_queue(c, q);
     if (q)
-        queue_metrics_print(q, period);
+        queue_metrics_print(q, period ? period : period_names[0]);
     note_if_unused(c, q);
     return EXIT_CODE_OK;
 }
@@ -279,26 +281,26 @@ static const struct arg_command cmd_queue_set = {
 
 struct pause_values {
     struct cli_common common;
-    const char *until, *reason;
+    const char *until, *reason, *task;
 };
 
 /* Sends @req for each of @names, which it stores in the request's field *name. Returns the exit
  * code of the first failure, or 0. */
-static int change_each(const struct cli_common *common, const ProtobufCMessage *req, char **name,
+static int change_each(const struct pause_values *v, const ProtobufCMessage *req, char **name,
                        char **names, size_t count) {
     _cleanup_(client_freep) struct client *c = NULL;
-    int worst = cli_connect(common, &c);
+    int worst = cli_connect(&v->common, &c);
     bool has_changed = false;
 
     for (size_t i = 0; c && i < count; i++) {
         int r;
 
         *name = names[i];
-        r = change(c, names[i], req, common->output);
+        r = change(c, names[i], req, v->common.output);
         worst = worst == EXIT_CODE_OK ? r : worst;
         has_changed = has_changed || r == 0;
     }
-    if (has_changed)
+    if (has_changed && !v->task) /* no crontab entry is a task */
         cron_hosts_await_pause(c, names, count);
     return worst;
 }
@@ -306,20 +308,37 @@ static int change_each(const struct cli_common *common, const ProtobufCMessage *
 static int run_pause(void *values, char **rest, size_t rest_count) {
     const struct pause_values *v = values;
     Chronos__V1__PauseQueueRequest req = CHRONOS__V1__PAUSE_QUEUE_REQUEST__INIT;
+    Chronos__V1__PauseTaskRequest task = CHRONOS__V1__PAUSE_TASK_REQUEST__INIT;
     int r = v->until ? cli_time("until", v->until, /* ahead= */ true, &req.until_ms) : 0;
 
-    /* The cast is safe because serializing the request does not modify the string. */
-    req.reason = (char *) (uintptr_t) v->reason;
-    return r == 0 ? change_each(&v->common, &req.base, &req.name, rest, rest_count) : r;
+    /* The casts are safe because serializing the request does not modify the strings. */
+    task.reason = req.reason = (char *) (uintptr_t) v->reason;
+    task.task = (char *) (uintptr_t) v->task;
+    task.until_ms = req.until_ms;
+    if (r == 0 && v->task)
+        return change_each(v, &task.base, &task.name, rest, rest_count);
+    return r == 0 ? change_each(v, &req.base, &req.name, rest, rest_count) : r;
 }
 
 static int run_resume(void *values, char **rest, size_t rest_count) {
+    const struct pause_values *v = values;
     Chronos__V1__ResumeQueueRequest req = CHRONOS__V1__RESUME_QUEUE_REQUEST__INIT;
+    Chronos__V1__ResumeTaskRequest task = CHRONOS__V1__RESUME_TASK_REQUEST__INIT;
 
-    return change_each(values, &req.base, &req.name, rest, rest_count);
+    task.task = (char *) (uintptr_t) v->task;
+    return v->task ? change_each(v, &task.base, &task.name, rest, rest_count)
+                   : change_each(v, &req.base, &req.name, rest, rest_count);
 }
 
+static const char *const selectors[] = {"task", NULL};
+
+static const struct arg_option resume_options[] = {
+    STRING_OPTION("task", 0, "NAME", offsetof(struct pause_values, task), "resume only this task"),
+    CLI_COMMON_OPTIONS,
+};
+
 static const struct arg_option pause_options[] = {
+    STRING_OPTION("task", 0, "NAME", offsetof(struct pause_values, task), "pause only this task"),
     STRING_OPTION(
         "until", 0, "TIME", offsetof(struct pause_values, until),
         "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z"),
@@ -330,26 +349,29 @@ static const struct arg_option pause_options[] = {
 
 static const struct arg_command cmd_queue_pause = {
     .name = "pause",
-    .summary = "stop starting the jobs of queues",
+    .summary = "stop starting the jobs of queues, or of one task",
     .positional = "NAME...",
     .details = "Jobs can still be submitted, and wait. Running jobs continue.",
     .examples =
         "  chronos queue pause ceph --until 2h --reason 'disks are rebalanced'\n"
-        "  chronos queue pause ceph\n"
+        "  chronos queue pause billing --task send_invoice\n"
         "  chronos queue pause mail billing",
     ARG_OPTIONS(pause_options, struct pause_values),
+    .selectors = selectors,
     .rest_max = NAMES_MAX,
     .run = run_pause,
 };
 
 static const struct arg_command cmd_queue_resume = {
     .name = "resume",
-    .summary = "resume paused queues, and close their open circuits",
+    .summary = "resume one task, or resume queues and close their open circuits",
     .positional = "NAME...",
     .examples =
         "  chronos queue resume ceph\n"
+        "  chronos queue resume billing --task send_invoice\n"
         "  chronos queue resume mail billing",
-    CLI_ONLY_COMMON_OPTIONS,
+    ARG_OPTIONS(resume_options, struct pause_values),
+    .selectors = selectors,
     .rest_max = NAMES_MAX,
     .run = run_resume,
 };

@@ -60,7 +60,8 @@ void queue_metrics_tasks_add(struct table *t, const Chronos__V1__Queue *q) {
         table_add(t, NULL, "%s", a->task);
         table_add(t, NULL, "%s", q->name);
         table_add(t, a->unhealthy_since_ms ? "31" : NULL, "%s",
-                  a->unhealthy_since_ms             ? "failing"
+                  a->paused                         ? "paused"
+                  : a->unhealthy_since_ms           ? "failing"
                   : a->ready > 0 && a->workers == 0 ? (q->scaling ? "scaling" : "no worker")
                   : a->history                      ? "ok"
                                                     : "-");
@@ -103,6 +104,14 @@ void queue_metrics_print(const Chronos__V1__Queue *q, const char *period) {
     if (c && c->started > 0)
         text_fieldf("Waiting time", "%s on average, at most %s",
                     text_elapsed(c->wait_mean_ms, mean), text_elapsed(c->wait_max_ms, text));
+    for (size_t i = 0; i < q->n_tasks; i++) {
+        const Chronos__V1__Activity *t = q->tasks[i];
+
+        if (t->paused)
+            text_fieldf("Paused task", "%s, until %s%s%s", t->task,
+                        t->paused_until_ms ? text_time(t->paused_until_ms, text) : "it is resumed",
+                        t->pause_reason[0] ? ": " : "", t->pause_reason);
+    }
     queue_metrics_tasks_init(&tasks);
     queue_metrics_tasks_add(&tasks, q);
     queue_metrics_tasks_print(&tasks);

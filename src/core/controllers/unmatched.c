@@ -116,7 +116,7 @@ static const struct fsm_job *follow_debounced(struct unmatched *u, struct replic
     const struct fsm_job *j = u->debounced > 0 ? fsm_debounced_job(f, u->debounced) : NULL;
     char near[256];
 
-    if (j && (fsm_queue_paused(j->lane->queue, replica_wall(r).ms) ||
+    if (j && (fsm_queue_paused(j->lane->queue, replica_wall(r).ms) || fsm_backlog_of(j)->paused ||
               j->lane->queue->limits.scale_up_within_ms > 0 ||
               !fsm_nobody_fits(f, j, near, sizeof(near))))
         j = NULL;
@@ -132,7 +132,9 @@ static void add_overdue(struct unmatched *u, struct replica *r) {
 
     u->is_settled = true;
     for (size_t pos = 0; (q = fsm_queue_next(f, &pos));) {
-        const struct fsm_job *j = q->limits.scale_up_within_ms ? fsm_backlog_total(q).first : NULL;
+        const struct fsm_job *j = q->limits.scale_up_within_ms
+                                      ? fsm_backlog_total(q, /* with_paused= */ false).first
+                                      : NULL;
 
         u->is_settled = u->is_settled && !j;
         if (!j || queue_health_is_scaling(r, q) || !fsm_nobody_fits(f, j, near, sizeof(near)))

@@ -241,17 +241,19 @@ struct fsm {
     struct job_index index;
 
     /* Derived from the records, and kept only in memory. */
-    struct seqmap jobs;            /* seq -> struct fsm_job, for unfinished jobs */
-    struct after after;            /* dependencies between jobs */
-    struct bytesmap queues;        /* name -> struct fsm_queue, owned */
-    struct fsm_queue *queues_kept; /* list of the queues that have a record, sorted by name */
-    size_t queues_kept_count;
+    struct seqmap jobs;              /* seq -> struct fsm_job, for unfinished jobs */
+    struct after after;              /* dependencies between jobs */
+    struct bytesmap queues;          /* name -> struct fsm_queue, owned */
+    size_t queues_kept_count;        /* the queues that have a record */
     struct order_tree queues_open;   /* fsm_queue.node */
     struct order_tree queues_closed; /* fsm_queue.closed */
     struct order_tree earlier_jobs;  /* fsm_job.line; see enum fsm_place */
     struct requirements requirements;
     struct circuits circuits;
     struct key_rates key_rates;
+    struct order_tree task_pauses; /* fsm_backlog.pause */
+    size_t paused_tasks;
+    uint64_t paused_ready; /* the ready jobs of those tasks */
     uint64_t turns;
     struct bytesmap unique; /* key -> struct unique_key, owned */
     struct u64map claims;   /* seq -> struct unique_claim, owned, for the jobs with a unique key */

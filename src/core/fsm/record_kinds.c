@@ -20,6 +20,7 @@ COUNTER(workers, f->workers.count)
 COUNTER(queues, f->queues_kept_count)
 COUNTER(key_rates, f->key_rates.by_key.count)
 COUNTER(circuits, f->circuits.count)
+COUNTER(task_pauses, f->paused_tasks)
 COUNTER(tokens, f->tokens.by_id.count)
 COUNTER(logins, f->logins.rules.count + f->logins.sessions.count)
 COUNTER(hosts, f->hosts.count)
@@ -45,6 +46,8 @@ const struct record_kind record_kinds[] = {
      .count = count_key_rates},
     {CIRCUITS_KEY, "a circuit", .load = circuits_load, .match = circuits_match,
      .count = count_circuits},
+    {TASK_PAUSES_KEY, "the pause of a task", .load = task_pauses_load, .match = task_pauses_match,
+     .count = count_task_pauses},
     {TOKENS_KEY, "a token", .load = tokens_load, .match = tokens_match, .count = count_tokens,
      .counted_key_bytes_min = 2},
     {LOGINS_KEY, "a login rule or a session", .load = logins_load, .match = logins_match,

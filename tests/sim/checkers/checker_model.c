@@ -601,7 +601,7 @@ static void compare_demand(struct world *w, const struct sim_node *n) {
         if (q->rate_limited > 0 ? demand > expected : demand != expected)
             sim_fail(w, "node %u: the demand of queue %s is %llu, must be %llu", n->slot + 1,
                      q->name, (unsigned long long) demand, (unsigned long long) expected);
-        if (demand < q->running + fsm_backlog_total(q).ready)
+        if (demand < q->running + fsm_backlog_total(q, /* with_paused= */ true).ready)
             sim_count(w, SIM_STAT_DEMAND_LIMITED);
     }
 }
@@ -611,16 +611,21 @@ static void compare_waiting(struct world *w, struct sim_node *n) {
     uint64_t count = 0;
 
     compare_demand(w, n);
-    for (const struct jm_job *j = w->checker.model->jobs->waiting; j; j = j->next, count++) {
+    for (const struct jm_job *j = w->checker.model->jobs->waiting; j; j = j->next) {
         const struct fsm_job *x = fsm_job_find(f, j->seq);
+        const bool is_paused = jm_task_paused(w->checker.model->jobs, j);
 
+        count += !is_paused;
         if (x && x->state == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING && x->holds == 0 &&
-            x->ready_ms == j->ready_ms && (x->refusals != NULL) == (j->refusals > 0))
+            fsm_backlog_of(x)->paused == is_paused && x->ready_ms == j->ready_ms &&
+            (x->refusals != NULL) == (j->refusals > 0))
             continue;
         sim_fail(w, "node %u: job %llu does not wait as it must", n->slot + 1,
                  (unsigned long long) j->seq);
         return;
     }
+    if (fsm_due_ms(f) > jm_task_pauses_due_ms(w->checker.model->jobs))
+        sim_fail(w, "node %u: no timer ends the pause of a task", n->slot + 1);
     if (fsm_ready_count(f) != count)
         sim_fail(w, "node %u: %llu jobs wait, must be %llu", n->slot + 1,
                  (unsigned long long) fsm_ready_count(f), (unsigned long long) count);

@@ -94,10 +94,19 @@ COMPARER(backlog_oldest, struct fsm_backlog) {
     return oldest_ms == (b->first ? b->first->ready_ms : INT64_MAX);
 }
 
+COMPARER(backlog_pause, struct fsm_backlog) {
+    return !a->paused || !b->paused ||
+           (a->paused_until_ms == b->paused_until_ms && a->pause.at == b->pause.at &&
+            strcmp(a->pause_reason, b->pause_reason) == 0 &&
+            strcmp(a->queue->name, b->queue->name) == 0);
+}
+
 #define SHAPE_TYPE struct fsm_backlog
 SHAPE(backlog_shape,
     TEXT(task), SAME(hash), SAME(jobs), SAME(running), SAME(ready), SAME(scheduled),
-    SAME(retrying), CUSTOM(first, backlog_oldest), LOCAL(last));
+    SAME(retrying), CUSTOM(first, backlog_oldest), LOCAL(last),
+    SAME(paused), CUSTOM(pause, backlog_pause),
+    LOCAL(paused_until_ms), LOCAL(pause_reason), LOCAL(queue)); /* see backlog_pause() */
 #undef SHAPE_TYPE
 
 COMPARER(requirement_key, struct fsm_requirement) {
@@ -219,8 +228,6 @@ COMPARER(queue_tally, struct fsm_queue) {
     return shape_equal(c, &tally_row_shape, a->tally, b->tally);
 }
 
-SAME_NAME(queue_next, struct fsm_queue, next, name)
-
 COMPARER(queue_admitted, struct fsm_queue) {
     return a->rate_limited + b->rate_limited > 0 || a->admitted == b->admitted;
 }
@@ -231,8 +238,9 @@ COMPARER(queue_blockers, struct fsm_queue) {
 
 #define SHAPE_TYPE struct fsm_queue
 SHAPE(queue_shape,
-    TEXT(name), BYTESMAP(keys, lane_shape), STRUCT(plain, lane_shape), CUSTOM(next, queue_next),
-    SAME(batches), CUSTOM(blockers, queue_blockers),
+    TEXT(name), BYTESMAP(keys, lane_shape), STRUCT(plain, lane_shape),
+    SAME(batches), CUSTOM(blockers, queue_blockers), SAME(paused_tasks),
+    LOCAL(task_resumed_ms), /* only alarms read it */
     LOCAL(rate_limited), /* follows from fsm_lane.rate */
     SAME(jobs), SAME(pending), SAME(running), SAME(kept), STRUCT(limits, limits_shape),
     STRUCT(rate, rate_shape), STRUCT(ended, ended_shape), SAME(open_circuits),
@@ -704,10 +712,11 @@ static int note_stay(void *arg, const struct fsm_schedule *s,
  * reflects rules that have been removed since, so the rebuilt one is compared with the records. */
 COMPARER(shortest_stay, struct fsm) {
     int64_t ms = INT64_MAX;
+    const struct fsm_queue *q;
     struct arena arena;
     int r;
 
-    for (const struct fsm_queue *q = a->queues_kept; q; q = q->next)
+    for (size_t pos = 0; (q = fsm_queue_next(a, &pos));)
         ms = stay_ms(ms, q->limits.remove_after_ms,
                      q->limits.keep_jobs_max > 0 || q->limits.keep_bytes_max > 0);
     arena_init(&arena, FSM_RECORD_BYTES_MAX);
@@ -764,7 +773,10 @@ SHAPE(index_shape,
     LOCAL(groups_cap), LOCAL(slots), LOCAL(slots_count), LOCAL(arena), LOCAL(head));
 #undef SHAPE_TYPE
 
-SAME_NAME(first_kept_queue, struct fsm, queues_kept, name)
+COMPARER(first_pause_end, struct fsm) {
+    return task_pauses_due_ms(a) == task_pauses_due_ms(b);
+}
+
 SAME_NAME(first_worker, struct fsm, workers_first, id)
 
 #define SHAPE_TYPE struct fsm
@@ -783,7 +795,8 @@ SHAPE(fsm_shape,
     CUSTOM(nodes_first, all_nodes), SAME(nodes_count),
     CUSTOM(jobs, all_jobs), SAME(held), SAME(oldest_seq), STRUCT(due, due_shape),
     STRUCT(after, after_shape), BYTESMAP(unique, unique_key_shape), U64MAP(claims, claim_shape),
-    BYTESMAP(queues, queue_shape), CUSTOM(queues_kept, first_kept_queue), SAME(queues_kept_count),
+    BYTESMAP(queues, queue_shape), SAME(queues_kept_count),
+    SAME(paused_tasks), SAME(paused_ready), CUSTOM(task_pauses, first_pause_end),
     STRUCT(requirements, requirements_shape),
     STRUCT(circuits, circuits_shape), STRUCT(key_rates, key_rates_shape),
     STRUCT(tokens, tokens_shape),

@@ -259,6 +259,11 @@ struct jm_circuit {
 };
 
 /* What an operator has set, and when attempts began that count for the rate. */
+struct jm_task_pause {
+    char task[16]; /* "" if the slot is free */
+    int64_t until_ms;
+};
+
 struct jm_queue {
     struct jm_queue *next;
     uint64_t name_hash;
@@ -280,6 +285,7 @@ struct jm_queue {
     uint32_t breaker_failures;
     int64_t breaker_cooldown_ms;
     struct jm_circuit circuits[8];
+    struct jm_task_pause task_pauses[4];
 };
 
 /* The start of an attempt, which counts against the rate of its limit key. */
@@ -691,6 +697,11 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule);
 /* ---- job_model_queues.c, for the others -------------------- */
 
 struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__SetQueue *x);
+bool jm_task_paused(const struct job_model *m, const struct jm_job *j);
+/* Ends the pauses of tasks whose time has come. */
+void jm_expire_task_pauses(struct job_model *m);
+/* Returns the earliest end of a task's pause, or INT64_MAX. */
+int64_t jm_task_pauses_due_ms(const struct job_model *m);
 /* What its queue allows keeps @j from starting at @now_ms. */
 bool jm_queue_closed(const struct job_model *m, const struct jm_job *j, int64_t now_ms);
 /* Returns the demand of a queue, as the manual defines it. */

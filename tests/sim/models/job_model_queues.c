@@ -3,6 +3,7 @@
  * The model keeps no counters. For example, it counts running jobs by examining all jobs. */
 #include "sim/models/job_model.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -40,6 +41,57 @@ static uint32_t began(const struct job_model *m, const struct jm_queue *q, int64
     return n;
 }
 
+/* ---- the pauses of tasks --------------------------------------------------------------------- */
+
+/* Returns the slot of @task, which is "" for a free slot, or NULL. */
+static struct jm_task_pause *find_pause(struct jm_queue *q, const char *task) {
+    for (size_t i = 0; q && i < ARRAY_LEN(q->task_pauses); i++)
+        if (strcmp(q->task_pauses[i].task, task) == 0)
+            return &q->task_pauses[i];
+    return NULL;
+}
+
+static void pause_task(struct job_model *m, struct jm_queue *q,
+                       const Chronos__Internal__V1__SetQueue *x) {
+    struct jm_task_pause *p = find_pause(q, x->task) ? find_pause(q, x->task) : find_pause(q, "");
+
+    ASSERT(p);
+    (void) snprintf(p->task, sizeof(p->task), "%s", x->paused ? x->task : "");
+    p->until_ms = x->paused_until_ms;
+    q->changed_index = m->index;
+    for (const struct jm_job *j = m->waiting; j; j = j->next)
+        m->stats[SIM_STAT_TASK_JOBS_PAUSED] +=
+            j->queue_hash == q->name_hash && jm_task_paused(m, j);
+}
+
+bool jm_task_paused(const struct job_model *m, const struct jm_job *j) {
+    return j->spec.wants.task[0] && find_pause(find(m, j->queue_hash), j->spec.wants.task);
+}
+
+void jm_expire_task_pauses(struct job_model *m) {
+    for (struct jm_queue *q = m->queues; q; q = q->next) {
+        for (size_t i = 0; i < ARRAY_LEN(q->task_pauses); i++) {
+            struct jm_task_pause *p = &q->task_pauses[i];
+
+            if (!p->task[0] || p->until_ms == 0 || p->until_ms > m->now_ms)
+                continue;
+            *p = (struct jm_task_pause){0};
+            q->changed_index = m->index;
+            m->stats[SIM_STAT_TASK_PAUSES_EXPIRED]++;
+        }
+    }
+}
+
+int64_t jm_task_pauses_due_ms(const struct job_model *m) {
+    int64_t due_ms = INT64_MAX;
+
+    for (const struct jm_queue *q = m->queues; q; q = q->next)
+        for (size_t i = 0; i < ARRAY_LEN(q->task_pauses); i++)
+            if (q->task_pauses[i].task[0] && q->task_pauses[i].until_ms != 0)
+                due_ms = MIN(due_ms, q->task_pauses[i].until_ms);
+    return due_ms;
+}
+
 /* ---- settings -------------------------------------------------------------------------------- */
 
 static bool names(const Chronos__Internal__V1__SetQueue *x, unsigned field) {
@@ -59,6 +111,10 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
         q->name_hash = name;
         q->next = m->queues;
         m->queues = q;
+    }
+    if (x->task[0] && m->level >= 7) {
+        pause_task(m, q, x);
+        return (struct jm_result){.code = FSM_OK};
     }
     if (names(x, 3))
         q->max_running = x->max_running;
@@ -131,7 +187,7 @@ bool jm_queue_closed(const struct job_model *m, const struct jm_job *j, int64_t 
     return (q->paused && (q->paused_until_ms == 0 || now_ms < q->paused_until_ms)) ||
            (q->max_running > 0 && running(m, j, false) >= q->max_running) ||
            (q->per_key > 0 && j->spec.place.key_hash != 0 && running(m, j, true) >= q->per_key) ||
-           (q->rate_starts > 0 && began(m, q, now_ms) >= q->rate_starts) ||
+           (q->rate_starts > 0 && began(m, q, now_ms) >= q->rate_starts) || jm_task_paused(m, j) ||
            jm_circuit_holds(m, j, now_ms) || jm_key_rate_holds(m, j, now_ms);
 }
 
@@ -149,7 +205,7 @@ static bool key_admits(const struct job_model *m, const struct jm_queue *q,
     if (!has_limit && !jm_circuit_open(m, j))
         return true;
     for (const struct jm_job *p = m->waiting; p != j; p = p->next)
-        earlier += p->queue_hash == j->queue_hash && !is_pinned(p) &&
+        earlier += p->queue_hash == j->queue_hash && !is_pinned(p) && !jm_task_paused(m, p) &&
                    p->spec.place.key_hash == j->spec.place.key_hash;
     return (!has_limit || running(m, j, true) + earlier < q->per_key) &&
            (!jm_circuit_open(m, j) || (earlier == 0 && !jm_circuit_probing(m, j)));
@@ -167,7 +223,7 @@ uint64_t jm_demand(const struct job_model *m, uint64_t queue_hash) {
         (q->paused && (q->paused_until_ms == 0 || m->now_ms < q->paused_until_ms)))
         return unpinned;
     for (const struct jm_job *j = m->waiting; j; j = j->next)
-        more += j->queue_hash == queue_hash && !is_pinned(j) &&
+        more += j->queue_hash == queue_hash && !is_pinned(j) && !jm_task_paused(m, j) &&
                 (q->max_running == 0 || busy + more < q->max_running) &&
                 (q->rate_starts == 0 || began(m, q, m->now_ms) + more < q->rate_starts) &&
                 key_admits(m, q, j);
@@ -201,7 +257,7 @@ bool jm_goes_before(const struct job_model *m, const struct jm_job *p, const str
 
     if (q && q->changed_index > known) /* the leader may have planned with the old settings */
         return false;
-    if (p->queue_hash != j->queue_hash ||
+    if (p->queue_hash != j->queue_hash || jm_task_paused(m, p) ||
         (p->line_ms != j->line_ms ? p->line_ms > j->line_ms : p->seq >= j->seq))
         return false;
     /* A job with another key may be at a per-key limit, have an open circuit, or come later in

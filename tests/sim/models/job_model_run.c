@@ -278,7 +278,7 @@ static void check_attempts(struct job_model *m, const struct jm_job *j) {
 }
 
 /* An offer is for the n-th newest job when that has never begun, the worker suits it, and only the
- * newer ones wait with it, all behind it. 0: it is void. */
+ * newer ones wait with it, all behind it. Paused tasks do not count. 0: it is void. */
 static uint64_t offered(struct job_model *m, uint32_t newest, const struct jm_worker *w) {
     const struct jm_job *j = live(m, m->next_seq - newest);
     const struct jm_queue *q = j ? jm_find_queue(m, j->queue_hash) : NULL;
@@ -290,7 +290,7 @@ static uint64_t offered(struct job_model *m, uint32_t newest, const struct jm_wo
         !jm_labels_hold(j->spec.wants.prefer, w->labels, w->id))
         return 0;
     for (const struct jm_job *p = m->waiting; p; p = p->next) {
-        if (jm_is_held(p))
+        if (jm_is_held(p) || jm_task_paused(m, p))
             continue;
         if (p->seq < j->seq || p->line_ms < j->line_ms ||
             (q && q->fair && p->queue_hash == j->queue_hash &&

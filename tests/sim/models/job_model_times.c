@@ -242,5 +242,6 @@ struct jm_result jm_due(struct job_model *m, const Chronos__Internal__V1__DueJob
         else
             happens(m, first, x->task_wait_ms);
     }
+    jm_expire_task_pauses(m);
     return (struct jm_result){.code = FSM_OK};
 }

@@ -138,6 +138,13 @@ static bool is_limited(const struct schedule_model *m, uint64_t queue_hash) {
                  q->per_key > 0);
 }
 
+static bool has_paused_task(const struct schedule_model *m, const struct model_schedule *s) {
+    for (size_t i = 0; m->job_model->queues && i < s->open_count; i++)
+        if (jm_task_paused(m->job_model, job_model_find(m->job_model, s->open[i])))
+            return true;
+    return false;
+}
+
 /* Returns true if the queue of @s or of one of its unfinished steps is paused or has a limit. */
 static bool has_limited_queue(const struct schedule_model *m, const struct model_schedule *s) {
     for (size_t i = 0; m->job_model->queues && s->graph.count > 0 && i < s->open_count; i++)
@@ -150,7 +157,7 @@ void model_stall_command_done(struct schedule_model *m, bool clock_was_set) {
     for (struct model_schedule *s = m->first; s; s = s->next) {
         s->stall.scale_up_ms = m->job_model->scale_up_ms_max;
         if (clock_was_set || model_paused(m, s, m->now_ms) || has_limited_queue(m, s) ||
-            model_host_may_be_silent(m, s)) {
+            has_paused_task(m, s) || model_host_may_be_silent(m, s)) {
             model_stall_excuse(s);
             for (struct model_schedule *d = m->first; d; d = d->next)
                 if (d->before_count == 1 && d->before[0] == s->seq)

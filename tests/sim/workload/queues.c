@@ -1,4 +1,4 @@
-/* Actors that change the limits of queues, pause queues, and pause all work. */
+/* Actors that change the limits of queues, and pause queues, tasks and all work. */
 #include "sim/sim_internal.h"
 
 #include "lib/schema/field_rules.h"
@@ -137,6 +137,39 @@ void sim_queues_lift(struct sim_node *n) {
             body.fields |= BREAKER;
         body.name = sim_text(names[i]);
         if (body.fields != 0)
+            propose(n, &body);
+    }
+}
+
+/* ---- tasks ----------------------------------------------------------------------------------- */
+
+static const char *const tasks[] = {"add", "send", "unknown"};
+
+void sim_task_toggle(struct sim_node *n) {
+    Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+    struct world *w = n->world;
+
+    body.name = rng_chance(&w->rng, 500) ? sim_text("default") : sim_queue_draw(&w->rng);
+    body.task = SIM_PICK(&w->rng, tasks);
+    body.paused = rng_chance(&w->rng, 500);
+    body.pause_reason = sim_text(body.paused ? "maintenance" : "");
+    if (body.paused && rng_chance(&w->rng, 700))
+        body.paused_until_ms = sim_now_ms(w) + (int64_t) rng_range(&w->rng, 1, 3000);
+    propose(n, &body);
+}
+
+/* A timed pause is left alone: it must end without another command. */
+void sim_tasks_resume(struct sim_node *n) {
+    for (size_t i = 0; i < ARRAY_LEN(names) * ARRAY_LEN(tasks); i++) {
+        Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+        const struct fsm_backlog *b;
+        const struct fsm_queue *q;
+
+        body.name = sim_text(names[i / ARRAY_LEN(tasks)]);
+        body.task = sim_text(tasks[i % ARRAY_LEN(tasks)]);
+        q = fsm_queue_find(replica_fsm(n->replica), body.name);
+        b = q ? bytesmap_get(&q->tasks, slice_of_text(body.task)) : NULL;
+        if (b && b->paused && b->paused_until_ms == 0)
             propose(n, &body);
     }
 }

@@ -78,6 +78,7 @@ static const struct {
     {SIM_LABELS, 6, 400, sim_trigger_without_a_host, NULL},
     {SIM_REPLACE, 6, 500, sim_ordered_submit, NULL},
     {SIM_QUEUE_LIMITS, 6, 2000, sim_key_rate_change, NULL},
+    {SIM_TASKS, 7, 1500, sim_task_toggle, sim_tasks_resume},
 };
 
 /* The other scenarios are about the ticks that the cluster starts, or not about schedules. */

@@ -151,6 +151,8 @@ void sim_ordered_submit(struct sim_node *n);         /* replacements.c */
 void sim_queue_change(struct sim_node *n);           /* queues.c */
 void sim_key_rate_change(struct sim_node *n);        /* queues.c */
 void sim_queues_lift(struct sim_node *n);            /* queues.c */
+void sim_task_toggle(struct sim_node *n);            /* queues.c */
+void sim_tasks_resume(struct sim_node *n);           /* queues.c */
 void sim_work_toggle(struct sim_node *n);            /* queues.c */
 void sim_work_resume(struct sim_node *n);            /* queues.c */
 void sim_retention_change(struct sim_node *n);       /* retention.c */

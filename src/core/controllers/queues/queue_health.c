@@ -120,25 +120,28 @@ static int64_t blocker_limit_ms(const struct history_row *row, const struct fsm_
 }
 
 /* Returns the member of fsm_queue.blockers that stalls the queue of @row, or NULL. A backlog that
- * does not drain takes precedence, because it may be the cause. */
+ * does not drain takes precedence, because it may be the cause. Paused tasks do not count. */
 static const struct order_node *stuck_blocker(struct replica *r, const struct history_row *row) {
     const struct fsm_queue *q = row->task[0] ? NULL : fsm_queue_find(replica_fsm(r), row->queue);
     const struct order_node *n = q && row->watch.stalled_ms == 0 ? q->blockers.first : NULL;
+    const int64_t resumed_ms = q ? MAX(row->resumed_ms, q->task_resumed_ms) : 0;
 
-    return n && history_now_ms(r) - MAX(n->at, row->resumed_ms) >= blocker_limit_ms(row, q) ? n
-                                                                                            : NULL;
+    while (n && q->paused_tasks > 0 && fsm_backlog_of(fsm_job_find(replica_fsm(r), n->tie))->paused)
+        n = order_next(n);
+    return n && history_now_ms(r) - MAX(n->at, resumed_ms) >= blocker_limit_ms(row, q) ? n : NULL;
 }
 
-/* Returns the backlog of @q without the jobs that wait for the rates of their keys. Sets
- * *ret_oldest_ms to the time since which it has had ready jobs. */
+/* Returns the backlog of @q without paused tasks and the jobs that wait for the rates of their
+ * keys. Sets *ret_oldest_ms to the time since which it has had ready jobs. */
 static struct fsm_backlog unlimited_backlog(struct backlog_watch *w, const struct fsm_queue *q,
                                             int64_t now_ms, int64_t *ret_oldest_ms) {
-    struct fsm_backlog total = fsm_backlog_total(q);
+    struct fsm_backlog total = fsm_backlog_total(q, /* with_paused= */ false);
 
     total.ready -= q->rate_limited;
     if (total.ready == 0 && q->rate_limited > 0)
         w->limited_ms = now_ms;
     *ret_oldest_ms = total.first ? MAX(total.first->ready_ms, w->limited_ms) : now_ms;
+    *ret_oldest_ms = MAX(*ret_oldest_ms, q->task_resumed_ms);
     return total;
 }
 
@@ -305,7 +308,7 @@ bool queue_health_is_scaling(struct replica *r, const struct fsm_queue *q) {
 
     if (q->limits.scale_up_within_ms == 0)
         return false;
-    oldest = fsm_backlog_total(q).first;
+    oldest = fsm_backlog_total(q, /* with_paused= */ false).first;
     return !oldest || fsm_queue_demand(replica_fsm(r), q, replica_wall(r).ms) == 0 ||
            history_now_ms(r) - MAX(since_ms, oldest->ready_ms) < q->limits.scale_up_within_ms;
 }
@@ -377,7 +380,8 @@ bool queue_health_alarm(struct replica *r, const struct history_row *row, struct
                   id, since, id);
     } else {
         const struct fsm_queue *q = fsm_queue_find(replica_fsm(r), row->queue);
-        const uint64_t ready = q ? fsm_backlog_total(q).ready - q->rate_limited : 0;
+        const uint64_t ready =
+            q ? fsm_backlog_total(q, /* with_paused= */ false).ready - q->rate_limited : 0;
 
         alarm_set(ret, ALARM_QUEUE_STALLED, row->queue,
                   "its backlog has not drained since %s; %" PRIu64 " job%s ready and %" PRIu32

@@ -120,6 +120,7 @@ static void of_pause_work(const union record_item *i, struct object *ret) {
 
 static void of_set_queue(const union record_item *i, struct object *ret) {
     set_name(ret, "queue", i->set_queue.name);
+    ret->detail = text_cut(i->set_queue.task, FSM_AUDIT_OBJECT_BYTES_MAX);
 }
 
 static void of_retention(const union record_item *i, struct object *ret) {

@@ -42,6 +42,7 @@ int apply_step_clock(struct fsm *f, struct apply *a, const void *item, struct sl
                      struct fsm_result *res) {
     struct schedules_pause *p = &f->schedules_pause;
     const struct item_step_clock *s = item;
+    const struct bytesmap_slot *slot;
     int r;
 
     (void) raw;
@@ -52,8 +53,9 @@ int apply_step_clock(struct fsm *f, struct apply *a, const void *item, struct sl
     }
     f->clock_steps_ms += s->by_ms;
     due_step(f, s->by_ms);
-    for (struct fsm_queue *q = f->queues_kept; q; q = q->next)
-        ready_queues_refresh_queue(f, q);
+    for (size_t pos = 0; (slot = bytesmap_next(&f->queues, &pos));)
+        if (((struct fsm_queue *) slot->value)->kept)
+            ready_queues_refresh_queue(f, slot->value);
     retention_unsure(f, a->now_ms);
     f->work_pause.resumed_ms = MIN(f->work_pause.resumed_ms, a->now_ms);
     if (p->resumed_ms > a->now_ms) { /* the clock was set back to before the resume */

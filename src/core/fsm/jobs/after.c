@@ -406,6 +406,13 @@ uint64_t fsm_after_next_dependent(const struct fsm *f, uint64_t seq, size_t *pos
     return 0;
 }
 
+size_t fsm_after_dependents(const struct fsm *f, uint64_t seq, const uint64_t **ret) {
+    const struct after_upstream *l = u64map_get(&f->after.upstreams, seq);
+
+    *ret = l ? l->dependents : NULL;
+    return l ? l->count : 0;
+}
+
 /* Like process_dependent(), for a job that depends on a whole run. */
 static int process_run_dependent(struct fsm *f, struct apply *a, struct fsm_job *j,
                                  struct after_dependent *x, uint64_t upstream,

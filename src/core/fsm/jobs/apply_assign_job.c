@@ -30,7 +30,7 @@ static bool refused_before(const struct fsm *f, const struct fsm_job *j,
 static const struct fsm_job *find_ready(const struct fsm *f, uint64_t seq) {
     const struct fsm_job *j = seqmap_get(&f->jobs, seq);
 
-    return j && j->state == S_PENDING && j->holds == 0 ? j : NULL;
+    return j && j->state == S_PENDING && j->holds == 0 && !fsm_backlog_of(j)->paused ? j : NULL;
 }
 
 static bool starts_before(const struct fsm_job *j, const struct fsm_job *other) {

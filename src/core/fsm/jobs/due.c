@@ -9,6 +9,7 @@
  * steps subtracted, so setting the clock does not change their duration. A calendar time that a
  * user specified is fixed, so setting the clock changes how long the job waits for it. Ties are
  * broken by job number, so that all nodes process timers in the same order. Thread: the loop. */
+#include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/workers/workers_shared.h"
 
@@ -204,8 +205,9 @@ static int64_t first_ms(const struct fsm *f) {
 }
 
 int64_t fsm_due_ms(const struct fsm *f) {
-    ASSERT(f);
-    return f->after.unprocessed_count > 0 ? 0 : MIN(first_ms(f), deadlines_due_ms(f));
+    const int64_t due_ms = MIN(first_ms(f), deadlines_due_ms(f));
+
+    return f->after.unprocessed_count > 0 ? 0 : MIN(due_ms, task_pauses_due_ms(f));
 }
 
 size_t fsm_due_jobs(const struct fsm *f, int64_t until_ms, const struct fsm_job **ret) {
@@ -356,5 +358,5 @@ int apply_due_jobs(struct fsm *f, struct apply *a, const void *item, struct slic
         r = deadlines_judge_first(f, a);
         res->changed = true;
     }
-    return r;
+    return r == 0 ? task_pauses_expire(f, a) : r;
 }

@@ -84,6 +84,8 @@ size_t fsm_after_open(const struct fsm *f, uint64_t seq, uint64_t *ret_first);
  * 0 if there are no more. A job that waits for a whole run is omitted, because it must not affect
  * that run. *@pos must initially be 0. */
 uint64_t fsm_after_next_dependent(const struct fsm *f, uint64_t seq, size_t *pos);
+/* Returns the number of jobs that wait for the job @seq, and stores their numbers in *ret. */
+size_t fsm_after_dependents(const struct fsm *f, uint64_t seq, const uint64_t **ret);
 /* The jobs of all steps of a workflow's run, including the reused ones, in dependency order. */
 struct fsm_run_jobs {
     uint64_t seqs[FSM_AFTER_MAX];
@@ -97,5 +99,7 @@ bool fsm_spec_is_unique(struct slice spec);
 /* Returns the oldest job in the queue of @j that holds the unique key of @j, which must have one.
  */
 uint64_t fsm_unique_oldest(const struct fsm *f, const struct fsm_job *j);
+/* Returns the next holder of the unique key of @j in its queue if it waits for the key, or NULL. */
+struct fsm_job *fsm_unique_next_waiting(const struct fsm *f, const struct fsm_job *j);
 /* Returns true if a waiting job depends on @seq or, from feature level 4 on, any unfinished job. */
 bool fsm_after_needs(const struct fsm *f, uint64_t seq);

@@ -105,16 +105,16 @@ static void worker_remove(struct fsm *f, struct fsm_job *j) {
 
 static void ready_add(struct fsm *f, struct fsm_job *j) {
     ready_queues_add(f, j);
-    backlogs_add_ready(j);
+    backlogs_add_ready(f, j);
 }
 
 /* Adds @n, which is 1 or -1, to the counters of the held job @j. */
 static void count_held(struct fsm *f, const struct fsm_job *j, int64_t n) {
     f->held += (uint64_t) n;
     if (j->holds == FSM_HOLD_TIME)
-        backlogs_of(j)->scheduled += (uint64_t) n;
+        fsm_backlog_of(j)->scheduled += (uint64_t) n;
     if (j->holds == (FSM_HOLD_TIME | FSM_HOLD_RETRY))
-        backlogs_of(j)->retrying += (uint64_t) n;
+        fsm_backlog_of(j)->retrying += (uint64_t) n;
 }
 
 void jobs_link(struct fsm *f, struct fsm_job *j) {
@@ -133,7 +133,7 @@ static void unlink_pending(struct fsm *f, struct fsm_job *j) {
     ASSERT(j->state == S_PENDING);
     if (j->holds == 0) {
         ready_queues_remove(f, j);
-        backlogs_remove_ready(j);
+        backlogs_remove_ready(f, j);
         return;
     }
     ASSERT(f->held > 0);

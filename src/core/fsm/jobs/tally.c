@@ -122,7 +122,7 @@ static void count_task(struct fsm *f, const struct apply *a, const struct fsm_jo
     bool has_run = event == JOB_EVENT_COMPLETE || event == JOB_EVENT_FAIL ||
                    event == JOB_EVENT_FAIL_RETRY || event == JOB_EVENT_REPORT_CANCELLED;
     int64_t now_ms = a->now_ms - f->clock_steps_ms;
-    const struct fsm_backlog *b = backlogs_of(j);
+    const struct fsm_backlog *b = fsm_backlog_of(j);
     struct fsm_task_tally *t;
 
     if (!b->task || rec->batch.len > 0 ||
@@ -155,7 +155,7 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
                              .index = a->index,
                              .at_ms = now_ms,
                              .queue = j->lane->queue,
-                             .backlog = backlogs_of(j),
+                             .backlog = fsm_backlog_of(j),
                              .event = event,
                              .attempt = rec->attempt,
                              .took_ms = MAX(event == JOB_EVENT_ASSIGN ? wait_ms : run_ms, 0)});
@@ -220,12 +220,14 @@ const struct fsm_task_tally *fsm_task_tally_at(const struct fsm *f, size_t i) {
 
 int64_t fsm_tally_oldest_ms(const struct fsm *f, const struct fsm_tally *t) {
     const struct fsm_queue *own = t->is_rest ? NULL : fsm_queue_find(f, t->name);
-    const struct fsm_job *oldest = own && own->tally == t ? fsm_backlog_total(own).first : NULL;
+    const struct fsm_job *oldest =
+        own && own->tally == t ? fsm_backlog_total(own, /* with_paused= */ true).first : NULL;
     const struct bytesmap_slot *slot;
 
     for (size_t pos = 0; t->is_rest && (slot = bytesmap_next(&f->queues, &pos));) {
         const struct fsm_queue *q = slot->value;
-        const struct fsm_job *j = q->tally == t ? fsm_backlog_total(q).first : NULL;
+        const struct fsm_job *j =
+            q->tally == t ? fsm_backlog_total(q, /* with_paused= */ true).first : NULL;
 
         if (j && (!oldest || j->ready_ms < oldest->ready_ms))
             oldest = j;

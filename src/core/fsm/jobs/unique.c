@@ -128,12 +128,18 @@ uint64_t fsm_unique_oldest(const struct fsm *f, const struct fsm_job *j) {
     return order_behind(&claim->key->by_queue, claim->by_queue.at, 0)->tie;
 }
 
-struct fsm_job *unique_successor(const struct fsm *f, const struct fsm_job *j) {
+struct fsm_job *fsm_unique_next_waiting(const struct fsm *f, const struct fsm_job *j) {
     const struct unique_claim *claim = u64map_get(&f->claims, j->seq);
     const struct order_node *n = claim ? order_next(&claim->by_queue) : NULL;
     struct fsm_job *next = n && n->at == claim->by_queue.at ? seqmap_get(&f->jobs, n->tie) : NULL;
 
-    return next && (next->holds & FSM_HOLD_KEY) && fsm_unique_oldest(f, j) == j->seq ? next : NULL;
+    return next && (next->holds & FSM_HOLD_KEY) ? next : NULL;
+}
+
+struct fsm_job *unique_successor(const struct fsm *f, const struct fsm_job *j) {
+    struct fsm_job *next = fsm_unique_next_waiting(f, j);
+
+    return next && fsm_unique_oldest(f, j) == j->seq ? next : NULL;
 }
 
 int unique_release_successor(struct fsm *f, struct apply *a, struct fsm_job *j) {

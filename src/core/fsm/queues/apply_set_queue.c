@@ -1,4 +1,4 @@
-/* SetQueue: changes the settings of a queue.
+/* SetQueue: changes the settings of a queue, or the pause of one of its tasks.
  *
  * Limits only control which jobs may start, so running jobs are not affected. If all settings are
  * reset to their defaults, the queue's record is deleted. Resuming the queue or removing its
@@ -116,14 +116,12 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
     if (to.key_rate_period_ms != key_period_ms)
         key_rates_change_period(f, q);
     count_ended(f, a, q);
-    if (queue_limits_any(&to)) {
+    if (queue_limits_any(&to))
         r = queue_record_put(f, q, &rec, e);
-        if (!q->kept)
-            queue_keep(f, q);
-    } else if (q->kept) {
+    else if (q->kept)
         store_delete(f, e);
-        queue_unkeep(f, q);
-    }
+    f->queues_kept_count += (size_t) queue_limits_any(&to) - (size_t) q->kept;
+    q->kept = queue_limits_any(&to);
     ready_queues_refresh_queue(f, q);
     f->output.jobs_released = true; /* jobs may now be able to start, so wake the scheduler */
     f->output.retention_changed =
@@ -138,11 +136,12 @@ int apply_set_queue(struct fsm *f, struct apply *a, const void *item, struct sli
     int r;
 
     (void) raw;
-    if (s->name.len == 0 || s->name.len > FSM_QUEUE_BYTES_MAX ||
-        memchr(s->name.data, 0, s->name.len)) {
+    if (!queues_is_name(s->name)) {
         refuse(res, "name: must be 1 to 128 bytes");
         return 0;
     }
+    if (s->task.len > 0 && f->feature_level >= FSM_TASK_PAUSE_LEVEL)
+        return task_pauses_set(f, a, s, res);
     q = queues_of(f, s->name);
     if (!q)
         return -ENOMEM;

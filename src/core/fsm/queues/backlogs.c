@@ -1,7 +1,8 @@
 /* Counts the unfinished jobs of each task in a queue, and keeps the ready ones in order of age.
  *
- * A task's backlog is in memory while it has a job. Jobs reach it through their requirement, which
- * includes the queue and the task, so a transition needs no lookup. Thread: the loop. */
+ * A task's backlog is in memory while it has a job or a pause. Jobs reach it through their
+ * requirement, which includes the queue and the task, so a transition needs no lookup. Thread: the
+ * loop. */
 #include "core/fsm/queues/queues_internal.h"
 
 #include <stdlib.h>
@@ -14,6 +15,7 @@ uint64_t fsm_backlog_hash(const char *queue, struct slice task) {
 }
 
 static void backlog_free(struct fsm_backlog *b) {
+    free(b->pause_reason);
     free(b->task);
     free(b);
 }
@@ -33,18 +35,23 @@ struct fsm_backlog *backlogs_open(struct fsm_queue *q, struct slice task) {
     return NULL;
 }
 
-struct fsm_backlog *backlogs_of(const struct fsm_job *j) {
+struct fsm_backlog *fsm_backlog_of(const struct fsm_job *j) {
     const struct fsm_group *g = j->group->home ? j->group->home : j->group;
 
     return g->requirement ? g->requirement->backlog : &j->lane->queue->commands;
 }
 
+static void drop_idle(struct fsm_queue *q, const struct fsm_backlog *b) {
+    if (b->jobs == 0 && b->task && !b->paused)
+        backlog_free(bytesmap_del(&q->tasks, slice_of_text(b->task)));
+}
+
 void backlogs_leave(const struct fsm_job *j) {
-    struct fsm_backlog *b = backlogs_of(j);
+    struct fsm_backlog *b = fsm_backlog_of(j);
 
     ASSERT(b->jobs > 0);
-    if (--b->jobs == 0 && b->task)
-        backlog_free(bytesmap_del(&j->lane->queue->tasks, slice_of_text(b->task)));
+    b->jobs--;
+    drop_idle(j->lane->queue, b);
 }
 
 void backlogs_free(struct fsm_queue *q) {
@@ -57,34 +64,58 @@ void backlogs_free(struct fsm_queue *q) {
 
 /* ---- ready jobs ------------------------------------------------------------------------------ */
 
-void backlogs_add_ready(struct fsm_job *j) {
-    struct fsm_backlog *b = backlogs_of(j);
+/* Adds @n, which is 1 or -1, to the counters of the ready job @j. */
+static void count_ready(struct fsm *f, const struct fsm_job *j, bool is_paused, int n) {
+    struct fsm_lane *l = j->lane;
+
+    if (is_paused) {
+        f->paused_ready += (uint64_t) n;
+        return;
+    }
+    l->queue->rate_limited -= key_rates_excess(l);
+    l->ready += (uint32_t) n;
+    l->queue->rate_limited += key_rates_excess(l);
+    l->pinned += fsm_job_is_pinned(j) ? (uint32_t) n : 0;
+    demand_refresh(l);
+}
+
+void backlogs_add_ready(struct fsm *f, struct fsm_job *j) {
+    struct fsm_backlog *b = fsm_backlog_of(j);
 
     ASSERT(!j->worker_prev && !j->worker_next);
     j->worker_prev = b->last;
     *(b->last ? &b->last->worker_next : &b->first) = j;
     b->last = j;
     b->ready++;
-    j->lane->queue->rate_limited += j->lane->ready >= j->lane->rate.left;
     j->lane->queue->tally->ready++;
-    j->lane->ready++;
-    j->lane->pinned += fsm_job_is_pinned(j);
-    demand_refresh(j->lane);
+    count_ready(f, j, b->paused, 1);
 }
 
-void backlogs_remove_ready(struct fsm_job *j) {
-    struct fsm_backlog *b = backlogs_of(j);
+void backlogs_remove_ready(struct fsm *f, struct fsm_job *j) {
+    struct fsm_backlog *b = fsm_backlog_of(j);
 
     ASSERT(b->ready > 0);
     *(j->worker_prev ? &j->worker_prev->worker_next : &b->first) = j->worker_next;
     *(j->worker_next ? &j->worker_next->worker_prev : &b->last) = j->worker_prev;
     j->worker_prev = j->worker_next = NULL;
     b->ready--;
-    j->lane->queue->rate_limited -= j->lane->ready > j->lane->rate.left;
     j->lane->queue->tally->ready--;
-    j->lane->ready--;
-    j->lane->pinned -= fsm_job_is_pinned(j);
-    demand_refresh(j->lane);
+    count_ready(f, j, b->paused, -1);
+}
+
+void backlogs_set_paused(struct fsm *f, struct fsm_backlog *b, bool paused) {
+    const int n = paused ? 1 : -1;
+
+    b->paused = paused;
+    b->queue->paused_tasks += (uint32_t) n;
+    f->paused_tasks += (size_t) n;
+    for (struct fsm_job *j = b->first; j; j = j->worker_next) {
+        count_ready(f, j, /* is_paused= */ true, n);
+        count_ready(f, j, /* is_paused= */ false, -n);
+        if (j->group->ready.first == &j->line)
+            ready_queues_refresh_group(f, j->group);
+    }
+    drop_idle(b->queue, b);
 }
 
 /* Merges two sorted lists. On ties, jobs of @a come first. Only worker_next is updated. */
@@ -153,14 +184,16 @@ const struct fsm_backlog *fsm_backlog_next(const struct fsm_queue *q, size_t *po
     return slot ? slot->value : &q->commands;
 }
 
-struct fsm_backlog fsm_backlog_total(const struct fsm_queue *q) {
+struct fsm_backlog fsm_backlog_total(const struct fsm_queue *q, bool with_paused) {
     struct fsm_backlog total = {.jobs = q->jobs, .running = q->running};
     const struct fsm_backlog *b;
 
     for (size_t pos = 0; (b = fsm_backlog_next(q, &pos));) {
-        total.ready += b->ready;
         total.scheduled += b->scheduled;
         total.retrying += b->retrying;
+        if (b->paused && !with_paused)
+            continue;
+        total.ready += b->ready;
         if (b->first && (!total.first || b->first->ready_ms < total.first->ready_ms))
             total.first = b->first;
     }
@@ -183,7 +216,7 @@ uint64_t backlogs_check(const struct fsm_queue *q) {
         }
         ASSERT(b->last == last && b->ready == n);
         ASSERT(n + b->scheduled + b->retrying + b->running <= b->jobs);
-        ASSERT(b->jobs > 0 || !b->task);
+        ASSERT(b->jobs > 0 || !b->task || b->paused);
         jobs += b->jobs;
         running += b->running;
         ready += n;

@@ -80,30 +80,6 @@ int queue_record_put(struct fsm *f, const struct fsm_queue *q, struct record_que
     return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
 }
 
-void queue_keep(struct fsm *f, struct fsm_queue *q) {
-    struct fsm_queue **at = &f->queues_kept;
-
-    ASSERT(!q->kept);
-    while (*at && strcmp((*at)->name, q->name) < 0)
-        at = &(*at)->next;
-    q->next = *at;
-    *at = q;
-    q->kept = true;
-    f->queues_kept_count++;
-}
-
-void queue_unkeep(struct fsm *f, struct fsm_queue *q) {
-    struct fsm_queue **at = &f->queues_kept;
-
-    ASSERT(q->kept);
-    while (*at != q)
-        at = &(*at)->next;
-    *at = q->next;
-    q->next = NULL;
-    q->kept = false;
-    f->queues_kept_count--;
-}
-
 int queues_load(struct fsm *f, struct slice key, struct slice value) {
     const struct slice name = record_key_name(key);
     struct fsm_queue_limits l;
@@ -114,9 +90,8 @@ int queues_load(struct fsm *f, struct slice key, struct slice value) {
     if (record_decode(&record_shape_queue, value, &rec, &at) < 0)
         return ERR_CORRUPT;
     l = queue_limits_of(&rec);
-    if (name.len == 0 || name.len > FSM_QUEUE_BYTES_MAX || memchr(name.data, 0, name.len) ||
-        !queue_limits_ok(&l) || !queue_limits_any(&l) || rec.rate_part < 0 ||
-        !fsm_notify_rule_ok(rec.notify) ||
+    if (!queues_is_name(name) || !queue_limits_ok(&l) || !queue_limits_any(&l) ||
+        rec.rate_part < 0 || !fsm_notify_rule_ok(rec.notify) ||
         rec.rate_parts.len != (l.rate_starts > 0 ? 4 * FSM_QUEUE_RATE_SLOTS : 0))
         return ERR_CORRUPT;
     q = queues_of(f, name);
@@ -129,7 +104,8 @@ int queues_load(struct fsm *f, struct slice key, struct slice value) {
     q->ended = (struct fsm_queue_ended){
         .counted_index = rec.counted_index, .jobs = rec.ended, .bytes = rec.ended_bytes};
     retention_learn_queue(f, &l);
-    queue_keep(f, q);
+    q->kept = true;
+    f->queues_kept_count++;
     return 0;
 }
 

@@ -1,7 +1,7 @@
 /* Tracks the queues and their limit keys, counts their jobs and evaluates their limits.
  *
- * A queue is in memory while it has a record or an unfinished job. A key is in memory while it has
- * an unfinished job or a circuit. See queues.h. Thread: the loop. */
+ * A queue is in memory while it has a record, a paused task or an unfinished job. A key is in
+ * memory while it has an unfinished job or a circuit. See queues.h. Thread: the loop. */
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/queues/queues_internal.h"
 
@@ -10,10 +10,6 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <xxhash.h>
-
-static struct fsm_queue *queue_get(const struct fsm *f, struct slice name) {
-    return bytesmap_get(&f->queues, name);
-}
 
 static void queue_free(struct fsm_queue *q) {
     ASSERT(q->keys.count == 0);
@@ -36,7 +32,7 @@ char *queues_text(struct slice s) {
 }
 
 struct fsm_queue *queues_of(struct fsm *f, struct slice name) {
-    struct fsm_queue *q = queue_get(f, name);
+    struct fsm_queue *q = bytesmap_get(&f->queues, name);
 
     if (q)
         return q;
@@ -58,7 +54,7 @@ struct fsm_queue *queues_of(struct fsm *f, struct slice name) {
 }
 
 void queues_drop_idle(struct fsm *f, struct fsm_queue *q) {
-    if (q->jobs > 0 || q->kept)
+    if (q->jobs > 0 || q->kept || q->paused_tasks > 0)
         return;
     ASSERT(!q->open);
     (void) bytesmap_del(&f->queues, slice_of(q->name, strlen(q->name)));
@@ -145,7 +141,7 @@ int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec)
     q->jobs++;
     r = requirements_enter(f, j, j->lane);
     if (r == 0)
-        backlogs_of(j)->jobs++;
+        fsm_backlog_of(j)->jobs++;
     return r;
 }
 
@@ -178,7 +174,7 @@ void queues_count(struct fsm *f, struct fsm_job *j, Chronos__V1__JobState from,
     q->pending += (uint64_t) (to == S_PENDING) - (uint64_t) (from == S_PENDING);
     q->tally->pending += (uint64_t) (to == S_PENDING) - (uint64_t) (from == S_PENDING);
     q->tally->running += (uint64_t) (to == S_RUNNING) - (uint64_t) (from == S_RUNNING);
-    backlogs_of(j)->running += (uint64_t) (to == S_RUNNING) - (uint64_t) (from == S_RUNNING);
+    fsm_backlog_of(j)->running += (uint64_t) (to == S_RUNNING) - (uint64_t) (from == S_RUNNING);
     if (to == S_RUNNING || from == S_RUNNING)
         ready_queues_running(f, j, to == S_RUNNING ? 1 : -1);
 }
@@ -237,8 +233,13 @@ enum fsm_queue_wait fsm_queue_waits(const struct fsm *f, const struct fsm_job *j
     const struct fsm_lane *l = j->lane;
     uint32_t per_key = l->key ? l->queue->limits.max_running_per_key : 0;
     enum fsm_queue_wait w = queues_open_at(f, l->queue, now_ms, 0, ret_until_ms);
+    const struct fsm_backlog *b = fsm_backlog_of(j);
     int64_t again_ms;
 
+    if (w != FSM_QUEUE_PAUSED && b->paused) {
+        *ret_until_ms = b->paused_until_ms;
+        return FSM_QUEUE_TASK_PAUSED;
+    }
     if (w != FSM_QUEUE_PAUSED && fsm_circuit_open(l) &&
         (l->circuit->probes > 0 || l->circuit->probe_ms > now_ms - f->clock_steps_ms)) {
         *ret_until_ms = l->circuit->probes > 0 ? 0 : l->circuit->probe_ms + f->clock_steps_ms;
@@ -257,7 +258,7 @@ enum fsm_queue_wait fsm_queue_waits(const struct fsm *f, const struct fsm_job *j
 
 const struct fsm_queue *fsm_queue_find(const struct fsm *f, const char *name) {
     ASSERT(f);
-    return queue_get(f, slice_of(name, strlen(name)));
+    return bytesmap_get(&f->queues, slice_of(name, strlen(name)));
 }
 
 const struct fsm_queue *fsm_queue_next(const struct fsm *f, size_t *pos) {

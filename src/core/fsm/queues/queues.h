@@ -8,7 +8,7 @@
  * start. A group whose jobs no free worker can take is "parked". A closed queue, closed lane or
  * parked group leaves the tree as a whole, so it delays no other job. The next job to start is the
  * first job of the first group of the first lane of the first queue. Finding, adding and removing a
- * job take O(log n) time.
+ * job take O(log n) time. The groups of a paused task are in no tree at all.
  *
  * The queue with the oldest next job comes first. Within a queue, the lane with the oldest job
  * comes first. In a fair queue, the lane with the fewest running jobs comes first, and among those
@@ -25,6 +25,8 @@
 #include "base/order.h"
 
 #define FSM_QUEUES_MAX 1000 /* queues that have settings */
+#define FSM_TASK_PAUSE_LEVEL 7
+#define FSM_TASK_PAUSES_MAX 1000 /* in all queues together */
 #define FSM_QUEUE_BYTES_MAX 128
 #define FSM_LIMIT_KEY_BYTES_MAX 128
 #define FSM_UNIQUE_KEY_BYTES_MAX 128
@@ -87,7 +89,7 @@ struct fsm_queue_rate {
 struct fsm_group {
     struct order_node node; /* in `tree` */
     /* The tree that contains this group: its lane's `groups`, or a tree of parked groups. It is
-     * NULL if the group has no ready job. */
+     * NULL if the group has no ready job, or if its task is paused. */
     struct order_tree *tree;
     struct order_tree ready; /* the ready jobs, linked by fsm_job.line */
     struct fsm_lane *lane;
@@ -133,7 +135,7 @@ struct fsm_lane {
     /* The value of the counter fsm.turns when the lane last started a job. A fair queue uses it to
      * serve its lanes round-robin. */
     uint64_t turn;
-    uint32_t ready;    /* pending jobs that are not held back (fsm_job.holds is 0) */
+    uint32_t ready;    /* pending jobs that have no hold, and whose task is not paused */
     uint32_t pinned;   /* those of them that are pinned to a worker */
     uint32_t admitted; /* the others that the lane's limits would allow to start (demand.c) */
     bool open;
@@ -148,6 +150,11 @@ struct fsm_backlog {
     uint64_t scheduled, retrying; /* pending jobs with these values of WaitReason */
     /* The ready jobs, in the order in which they became ready, linked by worker_next. */
     struct fsm_job *first, *last;
+    bool paused; /* the remaining fields are valid only if this is true (task_pauses.c) */
+    int64_t paused_until_ms;
+    char *pause_reason;      /* owned */
+    struct order_node pause; /* in task_pauses */
+    struct fsm_queue *queue;
 };
 
 struct fsm_queue {
@@ -157,7 +164,6 @@ struct fsm_queue {
     struct fsm_lane plain;   /* jobs without a key */
     char *name;              /* owned */
     struct fsm_tally *tally; /* never NULL */
-    struct fsm_queue *next;  /* list of the queues that have settings, sorted by name */
     uint64_t jobs, pending;
     uint64_t batches;      /* pending jobs that do not count toward max_pending */
     uint64_t rate_limited; /* ready jobs in excess of fsm_lane_rate.left, summed over the lanes */
@@ -166,7 +172,8 @@ struct fsm_queue {
     struct order_tree blockers;
     uint32_t running, proposed;
     uint32_t pinned_running;
-    uint32_t open_circuits;
+    uint32_t open_circuits, paused_tasks;
+    int64_t task_resumed_ms;     /* when this node last saw a task resume, in steady time */
     uint64_t admitted;           /* the sum over its lanes */
     struct fsm_backlog commands; /* the jobs that are not tasks */
     struct bytesmap tasks;       /* name -> struct fsm_backlog, owned */
@@ -212,7 +219,7 @@ void fsm_key_rates_advance(struct fsm *f, int64_t now_ms);
 
 /* ---- queries --------------------------------------------------------------------------------- */
 
-/* Returns the queue @name, or NULL if it has neither settings nor unfinished jobs. */
+/* Returns the queue @name, or NULL if it has no settings, paused tasks or unfinished jobs. */
 const struct fsm_queue *fsm_queue_find(const struct fsm *f, const char *name);
 /* Returns the next queue in no particular order, or NULL. *@pos must initially be 0. */
 const struct fsm_queue *fsm_queue_next(const struct fsm *f, size_t *pos);
@@ -224,9 +231,12 @@ size_t fsm_queues_list(const struct fsm *f, const char *after, const struct fsm_
 uint64_t fsm_backlog_hash(const char *queue, struct slice task);
 /* Returns the next backlog of @q, or NULL at the end. *@pos must initially be 0. */
 const struct fsm_backlog *fsm_backlog_next(const struct fsm_queue *q, size_t *pos);
-/* Returns the sum of the backlogs of @q. Its `first` is the job that has been ready longest. */
-struct fsm_backlog fsm_backlog_total(const struct fsm_queue *q);
-/* Returns the number of pending jobs that are not held back, whatever their enum fsm_place. */
+/* Returns the sum of the backlogs of @q. Its `first` is the job that has been ready longest. Unless
+ * @with_paused is true, `first` and `ready` omit the paused tasks. */
+struct fsm_backlog fsm_backlog_total(const struct fsm_queue *q, bool with_paused);
+/* Returns the backlog of the unfinished job @j. */
+struct fsm_backlog *fsm_backlog_of(const struct fsm_job *j);
+/* Returns the number of pending jobs that have no hold and no paused task, in any fsm_place. */
 uint64_t fsm_ready_count(const struct fsm *f);
 /* fsm_ready_first() returns the next ready job, without checking time-based limits.
  * fsm_ready_after() returns the job after @j in its group. Both return NULL if there is none. */
@@ -257,6 +267,7 @@ size_t fsm_circuits_list(const struct fsm_queue *q, const struct fsm_lane **ret,
 enum fsm_queue_wait {
     FSM_QUEUE_OPEN,
     FSM_QUEUE_PAUSED,
+    FSM_QUEUE_TASK_PAUSED,
     FSM_QUEUE_MAX_RUNNING,
     FSM_QUEUE_MAX_PER_KEY,
     FSM_QUEUE_RATE,

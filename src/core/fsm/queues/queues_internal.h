@@ -3,8 +3,9 @@
 
 #include "core/fsm/queues/queues_shared.h"
 
-#define CIRCUITS_KEY 'c'  /* first byte of a circuit record's key */
-#define KEY_RATES_KEY 'r' /* first byte of the key of a limit key's window */
+#define CIRCUITS_KEY 'c'    /* first byte of a circuit record's key */
+#define KEY_RATES_KEY 'r'   /* first byte of the key of a limit key's window */
+#define TASK_PAUSES_KEY 'P' /* first byte of the key of a task's pause */
 
 /* ---- circuits.c -------------------- */
 
@@ -45,11 +46,15 @@ void key_rates_free_all(struct fsm *f);
 
 /* ---- queues.c -------------------- */
 
+/* Returns true if @name can name a queue or a task. */
+static inline bool queues_is_name(struct slice name) {
+    return name.len > 0 && name.len <= FSM_QUEUE_BYTES_MAX && !memchr(name.data, 0, name.len);
+}
 /* Returns a zero-terminated copy of @s, or NULL if out of memory. */
 char *queues_text(struct slice s) _must_check_;
 /* Returns the queue @name, creating it if necessary. Returns NULL if out of memory. */
 struct fsm_queue *queues_of(struct fsm *f, struct slice name) _must_check_;
-/* Frees @q if it has neither jobs nor a record. */
+/* Frees @q if it has no jobs, no record and no paused task. */
 void queues_drop_idle(struct fsm *f, struct fsm_queue *q);
 /* Returns the lane of @q for @key, creating it if necessary. Returns NULL if out of memory. */
 struct fsm_lane *queues_lane_of(struct fsm *f, struct fsm_queue *q, struct slice key) _must_check_;
@@ -82,9 +87,6 @@ bool queue_limits_ok(const struct fsm_queue_limits *l);
 bool queue_limits_any(const struct fsm_queue_limits *l);
 int queue_record_put(struct fsm *f, const struct fsm_queue *q, struct record_queue *rec,
                      struct overlay_entry *e) _must_check_;
-/* These functions add @q to, and remove it from, the list of queues that have a record. */
-void queue_keep(struct fsm *f, struct fsm_queue *q);
-void queue_unkeep(struct fsm *f, struct fsm_queue *q);
 /* Loads a queue's record for fsm_open. Returns 0, ERR_CORRUPT or -ENOMEM. */
 int queues_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
 bool queues_match(const struct fsm *f, struct slice key, struct slice value);
@@ -97,9 +99,12 @@ void ready_queues_running(struct fsm *f, struct fsm_job *j, int by);
 void ready_queues_refresh_lane(struct fsm *f, struct fsm_lane *l);
 /* Removes @c from the circuits that are cooling down. The caller must then refresh its lane. */
 void ready_queues_end_cooldown(struct fsm *f, struct fsm_circuit *c);
+/* Updates the position of @g after its first job has changed, or its task was paused or resumed. If
+ * the group is parked because no worker can take its jobs, it stays parked. */
+void ready_queues_refresh_group(struct fsm *f, struct fsm_group *g);
 /* Moves @g, which has ready jobs, to its lane's groups or to a parked tree of its requirement. */
 void ready_queues_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to);
-/* Recomputes the counters and asserts that they match. Returns the number of ready jobs. */
+/* Recomputes the counters and asserts that they match. Returns fsm_ready_count(). */
 uint64_t ready_queues_check(const struct fsm *f);
 
 /* ---- requirements.c -------------------- */
@@ -116,10 +121,20 @@ struct fsm_group *requirements_group(const struct fsm_requirement *q, const stru
 void requirements_group_unparked(struct fsm_requirement *q);
 void requirements_free_all(struct fsm *f);
 
+/* ---- task_pauses.c -------------------- */
+
+int task_pauses_set(struct fsm *f, const struct apply *a, const struct item_set_queue *s,
+                    struct fsm_result *res) _must_check_;
+/* Loads a record for fsm_open. Returns 0, ERR_CORRUPT or -ENOMEM. */
+int task_pauses_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
+bool task_pauses_match(const struct fsm *f, struct slice key, struct slice value);
+
 /* ---- backlogs.c -------------------- */
 
 /* Returns the backlog of @task in @q, and adds it if necessary. Returns NULL if out of memory. */
 struct fsm_backlog *backlogs_open(struct fsm_queue *q, struct slice task) _must_check_;
-/* Removes @j from its backlog, and frees the backlog of a task that has no other job. */
+/* Removes @j from its backlog, and frees the backlog of a task that has no job or pause left. */
 void backlogs_leave(const struct fsm_job *j);
+/* Pauses or resumes @b, and visits each of its ready jobs. Frees @b if it is then idle. */
+void backlogs_set_paused(struct fsm *f, struct fsm_backlog *b, bool paused);
 void backlogs_free(struct fsm_queue *q);

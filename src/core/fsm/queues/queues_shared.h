@@ -55,11 +55,16 @@ int requirements_change(struct fsm *f, struct fsm_job *j) _must_check_;
 /* Invalidates the matches of all requirements. */
 void requirements_workers_changed(struct fsm *f);
 
+/* ---- task_pauses.c -------------------- */
+
+/* Returns the timestamp at which the next pause of a task expires, or INT64_MAX. */
+int64_t task_pauses_due_ms(const struct fsm *f);
+int task_pauses_expire(struct fsm *f, const struct apply *a) _must_check_;
+
 /* ---- backlogs.c -------------------- */
 
-struct fsm_backlog *backlogs_of(const struct fsm_job *j);
-void backlogs_add_ready(struct fsm_job *j);
-void backlogs_remove_ready(struct fsm_job *j);
+void backlogs_add_ready(struct fsm *f, struct fsm_job *j);
+void backlogs_remove_ready(struct fsm *f, struct fsm_job *j);
 /* Sorts the ready jobs by the time at which they became ready. Call this after loading all jobs. */
 void backlogs_loaded(struct fsm *f);
 /* Asserts that the backlogs of @q are consistent, and returns the number of their ready jobs. */

@@ -1,6 +1,6 @@
 /* Maintains the tree of ready jobs. See queues.h for the terms lane, group, open and parked.
  *
- * Invariants: a group that has ready jobs is either in its lane's tree or parked. A lane is open,
+ * Invariants: a group that has ready jobs is in its lane's tree, parked or paused. A lane is open,
  * which means that it is in its queue's tree, if it has a group that is not parked and its per-key
  * limits and its circuit allow another job. A queue is open if it has an open lane and no limit
  * closes it. Limits that expire with time are checked only when a lane or queue is next. Thread:
@@ -76,7 +76,7 @@ void ready_queues_refresh_lane(struct fsm *f, struct fsm_lane *l) {
     queue_refresh(f, l->queue);
 }
 
-/* Moves the group @g into the tree @to, which is NULL if the group has no ready job. */
+/* Moves the group @g into the tree @to, which is NULL if no job of the group may start. */
 void ready_queues_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to) {
     struct order_tree *from = g->tree, *in_lane = &g->lane->groups;
 
@@ -97,12 +97,11 @@ void ready_queues_move_group(struct fsm *f, struct fsm_group *g, struct order_tr
         ready_queues_refresh_lane(f, g->lane);
 }
 
-/* Updates the position of the group @g after its first job has changed. If the group is parked
- * because no worker can take its jobs, it stays parked. */
-static void group_refresh(struct fsm *f, struct fsm_group *g) {
+void ready_queues_refresh_group(struct fsm *f, struct fsm_group *g) {
+    const bool may_start = g->ready.first && !fsm_backlog_of(JOB_OF(g->ready.first))->paused;
     struct order_tree *to = g->tree ? g->tree : &g->lane->groups;
 
-    ready_queues_move_group(f, g, g->ready.first ? to : NULL);
+    ready_queues_move_group(f, g, may_start ? to : NULL);
 }
 
 static void group_remove(struct fsm *f, struct fsm_job *j) {
@@ -113,7 +112,7 @@ static void group_remove(struct fsm *f, struct fsm_job *j) {
     if (g->requirement)
         g->requirement->ready--;
     if (was_first)
-        group_refresh(f, g);
+        ready_queues_refresh_group(f, g);
 }
 
 void ready_queues_end_cooldown(struct fsm *f, struct fsm_circuit *c) {
@@ -163,7 +162,7 @@ void ready_queues_add(struct fsm *f, struct fsm_job *j) {
     if (j->group->requirement)
         j->group->requirement->ready++;
     if (j->group->ready.first == &j->line)
-        group_refresh(f, j->group);
+        ready_queues_refresh_group(f, j->group);
 }
 
 static void count_proposed(struct fsm_lane *l, int by) {
@@ -289,7 +288,7 @@ bool fsm_ready_queues_return_earlier(struct fsm *f, size_t most) {
 /* ---- queries --------------------------------------------------------------------------------- */
 
 uint64_t fsm_ready_count(const struct fsm *f) {
-    return f->counts[S_PENDING] - f->held;
+    return f->counts[S_PENDING] - f->held - f->paused_ready;
 }
 
 const struct fsm_job *fsm_ready_first(const struct fsm *f) {

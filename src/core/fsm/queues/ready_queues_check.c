@@ -20,8 +20,8 @@ static uint64_t check_group(const struct fsm *f, const struct fsm_group *g) {
         ASSERT(seqmap_get(&f->jobs, j->seq) == j);
     }
     ASSERT(g->ready.last == prev);
-    ASSERT((ready > 0) == (g->tree != NULL));
-    ASSERT(ready == 0 || g->node.tie == g->ready.first->tie);
+    ASSERT((prev && !fsm_backlog_of(JOB_OF(g->ready.first))->paused) == (g->tree != NULL));
+    ASSERT(!g->tree || g->node.tie == g->ready.first->tie);
     return ready;
 }
 
@@ -92,7 +92,7 @@ static void check_queue(const struct fsm *f, const struct fsm_queue *q, struct s
         jobs += l->jobs;
         rate_limited += key_rates_excess(l);
     }
-    ASSERT(q->kept || jobs > 0);
+    ASSERT(q->kept || jobs > 0 || q->paused_tasks > 0);
     ASSERT(rate_limited == q->rate_limited);
     ASSERT(running == q->running && proposed == q->proposed && jobs == q->jobs);
     ASSERT(!q->open || q->lanes.first);
@@ -124,5 +124,5 @@ uint64_t ready_queues_check(const struct fsm *f) {
     ASSERT(s.running == f->counts[S_RUNNING]);
     return s.ready + s.proposed + check_requirements(f, &f->requirements.by_key) +
            check_requirements(f, &f->requirements.limited) +
-           count_in(&f->earlier_jobs, FSM_PLACE_EARLIER);
+           count_in(&f->earlier_jobs, FSM_PLACE_EARLIER) - f->paused_ready;
 }

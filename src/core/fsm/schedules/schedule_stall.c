@@ -325,6 +325,12 @@ static int64_t scale_up_ms(const struct fsm *f) {
 static bool is_paused(const struct fsm *f, const struct apply *a, int64_t since_ms) {
     const struct record_schedule *rec = &f->work->rec;
 
+    for (size_t i = 0; f->paused_tasks > 0 && i < f->work->open_count; i++) {
+        const struct fsm_job *j = seqmap_get(&f->jobs, f->work->open[i]);
+
+        if (j && j->lane && fsm_backlog_of(j)->paused && (!rec->workflow || waits_for_queue(j)))
+            return true;
+    }
     return schedule_paused_at(f, rec, a->now_ms) ||
            schedule_paused_at(f, rec, since_ms + f->clock_steps_ms) ||
            any_queue(f, fsm_queue_paused, a->now_ms);

@@ -138,7 +138,9 @@ void explain_add_action(struct explanation *x, Chronos__V1__SuggestedAction *act
         if (strcmp(x->actions[i]->command, action->command) == 0)
             return;
     x->actions[x->response.n_actions++] = action;
-    if (action->target)
+    if (action->target && action->target->queue[0] != '\0') /* the target is a task */
+        explain_relate(x, "queue", action->target->queue);
+    else if (action->target)
         explain_relate(x, action->target->kind, action->target->id);
 }
 

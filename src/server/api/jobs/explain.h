@@ -25,6 +25,7 @@
 #define EXPLAIN_DETAILS_MAX 40
 #define EXPLAIN_RELATED_MAX 16
 #define EXPLAIN_ACTIONS_MAX 3
+#define EXPLAIN_WAITING_MAX 100
 #define SITUATION(x) CHRONOS__V1__SITUATION__SITUATION_##x
 
 /* An explanation under construction. Its strings are valid until the call's callback returns. */
@@ -35,6 +36,7 @@ struct explanation {
     char *details[EXPLAIN_DETAILS_MAX];
     Chronos__V1__ObjectRef *related[EXPLAIN_RELATED_MAX];
     Chronos__V1__SuggestedAction *actions[EXPLAIN_ACTIONS_MAX];
+    char *waiting[EXPLAIN_WAITING_MAX];
     size_t causes_count; /* the number of details that describe a failure */
     bool headline_only;  /* details that are expensive to compute may be omitted */
     bool out_of_memory;

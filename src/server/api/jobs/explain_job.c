@@ -13,7 +13,9 @@
 
 #include <string.h>
 
-#define EXIT_NOT_FOUND 127 /* from a shell that did not find a program */
+#define EXIT_NOT_FOUND 127   /* from a shell that did not find a program */
+#define WAITING_NAMED_MAX 10 /* in the text */
+#define WAITING_COUNTED_MAX 10000
 #define REASON(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
 #define STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 
@@ -298,6 +300,32 @@ static void add_omitted_inputs(struct explanation *x, uint64_t seq) {
                        explain_redact(x, explain_id(x, omitted.seqs[0])));
 }
 
+/* Lists the dependents of the unfinished job @j, and then the later jobs with its unique key. */
+static void add_waiting_jobs(struct explanation *x, const struct fsm_job *j) {
+    const struct fsm *f = replica_fsm(x->call->api->replica);
+    const uint64_t *seqs;
+    const size_t dependents = fsm_after_dependents(f, j->seq, &seqs);
+    const char *names = "";
+    uint32_t n = 0;
+
+    for (; n < WAITING_COUNTED_MAX && (n < dependents || (j = fsm_unique_next_waiting(f, j)));
+         n++) {
+        if (n < EXPLAIN_WAITING_MAX) /* packing does not modify the id */
+            x->waiting[x->response.n_waiting_job_ids++] = (char *) (uintptr_t) explain_redact(
+                x, explain_id(x, n < dependents ? seqs[n] : j->seq));
+        if (n < WAITING_NAMED_MAX)
+            names = explain_text(x, "%s%s%s (%s)", names, n > 0 ? ", " : "", x->waiting[n],
+                                 n < dependents ? "dependency" : "unique key");
+    }
+    x->response.waiting_job_ids = x->waiting;
+    x->response.waiting_job_count = n;
+    x->response.dependent_count = (uint32_t) MIN(dependents, (size_t) n);
+    if (n > 0)
+        explain_detail(x, "It blocks %s%s%s %s", n == WAITING_COUNTED_MAX ? "at least " : "",
+                       explain_count(x, n, "job"), n > WAITING_NAMED_MAX ? ", including" : ":",
+                       names);
+}
+
 bool explain_job(struct explanation *x, uint64_t seq) {
     struct api *a = x->call->api;
     struct fsm *f = replica_fsm(a->replica);
@@ -338,6 +366,8 @@ bool explain_job(struct explanation *x, uint64_t seq) {
                        explain_time(x, rec->tick_s * 1000));
     if (rec->retry_of != 0)
         explain_detail(x, "It is a retry of %s", explain_id(x, rec->retry_of));
+    if (j && !x->headline_only)
+        add_waiting_jobs(x, j);
     explain_relate(x, "schedule", rec->schedule);
     explain_relate(x, "worker", rec->worker_id);
     return true;

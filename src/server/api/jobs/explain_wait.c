@@ -181,6 +181,24 @@ static void state_key_rate(const struct waiting *w, int64_t until_ms) {
     explain_suggest(x, "To raise the limit", ACTION(RAISE_KEY_RATE_LIMIT), l->queue->name);
 }
 
+static void state_task_pause(struct explanation *x, const struct fsm_backlog *b) {
+    Chronos__V1__SuggestedAction *resume =
+        diagnosis_action(&x->call->api->scratch, ACTION(RESUME_TASK), "To resume the task",
+                         explain_text(x, "%s --task %s", b->queue->name, b->task), 0);
+
+    explain_state(x, SITUATION(TASK_PAUSED), "is waiting because task %s is paused in queue %s",
+                  b->task, b->queue->name);
+    if (b->paused_until_ms > 0)
+        explain_detail(x, "The pause ends at %s", explain_time(x, b->paused_until_ms));
+    if (b->pause_reason[0] != '\0')
+        explain_detail(x, "Reason: %s", b->pause_reason);
+    if (resume) {
+        resume->target->id = b->task;
+        resume->target->queue = b->queue->name;
+    }
+    explain_add_action(x, resume);
+}
+
 static bool state_queue_limit(const struct waiting *w) {
     const struct fsm_queue *q = w->job->lane->queue;
     struct explanation *x = w->x;
@@ -194,6 +212,9 @@ static bool state_queue_limit(const struct waiting *w) {
         if (until_ms > 0)
             explain_detail(x, "The pause ends at %s", explain_time(x, until_ms));
         explain_suggest(x, "To resume the queue", ACTION(RESUME_QUEUE), q->name);
+        return true;
+    case FSM_QUEUE_TASK_PAUSED:
+        state_task_pause(x, fsm_backlog_of(w->job));
         return true;
     case FSM_QUEUE_CIRCUIT:
         state_circuit(w, until_ms);

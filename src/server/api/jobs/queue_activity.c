@@ -107,6 +107,9 @@ static Chronos__V1__Activity *activity_of(struct activity_reader *x, const char 
         m->ready = b->ready;
         m->scheduled = b->scheduled;
         m->retrying = b->retrying;
+        m->paused = b->paused;
+        m->paused_until_ms = b->paused ? b->paused_until_ms : 0;
+        m->pause_reason = b->paused ? b->pause_reason : m->pause_reason;
         m->blocked = m->pending - b->ready - b->scheduled - b->retrying;
         m->oldest_ready_ms = b->first ? b->first->ready_ms + fsm_clock_steps_ms(replica_fsm(r)) : 0;
     }
@@ -157,8 +160,8 @@ static int add_tasks(struct activity_reader *x, const struct fsm_queue *q,
     }
     while (end < x->count && strcmp(x->rows[end]->queue, queue->name) == 0)
         end++;
-    queue->tasks =
-        allocate(x, (end - first + UNRECORDED_TASKS_MAX) * sizeof(Chronos__V1__Activity *));
+    queue->tasks = allocate(x, (end - first + UNRECORDED_TASKS_MAX + queue->paused_tasks) *
+                                   sizeof(Chronos__V1__Activity *));
     if (!queue->tasks)
         return -ENOMEM;
     for (size_t i = first; i < end; i++) {
@@ -170,7 +173,8 @@ static int add_tasks(struct activity_reader *x, const struct fsm_queue *q,
             return -ENOMEM;
     }
     for (size_t pos = 0; q && (b = fsm_backlog_next(q, &pos)); x->work++) {
-        if (!b->task || u64map_get(&h->rows, b->hash) || ++unrecorded > UNRECORDED_TASKS_MAX)
+        if (!b->task || u64map_get(&h->rows, b->hash) ||
+            (!b->paused && ++unrecorded > UNRECORDED_TASKS_MAX))
             continue;
         queue->tasks[queue->n_tasks] = activity_of(x, b->task, NULL, b);
         if (!queue->tasks[queue->n_tasks++])
@@ -209,7 +213,8 @@ static void add_workers(struct activity_reader *x, Chronos__V1__Queue *queue, bo
 int queue_activity_add(struct activity_reader *x, Chronos__V1__Queue *queue) {
     const struct history *h = history_of(x->api->replica);
     const struct fsm_queue *q = fsm_queue_find(replica_fsm(x->api->replica), queue->name);
-    const struct fsm_backlog total = q ? fsm_backlog_total(q) : (struct fsm_backlog){0};
+    const struct fsm_backlog total =
+        q ? fsm_backlog_total(q, /* with_paused= */ true) : (struct fsm_backlog){0};
     const struct history_row *row =
         u64map_get(&h->rows, fsm_backlog_hash(queue->name, slice_of_text("")));
 

@@ -86,6 +86,7 @@ static int view_of(struct api *a, const char *name, size_t circuits_max, struct 
         return 0;
     v->queue.running = q->running;
     v->queue.pending = q->pending;
+    v->queue.paused_tasks = q->paused_tasks;
     v->queue.demand = fsm_queue_demand(f, q, replica_wall(a->replica).ms);
     v->queue.scaling = queue_health_is_scaling(a->replica, q);
     v->settings.scale_up_within_ms = l->scale_up_within_ms;
@@ -117,9 +118,37 @@ static int view_of(struct api *a, const char *name, size_t circuits_max, struct 
     return 0;
 }
 
+/* Adds the activity and the tasks for @period to @queue. Returns 0 or -ENOMEM. */
+static int add_activity(struct api *a, Chronos__V1__ActivityPeriod period,
+                        Chronos__V1__Queue *queue) {
+    struct activity_reader *x = queue_activity_begin(a, period);
+
+    return x ? queue_activity_add(x, queue) : -ENOMEM;
+}
+
 /* ---- changes --------------------------------------------------------------------------------- */
 
+/* The object of a change. */
+struct target {
+    char queue[FSM_QUEUE_BYTES_MAX + 1];
+    char task[FSM_TALLY_TASK_BYTES_MAX + 1]; /* "" for the queue itself */
+};
+
+/* Returns a sentence if a name in @t may be misspelled, and NULL otherwise. */
+static const char *task_warning(struct api *a, const struct target *t, bool has_changed) {
+    const struct fsm_queue *q = fsm_queue_find(replica_fsm(a->replica), t->queue);
+    const struct fsm_backlog *b = q ? bytesmap_get(&q->tasks, slice_of_text(t->task)) : NULL;
+
+    if (has_changed && (!b || b->jobs > 0 || u64map_get(&history_of(a->replica)->rows, b->hash)))
+        return NULL;
+    return arena_printf(&a->scratch, "task %s %s in queue %s; check both names", t->task,
+                        has_changed ? "is now paused, but has no unfinished or recent jobs"
+                                    : "was not paused",
+                        t->queue);
+}
+
 static void on_changed(struct api_call *call, const struct replica_proposed *res) {
+    const struct target *t = call->data;
     const struct fsm_result *result = api_result(call, res);
     Chronos__V1__SetQueueResponse resp = CHRONOS__V1__SET_QUEUE_RESPONSE__INIT;
     struct view v;
@@ -132,12 +161,16 @@ static void on_changed(struct api_call *call, const struct replica_proposed *res
         api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason);
         return;
     }
-    r = view_of(call->api, call->data, CIRCUITS_SHOWN, &v);
+    r = view_of(call->api, t->queue, CIRCUITS_SHOWN, &v);
+    if (r == 0 && t->task[0])
+        r = add_activity(call->api, CHRONOS__V1__ACTIVITY_PERIOD__ACTIVITY_PERIOD_HOUR, &v.queue);
     if (r < 0) {
         api_fail_read(call, "a queue", r);
         return;
     }
-    warning = (char *) (uintptr_t) cron_rpc_queue_warning(call->api, call->data); /* only read */
+    warning = (char *) (uintptr_t) (t->task[0] ? task_warning(call->api, t,
+                                                              result->changed) /* only read */
+                                               : cron_rpc_queue_warning(call->api, t->queue));
     resp.warnings = &warning;
     resp.n_warnings = warning != NULL;
     resp.queue = &v.queue;
@@ -160,15 +193,24 @@ static bool reject_dot_name(struct api_call *call, const char *name) {
 
 static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    struct target *t;
 
+    if (body->paused_until_ms != 0 &&
+        body->paused_until_ms <= replica_wall(call->api->replica).ms) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "until_ms: must be in the future, or 0 to pause until resumed");
+        return;
+    }
     if (reject_dot_name(call, body->name))
         return;
-    call->data = strdup(body->name);
+    call->data = t = malloc(sizeof(*t));
     call->data_free = free;
-    if (!call->data) {
+    if (!t) {
         api_fail_memory(call);
         return;
     }
+    (void) snprintf(t->queue, sizeof(t->queue), "%s", body->name);
+    (void) snprintf(t->task, sizeof(t->task), "%s", body->task);
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_QUEUE;
     cmd.set_queue = body;
     /* The proposal is not retried, because a duplicate could undo another client's later change. */
@@ -260,11 +302,6 @@ void handle_pause_queue(struct api_call *call, void *request) {
     const Chronos__V1__PauseQueueRequest *req = request;
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
 
-    if (req->until_ms != 0 && req->until_ms <= replica_wall(call->api->replica).ms) {
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "until_ms: must be in the future, or 0 to pause until resumed");
-        return;
-    }
     body.name = req->name;
     body.fields = PAUSE_BIT;
     body.paused = true;
@@ -282,6 +319,27 @@ void handle_resume_queue(struct api_call *call, void *request) {
     propose(call, &body);
 }
 
+void handle_pause_task(struct api_call *call, void *request) {
+    const Chronos__V1__PauseTaskRequest *req = request;
+    Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+
+    body.name = req->name;
+    body.task = req->task;
+    body.paused = true;
+    body.paused_until_ms = req->until_ms;
+    body.pause_reason = req->reason;
+    propose(call, &body);
+}
+
+void handle_resume_task(struct api_call *call, void *request) {
+    const Chronos__V1__ResumeTaskRequest *req = request;
+    Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+
+    body.name = req->name;
+    body.task = req->task;
+    propose(call, &body);
+}
+
 /* ---- reads ----------------------------------------------------------------------------------- */
 
 void handle_get_queue(struct api_call *call, void *request) {
@@ -290,11 +348,8 @@ void handle_get_queue(struct api_call *call, void *request) {
     struct view v;
     int r = view_of(call->api, req->name, CIRCUITS_SHOWN, &v);
 
-    if (r == 0 && req->period != 0) {
-        struct activity_reader *x = queue_activity_begin(call->api, req->period);
-
-        r = x ? queue_activity_add(x, &v.queue) : -ENOMEM;
-    }
+    if (r == 0 && req->period != 0)
+        r = add_activity(call->api, req->period, &v.queue);
     if (r < 0) {
         api_fail_read(call, "a queue", r);
         return;

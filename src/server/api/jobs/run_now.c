@@ -47,7 +47,7 @@ static uint64_t find_held_back(const struct run_now *x, struct replica *r) {
 
         if (j && j->holds == 0 && j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING &&
             (work.paused || fsm_queue_paused(j->lane->queue, replica_wall(r).ms) ||
-             fsm_circuit_open(j->lane)))
+             fsm_backlog_of(j)->paused || fsm_circuit_open(j->lane)))
             return j->seq;
     }
     return 0;
