@@ -40,6 +40,7 @@ MESSAGES: dict[str, dict[str, dict[str, Any]]] = {
         'delay_ms': {'type': 'int', 'range': [0, 31536000000], 'expected': 'must be 0 to 31,536,000,000 (365 days)'},
         'factor_milli': {'type': 'int', 'range': [1000, 100000], 'expected': 'must be 0 or 1,000 to 100,000'},
         'max_delay_ms': {'type': 'int', 'range': [0, 31536000000], 'expected': 'must be 0 to 31,536,000,000 (365 days)'},
+        'jitter_milli': {'type': 'int', 'range': [0, 1000], 'expected': 'must be at most 1,000'},
         'final_exit_codes': {'type': 'int', 'shape': 'list', 'range': [1, 255], 'max_items': 255, 'expected': 'must be 1 to 255'},
     },
     'Unique': {

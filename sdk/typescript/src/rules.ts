@@ -64,6 +64,7 @@ export const MESSAGES: Readonly<Record<string, Readonly<Record<string, FieldRule
         "delayMs": {"type": "int", "range": [0, 31536000000], "expected": "must be 0 to 31,536,000,000 (365 days)"},
         "factorMilli": {"type": "int", "range": [1000, 100000], "expected": "must be 0 or 1,000 to 100,000"},
         "maxDelayMs": {"type": "int", "range": [0, 31536000000], "expected": "must be 0 to 31,536,000,000 (365 days)"},
+        "jitterMilli": {"type": "int", "range": [0, 1000], "expected": "must be at most 1,000"},
         "finalExitCodes": {"type": "int", "shape": "list", "range": [1, 255], "maxItems": 255, "expected": "must be 1 to 255"},
     },
     "Unique": {

@@ -142,12 +142,14 @@ export interface Container {
 export interface Retry {
   /** The job is retried at most this many times after its first failure. 0 selects the default and does not disable retries: `retry: {times: 0}` runs a failing job three times in total. To disable retries, omit JobSpec.retry. The default is 2. Limits: at most 1,000. */
   times: number;
-  /** The first retry starts this many milliseconds after the failure. Every delay varies by up to 10%. The default is 10,000 (10 seconds). Limits: 0 to 31,536,000,000 (365 days). */
+  /** The first retry starts this many milliseconds after the failure. Every delay varies by up to 10%, unless jitterMilli is set. The default is 10,000 (10 seconds). Limits: 0 to 31,536,000,000 (365 days). */
   delayMs: number;
   /** Each delay is the previous one multiplied by this factor, in thousandths. 1000 keeps the delay constant. The default is 2,000. Limits: 0 or 1,000 to 100,000. */
   factorMilli: number;
   /** The delay stops growing at this many milliseconds. The value must not be less than delayMs. If it is unset and delayMs exceeds the default, delayMs is used. The default is 300,000 (5 minutes). Limits: 0 to 31,536,000,000 (365 days). */
   maxDelayMs: number;
+  /** Each delay is shortened at random by up to this share, in thousandths. 1000 selects any time up to the full delay. Limits: at most 1,000. It requires feature level 7. */
+  jitterMilli: number;
   /** The job is not retried after these exit codes. Code 75 (EX_TEMPFAIL) is retried even if it is listed. Limits: at most 255 elements; 1 to 255 each. */
   finalExitCodes: number[];
 }

@@ -49,7 +49,7 @@ struct jm_limits {
 struct jm_times {
     int64_t queue_ms, total_ms, at_ms, delay_ms, max_delay_ms;
     unsigned tries; /* in all; 0 = it is not tried again */
-    int64_t wait_ms, longest_ms, factor_milli;
+    int64_t wait_ms, longest_ms, factor_milli, jitter_milli;
     uint64_t final[4]; /* bits of exit codes */
 };
 

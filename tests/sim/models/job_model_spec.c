@@ -21,6 +21,7 @@ static void read_retry(const Chronos__V1__Retry *r, struct jm_times *t) {
     t->tries = (unsigned) or_default(r->times, 2) + 1;
     t->wait_ms = or_default(r->delay_ms, 10000);
     t->factor_milli = or_default(r->factor_milli, 2000);
+    t->jitter_milli = r->jitter_milli;
     t->longest_ms = or_default(r->max_delay_ms, MAX(t->wait_ms, 300000));
     for (size_t i = 0; i < r->n_final_exit_codes; i++)
         t->final[r->final_exit_codes[i] / 64 % 4] |= 1ULL << r->final_exit_codes[i] % 64;

@@ -96,6 +96,11 @@ static int64_t wait_of(const struct jm_job *j) {
     for (unsigned i = 1; i + j->extra_retries < j->failures && ms < j->spec.times.longest_ms; i++)
         ms = ms * j->spec.times.factor_milli / 1000;
     ms = MIN(ms, j->spec.times.longest_ms);
+    if (j->spec.times.jitter_milli > 0) {
+        const int64_t range_ms = ms * j->spec.times.jitter_milli / 1000;
+
+        return range_ms > 0 ? ms - (int64_t) rng_below(&rng, (uint64_t) range_ms) : ms;
+    }
     tenth = (int64_t) rng_below(&rng, 2001) - 1000; /* in ten-thousandths */
     return ms + ms * tenth / 10000;
 }

@@ -121,6 +121,11 @@ static void draw_retry(struct draft *d) {
     d->spec.retry = retry;
 }
 
+static void draw_retry_jitter(struct draft *d) {
+    draw_retry(d);
+    d->spec.retry->jitter_milli = rng_chance(d->rng, 500) ? 1000 : (uint32_t) between(d, 1, 999);
+}
+
 static void draw_queue_timeout(struct draft *d) {
     d->spec.queue_timeout_ms = rng_chance(d->rng, 500) ? 4 * d->lease_ms : between(d, 1, 1000);
 }
@@ -373,6 +378,7 @@ static const struct {
     {SIM_OPAQUE_FIELDS, NOT_BULK, 200, draw_mail_to},
     {SIM_REBOOTS, NOT_BULK, 200, draw_many_attempts},
     {SIM_TIMING, ANY_USE, 500, draw_retry},
+    {SIM_TIMING, ANY_USE, 100, draw_retry_jitter},
     {SIM_TIMING, ANY_USE, 110, draw_queue_timeout},
     {SIM_TIMING, ANY_USE, 120, draw_total_timeout},
     {SIM_TIMING, SUBMITS | SIM_JOB_IN_BULK, 150, draw_delay},

@@ -3,10 +3,11 @@
  * A job is retried only if it has a retry policy and its command failed, with an exit code that is
  * not marked as final, a signal, an error or a timeout. A report can forbid the retry or name its
  * delay. Attempts that were lost with their worker are limited separately, by max_attempts. The
- * delay grows exponentially up to a maximum. A jitter of up to 10% keeps jobs that failed together
- * from being retried together. The jitter is derived from the job and attempt numbers, so every
- * node computes the same time. While the job's circuit is open, a failure is usually excused: it is
- * not counted, and the circuit delays the next attempt instead of the policy. Thread: the loop. */
+ * delay grows exponentially up to a maximum. A jitter, by default of up to 10%, keeps jobs that
+ * failed together from being retried together. It is derived from the job and attempt numbers, so
+ * every node computes the same time. While the job's circuit is open, a failure is usually excused:
+ * it is not counted, and the circuit delays the next attempt instead of the policy.
+ * Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
 #include "base/rand.h"
@@ -56,6 +57,8 @@ static int64_t wait_ms(const struct record_retry *p, uint64_t seq, uint32_t atte
     for (uint32_t i = 1; i < failures && ms < p->max_delay_ms; i++)
         ms = ms * p->factor_milli / 1000;
     ms = MIN(ms, p->max_delay_ms);
+    if (p->jitter_milli > 0)
+        return ms - (int64_t) rng_below(&rng, (uint64_t) (ms * p->jitter_milli / 1000));
     return ms + ms * ((int64_t) rng_below(&rng, SPREAD / 5 + 1) - SPREAD / 10) / SPREAD;
 }
 

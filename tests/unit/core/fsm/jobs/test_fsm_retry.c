@@ -138,6 +138,37 @@ static void test_defaults(void **state) {
     }
 }
 
+/* Goal: with a jitter, the delays fill the range that it selects, and never exceed the maximum. */
+static void test_jitter(void **state) {
+    static const struct {
+        int64_t delay_ms, above_ms;
+        uint32_t jitter_milli;
+    } cases[] = {{10000, 0, 1000}, {10000, 7500, 250}, {1, 0, 1000}, {1, 0, 1}};
+
+    (void) state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const int64_t quarter_ms = (cases[i].delay_ms - cases[i].above_ms) / 4;
+        int64_t least_ms = INT64_MAX, most_ms = 0;
+        struct bench b;
+
+        bench_init(&b);
+        b.retry.delay_ms = b.retry.max_delay_ms = cases[i].delay_ms;
+        b.retry.jitter_milli = cases[i].jitter_milli;
+        for (int job = 0; job < 40; job++) {
+            const uint64_t seq = fixture_add_spec(&b.x, &b.spec);
+            int64_t ms;
+
+            fail_by(&b, seq, FAILURE_REASON(SIGNAL), 0);
+            ms = fixture_read_job(&b.x, seq)->wait_until_ms - b.x.now_ms;
+            least_ms = MIN(least_ms, ms);
+            most_ms = MAX(most_ms, ms);
+        }
+        assert_in_range(least_ms, cases[i].above_ms + 1, cases[i].above_ms + 1 + quarter_ms);
+        assert_in_range(most_ms, cases[i].delay_ms - quarter_ms, cases[i].delay_ms);
+        fixture_end(&b.x);
+    }
+}
+
 /* Goal: jobs that fail together do not come back together. */
 static void test_spread(void **state) {
     struct bench b;
@@ -363,10 +394,15 @@ static void test_by_hand(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_tries),         cmocka_unit_test(test_spread),
-        cmocka_unit_test(test_defaults),      cmocka_unit_test(test_which),
-        cmocka_unit_test(test_counts_apart),  cmocka_unit_test(test_queue_timeout),
-        cmocka_unit_test(test_total_timeout), cmocka_unit_test(test_total_over_tries),
+        cmocka_unit_test(test_tries),
+        cmocka_unit_test(test_spread),
+        cmocka_unit_test(test_jitter),
+        cmocka_unit_test(test_defaults),
+        cmocka_unit_test(test_which),
+        cmocka_unit_test(test_counts_apart),
+        cmocka_unit_test(test_queue_timeout),
+        cmocka_unit_test(test_total_timeout),
+        cmocka_unit_test(test_total_over_tries),
         cmocka_unit_test(test_by_hand),
     };
 
