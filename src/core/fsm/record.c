@@ -25,19 +25,19 @@ int record_decode(const struct record_shape *shape, struct slice bytes, void *ou
 
 /* Every node writes a job's record at each transition, so its loops are unrolled. The table is
  * indexed by field number. */
-STATIC_ASSERT(ARRAY_LEN(record_job_fields) <= 256, "raise the unroll counts below");
+STATIC_ASSERT(ARRAY_LEN(record_job_fields) <= 288, "raise the unroll counts below");
 
 static size_t job_bytes_max(const void *in) {
     size_t n = 0;
 
-#pragma GCC unroll 256
+#pragma GCC unroll 288
     for (size_t i = 1; i < ARRAY_LEN(record_job_fields); i++)
         n += wire_field_bytes_max(record_job_fields[i], in);
     return n;
 }
 
 static uint8_t *job_put(const void *in, uint8_t *p) {
-#pragma GCC unroll 256
+#pragma GCC unroll 288
     for (size_t i = 1; i < ARRAY_LEN(record_job_fields); i++)
         p = wire_field_put(record_job_fields[i], (uint32_t) i, in, p);
     return p;
