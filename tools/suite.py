@@ -33,8 +33,8 @@ CALENDAR_UNITS = re.compile(
     r"unit\.(api_(schedule_)?(calls|validate)|civil|cli_text|clock_watch|config|cron|crontab"
     r"|handover|os_small|preview|replica_ticks|schedule_yaml|ticker|tz|tzdir)")
 CALENDAR_SYSTEM = ("system.golden", "system.schedules", "system.schedule_cli")
-# The system tests that need Django 6, and the CMake targets that any system test can run.
-NEED_DJANGO6 = ("django6", "python_libraries")
+# The system tests that need Django 6 or Python 3.14, and the CMake targets that any system test can run.
+NEED_DJANGO6 = ("django6", "python_libraries", "python314")
 SYSTEM_TARGETS = ("chronos", "interop_server", "cron_next_lines")
 LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck")
 
@@ -95,10 +95,10 @@ def npm_step(folder: pathlib.Path, command: str) -> Task:
 
 
 def django6_step() -> Task:
-    """Returns a step that installs Django 6, which needs a newer Python than that of Debian 12,
-    and current versions of the other libraries that the Python SDK integrates with."""
-    packages = ("django=6.0 psycopg psycopg-pool gunicorn sentry-sdk=2 opentelemetry-sdk pydantic=2 "
-                "opentelemetry-exporter-otlp-proto-grpc gevent")
+    """Returns a step that installs Python 3.14 with Django 6, and current versions of the other
+    libraries that the Python SDK integrates with."""
+    packages = ("python=3.14 django=6.0 psycopg psycopg-pool gunicorn sentry-sdk=2 opentelemetry-sdk "
+                "pydantic=2 opentelemetry-exporter-otlp-proto-grpc gevent")
     script = (f"set -e; grep -qsxF '{packages}' build/django6/complete && exit; "
               "command -v micromamba || { echo 'SKIPPED micromamba is not installed'; "
               f"exit {EXIT_SKIPPED}; }}; rm -rf build/django6; "

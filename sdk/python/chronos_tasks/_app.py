@@ -17,6 +17,7 @@ import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, Union, cast, overload
 
+from ._advice import PolicyCheck
 from ._batches import is_batch_result
 from ._calls import TraceHook, WarnOnce, log
 from ._client import AsyncClient, AsyncJob, Client, Job
@@ -30,6 +31,7 @@ from ._jobs import convert as _convert_options
 from ._logs import configure_default, label_records
 from ._runs import Step
 from ._schedules import OWNER_LABEL, Declarations, Namespace, Overlap, ScheduleChanges, schedule_spec, with_label
+from ._signatures import Parameters
 from ._switch import repeatable
 from ._types import ResultTypes, TaskTypes
 
@@ -56,6 +58,7 @@ class TaskOptions(Options, total=False):
 
     retry_on: RetryOn | None
     on_failure: FailureHook | None
+    check_policy: bool
 
 
 def _predicate(retry_on: Any) -> Callable[[BaseException], object] | None:
@@ -88,11 +91,8 @@ class Task(Generic[P, R, C]):
                  convert: bool = False) -> None:
         if not re.fullmatch(r"[A-Za-z0-9._:/-]{1,128}", name):
             raise ValueError(f"invalid task name {name!r}; use at most 128 letters, digits and ._:/-")
-        self._signature = inspect.signature(function)
-        parameters = self._signature.parameters.values()
-        if any(p.kind in (p.POSITIONAL_ONLY, p.VAR_POSITIONAL) for p in parameters):
-            raise TypeError(f"task {name} must accept all its arguments by name, because its input is a JSON object")
-        self._positional = [p.name for p in parameters if p.kind == p.POSITIONAL_OR_KEYWORD]
+        self._parameters = Parameters(name, function)
+        self._signature, self._positional = self._parameters.signature, self._parameters.positional
         self._checked: set[tuple[object, ...]] = set()
         functools.update_wrapper(self, function, updated=())
         self.app = app
@@ -101,6 +101,7 @@ class Task(Generic[P, R, C]):
         self._types = TaskTypes(name, function, convert, app._strict)
         self._retry_on: Callable[[BaseException], object] | None = None
         self._on_failure: FailureHook | None = None
+        self._check_policy = PolicyCheck(name, {})
         self._set_options(options)
 
     @property
@@ -153,7 +154,7 @@ class Task(Generic[P, R, C]):
         """Describes a call without submitting it, for Client.submit_many and Client.schedule."""
         shape = (len(args), *kwargs)
         if shape not in self._checked:  # Binding is slow, and its success depends only on the shape of the call.
-            self._signature.bind(*args, **kwargs)
+            self._parameters.check(args, kwargs)
             if len(self._checked) < 100:
                 self._checked.add(shape)
         arguments = self._types.encode_arguments(dict(zip(self._positional, args), **kwargs))
@@ -236,6 +237,7 @@ class App:
             self._defaults.pop("queue", None)
         self._default_retry_on = _predicate(self._defaults.pop("retry_on", None))
         self._default_on_failure = _failure_hook(self._defaults.pop("on_failure", None))
+        self._default_check_policy: bool = self._defaults.pop("check_policy", True)
         if keys := self._defaults.keys() & {"unique", "idempotency_key"}:
             raise ValueError(f"the option {min(keys)} cannot apply to all tasks of an app")
         _convert_options(self._defaults)  # This rejects an invalid option.
@@ -279,7 +281,10 @@ class App:
         `cron` declares a schedule that calls the function without arguments. `convert` overrides the app's option.
         With `retry_on`, only the exceptions of these classes, or those for which this function returns true, are
         retried. `on_failure` is called as described for on_failure(), before the app's functions.
+        Unless `check_policy` is false, a worker warns of a job that lacks the task's `retry` or `timeout`.
         """
+        has_own_retry_on = "retry_on" in options
+        check_policy = options.pop("check_policy", self._default_check_policy)
         retry_on = _predicate(options.pop("retry_on", self._default_retry_on))
         on_failure = _failure_hook(options.pop("on_failure", self._default_on_failure))
 
@@ -292,6 +297,12 @@ class App:
             task = self.task_class(self, key, function, cast("Options", merged),
                                    self._convert if convert is None else convert)
             task._retry_on, task._on_failure = retry_on, on_failure
+            if check_policy:
+                task._check_policy = PolicyCheck(key, task._spec)
+            if retry_on and "retry" not in merged and "retry" not in task._spec:
+                self._warn_once(
+                    key if has_own_retry_on else "", "retry_on", f"task {key} has retry_on but no retry policy, so it "
+                    "is not retried; add an option such as retry=3, or retry=0 if its submits set the policy")
             if cron:
                 try:
                     request = task.request()

@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import itertools
-import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextvars import ContextVar
@@ -131,12 +130,6 @@ class _Backoff:
         return True
 
 
-def _existing_job_of_older_node(error: ApiError) -> str:
-    """Returns the job that a node of release 0.5.0 names only in its message. No other message is parsed."""
-    found = error.code == "ALREADY_EXISTS" and re.search(r"created job (j\w+)", error.message)
-    return found[1] if found else ""
-
-
 def _claim(calls: Calls, send: Callable[[JobRequest[Any]], Call[dict[str, Any]]],
            request: JobRequest[Any]) -> Call[dict[str, Any]]:
     """Submits a job. If its key has already created a job, returns that one, even if the requests differ."""
@@ -145,8 +138,8 @@ def _claim(calls: Calls, send: Callable[[JobRequest[Any]], Call[dict[str, Any]]]
         try:
             return (yield from send(request))
         except ApiError as error:
-            if job_id := error.existing_job_id or _existing_job_of_older_node(error):
-                return {"job_id": job_id, "existing": True, "differs": True}
+            if error.existing_job_id:
+                return {"job_id": error.existing_job_id, "existing": True, "differs": True}
             if not (yield from delays.wait(error)):
                 raise
 

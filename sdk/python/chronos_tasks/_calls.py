@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable, Container, Generator, Iterable,
 from datetime import date
 from typing import Any, NamedTuple, TypeVar, Union
 
+from ._advice import warn_of_day_fields
 from ._errors import (ApiError, BatchTypeError, BatchValueError, ChronosError, JobCancelled, JobFailed, ResultUnusable,
                       Unavailable, WaitTimeout)
 from ._handler import current
@@ -442,6 +443,7 @@ class Calls:
         return None
 
     def schedule(self, spec: dict[str, Any], namespace: Namespace, former: str) -> Call[None]:
+        warn_of_day_fields(spec)
         if namespace.app:
             spec = {**spec, "labels": with_label(spec.get("labels") or {}, NAMESPACE_LABEL, namespace.app)}
         if (yield from self._predecessor(namespace, former, spec)):
@@ -538,7 +540,10 @@ class Calls:
         updated = [name for name in specs.keys() & existing
                    if not (dry_run and declared.is_stored_as(name, existing[name]))]
         changes = ScheduleChanges(sorted(specs.keys() - existing), sorted(updated), sorted(existing.keys() - specs))
-        if not dry_run:
+        if dry_run:
+            for spec in specs.values():
+                warn_of_day_fields(spec)
+        else:
             for name in specs:
                 try:
                     yield from self.schedule(declared.labelled(name), declared.namespace, declared.former[name])

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from typing import Any, Generic, TypeVar, cast
 
 from . import _batches
+from ._advice import warn_of_plain_filter
 from ._batches import BatchProgress, Member
 from ._calls import STORED_JSON_ERRORS, Call, Calls, LocalStep, Params, TraceHook, list_filter, result_of
 from ._credentials import Path
@@ -124,6 +125,7 @@ class Client:
              labels: Mapping[str, str] | None = None, schedule: str = "",
              waiting: Iterable[WaitReason] = ()) -> Iterator[JobInfo]:
         """Yields the jobs that match all filters, newest first and without their output."""
+        warn_of_plain_filter(self._namespace, task)
         filters, token = list_filter(queue, task, states, labels, self._namespace.resolve(schedule), waiting), ""
         while True:
             page, token = self._run(self._calls.page(filters, token))
@@ -384,6 +386,7 @@ class AsyncClient:
                    labels: Mapping[str, str] | None = None, schedule: str = "",
                    waiting: Iterable[WaitReason] = ()) -> AsyncIterator[JobInfo]:
         """See Client.jobs."""
+        warn_of_plain_filter(self._namespace, task)
         filters, token = list_filter(queue, task, states, labels, self._namespace.resolve(schedule), waiting), ""
         while True:
             page, token = await self._run(self._calls.page(filters, token))

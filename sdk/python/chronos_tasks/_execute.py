@@ -8,6 +8,7 @@ import inspect
 from collections.abc import Callable, Iterator
 from typing import Any, Protocol
 
+from ._advice import PolicyCheck
 from ._calls import log
 from ._handler import Context, Final, InvalidInput, RetryAfter, Snooze, deciding, is_final, leaves_of, raised
 from ._hooks import FailureHook, Hooks, enter, enter_async, logging_failure
@@ -26,6 +27,7 @@ class Executable(Protocol):
     _positional: list[str]
     _types: TaskTypes
     _spec: dict[str, Any]
+    _check_policy: PolicyCheck
     _retry_on: Callable[[BaseException], object] | None
     _on_failure: FailureHook | None
 

@@ -92,12 +92,16 @@ def strings(value: str | Sequence[str]) -> list[str]:
 
 @dataclass(frozen=True)
 class Retry:
-    """A retry policy with exponential backoff."""
+    """A retry policy with exponential backoff.
+
+    `jitter` shortens each delay at random by up to this share, from 0.001 to 1. Without it, delays vary by 10%.
+    """
 
     times: int
     delay: Duration = 10
     factor: float = 2
     max_delay: Duration | None = None
+    jitter: float | None = None
 
 
 class Options(TypedDict, total=False):
@@ -143,6 +147,10 @@ def _retry_fields(retry: int | Retry) -> dict[str, int] | None:
     fields = {"times": retry.times, "delay_ms": to_ms(retry.delay) or 1, "factor_milli": round(retry.factor * 1000)}
     if retry.max_delay is not None:
         fields["max_delay_ms"] = to_ms(retry.max_delay) or 1
+    if retry.jitter is not None:  # Older nodes reject the field.
+        if not 0.001 <= retry.jitter <= 1:
+            raise ValueError(f"jitter must be 0.001 to 1, or None for the default of 10%, but it is {retry.jitter!r}")
+        fields["jitter_milli"] = round(retry.jitter * 1000)
     return fields if retry.times else None
 
 

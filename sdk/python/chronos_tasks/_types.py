@@ -29,6 +29,7 @@ from uuid import UUID
 
 from ._handler import Final
 from ._jobs import JSON_SCALARS, JobInfo, snapshot, to_json
+from ._signatures import annotations_of, signature_of
 
 _SCALARS = (datetime, date, time, Decimal, UUID, enum.Enum)
 # These are the types of the JSON values that fit each annotation.
@@ -84,7 +85,7 @@ def _field_types(kind: type) -> dict[str, Any]:
     if not dataclasses.is_dataclass(kind):
         namespace = {**getattr(sys.modules.get(kind.__module__), "__dict__", {}), kind.__name__: kind}
         return {name: _evaluate(annotation, namespace, f"{kind.__name__}.{name}")
-                for name, annotation in getattr(kind, "__annotations__", {}).items()}
+                for name, annotation in annotations_of(kind).items()}
     found = {}
     for field in dataclasses.fields(kind):
         owner = next(base for base in reversed(kind.__mro__)
@@ -433,7 +434,11 @@ class TaskTypes:
         self.strict = enabled and strict
         # The first form that arrives unchanged is sent. A model may need an unset field, such as a discriminator.
         self._forms = [_Form(False, strict), *[_Form(False, strict, literals=True)] * strict, _Form(True, strict)]
-        self._signature = inspect.signature(function)
+
+    @functools.cached_property
+    def _signature(self) -> inspect.Signature:
+        """It is read at its first use, because that evaluates the annotations from Python 3.14 on."""
+        return signature_of(self._function)
 
     @functools.cached_property
     def _hints(self) -> dict[str, Any]:

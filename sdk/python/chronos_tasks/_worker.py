@@ -410,6 +410,8 @@ class Session:
             if not assignment.get("retry_delay_ms"):  # The node is 0.5.0 or older.
                 spec = self.pool.program.tasks[assignment["task"]]._spec
                 assignment["retry_delay_ms"] = declared_retry_delay(spec, assignment.get("failures", 0))
+            if task := self.pool.program.tasks.get(assignment["task"]):
+                task._check_policy(assignment)
             attempt = Attempt(assignment, now)
             if attempt.key not in self._attempts and attempt.key not in self._reports:
                 self._attempts[attempt.key] = attempt

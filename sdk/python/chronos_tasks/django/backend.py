@@ -96,7 +96,7 @@ class ChronosBackend(BaseTaskBackend, TaskSource):
             if path not in _registered:
                 # Each job has its own options. This policy applies only if a node does not report the last attempt.
                 retry = settings.TASKS.get(task.backend, {}).get("OPTIONS", {}).get("retry", app._defaults.get("retry"))
-                app.task(path, convert=False, retry=retry or 0)(_handler(task))
+                app.task(path, convert=False, retry=retry or 0, check_policy=False)(_handler(task))
                 _registered.add(path)
 
 
