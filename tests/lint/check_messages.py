@@ -19,11 +19,8 @@ SOURCES = (("src", "*.c", C), ("web/src", "*.ts*", TYPESCRIPT), ("sdk/typescript
 ALLOWED = {
     # Responses of older nodes.
     "src/cli/call/older_nodes.c": 4,
-    "sdk/python/chronos_tasks/_batches.py": 1,
-    "sdk/typescript/src/submitter.ts": 1,
     # The result is only displayed.
     "src/cli/view/run_view.c": 1,
-    "sdk/typescript/src/json.ts": 1,
     "web/src/api/api.ts": 2,
     # The detail of an audit record is a value, not a sentence.
     "src/cli/access/cmd_audit.c": 1,

@@ -1,6 +1,7 @@
 """Runs tasks in the caller's process for chronos_tasks.testing.
 
 A Runner keeps each job in the form of the HTTP API, so the clients and the batches use their usual code.
+If it notices an outcome that a cluster would not have, because no time passes, it reports a difference.
 """
 from __future__ import annotations
 
@@ -13,6 +14,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
+from ._advice import DEFAULT_TIMEOUT_MS
 from ._app import App, Task
 from ._batches import COUNTS
 from ._calls import Call, LocalStep, log
@@ -24,6 +26,7 @@ from ._jobs import (JobInfo, JobRequest, awaited_key, declared_retry_delay, pars
                     unique_key)
 
 SNOOZES_MAX = 100
+INPUTS_BYTES = 1 << 20
 
 
 @contextlib.contextmanager
@@ -58,20 +61,44 @@ def _now_ms() -> int:
 
 def _finish(job: Job, state: str, **fields: Any) -> None:
     job.update(fields, state=f"JOB_STATE_{state.upper()}", finished_at_ms=_now_ms())
+    job["last_error"] = job["failure_message"].partition("\n")[0] if state == "failed" else ""
+
+
+def _request_of(job: Job) -> JobRequest[Any]:
+    return JobRequest(job["spec"], job["fields"])
+
+
+def _held(holder: Job, problem: str = "holds the unique key") -> ApiError:
+    error = ApiError("ALREADY_EXISTS", f"job {holder['id']} {problem}")
+    error.holder_id = holder["id"]
+    return error
+
+
+def _policy_delay_ms(job: Job) -> float:
+    """Returns the delay before the job's next retry, without its jitter."""
+    policy = job["spec"]["retry"]
+    first_ms, factor = policy.get("delay_ms") or 10_000, (policy.get("factor_milli") or 2000) / 1000
+    return float(min(first_ms * factor ** min(job["failures"] - 1, 100),
+                     policy.get("max_delay_ms") or max(first_ms, 300_000)))
 
 
 class Runner(Recorder):
     """Runs the app's own tasks for one block of eager(). Other jobs stay pending."""
 
-    def __init__(self, outer: Recorder | None, app: App, propagate: bool) -> None:
+    def __init__(self, outer: Recorder | None, app: App, propagate: bool, differences: list[str]) -> None:
         super().__init__(outer)
-        self._app, self._propagate = app, propagate
+        self._app, self._propagate, self._differences = app, propagate, differences
         self._jobs: dict[str, Job] = {}
         self._waiting: dict[str, Job] = {}  # These jobs start or finish when their dependencies or members have.
         self._members: dict[str, list[Job]] = {}
         self._keys: dict[str, tuple[str, Job]] = {}  # The job id and the requested spec of each idempotency key.
-        self._holders: dict[str, Job] = {}  # The last job with each unique key.
-        self._previous: dict[str, Job] = {}  # By job id, the holder of its unique key that it waits for.
+        self._holders: dict[str, list[Job]] = {}  # The unfinished jobs and the last job of each key, oldest first.
+        self._early: set[str] = set()  # These jobs have a delay, and the application has not read them.
+        self._skipped_ms: dict[str, float] = {}  # The sum of the delays between the attempts of each job.
+
+    def _differs(self, difference: str) -> None:
+        self._differences.append(f"eager() differs from a cluster: {difference}")
+        log.warning("%s; test this case with a cluster", self._differences[-1])
 
     def _job(self, job_id: str) -> Job:
         if job_id not in self._jobs:
@@ -92,13 +119,24 @@ class Runner(Recorder):
                        if job["state"] in (request["states"] or [job["state"]])]
             return {"members": json.loads(to_json(members)), "next_page_token": ""}
         if path == "/v1/CancelJob":
-            if _state(job := self._job(request["job_id"])) != "pending":
-                raise ApiError("FAILED_PRECONDITION", f"job {job['id']} is already {_state(job)}")
-            self._cancel(job, "")
+            self._request_cancel(self._job(request["job_id"]))
             yield from self._settle()
-        elif path != "/v1/GetJob":
+        elif path == "/v1/GetJob":
+            self._early.discard(request["job_id"])
+        else:
             raise RuntimeError(f"the call {path.removeprefix('/v1/')} needs a cluster, so it fails inside eager()")
         return {"job": json.loads(to_json(self._job(request["job_id"])))}
+
+    def _request_cancel(self, job: Job) -> None:
+        if _state(job) == "pending":
+            self._cancel(job, "")
+        elif _state(job) == "running":
+            self._differs(f"it cannot cancel job {job['id']}, which is running")
+            raise ApiError("FAILED_PRECONDITION", f"job {job['id']} is already running, and eager() cannot stop it")
+        elif _state(job) != "cancelled" or job["replaced_by"]:
+            if job["id"] in self._early:
+                self._differs(f"job {job['id']} ran before its delay had passed, so it cannot be cancelled")
+            raise ApiError("FAILED_PRECONDITION", f"job {job['id']} is already {_state(job)}")
 
     def page(self, filters: dict[str, Any], token: str) -> Call[tuple[list[JobInfo], str]]:
         yield 0.0
@@ -111,7 +149,9 @@ class Runner(Recorder):
                 and filters.get("labels", {}).items() <= (job.raw["spec"].get("labels") or {}).items()], ""
 
     def wait(self, job_id: str, timeout: float | None) -> Call[JobInfo]:
-        if not (job := (yield from self.get(job_id))).finished:
+        while (job := (yield from self.get(job_id))).replaced_by:
+            job_id = job.replaced_by or ""
+        if not job.finished:
             raise WaitTimeout(f"job {job_id} is still {job.state}; eager() runs only the tasks of its app, when their "
                               "dependencies have finished")
         return job
@@ -142,14 +182,30 @@ class Runner(Recorder):
                 error.existing_job_id = known[0]
                 raise error
             return known[0]
-        holder = self._holders.get(unique_key(request))
-        if not holder or _is_finished(holder) or replaced_key(request) or awaited_key(request):
+        if not (holders := self._holders_of(unique_key(request))):
             return ""
-        if request.spec["unique"].get("on_conflict") == "UNIQUE_CONFLICT_REFUSE":
-            error = ApiError("ALREADY_EXISTS", f"job {holder['id']} holds the unique key")
-            error.holder_id = holder["id"]
-            raise error
-        return str(holder["id"])
+        if not (replaced_key(request) or awaited_key(request)):
+            if request.spec["unique"].get("on_conflict") == "UNIQUE_CONFLICT_REFUSE":
+                raise _held(holders[0])
+            return str(holders[0]["id"])
+        if holders[0]["spec"]["queue"] != queue_of(request):
+            raise _held(holders[0], "holds the unique key in another queue")
+        if (awaited_key if replaced_key(request) else replaced_key)(_request_of(holders[-1])):
+            raise _held(holders[-1], 'holds the unique key, and the rules "wait" and "replace" cannot be mixed')
+        return ""
+
+    def _holders_of(self, key: str) -> list[Job]:
+        return [job for job in self._holders.get(key, ()) if not _is_finished(job)]
+
+    def _take_key(self, job: Job, key: str, earlier: Sequence[Job | ApiError]) -> None:
+        holders, request = self._holders_of(key), _request_of(job)
+        if (last := self._holders.get(key, [job])[-1]) is not job and not holders and not awaited_key(request) and (
+                last["id"] in self._early or {"job_id": last["id"], "existing": False} in earlier):
+            self._differs(f"job {last['id']} has run at once, but would still hold the unique key {key}")
+        if replaced_key(request) and holders and not holders[-1]["attempt"]:
+            holders[-1]["replaced_by"] = job["id"]
+            self._cancel(holders[-1], f"replaced by {job['id']}")
+        self._holders[key] = [*holders, job]
 
     def _dependency(self, reference: str, earlier: Sequence[Job | ApiError]) -> str:
         if not reference.startswith("#"):
@@ -159,8 +215,8 @@ class Runner(Recorder):
         return str(result["job_id"])
 
     def _create(self, request: JobRequest[Any], earlier: Sequence[Job | ApiError]) -> str:
-        spec: Job = {**request.spec, "queue": queue_of(request),
-                     "after": [self._dependency(reference, earlier) for reference in request.spec.get("after") or ()]}
+        after = dict.fromkeys(self._dependency(reference, earlier) for reference in request.spec.get("after") or ())
+        spec: Job = {**request.spec, "queue": queue_of(request), "after": list(after)}
         if (batch_id := spec.get("in_batch", "")) and (
                 batch_id not in self._members or self._jobs[batch_id]["batch"]["closed"]):
             raise ApiError("FAILED_PRECONDITION", f"job {batch_id} is not an open batch")
@@ -168,8 +224,8 @@ class Runner(Recorder):
             "id": f"test{next(self._numbers)}", "spec": spec, "fields": request.fields, "state": "JOB_STATE_PENDING",
             "attempt": 0, "failures": 0, "earlier_attempts": [], "worker_id": "", "position": 0, "result": None,
             "failure_reason": "FAILURE_REASON_ERROR", "failure_message": "", "cancel_requested": False,
-            "retried_as": "", "created_at_ms": _now_ms(), "started_at_ms": 0, "finished_at_ms": 0,
-            "batch": {"closed": False, "expired": False} if "batch" in spec else None}
+            "retried_as": "", "replaced_by": "", "created_at_ms": _now_ms(), "started_at_ms": 0, "finished_at_ms": 0,
+            "batch": {"closed": False, "expired": False, "cancelled_dependents": []} if "batch" in spec else None}
         self._jobs[job["id"]] = job
         if job["batch"]:
             self._members[job["id"]] = []
@@ -179,11 +235,9 @@ class Runner(Recorder):
             job["position"] = len(self._members[batch_id])
             self._members[batch_id].append(job)
         if key := unique_key(request):
-            if (holder := self._holders.get(key)) and awaited_key(request):
-                self._previous[job["id"]] = holder
-            elif holder and _state(holder) == "pending":
-                self._cancel(holder, f"replaced by {job['id']}")
-            self._holders[key] = job
+            self._take_key(job, key, earlier)
+        if spec.get("delay_ms") or (spec.get("run_at_ms") or 0) > _now_ms():
+            self._early.add(job["id"])
         if task_name(spec) and task_name(spec) not in self._app.tasks:
             self._app._load_tasks()
         if job["batch"] or task_name(spec) in self._app.tasks and not spec.get("after_run"):
@@ -197,12 +251,12 @@ class Runner(Recorder):
     def _is_ready(self, job: Job) -> bool:
         if job["batch"]:
             return bool(job["batch"]["closed"]) and all(map(_is_finished, self._members[job["id"]]))
-        previous = self._previous.get(job["id"])
-        while previous and _state(previous) == "cancelled":  # It may have been cancelled before its turn.
-            previous = self._previous.get(previous["id"])
-        if previous and not _is_finished(previous):
+        holders = self._holders.get(unique_key(_request_of(job)), [job])
+        if next(other for other in holders if not _is_finished(other)) is not job:
             return False
-        return all(_is_finished(self._jobs[job_id]) for job_id in job["spec"]["after"])
+        states = {_state(self._jobs[job_id]) for job_id in job["spec"]["after"]}
+        is_decided = job["spec"].get("when") != "DEPENDENCY_RULE_ALL_DONE" and states & {"failed", "cancelled"}
+        return bool(is_decided) or not states & {"pending", "running"}
 
     def _settle(self) -> Call[None]:
         """Runs, finishes or cancels every job that no longer waits for another."""
@@ -213,8 +267,10 @@ class Runner(Recorder):
                 del self._waiting[job["id"]]
             if job["batch"]:
                 counts = {name: self._job(job["id"])["batch"][name] for name in COUNTS}
-                _finish(job, "completed" if counts["completed"] == counts["total"] else "failed",
-                        result={"batch": job["id"], **counts})
+                if others := [member for member in self._members[job["id"]] if _state(member) != "completed"]:
+                    job.update(failure_reason="FAILURE_REASON_MEMBERS", failure_message=(
+                        f"{len(others)} of {counts['total']} members did not complete: {others[0]['failure_message']}"))
+                _finish(job, "failed" if others else "completed", result={"batch": job["id"], **counts})
                 continue
             succeeded = all(_state(self._jobs[job_id]) == "completed" for job_id in job["spec"]["after"])
             rule = job["spec"].get("when", "DEPENDENCY_RULE_ALL_SUCCESS")
@@ -230,19 +286,22 @@ class Runner(Recorder):
         names = [other["spec"].get("name") for other in jobs]
         keyed = {name if name and names.count(name) == 1 else other["id"]: other for name, other in zip(names, jobs)}
         done = {key: other for key, other in keyed.items() if _state(other) == "completed" or other["batch"]}
-        return {"inputs": json.loads(to_json({key: other["result"] for key, other in done.items()})),
+        if len(inputs := to_json({key: other["result"] for key, other in done.items()})) > INPUTS_BYTES:
+            self._differs(f"the inputs of job {job['id']} exceed the limit of 1 MiB")
+        return {"inputs": json.loads(inputs),
                 "input_tasks": {key: task_name(other["spec"]) for key, other in done.items()},
                 "upstream_failures": [
                     {**other, "name": other["spec"].get("name", ""), "job_id": other["id"], "exit_code": 0,
                      "term_signal": 0, "last_line": other["failure_message"]}
-                    for other in jobs if _state(other) != "completed"]}
+                    for other in jobs if _state(other) in ("failed", "cancelled")]}
 
     @contextlib.contextmanager
     def _attempt(self, job: Job) -> Iterator[tuple[Task[Any, Any, Any], Context]]:
         """Starts the job's next attempt, and handles the exception of its handler as a worker and a node would."""
         job.update(state="JOB_STATE_RUNNING", attempt=job["attempt"] + 1, started_at_ms=_now_ms(), worker_id="test")
-        with attempt_of(self._app, JobRequest(job["spec"], job["fields"]), job["id"], job["attempt"], job["failures"],
+        with attempt_of(self._app, _request_of(job), job["id"], job["attempt"], job["failures"],
                         lambda *_: None, position=job["position"], worker_id="test", **self._upstream(job)) as call:
+            started = time.monotonic()
             try:
                 yield call
                 return
@@ -250,7 +309,7 @@ class Runner(Recorder):
                 context = call[1]
                 ending = raised(error, context._is_final)
                 is_failure = ending["outcome"] == "ATTEMPT_OUTCOME_FAILED"
-                job["failures"] += is_failure
+                job["failures"] += is_failure and job["spec"].get("retry") is not None
                 if is_failure and (ending.get("final") or context.is_last_attempt):
                     _finish(job, "failed", failure_message=ending["message"],
                             output_tail=base64.b64encode(ending["output"].encode(errors="replace")).decode())
@@ -259,6 +318,14 @@ class Runner(Recorder):
                     log.warning("job %s (%s) failed: %s\n%s", job["id"], context.task, ending["message"],
                                 ending["output"].rstrip())
                     return
+            finally:
+                if 0 < (job["spec"].get("run_timeout_ms") or DEFAULT_TIMEOUT_MS) < (time.monotonic() - started) * 1000:
+                    self._differs(f"job {job['id']} was not stopped at its time limit")
+        skipped_ms = self._skipped_ms.get(job["id"], 0)
+        delay_ms = ending.get("retry_after_ms") or (_policy_delay_ms(job) if is_failure else 0)
+        self._skipped_ms[job["id"]] = skipped_ms + delay_ms
+        if skipped_ms < (job["spec"].get("total_timeout_ms") or 0) <= self._skipped_ms[job["id"]]:
+            self._differs(f"job {job['id']} runs again, although the delay would exceed its total timeout")
         job["earlier_attempts"].append({
             "attempt": job["attempt"], "worker_id": "test", "started_at_ms": job["started_at_ms"],
             "finished_at_ms": _now_ms(), "message": ending.get("message", ""),

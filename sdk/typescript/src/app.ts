@@ -1,6 +1,7 @@
 // The registry of an application's tasks.
 import { isDeepStrictEqual, types } from 'node:util';
-import { Client, CLIENT_OPTIONS, type ClientOptions, type ScheduleOptions, type SubmitManyOptions } from './client';
+import { policyCheck, warnOfIdleRetryOn } from './advice';
+import { Client, CLIENT_OPTIONS, type ClientOptions, type SubmitManyOptions } from './client';
 import type { Context, Handler } from './context';
 import { checkSchema, type Schema } from './conversion';
 import { tokenSource } from './credentials';
@@ -10,6 +11,7 @@ import type { Hook, Middleware } from './middleware';
 import { Namespace } from './namespace';
 import { type FailureHook, Registry } from './registry';
 import { isSteps, type JobOptions, type JobRequest, prefixed, retriesOf, type Step, type SubmitOptions } from './request';
+import type { ScheduleOptions } from './schedule-calls';
 import { type Declaration, outdated, type ScheduleChanges, synchronize } from './schedules';
 import { isHandlerProcess, serve } from './serve';
 import { checkOptions } from './settings';
@@ -27,6 +29,8 @@ export interface FailureOptions {
   retryOn?: ErrorClass | readonly ErrorClass[] | ((error: unknown) => boolean) | undefined;
   /** The worker calls this function when an attempt has failed and will not be retried. */
   onFailure?: FailureHook | undefined;
+  /** Unless this is false, a worker warns of a job that lacks the task's `retry` or `runTimeoutMs`. */
+  checkPolicy?: boolean | undefined;
 }
 
 interface InputOptions {
@@ -179,14 +183,14 @@ export class App {
     // The schedules of "shop.eu" would be inside the namespace "shop".
     if (namespaced && name.includes('.')) throw new TypeError(`the name of the namespaced app ${name} cannot contain a dot; use - or _`);
     if (plainNames && !namespaced) throw new TypeError('plainNames needs an app with the option namespaced');
-    const { retryOn, onFailure, inputDefaults, ...jobDefaults } = defaults;
+    const { retryOn, onFailure, checkPolicy, inputDefaults, ...jobDefaults } = defaults;
     checkInputDefaults(inputDefaults, 'the app');
     if (jobDefaults.unique ?? (jobDefaults as SubmitOptions).idempotencyKey) {
       throw new TypeError('the options unique and idempotencyKey cannot apply to all tasks of an app');
     }
     this.#name = name;
     this.#defaults = { ...defined(jobDefaults) };
-    this.#failureDefaults = { retryOn, onFailure };
+    this.#failureDefaults = { retryOn, onFailure, checkPolicy };
     this.#inputDefaults = inputDefaults;
     this.#onFailure = appHook;
     this.client = new Client(connection);
@@ -208,7 +212,7 @@ export class App {
   ): Task<Given, Result>;
   task(name: string, ...rest: [Handler<never, unknown>] | [TaskOptions, Handler<never, unknown>]): unknown {
     const [given, handler] = rest.length === 1 ? [{} as TaskOptions, rest[0]] : rest;
-    const { cron, timeZone, retryOn, onFailure, ...options } = { ...this.#failureDefaults, ...defined(given) };
+    const { cron, timeZone, retryOn, onFailure, checkPolicy = true, ...options } = { ...this.#failureDefaults, ...defined(given) };
     checkName(name);
     const fullName = prefixed(this.client.schemas.prefix, name);
     if (typeof handler !== 'function') throw new TypeError(`the last argument for task ${name} must be its handler`);
@@ -224,7 +228,9 @@ export class App {
       this.schedule(`${this.#name}.${name.replace(/[:/]/g, '-')}`, cron, task.request(null), { timeZone });
     }
     const request = task.request(null);
-    this.registry.tasks.set(fullName, { handler, retries: retriesOf(request), queue: request.queue ?? '', ...policy });
+    if (retryOn && request.retry === undefined) warnOfIdleRetryOn(fullName, given.retryOn !== undefined);
+    const declared = { retries: retriesOf(request), queue: request.queue ?? '', checkPolicy: policyCheck(checkPolicy ? request : {}) };
+    this.registry.tasks.set(fullName, { handler, ...declared, ...policy });
     return task;
   }
 

@@ -4,6 +4,7 @@
 // can be repeated. A batch's callback and the batch that replaces it have the same idempotency key, so overlapping
 // calls create only one of the two. A batch is cancelled only after its replacement exists, so it never has a callback.
 import { createHash } from 'node:crypto';
+import type { Interceptor } from './connection';
 import type { Context } from './context';
 import { sharedByCopies } from './copies';
 import { currentContext } from './current';
@@ -33,7 +34,7 @@ export type BatchProgress = Pick<api.BatchProgress, 'total' | 'completed' | 'fai
 /** The members of the client that are needed to submit and read a batch. */
 interface BatchCalls extends JobCalls, Omit<JobReader, 'info'> {
   /** This is set while the testing helpers capture the submits. */
-  readonly intercept: { readonly batches?: Map<string, string> | undefined } | undefined;
+  readonly intercept: Pick<Interceptor, 'batches'> | undefined;
   readonly schemas: TaskSchemas;
   job<Result>(id: string): Job<Result>;
 }
@@ -321,11 +322,17 @@ export class BatchSubmit {
       new Batch(this.client, id, existing, callbackId ? this.client.job<Result>(callbackId) : undefined);
     const { intercept } = this.client;
     if (intercept) {
-      const earlier = intercept.batches?.get(this.key);
+      const { batches } = intercept;
+      const earlier = batches?.byKey.get(this.key);
       const inBatch = earlier ?? `${LOCAL_ID}${++captured}`;
-      if (!earlier) (await this.send(members.map((member) => ({ ...member, inBatch })))).forEach(accepted);
-      if (this.key) intercept.batches?.set(this.key, inBatch);
-      return handle(inBatch, earlier !== undefined, callback && (await this.addCallback(inBatch, callback, inBatch)).job_id);
+      batches?.names.set(inBatch, name);
+      if (!batches) (await this.send(members.map((member) => ({ ...member, inBatch })))).forEach(accepted);
+      else if (!earlier) await this.fill(inBatch, members, 0);
+      if (this.key) batches?.byKey.set(this.key, inBatch);
+      const successor = callback && (await this.addCallback(inBatch, callback, inBatch));
+      if (earlier) await this.checkRepetition(inBatch, members);
+      if (callback && successor?.differs) await this.checkCallback(inBatch, successor.job_id, callback);
+      return handle(inBatch, earlier !== undefined, successor?.job_id);
     }
     // The callback's queue is preferred, because the members can differ in a repeated call.
     const spec = { batch: {}, name, queue: (callback ?? members[0])?.queue };

@@ -1,6 +1,7 @@
 // Diverts the requests of a client to the test helper in whose asynchronous context they are made.
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Client, Interceptor } from './client';
+import type { Client } from './client';
+import type { Interceptor } from './connection';
 import { sharedByCopies } from './copies';
 import { ChronosError } from './errors';
 import { camelCase } from './json';
@@ -109,6 +110,6 @@ function find(client: Client): Diversion | undefined {
 
 /** Calls `body`, and waits for it and for the submits that it has started. These go to the destination. */
 export function divert(client: Client, helper: string, destination: Destination, body: () => unknown): Promise<void> {
-  client.findInterceptor = () => find(client);
+  client.connection.findInterceptor = () => find(client);
   return new Diversion(client, helper, destination).run(body);
 }

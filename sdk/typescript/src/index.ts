@@ -1,8 +1,7 @@
 // Background tasks and a client for the Chronos job scheduler.
 export { App, type AppOptions, type FailureOptions, type RemoteTaskOptions, type Task, type TaskOptions } from './app';
 export type { Batch, BatchOptions, BatchProgress } from './batch';
-export { BatchError, Client } from './client';
-export type { ClientOptions, JobFilter, ScheduleOptions, SubmitManyOptions, TriggerOptions } from './client';
+export { Client, type ClientOptions, type JobFilter, type SubmitManyOptions } from './client';
 export type { Context, Handler } from './context';
 export { currentContext } from './current';
 export {
@@ -23,12 +22,14 @@ export { useOpenTelemetry } from './opentelemetry';
 export type { FailureHook } from './registry';
 export type { JobOptions, JobRequest, RetryOptions, Step, SubmitOptions, TraceContext } from './request';
 export type { RerunOptions, Run } from './run';
+export type { ScheduleOptions, TriggerOptions } from './schedule-calls';
 export type { ScheduleChanges } from './schedules';
 export type { FailureReason, Job as JobInfo, JobState, Run as RunInfo, RunStep, Schedule } from './schema';
 export type { Member, UpstreamFailure } from './schema';
 export { useSentry } from './sentry';
 export { isHandlerProcess } from './serve';
 export type { ConnectionOptions, TlsOptions } from './settings';
+export { BatchError } from './submits';
 export type { Schema } from './conversion';
 export type { Worker } from './worker';
 export type { WorkerOptions } from './worker-options';

@@ -32,6 +32,7 @@ function replaces(name: string, given: Fields, field: string, value: unknown): b
   if (name === 'retry' && field === 'maxDelayMs' && Number(given.delayMs) > Number(value)) return true;
   // An undefined key must be rejected, because the task's key would combine unrelated jobs.
   if (name === 'unique' && field === 'key') return field in given;
+  if (name === 'retry' && field.startsWith('jitter')) return (given.jitter ?? given.jitterMilli) !== undefined;
   return (name === 'retry' && field.startsWith('factor') ? (given.factor ?? given.factorMilli) : given[field]) !== undefined;
 }
 

@@ -59,11 +59,6 @@ export function camelCase(value: unknown): unknown {
   return renamed;
 }
 
-/** Converts the list of fields in a node's message about an unknown field to camelCase. */
-export function camelMessage(message: string): string {
-  return message.replace(/(?<=is not a field of \w+, which has )[\w, ]+/, (list) => list.split(', ').map(camelName).join(', '));
-}
-
 /** An integer with fewer digits always fits into a number. The digits of a fraction do not match. */
 const LONG_DIGITS = /(?:^|[\s,:[-])\d{16}/;
 /** V8 skips through a text eight times as fast with this pattern as with a quantifier. */

@@ -34,7 +34,7 @@ export class Namespace {
    */
   constructor(
     readonly app = '',
-    private readonly hasTask: (name: string) => boolean = () => false,
+    readonly hasTask: (name: string) => boolean = () => false,
     readonly plainNames = false,
     private readonly previous = '',
   ) {}

@@ -1,5 +1,6 @@
 // The code that an app contributes to an attempt: handlers, schemas, middleware and hooks.
 import { types } from 'node:util';
+import type { PolicyCheck } from './advice';
 import type { Context, Handler, Outcome } from './context';
 import { UnknownMember } from './conversion';
 import { ChronosError, Final, RetryAfter } from './errors';
@@ -27,6 +28,7 @@ interface Definition {
   /** The number of retries that the task declares. */
   retries: number;
   queue: string;
+  checkPolicy: PolicyCheck;
   retryOn: ((error: unknown) => unknown) | undefined;
   failureHooks: readonly FailureHook[];
 }

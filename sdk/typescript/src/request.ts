@@ -19,6 +19,11 @@ export type RetryOptions = Omit<api.Input<api.Retry>, 'times'> & {
   times?: number | undefined;
   /** Each delay is the previous one multiplied by this number. The default is 2. It replaces `factorMilli`. */
   factor?: number | undefined;
+  /**
+   * Each delay is shortened at random by up to this share, from 0.001 to 1. By default, delays vary by up to 10%. It
+   * replaces `jitterMilli`.
+   */
+  jitter?: number | undefined;
 };
 
 /** The fields of a job's specification. Times can be fractions, and a negative `delayMs` means no delay. */
@@ -55,10 +60,15 @@ export function retriesOf({ retry }: JobOptions): number {
   return typeof retry === 'number' ? retry : retry ? (retry.times ?? DEFAULTS.Retry.times) : 0;
 }
 
-function policyOf({ factor, ...policy }: RetryOptions): RetryOptions | undefined {
+function policyOf({ factor, jitter, ...policy }: RetryOptions): RetryOptions | undefined {
   // In the API, 0 retries and a delay of 0 select the defaults.
   if (policy.times === 0) return undefined;
   if ((policy.delayMs ?? 0) < 0) policy.delayMs = 1;
+  if (jitter !== undefined) {
+    if (policy.jitterMilli !== undefined) throw invalid('retry has both jitter and jitterMilli; remove one');
+    if (!(jitter >= 0.001 && jitter <= 1)) throw invalid(`retry.jitter must be 0.001 to 1, or unset for the default of 10%, but it is ${jitter}`);
+    policy.jitterMilli = Math.round(jitter * 1000);
+  }
   if (factor === undefined) return policy;
   if (policy.factorMilli !== undefined) throw invalid('retry has both factor and factorMilli; remove one');
   if (!(factor >= 1)) throw invalid(`retry.factor must be at least 1, but it is ${factor}`);

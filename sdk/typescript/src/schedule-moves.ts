@@ -5,13 +5,13 @@ import type * as api from './schema';
 import { warnOnce } from './warnings';
 
 /** The members of the client that this file uses. */
-interface ScheduleCalls {
+export interface ScheduleClient {
   readonly namespace: Namespace;
   json<Response>(method: string, path: string, request?: object): Promise<Response>;
 }
 
 /** Returns the definition that the app stored under the name `former` before its option `namespaced` changed, if any. */
-export async function predecessor(client: ScheduleCalls, former: string, next: Work = {}): Promise<api.ScheduleSpec | undefined> {
+export async function predecessor(client: ScheduleClient, former: string, next: Work = {}): Promise<api.ScheduleSpec | undefined> {
   if (!former) return undefined;
   const { namespace } = client;
   let schedule: api.Schedule;
@@ -29,7 +29,7 @@ export async function predecessor(client: ScheduleCalls, former: string, next: W
   return undefined;
 }
 
-export async function moveSchedule(client: ScheduleCalls, given: string, next: Work): Promise<void> {
+export async function moveSchedule(client: ScheduleClient, given: string, next: Work): Promise<void> {
   const [name, newName] = [client.namespace.former(given), client.namespace.resolve(given)];
   process.emitWarning(`chronos: renaming schedule ${name} to ${newName}, because the app's namespace has changed`);
   try {
@@ -41,7 +41,7 @@ export async function moveSchedule(client: ScheduleCalls, given: string, next: W
 }
 
 /** Deletes the former schedule if the app has stored it under both names. The other one receives its pause. */
-async function mergePredecessor(client: ScheduleCalls, former: string, name: string, next: Work): Promise<void> {
+async function mergePredecessor(client: ScheduleClient, former: string, name: string, next: Work): Promise<void> {
   let old: api.Schedule;
   try {
     ({ schedule: old } = await client.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name: former }));
@@ -65,12 +65,12 @@ async function mergePredecessor(client: ScheduleCalls, former: string, name: str
   await deletePredecessor(client, former);
 }
 
-export async function deletePredecessor(client: ScheduleCalls, name: string): Promise<void> {
+export async function deletePredecessor(client: ScheduleClient, name: string): Promise<void> {
   process.emitWarning(`chronos: deleting schedule ${name}, which the app stored before its namespace changed`);
   await deleteIfExists(client, name);
 }
 
-export async function deleteIfExists(client: ScheduleCalls, name: string): Promise<void> {
+export async function deleteIfExists(client: ScheduleClient, name: string): Promise<void> {
   try {
     await client.json('POST', '/v1/DeleteSchedule', { name });
   } catch (error) {

@@ -1,12 +1,13 @@
 // Makes the cluster's schedules match those that an app declares.
 import { isDeepStrictEqual } from 'node:util';
-import type { Client, ScheduleOptions } from './client';
+import type { Client } from './client';
 import { ChronosError } from './errors';
 import { encode, isUserData, query } from './json';
 import { APP_LABEL, LABELS_MAX, NAMESPACE_LABEL, ownerOf, SDK_LABEL } from './namespace';
 import { isContainer } from './paths';
 import { programName } from './program';
 import { isSteps, type JobOptions, type Step } from './request';
+import type { ScheduleOptions } from './schedule-calls';
 import { predecessor } from './schedule-moves';
 import type * as api from './schema';
 import { DEFAULTS, ENUM_VALUES } from './schema';

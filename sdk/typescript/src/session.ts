@@ -186,9 +186,11 @@ export class Session {
     const fullName = this.#aliases.get(assignment.task);
     if (fullName) [assignment.omitted_prefix, assignment.task] = [fullName.slice(0, -assignment.task.length), fullName];
     if (assignment.ends_in_ms) assignment.ends_at_ms = Date.now() + assignment.ends_in_ms;
+    const task = this.#registry.tasks.get(assignment.task);
+    task?.checkPolicy(assignment);
     if (assignment.retry_delay_ms) return;
     // A node of release 0.5.0 or older does not send the job's policy, so that of the task is assumed.
-    const retries = this.#registry.tasks.get(assignment.task)?.retries ?? 0;
+    const retries = task?.retries ?? 0;
     assignment.retry_delay_ms = (assignment.failures ?? 0) < retries ? 1 : -1;
   }
 

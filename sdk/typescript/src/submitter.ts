@@ -2,8 +2,8 @@
 // idempotency key, that is its first field.
 import { createHash, randomBytes } from 'node:crypto';
 import { ChronosError } from './errors';
-import { camelMessage } from './json';
 import { backoffMs, RETRY_MS_MIN, sleep, Transient } from './transport';
+import { withSdkNames } from './validate';
 
 export interface Accepted {
   job_id: string;
@@ -60,7 +60,7 @@ export function submittedOf(result: BulkResult): Submitted {
   const reason = result.reason ?? (code === 'RESOURCE_EXHAUSTED' ? 'queue-full' : '');
   const isTransient = ['503', '504'].includes(status) || (status === '429' && reason !== 'queue-full');
   if (!isTransient) {
-    return new ChronosError(code, camelMessage(result.message), reason, Number(status), result.holder_id, result.existing_job_id);
+    return new ChronosError(code, result.message, reason, Number(status), result.holder_id, result.existing_job_id);
   }
   const error = new Transient(code, result.message, reason, Number(status));
   error.retryAfterMs = result.retry_after_ms ?? 0;
@@ -69,9 +69,7 @@ export function submittedOf(result: BulkResult): Submitted {
 
 /** Returns the job that an idempotency key has created with another request, if that is why a submit failed. */
 export function conflictingJob(result: Submitted | undefined): string | undefined {
-  if (!(result instanceof ChronosError && result.code === 'ALREADY_EXISTS')) return undefined;
-  // A node of release 0.5.0 names the job only in its message. No other decision depends on a message.
-  return result.existingJobId || /created job (j\w+)/.exec(result.message)?.[1];
+  return result instanceof ChronosError && result.existingJobId ? result.existingJobId : undefined;
 }
 
 export function isFull(result: Submitted): boolean {
@@ -241,7 +239,7 @@ export class Submitter {
     }
     if (results.some((result) => !(result instanceof Transient))) limit.extend?.();
     if (limit.isOrdered) limit.full = results.find(isFull);
-    return results;
+    return results.map((result, i) => (result instanceof ChronosError ? withSdkNames(result, requests[i] ?? '{}') : result));
   }
 
   private async exchange(requests: readonly string[], deadline: number): Promise<Submitted[]> {

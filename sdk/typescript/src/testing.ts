@@ -5,12 +5,13 @@ import type { Context } from './context';
 import { current } from './current';
 import { divert, TEST_ID } from './diversion';
 import { EagerCluster } from './eager';
-import { JobFailed } from './errors';
+import { ChronosError, JobFailed } from './errors';
 import { addToJSON, camelCase, encode } from './json';
 import { wireForm } from './options';
 import { encodeProgress } from './outcome';
 import { type JobRequest, replacedKey, retriesOf } from './request';
 import type { Job as JobInfo, Member } from './schema';
+import { checkOptions } from './settings';
 import { inputOf } from './snapshot';
 
 export interface RunOptions extends Partial<Omit<Context, 'task' | 'input' | 'progress' | 'throwIfStopped'>> {
@@ -112,11 +113,15 @@ export async function capture(app: App, body: () => unknown): Promise<JobRequest
 /**
  * Calls `body`, and runs each task that it submits in this process before the submit returns, with its retries and
  * without delays, time limits or process hooks. Returns the finished jobs. Throws JobFailed for a failed job whose
- * outcome `body` has not read.
+ * outcome `body` has not read. If an outcome would differ on a cluster, as for a debounced job, it warns. With `exact`,
+ * it also throws UNIMPLEMENTED.
  */
-export async function eager(app: App, body: () => unknown): Promise<JobInfo[]> {
+export async function eager(app: App, body: () => unknown, options: { exact?: boolean | undefined } = {}): Promise<JobInfo[]> {
+  checkOptions('eager()', options, ['exact']);
   const cluster = new EagerCluster(app);
   await divert(app.client, 'eager()', cluster, body);
+  const [difference] = options.exact ? cluster.differences : [];
+  if (difference) throw new ChronosError('UNIMPLEMENTED', `${difference}; test this case with a cluster, or omit the option exact`);
   for (const job of cluster.unnoticed) throw new JobFailed(job);
   return [...cluster.jobs.values()];
 }

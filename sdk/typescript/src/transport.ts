@@ -3,7 +3,6 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Credentials, hasSavedLogin, resolveSources, type Sources } from './credentials';
 import { ChronosError } from './errors';
 import { type Address, header, Pool, type Response } from './http';
-import { camelMessage } from './json';
 import type { ConnectionOptions } from './settings';
 
 /** The connection options with their defaults. The object can be sent to another thread. */
@@ -83,7 +82,7 @@ function errorOf({ status, head, body }: Response, address: Address): ChronosErr
   const isTransient = status >= 500 ? status !== 501 : status === 408 || (status === 429 && reason !== 'guessing');
   const code = problem.code ?? (isTransient ? 'UNAVAILABLE' : 'UNKNOWN');
   if (!isTransient || reason === 'queue-full') {
-    return new ChronosError(code, camelMessage(detail), reason, status, problem.holder_id, problem.existing_job_id);
+    return new ChronosError(code, detail, reason, status, problem.holder_id, problem.existing_job_id);
   }
   const error = new Transient(code, detail, reason, status);
   if (status === 429) error.retryAfterMs = 1000 * Number(header(head, 'retry-after')) || 0;

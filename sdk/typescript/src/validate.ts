@@ -1,4 +1,5 @@
 // Checks a submit by the node's rules, which rules.ts contains. The test helpers use it in place of a node.
+import { ChronosError } from './errors';
 import { camelName, reencode } from './json';
 import { type Container, isContainer } from './paths';
 import { type Condition, CONFLICTS, type FieldRule, MESSAGES } from './rules';
@@ -7,6 +8,7 @@ const DEPTH_MAX = 128;
 const expressions = new Map<string, RegExp>();
 
 class Problem extends Error {}
+class UnknownField extends Problem {}
 
 function reject(path: string, text = 'is invalid'): never {
   throw new Problem(`${path}: ${text}`);
@@ -96,7 +98,7 @@ function checkMessage(type: string, message: unknown, path: string): Container {
   for (const [key, value] of Object.entries(message)) {
     const name = /[A-Z]/.test(key) ? key : camelName(key);
     const rule = Object.hasOwn(rules, name) ? rules[name] : undefined;
-    if (!rule) reject(prefix + key, `is not a field of ${type}, which has ${Object.keys(rules).join(', ')}`);
+    if (!rule) throw new UnknownField(`${prefix}${key}: is not a field of ${type}, which has ${Object.keys(rules).join(', ')}`);
     if (value !== undefined && value !== null) fields[name] = checkField(rule, value, prefix + name);
   }
   for (const [name, rule] of Object.entries(rules)) {
@@ -126,6 +128,19 @@ function holds(spec: unknown, [kind, path, ...others]: Condition): boolean {
     case 'mismatch':
       return typeof value === 'string' && !matches(String(operand), value);
   }
+}
+
+/**
+ * @internal Returns a node's error for the JSON text of a SubmitJobRequest. If the request has an unknown field, the
+ * message lists the valid fields by their names in the SDK instead of those in the API.
+ */
+export function withSdkNames(error: ChronosError, request: string): ChronosError {
+  try {
+    if (error.code === 'INVALID_ARGUMENT') checkMessage('SubmitJobRequest', JSON.parse(request), '');
+  } catch (cause) {
+    if (cause instanceof UnknownField) return new ChronosError(error.code, cause.message, error.reason, error.status);
+  }
+  return error;
 }
 
 /** @internal Returns the reason for which a node would reject the body of a SubmitJobRequest, if there is one. */

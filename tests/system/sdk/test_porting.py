@@ -1,0 +1,148 @@
+#!/usr/bin/env tools/python
+"""Goal: both SDKs warn where a literal port from Celery goes wrong, and stay silent for a program that has chosen.
+Retry policies have a jitter, and a Python decorator can supply an argument.
+
+Method: the same program runs in each language against a real node, and its warnings are compared with a list.
+"""
+
+import functools
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+from datetime import date
+
+from tests.system.lib import checks, node_sdk, processes
+from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+
+sys.path.insert(0, str(ROOT / "sdk/python"))
+from chronos_tasks import App, Client, JobRequest, Retry, testing  # noqa: E402
+
+PROGRAMS = ROOT / "tests/system/sdk/porting"
+cluster = Cluster(1, workers=False)
+client = Client(cluster.addresses, token="")
+
+
+def check_warnings(c, sdk, command):
+    jobs = [
+        client.submit(JobRequest.task(f"{sdk}:{name}", queue=sdk))
+        for name in ("retried", "retried", "long", "unchecked", "confirmed")
+    ]
+    env = {
+        "PATH": os.environ["PATH"],
+        "PYTHONPATH": str(ROOT / "sdk/python"),
+        "PYTHONDONTWRITEBYTECODE": "1",
+        "CHRONOS_ADDRESS": cluster.addresses,
+    }
+    program = processes.start(command, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    checks.wait_for(lambda: program.poll() is not None or all(job.info().finished for job in jobs), 120, 0.2)
+    program.terminate()
+    output, errors = program.communicate()
+    c.require(f"{sdk}: the program runs", program.returncode == 0, errors)
+    c.equal(
+        "two day fields are reported, unless their rule is chosen",
+        sorted(re.findall(r"\.(\w+): .* either the day.*day_?[mM]atch", errors)),
+        ["either", "seconds"],
+    )
+    c.equal(
+        "retry_on without a policy is reported",
+        re.findall(r":(\w+) has retry_?[oO]n but no retry policy.*retry.{1,2}3", errors),
+        ["idle"],
+    )
+    c.equal(
+        "each task reports its first job without the policy",
+        sorted(re.findall(r"job (\w+) lacks the option \w+ of task \w+:(\w+).*check_?[pP]olicy", errors)),
+        sorted([(jobs[0].id, "retried"), (jobs[2].id, "long")]),
+    )
+    c.equal(
+        "these jobs run unchanged",
+        {(job.info().state, job.info().raw["spec"].get("retry")) for job in jobs},
+        {("completed", None)},
+    )
+    c.equal(
+        "a filter without the namespace is reported", (output, errors.count("omits the jobs of this app")), ("0 1\n", 1)
+    )
+    c.equal(
+        "the jitter reaches the node",
+        next(client.jobs(task=f"{sdk}:retried")).raw["spec"]["retry"]["jitter_milli"],
+        250,
+    )
+
+
+def test_python_warnings(c):
+    check_warnings(c, "python", [sys.executable, str(PROGRAMS / "tasks.py")])
+    for jitter in (0, 1.5):
+        c.check(
+            f"the jitter {jitter} is rejected",
+            "jitter must" in error_of(JobRequest.task, "t", retry=Retry(1, jitter=jitter)),
+        )
+    c.check(
+        "a policy without a jitter suits older nodes",
+        "jitter_milli" not in JobRequest.task("t", retry=Retry(1)).spec["retry"],
+    )
+
+
+def test_typescript_warnings(c):
+    node_sdk.build()
+    directory = pathlib.Path(temporary_directory())
+    (directory / "node_modules").mkdir()
+    (directory / "node_modules/chronos-tasks").symlink_to(node_sdk.SDK)
+    check_warnings(c, "typescript", ["node", shutil.copy(PROGRAMS / "tasks.mjs", directory)])
+
+
+def error_of(function, *args, **kwargs):
+    try:
+        function(*args, **kwargs)
+    except (TypeError, ValueError) as error:
+        return str(error)
+    return ""
+
+
+def test_decorators(c):
+    app = App(name="shop", strict=True)
+
+    def supplying(*supplied, **named):
+        return lambda function: functools.wraps(function)(
+            lambda *args, **kwargs: function(*supplied, *args, **named, **kwargs)
+        )
+
+    def welcome(connection, day: date) -> str:
+        return f"{connection} {day.year}"
+
+    def failing(connection):
+        raise KeyError
+
+    day = date(2030, 1, 2)
+    first = app.task("first")(supplying("db")(welcome))
+    explicit = app.task("explicit")(functools.wraps(welcome)(lambda day: welcome("db", day)))
+    keyword = app.task("keyword")(supplying(connection="db")(lambda n, *, connection: [connection, n]))
+    passing = app.task("passing")(supplying()(welcome))
+    cached = app.task("cached")(functools.lru_cache(welcome))
+    nightly = app.task("nightly", cron="@daily", retry=3, retry_on=OSError)(supplying("db")(failing))
+    c.equal(
+        "the other arguments are passed and converted",
+        [
+            testing.run(app, request)
+            for request in (
+                first.request(day=day),
+                explicit.request(day),
+                keyword.request(1),
+                passing.request("db", day),
+                cached.request("db", day),
+            )
+        ],
+        ["db 2030", "db 2030", ["db", 1], "db 2030", "db 2030"],
+    )
+    c.check(
+        "an ambiguous position is rejected with the remedy", "pass the others by name" in error_of(first.request, day)
+    )
+    c.check("an unknown name is rejected", "unexpected keyword" in error_of(first.request, month=1))
+    c.check("a wrapper with its own parameters is checked exactly", "'day'" in error_of(explicit.request))
+    with testing.eager(app):
+        c.equal("retry_on applies to such a task", nightly.submit().info().attempt, 1)
+
+
+if __name__ == "__main__":
+    checks.run(test_python_warnings, test_typescript_warnings, test_decorators)
