@@ -6,6 +6,7 @@ subsequence, by skipping the operations that do not apply, because shrinking rem
 """
 import argparse
 import collections
+import concurrent.futures
 import dataclasses
 import itertools
 import random
@@ -61,11 +62,14 @@ def _seed_range(text):
     return itertools.count(int(first)) if dash and not last else range(int(first), int(last or first) + 1)
 
 
-def _parse_options():
+def _parse_options(parallel):
     parser = argparse.ArgumentParser(description=sys.modules["__main__"].__doc__)
     parser.add_argument("program", nargs="?", help="the program chronos; it must be the first argument")
     parser.add_argument("--seeds", type=_seed_range, metavar="N|N-M|N-", help="run these seeds instead of those of CI")
     parser.add_argument("--seconds", type=float, default=float("inf"), help="start no seed after this time")
+    if parallel > 1:
+        parser.add_argument("--parallel", type=int, metavar="N", help="run this many sequences at a time")
+    parser.set_defaults(parallel=parallel)
     parser.add_argument("--keep-going", action="store_true", help="continue after a violation")
     parser.add_argument("--no-shrink", action="store_true", help="print failing sequences as they were generated")
     parser.add_argument("--trace", action="store_true", help="print what has happened in each failing sequence")
@@ -97,12 +101,30 @@ def _replay(c, execute, options):
         _report(result.find(kind), sequence, execute, options)
 
 
+def _results(generate, execute, options):
+    """Yields each seed with its sequence and its result, in the order of the seeds."""
+    def run(seed):
+        sequence = generate(random.Random(seed))
+        return seed, sequence, execute(sequence)
+
+    if options.parallel == 1:
+        yield from map(run, options.seeds)
+        return
+    seeds, pool = iter(options.seeds), concurrent.futures.ThreadPoolExecutor(options.parallel)
+    try:
+        # The queue is longer than the pool, so that one slow sequence does not leave the other threads idle.
+        queue = collections.deque(pool.submit(run, seed) for seed in itertools.islice(seeds, 4 * options.parallel))
+        while queue:
+            yield queue.popleft().result()
+            queue.extend(pool.submit(run, seed) for seed in itertools.islice(seeds, 1))
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
 def _search(c, generate, execute, options):
     totals, seeds_of, first = collections.Counter(), collections.defaultdict(list), {}
     end = time.monotonic() + options.seconds
-    for number, seed in enumerate(options.seeds, 1):
-        sequence = generate(random.Random(seed))
-        result = execute(sequence)
+    for number, (seed, sequence, result) in enumerate(_results(generate, execute, options), 1):
         totals.update({"sequences": 1, **result.counts})
         kinds = list(dict.fromkeys(v.kind for v in result.violations))
         c.check(f"seed {seed}", not kinds, "; ".join(kinds))
@@ -119,10 +141,11 @@ def _search(c, generate, execute, options):
     print("#       " + ", ".join(f"{count} {name}" for name, count in totals.items()))
 
 
-def main(generate, execute, seeds, fixed=()):
+def main(generate, execute, seeds, fixed=(), parallel=1):
     """Runs the test as the command line requests, and exits.
 
     By default, it runs these seeds, and the fixed sequences, which few seeds draw. They are written as for --replay.
+    If `parallel` is above 1, execute() must be thread-safe, and that many sequences run at a time.
     """
     def sequences(c):
         if options.replay is None:
@@ -133,6 +156,6 @@ def main(generate, execute, seeds, fixed=()):
         else:
             _replay(c, execute, options)
 
-    options = _parse_options()
+    options = _parse_options(parallel)
     options.seeds = options.seeds or seeds
     checks.run(sequences)
