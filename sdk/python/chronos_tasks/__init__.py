@@ -8,6 +8,7 @@ from ._handler import Context, Final, RetryAfter, Snooze, Stopped, UpstreamFailu
 from ._jobs import JobInfo, JobRequest, Options, Progress, Retry
 from ._runs import RunInfo, Step, StepInfo
 from ._schedules import ScheduleChanges
+from ._shared import shared
 from ._validate import validate
 from ._version import __version__
 
@@ -16,5 +17,5 @@ __all__ = [
     "ChronosError", "Client", "Context", "Final", "Job", "JobCancelled", "JobFailed", "JobInfo", "JobRequest",
     "Member", "Options", "Progress", "ResultUnusable", "Retry", "RetryAfter", "Run", "RunInfo", "ScheduleChanges",
     "Snooze", "Step", "StepInfo", "Stopped", "Task", "TaskOptions", "Unavailable", "UpstreamFailure", "WaitTimeout",
-    "__version__", "context", "validate",
+    "__version__", "context", "shared", "validate",
 ]

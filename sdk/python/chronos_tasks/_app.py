@@ -23,8 +23,9 @@ from ._calls import TraceHook, WarnOnce, log
 from ._client import AsyncClient, AsyncJob, Client, Job
 from ._credentials import Path
 from ._errors import ChronosError
+from ._execute import retries_timeouts
 from ._handler import Context
-from ._hooks import FailureHook, Hooks, enter, middleware
+from ._hooks import FailureHook, Hooks, SuccessHook, enter, middleware
 from ._http import Endpoints
 from ._jobs import JobRequest, Options, inherit, qualified, strings, without_conflicts
 from ._jobs import convert as _convert_options
@@ -50,6 +51,7 @@ CrashHook = TypeVar("CrashHook", bound=Callable[[Exception, Context], object])
 AroundTask = TypeVar("AroundTask", bound=Callable[[Context], Union[Iterator[None], AsyncIterator[None]]])
 AroundSubmit = TypeVar("AroundSubmit", bound=Callable[[list[JobRequest[Any]]], Iterator[None]])
 OnFailure = TypeVar("OnFailure", bound=FailureHook)
+OnSuccess = TypeVar("OnSuccess", bound=SuccessHook)
 RetryOn = Union[type[BaseException], Sequence[type[BaseException]], Callable[[Any], object]]
 
 
@@ -57,7 +59,9 @@ class TaskOptions(Options, total=False):
     """The options of a task: those of its jobs, and those that the worker applies."""
 
     retry_on: RetryOn | None
+    filter_timeouts: bool
     on_failure: FailureHook | None
+    on_success: SuccessHook | None
     check_policy: bool
 
 
@@ -72,9 +76,9 @@ def _predicate(retry_on: Any) -> Callable[[BaseException], object] | None:
     return lambda error: isinstance(error, classes)
 
 
-def _failure_hook(hook: Any) -> Any:
+def _hook(hook: Any, name: str) -> Any:
     if hook is not None and not callable(hook):
-        raise TypeError(f"on_failure must be a function, but it is {hook!r}")
+        raise TypeError(f"{name} must be a function, but it is {hook!r}")
     return hook
 
 
@@ -100,7 +104,9 @@ class Task(Generic[P, R, C]):
         self.function = function
         self._types = TaskTypes(name, function, convert, app._strict)
         self._retry_on: Callable[[BaseException], object] | None = None
+        self._retries_timeouts = True
         self._on_failure: FailureHook | None = None
+        self._on_success: SuccessHook | None = None
         self._check_policy = PolicyCheck(name, {})
         self._set_options(options)
 
@@ -220,7 +226,7 @@ class App:
                  token_file: Path | None = None, tls: ssl.SSLContext | None = None, timeout: float = 30,
                  trace: TraceHook | None = None, convert: bool = False, strict: bool = False,
                  namespaced: bool = False, plain_names: bool = False, defaults: TaskOptions | None = None,
-                 on_failure: FailureHook | None = None) -> None:
+                 on_failure: FailureHook | None = None, on_success: SuccessHook | None = None) -> None:
         if not re.fullmatch(r"[A-Za-z0-9._-]{0,63}", name):
             raise ValueError(f"invalid app name {name!r}; use at most 63 letters, digits and ._-")
         if namespaced and not name:
@@ -236,7 +242,9 @@ class App:
         if self._queue == "default":  # This option is added for the switch, so the earlier requests had no queue.
             self._defaults.pop("queue", None)
         self._default_retry_on = _predicate(self._defaults.pop("retry_on", None))
-        self._default_on_failure = _failure_hook(self._defaults.pop("on_failure", None))
+        self._default_on_failure = _hook(self._defaults.pop("on_failure", None), "on_failure")
+        self._default_on_success = _hook(self._defaults.pop("on_success", None), "on_success")
+        self._default_filter_timeouts = self._defaults.pop("filter_timeouts", False)
         self._default_check_policy: bool = self._defaults.pop("check_policy", True)
         if keys := self._defaults.keys() & {"unique", "idempotency_key"}:
             raise ValueError(f"the option {min(keys)} cannot apply to all tasks of an app")
@@ -252,7 +260,8 @@ class App:
         self._convert, self._strict = convert or strict, strict
         self._results = ResultTypes(self._prefix)
         self._warn_once = WarnOnce()  # The client's own is not used, because a test can replace the client.
-        self._hooks = Hooks(failure=[_failure_hook(on_failure)] if on_failure else [])
+        self._hooks = Hooks(failure=[_hook(on_failure, "on_failure")] if on_failure else [],
+                            success=[_hook(on_success, "on_success")] if on_success else [])
         self.client._middleware = self.async_client._middleware = self._hooks.around_submit
         self.client._prefix = self.async_client._prefix = self._prefix
         self.client._namespace = self.async_client._namespace = self._namespace
@@ -280,13 +289,18 @@ class App:
 
         `cron` declares a schedule that calls the function without arguments. `convert` overrides the app's option.
         With `retry_on`, only the exceptions of these classes, or those for which this function returns true, are
-        retried. `on_failure` is called as described for on_failure(), before the app's functions.
+        retried. With `filter_timeouts`, it also decides about timeouts, as if they were a TimeoutError. `on_failure`
+        and `on_success` are called as described for the methods of the same names, before the app's functions.
         Unless `check_policy` is false, a worker warns of a job that lacks the task's `retry` or `timeout`.
         """
         has_own_retry_on = "retry_on" in options
         check_policy = options.pop("check_policy", self._default_check_policy)
         retry_on = _predicate(options.pop("retry_on", self._default_retry_on))
-        on_failure = _failure_hook(options.pop("on_failure", self._default_on_failure))
+        on_failure = _hook(options.pop("on_failure", self._default_on_failure), "on_failure")
+        on_success = _hook(options.pop("on_success", self._default_on_success), "on_success")
+        if options.get("filter_timeouts") and retry_on is None:
+            raise ValueError("filter_timeouts lets retry_on decide about timeouts, so it needs retry_on")
+        filter_timeouts = options.pop("filter_timeouts", self._default_filter_timeouts)
 
         def register(function: Callable[..., Any]) -> Task[Any, Any, Any]:
             plain = name if isinstance(name, str) else function.__name__
@@ -296,7 +310,8 @@ class App:
             merged = inherit(without_conflicts(self._defaults, options), options)
             task = self.task_class(self, key, function, cast("Options", merged),
                                    self._convert if convert is None else convert)
-            task._retry_on, task._on_failure = retry_on, on_failure
+            task._retry_on, task._on_failure, task._on_success = retry_on, on_failure, on_success
+            task._retries_timeouts = not (filter_timeouts and retry_on) or retries_timeouts(key, retry_on)
             if check_policy:
                 task._check_policy = PolicyCheck(key, task._spec)
             if retry_on and "retry" not in merged and "retry" not in task._spec:
@@ -415,7 +430,16 @@ class App:
 
         It receives the exception and the attempt's context. If the function itself raises, that is only logged.
         """
-        self._hooks.failure.append(_failure_hook(hook))
+        self._hooks.failure.append(_hook(hook, "on_failure"))
+        return hook
+
+    def on_success(self, hook: OnSuccess) -> OnSuccess:
+        """Registers a function that the worker calls once the cluster has stored the result of a job of any task.
+
+        It receives the result and the attempt's context. The functions of a job have 10 seconds, and run at most once.
+        If one raises, that is only logged.
+        """
+        self._hooks.success.append(_hook(hook, "on_success"))
         return hook
 
     def on_process_start(self, hook: Hook) -> Hook:

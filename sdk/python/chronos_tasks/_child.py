@@ -8,13 +8,18 @@ The parent and a child exchange marshalled tuples on a socket, each preceded by 
                        (0, "retire", cause)                 the child must be replaced
                        (0, "kept", ids)                     the programs that are background work
                        (0, "lingering", True or False)      the child starts or stops waiting for background work
+                       (0, "oversized", None)               the child waits although it has reached its memory limit
                        (number, "progress", (milli, text))
                        (number, "log", bytes)
                        (number, "waiting", 1 or -1)         the handler starts or stops waiting for a job
                        (number, "failed", ending)           the job fails, and its on_failure functions start
-                       (number, "cancelled", None)          the asyncio tasks of a failed attempt were cancelled
+                       (number, "timed out", ending)        the same after a time limit
                        (number, "end", ending)
-                       (number, "starved", ending)          the end of an async attempt that ran out of memory
+                       (number, "stopped", ending)          the end of an attempt that has received a request to stop
+                       (number, "starved", ending)          the end of an attempt that lacked memory in a shared process
+
+An assignment with the key "result" belongs to a job that has completed. It runs the on_success functions instead of
+the handler.
 
 When the parent shuts down its side of the sockets, a child waits for its background work, runs its exit hooks and
 exits.
@@ -52,8 +57,9 @@ from typing import Any
 from . import _gevent, _logs
 from ._calls import log
 from ._errors import ChronosError
-from ._execute import Executable, call_failure_hooks, execute, execute_async
-from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
+from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_success_hooks_async, execute,
+                       execute_async, timeout_error)
+from ._handler import Context, Ending, Stopped, current, is_out_of_memory, is_starved, raised
 from ._hooks import Hooks, logging_failure
 from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group
 
@@ -68,9 +74,10 @@ PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 LINGER_INTERVAL = 0.2
 ZOMBIES_MAX = 100
-LEFTOVERS = "left a thread, an asyncio task or a program running; start those that jobs share in on_process_start"
+LEFTOVERS = "left a thread, an asyncio task or a program running; start those that jobs share inside shared()"
 TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
-Crash = tuple[dict[str, Any], str, str]  # An attempt's assignment, its stop reason, and a message.
+# An attempt's assignment, its stop reason, and a message. The message is empty for a timeout without a crash.
+Crash = tuple[dict[str, Any], str, str]
 
 
 @dataclass(frozen=True)
@@ -168,11 +175,12 @@ class _Process:
         self._alerts = alerts
         self._program = program
         self._is_lingering = False
+        self._was_starved = False
         self._contexts: dict[int, Context] = {}  # The running attempts, by number.
         if program.hooks.stop:
             threading.Thread(target=self._call_stop_hooks, args=(alerts,), name="chronos-stop", daemon=True).start()
         self._lock = threading.RLock()  # Handlers may log and report progress from any thread.
-        self.leftovers = Leftovers()
+        self.leftovers = Leftovers(self._oldest_start)
         self._jobs = 0
         if program.capture_logs:
             _logs.Capture()
@@ -183,6 +191,14 @@ class _Process:
                 for hook in self._program.hooks.stop:
                     hook(context)
 
+    def _oldest_start(self, finished: Context) -> float:
+        """Returns the lease_time() at which the oldest other running attempt started, or infinity."""
+        return next((other._assignment["started"] for other in self._contexts.values() if other is not finished),
+                    math.inf)
+
+    def _is_oversized(self) -> bool:
+        return self._program.max_memory < math.inf and _memory() >= self._program.max_memory
+
     def send(self, number: int, kind: str, body: object) -> None:
         with self._lock:
             self._channel.sendall(frame(number, kind, body))
@@ -191,10 +207,11 @@ class _Process:
         """Counts a finished attempt. Returns the limit that the process has reached, or ""."""
         self._jobs += 1
         if out_of_memory:
+            self._was_starved = True
             return "ran out of memory"
         if self._jobs >= self._program.max_jobs:
             return "reached max_jobs"
-        if self._program.max_memory < math.inf and _memory() >= self._program.max_memory:
+        if self._is_oversized():
             return "reached max_memory"
         if self.leftovers.zombies >= ZOMBIES_MAX:
             return "has many background programs that have exited"
@@ -208,8 +225,18 @@ class _Process:
         if kill or context.stop_reason:
             return False
         if self.leftovers.keep(context):
-            self.send(0, "kept", set(self.leftovers.kept))
+            self.send(0, "kept", self.leftovers.kept - self.leftovers.doubtful)
         return True
+
+    def _end_programs(self, context: Context, has_neighbours: bool = False) -> bool:
+        """Kills the programs of an attempt whose leftovers are not kept. Returns True if it may have had any.
+
+        While other attempts run, they may be using a program of a failed one, so it ends only with the process.
+        """
+        had_programs = bool(context.stop_reason) and self.leftovers.end_stopped(context, has_neighbours)
+        if has_neighbours:
+            return had_programs or self.leftovers.has_programs(context)
+        return self.leftovers.discard() or had_programs
 
     def must_linger(self) -> bool:
         """Returns True while the exit must wait for background work, and notifies the parent of each change."""
@@ -220,6 +247,8 @@ class _Process:
         if self._is_lingering != (is_allowed and self.leftovers.has_background_work()):
             self._is_lingering = not self._is_lingering
             self.send(0, "lingering", self._is_lingering)
+        if self._is_lingering and (self._was_starved or self._is_oversized()):
+            self.send(0, "oversized", None)
         return self._is_lingering
 
 
@@ -266,7 +295,11 @@ class _SyncProcess(_Process):
             try:
                 self._number, self._running = number, context
                 self.check_stop()  # The signal may have arrived before this attempt started.
-                ending = execute(self._program.tasks[assignment["task"]], context)
+                if "result" in assignment:
+                    ending = assignment["result"]
+                    call_success_hooks(self._program.tasks[assignment["task"]], assignment["result"], context)
+                else:
+                    ending = execute(self._program.tasks[assignment["task"]], context)
             finally:
                 self._running = None
             context._reject_late_result()
@@ -276,7 +309,7 @@ class _SyncProcess(_Process):
             os._exit(1)
         current.reset(token)
         _logs.sole_attempt, self._contexts = None, {}
-        has_left = not self._keep(context, ending) and (self.leftovers.discard() or has_threads(context))
+        has_left = not self._keep(context, ending) and (self._end_programs(context) or has_threads(context))
         cause = self._exhaustion(out_of_memory)
         if context.stop_reason:  # The handler may have left locks or work in shared pools, which only the exit ends.
             cause, self.was_interrupted = "was interrupted", True
@@ -287,7 +320,7 @@ class _SyncProcess(_Process):
             cause = LEFTOVERS
         if cause:
             self.send(0, "retire", cause)
-        self.send(number, "end", ending)
+        self.send(number, "stopped" if context.stop_reason else "end", ending)
         return not cause
 
 
@@ -297,14 +330,19 @@ class _AsyncProcess(_Process):
         self.closed = asyncio.Event()
         self._running: dict[int, asyncio.Task[None]] = {}
         self._buffer = bytearray()
+        self._has_unread_stop = False
 
     def note_current(self, stop: mmap.mmap, *_: object) -> None:
+        self._has_unread_stop = True
         context = current.get(None)
         STOP.pack_into(stop, 0, next((n for n, other in self._contexts.items() if other is context), 0), b"")
 
     def receive(self) -> None:
         loop = asyncio.get_running_loop()
-        data = self._channel.recv(65536)
+        try:
+            data = _gevent.raw(self._channel).recv(65536, socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            return
         if not data:
             loop.remove_reader(self._channel)
             self.closed.set()
@@ -319,11 +357,14 @@ class _AsyncProcess(_Process):
                 loop.call_soon(self._cancel, number)
 
     def _start(self, number: int, assignment: dict[str, Any]) -> None:
-        if lease_time() > assignment["start_by"]:
+        now = assignment["started"] = lease_time()
+        if now > assignment["start_by"]:
             self.send(number, "end", TOO_LATE)
             return
-        context = self._contexts[number] = Context(assignment, functools.partial(self.send, number), True,
-                                                   self._program.complete_after_stop)
+        context = Context(assignment, functools.partial(self.send, number), True, self._program.complete_after_stop)
+        if self._contexts:  # Only the first one can have been alone.
+            context._has_neighbours = next(iter(self._contexts.values()))._has_neighbours = True
+        self._contexts[number] = context
         self._running[number] = asyncio.create_task(self._run(number, context))
 
     def _cancel(self, number: int) -> None:
@@ -333,46 +374,48 @@ class _AsyncProcess(_Process):
     async def _run(self, number: int, context: Context) -> None:
         token = current.set(context)
         ending: Ending
-        out_of_memory = False
+        out_of_memory = starved = False
+        task, assignment = self._program.tasks[context.task], context._assignment
         try:
-            ending = await execute_async(self._program.tasks[context.task], context)
+            if "result" in assignment:
+                ending = assignment["result"]
+                await call_success_hooks_async(task, assignment["result"], context)
+            else:
+                ending = await execute_async(task, context)
             context._reject_late_result()
         except BaseException as error:
             ending, out_of_memory = _ending(error, context)
+            starved = is_starved(context, error) and not context._is_final
         current.reset(token)
+        if self._has_unread_stop:  # A handler may have blocked the event loop beyond this attempt's time limit.
+            self._has_unread_stop = False
+            self.receive()
         is_kept = self._keep(context, ending)
         # Tasks must not overlap a retry. The process is then replaced, because a library may have needed one of them.
         had_tasks = not is_kept and bool(context.stop_reason or isinstance(ending, dict)) and await cancel_tasks(
-            context, lambda: self.send(number, "cancelled", None))
+            context, lambda: self.send(0, "retire", LEFTOVERS))
         if context.stop_reason == "lost":
             had_tasks = await self._await_leftovers(context) or had_tasks
+        if context.stop_reason:
+            await self.leftovers.await_records()
         del self._running[number], self._contexts[number]
         cause = self._exhaustion(out_of_memory)
-        if not is_kept and (self._clean_up(context) or had_tasks):
+        if not is_kept and (self._end_programs(context, bool(self._running)) or had_tasks or has_threads(context)):
             cause = LEFTOVERS
         if cause:
             self.send(0, "retire", cause)
-        self.send(number, "starved" if out_of_memory else "end", ending)
+        self.send(number, "stopped" if context.stop_reason else "starved" if starved else "end", ending)
 
     async def _await_leftovers(self, context: Context) -> bool:
         """Kills a lost attempt's programs and waits for its threads and tasks. Returns True if it had programs.
 
         They would overlap the next attempt. If they outlast the grace period, the parent kills this process.
         """
-        had_programs = self.leftovers.discard(context)
+        had_programs = self.leftovers.end_stopped(context, True)
         while context._tasks or has_threads(context):
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.sleep(LINGER_INTERVAL / 10)
         return had_programs
-
-    def _clean_up(self, context: Context) -> bool:
-        """Kills an attempt's programs where that is safe. Returns True if the attempt may have left anything.
-
-        A thread ends only with its process. A program may serve other attempts too, unless its own was stopped.
-        """
-        had_programs = self.leftovers.discard(context if self._running else None,
-                                              kill=bool(context.stop_reason) or not self._running)
-        return had_programs or has_threads(context)
 
 
 def _synchronous(hooks: list[Callable[[], object]]) -> list[Callable[[], object]]:
@@ -406,6 +449,19 @@ def _run_exit_hooks(hooks: Hooks) -> None:
             hook()
 
 
+def needs_failure_hooks(task: Executable, context: Context) -> bool:
+    """Returns True if a crash or a timeout fails the job, and its handler's process has not called on_failure."""
+    return not context._assignment.get("has_called_hooks") and (
+        context._has_expired or context.is_last_attempt
+        or context.stop_reason == "timeout" and not task._retries_timeouts)
+
+
+def crash_context(assignment: dict[str, Any], stop_reason: str) -> Context:
+    context = Context(assignment, lambda *_: None, False)
+    context._stop(stop_reason)
+    return context
+
+
 def report_crashes(crashes: Sequence[Crash], program: Program) -> None:
     """Calls the crash hooks, and the failure hooks of last attempts, in a process that takes no attempts.
 
@@ -416,15 +472,15 @@ def report_crashes(crashes: Sequence[Crash], program: Program) -> None:
         with logging_failure("on_process_start"):
             start()
     for assignment, stop_reason, message in crashes:
-        context = Context(assignment, lambda *_: None, False)
-        context._stop(stop_reason)
+        context = crash_context(assignment, stop_reason)
         token = current.set(context)
-        for hook in () if context._has_expired else hooks.process_crash:
+        task = program.tasks[context.task]
+        for hook in hooks.process_crash if message and not context._has_expired else ():
             with logging_failure("on_process_crash"):
                 if inspect.iscoroutine(value := hook(ChronosError(message), context)):
                     asyncio.run(value)
-        if (context._has_expired or context.is_last_attempt) and not assignment.get("has_called_hooks"):
-            call_failure_hooks(program.tasks[context.task], ChronosError(message), context)
+        if needs_failure_hooks(task, context):
+            call_failure_hooks(task, ChronosError(message) if message else timeout_error(), context)
         current.reset(token)
     _run_exit_hooks(hooks)
 

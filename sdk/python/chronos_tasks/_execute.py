@@ -5,13 +5,15 @@ import asyncio
 import contextlib
 import functools
 import inspect
-from collections.abc import Callable, Iterator
+import json
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 
 from ._advice import PolicyCheck
 from ._calls import log
-from ._handler import Context, Final, InvalidInput, RetryAfter, Snooze, deciding, is_final, leaves_of, raised
-from ._hooks import FailureHook, Hooks, enter, enter_async, logging_failure
+from ._handler import (Context, Final, InvalidInput, RetryAfter, Snooze, deciding, is_final, is_starved, leaves_of,
+                       raised)
+from ._hooks import FailureHook, Hooks, SuccessHook, enter, enter_async, logging_failure
 from ._jobs import to_json
 from ._types import TaskTypes, UnknownMember
 
@@ -30,9 +32,14 @@ class Executable(Protocol):
     _check_policy: PolicyCheck
     _retry_on: Callable[[BaseException], object] | None
     _on_failure: FailureHook | None
+    _on_success: SuccessHook | None
+    _retries_timeouts: bool
 
     @property
     def _hooks(self) -> Hooks:
+        ...
+
+    def parse_result(self, value: Any) -> Any:
         ...
 
     def _convert_inputs(self, context: Context, inputs: dict[str, Any]) -> dict[str, Any]:
@@ -99,11 +106,28 @@ def failure_hooks(task: Executable) -> list[FailureHook]:
     return [*filter(None, [task._on_failure]), *task._hooks.failure]
 
 
+def success_hooks(task: Executable) -> list[SuccessHook]:
+    return [*filter(None, [task._on_success]), *task._hooks.success]
+
+
 def _verdict(retry_on: Callable[[BaseException], object], error: BaseException) -> object:
     if inspect.iscoroutine(verdict := retry_on(error)):
         verdict.close()
         raise TypeError("retry_on must be a synchronous function")
     return verdict
+
+
+def timeout_error(limit: str = "time limit") -> TimeoutError:
+    return TimeoutError(f"the task exceeded its {limit}")
+
+
+def retries_timeouts(name: str, retry_on: Callable[[BaseException], object]) -> bool:
+    """Returns the verdict of retry_on on a timeout. A worker needs it in advance, in case it must kill the handler."""
+    try:
+        return bool(_verdict(retry_on, timeout_error()))
+    except Exception as error:
+        raise TypeError(f"task {name} has filter_timeouts, so its retry_on must accept a TimeoutError, but it raised "
+                        f"{error!r}") from error
 
 
 def _is_excluded(task: Executable, context: Context, error: BaseException) -> bool:
@@ -123,14 +147,17 @@ def _is_excluded(task: Executable, context: Context, error: BaseException) -> bo
 
 def _final_error(task: Executable, context: Context, error: BaseException) -> BaseException | None:
     """Applies retry_on. Returns the exception for the on_failure functions, or None unless the job now fails."""
-    if context.stop_reason:
-        if not (context._has_expired or context.stop_reason == "timeout" and context.is_last_attempt):
+    cause = deciding(error)
+    if context._has_expired or context.stop_reason == "timeout":
+        context._is_final = is_final(cause) or not task._retries_timeouts
+        if not (context._has_expired or context._is_final or context.is_last_attempt):
             return None
-        timeout = TimeoutError(f"the task exceeded its {'total timeout' if context._has_expired else 'time limit'}")
+        timeout = timeout_error("total timeout") if context._has_expired else timeout_error()
         timeout.__cause__ = error
         return timeout
-    cause = deciding(error)
-    if isinstance(cause, Snooze):
+    if context.stop_reason:
+        return error if context.stop_reason == "shutdown" and is_final(cause) else None
+    if isinstance(cause, Snooze) or is_starved(context, error):
         return None
     context._is_final = is_final(cause) or not isinstance(cause, Final) and _is_excluded(task, context, error)
     is_last = context._is_last(cause.delay_ms if isinstance(cause, RetryAfter) else 0)
@@ -143,8 +170,8 @@ def _failing(task: Executable, context: Context, error: BaseException) -> Iterat
     context._is_failing = True
     try:
         final = _final_error(task, context, error)
-        if final is error and failure_hooks(task):
-            context._notify("failed", raised(error, context._is_final))
+        if final is not None and failure_hooks(task):
+            context._notify("failed" if final is error else "timed out", raised(error, context._is_final))
         yield final
     finally:
         context._is_failing = False
@@ -155,12 +182,13 @@ def _bind(task: Executable, context: Context) -> None:
     context._omitted_prefix = task.name.removesuffix(context.task)
 
 
-def call_failure_hooks(task: Executable, error: BaseException, context: Context) -> None:
-    _bind(task, context)  # After a crash, the context is new.
-    for hook in failure_hooks(task):
-        with logging_failure("on_failure"), contextlib.ExitStack() as stack:
-            enter(stack, task._hooks.around_failure, context)
-            if inspect.iscoroutine(value := hook(error, context)):
+def _call_hooks(task: Executable, name: str, hooks: Sequence[SuccessHook], subject: Callable[[], object],
+                context: Context) -> None:
+    _bind(task, context)  # After a crash or a success, the context is new.
+    for hook in hooks:
+        with logging_failure(name), contextlib.ExitStack() as stack:
+            enter(stack, task._hooks.around_outcome, context)
+            if inspect.iscoroutine(value := hook(subject(), context)):
                 task._hooks.run_coroutine(functools.partial(_await, value))
 
 
@@ -168,16 +196,32 @@ async def _await(coroutine: Any) -> None:
     await coroutine
 
 
-async def _call_failure_hooks_async(task: Executable, error: BaseException, context: Context) -> None:
+async def _call_hooks_async(task: Executable, name: str, hooks: Sequence[SuccessHook], subject: Callable[[], object],
+                            context: Context) -> None:
     """Calls the synchronous functions in a thread, so that they cannot block the other handlers."""
-    for hook in failure_hooks(task):
-        with logging_failure("on_failure"):
+    _bind(task, context)
+    for hook in hooks:
+        with logging_failure(name):
             async with contextlib.AsyncExitStack() as stack:
-                await enter_async(stack, task._hooks.around_failure, context)
-                value = (hook(error, context) if inspect.iscoroutinefunction(hook)
-                         else await task._hooks.run_in_thread(functools.partial(hook, error, context)))
+                await enter_async(stack, task._hooks.around_outcome, context)
+                value = (hook(subject(), context) if inspect.iscoroutinefunction(hook)
+                         else await task._hooks.run_in_thread(functools.partial(hook, subject(), context)))
                 if inspect.iscoroutine(value):
                     await value
+
+
+def call_failure_hooks(task: Executable, error: BaseException, context: Context) -> None:
+    _call_hooks(task, "on_failure", failure_hooks(task), lambda: error, context)
+
+
+def call_success_hooks(task: Executable, result: bytes, context: Context) -> None:
+    """Calls the on_success functions for a job whose JSON result has been stored."""
+    _call_hooks(task, "on_success", success_hooks(task), lambda: task.parse_result(json.loads(result)), context)
+
+
+async def call_success_hooks_async(task: Executable, result: bytes, context: Context) -> None:
+    await _call_hooks_async(task, "on_success", success_hooks(task), lambda: task.parse_result(json.loads(result)),
+                            context)
 
 
 def execute(task: Executable, context: Context) -> bytes:
@@ -210,5 +254,5 @@ async def execute_async(task: Executable, context: Context) -> bytes:
     except BaseException as error:
         with _failing(task, context, error) as final:
             if final is not None:
-                await _call_failure_hooks_async(task, final, context)
+                await _call_hooks_async(task, "on_failure", failure_hooks(task), lambda: final, context)
         raise

@@ -87,15 +87,17 @@ class Context:
 
     __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_batch_names", "_is_final",
                  "_convert_inputs", "_completes_after_stop", "_is_failing", "_has_expired", "_omitted_prefix",
-                 "is_async", "stop_reason")
+                 "_has_neighbours", "_is_abandoned", "is_async", "stop_reason")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
         self._assignment = assignment
-        self._notify = notify  # It receives the messages "progress", "log", "waiting" and "failed" of _child.py.
+        self._notify = notify  # It receives the attempt's messages, which _child.py lists.
         self._progress = (-1, "")
         self._kept = False  # It is true if the attempt has ended, and its background work may continue.
-        self._is_final = False  # It is true if the task's retry_on excludes the handler's exception.
+        self._is_final = False  # It is true if the attempt's failure must not be retried.
+        self._has_neighbours = False  # It is true if the process has run other attempts at the same time.
+        self._is_abandoned = False  # It is true if the attempt was stopped and has ended, so it can start no program.
         self._is_failing = False  # While it is true, retry_on and on_failure run, which a stop does not interrupt.
         self._has_expired = False  # It is true if the job's total timeout caused the request to stop.
         self._omitted_prefix = ""  # This is the app's prefix if the job's name lacks it.
@@ -322,10 +324,16 @@ def is_final(cause: BaseException) -> bool:
     return isinstance(cause, Final) and not isinstance(cause, InvalidInput)
 
 
+def is_starved(context: Context, error: BaseException) -> bool:
+    """Returns True if the attempt ran out of the memory that it shares with others. Its job then runs again alone."""
+    return (context._has_neighbours and not context.stop_reason and is_out_of_memory(error)
+            and not any(map(is_final, leaves_of(error))))
+
+
 def raised(error: BaseException, final: bool = False) -> dict[str, Any]:
     """Returns the ending of a handler that raised an exception. With `final`, any exception fails the job."""
     cause = deciding(error)
-    if isinstance(cause, Snooze):
+    if isinstance(cause, Snooze) and not final:
         return {"outcome": "ATTEMPT_OUTCOME_SNOOZED", "retry_after_ms": cause.delay_ms}
     frames = error.__traceback__
     while frames and frames.tb_frame.f_globals.get("__package__") == __package__:

@@ -19,6 +19,7 @@ from ._switch import repeatable
 
 Middleware = Callable[[Any], Any]  # It returns a context manager, which may be asynchronous.
 FailureHook = Callable[[BaseException, Context], object]
+SuccessHook = Callable[[Any, Context], object]
 
 
 def _run_coroutine(function: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
@@ -43,7 +44,8 @@ class Hooks:
     stop: list[Callable[[Context], object]] = field(default_factory=list)
     process_crash: list[Callable[[Exception, Context], object]] = field(default_factory=list)
     failure: list[FailureHook] = field(default_factory=list)
-    around_failure: list[Middleware] = field(default_factory=list)  # These surround each on_failure function.
+    success: list[SuccessHook] = field(default_factory=list)
+    around_outcome: list[Middleware] = field(default_factory=list)  # These surround on_failure and on_success.
     # These call an async function from synchronous code, and the reverse. Django needs its own adapters.
     run_coroutine: Callable[[Callable[[], Coroutine[Any, Any, Any]]], Any] = field(default=_run_coroutine)
     run_in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] = field(default=asyncio.to_thread)

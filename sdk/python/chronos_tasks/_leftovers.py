@@ -2,42 +2,83 @@
 
 When an attempt ends, the process either keeps its leftovers as background work, or discards them. A kept program
 that has left the handlers' process group is detached, and outlives the process and the worker.
+
+A program's owner is recorded when it starts. A program without a record, such as one whose parent has exited, may
+belong to every attempt that was running at its start, and a stop of any of them ends it.
 """
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import contextlib
 import fcntl
 import functools
+import math
 import os
 import signal
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Container, Iterable, Iterator
 from multiprocessing.process import BaseProcess
 from typing import Any, NamedTuple
 
-from ._handler import Context, current
-from ._logs import owner_of, thread_owner, track_threads
+from . import _shared
+from ._calls import log
+from ._handler import Context, Stopped, current
+from ._logs import SHARED, owner_of, thread_owner, track_threads
+
+TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
+KILL_WAIT = 1.0  # The process waits this many seconds for killed programs to exit.
+RECORD_WAITS_MAX = 100
 
 
 class Process(NamedTuple):
     pid: int
     group: int
     is_zombie: bool
+    start_tick: int  # The start, in clock ticks since the boot.
+
+    def may_follow(self, boot_time: float) -> bool:
+        """Returns True unless the process started before this value of CLOCK_BOOTTIME."""
+        return self.start_tick + 1 > boot_time * TICKS_PER_SECOND
 
     def is_in(self, ids: Container[int]) -> bool:
         return self.pid in ids or self.group in ids
 
 
-def _children_by_parent() -> dict[int, list[Process]]:
+def _read(path: str) -> bytes:
+    with open(path, "rb", buffering=0) as file:
+        return file.read()
+
+
+def _children_of(pid: int | str) -> list[str]:
+    """Returns the ids of a process's children. Raises OSError if a thread exits, or the kernel does not list them."""
+    return [child for thread in os.listdir(f"/proc/{pid}/task")
+            for child in _read(f"/proc/{pid}/task/{thread}/children").decode().split()]
+
+
+def _candidates(root: int) -> Iterable[str]:
+    """Returns the ids of the descendants of `root`, or of all processes if they cannot be listed reliably."""
+    with contextlib.suppress(OSError):
+        found = _children_of(root)
+        direct = set(found)
+        for pid in found:
+            found.extend(_children_of(pid))
+        if direct == set(_children_of(root)):  # Otherwise an orphan may have moved during the search.
+            return found
+    return filter(str.isdigit, os.listdir("/proc"))
+
+
+def _children_by_parent(root: int) -> dict[int, list[Process]]:
+    """Returns a table that includes all descendants of `root`."""
     table: dict[int, list[Process]] = {}
-    for name in filter(str.isdigit, os.listdir("/proc") if sys.platform == "linux" else ()):
-        with contextlib.suppress(OSError, ValueError), open(f"/proc/{name}/stat", "rb") as file:
-            state, parent, group = file.read().rpartition(b")")[2].split()[:3]
-            table.setdefault(int(parent), []).append(Process(int(name), int(group), state == b"Z"))
+    for name in _candidates(root) if sys.platform == "linux" else ():
+        with contextlib.suppress(OSError, ValueError, IndexError):
+            fields = _read(f"/proc/{name}/stat").rpartition(b")")[2].split()
+            process = Process(int(name), int(fields[2]), fields[0] == b"Z", int(fields[19]))
+            table.setdefault(int(fields[1]), []).append(process)
     return table
 
 
@@ -49,13 +90,9 @@ def own_children() -> set[int]:
         os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
     except ChildProcessError:
         return set()
-    with contextlib.suppress(OSError):  # A thread may exit meanwhile, and not every kernel has these files.
-        children: set[int] = set()
-        for thread in os.listdir("/proc/self/task"):
-            with open(f"/proc/self/task/{thread}/children", "rb") as file:
-                children.update(map(int, file.read().split()))
-        return children
-    return {child.pid for child in _children_by_parent().get(os.getpid(), ())}
+    with contextlib.suppress(OSError):
+        return set(map(int, _children_of("self")))
+    return {child.pid for child in _children_by_parent(os.getpid()).get(os.getpid(), ())}
 
 
 def _kill(pids: Iterable[int]) -> None:
@@ -75,7 +112,7 @@ def _trees(table: dict[int, list[Process]], roots: Iterable[Process],
 
 def kill_descendants(leader: int, kept: Container[int]) -> None:
     """Kills the descendants of a handler process, also in other sessions. It spares the detached ones in `kept`."""
-    table = _children_by_parent()
+    table = _children_by_parent(leader)
     _kill(p.pid for p in _trees(table, table.get(leader, ()), lambda p: p.group != leader and p.is_in(kept)))
 
 
@@ -95,7 +132,7 @@ def _group_exists(group: int) -> bool:
     return False
 
 
-def _library_helpers() -> set[int | None]:
+def _library_helpers() -> set[Any]:
     """Returns the ids of the processes that multiprocessing starts on first use, and keeps for later pools."""
     return {getattr(getattr(sys.modules.get(f"multiprocessing.{name}"), f"_{name}", None), attribute, None)
             for name, attribute in (("resource_tracker", "_pid"), ("forkserver", "_forkserver_pid"))}
@@ -141,50 +178,124 @@ def _belongs_to_pool(process: BaseProcess) -> bool:
     return getattr(target, "__module__", "") in ("multiprocessing.pool", "concurrent.futures.process")
 
 
+@functools.lru_cache(maxsize=None)
+def _share_process_pools() -> None:
+    """Extends shared() to the later calls of a ProcessPoolExecutor, which starts its processes on demand."""
+    create = concurrent.futures.ProcessPoolExecutor.__init__
+
+    @functools.wraps(create)
+    def create_tracked(pool: concurrent.futures.ProcessPoolExecutor, *args: Any, **kwargs: Any) -> None:
+        create(pool, *args, **kwargs)
+        if _shared.is_sharing.get():
+            setattr(pool, "submit", _shared.shared()(pool.submit))
+
+    setattr(concurrent.futures.ProcessPoolExecutor, "__init__", create_tracked)
+
+
+def _reject_abandoned() -> None:
+    """Raises Stopped in a thread or task that has outlasted its stopped attempt, and is about to start a program."""
+    if (attempt := thread_owner()) and attempt._is_abandoned:
+        raise Stopped(attempt.stop_reason)
+
+
 class Leftovers:
     """The owners of a handler process's threads, tasks and programs. Create it after the start hooks.
 
     Programs can start in any thread, so the methods iterate over copies.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, oldest_start: Callable[[Context], float]) -> None:
+        """`oldest_start` returns the start of the oldest running attempt other than its argument, or infinity."""
         self.kept: set[int] = set()  # The ids of the kept programs, and of their groups if they are detached.
+        self.doubtful: set[int] = set()  # Those of them that may belong to an attempt that is still running.
         self.zombies = 0  # This many kept programs have exited. Only their owner may collect their exit status.
+        self._oldest_start = oldest_start
         self._pid = os.getpid()
-        self._baseline = self._seen = own_children()  # The programs of the start hooks belong to no attempt.
+        self._seen = own_children()
+        self._baseline = set(self._seen)  # The programs of the start hooks and of shared() belong to no attempt.
         self._owners: dict[int, Context] = {}  # The attempt that started each subprocess.
+        self._pooled: set[int] = set()  # The processes of pools, which any attempt's call can start.
+        self._shells: dict[int, Context] = {}  # The attempt of each thread that is in os.system(), by the kernel's id.
+        self._launches = 0  # The event loop is starting this many programs, which have no record yet.
         self._ties: dict[int, tuple[int, int]] = {}  # These pipes end the groups of subprocesses if this process dies.
         self._tasks: dict[asyncio.Future[Any], Context] = {}
         track_threads()
         self._track_programs()
+        _shared.observers.append(self._sharing)
 
     def _track_programs(self) -> None:
-        start_program, start_process = subprocess.Popen.__init__, BaseProcess.start
+        start_program, start_process, system = subprocess.Popen.__init__, BaseProcess.start, os.system
 
         @functools.wraps(start_program)
         def start_tracked_program(program: subprocess.Popen[Any], *args: Any, **kwargs: Any) -> None:
+            _reject_abandoned()
             start_program(program, *args, **kwargs)
             self._adopt(program.pid)
 
         @functools.wraps(start_process)
         def start_tracked_process(process: BaseProcess) -> None:
-            is_shared = _belongs_to_pool(process)  # A pool can start its processes during any attempt's call.
+            is_pooled = _belongs_to_pool(process) and thread_owner() is not SHARED
             start_process(process)
-            if process.pid and not is_shared:
+            if process.pid and is_pooled:
+                self._pooled.add(process.pid)
+            elif process.pid:
                 self._adopt(process.pid)
+
+        @functools.wraps(system)
+        def tracked_system(command: Any) -> int:
+            if attempt := thread_owner():
+                self._shells[threading.get_native_id()] = attempt
+            try:
+                _reject_abandoned()
+                return system(command)
+            finally:
+                self._shells.pop(threading.get_native_id(), None)
 
         setattr(subprocess.Popen, "__init__", start_tracked_program)
         setattr(BaseProcess, "start", start_tracked_process)
+        setattr(os, "system", tracked_system)
 
     def _adopt(self, pid: int) -> None:
         """Assigns a new process to the calling attempt."""
-        if (attempt := thread_owner()) and os.getpid() == self._pid:
+        if not (attempt := thread_owner()) or os.getpid() != self._pid:
+            return
+        for ids in (self._baseline, self._pooled, self.kept, self.doubtful):  # The id may have been used before.
+            ids.discard(pid)
+        if attempt is SHARED:
+            self._baseline.add(pid)
+        else:
             self._owners[pid] = attempt
-            self._untie(lambda group: not _group_exists(group))
-            if attempt._kept:
-                self.kept.add(pid)
-            elif _group_exists(pid):
-                tie_group(pid, self._ties.setdefault(pid, os.pipe()))
+        self._untie(lambda group: not _group_exists(group))
+        if attempt._is_abandoned:
+            kill_descendants(pid, ())
+            _kill([pid])
+        elif attempt._kept:
+            self.kept.add(pid)
+        elif pid not in self._ties and _group_exists(pid):
+            tie_group(pid, self._ties.setdefault(pid, os.pipe()))
+
+    def _adopt_shells(self) -> None:
+        """Records the owners of the programs for which os.system() is waiting, if the kernel lists them."""
+        for thread, attempt in list(self._shells.items()):
+            with contextlib.suppress(OSError):
+                # The list is in the order of creation. That of the main thread also receives the orphans.
+                pids = [] if thread == self._pid else _read(f"/proc/self/task/{thread}/children").split()
+                for pid in set(map(int, pids[-1:])) - (self.kept - self.doubtful):
+                    if attempt is SHARED:
+                        self._baseline.add(pid)
+                    else:
+                        self._owners.setdefault(pid, attempt)
+
+    @contextlib.contextmanager
+    def _sharing(self) -> Iterator[None]:
+        """Surrounds a block of shared(), which also declares the programs that start in it without a record."""
+        _share_process_pools()
+        before = own_children()
+        try:
+            yield
+        finally:
+            self._adopt_shells()
+            self._baseline |= own_children() - before - set(self._owners)
 
     def _untie(self, selected: Callable[[int], bool]) -> None:
         for group in filter(selected, list(self._ties)):
@@ -194,54 +305,130 @@ class Leftovers:
                 os.close(end)
 
     def track_tasks(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Records each unfinished asyncio task in the attempt that creates it."""
+        """Records each unfinished asyncio task, and each subprocess of the loop, in the attempt that creates it."""
         factory: Any = loop.get_task_factory() or (lambda _, work, **options: asyncio.Task(work, loop=loop, **options))
 
         def create_tracked(*args: Any, **options: Any) -> Any:
             task = factory(*args, **options)
-            if attempt := current.get(None):
+            if (attempt := current.get(None)) and not _shared.is_sharing.get():
                 attempt._tasks.add(task)
                 self._tasks[task] = attempt
                 task.add_done_callback(lambda done: self._tasks.pop(done)._tasks.discard(done))
             return task
 
+        async def start_tracked(start: Callable[..., Any], *args: Any, **options: Any) -> Any:
+            _reject_abandoned()
+            self._launches += 1
+            try:
+                transport, protocol = await start(*args, **options)
+            finally:
+                self._launches -= 1
+            self._adopt(transport.get_pid())
+            return transport, protocol
+
         loop.set_task_factory(create_tracked)
+        if not isinstance(loop, asyncio.BaseEventLoop):  # A loop such as uvloop does not use subprocess.Popen.
+            for name in ("subprocess_exec", "subprocess_shell"):
+                with contextlib.suppress(AttributeError):  # The programs of a loop without attributes have no record.
+                    setattr(loop, name, functools.partial(start_tracked, getattr(loop, name)))
+
+    async def await_records(self) -> None:
+        """Lets the event loop finish starting the programs of other attempts, so that their owners are known."""
+        for _ in range(RECORD_WAITS_MAX):
+            if not self._launches:
+                return
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(0.001)
+
+    def _table(self) -> dict[int, list[Process]]:
+        table = _children_by_parent(self._pid) if own_children() else {}
+        self._adopt_shells()
+        return table
 
     def _programs(self, table: dict[int, list[Process]]) -> list[Process]:
-        """Returns the children that handlers have started."""
+        """Returns the children that handlers have started, except the shared ones."""
         helpers = _library_helpers()
         return [child for child in table.get(self._pid, ())
-                if child.pid not in self._baseline and (child.pid not in helpers or child.pid in table)]
+                if not child.is_in(self._baseline) and (child.pid not in helpers or child.pid in table)]
+
+    def _unrecorded(self, table: dict[int, list[Process]], since: float) -> list[Process]:
+        """Returns the trees of the children that have started since that time, and whose owner is not known."""
+        known = {*self._owners, *self._pooled, *_library_helpers(), *(self.kept - self.doubtful)}
+        return _trees(table, [child for child in self._programs(table)
+                              if child.may_follow(since) and not child.is_in(known)])
+
+    def _owned(self, table: dict[int, list[Process]], is_owner: Callable[[Context], bool]) -> list[Process]:
+        """Returns the trees of the recorded programs. Their parent can be a fork server."""
+        own = {pid for pid, owner in list(self._owners.items()) if is_owner(owner)}
+        return _trees(table, [program for program in _trees(table, self._programs(table)) if program.is_in(own)])
+
+    def _ids(self, programs: Iterable[Process]) -> set[int]:
+        return {number for program in programs for number in (program.pid, program.group)} - {self._pid}
 
     def keep(self, attempt: Context) -> bool:
         """Makes an attempt's leftovers background work. Returns True if `kept` has been updated."""
         attempt._kept = True
-        if not self._owners and own_children() == self._seen:
+        if not (self._owners or self.doubtful) and own_children() == self._seen:
             return False
-        self._untie(lambda group: self._owners.get(group, attempt)._kept)
-        others = {pid for pid, owner in list(self._owners.items()) if not owner._kept}
+        self._untie(lambda group: group not in self._baseline and self._owners.get(group, attempt)._kept)
         self._seen = own_children()
-        table = _children_by_parent() if self._seen else {}
+        pooled, table = set(self._pooled), self._table()
+        self._pooled -= pooled - {program.pid for children in table.values() for program in children}
+        others = {pid for pid, owner in list(self._owners.items()) if not owner._kept}
         kept = _trees(table, self._programs(table), lambda program: program.is_in(others))
-        self.kept = {number for program in kept for number in (program.pid, program.group)} - {self._pid}
+        self.doubtful = self._ids(self._unrecorded(table, self._oldest_start(attempt)))
+        self.kept = self._ids(kept)
         self.zombies = sum(program.is_zombie for program in kept)
-        for pid, owner in list(self._owners.items()):
-            if owner._kept:
-                self._owners.pop(pid, None)
+        self._forget(lambda owner: owner._kept)
         return True
 
-    def discard(self, attempt: Context | None = None, kill: bool = True) -> bool:
-        """Kills the subprocesses of an attempt, or else all programs that are not kept. Returns True if any ran."""
-        table = _children_by_parent() if own_children() else {}
-        own = {pid for pid, owner in list(self._owners.items()) if owner is attempt or not (attempt or owner._kept)}
-        children = self._programs(table)
-        owned = [p for p in _trees(table, children) if p.is_in(own)]  # The parent can be a fork server that is kept.
-        programs = _trees(table, owned if attempt else owned + children,
-                          lambda program: program.is_zombie or program.is_in(self.kept))
-        if kill:
-            _kill(program.pid for program in programs)
-        for pid in list(self._owners) if not attempt else () if programs else own:
-            self._owners.pop(pid, None)
+    def _forget(self, is_owner: Callable[[Context], bool]) -> None:
+        for pid, owner in list(self._owners.items()):
+            if is_owner(owner):
+                self._owners.pop(pid, None)
+
+    def has_programs(self, attempt: Context) -> bool:
+        """Returns True if a recorded program of a finished attempt is running."""
+        if not (is_running := any(not p.is_zombie for p in self._owned(self._table(), lambda owner: owner is attempt))):
+            self._forget(lambda owner: owner is attempt)
+        return is_running
+
+    def end_stopped(self, attempt: Context, spares_pools: bool) -> bool:
+        """Kills every program that may belong to a stopped attempt, and waits for its exit. Returns True if any ran.
+
+        The exception is a pool, which it keeps with a warning if an earlier job or `spares_pools` has a claim to it.
+        """
+        attempt._is_abandoned = True
+        since, deadline = attempt._assignment.get("started", math.inf), time.monotonic() + KILL_WAIT
+        killed: set[int] = set()
+        while True:
+            is_in_shell = attempt in list(self._shells.values())  # Its program may be about to start.
+            table = self._table()
+            unrecorded = self._unrecorded(table, since) if attempt.is_async else self._unkept(table)
+            running = {p.pid for p in (*self._owned(table, lambda owner: owner is attempt), *unrecorded)
+                       if not p.is_zombie}
+            _kill(running)
+            killed |= running
+            if not (running or is_in_shell) or time.monotonic() > deadline:
+                break
+            time.sleep(0.002)
+        pools = sorted(p.pid for p in _trees(table, self._programs(table))
+                       if p.pid in self._pooled and not p.is_zombie and (spares_pools or p.pid in self.kept))
+        if pools:
+            log.warning("kept the pool processes %s, which may still work for the stopped job %s; if jobs share the "
+                        "pool, create it inside shared(), and otherwise terminate it in a finally block",
+                        ", ".join(map(str, pools)), attempt.job_id)
+        return bool(killed)
+
+    def _unkept(self, table: dict[int, list[Process]]) -> list[Process]:
+        return _trees(table, self._owned(table, lambda owner: not owner._kept) + self._programs(table),
+                      lambda program: program.is_zombie or program.is_in(self.kept))
+
+    def discard(self) -> bool:
+        """Kills all programs that are neither kept nor shared. Returns True if any ran. No attempt may be running."""
+        programs = self._unkept(self._table())
+        _kill(program.pid for program in programs)
+        self._owners.clear()
         return bool(programs)
 
     def has_background_work(self) -> bool:
@@ -249,4 +436,4 @@ class Leftovers:
         return (any(owner._kept for owner in self._tasks.values())
                 or _busy_threads(lambda owner: owner._kept, daemons=False)
                 or any(p.pid in self.kept and p.group == self._pid and not p.is_zombie
-                       for p in self._programs(_children_by_parent() if self.kept else {})))
+                       for p in self._programs(self._table() if self.kept else {})))

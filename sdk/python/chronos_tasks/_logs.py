@@ -16,6 +16,9 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TextIO
 
 from ._handler import Context, current
+from ._shared import is_sharing
+
+SHARED = Context({}, lambda *_: None, False)  # This owns everything that starts inside shared().
 
 # The running attempt of a process that runs one at a time.
 sole_attempt: Context | None = None
@@ -28,6 +31,8 @@ def owner_of(thread: threading.Thread) -> Context | None:
 
 def thread_owner() -> Context | None:
     """Returns the attempt for which this thread works, even if the attempt has ended."""
+    if is_sharing.get():
+        return SHARED
     return current.get(None) or owner_of(threading.current_thread())
 
 

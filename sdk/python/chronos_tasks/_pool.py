@@ -5,8 +5,8 @@ Everything here runs on the parent's event loop and never blocks. _child.py desc
 
 If a process dies with several async attempts, the pool cannot know which one is to blame. It releases them all and
 divides their jobs into groups. When they return, each group runs in a process of its own. Only a job that crashes
-a process alone fails. The same applies to attempts that run out of memory in a shared process, and to
-those that fail after the asyncio tasks of another attempt were cancelled, because they may have needed one of them.
+a process alone fails. The same applies to attempts that run out of memory in a shared process. Any other exception
+is the failure of the handler that raised it.
 """
 from __future__ import annotations
 
@@ -44,6 +44,7 @@ SLOW_START = 2.0  # The worker takes no jobs for a process that needs longer tha
 EXIT_TIMEOUT = 5.0
 LINGER_TIMEOUT = 300.0  # A replaced process waits this long for its background work.
 LINGERING_EXTRA = 8  # At most this many more processes than the pool's size can do so at a time.
+OVERSIZED_TIMEOUT = 5.0  # A process above its memory limit waits only this long. The pool's size limits their number.
 CRASH_HOOKS_TIMEOUT = 30.0
 RESTART_DELAY_MAX = 5.0
 GROUPS = 4  # The attempts of a process that died are divided into this many groups.
@@ -53,7 +54,7 @@ RELEASED = {"outcome": "ATTEMPT_OUTCOME_RELEASED"}
 
 class Attempt:
     __slots__ = ("number", "assignment", "key", "received", "started", "child", "progress", "stop_reason", "kill_at",
-                 "log", "log_bytes", "waits", "waiting_since", "shared", "disturbed", "has_failed", "failure")
+                 "log", "log_bytes", "waits", "waiting_since", "failure", "is_final", "result")
 
     def __init__(self, assignment: dict[str, Any], now: float) -> None:
         self.number = 0  # Child.send() sets it.
@@ -69,10 +70,9 @@ class Attempt:
         self.log_bytes = 0
         self.waits = 0  # The handler is waiting for this many jobs.
         self.waiting_since = 0.0
-        self.shared = False  # It is true if the process has had other attempts at the same time.
-        self.disturbed = False  # It is true if the asyncio tasks of another attempt were cancelled while it ran.
-        self.has_failed = False  # It is true while its own asyncio tasks are being cancelled.
         self.failure: Ending | None = None  # The attempt's ending, once its on_failure functions have started.
+        self.is_final = False  # It is true if the attempt must not be retried after a timeout.
+        self.result: bytes | None = None  # The result for the on_success functions, if the task has any.
 
     def add_log(self, data: bytes) -> None:
         self.log = (self.log + data)[-OUTPUT_BYTES:]
@@ -123,6 +123,7 @@ class Child:
         self.killed = False
         self.retiring = bool(crashes)  # The process takes no more attempts, and exits after its last one.
         self.lingering: asyncio.TimerHandle | None = None  # The process has retired, and waits for background work.
+        self.is_oversized = False  # The process is lingering, and has reached its memory limit.
         self._may_linger = True
         self._kept: set[int] = set()
         self.born = time.monotonic()
@@ -199,10 +200,7 @@ class Child:
             attempt.number, attempt.child = number, self
             self.attempts[number] = attempt
         self._write()
-        if self.pool.is_async:
-            for attempt in (*attempts, *itertools.islice(self.attempts.values(), 1)):  # Only the first can be alone.
-                attempt.shared = attempt.shared or len(self.attempts) > 1
-        else:
+        if not self.pool.is_async:
             self._tickets_in.sendall(b"".join(map(_child.TICKET.pack, numbers)))
 
     def take_back(self) -> list[Attempt]:
@@ -233,22 +231,15 @@ class Child:
         self.pool.suspect(attempt, next(self._groups))
         return {**RELEASED, "message": f"the process that the job shared {cause}"}
 
-    def _disturb(self, number: int) -> None:
-        """Records that an attempt's asyncio tasks were cancelled. The other attempts may have used them."""
-        self.attempts[number].has_failed = True
-        for other in self.attempts.values():
-            other.disturbed = other.disturbed or not (other.has_failed or other.stop_reason)
-        self.retire(_child.LEFTOVERS)
-
-    def _excused(self, attempt: Attempt, ending: Ending, starved: bool) -> Ending:
-        """Returns the ending, or a release if another attempt may have caused the failure."""
-        if starved and attempt.shared and not attempt.stop_reason:
-            return self.separate(attempt, "ran out of memory")
-        if (attempt.disturbed and attempt.stop_reason in ("", "timeout") and isinstance(ending, dict)
-                and ending["outcome"] == "ATTEMPT_OUTCOME_FAILED" and not ending.keys() & {"final", "retry_after_ms"}):
-            attempt.stop_reason = ""
-            return self.separate(attempt, "cancelled the asyncio tasks of another job")
-        return ending
+    def _conclude(self, attempt: Attempt, kind: str, ending: Ending) -> None:
+        """Ends an attempt after a message of this kind."""
+        if attempt.stop_reason == "timeout" and kind != "stopped":
+            attempt.stop_reason = ""  # The handler ended before the request, and its programs may have been kept.
+        if attempt.stop_reason == "timeout":
+            self.pool.queue_hooks(attempt, "")  # A handler that has blocked the event loop has not called them.
+        elif kind == "starved" and not attempt.stop_reason:
+            ending = self.separate(attempt, "ran out of memory")
+        self.pool.ended(attempt, ending)
 
     def retire(self, cause: str = "") -> None:
         """Gives the process no more attempts. If it has none, this also asks it to exit."""
@@ -269,6 +260,17 @@ class Child:
         self.lingering = self._loop.call_later(LINGER_TIMEOUT, self.stop_lingering, "it did not finish in time")
         if len(lingering := [c for c in self.pool.children if c.lingering]) > self.pool.size + LINGERING_EXTRA:
             lingering[0].stop_lingering("too many replaced processes have such work")
+
+    def _hurry(self) -> None:
+        """Shortens the wait for background work, because the process holds too much memory."""
+        if self.is_oversized or not self.lingering:
+            return
+        cause = "it has reached its memory limit; start permanent threads and tasks inside shared()"
+        self.is_oversized = True
+        self.lingering.cancel()
+        self.lingering = self._loop.call_later(OVERSIZED_TIMEOUT, self.stop_lingering, cause)
+        if len(oversized := [c for c in self.pool.children if c.lingering and c.is_oversized]) > self.pool.size:
+            oversized[0].stop_lingering(cause)
 
     def stop_lingering(self, cause: str = "") -> None:
         """Makes the process exit without its background work once it has retired. It logs `cause` if it has any."""
@@ -336,14 +338,16 @@ class Child:
         now = time.monotonic()
         first, count = self.first(), 0
         for number, kind, body in _child.unframe(self._input):
-            if kind in ("end", "starved"):
+            if kind in ("end", "stopped", "starved"):
                 attempt = self.attempts.pop(number)
                 attempt.started = attempt.started or now
                 count += 1
-                ending = self._excused(attempt, body, kind == "starved") if self.pool.is_async else body
-                self.pool.ended(attempt, ending)
-            elif kind == "cancelled":
-                self._disturb(number)
+                if attempt.stop_reason or kind == "starved":
+                    self._conclude(attempt, kind, body)
+                else:
+                    self.pool.ended(attempt, body)
+            elif kind == "oversized":
+                self._hurry()
             elif kind == "ready":
                 self.ready, self.deadline = True, math.inf
                 self.pool.started()
@@ -363,6 +367,8 @@ class Child:
                     subject.progress = body
                 elif kind == "failed":
                     subject.failure, subject.assignment["has_called_hooks"] = body, True
+                elif kind == "timed out":
+                    subject.is_final, subject.assignment["has_called_hooks"] = "final" in body, True
                 else:
                     subject.waiting_since = subject.waiting_since if subject.waits else now
                     subject.waits += body
@@ -497,18 +503,26 @@ class Pool:
                         len(child.attempts), exit_text)
         for attempt in child.attempts.values():
             attempt.started = attempt.started or child.born
-            if attempt.stop_reason == "timeout" and child.blocker not in (None, attempt):
+            if attempt.stop_reason == "timeout" and child.blocker not in (None, attempt) and (
+                    not attempt.assignment.get("has_called_hooks")):
                 attempt.stop_reason = ""  # Its time passed while another handler was blocking the event loop.
             if shared and not (attempt.stop_reason or attempt.failure):
                 self.ended(attempt, child.separate(attempt, exit_text))
             else:
                 message = f"the handler's process {exit_text}"
-                task = self.program.tasks[attempt.assignment["task"]]
-                has_hooks = self.program.hooks.process_crash or failure_hooks(task)
-                if has_hooks and attempt.stop_reason in ("", "timeout", "expired"):
+                if attempt.stop_reason in ("", "timeout", "expired"):
                     cause = "the task exceeded its time limit, and " if attempt.stop_reason else ""
-                    self._crashes.append((attempt.assignment, attempt.stop_reason, cause + message))
+                    self.queue_hooks(attempt, cause + message)
                 self.ended(attempt, attempt.failure or failure(message))
+
+    def queue_hooks(self, attempt: Attempt, crash: str) -> None:
+        """Arranges the calls of the hooks for a crash with this message, or for a timeout if it is empty."""
+        assignment = attempt.assignment
+        task = self.program.tasks[assignment["task"]]
+        if "result" not in assignment and (crash and self.program.hooks.process_crash or failure_hooks(task) and (
+                _child.needs_failure_hooks(task, _child.crash_context(assignment, attempt.stop_reason)))):
+            self._crashes.append((assignment, attempt.stop_reason, crash))
+            self.changed()
 
     def suspect(self, attempt: Attempt, group: int) -> None:
         self._suspects[attempt.key[0]] = group

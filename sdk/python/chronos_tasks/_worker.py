@@ -19,6 +19,7 @@ from typing import Any
 from ._calls import backoff, log
 from ._child import Program, lease_time
 from ._errors import ApiError, ChronosError
+from ._execute import success_hooks
 from ._handler import OUTPUT_BYTES, Ending, failure
 from ._http import BODY_WEIGHT, AsyncTransport, Endpoints, Request, connection_error, fits_one_body, weight
 from ._jobs import declared_retry_delay, to_json
@@ -37,6 +38,8 @@ LOST_KILL = 0.975  # It is killed after this fraction, which leaves time for the
 LIFELINE_WAIT = 1.0  # The first poll that can receive jobs waits this long for a lifeline.
 LEAVE_TIMEOUT = 10.0
 DEADLOCK_AFTER = 1.0  # The worker warns if all its handlers have waited for other jobs this long.
+# The on_success functions of a job run like a second attempt, which the cluster does not know, with these limits.
+SUCCESS_LIMITS = {"run_timeout_ms": 10_000, "kill_grace_ms": 1000, "lost_after_ms": 0, "start_by": math.inf}
 SLOTS_MAX = 10_000
 REPORT_WAIT_MS = 20  # The poll with the last report waits this long for the next job, which saves a request.
 REPORT_WAIT_LEVEL = 6  # A node of a cluster below this feature level may reject that field.
@@ -80,18 +83,22 @@ def _encode_report(attempt: Attempt, ending: Ending) -> bytes:
     return to_json({**report, **output})
 
 
-def _after_stop(attempt: Attempt, ending: Ending) -> Ending:
+def _after_stop(attempt: Attempt, ending: Ending, retries_timeouts: bool) -> Ending:
     """Returns the ending to report for an attempt that was asked to stop."""
     if attempt.failure:  # The request came while the on_failure functions were running.
         return attempt.failure
     output = "" if isinstance(ending, bytes) else ending.get("output", "")
+    is_final = isinstance(ending, dict) and "final" in ending
     if attempt.stop_reason == "timeout":
         return failure(f"the task exceeded its time limit of {attempt.assignment['run_timeout_ms'] / 1000:g}s",
-                       reason="FAILURE_REASON_TIMEOUT", output=output)
+                       reason="FAILURE_REASON_TIMEOUT", output=output,
+                       final=is_final or attempt.is_final or not retries_timeouts)
     if isinstance(ending, bytes):  # The handler returned before the request, or complete_after_stop is set.
         return ending
     if attempt.stop_reason in ("cancelled", "expired"):
         return {"outcome": "ATTEMPT_OUTCOME_CANCELLED", "output": output}
+    if attempt.stop_reason == "shutdown" and is_final:
+        return ending
     cause = "was shutting down" if attempt.stop_reason == "shutdown" else "lost contact with the cluster"
     return {**RELEASED, "message": f"the worker {cause}"}
 
@@ -112,6 +119,7 @@ class Session:
         self._no_prefetch_until = 0.0
         self._attempts: dict[Key, Attempt] = {}  # The attempts that the pool owns.
         self._stale: set[Key] = set()  # Those of them that must not be reported.
+        self._with_success_hooks = {name for name, task in pool.program.tasks.items() if success_hooks(task)}
         self._reports: dict[Key, tuple[Attempt, bytes]] = {}  # The reports that are not acknowledged.
         self._reporting: set[Key] = set()  # Those of them that _report() is sending.
         self._suspects = 0  # This many reports are sent singly, to find the one that the node rejected.
@@ -354,9 +362,21 @@ class Session:
         self._suspects = max(self._suspects - len(keys), 0)
         # A minimal response has no results unless a report was stale.
         for key, result in zip(keys, response.get("results") or itertools.repeat(None)):
-            if self._reports.pop(key, None) and result and result.get("stale"):
+            if not (report := self._reports.pop(key, None)):
+                continue
+            if result and result.get("stale"):
                 log.warning("job %s no longer belongs to this worker, so its outcome was discarded", key[0])
+            elif report[0].result:
+                self._start_success_hooks(report[0])
         return response
+
+    def _start_success_hooks(self, completed: Attempt) -> None:
+        call = Attempt({**completed.assignment, **SUCCESS_LIMITS, "result": completed.result}, time.monotonic())
+        self._attempts[call.key] = call
+        self._stale.add(call.key)
+        self.pool.backlog.appendleft(call)
+        self.pool.dispatch()
+        self._arm()
 
     async def _await_rotation(self, rejected: object) -> bool:
         """Waits briefly for a new token, which can arrive long after the revocation. Returns False to give up.
@@ -383,6 +403,7 @@ class Session:
                 raise error
             self._replaced = keys[0]
             attempt = self._reports[keys[0]][0]
+            attempt.result = None
             ending = failure(f"the cluster rejected the result: {error.message}", final=True)
             self._reports[keys[0]] = attempt, _encode_report(attempt, ending)
 
@@ -402,7 +423,7 @@ class Session:
         # If a response is delayed or a process is suspended, a job may move before its attempt starts.
         start_by = sent + LOST_STOP * self._lease
         for waiting in self.pool.backlog:
-            if lease_time() < waiting.assignment["start_by"]:  # The lease has not been interrupted.
+            if lease_time() < waiting.assignment["start_by"] < math.inf:  # The lease has not been interrupted.
                 waiting.assignment["start_by"] = start_by
         common = {"worker_id": response["worker_id"], "start_by": start_by, "arrived": now}
         for assignment in response.get("assignments", ()):
@@ -417,7 +438,7 @@ class Session:
                 self._attempts[attempt.key] = attempt
                 self.pool.backlog.append(attempt)
         for kill in response.get("kill", ()):
-            if victim := self._attempts.get(key_of(kill["attempt"])):
+            if (victim := self._attempts.get(key_of(kill["attempt"]))) and "result" not in victim.assignment:
                 if kill.get("cancelled"):
                     # A node enforces the total timeout as a cancellation.
                     expired = 0 < victim.assignment.get("ends_in_ms", 0) / 1000 <= now - victim.received + EXPIRY_SLACK
@@ -440,12 +461,18 @@ class Session:
         self._active_at = time.monotonic()
         if attempt.key in self._stale:
             self._stale.remove(attempt.key)
+            if "result" in attempt.assignment and not isinstance(ending, bytes):
+                cause = attempt.stop_reason or ending.get("message") or "no process was available"
+                log.warning("the on_success functions of job %s did not finish: %s", attempt.key[0], cause)
             if self._is_draining():
                 self._poll_now()
             return
         if attempt.stop_reason:
-            ending = _after_stop(attempt, ending)
-        if not isinstance(ending, bytes) and ending["outcome"] == "ATTEMPT_OUTCOME_FAILED":
+            ending = _after_stop(attempt, ending, self.pool.program.tasks[attempt.assignment["task"]]._retries_timeouts)
+        if isinstance(ending, bytes):
+            if self._with_success_hooks and attempt.assignment["task"] in self._with_success_hooks:
+                attempt.result = ending
+        elif ending["outcome"] == "ATTEMPT_OUTCOME_FAILED":
             log.warning("job %s (%s) failed: %s", attempt.key[0], attempt.assignment["task"],
                         f"{ending['message']}\n{ending.get('output', '')}".rstrip())
         self._reports[attempt.key] = attempt, _encode_report(attempt, ending)
@@ -465,11 +492,16 @@ class Session:
     def _release(self, keep: int) -> None:
         """Releases unstarted attempts until the worker has at most `keep` attempts."""
         self.pool.take_back()
-        if self.pool.backlog and len(self._attempts) - len(self._stale) > keep:
+        if len(self._attempts) - len(self._stale) > keep and any(a.key not in self._stale for a in self.pool.backlog):
             self._poll_now()
             self._waiting_poll = None  # The reports must travel with the new number of slots.
+            calls = []
             while self.pool.backlog and len(self._attempts) - len(self._stale) > keep:
-                self._ended(self.pool.backlog.pop(), RELEASED)
+                if "result" in (attempt := self.pool.backlog.pop()).assignment:
+                    calls.append(attempt)
+                else:
+                    self._ended(attempt, RELEASED)
+            self.pool.backlog.extendleft(calls)
 
     def _arm(self) -> None:
         if not self._timer:
@@ -484,6 +516,9 @@ class Session:
             self._depth = 1
             self._no_prefetch_until = max(self._no_prefetch_until, now + PREFETCH_PAUSE)
             self._release(keep=self._slots)
+        if self._drain_at is not None and now >= self._drain_at:
+            for call in list(self.pool.backlog):  # A drain has released everything but the calls of on_success.
+                self.pool.stop(call, "shutdown")
         running = self.pool.running()
         for attempt in running:
             self._check_limits(attempt, now)

@@ -5,11 +5,12 @@ import { Client, CLIENT_OPTIONS, type ClientOptions, type SubmitManyOptions } fr
 import type { Context, Handler } from './context';
 import { checkSchema, type Schema } from './conversion';
 import { tokenSource } from './credentials';
+import { Stopped } from './errors';
 import { defined, inherit } from './inheritance';
 import type { Job, WaitOptions } from './job';
 import type { Hook, Middleware } from './middleware';
 import { Namespace } from './namespace';
-import { type FailureHook, Registry } from './registry';
+import { type FailureHook, Registry, type SuccessHook } from './registry';
 import { isSteps, type JobOptions, type JobRequest, prefixed, retriesOf, type Step, type SubmitOptions } from './request';
 import type { ScheduleOptions } from './schedule-calls';
 import { type Declaration, outdated, type ScheduleChanges, synchronize } from './schedules';
@@ -25,12 +26,19 @@ type ErrorClass = abstract new (...args: never[]) => Error;
 
 /** The options that decide what happens when a handler throws. */
 export interface FailureOptions {
-  /** Only these errors are retried, and others fail the job at once. It does not apply to timeouts and `RetryAfter`. */
+  /** Only these errors are retried, and others fail the job at once. It does not apply to `RetryAfter`. */
   retryOn?: ErrorClass | readonly ErrorClass[] | ((error: unknown) => boolean) | undefined;
+  /** If true, `retryOn` also decides about timeouts, as if they were a `Stopped` error. By default, they are retried. */
+  filterTimeouts?: boolean | undefined;
   /** The worker calls this function when an attempt has failed and will not be retried. */
   onFailure?: FailureHook | undefined;
   /** Unless this is false, a worker warns of a job that lacks the task's `retry` or `runTimeoutMs`. */
   checkPolicy?: boolean | undefined;
+}
+
+interface SuccessOptions<Result = unknown> {
+  /** The worker calls this function at most once, after the cluster has stored a job's result. */
+  onSuccess?: SuccessHook<Result> | undefined;
 }
 
 interface InputOptions {
@@ -49,9 +57,11 @@ export interface AppOptions extends ClientOptions {
   /** For the switch to `namespaced`: the app also runs its tasks without the prefix, and takes over their unowned schedules. */
   plainNames?: boolean | undefined;
   /** The options of all tasks. A task's own options override them, field by field. */
-  defaults?: (JobOptions & FailureOptions & InputOptions) | undefined;
+  defaults?: (JobOptions & FailureOptions & SuccessOptions & InputOptions) | undefined;
   /** This function is called like a task's `onFailure`, and after it, for all tasks. */
   onFailure?: FailureHook | undefined;
+  /** This function is called like a task's `onSuccess`, and after it, for all tasks. */
+  onSuccess?: SuccessHook | undefined;
 }
 
 /** The defaults of a task's jobs, and its schemas. A caller passes a `Given`, and the handler receives an `Input`. */
@@ -62,7 +72,9 @@ export type RemoteTaskOptions<Input = unknown, Result = unknown, Given = Input> 
   result?: Schema<unknown, Result> | undefined;
 };
 
-export type TaskOptions<Input = unknown, Result = unknown, Given = Input> = RemoteTaskOptions<Input, Result, Given> & OwnOptions;
+export type TaskOptions<Input = unknown, Result = unknown, Given = Input> = RemoteTaskOptions<Input, Result, Given> &
+  OwnOptions &
+  SuccessOptions<Result>;
 
 /** The options of a task whose handler is in this program. */
 interface OwnOptions extends FailureOptions {
@@ -89,6 +101,15 @@ function predicateOf(retryOn: FailureOptions['retryOn'], task: string): ((error:
   const classes: unknown[] = [retryOn].flat();
   if (classes.every(isClass)) return (error) => classes.some((type) => error instanceof type);
   throw new TypeError(`retryOn of task ${task} must be an error class, an array of them, or a function`);
+}
+
+/** Returns the verdict of `retryOn` on a timeout. A worker needs it in advance, in case a handler blocks its event loop. */
+function retriesTimeouts(retryOn: (error: unknown) => unknown, task: string): boolean {
+  try {
+    return Boolean(retryOn(new Stopped('timeout')));
+  } catch (cause) {
+    throw new TypeError(`task ${task} has filterTimeouts, so its retryOn must accept a Stopped error, but it threw ${String(cause)}`, { cause });
+  }
 }
 
 /** A named function that runs on a worker. `App.task` creates it. */
@@ -168,14 +189,15 @@ export class App {
   readonly registry: Registry;
   readonly #name: string;
   readonly #defaults: JobOptions;
-  readonly #failureDefaults: FailureOptions;
+  readonly #failureDefaults: FailureOptions & SuccessOptions;
   readonly #inputDefaults: InputDefaults | undefined;
   readonly #onFailure: FailureHook | undefined;
+  readonly #onSuccess: SuccessHook | undefined;
   readonly #schedules = new Map<string, Declaration>();
 
   constructor(options: AppOptions = {}) {
-    checkOptions('a client', options, ['name', 'namespaced', 'plainNames', 'defaults', 'onFailure', ...CLIENT_OPTIONS]);
-    const { name = '', namespaced, plainNames, defaults = {}, onFailure: appHook, ...connection } = options;
+    checkOptions('a client', options, ['name', 'namespaced', 'plainNames', 'defaults', 'onFailure', 'onSuccess', ...CLIENT_OPTIONS]);
+    const { name = '', namespaced, plainNames, defaults = {}, onFailure: appHook, onSuccess: appSuccessHook, ...connection } = options;
     if (!/^[\w.-]{0,63}$/.test(name)) {
       throw new TypeError(`invalid app name "${name}"; use at most 63 letters, digits and ._-`);
     }
@@ -183,16 +205,17 @@ export class App {
     // The schedules of "shop.eu" would be inside the namespace "shop".
     if (namespaced && name.includes('.')) throw new TypeError(`the name of the namespaced app ${name} cannot contain a dot; use - or _`);
     if (plainNames && !namespaced) throw new TypeError('plainNames needs an app with the option namespaced');
-    const { retryOn, onFailure, checkPolicy, inputDefaults, ...jobDefaults } = defaults;
+    const { retryOn, filterTimeouts, onFailure, onSuccess, checkPolicy, inputDefaults, ...jobDefaults } = defaults;
     checkInputDefaults(inputDefaults, 'the app');
     if (jobDefaults.unique ?? (jobDefaults as SubmitOptions).idempotencyKey) {
       throw new TypeError('the options unique and idempotencyKey cannot apply to all tasks of an app');
     }
     this.#name = name;
     this.#defaults = { ...defined(jobDefaults) };
-    this.#failureDefaults = { retryOn, onFailure, checkPolicy };
+    this.#failureDefaults = { retryOn, filterTimeouts, onFailure, onSuccess, checkPolicy };
     this.#inputDefaults = inputDefaults;
     this.#onFailure = appHook;
+    this.#onSuccess = appSuccessHook;
     this.client = new Client(connection);
     if (namespaced) {
       this.client.schemas.prefix = `${name}:`;
@@ -212,7 +235,10 @@ export class App {
   ): Task<Given, Result>;
   task(name: string, ...rest: [Handler<never, unknown>] | [TaskOptions, Handler<never, unknown>]): unknown {
     const [given, handler] = rest.length === 1 ? [{} as TaskOptions, rest[0]] : rest;
-    const { cron, timeZone, retryOn, onFailure, checkPolicy = true, ...options } = { ...this.#failureDefaults, ...defined(given) };
+    const { cron, timeZone, retryOn, filterTimeouts, onFailure, onSuccess, checkPolicy = true, ...options } = {
+      ...this.#failureDefaults,
+      ...defined(given),
+    };
     checkName(name);
     const fullName = prefixed(this.client.schemas.prefix, name);
     if (typeof handler !== 'function') throw new TypeError(`the last argument for task ${name} must be its handler`);
@@ -222,7 +248,12 @@ export class App {
     if (failureHooks.some((hook) => typeof hook !== 'function')) {
       throw new TypeError(`onFailure of task ${name} must be a function`);
     }
-    const policy = { retryOn: predicateOf(retryOn, name), failureHooks };
+    const successHooks = [onSuccess, this.#onSuccess].filter((hook) => hook !== undefined);
+    if (successHooks.some((hook) => typeof hook !== 'function')) throw new TypeError(`onSuccess of task ${name} must be a function`);
+    if (given.filterTimeouts && !retryOn) throw new TypeError(`task ${name} has filterTimeouts, so it needs retryOn`);
+    const predicate = predicateOf(retryOn, name);
+    const timeouts = { retriesTimeouts: !filterTimeouts || !predicate || retriesTimeouts(predicate, name) };
+    const policy = { retryOn: predicate, ...timeouts, failureHooks, successHooks };
     const task = this.remoteTask(fullName, options);
     if (cron !== undefined) {
       this.schedule(`${this.#name}.${name.replace(/[:/]/g, '-')}`, cron, task.request(null), { timeZone });

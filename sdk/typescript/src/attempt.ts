@@ -134,6 +134,8 @@ export class Attempt {
   isRunning = false;
   /** This is true if the attempt has posted output, which its outcome must not overtake. */
   hasOutput = false;
+  /** While an abandoned handler is still running, this function is called after it has started a subprocess or thread. */
+  private endLate: (() => void) | undefined;
   private readonly graceMs: number;
   private started: Leftovers | undefined;
   /** It is created on demand, because it costs more than the rest of a short attempt. */
@@ -162,9 +164,13 @@ export class Attempt {
     return (this.controller ??= new AbortController()).signal;
   }
 
-  /** The subprocesses and threads that the handler has started. It is undefined once the attempt has ended. */
+  /** The subprocesses and threads that the handler has started. It is undefined once the handler has ended too. */
   get leftovers(): Leftovers | undefined {
-    return this.ended ? undefined : (this.started ??= new Leftovers());
+    return this.ended && !this.onLateStart ? undefined : (this.started ??= new Leftovers());
+  }
+
+  get onLateStart(): (() => void) | undefined {
+    return this.isRunning ? this.endLate : undefined;
   }
 
   /** This is true if the handler was interrupted, so that some of its work may still be in progress. */
@@ -181,7 +187,7 @@ export class Attempt {
       onEnd(outcome);
     };
     const fail = (error: unknown): void => {
-      const outcome = registry.outcomeOf(error, context.task);
+      const outcome = registry.outcomeOf(error, context.task, this.controller?.signal.reason instanceof Stopped);
       const reported = this.reportFailure(registry, error, outcome);
       if (reported) void reported.then(end.bind(undefined, outcome));
       else end(outcome);
@@ -213,22 +219,35 @@ export class Attempt {
   /** Calls the task's failure hooks if the job fails permanently. Returns undefined if there is nothing to wait for. */
   reportFailure(registry: Registry, error: unknown, outcome: Outcome<never>): Promise<void> | undefined {
     const { context, assignment, link } = this;
-    if (!registry.tasks.get(context.task)?.failureHooks.length) return undefined;
-    // After a request to stop, its cause decides the outcome.
+    const task = registry.tasks.get(context.task);
+    if (!task?.failureHooks.length) return undefined;
+    // After a request to stop, its cause decides the outcome, unless the handler throws Final.
     const reason: unknown = this.controller?.signal.reason;
     const stop = reason instanceof Stopped ? reason : undefined;
-    const isFinal = stop
-      ? this.hasExpired === true || (stop.cause === 'timeout' && isLast(assignment))
-      : outcome.outcome === 'failed' && (outcome.final || isLast(assignment, outcome.delayMs));
-    if (!isFinal) return undefined;
+    const isTimeout = this.hasExpired === true || stop?.cause === 'timeout';
+    const isFinal = outcome.outcome === 'failed' && outcome.final;
+    const fails = isTimeout
+      ? this.hasExpired === true || isFinal || isLast(assignment) || !task.retriesTimeouts
+      : stop
+        ? stop.cause === 'shutdown' && isFinal
+        : outcome.outcome === 'failed' && (isFinal || isLast(assignment, outcome.delayMs));
+    if (!fails) return undefined;
     this.isFailing = true;
-    if (!stop) link.post({ type: 'failed', serial: this.serial, outcome });
-    return current.run({ context, attempt: this }, () => registry.reportFailure(stop ?? error, context, link.log.bind(link)));
+    link.post(isTimeout ? { type: 'timedOut', serial: this.serial, isFinal } : { type: 'failed', serial: this.serial, outcome });
+    const reported = isTimeout ? stop : error;
+    return current.run({ context, attempt: this }, () => registry.reportFailure(reported, context, link.log.bind(link)));
+  }
+
+  /** Calls the task's success hooks with the JSON text of the stored result. It never throws. */
+  reportSuccess(registry: Registry, result: string): Promise<void> {
+    const { context, link } = this;
+    this.ended = true;
+    return current.run({ context, attempt: this }, () => registry.reportSuccess(result, context, link.log.bind(link)));
   }
 
   /** Ends the subprocesses and threads that the handler has left running, like `Leftovers.end`. */
   endLeftovers(keeps?: (started: Started) => boolean): boolean {
-    return this.started?.end(keeps) ?? false;
+    return this.started?.end(keeps, this.wasInterrupted) ?? false;
   }
 
   /** Asks the handler to stop. */
@@ -238,9 +257,11 @@ export class Attempt {
     this.abort(new Stopped(cause));
   }
 
-  /** Stops waiting for a handler that was asked to stop. */
-  abandon(cause: StopCause): void {
+  /** Stops waiting for a handler that was asked to stop. `endLeftovers` is called now and after each later start. */
+  abandon(cause: StopCause, endLeftovers: () => void): void {
     this.stop(cause);
+    this.endLate = endLeftovers;
+    endLeftovers();
     this.reject?.(this.signal.reason);
   }
 
@@ -301,6 +322,8 @@ export class Attempt {
       callback(value);
     };
     const conclude = (callback: (value: unknown) => void, value: unknown): void => {
+      // A handler that has blocked the event loop beyond its time limit must lose its subprocesses too.
+      if (this.started) this.link.readStops();
       // An interrupted handler cannot succeed, and an uncaught error takes precedence over its consequences.
       if (this.graceTimer || (callback === resolve && this.wasInterrupted)) settle(reject, this.signal.reason);
       else settle(callback, value);

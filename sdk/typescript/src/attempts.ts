@@ -11,12 +11,16 @@ export interface Report {
   ref: string;
   /** The JSON text of the other fields, without braces. */
   fields: string;
+  /** The main thread receives this message once the cluster has accepted the report. */
+  stored?: ToMain | undefined;
 }
 
 interface Held {
   serial: number;
-  /** The JSON text of the assignment, until `assignmentOf` parses it. */
-  assignment: Assignment | string;
+  /** The JSON text of the assignment. */
+  text: string;
+  /** `assignmentOf` parses the text on demand. */
+  assignment: Assignment | undefined;
   ref: string;
   receivedAt: number;
   /** The poller noticed the start at this time, or 0. */
@@ -31,7 +35,11 @@ interface Held {
   stop: StopCause | undefined;
   /** The outcome, once the failure hooks have started. A later request to stop does not change it. */
   failure: Outcome<never> | undefined;
+  /** It is set once the failure hooks have started after a timeout. */
+  timedOut: { isFinal: boolean } | undefined;
   abandonAt: number;
+  /** If true, the grace period has passed, and the main thread has been asked to kill the handler's programs. */
+  isAbandoned: boolean;
   /** If true, the attempt no longer belongs to the worker and gets no report. */
   stale: boolean;
 }
@@ -50,8 +58,7 @@ const STOP_FIELDS: Record<StopCause, string> = {
 };
 
 function assignmentOf(held: Held): Assignment {
-  if (typeof held.assignment !== 'string') return held.assignment;
-  return (held.assignment = { ...(JSON.parse(held.assignment) as Assignment), input: null, inputs: null });
+  return (held.assignment ??= { ...(JSON.parse(held.text) as Assignment), input: null, inputs: null });
 }
 
 function stackOf(outcome: Outcome<string> | undefined): string {
@@ -80,8 +87,6 @@ export function outcomeFields(outcome: Outcome<string>): string {
 export class Attempts {
   /** The reports that are not in a request yet. */
   reports: Report[] = [];
-  /** The task and the job of the last handler that was abandoned, until the main thread responds again. */
-  abandoned: { name: string; jobId: string; at: number } | undefined;
   private readonly held = new Map<number, Held>();
   private nextSerial = 0;
   private staleCount = 0;
@@ -91,7 +96,7 @@ export class Attempts {
     private readonly toMain: (message: ToMain) => void,
     private readonly requestStop: (request: StopRequest) => void,
     private readonly onFinish: () => void,
-    private readonly options: Pick<PollerOptions, 'isIsolated' | 'hasSiblings'>,
+    private readonly options: Pick<PollerOptions, 'isIsolated' | 'hasSiblings' | 'finalTimeouts' | 'successTasks'>,
   ) {}
 
   /** The number of attempts that have not finished. */
@@ -116,7 +121,8 @@ export class Attempts {
       const serial = this.nextSerial++;
       this.held.set(serial, {
         serial,
-        assignment,
+        text: assignment,
+        assignment: undefined,
         ref: refOf(assignment),
         receivedAt: now,
         startedAt: 0,
@@ -126,7 +132,9 @@ export class Attempts {
         waitingSince: Infinity,
         stop: undefined,
         failure: undefined,
+        timedOut: undefined,
         abandonAt: Infinity,
+        isAbandoned: false,
         stale: false,
       });
     }
@@ -158,7 +166,7 @@ export class Attempts {
     });
   }
 
-  /** Records the end of a handler. It is ignored if the handler was abandoned. */
+  /** Records the end of a handler. It is ignored if the attempt already has a report. */
   finish(serial: number, outcome: Outcome<string>): void {
     const held = this.held.get(serial);
     if (!held) return;
@@ -167,11 +175,20 @@ export class Attempts {
     else this.removeEnded(held, held.failure ?? outcome);
   }
 
+  /** Reports an abandoned attempt, or all of them. Their programs must have been killed, because a retry can follow at once. */
+  reportAbandoned(serial?: number): void {
+    this.collect();
+    for (const held of this.started()) {
+      if (held.isAbandoned && held.stop && (serial ?? held.serial) === held.serial) this.removeStopped(held, held.stop, undefined);
+    }
+  }
+
   record(event: AttemptEvent, now: number): void {
     const held = this.held.get(event.serial);
     if (!held) return;
     if (event.type === 'progress') held.progress = event.progress;
     else if (event.type === 'failed') held.failure = event.outcome;
+    else if (event.type === 'timedOut') held.timedOut = event;
     else if (event.type === 'process') held.pid = event.pid;
     else if (event.type === 'output') (held.log ??= new Log()).add(event.text);
     else if (event.type === 'waiting') held.waitingSince = event.waiting ? now : Infinity;
@@ -183,20 +200,25 @@ export class Attempts {
     return [...this.started()].filter((held) => held.waitingSince <= time).map(nameOf);
   }
 
-  /** Returns the time at which the grace period of each running or abandoned job ends, or Infinity, by job id. */
+  /** Returns the time at which the grace period of each job ends, or Infinity, by job id. */
   graceEnds(): Map<string, number> {
-    const ends = new Map(this.abandoned && [[this.abandoned.jobId, this.abandoned.at]]);
-    for (const held of this.started()) ends.set(assignmentOf(held).attempt.job_id, held.abandonAt);
+    const ends = new Map<string, number>();
+    for (const held of this.started()) {
+      // An isolated handler cannot block the main thread.
+      if (!(held.isAbandoned && this.options.isIsolated)) ends.set(assignmentOf(held).attempt.job_id, held.abandonAt);
+    }
     return ends;
   }
 
-  /** Forgets the running attempts without a report, so that they count as lost. Returns their names. */
+  /** Reports the abandoned attempts, and forgets the other running ones, so that they count as lost. Returns all names. */
   dropRunning(): string[] {
-    return [...this.started()].map((held) => {
+    const names = [...this.started()].map(nameOf);
+    this.reportAbandoned();
+    for (const held of this.started()) {
       this.held.delete(held.serial);
       if (held.stale) this.staleCount--;
-      return nameOf(held);
-    });
+    }
+    return names;
   }
 
   /** Returns the `running` field of a poll, as JSON text without brackets. */
@@ -247,7 +269,7 @@ export class Attempts {
       // If the event loop is blocked, any of the running handlers can be the cause, so none is charged with a timeout.
       const isShared = this.running > 1 || this.options.hasSiblings;
       const mayBeInnocent = held.stop === 'timeout' && isShared && respondedAt < held.abandonAt;
-      if (held.stop && now >= held.abandonAt && !mayBeInnocent) this.abandon(held, held.stop, now);
+      if (held.stop && now >= held.abandonAt && !mayBeInnocent && !held.isAbandoned) this.abandon(held, held.stop);
     }
   }
 
@@ -266,13 +288,12 @@ export class Attempts {
     this.requestStop({ serial: held.serial, cause });
   }
 
-  private abandon(held: Held, cause: StopCause, now: number): void {
+  private abandon(held: Held, cause: StopCause): void {
     const problem = `the handler of ${nameOf(held)} is still running although ${STOP_MESSAGES[cause]}`;
     const action = this.options.isIsolated ? 'killing its process' : 'its result will be discarded';
     this.toMain({ type: 'abandon', serial: held.serial, cause });
     this.toMain({ type: 'log', message: `${problem}; ${action}. Make it observe ctx.signal.` });
-    if (!this.options.isIsolated) this.abandoned = { name: nameOf(held), jobId: assignmentOf(held).attempt.job_id, at: now };
-    this.removeStopped(held, cause, undefined);
+    held.isAbandoned = true;
   }
 
   private release(held: Held, message: string): void {
@@ -281,22 +302,33 @@ export class Attempts {
   }
 
   private removeEnded(held: Held, outcome: Outcome<string>): void {
-    this.remove(held, `"started":true,${outcomeFields(outcome)}${outputFields(held.log, stackOf(outcome))}`);
+    const { successTasks } = this.options;
+    const hasHooks = successTasks.length > 0 && outcome.outcome === 'completed' && successTasks.includes(assignmentOf(held).task);
+    const stored: ToMain | undefined = hasHooks ? { type: 'stored', assignment: held.text, result: outcome.result } : undefined;
+    this.remove(held, `"started":true,${outcomeFields(outcome)}${outputFields(held.log, stackOf(outcome))}`, stored);
   }
 
   private removeStopped(held: Held, cause: StopCause, outcome: Outcome<string> | undefined): void {
-    if (held.failure) {
-      this.removeEnded(held, held.failure);
+    const threwFinal = outcome?.outcome === 'failed' && outcome.final;
+    const failure = held.failure ?? (threwFinal && cause === 'shutdown' ? outcome : undefined);
+    if (failure) {
+      this.removeEnded(held, failure);
       return;
+    }
+    let fields = STOP_FIELDS[cause];
+    if (cause === 'timeout') {
+      if (threwFinal || held.timedOut?.isFinal || this.options.finalTimeouts.includes(assignmentOf(held).task)) fields += ',"final":true';
+      // A handler that blocks the event loop, or ends at its limit, does not notice the request to stop.
+      if (outcome && !held.timedOut && !held.stale) this.toMain({ type: 'timeout', assignment: held.text });
     }
     const message = `${STOP_MESSAGES[cause]}${outcome ? '' : ', and the handler did not stop'}`;
     const output = outputFields(held.log, stackOf(outcome));
-    this.remove(held, `"started":true,${STOP_FIELDS[cause]},"message":"${message}"${output}`);
+    this.remove(held, `"started":true,${fields},"message":"${message}"${output}`);
   }
 
-  private remove(held: Held, fields: string): void {
+  private remove(held: Held, fields: string, stored?: ToMain): void {
     this.held.delete(held.serial);
     if (held.stale) this.staleCount--;
-    else this.reports.push({ ref: held.ref, fields });
+    else this.reports.push({ ref: held.ref, fields, stored });
   }
 }

@@ -6,10 +6,12 @@ import type { Leftovers } from './leftovers';
 
 /** @internal The members of `Attempt` that are available to the code that runs in its asynchronous context. */
 export interface CurrentAttempt {
+  readonly serial: number;
   readonly context: Context;
   readonly assignment: { readonly omitted_prefix?: string };
   readonly link: { readonly isIsolated: boolean; readonly capturesLogs: boolean; log(message: string): void };
   readonly leftovers: Leftovers | undefined;
+  readonly onLateStart: (() => void) | undefined;
   fail(error: unknown): boolean;
   write(text: string): void;
   waitFor<T>(promise: Promise<T>): Promise<T>;
@@ -24,4 +26,12 @@ export const current = sharedByCopies(
 /** Returns the context of the handler that is calling, for example to add the job's id to log records. */
 export function currentContext(): Context | undefined {
   return current.getStore()?.context;
+}
+
+/**
+ * Calls `start`, and declares that all jobs share the subprocesses and threads that it starts, also asynchronously. The
+ * worker treats them like those of `onProcessStart`, so a stopped attempt does not end them. `start` has no current context.
+ */
+export function shared<Result>(start: () => Result): Result {
+  return current.run(undefined, start);
 }

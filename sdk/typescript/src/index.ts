@@ -3,7 +3,7 @@ export { App, type AppOptions, type FailureOptions, type RemoteTaskOptions, type
 export type { Batch, BatchOptions, BatchProgress } from './batch';
 export { Client, type ClientOptions, type JobFilter, type SubmitManyOptions } from './client';
 export type { Context, Handler } from './context';
-export { currentContext } from './current';
+export { currentContext, shared } from './current';
 export {
   ChronosError,
   Final,
@@ -19,7 +19,7 @@ export type { StopCause } from './errors';
 export type { Job, WaitOptions } from './job';
 export type { Hook, Middleware } from './middleware';
 export { useOpenTelemetry } from './opentelemetry';
-export type { FailureHook } from './registry';
+export type { FailureHook, SuccessHook } from './registry';
 export type { JobOptions, JobRequest, RetryOptions, Step, SubmitOptions, TraceContext } from './request';
 export type { RerunOptions, Run } from './run';
 export type { ScheduleOptions, TriggerOptions } from './schedule-calls';

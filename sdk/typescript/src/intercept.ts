@@ -3,13 +3,14 @@
 //
 // A callback runs in the context of the attempt that created its timer or socket, which can be another job. Errors are
 // therefore attributed only in an isolated process, and so is output, unless the application asks for it.
-import { ChildProcess } from 'node:child_process';
+import childProcesses, { ChildProcess } from 'node:child_process';
 import { channel } from 'node:diagnostics_channel';
+import { syncBuiltinESMExports } from 'node:module';
 import { Worker as Thread } from 'node:worker_threads';
 import { sharedByCopies } from './copies';
 import { current } from './current';
 import { observe } from './helpers';
-import { LACKS_CHANNELS, type Started, unreferenced } from './leftovers';
+import { LACKS_CHANNELS, newTag, type Started, TAG, tagOf, unreferenced } from './leftovers';
 import { describe } from './outcome';
 
 function interceptWrites(stream: NodeJS.WriteStream): void {
@@ -52,9 +53,46 @@ function interceptUnref(prototype: { ref: () => void; unref: () => void }): void
 }
 
 function adopt(started: Started): void {
-  const leftovers = current.getStore()?.attempt?.leftovers;
+  const attempt = current.getStore()?.attempt;
+  const leftovers = attempt?.leftovers;
   leftovers?.add(started);
   if (leftovers) observe(started);
+  // The handler can still call `unref` before the next tick.
+  if (attempt?.onLateStart) process.nextTick(attempt.onLateStart);
+}
+
+/** Tags the asynchronous subprocesses of handlers. One method starts all of them. */
+function interceptSpawn(): void {
+  const prototype = ChildProcess.prototype as unknown as { spawn: (this: ChildProcess, options: { envPairs?: string[] }) => unknown };
+  const { spawn } = prototype;
+  prototype.spawn = function (options) {
+    if (LACKS_CHANNELS) adopt(this);
+    const attempt = current.getStore()?.attempt;
+    if (!attempt?.leftovers || !options.envPairs) return spawn.call(this, options);
+    const tag = newTag(attempt.serial);
+    const others = options.envPairs.filter((pair) => !pair.startsWith(`${TAG}=`));
+    tagOf.set(this, tag);
+    return spawn.call(this, { ...options, envPairs: [...others, `${TAG}=${tag}`] });
+  };
+}
+
+/** Tags the subprocesses of handlers that a synchronous function starts. */
+function interceptSync(name: 'execFileSync' | 'execSync' | 'spawnSync'): void {
+  const original = childProcesses[name] as (...args: unknown[]) => unknown;
+  const tagged = (...args: unknown[]): unknown => {
+    const attempt = current.getStore()?.attempt;
+    const at = name !== 'execSync' && Array.isArray(args[1] ?? []) ? 2 : 1;
+    const options = args[at] ?? {};
+    if (attempt?.leftovers && typeof options === 'object') {
+      const value = newTag(attempt.serial);
+      const { env } = options as { env?: object | null };
+      // Node.js also passes on the inherited properties of this object.
+      args[at] = { ...options, env: Object.create(env ?? process.env, { [TAG]: { value, enumerable: true } }) as object };
+      attempt.leftovers.addExited(value);
+    }
+    return original(...args);
+  };
+  Object.assign(childProcesses, { [name]: tagged });
 }
 
 /** Returns an object that must stay referenced, or Node.js can remove the subscriptions. */
@@ -68,16 +106,10 @@ function interceptStarts(): object {
   spawns.subscribe((message) => {
     adopt((message as { process: ChildProcess }).process);
   });
-  if (LACKS_CHANNELS) {
-    process.on('worker', adopt);
-    // This method starts each asynchronous subprocess.
-    const prototype = ChildProcess.prototype as unknown as { spawn: (this: ChildProcess, options: object) => unknown };
-    const { spawn } = prototype;
-    prototype.spawn = function (options) {
-      adopt(this);
-      return spawn.call(this, options);
-    };
-  }
+  if (LACKS_CHANNELS) process.on('worker', adopt);
+  interceptSpawn();
+  for (const name of ['execFileSync', 'execSync', 'spawnSync'] as const) interceptSync(name);
+  syncBuiltinESMExports();
   return [threads, spawns];
 }
 

@@ -1,8 +1,12 @@
 // Ends the subprocesses and threads of a handler.
+//
+// A program whose parent has exited is no longer a descendant of the worker. Each subprocess of a handler therefore gets
+// a tag in its environment, which its own programs inherit. A tag ends with a slash, and extends that of its process.
 import { ChildProcess } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import type { Worker as Thread } from 'node:worker_threads';
 import { sharedByCopies } from './copies';
-import { familyOf } from './proc';
+import { familyOf, withVariable } from './proc';
 
 export type Started = ChildProcess | Thread;
 
@@ -11,6 +15,24 @@ export const LACKS_CHANNELS = process.versions.node.startsWith('18.');
 
 /** The subprocesses and threads on which `unref` was called. Libraries do so for those that many callers share. */
 export const unreferenced = sharedByCopies('unreferenced', () => new WeakSet());
+
+export const TAG = 'CHRONOS_OWNER_TAG';
+/** This limits the searches for programs that keep starting others. */
+const SEARCHES_MAX = 20;
+/** An attempt remembers this many subprocesses that have exited, whose programs may still run. */
+const EXITED_MAX = 10_000;
+export const tagOf = sharedByCopies('tagOf', () => new WeakMap<Started, string>());
+
+/** Returns the prefix of the tags of an attempt's subprocesses. `processTag` is the tag of its handler's process. */
+export function attemptTag(processTag: string, serial: number): string {
+  return `${processTag}${serial}/`;
+}
+
+/** Returns a new tag for a subprocess of this process, which belongs to the attempt with this number, if any. */
+export function newTag(serial?: number): string {
+  const own = process.env[TAG] ?? '';
+  return `${serial === undefined ? own : attemptTag(own, serial)}${randomUUID()}/`;
+}
 
 /** Sends SIGKILL to a process, or to a process group if `pid` is negative. */
 export function kill(pid: number): void {
@@ -33,22 +55,52 @@ export function killGroup(pid: number): void {
   kill(pid);
 }
 
+/** Kills the processes that have one of the tags, with their descendants. Returns true if there were any. */
+export function killTagged(tags: readonly string[]): boolean {
+  const prefixes = tags.map((tag) => `${TAG}=${tag}`);
+  const killed = new Set<number>();
+  for (let i = 0; i < SEARCHES_MAX; i++) {
+    const pids = withVariable(prefixes).filter((pid) => !killed.has(pid));
+    if (pids.length === 0) break;
+    for (const pid of familyOf(pids).keys()) {
+      killed.add(pid);
+      kill(pid);
+    }
+  }
+  return killed.size > 0;
+}
+
 export class Leftovers {
   private readonly running = new Set<Started>();
+  private readonly exitedTags: string[] = [];
 
   add(started: Started): void {
     this.running.add(started);
-    started.once('exit', () => this.running.delete(started));
+    started.once('exit', () => {
+      const tag = tagOf.get(started);
+      if (this.running.delete(started) && tag && !unreferenced.has(started)) this.addExited(tag);
+    });
   }
 
-  /** Ends those that are running, except those for which `keeps` returns true. Returns true if it ended any. */
-  end(keeps?: (started: Started) => boolean): boolean {
+  /** Records the tag of a subprocess that has exited, or that a synchronous call starts. */
+  addExited(tag: string): void {
+    if (this.exitedTags.push(tag) > EXITED_MAX) this.exitedTags.shift();
+  }
+
+  /**
+   * Ends those that are running, except those for which `keeps` returns true. With `orphans`, it also ends the programs
+   * that they and the exited ones have left in the background. Returns true if it ended any.
+   */
+  end(keeps?: (started: Started) => boolean, orphans = false): boolean {
     const pids: number[] = [];
+    const tags = this.exitedTags.splice(0);
     let threads = 0;
     for (const started of this.running) {
       if (keeps?.(started)) continue;
       if (started instanceof ChildProcess) {
         if (started.pid) pids.push(started.pid);
+        const tag = tagOf.get(started);
+        if (tag) tags.push(tag);
       } else {
         threads++;
         void started.terminate();
@@ -57,6 +109,6 @@ export class Leftovers {
     this.running.clear();
     killDescendants(pids);
     pids.forEach(kill);
-    return pids.length + threads > 0;
+    return (orphans && killTagged(tags)) || pids.length + threads > 0;
   }
 }

@@ -5,15 +5,16 @@ import type { StopCause } from './errors';
 import { keepAsHelper } from './helpers';
 import { intercept } from './intercept';
 import { Leftovers, unreferenced } from './leftovers';
-import type { ProcessHooks } from './middleware';
+import { type ProcessHooks, settlesWithin, SUCCESS_HOOKS_MS } from './middleware';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
-import type { Assignment } from './shared';
+import { type Assignment, NO_SERIAL } from './shared';
 
 export class LocalRunner implements Runner {
   private readonly running = new Map<number, Attempt>();
   /** The helpers of stopped handlers. They end with the worker, because nothing else may be left to end them. */
   private readonly helpers = new Leftovers();
+  private readonly successCalls = new Set<Promise<void>>();
 
   constructor(
     private readonly registry: Registry,
@@ -40,10 +41,7 @@ export class LocalRunner implements Runner {
     attempt.run(this.registry, (outcome) => {
       // Other jobs and the application may use them, so by default they end only if the handler was interrupted.
       const kills = attempt.wasInterrupted || (this.killLeftovers === true && outcome.outcome === 'failed');
-      if (kills && this.endLeftovers(attempt)) {
-        const advice = 'start shared ones in onProcessStart, call their unref(), or set killLeftovers to false';
-        this.host.log(`killed the subprocesses and threads that task ${assignment.task} left running; ${advice}`);
-      }
+      if (kills) this.endLeftovers(attempt);
       if (this.running.delete(serial)) this.host.finish(serial, outcome, attempt.hasOutput);
     });
     return attempt;
@@ -56,28 +54,39 @@ export class LocalRunner implements Runner {
   abandon(serial: number, cause: StopCause): void {
     const attempt = this.running.get(serial);
     this.running.delete(serial);
-    if (attempt) this.endLeftovers(attempt);
-    attempt?.abandon(cause);
+    attempt?.abandon(cause, this.endLeftovers.bind(this, attempt));
+  }
+
+  reportSuccess(assignment: Assignment, result: string): void {
+    const call = new Attempt(NO_SERIAL, assignment, this.host).reportSuccess(this.registry, result);
+    this.successCalls.add(call);
+    void call.then(() => this.successCalls.delete(call));
   }
 
   async close(): Promise<void> {
     for (const serial of this.running.keys()) this.abandon(serial, 'shutdown');
     // The middleware of the abandoned attempts runs first.
     await nextIteration();
+    if (!(await settlesWithin(Promise.all(this.successCalls), SUCCESS_HOOKS_MS))) this.host.log('an onSuccess function did not finish');
     await this.hooks.exit(this.host.log.bind(this.host));
     this.helpers.end((started) => unreferenced.has(started));
   }
 
-  /** Ends the attempt's own subprocesses and threads, as far as the option allows. Returns true if it ended any. */
-  private endLeftovers(attempt: Attempt): boolean {
-    return attempt.endLeftovers((started) => {
-      if (this.killLeftovers === false || unreferenced.has(started)) return true;
-      if (this.killLeftovers || !keepAsHelper(started)) return false;
-      this.helpers.add(started);
+  /** Ends the attempt's own subprocesses and threads, as far as the option allows. */
+  private endLeftovers(attempt: Attempt): void {
+    if (this.killLeftovers === false) return;
+    const { task } = attempt.context;
+    const hasKilled = attempt.endLeftovers((started) => {
+      const isUnreferenced = unreferenced.has(started);
+      if (!isUnreferenced && (this.killLeftovers || !keepAsHelper(started))) return false;
+      if (!isUnreferenced) this.helpers.add(started);
       const name = 'spawnfile' in started ? `subprocess ${started.pid} (${started.spawnfile})` : 'a thread';
-      const advice = 'if jobs do not share it, end it when the signal aborts, or set killLeftovers to true';
-      this.host.log(`kept ${name} of the stopped task ${attempt.context.task} as a shared helper; ${advice}`);
+      const role = isUnreferenced ? 'because unref() was called' : 'as a shared helper';
+      const advice = 'if jobs share it, start it inside shared(), and otherwise end it when the signal aborts';
+      if (attempt.wasInterrupted) this.host.log(`kept ${name} of the stopped task ${task} ${role}; ${advice}`);
       return true;
     });
+    const advice = 'start those that jobs share inside shared()';
+    if (hasKilled) this.host.log(`killed the subprocesses and threads that task ${task} left running; ${advice}`);
   }
 }

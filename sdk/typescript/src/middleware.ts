@@ -11,6 +11,8 @@ export type Hook = () => unknown;
 
 /** @internal The exit hooks of a process have this long in total. */
 export const EXIT_HOOKS_MS = 5000;
+/** @internal The worker waits this long for the success hooks of a job. */
+export const SUCCESS_HOOKS_MS = 10_000;
 
 /** @internal Calls `operation` inside the layers, of which the first is the outermost. */
 export async function around<Subject, Result>(

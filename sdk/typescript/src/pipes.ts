@@ -14,6 +14,8 @@ export const FROM_WORKER_FD = 4;
 
 export type ToProcess =
   | { type: 'run'; serial: number; assignment: Assignment }
+  /** The process calls the success hooks with this JSON text, and then sends "reported". */
+  | { type: 'success'; assignment: Assignment; result: string }
   | { type: 'stop'; cause: StopCause }
   | { type: 'exit' };
 
@@ -22,6 +24,7 @@ export type FromProcess =
   | { type: 'ready'; tasks: string[] }
   /** The process has received the assignment, and calls its handler next. */
   | { type: 'started' }
+  | { type: 'reported' }
   | { type: 'log'; message: string }
   /** If `isClean` is false, work of the attempt may remain in the process. With `isRunning`, its handler does. */
   | { type: 'finished'; outcome: Outcome<string>; isClean: boolean; isRunning: boolean; rssBytes: number };

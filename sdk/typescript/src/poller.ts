@@ -7,9 +7,10 @@ import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { Attempts, outcomeFields, type Report, STOP_FRACTION } from './attempts';
 import { isFile } from './credentials';
 import { ChronosError, Final } from './errors';
+import { killDescendants } from './leftovers';
 import { outcomeOfError } from './outcome';
-import { readResponse } from './response';
-import { type PollerOptions, Shared, type ToMain, type ToPoller } from './shared';
+import { readResponse, refText, staleRefs } from './response';
+import { type AttemptRef, type PollerOptions, Shared, type ToMain, type ToPoller } from './shared';
 import { findBlockingJob, killProcess, warnDirectly } from './stuck';
 import { backoffMs, Transient, Transport } from './transport';
 import { Window } from './window';
@@ -91,6 +92,8 @@ class Poller {
   private mainResponded = true;
   private pingedAt = 0;
   private pongAt = 0;
+  /** If true, the main thread is busy with the worker's own cleanup, so it is not stuck. */
+  private isAbandoning = false;
   /** If true, the worker leaves the cluster and then kills its process. */
   private isStuck = false;
   /** This is true if the current blockage of the event loop has been reported. */
@@ -146,11 +149,20 @@ class Poller {
       case 'process':
       case 'output':
       case 'failed':
+      case 'timedOut':
       case 'waiting':
         this.attempts.record(message, performance.now());
         return;
       case 'unstarted':
         this.attempts.record(message, performance.now());
+        break;
+      case 'abandoning':
+        this.isAbandoning = true;
+        break;
+      case 'abandoned':
+        this.isAbandoning = false;
+        this.pingedAt &&= performance.now();
+        this.attempts.reportAbandoned(message.serial);
         break;
       case 'capacity':
         this.capacity = message.capacity;
@@ -167,7 +179,6 @@ class Poller {
         if (performance.now() - this.pingedAt < TICK_MS) this.window.grow();
         this.pingedAt = 0;
         this.pongAt = performance.now();
-        this.attempts.abandoned = undefined;
         this.warnedOfBlock = false;
         break;
       case 'lifeline':
@@ -209,7 +220,7 @@ class Poller {
       this.pingedAt = now;
       this.post({ type: 'ping' });
     }
-    if (this.pingedAt && !this.warnedOfBlock) this.checkStuck(now, graceEnds);
+    if (this.pingedAt && !this.warnedOfBlock && !this.isAbandoning) this.checkStuck(now, graceEnds);
     this.checkDeadlock(now);
     this.checkIdle(now);
     this.checkCredentials();
@@ -242,10 +253,10 @@ class Poller {
   /** Warns of a blocked event loop, and starts to end the process unless the worker is embedded. */
   private declareStuck(now: number): void {
     const { attempts } = this;
-    const { abandoned } = attempts;
     this.warnedOfBlock = true;
     attempts.releaseUnstarted("the worker's event loop is blocked");
-    const names = [...(abandoned ? [abandoned.name] : []), ...attempts.dropRunning()].join(' or ') || 'unknown code';
+    if (!this.options.isEmbedded) killDescendants([process.pid]); // They must not overlap a retry.
+    const names = attempts.dropRunning().join(' or ') || 'unknown code';
     const action = this.options.isEmbedded ? 'the worker takes no jobs until it returns' : 'killing the process';
     warnDirectly(`the event loop is blocked by ${names}; ${action}. Use the option isolate for such tasks.`);
     if (this.options.isEmbedded) return;
@@ -363,6 +374,7 @@ class Poller {
     try {
       const timeoutMs = this.requestMs() + (waits ? this.heartbeatMs : lingers ? REPORT_WAIT_MS : 0);
       const text = await this.transport.send('POST', '/v1/workers/poll', `${body}}`, timeoutMs, waits ? signal : undefined);
+      this.announceStored(reports, text);
       if (leaves) this.left();
       else this.accept(text, sentAt, slots);
       // An assignment that was on its way would have arrived while this poll was waiting.
@@ -434,7 +446,7 @@ class Poller {
     this.reporting = true;
     try {
       const body = `{"cursor":${JSON.stringify(this.cursor)},${reportsField(reports)}}`;
-      await this.transport.send('POST', '/v1/workers/report', body, this.requestMs());
+      this.announceStored(reports, await this.transport.send('POST', '/v1/workers/report', body, this.requestMs()));
       this.succeeded();
     } catch (error) {
       this.failed(error, reports);
@@ -444,6 +456,13 @@ class Poller {
     this.reportsInRequests -= reports.length;
     this.reporting = false;
     this.step();
+  }
+
+  /** Starts the success hooks for the reports that a response has accepted. */
+  private announceStored(reports: Report[], response: string): void {
+    if (this.options.successTasks.length === 0 || !reports.some(({ stored }) => stored)) return;
+    const stale = staleRefs(response);
+    for (const { ref, stored } of reports) if (stored && !stale.has(refText(JSON.parse(ref) as AttemptRef))) this.post(stored);
   }
 
   private succeeded(): void {
@@ -465,6 +484,7 @@ class Poller {
       if (reports.length > 1) return;
       const outcome = outcomeOfError(new Final(`the cluster rejected the result: ${error.message}`));
       first.fields = `"started":true,${outcomeFields(outcome)}`;
+      first.stored = undefined;
       this.replaced.add(first);
       return;
     }

@@ -4,8 +4,8 @@ import type { Duplex } from 'node:stream';
 import { Attempt, isExpiry } from './attempt';
 import { type StopCause, Stopped } from './errors';
 import { reencode } from './json';
-import { kill, killGroup } from './leftovers';
-import { EXIT_HOOKS_MS } from './middleware';
+import { attemptTag, kill, killGroup, killTagged, newTag, TAG } from './leftovers';
+import { EXIT_HOOKS_MS, settlesWithin, SUCCESS_HOOKS_MS } from './middleware';
 import { describe, outcomeOfError } from './outcome';
 import { FROM_WORKER_FD, type FromProcess, MARKER, readLines, TO_WORKER_FD, type ToProcess } from './pipes';
 import type { Registry } from './registry';
@@ -21,13 +21,26 @@ export interface PoolOptions {
   maxBytes: number;
 }
 
+interface Job {
+  serial: number;
+  assignment: Assignment;
+  hasStarted: boolean;
+  /** It is set at the first request to stop. */
+  hasExpired?: boolean;
+  hasCalledHooks?: boolean;
+}
+
 interface Member {
   readonly child: ChildProcess;
-  /** A process that is `leaving` has a replacement already. */
-  state: 'starting' | 'idle' | 'busy' | 'leaving';
-  job?: { serial: number; assignment: Assignment; hasStarted: boolean; hasExpired?: boolean; hasCalledHooks?: boolean } | undefined;
+  /** The tags of its handlers' programs extend this one. */
+  readonly tag: string;
+  /** A process that is `reporting` runs success hooks. One that is `leaving` has a replacement already. */
+  state: 'starting' | 'idle' | 'busy' | 'reporting' | 'leaving';
+  job?: Job | undefined;
+  /** The hooks for an abandoned job wait for the process's last message, which shows whether it has called them. */
+  abandoned?: { job: Job; error: Stopped };
   jobs: number;
-  /** This timer kills a process that is too slow to start or to exit. */
+  /** This timer kills a process that is too slow to start, to run success hooks or to exit. */
   timer: NodeJS.Timeout;
   /** If the pool has killed a process that was starting, this is the reason. */
   problem?: string;
@@ -54,10 +67,18 @@ function killTree(child: ChildProcess): void {
   else kill(-pid);
 }
 
+/** Kills the programs of an attempt that was asked to stop, including those that have left its process group. */
+function killPrograms({ tag, job }: Member): void {
+  if (job?.hasExpired !== undefined) killTagged([attemptTag(tag, job.serial)]);
+}
+
 export class Pool implements Runner {
   private readonly members = new Set<Member>();
   private readonly restarts = new Set<NodeJS.Timeout>();
   private readonly tasks: string[];
+  /** These calls of success hooks wait for an idle process, and precede new attempts. */
+  private readonly successCalls: ToProcess[] = [];
+  private onReported: (() => void) | undefined;
   private wasReady = false;
   private startFailures = 0;
   /** It is set once the pool is closing. */
@@ -98,19 +119,28 @@ export class Pool implements Runner {
 
   abandon(serial: number, cause: StopCause): void {
     const member = this.find(({ job }) => job?.serial === serial);
-    if (!member) return;
+    if (!member?.job) return;
     killTree(member.child);
-    this.reportCrash(member, new Stopped(cause));
+    killPrograms(member);
+    member.abandoned = { job: member.job, error: new Stopped(cause) };
     this.retire(member);
   }
 
-  close(): Promise<void> {
+  reportSuccess(assignment: Assignment, result: string): void {
+    this.successCalls.push({ type: 'success', assignment, result });
+    this.announce();
+  }
+
+  async close(): Promise<void> {
+    const reported = new Promise<void>((resolve) => (this.onReported = resolve));
+    this.announce();
+    if (!(await settlesWithin(reported, START_MS))) this.host.log('no process was available for an onSuccess function');
     return new Promise((resolve) => {
       this.onEmpty = resolve;
       this.restarts.forEach(clearTimeout);
       for (const member of this.members) {
         if (member.job) this.abandon(member.job.serial, 'shutdown');
-        else if (member.state === 'starting') killTree(member.child);
+        else if (member.state === 'starting' || member.state === 'reporting') killTree(member.child);
         else if (member.state === 'idle') this.retire(member);
       }
       if (this.members.size === 0) resolve();
@@ -126,7 +156,14 @@ export class Pool implements Runner {
     (child.stdio[FROM_WORKER_FD] as Duplex).write(`${reencode(message)}\n`);
   }
 
+  /** Starts the waiting calls of success hooks, and reports how many processes remain for attempts. */
   private announce(): void {
+    for (let member, call; (member = this.find(canStart)) && (call = this.successCalls.shift()); ) {
+      member.state = 'reporting';
+      member.timer = setTimeout(killTree, SUCCESS_HOOKS_MS, member.child);
+      this.send(member, call);
+    }
+    if (this.successCalls.length === 0 && !this.find(({ state }) => state === 'reporting')) this.onReported?.();
     this.host.setCapacity([...this.members].filter(({ state }) => state === 'idle' || state === 'busy').length);
   }
 
@@ -135,10 +172,11 @@ export class Pool implements Runner {
     const flags = process.execArgv.filter(
       (flag, i, all) => !WORKER_ONLY_FLAG.test(flag) && !FLAGS_WITH_VALUE.includes(all[i - 1] ?? ''),
     );
+    const tag = newTag();
     let child: ChildProcess;
     try {
       child = spawn(process.execPath, [...flags, ...this.options.argv], {
-        env: { ...process.env, [MARKER]: this.host.capturesLogs ? 'capture' : 'no-capture' },
+        env: { ...process.env, [TAG]: tag, [MARKER]: this.host.capturesLogs ? 'capture' : 'no-capture' },
         stdio: ['ignore', 'inherit', 'inherit', 'pipe', 'pipe'],
         // The process leads a group, so that its subprocesses can be killed after it has crashed.
         detached: true,
@@ -157,7 +195,7 @@ export class Pool implements Runner {
       member.problem = `it was not ready within ${START_MS} ms`;
       killTree(child);
     }, START_MS);
-    const member: Member = { child, state: 'starting', jobs: 0, timer };
+    const member: Member = { child, tag, state: 'starting', jobs: 0, timer };
     this.members.add(member);
     child.stdio[FROM_WORKER_FD]?.on('error', () => undefined); // The process has exited, which is handled below.
     readLines(child.stdio[TO_WORKER_FD] as Duplex, this.receive.bind(this, member), () => undefined);
@@ -176,21 +214,31 @@ export class Pool implements Runner {
       killTree(member.child); // The process was killed during a write, or a handler has written to the pipe.
       return;
     }
-    if (message.type === 'failed' && member.job) member.job.hasCalledHooks = true;
+    const job = member.job ?? member.abandoned?.job;
+    if ((message.type === 'failed' || message.type === 'timedOut') && job) job.hasCalledHooks = true;
     if (message.type === 'ready') this.ready(member, message.tasks);
+    else if (message.type === 'reported') this.reported(member);
     else if (message.type === 'log') this.host.log(message.message);
     else if (message.type === 'started') member.job &&= { ...member.job, hasStarted: true };
     else if (message.type !== 'finished') this.host.post(message);
     else if (member.job) {
       const { serial } = member.job;
       const { maxJobs, maxBytes } = this.options;
+      killPrograms(member);
       member.job = undefined;
       member.state = 'idle';
       // The handler has outlasted its grace period, and must not overlap with a retry.
       if (message.isRunning) killTree(member.child);
       if (!message.isClean || ++member.jobs >= maxJobs || message.rssBytes > maxBytes) this.retire(member);
+      else if (this.successCalls.length > 0) this.announce();
       this.host.finish(serial, message.outcome, true);
     }
+  }
+
+  private reported(member: Member): void {
+    clearTimeout(member.timer);
+    member.state = 'idle';
+    this.announce();
   }
 
   private ready(member: Member, tasks: string[]): void {
@@ -218,7 +266,8 @@ export class Pool implements Runner {
   }
 
   private exited(member: Member, how: string): void {
-    const { state, job } = member;
+    const { state, job, abandoned } = member;
+    if (abandoned) this.reportCrash(abandoned.job, abandoned.error);
     clearTimeout(member.timer);
     this.members.delete(member);
     if (this.onEmpty) {
@@ -227,9 +276,11 @@ export class Pool implements Runner {
       this.startFailed(member.problem ?? `it ${how}`);
     } else if (state !== 'leaving') {
       const message = `the handler's process ${how}`;
+      const activity = state === 'reporting' ? ` during onSuccess, which can take ${SUCCESS_HOOKS_MS} ms` : '';
+      killPrograms(member);
       this.announce();
-      this.host.log(`${message}${job?.hasStarted ? ` during job ${job.assignment.attempt.job_id}` : ''}; replacing it`);
-      if (job?.hasStarted) this.reportCrash(member, new Error(message));
+      this.host.log(`${message}${job?.hasStarted ? ` during job ${job.assignment.attempt.job_id}` : activity}; replacing it`);
+      if (job?.hasStarted) this.reportCrash(job, new Error(message));
       const outcome = { outcome: 'failed', message, stack: `${message}\n`, final: false, delayMs: 0 } as const;
       if (job?.hasStarted) this.host.finish(job.serial, outcome, true);
       else if (job) this.host.post({ type: 'unstarted', serial: job.serial });
@@ -255,8 +306,7 @@ export class Pool implements Runner {
     this.restarts.add(timer);
   }
 
-  private reportCrash({ job }: Member, error: Error): void {
-    if (!job) return;
+  private reportCrash(job: Job, error: Error): void {
     const attempt = new Attempt(job.serial, job.assignment, this.host);
     const { context } = attempt;
     if (error instanceof Stopped) attempt.stop(error.cause, job.hasExpired);

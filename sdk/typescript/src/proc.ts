@@ -17,19 +17,28 @@ function orElse<T>(fallback: T, read: () => T): T {
 const text = (path: string): string => orElse('', () => readFileSync(`/proc/${path}`, 'latin1'));
 const names = (path: string): string[] => orElse([], () => readdirSync(`/proc/${path}`));
 const fileOf = (pid: number, fd: number): string => orElse('', () => readlinkSync(`/proc/${pid}/fd/${fd}`));
+const allProcesses = (): number[] => names('').map(Number).filter(Number.isInteger);
 
 /** Returns the children of each of the processes and of each of their descendants. */
 export function familyOf(pids: readonly number[]): Map<number, number[]> {
   const family = new Map<number, number[]>(pids.map((pid) => [pid, []]));
-  const parents = (pids.length > 0 ? names('').filter((name) => /^\d+$/.test(name)) : []).map((name) => {
-    const stat = text(`${name}/stat`);
-    return [Number(name), Number(stat.slice(stat.lastIndexOf(')')).split(' ')[2])] as const;
+  const parents = (pids.length > 0 ? allProcesses() : []).map((pid) => {
+    const stat = text(`${pid}/stat`);
+    return [pid, Number(stat.slice(stat.lastIndexOf(')')).split(' ')[2])] as const;
   });
   for (const [member, children] of family) {
     for (const [pid, parent] of parents) if (parent === member) children.push(pid);
     for (const pid of children) family.set(pid, []);
   }
   return family;
+}
+
+/** Returns the processes that started with an environment variable whose text, NAME=VALUE, has one of the prefixes. */
+export function withVariable(prefixes: readonly string[]): number[] {
+  return (prefixes.length > 0 ? allProcesses() : []).filter((pid) => {
+    const environment = `\0${text(`${pid}/environ`)}`;
+    return prefixes.some((prefix) => environment.includes(`\0${prefix}`));
+  });
 }
 
 /** Returns true if the process is blocked reading its standard input, or if it is a wrapper of such a process. */

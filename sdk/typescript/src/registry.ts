@@ -14,6 +14,9 @@ import { checkExact, received, sendable } from './values';
 /** A function that receives the error with which a job has failed, and the context of its last attempt. */
 export type FailureHook = (error: unknown, context: Context) => unknown;
 
+/** A function that receives the result of a job that has completed, and the context of its last attempt. */
+export type SuccessHook<Result = unknown> = (result: Result, context: Context) => unknown;
+
 /** Calls a handler, and returns its result. A worker uses it to end the wait for a handler early. */
 type Invoke = (handler: () => unknown) => unknown;
 
@@ -30,7 +33,9 @@ interface Definition {
   queue: string;
   checkPolicy: PolicyCheck;
   retryOn: ((error: unknown) => unknown) | undefined;
+  retriesTimeouts: boolean;
   failureHooks: readonly FailureHook[];
+  successHooks: readonly SuccessHook[];
 }
 
 /** This worker cannot decode a job. Unlike its base class, it is retried, because a newer worker may accept the job. */
@@ -53,7 +58,7 @@ export class Registry {
   constructor(
     readonly appName: string,
     readonly schemas: TaskSchemas,
-    private readonly client: JobReader,
+    private readonly client: JobReader & { decode(text: string): unknown },
   ) {}
 
   /** Returns the task's handler if neither middleware nor schemas apply to it. */
@@ -88,10 +93,10 @@ export class Registry {
     return json;
   }
 
-  /** Returns the outcome of an attempt whose handler has thrown. It never throws. */
-  outcomeOf(error: unknown, task: string): Outcome<never> {
+  /** Returns the outcome of an attempt whose handler has thrown. After a stop, retryOn does not apply. It never throws. */
+  outcomeOf(error: unknown, task: string, wasStopped = false): Outcome<never> {
     const outcome = outcomeOfError(error);
-    const retryOn = this.tasks.get(task)?.retryOn;
+    const retryOn = wasStopped ? undefined : this.tasks.get(task)?.retryOn;
     if (outcome.outcome !== 'failed') return outcome;
     try {
       if (error instanceof Undecodable) return { ...outcome, final: false };
@@ -112,6 +117,17 @@ export class Registry {
         await hook(error, context);
       } catch (cause) {
         log(`onFailure failed for task ${context.task} (job ${context.jobId}): ${describe(cause)}`);
+      }
+    }
+  }
+
+  /** Calls the hooks for a job whose result, the JSON text `json`, has been stored. It logs their errors and never throws. */
+  async reportSuccess(json: string, context: Context, log: (message: string) => void): Promise<void> {
+    for (const hook of this.tasks.get(context.task)?.successHooks ?? []) {
+      try {
+        await hook(await this.schemas.readResult(context.task, this.client.decode(json), 'the result'), context);
+      } catch (cause) {
+        log(`onSuccess failed for task ${context.task} (job ${context.jobId}): ${describe(cause)}`);
       }
     }
   }

@@ -43,8 +43,12 @@ export function readResponse(text: string): PollResponse {
     return { ...others, assignments: text.slice(start, end).split(',\n') };
   }
   const response = JSON.parse(text) as Omit<PollResponse, 'assignments'> & { assignments?: Assignment[] };
-  const assignments = (response.assignments ?? []).map(({ attempt, ...fields }) =>
-    JSON.stringify({ attempt, ...fields, input: null, inputs: null }),
-  );
+  const assignments = (response.assignments ?? []).map(({ attempt, ...fields }) => JSON.stringify({ attempt, ...fields }));
   return { ...response, assignments };
+}
+
+/** Returns the references, as `refText` formats them, of the reports that a response rejects as stale. */
+export function staleRefs(text: string): Set<string> {
+  const { results = [] } = JSON.parse(text) as { results?: { attempt: AttemptRef; stale?: boolean }[] };
+  return new Set(results.filter(({ stale }) => stale).map(({ attempt }) => refText(attempt)));
 }

@@ -23,8 +23,10 @@ export interface Runner {
   start(serial: number, assignment: Assignment): { readonly ended: boolean } | undefined;
   /** Asks a handler to stop. */
   stop(serial: number, cause: StopCause): void;
-  /** Frees the slot of a handler that did not stop within its grace period. */
+  /** Ends the programs of a handler that did not stop within its grace period, and frees its slot. */
   abandon(serial: number, cause: StopCause): void;
-  /** Abandons the remaining handlers and runs the exit hooks. The promise is never rejected. */
+  /** Calls the success hooks of a job whose result, a JSON text, the cluster has stored. */
+  reportSuccess(assignment: Assignment, result: string): void;
+  /** Abandons the remaining handlers, waits for the success hooks, and runs the exit hooks. It never throws. */
   close(): Promise<void>;
 }

@@ -9,6 +9,7 @@ import { killDescendants } from './leftovers';
 import { runExitHooks } from './middleware';
 import { type FromProcess, MARKER, TO_WORKER_FD, type ToProcess } from './pipes';
 import type { Registry } from './registry';
+import { NO_SERIAL } from './shared';
 
 const mark = sharedByCopies('mark', () => {
   const value = process.env[MARKER] ?? '';
@@ -51,6 +52,10 @@ export async function serve(registry: Registry): Promise<never> {
         attempt = undefined;
         const isClean = !started.endLeftovers() && !started.wasInterrupted;
         send({ type: 'finished', outcome, isClean, isRunning: started.isRunning, rssBytes: process.memoryUsage.rss() });
+      });
+    } else if (message.type === 'success') {
+      void new Attempt(NO_SERIAL, message.assignment, link).reportSuccess(registry, message.result).then(() => {
+        send({ type: 'reported' });
       });
     } else {
       void runExitHooks([...registry.flushes, ...registry.exitHooks], log).then(() => {

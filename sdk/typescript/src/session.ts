@@ -2,19 +2,20 @@
 // own thread, talks to the cluster.
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
+import { Attempt } from './attempt';
 import type { Client } from './client';
 import type { Outcome } from './context';
 import { tokenSource } from './credentials';
 import { current } from './current';
-import { ChronosError } from './errors';
+import { ChronosError, Stopped } from './errors';
 import { Lifelines } from './lifeline';
 import { LocalRunner } from './local';
 import { type ProcessHooks, runExitHooks } from './middleware';
-import { describe } from './outcome';
+import { describe, outcomeOfError } from './outcome';
 import { Pool } from './pool';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
-import { type Assignment, type PollerOptions, Shared, type StopRequest, type ToMain, type ToPoller } from './shared';
+import { type Assignment, NO_SERIAL, type PollerOptions, Shared, type StopRequest, type ToMain, type ToPoller } from './shared';
 import { Transport } from './transport';
 import type { ResolvedOptions } from './worker-options';
 
@@ -50,6 +51,7 @@ export class Session {
   readonly #thread: Thread;
   readonly #transport: Transport;
   readonly #runner: Runner;
+  readonly #link: Host;
   /** The assignments that have not started. `serial` belongs to `assignments[next]`. */
   readonly #deliveries: { serial: number; next: number; expiresAtS: number; assignments: Assignment[] }[] = [];
   #lifelines: Lifelines | undefined;
@@ -69,10 +71,14 @@ export class Session {
     this.#decode = decode;
     this.#onLog = options.log ?? warn;
     const { port1: stops, port2 } = new MessageChannel();
+    const served = [...names, ...this.#aliases.keys()];
+    const definitionOf = (name: string) => registry.tasks.get(this.#aliases.get(name) ?? name);
     const workerData: PollerOptions = {
       settings: { ...settings, token },
-      identity: { tasks: [...names, ...this.#aliases.keys()], queues, name, labels, version: `typescript ${SDK_VERSION}` },
+      identity: { tasks: served, queues, name, labels, version: `typescript ${SDK_VERSION}` },
       extraQueues: options.extraQueues,
+      finalTimeouts: served.filter((task) => !definitionOf(task)?.retriesTimeouts),
+      successTasks: served.filter((task) => definitionOf(task)?.successHooks.length),
       concurrency,
       prefetch,
       idleMs: options.exitWhenIdleMs ?? Infinity,
@@ -90,6 +96,7 @@ export class Session {
     const host = this.#host(capturesLogs, () => {
       for (let next; (next = receiveMessageOnPort(stops)); ) stop(next.message as StopRequest);
     });
+    this.#link = host;
     this.#runner = pool ? new Pool(registry, host, pool) : new LocalRunner(registry, host, concurrency, killLeftovers, hooks);
 
     let onReady: (workerId: string | undefined) => void;
@@ -170,7 +177,15 @@ export class Session {
       for (const assignment of assignments) this.#complete(assignment);
       this.#deliveries.push({ serial: message.serial, next: 0, expiresAtS: message.expiresAtS, assignments });
     } else if (message.type === 'abandon') {
+      this.#post({ type: 'abandoning' });
       this.#runner.abandon(message.serial, message.cause);
+      this.#post({ type: 'abandoned', serial: message.serial });
+    } else if (message.type === 'timeout') {
+      const attempt = new Attempt(NO_SERIAL, this.#parse(message.assignment), this.#link);
+      attempt.stop('timeout');
+      void attempt.reportFailure(this.#registry, attempt.signal.reason, outcomeOfError(new Stopped('timeout')));
+    } else if (message.type === 'stored') {
+      this.#runner.reportSuccess(this.#parse(message.assignment), message.result);
     } else if (message.type === 'cursor') {
       this.#lifelines = new Lifelines(this.#transport, message.cursor, this.#post.bind(this, { type: 'lifeline' }));
     } else if (message.type === 'left') {
@@ -179,6 +194,12 @@ export class Session {
       this.#post({ type: 'pong' });
     }
     this.#wake();
+  }
+
+  #parse(text: string): Assignment {
+    const assignment = this.#decode(text) as Assignment;
+    this.#complete(assignment);
+    return assignment;
   }
 
   /** Adds the facts that only the worker knows to an assignment that has just arrived. */

@@ -8,6 +8,9 @@ import type { Outcome } from './context';
 import type { StopCause } from './errors';
 import type { Settings } from './transport';
 
+/** The number of an attempt that the poller no longer holds. It ignores the events of such an attempt. */
+export const NO_SERIAL = -1;
+
 export interface AttemptRef {
   job_id: string;
   attempt: number;
@@ -61,6 +64,10 @@ export interface PollerOptions {
   identity: { tasks: string[]; queues?: readonly string[]; name?: string; labels?: object; version: string };
   /** The worker serves these queues too, unless its token forbids that. */
   extraQueues: readonly string[];
+  /** The names of the tasks whose timeouts are not retried. */
+  finalTimeouts: readonly string[];
+  /** The names of the tasks that have success hooks. */
+  successTasks: readonly string[];
   concurrency: number;
   prefetch: number;
   /** The poller reports to the main thread when it has had no job for this long. */
@@ -87,8 +94,12 @@ export type ToMain =
    * after `expiresAtS`, which is a value of `process.uptime`.
    */
   | { type: 'assign'; serial: number; response: string; expiresAtS: number }
-  /** The handler did not stop within its grace period, and no longer counts toward the concurrency. */
+  /** The handler did not stop within its grace period, and its report waits for the message "abandoned". */
   | { type: 'abandon'; serial: number; cause: StopCause }
+  /** The attempt has timed out, and has not called the failure hooks. `assignment` is JSON text. */
+  | { type: 'timeout'; assignment: string }
+  /** The cluster has stored the result of a task that has success hooks. Both fields are JSON text. */
+  | { type: 'stored'; assignment: string; result: string }
   | { type: 'ping' }
   /** The worker has received its first cursor, and needs lifelines. */
   | { type: 'cursor'; cursor: string }
@@ -105,6 +116,8 @@ export type AttemptEvent =
   | { type: 'output'; serial: number; text: string }
   /** The job fails with this outcome, and its failure hooks start. */
   | { type: 'failed'; serial: number; outcome: Outcome<never> }
+  /** The failure hooks start after a timeout. `isFinal` is true if the handler has thrown Final. */
+  | { type: 'timedOut'; serial: number; isFinal: boolean }
   /** The attempt runs in this process. */
   | { type: 'process'; serial: number; pid: number }
   /** The attempt's process ended before it called the handler. */
@@ -120,6 +133,10 @@ export type ToPoller =
   | { type: 'results' }
   /** A completed outcome contains the JSON text of the result. */
   | { type: 'outcome'; serial: number; outcome: Outcome<string> }
+  /** The main thread starts to kill the programs of an abandoned handler, which can be slow on a busy machine. */
+  | { type: 'abandoning' }
+  /** The programs of an abandoned handler have been killed. */
+  | { type: 'abandoned'; serial: number }
   | { type: 'pong' }
   /** A node has responded to a lifeline, or all lifelines have failed. */
   | { type: 'lifeline' }

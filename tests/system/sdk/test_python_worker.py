@@ -349,8 +349,8 @@ def test_shared_task(c):
         bad = submit("share_task", {"path": path, "fail": True})
         c.require("a job creates a shared asyncio task", poll_for(lambda: os.path.exists(f"{path}.True"), WAIT_S))
         good = submit("share_task", {"path": path, "fail": False}, **options).wait(WAIT_S)
-        c.equal(f"a job that {symptom} after the task's cancellation runs again without a charge",
-                (good.state, good.attempt, good.result), ("completed", 2, 0))
+        c.equal(f"a job that {symptom} after the task's cancellation fails, and does not run again",
+                (good.state, good.attempt), ("failed", 1))
         c.equal("the job that failed first is charged", (bad.wait(WAIT_S).state, bad.info().attempt), ("failed", 1))
     stop(worker)
 

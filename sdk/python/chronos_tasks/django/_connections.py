@@ -40,8 +40,8 @@ def install(app: App) -> None:
     connection_created.connect(_note_thread)
     _statements.install(app)
     # These are outermost, because the project's own middleware and exit hooks can use the database.
-    app._hooks.around_failure = [middleware(around, allow_async=True) for around in (_around_sync, _around_async)]
-    app._hooks.around_task[:0] = app._hooks.around_failure
+    app._hooks.around_outcome = [middleware(around, allow_async=True) for around in (_around_sync, _around_async)]
+    app._hooks.around_task[:0] = app._hooks.around_outcome
     app._hooks.process_exit.insert(0, _close_all)
 
 
