@@ -1,0 +1,203 @@
+"""The Python worker of test_workers_generated.py. Each job performs the steps of its input, and writes to the ledger.
+
+The argument is the worker's configuration as JSON. typescript/scripted.mjs is the same program for TypeScript.
+"""
+import asyncio
+import concurrent.futures
+import contextlib
+import json
+import os
+import pathlib
+import re
+import signal
+import subprocess
+import sys
+import threading
+import time
+
+import chronos_tasks as sdk
+
+CONFIG = json.loads(sys.argv[1])
+LEDGER = pathlib.Path("ledger")
+FOREVER_S = 3600
+STOPS = (sdk.Stopped, asyncio.CancelledError)
+app = sdk.App()
+pools, shared_programs = {}, []
+cache: list[object] = []
+
+
+class Unreachable(Exception):
+    """The only exception that the tasks with retry_on retry."""
+
+
+def note(word, detail="-", attempt=None):
+    attempt = attempt or sdk.context()
+    write(f"{word} {attempt.job_id} {attempt.attempt} {os.getpid()} {detail}")
+
+
+def write(line):
+    descriptor = os.open(LEDGER, os.O_WRONLY | os.O_APPEND)
+    os.write(descriptor, f"{line}\n".encode())
+    os.close(descriptor)
+
+
+def is_alive(pid):
+    """Returns False also for a process that has received SIGKILL, because it runs no more code."""
+    with contextlib.suppress(OSError):
+        status = pathlib.Path(f"/proc/{pid}/status").read_text(encoding="latin-1")
+        pending = int(re.search(r"ShdPnd:\s*(\w+)", status)[1], 16)
+        return not (re.search(r"State:\s*[ZX]", status) or pending >> (signal.SIGKILL - 1) & 1)
+    return False
+
+
+def note_programs():
+    """Records which programs of this job are alive, and which are gone."""
+    for pid in re.findall(rf"^program {sdk.context().job_id} \d+ (\d+)", LEDGER.read_text(encoding="ascii"), re.M):
+        note("alive" if is_alive(pid) else "gone", pid)
+
+
+async def sleep(seconds):
+    if sdk.context().is_async:
+        await asyncio.sleep(seconds)
+    else:
+        time.sleep(seconds)
+
+
+def run_in_pool(job_id, attempt):
+    write(f"program {job_id} {attempt} {os.getpid()} helper")
+    time.sleep(FOREVER_S)
+
+
+async def start_program(way):
+    attempt = sdk.context()
+    script = f"echo program {attempt.job_id} {attempt.attempt} $$ {way} >>ledger; exec sleep {CONFIG['sleep']}"
+    if way == "loop" and attempt.is_async:
+        cache.append(await asyncio.create_subprocess_exec("sh", "-c", script))
+    elif way in ("direct", "loop", "session"):
+        cache.append(subprocess.Popen(["sh", "-c", script], start_new_session=way == "session"))
+    elif way == "shell":
+        threading.Thread(target=os.system, args=(f"sh -c '{script}'; true",)).start()
+    elif way == "background":
+        subprocess.run(f"sh -c '{script}' &", shell=True, check=True)
+    elif way == "daemon":
+        os.system(f"setsid sh -c '{script}' &")
+    elif way == "helper":
+        cache.append(executor := concurrent.futures.ProcessPoolExecutor(1))
+        executor.submit(run_in_pool, attempt.job_id, attempt.attempt)
+    elif not shared_programs:
+        with sdk.shared():
+            shared_programs.append(subprocess.Popen(["sleep", CONFIG["sleep"]]))
+
+
+def open_pool(name):
+    """Starts the permanent task or thread of a connection pool on first use."""
+    if name not in pools:
+        with sdk.shared() if name == "sharedpool" else contextlib.nullcontext():
+            if sdk.context().is_async:
+                pools[name] = asyncio.ensure_future(asyncio.Event().wait())
+            else:
+                pools[name] = concurrent.futures.ThreadPoolExecutor(1).submit(threading.Event().wait)
+
+
+async def perform(step):
+    if step.startswith("nap"):
+        await sleep(int(step[3:]) / 10)
+    elif step.endswith("pool"):
+        open_pool(step)
+    elif step == "grow":
+        cache.append(b"x" * (CONFIG["memory"] << 20))
+        note("large")
+    else:
+        await start_program(step)
+
+
+async def fail_soon():
+    await sleep(0.02)
+    note("raise", "retried")
+    raise Unreachable
+
+
+async def ignore_stops():
+    note("deaf")
+    while True:
+        with contextlib.suppress(*STOPS):
+            await sleep(FOREVER_S)
+
+
+async def wait_for_stop(ending):
+    try:
+        note("waiting")
+        await sleep(FOREVER_S)
+    except STOPS:
+        note("stopped")
+        if ending == "hang-final":
+            note("raise", "final")
+            raise sdk.Final("the state is unknown") from None
+        if ending == "hang-raise":
+            raise Unreachable from None
+        if ending != "hang-return":
+            raise
+
+
+async def end(ending):
+    errors = {"raise": ("retried", Unreachable), "other": ("other", KeyError), "final": ("final", sdk.Final),
+              "starve": ("memory", MemoryError)}
+    if ending in errors:
+        note("raise", errors[ending][0])
+        raise errors[ending][1]
+    if ending == "gather":
+        await (asyncio.gather(fail_soon(), sleep(FOREVER_S)) if sdk.context().is_async else fail_soon())
+    elif ending == "crash":
+        note("crash")
+        os.kill(os.getpid(), signal.SIGKILL)
+    elif ending == "deaf":
+        await ignore_stops()
+    elif ending == "late":
+        note("late")
+        time.sleep(2 * CONFIG["timeout_ms"] / 1000)
+    elif ending != "return":
+        await wait_for_stop(ending)
+    else:
+        note_programs()
+        note("return")
+
+
+async def play(steps, ending, recovers):
+    note("start")
+    note_programs()
+    for step in steps:
+        await perform(step)
+    if any(program.poll() is not None for program in shared_programs) or (
+            "sharedpool" in pools and pools["sharedpool"].done()):
+        note("broken")
+    if "pool" in steps and pools["pool"].done():
+        await end("raise")
+    await end("return" if recovers and sdk.context().failures else ending)
+    return sdk.context().attempt
+
+
+def play_blocking(steps, ending, recovers):
+    try:
+        play(steps, ending, recovers).send(None)
+    except StopIteration as returned:
+        return returned.value
+    raise AssertionError("a synchronous handler has awaited something")
+
+
+def succeeded(result, attempt):
+    note("on_success", f"{result},{app.client.job(attempt.job_id).info().state}", attempt)
+
+
+POLICIES = {"any": {}, "listed": {"retry_on": Unreachable}}
+if not CONFIG["released"]:
+    POLICIES["filtered"] = {"retry_on": Unreachable, "filter_timeouts": True}
+    app.on_success(succeeded)
+for policy, options in POLICIES.items():
+    app.task(policy, **options)(play_blocking if CONFIG["kind"] == "processes" else play)
+app.on_failure(lambda _, attempt: note("on_failure", attempt=attempt))
+app.on_process_exit(lambda: write(f"exit - 0 {os.getpid()} -"))
+if CONFIG["kind"] == "uvloop":
+    import uvloop
+    asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())
+app.run(processes=2, queues=[CONFIG["queue"]], max_jobs=CONFIG["jobs"] or None, max_memory=CONFIG["memory"] or None,
+        drain_timeout=FOREVER_S)

@@ -1,0 +1,142 @@
+#!/usr/bin/env tools/python
+"""The workers of both SDKs follow their rules in the cases that test_workers_generated.py does not draw.
+
+Those are a shutdown, faulty on_success functions, a handler that outlasts its attempt, and invalid options. Real
+workers run the tasks of rules_tasks.py and typescript/rules.mjs against one node.
+"""
+import json
+import os
+import pathlib
+import sys
+
+from tests.system.lib import checks, node_sdk, processes
+from tests.system.lib.checks import poll_for, wait_for
+from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+
+sys.path.insert(0, str(ROOT / "sdk/python"))
+
+import chronos_tasks as sdk  # noqa: E402
+
+HERE = pathlib.Path(__file__).resolve().parent
+WAIT_S = 25
+
+
+class Worker:
+    """A worker with a queue and a directory of its own. `kind` is "python", "typescript" or "isolated"."""
+
+    def __init__(self, kind, *arguments, drain_s=3600):
+        self.directory = pathlib.Path(temporary_directory())
+        self.queue = self.directory.name
+        (self.directory / "ledger").touch()
+        options = {"queues": [self.queue], "drainTimeoutMs": 1000 * drain_s, "isolate": kind == "isolated",
+                   "concurrency": 1}
+        command = ([sys.executable, "-B", "-m", "chronos_tasks", "rules_tasks", "-p", "1", "-q", self.queue,
+                    "--drain-timeout", str(drain_s), *arguments] if kind == "python" else
+                   ["node", HERE / "typescript/rules.mjs", node_sdk.SDK / "dist/index.mjs", json.dumps(options)])
+        env = {"PATH": os.environ["PATH"], "PYTHONPATH": f"{ROOT / 'sdk/python'}:{HERE}",
+               "CHRONOS_ADDRESS": cluster.addresses}
+        with open(self.directory / "log", "wb") as log:
+            self.process = processes.start(command, env=env, cwd=self.directory, stdout=log, stderr=log)
+
+    def submit(self, task, value=None, **options):
+        return client.submit(sdk.JobRequest.task(task, value, queue=self.queue, **options))
+
+    def started(self, task, value=None, **options):
+        job = self.submit(task, value, **options)
+        wait_for(lambda: job.id in self.noted("waiting"), WAIT_S)
+        return job
+
+    def noted(self, word):
+        words = (self.directory / "ledger").read_text(encoding="ascii").split()
+        return [second for first, second in zip(words[::2], words[1::2]) if first == word]
+
+    def log(self):
+        return (self.directory / "log").read_text(errors="replace")
+
+    def stop(self):
+        self.process.terminate()
+        return self.process.wait(WAIT_S)
+
+
+def finished(job):
+    return job.wait(WAIT_S * checks.PATIENCE_MAX)
+
+
+def test_final_at_shutdown(c):
+    for kind in ("python", "typescript", "isolated"):
+        worker = Worker(kind, drain_s=0)
+        job = worker.started("final_at_stop", retry=2, kill_grace=600)
+        worker.stop()
+        info = job.info()
+        c.equal(f"{kind}: Final at a shutdown fails the job, and on_failure runs once",
+                (info.state, info.error, worker.noted("on_failure")), ("failed", "the state is unknown", [job.id]))
+
+
+def test_faulty_on_success(c):
+    for kind in ("python", "typescript", "isolated"):
+        worker, jobs = Worker(kind), []
+        for value in ("raise", *(["crash"] if kind != "typescript" else []), "wait"):
+            jobs.append(worker.submit("echo", {"value": value}))
+            wait_for(lambda: jobs[-1].id in worker.noted("hook"), WAIT_S)  # pylint: disable=cell-var-from-loop
+        worker.process.terminate()
+        (worker.directory / "gate").touch()
+        c.equal(f"{kind}: a shutdown waits for on_success", (worker.process.wait(WAIT_S), worker.noted("reported")),
+                (0, [jobs[-1].id]))
+        c.equal(f"{kind}: a faulty on_success runs once, and does not change its job",
+                (worker.noted("hook"), {job.info().state for job in jobs}, worker.noted("on_failure")),
+                ([job.id for job in jobs], {"completed"}, []))
+        c.check(f"{kind}: the log names the fault", "on_success function failed" in worker.log()
+                or "onSuccess failed" in worker.log(), worker.log())
+
+
+def test_late_program(c):
+    for kind in ("python", "typescript"):
+        worker = Worker(kind)
+        others = [worker.started("hold")] if kind == "python" else []  # It keeps the process and its threads alive.
+        job = worker.started("start_late", kill_grace=600 if others else 0.1)
+        job.cancel()
+        finished(job)
+        if not others:
+            wait_for(lambda: "is still running" in worker.log(), WAIT_S)  # pylint: disable=cell-var-from-loop
+        (worker.directory / "gate").touch()
+        c.check(f"{kind}: code that outlasts its stopped attempt cannot run a program",
+                poll_for(lambda: worker.noted("over"), WAIT_S))  # pylint: disable=cell-var-from-loop
+        for other in others:
+            other.cancel()
+        worker.stop()
+
+
+def test_python_pools(c):
+    worker = Worker("python", "--max-memory", "60")
+    job = worker.started("use_pool", {"hangs": True}, kill_grace=600)
+    job.cancel()
+    finished(job)
+    c.equal("a process pool that was created inside shared() outlasts a stop, without a warning",
+            (str(finished(worker.submit("use_pool", {"hangs": False})).result), "kept the pool" in worker.log()),
+            (worker.noted("pool")[0], False))
+    pids = [finished(worker.submit("grow")).result for _ in range(3)]
+    c.check("processes above max_memory exit despite a permanent thread, with a warning that names the remedy",
+            poll_for(lambda: not any(map(processes.alive, pids)), WAIT_S) and "inside shared()" in worker.log())
+    worker.stop()
+
+
+def test_python_options(c):
+    def error_of(**options):
+        try:
+            sdk.App().task("work", **options)(lambda: None)
+        except (TypeError, ValueError) as error:
+            return str(error)
+        return ""
+
+    c.check("filter_timeouts needs retry_on", "needs retry_on" in error_of(filter_timeouts=True))
+    c.check("its retry_on must accept a timeout",
+            "must accept a TimeoutError" in error_of(filter_timeouts=True, retry_on=lambda error: error.status))
+    c.check("on_success must be a function", "on_success must be a function" in error_of(on_success=1))
+
+
+if __name__ == "__main__":
+    node_sdk.build()
+    cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
+    client = sdk.Client(cluster.addresses, token="")
+    checks.run(test_final_at_shutdown, test_faulty_on_success, test_late_program, test_python_pools,
+               test_python_options)

@@ -1,0 +1,172 @@
+#!/usr/bin/env tools/python
+"""The workers of both SDKs follow the retry policy, call their hooks once, and end what a stopped attempt started.
+
+Each sequence runs on a new Python worker and on a new TypeScript worker, with a queue of its own on one real node. The
+handlers write a ledger, which workers_oracle.py judges. No rule depends on how long anything takes. The operations are:
+
+    worker KIND [memory] [jobs]     KIND is "processes", "loop" or "uvloop"; the words set max_memory and max_jobs
+    job RETRIES POLICY STEP,... ENDING [recovers]       submits a job, which overlaps the others
+    settle                          waits until all jobs have finished
+
+SDKS=python or SDKS=typescript selects one SDK. RELEASE names the built checkout of a release, whose SDKs are then
+tested without the features that 0.6.0 lacks.
+"""
+import collections
+import compileall
+import itertools
+import json
+import os
+import pathlib
+import shutil
+import signal
+import sys
+
+from tests.system.lib import generated, node_sdk, processes, rpc
+from tests.system.lib.checks import poll_for
+from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+from tests.system.sdk import workers_oracle as oracle
+
+HERE = pathlib.Path(__file__).resolve().parent
+RELEASE = os.environ.get("RELEASE")
+SDK_ROOT = pathlib.Path(RELEASE or ROOT) / "sdk"
+SDKS = os.environ.get("SDKS", "python,typescript").split(",")
+COMMANDS = {"python": [sys.executable, HERE / "scripted_tasks.py"],
+            "typescript": ["node", HERE / "typescript/scripted.mjs"]}
+MEMORY_MIB = {"python": 48, "typescript": 96}  # Each is above the size of an idle handler process.
+TIMEOUT_MS = 400
+LONG_MS = 3_600_000
+WAIT_S = 60
+EXIT_WAIT_S = 25  # At any load, this is shorter than the 5 minutes for which other replaced processes may remain.
+WAYS = ("direct", "loop", "shell", "background", "session", "daemon", "helper", "shared")
+ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve": 0.5, "crash": 0.7, "cancel": 1,
+           "hang": 4, "hang-final": 1.5, "hang-raise": 1, "hang-return": 1, "deaf": 1, "late": 0.7}
+STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed", rpc.CANCELLED: "cancelled"}
+numbers = itertools.count(1)
+
+
+def generate(rng):
+    limits = [word for word, chance in (("memory", 0.35), ("jobs", 0.15)) if rng.random() < chance]
+    sequence = [" ".join(["worker", rng.choices(("processes", "loop", "uvloop"), (2, 3, 3))[0], *limits])]
+    for _ in range(rng.randint(2, 6)):
+        steps = [rng.choice(choices) for choices, chance in (
+            (("pool", "pool", "sharedpool"), 0.4), (WAYS, 0.6), (("grow",), 0.4 * ("memory" in limits)),
+            (("nap1", "nap3", "nap8"), 0.6)) if rng.random() < chance]
+        ending = rng.choices(list(ENDINGS), list(ENDINGS.values()))[0]
+        policy = rng.choices(("any", "listed", "filtered"), (4, 1, 1))[0]
+        sequence.append(f"job {rng.choice((0, 1, 1, 2))} {policy} {','.join(steps) or 'nap0'} {ending}"
+                        + " recovers" * (rng.random() < 0.5))
+        if rng.random() < 0.12:
+            sequence.append("settle")
+    return sequence
+
+
+class Run:
+    """One sequence on the worker of one SDK."""
+
+    def __init__(self, sdk, kind="loop", *limits):  # pylint: disable=keyword-arg-before-vararg
+        number = next(numbers)
+        self.directory = base / str(number)
+        self.directory.mkdir()
+        (self.directory / "ledger").touch()
+        self.has_processes = sdk == "python" or kind == "processes"  # Otherwise handlers run in the worker itself.
+        self.config = {"kind": kind, "queue": f"q{number}", "timeout_ms": TIMEOUT_MS, "released": bool(RELEASE),
+                       "memory": MEMORY_MIB[sdk] * ("memory" in limits and self.has_processes),
+                       "jobs": 2 * ("jobs" in limits and self.has_processes),
+                       "sleep": f"3600.{os.getpid()}0{number}", "module": str(SDK_ROOT / "typescript/dist/index.mjs")}
+        self.jobs, self.cancelled = [], set()
+        env = {"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": cluster.addresses, "PYTHONPATH": str(base)}
+        with open(self.directory / "log", "wb") as log:
+            self.worker = processes.start([*COMMANDS[sdk], json.dumps(self.config)], env=env, cwd=self.directory,
+                                          stdout=log, stderr=log)
+
+    def ledger(self):
+        return oracle.parse((self.directory / "ledger").read_text(encoding="ascii"))
+
+    def log(self):
+        return (self.directory / "log").read_text(errors="replace")
+
+    def op_job(self, retries, policy, steps, ending, *flags):
+        omitted = ["grow"] * (not self.config["memory"]) + ["shared", "sharedpool"] * bool(RELEASE)
+        job = oracle.Job(int(retries), "listed" if RELEASE and policy == "filtered" else policy,
+                         [step for step in steps.split(",") if step not in omitted],
+                         "raise" if ending == "crash" and not self.has_processes else ending, "recovers" in flags)
+        plan = json.dumps({"steps": job.steps, "ending": job.ending, "recovers": job.recovers})
+        spec = rpc.job_pb.JobSpec(
+            task=rpc.job_pb.Task(name=job.policy, input=plan), queue=self.config["queue"],
+            retry=rpc.job_pb.Retry(times=job.retries, delay_ms=1) if job.retries else None,
+            run_timeout_ms=TIMEOUT_MS if ending in oracle.TIMED else LONG_MS,
+            kill_grace_ms=200 if ending == "deaf" else LONG_MS)
+        job.id = api.submit(spec).job_id
+        self.jobs.append(job)
+
+    def _has_settled(self):
+        waiting = {entry.job for entry in self.ledger() if entry.word == "waiting"}
+        for job in self.jobs:
+            if job.ending == "cancel" and job.id in waiting - self.cancelled:
+                self.cancelled.add(job.id)
+                api.cancel(job.id)
+        for job in (job for job in self.jobs if not job.state):
+            if (info := api.get(job.id)).state not in STATES:
+                return False
+            job.state, job.failures = STATES[info.state], info.failures
+            job.is_overdue = rpc.ENDED_BY_CLUSTER in str(info)
+        return True
+
+    def op_settle(self):
+        return poll_for(lambda: self.worker.poll() is not None or self._has_settled(), WAIT_S, 0.2)
+
+    def finish(self):
+        """Stops the worker, and returns the violations."""
+        has_settled = self.op_settle()
+        if self.worker.returncode is not None:
+            return [generated.Violation("the worker exited by itself", self.log()[-300:])]
+        if not has_settled:
+            return [generated.Violation("a job did not finish", str([job for job in self.jobs if not job.state]))]
+        large = {entry.pid for entry in self.ledger() if entry.word == "large"}
+        has_exited = poll_for(lambda: not any(map(processes.alive, large)), EXIT_WAIT_S, 0.2)
+        oversized = [] if has_exited else [pid for pid in large if processes.alive(pid)]
+        self.worker.terminate()
+        if not poll_for(lambda: self.worker.poll() is not None, WAIT_S, 0.1) or self.jobs and self.worker.returncode:
+            return [generated.Violation("the worker did not exit normally", str(self.worker.returncode))]
+        return oracle.judge(oracle.History(self.jobs, self.ledger(), self.log(), self.config["kind"] != "processes",
+                                           self.config["jobs"], not RELEASE, oversized))
+
+    def close(self):
+        """Ends the worker and the programs that may outlive it."""
+        self.worker.kill()
+        self.worker.wait()
+        for entry in self.ledger():
+            if entry.word == "program" and self.config["sleep"] in processes.command_line(entry.pid):
+                processes.signal_pid(entry.pid, signal.SIGKILL)
+
+
+def execute(sequence):
+    result, operations = generated.Result([], collections.Counter()), [operation.split() for operation in sequence]
+    for sdk in SDKS:
+        run = Run(sdk, *next((arguments for verb, *arguments in operations if verb == "worker"), ()))
+        try:
+            for verb, *arguments in operations:
+                if verb != "worker":
+                    getattr(run, f"op_{verb}")(*arguments)
+            result.violations += [generated.Violation(f"{sdk}: {v.kind}", v.detail) for v in run.finish()]
+        finally:
+            run.close()
+        words = collections.Counter(entry.word for entry in run.ledger())
+        result.counts.update({f"on {sdk}": 1, "jobs": len(run.jobs), "runs": words["start"],
+                              "stops": words["stopped"] + words["deaf"], "programs": words["program"],
+                              "hooks": words["on_failure"] + words["on_success"], "large processes": words["large"],
+                              "overdue jobs": sum(job.is_overdue for job in run.jobs)})
+        result.trace += [sdk, *map(str, run.jobs), *(" ".join(map(str, entry)) for entry in run.ledger()), run.log()]
+    return result
+
+
+if __name__ == "__main__":
+    if "typescript" in SDKS and not RELEASE:
+        node_sdk.build()
+    base = pathlib.Path(temporary_directory())
+    # A compiled copy halves the CPU time of a Python worker, and leaves no bytecode in the checkout.
+    compileall.compile_dir(shutil.copytree(SDK_ROOT / "python/chronos_tasks", base / "chronos_tasks"), quiet=1)
+    # With this lease, a busy machine loses no worker.
+    cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
+    api = cluster.nodes[0].client
+    generated.main(generate, execute, range(1, 25), parallel=4)

@@ -1,0 +1,48 @@
+#!/usr/bin/env tools/python
+"""The oracle of test_workers_generated.py accepts valid histories, and names the rule that an invalid one breaks.
+
+Each history is written by hand, for one job with one retry. An entry is a word, the attempt, the process and a detail.
+"""
+from tests.system.lib import checks
+from tests.system.sdk import workers_oracle as oracle
+
+STOPPED = "start 1 7 -; program 1 9 {}; stopped 1 7 -; start 2 7 -; {} 2 7 9; return 2 7 -; on_success 2 7 2,completed"
+FAILS = "start 1 7 -; raise 1 7 {}; start 2 7 -; raise 2 7 retried; on_failure 2 7 -"
+THIRD_RUN = "; start 3 8 -; raise 3 8 retried"
+# Each case has the start of the expected violation, the job's ending and state, the ledger, and further facts.
+CASES: list[tuple[str, str, str, str, dict]] = [
+    ("", "raise", "failed", FAILS.format("retried"), {}),
+    ("Counted: a job ran more often", "raise", "failed", FAILS.format("retried") + THIRD_RUN, {}),
+    ("", "raise", "failed", FAILS.format("memory") + THIRD_RUN, {}),
+    ("Counted: a job ran again despite Final", "hang-final", "failed", FAILS.format("final"), {}),
+    ("Counted: a job ran again despite retry_on", "other", "failed", FAILS.format("other"), {"policy": "listed"}),
+    ("Counted: a job failed with retries", "raise", "failed", "start 1 7 -; on_failure 1 7 -", {"failures": 1}),
+    ("Final: on_failure ran too often", "raise", "failed", FAILS.format("retried") + "; on_failure 2 7 -", {}),
+    ("Final: on_failure did not run", "raise", "failed", "start 1 7 -; start 2 7 -", {}),
+    ("Final: on_success did not run", "return", "completed", "start 1 7 -; return 1 7 -", {}),
+    ("Final: on_success did not see", "return", "completed", "return 1 7 -; on_success 1 7 1,running", {}),
+    ("", "hang", "completed", STOPPED.format("shell", "gone"), {}),
+    ("Exclusive: a program overlapped", "hang", "completed", STOPPED.format("shell", "alive"), {}),
+    ("Exclusive: a helper was kept", "hang", "completed", STOPPED.format("helper", "alive"), {}),
+    ("", "hang", "completed", STOPPED.format("helper", "alive"), {"log": "kept subprocess 9"}),
+    ("Spared: the program", "return", "completed",
+     "program 1 9 loop; gone 1 7 9; return 1 7 -; on_success 1 7 1,completed", {}),
+    ("Spared: a shared", "cancel", "cancelled", "start 1 7 -; broken 1 7 -", {}),
+    ("Bounded: a process exceeded", "raise", "failed", FAILS.format("retried"), {"max_jobs": 1}),
+    ("Bounded: a process above", "raise", "failed", FAILS.format("retried"), {"oversized": [7]}),
+]
+
+
+def test_histories(c):
+    for expected, ending, state, entries, facts in CASES:
+        job = oracle.Job(1, facts.get("policy", "any"), [], ending, False, "j", state, facts.get("failures", 2))
+        ledger = oracle.parse("".join(entry.replace(" ", " j ", 1) + "\n" for entry in entries.split("; ")))
+        history = oracle.History([job], ledger, facts.get("log", ""), True, facts.get("max_jobs", 0), True,
+                                 facts.get("oversized", []))
+        kinds = [violation.kind for violation in oracle.judge(history)]
+        c.check(expected or f"valid: {entries}",
+                len(kinds) == bool(expected) and all(kind.startswith(expected) for kind in kinds), kinds)
+
+
+if __name__ == "__main__":
+    checks.run(test_histories)

@@ -1,0 +1,127 @@
+// The TypeScript worker of test_workers_generated.py, and the counterpart of scripted_tasks.py. Each job performs the
+// steps of its input, and writes to the ledger. The argument is the worker's configuration as JSON.
+import { exec, execFile, execSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { appendFileSync, readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+const config = JSON.parse(process.argv[2]);
+const sdk = await import(config.module);
+const SIGKILL_BIT = 0x100n;
+const app = new sdk.App();
+const cache = [];
+const pools = {};
+let sharedProgram;
+
+/** The only error that the tasks with retryOn retry. */
+class Unreachable extends Error {}
+
+function note(word, detail = '-', { jobId, attempt } = sdk.currentContext()) {
+  appendFileSync('ledger', `${word} ${jobId} ${attempt} ${process.pid} ${detail}\n`);
+}
+
+/** Returns false also for a process that has received SIGKILL, because it runs no more code. */
+function isAlive(pid) {
+  try {
+    const status = readFileSync(`/proc/${pid}/status`, 'latin1');
+    return !/State:\s*[ZX]/.test(status) && !(BigInt(`0x${/ShdPnd:\s*(\w+)/.exec(status)[1]}`) & SIGKILL_BIT);
+  } catch {
+    return false;
+  }
+}
+
+/** Records which programs of this job are alive, and which are gone. */
+function notePrograms({ jobId }) {
+  for (const [, pid] of readFileSync('ledger', 'ascii').matchAll(new RegExp(`^program ${jobId} \\d+ (\\d+)`, 'gm'))) {
+    note(isAlive(pid) ? 'alive' : 'gone', pid);
+  }
+}
+
+function startProgram(way, { jobId, attempt }) {
+  const script = `echo program ${jobId} ${attempt} $$ ${way} >>ledger; exec sleep ${config.sleep}`;
+  const ways = {
+    direct: () => spawn('sh', ['-c', script], { stdio: 'ignore' }),
+    loop: () => execFile('sh', ['-c', script], { env: { PATH: process.env.PATH } }),
+    session: () => spawn('sh', ['-c', script], { stdio: 'ignore', detached: true }),
+    shell: () => exec(`sh -c '${script}'; true`),
+    background: () => exec(`sh -c '${script}' &`),
+    daemon: () => execSync(`setsid sh -c '${script}' &`, { stdio: 'ignore' }),
+    helper: () => spawn('sh', ['-c', script], { stdio: 'ignore' }).unref(),
+    shared: () => (sharedProgram ??= sdk.shared(() => spawn('sh', ['-c', script.replace(jobId, '-')], { stdio: 'ignore' }))),
+  };
+  ways[way]();
+}
+
+async function perform(step, context) {
+  const open = () => setInterval(() => {}, 1000);
+  if (step.startsWith('nap')) await sleep(Number(step.slice(3)) * 100);
+  else if (step.endsWith('pool')) pools[step] ??= step === 'pool' ? open() : sdk.shared(open);
+  else if (step !== 'grow') startProgram(step, context);
+  else if (cache.push(Buffer.alloc(config.memory << 20, 1))) note('large');
+}
+
+function raise(detail, error) {
+  note('raise', detail);
+  throw error;
+}
+
+async function waitForStop(ending, { signal }) {
+  note('waiting');
+  if (!signal.aborted) await once(signal, 'abort');
+  note('stopped');
+  if (ending === 'hang-final') raise('final', new sdk.Final('the state is unknown'));
+  if (ending === 'hang-raise') throw new Unreachable();
+  if (ending !== 'hang-return') throw signal.reason;
+}
+
+function end(ending, context) {
+  const never = new Promise(() => {});
+  const endings = {
+    raise: () => raise('retried', new Unreachable()),
+    other: () => raise('other', new TypeError()),
+    starve: () => raise('other', new RangeError('Array buffer allocation failed')),
+    final: () => raise('final', new sdk.Final('no such user')),
+    gather: () => Promise.all([sleep(20).then(endings.raise), never]),
+    crash: () => (note('crash'), process.kill(process.pid, 'SIGKILL')),
+    deaf: () => (note('deaf'), never),
+    late() {
+      // A request to stop can still be on its way to an isolated process when the handler returns.
+      if (config.kind !== 'processes') note('late');
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * config.timeout_ms);
+    },
+    return: () => (notePrograms(context), note('return')),
+  };
+  return (endings[ending] ?? waitForStop)(ending, context);
+}
+
+async function play({ steps, ending, recovers }, context) {
+  note('start');
+  notePrograms(context);
+  for (const step of steps) await perform(step, context);
+  if (sharedProgram && !isAlive(sharedProgram.pid)) note('broken');
+  await end(recovers && context.failures > 0 ? 'return' : ending, context);
+  return context.attempt;
+}
+
+const hooks = { onFailure: (_, context) => note('on_failure', '-', context) };
+const policies = { any: {}, listed: { retryOn: Unreachable } };
+if (!config.released) {
+  policies.filtered = { retryOn: Unreachable, filterTimeouts: true };
+  hooks.onSuccess = async (result, context) => {
+    const { state } = await app.client.job(context.jobId).info();
+    note('on_success', `${result},${state.replace('JOB_STATE_', '').toLowerCase()}`, context);
+  };
+}
+for (const [name, options] of Object.entries(policies)) app.task(name, { ...options, ...hooks }, play);
+app.onProcessExit(() => note('exit', '-', { jobId: '-', attempt: 0 }));
+const limits = { maxJobs: config.jobs || undefined, maxMemoryMiB: config.memory || undefined };
+const options = { queues: [config.queue], drainTimeoutMs: 3_600_000 };
+if (config.kind === 'uvloop') {
+  // Node.js has one kind of event loop, so these sequences test an embedded worker instead.
+  const worker = app.start(options);
+  await once(process, 'SIGTERM');
+  await worker.stop();
+} else {
+  await app.run(config.kind === 'processes' ? { ...options, ...limits, isolate: true, concurrency: 2 } : options);
+}
+process.exit(0);

@@ -1,0 +1,160 @@
+"""The rules by which test_workers_generated.py judges a worker. It reads only the ledger, the log and the jobs' states.
+
+Counted    A job runs as often as its policy allows, whatever its neighbours do. Final and retry_on end it at once.
+Final      on_failure runs once for a failed job, and on_success once after a job has completed. Neither runs otherwise.
+Exclusive  No program of a stopped attempt is alive when its job runs again.
+Spared     A stop ends neither the programs of other jobs nor anything that the application has declared as shared.
+Bounded    A process runs at most max_jobs jobs, and exits once it exceeds max_memory.
+
+Each exception names the section of docs/reference/python-sdk.md or typescript-sdk.md that gives its reason.
+"""
+import collections
+import dataclasses
+import re
+import typing
+
+from tests.system.lib.generated import Violation
+
+TIMED = ("hang", "hang-final", "hang-raise", "hang-return", "deaf", "late")  # These endings have a short time limit.
+
+
+class Entry(typing.NamedTuple):
+    word: str
+    job: str
+    attempt: int
+    pid: int
+    detail: str
+
+
+@dataclasses.dataclass
+class Job:
+    retries: int
+    policy: str  # "any", "listed" for retry_on, or "filtered" if retry_on also decides about timeouts.
+    steps: list[str]
+    ending: str
+    recovers: bool  # If true, the handler returns once the job has had a failure.
+    id: str = ""
+    state: str = ""
+    failures: int = 0  # The cluster has counted this many failed attempts, if the job has retries.
+    is_overdue: bool = False  # It is true if the cluster has ended an attempt because the worker's report was late.
+
+
+@dataclasses.dataclass
+class History:
+    jobs: list[Job]
+    ledger: list[Entry]
+    log: str
+    shares_process: bool  # It is true if handlers run concurrently in one process.
+    max_jobs: int
+    has_on_success: bool
+    oversized: list[int]  # These processes exceeded max_memory, and did not exit while the worker was idle.
+
+
+def parse(text):
+    lines = (line.split() for line in text.split("\n")[:-1])
+    return [Entry(word, job, int(attempt), int(pid), detail) for word, job, attempt, pid, detail in lines]
+
+
+def _lost_processes(h):
+    """Returns the processes that died with several jobs in them. "Workers": those jobs run again."""
+    if not (h.shares_process and any(job.ending in ("crash", "deaf") for job in h.jobs)):
+        return set()
+    return {e.pid for e in h.ledger if e.word == "start"} - {e.pid for e in h.ledger if e.word == "exit"}
+
+
+def _forbids_retry(job, entry):
+    if entry.word == "raise":
+        return entry.detail == "final" or job.policy != "any" and entry.detail != "retried"
+    return job.policy == "filtered" and entry.word in ("stopped", "deaf")
+
+
+def _counted(h, job, own, lost):
+    runs = [e for e in own if e.word == "start"]
+    # "Workers": a lack of memory in a shared process counts as the loss of that process.
+    excused = {e.attempt for e in own if e.pid in lost or h.shares_process and e.detail == "memory"}
+    if len(charged := [e for e in runs if e.attempt not in excused]) > job.retries + 1:
+        yield "Counted: a job ran more often than its retries allow", f"{len(charged)} runs"
+    for entry in own:
+        if entry.attempt not in excused and any(run.attempt > entry.attempt for run in runs):
+            if _forbids_retry(job, entry):
+                cause = "Final" if entry.detail == "final" else "retry_on"
+                yield f"Counted: a job ran again despite {cause}", f"after attempt {entry.attempt}"
+            elif entry.word == "return" and job.ending not in TIMED:
+                yield "Counted: a job ran again after it had returned", f"after attempt {entry.attempt}"
+    may_stop_early = any(_forbids_retry(job, e) for e in own) or job.policy == "filtered" and job.ending in TIMED
+    if job.state == "failed" and 0 < job.failures <= job.retries and not may_stop_early:
+        yield "Counted: a job failed with retries left", f"after {job.failures} failures"
+    returned = any(e.word == "return" for e in own)
+    if job.state == "completed" and not (returned or job.ending == "late"):
+        yield "Counted: a job completed although its handler did not return", ""
+    if job.state == "failed" and returned and job.ending not in TIMED and not lost:
+        yield "Counted: a job failed although its handler returned", ""
+
+
+def _final(h, job, own, lost):
+    failures, successes = ([e for e in own if e.word == word] for word in ("on_failure", "on_success"))
+    # "Failures" and "Success": a hook ends with its process, and on_failure also at the end of kill_grace.
+    # The process of on_success can also be one in which no handler has written to the ledger.
+    may_be_cut = lost or h.shares_process and any(other.ending == "deaf" for other in h.jobs)
+    overran = job.ending == "deaf" and sum(e.word == "deaf" for e in own) < max(job.failures, 1)
+    if len(failures) > (job.state == "failed"):
+        yield "Final: on_failure ran too often", f"{len(failures)} times, and the job is {job.state}"
+    if job.state == "failed" and not (failures or lost or overran):
+        yield "Final: on_failure did not run", ""
+    if len(successes) > (job.state == "completed"):
+        yield "Final: on_success ran too often", f"{len(successes)} times, and the job is {job.state}"
+    if job.state == "completed" and h.has_on_success and not (successes or may_be_cut):
+        yield "Final: on_success did not run", ""
+    for entry in successes:
+        if entry.detail != f"{entry.attempt},completed":
+            yield "Final: on_success did not see the completed job and its result", entry.detail
+
+
+def _programs(h, job, own, lost):
+    programs = {e.pid: e for e in own if e.word == "program"}
+    # "Background work": a program in its own process group survives the crash of its handler's process.
+    crashed = {e.pid for e in h.ledger if e.word == "crash"}
+    # If a job runs again after a late attempt, that attempt has timed out, or was lost with its process.
+    stopped = {e.attempt for e in own if e.word in ("stopped", "deaf", "late") and e.pid not in crashed}
+    stopped -= {e.attempt for e in own if e.word == "late" and e.pid in lost}
+    returned = {e.attempt for e in own if e.word == "return" and e.pid not in crashed}
+    for entry in own:
+        if entry.word == "broken":
+            yield "Spared: a shared program or pool has ended", ""
+        if entry.word not in ("alive", "gone"):
+            continue
+        program = programs[int(entry.detail)]
+        if entry.word == "alive" and program.attempt in stopped and program.attempt < entry.attempt:
+            # "Background work" and "Subprocesses": the worker keeps a presumed helper, with a warning.
+            if program.detail != "helper":
+                yield f"Exclusive: a program overlapped the retry ({program.detail})", f"process {program.pid}"
+            elif not re.search(rf"kept .*\b{program.pid}\b", h.log):
+                yield "Exclusive: a helper was kept without a warning", f"process {program.pid}"
+        # "Background work": a program whose parent has exited may belong to any attempt of its time.
+        elif (entry.word == "gone" and program.attempt == entry.attempt and entry.attempt in returned
+              and program.detail not in ("background", "daemon") and job.ending not in TIMED
+              and entry.pid not in lost):
+            yield f"Spared: the program of a running job was killed ({program.detail})", f"process {program.pid}"
+
+
+def _bounded(h):
+    for pid, count in collections.Counter(e.pid for e in h.ledger if e.word == "start").items():
+        if count > h.max_jobs > 0:
+            yield "Bounded: a process exceeded max_jobs", f"process {pid} ran {count} jobs"
+    for pid in h.oversized:
+        yield "Bounded: a process above max_memory did not exit", f"process {pid}"
+
+
+def judge(h):
+    """Returns the violations of a history whose jobs have all finished, and whose worker has exited."""
+    violations, lost = [Violation(*found) for found in _bounded(h)], _lost_processes(h)
+    for job in h.jobs:
+        # docs/reference/worker-protocol.md: 5 seconds after kill_grace, the cluster acts without the worker. Only
+        # the ending "deaf" has a kill_grace that a starved worker can miss.
+        if job.is_overdue and job.ending == "deaf":
+            continue
+        own = [entry for entry in h.ledger if entry.job == job.id]
+        for rule in (_counted, _final, _programs):
+            violations += [Violation(kind, f"job {job.id} {detail}".rstrip())
+                           for kind, detail in rule(h, job, own, lost)]
+    return violations
