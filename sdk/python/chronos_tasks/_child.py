@@ -65,7 +65,8 @@ from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, 
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
-# This shared memory accompanies STOP_SIGNAL. For a synchronous child, it holds the attempt to stop and the reason.
+# This shared memory accompanies STOP_SIGNAL. For a synchronous child, it holds the attempt to stop and the reason,
+# until the child has seen them.
 # An async child writes the attempt whose code the signal interrupted, which may be blocking the event loop.
 STOP = struct.Struct("=Q16p")
 STOP_SIGNAL = signal.SIGUSR1
@@ -264,6 +265,7 @@ class _SyncProcess(_Process):
     def check_stop(self, *_: object) -> None:
         target, reason = STOP.unpack_from(self._stop)
         if (context := self._running) and target == self._number and not context._is_failing:
+            STOP.pack_into(self._stop, 0, 0, b"")
             self._running = None
             context._stop(reason.decode())
             _gevent.raise_in_handler(Stopped(context.stop_reason))

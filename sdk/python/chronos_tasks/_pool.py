@@ -39,6 +39,7 @@ BUSY_AFTER = 0.005  # A child whose handler has run for this many seconds gets n
 # message would cost more than a short handler does.
 BULK_ATTEMPTS = 32
 BULK_INTERVAL = 0.001
+STOP_INTERVAL = 0.5  # The signal to stop is repeated at this interval until a synchronous child has seen it.
 START_TIMEOUT = 120.0
 SLOW_START = 2.0  # The worker takes no jobs for a process that needs longer than this to start.
 EXIT_TIMEOUT = 5.0
@@ -124,6 +125,7 @@ class Child:
         self.retiring = bool(crashes)  # The process takes no more attempts, and exits after its last one.
         self.lingering: asyncio.TimerHandle | None = None  # The process has retired, and waits for background work.
         self.is_oversized = False  # The process is lingering, and has reached its memory limit.
+        self._signalled_at = 0.0
         self._may_linger = True
         self._kept: set[int] = set()
         self.born = time.monotonic()
@@ -220,11 +222,21 @@ class Child:
             self._write()
         else:
             _child.STOP.pack_into(self._stop, 0, attempt.number, attempt.stop_reason.encode())
-        with contextlib.suppress(ProcessLookupError):  # gevent reaps a child as soon as it exits.
-            os.kill(self.pid, _child.STOP_SIGNAL)
+        self._signal()
         if self.pool.program.hooks.stop:
             with contextlib.suppress(OSError):
                 _gevent.raw(self._alerts).send(_child.TICKET.pack(attempt.number), socket.MSG_DONTWAIT)
+
+    def repeat_stop(self, attempt: Attempt, now: float) -> None:
+        """Repeats the signal. Python misses one that reaches another thread, or arrives just before a blocking call."""
+        if not (self.pool.is_async or attempt.failure) and now - self._signalled_at >= STOP_INTERVAL and (
+                _child.STOP.unpack_from(self._stop)[0] == attempt.number):
+            self._signal()
+
+    def _signal(self) -> None:
+        self._signalled_at = time.monotonic()
+        with contextlib.suppress(ProcessLookupError):  # gevent reaps a child as soon as it exits.
+            os.kill(self.pid, _child.STOP_SIGNAL)
 
     def separate(self, attempt: Attempt, cause: str) -> Ending:
         """Assigns the job to a group for its next attempt, and returns the ending that releases it."""

@@ -546,7 +546,8 @@ class Session:
             # If the whole time passed during a suspend, the handler is already stale.
             self.pool.stop(attempt, "lost", STALE_GRACE if silence > lost_after else LOST_KILL * lost_after - silence)
         elif attempt.stop_reason:
-            return
+            if attempt.child:
+                attempt.child.repeat_stop(attempt, now)
         elif 0 < limit <= now - attempt.started:
             self.pool.stop(attempt, "timeout")
         elif self._drain_at is not None and now >= self._drain_at:
