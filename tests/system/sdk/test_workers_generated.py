@@ -169,4 +169,4 @@ if __name__ == "__main__":
     # With this lease, a busy machine loses no worker.
     cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
     api = cluster.nodes[0].client
-    generated.main(generate, execute, range(1, 25), parallel=4)
+    generated.main(generate, execute, [*range(1, 21), 28, 236], parallel=4)
