@@ -241,7 +241,8 @@ int units_parse_milli(const char *text, uint32_t *ret, struct errtext *reterr) {
             part += (uint64_t) (*p - '0') * scale;
     }
     if (r == UNITS_E_SYNTAX || (r == 0 && *p != '\0')) {
-        errtext_set(reterr, "\"%.64s\" is not a number like 2, 0.5 or 1.25", text);
+        errtext_set(reterr, "\"%.64s\" is not a number with at most three decimals, like 0.5",
+                    text);
         return UNITS_E_SYNTAX;
     }
     if (r != 0 || whole > UNITS_MILLI_MAX / 1000) {

@@ -7,11 +7,13 @@
  * on the other members of struct client_error. */
 #include "cli/call/common.h"
 
+#include "base/units.h"
 #include "base/words.h"
 #include "cli/call/older_nodes.h"
 #include "cli/must.h"
 #include "cli/specfile/schedule_text.h"
 
+#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -155,6 +157,17 @@ static bool put_mention(const struct origin *o, const char *path, struct slice w
     return put_name(o, sibling, out) || put_name(o, sibling + MIN(part, 127), out);
 }
 
+/* Appends the number of thousandths at @p in the form that options take. Returns its end. */
+static const char *put_thousandths(const char *p, struct buf *out) {
+    char text[UNITS_TEXT_BYTES_MAX];
+    uint32_t milli = 0;
+
+    for (; isdigit((unsigned char) p[*p == ',']); p++)
+        milli = *p == ',' ? milli : milli * 10 + (uint32_t) (*p - '0');
+    must_print(out, "%s", units_print_milli(milli, text));
+    return p;
+}
+
 /* Appends the problem @p with the field @path. Replaces the names of fields, and numbers that come
  * with their meaning, as in "1,000 (1 second)". Quoted text comes from the user, and is kept.
  * Only the statement of a rule names fields; other problems can repeat the user's value. */
@@ -185,6 +198,8 @@ static void put_problem(const struct origin *o, const char *path, const char *p,
             else
                 must_do(buf_append(out, meaning, len));
             p = meaning + len + 1;
+        } else if (is_rule && digits > 0 && *p != ',' && *p != '-' && strstr(path, "_milli:")) {
+            p = put_thousandths(p, out);
         } else {
             if (!is_rule || !(memchr(p, '_', name) || (expects_field && name > 0)) || *p == '_' ||
                 !put_mention(o, path, slice_of(p, name), out))

@@ -58,7 +58,7 @@ static int64_t wait_ms(const struct record_retry *p, uint64_t seq, uint32_t atte
         ms = ms * p->factor_milli / 1000;
     ms = MIN(ms, p->max_delay_ms);
     if (p->jitter_milli > 0)
-        return ms - (int64_t) rng_below(&rng, (uint64_t) (ms * p->jitter_milli / 1000));
+        return ms - (int64_t) rng_below(&rng, (uint64_t) MAX(ms * p->jitter_milli / 1000, 1));
     return ms + ms * ((int64_t) rng_below(&rng, SPREAD / 5 + 1) - SPREAD / 10) / SPREAD;
 }
 

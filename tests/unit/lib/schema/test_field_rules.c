@@ -134,6 +134,20 @@ static void test_feature_levels(void **state) {
     assert_false(field_rules_find_newer(&rules_schedule_spec, &spec.base, 3, &path));
 }
 
+/* Goal: the jitter of a retry policy is rejected while a node of level 6 may apply the job. */
+static void test_level_of_a_nested_field(void **state) {
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Retry retry = CHRONOS__V1__RETRY__INIT;
+    struct errtext path;
+
+    (void) state;
+    spec.retry = &retry;
+    assert_false(field_rules_find_newer_in_job(&spec, 6, &path));
+    retry.jitter_milli = 500;
+    assert_true(field_rules_find_newer_in_job(&spec, 6, &path));
+    assert_false(field_rules_find_newer_in_job(&spec, 7, &path));
+}
+
 static void test_json(void **state) {
     Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
     char spaced[] = "{ \"a b\" :\n[1e400] }", null[] = " null";
@@ -159,6 +173,7 @@ int main(void) {
         cmocka_unit_test(test_json),
         cmocka_unit_test(test_defaults),
         cmocka_unit_test(test_feature_levels),
+        cmocka_unit_test(test_level_of_a_nested_field),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
