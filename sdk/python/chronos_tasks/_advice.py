@@ -3,7 +3,7 @@ from __future__ import annotations
 
 import functools
 import logging
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Any
 
 from ._jobs import strings
@@ -23,20 +23,20 @@ def warn_of_day_fields(spec: Mapping[str, Any]) -> None:
     """Logs each expression of a ScheduleSpec whose two day fields are combined by a rule that was not chosen."""
     if "day_match" not in spec and "dayMatch" not in spec:
         for expression in filter(_restricts_both_days, strings(spec["cron"] or ())):
-            _log.warning(
-                'schedule %s: "%s" runs if either the day of the month or the weekday matches; to require both, as '
-                'Celery does, pass spec={"day_match": "DAY_MATCH_AND"} to schedule(), or confirm the rule with '
-                '"DAY_MATCH_OR"', spec["name"], expression)
+            _warn_once(
+                f'schedule {spec["name"]}: "{expression}" runs if either the day of the month or the weekday matches; '
+                'to require both, as Celery does, declare it with app.schedule() and spec={"day_match": '
+                '"DAY_MATCH_AND"}; to keep the rule, use "DAY_MATCH_OR", or one expression for each of the two fields')
 
 
-@functools.cache
+@functools.lru_cache(maxsize=1000)
 def _warn_once(message: str) -> None:
     _log.warning("%s", message)
 
 
-def warn_of_plain_filter(namespace: Namespace, task: str) -> None:
+def warn_of_plain_filter(namespace: Namespace, tasks: Container[str], task: str) -> None:
     """Logs that a list of jobs names one of the app's tasks without its namespace."""
-    if task and namespace.app and not namespace.plain_names and namespace.has_task(task):
+    if namespace.app and not namespace.plain_names and f"{namespace.app}:{task}" in tasks:
         _warn_once(f'jobs(task="{task}") omits the jobs of this app; pass "{namespace.app}:{task}", or use a separate '
                    "Client for jobs outside the namespace")
 
@@ -57,6 +57,6 @@ class PolicyCheck:
         else:
             return
         _log.warning(
-            "job %s lacks the option %s of task %s, because a job has only the options of its submit; pass the option "
-            "when you submit by name, or give the task check_policy=False if the difference is intended",
+            "job %s lacks the option %s of task %s; if it was submitted by name, pass the option there, and if the "
+            "difference is intended, give the task check_policy=False",
             assignment["attempt"]["job_id"], option, self._task)

@@ -63,6 +63,7 @@ class TaskOptions(Options, total=False):
     on_failure: FailureHook | None
     on_success: SuccessHook | None
     check_policy: bool
+    supplied: Sequence[str] | None
 
 
 def _predicate(retry_on: Any) -> Callable[[BaseException], object] | None:
@@ -95,8 +96,7 @@ class Task(Generic[P, R, C]):
                  convert: bool = False) -> None:
         if not re.fullmatch(r"[A-Za-z0-9._:/-]{1,128}", name):
             raise ValueError(f"invalid task name {name!r}; use at most 128 letters, digits and ._:/-")
-        self._parameters = Parameters(name, function)
-        self._signature, self._positional = self._parameters.signature, self._parameters.positional
+        self._set_parameters(Parameters(name, function))
         self._checked: set[tuple[object, ...]] = set()
         functools.update_wrapper(self, function, updated=())
         self.app = app
@@ -126,6 +126,9 @@ class Task(Generic[P, R, C]):
                 context._assignment["input_tasks"] = await client._run(call)
             except (ChronosError, ValueError) as error:  # It matters only if the handler reads its inputs.
                 context._assignment["input_tasks"] = error
+
+    def _set_parameters(self, parameters: Parameters) -> None:
+        self._parameters, self._signature, self._positional = parameters, parameters.signature, parameters.positional
 
     def _set_options(self, options: Options) -> None:
         self._options = options
@@ -246,6 +249,7 @@ class App:
         self._default_on_success = _hook(self._defaults.pop("on_success", None), "on_success")
         self._default_filter_timeouts = self._defaults.pop("filter_timeouts", False)
         self._default_check_policy: bool = self._defaults.pop("check_policy", True)
+        self._default_supplied = self._defaults.pop("supplied", None)
         if keys := self._defaults.keys() & {"unique", "idempotency_key"}:
             raise ValueError(f"the option {min(keys)} cannot apply to all tasks of an app")
         _convert_options(self._defaults)  # This rejects an invalid option.
@@ -292,7 +296,9 @@ class App:
         retried. With `filter_timeouts`, it also decides about timeouts, as if they were a TimeoutError. `on_failure`
         and `on_success` are called as described for the methods of the same names, before the app's functions.
         Unless `check_policy` is false, a worker warns of a job that lacks the task's `retry` or `timeout`.
+        `supplied` has the names of the arguments that the function's decorators add.
         """
+        supplied = options.pop("supplied", self._default_supplied)
         has_own_retry_on = "retry_on" in options
         check_policy = options.pop("check_policy", self._default_check_policy)
         retry_on = _predicate(options.pop("retry_on", self._default_retry_on))
@@ -312,6 +318,8 @@ class App:
                                    self._convert if convert is None else convert)
             task._retry_on, task._on_failure, task._on_success = retry_on, on_failure, on_success
             task._retries_timeouts = not (filter_timeouts and retry_on) or retries_timeouts(key, retry_on)
+            if supplied is not None:
+                task._set_parameters(Parameters(key, function, strings(supplied)))
             if check_policy:
                 task._check_policy = PolicyCheck(key, task._spec)
             if retry_on and "retry" not in merged and "retry" not in task._spec:

@@ -20,7 +20,7 @@ from ._batches import COUNTS
 from ._calls import Call, LocalStep, log
 from ._capture import Job, Recorder, queue_of
 from ._errors import ApiError, WaitTimeout
-from ._execute import execute, execute_async
+from ._execute import call_success_hooks, call_success_hooks_async, execute, execute_async
 from ._handler import Context, current, raised
 from ._jobs import (JobInfo, JobRequest, awaited_key, declared_retry_delay, parse_job, replaced_key, task_name, to_json,
                     unique_key)
@@ -94,6 +94,7 @@ class Runner(Recorder):
         self._keys: dict[str, tuple[str, Job]] = {}  # The job id and the requested spec of each idempotency key.
         self._holders: dict[str, list[Job]] = {}  # The unfinished jobs and the last job of each key, oldest first.
         self._early: set[str] = set()  # These jobs have a delay, and the application has not read them.
+        self._nested_ms: dict[str, float] = {}  # The time that each running attempt has spent in other jobs.
         self._skipped_ms: dict[str, float] = {}  # The sum of the delays between the attempts of each job.
 
     def _differs(self, difference: str) -> None:
@@ -122,7 +123,8 @@ class Runner(Recorder):
             self._request_cancel(self._job(request["job_id"]))
             yield from self._settle()
         elif path == "/v1/GetJob":
-            self._early.discard(request["job_id"])
+            if not (reader := current.get(None)) or reader.job_id != request["job_id"]:  # It is not the job's own hook.
+                self._early.discard(request["job_id"])
         else:
             raise RuntimeError(f"the call {path.removeprefix('/v1/')} needs a cluster, so it fails inside eager()")
         return {"job": json.loads(to_json(self._job(request["job_id"])))}
@@ -301,7 +303,6 @@ class Runner(Recorder):
         job.update(state="JOB_STATE_RUNNING", attempt=job["attempt"] + 1, started_at_ms=_now_ms(), worker_id="test")
         with attempt_of(self._app, _request_of(job), job["id"], job["attempt"], job["failures"],
                         lambda *_: None, position=job["position"], worker_id="test", **self._upstream(job)) as call:
-            started = time.monotonic()
             try:
                 yield call
                 return
@@ -318,9 +319,6 @@ class Runner(Recorder):
                     log.warning("job %s (%s) failed: %s\n%s", job["id"], context.task, ending["message"],
                                 ending["output"].rstrip())
                     return
-            finally:
-                if 0 < (job["spec"].get("run_timeout_ms") or DEFAULT_TIMEOUT_MS) < (time.monotonic() - started) * 1000:
-                    self._differs(f"job {job['id']} was not stopped at its time limit")
         skipped_ms = self._skipped_ms.get(job["id"], 0)
         delay_ms = ending.get("retry_after_ms") or (_policy_delay_ms(job) if is_failure else 0)
         self._skipped_ms[job["id"]] = skipped_ms + delay_ms
@@ -334,6 +332,20 @@ class Runner(Recorder):
             raise RuntimeError(f"task {context.task} has snoozed more than {SNOOZES_MAX} times inside eager(), which "
                                "does not wait; test it with chronos_tasks.testing.run")
 
+    @contextlib.contextmanager
+    def _timed(self, job: Job, caller: Context | None) -> Iterator[None]:
+        """Compares the duration of a handler with its time limit. The jobs that run inside its submits do not count."""
+        started, self._nested_ms[job["id"]] = time.monotonic(), 0
+        try:
+            yield
+        finally:
+            elapsed_ms = (time.monotonic() - started) * 1000
+            if caller and caller.job_id in self._nested_ms:
+                self._nested_ms[caller.job_id] += elapsed_ms
+            limit_ms = job["spec"].get("run_timeout_ms") or DEFAULT_TIMEOUT_MS
+            if 0 < limit_ms < elapsed_ms - self._nested_ms.pop(job["id"]):
+                self._differs(f"job {job['id']} was not stopped at its time limit")
+
     def _is_async(self, job: Job) -> bool:
         return inspect.iscoroutinefunction(self._app.tasks[task_name(job["spec"])].function)
 
@@ -341,12 +353,20 @@ class Runner(Recorder):
         if self._is_async(job):
             self._app._hooks.run_coroutine(functools.partial(self._run_async, job))
             return
-        with self._attempt(job) as call:
-            _finish(job, "completed", result=json.loads(execute(*call)))
+        caller = current.get(None)
+        with self._attempt(job) as (task, context):
+            with self._timed(job, caller):
+                result = execute(task, context)
+            _finish(job, "completed", result=json.loads(result))
+            call_success_hooks(task, result, context)
 
     async def _run_async(self, job: Job) -> None:
         if not self._is_async(job):
             await self._app._hooks.run_in_thread(functools.partial(self._run, job))
             return
-        with self._attempt(job) as call:
-            _finish(job, "completed", result=json.loads(await execute_async(*call)))
+        caller = current.get(None)
+        with self._attempt(job) as (task, context):
+            with self._timed(job, caller):
+                result = await execute_async(task, context)
+            _finish(job, "completed", result=json.loads(result))
+            await call_success_hooks_async(task, result, context)

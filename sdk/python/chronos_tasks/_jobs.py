@@ -7,7 +7,7 @@ import json
 import math
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import InitVar, astuple, dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, Union
 
@@ -101,7 +101,20 @@ class Retry:
     delay: Duration = 10
     factor: float = 2
     max_delay: Duration | None = None
-    jitter: float | None = None
+    if TYPE_CHECKING:
+        jitter: float | None = None
+    else:  # It is not a field, because programs for earlier releases unpack the four values of astuple().
+        jitter: InitVar[float | None] = None
+
+        def __post_init__(self, jitter):
+            object.__setattr__(self, "jitter", jitter)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Retry) and (*astuple(self), self.jitter) == (*astuple(other), other.jitter)
+
+    def __repr__(self) -> str:
+        shown = (f"{name}={value!r}" for name, value in vars(self).items() if name != "jitter" or value is not None)
+        return f"{type(self).__qualname__}({', '.join(shown)})"
 
 
 class Options(TypedDict, total=False):

@@ -2,8 +2,9 @@
 from __future__ import annotations
 
 import inspect
+import logging
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 # From Python 3.14 on, reading an annotation evaluates it. This format keeps an undefined name as a ForwardRef.
@@ -34,27 +35,34 @@ def _wrapper_signature(function: Callable[..., Any]) -> inspect.Signature | None
 
 
 class Parameters:
-    """The arguments that a task accepts.
+    """The arguments that a task accepts. `supplied` has the names of those that its decorators add, if they are known.
 
-    A wrapper with *args or **kwargs may supply any argument of the function that it wraps, so all are optional.
+    Otherwise, a wrapper with *args or **kwargs hides whether a missing argument is an error.
     """
 
-    def __init__(self, task: str, function: Callable[..., Any]) -> None:
+    def __init__(self, task: str, function: Callable[..., Any], supplied: Sequence[str] | None = None) -> None:
         self._task = task
         outer = _wrapper_signature(function) if hasattr(function, "__wrapped__") else signature_of(function)
-        self.signature = outer or signature_of(function)
-        parameters = self.signature.parameters.values()
+        self._is_exact, self._has_warned = outer is not None or supplied is not None, False
+        whole = outer or signature_of(function)
+        if unknown := set(supplied or ()) - whole.parameters.keys():
+            raise TypeError(f"task {task} has no parameter {min(unknown)!r}; remove it from the option supplied")
+        parameters = [p for p in whole.parameters.values() if p.name not in (supplied or ())]
         if any(p.kind in (p.POSITIONAL_ONLY, p.VAR_POSITIONAL) for p in parameters):
             raise TypeError(f"task {task} must accept all its arguments by name, because its input is a JSON object")
+        self.signature = whole.replace(parameters=parameters)
         self.positional = [p.name for p in parameters if p.kind == p.POSITIONAL_OR_KEYWORD]
-        self._required = [p.name for p in parameters if p.name in self.positional and p.default is p.empty]
-        if not outer:
-            self.signature = self.signature.replace(
-                parameters=[p if p.kind == p.VAR_KEYWORD else p.replace(default=None) for p in parameters])
 
     def check(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         """Raises TypeError if the task does not accept a call, or if the names of its arguments are unknown."""
-        given = self.signature.bind(*args, **kwargs).arguments
-        if args and (missing := [name for name in self._required if name not in given]):
+        given = (self.signature.bind if self._is_exact else self.signature.bind_partial)(*args, **kwargs).arguments
+        missing = [p.name for p in self.signature.parameters.values()
+                   if p.name not in given and p.default is p.empty and p.kind != p.VAR_KEYWORD]
+        if missing and args and missing[0] in self.positional:
             raise TypeError(f"missing a required argument: {missing[0]!r}; if a decorator of task {self._task} "
-                            "supplies an argument, pass the others by name")
+                            "supplies an argument, name that argument in the task's option supplied")
+        if missing and not self._has_warned:
+            self._has_warned = True
+            logging.getLogger(__package__).warning(
+                "a call of task %s lacks the argument %s, so its job fails unless a decorator supplies it; give the "
+                "task the option supplied=%r, or supplied=[] to reject such calls", self._task, missing[0], missing)

@@ -184,7 +184,7 @@ def capture(app: App) -> Iterator[list[JobRequest[Any]]]:
 def eager(app: App, *, propagate: bool = False, exact: bool = False) -> Iterator[list[JobRequest[Any]]]:
     """Runs each of the app's tasks during its submit, and yields the list of the submitted jobs.
 
-    Retries, on_failure, batches, `after` and the handles of jobs work as on a cluster, but nothing waits for a delay
+    Retries, hooks, batches, `after` and the handles of jobs work as on a cluster, but nothing waits for a delay
     or has a time limit. With `propagate`, the submit raises the exception with which a job fails. If an outcome would
     differ on a cluster, as for a debounced job, a warning is logged. With `exact`, the block also raises RuntimeError.
     """

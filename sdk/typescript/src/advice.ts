@@ -17,7 +17,7 @@ function restrictsBothDays(expression: unknown): boolean {
 /** Warns of each expression whose two day fields are combined by a rule that the options do not choose. */
 export function warnOfDayFields(name: string, cron: string | readonly string[], options?: { dayMatch?: unknown }): void {
   if (options?.dayMatch !== undefined) return;
-  const remedy = "to require both, give schedule() the option dayMatch: 'and', or confirm the rule with 'or'";
+  const remedy = "to require both, declare it with app.schedule() and dayMatch: 'and'; to keep the rule, use 'or', or one expression for each of the two fields";
   for (const expression of [cron].flat().filter(restrictsBothDays)) {
     warnOnce(`schedule ${name}: "${expression}" runs if either the day of the month or the weekday matches; ${remedy}`);
   }
@@ -42,8 +42,8 @@ export function policyCheck(declared: JobOptions): PolicyCheck {
   let checksRetries = retriesOf(declared) > 0;
   let checksTimeout = ![undefined, 0, usualMs].includes(declared.runTimeoutMs);
   const warn = ({ attempt, task }: Assignment, option: string): void => {
-    const problem = `job ${attempt.job_id} lacks the option ${option} of task ${task}, because a job has only the options of its submit`;
-    warnOnce(`${problem}; pass the option when you submit by name, or give the task checkPolicy: false if the difference is intended`);
+    const problem = `job ${attempt.job_id} lacks the option ${option} of task ${task}`;
+    warnOnce(`${problem}; if it was submitted by name, pass the option there, and if the difference is intended, give the task checkPolicy: false`);
   };
   return (assignment) => {
     if (checksRetries && (assignment.retry_delay_ms ?? 0) < 0 && !assignment.failures) {

@@ -46,8 +46,9 @@ function held({ id }: Job, problem = 'holds the unique key'): ChronosError {
 
 /** Returns the delay before a job's next retry, without its jitter. */
 function policyDelayMs({ spec, failures }: Job): number {
-  const { delayMs, factorMilli, maxDelayMs } = { ...DEFAULTS.Retry, ...spec.retry };
-  return Math.min(delayMs * (factorMilli / 1000) ** (failures - 1), Math.max(maxDelayMs, delayMs));
+  const { delayMs, factorMilli } = { ...DEFAULTS.Retry, ...spec.retry };
+  const maxDelayMs = spec.retry?.maxDelayMs ?? Math.max(DEFAULTS.Retry.maxDelayMs, delayMs);
+  return Math.min(delayMs * (factorMilli / 1000) ** (failures - 1), maxDelayMs);
 }
 
 export class EagerCluster implements Destination {
@@ -63,6 +64,8 @@ export class EagerCluster implements Destination {
   /** The jobs with a delay that the application has not read. */
   private readonly early = new Set<Job>();
   private readonly depths = new Map<string | undefined, number>();
+  /** The time that the latest attempt of each job has spent in other jobs. */
+  private readonly nestedMs = new Map<string | undefined, number>();
   /** These functions are called when the next job finishes. */
   private readonly sleepers: (() => void)[] = [];
   private readonly deferred: Promise<void>[] = [];
@@ -105,7 +108,7 @@ export class EagerCluster implements Destination {
     const job = method === 'GET' ? this.find(path.replace(/^\/v1\/jobs\/|\?follow_replacements=true$/g, '')) : undefined;
     if (!job) return undefined;
     this.notice(job.id);
-    this.early.delete(job);
+    if (currentContext()?.jobId !== job.id) this.early.delete(job); // It is not the job's own hook.
     // A wait reads replaced_by before it renames the fields. A cluster keeps no progress of a finished job.
     return reencode({ job: { ...job, replaced_by: job.replacedBy, progress: isFinished(job) ? undefined : job.progress } });
   }
@@ -244,10 +247,7 @@ export class EagerCluster implements Destination {
     for (let leftMs = job.spec.totalTimeoutMs || Infinity; ; ) {
       const isLast = job.failures >= retriesOf(job.spec);
       const outcome = await this.attempt(job, { ...dependencies, ...trace, retry_delay_ms: isLast ? -1 : 1 });
-      if (outcome.outcome === 'completed') {
-        this.finish(job, { state: 'JOB_STATE_COMPLETED', result: this.app.client.decode(outcome.result) });
-        return;
-      }
+      if (outcome.outcome === 'completed') return;
       if (outcome.outcome === 'failed') {
         if (job.spec.retry) job.failures++;
         if (isLast || outcome.final) {
@@ -267,6 +267,7 @@ export class EagerCluster implements Destination {
     }
   }
 
+  /** Runs the job's next attempt. If it succeeds, this completes the job and calls its hooks. */
   private async attempt(job: Job, fields: Partial<Assignment>): Promise<Outcome<string>> {
     const { id, spec, failures, position } = job;
     const assignment = {
@@ -294,8 +295,14 @@ export class EagerCluster implements Destination {
     // Each attempt decodes its own copy, as on a worker.
     const attempt = new Attempt(0, this.app.client.decode(reencode(assignment)) as Assignment, link);
     const [startedAt, limitMs] = [performance.now(), spec.runTimeoutMs || DEFAULTS.JobSpec.runTimeoutMs];
+    this.nestedMs.set(id, 0);
     const outcome = await new Promise<Outcome<string>>(attempt.run.bind(attempt, this.app.registry));
-    if (limitMs > 0 && performance.now() - startedAt > limitMs) this.differs(`job ${id} was not stopped at its time limit`);
+    const [elapsedMs, caller] = [performance.now() - startedAt, currentContext()?.jobId];
+    this.nestedMs.set(caller, (this.nestedMs.get(caller) ?? 0) + elapsedMs);
+    if (limitMs > 0 && elapsedMs - (this.nestedMs.get(id) ?? 0) > limitMs) this.differs(`job ${id} was not stopped at its time limit`);
+    if (outcome.outcome !== 'completed') return outcome;
+    this.finish(job, { state: 'JOB_STATE_COMPLETED', result: this.app.client.decode(outcome.result) });
+    await attempt.reportSuccess(this.app.registry, outcome.result);
     return outcome;
   }
 }

@@ -28,8 +28,13 @@ table.write_text(json.dumps(SELECTED), encoding="ascii")
 def observe(c, command, mode, address, worker_command=None):
     """Returns the events of each scenario by its title."""
     (directory / "journal").write_text("", encoding="ascii")
-    env = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT / "sdk/python"), "PYTHONDONTWRITEBYTECODE": "1",
-           "CHRONOS_ADDRESS": address, "JOURNAL": str(directory / "journal")}
+    env = {
+        "PATH": os.environ["PATH"],
+        "PYTHONPATH": str(ROOT / "sdk/python"),
+        "PYTHONDONTWRITEBYTECODE": "1",
+        "CHRONOS_ADDRESS": address,
+        "JOURNAL": str(directory / "journal"),
+    }
     worker = worker_command and processes.start(worker_command, env=env, stderr=subprocess.DEVNULL)
     code, _, errors = processes.run([*command, mode, str(table)], seconds=300, env=env)
     if worker:
@@ -54,6 +59,7 @@ def comparable(scenario, events):
         text, object_hook=lambda fields: {name: value for name, value in fields.items() if name != "message"}
     )
     actors = {actor: [event[1:] for event in events if event[0] == actor] for actor, *_ in events if actor != "ids"}
+    actors["on_success"] = sorted(actors.get("on_success", []))
     return {**actors, "order": [event for event in events if scenario["ordered"] and event[1] in ("start", "end")]}
 
 
@@ -72,7 +78,14 @@ def compare(c, sdk, command, worker_command=None):
         if states != set(scenario["states"].split()):
             c.equal(f"{sdk}: the node's outcome of {title}", states, scenario["states"])
         if sdk in scenario["declined_by"]:
-            c.check(f"{sdk} declines: {title}", "eager()" in json.dumps(fake[title]), str(fake[title])[:1000])
+            c.check(
+                f"{sdk} declines: {title}",
+                any(
+                    "eager()" in text and re.search(scenario["error"], text)
+                    for text in re.findall(r'"message": "[^"]*', json.dumps(fake[title]))
+                ),
+                str(fake[title])[:1000],
+            )
         else:
             c.check(
                 f"{sdk} agrees: {title}",

@@ -5,6 +5,7 @@ Retry policies have a jitter, and a Python decorator can supply an argument.
 Method: the same program runs in each language against a real node, and its warnings are compared with a list.
 """
 
+import dataclasses
 import functools
 import os
 import pathlib
@@ -12,6 +13,7 @@ import re
 import shutil
 import subprocess
 import sys
+import unittest
 from datetime import date
 
 from tests.system.lib import checks, node_sdk, processes
@@ -78,10 +80,21 @@ def test_python_warnings(c):
             f"the jitter {jitter} is rejected",
             "jitter must" in error_of(JobRequest.task, "t", retry=Retry(1, jitter=jitter)),
         )
+    policy = dataclasses.replace(Retry(1, jitter=0.5), times=2)
+    c.check(
+        "a copy keeps the jitter",
+        policy == Retry(2, jitter=0.5) != Retry(2) and "jitter=0.5" in repr(policy) and hash(policy),
+    )
     c.check(
         "a policy without a jitter suits older nodes",
         "jitter_milli" not in JobRequest.task("t", retry=Retry(1)).spec["retry"],
     )
+
+
+def test_limits_of_the_option(c):
+    for option, value, limit in (("--retry-jitter", "50", "at most 1\n"), ("--retry-factor", "0.5", "1 to 100\n")):
+        errors = cluster.cli("job", "submit", option, value, "--", "true")[2]
+        c.check(f"the limit of {option} has the option's unit", f"{option}: must be {limit}" in errors, errors)
 
 
 def test_typescript_warnings(c):
@@ -120,7 +133,9 @@ def test_decorators(c):
     keyword = app.task("keyword")(supplying(connection="db")(lambda n, *, connection: [connection, n]))
     passing = app.task("passing")(supplying()(welcome))
     cached = app.task("cached")(functools.lru_cache(welcome))
-    nightly = app.task("nightly", cron="@daily", retry=3, retry_on=OSError)(supplying("db")(failing))
+    nightly = app.task("nightly", cron="@daily", supplied=["connection"], retry=3, retry_on=OSError)(
+        supplying("db")(failing)
+    )
     c.equal(
         "the other arguments are passed and converted",
         [
@@ -135,14 +150,31 @@ def test_decorators(c):
         ],
         ["db 2030", "db 2030", ["db", 1], "db 2030", "db 2030"],
     )
-    c.check(
-        "an ambiguous position is rejected with the remedy", "pass the others by name" in error_of(first.request, day)
-    )
+    c.check("an ambiguous position is rejected with the remedy", "option supplied" in error_of(first.request, day))
     c.check("an unknown name is rejected", "unexpected keyword" in error_of(first.request, month=1))
     c.check("a wrapper with its own parameters is checked exactly", "'day'" in error_of(explicit.request))
+    declared = app.task("declared", supplied=["connection"])(supplying("db")(welcome))
+    exact = app.task("exact", supplied=[])(supplying()(welcome))
+    c.equal("a declared argument has no position", testing.run(app, declared.request(day)), "db 2030")
+    c.check(
+        "with the option, a missing argument is rejected",
+        "'day'" in error_of(declared.request) and "'connection'" in error_of(exact.request, day=day),
+    )
+    c.check(
+        "the option must name parameters",
+        "no parameter 'db'" in error_of(app.task("typo", supplied=["db"]), supplying("db")(welcome)),
+    )
+    with unittest.TestCase().assertLogs("chronos_tasks") as logs:
+        passing.request(day=day)
+        passing.request()
+    c.check(
+        "without it, the task warns once",
+        len(logs.output) == 1 and "supplied=['connection']" in logs.output[0],
+        logs.output,
+    )
     with testing.eager(app):
         c.equal("retry_on applies to such a task", nightly.submit().info().attempt, 1)
 
 
 if __name__ == "__main__":
-    checks.run(test_python_warnings, test_typescript_warnings, test_decorators)
+    checks.run(test_python_warnings, test_limits_of_the_option, test_typescript_warnings, test_decorators)

@@ -7,6 +7,7 @@ import { eager } from 'chronos-tasks/testing';
 
 const [mode, file] = process.argv.slice(2);
 const app = new App({ name: 'typescript', namespaced: true, strict: true });
+const succeeded = new Set();
 let ids = {};
 
 const note = (...event) => appendFileSync(process.env.JOURNAL, `${JSON.stringify(event)}\n`);
@@ -39,7 +40,13 @@ async function perform(word, context) {
   return { huge: 'x'.repeat(70_000), large: 'x'.repeat(60_000) }[word] ?? word;
 }
 
-const policy = { retry: 0, retryOn: RangeError, onFailure: hook('on_failure') };
+async function onSuccess(result, { input, jobId }) {
+  const job = await app.client.job(jobId).info();
+  note(input.title, 'on_success', jobId, plain(job.state), JSON.stringify(job.result) === JSON.stringify(result));
+  succeeded.add(jobId);
+}
+
+const policy = { retry: 0, retryOn: RangeError, filterTimeouts: true, onFailure: hook('on_failure'), onSuccess };
 const act = app.task('act', policy, async ({ title, label, actions }, context) => {
   remember(title, label, context.jobId);
   note(title, label, 'start');
@@ -112,6 +119,7 @@ async function runScenario({ title, steps, waits }) {
   for (let id; waits && (id = Object.values(ids).find((each) => !awaited.has(each))); awaited.add(id)) await app.client.job(id).wait();
   for (const [label, id] of Object.entries(ids)) {
     const job = await app.client.job(id).info();
+    while (mode === 'node' && job.spec.task && job.state === 'JOB_STATE_COMPLETED' && !succeeded.has(id)) await sleep(5);
     note(title, `state of ${label}`, plain(job.state), reasonOf(job), job.attempt, job.failures, job.result ?? null, job.failureMessage.includes('boom'),
       job.lastError?.includes('boom') ?? false, job.replacedBy ?? '', job.earlierAttempts?.map(({ end }) => end) ?? null,
       job.progress ? [job.progress.doneMilli / 1000, job.progress.text] : null);

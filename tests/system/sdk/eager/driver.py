@@ -21,18 +21,23 @@ def note(title, actor, *event):
         file.write(json.dumps([title, actor, *event]) + "\n")
 
 
-def ids_of(title):
+def events_of(*start):
+    prefix = json.dumps(start)[:-1]
     with open(os.environ["JOURNAL"], encoding="utf-8") as file:
-        events = [
-            json.loads(line)
-            for line in file
-            if line.startswith(json.dumps([title, "ids"])[:-1]) and line.endswith("\n")
-        ]
-    return {label: job_id for _, _, label, job_id in events}
+        return [json.loads(line) for line in file if line.startswith(prefix) and line.endswith("\n")]
+
+
+def ids_of(title):
+    return {label: job_id for _, _, label, job_id in events_of(title, "ids")}
 
 
 def hook(name):
     return lambda _, context: note(context.input["title"], context.input["label"], name)
+
+
+def succeeded(result, context):
+    job = app.client.job(context.job_id).info()
+    note(context.input["title"], "on_success", job.id, job.state, job.result == result)
 
 
 def perform(word):
@@ -69,7 +74,7 @@ def perform(word):
     return {"huge": "x" * 70_000, "large": "x" * 60_000}.get(word, word)
 
 
-@app.task(retry=0, retry_on=ConnectionError, on_failure=hook("on_failure"))
+@app.task(retry=0, retry_on=ConnectionError, filter_timeouts=True, on_failure=hook("on_failure"), on_success=succeeded)
 def act(title: str, label: str, actions: Any) -> Any:
     note(title, "ids", label, sdk.context().job_id)
     note(title, label, "start")
@@ -180,6 +185,13 @@ def run_scenario(title, steps, waits, **_):
         awaited.update(job_id for job_id in new if app.client.job(job_id).wait())
     for label, job_id in ids_of(title).items():
         job = app.client.job(job_id).info()
+        while (
+            sys.argv[1] == "node"
+            and job.task
+            and job.state == "completed"
+            and not events_of(title, "on_success", job_id)
+        ):
+            time.sleep(0.005)
         note(
             title,
             f"state of {label}",

@@ -10,11 +10,12 @@ BOTH = ("python", "typescript")
 SCENARIOS = []
 
 
-def scenario(title, *steps, states, declined_by=(), ordered=False, waits=True):
+def scenario(title, *steps, states, declined_by=(), error=None, ordered=False, waits=True):
     """Adds a scenario.
 
     `states` has the state in which the node leaves each job. The fakes in `declined_by` must raise an error that names
-    eager(). If `ordered` is true, the order of all attempts is compared. Unless `waits` is false, all jobs are awaited.
+    eager() and matches the pattern `error`. If `ordered` is true, the order of all attempts is compared. Unless `waits`
+    is false, all jobs are awaited.
     """
     SCENARIOS.append(
         {
@@ -22,6 +23,7 @@ def scenario(title, *steps, states, declined_by=(), ordered=False, waits=True):
             "steps": steps,
             "states": states,
             "declined_by": declined_by,
+            "error": error,
             "ordered": ordered,
             "waits": waits,
         }
@@ -140,6 +142,7 @@ scenario(
     many(*(job(f"m{i}", "large") for i in range(18)), job("a", after=[f"#{i}" for i in range(18)])),
     states=" ".join([*(f"m{i}=completed" for i in range(18)), "a=failed"]),
     declined_by=BOTH,
+    error="exceed the limit of 1 MiB",
 )
 
 # Idempotency keys.
@@ -237,6 +240,7 @@ scenario(
     many(job("a", unique="u"), job("b", unique="u")),
     states="a=completed b=completed",
     declined_by=BOTH,
+    error="would still hold",
 )
 
 # Batches.
@@ -286,6 +290,7 @@ scenario(
     on("cancel", "a"),
     states="a=completed",
     declined_by=["typescript"],
+    error="cancel is not possible",
 )
 scenario(
     "cancelling a cancelled job",
@@ -294,14 +299,22 @@ scenario(
     on("cancel", "b"),
     states="a=failed b=cancelled",
     declined_by=["typescript"],
+    error="cancel is not possible",
 )
 scenario(
     "cancelling a waiting job",
     job("a", [job("b", after=["self"]), on("cancel", "b")]),
     states="a=completed b=cancelled",
     declined_by=["typescript"],
+    error="cancel is not possible",
 )
-scenario("cancelling a running job", job("a", [on("cancel", "self"), "sleep"]), states="a=cancelled", declined_by=BOTH)
+scenario(
+    "cancelling a running job",
+    job("a", [on("cancel", "self"), "sleep"]),
+    states="a=cancelled",
+    declined_by=BOTH,
+    error="cannot cancel job|cancel is not possible",
+)
 scenario(
     "a list of jobs",
     job("a", labels={"list": "1"}),
@@ -309,6 +322,7 @@ scenario(
     on("list", "1"),
     states="a=completed b=completed",
     declined_by=["typescript"],
+    error="GET /v1/jobs.* is not possible",
 )
 scenario(
     "reopening a batch",
@@ -317,6 +331,7 @@ scenario(
     on("reopen", "x"),
     states="x=failed a=failed",
     declined_by=BOTH,
+    error="RetryJobs (needs a cluster|is not possible)",
 )
 scenario(
     "a task of another program",
@@ -324,6 +339,7 @@ scenario(
     on("briefly", "a"),
     states="a=pending",
     declined_by=BOTH,
+    error="runs only the",
     waits=False,
 )
 
@@ -341,6 +357,7 @@ scenario(
     job("a", unique="u"),
     states="a=pending",
     declined_by=BOTH,
+    error="would still hold",
     waits=False,
 )
 scenario(
@@ -348,17 +365,44 @@ scenario(
     *(job(label, delay_ms=HOUR_MS, unique="u", conflict="replace") for label in "ab"),
     states="a=cancelled b=pending",
     declined_by=BOTH,
+    error="would still hold",
     waits=False,
 )
 scenario(
-    "cancelling a delayed job", job("a", delay_ms=HOUR_MS), on("cancel", "a"), states="a=cancelled", declined_by=BOTH
+    "cancelling a delayed job",
+    job("a", delay_ms=HOUR_MS),
+    on("cancel", "a"),
+    states="a=cancelled",
+    declined_by=BOTH,
+    error="ran before its delay|cancel is not possible",
 )
-scenario("run_now", job("a", delay_ms=HOUR_MS), on("run_now", "a"), states="a=completed", declined_by=BOTH)
-scenario("a time limit", job("a", "sleep", timeout_ms=20), states="a=failed", declined_by=BOTH)
+scenario(
+    "run_now",
+    job("a", delay_ms=HOUR_MS),
+    on("run_now", "a"),
+    states="a=completed",
+    declined_by=BOTH,
+    error="RunJobsNow needs a cluster|run-now is not possible",
+)
+scenario(
+    "a time limit",
+    job("a", "sleep", timeout_ms=20),
+    states="a=failed",
+    declined_by=BOTH,
+    error="not stopped at its time limit",
+)
 scenario("a retry within the total timeout", job("a", "throw", "ok", retry=1, total_ms=HOUR_MS), states="a=completed")
 scenario(
     "a retry after the total timeout",
     job("a", "throw", "ok", retry=1, retry_delay_ms=2 * HOUR_MS, total_ms=HOUR_MS),
     states="a=failed",
     declined_by=BOTH,
+    error="exceed its total timeout",
+)
+scenario(
+    "a timeout that retry_on excludes",
+    job("a", "sleep", timeout_ms=20, retry=2),
+    states="a=failed",
+    declined_by=BOTH,
+    error="not stopped at its time limit",
 )
