@@ -300,7 +300,7 @@ void fsm_check_invariants(struct fsm *f) {
     free(c.batches);
     ASSERT(c.records[BATCH_SLOTS_KEY] == 0);
     ASSERT(f->feature_level >= FSM_KEYS_LEVEL || f->keys_count <= f->options.idempotency_max);
-    ASSERT(ready_queues_check(f) + f->held == f->counts[S_PENDING]);
+    ASSERT(ready_queues_check(f) + f->paused_ready + f->held == f->counts[S_PENDING]);
     tally_check(f);
     check_workers(f);
     check_draining(f);
