@@ -22,6 +22,26 @@ groups:
             Run "chronos status" on any node to see which nodes are down. A quorum (more than half of the voters) must
             be running.
 
+      # These two follow the verdict of "chronos check", so they cover every problem that it reports. The later rules name
+      # single objects, and have the label queue where a team is responsible.
+      - alert: ChronosHealthCritical
+        expr: max by (job, cause) (chronos_health_causes{severity="critical"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.job }} has {{ $value }} critical problem(s) of the kind {{ $labels.cause }}"
+          description: >-
+            "chronos check" lists them, as does the overview of the dashboard.
+
+      - alert: ChronosHealthWarning
+        expr: max by (job, cause) (chronos_health_causes{severity="warning"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.job }} has {{ $value }} warning(s) of the kind {{ $labels.cause }}"
+          description: >-
+            "chronos check" lists them, as does the overview of the dashboard.
+
       - alert: ChronosNodeDown
         expr: max by (job) (chronos_nodes{state="down"}) > 0
         for: 5m
@@ -98,10 +118,20 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Most jobs of task {{ $labels.task }} in queue {{ $labels.queue }} fail"
+          summary: "The jobs of task {{ $labels.task }} in queue {{ $labels.queue }} are failing"
           description: >-
             "chronos job list --state failed --group-by error --queue {{ $labels.queue }} --task {{ $labels.task }}"
             shows the errors.
+
+      - alert: ChronosQueueFailing
+        expr: max by (job, queue) (chronos_queue_failing_since_timestamp_seconds) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The commands, containers or HTTP requests of queue {{ $labels.queue }} are failing"
+          description: >-
+            "chronos job list --state failed --group-by error --queue {{ $labels.queue }}" shows the errors, and
+            "chronos job list --waiting retrying --group-by error --queue {{ $labels.queue }}" those of retrying jobs.
 
       - alert: ChronosQueueStalled
         expr: max by (job, queue) (chronos_queue_stalled_since_timestamp_seconds) > 0

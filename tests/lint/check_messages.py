@@ -18,7 +18,7 @@ SOURCES = (("src", "*.c", C), ("web/src", "*.ts*", TYPESCRIPT), ("sdk/typescript
 # The number of matching lines that each file may have.
 ALLOWED = {
     # Responses of older nodes.
-    "src/cli/call/older_nodes.c": 4,
+    "src/cli/call/schedule_calls.c": 1,
     # The result is only displayed.
     "src/cli/view/run_view.c": 1,
     "web/src/api/api.ts": 2,

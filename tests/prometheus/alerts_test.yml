@@ -31,6 +31,9 @@ tests:
       - {series: 'chronos_queue_oldest_pending_timestamp_seconds{job="c", queue="q"}', values: '-600+60x120'}
       - {series: 'chronos_workers{job="c", state="unreachable"}', values: '0x50 2x3 0x65'}
       - {series: 'chronos_workers{job="c", state="lost"}', values: '4x120'}
+      # The only worker restarts, and a node is down for ten minutes.
+      - {series: 'chronos_health_causes{job="c", cause="no_live_worker", severity="critical"}', values: '_x52 1 1 stale'}
+      - {series: 'chronos_health_causes{job="c", cause="dead", severity="warning"}', values: '_x44 1x10 stale'}
       - {series: 'chronos_alarm{job="c", instance="a", name="disk_full"}', values: '0x120'}
       - {series: 'chronos_alarm{job="c", instance="a", name="clock_suspect"}', values: '0x45 1x8 0x65'}
       - {series: 'chronos_alarm{job="c", instance="a", name="diverged"}', values: '0x120'}
@@ -56,6 +59,26 @@ tests:
         eval_time: 23m
         exp_samples:
           - {labels: 'ALERTS{alertname="ChronosNoLeader", alertstate="firing", job="c", severity="critical"}', value: 1}
+
+  - name: the host of a crontab is lost while HTTP jobs fail, and the leader changes
+    interval: 1m
+    input_series:
+      - {series: 'chronos_node_leader{job="c", instance="a"}', values: '1x9 0x20'}
+      - {series: 'chronos_node_leader{job="c", instance="b"}', values: '0x9 1x20'}
+      - series: 'chronos_health_causes{job="c", instance="a", cause="queue_failing", severity="warning"}'
+        values: '1x9 stale'
+      - series: 'chronos_health_causes{job="c", instance="b", cause="queue_failing", severity="warning"}'
+        values: '_x10 1x20'
+      - series: 'chronos_health_causes{job="c", instance="b", cause="schedule_not_reported", severity="critical"}'
+        values: '_x13 4x17'
+      - {series: 'chronos_queue_failing_since_timestamp_seconds{job="c", queue="hooks"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname, cause, queue) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="ChronosHealthCritical", cause="schedule_not_reported"}', value: 1}
+          - {labels: '{alertname="ChronosHealthWarning", cause="queue_failing"}', value: 1}
+          - {labels: '{alertname="ChronosQueueFailing", queue="hooks"}', value: 1}
 
   - name: no node answers at all
     interval: 1m

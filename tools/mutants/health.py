@@ -39,5 +39,5 @@ MUTANTS = [
     ("own-values-failure-counts-as-consecutive", "src/core/fsm/schedules/schedule_health.c",
      "if (run->state == S_FAILED && run->own_values) {", "if (false) {", {"says": "failures since|broken"}),
     ("own-values-failure-stays-open", "src/core/fsm/jobs/apply_dismiss_jobs.c",
-     "return schedules_close_failure(f, a, rec);", "return 0;", {"says": "open failures|broken"}),
+     "return schedules_close_failure(f, a, rec, by_newer_job);", "return 0;", {"says": "open failures|broken"}),
 ]

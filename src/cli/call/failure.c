@@ -9,7 +9,6 @@
 
 #include "base/units.h"
 #include "base/words.h"
-#include "cli/call/older_nodes.h"
 #include "cli/must.h"
 #include "cli/specfile/schedule_text.h"
 
@@ -243,15 +242,10 @@ static void put_subject(const char *path, const char *problem, struct buf *out) 
     must_print(out, " ");
 }
 
-static struct slice field_of(const struct client_error *e) {
-    return e->field[0] ? slice_of_text(e->field) : older_nodes_field(e);
-}
-
 const char *cli_failed_field(const struct client_error *e, const char *prefix) {
-    const struct slice field = field_of(e);
-    const char *rest = (const char *) field.data;
+    const char *rest = e->field;
 
-    return field.len >= strlen(prefix) && skip(&rest, prefix) ? rest : NULL;
+    return skip(&rest, prefix) ? rest : NULL;
 }
 
 /* Appends the message of @e, which is about no field of the request. */
@@ -278,12 +272,11 @@ static void put_general_message(const struct client_error *e, struct buf *out) {
 
 /* Appends the message of @e in the user's terms. */
 static void put_message(const struct client_error *e, bool in_file, struct buf *out) {
-    const struct slice field = field_of(e);
     char label[sizeof(e->message) + 2]; /* "PATH: " */
     const char *path = label, *problem = e->message;
     struct origin o;
 
-    (void) snprintf(label, sizeof(label), "%.*s: ", (int) field.len, (const char *) field.data);
+    (void) snprintf(label, sizeof(label), "%s: ", e->field);
     if (!e->request || !(is_within(path, "name") || field_at(e->request, path))) {
         put_general_message(e, out);
         return;
@@ -295,7 +288,7 @@ static void put_message(const struct client_error *e, bool in_file, struct buf *
     }
     o = origin_of(e->request, &path, in_file);
     if (put_name(&o, path, out)) {
-        put_element(path, label + field.len, out);
+        put_element(path, label + strlen(e->field), out);
         must_print(out, ": ");
     } else {
         put_subject(is_within(path, "spec") ? "definition" : path, problem, out);
@@ -346,8 +339,7 @@ static const char *list_command(const struct client_error *e) {
                                             {"notifier", "notify"},   {"calendar", "calendar"}};
 
     for (size_t i = 0; i < ARRAY_LEN(groups); i++)
-        if (e->missing[0] ? strcmp(e->missing, groups[i][0]) == 0
-                          : older_nodes_is_missing(e, groups[i][0]))
+        if (strcmp(e->missing, groups[i][0]) == 0)
             return groups[i][1];
     return NULL;
 }

@@ -1,7 +1,6 @@
 /* Calls of ScheduleService. */
 #include "cli/call/schedule_calls.h"
 
-#include "cli/call/older_nodes.h"
 #include "cli/call/field_options.h"
 #include "cli/call/job_level.h"
 #include "lib/cron/cron.h"
@@ -140,14 +139,20 @@ int schedule_try_pause(struct client *c, const char *name, bool paused, const ch
     return cli_try(c, paused ? &pause.base : &resume.base, &reply, reterr);
 }
 
-enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s) {
-    const Chronos__V1__PauseScope scope =
-        s->pause_scope ? s->pause_scope : older_nodes_pause_scope(s);
+/* Nodes up to release 0.5.0 report the scope of a pause only through a fixed @reason. */
+static bool has_scope(const Chronos__V1__Schedule *s, Chronos__V1__PauseScope scope,
+                      const char *reason) {
+    return s->pause_scope ? s->pause_scope == scope
+                          : strncmp(s->pause_reason, reason, strlen(reason)) == 0;
+}
 
-    if (!s->paused || scope == CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_SCHEDULES)
+enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s) {
+    if (!s->paused || has_scope(s, CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_SCHEDULES,
+                                "all schedules are paused"))
         return SCHEDULE_PAUSE_OFF;
-    return scope == CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_WORK ? SCHEDULE_PAUSE_UNSAID
-                                                                   : SCHEDULE_PAUSE_ON;
+    return has_scope(s, CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_WORK, "all work is paused")
+               ? SCHEDULE_PAUSE_UNSAID
+               : SCHEDULE_PAUSE_ON;
 }
 
 /* ---- lists ------------------------------------------------------------------------------------

@@ -7,10 +7,9 @@
 #include "cli/view/schedule_view.h"
 #include "cli/commands.h"
 #include "cli/must.h"
-#include "lib/diagnosis/alarm.h"
+#include "lib/diagnosis/verdict.h"
 #include "lib/schedule/health.h"
 
-#include "chronos/v1/cluster_service.pb-c.h"
 #include "base/array.h"
 #include "lib/schedule/cron_entry.h"
 
@@ -188,21 +187,18 @@ static void look_at_all(struct check *c) {
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
-static void look_at_workers(struct check *c, const Chronos__V1__GetClusterStatusResponse *s) {
-    c->workers = s->n_workers;
-    for (size_t i = 0; i < s->n_workers; i++)
-        c->workers_alive += s->workers[i]->is_alive != 0;
-    if (c->workers_alive == 0 && !s->scaling)
-        add(c, CRITICAL, "cluster", "no worker is available to run jobs");
-}
-
-static void look_at_alarms(struct check *c, const Chronos__V1__GetClusterStatusResponse *received) {
+/* Lists the causes of the verdict, except for the schedules, which need their own call. */
+static void look_at_verdict(struct check *c,
+                            const Chronos__V1__GetClusterStatusResponse *received) {
     Chronos__V1__GetClusterStatusResponse s = *received;
     _cleanup_(arena_done) struct arena a = {0};
+    struct verdict storage;
 
     arena_init(&a, SIZE_MAX);
     must_do(alarms_upgrade(&s, cli_now_ms(), &a) ? 0 : -ENOMEM);
-    for (size_t i = 0; i < s.n_active_alarms; i++) {
+    if (!s.verdict) /* the node is older */
+        verdict_attach(&storage, &s);
+    for (size_t i = 0; s.leader_id != 0 && i < s.n_active_alarms; i++) {
         const Chronos__V1__Alarm *x = s.active_alarms[i];
         const enum status status = x->severity == SEVERITY(CRITICAL) ? CRITICAL : WARNING;
 
@@ -213,6 +209,10 @@ static void look_at_alarms(struct check *c, const Chronos__V1__GetClusterStatusR
             add(c, status, alarm_queue(x)[0] ? "queues" : "cluster", "%s",
                 (char *) must_have(alarm_line(x, &a)));
     }
+    for (size_t i = 0; i < s.verdict->n_causes; i++)
+        if (s.verdict->causes[i]->source == VERDICT_SOURCE(CLUSTER))
+            add(c, s.verdict->causes[i]->severity == SEVERITY(CRITICAL) ? CRITICAL : WARNING,
+                "cluster", "%s", s.verdict->causes[i]->text);
 }
 
 static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatusResponse *s) {
@@ -223,15 +223,10 @@ static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatus
     c->nodes = s->n_nodes;
     for (size_t i = 0; i < s->n_nodes; i++)
         c->nodes_alive += s->nodes[i]->is_alive != 0;
-    if (s->leader_id == 0) {
-        add(c, CRITICAL, "cluster", "no leader: a quorum of nodes is not reachable");
-        return; /* without a leader, the node's view of the others is stale */
-    }
-    look_at_alarms(c, s);
-    if (s->work_paused)
-        add(c, WARNING, "cluster", "all work is paused%s%s", s->work_pause_reason[0] ? ": " : "",
-            s->work_pause_reason);
-    look_at_workers(c, s);
+    c->workers = s->leader_id != 0 ? s->n_workers : 0; /* only the leader knows which are alive */
+    for (size_t i = 0; i < c->workers; i++)
+        c->workers_alive += s->workers[i]->is_alive != 0;
+    look_at_verdict(c, s);
 }
 
 /* Fetches and checks the cluster status. Returns false if the call failed or there is no leader, in
@@ -241,6 +236,7 @@ static bool ask_cluster(struct check *c) {
     _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
     struct client_error e;
 
+    req.with_verdict = true;
     if (cli_try(c->client, &req.base, &res, &e) != 0) {
         add_failure(c, "cluster", &e);
         return false;

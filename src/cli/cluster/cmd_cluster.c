@@ -4,12 +4,13 @@
 #include "cli/call/common.h"
 #include "cli/must.h"
 #include "cli/view/schedule_view.h"
-#include "lib/diagnosis/alarm.h"
+#include "lib/diagnosis/verdict.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <errno.h>
 #include <inttypes.h>
+#include <string.h>
 
 #define DIGEST_SHOWN 12
 #define UNHEALTHY_SHOWN 5
@@ -201,33 +202,22 @@ static void print_unhealthy(const Chronos__V1__ListSchedulesResponse *list) {
 /* @unhealthy is NULL if the schedules could not be read. */
 static void print_health(const Chronos__V1__GetClusterStatusResponse *received,
                          const Chronos__V1__ListSchedulesResponse *unhealthy) {
-    Chronos__V1__GetClusterStatusResponse upgraded = *received, *s = &upgraded;
+    Chronos__V1__GetClusterStatusResponse completed = *received, *s = &completed;
     _cleanup_(arena_done) struct arena a = {0};
-    const bool is_leaders = s->leader_id == s->answered_by; /* only the leader knows who is alive */
-    size_t nodes = 0, workers = 0;
+    struct verdict storage;
     char when[32];
     bool ok;
 
     arena_init(&a, SIZE_MAX);
     must_do(alarms_upgrade(s, cli_now_ms(), &a) ? 0 : -ENOMEM);
-    for (size_t i = 0; i < s->n_nodes; i++)
-        nodes += s->nodes[i]->is_alive || !is_leaders;
-    for (size_t i = 0; i < s->n_workers; i++)
-        workers += s->workers[i]->is_alive || !is_leaders;
-    ok = s->leader_id > 0 && !s->work_paused && s->n_active_alarms == 0 && nodes == s->n_nodes &&
-         (workers > 0 || s->scaling) &&
-         (!unhealthy || (unhealthy->n_schedules == 0 && !unhealthy->next_page_token[0]));
+    if (!s->verdict) /* the node is older */
+        verdict_attach(&storage, s);
+    ok = s->verdict->n_causes == 0 && (!unhealthy || unhealthy->n_schedules == 0);
     text_field_coloured("Health", ok ? "32" : "31", ok ? "OK" : "needs attention",
-                        unhealthy ? "" : " (schedules not checked)");
-    if (s->leader_id == 0)
-        text_field(
-            "Problem",
-            "no leader: nothing can start or change until a majority of the nodes is reachable");
-    for (size_t i = 0; is_leaders && s->n_alarms == 0 && i < s->n_nodes; i++) /* before its alarm */
-        if (!s->nodes[i]->is_alive)
-            text_fieldf("Problem", "node %" PRIu64 " is unreachable", s->nodes[i]->id);
-    if (workers == 0 && !s->scaling)
-        text_field("Problem", "no worker is available to run jobs");
+                        unhealthy || received->verdict ? "" : " (schedules not checked)");
+    for (size_t i = 0; i < s->verdict->n_causes; i++)
+        if (strcmp(s->verdict->causes[i]->name, "work_paused") != 0) /* it has its own lines */
+            text_field("Problem", s->verdict->causes[i]->text);
     if (s->work_paused)
         text_fieldf(
             "Paused",
@@ -253,6 +243,7 @@ static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_c
     int r = cli_connect(&v->common, &c);
 
     req.local_only = v->local;
+    req.with_verdict = true;
     if (r == 0)
         r = cli_call(c, "cluster status", &req.base, &s);
     if (r != 0 || v->common.output == CLI_JSON)

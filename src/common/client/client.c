@@ -304,7 +304,8 @@ static void choose_next(struct client *c, const struct outcome *o, enum call_nex
 /* Reports once why the call is slow, if it will be so after a further @delay_ms. */
 static void notice(struct client *c, const struct client_error *e, uint64_t delay_ms) {
     const bool is_absent = e->reason == RPC_REASON_UNSENT;
-    const bool is_local = is_absent && !e->turned_away && address_is_loopback(c->nodes[0].address);
+    const bool is_local = is_absent && !e->turned_away && c->nodes_count == 1 &&
+                          address_is_loopback(c->nodes[0].address);
 
     if (c->noticed || !(isatty(STDERR_FILENO) || (is_absent && c->reports_absence)) ||
         mono_diff_ns(mono_add_ms(now_mono(), delay_ms), c->started) <
@@ -357,7 +358,7 @@ static void try_once(struct client *c, const char *path, struct bytes *request, 
 static void try_all(struct client *c, const struct call_rule *rule, struct bytes *request,
                     bool repeatable, struct outcome *o) {
     const ProtobufCMessageDescriptor *reply = o->descriptor;
-    struct client_error *e = o->error;
+    struct client_error *e = o->error, no_leader = {0};
     bool unclear = false;
 
     do {
@@ -368,7 +369,13 @@ static void try_all(struct client *c, const struct call_rule *rule, struct bytes
         try_once(c, rule->path, request, repeatable, o);
         a = answer_of(e);
         unclear = unclear || (o->done && e->code != RPC_OK && !call_rule_nothing_done(&a));
+        if (e->reason == RPC_REASON_NO_LEADER)
+            no_leader = *e;
     } while (o->done && e->code != RPC_OK && repeat(c, &c->retry, o, repeatable));
+    /* Unreachable nodes are the cause of a lost quorum, but only a live node can report it. */
+    if (no_leader.code != RPC_OK && c->nodes_count > 1 &&
+        (e->reason == RPC_REASON_UNSENT || e->code == RPC_DEADLINE_EXCEEDED))
+        *e = no_leader;
     e->is_unclear =
         unclear && rule->kind != CALL_READS && !(c->maybe_done && call_rule_settles(rule, e->code));
     e->look = e->is_unclear ? rule->look : NULL;

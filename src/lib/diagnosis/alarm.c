@@ -133,6 +133,10 @@ static const struct alarm_type {
     [ALARM_SECRET_KEY_FIPS] = {"secret_key", "node", .lasting = true},
     [ALARM_RATE_KEYS_FULL] = {"rate_keys_full", "cluster",
                               .advice = {MANUAL("Use fewer limit keys, or shorter periods")}},
+    [ALARM_QUEUE_FAILING] = {"queue_failing", "queue",
+                             .advice = {{ACTION(LIST_QUEUE_FAILURES), "To see the errors"},
+                                        {ACTION(LIST_QUEUE_RETRIES),
+                                         "To see those of retrying jobs"}}},
 };
 
 /* Returns the row for the name, severity and subject of @x. */
@@ -233,6 +237,10 @@ bool alarm_is_of_cluster(const struct alarm *x) {
     return strcmp(type_of(x)->subject, "cluster") == 0;
 }
 
+Chronos__V1__Severity alarm_severity(const struct alarm *x) {
+    return type_of(x)->critical ? SEVERITY(CRITICAL) : SEVERITY(WARNING);
+}
+
 bool alarm_is_lasting(const struct alarm *x) {
     return type_of(x)->lasting;
 }
@@ -325,7 +333,7 @@ static Chronos__V1__Alarm *message_of(const struct alarm *x, struct arena *a) {
     (void) snprintf(node, sizeof(node), "%" PRIu64, x->node_id);
     chronos__v1__alarm__init(&m->alarm);
     m->alarm.name = arena_strdup(a, x->name);
-    m->alarm.severity = type->critical ? SEVERITY(CRITICAL) : SEVERITY(WARNING);
+    m->alarm.severity = alarm_severity(x);
     m->alarm.subject = diagnosis_object(a, type->subject,
                                         x->node_id == 0          ? x->object
                                         : alarm_is_of_cluster(x) ? ""

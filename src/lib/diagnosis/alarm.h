@@ -50,6 +50,7 @@ enum alarm_kind {
     ALARM_TASK_SHARED,
     ALARM_SECRET_KEY_FIPS,
     ALARM_RATE_KEYS_FULL,
+    ALARM_QUEUE_FAILING,
     ALARM_KINDS
 };
 
@@ -112,6 +113,7 @@ enum alarm_kind alarm_kind_named(const char *name);
 bool alarm_kind_is_slow(enum alarm_kind kind);
 /* Returns true if a node can raise an alarm of this kind about itself or the cluster. */
 bool alarm_kind_is_local(enum alarm_kind kind);
+Chronos__V1__Severity alarm_severity(const struct alarm *x);
 /* Returns true if @x has the name of @kind. */
 bool alarm_is(const struct alarm *x, enum alarm_kind kind);
 /* Returns true if @x concerns the whole cluster, although a node raises it. */

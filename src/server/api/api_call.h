@@ -49,6 +49,7 @@ struct api_call {
     struct item_errors denied;    /* jobs of a batch that have failed the scope check instead */
     bool checks_item;             /* api_fail() adds a denial to `denied`, and the call continues */
     bool was_denied;              /* the log of refused calls has this call */
+    bool with_verdict;            /* as in GetClusterStatusRequest */
     union {
         api_handler *read;
         api_proposed_fn *proposed;

@@ -194,6 +194,7 @@ struct jm_rollup {
     uint64_t task_hash, queue_hash; /* task_hash is 0 if the slot is free */
     int event, state;
     uint64_t first_seq, count;
+    uint64_t last_index; /* of the newest event, or 0 below FSM_VERDICT_LEVEL */
     int64_t since_ms;
 };
 
@@ -317,7 +318,8 @@ struct jm_job {
     struct jm_spec spec;
     uint64_t queue_hash;
     uint64_t rollup_hash; /* of the task name, if the events of this job go to rollups; else 0 */
-    bool scoped;          /* its unique key applies only within its queue */
+    struct jm_rule schedule_rule;      /* the rule of its schedule, if that was deleted */
+    bool scoped;                       /* its unique key applies only within its queue */
     uint64_t schedule_seq, generation; /* of a run */
     int64_t tick_s;
     int tick_reason;

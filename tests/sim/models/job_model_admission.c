@@ -246,6 +246,7 @@ static struct jm_job retry_template(const struct job_model *m, const struct jm_j
                          .max_attempts = old->max_attempts,
                          .queue_hash = old->queue_hash,
                          .rollup_hash = old->rollup_hash,
+                         .schedule_rule = old->schedule_rule,
                          .scoped = old->scoped || jm_caller_is_scoped(m),
                          .tick_s = old->tick_s,
                          .tick_reason = old->tick_reason,
@@ -288,7 +289,7 @@ static struct jm_result create_retry(struct job_model *m, struct jm_job *old,
     m->stats[SIM_STAT_AFTER_RUN_RETRIED] += leaders.runs_count > 0;
     m->stats[SIM_STAT_RETRIES_AWAIT_UPSTREAM] += j->follows;
     m->stats[SIM_STAT_RETRIES_BELOW_LEVEL_4] += m->level < JM_ADMISSION_LEVEL;
-    model_close_failure(m->schedules, old);
+    model_close_failure(m->schedules, old, /* by_newer_job= */ true);
     old->retried_as = j->seq;
     jm_note_key(m, old); /* a repeated request must find both */
     jm_note_key(m, j);
@@ -327,7 +328,7 @@ struct jm_result jm_dismiss(struct job_model *m, uint64_t seq) {
         return result(FSM_NOT_FOUND, seq);
     if (!jm_is_open_failure(j))
         return result(FSM_EXISTING, seq);
-    model_close_failure(m->schedules, j);
+    model_close_failure(m->schedules, j, /* by_newer_job= */ false);
     j->dismissed = true;
     m->stats[SIM_STAT_FAILURES_DISMISSED]++;
     return result(FSM_OK, seq);

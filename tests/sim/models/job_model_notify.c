@@ -213,31 +213,45 @@ static bool collect(struct job_model *m, const struct jm_job *j, int event) {
                                 .since_ms = m->now_ms - m->steps_ms};
     if (d && d->count++ == 0)
         d->first_seq = j->seq;
+    if (d)
+        d->last_index = m->level >= FSM_VERDICT_LEVEL ? m->index : 0;
     return d != NULL;
 }
 
-static void close_rollup(struct job_model *m, struct jm_rollup *d, int64_t since_ms) {
+static void send_rollup(struct job_model *m, struct jm_rollup *d) {
     const struct jm_rule rule = jm_rule_for(m, (struct jm_rule){0}, d->queue_hash);
     unsigned to =
         d->event == FSM_NOTICE_OUTPUT ? output_recipients(m, &rule) : recipients(m, &rule);
 
+    for (unsigned i = 0; i < JM_NOTIFIERS; i++)
+        if (to & 1U << i)
+            expect(m, &m->notifiers[i], d->event, JM_ROLLUP_SUBJECT(d->first_seq, d->count - 1),
+                   /* state_change= */ false);
+    m->stats[SIM_STAT_NOTICES_ROLLED_UP] += d->count;
+    d->count = d->last_index = 0;
+    d->since_ms = m->now_ms - m->steps_ms;
+}
+
+/* The last notification about a task must be that of the newest event. */
+static void close_rollup(struct job_model *m, struct jm_rollup *d, int64_t since_ms) {
     if (d->task_hash == 0 || d->since_ms != since_ms)
         return;
     if (d->count == 0) {
         *d = (struct jm_rollup){0};
         return;
     }
-    for (unsigned i = 0; i < JM_NOTIFIERS; i++)
-        if (to & 1U << i)
-            expect(m, &m->notifiers[i], d->event, JM_ROLLUP_SUBJECT(d->first_seq, d->count - 1),
-                   /* state_change= */ false);
-    m->stats[SIM_STAT_NOTICES_ROLLED_UP] += d->count;
-    d->count = 0;
-    d->since_ms = m->now_ms - m->steps_ms;
+    for (struct jm_rollup *x = m->rollups; x < m->rollups + FSM_ROLLUPS_MAX; x++) {
+        if (x->task_hash != d->task_hash || x->queue_hash != d->queue_hash || x->last_index == 0 ||
+            x->last_index >= d->last_index)
+            continue;
+        close_rollup(m, x, x->since_ms);
+        m->stats[SIM_STAT_ROLLUPS_SENT_EARLY]++;
+    }
+    send_rollup(m, d);
 }
 
 void jm_notify_job_ended(struct job_model *m, const struct jm_job *j) {
-    const struct jm_rule rule = jm_rule_for(m, (struct jm_rule){0}, j->queue_hash);
+    const struct jm_rule rule = jm_rule_for(m, j->schedule_rule, j->queue_hash);
     const struct jm_job *old = j->retry_of != 0 ? job_model_find(m, j->retry_of) : NULL;
     bool was_broken = old && !old->removed && old->state == JM_STATE(FAILED);
     unsigned events = JM_EVENT(FINISHED);

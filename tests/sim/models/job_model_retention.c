@@ -202,7 +202,7 @@ struct jm_result jm_remove(struct job_model *m, uint64_t seq) {
         jm_batch_check_removed(m, x);
         m->stats[SIM_STAT_MEMBERS_REMOVED] += x->member_of != 0;
         m->counts[x->state]--;
-        model_close_failure(m->schedules, x);
+        model_close_failure(m->schedules, x, /* by_newer_job= */ false);
         jm_gone(m, x);
     }
     m->stats[SIM_STAT_REPLACED_REMOVED] += j->replaced_by != 0;

@@ -122,9 +122,11 @@ static void notify_run(struct schedule_model *m, struct model_schedule *s, uint6
     const struct jm_audience a = model_audience(m, s);
     const bool tracks = m->level >= MODEL_STALL_LEVEL, failed = s->failures == failures + 1;
     const bool is_last = s->pause_on_failure || (s->max_runs > 0 && s->runs_counted >= s->max_runs);
+    const bool recovery_due = s->recovery_due;
     unsigned events[JM_AUDIENCE_MAX];
     bool reports = false;
 
+    s->recovery_due = recovery_due && s->failures > 0;
     if (tracks && s->stall.possible) {
         model_permit(m, s, FSM_NOTICE_FINISHED);
         return;
@@ -137,7 +139,7 @@ static void notify_run(struct schedule_model *m, struct model_schedule *s, uint6
         events[i] = JM_EVENT(FINISHED);
         if (failed && (first || (reported && !s->retired && is_reminder(s, rule->remind_ms))))
             events[i] |= JM_EVENT(BROKEN);
-        if (s->failures == 0 && (failures >= rule->after || s->reported))
+        if (s->failures == 0 && (failures >= rule->after || s->reported || recovery_due))
             events[i] |= JM_EVENT(FIXED);
         reports = reports || (failed && first);
     }
@@ -286,13 +288,29 @@ void model_health_mended(struct schedule_model *m, struct model_schedule *s,
     s->news = true;
 }
 
+/* Expects the recovery after the last open failure was closed without a result. */
+static void report_closed(struct schedule_model *m, struct model_schedule *s) {
+    if (m->level < FSM_VERDICT_LEVEL || s->open_failures > 0)
+        return;
+    sim_count(m->world, SIM_STAT_RECOVERIES_BY_CLOSING);
+    s->recovery_due = s->failures > 0;
+    if (s->stall.possible)
+        model_permit(m, s, FSM_NOTICE_FIXED);
+    else if (s->failures == 0)
+        notify_all(m, s, JM_EVENT(FIXED));
+}
+
 void model_health_retry(struct schedule_model *m, struct model_schedule *s,
                         const struct jm_job *retry, bool completed_run) {
     const struct model_job *repeated = u64map_get(&m->jobs, retry->repeated_run);
-    bool was_cancelled = false;
+    bool was_cancelled = false, had_failed = false;
 
-    for (size_t i = 0; m->level >= FSM_RUNS_LEVEL && i < s->runs_count; i++)
+    for (size_t i = 0; m->level >= FSM_RUNS_LEVEL && i < s->runs_count; i++) {
         was_cancelled |= s->runs[i].first == repeated->first && s->runs[i].state == S_CANCELLED;
+        had_failed |= s->runs[i].first == repeated->first && s->runs[i].state == S_FAILED;
+    }
+    if (retry->state == S_CANCELLED && retry->own_values && had_failed)
+        report_closed(m, s);
     if (retry->state == S_FAILED ? retry->own_values || was_cancelled
                                  : retry->own_values && completed_run)
         notify_single_run(m, s, completed_run ? JM_EVENT(FIXED) : JM_EVENT(BROKEN),
@@ -310,7 +328,7 @@ bool model_is_orphan(struct schedule_model *m, const struct jm_job *job) {
     return job->schedule_seq + job->repeated_run != 0 && !schedule_of(m, job);
 }
 
-void model_close_failure(struct schedule_model *m, const struct jm_job *job) {
+void model_close_failure(struct schedule_model *m, const struct jm_job *job, bool by_newer_job) {
     struct model_schedule *s =
         job->own_values && jm_is_open_failure(job) ? schedule_of(m, job) : NULL;
 
@@ -320,6 +338,21 @@ void model_close_failure(struct schedule_model *m, const struct jm_job *job) {
     model_touch(m, &s->pause);
     s->open_failures--;
     s->news = true;
+    if (!by_newer_job)
+        report_closed(m, s);
+}
+
+/* Returns the job @seq with the rule of the deleted @s, unless @s has left the job's queue. */
+static struct jm_job with_rule(struct schedule_model *m, const struct model_schedule *s,
+                               uint64_t seq) {
+    struct jm_job job = *job_model_find(m->job_model, seq);
+    bool has_queue = s->graph.count == 0 && s->queue_hash == job.queue_hash;
+
+    for (size_t i = 0; s->graph.count > 0 && i < s->step_queues_count; i++)
+        has_queue |= s->step_queues[i] == job.queue_hash;
+    if (has_queue && m->level >= FSM_VERDICT_LEVEL)
+        job.schedule_rule = s->notify;
+    return job;
 }
 
 void model_health_deleted(struct schedule_model *m, const struct model_schedule *s) {
@@ -327,13 +360,20 @@ void model_health_deleted(struct schedule_model *m, const struct model_schedule 
 
     for (size_t i = 0; m->level >= FSM_RUNS_LEVEL && i < s->open_count; i++) {
         const struct model_job *open = u64map_get(&m->jobs, s->open[i]), *j;
+        struct jm_job *job = u64map_get(&m->job_model->jobs, s->open[i]);
 
+        job->schedule_rule = with_rule(m, s, job->seq).schedule_rule;
+        if (job->schedule_rule.to != 0)
+            sim_count(m->world, SIM_STAT_RULES_HANDED_DOWN);
         if (!open || open->first == done) /* a retry is not in that map */
             continue;
         done = open->first;
-        for (uint64_t seq = done; (j = u64map_get(&m->jobs, seq)) && j->first == done; seq++)
-            if (jm_is_open_failure(job_model_find(m->job_model, seq)))
-                jm_notify_job_ended(m->job_model, job_model_find(m->job_model, seq));
+        for (uint64_t seq = done; (j = u64map_get(&m->jobs, seq)) && j->first == done; seq++) {
+            const struct jm_job ended = with_rule(m, s, seq);
+
+            if (jm_is_open_failure(&ended))
+                jm_notify_job_ended(m->job_model, &ended);
+        }
     }
 }
 

@@ -271,6 +271,7 @@ struct model_schedule {
     int64_t broken_since_ms;
     bool has_succeeded; /* as far as the stored runs have shown since JM_BACKSTOP_LEVEL */
     bool reported;      /* a notification about the current failure has been sent */
+    bool recovery_due;  /* an open failure was closed while other runs were failing */
     struct model_stall stall;
     struct model_backstop backstop;
     bool news; /* of these, not compared yet */
@@ -363,7 +364,7 @@ void model_job_moved(struct schedule_model *m, const struct jm_job *job, bool by
 /* Returns true if @job is a run, or the retry of a run, of a schedule that has been deleted. */
 bool model_is_orphan(struct schedule_model *m, const struct jm_job *job);
 /* Notes that @job is about to be retried, rerun, dismissed or removed. */
-void model_close_failure(struct schedule_model *m, const struct jm_job *job);
+void model_close_failure(struct schedule_model *m, const struct jm_job *job, bool by_newer_job);
 void model_add_open(struct schedule_model *m, struct model_schedule *s, uint64_t seq);
 void model_drop_waits(struct schedule_model *m, struct model_schedule *s, int reason);
 void model_settle(struct schedule_model *m, struct model_schedule *s);

@@ -44,7 +44,8 @@ static int rerun(struct schedule_model *m, struct model_schedule *s, const struc
         count_rerun(m, x, old, run);
         run->rerun_of = old->first;
         for (uint64_t i = 0; i < old->jobs; i++)
-            model_close_failure(m, job_model_find(m->job_model, old->first + i));
+            model_close_failure(m, job_model_find(m->job_model, old->first + i),
+                                /* by_newer_job= */ true);
         old->rerun_as = run->first;
         old->marks_steps = m->job_model->level >= 5;
     }

@@ -704,7 +704,7 @@ void model_job_moved(struct schedule_model *m, const struct jm_job *job, bool by
         tell_end(m, s, j, job);
     else if (job->state == S_COMPLETED)
         model_retry_completed(m, s, job);
-    else if (job->open_run)
+    else if (job->open_run && !by_schedule)
         model_health_retry(m, s, job, /* completed_run= */ false);
     if (is_retry && !job->open_run)
         return;

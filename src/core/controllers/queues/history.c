@@ -195,14 +195,15 @@ static inline void add(struct history_row *row, enum history_counter counter, ui
 void history_count(void *arg, const struct fsm_transition *t) {
     const enum history_counter counter = counter_of(t->event);
     struct history *h = arg;
-    struct history_row *queue, *task;
+    struct history_row *queue, *task, *judged;
 
     if (t->index <= h->counted_index)
         return;
     if (t->dismissed > 0) {
-        task = u64map_get(&h->rows, t->backlog->hash);
-        if (task)
-            queue_health_close(&task->health, t->dismissed, t->at_ms, t->event == JOB_EVENT_CANCEL);
+        judged = u64map_get(&h->rows, t->backlog->hash);
+        if (judged)
+            queue_health_close(&judged->health, t->dismissed, t->at_ms,
+                               t->event == JOB_EVENT_CANCEL);
         return;
     }
     /* Adding the row of a task never frees that of a queue. */
@@ -214,10 +215,12 @@ void history_count(void *arg, const struct fsm_transition *t) {
         return;
     if (task)
         add(task, counter, (uint64_t) t->took_ms);
-    if (task && (counter == HISTORY_COMPLETED || counter == HISTORY_FAILED))
-        queue_health_count(&task->health, counter == HISTORY_FAILED, task->used_ms);
-    if (task && t->event == JOB_EVENT_FAIL_RETRY)
-        queue_health_count_retry(&task->health, t->attempt == 1, task->used_ms);
+    /* A schedule reports the failures of its own commands. */
+    judged = t->backlog->task ? task : t->of_schedule ? NULL : queue;
+    if (judged && (counter == HISTORY_COMPLETED || counter == HISTORY_FAILED))
+        queue_health_count(&judged->health, counter == HISTORY_FAILED, judged->used_ms);
+    if (judged && t->event == JOB_EVENT_FAIL_RETRY)
+        queue_health_count_retry(&judged->health, t->attempt == 1, judged->used_ms);
     if (!queue)
         return;
     add(queue, counter, (uint64_t) t->took_ms);

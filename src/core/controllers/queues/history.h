@@ -32,7 +32,7 @@ struct history_period {
 };
 extern const struct history_period history_periods[HISTORY_PERIODS];
 
-/* The recent outcomes of a task (queue_health.c). */
+/* The recent outcomes of a task, or of a queue's jobs that are not tasks (queue_health.c). */
 struct task_health {
     int64_t completed, failed;      /* weights, in which older jobs count less */
     int64_t streak;                 /* jobs that have completed since the last failure */
@@ -44,7 +44,8 @@ struct task_health {
     int64_t retrying, retrying_ms;
     /* The open failures since the task was last healthy, and when that was. */
     int64_t open, healthy_ms;
-    int64_t closed; /* the total by which `open` has been reduced */
+    int64_t closed;                /* the total by which `open` has been reduced */
+    int64_t in_a_row, in_a_row_ms; /* consecutive failures, and when they began; not saved */
 };
 
 /* This node's observations of a queue's ready jobs (queue_health.c). They are not saved. */

@@ -1,8 +1,8 @@
 /* The health of tasks and queues. See queue_health.h, and docs/guide/queues.md for the rules.
  *
- * A task's health follows from the outcomes and timestamps of its jobs. A queue's health follows
- * from samples of its number of ready jobs. Both recover on a stricter condition than the opposite
- * of the one that made them unhealthy, so a borderline case does not flap. Thread: the loop. */
+ * Whether work is failing follows from the outcomes and timestamps of its jobs, and whether a queue
+ * is stalled from samples of its number of ready jobs. An alarm is harder to clear than to raise,
+ * so a borderline case does not flap. Thread: the loop. */
 #include "core/controllers/queues/queue_health.h"
 
 #include "base/patterns.h"
@@ -19,6 +19,7 @@
 #define HALF_LIFE_MS (5 * MINUTE_MS)
 #define KEPT_JOBS 10
 #define FAILURES_MIN 5
+#define FAILURES_IN_A_ROW 20 /* they raise the alarm if no job completes for a minute */
 #define OUTAGE_MS (5 * MINUTE_MS)
 #define STREAK_TO_RECOVER 5
 #define QUIET_TO_RECOVER_MS MINUTE_MS
@@ -38,7 +39,7 @@ struct queue_health {
     struct mono save_at; /* the earliest time for the next such save */
 };
 
-/* ---- tasks ----------------------------------------------------------------------------------- */
+/* ---- failing work ---------------------------------------------------------------------------- */
 
 /* Returns true if the failures in @x no longer matter at @now_ms. */
 static bool is_past(const struct task_health *x, int64_t now_ms) {
@@ -52,7 +53,7 @@ static bool is_past(const struct task_health *x, int64_t now_ms) {
 static void weigh(struct task_health *x, bool failed, int64_t now_ms) {
     /* A series of failures that has not raised the alarm yet continues, however slow it is. */
     if (is_past(x, now_ms) && (x->failing_ms != 0 || x->streak > 0 || !failed))
-        x->failed = x->failing_ms = 0;
+        x->failed = x->failing_ms = x->in_a_row = 0;
     if (failed && x->failed_ms != 0)
         x->gap_ms = now_ms - x->failed_ms;
     for (int64_t n = now_ms / HALF_LIFE_MS - x->finished_ms / HALF_LIFE_MS;
@@ -63,6 +64,8 @@ static void weigh(struct task_health *x, bool failed, int64_t now_ms) {
     x->finished_ms = now_ms;
     x->failed_ms = failed ? now_ms : x->failed_ms;
     x->streak = failed ? 0 : x->streak + 1;
+    x->in_a_row_ms = x->in_a_row == 0 ? now_ms : x->in_a_row_ms;
+    x->in_a_row = failed ? x->in_a_row + 1 : 0;
     x->retrying = failed ? x->retrying : 0;
     if (x->failed * 3 <= x->completed && (x->failed == 0 || x->streak > 0)) {
         x->open = 0;
@@ -72,7 +75,7 @@ static void weigh(struct task_health *x, bool failed, int64_t now_ms) {
     x->completed += !failed;
     if (failed && x->failing_ms == 0 && x->failed >= FAILURES_MIN && x->failed > x->completed)
         x->failing_ms = now_ms;
-    if (x->failed * 3 <= x->completed)
+    if (!failed && x->failed * 3 <= x->completed)
         x->failing_ms = 0;
 }
 
@@ -81,10 +84,14 @@ void queue_health_count(struct task_health *x, bool failed, int64_t now_ms) {
     x->open += failed;
 }
 
+static bool is_outage(const struct task_health *x, int64_t now_ms) {
+    return x->retrying >= FAILURES_MIN && now_ms - x->retrying_ms >= OUTAGE_MS;
+}
+
 void queue_health_count_retry(struct task_health *x, bool is_first, int64_t now_ms) {
     if (is_first && x->retrying++ == 0)
         x->retrying_ms = now_ms;
-    if (x->retrying >= FAILURES_MIN && now_ms - x->retrying_ms >= OUTAGE_MS)
+    if (is_outage(x, now_ms))
         weigh(x, true, now_ms);
 }
 
@@ -103,7 +110,8 @@ void queue_health_close(struct task_health *x, uint32_t count, int64_t failed_ms
         return;
     left = MAX(x->open, x->retrying);
     x->failed = MIN(x->failed, left);
-    if (x->failed * 3 <= x->completed)
+    x->in_a_row = MIN(x->in_a_row, left);
+    if (x->failed * 3 <= x->completed && x->in_a_row < FAILURES_IN_A_ROW)
         x->failing_ms = 0;
 }
 
@@ -238,7 +246,8 @@ static void watch(struct history_row *row, const struct fsm_queue *q, int64_t no
 
 /* Returns a value that changes when @row raises or clears its alarm, or is paused or resumed. */
 static uint64_t state_hash(struct replica *r, const struct history_row *row, int64_t now_ms) {
-    const unsigned flags = (queue_health_since_ms(r, row) != 0 ? 1U : 0U) |
+    const unsigned flags = (queue_health_stalled(r, row, &(struct alarm){0}) != 0 ? 1U : 0U) |
+                           (queue_health_failing(r, row, &(struct alarm){0}) != 0 ? 8U : 0U) |
                            (row->burst_gap_ms != 0 ? 2U : 0U) |
                            (row->resumed_ms == now_ms ? 4U : 0U);
 
@@ -257,7 +266,11 @@ static uint64_t look(struct replica *r, bool after_gap) {
     for (size_t pos = 0; (row = history_next(history_of(r), &pos));) {
         const struct fsm_queue *q = row->task[0] ? NULL : fsm_queue_find(f, row->queue);
         struct backlog_watch *w = &row->watch;
+        struct task_health *x = &row->health;
 
+        if (x->failing_ms == 0 && x->in_a_row >= FAILURES_IN_A_ROW &&
+            now_ms - x->in_a_row_ms >= MINUTE_MS)
+            x->failing_ms = x->in_a_row_ms;
         if (after_gap)
             *w = (struct backlog_watch){0};
         if (!q || work.paused || fsm_queue_paused(q, now_ms + fsm_clock_steps_ms(f))) {
@@ -328,51 +341,69 @@ bool queue_health_expects_worker(struct replica *r, const struct fsm_job *j) {
     return queue_health_is_scaling(r, q);
 }
 
-static bool status(struct replica *r, _unused_ struct arena *a,
-                   Chronos__V1__GetClusterStatusResponse *s) {
+bool queue_health_all_scaling(struct replica *r) {
     const struct fsm_queue *q;
+    bool is_any = false;
 
     for (size_t pos = 0; (q = fsm_queue_next(replica_fsm(r), &pos));) {
-        if (queue_health_is_scaling(r, q)) {
-            s->scaling = true;
-        } else if (fsm_queue_demand(replica_fsm(r), q, replica_wall(r).ms) > 0) {
-            s->scaling = false;
-            break;
-        }
+        if (queue_health_is_scaling(r, q))
+            is_any = true;
+        else if (fsm_queue_demand(replica_fsm(r), q, replica_wall(r).ms) > 0)
+            return false;
     }
+    return is_any;
+}
+
+static bool status(struct replica *r, _unused_ struct arena *a,
+                   Chronos__V1__GetClusterStatusResponse *s) {
+    s->scaling = queue_health_all_scaling(r);
     return true;
 }
 
 /* ---- alarms ---------------------------------------------------------------------------------- */
 
-int64_t queue_health_since_ms(struct replica *r, const struct history_row *row) {
-    const struct order_node *blocker = stuck_blocker(r, row);
-    const int64_t stalled_ms = blocker ? blocker->at : row->watch.stalled_ms;
-    const int64_t since_ms = row->task[0] ? row->health.failing_ms : stalled_ms;
-
-    if (since_ms == 0 || (row->task[0] && is_past(&row->health, history_now_ms(r))))
-        return 0;
-    return since_ms + fsm_clock_steps_ms(replica_fsm(r));
-}
-
 bool queue_health_is_undecided(const struct history_row *row) {
     return !row->task[0] && !row->watch.decided && !row->watch.is_young;
 }
 
-bool queue_health_alarm(struct replica *r, const struct history_row *row, struct alarm *ret) {
-    const struct order_node *blocker = stuck_blocker(r, row);
-    const int64_t since_ms = queue_health_since_ms(r, row);
+int64_t queue_health_failing(struct replica *r, const struct history_row *row, struct alarm *ret) {
+    const struct fsm *f = replica_fsm(r);
+    const struct fsm_queue *q = fsm_queue_find(f, row->queue);
+    const struct fsm_backlog *b = !q             ? NULL
+                                  : row->task[0] ? bytesmap_get(&q->tasks, slice_of_text(row->task))
+                                                 : &q->commands;
+    const uint64_t retrying = b ? b->retrying : 0;
     const struct task_health *x = &row->health;
+    int64_t since_ms = is_past(x, history_now_ms(r)) ? 0 : x->failing_ms;
+    char since[CIVIL_TEXT_BYTES];
+
+    /* After a long retry delay, the next failed attempt would raise the alarm too late. */
+    if (since_ms == 0 && retrying >= FAILURES_MIN && is_outage(x, history_now_ms(r)))
+        since_ms = x->retrying_ms;
+    /* An older leader would report that the alarm of a queue has cleared. */
+    if (since_ms == 0 || (!row->task[0] && fsm_feature_level(f) < FSM_VERDICT_LEVEL))
+        return 0;
+    since_ms += fsm_clock_steps_ms(f);
+    alarm_set(ret, row->task[0] ? ALARM_TASK_FAILING : ALARM_QUEUE_FAILING,
+              row->task[0] ? row->task : row->queue,
+              "failing since %s; %" PRId64 "%% of its recent jobs have failed (%" PRId64
+              " in a row, %" PRIu64 " retrying)",
+              civil_print_utc(since_ms / 1000, since),
+              100 * x->failed / MAX(x->failed + x->completed, 1), x->in_a_row, retrying);
+    (void) snprintf(ret->queue, sizeof(ret->queue), "%s", row->queue);
+    return since_ms;
+}
+
+int64_t queue_health_stalled(struct replica *r, const struct history_row *row, struct alarm *ret) {
+    const struct order_node *blocker = stuck_blocker(r, row);
+    int64_t since_ms = blocker ? blocker->at : row->watch.stalled_ms;
     char since[CIVIL_TEXT_BYTES], id[JOB_ID_BYTES_MAX];
 
     if (since_ms == 0)
-        return false;
+        return 0;
+    since_ms += fsm_clock_steps_ms(replica_fsm(r));
     (void) civil_print_utc(since_ms / 1000, since);
-    if (row->task[0]) {
-        alarm_set(ret, ALARM_TASK_FAILING, row->task,
-                  "failing since %s; %" PRId64 "%% of its recent jobs have failed", since,
-                  100 * x->failed / MAX(x->failed + x->completed, 1));
-    } else if (blocker) {
+    if (blocker) {
         job_id_format(blocker->tie, id);
         alarm_set(ret, ALARM_QUEUE_STALLED, row->queue,
                   "job %s has blocked the later jobs with its unique key since %s; see \"chronos "
@@ -389,7 +420,7 @@ bool queue_health_alarm(struct replica *r, const struct history_row *row, struct
                   since, ready, ready == 1 ? " is" : "s are", q ? q->running : 0);
     }
     (void) snprintf(ret->queue, sizeof(ret->queue), "%s", row->queue);
-    return true;
+    return since_ms;
 }
 
 static void alarms(struct replica *r, const struct alarm_sink *out) {
@@ -403,7 +434,9 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
         return;
     count = history_sorted(history_of(r), rows);
     for (size_t i = 0; i < count; i++) {
-        if (queue_health_alarm(r, rows[i], &x))
+        if (queue_health_failing(r, rows[i], &x) != 0)
+            alarm_emit(out, &x);
+        if (queue_health_stalled(r, rows[i], &x) != 0)
             alarm_emit(out, &x);
         else if (queue_health_is_undecided(rows[i]))
             alarm_emit_unknown(out, ALARM_QUEUE_STALLED, rows[i]->queue);

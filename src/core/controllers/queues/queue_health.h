@@ -1,11 +1,11 @@
-/* Decides whether a task is failing, and whether a queue is stalled. Every node does so, and a new
+/* Decides whether work is failing, and whether a queue is stalled. Every node does so, and a new
  * leader therefore continues with the same alarms. Thread: the loop. */
 #pragma once
 
 #include "core/controllers/queues/history.h"
 #include "lib/diagnosis/alarm.h"
 
-/* Adds the outcome of a job to the health of its task. */
+/* Adds the outcome of a job to the health of its task, or of the other jobs of its queue. */
 void queue_health_count(struct task_health *x, bool failed, int64_t now_ms);
 /* Adds a failed attempt that will be retried. It counts as a failure only during an outage, in
  * which several jobs have failed an attempt and none has completed for minutes. */
@@ -15,13 +15,15 @@ void queue_health_count_retry(struct task_health *x, bool is_first, int64_t now_
 void queue_health_close(struct task_health *x, uint32_t count, int64_t failed_ms,
                         bool is_dismissal);
 
-/* Returns the timestamp since which the task or queue of @row is unhealthy, or 0 if it is not. */
-int64_t queue_health_since_ms(struct replica *r, const struct history_row *row);
+/* These set *ret and return the timestamp since which the jobs of @row are failing, or since which
+ * its queue is stalled. They return 0 if that is not so. */
+int64_t queue_health_failing(struct replica *r, const struct history_row *row, struct alarm *ret);
+int64_t queue_health_stalled(struct replica *r, const struct history_row *row, struct alarm *ret);
 /* Returns true if @row has an old backlog that this node has not watched long enough to judge. */
 bool queue_health_is_undecided(const struct history_row *row);
 /* Returns Queue.scaling for @q. */
 bool queue_health_is_scaling(struct replica *r, const struct fsm_queue *q);
 /* Returns true if the workers for the ready job @j start on demand, and are not overdue. */
 bool queue_health_expects_worker(struct replica *r, const struct fsm_job *j);
-/* Sets *ret and returns true if the task or queue of @row is unhealthy. */
-bool queue_health_alarm(struct replica *r, const struct history_row *row, struct alarm *ret);
+/* Returns GetClusterStatusResponse.scaling. */
+bool queue_health_all_scaling(struct replica *r);

@@ -560,6 +560,12 @@ static bool describe_host(const struct fsm_worker *w, struct arena *a,
     return true;
 }
 
+bool leases_is_alive(struct replica *r, const struct fsm_worker *w) {
+    return !w->lost && w->registered_index >= fsm_begun_index(replica_fsm(r)) &&
+           (!replica_is_leader(r) || (leases_hold(r, w->id, w->incarnation) &&
+                                      !leases_silent(r, w, (int64_t) (lease_ns(r) / NS_PER_MS))));
+}
+
 static bool leases_status(struct replica *r, struct arena *a,
                           Chronos__V1__GetClusterStatusResponse *s) {
     size_t count = 0;
@@ -582,10 +588,7 @@ static bool leases_status(struct replica *r, struct arena *a,
         st->slots = w->slots;
         st->running = w->running;
         st->last_heartbeat_ms = age_ms(r, w->id);
-        st->is_alive =
-            !w->lost && w->registered_index >= fsm_begun_index(replica_fsm(r)) &&
-            (!replica_is_leader(r) || (leases_hold(r, w->id, w->incarnation) &&
-                                       !leases_silent(r, w, (int64_t) (lease_ns(r) / NS_PER_MS))));
+        st->is_alive = leases_is_alive(r, w);
         st->state = (char *) (uintptr_t) leases_state(r, w);
         st->trouble = (char *) (uintptr_t) (trouble ? trouble : "");
         st->silent_since_ms = w->silent_since_ms;

@@ -34,6 +34,7 @@ bool leases_cron_held(struct replica *r, const struct fsm_worker *w);
  * jobs, and "awaited" that it has not registered since a restore. Only the leader knows that a
  * worker is held off or has started draining without an operator's request. */
 const char *leases_state(struct replica *r, const struct fsm_worker *w);
+bool leases_is_alive(struct replica *r, const struct fsm_worker *w);
 /* On the leader of a restored cluster, returns the highest job number that may still be running on
  * a worker of the old cluster, assigned after the backup was taken. Returns 0 if no such job can be
  * running. */

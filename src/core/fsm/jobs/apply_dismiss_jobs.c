@@ -1,7 +1,7 @@
 /* DismissJobs: removes failed jobs from the open failures.
  *
  * Only the mark in the record changes. Retention and dependents are not affected, and the job can
- * still be retried. The observer of transitions is notified, for the health of tasks, and so is the
+ * still be retried. The observer of transitions is notified, for the health of work, and so is the
  * schedule of a run with its own values. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/schedules/schedules_shared.h"
@@ -15,8 +15,8 @@ static void tell_observer(struct fsm *f, const struct apply *a, const struct rec
     const uint32_t count = rec->batch.len > 0 ? fsm_batch_of(rec).failed : 1;
     char queue[FSM_QUEUE_BYTES_MAX + 1] = "";
 
-    if (!f->tally.observe || task.len == 0 || name.len == 0 || count == 0 ||
-        !record_is_open_failure(rec))
+    if (!f->tally.observe || name.len == 0 || count == 0 || !record_is_open_failure(rec) ||
+        (task.len == 0 && (rec->batch.len > 0 || record_job_schedule(rec) != 0)))
         return;
     memcpy(queue, name.data, name.len);
     f->tally.observe(f->tally.observer,
@@ -31,7 +31,7 @@ static void tell_observer(struct fsm *f, const struct apply *a, const struct rec
 int jobs_close_failure(struct fsm *f, struct apply *a, const struct record_job *rec,
                        bool by_newer_job) {
     tell_observer(f, a, rec, by_newer_job);
-    return schedules_close_failure(f, a, rec);
+    return schedules_close_failure(f, a, rec, by_newer_job);
 }
 
 int apply_dismiss_jobs(struct fsm *f, struct apply *a, const void *item, struct slice raw,

@@ -58,7 +58,7 @@ static int drop(struct fsm *f, struct apply *a, uint64_t seq, const struct weigh
     if (r == 0)
         r = batch_drop_slots(f, seq, members);
     if (r == 0)
-        r = schedules_close_failure(f, a, &j->rec);
+        r = schedules_close_failure(f, a, &j->rec, /* by_newer_job= */ false);
     return r == 0 && j->rec.input_bytes > 0 ? large_input_drop(f, seq) : r;
 }
 

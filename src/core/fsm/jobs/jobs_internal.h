@@ -40,10 +40,6 @@ void jobs_began_not(const struct fsm *f, struct record_job *rec);
 int jobs_put_ended(struct fsm *f, const struct record_job *rec,
                    struct overlay_entry *e) _must_check_;
 
-/* Writes the record of an unfinished job without a transition or an event. */
-int jobs_put_unfinished(struct fsm *f, const struct record_job *rec,
-                        struct overlay_entry *e) _must_check_;
-
 /* ---- unique.c -------------------- */
 
 struct unique_key {

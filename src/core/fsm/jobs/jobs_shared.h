@@ -42,6 +42,9 @@ int jobs_move(struct fsm *f, struct apply *a, struct fsm_job *j,
 /* Resets the start time of an attempt that its worker never started and will start now. Emits no
  * event. */
 int jobs_start_anew(struct fsm *f, struct apply *a, struct fsm_job *j) _must_check_;
+/* Writes the record of an unfinished job without a transition or an event. */
+int jobs_put_unfinished(struct fsm *f, const struct record_job *rec,
+                        struct overlay_entry *e) _must_check_;
 /* Reads the record of a job that is not in memory. Returns 0, STORE_NOT_FOUND or a negative
  * error. */
 int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq,

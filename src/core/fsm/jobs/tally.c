@@ -158,6 +158,7 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
                              .backlog = fsm_backlog_of(j),
                              .event = event,
                              .attempt = rec->attempt,
+                             .of_schedule = record_job_schedule(rec) != 0,
                              .took_ms = MAX(event == JOB_EVENT_ASSIGN ? wait_ms : run_ms, 0)});
     if (!f->tally.counts)
         return;

@@ -72,9 +72,10 @@ struct fsm_transition {
     const struct fsm_backlog *backlog;
     enum job_event event;
     uint32_t attempt; /* the job's latest attempt */
+    bool of_schedule; /* the job belongs to a run of a schedule, or retries one */
     /* For JOB_EVENT_ASSIGN, how long the job was ready. At the end of an attempt, its duration. */
     int64_t took_ms;
-    /* If not 0, that many failures of a task at `at_ms` are no longer open. `event` is SUBMIT if a
+    /* If not 0, that many failures at `at_ms` are no longer open. `event` is SUBMIT if a
      * newer job stands for them, or CANCEL. Of the rest, only `index` and `backlog->hash` are set.
      */
     uint32_t dismissed;

@@ -20,12 +20,15 @@ const struct fsm_rollup *fsm_rollups(const struct fsm *f) {
 }
 
 static struct fsm_rollup view_of(const struct record_notice *x) {
-    uint64_t hash = XXH3_64bits_withSeed(
-        x->queue.data, x->queue.len, (uint64_t) (uint32_t) x->event << 32 | (uint32_t) x->state);
+    const uint64_t task =
+        XXH3_64bits_withSeed(x->task.data, x->task.len, XXH3_64bits(x->queue.data, x->queue.len));
+    const uint64_t kind = (uint64_t) (uint32_t) x->event << 32 | (uint32_t) x->state;
 
-    return (struct fsm_rollup){.subject = XXH3_64bits_withSeed(x->task.data, x->task.len, hash) | 1,
+    return (struct fsm_rollup){.subject = (task ^ kind << 1) | 1,
                                .since_ms = x->rollup_since_ms,
-                               .has_sent = x->rollup_has_sent};
+                               .has_sent = x->rollup_has_sent,
+                               .task = task,
+                               .last_index = x->rollup_last_index};
 }
 
 /* Opens the record of @slot. If it does not exist, @ret is zero-filled. */
@@ -84,24 +87,36 @@ int rollups_add(struct fsm *f, const struct apply *a, const struct record_notice
     }
     next.rollup_since_ms = e->exists ? old.rollup_since_ms : a->now_ms - f->clock_steps_ms;
     next.rollup_has_sent = old.rollup_has_sent;
+    next.rollup_last_index = f->feature_level >= FSM_VERDICT_LEVEL ? a->index : 0;
     r = put_slot(f, slot, &next, e);
     return r < 0 ? r : 1;
 }
 
 int rollups_close(struct fsm *f, struct apply *a, const struct item_settle *s,
                   struct fsm_result *res) {
+    const struct fsm_rollup *all = f->notify.rollups;
     size_t slot = s->rollup - 1;
     struct notify_rule rule;
     struct overlay_entry *e;
     struct record_notice x, next;
-    int r;
+    int r = 0;
 
-    if (slot >= FSM_ROLLUPS_MAX || f->notify.rollups[slot].subject == 0 ||
-        f->notify.rollups[slot].since_ms != s->rollup_since_ms) {
+    if (slot >= FSM_ROLLUPS_MAX || all[slot].subject == 0 ||
+        all[slot].since_ms != s->rollup_since_ms) {
         res->code = FSM_STALE;
         return 0;
     }
-    r = open_slot(f, slot, &x, &e);
+    /* The task's older events go first, so that its last notification is the latest news. The
+     * recursion is bounded by the kinds of events. */
+    for (size_t i = 0; r == 0 && i < FSM_ROLLUPS_MAX; i++)
+        if (all[i].task == all[slot].task && all[i].last_index > 0 &&
+            all[i].last_index < all[slot].last_index)
+            r = rollups_close(f, a,
+                              &(struct item_settle){.rollup = (uint32_t) i + 1,
+                                                    .rollup_since_ms = all[i].since_ms},
+                              res);
+    if (r == 0)
+        r = open_slot(f, slot, &x, &e);
     if (r < 0 || !e->exists)
         return r < 0 ? r : ERR_CORRUPT;
     if (x.job_seq == 0) {
@@ -144,7 +159,5 @@ int rollups_load(struct fsm *f, struct slice key, struct slice value) {
 bool rollups_match(const struct fsm *f, struct slice key, struct slice value) {
     struct fsm_rollup d;
 
-    return decode(key, value, &d) && f->notify.rollups[key.data[1]].subject == d.subject &&
-           f->notify.rollups[key.data[1]].since_ms == d.since_ms &&
-           f->notify.rollups[key.data[1]].has_sent == d.has_sent;
+    return decode(key, value, &d) && memcmp(&f->notify.rollups[key.data[1]], &d, sizeof(d)) == 0;
 }

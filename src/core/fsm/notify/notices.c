@@ -150,14 +150,16 @@ int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct
     if (rec->state == (int32_t) S_COMPLETED && was_broken)
         events |= BIT(FIXED);
     x = notice_of_job(f, seq, rec);
-    r = notices_rule(f, a, x.queue, (struct slice){0}, &rule);
+    r = notices_rule(f, a, x.queue, rec->schedule_rule, &rule);
     if (r < 0)
         return r;
     x.event = notices_pick(&rule, events);
     if (x.event == 0 || notify_rule_names(&rule, "none"))
         return 0;
-    /* The rule of a deleted schedule may have kept the output from these recipients. */
-    x.output = record_job_schedule(rec) == 0 ? fsm_notice_last_lines(x.output) : (struct slice){0};
+    /* An unknown rule of a deleted schedule may have kept the output from these recipients. */
+    x.output = record_job_schedule(rec) == 0 || rec->schedule_rule.len > 0
+                   ? fsm_notice_last_lines(x.output)
+                   : (struct slice){0};
     /* The job's own message names an upstream job, which may belong to another team. */
     if (f->feature_level >= FSM_WHOLE_RUN_LEVEL && rec->state == (int32_t) S_CANCELLED &&
         rec->after.len > 0 && !rec->after_met && x.message.len > 0)

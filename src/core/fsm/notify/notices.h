@@ -94,9 +94,11 @@ struct fsm_notifier {
 
 /* The in-memory part of a rollup, which collects the events of one task (notice_rollup.c). */
 struct fsm_rollup {
-    uint64_t subject; /* a hash of the queue, task, event and job state; 0 if the slot is free */
-    int64_t since_ms; /* the start of the current period, minus the sum of all clock steps */
-    int64_t has_sent; /* nonzero if an earlier period has caused a notification */
+    uint64_t subject;    /* a hash of the queue, task, event and job state; 0 if the slot is free */
+    int64_t since_ms;    /* the start of the current period, minus the sum of all clock steps */
+    int64_t has_sent;    /* nonzero if an earlier period has caused a notification */
+    uint64_t task;       /* a hash of the queue and the task */
+    uint64_t last_index; /* from level 7 on, the log index of the period's newest event, or 0 */
 };
 
 /* Returns all FSM_ROLLUPS_MAX slots. */

@@ -3,6 +3,7 @@
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/calendars/calendars_shared.h"
+#include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/store.h"
 
 #include <inttypes.h>
@@ -34,6 +35,21 @@ static int drop_records(struct fsm *f, struct apply *a) {
         r = drop(f, a, record_name_key('i', w->rec.name, key));
     if (r == 0)
         r = drop(f, a, record_schedule_key(w->rec.seq, seq_key));
+    return r;
+}
+
+/* Leaves the notification rule with the open runs, which will report their own outcomes. */
+static int hand_down_rule(struct fsm *f, struct apply *a) {
+    int r = 0;
+
+    for (size_t i = 0; r == 0 && i < f->work->open_count; i++) {
+        struct overlay_entry *e;
+        struct record_job rec;
+
+        r = jobs_load(f, a, seqmap_get(&f->jobs, f->work->open[i]), &rec, &e);
+        if (r == 0 && notices_copy_rule(f, &rec))
+            r = jobs_put_unfinished(f, &rec, e);
+    }
     return r;
 }
 
@@ -75,6 +91,8 @@ int apply_delete_schedule(struct fsm *f, struct apply *a, const void *item, stru
         r = schedule_cancel_runs(f, a, false);
     if (r == 0 && f->feature_level >= FSM_RUNS_LEVEL)
         r = each_report_failures(f, a);
+    if (r == 0)
+        r = hand_down_rule(f, a);
     if (r == 0)
         r = drop_records(f, a);
     if (r == 0)

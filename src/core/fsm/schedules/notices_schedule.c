@@ -144,8 +144,9 @@ static int32_t event_of(const struct fsm *f, const struct notify_rule *rule,
          is_last_failure(rec, c)))
         events |= BIT(BROKEN);
     /* A rule may ask only for recoveries, so report one even if the failure was not reported. */
-    if (!is_failing(c) && (reported || count_failures(rec, rec->consecutive_failures,
-                                                      rec->stall != 0) >= rule->after))
+    if (!is_failing(c) &&
+        (reported || rec->recovery_due ||
+         count_failures(rec, rec->consecutive_failures, rec->stall != 0) >= rule->after))
         events |= BIT(FIXED);
     return notices_pick(rule, events);
 }
@@ -303,7 +304,22 @@ int notices_health(struct fsm *f, struct apply *a, const struct health_change *c
     }
     if (f->feature_level >= FSM_STALL_LEVEL)
         rec->report = !is_failing(c) ? REPORT_NONE : reported ? REPORT_SENT : REPORT_PENDING;
+    rec->recovery_due = rec->recovery_due && is_failing(c);
     return MIN(r, 0);
+}
+
+bool notices_copy_rule(const struct fsm *f, struct record_job *rec) {
+    const struct record_schedule *s = &f->work->rec;
+    const struct slice rule = schedule_spec_of(s->spec).notify;
+    struct wire_reader fields = wire_reader_of(s->spec);
+    bool has_queue = !s->workflow && slice_equal(s->queue, rec->queue); /* see read_owner() */
+    struct record_step step;
+
+    while (s->workflow && !has_queue && record_next_step(&fields, &step, NULL) == 0)
+        has_queue = slice_equal(record_spec_queue(step.job), rec->queue);
+    if (has_queue && f->feature_level >= FSM_VERDICT_LEVEL && fsm_notify_rule_ok(rule))
+        rec->schedule_rule = rule;
+    return rec->schedule_rule.len > 0;
 }
 
 /* ---- failures that have not been reported yet ------------------------------------------------ */

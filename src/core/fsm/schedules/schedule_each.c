@@ -200,8 +200,10 @@ int each_report_failures(struct fsm *f, struct apply *a) {
     while (r >= 0 && next_tick(&ticks, &t) == 0)
         for (uint64_t seq = t.first; r >= 0 && t.bad > 0 && seq < t.first + t.count; seq++)
             if (!seqmap_get(&f->jobs, seq) && (r = jobs_read_ended(f, a, seq, &rec)) == 0 &&
-                record_is_open_failure(&rec) && (r = jobs_open_ended(f, a, seq, &rec, &e)) == 0)
+                record_is_open_failure(&rec) && (r = jobs_open_ended(f, a, seq, &rec, &e)) == 0) {
+                (void) notices_copy_rule(f, &rec);
                 r = notices_job_ended(f, a, seq, &rec);
+            }
     return MIN(r, 0);
 }
 

@@ -548,7 +548,17 @@ void health_open_failure(struct fsm *f, const struct record_job *rec) {
         f->work->rec.open_failures_since_ms = MAX(rec->finished_at_ms, (int64_t) 1);
 }
 
-int schedules_close_failure(struct fsm *f, struct apply *a, const struct record_job *rec) {
+int health_report_closed(struct fsm *f, struct apply *a) {
+    const struct health_change c = health_unchanged(f, HEALTH_RETRIED);
+
+    if (f->feature_level < FSM_VERDICT_LEVEL || f->work->rec.open_failures > 0)
+        return 0;
+    f->work->rec.recovery_due = true;
+    return notices_health(f, a, &c);
+}
+
+int schedules_close_failure(struct fsm *f, struct apply *a, const struct record_job *rec,
+                            bool by_newer_job) {
     struct fsm_schedule *s = rec->own_values && record_is_open_failure(rec)
                                  ? u64map_get(&f->schedules, record_job_schedule(rec))
                                  : NULL;
@@ -559,7 +569,8 @@ int schedules_close_failure(struct fsm *f, struct apply *a, const struct record_
     ASSERT(f->work->rec.open_failures > 0);
     if (--f->work->rec.open_failures == 0)
         f->work->rec.open_failures_since_ms = 0;
-    return schedule_store(f, a, FSM_SCHEDULE_STATE);
+    r = by_newer_job ? 0 : health_report_closed(f, a);
+    return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
 }
 
 /* ---- ticks that did not run ------------------------------------------------------------------ */

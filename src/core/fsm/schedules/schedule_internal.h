@@ -284,7 +284,7 @@ enum health_kind {
     HEALTH_FAILED,     /* a run failed; the first failure marks the schedule as failing */
     HEALTH_FIXED,      /* a run completed, so the schedule has recovered */
     HEALTH_ENDED,      /* a run completed or was cancelled, and the health is unchanged */
-    HEALTH_RETRIED,    /* a manual retry has finished, and only single_run is reported */
+    HEALTH_RETRIED,    /* a retry has finished, or an open failure was closed */
     HEALTH_MISSED,     /* ticks that should have run did not */
     HEALTH_LATE,       /* a run missed its start or finish deadline */
     HEALTH_LONG,       /* a run is taking too long */
@@ -320,6 +320,8 @@ bool health_last_failed(const struct fsm *f, size_t skip, struct fsm_run *ret);
 /* Queues the notifications for @c (notices_schedule.c). f->work->rec must still have the old
  * health. */
 int notices_health(struct fsm *f, struct apply *a, const struct health_change *c) _must_check_;
+/* Copies the rule of f->work to its job @rec if it applies. Returns true if @rec has a rule. */
+bool notices_copy_rule(const struct fsm *f, struct record_job *rec);
 /* Reports the current failure of f->work if that is still pending and its rule now asks for it. */
 int notices_unreported(struct fsm *f, struct apply *a) _must_check_;
 /* Updates the health of f->work after the job @rec has finished one of its runs. */
@@ -331,6 +333,8 @@ int health_retry_completed(struct fsm *f, struct apply *a, const struct record_j
                            uint64_t job_seq, bool *ret_run_completed) _must_check_;
 /* Counts the job @rec of f->work, which has just finished, if it has failed with its own values. */
 void health_open_failure(struct fsm *f, const struct record_job *rec);
+/* Reports the recovery, now or when it is complete, after a failure was closed without a result. */
+int health_report_closed(struct fsm *f, struct apply *a) _must_check_;
 /* Reports the end of the retry @rec if it is news that the schedule's state does not reflect. */
 int health_report_retry(struct fsm *f, struct apply *a, const struct record_job *rec,
                         uint64_t job_seq) _must_check_;

@@ -139,6 +139,9 @@ int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_jo
         r = health_retry_completed(f, a, rec, job_seq, &run_completed);
     if (r == 0 && (run_completed || rec->state == (int32_t) S_FAILED))
         r = health_report_retry(f, a, rec, job_seq);
+    if (r == 0 && rec->state == (int32_t) S_CANCELLED && rec->own_values &&
+        health_run_state(&f->work->rec, rec->again_job) == S_FAILED)
+        r = health_report_closed(f, a);
     if (r == 0 && run_completed && !rec->skip_dependents && f->feature_level >= FSM_ADMISSION_LEVEL)
         r = follow_run_retried(f, a, rec, job_seq);
     if (r == 0 && rec->open_run)

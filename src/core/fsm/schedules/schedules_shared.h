@@ -24,9 +24,10 @@ int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_jo
 int schedules_run_began(struct fsm *f, struct apply *a, const struct record_job *rec,
                         uint64_t job_seq) _must_check_;
 /* Updates the health of its schedule if @rec is about to stop being an open failure
- * (schedule_health.c). No schedule may be loaded. */
-int schedules_close_failure(struct fsm *f, struct apply *a,
-                            const struct record_job *rec) _must_check_;
+ * (schedule_health.c). A retry or rerun (@by_newer_job) will report its own outcome. No schedule
+ * may be loaded. */
+int schedules_close_failure(struct fsm *f, struct apply *a, const struct record_job *rec,
+                            bool by_newer_job) _must_check_;
 
 /* ---- schedule_boot.c -------------------- */
 

@@ -14,7 +14,6 @@
 #include "server/api/api_impl.h"
 
 #include "chronos/generated/field_numbers.h"
-#include "chronos/v1/cluster_service.pb-c.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -405,15 +404,11 @@ static void hide_calendar_alarms(struct api_call *call, Chronos__V1__GetClusterS
     s->n_active_alarms = kept;
 }
 
-struct bytes *redact_status(struct api_call *call, struct slice status, struct arena *arena) {
-    Chronos__V1__GetClusterStatusResponse *s =
-        chronos__v1__get_cluster_status_response__unpack(arena_pb(arena), status.len, status.data);
-
-    if (!s || !alarms_upgrade(s, replica_wall(call->api->replica).ms, arena))
-        return NULL;
+bool redact_status(struct api_call *call, Chronos__V1__GetClusterStatusResponse *s,
+                   struct arena *arena) {
     if (!is_scoped(call))
-        return api_pack(&s->base);
+        return true;
     hide_foreign_alarms(call, s);
     hide_calendar_alarms(call, s);
-    return alarms_hide_jobs(s, arena) ? api_pack(&s->base) : NULL;
+    return alarms_hide_jobs(s, arena);
 }

@@ -9,6 +9,7 @@
 #include "base/arena.h"
 #include "server/api/api_call.h"
 
+#include "chronos/v1/cluster_service.pb-c.h"
 #include "chronos/v1/schedule.pb-c.h"
 
 struct record_job;
@@ -37,8 +38,7 @@ void redact_tick(struct api_call *call, Chronos__V1__TickOutcome *tick);
 const char *redact_job_ids(struct api_call *call, const char *text, struct arena *arena);
 const char *redact_schedule_names(struct api_call *call, const char *text, struct arena *arena);
 
-/* Returns a copy of the encoded GetClusterStatusResponse @status, which may come from an older
- * leader, with structured alarms. A scoped token gets only those of its scope and of the whole
- * cluster, and they name no job and no requirement of a job. Returns NULL if memory is exhausted.
- */
-struct bytes *redact_status(struct api_call *call, struct slice status, struct arena *arena);
+/* Leaves a scoped token only the alarms of its scope and of the whole cluster, and removes jobs and
+ * their requirements from them. Returns false if memory is exhausted. */
+bool redact_status(struct api_call *call, Chronos__V1__GetClusterStatusResponse *s,
+                   struct arena *arena) _must_check_;

@@ -1,10 +1,8 @@
-/* ClusterService: status and log entries, encoded by the node layer, carried as they are.
+/* ClusterService: the status and the log entries, which the node layer encodes.
  * Thread: the loop's. */
-#include "server/api/api_impl.h"
-
+#include "server/api/access/access.h"
 #include "server/api/access/redact.h"
-
-#include "chronos/v1/cluster_service.pb-c.h"
+#include "server/api/schedules/schedule_rpc.h"
 
 /* Returns false if the call has ended. */
 static bool resume(struct api_call *call, enum replica_status status) {
@@ -15,11 +13,25 @@ static bool resume(struct api_call *call, enum replica_status status) {
     return status == REPLICA_OK;
 }
 
+/* The status may come from an older leader. The verdict is last, because it depends on the scope.
+ */
 static void on_status(void *arg, enum replica_status status, struct slice bytes) {
     struct api_call *call = arg;
+    struct arena *arena = &call->api->scratch;
+    Chronos__V1__GetClusterStatusResponse *s;
+    struct verdict v;
+    bool ok;
 
-    if (resume(call, status))
-        api_reply(call, redact_status(call, bytes, &call->api->scratch));
+    if (!resume(call, status))
+        return;
+    s = chronos__v1__get_cluster_status_response__unpack(arena_pb(arena), bytes.len, bytes.data);
+    ok = s && alarms_upgrade(s, replica_wall(call->api->replica).ms, arena) &&
+         redact_status(call, s, arena);
+    if (ok && call->with_verdict)
+        verdict_attach(&v, s);
+    if (ok && s->verdict && s->leader_id != 0)
+        schedule_rpc_verdict(call->api->replica, access_token(call), &v);
+    api_reply(call, ok ? api_pack(&s->base) : NULL);
 }
 
 static void on_entries(void *arg, enum replica_status status, struct slice bytes) {
@@ -29,9 +41,11 @@ static void on_entries(void *arg, enum replica_status status, struct slice bytes
 
 void handle_get_cluster_status(struct api_call *call, void *request) {
     const Chronos__V1__GetClusterStatusRequest *req = request;
-    int r = replica_cluster_status(call->api->replica, req->local_only, call->deadline, on_status,
-                                   api_wait(call));
+    int r;
 
+    call->with_verdict = req->with_verdict;
+    r = replica_cluster_status(call->api->replica, req->local_only, call->deadline, on_status,
+                               api_wait(call));
     if (r != 0)
         api_fail_unsent(call, STATUS_READ, r);
 }

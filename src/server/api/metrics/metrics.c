@@ -3,6 +3,9 @@
 
 #include "server/api/api_impl.h"
 #include "server/api/http/pages.h"
+#include "server/api/schedules/schedule_rpc.h"
+#include "core/controllers/queues/queue_health.h"
+#include "core/controllers/workers/leases.h"
 #include "core/node/controller.h"
 #include "core/node/node_metrics.h"
 #include "net/rpc/rpc_code.h"
@@ -18,7 +21,7 @@ const char *metrics_word(const ProtobufCEnumDescriptor *d, int value,
                          char ret[METRICS_WORD_BYTES]) {
     const ProtobufCEnumValue *v = protobuf_c_enum_descriptor_get_value(d, value);
     const ProtobufCEnumValue *none = protobuf_c_enum_descriptor_get_value(d, 0);
-    size_t prefix = none ? strlen(none->name) - strlen("UNSPECIFIED") : 0, n = 0;
+    size_t prefix = none ? (size_t) (strrchr(none->name, '_') + 1 - none->name) : 0, n = 0;
 
     for (const char *s = v ? v->name + prefix : "unknown"; *s && n + 1 < METRICS_WORD_BYTES; s++)
         ret[n++] = (char) (*s >= 'A' && *s <= 'Z' ? *s - 'A' + 'a' : *s);
@@ -68,6 +71,7 @@ static void put_storage(struct metrics_text *t, const struct replica_metrics *f)
 struct alarm_counts {
     uint64_t node_id;
     uint64_t own[ALARM_KINDS], all[ALARM_KINDS];
+    struct verdict verdict;
 };
 
 static void count_alarm(void *arg, const struct alarm *x) {
@@ -79,11 +83,19 @@ static void count_alarm(void *arg, const struct alarm *x) {
     kind = alarm_kind_named(x->name);
     c->all[kind]++;
     c->own[kind] += x->node_id == c->node_id;
+    verdict_add(&c->verdict, VERDICT_SOURCE(ALARMS), x->name, alarm_severity(x), 1);
 }
 
 static void put_alarms(const struct api *a, struct metrics_text *t) {
     struct alarm_counts c = {.node_id = replica_settings(a->replica)->id};
+    const struct fsm_worker *alive = fsm_worker_first(replica_fsm(a->replica));
+    struct fsm_work_pause work;
 
+    while (alive && !leases_is_alive(a->replica, alive))
+        alive = alive->next;
+    fsm_work_pause(replica_fsm(a->replica), &work);
+    verdict_init(&c.verdict, /* has_leader= */ true, work.paused ? work.reason : NULL,
+                 alive || queue_health_all_scaling(a->replica));
     replica_alarms(a->replica, &(struct alarm_sink){.take = count_alarm, .arg = &c});
     metrics_begin(t, "chronos_alarm");
     for (enum alarm_kind kind = ALARM_DEAD; kind < ALARM_KINDS; kind++)
@@ -95,6 +107,16 @@ static void put_alarms(const struct api *a, struct metrics_text *t) {
     for (enum alarm_kind kind = ALARM_DEAD; kind < ALARM_KINDS; kind++)
         if (alarm_kind_named(alarm_kind_name(kind)) == kind)
             metrics_value(t, METRICS_LABELS("name", alarm_kind_name(kind)), c.all[kind]);
+    schedule_rpc_verdict(a->replica, /* token= */ NULL, &c.verdict);
+    metrics_begin(t, "chronos_health");
+    metrics_value(t, NULL, c.verdict.message.severity - SEVERITY(INFO));
+    metrics_begin(t, "chronos_health_causes");
+    for (size_t i = 0; i < c.verdict.message.n_causes; i++) {
+        const Chronos__V1__VerdictCause *x = c.verdict.list[i];
+        const char *level = x->severity == SEVERITY(CRITICAL) ? "critical" : "warning";
+
+        metrics_value(t, METRICS_LABELS("cause", x->name, "severity", level), x->count);
+    }
 }
 
 static void put_certificates(const struct api *a, struct metrics_text *t) {

@@ -201,16 +201,20 @@ static void put_circuits(const struct api *a, const struct fsm_tally *row, const
         metrics_value(t, METRICS_LABELS("queue", queue), q->open_circuits);
 }
 
-static void put_unhealthy(const struct api *a, bool tasks, struct metrics_text *t) {
+static void put_unhealthy(const struct api *a, enum alarm_kind kind, struct metrics_text *t) {
     const struct history_row *row;
+    struct alarm x;
 
     for (size_t pos = 0; (row = history_next(history_of(a->replica), &pos));) {
-        const int64_t since_ms = queue_health_since_ms(a->replica, row);
+        const int64_t since_ms = kind == ALARM_QUEUE_STALLED
+                                     ? queue_health_stalled(a->replica, row, &x)
+                                     : queue_health_failing(a->replica, row, &x);
 
-        if (since_ms != 0 && tasks == (row->task[0] != '\0'))
-            metrics_ms(
-                t, tasks ? METRICS_LABELS(TASK_PAIRS(row)) : METRICS_LABELS("queue", row->queue),
-                since_ms);
+        if (since_ms != 0 && x.kind == kind)
+            metrics_ms(t,
+                       row->task[0] ? METRICS_LABELS(TASK_PAIRS(row))
+                                    : METRICS_LABELS("queue", row->queue),
+                       since_ms);
     }
 }
 
@@ -231,9 +235,11 @@ static void put_present(const struct api *a, struct metrics_text *t) {
     metrics_begin(t, "chronos_queue_open_circuits");
     each(a, t, put_circuits);
     metrics_begin(t, "chronos_queue_stalled_since_timestamp_seconds");
-    put_unhealthy(a, /* tasks= */ false, t);
+    put_unhealthy(a, ALARM_QUEUE_STALLED, t);
+    metrics_begin(t, "chronos_queue_failing_since_timestamp_seconds");
+    put_unhealthy(a, ALARM_QUEUE_FAILING, t);
     metrics_begin(t, "chronos_task_failing_since_timestamp_seconds");
-    put_unhealthy(a, /* tasks= */ true, t);
+    put_unhealthy(a, ALARM_TASK_FAILING, t);
     metrics_begin(t, "chronos_jobs_kept");
     for (size_t i = 0; i < ARRAY_LEN(ended); i++)
         metrics_value(t,

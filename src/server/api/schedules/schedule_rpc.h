@@ -17,6 +17,7 @@
  * Thread: the loop's. */
 #pragma once
 
+#include "lib/diagnosis/verdict.h"
 #include "lib/schedule/cron_entry.h"
 #include "lib/schedule/schedule_owner.h"
 #include "server/api/api_impl.h"
@@ -124,6 +125,8 @@ int schedule_rpc_view_run(struct api_call *call, const Chronos__Internal__V1__Sc
 int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s,
                              const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
                              Chronos__V1__Schedule *out) _must_check_;
+/* Adds the unhealthy schedules that @token, which may be NULL, can see to @v. */
+void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, struct verdict *v);
 /* If the job @job_seq is unfinished and is not running on a reachable worker, stores a sentence
  * with the reason in *ret, in the API's scratch arena. Returns 0 or a negative error. */
 int schedule_rpc_waiting_reason(struct api_call *call, uint64_t job_seq, char **ret) _must_check_;

@@ -8,10 +8,12 @@
 #include "server/api/access/access.h"
 #include "server/api/jobs/explain.h"
 #include "server/api/jobs/placement_warning.h"
+#include "server/api/metrics/metrics.h"
 
 #include <errno.h>
 
 #define RECORD_ARENA_BYTES_MAX (8UL * 1024 * 1024)
+#define VERDICT_READS_MAX 5000 /* records that are read for the verdict of a scoped token */
 /* These two bound the time that the search for a shared tick takes on the loop. */
 #define ANCESTORS_MAX 32
 #define SEARCH_STEPS_MAX 20000
@@ -103,6 +105,41 @@ int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s
             waiting = rec->open_runs[i];
     }
     return schedule_rpc_waiting_reason(call, waiting, &out->waiting_reason);
+}
+
+void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, struct verdict *v) {
+    const struct overdue_rule rule = overdue_rule_of(r);
+    const bool scans_all = overdue_is_possible(&rule);
+    _cleanup_(arena_done) struct arena arena = {0};
+    uint64_t counts[UINT8_MAX + 1] = {0};
+    struct fsm *f = replica_fsm(r);
+    size_t pos = 0, reads = 0;
+
+    arena_init(&arena, RECORD_ARENA_BYTES_MAX);
+    for (const struct fsm_schedule *s = scans_all ? fsm_schedule_first(f)
+                                                  : fsm_schedule_next_unwell(f, &pos);
+         s; s = scans_all ? s->next : fsm_schedule_next_unwell(f, &pos)) {
+        const struct overdue overdue = scans_all ? overdue_of(&rule, s) : (struct overdue){0};
+        const uint8_t reason = overdue.since_ms != 0 ? (uint8_t) overdue.reason : s->health;
+        Chronos__Internal__V1__ScheduleRecord *rec;
+
+        arena_clear(&arena);
+        if (reason == 0 || !access_is_scoped(token))
+            counts[reason]++;
+        else if (++reads <= VERDICT_READS_MAX && fsm_read_schedule(f, s->seq, &arena, &rec) == 0)
+            counts[reason] += access_sees_schedule(token, rec);
+        else
+            verdict_add(v, VERDICT_SOURCE(SCHEDULES), "schedules_unchecked", SEVERITY(WARNING), 1);
+    }
+    for (int i = 1; i <= UINT8_MAX; i++) {
+        const int status = (int) health_status((Chronos__V1__HealthReason) i);
+        char name[sizeof("schedule_") + METRICS_WORD_BYTES] = "schedule_";
+
+        if (counts[i] == 0)
+            continue;
+        metrics_word(&chronos__v1__health_reason__descriptor, i, name + strlen(name));
+        verdict_add(v, VERDICT_SOURCE(SCHEDULES), name, SEVERITY(INFO) + status, counts[i]);
+    }
 }
 
 char *schedule_rpc_placement_warning(struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {

@@ -64,6 +64,7 @@ static const struct alarm_case {
     [ALARM_TASK_SHARED] = {"task_shared", .subject = "task x in queue q", .queue = "q"},
     [ALARM_SECRET_KEY_FIPS] = {"secret_key", .subject = "node 1"},
     [ALARM_RATE_KEYS_FULL] = {"rate_keys_full", .subject = ""},
+    [ALARM_QUEUE_FAILING] = {"queue_failing", .subject = "queue x", .queue = "x"},
 };
 
 static struct api_client *client;

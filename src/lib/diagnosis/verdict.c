@@ -1,0 +1,61 @@
+#include "lib/diagnosis/verdict.h"
+
+#include <stdio.h>
+#include <string.h>
+
+void verdict_add(struct verdict *v, Chronos__V1__VerdictSource source, const char *name,
+                 Chronos__V1__Severity severity, uint64_t count) {
+    size_t i = 0, at;
+
+    /* If a newer leader has too many unknown alarms, the last cause counts the rest. */
+    while (i < MIN(v->message.n_causes, VERDICT_CAUSES_MAX - 1UL) && strcmp(v->names[i], name) != 0)
+        i++;
+    if (i == v->message.n_causes) {
+        (void) snprintf(v->names[i], sizeof(v->names[i]), "%s", name);
+        chronos__v1__verdict_cause__init(&v->causes[i]);
+        v->causes[i].name = v->names[i];
+        v->causes[i].source = source;
+        v->causes[i].severity = severity;
+        for (at = v->message.n_causes++; at > 0 && v->list[at - 1]->severity < severity; at--)
+            v->list[at] = v->list[at - 1];
+        v->list[at] = &v->causes[i];
+    }
+    v->causes[i].count += count;
+    v->message.causes = v->list;
+    v->message.severity = MAX(v->message.severity, severity);
+}
+
+static void add_cluster(struct verdict *v, const char *name, Chronos__V1__Severity severity,
+                        const char *text) {
+    verdict_add(v, VERDICT_SOURCE(CLUSTER), name, severity, 1);
+    v->causes[v->message.n_causes - 1].text = (char *) (uintptr_t) text;
+}
+
+void verdict_init(struct verdict *v, bool has_leader, const char *pause_reason, bool has_workers) {
+    chronos__v1__verdict__init(&v->message);
+    v->message.severity = SEVERITY(INFO);
+    if (!has_leader) { /* the rest of the node's view may be stale */
+        add_cluster(v, "no_leader", SEVERITY(CRITICAL),
+                    "no leader: nothing can start or change until a quorum of nodes is reachable");
+        return;
+    }
+    if (pause_reason) {
+        (void) snprintf(v->paused_text, sizeof(v->paused_text), "all work is paused%s%s",
+                        pause_reason[0] ? ": " : "", pause_reason);
+        add_cluster(v, "work_paused", SEVERITY(WARNING), v->paused_text);
+    }
+    if (!has_workers)
+        add_cluster(v, "no_live_worker", SEVERITY(CRITICAL), "no worker is available to run jobs");
+}
+
+void verdict_attach(struct verdict *v, Chronos__V1__GetClusterStatusResponse *s) {
+    bool has_workers = s->scaling;
+
+    for (size_t i = 0; i < s->n_workers; i++)
+        has_workers = has_workers || s->workers[i]->is_alive;
+    verdict_init(v, s->leader_id != 0, s->work_paused ? s->work_pause_reason : NULL, has_workers);
+    for (size_t i = 0; s->leader_id != 0 && i < s->n_active_alarms; i++)
+        verdict_add(v, VERDICT_SOURCE(ALARMS), s->active_alarms[i]->name,
+                    s->active_alarms[i]->severity, 1);
+    s->verdict = &v->message;
+}
