@@ -1,0 +1,38 @@
+"""The record of a generated sequence, which the world writes and the oracle reads. Times are in seconds."""
+import dataclasses
+
+OK, WARNING, CRITICAL = range(3)
+KINDS = "command", "http", "task"  # Each kind of job has a queue of the same name.
+SCHEDULES = "minutely", "report", "payout"
+
+
+@dataclasses.dataclass
+class Outcome:
+    """An attempt, as the job itself has recorded it."""
+    time: float
+    work: str  # A kind of job or a schedule.
+    failed: bool
+
+
+@dataclasses.dataclass
+class Inspection:
+    """All views of the cluster's health at one moment, a while after the last operation."""
+    time: float
+    facts: frozenset
+    check: int  # The exit code.
+    check_text: str = ""
+    status_text: str = "Health  OK"
+    overview: int = OK
+    metric: "int | None" = OK  # chronos_health
+    alerts: dict = dataclasses.field(default_factory=dict)  # The severity of each pending or firing alert.
+    errors: list = dataclasses.field(default_factory=list)  # Without a quorum, the messages of other commands.
+    notifications: list = dataclasses.field(default_factory=list)  # All webhook bodies so far, with the key "to".
+    is_final: bool = False  # Every cause has been removed, and every failed job has been retried or dismissed.
+
+
+@dataclasses.dataclass
+class Record:
+    operations: list = dataclasses.field(default_factory=list)  # (time, text) of those that applied.
+    outcomes: list = dataclasses.field(default_factory=list)
+    inspections: list = dataclasses.field(default_factory=list)
+    invalid_commands: dict = dataclasses.field(default_factory=dict)  # The error of each invalid suggestion.
