@@ -21,7 +21,6 @@ ALLOWED = {
     "src/cli/call/schedule_calls.c": 1,
     # The result is only displayed.
     "src/cli/view/run_view.c": 1,
-    "web/src/api/api.ts": 2,
     # The detail of an audit record is a value, not a sentence.
     "src/cli/access/cmd_audit.c": 1,
     # The text comes from a job.

@@ -54,7 +54,8 @@ def form_field(x: SpecField, path: list[str], options: dict[str, str], **more: o
             "kind": "TEXTS" if x.enum and x.field.repeated else x.kind, "choices": choices,
             "limits": "; ".join(x.limits.phrases(short=True)).replace("`", "").replace("-1 (", "none ("),
             "default": "" if x.field.repeated or "option_has_no_default" in x.field.tags else x.default,
-            "submitOnly": x.submit_only, "payload": "", "notFor": (x.parent or x.field).tag("not_for").split()} | more
+            "submitOnly": x.submit_only, "payload": "", "notFor": (x.parent or x.field).tag("not_for").split(),
+            "level": x.level} | more
 
 
 def leaves(schema: Schema, message: Message) -> list[SpecField]:
@@ -69,7 +70,7 @@ def leaves(schema: Schema, message: Message) -> list[SpecField]:
 
 
 def forms(schema: Schema) -> str:
-    """Returns the inputs of the dashboard's forms, the kinds of job, and the role and label of each method."""
+    """Returns the inputs of the dashboard's forms, the kinds of job, and the role, level and label of each method."""
     job = schema.messages[PUBLIC + "JobSpec"]
     own, of_job = spec_fields(schema, "ScheduleSpec"), spec_fields(schema, "JobSpec")
     options = {x.option: x.key for x in own + of_job}
@@ -91,7 +92,7 @@ def forms(schema: Schema) -> str:
     for table, name in (("queueFields", "QueueSettings"), ("tokenFields", "CreateTokenRequest"),
                         ("notifierFields", "CreateNotifierRequest"), ("loginRuleFields", "CreateLoginRuleRequest")):
         tables[table] = [form_field(x, [], options) for x in leaves(schema, schema.messages[PUBLIC + name])]
-    access = {method.name: [method.tag("role"), method.tag("scope"), *["run"] * ("or_run" in method.tags)]
+    access = {method.name: [method.tag("role"), method.tag("scope"), method.level, *["run"] * ("or_run" in method.tags)]
               for method in schema.methods if "http" in method.tags and not method.server_streaming}
     keyed = [method.name for method in schema.methods if method.tag("write") == "keyed"]
     return "\n".join([f"/* {NOTICE} */", "import type { Field } from '../src/forms/fields';",
@@ -100,4 +101,4 @@ def forms(schema: Schema) -> str:
                       f"export const payloads: Record<string, string> = {json.dumps(payloads, indent=1)};",
                       f"export const methodLabels: Record<string, string[]> = {json.dumps(of_methods(schema))};",
                       f"export const keyedMethods: string[] = {json.dumps(keyed)};",
-                      f"export const access: Record<string, [string, string, string?]> = {json.dumps(access)};\n"])
+                      f"export const access: Record<string, [string, string, number, string?]> = {json.dumps(access)};\n"])

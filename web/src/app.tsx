@@ -20,6 +20,7 @@ import { Schedules } from './schedules/schedules';
 import { useStatusUpdates } from './ui/status';
 import { Timeline } from './schedules/timeline';
 import { ParamsDialog } from './schedules/params';
+import { PauseDialog } from './forms/pause';
 import { Empty, Heading, Notes, Questions, tellError } from './ui/ui';
 import { browserZone, keep, theme, zone } from './ui/words';
 
@@ -166,6 +167,7 @@ function App() {
       <Notes />
       <Questions />
       <ParamsDialog />
+      <PauseDialog />
     </>
   );
 }

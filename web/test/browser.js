@@ -26,11 +26,12 @@ const disabledFeatures = [
   'MediaRouter,LensOverlay,Translate,OptimizationHints,NetworkTimeServiceQuerying,AimEnabled',
 ];
 
-/* It knows no host but this one. Chromium refuses to start as root with its sandbox, and in CI the tests are root:
+/* The headless shell needs less CPU time than the whole browser. It knows no host but this one.
+ * Chromium refuses to start as root with its sandbox, and in CI the tests are root:
  * only then it is off. */
 const openChromium = () =>
   chromium.launch({
-    executablePath: browserPath(['chromium', 'chromium-browser', 'google-chrome']),
+    executablePath: browserPath(['chromium-headless-shell', 'chromium', 'chromium-browser', 'google-chrome']),
     chromiumSandbox: process.getuid() !== 0,
     args: [
       '--host-resolver-rules=MAP chronos.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',

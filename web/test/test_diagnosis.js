@@ -133,7 +133,7 @@ async function olderNode() {
     (response) => added.forEach((name) => delete response[name]),
     async () => {
       await see(why.getByText(/^broken is failing.*chronos job logs/));
-      assert.equal(await why.locator('*').count(), 0);
+      assert.equal(await why.locator(':not(a)').count(), 0);
     },
   );
 }
@@ -232,11 +232,11 @@ async function heldSchedule() {
 
 async function errors() {
   await open('jobs/nope');
-  await see(text(/^This is not a job id/));
+  await see(text(/^Job id: is not a job id/));
   const problem = (detail, field) => (route) => route.fulfill({ status: 400, json: { detail, field } });
   for (const [detail, shown, field] of [
-    ['is too long', /^The name is too long$/, 'name'],
-    ['name: there is no schedule nope', /^There is no schedule nope$/],
+    ['name: is too long', /^Name: is too long$/, 'name'],
+    ['note: this names no field', /^note: this names no field$/],
     ['GetSchedule requires the admin role', /^This action requires the admin role$/],
   ]) {
     await page.route('**/v1/GetSchedule', problem(detail, field));

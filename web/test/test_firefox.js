@@ -60,6 +60,7 @@ async function createAndRun() {
 async function findFailure() {
   await open('');
   await button('Pause: backup').click();
+  await confirm('Pause');
   await see(button('Resume: backup'));
   await page.getByRole('link', { name: 'backup', exact: true }).click();
   await see(page.getByRole('region', { name: 'End of the output' }).getByText(hostile[1]));

@@ -22,18 +22,18 @@ async function overview() {
   await runTasks('invoice', 'billing', [1, 2], (n) => n === 1 && hostile[1]);
   await runTasks('send', 'mail', [1, 2, 3, 4], (n) => `ConnectionError: 10.0.0.${n} refused`, retry);
   await page.reload();
-  await verdict('No alarms, but 1 open failure, 4 retrying');
-  assert.match(await page.locator('.areas a.bad').innerText(), /^Tasks and jobs\s+1 open failure\s+4 retrying$/);
+  await verdict('No alarms, but 1 open failure, 4 jobs retrying');
+  assert.match(await page.locator('.areas a').nth(1).innerText(), /^Tasks and jobs\s+No alarms\s+1 open failure, 4 jobs retrying$/);
   assert.match(await page.getByLabel('Largest causes').innerText(), /ConnectionError[^]*4 retrying[^]*<img[^]*1 failed/);
   assert.match(await page.getByLabel('Next runs').innerText(), /yearly\s+Closes the books/);
   await see(page.getByLabel('Throughput: 1 completed, 1 failed'));
   await inspect('overview');
 
-  // A cause that cannot be read is not reported as healthy.
+  // If the failures cannot be read, the page reports that. The verdict is the node's, and does not depend on them.
   await page.route('**/v1/ListJobs', (route) => route.fulfill({ status: 400, json: { detail: 'unreadable' } }));
   await page.reload();
   await see(text('unreadable'));
-  await verdict('Not known yet');
+  await verdict('Nothing needs attention');
   await page.unrouteAll({ behavior: 'ignoreErrors' });
 
   await create('repair', { params: [{ name: 'N', default_value: '1' }], job: { shell: 'echo "account $N"; test "$N" = 2' } });

@@ -123,7 +123,7 @@ async function ofSchedules() {
   await fill('Until', '2024-02-01T00:00');
   await twice('schedule BackfillSchedule', press('Run 1 tick'), '1 run started');
   assert.equal(await runs(), 3);
-  await twice('acts PauseSchedule', press('Pause'), 'run is paused');
+  await twice('acts PauseSchedule', press('Pause', 'Pause'), 'run is paused', press('Pause'));
   await twice('acts ResumeSchedule', press('Resume'), 'run was resumed');
   await press('Delete')();
   await twice('schedule DeleteSchedule', press('Delete schedule'), 'run was deleted');
@@ -212,8 +212,11 @@ async function ofJobs() {
   await press('Edit: one')();
   await fill(/^Max running$/, '2');
   await twice('settings SetQueue', press('Save'), 'Queue one was saved');
-  await twice('settings PauseQueue', press('Pause: one'), 'paused from the dashboard');
+  await twice('settings PauseQueue', press('Pause: one', 'Pause'), 'paused from the dashboard', press('Pause'));
   await twice('settings ResumeQueue', press('Resume: one', 'Resume'));
+  await visit('queues/member');
+  await twice('settings PauseTask', press('Pause: task task of member', 'Pause'), 'Task task is paused', press('Pause'));
+  await twice('settings ResumeTask', press('Resume: task task of member'), 'Task task was resumed');
 }
 
 async function ofAdministration() {

@@ -1,7 +1,8 @@
 #!/usr/bin/env tools/python
 """The dashboard as people use it: web/test/test_pages.js in a browser, against a real node.
 
-The other scripts in web/test cover workflows, batches, problems, queues, failures, incidents and Firefox, each on its own node.
+The other scripts in web/test cover workflows, batches, problems, queues, failures, incidents, edits, buttons and
+Firefox, each on its own node.
 
 The test is skipped without a browser, or without the npm packages of web/package.json.
 """
@@ -61,6 +62,18 @@ def test_on_call(c):
     run_script(c, "test_on_call.js")
 
 
+def test_incident(c):
+    run_script(c, "test_incident.js")
+
+
+def test_edits(c):
+    run_script(c, "test_edits.js")
+
+
+def test_buttons(c):
+    run_script(c, "test_buttons.js")
+
+
 def test_firefox(c):
     if not any(map(shutil.which, ("firefox-esr", "firefox"))):
         raise checks.Skip("Firefox is not installed")
@@ -71,10 +84,11 @@ def main():
     there = subprocess.run([str(ROOT / "web/packages.sh"), "all"], check=False)
     if there.returncode != 0:
         checks.skip_script("the npm packages of web could not be installed")
-    if not any(map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))):
+    if not any(map(shutil.which, ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"))):
         checks.skip_script("Chromium is not installed")
     checks.run(test_pages, test_workflows, test_batches, test_revisions, test_params,
-               test_diagnosis, test_queues, test_failures, test_on_call, test_firefox)
+               test_diagnosis, test_queues, test_failures, test_on_call, test_incident, test_edits, test_buttons,
+               test_firefox)
 
 
 if __name__ == "__main__":

@@ -99,7 +99,7 @@ export function Notifiers() {
           title="New notifier"
           label="Create"
           fields={notifierFields}
-          initial={{ format: 'webhook' }}
+          original={{ format: 'NOTIFIER_FORMAT_WEBHOOK' }}
           save={async (request) => {
             setSecret((await call('CreateNotifier', request)).secret);
           }}
@@ -138,7 +138,15 @@ function tokenState(t: Token): [string, Tone] {
   return t.expires_at_ms > 0 && t.expires_at_ms <= now.value ? ['expired', 'off'] : ['valid', 'ok'];
 }
 
+/* Returns false if the user's login rule forbids access that outlasts the session. */
+export function useMayGrant(): boolean {
+  const name = caller.value?.token?.login_rule ?? '';
+  const { data } = useLoad(name, async () => (name ? (await call('ListLoginRules', {})).rules : []), 0);
+  return !name || data?.find((rule) => rule.grant?.name === name)?.no_tokens === false;
+}
+
 export function Tokens() {
+  const mayGrant = useMayGrant();
   const loaded = useLoad('', () => call('ListTokens', {}), 0);
   const [isAdding, setAdding] = useState(false);
   const [secret, setSecret] = useState('');
@@ -183,7 +191,7 @@ export function Tokens() {
           </>
         )}
       </Shown>
-      {may('CreateToken') && (
+      {may('CreateToken') && mayGrant && (
         <button
           type="button"
           class="main"
@@ -199,7 +207,7 @@ export function Tokens() {
           title="New token"
           label="Create"
           fields={tokenFields}
-          initial={{ role: 'viewer' }}
+          original={{ role: 'ROLE_VIEWER' }}
           save={async (request) => {
             setSecret((await call('CreateToken', request)).token);
           }}

@@ -5,9 +5,9 @@ import { call, isScoped, may } from '../api/api';
 import { useLoad } from '../api/load';
 import { LoginRules } from './login_rules';
 import { Secrets } from './secrets';
-import { loadStatus } from '../ui/status';
+import { loadStatus, status } from '../ui/status';
 import { suggestion, Suggestions } from '../diagnosis/suggestions';
-import type { ActionKind, ClusterStatus, NodeStatus, WorkerStatus } from '../api/types';
+import type { ActionKind, BackupStatus, ClusterStatus, NodeStatus, WorkerStatus } from '../api/types';
 import { Act, ask, Command, Empty, Facts, Gauge, Heading, Shown, State, Table, tell, Time } from '../ui/ui';
 import { bytesText, elapsedText, plain, type Tone } from '../ui/words';
 
@@ -34,7 +34,9 @@ function Drain(props: {
     tell(`The drain of ${name} has ${isDraining ? 'ended' : 'started'}.`);
     props.reload();
   };
-  return may('SetDrain') ? <Act label={isDraining ? 'Undrain' : 'Drain'} about={name} act={act} /> : null;
+  return may('SetDrain') && status.value?.leader_id !== 0 ? (
+    <Act label={isDraining ? 'Undrain' : 'Drain'} about={name} act={act} />
+  ) : null;
 }
 
 /* A node does not report its host name, so the table shows those of the workers that are connected to it. */
@@ -132,7 +134,9 @@ function WorkerTable({ workers, isApplication, reload }: { workers: WorkerStatus
         Object.entries(w.labels)
           .map(([k, v]) => `${k}=${v}`)
           .join(', ') || '-',
-        <Drain name={`worker ${w.id}`} target={{ worker_id: w.id }} isDraining={w.state === 'draining'} reload={reload} />,
+        w.state !== 'lost' && (
+          <Drain name={`worker ${w.id}`} target={{ worker_id: w.id }} isDraining={w.state === 'draining'} reload={reload} />
+        ),
       ])}
     />
   );
@@ -167,6 +171,16 @@ const totalsOf = (s: ClusterStatus): [string, string][] => [
   ['Schedules', String(s.schedules)],
 ];
 
+function Backup({ of }: { of: BackupStatus | undefined }) {
+  if (!of) return <>No automatic backup is known.</>;
+  return (
+    <>
+      <Time ms={of.at_ms} />, {bytesText(of.bytes)}, on node {of.node_id}
+      <code class="variables">{plain(of.file)}</code>
+    </>
+  );
+}
+
 function Status() {
   const loaded = useLoad('', loadStatus, REFRESH_MS);
   return (
@@ -183,6 +197,8 @@ function Status() {
               rows={[
                 ...(isScoped() ? [] : totalsOf(s)),
                 ['Paused since', s.work_paused && <Time ms={s.work_paused_ms} exact />],
+                ['Last backup', <Backup of={s.last_backup} />],
+                ['Feature level', `${String(s.feature_level)}${s.feature_level_pending ? ', about to rise' : ''}`],
                 ['Cluster ID', <code>{s.cluster_id}</code>],
                 ['Reported by', `node ${String(s.answered_by)}, version ${s.version}`],
               ]}

@@ -1,11 +1,11 @@
 /* The login rules, which grant a role to the users or CI jobs that have certain claims. */
 import { useState } from 'preact/hooks';
 import { loginRuleFields } from '../../generated/forms';
-import { roleText, scopeText } from './admin';
-import { call } from '../api/api';
+import { roleText, scopeText, useMayGrant } from './admin';
+import { call, may } from '../api/api';
 import { useLoad } from '../api/load';
 import type { LoginRule, Methods } from '../api/types';
-import { type Field, textsOf } from '../forms/fields';
+import type { Field } from '../forms/fields';
 import { MessageDialog } from '../forms/form';
 import { Act, ask, Empty, Shown, Table, tell } from '../ui/ui';
 import { countText, elapsedText, plain, warningsText } from '../ui/words';
@@ -28,19 +28,28 @@ const fields = loginRuleFields
   })
   .sort((a, b) => Number(b.key === 'name') - Number(a.key === 'name') || Number(b.key === 'claims') - Number(a.key === 'claims'));
 
+/* Returns the request that creates @rule. The other fields of a rule only report its state, and a request cannot have them. */
+function requestOf({ grant, ...rule }: LoginRule): object {
+  const request = { ...rule, grant: { ...grant, ttl_ms: rule.ttl_ms } };
+  const only = (message: object, depth: number): object =>
+    Object.fromEntries(Object.entries(message).filter(([key]) => fields.some((f) => f.path[depth] === key)));
+  return { ...only(request, 0), grant: only(request.grant, 1) };
+}
+
 function Editor({ rule, onClose }: { rule?: LoginRule; onClose: () => void }) {
   const name = rule?.grant?.name;
   const save = async (request: Methods['CreateLoginRule'][0]): Promise<void> => {
-    const grant = { name, ...request.grant };
-    const { warning } = await call('CreateLoginRule', { ...request, grant, replace: Boolean(rule) });
-    tell(`Login rule ${grant.name ?? ''} was saved.${warningsText(warning ? [warning] : [])}`, { isError: Boolean(warning) });
+    const { warning } = await call('CreateLoginRule', { ...request, replace: Boolean(rule) });
+    tell(`Login rule ${request.grant?.name ?? ''} was saved.${warningsText(warning ? [warning] : [])}`, {
+      isError: Boolean(warning),
+    });
   };
   return (
     <MessageDialog
       title={name ? `Edit login rule ${name}` : 'New login rule'}
       label={rule ? 'Save and end its sessions' : 'Create'}
       fields={rule ? fields.filter((f) => f.key !== 'name') : fields}
-      initial={rule ? textsOf(fields, { ...rule, grant: { ...rule.grant, ttl_ms: rule.ttl_ms } }) : { role: 'viewer' }}
+      original={rule ? requestOf(rule) : { grant: { role: 'ROLE_VIEWER' } }}
       save={save}
       onClose={onClose}
     />
@@ -49,6 +58,7 @@ function Editor({ rule, onClose }: { rule?: LoginRule; onClose: () => void }) {
 
 export function LoginRules() {
   const loaded = useLoad('', async () => (await call('ListLoginRules', {})).rules, 0);
+  const mayCreate = useMayGrant() && may('CreateLoginRule');
   const [edited, edit] = useState<{ rule?: LoginRule }>();
   const remove = async (name: string, sessions: number): Promise<void> => {
     const text = `This ends ${countText(sessions, 'session')}, and cannot be undone.`;
@@ -70,15 +80,17 @@ export function LoginRules() {
         ttl_ms > 0 ? elapsedText(ttl_ms) : 'default',
         sessions,
         <>
-          <button
-            type="button"
-            aria-label={`Edit: ${grant.name}`}
-            onClick={() => {
-              edit({ rule });
-            }}
-          >
-            Edit
-          </button>
+          {mayCreate && (
+            <button
+              type="button"
+              aria-label={`Edit: ${grant.name}`}
+              onClick={() => {
+                edit({ rule });
+              }}
+            >
+              Edit
+            </button>
+          )}
           <Act label="Delete" about={grant.name} act={() => remove(grant.name, sessions)} />
         </>,
       ],
@@ -98,15 +110,17 @@ export function LoginRules() {
                 rows={rules.flatMap(row)}
               />
             )}
-            <button
-              type="button"
-              class="main"
-              onClick={() => {
-                edit({});
-              }}
-            >
-              New login rule
-            </button>
+            {mayCreate && (
+              <button
+                type="button"
+                class="main"
+                onClick={() => {
+                  edit({});
+                }}
+              >
+                New login rule
+              </button>
+            )}
           </>
         )}
       </Shown>

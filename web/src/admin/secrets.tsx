@@ -6,6 +6,7 @@ import { useLoad } from '../api/load';
 import type { Secret, SecretKey } from '../api/types';
 import { Act, ask, Command, Empty, Shown, State, Table, tell, Time } from '../ui/ui';
 import { plain } from '../ui/words';
+import { coversQueue } from '../api/rights';
 
 const REFRESH_MS = 3000;
 
@@ -137,7 +138,7 @@ export function Secrets() {
                     <Time ms={s.updated_at_ms} />
                     {s.updated_by && ` by ${s.updated_by}`}
                   </>,
-                  may('SetSecret') && (
+                  may('SetSecret') && s.queues.every(coversQueue) && (
                     <>
                       <button
                         type="button"

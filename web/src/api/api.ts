@@ -3,7 +3,7 @@
 import { signal } from '@preact/signals';
 import { access, keyedMethods, methodLabels } from '../../generated/forms';
 import { parseResponse } from './json';
-import type { Caller, LogPart, Methods } from './types';
+import type { Caller, ExtraRight, LogPart, Methods } from './types';
 import { freshKey, hashOf, record, unconfirmed } from './unconfirmed';
 
 export class ApiError extends Error {
@@ -23,6 +23,8 @@ export class UnknownOutcome extends Error {}
 /* Who looks; undefined until it is known. */
 export const caller = signal<Caller | undefined>(undefined);
 export const needsLogin = signal(false);
+/* The feature level of the cluster. Until it is known, no action is hidden because of it. */
+export const featureLevel = signal(Infinity);
 
 /* Counts the logins, so that the late rejection of a request that preceded one does not ask for another. */
 let logins = 0;
@@ -53,20 +55,16 @@ function answer(response: Response, text: string, loginsBefore: number): unknown
   throw new ApiError(status, detail ?? `The node returned HTTP status ${String(response.status)}.`, field, isInconclusive);
 }
 
-/* Returns the top-level field that a message names, for a response that does not have it as data. */
-const fieldInMessage = (message: string): string => /^([a-z_]+): /.exec(message)?.[1] ?? '';
+/* Returns the message of an error without the path of its field. */
+export const problemText = ({ message, field }: ApiError): string => (field ? message.replace(`${field}: `, '') : message);
 
-/* Removes the name of the method, or of a top-level field of the request, from the start of a node's message. The result is
- * only displayed. */
-function withoutApiNames({ message, field: path }: ApiError): string {
-  const [method = ''] = message.split(' ', 1);
-  if (Object.hasOwn(access, method)) return `This action${message.slice(method.length)}`;
-  const field = path || fieldInMessage(message);
-  const problem = message.startsWith(`${field}: `) ? message.slice(field.length + 2) : message;
-  if (!/^[a-z_]+$/.test(field) || !problem) return message;
-  if (!/^(is|are|must|has|was|cannot) /.test(problem))
-    return problem.replace(/^(there|the|a) /, (word) => word.charAt(0).toUpperCase() + word.slice(1));
-  return /(^|_)id$/.test(field) ? `This ${problem}` : `The ${field.replace(/_ms$/, '').replaceAll('_', ' ')} ${problem}`;
+/* Replaces the name of a method, or of a top-level field of the request, at the start of a node's message. */
+function withoutApiNames(e: ApiError): string {
+  const [method = ''] = e.message.split(' ', 1);
+  if (Object.hasOwn(access, method)) return `This action${e.message.slice(method.length)}`;
+  if (!/^[a-z_]+$/.test(e.field)) return e.message;
+  const name = e.field.replace(/_ms$/, '').replaceAll('_', ' ');
+  return `${name.charAt(0).toUpperCase()}${name.slice(1)}: ${problemText(e)}`;
 }
 
 /* Returns the message of an error, in the terms of the dashboard. */
@@ -216,24 +214,28 @@ export function isScoped(): boolean {
   return token !== undefined && token.queues.length + token.schedules.length > 0;
 }
 
-/* Returns true if the user's token allows a method. This only hides buttons: the node checks every call. */
+/* Returns true if the user's token and the cluster's feature level allow a method for at least some objects. This only hides
+ * buttons: the node checks every call. For particular objects, see rights.ts. */
 export function may(method: keyof Methods): boolean {
   const c = caller.value;
+  const [role, scope, level, right] = access[method] ?? ['admin', 'cluster', 1];
+  if (level > featureLevel.value) return false;
   if (!c?.token) return c?.closed === false;
-  const [role, scope, right] = access[method] ?? ['admin', 'cluster'];
-  if (scope === 'cluster' && isScoped()) return false;
+  // A token that is limited only to schedules has no queue, and therefore no calendar or secret either.
+  const needsQueue = ['submit', 'queue', 'calendar', 'secret'].includes(scope);
+  if (isScoped() && (scope === 'cluster' || (needsQueue && c.token.queues.length === 0))) return false;
   if (right && c.token.rights.includes('EXTRA_RIGHT_RUN')) return true;
   return ranks.indexOf(c.token.role) >= ranks.indexOf(`ROLE_${role.toUpperCase()}`);
 }
 
-/* Returns true if the user may cancel a run that @starter triggered. */
-export const mayCancel = (starter: string): boolean =>
-  may('SubmitJob') || (may('CancelRun') && starter === caller.value?.token?.name);
-
-export function mayUseShell(): boolean {
+export function hasRight(right: ExtraRight): boolean {
   const token = caller.value?.token;
-  return !token || token.role === 'ROLE_ADMIN' || token.rights.includes('EXTRA_RIGHT_SHELL');
+  return !token || token.role === 'ROLE_ADMIN' || token.rights.includes(right);
 }
+
+/* The feature levels of features that have no method of their own. */
+const levels = { workflows: 4, failureGroups: 5, waitReasons: 6 };
+export const supports = (feature: keyof typeof levels): boolean => featureLevel.value >= levels[feature];
 
 /* ---- output ----------------------------------------------------------------------------------- */
 

@@ -5,9 +5,10 @@ import { severityStyle } from './explanation';
 import { route } from '../ui/route';
 import { status, statusError } from '../ui/status';
 import { objectLink, Related, suggestion, Suggestions } from './suggestions';
-import type { Alarm, ClusterStatus } from '../api/types';
+import type { Alarm, ClusterStatus, VerdictCause } from '../api/types';
 import { Command, State } from '../ui/ui';
-import { capitalized, plain, timeText, withLocalTimes } from '../ui/words';
+import { capitalized, plain, timeText } from '../ui/words';
+import { Message } from '../ui/message';
 
 /* Returns the alarms, the critical ones first. A node before release 0.5.0 sends only texts, which are shown as they are. */
 export function alarmsOf({ active_alarms, alarms = [] }: Partial<ClusterStatus>): Alarm[] {
@@ -17,10 +18,14 @@ export function alarmsOf({ active_alarms, alarms = [] }: Partial<ClusterStatus>)
   return alarms.map((cause) => ({ name: '', severity: 'SEVERITY_WARNING', subject, node_id: 0, cause, related: [], actions: [] }));
 }
 
+/* Returns the causes of the verdict that are not alarms or schedules, except the two that have their own texts and actions. */
+const otherCauses = ({ verdict }: ClusterStatus): VerdictCause[] =>
+  verdict?.causes.filter((c) => c.source === 'VERDICT_SOURCE_CLUSTER' && c.name !== 'no_leader' && c.name !== 'work_paused') ?? [];
+
 function alarmText({ subject, cause }: Alarm): string {
   if (!subject.kind) return cause;
   const place = subject.queue ? ` in queue ${subject.queue}` : '';
-  return withLocalTimes(capitalized(subject.id ? `${subject.kind} ${subject.id}${place}: ${cause}` : cause));
+  return capitalized(subject.id ? `${subject.kind} ${subject.id}${place}: ${cause}` : cause);
 }
 
 const isOfQueue = ({ subject }: Alarm): boolean => subject.kind === 'queue' || Boolean(subject.queue);
@@ -30,7 +35,7 @@ function QueueBanner({ alarms: [first, ...more] }: { alarms: Alarm[] }) {
   if (!first || route.value.path[0] === 'queues') return null;
   return (
     <p class={`banner ${severityStyle(first.severity)}`} role="status">
-      <strong>Queue warning:</strong> {plain(alarmText(first))}{' '}
+      <strong>Queue warning:</strong> <Message text={alarmText(first)} />{' '}
       {more.length > 0 ? <a href="#/queues">Show all {more.length + 1}</a> : <a href={objectLink(first.subject)}>Details</a>}
     </p>
   );
@@ -68,7 +73,8 @@ export function Banner() {
   if (!s || ['cluster', 'overview'].includes(route.value.path.join('/'))) return null;
   const [first, ...more] = [
     s.leader_id === 0 && ['The cluster has no quorum.', 'bad'],
-    s.work_paused && [`All work is paused. ${s.work_pause_reason}`, 'bad'],
+    s.work_paused && [`All work is paused. ${s.work_pause_reason}`, 'warn'],
+    ...otherCauses(s).map((cause) => [`${capitalized(cause.text)}.`, severityStyle(cause.severity)]),
     ...alarmsOf(s)
       .filter((alarm) => !isOfQueue(alarm))
       .map((alarm) => [alarmText(alarm), severityStyle(alarm.severity)]),
@@ -78,7 +84,7 @@ export function Banner() {
     <>
       {first && (
         <p class={`banner ${style}`} role="status">
-          <strong>Cluster alarm:</strong> {plain(text)}{' '}
+          <strong>Cluster alarm:</strong> <Message text={text} />{' '}
           <a href="#/cluster">{more.length > 0 ? `Show all ${String(more.length + 1)}` : 'Details'}</a>
         </p>
       )}
@@ -91,7 +97,9 @@ function Item(props: { text: string; style: string; name?: string; children?: Co
   return (
     <li class={`why ${props.style}`}>
       <p class="bar">
-        <strong>{plain(props.text)}</strong>
+        <strong>
+          <Message text={props.text} />
+        </strong>
         {props.name && (
           <span>
             {props.style === 'bad' ? 'Critical' : 'Warning'}: <code>{plain(props.name)}</code>
@@ -104,10 +112,16 @@ function Item(props: { text: string; style: string; name?: string; children?: Co
 }
 
 export function Alarms({ s, reload }: { s: ClusterStatus; reload: () => void }) {
-  if (alarmsOf(s).length === 0 && !s.work_paused && s.leader_id > 0 && !s.open_change)
+  if (alarmsOf(s).length + otherCauses(s).length === 0 && !s.work_paused && s.leader_id > 0 && !s.open_change)
     return (
       <p class="well">
         <State state={['Healthy', 'ok']} />
+        {Boolean(s.verdict?.causes.length) && (
+          <>
+            {' '}
+            nodes and workers, but <a href="#/schedules?state=unwell">some schedules need attention</a>
+          </>
+        )}
       </p>
     );
   return (
@@ -133,11 +147,14 @@ export function AlarmItems({ s, limit, reload }: { s: ClusterStatus; limit?: num
         </Item>
       )}
       {s.work_paused && (
-        <Item text="All work is paused" style="bad">
+        <Item text="All work is paused" style="warn">
           <p>No jobs start and no schedules fire.{s.work_pause_reason && ` Reason: ${plain(s.work_pause_reason)}`}</p>
           <Suggestions actions={[suggestion('ACTION_KIND_RESUME_WORK')]} reload={reload} />
         </Item>
       )}
+      {otherCauses(s).map(({ name, text, severity }) => (
+        <Item key={name} text={capitalized(text)} style={severityStyle(severity)} name={name} />
+      ))}
       {alarmsOf(s)
         .slice(0, limit)
         .map((alarm, i) => (

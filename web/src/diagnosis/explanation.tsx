@@ -2,7 +2,7 @@
 import type { ComponentChildren } from 'preact';
 import { objectLink, Related, Suggestions } from './suggestions';
 import type { ExplainResponse, Severity, Situation } from '../api/types';
-import { plain, withLocalTimes } from '../ui/words';
+import { Message } from '../ui/message';
 
 export const severityStyle = (severity: Severity): string =>
   severity === 'SEVERITY_CRITICAL' ? 'bad' : severity === 'SEVERITY_WARNING' ? 'warn' : '';
@@ -22,7 +22,7 @@ export function Explanation({ of, lead, children, isFolded = false, reload }: Pr
   if (situationOf(of) === 'SITUATION_UNSPECIFIED')
     return (
       <section class="why" aria-label="Explanation">
-        {plain(of.text)}
+        <Message text={of.text} />
       </section>
     );
   const lines = lead ? [of.headline, ...of.details] : of.details;
@@ -31,7 +31,9 @@ export function Explanation({ of, lead, children, isFolded = false, reload }: Pr
       {lines.length > 0 && (
         <ul>
           {lines.map((line) => (
-            <li key={line}>{plain(withLocalTimes(line))}</li>
+            <li key={line}>
+              <Message text={line} />
+            </li>
           ))}
         </ul>
       )}
@@ -41,7 +43,7 @@ export function Explanation({ of, lead, children, isFolded = false, reload }: Pr
   return (
     <section class={`why ${severityStyle(of.severity)}`} aria-label="Explanation">
       <p>
-        <strong>{lead ?? plain(withLocalTimes(of.headline))}</strong>
+        <strong>{lead ?? <Message text={of.headline} />}</strong>
       </p>
       {children}
       {!isFolded && details}

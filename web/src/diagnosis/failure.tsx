@@ -2,12 +2,14 @@
 import { outputTail } from '../ui/ansi';
 import { call } from '../api/api';
 import { runLink } from '../ui/bars';
-import { Explanation } from './explanation';
+import { Explanation, situationOf } from './explanation';
 import { useLoad } from '../api/load';
-import type { ExplainResponse, RunOutcome, Schedule } from '../api/types';
+import type { ExplainResponse, RunOutcome, Schedule, SuggestedAction } from '../api/types';
 import { link, queryOf } from '../ui/route';
 import { Time } from '../ui/ui';
-import { errorText, plain, resultText, runResultText, unwellText, withLocalTimes } from '../ui/words';
+import { errorText, plain, resultText, runResultText, unwellText } from '../ui/words';
+import { mayControl, mayEdit } from '../api/rights';
+import { Message } from '../ui/message';
 
 const TAIL_LINES = 10;
 
@@ -50,7 +52,13 @@ function Evidence({ s, jobId, run }: { s: Schedule; jobId: string; run?: RunOutc
   );
 }
 
-export function ScheduleProblem({ s, why, reload }: { s: Schedule; why: ExplainResponse; reload: () => void }) {
+/* These actions run or change the schedule, which a token may not do if it is limited to other kinds of job. */
+const controls = /_(RETRY_JOB|RERUN_WORKFLOW|RESUME_SCHEDULE)$/;
+
+export function ScheduleProblem({ s, why: all, reload }: { s: Schedule; why: ExplainResponse; reload: () => void }) {
+  const isOffered = ({ kind }: SuggestedAction): boolean =>
+    kind === 'ACTION_KIND_RAISE_WORKER_LIMIT' ? mayEdit(s.spec) : mayControl(s.spec) || !controls.test(kind);
+  const why = situationOf(all) === 'SITUATION_UNSPECIFIED' ? all : { ...all, actions: all.actions.filter(isOffered) };
   const run = s.last_run;
   if (s.open_failures > 0) {
     // The first of these actions refers to the newest open failure.
@@ -70,7 +78,11 @@ export function ScheduleProblem({ s, why, reload }: { s: Schedule; why: ExplainR
   if (s.health?.reason !== 'HEALTH_REASON_FAILED' || run?.state !== 'JOB_STATE_FAILED')
     return (
       <Explanation of={why} isFolded reload={reload}>
-        {s.waiting_reason && <p>{plain(`Job ${withLocalTimes(s.waiting_reason)}`)}</p>}
+        {s.waiting_reason && (
+          <p>
+            <Message text={`Job ${s.waiting_reason}`} />
+          </p>
+        )}
       </Explanation>
     );
   return (

@@ -10,6 +10,9 @@ import { failuresLink, link, queryOf, taskLink } from '../ui/route';
 import type { ActionKind, Methods, ObjectRef, Run, SuggestedAction } from '../api/types';
 import { Act, ask, Command, tell } from '../ui/ui';
 import { plain } from '../ui/words';
+import { coversQueue } from '../api/rights';
+import { resumeTask } from '../queues/settings';
+import { Message } from '../ui/message';
 
 /* Returns the page of an object, or '' if it has none. */
 export function objectLink({ kind, id, attempt, queue }: ObjectRef): string {
@@ -25,7 +28,7 @@ interface Handler {
   method: keyof Methods; // the token must allow this method
   isGlobal?: boolean; // true if the action needs an operator's token without a scope
   href?: (target: ObjectRef) => string;
-  act?: (id: string, showRerun: (run?: Run) => void) => Promise<unknown>;
+  act?: (id: string, showRerun: (run?: Run) => void, queue: string) => Promise<unknown>;
   effect?: string; // if set, the user must confirm this effect
   isDanger?: boolean;
 }
@@ -80,6 +83,7 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
     effect: 'Its circuits close, and its pending jobs start as its limits allow.',
     act: (name) => call('ResumeQueue', { name }),
   },
+  ACTION_KIND_RESUME_TASK: { method: 'ResumeTask', act: (task, _, queue) => resumeTask(queue, task) },
   ACTION_KIND_RAISE_QUEUE_LIMIT: editQueue,
   ACTION_KIND_RAISE_KEY_LIMIT: editQueue,
   ACTION_KIND_RAISE_RATE_LIMIT: editQueue,
@@ -87,6 +91,8 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
   ACTION_KIND_SHOW_QUEUE: { method: 'GetQueue', href: objectLink },
   ACTION_KIND_LIST_TASK_FAILURES: { method: 'ListJobs', href: ({ queue, id }) => failuresLink(queue, id) },
   ACTION_KIND_LIST_TASK_RETRIES: { method: 'ListJobs', href: ({ queue, id }) => link('retries') + queryOf({ queue, task: id }) },
+  ACTION_KIND_LIST_QUEUE_FAILURES: { method: 'ListJobs', href: ({ id }) => failuresLink(id, '') },
+  ACTION_KIND_LIST_QUEUE_RETRIES: { method: 'ListJobs', href: ({ id }) => link('retries') + queryOf({ queue: id }) },
   ACTION_KIND_LIST_WORKERS: { method: 'GetClusterStatus', href: () => link('cluster') },
   ACTION_KIND_DECLARE_WORKER_LOST: {
     method: 'DeclareWorkerLost',
@@ -137,7 +143,7 @@ function Control({ action, reload }: { action: SuggestedAction; reload: () => vo
   const perform = async (): Promise<void> => {
     const title = `${label} ${target.id}`.trim();
     if (effect && !(await ask({ title: `${title}?`, text: effect, label, isDanger }))) return;
-    await act?.(target.id, showRerun);
+    await act?.(target.id, showRerun, target.queue);
     if (effect) tell(`${title}: done.`);
     reload();
   };
@@ -164,7 +170,10 @@ export function Suggestions({ actions, here = '', reload }: { actions: Suggested
   const controls = actions.filter((action) => {
     const handler = handlers[action.kind];
     if (!handler || !may(handler.method) || (handler.isGlobal && !may('SetWorkPause'))) return false;
-    const href = handler.href?.(action.target ?? noTarget);
+    const target = action.target ?? noTarget;
+    const queue = target.kind === 'queue' ? target.id : target.queue;
+    if (queue && !coversQueue(queue)) return false;
+    const href = handler.href?.(target);
     return href === undefined || (!links.has(href) && Boolean(links.add(href)));
   });
   return (
@@ -173,7 +182,7 @@ export function Suggestions({ actions, here = '', reload }: { actions: Suggested
         .filter((action) => !handlers[action.kind])
         .map(({ text, command }) => (
           <p key={text}>
-            {plain(text)}
+            <Message text={text} />
             {command ? (
               <>
                 : <Command text={command} />

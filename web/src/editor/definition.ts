@@ -64,11 +64,16 @@ export function textsOfSpec(spec: ScheduleSpec, ids?: string[]): Texts {
   return steps.length > 0 ? { ...textsOf(ofWorkflow, spec), ...stepTexts(steps, ids) } : textsOf(ofSchedule, spec);
 }
 
-export function specFrom(texts: Texts): { spec: ScheduleSpec; errors: Texts } {
-  const { message, errors } = messageFrom(texts['steps'] ? ofWorkflow : ofSchedule, texts);
+/* Applies the texts to the definition @original, if there is one. */
+export function specFrom(texts: Texts, original?: ScheduleSpec): { spec: ScheduleSpec; errors: Texts } {
+  const { job, steps = [], ...own }: Partial<ScheduleSpec> = original ?? {};
+  const ids = original ? stepIds(textsOfSpec(original)) : [];
+  const { message, errors } = texts['steps']
+    ? messageFrom(ofWorkflow, texts, own)
+    : messageFrom(ofSchedule, texts, steps.length > 0 ? own : { ...own, job });
   if (texts['steps'])
     message['steps'] = stepIds(texts).map((id) => {
-      const step = messageFrom(ofStep, partOf(texts, id));
+      const step = messageFrom(ofStep, partOf(texts, id), steps[ids.indexOf(id)]);
       Object.assign(errors, prefixed(id, step.errors));
       return { ...step.message, after: afterOf(texts, id), for_each: sourceOf(texts, id) };
     });

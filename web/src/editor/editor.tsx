@@ -4,7 +4,7 @@ import { askToRun } from '../ui/acts';
 import { call, caller, may } from '../api/api';
 import { isEmpty, missing, textsOfSpec } from './definition';
 import { Restored, useDraft } from '../forms/draft';
-import { errorsOf, messageFrom, ofJob, ofOwnJob, type Texts, textsOf } from '../forms/fields';
+import { errorsOf, idOf, labelOf, messageFrom, ofJob, shownText, type Texts, textsOf } from '../forms/fields';
 import { focusError, newJob, Problem, Sections } from '../forms/form';
 import { useLoad } from '../api/load';
 import { link, param } from '../ui/route';
@@ -15,7 +15,7 @@ import { Empty, Heading, Shown, tell } from '../ui/ui';
 import { browserZone, plain } from '../ui/words';
 
 function Denied() {
-  return <Empty title="Permission denied">This action needs the submitter role.</Empty>;
+  return <Empty title="Permission denied">This action needs the submitter role, and a scope that includes it.</Empty>;
 }
 
 /* ---- schedules ---------------------------------------------------------------------------------- */
@@ -36,7 +36,11 @@ export function EditSchedule({ name, isCopy }: { name: string; isCopy: boolean }
       <Shown of={loaded}>
         {(s) =>
           caller.value &&
-          (may('CreateSchedule') ? <ScheduleForm initial={initial} stored={s && !isCopy ? s : undefined} /> : <Denied />)
+          (may('CreateSchedule') ? (
+            <ScheduleForm initial={initial} {...(s && (isCopy ? { copied: copyOf(s) } : { stored: s }))} />
+          ) : (
+            <Denied />
+          ))
         }
       </Shown>
     </>
@@ -45,14 +49,23 @@ export function EditSchedule({ name, isCopy }: { name: string; isCopy: boolean }
 
 /* ---- jobs --------------------------------------------------------------------------------------- */
 
-function JobForm({ initial }: { initial: Texts }) {
+/* Names the settings that tie a copy to other jobs or to a time, because their sections are closed at first. */
+function Inherited({ texts }: { texts: Texts }) {
+  const kept = ofJob.filter((f) => f.submitOnly && texts[idOf(f)] && texts[idOf(f)] !== f.default);
+  const list = kept.map((f) => `${labelOf(f)}: ${shownText(f, texts)}`).join('; ');
+  return list ? <p class="why">The copy has these settings, which you can change below. {plain(list)}.</p> : null;
+}
+
+/* @copied is the definition of the job that is copied. */
+function JobForm({ copied }: { copied: JobSpec | undefined }) {
+  const original = { job: copied };
+  const [initial] = useState(() => (copied ? textsOf(ofJob, original) : newJob()));
   const draft = useDraft<Texts>();
   const [texts, setTexts] = useState(draft.restored ?? initial);
-  const [unedited] = useState(initial);
-  if (texts !== unedited) draft.keep(texts);
+  if (texts !== initial) draft.keep(texts);
   const [errors, setErrors] = useState<Texts>({});
   const submit = async (): Promise<Texts> => {
-    const parsed = messageFrom(ofJob, texts);
+    const parsed = messageFrom(ofJob, texts, original);
     const found = { ...parsed.errors, ...missing(ofJob, texts, []) };
     const spec = parsed.message['job'] as JobSpec;
     if (!isEmpty(found) || !(await askToRun('Submit this job?', spec))) return found;
@@ -80,6 +93,7 @@ function JobForm({ initial }: { initial: Texts }) {
       }}
     >
       {draft.restored && <Restored />}
+      {copied && <Inherited texts={texts} />}
       <Sections
         fields={ofJob}
         form={{
@@ -113,12 +127,7 @@ export function SubmitJob() {
         <a href="#/jobs">Jobs</a>
       </nav>
       <Heading title="Submit a job" />
-      <Shown of={loaded}>
-        {(job) =>
-          caller.value &&
-          (may('SubmitJob') ? <JobForm initial={job ? textsOf(ofOwnJob, { job: job.spec }) : newJob()} /> : <Denied />)
-        }
-      </Shown>
+      <Shown of={loaded}>{(job) => caller.value && (may('SubmitJob') ? <JobForm copied={job?.spec} /> : <Denied />)}</Shown>
     </>
   );
 }

@@ -9,7 +9,7 @@ import { Managed } from '../schedules/owner';
 import { Instants } from '../schedules/schedule';
 import { type ScheduleEditor, useScheduleEditor } from './schedule_state';
 import { StepEditor } from './step_editor';
-import type { Schedule } from '../api/types';
+import type { Schedule, ScheduleSpec } from '../api/types';
 import { plain, timeText } from '../ui/words';
 
 const inWords = ({ checked }: ScheduleEditor): string => (checked?.preview ? `Runs ${checked.preview.description}` : '');
@@ -115,8 +115,8 @@ function Review({ editor }: { editor: ScheduleEditor }) {
   );
 }
 
-export function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }) {
-  const editor = useScheduleEditor(initial, stored);
+export function ScheduleForm({ initial, stored, copied }: { initial: Texts; stored?: Schedule; copied?: ScheduleSpec }) {
+  const editor = useScheduleEditor(initial, stored, copied);
   const { draft, base, isReviewing, review } = editor;
   return (
     <>

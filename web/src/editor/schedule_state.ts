@@ -18,8 +18,8 @@ interface Checked {
 }
 
 /* Validates an unfinished definition on the node. The preview depends only on the timing fields, so it survives other errors. */
-async function check(texts: Texts): Promise<Checked> {
-  const { spec: whole, errors } = specFrom(texts);
+async function check(texts: Texts, original: ScheduleSpec | undefined): Promise<Checked> {
+  const { spec: whole, errors } = specFrom(texts, original);
   const timing: Partial<ScheduleSpec> = { ...whole, job: undefined, steps: undefined };
   if (!timing.cron && !timing.after) return { errors };
   const isComplete = isEmpty(missingInSpec(texts, ['name'])) && isEmpty(errors);
@@ -34,8 +34,8 @@ async function check(texts: Texts): Promise<Checked> {
   return { errors: found };
 }
 
-/* @stored is the schedule that is edited, or undefined for a new one. */
-export function useScheduleEditor(initial: Texts, stored: Schedule | undefined) {
+/* @stored is the schedule that is edited, or undefined for a new one. A new one may start as the definition @copied. */
+export function useScheduleEditor(initial: Texts, stored: Schedule | undefined, copied: ScheduleSpec | undefined) {
   const draft = useDraft<{ base: Schedule | undefined; texts: Texts; source: string | undefined; sourceError: string }>();
   const [base, setBase] = useState(draft.restored?.base ?? stored); // the version that a save replaces
   const [texts, setTexts] = useState(draft.restored?.texts ?? initial);
@@ -46,7 +46,8 @@ export function useScheduleEditor(initial: Texts, stored: Schedule | undefined) 
   const [isReviewing, setReviewing] = useState(false);
   const [conflict, setConflict] = useState<Texts>(); // the definition before a concurrent edit
   const [paused, setPaused] = useState(false);
-  const { spec, errors: syntaxErrors } = useMemo(() => specFrom(texts), [texts]);
+  const original = base?.spec ?? copied;
+  const { spec, errors: syntaxErrors } = useMemo(() => specFrom(texts, original), [texts, base]);
   const before = useMemo(() => (base ? textsOfSpec(base.spec) : {}), [base]);
   const after = useMemo(() => textsOfSpec(spec, stepIds(texts)), [spec]);
   const errors = { ...checked?.errors, ...rejected };
@@ -56,7 +57,7 @@ export function useScheduleEditor(initial: Texts, stored: Schedule | undefined) 
     let isStale = false;
     const timer = setTimeout(
       () =>
-        void check(texts).then((c) => {
+        void check(texts, original).then((c) => {
           if (!isStale) setChecked(c);
         }),
       PREVIEW_DELAY_MS,
@@ -78,7 +79,7 @@ export function useScheduleEditor(initial: Texts, stored: Schedule | undefined) 
   };
   const review = async (): Promise<void> => {
     if (sourceError) return;
-    const result = await check(texts);
+    const result = await check(texts, original);
     setChecked(result);
     const found = { ...result.errors, ...missingInSpec(texts, texts['after']?.trim() ? ['name'] : ['name', 'cron']) };
     if (!isEmpty(found)) reject(found);

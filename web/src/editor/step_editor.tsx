@@ -6,6 +6,7 @@ import { type FormState, Inputs, newJob, Problem, Sections } from '../forms/form
 import { StepGraph } from '../workflows/step_graph';
 import { ask, State } from '../ui/ui';
 import { countText, plain, ruleText, upstreamOf } from '../ui/words';
+import { supports } from '../api/api';
 
 interface Props {
   texts: Texts;
@@ -118,7 +119,7 @@ export function StepEditor({ texts, errors, rejected, edit }: Props) {
       </button>
     </div>
   );
-  if (!id) return <>{mode}</>;
+  if (!id) return supports('workflows') ? mode : null;
 
   const form: FormState = {
     texts: partOf(texts, id),

@@ -1,7 +1,8 @@
 /* Converts between API messages and the text that a user types. The fields are generated from the schemas, and the text has the
- * syntax of schedule files (docs/reference/schedule-file.md). The conversion loses nothing, so a form holds only text. */
+ * syntax of schedule files (docs/reference/schedule-file.md). A form holds only text, and its edits are applied to
+ * the original message. */
 import { jobFields, payloads, scheduleFields } from '../../generated/forms';
-import { ApiError, messageOf } from '../api/api';
+import { ApiError, featureLevel, messageOf, problemText } from '../api/api';
 import { jsonText, parseExact } from '../api/json';
 import type { Param } from '../api/types';
 import { workerId } from '../ui/status';
@@ -18,6 +19,7 @@ export interface Field {
   submitOnly: boolean;
   payload: string; // if set, the field applies only to this kind of job
   notFor: string[]; // the field does not apply to these kinds of job
+  level: number; // the field needs this feature level
   label?: string; // overrides the label that labelOf derives
 }
 
@@ -27,7 +29,7 @@ type Message = Record<string, unknown>;
 
 export const idOf = (f: Field): string => (f.path[0] === 'job' ? `job.${f.key}` : f.key);
 
-const base = { limits: '', default: '', choices: {}, submitOnly: false, payload: '', notFor: [] };
+export const base = { limits: '', default: '', choices: {}, submitOnly: false, payload: '', notFor: [], level: 1 };
 const name: Field = {
   ...base,
   key: 'name',
@@ -58,6 +60,7 @@ const params: Field = {
   path: ['params'],
   kind: 'PARAMS',
   label: 'Parameters',
+  level: 5,
   help: 'One per line: its name, and KEY=VALUE for description, type, required, default, choices, min, max, max_bytes or chars.',
 };
 export const ofWorkflow = [name, ...scheduleFields.filter((f) => f.key !== 'name'), params];
@@ -77,6 +80,7 @@ export const ofStep: Field[] = [
     key: 'run_if_cancelled',
     path: ['run_if_cancelled'],
     kind: 'BOOL',
+    level: 5,
     help: 'The step also runs after the run was cancelled. It requires the rule all_done or any_failed.',
   },
   ...ofOwnJob,
@@ -139,12 +143,16 @@ const labels: Texts = {
   'job.after_run': 'Run after runs',
   'job.when': 'Upstream result',
   'job.in_batch': 'Add to batch',
+  'job.unique': 'Unique key',
+  'job.unique_conflict': 'If the key is taken',
 };
 
 export const labelOf = (f: Field): string => f.label ?? labels[idOf(f)] ?? capitalized(f.key.replaceAll('_', ' '));
 
-/* A field that this kind of job cannot have stays in the form while it has a value, so that the node's error can appear at it. */
+/* A field that this kind of job or this feature level cannot have stays in the form while it has a value, so that the
+ * node's error can appear at it. */
 export function applies(f: Field, texts: Texts): boolean {
+  if (f.level > featureLevel.value && !texts[idOf(f)]) return false;
   if (f.payload) return f.payload === texts['job.payload'];
   if (texts['job.payload'] === 'batch') return Boolean(texts[idOf(f)]) || ['payload', 'name', 'queue', 'labels'].includes(f.key);
   return Boolean(texts[idOf(f)]) || !f.notFor.includes(texts['job.payload'] ?? '');
@@ -373,11 +381,14 @@ function parse(f: Field, raw: string, timeZone: string): unknown {
 
 /* ---- messages ----------------------------------------------------------------------------------- */
 
+const valueAt = (message: object, path: string[]): unknown =>
+  path.reduce<unknown>((m, key) => (m as Message | undefined)?.[key], message);
+
 /* Returns the texts of the fields that differ from their defaults. */
 export function textsOf(fields: Field[], message: object): Texts {
   const texts: Texts = {};
   for (const f of fields) {
-    const value = f.path.reduce<unknown>((m, key) => (m as Message | undefined)?.[key], message);
+    const value = valueAt(message, f.path);
     // A retry policy without a number retries twice, whereas an empty text means that there is no policy.
     const text = f.key === 'retry' && value === 0 ? '2' : format(f, value);
     // The node fills in the defaults of a job, but not those of its parts, so a default in a part was written by the user.
@@ -386,27 +397,50 @@ export function textsOf(fields: Field[], message: object): Texts {
   return texts;
 }
 
-export function messageFrom(fields: Field[], texts: Texts): { message: Message; errors: Texts } {
+/* Adds to @message the values of @original that none of @paths leads to. A part that the user has emptied, such as a retry policy,
+ * stays absent. @filled are the paths that had a text in the original. */
+function addUnshown(message: Message, original: object, paths: string[][], filled: string[][]): Message {
+  const below = (all: string[][], key: string): string[][] => all.filter(([first]) => first === key).map((path) => path.slice(1));
+  for (const [key, value] of Object.entries(original as Message)) {
+    const [inner, had] = [below(paths, key), below(filled, key)];
+    if (inner.length === 0) message[key] ??= value;
+    else if (value && typeof value === 'object' && inner.some((path) => path.length > 0) && (message[key] || had.length === 0)) {
+      const part = addUnshown((message[key] ?? {}) as Message, value, inner, had);
+      if (Object.keys(part).length > 0) message[key] = part;
+    }
+  }
+  return message;
+}
+
+/* Applies the texts of a form to the message @original, from which textsOf() filled the form. A field whose text is unchanged keeps
+ * its exact value, and so does everything that the form does not show. */
+export function messageFrom(fields: Field[], texts: Texts, original: object = {}): { message: Message; errors: Texts } {
+  const before = textsOf(fields, original);
   const message: Message = {};
   const errors: Texts = {};
   let noRetry = false;
   const timeZone = fields.some((f) => f.key === 'time_zone') ? (texts['time_zone'] ?? '').trim() || 'UTC' : zone.value;
   for (const f of fields) {
     const text = texts[idOf(f)] ?? '';
-    if (!text.trim() || !applies(f, texts)) continue;
+    const isKept = text === before[idOf(f)] && f.kind !== 'PAYLOAD';
+    if (!(isKept || text.trim()) || !applies(f, texts)) continue;
     try {
-      const value = parse(f, text, timeZone);
+      const value = isKept ? valueAt(original, f.path) : parse(f, text, timeZone);
       if (value === 0 && f.default) throw new Error(`0 is not allowed. Leave the field empty for the default, ${f.default}.`);
       // In a policy, 0 retries would select the default. The number precedes the policy's other fields.
-      noRetry ||= f.key === 'retry' && value === 0;
-      if ((!value && f.kind !== 'JSON') || (noRetry && f.path.includes('retry'))) continue;
+      noRetry ||= f.key === 'retry' && value === 0 && !isKept;
+      if ((!value && !isKept && f.kind !== 'JSON') || (noRetry && f.path.includes('retry'))) continue;
       const holder = f.path.slice(0, -1).reduce((m, key) => (m[key] ??= {}) as Message, message);
       holder[f.path.at(-1) ?? ''] = value;
     } catch (e) {
       errors[idOf(f)] = messageOf(e);
     }
   }
-  return { message, errors };
+  // The choice of the job type stands for a field in each payload, so that only the chosen payload can remain.
+  const pathsOf = (f: Field): string[][] =>
+    f.kind === 'PAYLOAD' ? Object.keys(payloads).map((p) => [...f.path, p, '']) : [f.path];
+  const [paths, filled] = [fields.flatMap(pathsOf), fields.filter((f) => idOf(f) in before).flatMap(pathsOf)];
+  return { message: addUnshown(message, original, paths, filled), errors };
 }
 
 /* Assigns an error of the node to the field that it names. @rename converts a path in the request to a path in the form. */
@@ -417,7 +451,7 @@ export function errorsOf(fields: Field[], e: unknown, rename = (path: string) =>
   if (!field || !(e instanceof ApiError)) return { '': messageOf(e) };
   const line = field.kind === 'PARAMS' && /\[(\d+)\]\.(\w+)/.exec(where);
   const element = line ? `line ${String(Number(line[1]) + 1)}, ${line[2] ?? ''}` : /\["[^]*/.exec(where)?.[0].slice(1, -1);
-  const text = e.message.replace(`${where}: `, () => (element ? `${element}: ` : ''));
+  const text = (element ? `${element}: ` : '') + problemText(e);
   return { [idOf(field)]: capitalized(text) };
 }
 

@@ -1,9 +1,23 @@
 /* Inputs for the fields of fields.ts, and a dialog with a form. */
 import type { ComponentChildren } from 'preact';
 import { useEffect, useId, useState } from 'preact/hooks';
-import { payloads } from '../../generated/forms';
-import { caller, mayUseShell, messageOf } from '../api/api';
-import { applies, choicesOf, errorsOf, type Field, idOf, isList, isVerbatim, labelOf, messageFrom, type Texts } from './fields';
+import { jobFields, payloads } from '../../generated/forms';
+import { featureLevel, hasRight, may, messageOf } from '../api/api';
+import { allowsKind } from '../api/rights';
+import { Message } from '../ui/message';
+import {
+  applies,
+  choicesOf,
+  errorsOf,
+  type Field,
+  idOf,
+  isList,
+  isVerbatim,
+  labelOf,
+  messageFrom,
+  type Texts,
+  textsOf,
+} from './fields';
 import { status, taskNames } from '../ui/status';
 import { Dialog } from '../ui/ui';
 import { browserZone, plain } from '../ui/words';
@@ -38,12 +52,20 @@ const syntax: Texts = {
   TIME: 'A date alone is also accepted.',
 };
 
+/* Returns true if the token and the feature level allow a job type. */
+function isAvailable(payload: string): boolean {
+  if (payload === 'batch') return may('CloseBatch');
+  if (jobFields.some((f) => f.key === payload && f.level > featureLevel.value)) return false;
+  if (payload === 'task' || payload === 'http') return allowsKind(payload);
+  return (allowsKind('command') || allowsKind('container')) && (payload !== 'shell' || hasRight('EXTRA_RIGHT_SHELL'));
+}
+
 function Input({ f, form }: { f: Field; form: FormState }) {
   const id = useId();
   const name = idOf(f);
   const text = form.texts[name] ?? '';
   const error = form.errors[name];
-  const choices = Object.keys(choicesOf(f));
+  const choices = Object.keys(choicesOf(f)).filter((word) => f.kind !== 'PAYLOAD' || word === text || isAvailable(word));
   const help =
     f.kind === 'PAYLOAD'
       ? (payloads[text] ?? '').replaceAll('`', '"')
@@ -54,7 +76,11 @@ function Input({ f, form }: { f: Field; form: FormState }) {
           : f.help;
   const notes = (
     <div id={`${id}-notes`} class="help">
-      {error && <p class="wrong">{plain(error)}</p>}
+      {error && (
+        <p class="wrong">
+          <Message text={error} />
+        </p>
+      )}
       {form.hints?.[name] && <p class="phone">{plain(form.hints[name])}</p>}
       <p>
         {help} {choices.length === 0 && !isVerbatim(f) && syntax[f.kind]}
@@ -166,6 +192,7 @@ const sections: [string, RegExp][] = [
   ['Retries and limits', /^job\.(retry|max_attempts|lost_after|kill_grace|\w+_timeout|output_limit|memory|cpus|tasks|limits_)/],
   ['Queue and placement', /^job\.(queue|limit_key|head_start|require|prefer|run_on)|^max_per_worker/],
   ['Dependencies', /^(job\.)?(after|after_run|when|in_batch)$/],
+  ['Uniqueness', /^job\.(unique|max_delay)/],
   ['Notifications and deadlines', /^notify|_within$|^longer_than|^pause_on/],
   ['Labels', /labels$|^job\.name/],
   ['Retention', /^keep_|^remove_after/],
@@ -216,10 +243,7 @@ export function Sections({ fields, form, children }: { fields: Field[]; form: Fo
   );
 }
 
-export function newJob(): Texts {
-  const [kind] = caller.value?.token?.kinds ?? [];
-  return { 'job.payload': kind === 'JOB_KIND_TASK' ? 'task' : mayUseShell() ? 'shell' : 'command' };
-}
+export const newJob = (): Texts => ({ 'job.payload': ['shell', 'command', 'task', 'http'].find(isAvailable) ?? 'command' });
 
 export function Checkbox({ label, value, set }: { label: string; value: boolean; set: (value: boolean) => void }) {
   return (
@@ -239,7 +263,7 @@ export function Checkbox({ label, value, set }: { label: string; value: boolean;
 export function Problem({ text }: { text: string | undefined }) {
   return text ? (
     <p class="wrong problem" role="alert">
-      {plain(text, false)}
+      <Message text={text} isOneLine={false} />
     </p>
   ) : null;
 }
@@ -293,19 +317,21 @@ export function FormDialog(props: {
   );
 }
 
-/* A dialog that edits one API message. */
+/* A dialog that edits the API message @original. The fields appear under the titles of @groups, if there are any. */
 export function MessageDialog(props: {
   title: string;
   label: string;
   fields: Field[];
-  initial: Texts;
+  groups?: [title: string, fields: Field[]][];
+  original: object;
   save: (message: object) => Promise<void>;
   onClose: () => void;
 }) {
-  const [texts, setTexts] = useState(props.initial);
+  const [original] = useState(props.original);
+  const [texts, setTexts] = useState(() => textsOf(props.fields, original));
   const [errors, setErrors] = useState<Texts>({});
   const submit = async (): Promise<void> => {
-    const parsed = messageFrom(props.fields, texts);
+    const parsed = messageFrom(props.fields, texts, original);
     let found = parsed.errors;
     if (Object.keys(found).length === 0)
       found = await props.save(parsed.message).then(
@@ -316,18 +342,25 @@ export function MessageDialog(props: {
     setErrors(found);
     focusError();
   };
+  const form: FormState = {
+    texts,
+    errors,
+    set: (id, text) => {
+      setTexts((old) => ({ ...old, [id]: text }));
+    },
+  };
   return (
     <FormDialog title={props.title} label={props.label} submit={submit} onClose={props.onClose}>
-      <Inputs
-        fields={props.fields}
-        form={{
-          texts,
-          errors,
-          set: (id, text) => {
-            setTexts((old) => ({ ...old, [id]: text }));
-          },
-        }}
-      />
+      <Inputs fields={props.fields.filter((f) => !props.groups?.some(([, own]) => own.includes(f)))} form={form} />
+      {props.groups?.map(
+        ([title, own]) =>
+          own.some((f) => applies(f, texts)) && (
+            <fieldset key={title} class="group">
+              <legend>{title}</legend>
+              <Inputs fields={own} form={form} />
+            </fieldset>
+          ),
+      )}
       <Problem text={errors['']} />
     </FormDialog>
   );

@@ -1,12 +1,13 @@
 /* The open failures or the retrying jobs, grouped by cause. An action applies to a whole group. */
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { call, may, REST_ONLY, unconfirmedRest, UnknownOutcome } from '../api/api';
+import { call, may, REST_ONLY, supports, unconfirmedRest, UnknownOutcome } from '../api/api';
 import { useLoad } from '../api/load';
 import type { FailureFilter, FailureGroup, Input, Job, WaitReason } from '../api/types';
 import { runWaiting } from '../ui/acts';
 import { changeQuery, link, param, queryOf } from '../ui/route';
 import { Act, ask, Empty, Heading, Shown, tell, Time } from '../ui/ui';
 import { countText, plain } from '../ui/words';
+import { allowsKind } from '../api/rights';
 
 const GROUPS_SHOWN = 100;
 const REFRESH_MS = 5000;
@@ -245,6 +246,10 @@ function Form({ filter }: { filter: Filter }) {
   );
 }
 
+/* A group reports only whether it has a task, so it is offered unless the token excludes all its possible kinds. */
+const mayRetry = ({ mixed, task }: FailureGroup): boolean =>
+  mixed || (task ? ['task'] : ['command', 'container', 'http']).some(allowsKind);
+
 function Row({ group, filter, reload }: { group: FailureGroup; filter: Filter; reload: () => void }) {
   const name = group.schedule || group.task;
   const act = (label: string, action: typeof retry) => (
@@ -274,7 +279,7 @@ function Row({ group, filter, reload }: { group: FailureGroup; filter: Filter; r
       </td>
       {may('DismissJobs') && (
         <td class="at-buttons">
-          {filter.state ? act('Run now', runRetries) : act('Retry', retry)}
+          {filter.state ? act('Run now', runRetries) : mayRetry(group) && act('Retry', retry)}
           {!filter.state && act('Dismiss', dismiss)}
         </td>
       )}
@@ -355,7 +360,7 @@ export function Failures({ isRetrying }: { isRetrying: boolean }) {
       </Heading>
       <nav class="tabs" aria-label="Kinds of failure">
         {tab('failures', 'Failed')}
-        {tab('retries', 'Retrying')}
+        {supports('waitReasons') && tab('retries', 'Retrying')}
       </nav>
       <Form filter={filter} />
       <Shown of={{ data: partial[key], ...loaded }}>

@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import { attemptEndLabels } from '../../generated/labels';
 import { cancel, runAgain, runJobNow, runNow, submit, type OtherValues } from '../ui/acts';
-import { call, may, mayCancel } from '../api/api';
+import { call, may } from '../api/api';
 import { closeBatch, Members, reopenBatch } from './batch';
 import { Explanation, situationOf } from '../diagnosis/explanation';
 import { jsonText } from '../api/json';
@@ -33,6 +33,8 @@ import {
   progressText,
   resultText,
 } from '../ui/words';
+import { mayCancel, mayCopy, mayEdit, mayRetry, mayTrigger, useSchedule } from '../api/rights';
+import { Message } from '../ui/message';
 
 const REFRESH_MS = 2000;
 
@@ -183,7 +185,7 @@ function Details({ job }: { job: Job }) {
         ['Started', job.started_at_ms > 0 && <Time ms={job.started_at_ms} exact />],
         ['Finished', job.finished_at_ms > 0 && <Time ms={job.finished_at_ms} exact />],
         ['Cancelled', job.cancelled_by && `by ${job.cancelled_by}`],
-        ['Skipped', job.skip_reason && `because ${plain(job.skip_reason)}`],
+        ['Skipped', job.skip_reason && <Message text={`because ${job.skip_reason}`} />],
         ['Unique key', job.spec.unique && plain(job.spec.unique.key)],
         ['Blocked by', jobLink(job.blocked_by)],
         ['Replaces', jobLink(job.replaces)],
@@ -270,7 +272,11 @@ export function StateLine({ job }: { job: Job }) {
         {job.cancel_requested && !hasEnded(job.state) && ' (being cancelled)'}
         {job.state === 'JOB_STATE_FAILED' && result && !job.batch && `, ${result}`}
       </span>
-      {resolutionText(job) && <span class="quiet">{resolutionText(job)}</span>}
+      {resolutionText(job) && (
+        <span class="quiet">
+          <Message text={resolutionText(job)} />
+        </span>
+      )}
       {job.progress && (
         <span>
           {job.progress.done_milli > 0 && <Gauge part={job.progress.done_milli} of={1000} />}
@@ -299,9 +305,13 @@ export function StateLine({ job }: { job: Job }) {
 function Buttons({ job, reload }: { job: Job; reload: () => void }) {
   const [isAsking, setAsking] = useState(false);
   const [rerun, setRerun] = useState<Run>();
-  const stop = <Act label="Cancel" kind="danger" act={() => cancel(job).then(reload)} />;
-  const isOwn = !hasEnded(job.state) && !job.step && mayCancel(job.submitted_by);
-  if (!may('SubmitJob')) return isOwn ? <div class="acts">{stop}</div> : null;
+  const schedule = useSchedule(job.schedule)?.spec;
+  const isEnded = hasEnded(job.state);
+  const mayStop = !isEnded && !job.cancel_requested && (job.step ? may('CancelJobs') : mayCancel(job.submitted_by));
+  // A completed job starts again as a new run of its schedule, or else as a new submit.
+  const mayStart = job.schedule ? schedule && may('UpdateSchedule') && mayTrigger(schedule) : mayCopy(job.spec);
+  const mayRunAgain = !job.step && !job.batch && (job.state === 'JOB_STATE_COMPLETED' ? mayStart : mayRetry(job));
+  const takesValues = !job.step && !job.batch && !job.spec.task && !job.spec.http && Object.keys(job.params).length === 0;
   const show = (page: string): void => {
     if (page) location.hash = page;
   };
@@ -319,27 +329,23 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
   };
   return (
     <div class="acts">
-      {canRunNow(job) && <Act label="Run now" kind="main" act={() => runJobNow(job).then(reload)} />}
-      {isOpenBatch(job) && <Act label="Close batch" kind="main" act={() => closeBatch(job.id).then(reload)} />}
-      {job.replaced_by ? null : hasEnded(job.state) ? (
-        job.step ? (
-          <Act label="Rerun" kind="main" act={askToRerun} />
-        ) : job.batch ? (
-          job.state !== 'JOB_STATE_COMPLETED' &&
-          !job.retried_as && <Act label="Reopen batch" kind="main" act={() => reopenBatch(job.id)} />
-        ) : (
-          <Act
-            label="Run again"
-            kind="main"
-            act={async () => {
-              show(await runAgain(job));
-            }}
-          />
-        )
-      ) : (
-        stop
+      {canRunNow(job) && may('RunJobsNow') && <Act label="Run now" kind="main" act={() => runJobNow(job).then(reload)} />}
+      {isOpenBatch(job) && may('CloseBatch') && <Act label="Close batch" kind="main" act={() => closeBatch(job.id).then(reload)} />}
+      {isEnded && job.step && !job.rerun && may('RerunWorkflow') && schedule && mayTrigger(schedule) && (
+        <Act label="Rerun" kind="main" act={askToRerun} />
       )}
-      {!job.step && !job.batch && !job.spec.task && !job.spec.http && Object.keys(job.params).length === 0 && (
+      {job.batch && mayRetry(job) && <Act label="Reopen batch" kind="main" act={() => reopenBatch(job.id)} />}
+      {mayRunAgain && (
+        <Act
+          label="Run again"
+          kind="main"
+          act={async () => {
+            show(await runAgain(job));
+          }}
+        />
+      )}
+      {mayStop && <Act label="Cancel" kind="danger" act={() => cancel(job).then(reload)} />}
+      {takesValues && mayStart && (!schedule || mayEdit(schedule)) && (
         <button
           type="button"
           onClick={() => {
@@ -349,7 +355,7 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
           Run with parameters
         </button>
       )}
-      {!job.spec.batch && (
+      {!job.spec.batch && mayCopy(job.spec) && (
         <a class="button" href={`${link('submit')}?copy=${encodeURIComponent(job.id)}`}>
           Copy
         </a>
@@ -388,13 +394,16 @@ function Why({ job, why, reload }: { job: Job; why: ExplainResponse; reload: () 
       </section>
     ) : null;
   const isDraining = status.value?.workers.some((w) => w.id === job.worker_id && w.state === 'draining');
-  if (situation === 'SITUATION_COMPLETED' || (situation === 'SITUATION_RUNNING' && !job.cancel_requested && !isDraining))
+  const blocks = why.waiting_job_count > 0; // The details then list the waiting jobs.
+  if (situation === 'SITUATION_COMPLETED' || (situation === 'SITUATION_RUNNING' && !job.cancel_requested && !isDraining && !blocks))
     return null;
   // The heading of the page already has these buttons.
   const inHeading = job.batch ? /_BATCH$|_CANCEL_JOB$/ : /_RUN_JOB_NOW$/;
   const actions = situation === 'SITUATION_UNSPECIFIED' ? [] : why.actions;
-  const others = actions.filter(({ kind, target }) => target?.id !== job.id || !inHeading.test(kind));
-  return <Explanation of={{ ...why, actions: others }} isFolded={Boolean(job.batch)} reload={reload} />;
+  const others = actions.filter(
+    ({ kind, target }) => target?.id !== job.id || !(inHeading.test(kind) || (kind === 'ACTION_KIND_RETRY_JOB' && !mayRetry(job))),
+  );
+  return <Explanation of={{ ...why, actions: others }} isFolded={Boolean(job.batch) && !blocks} reload={reload} />;
 }
 
 export function JobPage({ id }: { id: string }) {

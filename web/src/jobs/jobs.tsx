@@ -1,6 +1,6 @@
 /* Jobs, newest first, by state and by what stands in their command or name. */
 import { useMemo, useRef } from 'preact/hooks';
-import { ApiError, call, mapLimited, may } from '../api/api';
+import { ApiError, call, mapLimited, may, supports } from '../api/api';
 import { type BulkAction, BulkBar, Check, type Selection, useSelection } from '../ui/bulk';
 import { countOf, loadQueues, unfinished } from './counts';
 import { NextStart, resolutionText, titleOf } from './job';
@@ -10,7 +10,7 @@ import { currentFilter, type Filter, FilterForm, type Found, Pager, pairsOf, per
 import { useLoad } from '../api/load';
 import { changeQuery, link, param, queryOf, route } from '../ui/route';
 import { hostName, workersOf } from '../ui/status';
-import type { Job, JobState, WaitReason } from '../api/types';
+import type { Job, JobState, Methods, WaitReason } from '../api/types';
 import { Command, Empty, Heading, Shown, State, Time } from '../ui/ui';
 import {
   canRunNow,
@@ -18,6 +18,7 @@ import {
   durationOf,
   elapsedText,
   hasEnded,
+  isJobId,
   jobState,
   liveState,
   oneLine,
@@ -25,6 +26,8 @@ import {
   shorten,
   summaryText,
 } from '../ui/words';
+import { mayRetry } from '../api/rights';
+import { Message } from '../ui/message';
 
 const ROWS = 50;
 const REFRESH_MS = 5000;
@@ -43,6 +46,8 @@ const stateOptions = states.flatMap((state): [string, string][] => [
 
 const isWaitReason = (state: string): state is WaitReason => state.startsWith('WAIT_REASON_');
 
+const isOffered = (state: string): boolean => supports('waitReasons') || !isWaitReason(state);
+
 const times: [string, string][] = [
   ['1h', 'Last hour'],
   ['1d', 'Last 24 hours'],
@@ -53,6 +58,28 @@ const times: [string, string][] = [
 function instantOf(text: string): number {
   if (text && !(Date.parse(text) > 0)) throw new Error(`The time filter "${text}" is invalid.`);
   return text ? Date.parse(text) : 0;
+}
+
+/* Returns the job @job_id if it exists and matches the other filters of @request. */
+async function findById(job_id: string, request: Methods['ListJobs'][0]): Promise<Job[]> {
+  const found = await call('GetJob', { job_id }).catch((e: unknown) => {
+    if (!(e instanceof ApiError && e.status === 404)) throw e;
+  });
+  const created = found?.job.created_at_ms ?? -1;
+  if (created < (request.created_after_ms ?? 0) || created >= ((request.created_before_ms ?? 0) || Infinity)) return [];
+  // The node applies the filters to the jobs that were created in the same millisecond.
+  const others = {
+    ...request,
+    command_contains: '',
+    search_inputs: false,
+    created_after_ms: created,
+    created_before_ms: created + 1,
+  };
+  const { items } = await scan(async (page_token) => {
+    const page = await call('ListJobs', { ...others, page_token, page_size: 1000 });
+    return { items: page.jobs.filter((job) => job.id === job_id), next: page.next_page_token };
+  }, 1);
+  return items;
 }
 
 /* Returns the next jobs that match a filter. @at is the end of a relative period, and must be the same for all pages. */
@@ -78,15 +105,18 @@ async function findJobs(f: Filter, at: number, rows: number, token: string): Pro
     ...(f.by && { submitted_by: f.by }),
     ...(f.param && { params: pairsOf('parameter', f.param) }),
   };
-  return scan(
+  const isOnHost = (job: Job): boolean => !f.host || workers.includes(job.worker_id);
+  const named = isJobId(f.find) && !token ? (await findById(f.find, request)).filter(isOnHost) : [];
+  const { items, next } = await scan(
     async (page_token, missing) => {
       const page = await call('ListJobs', { ...request, page_token, page_size: workers.length > 1 ? rows : missing });
-      return { items: page.jobs.filter((job) => !f.host || workers.includes(job.worker_id)), next: page.next_page_token };
+      return { items: page.jobs.filter((job) => job.id !== f.find && isOnHost(job)), next: page.next_page_token };
     },
     rows,
     token,
     Boolean(f.find || f.error || f.input || f.by || f.param),
   );
+  return { items: [...named, ...items], next };
 }
 
 /* A schedule is frequent if it has more than FREQUENT_ROWS jobs on the first page. Only its newest KEPT_ROWS jobs are listed. */
@@ -169,16 +199,20 @@ function Kinds({ filter: { state, queue, task, ...others } }: { filter: Filter }
   return (
     <nav class="tabs" aria-label="Kinds of job">
       {tab('All', '')}
-      {unfinished.map(([label, value, count]) =>
-        tab(label, value, queues?.length && !hasOthers ? countOf(queues, count, queue, task) : undefined),
+      {unfinished.map(
+        ([label, value, count]) =>
+          isOffered(value) && tab(label, value, queues?.length && !hasOthers ? countOf(queues, count, queue, task) : undefined),
       )}
     </nav>
   );
 }
 
-const bulkActions: BulkAction<Job>[] = [
+/* Each action has the method that it calls, and the states of the jobs to which it can apply. */
+const bulkActions: (BulkAction<Job> & { method: keyof Methods; states: RegExp })[] = [
   {
     verb: 'Run now',
+    method: 'RunJobsNow',
+    states: /PENDING|RETRYING|SCHEDULED/,
     question: (jobs) => `Run ${jobs} now`,
     done: 'queued',
     effect: `${RUN_NOW_EFFECT} Only retrying and scheduled jobs are included.`,
@@ -191,21 +225,20 @@ const bulkActions: BulkAction<Job>[] = [
   },
   {
     verb: 'Retry',
+    method: 'RetryJobs',
+    states: /FAILED|CANCELLED/,
     done: 'retried',
     effect:
       'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried, replaced or dismissed are included. Steps of workflows are not: rerun their run instead.',
-    applies: (job) =>
-      (job.state === 'JOB_STATE_FAILED' || job.state === 'JOB_STATE_CANCELLED') &&
-      !job.retried_as &&
-      !job.replaced_by &&
-      !job.dismissed &&
-      !job.step,
+    applies: (job) => mayRetry(job) && !job.dismissed,
     batch: 500,
     run: async (job_ids) =>
       (await call('RetryJobs', { job_ids })).results.flatMap((r, i) => (r.code ? [`${job_ids[i] ?? ''}: ${r.message}`] : [])),
   },
   {
     verb: 'Dismiss',
+    method: 'DismissJobs',
+    states: /FAILED/,
     done: 'dismissed',
     effect: 'The jobs stay failed, but leave the open failures. Jobs that were retried or dismissed before are not included.',
     applies: (job) => job.state === 'JOB_STATE_FAILED' && !resolutionText(job),
@@ -214,6 +247,8 @@ const bulkActions: BulkAction<Job>[] = [
   },
   {
     verb: 'Cancel',
+    method: 'CancelJobs',
+    states: /PENDING|RUNNING|WAIT_REASON/,
     done: 'cancelled',
     effect: 'Pending jobs do not start, and running jobs are stopped.',
     isDanger: true,
@@ -223,9 +258,8 @@ const bulkActions: BulkAction<Job>[] = [
   },
 ];
 
-/* Omits the actions for failed jobs if only waiting jobs are listed. */
 const actionsFor = (state: string): BulkAction<Job>[] =>
-  bulkActions.filter(({ verb }) => !isWaitReason(state) || verb === 'Run now' || verb === 'Cancel');
+  bulkActions.filter(({ method, states }) => may(method) && (!state || states.test(state)));
 
 function Row({ job, selection }: { job: Job; selection: Selection<Job> }) {
   const title = titleOf(job);
@@ -250,8 +284,16 @@ function Row({ job, selection }: { job: Job; selection: Selection<Job> }) {
       <td class="two">
         <State state={liveState(job)} />
         <NextStart job={job} />
-        {summary && <span class="quiet">{plain(shorten(summary, 40))}</span>}
-        {resolutionText(job) && <span class="quiet">{resolutionText(job)}</span>}
+        {summary && (
+          <span class="quiet">
+            {job.replaced_by || job.skip_reason ? <Message text={shorten(summary, 40)} /> : plain(shorten(summary, 40))}
+          </span>
+        )}
+        {resolutionText(job) && (
+          <span class="quiet">
+            <Message text={resolutionText(job)} />
+          </span>
+        )}
       </td>
       <td class="at-worker">{plain(hostName(job.worker_id || job.spec.host))}</td>
       <td class="at-queue">{job.spec.queue}</td>
@@ -283,12 +325,16 @@ export function Jobs() {
     <>
       <Heading title="Jobs">
         <div class="acts">
-          <a class="button" href="#/failures">
-            Failures by cause
-          </a>
-          <a class="button" href="#/retries">
-            Retries by cause
-          </a>
+          {supports('failureGroups') && (
+            <a class="button" href="#/failures">
+              Failures by cause
+            </a>
+          )}
+          {supports('waitReasons') && (
+            <a class="button" href="#/retries">
+              Retries by cause
+            </a>
+          )}
           {may('SubmitJob') && (
             <a class="button main" href="#/submit">
               Submit a job
@@ -297,7 +343,12 @@ export function Jobs() {
         </div>
       </Heading>
       <Kinds filter={filter} />
-      <FilterForm search="Command, name or input" isForJobs states={stateOptions} times={times} />
+      <FilterForm
+        search="Command, name or input, or job id"
+        isForJobs
+        states={stateOptions.filter(([state]) => isOffered(state))}
+        times={times}
+      />
       <Shown of={loaded}>
         {({ items: jobs, next, frequent }) => (
           <>
@@ -310,9 +361,10 @@ export function Jobs() {
               noun="job"
               selection={selection}
               shown={jobs}
+              hasMore={pages.index > 0 || next !== ''}
               isFiltered={isSet}
               search={(rows, token) => findJobs(filter, at, rows, token)}
-              actions={may('CancelJobs') ? actionsFor(filter.state) : []}
+              actions={actionsFor(filter.state)}
               reload={loaded.reload}
             />
             {jobs.length > 0 ? (

@@ -1,9 +1,10 @@
-/* Decides, for each part of the cluster, whether it needs attention. */
-import type { Alarm, ClusterStatus, Queue, Schedule } from '../api/types';
+/* Assigns the causes of the node's verdict to the parts of the cluster. Only those causes determine the state of a part. */
+import { healthReasonLabels } from '../../generated/labels';
+import type { Alarm, ClusterStatus, HealthReason, Queue, Schedule, Severity, VerdictCause } from '../api/types';
 import { alarmsOf } from '../diagnosis/alarms';
 import type { Groups } from '../jobs/failures';
 import type { Found } from '../ui/list';
-import { countText, isUnwell, scheduleState, type Tone } from '../ui/words';
+import { countText, labelOf, type Tone } from '../ui/words';
 
 export interface Work {
   unwell: Found<Schedule>;
@@ -17,11 +18,31 @@ export interface Area {
   title: string;
   href: string;
   tone: Tone; // "quiet" if the state is unknown
-  problems: string[];
+  problems: string[]; // the causes of the verdict
+  notes: string[]; // other facts that may be of interest
   summary: string;
 }
 
-type Problem = [count: number, text: string, tone: Tone];
+export const toneOf = (severity: Severity): Tone =>
+  severity === 'SEVERITY_CRITICAL' ? 'bad' : severity === 'SEVERITY_WARNING' ? 'warn' : 'ok';
+
+/* The part and the text of each cause that concerns the whole cluster. */
+const ofCluster: Record<string, [string, string]> = {
+  no_leader: ['node', 'no quorum'],
+  work_paused: ['node', 'all work paused'],
+  no_live_worker: ['worker', 'no live worker'],
+};
+
+/* Returns one text for each kind of problem of schedules, such as "2 failing". */
+function scheduleProblems(causes: VerdictCause[]): string[] {
+  const counts = new Map<string, number>();
+  for (const { name, count } of causes) {
+    const reason = name.replace('schedule_', 'health_reason_').toUpperCase() as HealthReason;
+    const word = labelOf(healthReasonLabels, reason, name === 'schedules_unchecked' ? 'not checked' : 'unhealthy');
+    counts.set(word, (counts.get(word) ?? 0) + count);
+  }
+  return [...counts].map(([word, count]) => `${count.toLocaleString('en')} ${word}`);
+}
 
 function areaOf({ name, subject }: Alarm): string {
   if (name === 'calendar') return 'schedule';
@@ -31,49 +52,43 @@ function areaOf({ name, subject }: Alarm): string {
 
 /* @work is undefined while it is unknown. @schedules is the text for the number of schedules. */
 export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: string): Area[] {
-  const area = (kind: string, title: string, href: string, summary: string, others: Problem[] | undefined): Area => {
+  const causes = s.verdict?.causes ?? [];
+  const isJudged = s.verdict && s.leader_id > 0; // Without a leader, the node reports no other cause.
+  const ofSchedules = causes.filter((c) => c.source === 'VERDICT_SOURCE_SCHEDULES');
+  const area = (kind: string, title: string, href: string, summary: string, notes: (string | false)[] = []): Area => {
     const alarms = alarmsOf(s).filter((alarm) => areaOf(alarm) === kind);
-    const severity = alarms.some((alarm) => alarm.severity === 'SEVERITY_CRITICAL') ? 'bad' : 'warn';
-    const all: Problem[] = [...(others ?? []), [alarms.length, countText(alarms.length, 'alarm'), severity]];
-    const found = all.filter(([count]) => count > 0);
-    const tone = found.some((p) => p[2] === 'bad') ? 'bad' : found.length > 0 ? 'warn' : others ? 'ok' : 'quiet';
-    return { title, href, tone, problems: found.map((p) => p[1]), summary };
+    const own = causes.filter((c) => c.source === 'VERDICT_SOURCE_CLUSTER' && (ofCluster[c.name]?.[0] ?? 'node') === kind);
+    const unhealthy = kind === 'schedule' ? ofSchedules : [];
+    const tones = [...alarms, ...own, ...unhealthy].map((x) => toneOf(x.severity));
+    const problems = [
+      ...own.map((c) => ofCluster[c.name]?.[1] ?? c.text),
+      ...scheduleProblems(unhealthy),
+      ...(alarms.length > 0 ? [countText(alarms.length, 'alarm')] : []),
+    ];
+    const tone = tones.includes('bad') ? 'bad' : tones.includes('warn') ? 'warn' : isJudged ? 'ok' : 'quiet';
+    return { title, href, tone, problems, notes: notes.filter((note) => note !== false), summary };
   };
-  const counted = (count: number, word: string, tone: Tone): Problem => [count, `${count.toLocaleString('en')} ${word}`, tone];
-  const states = work?.unwell.items.filter(isUnwell).map(scheduleState) ?? [];
-  const ofSchedules = [...new Map(states)].map(([word, tone]) =>
-    counted(states.filter(([w]) => w === word).length, `${work?.unwell.next ? 'or more ' : ''}${word}`, tone),
-  );
+  const note = (count: number | undefined, noun: string, suffix = ''): string | false =>
+    Boolean(count) && countText(count ?? 0, noun) + suffix;
   const queues = work?.queues ?? [];
   const tasks = new Set(queues.flatMap((q) => q.tasks.map((a) => a.task)));
   const workers = s.workers.filter((w) => w.state === 'live' || w.state === 'draining');
   const reachable = s.nodes.filter((n) => n.is_alive).length;
   return [
-    area('schedule', 'Schedules', '#/schedules', schedules, work && ofSchedules),
+    area('schedule', 'Schedules', '#/schedules', schedules),
     area(
       'task',
       'Tasks and jobs',
       work?.failed.total ? '#/failures' : work?.retrying.total ? '#/retries' : '#/jobs',
       work ? countText(tasks.size, 'task') : '',
-      work && [
-        [work.failed.total, countText(work.failed.total, 'open failure'), 'bad'],
-        counted(work.retrying.total, 'retrying', 'warn'),
-      ],
+      [note(work?.failed.total, 'open failure'), note(work?.retrying.total, 'job', ' retrying')],
     ),
-    area(
-      'queue',
-      'Queues',
-      '#/queues',
-      work ? countText(queues.length, 'queue') : '',
-      work && [
-        counted(queues.filter((q) => q.paused).length, 'paused', 'warn'),
-        counted(queues.filter((q) => q.open_circuits > 0).length, 'with an open circuit', 'warn'),
-      ],
-    ),
-    area('worker', 'Workers', '#/cluster', `${String(workers.length)} connected`, []),
-    area('node', 'Nodes', '#/cluster', `${String(reachable)} of ${String(s.nodes.length)} reachable`, [
-      [Number(s.leader_id === 0), 'no quorum', 'bad'],
-      [Number(s.work_paused), 'all work paused', 'bad'],
+    area('queue', 'Queues', '#/queues', work ? countText(queues.length, 'queue') : '', [
+      note(queues.filter((q) => q.paused).length, 'queue', ' paused'),
+      note(queues.flatMap((q) => q.tasks).filter((a) => a.paused).length, 'task', ' paused'),
+      note(queues.filter((q) => q.open_circuits > 0).length, 'queue', ' with an open circuit'),
     ]),
+    area('worker', 'Workers', '#/cluster', `${String(workers.length)} connected`),
+    area('node', 'Nodes', '#/cluster', `${String(reachable)} of ${String(s.nodes.length)} reachable`),
   ];
 }

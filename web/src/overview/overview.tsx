@@ -1,7 +1,7 @@
-/* The first page. It shows whether anything in the user's scope needs attention, and the recent and upcoming work. */
+/* The first page. It shows the node's verdict on the user's scope with its causes, and the recent and upcoming work. */
 import type { ComponentChildren } from 'preact';
-import { type Area, areasOf, type Work } from './areas';
-import { call, may } from '../api/api';
+import { type Area, areasOf, toneOf, type Work } from './areas';
+import { call, may, supports } from '../api/api';
 import { useLoad } from '../api/load';
 import type { ClusterStatus, Schedule } from '../api/types';
 import { AlarmItems, alarmsOf } from '../diagnosis/alarms';
@@ -17,8 +17,6 @@ import { countText, now, plain, scheduleState, shorten, type Tone } from '../ui/
 
 const REFRESH_MS = 5000;
 const ROWS = 5;
-/* The feature levels from which the cluster can group open failures, and retrying jobs. */
-const [FAILURES_LEVEL, RETRIES_LEVEL] = [5, 6];
 
 async function loadUpcoming(): Promise<Schedule[]> {
   const { items } = await scan(async (page_token) => {
@@ -28,40 +26,39 @@ async function loadUpcoming(): Promise<Schedule[]> {
   return items.sort((a, b) => a.next_run_ms - b.next_run_ms).slice(0, ROWS);
 }
 
-async function loadWork(level: number): Promise<Work> {
+async function loadWork(): Promise<Work> {
   const none: Groups = { groups: [], total: 0, isComplete: false, isExact: true };
   const [unwell, upcoming, queues, failed, retrying] = await Promise.all([
     listUnwell(),
     loadUpcoming(),
     loadQueues(),
-    level >= FAILURES_LEVEL ? loadGroups({}) : none,
-    level >= RETRIES_LEVEL ? loadGroups({ state: RETRYING }) : none,
+    supports('failureGroups') ? loadGroups({}) : none,
+    supports('waitReasons') ? loadGroups({ state: RETRYING }) : none,
   ]);
   return { unwell, upcoming, queues, failed, retrying };
 }
 
-const hasProblems = (s: ClusterStatus, unwell: Schedule[]): boolean =>
-  alarmsOf(s).length + unwell.length > 0 || s.work_paused || s.leader_id === 0;
-
-/* "Needs attention" has the same causes as a status of `chronos check` other than OK. Failed jobs alone are not among them. */
-function verdictOf(areas: Area[], s: ClusterStatus, work: Work | undefined): [string, Tone] {
-  const problems = areas.flatMap((area) => area.problems);
-  if (hasProblems(s, work?.unwell.items ?? []))
-    return ['Needs attention', areas.some((area) => area.tone === 'bad') ? 'bad' : 'warn'];
-  if (problems.length > 0) return [`No alarms, but ${problems.join(', ')}`, 'warn'];
-  return areas.every((area) => area.tone === 'ok') ? ['Nothing needs attention', 'ok'] : ['Not known yet', 'quiet'];
+/* Describes the node's verdict, which `chronos check` also reports. The notes affect only the wording. */
+function verdictOf(areas: Area[], { verdict }: ClusterStatus): [string, Tone] {
+  if (!verdict) return ['This node is too old to report a verdict', 'quiet'];
+  const tone = toneOf(verdict.severity);
+  const notes = areas.flatMap((area) => area.notes);
+  return [
+    tone !== 'ok' ? 'Needs attention' : notes.length > 0 ? `No alarms, but ${notes.join(', ')}` : 'Nothing needs attention',
+    tone,
+  ];
 }
 
 const Areas = ({ areas }: { areas: Area[] }) => (
   <nav class="areas" aria-label="Health">
-    {areas.map(({ title, href, tone, problems, summary }) => (
+    {areas.map(({ title, href, tone, problems, notes, summary }) => (
       <a key={title} href={href} class={tone}>
         <span>{title}</span>{' '}
         <strong class={`state ${tone}`}>
           <Shape tone={tone === 'warn' ? 'alert' : tone} />
-          {problems[0] ?? (tone === 'ok' ? 'OK' : 'Unknown')}
+          {problems[0] ?? (tone !== 'ok' ? 'Unknown' : notes.length > 0 ? 'No alarms' : 'OK')}
         </strong>{' '}
-        <span class="quiet">{problems.slice(1).join(', ') || summary}</span>
+        <span class="quiet">{[...problems.slice(1), ...notes].join(', ') || summary}</span>
       </a>
     ))}
   </nav>
@@ -133,7 +130,7 @@ const upcomingRow = ({ spec, in_words, next_run_ms }: Schedule) => (
 /* Lists the first alarms and unhealthy schedules, with links to the rest. */
 function Problems({ s, unwell, reload }: { s: ClusterStatus; unwell: Schedule[]; reload: () => void }) {
   const alarms = alarmsOf(s).length;
-  if (!hasProblems(s, unwell)) return null;
+  if (alarms + unwell.length === 0 && !s.verdict?.causes.length) return null;
   const isCritical = (x: Schedule): number => Number(scheduleState(x)[1] === 'bad');
   return (
     <ul class="alarms" aria-label="Problems">
@@ -233,12 +230,12 @@ export function Overview() {
   const cluster = useLoad('', loadStatus, REFRESH_MS);
   const level = cluster.data?.feature_level;
   // The status is loaded separately, because it is also available without a quorum.
-  const loaded = useLoad(String(level), async () => (level === undefined ? undefined : loadWork(level)), REFRESH_MS);
+  const loaded = useLoad(String(level), async () => (level === undefined ? undefined : loadWork()), REFRESH_MS);
   const [schedules, more] = useScheduleCount();
   const work = loaded.error ? undefined : loaded.data;
   const count = schedules === undefined ? '' : countText(schedules, 'schedule').replace(' ', `${more} `);
   const areas = cluster.data && areasOf(cluster.data, work, count);
-  const [verdict, tone] = cluster.data && areas && !cluster.error ? verdictOf(areas, cluster.data, work) : [];
+  const [verdict, tone] = cluster.data && areas && !cluster.error ? verdictOf(areas, cluster.data) : [];
   const reload = (): void => {
     cluster.reload();
     loaded.reload();

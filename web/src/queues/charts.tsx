@@ -1,7 +1,8 @@
 /* Bar charts of the history of queues and tasks. */
 import { useState } from 'preact/hooks';
 import type { ActivityCounts, ActivityHistory } from '../api/types';
-import { elapsedText, timeText } from '../ui/words';
+import { countScale, durationScale, Plot } from '../ui/plot';
+import { elapsedText, offsetAt, timeText } from '../ui/words';
 
 export const numberText = (n: number): string => n.toLocaleString('en');
 
@@ -53,8 +54,15 @@ const topOf = (s: Series, c: ActivityCounts): number => (s.top ?? s.value)(c);
 const highest = (intervals: ActivityCounts[], s: Series): number => Math.max(...intervals.map((c) => topOf(s, c)));
 
 /* Draws the upper series behind the lower one. A value that is not zero always has a visible height. */
-function Shapes({ intervals, series: [lower, upper] }: { intervals: ActivityCounts[]; series: [Series, Series] }) {
-  const most = Math.max(highest(intervals, upper), 1);
+function Shapes({
+  intervals,
+  series: [lower, upper],
+  most,
+}: {
+  intervals: ActivityCounts[];
+  series: [Series, Series];
+  most: number;
+}) {
   const height = (n: number): number => (n > 0 ? Math.max((100 * n) / most, 3) : 0);
   const path = (of: (c: ActivityCounts) => number): string =>
     intervals.map((c, i) => (of(c) > 0 ? `M${String(i)}.1 100h.8v-${of(c).toFixed(1)}h-.8z` : '')).join('');
@@ -67,89 +75,92 @@ function Shapes({ intervals, series: [lower, upper] }: { intervals: ActivityCoun
   );
 }
 
-const frame = (count: number) => ({ viewBox: `0 0 ${String(count)} 100`, preserveAspectRatio: 'none', role: 'img' as const });
-
 /* A small chart of the finished jobs, for a row of a table. */
 export function Trend({ history }: { history: ActivityHistory }) {
   const label = `${numberText(history.total.completed)} completed, ${numberText(history.total.failed)} failed`;
+  const intervals = intervalsOf([history]);
   return (
-    <svg class="bars trend" {...frame(history.interval_count)} aria-label={label}>
-      <Shapes intervals={intervalsOf([history])} series={finished} />
+    <svg
+      class="bars trend"
+      viewBox={`0 0 ${String(intervals.length)} 100`}
+      preserveAspectRatio="none"
+      role="img"
+      aria-label={label}
+    >
+      <Shapes intervals={intervals} series={finished} most={highest(intervals, finished[1])} />
     </svg>
   );
 }
 
-interface ChartProps {
-  title: string;
-  intervals: ActivityCounts[];
-  series: [Series, Series];
-  format: (n: number) => string;
-  unit: string; // follows the highest value
-  pointed: number; // the interval under the pointer, or -1
-  point: (i: number) => void;
+const MINUTE_MS = 60000;
+const DAY_MS = 1440 * MINUTE_MS;
+
+/* Returns the labels of the time axis, at round times in the page's zone. A position is measured in intervals. */
+function timesOf({ start_ms, interval_ms, interval_count }: ActivityHistory): [number, string][] {
+  const span = interval_ms * interval_count;
+  const step = [15 * MINUTE_MS, DAY_MS / 4].find((ms) => span <= 5 * ms) ?? 2 * DAY_MS;
+  const times: [number, string][] = [];
+  for (let wall = Math.ceil((start_ms + offsetAt(start_ms)) / step) * step; ; wall += step) {
+    const position = (wall - offsetAt(wall - offsetAt(wall)) - start_ms) / interval_ms;
+    if (position > interval_count) return times;
+    times.push([position, timeText(wall, 0).slice(...(step > DAY_MS ? [5, 10] : [11, 16]))]);
+  }
 }
 
-/* The legend has the figures of the interval under the pointer, or else of the whole period. */
-function Chart({ title, intervals, series, format, unit, pointed, point }: ChartProps) {
-  const counts = intervals[pointed] ?? intervals.reduce(add);
-  const texts = series.map((s) => `${format(s.value(counts))} ${s.word}`);
-  const minuteText = (ms = 0): string => timeText(ms).slice(5, 16);
-  const follow = (event: PointerEvent): void => {
-    const box = (event.currentTarget as Element).getBoundingClientRect();
-    point(Math.floor(((event.clientX - box.left) / box.width) * intervals.length));
-  };
+interface ChartProps {
+  title: string;
+  unit: string; // the meaning of the scale
+  intervals: ActivityCounts[];
+  times: [number, string][];
+  series: [Series, Series];
+}
+
+/* The legend has the figures of the whole period, and the tip has those of the selected interval. */
+function Chart({ title, unit, intervals, times, series }: ChartProps) {
+  const [pointed, point] = useState(-1);
+  const [format, scaleOf] = series === waits ? [elapsedText, durationScale] : [numberText, countScale];
+  const scale = scaleOf(highest(intervals, series[1]));
+  const textsOf = (counts: ActivityCounts): string[] => series.map((s) => `${format(s.value(counts))} ${s.word}`);
+  const totals = textsOf(intervals.reduce(add));
+  const selected = intervals[pointed];
   return (
     <figure class="chart">
-      <figcaption>{title}</figcaption>
+      <figcaption>
+        {title} <span class="quiet">{unit}</span>
+      </figcaption>
       <p class="legend">
         {series.map((s, i) => (
           <span key={s.word}>
             <svg class="bars" viewBox="0 0 8 10" aria-hidden="true">
               <rect class={s.style} width={8} height={10} rx={1} />
             </svg>
-            {texts[i]}
+            {totals[i]}
           </span>
         ))}
       </p>
-      <p class="bar">
-        <span>
-          Peak: {format(highest(intervals, series[1]))} {unit}
-        </span>
-        {intervals[pointed] && <span>Interval from {minuteText(counts.start_ms)}</span>}
-      </p>
-      <svg
-        class="bars"
-        {...frame(intervals.length)}
-        aria-label={`${title}: ${texts.join(', ')}`}
-        onPointerMove={follow}
-        onPointerDown={follow}
-        onPointerLeave={(event) => {
-          if (event.pointerType === 'mouse') point(-1);
-        }}
+      <Plot
+        {...{ scale, times, pointed, point }}
+        slots={intervals.length}
+        label={`${title}: ${(selected ? textsOf(selected) : totals).join(', ')}`}
+        tip={selected ? [`From ${timeText(selected.start_ms).slice(5, 16)}`, ...textsOf(selected)] : []}
       >
-        {intervals[pointed] && <rect class="off faint" x={pointed} width={1} height={100} />}
-        <Shapes intervals={intervals} series={series} />
-      </svg>
-      <p class="bar">
-        <span>{minuteText(intervals[0]?.start_ms)}</span>
-        <span>now</span>
-      </p>
+        <Shapes intervals={intervals} series={series} most={scale.top} />
+      </Plot>
     </figure>
   );
 }
 
 /* Shows the sums over @histories. */
 export function Charts({ histories: [first, ...more] }: { histories: ActivityHistory[] }) {
-  const [pointed, point] = useState(-1);
   if (!first) return null;
-  const minutes = first.interval_ms / 60000;
+  const minutes = first.interval_ms / MINUTE_MS;
   const unit = minutes === 1 ? 'per minute' : minutes < 60 ? `in ${String(minutes)} minutes` : `in ${String(minutes / 60)} hours`;
-  const shared = { intervals: intervalsOf([first, ...more]), pointed, point };
+  const shared = { intervals: intervalsOf([first, ...more]), times: timesOf(first) };
   return (
     <div class="charts">
-      <Chart title="Throughput" series={finished} format={numberText} unit={unit} {...shared} />
-      <Chart title="Failures" series={failures} format={numberText} unit={unit} {...shared} />
-      <Chart title="Waiting time" series={waits} format={elapsedText} unit="" {...shared} />
+      <Chart title="Throughput" series={finished} unit={`jobs ${unit}`} {...shared} />
+      <Chart title="Failures" series={failures} unit={unit} {...shared} />
+      <Chart title="Waiting time" series={waits} unit="before a start" {...shared} />
     </div>
   );
 }

@@ -6,10 +6,14 @@ import { Charts, numberText, Trend } from './charts';
 import { Pager, usePages } from '../ui/list';
 import { useLoad } from '../api/load';
 import { changeQuery, failuresLink, link, param, queryOf } from '../ui/route';
-import { Circuits, limitsOf, QueueButtons, QueueDialog } from './settings';
+import { Circuits, limitsOf, QueueButtons, QueueDialog, TaskButton } from './settings';
 import type { Activity, ActivityPeriod, Queue } from '../api/types';
 import { Empty, Heading, Shown, State, Table, tellError } from '../ui/ui';
-import { capitalized, countText, elapsedText, now, plain, type Tone, withLocalTimes } from '../ui/words';
+import { capitalized, countText, elapsedText, now, pauseText, plain, type Tone } from '../ui/words';
+import { coversQueue } from '../api/rights';
+import { Message } from '../ui/message';
+import { alarmsOf } from '../diagnosis/alarms';
+import { status } from '../ui/status';
 
 const REFRESH_MS = 3000;
 const ROWS = 100;
@@ -27,14 +31,34 @@ const isUnhealthy = (a?: Activity): boolean => Boolean(a?.unhealthy_since_ms);
 function queueState(q: Queue): [string, Tone] {
   if (q.paused) return ['paused', 'warn'];
   if (q.open_circuits > 0) return ['circuit open', 'warn'];
+  const alarms = alarmsOf(status.value ?? {});
+  if (isUnhealthy(q.activity) && alarms.some(({ name, subject }) => name === 'queue_failing' && subject.id === q.name))
+    return ['failing', 'bad'];
   if (isUnhealthy(q.activity)) return ['stalled', 'warn'];
   return q.tasks.some(isUnhealthy) ? ['failing', 'bad'] : ['active', 'ok'];
 }
 
-const lackOfWorkers = (q: Queue): [string, Tone] => (q.scaling ? ['scaling', 'quiet'] : ['no worker', 'warn']);
+function taskState(q: Queue, a: Activity): [string, Tone] {
+  if (a.paused) return ['paused', 'warn'];
+  if (isUnhealthy(a)) return ['failing', 'bad'];
+  if (a.ready && !a.workers) return q.scaling ? ['scaling', 'quiet'] : ['no worker', 'warn'];
+  return a.history ? ['ok', 'ok'] : ['unknown', 'quiet'];
+}
+
+function Paused({ of }: { of: Queue | Activity }) {
+  return of.paused ? (
+    <span class="quiet problem">
+      <Message text={pauseText(of.pause_reason, of.paused_until_ms)} />
+    </span>
+  ) : null;
+}
 
 function Problem({ of }: { of?: Activity | undefined }) {
-  return of?.problem ? <span class="quiet problem">{plain(withLocalTimes(capitalized(of.problem)))}</span> : null;
+  return of?.problem ? (
+    <span class="quiet problem">
+      <Message text={capitalized(of.problem)} />
+    </span>
+  ) : null;
 }
 
 const figureColumns = ['Waiting', 'Running', 'Oldest', 'Workers', 'Completed', 'Failed', 'Avg. wait', 'Finished jobs'];
@@ -84,13 +108,14 @@ function QueueTable({ queues, edit, reload }: { queues: Queue[]; edit: (queue: Q
         </>,
         <>
           <State state={queueState(q)} />
-          {q.paused && <span class="quiet problem">{plain(q.pause_reason)}</span>}
+          <Paused of={q} />
+          {q.paused_tasks > 0 && <span class="quiet problem">{countText(q.paused_tasks, 'task')} paused</span>}
           <Problem of={q.activity} />
           <Circuits queue={q} />
         </>,
         ...figures(q, q.activity),
         numberText(q.demand),
-        may('SetQueue') && (
+        may('SetQueue') && coversQueue(q.name) && (
           <QueueButtons
             queue={q}
             edit={() => {
@@ -105,9 +130,9 @@ function QueueTable({ queues, edit, reload }: { queues: Queue[]; edit: (queue: Q
 }
 
 /* Lists the tasks of @queues, or only the task @only. Failing tasks come first. */
-function TaskTable({ queues, only }: { queues: Queue[]; only: string }) {
+function TaskTable({ queues, only, reload }: { queues: Queue[]; only: string; reload: () => void }) {
   const tasks = queues
-    .flatMap((q) => q.tasks.filter((a) => !only || a.task === only).map((a) => ({ q, queue: q.name, a })))
+    .flatMap((q) => q.tasks.filter((a) => !only || a.task === only).map((a) => ({ q, a })))
     .sort((x, y) => Number(isUnhealthy(y.a)) - Number(isUnhealthy(x.a)));
   const omitted = queues.reduce((n, q) => n + q.omitted_tasks, 0);
   if (tasks.length === 0) return null;
@@ -115,26 +140,18 @@ function TaskTable({ queues, only }: { queues: Queue[]; only: string }) {
     <>
       <Table
         title="Tasks"
-        columns={['Task', 'State', 'Queue', ...figureColumns]}
-        rows={tasks.map(({ q, queue, a }) => [
-          `${queue} ${a.task}`,
-          <a href={pageOf(queue, a.task)}>{plain(a.task)}</a>,
+        columns={['Task', 'State', 'Queue', ...figureColumns, ...(may('PauseTask') ? [''] : [])]}
+        rows={tasks.map(({ q, a }) => [
+          `${q.name} ${a.task}`,
+          <a href={pageOf(q.name, a.task)}>{plain(a.task)}</a>,
           <>
-            <State
-              state={
-                isUnhealthy(a)
-                  ? ['failing', 'bad']
-                  : a.ready && !a.workers
-                    ? lackOfWorkers(q)
-                    : a.history
-                      ? ['ok', 'ok']
-                      : ['unknown', 'quiet']
-              }
-            />
+            <State state={taskState(q, a)} />
+            <Paused of={a} />
             <Problem of={a} />
           </>,
-          <span class="place">{plain(queue)}</span>,
+          <span class="place">{plain(q.name)}</span>,
           ...figures(q, a),
+          ...(may('PauseTask') ? [coversQueue(q.name) && <TaskButton queue={q.name} of={a} reload={reload} />] : []),
         ])}
       />
       {omitted > 0 && !only && <p class="quiet">Not shown: {countText(omitted, 'more task')} with unfinished jobs.</p>}
@@ -230,7 +247,7 @@ export function Queues({ name }: { name: string }) {
                   reload={loaded.reload}
                 />
               )}
-              <TaskTable queues={queues} only={task} />
+              <TaskTable queues={queues} only={task} reload={loaded.reload} />
               <Pager pages={pages} next={next} toTop />
             </>
           )

@@ -1,12 +1,11 @@
-/* The settings of a queue: its limits, circuits and pause. */
-import { useState } from 'preact/hooks';
+/* The settings of a queue: its limits and circuits, and the pauses of the queue and its tasks. */
 import { queueFields } from '../../generated/forms';
 import { call } from '../api/api';
-import { type Field, textsOf } from '../forms/fields';
+import { base, type Field, textsOf } from '../forms/fields';
 import { MessageDialog } from '../forms/form';
-import type { Queue } from '../api/types';
-import { Act, ask, tell, Time } from '../ui/ui';
-import { countText, elapsedText, plain } from '../ui/words';
+import type { Activity, Queue } from '../api/types';
+import { Act, ask, askToPause, tell, Time } from '../ui/ui';
+import { countText, elapsedText, plain, warningsText } from '../ui/words';
 
 export function limitsOf({ settings: s }: Queue): string {
   const limits = [
@@ -36,22 +35,50 @@ export function Circuits({ queue: { circuits, open_circuits } }: { queue: Queue 
   );
 }
 
-const limitFields = queueFields.filter((f) => f.path[0] !== 'notify');
-const queueName: Field = {
-  key: 'name',
-  path: ['name'],
-  kind: 'TEXT',
-  help: 'The name of the queue.',
-  limits: '',
-  default: '',
-  choices: {},
-  submitOnly: false,
-  payload: '',
-  notFor: [],
+/* The title of each group of the form, and the label and help of its fields. A field that is not listed here appears above the
+ * groups, with the text of the schema. */
+const layout: Record<string, Record<string, [label: string, help: string]>> = {
+  Concurrency: {
+    max_running: ['Max running', 'The number of jobs that may run at a time. An empty limit means no limit.'],
+    max_pending: ['Max pending', 'New jobs are rejected while this many wait. Runs of schedules are exempt.'],
+    max_running_per_key: ['Max running per key', 'The number of jobs with the same limit key, such as a customer.'],
+    fair: ['Take turns between keys', 'The key with the fewest running jobs is next, instead of the oldest job.'],
+  },
+  'Rate limits': {
+    rate_starts: ['Max starts', 'The number of attempts that may start in one period.'],
+    rate_period: ['Period', 'From 1s to 1d, such as 1m.'],
+    rate_per_key_starts: ['Max starts per key', 'The same limit for each limit key.'],
+    rate_per_key_period: ['Period per key', 'From 1s to 1d, such as 1m.'],
+  },
+  'Circuit breaker': {
+    breaker_failures: ['Failures in a row', 'After this many failed attempts, the jobs of that limit key are held back.'],
+    breaker_cooldown: ['Probe interval', 'One job is tried this often, until one succeeds.'],
+  },
+  'Finished jobs': {
+    remove_after: ['Remove after', 'A time such as 7d, or "none" to keep them. By default, the retention of the cluster applies.'],
+    keep_jobs_max: ['Max jobs kept', 'Beyond this number, the oldest are removed.'],
+    keep_bytes_max: ['Max size kept', 'A size such as 1GiB, including the end of their output.'],
+  },
+  Workers: {
+    scale_up_within: ['Workers start within', 'If workers start on demand, alarms about missing workers wait this long.'],
+  },
 };
 
+const limitFields = queueFields
+  .filter((f) => f.path[0] !== 'notify')
+  .map((f): Field => {
+    const [label, help = f.help] = Object.values(layout).find((group) => f.key in group)?.[f.key] ?? [];
+    return { ...f, label, help };
+  });
+const groups = Object.entries(layout).map(([title, group]): [string, Field[]] => [
+  title,
+  Object.keys(group).flatMap((key) => limitFields.filter((f) => f.key === key)),
+]);
+const queueName: Field = { ...base, key: 'name', path: ['name'], kind: 'TEXT', help: 'The name of the queue.' };
+
 export function QueueDialog({ queue, onClose }: { queue?: Queue; onClose: () => void }) {
-  const [initial] = useState(queue ? textsOf(limitFields, queue.settings) : {});
+  const original = queue?.settings ?? {};
+  const initial = textsOf(limitFields, original);
   const save = async (message: object): Promise<void> => {
     const { name = queue?.name, ...settings } = message as { name?: string };
     const texts = textsOf(limitFields, settings);
@@ -65,7 +92,8 @@ export function QueueDialog({ queue, onClose }: { queue?: Queue; onClose: () => 
       title={queue ? `Limits of ${queue.name}` : 'Set the limits of a queue'}
       label="Save"
       fields={queue ? limitFields : [queueName, ...limitFields]}
-      initial={initial}
+      groups={groups}
+      original={original}
       save={save}
       onClose={onClose}
     />
@@ -75,7 +103,8 @@ export function QueueDialog({ queue, onClose }: { queue?: Queue; onClose: () => 
 export function QueueButtons({ queue, edit, reload }: { queue: Queue; edit: () => void; reload: () => void }) {
   const { name, paused, pending } = queue;
   const pause = async (): Promise<void> => {
-    await call('PauseQueue', { name, reason: 'paused from the dashboard' });
+    const text = 'Its jobs do not start during the pause. Running jobs continue, and new jobs are still accepted.';
+    await askToPause({ title: `Pause queue ${name}?`, text, label: 'Pause' }, (how) => call('PauseQueue', { name, ...how }));
     reload();
   };
   const resume = async (): Promise<void> => {
@@ -91,5 +120,28 @@ export function QueueButtons({ queue, edit, reload }: { queue: Queue; edit: () =
       <Act label={paused ? 'Resume' : 'Pause'} about={name} act={paused ? resume : pause} />
       {!paused && queue.open_circuits > 0 && <Act label="Close circuits" about={name} act={resume} />}
     </>
+  );
+}
+
+/* Resumes a task, and reports the node's warnings. */
+export async function resumeTask(name: string, task: string): Promise<void> {
+  const { warnings } = await call('ResumeTask', { name, task });
+  tell(`Task ${task} was resumed.${warningsText(warnings)}`, { isError: warnings.length > 0 });
+}
+
+export function TaskButton(props: { queue: string; of: Activity; reload: () => void }) {
+  const [name, { task, paused }] = [props.queue, props.of];
+  const text = `Its jobs in queue ${name} do not start during the pause. Running jobs and the queue's other tasks continue.`;
+  const pause = (): Promise<unknown> =>
+    askToPause({ title: `Pause task ${task}?`, text, label: 'Pause' }, async (how) => {
+      const { warnings } = await call('PauseTask', { name, task, ...how });
+      tell(`Task ${task} is paused.${warningsText(warnings)}`, { isError: warnings.length > 0 });
+    });
+  return (
+    <Act
+      label={paused ? 'Resume' : 'Pause'}
+      about={plain(`task ${task} of ${name}`)}
+      act={() => (paused ? resumeTask(name, task) : pause()).then(props.reload)}
+    />
   );
 }

@@ -2,28 +2,34 @@
 import { useState } from 'preact/hooks';
 import { call, may } from '../api/api';
 import { useLoad } from '../api/load';
-import type { Calendar } from '../api/types';
+import type { Calendar, CalendarDay } from '../api/types';
 import { Checkbox, FormDialog } from '../forms/form';
 import { Act, ask, Command, Dialog, Empty, Heading, Shown, Table, tell, Time } from '../ui/ui';
 import { capitalized, plain } from '../ui/words';
+import { coversQueue } from '../api/rights';
 
 const REFRESH_MS = 5000;
 const WEEK = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'];
 
-const datesText = (c?: Calendar): string => c?.days.map(({ date, label }) => `${date} ${label}`.trim()).join('\n') ?? '';
+const lineOf = ({ date, label }: CalendarDay): string => `${date} ${label}`.trim();
+const datesText = (c?: Calendar): string => c?.days.map(lineOf).join('\n') ?? '';
 
-/* The node validates the dates. */
-const parseDates = (text: string) =>
-  text
+/* An unchanged line keeps its element of @original. The node validates the dates. */
+function parseDates(text: string, original: CalendarDay[] = []): CalendarDay[] {
+  const known = new Map(original.map((day) => [lineOf(day), day]));
+  return text
     .split('\n')
     .map((line) => line.trim())
     .filter(Boolean)
     .map((line) => {
+      const kept = known.get(line);
+      if (kept) return kept;
       const [, date, label = ''] = /^(\d{4}-\d\d-\d\d)(?:\s+(.*))?$/.exec(line) ?? [];
       if (!date || /^(to|[-.,]*)\s*\d{4}-\d\d-\d\d/.test(label))
         throw new Error(`"${line}" must be one date and an optional label, such as "2027-12-25 Christmas".`);
       return { date, label };
     });
+}
 
 function Editor({ calendar, taken, onClose }: { calendar?: Calendar; taken: string[]; onClose: () => void }) {
   const [name, setName] = useState(calendar?.name ?? '');
@@ -31,7 +37,7 @@ function Editor({ calendar, taken, onClose }: { calendar?: Calendar; taken: stri
   const [dates, setDates] = useState(datesText(calendar));
   const submit = async (): Promise<void> => {
     if (taken.includes(name)) throw new Error(`A calendar named ${name} already exists. Edit it, or choose another name.`);
-    await call('SetCalendar', { name, weekdays, days: parseDates(dates) });
+    await call('SetCalendar', { name, weekdays, days: parseDates(dates, calendar?.days) });
     tell(`Calendar ${name} was saved.`);
     onClose();
   };
@@ -96,7 +102,7 @@ const Viewer = ({ calendar, onClose }: { calendar: Calendar; onClose: () => void
 export function Calendars() {
   const loaded = useLoad('', async () => (await call('ListCalendars', {})).calendars, REFRESH_MS);
   const [opened, open] = useState<{ calendar?: Calendar; taken: string[] }>();
-  const mayEdit = may('SetCalendar');
+  const mayEdit = (name?: string): boolean => may('SetCalendar') && (name === undefined || coversQueue(name));
   const show = async (name: string): Promise<void> => {
     open({ calendar: (await call('GetCalendar', { name })).calendar, taken: [] });
   };
@@ -119,7 +125,7 @@ export function Calendars() {
         <a href="#/schedules">Schedules</a>
       </nav>
       <Heading title="Calendars">
-        {mayEdit && loaded.data && (
+        {mayEdit() && loaded.data && (
           <button
             type="button"
             class="main"
@@ -151,8 +157,8 @@ export function Calendars() {
                   {plain(c.updated_by && ` by ${c.updated_by}`)}
                 </>,
                 <>
-                  <Act label={mayEdit ? 'Edit' : 'View'} about={c.name} act={() => show(c.name)} />
-                  {mayEdit && !c.in_use && <Act label="Delete" about={c.name} act={() => remove(c.name)} />}
+                  <Act label={mayEdit(c.name) ? 'Edit' : 'View'} about={c.name} act={() => show(c.name)} />
+                  {mayEdit(c.name) && !c.in_use && <Act label="Delete" about={c.name} act={() => remove(c.name)} />}
                 </>,
               ])}
             />
@@ -160,7 +166,7 @@ export function Calendars() {
         }
       </Shown>
       {opened &&
-        (mayEdit ? (
+        (mayEdit(opened.calendar?.name) ? (
           <Editor {...opened} onClose={close} />
         ) : (
           opened.calendar && <Viewer calendar={opened.calendar} onClose={close} />

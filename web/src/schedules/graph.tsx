@@ -33,10 +33,13 @@ function Node({ name, s }: { name: string; s?: Schedule }) {
   );
 }
 
-export function Dependencies({ s }: { s: Schedule }) {
-  const { name, after } = s.spec;
+export function useDependents(name: string) {
   const [limit, setLimit] = useState(SCANNED);
-  const dependents = useLoad(String(limit), () => findDependents(name, limit), 0);
+  return { limit, setLimit, dependents: useLoad(String(limit), () => findDependents(name, limit), 0) };
+}
+
+export function Dependencies({ s, limit, setLimit, dependents }: { s: Schedule } & ReturnType<typeof useDependents>) {
+  const { name, after } = s.spec;
   // An upstream schedule can be outside the scope of the user's token. It is then shown without a state.
   const upstream = useLoad(
     after.join(),

@@ -32,7 +32,7 @@ export function Managed({ s }: { s: Schedule }) {
  * labels mark the owner, so the copy then starts without labels. */
 export function copyOf({ spec, owner }: Schedule): ScheduleSpec {
   const labels = Object.entries(spec.labels).filter(([key]) => owner && !owner.labels.includes(key));
-  return { ...spec, name: `${spec.name}-copy`, labels: Object.fromEntries(labels) };
+  return { ...spec, name: `${spec.name}-copy`, source: '', labels: Object.fromEntries(labels) };
 }
 
 /* Returns an earlier definition of a schedule, with its present name and owner. */

@@ -1,6 +1,6 @@
 /* The declared parameters of a schedule: their description, and the dialog that starts a run with values for them. */
 import { useState } from 'preact/hooks';
-import { may, messageOf } from '../api/api';
+import { ApiError, may, problemText } from '../api/api';
 import type { Param, ScheduleSpec } from '../api/types';
 import { Checkbox, FormDialog } from '../forms/form';
 import { paramsAsked, runNow } from '../ui/acts';
@@ -47,7 +47,8 @@ function Form({ spec, initial }: { spec: ScheduleSpec; initial: Record<string, s
     const given = spec.params.some((p) => valueOf(p) !== p.default_value) ? spec.params : [];
     const params = Object.fromEntries(given.map((p) => [p.name, valueOf(p)]));
     const page = await runNow(spec.name, { params, env: {}, args: [], ignoreOverlap }).catch((e: unknown) => {
-      throw new Error(messageOf(e).replace(/^params\["(\w+)"\]:/, '$1'));
+      const name = e instanceof ApiError && spec.params.find((p) => e.field === `params["${p.name}"]`)?.name;
+      throw name ? new Error(`${name} ${problemText(e)}`) : e;
     });
     close();
     if (page) location.hash = page;
@@ -89,7 +90,7 @@ function Form({ spec, initial }: { spec: ScheduleSpec; initial: Record<string, s
           </div>
         );
       })}
-      {may('SubmitJob') && (
+      {may('UpdateSchedule') && (
         <Checkbox label="Run even if another run is still active" value={ignoreOverlap} set={setIgnoreOverlap} />
       )}
     </FormDialog>

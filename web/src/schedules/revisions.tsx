@@ -1,6 +1,6 @@
 /* The last definitions of a schedule, with their differences and a rollback. */
 import { useState } from 'preact/hooks';
-import { call, may } from '../api/api';
+import { call } from '../api/api';
 import { useLoad } from '../api/load';
 import { withOwnerOf } from './owner';
 import type { Revision, Schedule, ScheduleSpec } from '../api/types';
@@ -10,6 +10,7 @@ import { FormDialog } from '../forms/form';
 import { Shown, tell } from '../ui/ui';
 import { plain, timeText } from '../ui/words';
 import type { ComponentChildren } from 'preact';
+import { mayControl, mayEdit } from '../api/rights';
 
 async function readRevisions(name: string, before = 0): Promise<Revision[]> {
   const { revisions, next_before } = await call('ListRevisions', { name, before });
@@ -43,7 +44,7 @@ export function Revisions({ s, reload, children }: { s: Schedule; reload: () => 
                   <span class="quiet">{timeText(created_at_ms) + plain(created_by && ` by ${created_by}`)}</span>
                 </summary>
                 {spec ? changes(all[i + 1]?.spec, spec) : <p>This revision is outside the scope of your token.</p>}
-                {spec && i > 0 && may('UpdateSchedule') && (
+                {spec && i > 0 && mayControl(s.spec) && mayEdit(spec) && (
                   <button
                     type="button"
                     onClick={() => {

@@ -3,12 +3,12 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { pause, resume, runNow, trigger } from '../ui/acts';
 import { AuditTable, readAudit } from '../admin/admin';
-import { call, may } from '../api/api';
-import { barOfTick, Bars, Legend, runLink, summary, tickLink } from '../ui/bars';
+import { call, may, messageOf } from '../api/api';
+import { barOfTick, BarPlot, Legend, runLink, tickLink } from '../ui/bars';
 import { ScheduleProblem } from '../diagnosis/failure';
 import { type Field, idOf, labelOf, mapOf, ofOwnJob, ofSchedule, ofWorkflow, shownText, textsOf } from '../forms/fields';
 import { Checkbox, FormDialog } from '../forms/form';
-import { Dependencies } from './graph';
+import { Dependencies, useDependents } from './graph';
 import { HOUR_MS, Pager, usePages } from '../ui/list';
 import { useLoad } from '../api/load';
 import { OtherValuesDialog } from './other_values';
@@ -35,6 +35,7 @@ import {
   outcomeText,
   parseOffset,
   parseTime,
+  pauseText,
   plain,
   reasonText,
   relativeText,
@@ -46,13 +47,13 @@ import {
   tookMs,
   zone,
 } from '../ui/words';
+import { mayControl, mayEdit, mayTrigger } from '../api/rights';
+import { Message } from '../ui/message';
 
 const REFRESH_MS = 5000;
 const TICKS = 60;
 const NEXT = 20;
 const CHANGES = 10;
-
-const rangeLabels: Record<string, string> = { from_ms: 'From', until_ms: 'Until' };
 
 function Backfill({ spec: { name, overlap }, onClose }: { spec: ScheduleSpec; onClose: () => void }) {
   const [from, setFrom] = useState(inputTime(Date.now() - 24 * HOUR_MS));
@@ -108,7 +109,7 @@ function Backfill({ spec: { name, overlap }, onClose }: { spec: ScheduleSpec; on
       <Checkbox label="Run concurrently, regardless of the overlap policy" value={ignore_overlap} set={setIgnoreOverlap} />
       <p class={count.error ? 'why bad' : 'why'} role="status">
         {count.error
-          ? plain(count.error.message.replace(count.error.field, rangeLabels[count.error.field] ?? count.error.field))
+          ? plain(messageOf(count.error))
           : count.data === undefined
             ? 'Counting...'
             : `This range has ${countText(count.data, 'tick')} to run.`}
@@ -147,22 +148,22 @@ function Delete({ s, onClose }: { s: Schedule; onClose: () => void }) {
   );
 }
 
-function Buttons({ s, reload }: { s: Schedule; reload: () => void }) {
+function Buttons({ s, hasDependents, reload }: { s: Schedule; hasDependents: boolean; reload: () => void }) {
   const [dialog, open] = useState('');
   const [isExpanded, setExpanded] = useState(false);
   const name = s.spec.name;
   const job = isWorkflow(s.spec) ? undefined : s.spec.job;
-  if (!may('TriggerSchedule')) return null;
+  if (!mayTrigger(s.spec)) return null;
   const close = (): void => {
     open('');
     reload();
   };
   const run = <Act label="Run now" kind="main" act={() => trigger(`Run ${name} now?`, s.spec).then(reload)} />;
-  if (!may('UpdateSchedule')) return <div class="acts">{run}</div>;
+  if (!mayControl(s.spec)) return <div class="acts">{run}</div>;
   return (
     <div class="acts">
       {run}
-      {may('PauseSchedule') && !s.finished && (
+      {!s.finished && (
         <Act label={s.paused ? 'Resume' : 'Pause'} act={() => (s.paused ? resume(name, reload) : pause(name, reload))} />
       )}
       <button
@@ -176,7 +177,7 @@ function Buttons({ s, reload }: { s: Schedule; reload: () => void }) {
         More
       </button>
       <div class={isExpanded ? 'secondary open' : 'secondary'}>
-        {!job?.task && !job?.http && s.spec.params.length === 0 && (
+        {!job?.task && !job?.http && s.spec.params.length === 0 && mayEdit(s.spec) && (
           <button
             type="button"
             onClick={() => {
@@ -196,21 +197,27 @@ function Buttons({ s, reload }: { s: Schedule; reload: () => void }) {
             Backfill
           </button>
         )}
-        <a class="button" href={link('schedules', name, 'edit')}>
-          Edit
-        </a>
-        <a class="button" href={link('schedules', name, 'copy')}>
-          Copy
-        </a>
-        <button
-          type="button"
-          class="danger"
-          onClick={() => {
-            open('delete');
-          }}
-        >
-          Delete
-        </button>
+        {mayEdit(s.spec) && (
+          <>
+            <a class="button" href={link('schedules', name, 'edit')}>
+              Edit
+            </a>
+            <a class="button" href={link('schedules', name, 'copy')}>
+              Copy
+            </a>
+          </>
+        )}
+        {!hasDependents && !s.has_hidden_dependents && (
+          <button
+            type="button"
+            class="danger"
+            onClick={() => {
+              open('delete');
+            }}
+          >
+            Delete
+          </button>
+        )}
       </div>
       {dialog === 'backfill' && <Backfill spec={s.spec} onClose={close} />}
       {dialog === 'delete' && <Delete s={s} onClose={close} />}
@@ -244,13 +251,7 @@ function Durations({ s, ticks }: { s: Schedule; ticks: TickOutcome[] }) {
           {s.usual_duration_ms > 0 && `, typical ${elapsedText(s.usual_duration_ms)}`}
         </span>
       </div>
-      <Bars bars={bars} width={720} height={96} slots={TICKS} label={summary(bars)} />
-      <div class="bar quiet" aria-hidden="true">
-        <span style={{ marginLeft: `${String((1 - bars.length / TICKS) * 100)}%` }}>
-          {bars.length > TICKS / 4 && relativeText(bars[0]?.at ?? 0)}
-        </span>
-        <span>{relativeText(bars.at(-1)?.at ?? 0)}</span>
-      </div>
+      <BarPlot bars={bars} slots={TICKS} />
       <Legend />
     </section>
   );
@@ -279,7 +280,8 @@ function TickRow({ t }: { t: TickOutcome }) {
         )}
       </td>
       <td>
-        {plain(reasonText(t) + (t.started_by ? `, by ${t.started_by}` : '') + (t.retried_by ? `, retried by ${t.retried_by}` : ''))}
+        <Message text={reasonText(t)} />
+        {plain((t.started_by ? `, by ${t.started_by}` : '') + (t.retried_by ? `, retried by ${t.retried_by}` : ''))}
         {t.run?.state === 'JOB_STATE_FAILED' && <span class="quiet">; {runResultText(t.run)}</span>}
         {t.run?.step && t.run.state !== 'JOB_STATE_FAILED' && <span class="quiet">; at step {t.run.step}</span>}
         {paramValues(t.params)}
@@ -496,12 +498,17 @@ function ScheduleState({ s }: { s: Schedule }) {
         </span>
       )}
       <LastSuccess s={s} />
-      {s.paused && s.pause_reason && <span class="quiet">{plain(s.pause_reason)}</span>}
+      {s.paused && (
+        <span class="quiet">
+          <Message text={pauseText(s.pause_reason, s.paused_until_ms)} />
+        </span>
+      )}
     </p>
   );
 }
 
 export function SchedulePage({ name }: { name: string }) {
+  const search = useDependents(name);
   const loaded = useLoad(
     name,
     async () => {
@@ -526,7 +533,7 @@ export function SchedulePage({ name }: { name: string }) {
         {loaded.data && (
           <>
             <ScheduleState s={loaded.data.s} />
-            <Buttons s={loaded.data.s} reload={loaded.reload} />
+            <Buttons s={loaded.data.s} hasDependents={Boolean(search.dependents.data?.found.length)} reload={loaded.reload} />
           </>
         )}
       </Heading>
@@ -540,7 +547,7 @@ export function SchedulePage({ name }: { name: string }) {
             {isWorkflow(s.spec) && <NewestRun s={s} showStep={showStep} />}
             {isWorkflow(s.spec) && <RunGrid s={s} />}
             <Definition s={s} />
-            <Dependencies s={s} />
+            <Dependencies s={s} {...search} />
             <div class="beside">
               <div>
                 <Durations s={s} ticks={ticks.ticks} />

@@ -29,6 +29,8 @@ import {
   unwellText,
   workText,
 } from '../ui/words';
+import { mayControl, mayTrigger } from '../api/rights';
+import { Message } from '../ui/message';
 
 const ROWS = 50;
 const UNWELL_ROWS = 20;
@@ -123,16 +125,17 @@ const bulkActions: BulkAction<Schedule>[] = [
   {
     verb: 'Pause',
     done: 'paused',
-    effect: 'Their ticks are skipped until you resume them. Active runs continue.',
-    applies: (s) => !s.paused && !s.finished,
+    effect: 'Their ticks are skipped during the pause. Active runs continue.',
+    isPause: true,
+    applies: (s) => !s.paused && !s.finished && mayControl(s.spec),
     batch: 1,
-    run: ([name]) => call('PauseSchedule', { name, reason: 'paused from the dashboard' }).then(() => []),
+    run: ([name], _, how) => call('PauseSchedule', { name, ...how }).then(() => []),
   },
   {
     verb: 'Resume',
     done: 'resumed',
     effect: 'They run again from their next tick.',
-    applies: (s) => s.paused,
+    applies: (s) => s.paused && mayControl(s.spec),
     batch: 1,
     run: ([name]) => call('ResumeSchedule', { name }).then(() => []),
   },
@@ -148,13 +151,15 @@ function LastRun({ s }: { s: Schedule }) {
           <State state={s.running_jobs > 0 ? ['Running', 'run'] : ['Waiting', 'warn']} />
         </a>
         <span class="quiet">
-          {s.running_jobs === 0 && !isStalled(s)
-            ? plain(s.waiting_reason)
-            : isWorkflow(s.spec)
-              ? countText(s.open_job_ids.length, 'unfinished step')
-              : s.open_job_ids.length > 1
-                ? `${String(s.open_job_ids.length)} active runs`
-                : id}
+          {s.running_jobs === 0 && !isStalled(s) ? (
+            <Message text={s.waiting_reason} />
+          ) : isWorkflow(s.spec) ? (
+            countText(s.open_job_ids.length, 'unfinished step')
+          ) : s.open_job_ids.length > 1 ? (
+            `${String(s.open_job_ids.length)} active runs`
+          ) : (
+            id
+          )}
         </span>
       </>
     );
@@ -217,7 +222,9 @@ export function Why({ s }: { s: Schedule }) {
   if (!isUnwell(s)) return null;
   return (
     <p class="cause">
-      <span>{plain(unwellText(s))}</span>
+      <span>
+        <Message text={unwellText(s)} />
+      </span>
       {line && <code>{plain(withoutColours(line))}</code>}
     </p>
   );
@@ -259,15 +266,17 @@ function Row({ s, reload, selection }: { s: Schedule; reload: () => void; select
       {may('TriggerSchedule') && (
         <td class="at-acts">
           <div class="acts">
-            <Act
-              label="Run now"
-              about={name}
-              act={async () => {
-                await trigger(`Run ${name} now?`, s.spec);
-                reload();
-              }}
-            />
-            {may('PauseSchedule') && !s.finished && (
+            {mayTrigger(s.spec) && (
+              <Act
+                label="Run now"
+                about={name}
+                act={async () => {
+                  await trigger(`Run ${name} now?`, s.spec);
+                  reload();
+                }}
+              />
+            )}
+            {mayControl(s.spec) && !s.finished && (
               <Act
                 label={s.paused ? 'Resume' : 'Pause'}
                 about={name}
@@ -383,6 +392,7 @@ export function Schedules() {
                 noun="schedule"
                 selection={selection}
                 shown={shown}
+                hasMore={pages.index > 0 || page.next !== ''}
                 isFiltered={isSet}
                 search={(rows, token) => findSchedules(filter, at, rows, token)}
                 actions={may('PauseSchedule') ? bulkActions : []}

@@ -4,9 +4,9 @@ import { call, may } from '../api/api';
 import { tickLink } from './bars';
 import { link } from './route';
 import { placesText, placeText } from './status';
-import type { Job, JobSpec, Methods, Notifier, ScheduleSpec, TickOutcome } from '../api/types';
-import { ask, tell, tellError } from './ui';
-import { commandText, countText, hasEnded, isWorkflow, reasonText, warningsText } from './words';
+import type { ExplainResponse, Job, JobSpec, Methods, Notifier, ScheduleSpec, TickOutcome } from '../api/types';
+import { ask, askToPause, tell, tellError } from './ui';
+import { commandText, countText, hasEnded, isJobId, isWorkflow, reasonText, warningsText } from './words';
 
 function tellOutcome(name: string, o: TickOutcome): void {
   const noun = o.run_id ? 'run' : 'job';
@@ -41,7 +41,7 @@ export const askToRun = (title: string, spec: JobSpec, description = ''): Promis
 /* A user who may only run the schedule sees its description instead of its commands. */
 function askToTrigger(title: string, spec: ScheduleSpec): Promise<boolean> {
   const { description } = spec;
-  if (description && !may('SubmitJob')) return ask({ title, description, text: '', label: 'Run' });
+  if (description && !may('UpdateSchedule')) return ask({ title, description, text: '', label: 'Run' });
   if (spec.job && !isWorkflow(spec)) return askToRun(title, spec.job, description);
   const code = spec.steps.map((step) => `${step.name}: ${commandText(step.job)}`).join('\n');
   return ask({ title, description, text: `These steps will run on ${placesText(spec)}:`, code, label: 'Run' });
@@ -71,7 +71,12 @@ export async function trigger(title: string, spec: ScheduleSpec, initial: Record
 }
 
 export async function pause(name: string, after: () => void): Promise<void> {
-  await call('PauseSchedule', { name, reason: 'paused from the dashboard' });
+  const question = {
+    title: `Pause ${name}?`,
+    text: 'Its ticks are skipped during the pause. Active runs continue.',
+    label: 'Pause',
+  };
+  if (!(await askToPause(question, (how) => call('PauseSchedule', { name, ...how })))) return;
   tell(`${name} is paused. Its ticks will be skipped.`, { undo: () => void resume(name, after).catch(tellError) });
   after();
 }
@@ -82,7 +87,32 @@ export async function resume(name: string, after: () => void): Promise<void> {
   after();
 }
 
+const WAITING_SHOWN = 20;
+
+/* Describes the jobs that wait for a job, and what its end means for them. A node of release 0.6.0 or earlier reports none. */
+function waitingText({ waiting_job_ids = [], waiting_job_count = 0, dependent_count = 0 }: Partial<ExplainResponse>): string {
+  const line = (title: string, ids: string[], count: number): string => {
+    const shown = ids.filter(isJobId).slice(0, WAITING_SHOWN); // A job outside the token's scope has no id.
+    const more = count > shown.length ? `${shown.length > 0 ? ' and ' : ''}${countText(count - shown.length, 'unlisted job')}` : '';
+    return count > 0 ? `\n${title}: ${shown.join(', ')}${more}` : '';
+  };
+  if (waiting_job_count === 0) return '';
+  return (
+    `${countText(waiting_job_count, 'job')} ${waiting_job_count === 1 ? 'waits' : 'wait'} for this job.` +
+    line(
+      'Dependents, which are cancelled unless it ends as they require',
+      waiting_job_ids.slice(0, dependent_count),
+      dependent_count,
+    ) +
+    line('Next with its unique key, however it ends', waiting_job_ids.slice(dependent_count), waiting_job_count - dependent_count)
+  );
+}
+
 export async function cancel(job: Job): Promise<void> {
+  const warning = await call('Explain', { job_id: job.id }).then(
+    waitingText,
+    () => 'It is not known whether other jobs wait for this job.',
+  );
   const text = job.batch
     ? 'All unfinished members are cancelled, and the processes of running members are terminated.'
     : 'If the job is running, its processes are terminated.';
@@ -90,6 +120,7 @@ export async function cancel(job: Job): Promise<void> {
     !(await ask({
       title: `Cancel job ${job.id}?`,
       text,
+      warning,
       code: job.spec.batch ? '' : commandText(job.spec),
       label: 'Cancel job',
       isDanger: true,

@@ -1,6 +1,8 @@
 /* Outcomes as bars: the height is the duration, the colour the outcome. A failed one also has a foot, a cancelled one
  * is striped, and one that was not run is hollow, so that the colours are not needed. */
 import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { durationScale, Plot } from './plot';
 import { link } from './route';
 import type { RunOutcome, Schedule, TickOutcome } from '../api/types';
 import { elapsedText, isWorkflow, jobState, plain, reasonText, runResultText, timeText, tookMs } from './words';
@@ -107,6 +109,33 @@ export function Bars(props: { bars: Bar[]; width: number; height: number; slots:
         </g>
       ))}
     </svg>
+  );
+}
+
+/* The bars as a chart with a scale. Each tick has one slot, so the time axis names some of the ticks. */
+export function BarPlot({ bars, slots }: { bars: Bar[]; slots: number }) {
+  const [pointed, point] = useState(-1);
+  const first = slots - bars.length;
+  const scale = durationScale(Math.max(...bars.map((b) => b.took)));
+  const selected = bars[pointed - first];
+  const spansDays = (bars.at(-1)?.at ?? 0) - (bars[0]?.at ?? 0) > 20 * 3600000;
+  const step = Math.ceil(slots / 4);
+  const labelled = (i: number): boolean => (bars.length - 1 - i) % step === Math.min(3, bars.length - 1);
+  return (
+    <Plot
+      {...{ scale, slots, first, pointed, point }}
+      label={summary(bars)}
+      times={bars.flatMap((b, i): [number, string][] =>
+        labelled(i) ? [[first + i + 0.5, timeText(b.at).slice(...(spansDays ? [5, 10] : [11, 16]))]] : [],
+      )}
+      tip={selected ? [plain(selected.text)] : []}
+      open={() => {
+        if (selected?.href) location.hash = selected.href;
+      }}
+    >
+      {/* The shapes are drawn twelve units apart, as in a row of a list. */}
+      <g transform={`scale(${String(1 / 12)} 1)`}>{bars.map((b, i) => shape(b, (first + i) * 12 + 1, 10, 100, scale.top))}</g>
+    </Plot>
   );
 }
 

@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import { mapLimited, messageOf, REST_ONLY, unconfirmedRest, UnknownOutcome } from '../api/api';
 import type { Found } from './list';
-import { Act, ask, tell } from './ui';
+import { Act, ask, askToPause, type Pause, tell } from './ui';
 import { countText, warningsText } from './words';
 
 const ITEMS_MAX = 10000;
@@ -56,9 +56,10 @@ export interface BulkAction<T> {
   done: string;
   effect: string;
   isDanger?: boolean;
+  isPause?: boolean; // true if the confirmation asks for a reason and an end, which run then receives
   applies: (item: T) => boolean;
   batch: number; // the number of items in one call of run
-  run: (ids: string[], warnings: Set<string>) => Promise<string[]>; // returns a message for each item that failed
+  run: (ids: string[], warnings: Set<string>, how?: Pause) => Promise<string[]>; // returns a message for each item that failed
 }
 
 /* Asks, and then applies the action to exactly the items that the question counted. Returns false if the selection is still needed. */
@@ -77,8 +78,9 @@ async function perform<T>(
   const items = countText(ids.length, noun);
   const label = action.question?.(items) ?? `${action.verb} ${items}`;
   const code = ids.slice(0, NAMES_SHOWN).join(', ') + (ids.length > NAMES_SHOWN ? ', ...' : '');
-  if (!(await ask({ title: `${label}?`, text: rest ? REST_ONLY : action.effect, code, label, isDanger: action.isDanger })))
-    return false;
+  const question = { title: `${label}?`, text: rest ? REST_ONLY : action.effect, code, label, isDanger: action.isDanger };
+  let how: Pause | undefined;
+  if (!(await (action.isPause ? askToPause(question, (chosen) => (how = chosen)) : ask(question)))) return false;
   const batches = Array.from({ length: Math.ceil(ids.length / action.batch) }, (_, i) =>
     ids.slice(i * action.batch, (i + 1) * action.batch),
   );
@@ -88,7 +90,7 @@ async function perform<T>(
   let [finished, cause] = [0, ''];
   await mapLimited(batches, async (batch) => {
     try {
-      failures.push(...(await action.run(batch, warnings)));
+      failures.push(...(await action.run(batch, warnings, how)));
     } catch (e) {
       if (e instanceof UnknownOutcome) {
         unknown.push(...batch);
@@ -113,20 +115,21 @@ export function BulkBar<T>(props: {
   noun: string;
   selection: Selection<T>;
   shown: T[];
+  hasMore: boolean; // true if other pages may have further matches
   isFiltered: boolean;
   search: (rows: number, token: string) => Promise<Found<T>>;
   actions: BulkAction<T>[];
   reload: () => void;
 }) {
   const { chosen, idOf } = props.selection;
-  if (props.actions.length === 0 || (chosen.size === 0 && !(props.isFiltered && props.shown.length > 0))) return null;
+  // A row may have changed its state since it was selected.
+  const selected = [...chosen].map(([id, old]) => props.shown.find((x) => idOf(x) === id) ?? old);
+  const actions = props.actions.filter(({ applies }) =>
+    chosen.size > 0 ? selected.some(applies) : props.isFiltered && (props.hasMore || props.shown.some(applies)),
+  );
+  if (actions.length + chosen.size === 0) return null;
   const targets = async (action: BulkAction<T>): Promise<string[]> => {
-    // A row may have changed its state since it was selected.
-    if (chosen.size > 0)
-      return [...chosen]
-        .map(([id, old]) => props.shown.find((x) => idOf(x) === id) ?? old)
-        .filter(action.applies)
-        .map(idOf);
+    if (chosen.size > 0) return selected.filter(action.applies).map(idOf);
     const ids: string[] = [];
     let token = '';
     do {
@@ -141,7 +144,7 @@ export function BulkBar<T>(props: {
   return (
     <div class={chosen.size > 0 ? 'bulk floating' : 'bulk'} role="group" aria-label="Bulk actions">
       <span>{chosen.size > 0 ? `${String(chosen.size)} selected` : `All ${props.noun}s that match the filter:`}</span>
-      {props.actions.map((action) => (
+      {actions.map((action) => (
         <Act
           key={action.verb}
           label={action.verb}

@@ -1,7 +1,7 @@
 /* The cluster status, which every page needs for the alarm banner and for host names. */
 import { signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import { call, needsLogin } from '../api/api';
+import { ApiError, call, featureLevel, needsLogin } from '../api/api';
 import { useLoad } from '../api/load';
 import type { ClusterStatus, JobSpec, ScheduleSpec } from '../api/types';
 import { jobsOf } from './words';
@@ -11,11 +11,26 @@ const REFRESH_MS = 10000;
 export const status = signal<ClusterStatus | undefined>(undefined);
 export const statusError = signal('');
 
-export const loadStatus = async (): Promise<ClusterStatus> => (status.value = await call('GetClusterStatus', {}));
+let loadedAt = 0;
+
+export async function loadStatus(): Promise<ClusterStatus> {
+  const s = await call('GetClusterStatus', { with_verdict: true }).catch((e: unknown) => {
+    // Behind a load balancer, a node of release 0.6.0 or earlier may respond. It rejects the field, and has no verdict.
+    if (e instanceof ApiError && e.status === 400) return call('GetClusterStatus', {});
+    throw e;
+  });
+  loadedAt = Date.now();
+  featureLevel.value = s.feature_level;
+  return (status.value = s);
+}
+
+/* The verdict takes the node some work, so a status that a page has just loaded is not requested again. */
+const currentStatus = async (): Promise<ClusterStatus> =>
+  status.value && Date.now() - loadedAt < REFRESH_MS / 2 ? status.value : loadStatus();
 
 export function useStatusUpdates(): void {
   const isOut = needsLogin.value;
-  const { error } = useLoad(String(isOut), async () => (isOut ? (status.value = undefined) : loadStatus()), REFRESH_MS);
+  const { error } = useLoad(String(isOut), async () => (isOut ? (status.value = undefined) : currentStatus()), REFRESH_MS);
   useEffect(() => {
     statusError.value = error?.message ?? '';
   }, [error]);

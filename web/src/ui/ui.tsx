@@ -4,7 +4,8 @@ import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { type ApiError, messageOf, takeRepeatedAt } from '../api/api';
 import type { Loaded } from '../api/load';
-import { plain, relativeText, timeText, type Tone, withLocalTimes } from './words';
+import { Message } from './message';
+import { plain, relativeText, timeText, type Tone } from './words';
 
 /* ---- state: a shape, a word and a colour, so that none is needed alone ------------------------- */
 
@@ -71,7 +72,9 @@ export function Notes() {
     <div class="notes" role="status">
       {n && (
         <div class={n.isError ? 'note bad' : 'note'}>
-          <span>{plain(withLocalTimes(n.text))}</span>
+          <span>
+            <Message text={n.text} />
+          </span>
           {n.link && <a href={n.link.href}>{n.link.text}</a>}
           {n.undo && (
             <button type="button" class="plain" onClick={n.undo}>
@@ -154,7 +157,9 @@ export function Trouble({ error, retry }: { error: ApiError; retry: () => void }
   return (
     <div class="trouble" role="alert">
       <strong>{title}</strong>
-      <p>{plain(messageOf(error))}</p>
+      <p>
+        <Message text={messageOf(error)} />
+      </p>
       <button type="button" onClick={retry}>
         Try again
       </button>
@@ -243,13 +248,40 @@ interface Question {
   title: string;
   description?: string; // the user's own text about the object
   text: string;
+  warning?: string;
   code?: string;
   label: string; // of the button that confirms
   isDanger?: boolean;
 }
 
 const question = signal<(Question & { answer: (isYes: boolean) => void }) | undefined>(undefined);
-addEventListener('hashchange', () => question.value?.answer(false));
+
+export interface Pause {
+  reason: string;
+  until_ms: number;
+}
+
+/* The question that PauseDialog shows. The dialog stays open until @pause succeeds. */
+export type PauseRequest = Question & { pause: (how: Pause) => unknown; answer: (isPaused: boolean) => void };
+export const pauseAsked = signal<PauseRequest>();
+
+addEventListener('hashchange', () => {
+  question.value?.answer(false);
+  pauseAsked.value?.answer(false);
+});
+
+/* Asks for the reason and the end of a pause, and passes them to @pause. Returns false if the user goes back. */
+export const askToPause = (q: Question, pause: PauseRequest['pause']): Promise<boolean> =>
+  new Promise((resolve) => {
+    pauseAsked.value = {
+      ...q,
+      pause,
+      answer: (isPaused) => {
+        pauseAsked.value = undefined;
+        resolve(isPaused);
+      },
+    };
+  });
 
 /* Opens a confirmation dialog. Returns true if the user confirms. */
 export const ask = (q: Question): Promise<boolean> =>
@@ -275,7 +307,16 @@ export function Questions() {
       }}
     >
       <Description text={q.description} />
-      {q.text && <p>{plain(q.text)}</p>}
+      {q.text && (
+        <p>
+          <Message text={q.text} />
+        </p>
+      )}
+      {q.warning && (
+        <p class="why warn lines">
+          <Message text={q.warning} isOneLine={false} />
+        </p>
+      )}
       {q.code && (
         <code class="block" tabIndex={0}>
           {plain(q.code, false)}

@@ -95,6 +95,12 @@ export function parseTime(text: string, timeZone = zone.value): number {
 /* Returns the value of a datetime-local input for an instant. */
 export const inputTime = (ms: number): string => timeText(ms).slice(0, 16).replace(' ', 'T');
 
+const DIGITS = '0123456789abcdefghjkmnpqrstvwxyz';
+
+/* Returns true for a job id: "j", the number of digits, and a number in base 32. */
+export const isJobId = (text: string): boolean =>
+  /^j[1-9a-d][1-9a-hjkmnp-tv-z][\da-hjkmnp-tv-z]*$/.test(text) && DIGITS.indexOf(text.charAt(1)) === text.length - 2;
+
 /* Capitalizes the first word, unless it is a job id. */
 export const capitalized = (text: string): string => (/^j\d/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1));
 export const countText = (n: number, noun: string): string => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`;
@@ -142,6 +148,10 @@ export function bytesText(n: number): string {
   }
   return `${unit === 0 || n >= 100 ? n.toFixed(0) : n.toFixed(1)} ${units[unit] ?? ''}`;
 }
+
+/* Describes a pause in the words that follow the state "paused". */
+export const pauseText = (reason: string, untilMs: number): string =>
+  [reason, untilMs > 0 && `until ${timeText(untilMs)}`].filter(Boolean).join(', ');
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 

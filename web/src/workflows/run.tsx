@@ -1,7 +1,7 @@
 /* A run of a workflow: its graph, and the output of the selected step. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { stepSkipLabels } from '../../generated/labels';
-import { ApiError, call, may, mayCancel } from '../api/api';
+import { ApiError, call, may } from '../api/api';
 import { JobOutput, StateLine } from '../jobs/job';
 import { useLoad } from '../api/load';
 import { RerunDialog } from '../forms/rerun';
@@ -25,8 +25,9 @@ import {
   ruleText,
   type Tone,
   upstreamOf,
-  withLocalTimes,
 } from '../ui/words';
+import { mayCancel, mayTrigger, useSchedule } from '../api/rights';
+import { Message } from '../ui/message';
 
 const REFRESH_MS = 1000;
 const IDLE_REFRESH_MS = 10000;
@@ -181,7 +182,9 @@ function StepPanel({ step }: { step: RunStep }) {
               </p>
             )}
             {step.message && job.state !== 'JOB_STATE_FAILED' && (
-              <p class="why lines">{plain(capitalized(withLocalTimes(step.message)), false)}</p>
+              <p class="why lines">
+                <Message text={capitalized(step.message)} isOneLine={false} />
+              </p>
             )}
             {errorText(job) && <p class="why bad lines">{plain(errorText(job), false)}</p>}
             <code class="block" tabIndex={0}>
@@ -197,6 +200,7 @@ function StepPanel({ step }: { step: RunStep }) {
 
 function Buttons({ run, step, reload }: { run: Run; step: string; reload: () => void }) {
   const [rerunFrom, setRerunFrom] = useState('');
+  const schedule = useSchedule(run.schedule)?.spec;
   const cancel = async (): Promise<void> => {
     const spared = run.steps.filter((s) => s.run_if_cancelled && !hasEnded(s.state)).map((s) => s.name);
     const text =
@@ -213,7 +217,7 @@ function Buttons({ run, step, reload }: { run: Run; step: string; reload: () => 
   return (
     <div class="acts">
       {!hasEnded(run.state) && mayCancel(run.started_by) && <Act label="Cancel run" kind="danger" act={cancel} />}
-      {hasEnded(run.state) && !run.rerun_as && may('RerunWorkflow') && (
+      {hasEnded(run.state) && !run.rerun_as && may('RerunWorkflow') && schedule && mayTrigger(schedule) && (
         <button
           type="button"
           class="main"
