@@ -373,8 +373,7 @@ static void try_all(struct client *c, const struct call_rule *rule, struct bytes
             no_leader = *e;
     } while (o->done && e->code != RPC_OK && repeat(c, &c->retry, o, repeatable));
     /* Unreachable nodes are the cause of a lost quorum, but only a live node can report it. */
-    if (no_leader.code != RPC_OK && c->nodes_count > 1 &&
-        (e->reason == RPC_REASON_UNSENT || e->code == RPC_DEADLINE_EXCEEDED))
+    if (no_leader.code != RPC_OK && c->nodes_count > 1 && e->reason == RPC_REASON_UNSENT)
         *e = no_leader;
     e->is_unclear =
         unclear && rule->kind != CALL_READS && !(c->maybe_done && call_rule_settles(rule, e->code));

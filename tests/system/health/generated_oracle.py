@@ -62,16 +62,15 @@ class Moment:
             yield from self.failing_work(kind)
 
     def failing_work(self, kind):
-        row, total = len(self.failures_in_a_row(kind)), len(self.outcomes_of(kind))
+        failed, total = [x.time for x in self.failures_in_a_row(kind)], len(self.outcomes_of(kind))
         if f"retrying {kind}" in self.seen.facts:
             asked = [time for time, text in self.operations if text.startswith(f"submit {kind}") and "retrying" in text]
-            failed = [x.time for x in self.failures_in_a_row(kind)]
             if len(failed) >= 5 and min(failed) >= self.last(f"submit {kind}") == max(asked) and \
                     self.seen.time - max(failed) > 300:
                 yield f"a backlog of retries ({kind})", WARNING
-        elif row >= 5 and row == total:
+        elif 5 <= len(failed) == total:
             yield f"failing jobs ({kind})", WARNING
-        elif row >= 20:
+        elif len(failed) >= 20 and max(failed) - min(failed) > 65:
             yield f"a long run of failures ({kind})", WARNING
 
     def is_healthy(self):
@@ -101,6 +100,7 @@ def notified(moment):
     if seen.is_final:
         for subject, kind in last.items():
             # A deletion or a dismissal of single jobs is not a recovery, so the manual promises no notification.
+            # Commands and HTTP jobs have no common subject, because each notification is about one job.
             is_excused = (moment.last(f"delete {subject}") >= 0 or subject == (None, None) or
                           (subject == "invoice" and moment.last("dismiss task") >= 0))
             if kind not in RECOVERIES and not is_excused:

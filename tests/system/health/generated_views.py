@@ -79,7 +79,7 @@ class Overview:
 
     def answer(self):
         text, tone = json.loads(self.process.stdout.readline())
-        if tone == "error":
+        if tone in ("error", "quiet"):
             raise checks.Abort(f"the overview: {text}")
         return OK if text != "Needs attention" else CRITICAL if tone == "bad" else WARNING
 

@@ -9,7 +9,7 @@ from tests.system.cron.generated_world import Failure, enter
 from tests.system.health import generated_oracle, generated_sequences, generated_world
 from tests.system.lib import generated
 
-SEEDS = 1, 5, 10, 14, 32, 117, 125, 138, 221, 259  # Each draws another kind of incident.
+SEEDS = 1, 5, 10, 14, 32, 117, 125, 138, 177, 259  # Each draws another kind of incident.
 
 
 def execute(machine, sequence):

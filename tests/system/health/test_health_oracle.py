@@ -14,7 +14,7 @@ def judge(verdict, operations=(), outcomes=(), facts=("quorum", "worker"), **vie
     """Returns the rules that are broken. All views show the verdict, unless `views` has another value."""
     fields = {"status_text": "Health  OK" if verdict == OK else "Health  needs attention", "overview": verdict,
               "metric": verdict, "alerts": ALERTS[verdict]}
-    record = Record(list(enumerate(operations)), [Outcome(100, work, failed) for work, failed in outcomes],
+    record = Record(list(enumerate(operations)), [Outcome(100 + 5 * i, *x) for i, x in enumerate(outcomes)],
                     [Inspection(1000, frozenset(facts), verdict, **fields | views)])
     return [violation.kind.partition(":")[0] for violation in generated_oracle.violations(record)]
 

@@ -219,6 +219,8 @@ void history_count(void *arg, const struct fsm_transition *t) {
     judged = t->backlog->task ? task : t->of_schedule ? NULL : queue;
     if (judged && (counter == HISTORY_COMPLETED || counter == HISTORY_FAILED))
         queue_health_count(&judged->health, counter == HISTORY_FAILED, judged->used_ms);
+    if (judged && counter == HISTORY_FAILED && t->attempt > 1 && judged->health.retrying == 0)
+        judged->health.in_a_row--; /* other jobs have completed since its first attempt */
     if (judged && t->event == JOB_EVENT_FAIL_RETRY)
         queue_health_count_retry(&judged->health, t->attempt == 1, judged->used_ms);
     if (!queue)

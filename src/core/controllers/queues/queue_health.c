@@ -19,7 +19,7 @@
 #define HALF_LIFE_MS (5 * MINUTE_MS)
 #define KEPT_JOBS 10
 #define FAILURES_MIN 5
-#define FAILURES_IN_A_ROW 20 /* they raise the alarm if no job completes for a minute */
+#define FAILURES_IN_A_ROW 20 /* they raise the alarm if they span a minute */
 #define OUTAGE_MS (5 * MINUTE_MS)
 #define STREAK_TO_RECOVER 5
 #define QUIET_TO_RECOVER_MS MINUTE_MS
@@ -111,7 +111,7 @@ void queue_health_close(struct task_health *x, uint32_t count, int64_t failed_ms
     left = MAX(x->open, x->retrying);
     x->failed = MIN(x->failed, left);
     x->in_a_row = MIN(x->in_a_row, left);
-    if (x->failed * 3 <= x->completed && x->in_a_row < FAILURES_IN_A_ROW)
+    if (x->failed * 3 <= x->completed && left < FAILURES_IN_A_ROW)
         x->failing_ms = 0;
 }
 
@@ -269,7 +269,7 @@ static uint64_t look(struct replica *r, bool after_gap) {
         struct task_health *x = &row->health;
 
         if (x->failing_ms == 0 && x->in_a_row >= FAILURES_IN_A_ROW &&
-            now_ms - x->in_a_row_ms >= MINUTE_MS)
+            x->failed_ms - x->in_a_row_ms >= MINUTE_MS)
             x->failing_ms = x->in_a_row_ms;
         if (after_gap)
             *w = (struct backlog_watch){0};
@@ -378,7 +378,8 @@ int64_t queue_health_failing(struct replica *r, const struct history_row *row, s
     char since[CIVIL_TEXT_BYTES];
 
     /* After a long retry delay, the next failed attempt would raise the alarm too late. */
-    if (since_ms == 0 && retrying >= FAILURES_MIN && is_outage(x, history_now_ms(r)))
+    if (since_ms == 0 && retrying > 0 && retrying + b->ready + b->running >= FAILURES_MIN &&
+        is_outage(x, history_now_ms(r)))
         since_ms = x->retrying_ms;
     /* An older leader would report that the alarm of a queue has cleared. */
     if (since_ms == 0 || (!row->task[0] && fsm_feature_level(f) < FSM_VERDICT_LEVEL))

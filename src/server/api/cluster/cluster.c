@@ -13,8 +13,7 @@ static bool resume(struct api_call *call, enum replica_status status) {
     return status == REPLICA_OK;
 }
 
-/* The status may come from an older leader. The verdict is last, because it depends on the scope.
- */
+/* The status may come from an older leader. The verdict is added after the redaction. */
 static void on_status(void *arg, enum replica_status status, struct slice bytes) {
     struct api_call *call = arg;
     struct arena *arena = &call->api->scratch;

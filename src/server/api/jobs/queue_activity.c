@@ -117,9 +117,8 @@ static Chronos__V1__Activity *activity_of(struct activity_reader *x, const char 
     if (!row && history_of(r)->kinds[b && b->task].count == HISTORY_ROWS_MAX)
         return m;
     row = row ? row : &unused;
-    m->unhealthy_since_ms = queue_health_stalled(r, row, &alarm);
-    if (m->unhealthy_since_ms == 0)
-        m->unhealthy_since_ms = queue_health_failing(r, row, &alarm);
+    m->unhealthy_since_ms =
+        row->task[0] ? queue_health_failing(r, row, &alarm) : queue_health_stalled(r, row, &alarm);
     if (m->unhealthy_since_ms != 0)
         m->problem = arena_strdup(&x->api->scratch, alarm.cause);
     m->history = history_view(x, row);

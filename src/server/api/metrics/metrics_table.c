@@ -94,7 +94,7 @@ const struct metric metrics_table[] = {
     {"chronos_queue_failing_since_timestamp_seconds", "queue", "gauge", METRIC_LEADER,
      "For a queue with the alarm queue_failing, the time since which its jobs have been failing."},
     {"chronos_task_failing_since_timestamp_seconds", "queue,task", "gauge", METRIC_LEADER,
-     "For a task whose jobs mostly fail, the time since which they have."},
+     "For a task with the alarm task_failing, the time since which its jobs have been failing."},
     {"chronos_jobs_kept", "state", "gauge", METRIC_LEADER,
      "Finished jobs that retention has not removed yet."},
     {"chronos_schedules", "state", "gauge", METRIC_LEADER,

@@ -128,7 +128,7 @@ void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, stru
             counts[reason]++;
         else if (++reads <= VERDICT_READS_MAX && fsm_read_schedule(f, s->seq, &arena, &rec) == 0)
             counts[reason] += access_sees_schedule(token, rec);
-        else
+        else if (reads <= VERDICT_READS_MAX + 1) /* the count must not reveal other scopes */
             verdict_add(v, VERDICT_SOURCE(SCHEDULES), "schedules_unchecked", SEVERITY(WARNING), 1);
     }
     for (int i = 1; i <= UINT8_MAX; i++) {

@@ -153,7 +153,7 @@ static void begin(struct node_world *w, unsigned nodes) {
 }
 
 static bool is_stalled(struct node_world *w) {
-    return queue_health_since_ms(leader(w), row_at(w, node_world_lead(w))) != 0;
+    return queue_health_stalled(leader(w), row_at(w, node_world_lead(w)), &(struct alarm){0}) != 0;
 }
 
 /* Checks the notifications about the queue: "+" if the alarm was raised, "-" if it has cleared. */
@@ -316,7 +316,8 @@ static void test_restarted_follower(void **state) {
         }
         assert_notified(&w, "+");
         /* It has the alarm too or, if it cannot know yet, leaves the reported alarm as it is. */
-        assert_true(queue_health_since_ms(w.nodes[slot].replica, row_at(&w, slot)) != 0 ||
+        assert_true(queue_health_stalled(w.nodes[slot].replica, row_at(&w, slot),
+                                         &(struct alarm){0}) != 0 ||
                     (moves && queue_health_is_undecided(row_at(&w, slot))));
         node_world_close(&w);
     }
@@ -424,7 +425,7 @@ static void test_blocked_key(void **state) {
     assert_false(is_stalled(&w));
     node_world_run(&w, 27 * MINUTE);
     crash_leader(&w);
-    assert_true(queue_health_alarm(leader(&w), row_at(&w, node_world_lead(&w)), &alarm));
+    assert_true(queue_health_stalled(leader(&w), row_at(&w, node_world_lead(&w)), &alarm));
     assert_non_null(strstr(alarm.cause, "job j11 has blocked"));
     (void) propose(&w, log_cancel(snooze.job_seq));
     node_world_run(&w, MINUTE);

@@ -129,6 +129,8 @@ static void test_merge(void **state) {
     for (int i = 0; i < 2; i++)
         assert_int_equal(history_merge(&gaps, slice_of(encoded.data, encoded.len)), 0);
     assert_int_equal(history_merge(&gaps, slice_of(again.data, again.len)), 0);
+    /* The run of failures is not encoded, because older nodes must read the rows. */
+    row_of(&all, "t")->health.in_a_row = row_of(&all, "t")->health.in_a_row_ms = 0;
     assert_memory_equal(row_of(&gaps, "t"), row_of(&all, "t"), sizeof(struct history_row));
     /* Truncated or altered input is rejected or merged, and stays within the bounds. */
     assert_int_equal(history_merge(&gaps, slice_of(encoded.data, encoded.len - 1)), ERR_PROTO);
