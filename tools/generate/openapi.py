@@ -69,6 +69,8 @@ EXAMPLES: dict[str, Json] = {
     "UpdateSchedule": {"spec": {"cron": ["0 4 * * *"], "job": {"shell": "echo backup"}}},
     "PauseSchedule": {"reason": "database migration"},
     "PreviewSchedule": {"spec": {"cron": ["*/15 9-17 * * 1-5"]}, "count": 3},
+    "PauseTask": {"task": "send_invoice", "reason": "wrong template"},
+    "ResumeTask": {"task": "send_invoice"},
     "SetQueue": {"settings": {"max_running": 4}},
     "CreateToken": {"name": "ci", "role": "ROLE_SUBMITTER"}}
 

@@ -44,7 +44,7 @@ size_t queue_metrics_failing(const Chronos__V1__Queue *q) {
     size_t count = 0;
 
     for (size_t i = 0; i < q->n_tasks; i++)
-        count += q->tasks[i]->unhealthy_since_ms != 0;
+        count += q->tasks[i]->unhealthy_since_ms != 0 && !q->tasks[i]->paused;
     return count;
 }
 

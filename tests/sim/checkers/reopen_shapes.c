@@ -105,6 +105,7 @@ COMPARER(backlog_pause, struct fsm_backlog) {
 SHAPE(backlog_shape,
     TEXT(task), SAME(hash), SAME(jobs), SAME(running), SAME(ready), SAME(scheduled),
     SAME(retrying), CUSTOM(first, backlog_oldest), LOCAL(last),
+    LOCAL(resumed_ms), /* only alarms read it */
     SAME(paused), CUSTOM(pause, backlog_pause),
     LOCAL(paused_until_ms), LOCAL(pause_reason), LOCAL(queue)); /* see backlog_pause() */
 #undef SHAPE_TYPE
@@ -240,7 +241,6 @@ COMPARER(queue_blockers, struct fsm_queue) {
 SHAPE(queue_shape,
     TEXT(name), BYTESMAP(keys, lane_shape), STRUCT(plain, lane_shape),
     SAME(batches), CUSTOM(blockers, queue_blockers), SAME(paused_tasks),
-    LOCAL(task_resumed_ms), /* only alarms read it */
     LOCAL(rate_limited), /* follows from fsm_lane.rate */
     SAME(jobs), SAME(pending), SAME(running), SAME(kept), STRUCT(limits, limits_shape),
     STRUCT(rate, rate_shape), STRUCT(ended, ended_shape), SAME(open_circuits),

@@ -32,13 +32,21 @@ static const struct jm_job *holder_of(struct job_model *m, const struct jm_job *
     return NULL;
 }
 
-static bool queue_has_room(const struct job_model *m, uint64_t queue_hash, uint64_t jobs) {
+/* The jobs of a paused task count against other tasks only while they wait for other jobs. */
+static bool is_exempt(const struct job_model *m, const struct jm_job *j, const struct jm_job *job) {
+    return jm_task_paused(m, j) && !jm_task_paused(m, job) && !j->follows && !j->awaits_overlap &&
+           !j->awaits_key;
+}
+
+static bool queue_has_room(const struct job_model *m, const struct jm_job *job, uint64_t jobs) {
+    const uint64_t queue_hash = job->queue_hash;
     const struct jm_queue *q = jm_find_queue(m, queue_hash);
 
     if (!q || q->max_pending == 0)
         return true;
     for (const struct jm_job *j = m->live; j; j = j->live_next)
-        jobs += j->state == JM_STATE(PENDING) && j->queue_hash == queue_hash && !j->batch;
+        jobs += j->state == JM_STATE(PENDING) && j->queue_hash == queue_hash && !j->batch &&
+                !is_exempt(m, j, job);
     return jobs <= q->max_pending;
 }
 
@@ -70,7 +78,7 @@ static struct jm_result admit(struct job_model *m, const struct jm_job *job, uin
     }
     if (!jm_secrets_allow(m, job->spec.wants.secrets, job->queue_hash))
         return result(FSM_REFUSED, job->retry_of);
-    if (queue_has_room(m, job->queue_hash, count))
+    if (queue_has_room(m, job, count))
         return result(FSM_OK, 0);
     m->stats[SIM_STAT_REPLACED_IN_FULL_QUEUE] += job->replaces != 0;
     if (job->replaces != 0 || job->awaits_key)

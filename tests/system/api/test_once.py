@@ -166,6 +166,12 @@ def paused_queue(w):
     return name
 
 
+def paused_task(w):
+    name = w.name("q")
+    w.cli("queue", "pause", name, "--task", "t")
+    return name
+
+
 def unreachable(w):
     """A worker that has taken a job, which may begin only once, and is silent since."""
     name = w.name("worker")
@@ -327,6 +333,10 @@ ROWS = [
         lambda w, x: int(w.client.queue(x).paused)),
     Row("queue resume", "ResumeQueue", paused_queue, lambda w, x: [x],
         lambda w, x: int(not w.client.queue(x).paused)),
+    Row("queue pause", "PauseTask", lambda w: w.name("q"), lambda w, x: [x, "--task", "t"],
+        lambda w, x: w.client.queue(x).paused_tasks),
+    Row("queue resume", "ResumeTask", paused_task, lambda w, x: [x, "--task", "t"],
+        lambda w, x: 1 - w.client.queue(x).paused_tasks),
     Row("cluster add", "AddNode", lambda w: (w.next_member(), w.nowhere()),
         lambda w, x: [*x, "--learner"],
         lambda w, x: int(w.membership(int(x[0])) == "learner")),

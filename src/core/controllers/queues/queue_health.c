@@ -128,15 +128,22 @@ static int64_t blocker_limit_ms(const struct history_row *row, const struct fsm_
 }
 
 /* Returns the member of fsm_queue.blockers that stalls the queue of @row, or NULL. A backlog that
- * does not drain takes precedence, because it may be the cause. Paused tasks do not count. */
+ * does not drain takes precedence, because it may be the cause. A paused task counts only if it
+ * blocks another task. */
 static const struct order_node *stuck_blocker(struct replica *r, const struct history_row *row) {
     const struct fsm_queue *q = row->task[0] ? NULL : fsm_queue_find(replica_fsm(r), row->queue);
     const struct order_node *n = q && row->watch.stalled_ms == 0 ? q->blockers.first : NULL;
-    const int64_t resumed_ms = q ? MAX(row->resumed_ms, q->task_resumed_ms) : 0;
+    const int64_t before_ms = n ? history_now_ms(r) - blocker_limit_ms(row, q) : 0;
 
-    while (n && q->paused_tasks > 0 && fsm_backlog_of(fsm_job_find(replica_fsm(r), n->tie))->paused)
-        n = order_next(n);
-    return n && history_now_ms(r) - MAX(n->at, resumed_ms) >= blocker_limit_ms(row, q) ? n : NULL;
+    for (; n && MAX(n->at, row->resumed_ms) <= before_ms; n = order_next(n)) {
+        const struct fsm_job *j = fsm_job_find(replica_fsm(r), n->tie);
+        const struct fsm_job *next = fsm_unique_next_waiting(replica_fsm(r), j);
+        const struct fsm_backlog *b = fsm_backlog_of(j);
+
+        if (b->paused ? next && !fsm_backlog_of(next)->paused : b->resumed_ms <= before_ms)
+            return n;
+    }
+    return NULL;
 }
 
 /* Returns the backlog of @q without paused tasks and the jobs that wait for the rates of their
@@ -148,8 +155,7 @@ static struct fsm_backlog unlimited_backlog(struct backlog_watch *w, const struc
     total.ready -= q->rate_limited;
     if (total.ready == 0 && q->rate_limited > 0)
         w->limited_ms = now_ms;
-    *ret_oldest_ms = total.first ? MAX(total.first->ready_ms, w->limited_ms) : now_ms;
-    *ret_oldest_ms = MAX(*ret_oldest_ms, q->task_resumed_ms);
+    *ret_oldest_ms = total.first ? MAX(total.resumed_ms, w->limited_ms) : now_ms;
     return total;
 }
 

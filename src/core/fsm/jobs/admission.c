@@ -14,6 +14,17 @@ static bool is_unchecked(const struct fsm *f, const struct admission *x) {
     return x->job.retry_of > 0 && f->feature_level < FSM_ADMISSION_LEVEL;
 }
 
+/* Returns the jobs of paused tasks that do not count against @x. They limit only paused tasks. */
+static uint64_t exempt_jobs(const struct fsm_queue *q, const struct admission *x) {
+    const struct fsm_backlog *b = bytesmap_get(&q->tasks, record_task_name(x->job.spec));
+    const bool applies = q->paused_tasks > 0 && !(b && b->paused);
+    uint64_t count = 0;
+
+    for (size_t pos = 0; applies && (b = fsm_backlog_next(q, &pos));)
+        count += b->paused ? b->ready + b->scheduled + b->retrying : 0;
+    return count;
+}
+
 /* The runs of a schedule are bounded by its overlap policy. A backlog of other jobs in their queue
  * must not suppress them, so max_pending does not apply. A replacement adds no pending job, and the
  * successor of a started job must not be lost. */
@@ -21,7 +32,8 @@ static bool is_queue_full(const struct fsm *f, const struct admission *x, size_t
     const struct fsm_queue *q = bytesmap_get(&f->queues, x->job.queue);
 
     return !x->run_of && !is_unchecked(f, x) && x->job.replaces == 0 && !x->job.awaits_key && q &&
-           q->limits.max_pending > 0 && q->pending - q->batches + count > q->limits.max_pending;
+           q->limits.max_pending > 0 && q->pending - q->batches + count > q->limits.max_pending &&
+           q->pending - q->batches + count - exempt_jobs(q, x) > q->limits.max_pending;
 }
 
 /* Returns true, with a rejection in @res, if @x cannot wait for @holder and the other holders. */

@@ -189,13 +189,18 @@ struct fsm_backlog fsm_backlog_total(const struct fsm_queue *q, bool with_paused
     const struct fsm_backlog *b;
 
     for (size_t pos = 0; (b = fsm_backlog_next(q, &pos));) {
+        const int64_t since_ms =
+            b->first ? MAX(b->first->ready_ms, with_paused ? 0 : b->resumed_ms) : 0;
+
         total.scheduled += b->scheduled;
         total.retrying += b->retrying;
         if (b->paused && !with_paused)
             continue;
         total.ready += b->ready;
-        if (b->first && (!total.first || b->first->ready_ms < total.first->ready_ms))
+        if (b->first && (!total.first || since_ms < total.resumed_ms)) {
             total.first = b->first;
+            total.resumed_ms = since_ms;
+        }
     }
     return total;
 }

@@ -253,20 +253,15 @@ static void insert_sorted(const struct fsm_lane *l, const struct fsm_lane **ret,
 }
 
 size_t fsm_circuits_list(const struct fsm_queue *q, const struct fsm_lane **ret, size_t max) {
-    size_t count = 0, seen = 0, pos = 0;
-    struct bytesmap_slot *x;
+    const struct bytesmap_slot *x;
+    size_t count = 0;
 
     ASSERT(max > 0);
-    if (fsm_circuit_open(&q->plain)) {
+    if (fsm_circuit_open(&q->plain))
         ret[count++] = &q->plain;
-        seen++;
-    }
-    while (seen < q->open_circuits && (x = bytesmap_next(&q->keys, &pos))) {
-        if (!fsm_circuit_open(x->value))
-            continue;
-        insert_sorted(x->value, ret, &count, max);
-        seen++;
-    }
+    for (size_t pos = 0; count < q->open_circuits && (x = bytesmap_next(&q->keys, &pos));)
+        if (fsm_circuit_open(x->value))
+            insert_sorted(x->value, ret, &count, max);
     return count;
 }
 

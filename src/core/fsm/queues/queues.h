@@ -150,7 +150,8 @@ struct fsm_backlog {
     uint64_t scheduled, retrying; /* pending jobs with these values of WaitReason */
     /* The ready jobs, in the order in which they became ready, linked by worker_next. */
     struct fsm_job *first, *last;
-    bool paused; /* the remaining fields are valid only if this is true (task_pauses.c) */
+    int64_t resumed_ms; /* when this node last saw the task resume, in steady time */
+    bool paused;        /* the remaining fields are valid only if this is true (task_pauses.c) */
     int64_t paused_until_ms;
     char *pause_reason;      /* owned */
     struct order_node pause; /* in task_pauses */
@@ -173,7 +174,6 @@ struct fsm_queue {
     uint32_t running, proposed;
     uint32_t pinned_running;
     uint32_t open_circuits, paused_tasks;
-    int64_t task_resumed_ms;     /* when this node last saw a task resume, in steady time */
     uint64_t admitted;           /* the sum over its lanes */
     struct fsm_backlog commands; /* the jobs that are not tasks */
     struct bytesmap tasks;       /* name -> struct fsm_backlog, owned */
@@ -231,17 +231,13 @@ size_t fsm_queues_list(const struct fsm *f, const char *after, const struct fsm_
 uint64_t fsm_backlog_hash(const char *queue, struct slice task);
 /* Returns the next backlog of @q, or NULL at the end. *@pos must initially be 0. */
 const struct fsm_backlog *fsm_backlog_next(const struct fsm_queue *q, size_t *pos);
-/* Returns the sum of the backlogs of @q. Its `first` is the job that has been ready longest. Unless
- * @with_paused is true, `first` and `ready` omit the paused tasks. */
+/* Returns the sum of the backlogs of @q. Its `first` has waited longest, since its `resumed_ms`.
+ * Without @with_paused, `first` and `ready` omit paused tasks, and a wait starts after a pause. */
 struct fsm_backlog fsm_backlog_total(const struct fsm_queue *q, bool with_paused);
 /* Returns the backlog of the unfinished job @j. */
 struct fsm_backlog *fsm_backlog_of(const struct fsm_job *j);
 /* Returns the number of pending jobs that have no hold and no paused task, in any fsm_place. */
 uint64_t fsm_ready_count(const struct fsm *f);
-/* fsm_ready_first() returns the next ready job, without checking time-based limits.
- * fsm_ready_after() returns the job after @j in its group. Both return NULL if there is none. */
-const struct fsm_job *fsm_ready_first(const struct fsm *f);
-const struct fsm_job *fsm_ready_after(const struct fsm_job *j);
 /* Counts the ready jobs that start before @j, up to @max. Jobs that need a different host or
  * different labels are not counted, because they may be waiting for other workers. */
 size_t fsm_ready_queues_before(const struct fsm *f, const struct fsm_job *j, size_t max);

@@ -291,19 +291,6 @@ uint64_t fsm_ready_count(const struct fsm *f) {
     return f->counts[S_PENDING] - f->held - f->paused_ready;
 }
 
-const struct fsm_job *fsm_ready_first(const struct fsm *f) {
-    struct order_node *q = f->queues_open.first;
-
-    return q ? JOB_OF(lane_next(LANE_OF(QUEUE_OF(q)->lanes.first))) : NULL;
-}
-
-const struct fsm_job *fsm_ready_after(const struct fsm_job *j) {
-    struct order_node *next = order_next(&j->line);
-
-    ASSERT(j->place == FSM_PLACE_LINE);
-    return next ? JOB_OF(next) : NULL;
-}
-
 static size_t before_in_group(const struct fsm_group *g, const struct fsm_job *j, size_t max) {
     size_t n = 0;
 

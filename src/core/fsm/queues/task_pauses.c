@@ -41,25 +41,20 @@ static int enter(struct fsm *f, const struct record_task_pause *rec) {
     return b->pause_reason ? 0 : -ENOMEM;
 }
 
-static int open_record(struct fsm *f, struct slice queue, struct slice task,
-                       struct overlay_entry **ret) {
-    uint8_t key[RECORD_KEY_BYTES_MAX];
-
-    return store_open(f, queues_lane_record_key(TASK_PAUSES_KEY, queue, task, key), ret);
-}
-
 /* Ends the pause of @b, which may free @b and its queue. */
 static int resume(struct fsm *f, const struct apply *a, struct fsm_backlog *b) {
     struct fsm_queue *q = b->queue;
+    uint8_t key[RECORD_KEY_BYTES_MAX];
+    const struct slice queue = slice_of_text(q->name), task = slice_of_text(b->task);
     struct overlay_entry *e;
-    int r = open_record(f, slice_of_text(q->name), slice_of_text(b->task), &e);
+    int r = store_open(f, queues_lane_record_key(TASK_PAUSES_KEY, queue, task, key), &e);
 
     if (r < 0)
         return r;
     store_delete(f, e);
     order_remove(&f->task_pauses, &b->pause);
+    b->resumed_ms = a->now_ms - f->clock_steps_ms;
     backlogs_set_paused(f, b, false);
-    q->task_resumed_ms = a->now_ms - f->clock_steps_ms;
     queues_drop_idle(f, q);
     f->output.jobs_released = true;
     return 0;
@@ -70,6 +65,7 @@ int task_pauses_set(struct fsm *f, const struct apply *a, const struct item_set_
     const struct record_task_pause rec = {s->name, s->task, s->paused_until_ms,
                                           text_cut(s->pause_reason, FSM_SCHEDULE_REASON_BYTES_MAX)};
     struct fsm_backlog *b = find_paused(f, &rec);
+    uint8_t key[RECORD_KEY_BYTES_MAX];
     struct overlay_entry *e;
     int r;
 
@@ -81,7 +77,7 @@ int task_pauses_set(struct fsm *f, const struct apply *a, const struct item_set_
     res->changed = s->paused || b;
     if (!s->paused)
         return b ? resume(f, a, b) : 0;
-    r = open_record(f, rec.queue, rec.task, &e);
+    r = store_open(f, queues_lane_record_key(TASK_PAUSES_KEY, rec.queue, rec.task, key), &e);
     if (r == 0)
         r = record_encode(&record_shape_task_pause, &rec, &f->encode);
     if (r == 0)

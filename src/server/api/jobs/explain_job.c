@@ -315,7 +315,7 @@ static void add_waiting_jobs(struct explanation *x, const struct fsm_job *j) {
                 x, explain_id(x, n < dependents ? seqs[n] : j->seq));
         if (n < WAITING_NAMED_MAX)
             names = explain_text(x, "%s%s%s (%s)", names, n > 0 ? ", " : "", x->waiting[n],
-                                 n < dependents ? "dependency" : "unique key");
+                                 n < dependents ? "dependent" : "same unique key");
     }
     x->response.waiting_job_ids = x->waiting;
     x->response.waiting_job_count = n;

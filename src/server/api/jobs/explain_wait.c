@@ -213,8 +213,7 @@ static bool state_queue_limit(const struct waiting *w) {
             explain_detail(x, "The pause ends at %s", explain_time(x, until_ms));
         explain_suggest(x, "To resume the queue", ACTION(RESUME_QUEUE), q->name);
         return true;
-    case FSM_QUEUE_TASK_PAUSED:
-        state_task_pause(x, fsm_backlog_of(w->job));
+    case FSM_QUEUE_TASK_PAUSED: /* explain_wait() states it, also in addition to other causes */
         return true;
     case FSM_QUEUE_CIRCUIT:
         state_circuit(w, until_ms);
@@ -443,9 +442,12 @@ void explain_wait(struct explanation *x, const struct fsm_job *j,
                   const Chronos__Internal__V1__JobRecord *rec) {
     struct replica *r = x->call->api->replica;
     const struct waiting w = {.x = x, .replica = r, .fsm = replica_fsm(r), .job = j, .rec = rec};
+    const bool is_held = state_holds(&w) || state_work_pause(&w) || state_queue_limit(&w);
     struct fleet fleet;
 
-    if (state_holds(&w) || state_work_pause(&w) || state_queue_limit(&w) || state_no_match(&w))
+    if (fsm_backlog_of(j)->paused)
+        state_task_pause(x, fsm_backlog_of(j));
+    if (is_held || state_no_match(&w))
         return;
     fleet = fleet_of(&w);
     if (!state_no_worker(&w, fleet) && !state_restore_hold(&w) && !state_slot_limit(&w, fleet) &&

@@ -111,10 +111,8 @@ static int view_of(struct api *a, const char *name, size_t circuits_max, struct 
                                                               rec->notify.len, rec->notify.data);
     if (l->notifies && !v->settings.notify)
         return -ENOMEM;
-    if (!v->queue.paused)
-        return 0;
-    v->queue.paused_until_ms = l->paused_until_ms;
-    v->queue.pause_reason = rec->pause_reason;
+    v->queue.paused_until_ms = v->queue.paused ? l->paused_until_ms : 0;
+    v->queue.pause_reason = v->queue.paused ? rec->pause_reason : v->queue.pause_reason;
     return 0;
 }
 

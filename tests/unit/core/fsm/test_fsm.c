@@ -30,7 +30,7 @@ static void test_life(void **state) {
     assert_int_equal(x.out->events[0].from, S(UNSPECIFIED));
     assert_int_equal(x.out->events[0].to, S(PENDING));
     assert_string_equal(x.out->events[0].worker_id, "");
-    assert_int_equal(fsm_ready_first(x.f)->seq, 1);
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, 1);
 
     x.now_ms += 10;
     assert_int_equal(fixture_do(&x, cmd_assign(1, "w1", 7, x.now_ms)), FSM_OK);
@@ -39,7 +39,7 @@ static void test_life(void **state) {
     assert_int_equal(x.out->events[0].fencing_token, token);
     assert_int_equal(x.out->events[0].attempt, 1);
     assert_string_equal(x.out->events[0].worker_id, "w1");
-    assert_null(fsm_ready_first(x.f));
+    assert_null(fsm_ready_queues_next(x.f, x.now_ms));
     assert_int_equal(fsm_worker_find(x.f, "w1")->running, 1);
 
     x.now_ms += 10;
@@ -184,7 +184,7 @@ static void test_release_and_loss(void **state) {
         assert_int_equal(fixture_update(&x, 1, fsm_applied_index(x.f), O(RELEASED)), FSM_OK);
         assert_int_equal(x.out->events[0].released_attempts, i); /* seen by whoever looks */
         assert_int_equal(fsm_job_find(x.f, 1)->attempt, i);
-        assert_int_equal(fsm_ready_first(x.f)->seq, 1);
+        assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, 1);
     }
     assert_int_equal(fixture_assign(&x, 1, "w1", 7), FSM_OK);
     assert_int_equal(fixture_assign(&x, 3, "w1", 7), FSM_OK);
@@ -194,8 +194,8 @@ static void test_release_and_loss(void **state) {
     assert_int_equal(x.out->events_count, 2);
     assert_int_equal(x.out->events[0].to, S(PENDING));
     assert_int_equal(x.out->events[1].to, S(CANCELLED));
-    assert_int_equal(fsm_ready_first(x.f)->seq, 1);
-    assert_int_equal(fsm_ready_after(fsm_ready_first(x.f))->seq, 2);
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, 1);
+    assert_int_equal(order_next(&fsm_ready_queues_next(x.f, x.now_ms)->line)->tie, 2);
     assert_int_equal(fixture_do(&x, cmd_lose("w1", 7, x.now_ms)), FSM_WORKER_GONE);
     assert_int_equal(fixture_do(&x, cmd_lose("w9", 7, x.now_ms)), FSM_NOT_FOUND);
     assert_int_equal(fixture_register(&x, "w1", 8, 1), FSM_OK);
@@ -479,7 +479,7 @@ static void test_reopen_after_many(void **state) {
     assert_memory_equal(before, after, 16);
     assert_int_equal(fsm_jobs_count(x.f, S(COMPLETED)), 495);
     assert_int_equal(fsm_jobs_count(x.f, S(PENDING)), 5);
-    assert_int_equal(fsm_ready_first(x.f)->seq, 37);
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, 37);
     arena_init(&arena, 1 << 20);
     for (uint64_t i = 1; i <= 500; i++)
         assert_int_equal(fsm_read_job(x.f, i, &arena, &rec), 0);

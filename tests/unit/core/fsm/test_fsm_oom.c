@@ -1,6 +1,7 @@
 /* Every allocation of the state machine and of placement fails once. */
 #include "unit/core/fsm/fsm_script.h"
 #include "unit/core/fsm/schedule_fixture.h"
+#include "unit/core/fsm/task_pause_commands.h"
 
 #include "core/fsm/index/unfinished.h"
 #include "core/fsm/jobs/batch_view.h"
@@ -209,7 +210,7 @@ static int read_text_result(_unused_ void *arg) {
 }
 
 /* Goal: the same holds for a batch that is filled, closed, cancelled and reopened, for a job that
- * is replaced, and for ordered jobs with a rate for their key. */
+ * is replaced, for ordered jobs with a rate for their key, and for paused tasks. */
 static void test_batch(void **state) {
     Chronos__V1__JobSpec batch = CHRONOS__V1__JOB_SPEC__INIT, member = batch, newest = batch;
     Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT, wait = unique;
@@ -255,6 +256,11 @@ static void test_batch(void **state) {
         cmd_submit_spec(&ordered, 1, 1000),
         cmd_cancel(9, 1000),
         cmd_assign(10, "w1", 1, 1000),
+        cmd_set_feature_level(FSM_TASK_PAUSE_LEVEL, 1000),
+        cmd_pause_task("mail", "send", true, 0, 1000),
+        cmd_pause_task("mail", "send", true, 2000, 1000),
+        cmd_pause_task("default", "send", true, 0, 1000),
+        cmd_due(2000),
     };
 
     for (long n = 0; !done; n++) {

@@ -51,8 +51,8 @@ static void test_goes_round(void **state) {
     refuse(&x);
     fixture_restart(&x);
     assert_int_equal(fsm_job_find(x.f, 1)->state, S(PENDING));
-    assert_int_equal(fsm_ready_first(x.f)->seq, 1);
-    assert_non_null(fsm_ready_first(x.f)->refusals);
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, 1);
+    assert_non_null(fsm_ready_queues_next(x.f, x.now_ms)->refusals);
     assert_int_equal(fixture_assign(&x, 1, "w1", 7), FSM_WORKER_GONE);
     assign(&x, "w2");
     fixture_restart(&x); /* who refused is known while it runs, too */

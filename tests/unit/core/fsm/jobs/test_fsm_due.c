@@ -39,16 +39,16 @@ static void test_waits(void **state) {
     assert_true(fsm_due_ms(x.f) == t + HOUR_MS);
     fixture_restart(&x);
     assert_true(fsm_due_ms(x.f) == t + HOUR_MS);
-    assert_int_equal(fsm_ready_first(x.f)->seq, now);
-    assert_null(fsm_ready_after(fsm_ready_first(x.f)));
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, now);
+    assert_null(order_next(&fsm_ready_queues_next(x.f, x.now_ms)->line));
     assert_int_equal(fixture_assign(&x, at, "w1", 7), FSM_NOT_PENDING);
     assert_false(due(&x, t + HOUR_MS - 1));
     assert_false(x.out->jobs_released);
     assert_true(due(&x, t + HOUR_MS));
     assert_true(x.out->jobs_released);
     assert_int_equal(x.out->events_count, 0);
-    assert_int_equal(fsm_ready_first(x.f)->seq, at);
-    assert_int_equal(fsm_ready_after(fsm_ready_first(x.f))->seq, now);
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, at);
+    assert_int_equal(order_next(&fsm_ready_queues_next(x.f, x.now_ms)->line)->tie, now);
     fixture_restart(&x);
     assert_int_equal(fixture_assign(&x, at, "w1", 7), FSM_OK);
     assert_int_equal(fixture_assign(&x, later, "w1", 7), FSM_NOT_PENDING);
@@ -77,10 +77,10 @@ static void test_clock_is_set(void **state) {
     assert_int_equal(fixture_do(&x, cmd_step_clock(-2 * HOUR_MS, x.now_ms)), FSM_OK);
     assert_true(fsm_due_ms(x.f) == t + HOUR_MS);
     assert_true(due(&x, t + HOUR_MS));
-    assert_int_equal(fsm_ready_first(x.f)->seq, delayed);
-    assert_null(fsm_ready_after(fsm_ready_first(x.f)));
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, delayed);
+    assert_null(order_next(&fsm_ready_queues_next(x.f, x.now_ms)->line));
     assert_true(due(&x, t + 3 * HOUR_MS));
-    assert_int_equal(fsm_ready_after(fsm_ready_first(x.f))->seq, at);
+    assert_int_equal(order_next(&fsm_ready_queues_next(x.f, x.now_ms)->line)->tie, at);
     fixture_end(&x);
 }
 
@@ -95,10 +95,11 @@ static void test_many_at_once(void **state) {
     for (int i = 0; i <= FSM_DUE_MAX; i++)
         (void) fixture_add_job(&x, JOB(.run_at_ms = t + HOUR_MS - i));
     assert_true(due(&x, t + 2 * HOUR_MS));
-    assert_int_equal(fsm_ready_first(x.f)->seq, 2); /* the first job is the last that is due */
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq,
+                     2); /* the first job is the last that is due */
     assert_true(fsm_due_ms(x.f) == t + HOUR_MS);
     assert_true(due(&x, t + 2 * HOUR_MS));
-    assert_int_equal(fsm_ready_first(x.f)->seq, 1);
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, 1);
     assert_false(due(&x, t + 2 * HOUR_MS));
     fixture_end(&x);
 }
@@ -121,7 +122,7 @@ static void test_cancel(void **state) {
     fixture_restart(&x);
     assert_non_null(fsm_job_find(x.f, kept));
     assert_true(due(&x, x.now_ms + HOUR_MS));
-    assert_int_equal(fsm_ready_first(x.f)->seq, kept);
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, kept);
     fixture_end(&x);
 }
 
@@ -132,7 +133,7 @@ static void test_level_one(void **state) {
     (void) state;
     fixture_begin(&x, (struct fixture_setup){.level = 1, .slots = 1000});
     assert_int_equal(fixture_add_job(&x, JOB(.run_at_ms = x.now_ms + HOUR_MS)), 1);
-    assert_int_equal(fsm_ready_first(x.f)->seq, 1);
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, 1);
     assert_true(fsm_due_ms(x.f) == INT64_MAX);
     fixture_end(&x);
 }

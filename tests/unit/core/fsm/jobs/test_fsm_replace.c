@@ -101,7 +101,7 @@ static void test_replacement_keeps_its_place(void **state) {
     x.now_ms++;
     (void) add_and_restart(REPLACING("K"));
     newest = add_and_restart(REPLACING("K"));
-    assert_int_equal(fsm_ready_first(x.f)->seq, newest);
+    assert_int_equal(fsm_ready_queues_next(x.f, x.now_ms)->seq, newest);
 }
 
 static void test_assignment_reaches_the_replacement(void **state) {

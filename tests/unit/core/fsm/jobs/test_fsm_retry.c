@@ -380,7 +380,8 @@ static void test_by_hand(void **state) {
     assert_int_equal(fixture_read_job(&b.x, again)->retry_of, seq);
     assert_string_equal(fixture_read_job(&b.x, again)->queue, "default");
     assert_int_equal(fixture_read_job(&b.x, again)->max_attempts, 3);
-    assert_int_equal(fsm_ready_first(b.x.f)->seq, again); /* the delay was for the first time */
+    assert_int_equal(fsm_ready_queues_next(b.x.f, b.x.now_ms)->seq,
+                     again); /* the delay was for the first time */
     fail_by(&b, again, FAILURE_REASON(EXIT_CODE), 1);
     assert_int_equal(fixture_do(&b.x, cmd_retry(again, b.x.now_ms)), FSM_OK);
     good = b.x.out->results[0].job_seq;

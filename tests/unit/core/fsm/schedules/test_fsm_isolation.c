@@ -304,7 +304,8 @@ static void test_slot_limit(void **state) {
     assert_int_equal(fixture_read_job(&x, other)->state, S(RUNNING));
     finish(other, O(COMPLETED));
     assert_int_equal(plan(s), 0);
-    assert_null(fsm_ready_first(x.f)); /* the backlog is parked, and costs later plans nothing */
+    assert_null(fsm_ready_queues_next(
+        x.f, x.now_ms)); /* the backlog is parked, and costs later plans nothing */
     assert_int_equal(fixture_assign(&x, 7, "w1", 1), FSM_WORKER_GONE);
 
     finish(1, O(COMPLETED));

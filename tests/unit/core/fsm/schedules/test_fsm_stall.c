@@ -3,6 +3,7 @@
  * machine is reopened from its store before time passes. */
 #include "lib/schedule/health.h"
 #include "unit/core/fsm/schedule_steps.h"
+#include "unit/core/fsm/task_pause_commands.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -354,6 +355,27 @@ static void test_paused_queue_of_a_step(void **state) {
     for (int i = 0; i < 10; i++)
         (void) tick_in(s, HOUR);
     assert_health(s, NONE);
+}
+
+/* Goal: so is the pause of the task of a run or of a step, but only while it lasts. As for a
+ * queue, a warning remains. */
+static void test_paused_task(void **state) {
+    static const char send[] = "\x32\x05other\x9a\x02\x06\x0a\x04send";
+    uint64_t seqs[2];
+
+    (void) state;
+    fixture_set_level(&x, FSM_TASK_PAUSE_LEVEL);
+    seqs[0] = steps_put(&x, &(struct put_args){.name = "s", .job = send});
+    seqs[1] = steps_put(&x, &(struct put_args){.name = "w", .steps = "a", .job = send});
+    for (int paused = 1; paused >= 0; paused--) {
+        fixture_ok(&x, cmd_pause_task("default", "send", paused, 0, x.now_ms));
+        fixture_ok(&x, cmd_pause_task("other", "send", paused, 0, x.now_ms));
+        for (size_t i = 0; i < 20; i++)
+            (void) tick_in(seqs[i % 2], HOUR);
+        for (size_t i = 0; i < 2; i++)
+            assert_int_equal(fsm_schedule_by_seq(x.f, seqs[i])->health,
+                             paused ? HEALTH_REASON(NO_SUCCESS) : HEALTH_REASON(WAITING));
+    }
 }
 
 static void test_not_below_level_4(void **state) {
@@ -887,6 +909,7 @@ int main(void) {
         TEST(test_cannot_fire),
         TEST(test_deliberate_causes),
         TEST(test_paused_queue_of_a_step),
+        TEST(test_paused_task),
         TEST(test_growing_backlog),
         TEST(test_queue_limits),
         TEST(test_scale_up),
