@@ -3,6 +3,7 @@
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 static const int caught[] = {SIGINT, SIGTERM, SIGHUP};
@@ -56,6 +57,26 @@ int bench_wait(struct bench *b, bool (*done)(const void *arg), const void *arg,
     if (b->signal != 0)
         return BENCH_INTERRUPTED;
     return b->timed_out && !(done && done(arg)) ? BENCH_TIMEOUT : BENCH_OK;
+}
+
+int bench_settle(struct bench *b, bool (*done)(const void *arg), const void *arg) {
+    int signal = b->signal;
+
+    while (!done(arg)) {
+        b->signal = 0;
+        if (bench_wait(b, done, arg, /* timeout_ms= */ 1000) == BENCH_INTERRUPTED)
+            signal = b->signal;
+    }
+    b->signal = signal;
+    return signal != 0 ? BENCH_INTERRUPTED : BENCH_OK;
+}
+
+static void on_timer_closed(uv_handle_t *h) {
+    free(h->data);
+}
+
+void bench_free_with_timer(uv_timer_t *timer) {
+    uv_close((uv_handle_t *) timer, on_timer_closed);
 }
 
 void bench_progress(const struct bench *b, const char *fmt, ...) {

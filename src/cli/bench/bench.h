@@ -80,6 +80,12 @@ void bench_done(struct bench *b);
  * BENCH_INTERRUPTED. Not from inside a callback. */
 int bench_wait(struct bench *b, bool (*done)(const void *arg), const void *arg,
                uint64_t timeout_ms) _must_check_;
+/* Runs the loop until @done, even if a signal arrives. Use it to await calls that end by their own
+ * deadlines and refer to the caller's memory. Returns BENCH_INTERRUPTED if a signal has arrived
+ * before or during the wait, and otherwise 0. */
+int bench_settle(struct bench *b, bool (*done)(const void *arg), const void *arg);
+/* Closes @timer, and then frees its data. */
+void bench_free_with_timer(uv_timer_t *timer);
 static inline int bench_pause(struct bench *b, uint64_t ms) {
     int r = bench_wait(b, NULL, NULL, ms);
 

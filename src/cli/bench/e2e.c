@@ -314,10 +314,6 @@ static bool watch_settled(const void *arg) {
     return e->watching || e->watch_ended;
 }
 
-static bool watch_gone(const void *arg) {
-    return !((const struct e2e *) arg)->watch;
-}
-
 static int open_watch(struct e2e *e) {
     static const struct rpc_stream_callbacks callbacks = {.on_message = on_watch_message,
                                                           .on_end = on_watch_end};
@@ -351,8 +347,10 @@ static bool all_completed(const void *arg) {
     return (e->calls == 0 && e->open == 0) || e->watch_ended;
 }
 
-static bool no_calls(const void *arg) {
-    return ((const struct e2e *) arg)->calls == 0;
+static bool is_quiet(const void *arg) {
+    const struct e2e *e = arg;
+
+    return e->calls == 0 && !e->watch;
 }
 
 static int measure(struct e2e *e, struct bench_result *ret) {
@@ -390,20 +388,10 @@ static int measure(struct e2e *e, struct bench_result *ret) {
 
 /* Calls and the watch refer to @e: let them end. A signal waits meanwhile. */
 static void settle(struct e2e *e) {
-    struct bench *b = e->t->b;
-    int signal = b->signal;
-
     e->stopping = true;
     if (e->watch)
         rpc_stream_cancel(e->watch);
-    b->signal = 0;
-    while (e->calls > 0 || e->watch) {
-        if (bench_wait(b, e->calls > 0 ? no_calls : watch_gone, e, CALL_MS) == BENCH_INTERRUPTED) {
-            signal = b->signal;
-            b->signal = 0;
-        }
-    }
-    b->signal = signal;
+    (void) bench_settle(e->t->b, is_quiet, e);
 }
 
 static void on_timer_closed(uv_handle_t *h) {

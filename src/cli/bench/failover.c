@@ -98,7 +98,7 @@ static bool none_in_call(const void *arg) {
 /* Start all probers and wait; then no call is left, or the next trial would be disturbed. */
 static int probe_all(struct failover *f, bool once) {
     struct bench *b = f->t->b;
-    int r, signal;
+    int r;
 
     f->once = once;
     f->acked = 0;
@@ -108,14 +108,7 @@ static int probe_all(struct failover *f, bool once) {
     r = bench_wait(b, once ? all_acked : one_acked, f, TRIAL_MS);
     f->stopping = true;
     (void) uv_timer_stop(&f->retry_timer);
-    signal = b->signal;
-    b->signal = 0;
-    while (!none_in_call(f) && bench_wait(b, none_in_call, f, CALL_MS + 2000) != BENCH_OK) {
-        signal = b->signal ? b->signal : signal;
-        b->signal = 0;
-    }
-    b->signal = signal;
-    return signal ? BENCH_INTERRUPTED : r;
+    return bench_settle(b, none_in_call, f) == BENCH_OK ? r : BENCH_INTERRUPTED;
 }
 
 static void choose_survivors(struct failover *f) {
@@ -155,10 +148,6 @@ static int trial(struct failover *f, struct rng *rng) {
     return r == BENCH_OK ? target_wait_ready(t, READY_MS) : r;
 }
 
-static void on_timer_closed(uv_handle_t *h) {
-    free(h->data);
-}
-
 int failover_run(struct target *t, uint32_t trials, struct bench_result *ret) {
     struct failover *f = calloc(1, sizeof(*f));
     struct rng rng = rng_seed(1);
@@ -185,6 +174,6 @@ int failover_run(struct target *t, uint32_t trials, struct bench_result *ret) {
     ret->count = f->latency.total;
     latency_of(&f->latency, &ret->latency);
     f->request = bytes_unref(f->request);
-    uv_close((uv_handle_t *) &f->retry_timer, on_timer_closed);
+    bench_free_with_timer(&f->retry_timer);
     return r;
 }

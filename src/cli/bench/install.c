@@ -39,10 +39,6 @@ static void on_sample(uv_timer_t *timer) {
     }
 }
 
-static void on_sampler_closed(uv_handle_t *h) {
-    free(h->data);
-}
-
 static struct sampler *sampler_new(struct target *t) {
     struct sampler *s = calloc(1, sizeof(*s));
 
@@ -193,6 +189,6 @@ int install_run(struct target *t, uint64_t state_bytes, uint64_t before_ms,
     s = paced_stop(in.load);
     (void) paced_free(in.load);
     if (in.sampler)
-        uv_close((uv_handle_t *) &in.sampler->timer, on_sampler_closed);
+        bench_free_with_timer(&in.sampler->timer);
     return r == BENCH_OK ? s : r;
 }

@@ -207,10 +207,6 @@ static int run_phases(struct load *l, struct bench_result *ret) {
     return r == BENCH_TIMEOUT ? BENCH_OK : r;
 }
 
-static void on_timer_closed(uv_handle_t *h) {
-    free(h->data);
-}
-
 /* None when memory is out. */
 static void choose_requests(struct load *l) {
     const struct load_spec *spec = l->spec;
@@ -257,6 +253,6 @@ int load_run(struct target *t, const struct load_spec *spec, struct bench_result
     else if (r == BENCH_OK && ret->count == 0)
         r = bench_fail("%s: nothing was acknowledged", spec->name);
     l->submit = bytes_unref(l->submit);
-    uv_close((uv_handle_t *) &l->retry_timer, on_timer_closed);
+    bench_free_with_timer(&l->retry_timer);
     return r;
 }

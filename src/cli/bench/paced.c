@@ -148,39 +148,25 @@ static bool none_open(const void *arg) {
 }
 
 int paced_stop(struct paced *p) {
-    struct bench *b = p->t->b;
-    int signal = b->signal;
+    int r;
 
     p->stopping = true;
-    b->signal = 0;
-    while (p->open > 0) {
-        if (bench_wait(b, none_open, p, CALL_MS + 2000) == BENCH_INTERRUPTED) {
-            signal = b->signal;
-            b->signal = 0;
-        }
-    }
+    r = bench_settle(p->t->b, none_open, p);
     (void) uv_timer_stop(&p->timer);
-    b->signal = signal;
-    if (signal != 0)
-        return BENCH_INTERRUPTED;
+    if (r != BENCH_OK)
+        return r;
     if (p->failures > FAILURES_MAX)
         return bench_fail("%" PRIu64 " submissions failed permanently; the last error: %s",
                           p->failures, p->why.s);
     return BENCH_OK;
 }
 
-static void on_timer_closed(uv_handle_t *h) {
-    struct paced *p = h->data;
-
-    p->request = bytes_unref(p->request);
-    free(p);
-}
-
 struct paced *paced_free(struct paced *p) {
     if (!p)
         return NULL;
     ASSERT(p->open == 0);
-    uv_close((uv_handle_t *) &p->timer, on_timer_closed);
+    p->request = bytes_unref(p->request);
+    bench_free_with_timer(&p->timer);
     return NULL;
 }
 

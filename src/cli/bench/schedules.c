@@ -152,10 +152,6 @@ static bool none_open(const void *arg) {
     return ((const struct creator *) arg)->open == 0;
 }
 
-static void on_timer_closed(uv_handle_t *h) {
-    free(h->data);
-}
-
 static int six_months_on(void) {
     time_t now = time(NULL);
     struct tm tm = {0};
@@ -168,7 +164,7 @@ int schedules_create(struct target *t, bool busy, uint64_t count, struct bench_r
     struct creator *c = calloc(1, sizeof(*c));
     uint64_t begin = uv_hrtime();
     struct usage_mark mark;
-    int r, signal = 0;
+    int r;
 
     if (!c)
         return bench_fail("out of memory");
@@ -185,12 +181,11 @@ int schedules_create(struct target *t, bool busy, uint64_t count, struct bench_r
         next_create(&c->slots[i]);
     }
     /* Each call ends by its own deadline and refers to our slots. */
-    while ((r = bench_wait(t->b, none_open, c, CREATE_MS)) == BENCH_INTERRUPTED) {
-        signal = t->b->signal;
+    r = bench_wait(t->b, none_open, c, CREATE_MS);
+    if (r == BENCH_INTERRUPTED) {
         c->failures = FAILURES_MAX;
-        t->b->signal = 0;
+        (void) bench_settle(t->b, none_open, c);
     }
-    t->b->signal = signal ? signal : t->b->signal;
     target_usage_end(t, &mark, &ret->usage);
     *ret = (struct bench_result){.name = "schedules_create",
                                  .concurrency = CALLS,
@@ -200,11 +195,9 @@ int schedules_create(struct target *t, bool busy, uint64_t count, struct bench_r
                                  .count = c->latency.total};
     ret->ops_s = (double) c->done * 1e9 / (double) MAX(uv_hrtime() - begin, 1U);
     latency_of(&c->latency, &ret->latency);
-    if (signal)
-        r = BENCH_INTERRUPTED;
-    else if (c->failures > 0)
+    if (r != BENCH_INTERRUPTED && c->failures > 0)
         r = bench_fail("schedules: %" PRIu64 " calls failed; the first: %s", c->failures, c->why.s);
-    uv_close((uv_handle_t *) &c->retry_timer, on_timer_closed);
+    bench_free_with_timer(&c->retry_timer);
     return r;
 }
 

@@ -70,7 +70,6 @@ static bool reply_came(const void *arg) {
 int target_call(struct target *t, size_t node, const char *path, struct bytes *request,
                 uint64_t timeout_ms, struct bytes **ret, struct errtext *reterr) {
     struct one_call call = {.why = reterr};
-    int interrupted = 0;
 
     ASSERT(node < t->count);
     if (!request || rpc_unary(t->nodes[node].channels[0], path, request, timeout_ms,
@@ -79,14 +78,7 @@ int target_call(struct target *t, size_t node, const char *path, struct bytes *r
         return BENCH_FAILED;
     }
     /* The call ends by its own deadline; it refers to our stack, so it must. */
-    while (!call.done) {
-        if (bench_wait(t->b, reply_came, &call, timeout_ms) == BENCH_INTERRUPTED) {
-            interrupted = t->b->signal;
-            t->b->signal = 0;
-        }
-    }
-    if (interrupted != 0) {
-        t->b->signal = interrupted;
+    if (bench_settle(t->b, reply_came, &call) == BENCH_INTERRUPTED) {
         call.reply = bytes_unref(call.reply);
         return BENCH_INTERRUPTED;
     }
