@@ -91,6 +91,13 @@ static int note(struct menu *m, int r) {
     return r == BENCH_FAILED ? BENCH_OK : r;
 }
 
+/* Adds the @count @results to the report if @r is BENCH_OK. Returns @r. */
+static int record(struct menu *m, int r, const struct bench_result *results, size_t count) {
+    for (size_t i = 0; r == BENCH_OK && i < count; i++)
+        *bench_report_add(&m->report, results[i].name) = results[i];
+    return r;
+}
+
 /* ---- the parts ----------------------------------------------------------------------------- */
 
 static int add_load(struct menu *m, const char *name, uint32_t calls, uint32_t batch) {
@@ -105,9 +112,7 @@ static int add_load(struct menu *m, const char *name, uint32_t calls, uint32_t b
     bench_progress(&m->bench, "%s, %u calls outstanding, %u job%s each...", name, calls, batch,
                    batch == 1 ? "" : "s");
     r = load_run(&m->target, &spec, &result);
-    if (r == BENCH_OK)
-        *bench_report_add(&m->report, name) = result;
-    return note(m, r);
+    return note(m, record(m, r, &result, 1));
 }
 
 static int run_submits(struct menu *m) {
@@ -134,9 +139,7 @@ static int add_read(struct menu *m, struct read_load *reads, uint32_t calls, boo
     bench_progress(&m->bench, "%s, %u calls outstanding...", spec.name, calls);
     r = read_load_run(reads, &spec, &result);
     result.no_ratio = true; /* the disk has no part in it */
-    if (r == BENCH_OK)
-        *bench_report_add(&m->report, spec.name) = result;
-    return note(m, r);
+    return note(m, record(m, r, &result, 1));
 }
 
 static int run_reads(struct menu *m) {
@@ -185,9 +188,7 @@ static int add_e2e(struct menu *m, enum request_payload what, uint32_t window, u
     r = e2e_run(&m->target, &spec, &result);
     if (r == BENCH_OK && what == REQUEST_TRUE)
         r = add_spawn_floor(m, &result);
-    if (r == BENCH_OK)
-        *bench_report_add(&m->report, spec.name) = result;
-    return note(m, r);
+    return note(m, record(m, r, &result, 1));
 }
 
 static int run_jobs(struct menu *m) {
@@ -211,9 +212,7 @@ static int run_workflow(struct menu *m) {
         return BENCH_OK;
     bench_progress(&m->bench, "workflow, a chain of steps and single jobs...");
     r = workflow_bench_run(&m->target, m->plan.single_ms, &result);
-    if (r == BENCH_OK)
-        *bench_report_add(&m->report, "workflow") = result;
-    return note(m, r);
+    return note(m, record(m, r, &result, 1));
 }
 
 static int run_failover(struct menu *m) {
@@ -223,9 +222,7 @@ static int run_failover(struct menu *m) {
     if (!m->o.selected[BENCH_FAILOVER])
         return BENCH_OK;
     bench_progress(&m->bench, "failover, %u trials...", m->plan.trials);
-    r = failover_run(&m->target, m->plan.trials, &result);
-    if (r == BENCH_OK)
-        *bench_report_add(&m->report, "failover") = result;
+    r = record(m, failover_run(&m->target, m->plan.trials, &result), &result, 1);
     /* What follows must not meet a cluster with a node missing. */
     if (r == BENCH_FAILED) {
         m->failed++;
@@ -242,9 +239,7 @@ static int run_transfer(struct menu *m) {
         return BENCH_OK;
     bench_progress(&m->bench, "transfer, %u trials...", m->plan.transfers);
     r = transfer_run(&m->target, m->plan.transfers, &result);
-    if (r == BENCH_OK)
-        *bench_report_add(&m->report, "transfer") = result;
-    return note(m, r);
+    return note(m, record(m, r, &result, 1));
 }
 
 static int run_idle(struct menu *m) {
@@ -261,9 +256,7 @@ static int run_idle(struct menu *m) {
     target_usage_begin(&m->target, &mark);
     r = bench_pause(&m->bench, m->plan.idle_ms);
     target_usage_end(&m->target, &mark, &result.usage);
-    if (r == BENCH_OK)
-        *bench_report_add(&m->report, "idle") = result;
-    return r;
+    return record(m, r, &result, 1);
 }
 
 /* ---- phases -------------------------------------------------------------------------------- */
@@ -320,32 +313,25 @@ static int part_stored(struct menu *m) {
         r = stored_snapshots(&m->target, m->o.jobs, m->plan.stretch_ms, results, &count);
     else
         r = stored_fill(&m->target, m->o.jobs, 0);
-    for (size_t i = 0; i < count; i++)
-        *bench_report_add(&m->report, results[i].name) = results[i];
+    (void) record(m, BENCH_OK, results, count);
     if (r != BENCH_OK || !m->o.selected[BENCH_RESTORE])
         return r;
     r = stored_restore(&m->target, &restore);
-    if (r == BENCH_OK)
-        *bench_report_add(&m->report, "restore") = restore;
-    return r;
+    return record(m, r, &restore, 1);
 }
 
 static int part_install(struct menu *m) {
     struct bench_result results[2];
     int r = install_run(&m->target, m->o.state_bytes, m->plan.stretch_ms, results);
 
-    for (size_t i = 0; r == BENCH_OK && i < ARRAY_LEN(results); i++)
-        *bench_report_add(&m->report, results[i].name) = results[i];
-    return r;
+    return record(m, r, results, ARRAY_LEN(results));
 }
 
 static int part_schedules(struct menu *m) {
     struct bench_result results[SCHEDULES_RESULTS];
     int r = schedules_run(&m->target, m->o.schedules, m->plan.idle_ms, m->plan.trials, results);
 
-    for (size_t i = 0; r == BENCH_OK && i < ARRAY_LEN(results); i++)
-        *bench_report_add(&m->report, results[i].name) = results[i];
-    return r;
+    return record(m, r, results, ARRAY_LEN(results));
 }
 
 /* With the workers off, as submits are measured everywhere. */
@@ -387,9 +373,7 @@ static int part_outage(struct menu *m) {
     struct bench_result result;
     int r = outage_run(&m->target, m->plan.outage, &result);
 
-    if (r == BENCH_OK)
-        *bench_report_add(&m->report, "outage") = result;
-    return r;
+    return record(m, r, &result, 1);
 }
 
 static int run_outage(struct menu *m) {
