@@ -1,6 +1,7 @@
 #include "worker/reports.h"
 
 #include "base/chain.h"
+#include "lib/codec/pack.h"
 #include "lib/codec/wire.h"
 
 #include <errno.h>
@@ -45,14 +46,10 @@ size_t reports_tail_max(const struct reports *t) {
 }
 
 struct bytes *reports_pack(const Chronos__V1__AttemptReport *pb) {
-    size_t len = chronos__v1__attempt_report__get_packed_size(pb);
-    struct bytes *b;
+    struct bytes *b = pack_bytes(&pb->base);
 
     ASSERT(pb->attempt);
-    ASSERT(len <= REPORTS_ONE_BYTES_MAX);
-    b = bytes_new(len);
-    if (b)
-        (void) chronos__v1__attempt_report__pack(pb, b->data);
+    ASSERT(!b || b->len <= REPORTS_ONE_BYTES_MAX);
     return b;
 }
 

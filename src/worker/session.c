@@ -2,6 +2,7 @@
 
 #include "base/arena.h"
 #include "common/client/node_dir.h"
+#include "lib/codec/pack.h"
 #include "platform/os/clock.h"
 #include "platform/os/files.h"
 #include "platform/crypto/token.h"
@@ -205,11 +206,7 @@ int session_send(struct session *s, struct bytes *message) {
 }
 
 struct bytes *session_pack(const Chronos__V1__WorkerMessage *m) {
-    struct bytes *b = bytes_new(chronos__v1__worker_message__get_packed_size(m));
-
-    if (b)
-        (void) chronos__v1__worker_message__pack(m, b->data);
-    return b;
+    return pack_bytes(&m->base);
 }
 
 int session_send_pb(struct session *s, const Chronos__V1__WorkerMessage *m) {

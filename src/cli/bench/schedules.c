@@ -1,6 +1,7 @@
 #include "cli/bench/schedules.h"
 
 #include "cli/bench/requests.h"
+#include "lib/codec/pack.h"
 #include "platform/process/procstat.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -62,7 +63,6 @@ static struct bytes *request_create(const struct creator *c, uint64_t i) {
     Chronos__V1__JobSpec job = CHRONOS__V1__JOB_SPEC__INIT;
     Chronos__V1__Noop noop = CHRONOS__V1__NOOP__INIT;
     char name[64], cron[64], *list[] = {cron};
-    struct bytes *b;
 
     (void) snprintf(name, sizeof(name), "%s-%07" PRIu64, c->busy ? "busy" : "idle", i);
     if (c->busy)
@@ -79,10 +79,7 @@ static struct bytes *request_create(const struct creator *c, uint64_t i) {
     spec.spread_ms = c->busy ? BUSY_SPREAD_MS : 0;
     m.spec = &spec;
     m.idempotency_key = name; /* a call may be repeated */
-    b = bytes_new(chronos__v1__create_schedule_request__get_packed_size(&m));
-    if (b)
-        (void) chronos__v1__create_schedule_request__pack(&m, b->data);
-    return b;
+    return pack_bytes(&m.base);
 }
 
 static void next_create(struct create_slot *s);
@@ -238,10 +235,9 @@ static int look(struct target *t, size_t node, bool *ret_leads, uint64_t *ret_fi
     int r;
 
     m.local_only = true;
-    request = bytes_new(chronos__v1__get_cluster_status_request__get_packed_size(&m));
+    request = pack_bytes(&m.base);
     if (!request)
         return bench_fail("out of memory");
-    (void) chronos__v1__get_cluster_status_request__pack(&m, request->data);
     *ret_leads = false;
     r = target_call(t, node, PATH_STATUS, request, STATUS_MS, &reply, &why);
     if (r != BENCH_OK)

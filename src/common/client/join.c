@@ -1,5 +1,6 @@
 #include "common/client/join.h"
 
+#include "lib/codec/pack.h"
 #include "platform/crypto/cert.h"
 #include "platform/crypto/pki_dir.h"
 #include "net/rpc/rpc_client.h"
@@ -160,11 +161,8 @@ static int make_request(struct joining *j, const struct join_token *t, struct er
     req.hosts = (char **) (uintptr_t) self->hosts;
     req.n_hosts = self->hosts_count;
     req.worker_id = (char *) (uintptr_t) (self->worker_id ? self->worker_id : "");
-    j->request = bytes_new(chronos__v1__join_request__get_packed_size(&req));
-    if (!j->request)
-        return -ENOMEM;
-    (void) chronos__v1__join_request__pack(&req, j->request->data);
-    return 0;
+    j->request = pack_bytes(&req.base);
+    return j->request ? 0 : -ENOMEM;
 }
 
 static int open_channels(struct joining *j, const char *addresses, struct errtext *reterr) {

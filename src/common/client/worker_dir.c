@@ -2,6 +2,7 @@
 
 #include "base/crc32c.h"
 #include "base/hex.h"
+#include "lib/codec/pack.h"
 #include "platform/crypto/digest.h"
 #include "platform/crypto/token.h"
 #include "platform/os/files.h"
@@ -253,7 +254,7 @@ static int by_key(const void *a, const void *b) {
 bool worker_dir_job_digest(uint64_t directory, const Chronos__V1__JobSpec *job,
                            char out[WORKER_DIR_DIGEST_BYTES]) {
     _cleanup_(freep) Chronos__V1__JobSpec__EnvEntry **env = calloc(job->n_env + 1, sizeof(void *));
-    _cleanup_(freep) uint8_t *packed = NULL;
+    _cleanup_(bytes_unrefp) struct bytes *packed = NULL;
     Chronos__V1__JobSpec x = CHRONOS__V1__JOB_SPEC__INIT;
 
     if (!env)
@@ -268,10 +269,8 @@ bool worker_dir_job_digest(uint64_t directory, const Chronos__V1__JobSpec *job,
     x.user = job->user;
     x.working_dir = job->working_dir;
     x.mail_to = job->mail_to;
-    packed = malloc(protobuf_c_message_get_packed_size(&x.base) + 1);
-    return packed &&
-           worker_dir_digest(directory, slice_of(packed, protobuf_c_message_pack(&x.base, packed)),
-                             out);
+    packed = pack_bytes(&x.base);
+    return packed && worker_dir_digest(directory, bytes_slice(packed), out);
 }
 
 bool worker_dir_has_entry(const char *dir, const char *label, int64_t tick_ms) {

@@ -7,6 +7,7 @@
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/store.h"
+#include "lib/codec/pack.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -264,8 +265,6 @@ static int store_encode_meta(struct fsm *f, struct buf *b) {
     char reason[sizeof(f->schedules_pause.reason)];
     char work_reason[sizeof(f->work_pause.reason)];
     uint64_t counts[JOB_STATE_COUNT];
-    size_t n, packed;
-    int r;
 
     memcpy(reason, f->schedules_pause.reason, sizeof(reason));
     memcpy(work_reason, f->work_pause.reason, sizeof(work_reason));
@@ -304,15 +303,7 @@ static int store_encode_meta(struct fsm *f, struct buf *b) {
     m.work_paused_ms = f->work_pause.since_ms;
     m.work_pause_reason = work_reason;
     m.work_resumed_ms = f->work_pause.resumed_ms;
-    n = chronos__internal__v1__state_meta__get_packed_size(&m);
-    buf_clear(b);
-    r = buf_reserve(b, n);
-    if (r < 0)
-        return r;
-    packed = chronos__internal__v1__state_meta__pack(&m, b->data);
-    ASSERT(packed == n);
-    b->len = n;
-    return 0;
+    return pack_buf(&m.base, b);
 }
 
 int store_reserve_ops(struct fsm *f, size_t n) {

@@ -4,6 +4,7 @@
  * whose fate is unknown is answered so, in words; asking the same again is harmless, because a
  * change that has happened already is answered as such. Thread: the loop. */
 #include "core/node/replica_internal.h"
+#include "lib/codec/pack.h"
 
 #include <errno.h>
 #include <stdarg.h>
@@ -73,9 +74,7 @@ static void reply_to_peer(struct change_op *op, uint32_t code, const char *messa
     m.changed = changed;
     m.not_leader = not_leader;
     m.term = raft_term(op->replica->raft);
-    b = bytes_new(chronos__internal__v1__change_reply__get_packed_size(&m));
-    if (b)
-        (void) chronos__internal__v1__change_reply__pack(&m, b->data);
+    b = pack_bytes(&m.base);
     peer_calls_reply(op->replica, op->from, op->from_call, b ? 0 : CODE_RESOURCE_EXHAUSTED, "",
                      bytes_slice(b), false);
     bytes_unref(b);
@@ -123,15 +122,9 @@ static struct change_op *op_new(struct replica *r, struct mono deadline) {
 
 /* A deep copy, by packing: the only copy that knows every field. */
 static Chronos__Internal__V1__ChangeCall *change_copy(const Chronos__Internal__V1__ChangeCall *m) {
-    struct bytes *b = bytes_new(chronos__internal__v1__change_call__get_packed_size(m));
-    Chronos__Internal__V1__ChangeCall *copy = NULL;
+    _cleanup_(bytes_unrefp) struct bytes *b = pack_bytes(&m->base);
 
-    if (b) {
-        (void) chronos__internal__v1__change_call__pack(m, b->data);
-        copy = chronos__internal__v1__change_call__unpack(NULL, b->len, b->data);
-    }
-    bytes_unref(b);
-    return copy;
+    return b ? chronos__internal__v1__change_call__unpack(NULL, b->len, b->data) : NULL;
 }
 
 int replica_change_membership(struct replica *r, const struct replica_change *c,
@@ -226,14 +219,9 @@ static void ask_leader(struct change_op *op, uint64_t leader) {
     int rc;
 
     t.to = op->to;
-    b = bytes_new(op->transfer ? chronos__internal__v1__transfer_call__get_packed_size(&t)
-                               : chronos__internal__v1__change_call__get_packed_size(op->change));
+    b = pack_bytes(op->transfer ? &t.base : &op->change->base);
     if (!b)
         return; /* the next turn tries again */
-    if (op->transfer)
-        (void) chronos__internal__v1__transfer_call__pack(&t, b->data);
-    else
-        (void) chronos__internal__v1__change_call__pack(op->change, b->data);
     rc = peer_call_start(r, leader, op->transfer ? PEER_CALL_TRANSFER : PEER_CALL_CHANGE,
                          bytes_slice(b), op->deadline, asked_reply, op, &op->call_id);
     bytes_unref(b);

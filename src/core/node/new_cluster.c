@@ -8,6 +8,7 @@
 #include "core/storage/meta.h"
 #include "core/storage/wal.h"
 #include "base/array.h"
+#include "lib/codec/pack.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -221,10 +222,9 @@ static int put_local(struct rewrite *w) {
 
     l.installed_index = w->n->index;
     l.installed_term = w->n->term;
-    rc = buf_reserve(&w->local, chronos__internal__v1__local_record__get_packed_size(&l));
+    rc = pack_buf(&l.base, &w->local);
     if (rc < 0)
         return rc;
-    w->local.len = chronos__internal__v1__local_record__pack(&l, w->local.data);
     return add_op(w, (struct kv_op){.key = slice_of(&key, 1),
                                     .value = slice_of(w->local.data, w->local.len)});
 }
@@ -272,10 +272,9 @@ static int put_head(struct rewrite *w) {
     free(m->config.data);
     m->config = (ProtobufCBinaryData){.len = w->config->len, .data = w->config->data};
     m->config_index = m->applied_index;
-    rc = buf_reserve(&w->head, chronos__internal__v1__state_meta__get_packed_size(m));
+    rc = pack_buf(&m->base, &w->head);
     if (rc < 0)
         return rc;
-    w->head.len = chronos__internal__v1__state_meta__pack(m, w->head.data);
     return add_op(
         w, (struct kv_op){.key = slice_of("m", 1), .value = slice_of(w->head.data, w->head.len)});
 }

@@ -8,6 +8,7 @@
  * long the transfer takes.
  * Memory: WINDOW_BYTES and one block for each of TRANSFERS_MAX. Thread: the loop. */
 #include "core/node/replica_internal.h"
+#include "lib/codec/pack.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -167,7 +168,6 @@ static void read_on(struct transfer *t) {
 static struct bytes *pack_block(const struct transfer *t, const struct transfer_block *b) {
     Chronos__Internal__V1__PeerMessage m = CHRONOS__INTERNAL__V1__PEER_MESSAGE__INIT;
     Chronos__Internal__V1__SnapshotBlocks s = CHRONOS__INTERNAL__V1__SNAPSHOT_BLOCKS__INIT;
-    struct bytes *packed;
 
     s.term = t->term;
     s.session = t->session;
@@ -177,10 +177,7 @@ static struct bytes *pack_block(const struct transfer *t, const struct transfer_
     s.data.len = b->len;
     m.version = PEER_MESSAGE_VERSION;
     m.snapshot = &s;
-    packed = bytes_new(chronos__internal__v1__peer_message__get_packed_size(&m));
-    if (packed)
-        (void) chronos__internal__v1__peer_message__pack(&m, packed->data);
-    return packed;
+    return pack_bytes(&m.base);
 }
 
 static void send_on(struct transfer *t) {

@@ -7,6 +7,7 @@
 
 #include "base/chain.h"
 #include "base/codec.h"
+#include "lib/codec/pack.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -47,9 +48,8 @@ static void iter_end(struct replica_view *v) {
 static int header_write(struct replica *r, struct replica_view *v) {
     Chronos__Internal__V1__SnapshotHeader h = CHRONOS__INTERNAL__V1__SNAPSHOT_HEADER__INIT;
     struct slice config = fsm_config(r->fsm, &h.config_index);
-    uint8_t digest[16], *packed;
-    size_t len;
-    int rc;
+    _cleanup_(bytes_unrefp) struct bytes *packed = NULL;
+    uint8_t digest[16];
 
     fsm_digest(r->fsm, digest);
     h.version = 1;
@@ -70,14 +70,8 @@ static int header_write(struct replica *r, struct replica_view *v) {
         h.jobs += fsm_jobs_count(r->fsm, (Chronos__V1__JobState) st);
     v->index = h.index;
     v->records = fsm_records_count(r->fsm);
-    len = chronos__internal__v1__snapshot_header__get_packed_size(&h);
-    packed = malloc(len);
-    if (!packed)
-        return -ENOMEM;
-    (void) chronos__internal__v1__snapshot_header__pack(&h, packed);
-    rc = snapshot_header_encode(&v->out, slice_of(packed, len));
-    free(packed);
-    return rc;
+    packed = pack_bytes(&h.base);
+    return packed ? snapshot_header_encode(&v->out, bytes_slice(packed)) : -ENOMEM;
 }
 
 int view_open(struct replica *r, struct replica_view **ret) {

@@ -4,6 +4,7 @@
 
 #include "core/fsm/command.h"
 #include "base/hex.h"
+#include "lib/codec/pack.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -207,10 +208,8 @@ static struct bytes *status_pack(struct replica *r, bool for_peer) {
          * line for each. A newer peer restores the omitted ones with alarms_upgrade(). */
         if (for_peer && s.feature_level < ALARMS_LIST_LEVEL)
             s.n_active_alarms = s.feature_level < ALARMS_DATA_LEVEL ? 0 : s.n_alarms;
-        packed = bytes_new(chronos__v1__get_cluster_status_response__get_packed_size(&s));
+        packed = pack_bytes(&s.base);
     }
-    if (packed)
-        (void) chronos__v1__get_cluster_status_response__pack(&s, packed->data);
     arena_done(&a);
     return packed;
 }
@@ -358,9 +357,7 @@ static void entries_done(struct disk_job *job) {
         replica_fail(r, j->result, "reading the log: %s", j->error.s);
     j->response.index = fsm_applied_index(r->fsm);
     if (!r->failed)
-        packed = bytes_new(chronos__v1__list_log_entries_response__get_packed_size(&j->response));
-    if (packed)
-        (void) chronos__v1__list_log_entries_response__pack(&j->response, packed->data);
+        packed = pack_bytes(&j->response.base);
     j->done(j->arg, packed ? REPLICA_OK : REPLICA_REFUSED, bytes_slice(packed));
     bytes_unref(packed);
     arena_done(&j->arena);

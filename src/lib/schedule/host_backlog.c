@@ -7,6 +7,7 @@
 #include "lib/schedule/host_cron_internal.h"
 
 #include "base/chain.h"
+#include "lib/codec/pack.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -33,7 +34,7 @@ static void drop_result(struct host_cron *h, struct host_record *r) {
 static bool copy_result(struct host_cron *h, struct host_record *r,
                         const Chronos__V1__AttemptReport *result) {
     Chronos__V1__AttemptReport x = *result;
-    _cleanup_(freep) uint8_t *packed = NULL;
+    _cleanup_(bytes_unrefp) struct bytes *packed = NULL;
 
     ASSERT(host_record_is_run(r) && !r->run.result);
     x.attempt = NULL;
@@ -41,10 +42,9 @@ static bool copy_result(struct host_cron *h, struct host_record *r,
         x.output_tail.data += x.output_tail.len - SHORT_TAIL_BYTES;
         x.output_tail.len = SHORT_TAIL_BYTES;
     }
-    packed = malloc(chronos__v1__attempt_report__get_packed_size(&x) + 1);
+    packed = pack_bytes(&x.base);
     if (packed)
-        r->run.result = chronos__v1__attempt_report__unpack(
-            NULL, chronos__v1__attempt_report__pack(&x, packed), packed);
+        r->run.result = chronos__v1__attempt_report__unpack(NULL, packed->len, packed->data);
     h->tail_bytes += r->run.result ? x.output_tail.len : 0;
     return r->run.result;
 }

@@ -1,6 +1,7 @@
 /* Helpers that handlers use to read requests and send responses. See api_call.h. */
 #include "server/api/api_call.h"
 
+#include "lib/codec/pack.h"
 #include "server/api/api_impl.h"
 #include "server/api/error_details.h"
 #include "server/api/access/refused.h"
@@ -43,18 +44,9 @@ const struct fsm_result *api_result(struct api_call *call, const struct replica_
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-struct bytes *api_pack(const ProtobufCMessage *m) {
-    size_t len = protobuf_c_message_get_packed_size(m);
-    struct bytes *b = bytes_new(len);
-
-    if (b)
-        (void) protobuf_c_message_pack(m, b->data);
-    return b;
-}
-
 void api_answer(struct api_call *call, const ProtobufCMessage *m) {
     ASSERT(m->descriptor == call->served->types->output);
-    api_reply(call, api_pack(m));
+    api_reply(call, pack_bytes(m));
 }
 
 void api_answer_directly(struct api_call *call, const ProtobufCMessage *m) {
@@ -86,7 +78,7 @@ void api_reply(struct api_call *call, struct bytes *reply) {
 }
 
 int api_write(struct api_call *call, const ProtobufCMessage *m) {
-    _cleanup_(bytes_unrefp) struct bytes *b = api_pack(m);
+    _cleanup_(bytes_unrefp) struct bytes *b = pack_bytes(m);
 
     return b ? api_write_encoded(call, b) : -ENOMEM;
 }

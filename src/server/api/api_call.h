@@ -214,7 +214,5 @@ bool api_reject_unless_small(struct api_call *call, struct slice request) _must_
 /* Checks and unpacks @message into the scratch arena (cleared first). If it is malformed or too
  * large, fails the call and returns NULL. */
 void *api_unpack(struct api_call *call, const ProtobufCMessageDescriptor *d, struct slice message);
-/* Encodes @m into a new buffer. Returns NULL if out of memory. */
-struct bytes *api_pack(const ProtobufCMessage *m) _must_check_;
 /* Parses a job id. Returns 0, or 1 if the call has failed. */
 int api_job_id(struct api_call *call, const char *id, uint64_t *ret_seq) _must_check_;

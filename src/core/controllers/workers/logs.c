@@ -9,6 +9,7 @@
 #include "core/controllers/controllers.h"
 #include "core/controllers/workers/worker_session.h"
 #include "core/node/peer_calls.h"
+#include "lib/codec/pack.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -219,12 +220,10 @@ static void served_chunk(void *arg, const struct logs_chunk *chunk) {
     if (chunk->error)
         d.error = (char *) (uintptr_t) chunk->error;
     d.nothing_kept = chunk->nothing_kept;
-    packed = bytes_new(chronos__v1__worker_log_data__get_packed_size(&d));
-    if (packed) {
-        (void) chronos__v1__worker_log_data__pack(&d, packed->data);
+    packed = pack_bytes(&d.base);
+    if (packed)
         peer_calls_reply(s->replica, s->peer, s->call_id, 0, "", bytes_slice(packed), !chunk->end);
-        bytes_unref(packed);
-    }
+    bytes_unref(packed);
     if (chunk->end)
         served_free(s);
 }

@@ -7,6 +7,7 @@
  * request gets the exact reason for its rejection. Thread: the loop. */
 #include "core/fsm/access/access_internal.h"
 #include "core/fsm/store.h"
+#include "lib/codec/pack.h"
 
 #include <errno.h>
 
@@ -51,15 +52,9 @@ static int load(struct fsm *f, struct apply *a, struct overlay_entry **ret_entry
 }
 
 static int save(struct fsm *f, struct overlay_entry *e, const tokens_record *t) {
-    size_t n = chronos__internal__v1__join_tokens_record__get_packed_size(t);
-    int r;
+    int r = pack_buf(&t->base, &f->encode);
 
-    buf_clear(&f->encode);
-    r = buf_reserve(&f->encode, n);
-    if (r < 0)
-        return r;
-    f->encode.len = chronos__internal__v1__join_tokens_record__pack(t, f->encode.data);
-    return store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
 }
 
 static char *copy_text(struct fsm *f, struct slice s) {

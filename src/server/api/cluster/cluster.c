@@ -1,6 +1,7 @@
 /* ClusterService: the status and the log entries, which the node layer encodes.
  * Thread: the loop's. */
 #include "server/api/access/access.h"
+#include "lib/codec/pack.h"
 #include "server/api/access/redact.h"
 #include "server/api/schedules/schedule_rpc.h"
 
@@ -30,7 +31,7 @@ static void on_status(void *arg, enum replica_status status, struct slice bytes)
         verdict_attach(&v, s);
     if (ok && s->verdict && s->leader_id != 0)
         schedule_rpc_verdict(call->api->replica, access_token(call), &v);
-    api_reply(call, ok ? api_pack(&s->base) : NULL);
+    api_reply(call, ok ? pack_bytes(&s->base) : NULL);
 }
 
 static void on_entries(void *arg, enum replica_status status, struct slice bytes) {

@@ -1,5 +1,6 @@
 #include "server/api/jobs/convert.h"
 
+#include "lib/codec/pack.h"
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
 #include "server/api/api_impl.h"
@@ -182,12 +183,10 @@ Chronos__V1__BatchProgress *convert_batch(const struct record_job *rec, int64_t 
 
 static int add_batch(struct flat_job *job, int64_t clock_steps_ms, struct arena *arena) {
     const Chronos__V1__BatchProgress *b = convert_batch(&job->rec, clock_steps_ms, arena);
-    uint8_t *packed =
-        b ? arena_alloc(arena, chronos__v1__batch_progress__get_packed_size(b) + 1) : NULL;
 
-    if (!packed)
+    job->batch = b ? pack_slice(&b->base, arena) : slice_of(NULL, 0);
+    if (!job->batch.data)
         return -ENOMEM;
-    job->batch = slice_of(packed, chronos__v1__batch_progress__pack(b, packed));
     job->rec.cancel_requested = job->rec.cancel_requested || fsm_batch_of(&job->rec).cancelling;
     return 0;
 }

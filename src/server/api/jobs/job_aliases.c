@@ -3,6 +3,7 @@
 #include "base/words.h"
 #include "core/controllers/workers/webhook_id.h"
 #include "core/fsm/index/find.h"
+#include "lib/codec/pack.h"
 #include "lib/schedule/cron_entry.h"
 #include "server/api/api_impl.h"
 
@@ -159,7 +160,7 @@ enum access_verdict job_aliases_resolve(struct api_call *call, ProtobufCMessage 
     if (x.verdict != ACCESS_YES || x.lookups == 0)
         return x.verdict;
     /* The request is decoded again after a wait. */
-    encoded = api_pack(request);
+    encoded = pack_bytes(request);
     if (!encoded) {
         api_fail_memory(call);
         return ACCESS_NO;

@@ -8,6 +8,7 @@
 #include "base/patterns.h"
 #include "core/controllers/workers/cron_report.h"
 #include "core/fsm/access/hosts.h"
+#include "lib/codec/pack.h"
 #include "server/api/access/access.h"
 
 #include "chronos/v1/cron_service.pb-c.h"
@@ -99,16 +100,15 @@ void handle_check_cron_host(struct api_call *call, void *request) {
 void handle_list_cron_entries(struct api_call *call, void *request) {
     const Chronos__V1__ListCronEntriesRequest *req = request;
     Chronos__V1__ListSchedulesRequest list = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
-    uint8_t *packed;
+    struct slice packed;
 
     if (!is_host(call, req->host))
         return;
     call->lists_own = true;
     list.page_token = req->page_token;
-    packed = arena_alloc(&call->api->scratch, protobuf_c_message_get_packed_size(&list.base) + 1);
-    if (packed)
-        schedule_rpc_list(call, slice_of(packed, protobuf_c_message_pack(&list.base, packed)),
-                          PAGE_SIZE, req->host->worker_id);
+    packed = pack_slice(&list.base, &call->api->scratch);
+    if (packed.data)
+        schedule_rpc_list(call, packed, PAGE_SIZE, req->host->worker_id);
     else
         api_fail_memory(call);
 }

@@ -1,6 +1,7 @@
 /* TriggerSchedule and BackfillSchedule: manual runs of a schedule. Thread: the event loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "lib/codec/pack.h"
 #include "server/api/access/access.h"
 #include "server/api/schedules/tick_history.h"
 #include "server/api/validate/validate_params.h"
@@ -345,8 +346,7 @@ static void trigger_once(struct api_call *call, void *request) {
     Chronos__Internal__V1__RunSchedule body = CHRONOS__INTERNAL__V1__RUN_SCHEDULE__INIT;
     Chronos__Internal__V1__ScheduleRecord *rec;
     const struct fsm_schedule *s;
-    uint8_t *packed;
-    size_t bytes;
+    struct slice packed;
 
     /* The schedule may have changed since the call was admitted, so its scope is checked again. */
     call->is_fresh = true;
@@ -370,14 +370,11 @@ static void trigger_once(struct api_call *call, void *request) {
     changes.n_env = req->n_env;
     changes.args = req->args;
     changes.n_args = req->n_args;
-    bytes = chronos__v1__trigger_schedule_request__get_packed_size(&changes);
-    packed = arena_alloc(&call->api->scratch, bytes);
-    if (!packed) {
+    packed = pack_slice(&changes.base, &call->api->scratch);
+    if (packed.data)
+        propose_trigger(call, req, packed, &body, on_triggered_once);
+    else
         api_fail_memory(call);
-        return;
-    }
-    (void) chronos__v1__trigger_schedule_request__pack(&changes, packed);
-    propose_trigger(call, req, slice_of(packed, bytes), &body, on_triggered_once);
 }
 
 /* Returns true if the local copy of the schedule @name has a required parameter. This only selects
