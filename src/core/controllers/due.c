@@ -45,7 +45,6 @@ static bool awaits_lease(struct replica *r, struct wall now) {
 static int propose(struct replica *r, struct wall now) {
     Chronos__Internal__V1__DueJobs body = CHRONOS__INTERNAL__V1__DUE_JOBS__INIT;
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(DUE_JOBS, due_jobs, &body);
-    struct bytes *command = NULL;
     struct mono settled = mono_add_ns(due_of(r)->led_at, replica_settings(r)->worker_lease_ns);
     int rc;
 
@@ -56,9 +55,7 @@ static int propose(struct replica *r, struct wall now) {
             (int64_t) (mono_diff_ns(settled, replica_iteration_at(r)) / NS_PER_MS) + 1;
     else if (awaits_lease(r, now))
         body.task_wait_ms = SILENT_WAIT_MS;
-    rc = command_encode(&cmd, &command);
-    if (rc == 0)
-        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, done, r);
+    rc = replica_propose_own(r, &cmd, REPLICA_OWN_TERM, done, r);
     due_of(r)->in_flight = rc == 0;
     return rc;
 }

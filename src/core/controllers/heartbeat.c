@@ -47,13 +47,8 @@ static void committed(void *arg, const struct replica_proposed *res) {
 static int propose(struct replica *r) {
     Chronos__Internal__V1__DueJobs body = CHRONOS__INTERNAL__V1__DUE_JOBS__INIT;
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(DUE_JOBS, due_jobs, &body);
-    struct bytes *command = NULL;
-    int rc;
 
-    rc = command_encode(&cmd, &command);
-    return rc != 0 ? rc
-                   : replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER,
-                                     committed, r);
+    return replica_propose_own(r, &cmd, REPLICA_OWN_TERM, committed, r);
 }
 
 static bool is_on(const struct replica *r) {

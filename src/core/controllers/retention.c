@@ -251,7 +251,6 @@ static int propose(struct replica *r, const struct fsm_old_jobs *o, struct remov
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__RemoveJobs body = CHRONOS__INTERNAL__V1__REMOVE_JOBS__INIT;
     Chronos__Internal__V1__RemoveJobsItem items[FSM_OLD_JOBS_MAX], *pointers[FSM_OLD_JOBS_MAX];
-    struct bytes *command = NULL;
     int rc;
 
     for (size_t i = 0; i < o->count; i++) {
@@ -264,9 +263,7 @@ static int propose(struct replica *r, const struct fsm_old_jobs *o, struct remov
     body.items = pointers;
     cmd.body_case = BODY(REMOVE_JOBS);
     cmd.remove_jobs = &body;
-    rc = command_encode(&cmd, &command);
-    if (rc == 0)
-        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, done, x);
+    rc = replica_propose_own(r, &cmd, REPLICA_OWN_TERM, done, x);
     if (rc == 0)
         *x = (struct removal){
             .replica = r, .first = o->seqs[0], .last = o->seqs[o->count - 1], .size = o->size};

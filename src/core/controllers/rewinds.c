@@ -66,7 +66,6 @@ static int propose(struct replica *r, const uint64_t *seqs, size_t count, uint64
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(REWIND_SCHEDULES, rewind_schedules, &body);
     Chronos__Internal__V1__RewindSchedulesItem items[ITEMS_MAX], *pointers[ITEMS_MAX];
     struct rewind_arg *a = malloc(sizeof(*a));
-    struct bytes *command = NULL;
     int rc = a ? 0 : -ENOMEM;
 
     ASSERT(count <= ITEMS_MAX);
@@ -80,9 +79,7 @@ static int propose(struct replica *r, const uint64_t *seqs, size_t count, uint64
     body.n_items = count;
     body.items = pointers;
     if (rc == 0)
-        rc = command_encode(&cmd, &command);
-    if (rc == 0)
-        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, done, a);
+        rc = replica_propose_own(r, &cmd, REPLICA_OWN_TERM, done, a);
     rewinds_of(r)->in_flight += rc == 0;
     if (rc != 0) {
         ticker_plan_done(ticks_of(r)->ticker, plan, replica_wall(r), NULL, NULL);

@@ -108,7 +108,6 @@ static int plan_propose(struct replica *r, Chronos__Internal__V1__AssignJobItem 
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(ASSIGN_JOB, assign_job, &body);
     Chronos__Internal__V1__AssignJobItem *pointers[PLAN_ITEMS_MAX];
     struct plan_arg *a = malloc(sizeof(*a));
-    struct bytes *command = NULL;
     int rc;
 
     if (!a)
@@ -120,16 +119,12 @@ static int plan_propose(struct replica *r, Chronos__Internal__V1__AssignJobItem 
     }
     body.items = pointers;
     body.n_items = n;
-    rc = command_encode(&cmd, &command);
-    if (rc == 0) {
-        scheduler_of(r)->plans_in_flight++;
-        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, plan_done,
-                             a);
-        if (rc != 0)
-            scheduler_of(r)->plans_in_flight--;
-    }
-    if (rc != 0)
+    scheduler_of(r)->plans_in_flight++;
+    rc = replica_propose_own(r, &cmd, REPLICA_OWN_TERM, plan_done, a);
+    if (rc != 0) {
+        scheduler_of(r)->plans_in_flight--;
         free(a);
+    }
     return rc;
 }
 

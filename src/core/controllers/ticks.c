@@ -242,20 +242,16 @@ static void plan_done(void *arg, const struct replica_proposed *res) {
     free(a);
 }
 
-/* @command's reference is consumed. */
 static int propose(struct replica *r, const Chronos__Internal__V1__LogCommand *cmd,
                    replica_propose_fn done, uint64_t id) {
     struct plan_arg *a = malloc(sizeof(*a));
-    struct bytes *command = NULL;
     int rc;
 
     if (!a)
         return -ENOMEM;
     *a = (struct plan_arg){.replica = r, .plan = id};
-    rc = command_encode(cmd, &command);
     /* Not retried by itself: a plan that is lost is made anew from what was applied. */
-    if (rc == 0)
-        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, done, a);
+    rc = replica_propose_own(r, cmd, REPLICA_OWN_TERM, done, a);
     if (rc != 0)
         free(a);
     return rc;

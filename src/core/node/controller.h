@@ -10,6 +10,7 @@
 #pragma once
 
 #include "base/arena.h"
+#include "core/fsm/command.h"
 #include "core/node/node_metrics.h"
 #include "core/node/replica.h"
 #include "lib/diagnosis/alarm.h"
@@ -106,6 +107,10 @@ bool replica_is_low(const struct replica *r);
 bool replica_leader_is_low(const struct replica *r);
 /* Returns the number of this node's outstanding proposals. */
 size_t replica_proposals_count(const struct replica *r);
+/* Encodes @cmd and proposes it as the node's own command (REPLICA_INTERNAL), with further @flags
+ * and no deadline. Returns like replica_propose(), or ERR_LIMIT. */
+int replica_propose_own(struct replica *r, const Chronos__Internal__V1__LogCommand *cmd,
+                        unsigned flags, replica_propose_fn done, void *arg) _must_check_;
 /* On the leader, appends all queued proposals to the log now, ahead of any later ones. Returns
  * false if some did not fit. */
 bool replica_offer_proposals(struct replica *r);

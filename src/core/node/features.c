@@ -65,17 +65,13 @@ static void level_done(void *arg, const struct replica_proposed *res) {
 static void level_propose(struct replica *r, uint32_t level, bool is_first) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SetFeatureLevel body = CHRONOS__INTERNAL__V1__SET_FEATURE_LEVEL__INIT;
-    struct bytes *command = NULL;
     int rc;
 
     body.level = level;
     body.formed = r->formed;
     cmd.body_case = is_first ? BODY(SET_FIRST_LEVEL) : BODY(SET_FEATURE_LEVEL);
     cmd.set_feature_level = &body; /* both bodies share this member of the union */
-    rc = command_encode(&cmd, &command);
-    if (rc == 0)
-        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER,
-                             level_done, r);
+    rc = replica_propose_own(r, &cmd, REPLICA_OWN_TERM, level_done, r);
     r->membership.feature_in_flight = rc == 0;
 }
 

@@ -205,7 +205,6 @@ int identity_propose(struct replica *r, uint64_t id, const uint8_t *disk, const 
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_NODE, set_node, &body);
     const struct fsm_node *rec = fsm_node_find(r->fsm, id);
     struct set_node_arg *a = calloc(1, sizeof(*a));
-    struct bytes *command = NULL;
     int rc;
 
     if (!a)
@@ -226,9 +225,7 @@ int identity_propose(struct replica *r, uint64_t id, const uint8_t *disk, const 
     body.peer_address = (char *) (uintptr_t) peer_address; /* packing reads only */
     body.client_address = (char *) (uintptr_t) client_address;
     body.feature_max = feature_max ? feature_max : rec ? rec->feature_max : 0;
-    rc = command_encode(&cmd, &command);
-    if (rc == 0)
-        rc = replica_propose(r, command, REPLICA_INTERNAL, MONO_NEVER, set_node_done, a);
+    rc = replica_propose_own(r, &cmd, 0, set_node_done, a);
     if (rc != 0) {
         free(a);
         return rc;

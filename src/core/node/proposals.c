@@ -187,6 +187,15 @@ int replica_propose(struct replica *r, struct bytes *command, unsigned flags, st
     return rc;
 }
 
+int replica_propose_own(struct replica *r, const Chronos__Internal__V1__LogCommand *cmd,
+                        unsigned flags, replica_propose_fn done, void *arg) {
+    struct bytes *command = NULL;
+    int rc = command_encode(cmd, &command);
+
+    return rc < 0 ? rc
+                  : replica_propose(r, command, REPLICA_INTERNAL | flags, MONO_NEVER, done, arg);
+}
+
 /* ---- into the log ---------------------------------------------------------------------------- */
 
 /* The decision of a leader that is none any more. Passed on, it would take jobs out of their order

@@ -146,7 +146,6 @@ static int propose_next(struct batch *b) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SetSecretKey key = CHRONOS__INTERNAL__V1__SET_SECRET_KEY__INIT;
     Chronos__Internal__V1__Reseal reseal = CHRONOS__INTERNAL__V1__RESEAL__INIT;
-    struct bytes *command = NULL;
     struct errtext why;
     int rc = collect(b);
 
@@ -168,10 +167,7 @@ static int propose_next(struct batch *b) {
         rc = 0;
     }
     if (rc == 0)
-        rc = command_encode(&cmd, &command);
-    if (rc == 0)
-        rc = replica_propose(b->replica, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER,
-                             proposed, b->replica);
+        rc = replica_propose_own(b->replica, &cmd, REPLICA_OWN_TERM, proposed, b->replica);
     reseal_of(b->replica)->proposed = rc == 0;
     return rc == 0 ? 1 : rc;
 }

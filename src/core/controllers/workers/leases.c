@@ -369,7 +369,6 @@ static int lose_propose(struct replica *r, const struct lease *l) {
     Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
     Chronos__Internal__V1__LoseWorkerItem *items[] = {&item};
     struct lose_arg *a = malloc(sizeof(*a) + strlen(l->worker_id) + 1);
-    struct bytes *command = NULL;
     int rc;
 
     if (!a)
@@ -383,10 +382,7 @@ static int lose_propose(struct replica *r, const struct lease *l) {
     item.exited = exits_has(r, l->worker_id, l->incarnation);
     body.items = items;
     body.n_items = 1;
-    rc = command_encode(&cmd, &command);
-    if (rc == 0)
-        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, lose_done,
-                             a);
+    rc = replica_propose_own(r, &cmd, REPLICA_OWN_TERM, lose_done, a);
     if (rc != 0)
         free(a);
     return rc;

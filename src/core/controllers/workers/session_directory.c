@@ -25,8 +25,6 @@ static int tell(struct worker_session *s, const struct fsm_worker *w) {
     Chronos__Internal__V1__RegisterWorkerItem item =
         CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT;
     Chronos__Internal__V1__RegisterWorkerItem *items[] = {&item};
-    struct bytes *command = NULL;
-    int rc;
 
     item.worker_id = s->worker_id;
     item.incarnation = s->incarnation;
@@ -40,10 +38,7 @@ static int tell(struct worker_session *s, const struct fsm_worker *w) {
     item.abilities = s->abilities;
     body.items = items;
     body.n_items = 1;
-    rc = command_encode(&cmd, &command);
-    if (rc < 0)
-        return rc;
-    return replica_propose(s->replica, command, REPLICA_INTERNAL, MONO_NEVER, told, s);
+    return replica_propose_own(s->replica, &cmd, 0, told, s);
 }
 
 void session_directory_flush(struct worker_session *s) {

@@ -184,7 +184,6 @@ static void on_goodbye(struct worker_session *s) {
     const struct fsm *f = replica_fsm(s->replica);
     const struct fsm_worker *w =
         s->state == SESSION_ACTIVE ? fsm_worker_find(f, s->worker_id) : NULL;
-    struct bytes *command = NULL;
 
     if (!w || w->running > 0 || fsm_feature_level(f) < FSM_HOSTS_LEVEL)
         return;
@@ -196,9 +195,7 @@ static void on_goodbye(struct worker_session *s) {
     item.stopped = true;
     body.items = items;
     body.n_items = 1;
-    if (command_encode(&cmd, &command) == 0 &&
-        replica_propose(s->replica, command, REPLICA_INTERNAL, MONO_NEVER, on_goodbye_recorded,
-                        s) == 0)
+    if (replica_propose_own(s->replica, &cmd, 0, on_goodbye_recorded, s) == 0)
         s->proposals_in_flight++;
 }
 
