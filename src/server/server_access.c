@@ -94,11 +94,9 @@ static bool is_due(struct server_token *t) {
 }
 
 static void propose(struct server_token *t, Chronos__Internal__V1__SetAccess *body) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_ACCESS, set_access, body);
     struct bytes *command = NULL;
 
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_ACCESS;
-    cmd.set_access = body;
     hold(t);
     if (command_encode(&cmd, &command) == 0)
         t->is_proposed =

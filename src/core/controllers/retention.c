@@ -248,8 +248,8 @@ static void done(void *arg, const struct replica_proposed *res) {
 }
 
 static int propose(struct replica *r, const struct fsm_old_jobs *o, struct removal *x) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__RemoveJobs body = CHRONOS__INTERNAL__V1__REMOVE_JOBS__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(REMOVE_JOBS, remove_jobs, &body);
     Chronos__Internal__V1__RemoveJobsItem items[FSM_OLD_JOBS_MAX], *pointers[FSM_OLD_JOBS_MAX];
     int rc;
 
@@ -261,8 +261,6 @@ static int propose(struct replica *r, const struct fsm_old_jobs *o, struct remov
     }
     body.n_items = o->count;
     body.items = pointers;
-    cmd.body_case = BODY(REMOVE_JOBS);
-    cmd.remove_jobs = &body;
     rc = replica_propose_own(r, &cmd, REPLICA_OWN_TERM, done, x);
     if (rc == 0)
         *x = (struct removal){

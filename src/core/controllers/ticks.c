@@ -299,15 +299,14 @@ static int tell_alarms(struct replica *r) {
 
     while (t->alarms_in_flight < ALARMS_IN_FLIGHT_MAX &&
            ticker_next_alarm(t->ticker, &seq, &text)) {
-        Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
         Chronos__Internal__V1__SetScheduleAlarm body =
             CHRONOS__INTERNAL__V1__SET_SCHEDULE_ALARM__INIT;
+        Chronos__Internal__V1__LogCommand cmd =
+            LOG_COMMAND(SET_SCHEDULE_ALARM, set_schedule_alarm, &body);
         int rc;
 
         body.schedule_seq = seq;
         body.text = (char *) (uintptr_t) text; /* packing reads only */
-        cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_SCHEDULE_ALARM;
-        cmd.set_schedule_alarm = &body;
         if (text[0])
             log_warn(replica_env(r)->log, "schedule cannot fire", "schedule=%llu why=\"%s\"",
                      (unsigned long long) seq, text);

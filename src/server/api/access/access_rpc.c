@@ -40,10 +40,8 @@ struct new_token *access_new_token(struct api_call *call) {
 
 static void propose(struct api_call *call, Chronos__Internal__V1__SetAccess *body,
                     api_proposed_fn *done) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_ACCESS, set_access, body);
 
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_ACCESS;
-    cmd.set_access = body;
     /* The proposal is not retried, because a duplicate would conflict with the first command. */
     api_propose(call, &cmd, 0, done);
 }

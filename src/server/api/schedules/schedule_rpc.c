@@ -228,10 +228,8 @@ static void fill_put(Chronos__Internal__V1__PutSchedule *put, const Chronos__V1_
 
 static void propose_put(struct api_call *call, Chronos__Internal__V1__PutSchedule *put,
                         unsigned flags, api_proposed_fn *done) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(PUT_SCHEDULE, put_schedule, put);
 
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PUT_SCHEDULE;
-    cmd.put_schedule = put;
     api_propose(call, &cmd, flags, done);
 }
 

@@ -58,10 +58,8 @@ static void on_paused(struct api_call *call, const struct replica_proposed *res)
 }
 
 static void propose_pause(struct api_call *call, Chronos__Internal__V1__PauseSchedule *body) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(PAUSE_SCHEDULE, pause_schedule, body);
 
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PAUSE_SCHEDULE;
-    cmd.pause_schedule = body;
     /* Not proposed twice: the second would undo what was told to somebody else in between. */
     api_propose(call, &cmd, 0, on_paused);
 }

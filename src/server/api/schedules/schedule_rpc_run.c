@@ -82,10 +82,8 @@ static int run_outcomes(struct api_call *call, const struct fsm_output *output,
 
 static void propose_run(struct api_call *call, Chronos__Internal__V1__RunSchedule *body,
                         unsigned flags, api_proposed_fn *done) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(RUN_SCHEDULE, run_schedule, body);
 
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_RUN_SCHEDULE;
-    cmd.run_schedule = body;
     api_propose(call, &cmd, flags, done);
 }
 

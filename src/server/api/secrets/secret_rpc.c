@@ -20,7 +20,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
 #define LINEARIZABLE CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE
 
 STATIC_ASSERT(SCHEMA_SET_SECRET_REQUEST_VALUE_BYTES_MAX + FSM_SEALED_ID_BYTES + ENV_SEAL_BYTES <=
@@ -101,8 +100,8 @@ void secret_key_fail(struct api_call *call, int r, const struct errtext *why) {
 }
 
 static void propose_key(struct api_call *call, uint32_t action, bool wrap, api_proposed_fn *then) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SetSecretKey body = CHRONOS__INTERNAL__V1__SET_SECRET_KEY__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_SECRET_KEY, set_secret_key, &body);
     struct errtext why;
     int r = sealing_new_key(call->api->replica, wrap, &call->api->scratch, &body, &why);
 
@@ -111,8 +110,6 @@ static void propose_key(struct api_call *call, uint32_t action, bool wrap, api_p
         return;
     }
     body.action = action;
-    cmd.body_case = BODY(SET_SECRET_KEY);
-    cmd.set_secret_key = &body;
     api_propose(call, &cmd, REPLICA_RETRY_SAFE, then);
 }
 
@@ -231,7 +228,7 @@ static bool covers(struct api_call *call, const char *name, const char *queues, 
 /* @value is the new value, or empty if it does not change. */
 static void propose(struct api_call *call, Chronos__Internal__V1__SetSecret *body,
                     struct slice value, api_proposed_fn *then) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_SECRET, set_secret, body);
     const struct fsm_secret *old = fsm_secret_find(fsm_of(call), slice_of_text(body->name));
     const struct fsm_token *t = access_token(call);
     bool gets_default = !old && !body->remove && !body->queues[0];
@@ -244,8 +241,6 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetSecret *bod
         return;
     if (t)
         body->caller_queues = (char *) (uintptr_t) t->queues;
-    cmd.body_case = BODY(SET_SECRET);
-    cmd.set_secret = body;
     api_propose(call, &cmd, 0, then);
 }
 
