@@ -1,6 +1,7 @@
 #include "worker/retention.h"
 
 #include "base/chain.h"
+#include "platform/os/files.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -131,18 +132,9 @@ static int load_one(struct retention *t, const char *name) {
 
 int retention_load(struct retention *t, bool (*is_written)(void *arg, const char *name),
                    void *arg) {
-    int fd = openat(t->dir_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *d;
-    int r = 0;
+    _cleanup_(closedirp) DIR *d = files_open_dir(t->dir_fd, ".", 0);
+    int r = d ? 0 : -errno;
 
-    if (fd < 0)
-        return -errno;
-    d = fdopendir(fd);
-    if (!d) {
-        r = -errno;
-        (void) close(fd);
-        return r;
-    }
     while (r == 0) {
         struct dirent *e;
 
@@ -155,7 +147,6 @@ int retention_load(struct retention *t, bool (*is_written)(void *arg, const char
         if (!is_written(arg, e->d_name))
             r = load_one(t, e->d_name);
     }
-    (void) closedir(d);
     if (r == 0)
         r = sort(t);
     if (r == 0)

@@ -1,5 +1,7 @@
 #include "worker/sweep.h"
 
+#include "platform/os/files.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -20,18 +22,6 @@ static void start(struct sweep *s) {
 static void stop(struct sweep *s) {
     s->busy = false;
     (void) uv_idle_stop(&s->idle);
-}
-
-static DIR *open_dir(int at, const char *name) {
-    int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    DIR *d;
-
-    if (fd < 0)
-        return NULL;
-    d = fdopendir(fd);
-    if (!d)
-        (void) close(fd);
-    return d;
 }
 
 int sweep_init(struct sweep *s, uv_loop_t *loop, int base_fd, const struct logger *log) {
@@ -124,7 +114,7 @@ static bool choose(struct sweep *s) {
     struct dirent *e;
 
     if (!s->trash)
-        s->trash = open_dir(s->trash_fd, ".");
+        s->trash = files_open_dir(s->trash_fd, ".", O_NOFOLLOW);
     e = s->trash ? readdir(s->trash) : NULL;
     if (!e) {
         if (s->trash)
@@ -139,7 +129,7 @@ static bool choose(struct sweep *s) {
         return true;
     if (open_mode(s->trash_fd, s->name) < 0 && errno == ENOENT)
         return true;
-    s->dir = open_dir(s->trash_fd, s->name);
+    s->dir = files_open_dir(s->trash_fd, s->name, O_NOFOLLOW);
     if (!s->dir)
         s->stuck |= unlinkat(s->trash_fd, s->name, 0) < 0; /* This works for a non-directory. */
     return true;

@@ -2,9 +2,9 @@
  * start. */
 #include "worker/worker_impl.h"
 
+#include "platform/os/files.h"
 #include "worker/identity.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -101,21 +101,9 @@ static int count_start(struct worker *w) {
 }
 
 static bool has_entries(int parent_fd, const char *name) {
-    int fd = openat(parent_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *d = fd < 0 ? NULL : fdopendir(fd);
-    const struct dirent *e;
-    bool found = false;
+    _cleanup_(closedirp) DIR *d = files_open_dir(parent_fd, name, 0);
 
-    if (!d) {
-        if (fd >= 0)
-            (void) close(fd);
-        return false;
-    }
-    while (!found && (e = readdir(d)) != NULL)
-        found = strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 &&
-                strcmp(e->d_name, "lost+found") != 0;
-    (void) closedir(d);
-    return found;
+    return files_next_content(d);
 }
 
 /* The worker deletes files in these subdirectories. If no worker has used the data directory yet,
@@ -202,22 +190,12 @@ bool worker_holds(void *arg, const char *name) {
 }
 
 int worker_sweep(struct worker *w) {
-    int fd = openat(w->work_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *d = fd < 0 ? NULL : fdopendir(fd);
-    struct dirent *e;
-    int r = 0;
+    _cleanup_(closedirp) DIR *d = files_open_dir(w->work_fd, ".", 0);
+    int r = d ? 0 : -errno;
 
-    if (!d) {
-        r = -errno;
-        if (fd >= 0)
-            (void) close(fd);
-        return r;
-    }
-    while (r == 0 && (e = readdir(d)) != NULL)
-        if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 &&
-            !worker_holds(w, e->d_name))
-            r = sweep_remove(&w->sweep, w->work_fd, e->d_name);
-    (void) closedir(d);
+    for (const char *name; r == 0 && (name = files_next_name(d));)
+        if (!worker_holds(w, name))
+            r = sweep_remove(&w->sweep, w->work_fd, name);
     return r;
 }
 

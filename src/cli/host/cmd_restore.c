@@ -12,6 +12,7 @@
 #include "core/fsm/access/logins.h"
 
 #include "platform/os/disk_posix.h"
+#include "platform/os/files.h"
 #include "platform/rocks/kv_rocks.h"
 #include "platform/crypto/pki_dir.h"
 #include "base/hex.h"
@@ -53,26 +54,18 @@ static int check_values(const struct restore_values *v) {
 
 /* A missing directory is an empty one. */
 static int check_empty(const char *dir) {
-    DIR *d = opendir(dir);
-    const struct dirent *e;
-    int code = EXIT_CODE_OK;
+    _cleanup_(closedirp) DIR *d = opendir(dir);
+    const char *name = files_next_content(d);
 
-    if (!d && errno == ENOENT)
-        return EXIT_CODE_OK;
-    if (!d)
+    if (!d && errno != ENOENT)
         return cli_error("restore: %s: %s", dir, strerror(errno));
-    while (code == EXIT_CODE_OK && (e = readdir(d))) {
-        if (strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 ||
-            strcmp(e->d_name, "lost+found") == 0)
-            continue;
-        fprintf(stderr,
-                "chronos: restore: %s is not empty (it contains \"%.64s\"); nothing was changed. "
-                "Choose an empty directory\n",
-                dir, e->d_name);
-        code = EXIT_CODE_FAILED;
-    }
-    (void) closedir(d);
-    return code;
+    if (!name)
+        return EXIT_CODE_OK;
+    fprintf(stderr,
+            "chronos: restore: %s is not empty (it contains \"%.64s\"); nothing was changed. "
+            "Choose an empty directory\n",
+            dir, name);
+    return EXIT_CODE_FAILED;
 }
 
 /* The writer's clock has seen more than the state's last command. */

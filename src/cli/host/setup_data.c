@@ -7,6 +7,7 @@
 #include "platform/crypto/token.h"
 #include "platform/os/clock.h"
 #include "platform/os/disk_posix.h"
+#include "platform/os/files.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -22,16 +23,9 @@
 #define SERVICE_USER "chronos"
 
 bool setup_data_exists(const char *dir) {
-    DIR *d = opendir(dir);
-    const struct dirent *e;
-    bool found = false;
+    _cleanup_(closedirp) DIR *d = opendir(dir);
 
-    while (d && !found && (e = readdir(d)))
-        found = strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 &&
-                strcmp(e->d_name, "lost+found") != 0;
-    if (d)
-        (void) closedir(d);
-    return found;
+    return files_next_content(d);
 }
 
 int setup_data_set_aside(const char *dir, FILE *out) {

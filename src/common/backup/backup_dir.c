@@ -129,7 +129,7 @@ int backup_dir_check(const char *dir, const char *data_dir, struct errtext *rete
 static int each_file(const char *dir, const char *id, bool partial,
                      void (*each)(void *arg, int fd, const char *file, const struct backup_name *n),
                      void *arg) {
-    DIR *d = opendir(dir);
+    _cleanup_(closedirp) DIR *d = opendir(dir);
     struct dirent *e;
 
     if (!d)
@@ -145,7 +145,6 @@ static int each_file(const char *dir, const char *id, bool partial,
         if (is_partial == partial && backup_name_parse(name, &n) && strcmp(n.id, id) == 0)
             each(arg, dirfd(d), e->d_name, &n);
     }
-    (void) closedir(d);
     return 0;
 }
 

@@ -121,7 +121,7 @@ static const char *implementation_of(const char *pid) {
 const char *cron_daemon_other(void) {
     const pid_t usual = cron_daemon_pid();
     const char *found = NULL;
-    DIR *processes;
+    _cleanup_(closedirp) DIR *processes = NULL;
 
     if (host_units_exist() &&
         access("/lib/systemd/system-generators/systemd-crontab-generator", X_OK) == 0)
@@ -132,8 +132,6 @@ const char *cron_daemon_other(void) {
 
         found = pid > 0 && pid != usual ? implementation_of(e->d_name) : NULL;
     }
-    if (processes)
-        (void) closedir(processes);
     return found;
 }
 

@@ -248,23 +248,12 @@ static int list_stream(const struct disk_posix *d, DIR *dir,
 
 static int op_list(void *ctx, int (*each)(void *arg, const char *name), void *arg) {
     struct disk_posix *d = self_of(ctx);
-    DIR *dir;
-    int fd, r;
+    _cleanup_(closedirp) DIR *dir = NULL;
 
     ASSERT(each);
     /* A descriptor of its own: readdir keeps its position in the open file. */
-    fd = openat(d->dir_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return -errno;
-    dir = fdopendir(fd);
-    if (!dir) {
-        r = -errno;
-        (void) close(fd);
-        return r;
-    }
-    r = list_stream(d, dir, each, arg);
-    (void) closedir(dir);
-    return r;
+    dir = files_open_dir(d->dir_fd, ".", 0);
+    return dir ? list_stream(d, dir, each, arg) : -errno;
 }
 
 /* f_bavail, not f_bfree: what the file system keeps for root is no space for us. */

@@ -11,6 +11,15 @@
 
 #define WALK_FDS_MAX 16
 
+void files_close(int *fd) {
+    const int error = errno;
+
+    if (*fd >= 0)
+        (void) close(*fd);
+    *fd = -1;
+    errno = error;
+}
+
 int files_write_all(int fd, const void *data, size_t len) {
     const uint8_t *p = data;
 
@@ -97,6 +106,28 @@ int files_replace_bytes(const char *path, const void *data, size_t len) {
     if (r < 0)
         (void) unlink(fresh);
     return r;
+}
+
+DIR *files_open_dir(int at, const char *name, int flags) {
+    int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
+    DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+
+    if (!dir)
+        files_close(&fd);
+    return dir;
+}
+
+const char *files_next_name(DIR *dir) {
+    for (const struct dirent *e; dir && (e = readdir(dir));)
+        if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0)
+            return e->d_name;
+    return NULL;
+}
+
+const char *files_next_content(DIR *dir) {
+    const char *name = files_next_name(dir);
+
+    return name && strcmp(name, "lost+found") == 0 ? files_next_name(dir) : name;
 }
 
 static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw) {

@@ -194,24 +194,13 @@ struct census {
 };
 
 static bool has_entries(int dir_fd, const char *name, const char *suffix) {
-    int fd = openat(dir_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-    DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
-    const struct dirent *e;
-    bool found = false;
+    _cleanup_(closedirp) DIR *dir = files_open_dir(dir_fd, name, O_NOFOLLOW);
+    const size_t tail = strlen(suffix);
 
-    if (!dir) {
-        if (fd >= 0)
-            (void) close(fd);
-        return false;
-    }
-    while (!found && (e = readdir(dir)) != NULL) {
-        size_t len = strlen(e->d_name), tail = strlen(suffix);
-
-        found = strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 && len >= tail &&
-                strcmp(e->d_name + len - tail, suffix) == 0;
-    }
-    (void) closedir(dir);
-    return found;
+    for (const char *e; (e = files_next_name(dir));)
+        if (strlen(e) >= tail && strcmp(e + strlen(e) - tail, suffix) == 0)
+            return true;
+    return false;
 }
 
 bool kv_dir_may_create(const struct kv_dir *d) {
@@ -220,16 +209,12 @@ bool kv_dir_may_create(const struct kv_dir *d) {
 
 /* Look at every entry; with @remove delete the stores that do not count. */
 static int walk(const struct kv_dir *d, bool remove_leftovers, struct census *ret) {
-    int fd = openat(d->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC), r = 0;
-    DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
+    _cleanup_(closedirp) DIR *dir = files_open_dir(d->fd, ".", 0);
     const struct dirent *e;
+    int r = 0;
 
-    if (!dir) {
-        r = -errno;
-        if (fd >= 0)
-            (void) close(fd);
-        return r;
-    }
+    if (!dir)
+        return -errno;
     while (r == 0 && (errno = 0, e = readdir(dir)) != NULL) {
         uint64_t number = parse_number(e->d_name);
 
@@ -244,10 +229,7 @@ static int walk(const struct kv_dir *d, bool remove_leftovers, struct census *re
         else
             ret->stores = ret->stores || has_entries(d->fd, e->d_name, "");
     }
-    if (r == 0 && !e)
-        r = -errno;
-    (void) closedir(dir);
-    return r;
+    return r == 0 && !e ? -errno : r;
 }
 
 /* The entry of the directory itself. */

@@ -1,6 +1,7 @@
 #include "worker/container/leftovers.h"
 
 #include "platform/os/clock.h"
+#include "platform/os/files.h"
 #include "worker/container/podman_env.h"
 
 #include <dirent.h>
@@ -144,15 +145,11 @@ void leftovers_tidy(void *arg, bool (*is_alive)(void *alive_arg, const char *key
                     void *alive_arg) {
     struct leftovers *l = arg;
     const struct mono deadline = mono_add_ms(clock_mono(), TIDY_MS);
-    int fd = openat(l->host->env->data_fd, KEEPER_CONTAINERS, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *d = fd < 0 ? NULL : fdopendir(fd);
+    _cleanup_(closedirp) DIR *d = files_open_dir(l->host->env->data_fd, KEEPER_CONTAINERS, 0);
     const struct dirent *e;
 
-    if (!d) {
-        if (fd >= 0)
-            (void) close(fd);
+    if (!d)
         return;
-    }
     do {
         rewinddir(d);
         while ((e = readdir(d)) != NULL)
@@ -160,7 +157,6 @@ void leftovers_tidy(void *arg, bool (*is_alive)(void *alive_arg, const char *key
                 !is_alive(alive_arg, e->d_name))
                 (void) leftovers_clear(l, e->d_name);
     } while (any_running(l) && !mono_reached(clock_mono(), deadline) && usleep(TIDY_POLL_US) == 0);
-    (void) closedir(d);
     leftovers_done(l);
 }
 

@@ -235,17 +235,9 @@ int keepers_connect(const struct keepers *k, const char *key, int *ret_channel) 
 
 void keepers_tidy(const struct keepers *k, bool (*is_alive)(void *arg, const char *key),
                   void *arg) {
-    int fd = openat(k->data_fd, KEEPER_SOCKETS, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *d = fd < 0 ? NULL : fdopendir(fd);
-    const struct dirent *e;
+    _cleanup_(closedirp) DIR *d = files_open_dir(k->data_fd, KEEPER_SOCKETS, 0);
 
-    if (!d) {
-        if (fd >= 0)
-            (void) close(fd);
-        return;
-    }
-    while ((e = readdir(d)) != NULL)
-        if (e->d_name[0] != '.' && !is_alive(arg, e->d_name))
-            (void) unlinkat(fd, e->d_name, 0);
-    (void) closedir(d);
+    for (const char *name; (name = files_next_name(d));)
+        if (name[0] != '.' && !is_alive(arg, name))
+            (void) unlinkat(dirfd(d), name, 0);
 }

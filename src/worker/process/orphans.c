@@ -44,7 +44,7 @@ static enum mark read_mark(pid_t pid, const char *prefix, struct ref *ret) {
 /* Each living process of the machine but this one. @each returns non-zero to end the walk; that is
  * the result, else 0, or -errno. */
 static int each_process(int (*each)(void *arg, const struct procstat_ids *ids), void *arg) {
-    DIR *d = opendir("/proc");
+    _cleanup_(closedirp) DIR *d = opendir("/proc");
     const struct dirent *e;
     int r = 0;
 
@@ -58,7 +58,6 @@ static int each_process(int (*each)(void *arg, const struct procstat_ids *ids), 
             ids.state != 'X')
             r = each(arg, &ids);
     }
-    (void) closedir(d);
     return r;
 }
 
