@@ -97,9 +97,7 @@ static void run_drop(struct disk_job *job) {
     struct server_backup *b = CONTAINER_OF(job, struct server_backup, job);
     char path[PATH_MAX];
 
-    if (b->fd >= 0)
-        (void) close(b->fd);
-    b->fd = -1;
+    files_close(&b->fd);
     backup_dir_partial(b->dir, &b->name, path, sizeof(path));
     (void) unlink(path);
 }

@@ -2,6 +2,7 @@
 
 #include "base/defs.h"
 #include "base/err.h"
+#include "platform/os/files.h"
 #include "platform/process/sibling.h"
 
 #include <errno.h>
@@ -44,16 +45,11 @@ static void start(struct supervise *s);
 /* True when another process holds the worker's lock. */
 static bool lock_held(const struct supervise *s) {
     char path[4096];
-    int fd;
-    bool held;
+    _cleanup_(files_close) int fd = -1;
 
     (void) snprintf(path, sizeof(path), "%s/lock", s->o.data_dir);
     fd = open(path, O_RDWR | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    held = flock(fd, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK;
-    (void) close(fd);
-    return held;
+    return fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK;
 }
 
 static void write_pid(const struct supervise *s) {

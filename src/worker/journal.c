@@ -2,6 +2,7 @@
 
 #include "base/codec.h"
 #include "base/crc32c.h"
+#include "platform/os/files.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -360,8 +361,7 @@ static int compact(struct journal *j) {
     if (r == 0 && renameat(j->dir_fd, "journal.new", j->dir_fd, "journal") < 0)
         r = -errno;
     if (r < 0) {
-        if (j->fd >= 0)
-            (void) close(j->fd);
+        files_close(&j->fd);
         (void) unlinkat(j->dir_fd, "journal.new", 0);
         j->fd = old.fd;
         j->size = old.size;
@@ -421,8 +421,7 @@ struct journal *journal_free(struct journal *j) {
     while ((s = bytesmap_next(&j->entries, &pos)) != NULL)
         free(s->value);
     bytesmap_done(&j->entries);
-    if (j->fd >= 0)
-        (void) close(j->fd);
+    files_close(&j->fd);
     free(j);
     return NULL;
 }

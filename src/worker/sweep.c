@@ -53,8 +53,7 @@ void sweep_done(struct sweep *s, uv_close_cb closed, void *arg) {
     ASSERT(s->trash_fd >= 0);
     stop(s);
     close_dirs(s);
-    (void) close(s->trash_fd);
-    s->trash_fd = -1;
+    files_close(&s->trash_fd);
     s->idle.data = arg;
     uv_close((uv_handle_t *) &s->idle, closed);
 }

@@ -627,11 +627,6 @@ static void on_closed(uv_handle_t *h) {
         release(w);
 }
 
-static void close_fd(int fd) {
-    if (fd >= 0)
-        (void) close(fd);
-}
-
 static void close_handles(struct worker *w) {
     logread_done(&w->logread, on_closed, w);
     hold_off_close(&w->hold_off, on_closed, w);
@@ -672,10 +667,10 @@ struct worker *worker_free(struct worker *w) {
         retention_done(&w->retention);
     if (w->sweep_open)
         sweep_done(&w->sweep, on_closed, w);
-    close_fd(w->output_fd);
-    close_fd(w->work_fd);
-    close_fd(w->lock_fd);
-    close_fd(w->data_fd);
+    files_close(&w->output_fd);
+    files_close(&w->work_fd);
+    files_close(&w->lock_fd);
+    files_close(&w->data_fd);
     if (w->handles_ready)
         close_handles(w);
     if (w->handles_open == 0)

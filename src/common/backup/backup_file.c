@@ -5,6 +5,7 @@
 #include "core/fsm/fsm.h"
 #include "core/storage/snapshot_format.h"
 #include "base/hex.h"
+#include "platform/os/files.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -249,8 +250,9 @@ static int read_all(struct backup_reader *r, int fd, uint8_t *block, struct errt
 }
 
 int backup_read_file(struct backup_reader *r, const char *path, struct errtext *reterr) {
-    int fd = open(path, O_RDONLY | O_CLOEXEC), rc;
-    uint8_t *block;
+    _cleanup_(files_close) int fd = open(path, O_RDONLY | O_CLOEXEC);
+    _cleanup_(freep) uint8_t *block = NULL;
+    int rc;
 
     if (fd < 0) {
         rc = -errno;
@@ -258,8 +260,5 @@ int backup_read_file(struct backup_reader *r, const char *path, struct errtext *
         return rc;
     }
     block = malloc(READ_BYTES);
-    rc = block ? read_all(r, fd, block, reterr) : -ENOMEM;
-    free(block);
-    (void) close(fd);
-    return rc;
+    return block ? read_all(r, fd, block, reterr) : -ENOMEM;
 }

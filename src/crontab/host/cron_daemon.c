@@ -68,9 +68,8 @@ static bool shares_directory(int process, const char *in_its_root) {
 static bool is_daemon(const char *pid, const char *command) {
     char path[PATH_MAX], text[1024] = "";
     const char *word = text;
-    bool is_local;
+    _cleanup_(files_close) int fd = -1;
     ssize_t len;
-    int fd;
 
     (void) snprintf(path, sizeof(path), "/proc/%s/status", pid);
     if (files_read_text(path, text, sizeof(text)) < 0 || !strstr(text, "\nUid:\t0\t"))
@@ -83,11 +82,7 @@ static bool is_daemon(const char *pid, const char *command) {
         return false;
     (void) snprintf(path, sizeof(path), "/proc/%s", pid);
     fd = open(path, O_PATH | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    is_local = shares_directory(fd, "root/etc") && shares_directory(fd, "root/run");
-    (void) close(fd);
-    return is_local;
+    return fd >= 0 && shares_directory(fd, "root/etc") && shares_directory(fd, "root/run");
 }
 
 /* Returns the implementation whose daemon is the process @pid, or NULL. It goes by the executable,

@@ -84,8 +84,7 @@ int mirror_init(struct mirror *x, const char *dir, struct errtext *reterr) {
 void mirror_done(struct mirror *x) {
     if (!x->dir)
         return;
-    if (x->lock_fd >= 0)
-        (void) close(x->lock_fd);
+    files_close(&x->lock_fd);
     client_free(x->client);
     buf_done(&x->problems);
     buf_done(&x->lost);
@@ -126,7 +125,7 @@ int mirror_watch(const char *dir, const char *worker) {
 
 /* Reads the regular file @path into the arena. Returns its length, or a negative error. */
 static ssize_t read_text(struct mirror *x, const char *path, const char **ret) {
-    const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    _cleanup_(files_close) int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     struct stat st = {0};
     ssize_t n = fd < 0 || fstat(fd, &st) < 0             ? -errno
                 : st.st_size > (off_t) CRONTAB_BYTES_MAX ? ERR_LIMIT
@@ -135,8 +134,6 @@ static ssize_t read_text(struct mirror *x, const char *path, const char **ret) {
 
     if (n == 0)
         n = files_read_all(fd, text, (size_t) st.st_size);
-    if (fd >= 0)
-        (void) close(fd);
     *ret = text;
     return n;
 }

@@ -31,12 +31,11 @@ static struct slice pack(const ProtobufCMessage *m, struct arena *arena) {
 
 void mirror_read_cache(const char *dir, struct buf *out) {
     char path[PATH_MAX], part[CRON_MIRROR_PART_BYTES];
-    const int fd = open(worker_dir_cron_path(dir, "schedules", path), O_RDONLY | O_CLOEXEC);
+    _cleanup_(files_close) int fd =
+        open(worker_dir_cron_path(dir, "schedules", path), O_RDONLY | O_CLOEXEC);
 
     for (ssize_t n; fd >= 0 && (n = files_read_all(fd, part, sizeof(part))) > 0;)
         must_do(buf_append(out, part, (size_t) n));
-    if (fd >= 0)
-        (void) close(fd);
 }
 
 void mirror_unpack_cache(struct mirror *x, const struct buf *packed) {
@@ -84,13 +83,10 @@ static int64_t ctime_ms(const struct stat *st) {
 
 /* Returns the time of the clock that stamps files, which the process's own clock need not match. */
 static int64_t file_clock_ms(void) {
-    const int fd = memfd_create("now", MFD_CLOEXEC);
+    _cleanup_(files_close) int fd = memfd_create("now", MFD_CLOEXEC);
     struct stat st;
-    const bool is_known = fd >= 0 && fstat(fd, &st) == 0;
 
-    if (fd >= 0)
-        (void) close(fd);
-    return is_known ? ctime_ms(&st) : cli_now_ms();
+    return fd >= 0 && fstat(fd, &st) == 0 ? ctime_ms(&st) : cli_now_ms();
 }
 
 /* Appends the version of @path to @io, and returns when it last changed, or 0 if it does not exist.

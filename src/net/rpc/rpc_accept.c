@@ -2,6 +2,7 @@
 
 #include "base/address.h"
 #include "net/outbound/sender_guard.h"
+#include "platform/os/files.h"
 #include "platform/os/same_user.h"
 
 #include <arpa/inet.h>
@@ -81,8 +82,7 @@ static bool is_too_much(const struct rpc_accept *a, uint64_t origin) {
 static bool turn_away_with_spare(struct rpc_accept *a, int listener) {
     int fd = -1;
 
-    if (a->spare >= 0)
-        (void) close(a->spare);
+    files_close(&a->spare);
     fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
     if (fd >= 0)
         (void) close(fd);
@@ -241,7 +241,5 @@ void rpc_accept_stop(struct rpc_accept *a, uv_close_cb on_closed, void *data) {
         uv_close((uv_handle_t *) &a->doors[i].poll, on_closed);
         (void) close(a->doors[i].fd);
     }
-    if (a->spare >= 0)
-        (void) close(a->spare);
-    a->spare = -1;
+    files_close(&a->spare);
 }

@@ -1,6 +1,8 @@
 /* A timer on the wall clock, far ahead, that ends when the clock is set. See clock_watch.h. */
 #include "platform/os/clock_watch.h"
 
+#include "platform/os/files.h"
+
 #include <errno.h>
 #include <stdint.h>
 #include <sys/timerfd.h>
@@ -52,8 +54,7 @@ int clock_watch_init(uv_loop_t *loop, struct clock_watch *w, void (*on_changed)(
     if (rc == 0)
         rc = uv_poll_init(loop, &w->poll, w->fd);
     if (rc < 0) {
-        (void) close(w->fd);
-        w->fd = -1;
+        files_close(&w->fd);
         return rc;
     }
     rc = uv_poll_start(&w->poll, UV_READABLE, on_readable);
@@ -64,8 +65,7 @@ int clock_watch_init(uv_loop_t *loop, struct clock_watch *w, void (*on_changed)(
 static void on_poll_closed(uv_handle_t *h) {
     struct clock_watch *w = CONTAINER_OF((uv_poll_t *) (void *) h, struct clock_watch, poll);
 
-    (void) close(w->fd);
-    w->fd = -1;
+    files_close(&w->fd);
     if (w->on_closed)
         w->on_closed(w);
 }

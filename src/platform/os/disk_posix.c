@@ -293,7 +293,7 @@ static const struct disk_ops posix_ops = {
 static int sync_parent(const char *path) {
     char parent[PATH_MAX];
     const char *slash = strrchr(path, '/');
-    int fd, r;
+    _cleanup_(files_close) int fd = -1;
 
     if (!slash)
         (void) snprintf(parent, sizeof(parent), ".");
@@ -302,11 +302,7 @@ static int sync_parent(const char *path) {
     else
         (void) snprintf(parent, sizeof(parent), "%.*s", (int) (slash - path), path);
     fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return -errno;
-    r = files_sync(fd);
-    (void) close(fd);
-    return r;
+    return fd < 0 ? -errno : files_sync(fd);
 }
 
 static int make_dir(const char *path) {
@@ -440,10 +436,8 @@ void disk_posix_on_cached(struct disk_posix *d, void (*tell)(void *arg, int erro
 struct disk_posix *disk_posix_close(struct disk_posix *d) {
     if (!d)
         return NULL;
-    if (d->lock_fd >= 0)
-        (void) close(d->lock_fd);
-    if (d->dir_fd >= 0)
-        (void) close(d->dir_fd);
+    files_close(&d->lock_fd);
+    files_close(&d->dir_fd);
     free(d);
     return NULL;
 }

@@ -55,11 +55,9 @@ ssize_t files_read_all(int fd, void *out, size_t out_bytes) {
 }
 
 ssize_t files_read_text(const char *path, char *out, size_t out_bytes) {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    _cleanup_(files_close) int fd = open(path, O_RDONLY | O_CLOEXEC);
     ssize_t n = fd < 0 ? -errno : files_read_all(fd, out, out_bytes - 1);
 
-    if (fd >= 0)
-        (void) close(fd);
     out[MAX(n, 0)] = '\0';
     return n;
 }
@@ -74,13 +72,9 @@ int files_sync(int fd) {
 }
 
 int files_sync_path(const char *path) {
-    int fd = open(path, O_RDONLY | O_CLOEXEC), r;
+    _cleanup_(files_close) int fd = open(path, O_RDONLY | O_CLOEXEC);
 
-    if (fd < 0)
-        return -errno;
-    r = files_sync(fd);
-    (void) close(fd);
-    return r;
+    return fd < 0 ? -errno : files_sync(fd);
 }
 
 int files_replace(const char *path, const char *text) {

@@ -1,6 +1,7 @@
 #include "platform/os/notify.h"
 
 #include "base/units.h"
+#include "platform/os/files.h"
 
 #include <stdarg.h>
 #include <stddef.h>
@@ -55,9 +56,7 @@ void notify_open(struct notify *n) {
 }
 
 void notify_close(struct notify *n) {
-    if (n->fd >= 0)
-        (void) close(n->fd);
-    n->fd = -1;
+    files_close(&n->fd);
 }
 
 void notify_send(const struct notify *n, const char *fmt, ...) {

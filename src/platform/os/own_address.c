@@ -1,6 +1,7 @@
 #include "platform/os/own_address.h"
 
 #include "base/address.h"
+#include "platform/os/files.h"
 
 #include <ifaddrs.h>
 #include <net/if.h>
@@ -72,14 +73,11 @@ bool own_address(const char *address) {
 static bool find_way(const struct addrinfo *to, char ret[46]) {
     struct sockaddr_storage own;
     socklen_t len = sizeof(own);
-    int fd = socket(to->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    bool found = fd >= 0 && connect(fd, to->ai_addr, to->ai_addrlen) == 0 &&
-                 getsockname(fd, (struct sockaddr *) &own, &len) == 0 &&
-                 getnameinfo((struct sockaddr *) &own, len, ret, 46, NULL, 0, NI_NUMERICHOST) == 0;
+    _cleanup_(files_close) int fd = socket(to->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
 
-    if (fd >= 0)
-        (void) close(fd);
-    return found;
+    return fd >= 0 && connect(fd, to->ai_addr, to->ai_addrlen) == 0 &&
+           getsockname(fd, (struct sockaddr *) &own, &len) == 0 &&
+           getnameinfo((struct sockaddr *) &own, len, ret, 46, NULL, 0, NI_NUMERICHOST) == 0;
 }
 
 bool own_address_towards(const char *address, char ret[46]) {

@@ -39,13 +39,11 @@ int cgroup_read(const char *path, const char *file, char *out, size_t bytes) {
 }
 
 int cgroup_write(const char *path, const char *file, const char *text) {
-    int fd = open_file(path, file, O_WRONLY), r;
+    _cleanup_(files_close) int fd = open_file(path, file, O_WRONLY);
 
     if (fd < 0)
         return fd;
-    r = write(fd, text, strlen(text)) < 0 ? -errno : 0;
-    (void) close(fd);
-    return r;
+    return write(fd, text, strlen(text)) < 0 ? -errno : 0;
 }
 
 static int set(const char *path, const char *file, const char *value, const char *what,

@@ -118,16 +118,13 @@ pid_t sibling_read_pid(const char *path) {
 
 int sibling_write_pid(const char *path, pid_t pid) {
     char text[32];
-    int len = snprintf(text, sizeof(text), "%ld\n", (long) pid), fd, r;
+    int len = snprintf(text, sizeof(text), "%ld\n", (long) pid);
+    _cleanup_(files_close) int fd = -1;
 
     if (unlink(path) < 0 && errno != ENOENT)
         return -errno;
     fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
-    if (fd < 0)
-        return -errno;
-    r = files_write_all(fd, text, (size_t) len);
-    (void) close(fd);
-    return r;
+    return fd < 0 ? -errno : files_write_all(fd, text, (size_t) len);
 }
 
 pid_t sibling_pid(const char *dir, const char *name) {

@@ -30,14 +30,10 @@
 
 /* Up to @cap bytes of a file. Returns how many, or -errno. */
 static ssize_t read_some(int dir_fd, const char *name, uint8_t *out, size_t cap) {
-    int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-    ssize_t n;
+    _cleanup_(files_close) int fd =
+        openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
 
-    if (fd < 0)
-        return -errno;
-    n = files_read_all(fd, out, cap);
-    (void) close(fd);
-    return n;
+    return fd < 0 ? -errno : files_read_all(fd, out, cap);
 }
 
 /* 0 when @name is not the name of a store. */
@@ -234,13 +230,9 @@ static int walk(const struct kv_dir *d, bool remove_leftovers, struct census *re
 
 /* The entry of the directory itself. */
 static int sync_parent(const struct kv_dir *d) {
-    int fd = openat(d->fd, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC), r;
+    _cleanup_(files_close) int fd = openat(d->fd, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
-    if (fd < 0)
-        return -errno;
-    r = files_sync(fd);
-    (void) close(fd);
-    return r;
+    return fd < 0 ? -errno : files_sync(fd);
 }
 
 /* The first open: store 1 is made before the pointer names it, so a pointer without its store is
@@ -329,7 +321,5 @@ int kv_dir_open(struct kv_dir *ret, const char *path, bool read_only, struct err
 }
 
 void kv_dir_done(struct kv_dir *d) {
-    if (d->fd >= 0)
-        (void) close(d->fd);
-    d->fd = -1;
+    files_close(&d->fd);
 }

@@ -3,6 +3,8 @@
  * What it is not: a cache or a transaction layer. */
 #include "platform/rocks/rocks_db.h"
 
+#include "platform/os/files.h"
+
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -229,14 +231,10 @@ static rocksdb_t *open_once(const struct rocks_config *c, const char *dir, enum 
 }
 
 int rocks_take_room(const char *dir, uint64_t bytes) {
-    int fd = open(dir, O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600); /* has no name: nothing can stay */
-    int error = fd < 0 ? errno : 0;
+    _cleanup_(files_close) int fd =
+        open(dir, O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600); /* has no name: nothing can stay */
+    int error = fd < 0 || fallocate(fd, 0, 0, (off_t) bytes) < 0 ? errno : 0;
 
-    if (fd >= 0) {
-        if (fallocate(fd, 0, 0, (off_t) bytes) < 0)
-            error = errno;
-        (void) close(fd);
-    }
     return error == ENOSPC || error == EDQUOT ? -error : 0; /* else it cannot tell */
 }
 

@@ -86,8 +86,7 @@ static bool has_succeeded(const struct leftovers *l, struct removal *m) {
         (void) snprintf(m->text + len, sizeof(m->text) - len, "%s", chunk);
     }
     if (n == 0) {
-        (void) close(m->fd);
-        m->fd = -1;
+        files_close(&m->fd);
         fail(l, m, m->text);
     }
     return false;
@@ -99,8 +98,7 @@ static void forget(struct removal **at) {
     if (!m)
         return;
     *at = m->next;
-    if (m->fd >= 0)
-        (void) close(m->fd);
+    files_close(&m->fd);
     free(m);
 }
 

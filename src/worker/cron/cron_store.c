@@ -2,6 +2,7 @@
 
 #include "common/client/worker_dir.h"
 #include "lib/schedule/cron_entry.h"
+#include "platform/os/files.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -107,10 +108,8 @@ void cron_store_unlock(const struct cron_store *s) {
 
 void cron_store_done(struct cron_store *s) {
     s->journal = journal_free(s->journal);
-    if (s->claim_fd >= 0)
-        (void) close(s->claim_fd);
-    if (s->dir_fd >= 0)
-        (void) close(s->dir_fd);
+    files_close(&s->claim_fd);
+    files_close(&s->dir_fd);
 }
 
 /* ---- the claim ------------------------------------------------------------------------------- */

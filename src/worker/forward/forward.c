@@ -6,6 +6,7 @@
 #include "base/utf8.h"
 #include "lib/codec/json_quote.h"
 #include "platform/os/clock.h"
+#include "platform/os/files.h"
 #include "worker/keeper/output.h"
 #include "worker/retention.h"
 
@@ -48,7 +49,7 @@ static uint32_t checksum(const struct forward_sizes *s, const void *fields, cons
 static void save(const struct forward *f, struct forward_entry *e) {
     struct forward_sizes s = e->output.sizes;
     const struct iovec parts[] = {{&s, sizeof(s)}, {e->fields, s.fields}, {e->output.tail, s.tail}};
-    const int fd = open_state(f, &e->ref, O_WRONLY | O_CREAT);
+    _cleanup_(files_close) int fd = open_state(f, &e->ref, O_WRONLY | O_CREAT);
 
     s.crc = checksum(&s, e->fields, e->output.tail);
     errno = fd < 0 ? errno : ENOSPC; /* for a short write */
@@ -56,17 +57,13 @@ static void save(const struct forward *f, struct forward_entry *e) {
         pwritev(fd, parts, ARRAY_LEN(parts), SIZES_AT) != (ssize_t) (sizeof(s) + s.fields + s.tail))
         log_warn(f->o.log, "cannot write to the data directory", "file=" DIRECTORY " error=\"%s\"",
                  err_name(-errno));
-    if (fd >= 0)
-        (void) close(fd);
 }
 
 void forward_save_offset(const struct forward *f, const struct forward_entry *e) {
-    const int fd = open_state(f, &e->ref, O_WRONLY);
+    _cleanup_(files_close) int fd = open_state(f, &e->ref, O_WRONLY);
 
-    if (fd >= 0) {
+    if (fd >= 0)
         (void) !pwrite(fd, &e->offset, sizeof(e->offset), 0);
-        (void) close(fd);
-    }
 }
 
 /* --- the list; the caller holds the lock, unless the thread is not running --- */
@@ -295,13 +292,11 @@ static int load_one(struct forward *f, const struct ref *ref) {
         struct forward_sizes s;
         uint8_t rest[FORWARD_FIELDS_BYTES_MAX + OUTPUT_TAIL_BYTES];
     } file;
-    const int fd = open_state(f, ref, O_RDONLY);
+    _cleanup_(files_close) int fd = open_state(f, ref, O_RDONLY);
     const ssize_t n = fd < 0 ? -1 : read(fd, &file, sizeof(file));
     const ssize_t rest = n - (ssize_t) (sizeof(file) - sizeof(file.rest));
     _cleanup_(freep) uint8_t *tail = NULL;
 
-    if (fd >= 0)
-        (void) close(fd);
     if (rest < 0 || (uint64_t) file.s.fields + file.s.tail > (uint64_t) rest ||
         file.s.crc != checksum(&file.s, file.rest, file.rest + file.s.fields))
         return insert_new(f, ref, NULL);
@@ -340,10 +335,8 @@ static void release(struct forward *f) {
     bytesmap_done(&f->by_ref);
     buf_done(&f->lines);
     sink_done(&f->sink);
-    if (f->state_fd >= 0)
-        (void) close(f->state_fd);
-    if (f->output_fd >= 0)
-        (void) close(f->output_fd);
+    files_close(&f->state_fd);
+    files_close(&f->output_fd);
     free(f);
 }
 

@@ -1,5 +1,7 @@
 #include "worker/forward/sink.h"
 
+#include "platform/os/files.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -61,8 +63,7 @@ int sink_init(struct sink *s, const char *setting) {
 }
 
 void sink_done(struct sink *s) {
-    if (s->fd >= 0)
-        (void) close(s->fd);
+    files_close(&s->fd);
     free(s->path);
 }
 
@@ -94,13 +95,12 @@ static int put(int fd, struct slice lines, size_t *done) {
 /* Ends the last line of the file @fd, if a full disk or a crash has left it incomplete. Returns 0
  * or -errno. */
 static int end_line(const char *path, int fd, off_t size) {
-    const int reader = size > 0 ? open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1;
+    _cleanup_(files_close) int reader =
+        size > 0 ? open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1;
     char last = '\n';
 
-    if (reader >= 0) {
+    if (reader >= 0)
         (void) !pread(reader, &last, 1, size - 1);
-        (void) close(reader);
-    }
     return last != '\n' && write(fd, "\n", 1) < 0 ? -errno : 0;
 }
 
@@ -143,9 +143,7 @@ int sink_write(struct sink *s, struct slice lines, size_t *done) {
     }
     if (r == -EPIPE && holds_unread(s))
         return r;
-    if (S_ISREG(st.st_mode) || (r < 0 && r != -EAGAIN)) {
-        (void) close(s->fd);
-        s->fd = -1;
-    }
+    if (S_ISREG(st.st_mode) || (r < 0 && r != -EAGAIN))
+        files_close(&s->fd);
     return r;
 }

@@ -3,6 +3,7 @@
 #include "worker/keeper/keeper_impl.h"
 
 #include "platform/os/clock.h"
+#include "platform/os/files.h"
 #include "platform/process/procstat.h"
 
 #include <errno.h>
@@ -61,8 +62,7 @@ static struct keeper_state state_of(struct keeper *k, enum keeper_news news, int
 }
 
 static void lose_channel(struct keeper *k) {
-    (void) close(k->channel);
-    k->channel = -1;
+    files_close(&k->channel);
     k->end_untold = false;
     k->retry_at = (struct mono){0};
     k->forget_at = mono_add_ms(clock_mono(), FORGET_MS);
@@ -182,8 +182,7 @@ static int open_listener(struct keeper *k) {
 static void close_listener(struct keeper *k) {
     char name[128];
 
-    (void) close(k->listener);
-    k->listener = -1;
+    files_close(&k->listener);
     (void) snprintf(name, sizeof(name), KEEPER_SOCKETS "/%s", k->plan.key);
     (void) unlinkat(KEEPER_DATA_FD, name, 0);
 }

@@ -34,21 +34,21 @@ static int grant(const struct keeper_plan *p, int fd, mode_t container_mode) {
 
 static int write_input(const struct keeper_plan *p, int dir_fd, const char *file,
                        const char *json) {
-    int fd = openat(dir_fd, file, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0400), r;
+    _cleanup_(files_close) int fd =
+        openat(dir_fd, file, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0400);
+    int r;
 
     if (fd < 0)
         return -errno;
     r = files_write_all(fd, json, strlen(json));
     if (r == 0)
         r = files_write_all(fd, "\n", 1);
-    if (r == 0)
-        r = grant(p, fd, 0444);
-    (void) close(fd);
-    return r;
+    return r == 0 ? grant(p, fd, 0444) : r;
 }
 
 int exchange_prepare(const struct keeper_plan *p) {
-    int fd, r;
+    _cleanup_(files_close) int fd = -1;
+    int r;
 
     if (is_private_directory(p))
         return 0;
@@ -65,10 +65,7 @@ int exchange_prepare(const struct keeper_plan *p) {
     r = p->inputs[0] ? write_input(p, fd, EXCHANGE_INPUTS_FILE, p->inputs) : 0;
     if (r == 0 && p->failures[0])
         r = write_input(p, fd, EXCHANGE_FAILURES_FILE, p->failures);
-    if (r == 0)
-        r = grant(p, fd, 0777);
-    (void) close(fd);
-    return r;
+    return r == 0 ? grant(p, fd, 0777) : r;
 }
 
 /* ---- the result ------------------------------------------------------------------------------ */
@@ -108,22 +105,16 @@ static int open_checked(struct keeper *k, int path_fd) {
 
 /* Reads the file into k->result. Returns its size, which is 0 if there is none, or -errno. */
 static ssize_t read_file(struct keeper *k) {
-    int dir_fd = open(k->plan.exchange, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    int path_fd =
+    _cleanup_(files_close) int dir_fd =
+        open(k->plan.exchange, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    _cleanup_(files_close) int path_fd =
         dir_fd < 0 ? -1 : openat(dir_fd, EXCHANGE_RESULT_FILE, O_PATH | O_NOFOLLOW | O_CLOEXEC);
-    int fd = path_fd < 0 ? -errno : open_checked(k, path_fd);
-    ssize_t n;
+    _cleanup_(files_close) int fd = path_fd < 0 ? -errno : open_checked(k, path_fd);
 
-    if (dir_fd >= 0)
-        (void) close(dir_fd);
-    if (path_fd >= 0)
-        (void) close(path_fd);
     if (fd < 0)
         return path_fd < 0 && fd == -ENOENT ? 0 : fd;
     k->result = malloc(FILE_BYTES_MAX + 1); /* a process that was left running may still append */
-    n = k->result ? files_read_all(fd, k->result, FILE_BYTES_MAX + 1) : -ENOMEM;
-    (void) close(fd);
-    return n;
+    return k->result ? files_read_all(fd, k->result, FILE_BYTES_MAX + 1) : -ENOMEM;
 }
 
 static bool has_secret(struct keeper *k, struct slice text) {

@@ -1,6 +1,7 @@
 #include "worker/keeper/keeper_impl.h"
 
 #include "platform/os/clock.h"
+#include "platform/os/files.h"
 #include "platform/process/descendants.h"
 #include "worker/keeper/exchange.h"
 #include "worker/keeper/secrets.h"
@@ -37,12 +38,6 @@ static void move(struct keeper *k, enum keeper_event event) {
 
 /* --- output --- */
 
-static void close_output(struct keeper *k) {
-    if (k->output_fd >= 0)
-        (void) close(k->output_fd);
-    k->output_fd = -1;
-}
-
 /* Reads one chunk of output. Returns false if none is available or the pipe is closed. */
 static bool read_output(struct keeper *k) {
     uint8_t buf[READ_BYTES];
@@ -52,7 +47,7 @@ static bool read_output(struct keeper *k) {
     if (n < 0 && (errno == EAGAIN || errno == EINTR))
         return false;
     if (n <= 0) {
-        close_output(k);
+        files_close(&k->output_fd);
         return false;
     }
     if (k->finished.ms != 0) { /* it comes from processes that were left running */
@@ -110,7 +105,7 @@ static void end(struct keeper *k) {
         if (!read_output(k))
             break;
     if (!k->left_running)
-        close_output(k);
+        files_close(&k->output_fd);
     k->is_accepted = k->end.exit_code > 0 &&
                      k->plan.ok_codes.bits[k->end.exit_code / 8] >> k->end.exit_code % 8 & 1;
     if (k->exited && k->cause == KEEPER_CAUSE_NONE && k->end.term_signal == 0)
@@ -391,10 +386,8 @@ static int set_up(struct keeper *k) {
 static void keeper_done(struct keeper *k) {
     output_done(&k->output);
     free(k->result);
-    if (k->output_dir_fd >= 0)
-        (void) close(k->output_dir_fd);
-    if (k->lease_fd >= 0)
-        (void) close(k->lease_fd);
+    files_close(&k->output_dir_fd);
+    files_close(&k->lease_fd);
 }
 
 bool keeper_hold(const struct keeper_plan *plan, const struct pam_session_ops *pam, int signal_fd,

@@ -33,7 +33,7 @@ void mail_collect(struct buf *body, const void *data, size_t len) {
 static int read_body(const struct keeper *k, struct buf *body) {
     const struct output *o = &k->output;
     const uint64_t missing = o->total - MIN(o->kept, (uint64_t) MAIL_BODY_BYTES_MAX);
-    const int fd = openat(k->output_dir_fd, k->plan.output, O_RDONLY | O_CLOEXEC);
+    _cleanup_(files_close) int fd = openat(k->output_dir_fd, k->plan.output, O_RDONLY | O_CLOEXEC);
     /* On a full disk there may be no file, so that only the tail is mailed. */
     int r = fd < 0 && o->kept > 0 ? -errno : 0;
     uint8_t part[OUTPUT_TAIL_BYTES];
@@ -42,8 +42,6 @@ static int read_body(const struct keeper *k, struct buf *body) {
     buf_init(body, MAIL_BODY_BYTES_MAX + sizeof(cut));
     while (fd >= 0 && body->len < body->max && (n = files_read_all(fd, part, sizeof(part))) > 0)
         mail_collect(body, part, (size_t) n);
-    if (fd >= 0)
-        (void) close(fd);
     if (r < 0 || n < 0 || missing == 0)
         return n < 0 ? (int) n : r;
     body->max += 2 * sizeof(part);
@@ -142,8 +140,7 @@ void mail_send(struct keeper *k, const struct buf *late) {
                 : compose(k->plan.mail_header, slice_of(body->data, body->len), req.stdin_fd);
     if (r == 0)
         r = spawn_start(&req, &res, &step);
-    if (req.stdin_fd >= 0)
-        (void) close(req.stdin_fd);
+    files_close(&req.stdin_fd);
     if (r == 0)
         await_exit(k, &res);
     else

@@ -1,5 +1,6 @@
 #include "worker/keeper/output.h"
 
+#include "platform/os/files.h"
 #include "worker/keeper/mask.h"
 
 #include <errno.h>
@@ -27,9 +28,7 @@ void output_close(struct output *o) {
     if (o->mask)
         (void) mask_write(o->mask, slice_of("", 0), /* last= */ true, store, o);
     o->mask = mask_free(o->mask);
-    if (o->fd >= 0)
-        (void) close(o->fd);
-    o->fd = -1;
+    files_close(&o->fd);
 }
 
 void output_done(struct output *o) {

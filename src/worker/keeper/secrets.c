@@ -48,17 +48,16 @@ static int give_to_user(const struct keeper_plan *p, int fd) {
 }
 
 static int write_file(const struct keeper_plan *p, int dir_fd, const struct entry *e) {
-    int fd = openat(dir_fd, e->name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0400), r;
+    _cleanup_(files_close) int fd =
+        openat(dir_fd, e->name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0400);
+    int r;
 
     if (fd < 0)
         return -errno;
     r = files_write_all(fd, e->value.data, e->value.len);
     if (r == 0 && e->kind == SECRETS_CONTAINER_FILE && fchmod(fd, 0444) < 0)
         r = -errno;
-    if (r == 0)
-        r = give_to_user(p, fd);
-    (void) close(fd);
-    return r;
+    return r == 0 ? give_to_user(p, fd) : r;
 }
 
 /* The job's user gets the directory only after all files are written, and cannot replace it,
@@ -76,8 +75,7 @@ static int write_files(struct keeper *k) {
     }
     if (r == 0 && dir_fd >= 0)
         r = give_to_user(&k->plan, dir_fd);
-    if (dir_fd >= 0)
-        (void) close(dir_fd);
+    files_close(&dir_fd);
     if (r < 0)
         errtext_set(&k->reason, "cannot write the secret files in the worker's data directory: %s",
                     err_name(r));
@@ -145,7 +143,6 @@ bool secrets_remove(const struct keeper *k) {
             (void) unlinkat(dir_fd, e.name, 0);
         }
     }
-    if (dir_fd >= 0)
-        (void) close(dir_fd);
+    files_close(&dir_fd);
     return !directory || rmdir(directory) == 0 || errno == ENOENT;
 }

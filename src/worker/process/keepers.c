@@ -106,13 +106,9 @@ int keepers_open(struct keepers *k, int data_fd, const char *path, const char *i
 }
 
 void keepers_close(struct keepers *k) {
-    int *const fds[] = {&k->data_fd, &k->plain.image_fd, &k->pam.image_fd};
-
-    for (size_t i = 0; i < ARRAY_LEN(fds); i++) {
-        if (*fds[i] >= 0)
-            (void) close(*fds[i]);
-        *fds[i] = -1;
-    }
+    files_close(&k->data_fd);
+    files_close(&k->plain.image_fd);
+    files_close(&k->pam.image_fd);
 }
 
 /* --- starting a keeper --- */

@@ -4,6 +4,7 @@
 #include "lib/job/job_path.h"
 #include "lib/secrets/masked.h"
 #include "platform/os/clock.h"
+#include "platform/os/files.h"
 #include "platform/process/spawn.h"
 #include "worker/process/launch_guards.h"
 
@@ -103,9 +104,7 @@ static void close_channel(struct process_attempt *a) {
     if (a->poll_open)
         uv_close((uv_handle_t *) &a->poll, on_closed);
     a->poll_open = false;
-    if (a->channel >= 0)
-        (void) close(a->channel);
-    a->channel = -1;
+    files_close(&a->channel);
 }
 
 static bool tell(const struct process_attempt *a, const struct keeper_order *o) {
