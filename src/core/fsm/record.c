@@ -17,10 +17,12 @@ enum { MAP_KEY = 1, MAP_VALUE = 2 }; /* the field numbers of a map entry */
 
 int record_decode(const struct record_shape *shape, struct slice bytes, void *out,
                   size_t *ret_offset) {
+    size_t ignored;
+
     ASSERT(shape);
     ASSERT(out);
     memset(out, 0, shape->struct_bytes);
-    return wire_decode(bytes, shape->table, shape->len, out, ret_offset);
+    return wire_decode(bytes, shape->table, shape->len, out, ret_offset ? ret_offset : &ignored);
 }
 
 /* Every node writes a job's record at each transition, so its loops are unrolled. The table is

@@ -88,7 +88,7 @@ struct slice record_spec_queue(struct slice spec);
 int record_next_step(struct wire_reader *spec, struct record_step *ret,
                      struct slice *ret_encoded) _must_check_;
 
-/* Zero @out and decode. 0, or ERR_PROTO with *ret_offset. */
+/* Zero @out and decode. 0, or ERR_PROTO with *ret_offset. @ret_offset may be NULL. */
 int record_decode(const struct record_shape *shape, struct slice bytes, void *out,
                   size_t *ret_offset) _must_check_;
 /* Replace the content of @b by the encoding of @in. 0, -ENOMEM, ERR_LIMIT. */

@@ -63,6 +63,20 @@ int store_read(struct fsm *f, struct slice key, struct slice *ret) {
     return 0;
 }
 
+int store_read_flat(struct fsm *f, struct slice key, const struct record_shape *shape, void *ret) {
+    struct slice value;
+    int r = store_read(f, key, &value);
+
+    return r == 0 && record_decode(shape, value, ret, NULL) < 0 ? ERR_CORRUPT : r;
+}
+
+int store_read_existing(struct fsm *f, struct slice key, const struct record_shape *shape,
+                        void *ret) {
+    int r = store_read_flat(f, key, shape, ret);
+
+    return r == STORE_NOT_FOUND ? ERR_CORRUPT : r;
+}
+
 static int fill(struct fsm *f, struct overlay_entry *e, struct slice value) {
     uint8_t *p;
     int r = overlay_resize(&f->overlay, e, value.len, &p);
@@ -172,6 +186,13 @@ int store_put(struct fsm *f, struct overlay_entry *e, struct slice value) {
     set_entry_digest(e, now);
     e->dirty = true;
     return 0;
+}
+
+int store_put_flat(struct fsm *f, struct overlay_entry *e, const struct record_shape *shape,
+                   const void *rec) {
+    int r = record_encode(shape, rec, &f->encode);
+
+    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
 }
 
 void store_delete(struct fsm *f, struct overlay_entry *e) {

@@ -10,6 +10,14 @@ enum { STORE_NOT_FOUND = 1 };
 /* Reads a record. The bytes are borrowed until the next store call. Returns 0, STORE_NOT_FOUND or a
  * negative error. */
 int store_read(struct fsm *f, struct slice key, struct slice *ret) _must_check_;
+/* Reads a record and decodes it into @ret, whose slices are borrowed like the bytes of
+ * store_read(). Returns 0, STORE_NOT_FOUND, ERR_CORRUPT if it is malformed, or another negative
+ * error. */
+int store_read_flat(struct fsm *f, struct slice key, const struct record_shape *shape,
+                    void *ret) _must_check_;
+/* Like store_read_flat(), for a record that must exist. Returns ERR_CORRUPT if it does not. */
+int store_read_existing(struct fsm *f, struct slice key, const struct record_shape *shape,
+                        void *ret) _must_check_;
 /* Gets the record's overlay entry, loading it from the kv store if necessary. The entry's `exists`
  * field is false if there is no such record. */
 int store_open(struct fsm *f, struct slice key, struct overlay_entry **ret) _must_check_;
@@ -17,6 +25,9 @@ int store_open(struct fsm *f, struct slice key, struct overlay_entry **ret) _mus
 int store_create(struct fsm *f, struct slice key, struct overlay_entry **ret) _must_check_;
 /* Sets the record's value and updates the digest. @value must not point into the overlay. */
 int store_put(struct fsm *f, struct overlay_entry *e, struct slice value) _must_check_;
+/* Encodes @rec in f->encode, and sets it as the record's value. */
+int store_put_flat(struct fsm *f, struct overlay_entry *e, const struct record_shape *shape,
+                   const void *rec) _must_check_;
 void store_delete(struct fsm *f, struct overlay_entry *e);
 /* Returns @r, a result of the kv store, and remembers it if it indicates corruption. */
 int store_seen(struct fsm *f, int r);

@@ -307,13 +307,8 @@ static const char *refusal(const struct fsm *f, const struct fsm_result *r) {
 /* Reads the record @number, which must exist. It is valid until the store is used again. */
 static int read_record(struct fsm *f, uint64_t number, struct record_audit *ret) {
     uint8_t key[RECORD_AUDIT_KEY_BYTES];
-    struct slice bytes;
-    size_t at = 0;
-    int r = store_read(f, record_audit_key(number, key), &bytes);
 
-    if (r != 0)
-        return r < 0 ? r : ERR_CORRUPT;
-    return record_decode(&record_shape_audit, bytes, ret, &at) < 0 ? ERR_CORRUPT : 0;
+    return store_read_existing(f, record_audit_key(number, key), &record_shape_audit, ret);
 }
 
 /* Returns the number under which the record @n of the sequence @t is stored. */
@@ -354,9 +349,7 @@ static int put(struct fsm *f, const struct apply *a, struct audit *t, struct rec
         t->oldest_ms = rec->at_ms - rec->clock_steps_ms;
     r = store_create(f, record_audit_key(number_in(f, t, t->last + 1), key), &e);
     if (r == 0)
-        r = record_encode(&record_shape_audit, rec, &f->encode);
-    if (r == 0)
-        r = store_put(f, e, slice_of(f->encode.data, f->encode.len));
+        r = store_put_flat(f, e, &record_shape_audit, rec);
     if (r == 0)
         t->last++;
     return r;

@@ -156,9 +156,7 @@ static int put(struct fsm *f, struct slice id, const struct record_host *rec,
     if (r == 0)
         r = store_open(f, record_name_key(HOSTS_KEY, id, key), &e);
     if (r == 0)
-        r = record_encode(&record_shape_host, rec, &f->encode);
-    if (r == 0)
-        r = store_put(f, e, slice_of(f->encode.data, f->encode.len));
+        r = store_put_flat(f, e, &record_shape_host, rec);
     f->output.access_changed = r == 0;
     return r == 0 ? hosts_load(f, record_name_key(HOSTS_KEY, id, key), overlay_value(e))
                   : MIN(r, 0);

@@ -195,9 +195,7 @@ static int put(struct fsm *f, struct apply *a, const struct item_set_calendar *s
         refuse(res, "the calendar is invalid");
         return 0;
     }
-    if (r == 0)
-        r = record_encode(&record_shape_calendar, &rec, &f->encode);
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return r != 0 ? r : store_put_flat(f, e, &record_shape_calendar, &rec);
 }
 
 int apply_set_calendar(struct fsm *f, struct apply *a, const void *item, struct slice raw,

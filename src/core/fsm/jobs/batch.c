@@ -453,12 +453,8 @@ int apply_close_batch(struct fsm *f, struct apply *a, const void *item, struct s
 static struct record_job stored_job(struct fsm *f, uint64_t seq) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
     struct record_job rec;
-    struct slice value;
-    size_t at;
-    int r = store_read(f, record_job_key(seq, key), &value);
+    int r = store_read_existing(f, record_job_key(seq, key), &record_shape_job, &rec);
 
-    ASSERT(r == 0);
-    r = record_decode(&record_shape_job, value, &rec, &at);
     ASSERT(r == 0);
     return rec;
 }

@@ -292,9 +292,7 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
     if (r == 0 && job_state_is_terminal(to))
         r = after_ends(f, j->seq, rec);
     if (r == 0)
-        r = record_encode(&record_shape_job, rec, &f->encode);
-    if (r == 0)
-        r = store_put(f, e, slice_of(f->encode.data, f->encode.len));
+        r = store_put_flat(f, e, &record_shape_job, rec);
     if (r == 0)
         r = emit(f, from, j, rec);
     if (r == 0 && job_state_is_terminal(to)) {
@@ -400,10 +398,8 @@ int jobs_open_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_
 }
 
 int jobs_put_ended(struct fsm *f, const struct record_job *rec, struct overlay_entry *e) {
-    int r = record_encode(&record_shape_job, rec, &f->encode);
-
     ASSERT(job_state_is_terminal((Chronos__V1__JobState) rec->state));
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return store_put_flat(f, e, &record_shape_job, rec);
 }
 
 int jobs_create(struct fsm *f, struct apply *a, struct record_job *rec, uint64_t *ret_seq) {
@@ -483,10 +479,8 @@ int jobs_cancel(struct fsm *f, struct apply *a, struct fsm_job *j, bool kill) {
 }
 
 int jobs_put_unfinished(struct fsm *f, const struct record_job *rec, struct overlay_entry *e) {
-    int r = record_encode(&record_shape_job, rec, &f->encode);
-
     ASSERT(!job_state_is_terminal((Chronos__V1__JobState) rec->state));
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return store_put_flat(f, e, &record_shape_job, rec);
 }
 
 int jobs_note_key(struct fsm *f, struct apply *a, struct fsm_job *j) {

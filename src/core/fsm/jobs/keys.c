@@ -223,9 +223,7 @@ int keys_rewrite(struct fsm *f, struct slice name, const struct record_key *rec)
     struct overlay_entry *e;
     int r = store_open(f, record_name_key('k', name, bytes), &e);
 
-    if (r == 0)
-        r = record_encode(&record_shape_key, rec, &f->encode);
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return r != 0 ? r : store_put_flat(f, e, &record_shape_key, rec);
 }
 
 int keys_add(struct fsm *f, struct apply *a, struct slice name, struct record_key *rec) {

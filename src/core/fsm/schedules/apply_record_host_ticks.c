@@ -85,16 +85,13 @@ static int is_forgotten(struct fsm *f, const struct item_record_host_ticks *s) {
     const struct record_schedule *rec = &f->work->rec;
     uint8_t key[RECORD_TICK_KEY_BYTES];
     struct record_tick oldest;
-    struct slice value;
-    size_t at;
     int r;
 
     if (!s->resent || s->last_tick_s > s->from_s || rec->first_ordinal == 1)
         return 0;
-    r = store_read(f, record_tick_key(rec->seq, rec->first_ordinal, key), &value);
-    if (r != 0 || record_decode(&record_shape_tick, value, &oldest, &at) < 0)
-        return r < 0 ? r : ERR_CORRUPT;
-    return s->last_tick_s < oldest.tick_s;
+    r = store_read_existing(f, record_tick_key(rec->seq, rec->first_ordinal, key),
+                            &record_shape_tick, &oldest);
+    return r < 0 ? r : s->last_tick_s < oldest.tick_s;
 }
 
 /* ---- runs ------------------------------------------------------------------------------------ */

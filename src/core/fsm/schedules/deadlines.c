@@ -487,19 +487,15 @@ int deadlines_run_ended(struct fsm *f, struct apply *a, struct run_end *end) {
 static int read_began(struct fsm *f, const struct run_deadlines *x, int64_t *ret_ms) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
     struct record_job rec;
-    struct slice value;
-    size_t at;
 
     *ret_ms = x->jobs > 1 ? each_began_ms(f, x->first) : 0;
     for (uint64_t i = 0; i < x->jobs; i++) {
         int r = seqmap_get(&f->jobs, x->first + i)
-                    ? store_read(f, record_job_key(x->first + i, key), &value)
+                    ? store_read_flat(f, record_job_key(x->first + i, key), &record_shape_job, &rec)
                     : STORE_NOT_FOUND;
 
         if (r < 0)
             return r;
-        if (r == 0 && record_decode(&record_shape_job, value, &rec, &at) < 0)
-            return ERR_CORRUPT;
         if (r == 0 && rec.began_ms != 0)
             *ret_ms = *ret_ms == 0 ? rec.began_ms : MIN(*ret_ms, rec.began_ms);
     }

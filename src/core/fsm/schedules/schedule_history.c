@@ -57,9 +57,7 @@ static int open_line(struct fsm *f, struct apply *a, uint64_t ordinal, struct re
 }
 
 static int put_line(struct fsm *f, const struct record_tick *rec, struct overlay_entry *e) {
-    int r = record_encode(&record_shape_tick, rec, &f->encode);
-
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return store_put_flat(f, e, &record_shape_tick, rec);
 }
 
 static struct record_tick line_of(const struct fsm *f, const struct apply *a,

@@ -169,17 +169,17 @@ static int by_name(const void *a, const void *b) {
 static int name_them(struct fsm *f, struct slice from, struct named *ret, size_t *ret_count) {
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
     const struct fsm_schedule *s;
-    size_t pos = 0, at;
+    size_t pos = 0;
 
     *ret_count = 0;
     while ((s = fsm_schedule_next_unwell(f, &pos))) {
         struct named *x = &ret[*ret_count];
         struct record_schedule rec;
-        struct slice value;
-        int r = store_read(f, record_schedule_key(s->seq, key), &value);
+        int r =
+            store_read_existing(f, record_schedule_key(s->seq, key), &record_shape_schedule, &rec);
 
-        if (r != 0 || record_decode(&record_shape_schedule, value, &rec, &at) < 0)
-            return r < 0 ? r : ERR_CORRUPT;
+        if (r < 0)
+            return r;
         x->seq = s->seq;
         memcpy(x->name, rec.name.data, rec.name.len);
         x->name[rec.name.len] = '\0';

@@ -13,13 +13,12 @@
 
 /* Reads the record of the schedule @seq. Of its slices, only the ones about runs stay valid. */
 static int read_upstream(struct fsm *f, uint64_t seq, struct record_schedule *ret) {
-    struct slice value, *kept[] = {&ret->runs, &ret->each_open};
+    struct slice *kept[] = {&ret->runs, &ret->each_open};
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
-    size_t at;
-    int r = store_read(f, record_schedule_key(seq, key), &value);
+    int r = store_read_existing(f, record_schedule_key(seq, key), &record_shape_schedule, ret);
 
-    if (r != 0 || record_decode(&record_shape_schedule, value, ret, &at) < 0)
-        return r < 0 ? r : ERR_CORRUPT;
+    if (r < 0)
+        return r;
     for (size_t i = 0; i < ARRAY_LEN(kept); i++)
         if (kept[i]->len > 0 &&
             !(kept[i]->data = arena_memdup(&f->arena, kept[i]->data, kept[i]->len)))

@@ -81,9 +81,7 @@ int revisions_add(struct fsm *f, struct apply *a, struct slice spec, struct slic
     rec->updated_by = a->who;
     r = store_create(f, key_of(rec->seq, rec->earlier_revisions, key), &e);
     if (r == 0)
-        r = record_encode(&record_shape_schedule, &old, &f->encode);
-    if (r == 0)
-        r = store_put(f, e, slice_of(f->encode.data, f->encode.len));
+        r = store_put_flat(f, e, &record_shape_schedule, &old);
     return r == 0 && fsm_oldest_revision(rec->earlier_revisions) > oldest ? drop(f, a, oldest) : r;
 }
 

@@ -338,13 +338,8 @@ static bool is_paused(const struct fsm *f, const struct apply *a, int64_t since_
 
 static int read_job(struct fsm *f, uint64_t seq, struct record_job *ret) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
-    struct slice value;
-    size_t at;
-    int r = store_read(f, record_job_key(seq, key), &value);
 
-    if (r != 0 || record_decode(&record_shape_job, value, ret, &at) < 0)
-        return r < 0 ? r : ERR_CORRUPT;
-    return 0;
+    return store_read_existing(f, record_job_key(seq, key), &record_shape_job, ret);
 }
 
 /* Stores in *ret the problem of the open job @j, or NONE. A queue's limits are deliberate. */

@@ -242,9 +242,6 @@ struct record_schedule_spec schedule_spec_of(struct slice spec) {
 
 int schedules_peek(struct fsm *f, uint64_t seq, struct record_schedule *ret) {
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
-    struct slice value;
-    size_t at;
-    int r;
 
     if (f->work->view && f->work->rec.seq == seq) {
         *ret = f->work->rec;
@@ -252,8 +249,5 @@ int schedules_peek(struct fsm *f, uint64_t seq, struct record_schedule *ret) {
     }
     if (!u64map_get(&f->schedules, seq))
         return STORE_NOT_FOUND;
-    r = store_read(f, record_schedule_key(seq, key), &value);
-    if (r == 0)
-        r = record_decode(&record_shape_schedule, value, ret, &at) < 0 ? ERR_CORRUPT : 0;
-    return r;
+    return store_read_flat(f, record_schedule_key(seq, key), &record_shape_schedule, ret);
 }

@@ -38,13 +38,9 @@ bool fsm_secret_is_usable(const struct fsm *f, struct slice name, struct slice q
 
 int secrets_read(struct fsm *f, const struct fsm_secret *s, struct record_secret *ret) {
     uint8_t key[RECORD_KEY_BYTES_MAX];
-    struct slice value;
-    size_t at;
-    int r = store_read(f, record_name_key(SECRETS_KEY, slice_of_text(s->name), key), &value);
 
-    if (r < 0)
-        return r;
-    return r == 0 && record_decode(&record_shape_secret, value, ret, &at) == 0 ? 0 : ERR_CORRUPT;
+    return store_read_existing(f, record_name_key(SECRETS_KEY, slice_of_text(s->name), key),
+                               &record_shape_secret, ret);
 }
 
 int fsm_read_secret(struct fsm *f, const struct fsm_secret *s, struct arena *arena,

@@ -41,13 +41,9 @@ int steps_for_each(struct fsm *f, struct record_job *rec, uint64_t source, uint6
 
 static int read_job(struct fsm *f, uint64_t seq, struct record_job *ret) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
-    struct slice value;
-    size_t at;
-    int r = store_read(f, record_job_key(seq, key), &value);
+    int r = store_read_flat(f, record_job_key(seq, key), &record_shape_job, ret);
 
-    if (r != 0)
-        return r < 0 ? r : FSM_READ_NOT_FOUND;
-    return record_decode(&record_shape_job, value, ret, &at) < 0 ? ERR_CORRUPT : 0;
+    return r == STORE_NOT_FOUND ? FSM_READ_NOT_FOUND : r;
 }
 
 int fsm_read_run_jobs(struct fsm *f, uint64_t seq, struct fsm_run_jobs *ret) {
