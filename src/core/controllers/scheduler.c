@@ -180,14 +180,14 @@ struct submitted {
 
 static void add_submitted(const struct command_view *v, struct submitted *jobs) {
     struct command_items items = command_items_of(v);
-    size_t n = jobs->count, at;
+    size_t n = jobs->count;
     struct item_submit item;
     struct slice raw;
 
     jobs->count += v->items_count;
     while (jobs->count <= FSM_OFFERS_MAX && n < jobs->count &&
            command_items_next(&items, &raw) == 0)
-        if (record_decode(&record_shape_submit, raw, &item, &at) == 0)
+        if (record_decode(&record_shape_submit, raw, &item, NULL) == 0)
             jobs->specs[n++] = item.spec;
 }
 
@@ -198,10 +198,9 @@ static void expect_completions(struct replica *r, struct scheduler *s, uint64_t 
     struct fsm *f = replica_fsm(r);
     struct item_update item;
     struct slice raw;
-    size_t at;
 
     while (command_items_next(&items, &raw) == 0 &&
-           record_decode(&record_shape_update, raw, &item, &at) == 0) {
+           record_decode(&record_shape_update, raw, &item, NULL) == 0) {
         int rc = 0;
 
         if (item.outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED)

@@ -252,10 +252,10 @@ static void describe_first(const struct command_view *v, char *out, size_t out_b
     bool readable;
     struct slice item;
     union record_item o;
-    size_t at;
     int n;
 
-    readable = command_items_next(&it, &item) == 0 && record_decode(kind->item, item, &o, &at) == 0;
+    readable =
+        command_items_next(&it, &item) == 0 && record_decode(kind->item, item, &o, NULL) == 0;
     if (kind->batch || !readable)
         n = snprintf(out, out_bytes, "%s items=%zu%s", kind->name, v->items_count,
                      readable ? " first: " : "");

@@ -277,12 +277,10 @@ int fsm_read_job(struct fsm *f, uint64_t seq, struct arena *arena,
 /* Decodes a copy of @bytes, which outlives the store's next read, and adds a large input. */
 static int decode_job(struct fsm *f, uint64_t seq, struct slice bytes, struct arena *arena,
                       struct record_job *ret) {
-    size_t at;
-
     bytes.data = arena_memdup(arena, bytes.data, bytes.len);
     if (!bytes.data)
         return -ENOMEM;
-    if (record_decode(&record_shape_job, bytes, ret, &at) < 0)
+    if (record_decode(&record_shape_job, bytes, ret, NULL) < 0)
         return ERR_CORRUPT;
     if (ret->input_bytes == 0)
         return 0;

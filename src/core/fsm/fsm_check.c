@@ -119,7 +119,6 @@ static void count_record(const struct fsm *f, struct recount *c, struct slice ke
     struct record_job job;
     struct record_worker worker;
     struct record_node node;
-    size_t at;
     int r;
 
     if (key.data[0] == 'm' || key.data[0] == FSM_LOCAL_KEY)
@@ -128,7 +127,7 @@ static void count_record(const struct fsm *f, struct recount *c, struct slice ke
     c->records[kind->prefix] += key.len >= kind->counted_key_bytes_min;
     ASSERT(!kind->match || kind->match(f, key, value));
     if (key.data[0] == 'j') {
-        r = record_decode(&record_shape_job, value, &job, &at);
+        r = record_decode(&record_shape_job, value, &job, NULL);
         ASSERT(r == 0);
         ASSERT(job.state > 0);
         ASSERT(job.state < JOB_STATE_COUNT);
@@ -150,11 +149,11 @@ static void count_record(const struct fsm *f, struct recount *c, struct slice ke
     } else if (key.data[0] == LARGE_INPUT_KEY) {
         c->inputs += get_be64(key.data + 1) + value.len;
     } else if (key.data[0] == 'w') {
-        r = record_decode(&record_shape_worker, value, &worker, &at);
+        r = record_decode(&record_shape_worker, value, &worker, NULL);
         ASSERT(r == 0);
         check_worker(f, slice_of(key.data + 1, key.len - 1), &worker);
     } else if (key.data[0] == 'n') {
-        r = record_decode(&record_shape_node, value, &node, &at);
+        r = record_decode(&record_shape_node, value, &node, NULL);
         ASSERT(r == 0);
         check_node_record(f, get_be64(key.data + 1), &node);
     } else if (key.data[0] == 's' || key.data[0] == 'i' || key.data[0] == 't' ||
@@ -261,13 +260,12 @@ static void check_keys(struct fsm *f) {
     for (it->ops->seek(it, slice_of("k", 1)); it->ops->valid(it); it->ops->next(it)) {
         struct slice key = it->ops->key(it), job;
         struct record_key rec;
-        size_t at;
 
         if (key.data[0] != 'k')
             break;
         if (overlay_find(&f->overlay, key))
             continue; /* it is looked at when it is written back */
-        r = record_decode(&record_shape_key, it->ops->value(it), &rec, &at);
+        r = record_decode(&record_shape_key, it->ops->value(it), &rec, NULL);
         ASSERT(r == 0);
         if (rec.schedule_seq > 0 || rec.automatic || keys_expired(f, &rec))
             continue;

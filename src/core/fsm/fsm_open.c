@@ -280,7 +280,6 @@ static int load_job(struct loader *l, struct slice key, struct slice value) {
     struct record_job rec;
     struct fsm_job *j;
     uint64_t seq;
-    size_t at = 0;
     int r;
 
     ASSERT(key.data[0] == 'j');
@@ -289,7 +288,7 @@ static int load_job(struct loader *l, struct slice key, struct slice value) {
     seq = get_be64(key.data + 1);
     if (seq < l->first_active_seq || seq >= f->next_seq)
         return corrupt(l, "job out of range", seq);
-    if (record_decode(&record_shape_job, value, &rec, &at) < 0)
+    if (record_decode(&record_shape_job, value, &rec, NULL) < 0)
         return corrupt(l, "the record of this job is malformed", seq);
     if (job_state_is_terminal((Chronos__V1__JobState) rec.state))
         return rec.after_untold ? after_load_unprocessed(f, seq, &rec) : 0;

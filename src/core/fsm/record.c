@@ -72,11 +72,10 @@ struct record_attempt record_last_attempt(const struct record_job *rec, int32_t 
     struct wire_reader items = wire_reader_of(rec->earlier);
     struct record_attempt x, last = {0};
     struct wire_field item;
-    size_t at;
 
     while (wire_next(&items, &item) == 0)
         if (item.type == WIRE_LEN &&
-            record_decode(&record_shape_attempt, item.bytes, &x, &at) == 0 &&
+            record_decode(&record_shape_attempt, item.bytes, &x, NULL) == 0 &&
             (end == 0 || x.end == end))
             last = x;
     return last;
@@ -88,16 +87,14 @@ struct slice record_task_name(struct slice spec) {
 
 struct slice record_spec_queue(struct slice spec) {
     struct record_job_spec s;
-    size_t at;
 
-    return record_decode(&record_shape_job_spec, spec, &s, &at) == 0 && s.queue.len > 0
+    return record_decode(&record_shape_job_spec, spec, &s, NULL) == 0 && s.queue.len > 0
                ? s.queue
                : slice_of_text(SCHEMA_JOB_SPEC_QUEUE_DEFAULT);
 }
 
 int record_next_step(struct wire_reader *spec, struct record_step *ret, struct slice *ret_encoded) {
     struct wire_field field;
-    size_t at;
     int r;
 
     do
@@ -107,7 +104,7 @@ int record_next_step(struct wire_reader *spec, struct record_step *ret, struct s
         return r;
     if (ret_encoded)
         *ret_encoded = field.bytes;
-    return field.type == WIRE_LEN ? record_decode(&record_shape_step, field.bytes, ret, &at)
+    return field.type == WIRE_LEN ? record_decode(&record_shape_step, field.bytes, ret, NULL)
                                   : ERR_PROTO;
 }
 

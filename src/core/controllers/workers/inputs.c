@@ -46,18 +46,15 @@ static int copy(struct builder *b, struct slice *s) {
 
 /* Returns true if the job @spec is an HTTP job, and then decodes its request into *ret. */
 static bool read_http(const struct record_job_spec *spec, struct record_http *ret) {
-    size_t at;
-
-    return spec->http.data && record_decode(&record_shape_http, spec->http, ret, &at) == 0;
+    return spec->http.data && record_decode(&record_shape_http, spec->http, ret, NULL) == 0;
 }
 
 /* Returns true if the results of its upstream jobs reach the job @rec. */
 static bool takes_results(const struct record_job *rec) {
     struct record_job_spec spec;
     struct record_http http;
-    size_t at;
 
-    return record_decode(&record_shape_job_spec, rec->spec, &spec, &at) < 0 ||
+    return record_decode(&record_shape_job_spec, rec->spec, &spec, NULL) < 0 ||
            !read_http(&spec, &http) || http.send_inputs;
 }
 
@@ -66,10 +63,9 @@ static bool takes_results(const struct record_job *rec) {
 static bool is_optional(const struct record_job *rec) {
     struct record_job_spec spec;
     struct record_http http;
-    size_t at;
 
     return rec->item_run == 0 &&
-           record_decode(&record_shape_job_spec, rec->spec, &spec, &at) == 0 &&
+           record_decode(&record_shape_job_spec, rec->spec, &spec, NULL) == 0 &&
            read_http(&spec, &http) && !http.require_result &&
            http_job_can_omit(rec->output_tail, rec->output_bytes);
 }
@@ -132,7 +128,6 @@ static int read_upstream(struct builder *b, struct fsm *f, struct slice id, uint
     struct record_batch batch;
     struct record_job rec;
     uint64_t seq;
-    size_t at;
     int r;
 
     if (b->count == FSM_AFTER_MAX || id.len == 0 || id.len >= sizeof(u->id))
@@ -146,7 +141,7 @@ static int read_upstream(struct builder *b, struct fsm *f, struct slice id, uint
     r = fsm_read_job_flat(f, seq, &b->record, &rec);
     if (r != 0) /* Below feature level 4, retention may have removed it. It had no result then. */
         return r == FSM_READ_NOT_FOUND ? 0 : r;
-    if (record_decode(&record_shape_job_spec, rec.spec, &spec, &at) < 0)
+    if (record_decode(&record_shape_job_spec, rec.spec, &spec, NULL) < 0)
         spec = (struct record_job_spec){0};
     b->count++;
     u->seq = seq;

@@ -29,11 +29,10 @@ static const char *type_of(struct slice definition, const char *name) {
     struct wire_reader fields = wire_reader_of(definition);
     struct record_param param;
     struct wire_field field;
-    size_t at;
 
     while (wire_next(&fields, &field) == 0)
         if (field.number == FIELD_SCHEDULE_SPEC_PARAMS && field.type == WIRE_LEN &&
-            record_decode(&record_shape_param, field.bytes, &param, &at) == 0 &&
+            record_decode(&record_shape_param, field.bytes, &param, NULL) == 0 &&
             slice_is(param.name, name))
             return (size_t) param.type < ARRAY_LEN(names) ? names[param.type] : NULL;
     return NULL;

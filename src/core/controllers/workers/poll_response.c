@@ -114,13 +114,12 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, struct wall n
     struct inputs inputs;
     int64_t lost_after_ms;
     bool is_allowed;
-    size_t at;
     int r = a ? fsm_read_job_flat(replica_fsm(p->replica), j->seq, arena, &rec) : -ENOMEM;
 
     if (r != 0)
         return r < 0 ? r : ERR_CORRUPT;
-    if (record_decode(&record_shape_job_spec, rec.spec, &spec, &at) < 0 ||
-        record_decode(&record_shape_task, spec.task, &task, &at) < 0)
+    if (record_decode(&record_shape_job_spec, rec.spec, &spec, NULL) < 0 ||
+        record_decode(&record_shape_task, spec.task, &task, NULL) < 0)
         return ERR_CORRUPT;
     p->is_late |= fsm_task_is_late(replica_fsm(p->replica), &rec, now.ms);
     chronos__v1__task_assignment__init(a);

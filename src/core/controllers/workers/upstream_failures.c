@@ -65,10 +65,9 @@ static int write_failure(struct search *s, uint64_t seq, const struct record_job
     Chronos__V1__UpstreamFailure m = CHRONOS__V1__UPSTREAM_FAILURE__INIT;
     char id[JOB_ID_BYTES_MAX];
     struct record_job_spec spec;
-    size_t at;
     int r = s->json.len > 1 ? buf_append_str(&s->json, ",") : 0;
 
-    if (record_decode(&record_shape_job_spec, rec->spec, &spec, &at) < 0)
+    if (record_decode(&record_shape_job_spec, rec->spec, &spec, NULL) < 0)
         spec = (struct record_job_spec){0};
     job_id_format(seq, id);
     m.name = text_of(s, rec->step.len > 0 ? rec->step : spec.name, MESSAGE_BYTES_MAX);

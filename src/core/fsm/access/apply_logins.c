@@ -36,7 +36,6 @@ int apply_set_login_rule(struct fsm *f, struct apply *a, const void *item, struc
     const struct item_set_login_rule *s = item;
     const struct fsm_login_rule *old = fsm_login_rule_find(f, s->name);
     struct record_login_rule rec;
-    size_t at;
     int r;
 
     (void) raw;
@@ -44,7 +43,7 @@ int apply_set_login_rule(struct fsm *f, struct apply *a, const void *item, struc
         res->code = old ? FSM_OK : FSM_NOT_FOUND;
         return old ? delete_rule(f, s->name) : 0;
     }
-    if (record_decode(&record_shape_login_rule, s->rule, &rec, &at) < 0 ||
+    if (record_decode(&record_shape_login_rule, s->rule, &rec, NULL) < 0 ||
         !logins_rule_ok(s->name, &rec)) {
         refuse(res, "the rule's name, claims, role, scope or lifetime is invalid");
         return 0;
@@ -145,11 +144,10 @@ int apply_start_session(struct fsm *f, struct apply *a, const void *item, struct
     const struct item_start_session *s = item;
     const char *problem = "the session is invalid";
     struct record_session rec;
-    size_t at;
     int r;
 
     (void) raw;
-    if (record_decode(&record_shape_session, s->session, &rec, &at) == 0)
+    if (record_decode(&record_shape_session, s->session, &rec, NULL) == 0)
         problem =
             rec.parent.len > 0 ? prepare_copy(f, a, &rec) : prepare_login(f, a, s->ttl_ms, &rec);
     if (!problem &&

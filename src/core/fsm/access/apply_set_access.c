@@ -19,10 +19,9 @@ static bool has_admin(const struct fsm *f, const struct fsm_token *but) {
 /* Returns true if @s creates an unscoped admin token without an expiry. */
 static bool makes_admin(const struct item_set_access *s) {
     struct record_token rec;
-    size_t at;
 
     return s->token.len > 0 && s->ttl_ms == 0 &&
-           record_decode(&record_shape_token, s->token, &rec, &at) == 0 &&
+           record_decode(&record_shape_token, s->token, &rec, NULL) == 0 &&
            rec.role == FSM_ROLE_ADMIN && rec.queues.len == 0 && rec.schedules.len == 0;
 }
 
@@ -37,8 +36,7 @@ static bool name_taken(const struct fsm *f, const struct apply *a, struct slice 
 static int make(struct fsm *f, const struct apply *a, const struct item_set_access *s,
                 struct fsm_result *res) {
     struct record_token rec;
-    size_t at = 0;
-    int r = record_decode(&record_shape_token, s->token, &rec, &at);
+    int r = record_decode(&record_shape_token, s->token, &rec, NULL);
 
     if (r < 0)
         return r;

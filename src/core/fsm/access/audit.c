@@ -130,7 +130,6 @@ static void of_retention(const union record_item *i, struct object *ret) {
 
 static void of_set_access(const union record_item *i, struct object *ret) {
     struct record_token token;
-    size_t at;
 
     /* Enabling authentication may also create the first token. Only the change of mode is
      * recorded. */
@@ -139,7 +138,7 @@ static void of_set_access(const union record_item *i, struct object *ret) {
         ret->detail = on_off(i->set_access.access == FSM_ACCESS_TOKENS);
     } else if (i->set_access.revoke.len > 0) {
         set_name(ret, "token", i->set_access.revoke);
-    } else if (record_decode(&record_shape_token, i->set_access.token, &token, &at) == 0) {
+    } else if (record_decode(&record_shape_token, i->set_access.token, &token, NULL) == 0) {
         set_name(ret, "token", token.name);
     }
 }
@@ -150,9 +149,8 @@ static void of_login_rule(const union record_item *i, struct object *ret) {
 
 static void of_start_session(const union record_item *i, struct object *ret) {
     struct record_session session;
-    size_t at;
 
-    if (record_decode(&record_shape_session, i->start_session.session, &session, &at) < 0)
+    if (record_decode(&record_shape_session, i->start_session.session, &session, NULL) < 0)
         return;
     set_name(ret, SESSION_KIND, session.id);
     ret->detail = text_cut(i->start_session.detail.len > 0 ? i->start_session.detail : session.rule,
@@ -445,7 +443,6 @@ int audit_command(struct fsm *f, const struct apply *a, const struct command_vie
     uint64_t job_seq = 0;
     uint64_t told = 0;
     struct slice raw;
-    size_t at = 0;
 
     if (a->caller.method.len == 0 || a->asked_before || !objects[v->kind])
         return 0;
@@ -460,7 +457,7 @@ int audit_command(struct fsm *f, const struct apply *a, const struct command_vie
             told += why[0] == refused[0];
             continue;
         }
-        if (record_decode(kind->item, raw, &item, &at) < 0)
+        if (record_decode(kind->item, raw, &item, NULL) < 0)
             return ERR_PROTO;
         refused = why;
         told = 1;

@@ -60,9 +60,8 @@ static void add_bits(struct list *l, const char *name, uint32_t mask, const char
 
 static void add_grant(struct list *l, struct slice encoded, int64_t ttl_ms) {
     struct record_token t;
-    size_t at;
 
-    if (record_decode(&record_shape_token, encoded, &t, &at) < 0)
+    if (record_decode(&record_shape_token, encoded, &t, NULL) < 0)
         return;
     add_bits(l, "role", 1U << t.role % 32, "viewer submitter operator admin worker");
     add(l, "queues", t.queues);
@@ -74,9 +73,8 @@ static void add_grant(struct list *l, struct slice encoded, int64_t ttl_ms) {
 
 static void add_rule(struct list *l, struct slice encoded) {
     struct record_login_rule rule;
-    size_t at;
 
-    if (record_decode(&record_shape_login_rule, encoded, &rule, &at) < 0)
+    if (record_decode(&record_shape_login_rule, encoded, &rule, NULL) < 0)
         return;
     add_grant(l, rule.grant, rule.ttl_ms);
     add(l, "no_tokens", slice_of_text(rule.no_tokens ? "true" : ""));

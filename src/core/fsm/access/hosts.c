@@ -81,10 +81,9 @@ int hosts_load(struct fsm *f, struct slice key, struct slice value) {
     const struct slice id = record_key_name(key);
     struct record_host rec;
     struct fsm_host *h;
-    size_t offset;
     char *at;
 
-    if (record_decode(&record_shape_host, value, &rec, &offset) < 0 || !is_well_formed(id, &rec))
+    if (record_decode(&record_shape_host, value, &rec, NULL) < 0 || !is_well_formed(id, &rec))
         return ERR_CORRUPT;
     h = calloc(1, sizeof(*h) + id.len + rec.queues.len + 2);
     if (!h)
@@ -108,9 +107,8 @@ int hosts_load(struct fsm *f, struct slice key, struct slice value) {
 bool hosts_match(const struct fsm *f, struct slice key, struct slice value) {
     const struct fsm_host *h = fsm_host_find(f, record_key_name(key));
     struct record_host rec;
-    size_t at;
 
-    return h && record_decode(&record_shape_host, value, &rec, &at) == 0 && rec.index == h->index;
+    return h && record_decode(&record_shape_host, value, &rec, NULL) == 0 && rec.index == h->index;
 }
 
 void hosts_free_all(struct fsm *f) {

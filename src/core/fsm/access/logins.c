@@ -79,9 +79,8 @@ static int delete_record(struct fsm *f, uint8_t kind, struct slice name) {
 static bool read_grant(struct slice name, const struct record_login_rule *rec,
                        struct record_token *ret) {
     static const uint8_t no_secret[FSM_TOKEN_SECRET_BYTES];
-    size_t at;
 
-    if (record_decode(&record_shape_token, rec->grant, ret, &at) < 0)
+    if (record_decode(&record_shape_token, rec->grant, ret, NULL) < 0)
         return false;
     ret->id = slice_of_text("rule");
     ret->name = name;
@@ -277,19 +276,15 @@ static struct slice name_in(struct slice key) {
 }
 
 static bool decode_rule(struct slice key, struct slice value, struct record_login_rule *ret) {
-    size_t at;
-
     return key.len > 2 && key.data[1] == LOGINS_RULE &&
-           record_decode(&record_shape_login_rule, value, ret, &at) == 0 &&
+           record_decode(&record_shape_login_rule, value, ret, NULL) == 0 &&
            logins_rule_ok(name_in(key), ret);
 }
 
 static bool decode_session(const struct fsm *f, struct slice key, struct slice value,
                            struct record_session *ret) {
-    size_t at;
-
     return key.len > 2 && key.data[1] == LOGINS_SESSION &&
-           record_decode(&record_shape_session, value, ret, &at) == 0 &&
+           record_decode(&record_shape_session, value, ret, NULL) == 0 &&
            logins_session_ok(f, ret) && slice_equal(ret->id, name_in(key));
 }
 

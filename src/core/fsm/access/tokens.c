@@ -190,11 +190,10 @@ int tokens_put(struct fsm *f, const struct record_token *rec) {
 int tokens_read(struct fsm *f, struct slice id, struct record_token *ret) {
     uint8_t key[RECORD_KEY_BYTES_MAX];
     struct slice value;
-    size_t at = 0;
     int r = store_read(f, record_name_key(TOKENS_KEY, id, key), &value);
 
     if (r == 0)
-        r = record_decode(&record_shape_token, value, ret, &at);
+        r = record_decode(&record_shape_token, value, ret, NULL);
     return r > 0 ? ERR_CORRUPT : r;
 }
 
@@ -207,9 +206,7 @@ int tokens_set_access(struct fsm *f, enum fsm_access access) {
 }
 
 static bool decode(struct slice id, struct slice value, struct record_token *ret) {
-    size_t at;
-
-    return record_decode(&record_shape_token, value, ret, &at) == 0 && tokens_record_ok(ret) &&
+    return record_decode(&record_shape_token, value, ret, NULL) == 0 && tokens_record_ok(ret) &&
            ret->id.len == id.len && memcmp(ret->id.data, id.data, id.len) == 0;
 }
 
@@ -217,11 +214,10 @@ int tokens_load(struct fsm *f, struct slice key, struct slice value) {
     const struct slice id = record_key_name(key);
     struct record_access access;
     struct record_token rec;
-    size_t at;
 
     if (id.len > 0)
         return decode(id, value, &rec) ? remember(f, &rec) : ERR_CORRUPT;
-    if (record_decode(&record_shape_access, value, &access, &at) < 0 ||
+    if (record_decode(&record_shape_access, value, &access, NULL) < 0 ||
         (access.access != FSM_ACCESS_OPEN && access.access != FSM_ACCESS_TOKENS))
         return ERR_CORRUPT;
     f->tokens.access = (enum fsm_access) access.access;
@@ -237,10 +233,9 @@ bool tokens_match(const struct fsm *f, struct slice key, struct slice value) {
     const struct fsm_token *t = fsm_token_find(f, id);
     struct record_access access;
     struct record_token rec;
-    size_t at;
 
     if (id.len == 0)
-        return record_decode(&record_shape_access, value, &access, &at) == 0 &&
+        return record_decode(&record_shape_access, value, &access, NULL) == 0 &&
                access.access == (uint32_t) f->tokens.access;
     return t && decode(id, value, &rec) && same(t->name, rec.name) &&
            (uint32_t) t->role == rec.role && t->rights == rec.rights && t->kinds == rec.kinds &&

@@ -146,18 +146,16 @@ void calendars_free_all(struct fsm *f) {
 int calendars_load(struct fsm *f, struct slice key, struct slice value) {
     const struct slice name = record_key_name(key);
     struct record_calendar rec;
-    size_t at;
 
-    return record_decode(&record_shape_calendar, value, &rec, &at) < 0 ? ERR_CORRUPT
-                                                                       : remember(f, name, &rec);
+    return record_decode(&record_shape_calendar, value, &rec, NULL) < 0 ? ERR_CORRUPT
+                                                                        : remember(f, name, &rec);
 }
 
 bool calendars_match(const struct fsm *f, struct slice key, struct slice value) {
     const struct slice name = record_key_name(key);
     const struct calendar *c = calendars_find(&f->calendars, name);
     struct record_calendar rec;
-    size_t at;
-    bool same = c && record_decode(&record_shape_calendar, value, &rec, &at) == 0 &&
+    bool same = c && record_decode(&record_shape_calendar, value, &rec, NULL) == 0 &&
                 c->weekdays == rec.weekdays && c->updated_at_ms == rec.updated_at_ms &&
                 c->days_count == rec.days.len / 4;
 
@@ -177,9 +175,8 @@ static int put(struct fsm *f, struct apply *a, const struct item_set_calendar *s
                                   .updated_at_ms = a->now_ms,
                                   .updated_by = text_cut(a->who, FSM_AUDIT_NAME_BYTES_MAX)};
     struct record_calendar old = {0};
-    size_t at;
     const bool same_days =
-        e->exists && record_decode(&record_shape_calendar, overlay_value(e), &old, &at) == 0 &&
+        e->exists && record_decode(&record_shape_calendar, overlay_value(e), &old, NULL) == 0 &&
         old.weekdays == rec.weekdays && slice_equal(old.days, rec.days) &&
         slice_equal(old.labels, rec.labels);
     int r;
@@ -233,12 +230,11 @@ static int set_edit_time(struct fsm *f, struct calendar *c, int64_t now_ms) {
     uint8_t key[RECORD_KEY_BYTES_MAX];
     struct record_calendar rec;
     struct overlay_entry *e;
-    size_t at;
     int r = store_open(f, record_name_key(CALENDARS_KEY, slice_of_text(c->name), key), &e);
 
     if (r < 0)
         return r;
-    if (!e->exists || record_decode(&record_shape_calendar, overlay_value(e), &rec, &at) < 0)
+    if (!e->exists || record_decode(&record_shape_calendar, overlay_value(e), &rec, NULL) < 0)
         return ERR_CORRUPT;
     rec.updated_at_ms = c->updated_at_ms = now_ms;
     r = record_encode(&record_shape_calendar, &rec, &f->encode);

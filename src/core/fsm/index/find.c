@@ -234,7 +234,6 @@ static bool step_to(struct search *s, uint64_t seq, bool is_near) {
 static int read_job(struct search *s, uint64_t seq, struct arena *arena, struct record_job *ret) {
     const uint64_t gap = s->ascending ? seq - s->last_seq : s->last_seq - seq;
     const bool is_near = s->is_positioned && gap <= STEPS_MAX;
-    size_t at;
     int r = 0;
 
     s->run = gap <= STEPS_MAX ? s->run + 1 : 0;
@@ -249,7 +248,7 @@ static int read_job(struct search *s, uint64_t seq, struct arena *arena, struct 
     if ((r = store_seen(s->f, s->records->ops->status(s->records))) < 0)
         return r;
     if (s->is_positioned &&
-        record_decode(&record_shape_job, s->records->ops->value(s->records), ret, &at) == 0 &&
+        record_decode(&record_shape_job, s->records->ops->value(s->records), ret, NULL) == 0 &&
         ret->input_bytes == 0)
         return 0;
     return fsm_read_job_flat(s->f, seq, arena, ret);
@@ -424,7 +423,6 @@ static int bisect(struct kv_iter *it, int64_t ms, uint64_t first, uint64_t last,
         uint64_t middle = first + (last - first) / 2, seq;
         struct record_job rec;
         struct slice key;
-        size_t at;
 
         it->ops->seek(it, record_job_key(middle, key_bytes));
         if (it->ops->status(it) < 0)
@@ -435,7 +433,7 @@ static int bisect(struct kv_iter *it, int64_t ms, uint64_t first, uint64_t last,
             continue;
         }
         seq = get_be64(key.data + 1);
-        if (record_decode(&record_shape_job, it->ops->value(it), &rec, &at) < 0)
+        if (record_decode(&record_shape_job, it->ops->value(it), &rec, NULL) < 0)
             return ERR_CORRUPT;
         if (rec.created_at_ms < ms)
             first = seq + 1;

@@ -113,12 +113,11 @@ void index_terms(struct slice record, struct index_terms *ret) {
     struct record_job rec;
     struct slice task;
     uint8_t state, waiting;
-    size_t at;
 
     ret->count = 0;
     ret->unfinished = false;
     ret->failure = (struct fsm_failure){0};
-    if (record_decode(&record_shape_job, record, &rec, &at) < 0)
+    if (record_decode(&record_shape_job, record, &rec, NULL) < 0)
         return;
     ret->unfinished = index_is_unfinished(&rec);
     state = (uint8_t) rec.state;

@@ -35,11 +35,10 @@ static int close_piece(struct unfinished_builder *b) {
 int unfinished_take(struct unfinished_builder *b, struct slice key, struct slice value) {
     struct record_job rec;
     uint64_t seq;
-    size_t at;
     int r = 0;
 
     if (key.len != RECORD_JOB_KEY_BYTES || key.data[0] != 'j' ||
-        record_decode(&record_shape_job, value, &rec, &at) < 0 || !index_is_unfinished(&rec))
+        record_decode(&record_shape_job, value, &rec, NULL) < 0 || !index_is_unfinished(&rec))
         return 0;
     seq = get_be64(key.data + 1);
     if (seq / FIND_SET_JOBS != b->piece)

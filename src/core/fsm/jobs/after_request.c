@@ -176,12 +176,11 @@ int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t depende
     struct record_job_spec head;
     struct wire_reader fields = wire_reader_of(spec);
     struct wire_field field;
-    size_t at;
     int r;
 
     ret->count = 0;
     /* Specs come from validated requests. Treat an undecodable one as having no dependencies. */
-    if (f->feature_level < 2 || record_decode(&record_shape_job_spec, spec, &head, &at) < 0 ||
+    if (f->feature_level < 2 || record_decode(&record_shape_job_spec, spec, &head, NULL) < 0 ||
         head.after.len + head.after_run.len == 0)
         return 0;
     *ret = (struct after_request){.when = head.when, .dependents = dependents};

@@ -33,12 +33,11 @@ struct weighed_job {
 
 /* Returns 0, STORE_NOT_FOUND or a negative error. */
 static int weigh(struct fsm *f, struct apply *a, uint64_t seq, struct weighed_job *ret) {
-    size_t at;
     int r = store_weigh(f, record_job_key(seq, ret->key), &ret->value, &ret->digest);
 
     if (r != 0)
         return r;
-    if (record_decode(&record_shape_job, ret->value, &ret->rec, &at) < 0 ||
+    if (record_decode(&record_shape_job, ret->value, &ret->rec, NULL) < 0 ||
         !job_state_is_terminal((Chronos__V1__JobState) ret->rec.state)) {
         errtext_set(a->err, "record of job %" PRIu64 ": malformed, or the job has not finished",
                     seq);

@@ -26,7 +26,7 @@ struct kept {
 
 static int read_list(struct slice earlier, struct kept *ret) {
     struct wire_reader r = wire_reader_of(earlier);
-    size_t refusals = 0, at = 0;
+    size_t refusals = 0;
     struct wire_field f;
     int res;
 
@@ -39,7 +39,7 @@ static int read_list(struct slice earlier, struct kept *ret) {
         if (f.type != WIRE_LEN || ret->count == FSM_EARLIER_MAX)
             return ERR_CORRUPT;
         x = &ret->items[ret->count].rec;
-        if (record_decode(&record_shape_attempt, f.bytes, x, &at) < 0)
+        if (record_decode(&record_shape_attempt, f.bytes, x, NULL) < 0)
             return ERR_CORRUPT;
         refusals += x->end == REFUSED;
         ret->items[ret->count++].bytes = f.bytes;

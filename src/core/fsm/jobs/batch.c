@@ -26,17 +26,15 @@
 
 struct record_batch fsm_batch_of(const struct record_job *rec) {
     struct record_batch b;
-    size_t at;
 
-    return record_decode(&record_shape_batch, rec->batch, &b, &at) == 0 ? b
-                                                                        : (struct record_batch){0};
+    return record_decode(&record_shape_batch, rec->batch, &b, NULL) == 0 ? b
+                                                                         : (struct record_batch){0};
 }
 
 struct record_attempt fsm_member_error(const struct record_job *rec) {
     struct record_attempt x;
-    size_t at;
 
-    return record_decode(&record_shape_attempt, rec->member_error, &x, &at) == 0
+    return record_decode(&record_shape_attempt, rec->member_error, &x, NULL) == 0
                ? x
                : (struct record_attempt){0};
 }

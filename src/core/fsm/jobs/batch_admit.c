@@ -18,11 +18,10 @@ static int create_batch(struct fsm *f, struct apply *a, struct admission *x, str
     uint8_t encoded[BATCH_RECORD_BYTES_MAX];
     struct record_batch_spec own;
     struct record_job_spec spec;
-    size_t at;
     int r;
 
-    if (record_decode(&record_shape_job_spec, x->job.spec, &spec, &at) < 0 ||
-        record_decode(&record_shape_batch_spec, spec.batch, &own, &at) < 0 ||
+    if (record_decode(&record_shape_job_spec, x->job.spec, &spec, NULL) < 0 ||
+        record_decode(&record_shape_batch_spec, spec.batch, &own, NULL) < 0 ||
         own.close_timeout_ms <= 0 || own.close_timeout_ms > SCHEMA_BATCH_CLOSE_TIMEOUT_MS_MAX)
         own.close_timeout_ms = SCHEMA_BATCH_CLOSE_TIMEOUT_MS_DEFAULT;
     b.close_by_ms = due_in(f, a, own.close_timeout_ms);
@@ -139,11 +138,10 @@ static int add_member(struct fsm *f, struct apply *a, struct admission *x,
 int batch_admit(struct fsm *f, struct apply *a, struct admission *x, struct fsm_result *res) {
     const struct slice encoded = x->job.spec;
     struct record_job_spec spec;
-    size_t at;
 
     if (f->feature_level < FSM_BATCH_LEVEL ||
         wire_bytes_below(encoded, FIELD_JOB_SPEC_BATCH) == encoded.len ||
-        record_decode(&record_shape_job_spec, encoded, &spec, &at) < 0 ||
+        record_decode(&record_shape_job_spec, encoded, &spec, NULL) < 0 ||
         (!spec.batch.data && spec.in_batch.len == 0))
         return replace_admit(f, a, x, res);
     if (x->on_each || spec.unique.data || spec.after.len + spec.after_run.len > 0 ||

@@ -119,7 +119,7 @@ int batch_find_user(struct fsm *f, uint64_t seq, const struct record_job *rec) {
     uint8_t key[RECORD_JOB_KEY_BYTES], field[JOB_ID_BYTES_MAX + 2];
     char id[JOB_ID_BYTES_MAX];
     struct slice value;
-    size_t len, offset;
+    size_t len;
 
     if (rec->state == (int32_t) S_COMPLETED && rec->needed_by > 0)
         return store_read(f, record_job_key(rec->needed_by, key), &value);
@@ -131,7 +131,7 @@ int batch_find_user(struct fsm *f, uint64_t seq, const struct record_job *rec) {
         int r = store_read(f, record_job_key(get_be64(rec->after_batches.data + at), key), &value);
         struct record_job batch = {0};
 
-        if (r < 0 || (r == 0 && record_decode(&record_shape_job, value, &batch, &offset) < 0))
+        if (r < 0 || (r == 0 && record_decode(&record_shape_job, value, &batch, NULL) < 0))
             return r < 0 ? r : ERR_CORRUPT;
         value = fsm_batch_of(&batch).cancelled_dependents;
         if (value.len > 0 && memmem(value.data, value.len, field, len))

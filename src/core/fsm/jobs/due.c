@@ -160,7 +160,6 @@ static bool is_retry_of_entry(const struct fsm *f, const struct record_job *rec)
 void due_enter(const struct fsm *f, const struct apply *a, struct record_job *rec,
                Chronos__V1__JobState from) {
     struct record_job_spec t;
-    size_t at;
 
     if (rec->batch.len > 0) { /* the timers in the spec of a step are those of its members */
         rec->batch_due_ms = batch_due_ms(f, a, rec);
@@ -174,7 +173,7 @@ void due_enter(const struct fsm *f, const struct apply *a, struct record_job *re
     }
     /* Specs come from validated requests. Treat an undecodable one as having no timers. */
     if (f->feature_level < 2 ||
-        record_decode(&record_shape_job_spec, record_job_options(rec), &t, &at) < 0)
+        record_decode(&record_shape_job_spec, record_job_options(rec), &t, NULL) < 0)
         return;
     if (from == S_NONE)
         begin(f, a, &t, rec);

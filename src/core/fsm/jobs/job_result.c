@@ -37,11 +37,10 @@ int fsm_job_result(const struct record_job *rec, struct arena *arena, struct sli
                    struct errtext *ret_why) {
     struct record_job_spec spec;
     struct record_http http;
-    size_t at;
 
     *ret = rec->result.len > 0 ? rec->result : slice_of_text("null");
-    if (rec->batch.len > 0 || record_decode(&record_shape_job_spec, rec->spec, &spec, &at) < 0 ||
-        !spec.http.data || record_decode(&record_shape_http, spec.http, &http, &at) < 0)
+    if (rec->batch.len > 0 || record_decode(&record_shape_job_spec, rec->spec, &spec, NULL) < 0 ||
+        !spec.http.data || record_decode(&record_shape_http, spec.http, &http, NULL) < 0)
         return 0;
     if (http.no_result) {
         *ret = slice_of_text("null");

@@ -324,7 +324,6 @@ static int corrupt(struct apply *a, uint64_t seq, const char *what) {
 int jobs_load(struct fsm *f, struct apply *a, const struct fsm_job *j, struct record_job *ret,
               struct overlay_entry **ret_entry) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
-    size_t at = 0;
     int r;
 
     ASSERT(j && j->seq > 0);
@@ -335,7 +334,7 @@ int jobs_load(struct fsm *f, struct apply *a, const struct fsm_job *j, struct re
         return r;
     if (!(*ret_entry)->exists)
         return corrupt(a, j->seq, "missing from the store");
-    if (record_decode(&record_shape_job, overlay_value(*ret_entry), ret, &at) < 0)
+    if (record_decode(&record_shape_job, overlay_value(*ret_entry), ret, NULL) < 0)
         return corrupt(a, j->seq, "malformed");
     if ((Chronos__V1__JobState) ret->state != j->state ||
         ret->cancel_requested != j->cancel_requested)
@@ -346,7 +345,6 @@ int jobs_load(struct fsm *f, struct apply *a, const struct fsm_job *j, struct re
 int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_job *ret) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
     struct slice bytes;
-    size_t at = 0;
     int r;
 
     ASSERT(!seqmap_get(&f->jobs, seq));
@@ -355,7 +353,7 @@ int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_
     r = store_read(f, record_job_key(seq, key), &bytes);
     if (r != 0)
         return r;
-    if (record_decode(&record_shape_job, bytes, ret, &at) < 0)
+    if (record_decode(&record_shape_job, bytes, ret, NULL) < 0)
         return corrupt(a, seq, "malformed");
     if (!job_state_is_terminal((Chronos__V1__JobState) ret->state))
         return corrupt(a, seq, "is unfinished in the store but missing from memory");
@@ -384,7 +382,6 @@ int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *re
 int jobs_open_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_job *ret,
                     struct overlay_entry **ret_entry) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
-    size_t at = 0;
     int r = store_open(f, record_job_key(seq, key), ret_entry);
 
     *ret = (struct record_job){0};
@@ -392,7 +389,7 @@ int jobs_open_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_
         return r;
     if (!(*ret_entry)->exists)
         return corrupt(a, seq, "missing from the store");
-    return record_decode(&record_shape_job, overlay_value(*ret_entry), ret, &at) < 0
+    return record_decode(&record_shape_job, overlay_value(*ret_entry), ret, NULL) < 0
                ? corrupt(a, seq, "malformed")
                : 0;
 }

@@ -39,10 +39,9 @@ static int cancel_replaced(struct fsm *f, struct apply *a, struct fsm_job *j, ui
 /* A different timeout starts now. A shorter one could otherwise have expired before the submit. */
 static void inherit_deadlines(const struct record_job *old, struct record_job *rec) {
     struct record_job_spec before, now;
-    size_t at;
 
-    if (record_decode(&record_shape_job_spec, record_job_options(old), &before, &at) < 0 ||
-        record_decode(&record_shape_job_spec, record_job_options(rec), &now, &at) < 0)
+    if (record_decode(&record_shape_job_spec, record_job_options(old), &before, NULL) < 0 ||
+        record_decode(&record_shape_job_spec, record_job_options(rec), &now, NULL) < 0)
         return;
     if (now.queue_timeout_ms == before.queue_timeout_ms)
         rec->queue_until_ms = old->queue_until_ms;
@@ -123,11 +122,10 @@ const struct fsm_job *fsm_debounced_job(struct fsm *f, uint64_t seq) {
     struct record_job_spec spec;
     const struct fsm_job *j;
     struct record_job rec;
-    size_t at;
 
     arena_init(&arena, FSM_RECORD_BYTES_MAX);
     if (fsm_read_job_flat(f, seq, &arena, &rec) != 0 || rec.replaces == 0 ||
-        record_decode(&record_shape_job_spec, rec.spec, &spec, &at) < 0 || spec.delay_ms <= 0 ||
+        record_decode(&record_shape_job_spec, rec.spec, &spec, NULL) < 0 || spec.delay_ms <= 0 ||
         f->last_now_ms - f->clock_steps_ms - rec.first_submit_ms < spec.delay_ms)
         return NULL;
     j = unique_newest(f, &rec);

@@ -42,12 +42,11 @@ static int look_at(struct fsm *f, uint64_t seq, struct slice value, struct look 
     int64_t steady = k->now_ms - f->clock_steps_ms, stay = retention_shortest_stay_ms(f), old_ms;
     struct fsm_removable due = FSM_REMOVABLE_NEVER;
     struct record_job rec;
-    size_t at;
     int r = 0;
 
     if (seq < k->removed_end)
         return 0;
-    if (record_decode(&record_shape_job, value, &rec, &at) < 0)
+    if (record_decode(&record_shape_job, value, &rec, NULL) < 0)
         return ERR_CORRUPT;
     old_ms = retention_later(rec.created_at_ms - rec.created_steps_ms, stay);
     if (stay > 0 && old_ms > steady && k->excess.jobs == 0 && k->excess.bytes == 0) {

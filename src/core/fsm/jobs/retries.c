@@ -22,10 +22,9 @@
 /* Reads the retry policy from @spec and applies its defaults. Returns false if there is none. */
 static bool policy_of(struct slice spec, struct record_retry *ret) {
     struct record_job_spec t;
-    size_t at;
 
-    if (record_decode(&record_shape_job_spec, spec, &t, &at) < 0 || !t.retry.data ||
-        record_decode(&record_shape_retry, t.retry, ret, &at) < 0)
+    if (record_decode(&record_shape_job_spec, spec, &t, NULL) < 0 || !t.retry.data ||
+        record_decode(&record_shape_retry, t.retry, ret, NULL) < 0)
         return false;
     ret->times = ret->times ? ret->times : SCHEMA_RETRY_TIMES_DEFAULT;
     ret->delay_ms = ret->delay_ms ? ret->delay_ms : SCHEMA_RETRY_DELAY_MS_DEFAULT;

@@ -22,11 +22,10 @@
 /* Returns false if @spec has no unique key. */
 static bool unique_of(struct slice spec, struct record_unique *ret) {
     struct record_job_spec s;
-    size_t at;
 
     /* Specs come from validated requests. Treat an undecodable one as having no unique key. */
-    if (record_decode(&record_shape_job_spec, spec, &s, &at) < 0 || s.unique.len == 0 ||
-        record_decode(&record_shape_unique, s.unique, ret, &at) < 0)
+    if (record_decode(&record_shape_job_spec, spec, &s, NULL) < 0 || s.unique.len == 0 ||
+        record_decode(&record_shape_unique, s.unique, ret, NULL) < 0)
         return false;
     ret->key = text_cut(ret->key, FSM_UNIQUE_KEY_BYTES_MAX);
     return ret->key.len > 0;
@@ -183,9 +182,8 @@ static void refresh_blocker(struct order_node *n) {
 static int64_t due_ms_of(const struct record_job *rec) {
     const int64_t submit_ms = record_job_first_submit_ms(rec);
     struct record_job_spec s;
-    size_t at;
 
-    if (record_decode(&record_shape_job_spec, record_job_options(rec), &s, &at) < 0)
+    if (record_decode(&record_shape_job_spec, record_job_options(rec), &s, NULL) < 0)
         return submit_ms;
     if (s.run_at_ms > rec->created_at_ms)
         return retention_later(submit_ms, s.run_at_ms - rec->created_at_ms);

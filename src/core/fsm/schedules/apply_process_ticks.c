@@ -9,13 +9,12 @@
  * so malformed ones are an error. */
 static int next_tick(struct wire_reader *r, struct item_tick *ret) {
     struct wire_field field;
-    size_t at;
     int res;
 
     while ((res = wire_next(r, &field)) == 0) {
         if (field.number != FIELD_SCHEDULE_TICKS_TICKS || field.type != WIRE_LEN)
             continue;
-        res = record_decode(&record_shape_item_tick, field.bytes, ret, &at);
+        res = record_decode(&record_shape_item_tick, field.bytes, ret, NULL);
         if (res < 0)
             return res;
         if (ret->last_tick_s == 0)

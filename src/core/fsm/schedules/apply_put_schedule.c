@@ -198,10 +198,9 @@ static int replace(struct fsm *f, struct apply *a, const struct item_put_schedul
     struct record_schedule *rec = &f->work->rec;
     struct item_handover h = {0};
     struct follow_wants after;
-    size_t at = 0;
     int r;
 
-    r = record_decode(&record_shape_handover, s->handover, &h, &at);
+    r = record_decode(&record_shape_handover, s->handover, &h, NULL);
     if (r == 0)
         r = schedule_load(f, a, view);
     if (r < 0)

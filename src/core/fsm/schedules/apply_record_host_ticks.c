@@ -238,8 +238,7 @@ int apply_record_host_ticks(struct fsm *f, struct apply *a, const void *item, st
     struct fsm_worker *w = workers_find(f, s->worker_id);
     struct item_update result;
     struct fsm_job *j;
-    size_t at;
-    int r = record_decode(&record_shape_update, s->result, &result, &at);
+    int r = record_decode(&record_shape_update, s->result, &result, NULL);
 
     (void) raw;
     if (r < 0)

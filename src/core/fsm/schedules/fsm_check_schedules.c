@@ -7,8 +7,7 @@
 
 static void check_line(const struct fsm *f, struct slice key, struct slice value) {
     struct record_tick rec;
-    size_t at;
-    int r = record_decode(&record_shape_tick, value, &rec, &at);
+    int r = record_decode(&record_shape_tick, value, &rec, NULL);
 
     ASSERT(r == 0);
     ASSERT(key.len == RECORD_TICK_KEY_BYTES);
@@ -27,7 +26,6 @@ void schedules_check_record(const struct fsm *f, struct schedules_recount *c, st
                             struct slice value) {
     struct record_schedule rec;
     struct record_name name;
-    size_t at;
     int r;
 
     if (key.data[0] == 't') {
@@ -38,12 +36,12 @@ void schedules_check_record(const struct fsm *f, struct schedules_recount *c, st
         ASSERT(u64map_get(&f->schedules, get_be64(key.data + 1)));
     } else if (key.data[0] == 'i') {
         c->names++;
-        r = record_decode(&record_shape_name, value, &name, &at);
+        r = record_decode(&record_shape_name, value, &name, NULL);
         ASSERT(r == 0);
         ASSERT(u64map_get(&f->schedules, name.seq));
     } else {
         c->schedules++;
-        r = record_decode(&record_shape_schedule, value, &rec, &at);
+        r = record_decode(&record_shape_schedule, value, &rec, NULL);
         ASSERT(r == 0);
         ASSERT(u64map_get(&f->schedules, rec.seq));
         ASSERT(rec.seq <= f->last_schedule_seq);
@@ -87,11 +85,10 @@ static void check_run(struct fsm *f, const struct record_schedule *s, uint64_t j
     uint8_t key[RECORD_JOB_KEY_BYTES];
     struct record_job rec;
     struct slice value;
-    size_t at;
     int r = store_read(f, record_job_key(job_seq, key), &value);
 
     ASSERT(r == 0);
-    r = record_decode(&record_shape_job, value, &rec, &at);
+    r = record_decode(&record_shape_job, value, &rec, NULL);
     ASSERT(r == 0);
     ASSERT(open_run_of(&rec) == s->seq);
     ASSERT(rec.schedule_generation <= s->generation);
@@ -142,7 +139,6 @@ static void check_schedule(struct fsm *f, const struct fsm_schedule *s, struct s
     struct fsm_schedule *found = NULL;
     struct record_schedule rec;
     struct slice value;
-    size_t at;
     void *copy;
     bool ok;
     int r = store_read(f, record_schedule_key(s->seq, key), &value);
@@ -151,7 +147,7 @@ static void check_schedule(struct fsm *f, const struct fsm_schedule *s, struct s
     copy = arena_memdup(arena, value.data, value.len);
     ASSERT(copy);
     value = slice_of(copy, value.len);
-    r = record_decode(&record_shape_schedule, value, &rec, &at);
+    r = record_decode(&record_shape_schedule, value, &rec, NULL);
     ASSERT(r == 0);
     ok = schedule_read_lists(w, rec.open_runs, value, &r);
     ASSERT(ok);

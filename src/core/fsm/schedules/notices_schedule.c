@@ -25,14 +25,13 @@
 static int tell_job(struct fsm *f, struct apply *a, struct record_notice *x) {
     struct record_job_spec named = {0};
     struct record_job rec;
-    size_t at;
     int r = jobs_read_ended(f, a, x->job_seq, &rec);
 
     if (r != 0)
         return r == STORE_NOT_FOUND ? 0 : r;
     if (rec.step.len > 0 && x->state == (int32_t) S_COMPLETED)
         return 0; /* no single step describes a completed run */
-    if (record_decode(&record_shape_job_spec, rec.spec, &named, &at) < 0)
+    if (record_decode(&record_shape_job_spec, rec.spec, &named, NULL) < 0)
         named = (struct record_job_spec){0};
     x->attempt = rec.attempt;
     x->message = rec.failure_message;
@@ -241,13 +240,12 @@ static int read_owner(struct fsm *f, struct apply *a, const struct rules *rules,
     struct record_job job = {.queue = x->queue};
     uint8_t key[RECORD_JOB_KEY_BYTES];
     struct slice value;
-    size_t at;
     int r =
         x->job_seq > 0 ? store_read(f, record_job_key(x->job_seq, key), &value) : STORE_NOT_FOUND;
 
     if (r < 0)
         return r;
-    if (r == 0 && record_decode(&record_shape_job, value, &job, &at) < 0)
+    if (r == 0 && record_decode(&record_shape_job, value, &job, NULL) < 0)
         return ERR_CORRUPT;
     if (r != 0 && x->job_seq > 0 && rules->count > 1) { /* the removed step's queue is unknown */
         *ret = (struct notify_rule){.to = {slice_of_text("none")}, .to_count = 1};

@@ -44,14 +44,13 @@ static int open_line(struct fsm *f, struct apply *a, uint64_t ordinal, struct re
                      struct overlay_entry **ret_entry) {
     uint8_t key[RECORD_TICK_KEY_BYTES];
     uint64_t seq = f->work->rec.seq;
-    size_t at = 0;
     int r;
 
     r = store_open(f, record_tick_key(seq, ordinal, key), ret_entry);
     if (r < 0)
         return r;
     if ((*ret_entry)->exists &&
-        record_decode(&record_shape_tick, overlay_value(*ret_entry), ret, &at) == 0)
+        record_decode(&record_shape_tick, overlay_value(*ret_entry), ret, NULL) == 0)
         return 0;
     return corrupt(a, seq, ordinal, (*ret_entry)->exists ? "malformed" : "missing from the store");
 }
@@ -343,12 +342,11 @@ int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s
         uint8_t key[RECORD_TICK_KEY_BYTES];
         struct record_tick line;
         struct slice value;
-        size_t at;
         int r = store_read(f, record_tick_key(s->seq, i - 1, key), &value);
 
         if (r < 0)
             return r;
-        if (r > 0 || record_decode(&record_shape_tick, value, &line, &at) < 0)
+        if (r > 0 || record_decode(&record_shape_tick, value, &line, NULL) < 0)
             return corrupt(a, s->seq, i - 1, r > 0 ? "missing from the store" : "malformed");
         if (tick_s < line.tick_s || tick_s > line.last_tick_s || line.trigger != trigger ||
             line.reason == (int32_t) REASON(WITHDRAWN) || (found == 0 && !line.fired))

@@ -142,13 +142,12 @@ int follow_name(struct fsm *f, struct apply *a, uint64_t seq, struct slice *ret)
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
     struct record_schedule rec;
     struct slice value;
-    size_t at = 0;
     void *copy;
     int r = store_read(f, record_schedule_key(seq, key), &value);
 
     if (r < 0)
         return r;
-    if (r == STORE_NOT_FOUND || record_decode(&record_shape_schedule, value, &rec, &at) < 0) {
+    if (r == STORE_NOT_FOUND || record_decode(&record_shape_schedule, value, &rec, NULL) < 0) {
         errtext_set(a->err, "record of an upstream schedule: missing or malformed");
         return ERR_CORRUPT;
     }

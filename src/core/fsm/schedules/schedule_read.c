@@ -107,10 +107,9 @@ static int visit_name(struct fsm *f, struct slice value, struct arena *arena, ea
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
     struct record_name name;
     struct slice record;
-    size_t at;
     int r;
 
-    if (record_decode(&record_shape_name, value, &name, &at) < 0)
+    if (record_decode(&record_shape_name, value, &name, NULL) < 0)
         return ERR_CORRUPT;
     r = store_read(f, record_schedule_key(name.seq, key), &record);
     if (r != 0)

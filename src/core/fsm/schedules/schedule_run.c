@@ -388,11 +388,10 @@ static int skip_stopped_entry(struct fsm *f, struct apply *a, int64_t tick_s, in
     const struct fsm_queue *q;
     struct record_job_spec job;
     char queue[FSM_QUEUE_BYTES_MAX + 1];
-    size_t at;
     int r;
 
     if (f->feature_level < FSM_STOPS_LEVEL || cause == (int32_t) REASON(BOOT) ||
-        !jobs_is_entry(rec->job) || record_decode(&record_shape_job_spec, rec->job, &job, &at) < 0)
+        !jobs_is_entry(rec->job) || record_decode(&record_shape_job_spec, rec->job, &job, NULL) < 0)
         return 0;
     (void) snprintf(queue, sizeof(queue), "%.*s", (int) rec->queue.len,
                     (const char *) rec->queue.data);

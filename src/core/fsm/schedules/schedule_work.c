@@ -46,7 +46,6 @@ bool schedule_read_lists(struct schedule_work *w, struct slice open_runs, struct
     struct record_buffered b;
     struct wire_field field;
     uint64_t seq;
-    size_t at;
     int r;
 
     *ret_r = 0;
@@ -63,7 +62,7 @@ bool schedule_read_lists(struct schedule_work *w, struct slice open_runs, struct
         if (field.number != FIELD_SCHEDULE_RECORD_BUFFERED || field.type != WIRE_LEN)
             continue;
         if (w->waits_count == FSM_SCHEDULE_BUFFERED_MAX ||
-            record_decode(&record_shape_buffered, field.bytes, &b, &at) < 0)
+            record_decode(&record_shape_buffered, field.bytes, &b, NULL) < 0)
             return false;
         *ret_r = schedule_add_wait(w, (struct schedule_wait){.tick_s = b.tick_s,
                                                              .trigger = b.trigger,
@@ -110,7 +109,6 @@ static void end_pause(const struct fsm *f, struct record_schedule *rec, int64_t 
 int schedule_load(struct fsm *f, struct apply *a, struct fsm_schedule *s) {
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
     struct schedule_work *w = f->work;
-    size_t at = 0;
     int r;
 
     ASSERT(s);
@@ -120,7 +118,7 @@ int schedule_load(struct fsm *f, struct apply *a, struct fsm_schedule *s) {
         return r;
     if (!w->entry->exists)
         return corrupt(a, s->seq, "missing from the store");
-    if (record_decode(&record_shape_schedule, overlay_value(w->entry), &w->rec, &at) < 0 ||
+    if (record_decode(&record_shape_schedule, overlay_value(w->entry), &w->rec, NULL) < 0 ||
         !ran_read(w, w->rec.ran_s) ||
         !schedule_read_lists(w, w->rec.open_runs, overlay_value(w->entry), &r))
         return corrupt(a, s->seq, "malformed");
@@ -235,9 +233,8 @@ int schedule_store(struct fsm *f, struct apply *a, enum fsm_schedule_change chan
 
 struct record_schedule_spec schedule_spec_of(struct slice spec) {
     struct record_schedule_spec x, none = {0};
-    size_t at;
 
-    return record_decode(&record_shape_schedule_spec, spec, &x, &at) < 0 ? none : x;
+    return record_decode(&record_shape_schedule_spec, spec, &x, NULL) < 0 ? none : x;
 }
 
 int schedules_peek(struct fsm *f, uint64_t seq, struct record_schedule *ret) {

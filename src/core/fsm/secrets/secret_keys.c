@@ -87,9 +87,8 @@ void secret_keys_free_all(struct fsm *f) {
 
 int secret_keys_load(struct fsm *f, struct slice key, struct slice value) {
     struct record_secret_key rec;
-    size_t at;
 
-    if (key.len != KEY_BYTES || record_decode(&record_shape_secret_key, value, &rec, &at) < 0 ||
+    if (key.len != KEY_BYTES || record_decode(&record_shape_secret_key, value, &rec, NULL) < 0 ||
         !record_ok(&rec) || rec.index != get_be64(key.data + 1) || fsm_secret_key_find(f, rec.id) ||
         f->secrets.keys_count >= FSM_SECRET_KEYS_MAX)
         return ERR_CORRUPT;
@@ -99,9 +98,8 @@ int secret_keys_load(struct fsm *f, struct slice key, struct slice value) {
 bool secret_keys_match(const struct fsm *f, _unused_ struct slice key, struct slice value) {
     const struct fsm_secret_key *k;
     struct record_secret_key rec;
-    size_t at;
 
-    if (record_decode(&record_shape_secret_key, value, &rec, &at) < 0)
+    if (record_decode(&record_shape_secret_key, value, &rec, NULL) < 0)
         return false;
     k = fsm_secret_key_find(f, rec.id);
     return k && k->wrapped_by == rec.wrapped_by && k->index == rec.index &&

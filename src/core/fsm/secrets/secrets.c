@@ -208,9 +208,7 @@ int secrets_delete(struct fsm *f, struct slice name) {
 
 static bool decode(const struct fsm *f, struct slice name, struct slice value,
                    struct record_secret *ret) {
-    size_t at;
-
-    return record_decode(&record_shape_secret, value, ret, &at) == 0 &&
+    return record_decode(&record_shape_secret, value, ret, NULL) == 0 &&
            secrets_record_ok(name, ret) && fsm_secret_key_find(f, fsm_sealed_key_id(ret->sealed));
 }
 

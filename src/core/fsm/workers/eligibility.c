@@ -33,13 +33,13 @@ size_t eligibility_of(const struct record_job_spec *spec, struct slice encoded, 
     static const char *const abilities[] = {
         [JOB_ROLE_STEP] = "workflows", [JOB_ROLE_ITEM] = "for_each", [JOB_ROLE_PARAMS] = "params"};
     struct record_task task;
-    size_t len = 0, at;
+    size_t len = 0;
 
     if (spec->http.data && !spec->task.data)
         len = add_word(out, len, "", slice_of_text("http"));
     /* A task has no other need. A malformed one gets a name that no worker has. */
     if (spec->task.data) {
-        if (record_decode(&record_shape_task, spec->task, &task, &at) < 0)
+        if (record_decode(&record_shape_task, spec->task, &task, NULL) < 0)
             task = (struct record_task){0};
         len = add_word(out, len, TASK, text_cut(task.name, SCHEMA_TASK_NAME_BYTES_MAX));
     }
@@ -91,9 +91,8 @@ bool fsm_admits(const struct fsm_worker *w, const struct fsm_job *j) {
 bool fsm_admits_spec(const struct fsm_worker *w, struct slice spec) {
     char needs[ELIGIBILITY_BYTES_MAX];
     struct record_job_spec s;
-    size_t at;
 
-    if (record_decode(&record_shape_job_spec, spec, &s, &at) < 0)
+    if (record_decode(&record_shape_job_spec, spec, &s, NULL) < 0)
         s = (struct record_job_spec){0};
     return takes_queue(w, s.queue.len > 0 ? s.queue : slice_of_text("default")) &&
            meets(w, slice_of(needs, eligibility_of(&s, spec, JOB_ROLE_PLAIN, needs)));
@@ -102,11 +101,11 @@ bool fsm_admits_spec(const struct fsm_worker *w, struct slice spec) {
 struct slice fsm_admission_key(struct slice spec, char out[FSM_ADMISSION_KEY_BYTES_MAX]) {
     struct record_job_spec s;
     struct slice queue;
-    size_t at, len;
+    size_t len;
 
     _Static_assert(2 + ELIGIBILITY_BYTES_MAX + FSM_QUEUE_BYTES_MAX <= FSM_ADMISSION_KEY_BYTES_MAX,
                    "");
-    if (record_decode(&record_shape_job_spec, spec, &s, &at) < 0)
+    if (record_decode(&record_shape_job_spec, spec, &s, NULL) < 0)
         s = (struct record_job_spec){0};
     queue = text_cut(s.queue, FSM_QUEUE_BYTES_MAX);
     out[0] = out[1] = '\0'; /* in a requirement's key, the name of a queue follows the first NUL */

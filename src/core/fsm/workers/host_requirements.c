@@ -72,13 +72,13 @@ int host_requirements_load(struct fsm_job *j, struct slice spec, enum job_role r
                            struct buf *text) {
     struct record_job_spec w;
     char needs[ELIGIBILITY_BYTES_MAX];
-    size_t at, n, room, needs_len;
+    size_t n, room, needs_len;
     struct slice host;
     char *out;
 
     ASSERT(!j->requirements);
     /* Specs come from validated requests. Treat an undecodable one as having no requirements. */
-    if (record_decode(&record_shape_job_spec, spec, &w, &at) < 0)
+    if (record_decode(&record_shape_job_spec, spec, &w, NULL) < 0)
         return 0;
     needs_len = eligibility_of(&w, spec, role, needs);
     host = only_worker(&w);

@@ -27,9 +27,8 @@
  * defaults. */
 static struct record_job_spec limits_of(struct slice spec) {
     struct record_job_spec l;
-    size_t at;
 
-    if (record_decode(&record_shape_job_spec, spec, &l, &at) < 0)
+    if (record_decode(&record_shape_job_spec, spec, &l, NULL) < 0)
         l = (struct record_job_spec){0};
     if (l.run_timeout_ms == 0)
         l.run_timeout_ms = SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT;

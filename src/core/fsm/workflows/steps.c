@@ -51,7 +51,6 @@ int fsm_read_run_jobs(struct fsm *f, uint64_t seq, struct fsm_run_jobs *ret) {
     struct wire_reader steps;
     struct wire_field field;
     struct record_job rec;
-    size_t at;
     int r = read_job(f, seq, &rec);
 
     if (r == 0 && rec.run_first > 0 && rec.run_first != seq)
@@ -61,7 +60,7 @@ int fsm_read_run_jobs(struct fsm *f, uint64_t seq, struct fsm_run_jobs *ret) {
     *ret = (struct fsm_run_jobs){.rerun_as = rec.rerun_as};
     for (steps = wire_reader_of(rec.run_steps); wire_next(&steps, &field) == 0;) {
         if (ret->count == FSM_AFTER_MAX ||
-            record_decode(&record_shape_run_step, field.bytes, &step, &at) < 0)
+            record_decode(&record_shape_run_step, field.bytes, &step, NULL) < 0)
             return ERR_CORRUPT;
         ret->seqs[ret->count++] = step.job_seq;
     }
@@ -113,10 +112,8 @@ int steps_job_ended(struct fsm *f, struct apply *a, uint64_t first, uint32_t cou
 }
 
 bool steps_summary(const struct record_job *first, struct record_run_summary *ret) {
-    size_t at;
-
     return first->run_summary.len > 0 &&
-           record_decode(&record_shape_run_summary, first->run_summary, ret, &at) == 0;
+           record_decode(&record_shape_run_summary, first->run_summary, ret, NULL) == 0;
 }
 
 int steps_link_rerun(struct fsm *f, struct apply *a, uint64_t first, uint64_t rerun) {

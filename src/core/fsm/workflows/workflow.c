@@ -21,11 +21,10 @@ STATIC_ASSERT(STEP_GRAPH_MAX <= UINT8_MAX, "a position is stored in one byte");
 
 static bool add_step(struct workflow *w, const struct record_step *s) {
     struct record_job_spec job;
-    size_t at;
 
     if (!schedules_name_ok(s->name) || s->name.len > SCHEMA_STEP_NAME_BYTES_MAX || s->when < 0 ||
         s->when > (int32_t) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED ||
-        record_decode(&record_shape_job_spec, s->job, &job, &at) < 0 ||
+        record_decode(&record_shape_job_spec, s->job, &job, NULL) < 0 ||
         job.queue.len > FSM_QUEUE_BYTES_MAX || !step_graph_add(&w->graph, s->name))
         return false;
     w->steps[w->graph.count - 1] = (struct workflow_step){
@@ -184,9 +183,9 @@ static int create_step(struct fsm *f, struct apply *a, const struct workflow *w,
     struct fsm_result res = {.code = FSM_OK};
     uint64_t upstream[STEP_GRAPH_MAX];
     uint8_t after[STEP_GRAPH_MAX], indirect[STEP_GRAPH_MAX];
-    size_t count = upstream_of(w, n, after), at;
+    size_t count = upstream_of(w, n, after);
     struct record_job_spec spec;
-    int r = record_decode(&record_shape_job_spec, step->job, &spec, &at);
+    int r = record_decode(&record_shape_job_spec, step->job, &spec, NULL);
 
     if (r < 0)
         return ERR_CORRUPT;

@@ -26,13 +26,13 @@ struct old_run {
 
 static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struct old_run *old) {
     struct workflow *w = &old->workflow;
-    size_t i = w->graph.count, at;
+    size_t i = w->graph.count;
     struct record_run_step step;
     struct record_batch batch;
     struct record_job rec;
     int r;
 
-    if (record_decode(&record_shape_run_step, encoded, &step, &at) < 0 ||
+    if (record_decode(&record_shape_run_step, encoded, &step, NULL) < 0 ||
         !step_graph_add(&w->graph, step.name))
         return ERR_CORRUPT;
     for (size_t k = 0; k < step.after.len; k++) {

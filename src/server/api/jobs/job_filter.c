@@ -253,14 +253,13 @@ static struct slice input_of(struct slice spec) {
     struct record_task task;
     struct record_http http;
     struct wire_field f;
-    size_t at;
 
     while (wire_next(&r, &f) == 0) {
         if (f.number == FIELD_JOB_SPEC_TASK && f.type == WIRE_LEN &&
-            record_decode(&record_shape_task, f.bytes, &task, &at) == 0)
+            record_decode(&record_shape_task, f.bytes, &task, NULL) == 0)
             return task.input;
         if (f.number == FIELD_JOB_SPEC_HTTP && f.type == WIRE_LEN &&
-            record_decode(&record_shape_http, f.bytes, &http, &at) == 0)
+            record_decode(&record_shape_http, f.bytes, &http, NULL) == 0)
             return http.body;
     }
     return (struct slice){0};

@@ -29,10 +29,9 @@ static char *deadline_warning(struct api_call *call, const struct record_job *re
         rec->end_by_ms + fsm_clock_steps_ms(replica_fsm(call->api->replica)) - rec->created_at_ms;
     char left[UNITS_TEXT_BYTES_MAX];
     struct record_job_spec spec;
-    size_t at;
 
     if (rec->replaces == 0 || rec->end_by_ms <= 0 ||
-        record_decode(&record_shape_job_spec, rec->spec, &spec, &at) < 0 ||
+        record_decode(&record_shape_job_spec, rec->spec, &spec, NULL) < 0 ||
         left_ms >= spec.total_timeout_ms / 2)
         return NULL;
     return arena_printf(
@@ -51,7 +50,6 @@ char *unique_warning(struct api_call *call, struct unique_note note, const struc
     struct record_job_spec spec;
     struct record_job rec;
     char *otherwise = NULL;
-    size_t at;
 
     if (note.task_hash == 0 || (res->code != FSM_EXISTING && !note.replaces))
         return NULL;
@@ -67,8 +65,8 @@ char *unique_warning(struct api_call *call, struct unique_note note, const struc
         effect = rec.replaces > 0 ? "that job was cancelled" : "the new job waits for it";
     }
     if (holder == 0 || fsm_read_job_flat(f, holder, &arena, &rec) != 0 ||
-        record_decode(&record_shape_job_spec, rec.spec, &spec, &at) < 0 ||
-        (spec.task.data && record_decode(&record_shape_task, spec.task, &task, &at) < 0) ||
+        record_decode(&record_shape_job_spec, rec.spec, &spec, NULL) < 0 ||
+        (spec.task.data && record_decode(&record_shape_task, spec.task, &task, NULL) < 0) ||
         hash_of(task.name) == note.task_hash ||
         !access_sees_number(call->api, access_token(call), holder))
         return otherwise;

@@ -82,9 +82,8 @@ static Chronos__V1__RunOutcome *of_run(const struct fsm_run *run, struct slice l
 static int set_worker(const Chronos__Internal__V1__JobRecord *job, struct arena *arena,
                       Chronos__V1__RunOutcome *o) {
     struct record_job_spec spec;
-    size_t at;
     int r =
-        record_decode(&record_shape_job_spec, slice_of(job->spec.data, job->spec.len), &spec, &at);
+        record_decode(&record_shape_job_spec, slice_of(job->spec.data, job->spec.len), &spec, NULL);
 
     if (r < 0 || spec.host.len == 0)
         spec.host = slice_of_text(job->worker_id);
