@@ -26,11 +26,13 @@ static void pb_free(void *ctx, void *p) {
     (void) p; /* released with the arena */
 }
 
+ProtobufCAllocator *arena_pb(struct arena *a) {
+    a->pb = (ProtobufCAllocator){.alloc = pb_alloc, .free = pb_free, .allocator_data = a};
+    return &a->pb;
+}
+
 void arena_init(struct arena *a, size_t max_bytes) {
-    *a = (struct arena){
-        .max_bytes = max_bytes,
-        .pb = {.alloc = pb_alloc, .free = pb_free, .allocator_data = a},
-    };
+    *a = (struct arena){.max_bytes = max_bytes};
 }
 
 static void free_chunks(struct arena_chunk *c) {

@@ -11,6 +11,7 @@
 
 struct arena_chunk;
 
+/* Initialize it with {.max_bytes = N} or with arena_init(). */
 struct arena {
     struct arena_chunk *chunks; /* owned, newest first */
     size_t used_bytes;
@@ -32,6 +33,4 @@ void *arena_memdup(struct arena *a, const void *data, size_t len) _must_check_;
 char *arena_strdup(struct arena *a, const char *s) _must_check_;
 char *arena_printf(struct arena *a, const char *fmt, ...) _must_check_ _printf_(2, 3);
 
-static inline ProtobufCAllocator *arena_pb(struct arena *a) {
-    return &a->pb;
-}
+ProtobufCAllocator *arena_pb(struct arena *a);

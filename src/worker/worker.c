@@ -560,9 +560,8 @@ static void warn_unknown_users(const struct worker *w) {
             size_t n = strcspn(p, ",");
             struct errtext why = {""};
             struct run_as found;
-            struct arena arena;
+            struct arena arena = {.max_bytes = USER_LOOKUP_BYTES};
 
-            arena_init(&arena, USER_LOOKUP_BYTES);
             (void) snprintf(name, sizeof(name), "%.*s", (int) n, p);
             if (strcmp(name, "*") != 0 &&
                 run_as_find(&w->o.users, name, &arena, &found, &why) == RUN_AS_E_REFUSED)

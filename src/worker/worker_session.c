@@ -112,10 +112,9 @@ static int add_host(struct buf *words) {
 static char *abilities(struct worker *w, struct arena *a) {
     const uint64_t machine = identity_machine(w->inode);
     char *text = NULL;
-    struct buf words;
+    struct buf words = {.max = ABILITIES_BYTES_MAX};
     int r = 0;
 
-    buf_init(&words, ABILITIES_BYTES_MAX);
     for (size_t i = 0; r == 0 && executor_table[i]; i++)
         r = executor_table[i]->advertise(w->env.states[i], &words);
     if (r == 0)
@@ -180,12 +179,10 @@ static struct bytes *build_hello(struct worker *w, struct arena *a) {
 
 static struct bytes *cb_hello(void *arg) {
     struct worker *w = (struct worker *) arg;
-    struct arena a;
+    _cleanup_(arena_done) struct arena a = {.max_bytes = HELLO_ARENA_BYTES_MAX};
     struct bytes *b;
 
-    arena_init(&a, HELLO_ARENA_BYTES_MAX);
     b = build_hello(w, &a);
-    arena_done(&a);
     return b;
 }
 

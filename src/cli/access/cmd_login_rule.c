@@ -84,10 +84,9 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     Chronos__V1__CreateTokenRequest grant = CHRONOS__V1__CREATE_TOKEN_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CreateLoginRuleResponse *res = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__ListLoginRulesResponse *before = NULL;
-    _cleanup_(arena_done) struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX};
     int r;
 
-    arena_init(&arena, SIZE_MAX);
     grant.name = rest[0];
     r = field_options_set(&token_table, &v->fields, &grant.base, &arena);
     if (r != 0)

@@ -112,10 +112,9 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     const struct create_values *v = values;
     Chronos__V1__CreateTokenRequest req = CHRONOS__V1__CREATE_TOKEN_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CreateTokenResponse *res = NULL;
-    _cleanup_(arena_done) struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX};
     int r;
 
-    arena_init(&arena, SIZE_MAX);
     req.name = rest[0];
     r = field_options_set(&token_table, &v->fields, &req.base, &arena);
     if (r == 0 && req.role == 0)

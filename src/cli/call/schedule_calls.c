@@ -59,14 +59,12 @@ int schedule_try_create(struct client *c, Chronos__V1__ScheduleSpec *spec, bool 
 static bool is_updated(struct client *c, const Chronos__V1__ScheduleSpec *spec, uint64_t version,
                        Chronos__V1__ScheduleResponse **ret) {
     struct client_error ignored;
-    _cleanup_(arena_done) struct arena arena = {0};
-    struct buf differences;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
+    struct buf differences = {.max = 64 * 1024};
     bool same;
 
     if (schedule_try_get(c, spec->name, ret, &ignored) != 0)
         return false;
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
-    buf_init(&differences, 64 * 1024);
     schedule_spec_differences((*ret)->schedule->spec, spec, &arena, &differences);
     same = (*ret)->schedule->version == version + 1 && differences.len == 0;
     buf_done(&differences);
@@ -172,10 +170,9 @@ int schedule_each(struct client *c, const struct schedule_filter *f,
     _cleanup_(cli_pages_done) struct cli_pages pages = {
         .client = c, .what = "list", .request = &req.base};
     const Chronos__V1__ListSchedulesResponse *res;
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     int r = 0;
 
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
     for (size_t i = 0; r == 0 && f->labels && i < f->labels->count; i++)
         r = field_options_pair("label", &filter_labels, &req.base, f->labels->items[i], &arena);
     req.page_size = PAGE_SIZE;

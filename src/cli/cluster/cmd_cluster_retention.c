@@ -50,10 +50,9 @@ static int run_retention(void *values, _unused_ char **rest, _unused_ size_t res
     const struct table_options *o = values;
     Chronos__V1__SetRetentionRequest req = CHRONOS__V1__SET_RETENTION_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__SetRetentionResponse *res = NULL;
-    _cleanup_(arena_done) struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX};
     int r;
 
-    arena_init(&arena, SIZE_MAX);
     r = field_options_set(&retention_table, o, &req.base, &arena);
     if (r != 0)
         return r;

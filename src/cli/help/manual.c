@@ -47,16 +47,14 @@ static int write_page(const struct arg_command *root, const struct arg_command *
 }
 
 int manual_write(const struct arg_command *root, const char *dir) {
-    struct buf others;
+    _cleanup_(buf_done) struct buf others = {.max = OTHERS_BYTES};
     int r;
 
-    buf_init(&others, OTHERS_BYTES);
     name_others(root, root, &others);
     r = write_page(root, root, dir, (const char *) others.data);
     for (size_t i = 0; r == EXIT_CODE_OK && root->children[i]; i++) {
         name_others(root, root->children[i], &others);
         r = write_page(root, root->children[i], dir, (const char *) others.data);
     }
-    buf_done(&others);
     return r;
 }

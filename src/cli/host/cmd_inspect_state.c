@@ -42,10 +42,9 @@ int cmd_backup_count(struct kv *kv, struct backup_counts *ret) {
 }
 
 static int read_head(struct kv *kv, struct state_view *s, struct errtext *why) {
-    struct buf b;
+    struct buf b = {.max = HEAD_BYTES_MAX};
     int rc;
 
-    buf_init(&b, HEAD_BYTES_MAX);
     rc = kv->ops->get(kv, slice_of("m", 1), &b);
     if (rc == 0) {
         s->head = chronos__internal__v1__state_meta__unpack(NULL, b.len, b.data);

@@ -160,12 +160,11 @@ static int run_members(void *values, char **rest, _unused_ size_t rest_count) {
     Chronos__V1__ListMembersRequest req = CHRONOS__V1__LIST_MEMBERS_REQUEST__INIT;
     Chronos__V1__ListJobsRequest filter = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
-    _cleanup_(arena_done) struct arena texts = {0};
+    _cleanup_(arena_done) struct arena texts = {.max_bytes = TEXTS_BYTES_MAX};
     _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *batch = NULL;
     struct listing l = {.v = values};
     int r;
 
-    arena_init(&texts, TEXTS_BYTES_MAX);
     table_init(&l.table, columns, ARRAY_LEN(columns));
     r = job_filter_fill(&l.v->filter, &filter, &texts);
     req.job_id = rest[0];

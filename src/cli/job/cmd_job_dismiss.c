@@ -54,14 +54,13 @@ static int run(void *values, char **rest, size_t rest_count) {
     Chronos__V1__DismissJobsRequest req = CHRONOS__V1__DISMISS_JOBS_REQUEST__INIT;
     Chronos__V1__ListJobsRequest filter = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
-    _cleanup_(arena_done) struct arena texts = {0};
+    _cleanup_(arena_done) struct arena texts = {.max_bytes = TEXTS_BYTES_MAX};
     int r;
 
     if ((rest_count > 0) == (v->failed || job_filter_is_given(&v->filter)))
         return cli_usage(
             "specify either job ids or filters; to dismiss every open failure, use "
             "--failed");
-    arena_init(&texts, TEXTS_BYTES_MAX);
     filter.open_failures = true;
     req.job_ids = rest;
     req.n_job_ids = rest_count;

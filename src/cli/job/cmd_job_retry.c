@@ -184,14 +184,13 @@ static int find(struct client *c, const struct retry_values *v, struct ids *ids)
     _cleanup_(cli_pages_done) struct cli_pages pages = {
         .client = c, .what = "retry", .request = &req.base};
     const Chronos__V1__ListJobsResponse *res;
-    _cleanup_(arena_done) struct arena texts = {0};
+    _cleanup_(arena_done) struct arena texts = {.max_bytes = TEXTS_BYTES_MAX};
     int r;
 
     req.states = failed;
     req.n_states = ARRAY_LEN(failed);
     req.page_size = PAGE_SIZE;
     req.oldest_first = true;
-    arena_init(&texts, TEXTS_BYTES_MAX);
     r = job_filter_fill(&v->filter, &req, &texts);
     if (r == 0)
         r = job_filter_check(c, &req);

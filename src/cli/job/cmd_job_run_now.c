@@ -44,7 +44,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     Chronos__V1__RunJobsNowRequest req = CHRONOS__V1__RUN_JOBS_NOW_REQUEST__INIT;
     Chronos__V1__ListJobsRequest filter = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
-    _cleanup_(arena_done) struct arena texts = {0};
+    _cleanup_(arena_done) struct arena texts = {.max_bytes = TEXTS_BYTES_MAX};
     _cleanup_(buf_done) struct buf ids = {0};
     char key[CLI_KEY_BYTES];
     uint64_t count = 0;
@@ -54,7 +54,6 @@ static int run(void *values, char **rest, size_t rest_count) {
     if (rest_count > 0 ? job_filter_is_given(&v->filter) : v->filter.waiting.count == 0)
         return cli_usage(
             "specify either job ids, or --waiting retrying or scheduled with any filters");
-    arena_init(&texts, TEXTS_BYTES_MAX);
     r = field_options_check_labels(&v->filter.labels);
     if (r == 0)
         r = job_filter_fill(&v->filter, &filter, &texts);

@@ -208,12 +208,11 @@ static int run(void *values, char **rest, size_t rest_count) {
     Chronos__V1__Batch batch = CHRONOS__V1__BATCH__INIT;
     const struct submit_values *v = values;
     char key[CLI_KEY_BYTES];
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = ARENA_BYTES};
     int r;
 
     if (v->follow && v->fields.common.output == CLI_JSON)
         return cli_usage("--follow cannot be combined with --output json; use --wait instead");
-    arena_init(&arena, ARENA_BYTES);
     r = field_options_apply(&v->fields, /* schedule= */ NULL, &spec, rest, rest_count, &arena);
     if (r == 0)
         r = set_batch(v, &spec, &batch);

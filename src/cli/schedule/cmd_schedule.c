@@ -363,7 +363,7 @@ static int run_trigger(void *values, char **rest, size_t rest_count) {
     const struct trigger_values *v = values;
     Chronos__V1__TriggerScheduleRequest req = CHRONOS__V1__TRIGGER_SCHEDULE_REQUEST__INIT;
     char key[CLI_KEY_BYTES];
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     int r = 0;
 
     if (v->follow && v->common.output == CLI_JSON)
@@ -373,7 +373,6 @@ static int run_trigger(void *values, char **rest, size_t rest_count) {
     req.n_args = rest_count - 1;
     req.ignore_overlap = v->ignore_overlap;
     req.idempotency_key = (char *) (uintptr_t) cli_key(v->key, key);
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
     for (size_t i = 0; r == 0 && i < v->env.count; i++)
         r = field_options_pair("env", &trigger_env, &req.base, v->env.items[i], &arena);
     for (size_t i = 0; r == 0 && i < v->params.count; i++)

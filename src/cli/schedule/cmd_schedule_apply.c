@@ -94,12 +94,11 @@ static int apply_once(const struct apply_values *v, struct prune *p, const struc
 static int apply_all(const struct apply_values *v, const struct claims *command,
                      const struct schedule_list *l) {
     for (unsigned round = 1; round <= ROUNDS_MAX; round++) {
-        _cleanup_(arena_done) struct arena arena = {0};
+        _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
         struct prune p = {.claims = command, .arena = &arena};
         bool raced = false;
         int r;
 
-        arena_init(&arena, SCHEDULE_ARENA_BYTES);
         p.pipe = must_have(arena_printf(&arena, PIPE_PREFIX "%016" PRIx64, random_number()));
         r = apply_once(v, &p, l, /* repeats= */ round < ROUNDS_MAX, &raced);
         if (!raced && (r == 0 || round == 1))
@@ -116,7 +115,7 @@ static int apply_all(const struct apply_values *v, const struct claims *command,
 
 static int run_apply(void *values, char **rest, size_t rest_count) {
     const struct apply_values *v = values;
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     struct claims command = {.count = v->files.count + rest_count,
                              .labels = &v->labels,
                              .prune = v->prune,
@@ -127,7 +126,6 @@ static int run_apply(void *values, char **rest, size_t rest_count) {
     struct schedule_list l = {0};
     int r = check_options(v, command.count);
 
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
     if (r == 0)
         r = read_paths(v, rest, &arena, &command, &l);
     return r == 0 ? apply_all(v, &command, &l) : r;

@@ -246,7 +246,7 @@ static int preview_expression(const struct preview_values *v, const char *name, 
     _cleanup_(zones_freep) struct zones *zones = NULL;
     struct tzdir dir;
     struct env_zones env;
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = 1024 * 1024};
     struct rows rows = {0};
     struct errtext why = {""};
     int r = tzdir_init(&dir, /* path= */ NULL, &why);
@@ -254,7 +254,6 @@ static int preview_expression(const struct preview_values *v, const char *name, 
     if (r < 0)
         return cli_usage("CHRONOS_TZDIR: %s", why.s);
     env = tzdir_env(&dir);
-    arena_init(&arena, 1024 * 1024);
     r = zones_new(&env, &zones);
     if (r == 0)
         rows_init(&rows, v->count);

@@ -99,9 +99,8 @@ int schedule_read_revision(const struct cli_common *common, const char *name, co
 /* Adds the keys in which item @i differs from its predecessor. */
 static void add_changes(struct table *t, struct history *h, size_t i) {
     const Chronos__V1__Revision *x = &h->items[i];
-    _cleanup_(buf_done) struct buf keys = {0};
+    _cleanup_(buf_done) struct buf keys = {.max = KEYS_BYTES_MAX};
 
-    buf_init(&keys, KEYS_BYTES_MAX);
     if (!x->spec)
         must_print(&keys, "(outside the token's scope)");
     else if (i + 1 == h->count || !x[1].spec)

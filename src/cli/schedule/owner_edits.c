@@ -18,10 +18,9 @@ const char *owner_text(const Chronos__V1__Schedule *s, struct arena *arena) {
 }
 
 static void warn(const Chronos__V1__Schedule *s, const char *effect) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     const char *owner;
 
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
     owner = owner_text(s, &arena);
     if (owner)
         fprintf(stderr, "warning: %s belongs to %s; %sits next %s will %s there\n", s->spec->name,

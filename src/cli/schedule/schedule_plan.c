@@ -214,10 +214,9 @@ static int compare_owner(struct plan *p, struct step *s, const Chronos__V1__Sche
 
 static int compare(struct plan *p, struct step *s, const Chronos__V1__Schedule *stored) {
     const Chronos__V1__ScheduleSpec *visible = as_visible(p, s->spec, stored->spec);
-    _cleanup_(buf_done) struct buf b = {0};
+    _cleanup_(buf_done) struct buf b = {.max = DIFFERENCES_BYTES_MAX};
     int r;
 
-    buf_init(&b, DIFFERENCES_BYTES_MAX);
     schedule_spec_differences(stored->spec, visible, p->arena, &b);
     s->redefined = b.len > 0;
     if (s->redefined)

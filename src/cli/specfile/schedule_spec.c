@@ -22,15 +22,13 @@ Chronos__V1__ScheduleSpec *schedule_spec_copy(const Chronos__V1__ScheduleSpec *s
 }
 
 bool schedule_field_is_default(const struct schedule_field *f, const ProtobufCMessage *m) {
-    struct buf text;
+    _cleanup_(buf_done) struct buf text = {.max = VALUE_BYTES_MAX};
     bool same;
 
     if (!f->def || schedule_field_count(f, m) == 0)
         return schedule_field_count(f, m) == 0;
-    buf_init(&text, VALUE_BYTES_MAX);
     schedule_field_print(f, m, 0, NULL, &text);
     same = text.len == strlen(f->def) && memcmp(text.data, f->def, text.len) == 0;
-    buf_done(&text);
     return same;
 }
 
@@ -125,9 +123,8 @@ static const struct value *values_of(const struct schedule_field *f, const Proto
         return &none;
     values = must_have(arena_zalloc(arena, (n + 1) * sizeof(*values)));
     for (size_t i = 0; i < n; i++) {
-        struct buf b;
+        struct buf b = {.max = VALUE_BYTES_MAX};
 
-        buf_init(&b, VALUE_BYTES_MAX);
         values[i].key = "";
         schedule_field_print(f, m, i, &values[i].key, &b);
         values[i].text = keep_text(&b, arena);
@@ -139,13 +136,12 @@ static const struct value *values_of(const struct schedule_field *f, const Proto
 /* All values in one text, or the default that stands for none. */
 static const char *field_text(const struct schedule_field *f, const struct value *values,
                               struct arena *arena) {
-    struct buf b;
+    struct buf b = {.max = JOINED_BYTES_MAX};
 
     if (!values->key && f->kind == SCHEDULE_BOOL)
         return "false";
     if (!values->key)
         return f->kind == SCHEDULE_CHOICE ? f->choices[0] : f->def;
-    buf_init(&b, JOINED_BYTES_MAX);
     for (const struct value *v = values; v->key; v++)
         must_print(&b, "%s%s", v == values ? "" : "; ", v->text);
     return keep_text(&b, arena);
@@ -203,7 +199,7 @@ static bool is_in_table(const Chronos__V1__JobSpec *j) {
 static const char *payload_text(const Chronos__V1__JobSpec *j, struct arena *arena) {
     char *const *words;
     size_t count = job_payload_words(j, &words);
-    struct buf b;
+    struct buf b = {.max = JOINED_BYTES_MAX};
 
     if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP)
         return "(noop)";
@@ -211,7 +207,6 @@ static const char *payload_text(const Chronos__V1__JobSpec *j, struct arena *are
         return NULL;
     if (j->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND)
         return words[0];
-    buf_init(&b, JOINED_BYTES_MAX);
     must_print(&b, "[");
     for (size_t i = 0; i < count; i++)
         must_print(&b, "%s%s", i > 0 ? ", " : "", words[i]);
@@ -256,11 +251,10 @@ static void compare_jobs(struct comparison *c, const char *prefix, const Chronos
 
 /* Returns the names of the steps in their order, or NULL if there are none. */
 static const char *step_names(const Chronos__V1__ScheduleSpec *spec, struct arena *arena) {
-    struct buf b;
+    struct buf b = {.max = JOINED_BYTES_MAX};
 
     if (spec->n_steps == 0)
         return NULL;
-    buf_init(&b, JOINED_BYTES_MAX);
     for (size_t i = 0; i < spec->n_steps; i++)
         must_print(&b, "%s%s", i > 0 ? ", " : "", spec->steps[i]->name);
     return keep_text(&b, arena);
@@ -294,9 +288,8 @@ static void compare_steps(struct comparison *c, const Chronos__V1__ScheduleSpec 
 
 const char *schedule_param_text(const Chronos__V1__Param *p, struct arena *arena) {
     const char *between = ": ";
-    struct buf b;
+    struct buf b = {.max = JOINED_BYTES_MAX};
 
-    buf_init(&b, JOINED_BYTES_MAX);
     must_print(&b, "%s", p->name);
     for (size_t k = 1; k < schedule_param_table.count; k++) { /* the first field is the name */
         const struct schedule_field *f = &schedule_param_table.rows[k];

@@ -86,9 +86,8 @@ static void write_lines(const char *s, int column, struct buf *out) {
 static void write_value(const struct schedule_field *f, const ProtobufCMessage *m, size_t i,
                         struct buf *out) {
     const char *key = NULL;
-    struct buf value;
+    _cleanup_(buf_done) struct buf value = {.max = VALUE_BYTES_MAX};
 
-    buf_init(&value, VALUE_BYTES_MAX);
     schedule_field_print(f, m, i, &key, &value);
     must_do(buf_append(&value, "", 1));
     if (key) {
@@ -99,7 +98,6 @@ static void write_value(const struct schedule_field *f, const ProtobufCMessage *
         write_text((const char *) value.data, out);
     else
         must_do(buf_append_str(out, (const char *) value.data));
-    buf_done(&value);
 }
 
 /* "key: value", or the values below the key: one alone needs no list. */

@@ -272,7 +272,7 @@ static bool reads_back(struct slice yaml, const char *input) {
     const yaml_node_t *n;
     struct yaml_tree tree;
     struct errtext unused;
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = WORK_BYTES_MAX};
     char *text = NULL;
     bool same;
     int r;
@@ -286,7 +286,6 @@ static bool reads_back(struct slice yaml, const char *input) {
     n = yaml_document_get_root_node(&tree.document);
     for (int i = 0; i < NEST_LEVELS; i++)
         n = yaml_tree_node(&tree, n->data.sequence.items.start[0]);
-    arena_init(&arena, WORK_BYTES_MAX);
     same = task_input_from_yaml(&tree, n, &arena, &text) == 0 && task_input_equal(text, input);
     yaml_tree_done(&tree);
     return same;

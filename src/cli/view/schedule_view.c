@@ -219,9 +219,9 @@ static void print_expressions(const Chronos__V1__ScheduleSpec *spec) {
 }
 
 static void print_params(const Chronos__V1__ScheduleSpec *spec) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes =
+                                                    4 * (size_t) SCHEMA_SCHEDULE_SPEC_BYTES_MAX};
 
-    arena_init(&arena, 4 * (size_t) SCHEMA_SCHEDULE_SPEC_BYTES_MAX);
     for (size_t i = 0; i < spec->n_params; i++)
         text_field(i == 0 ? "Parameters" : "", schedule_param_text(spec->params[i], &arena));
 }

@@ -37,10 +37,9 @@ static int64_t own_since_ms(const struct overdue_rule *x, const struct fsm_sched
 
 /* Returns the time of the oldest due tick that the silent host of @s has not reported, or 0. */
 static int64_t unreported_since_ms(const struct overdue_rule *x, const struct fsm_schedule *s) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = RECORD_ARENA_BYTES};
     Chronos__Internal__V1__ScheduleRecord *rec;
 
-    arena_init(&arena, RECORD_ARENA_BYTES);
     if (s->health != HEALTH_REASON(NOT_REPORTED) ||
         fsm_read_schedule(replica_fsm(x->replica), s->seq, &arena, &rec) != 0)
         return 0;

@@ -228,10 +228,9 @@ static void check_draining(const struct fsm *f) {
 static void check_nodes(struct fsm *f) {
     Chronos__Internal__V1__RaftConfig *c = NULL;
     size_t nodes = 0, members = 0;
-    struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX / 2};
     int r = 0;
 
-    arena_init(&arena, SIZE_MAX / 2);
     if (f->config.len > 0)
         r = config_unpack(slice_of(f->config.data, f->config.len), &arena, &c, NULL);
     ASSERT(r == 0);
@@ -247,7 +246,6 @@ static void check_nodes(struct fsm *f) {
     }
     ASSERT(members == (c ? c->n_members : 0));
     ASSERT(nodes == f->nodes_count);
-    arena_done(&arena);
 }
 
 /* What a remembered key names is there: else its client would be sent to a job that is not. */

@@ -40,10 +40,9 @@ static int read_file(const struct replica *r, const char *name, struct buf *out)
 int controller_files_load(struct replica *r, struct errtext *reterr) {
     for (size_t i = 0; i < r->controllers_count; i++) {
         const struct controller *controller = r->o.controllers[i];
-        _cleanup_(buf_done) struct buf content = {0};
+        _cleanup_(buf_done) struct buf content = {.max = FILE_BYTES_MAX};
         int rc;
 
-        buf_init(&content, FILE_BYTES_MAX);
         rc = controller->file ? read_file(r, controller->file, &content) : -ENOENT;
         if (rc == 0) {
             controller->load(r, slice_of(content.data + HEADER_BYTES, content.len - HEADER_BYTES));

@@ -72,10 +72,9 @@ int local_record_read(struct kv *kv, struct local_record *ret) {
     int failure = ERR_CORRUPT;
     ProtobufCAllocator allocator = {checked_alloc, checked_free, &failure};
     Chronos__Internal__V1__LocalRecord *m = NULL;
-    struct buf value;
+    _cleanup_(buf_done) struct buf value = {.max = RECORD_BYTES_MAX};
     int rc;
 
-    buf_init(&value, RECORD_BYTES_MAX);
     rc = kv->ops->get(kv, slice_of(key, sizeof(key)), &value);
     if (rc >= 0) { /* a missing record decodes like an empty one */
         m = chronos__internal__v1__local_record__unpack(&allocator, value.len, value.data);
@@ -83,7 +82,6 @@ int local_record_read(struct kv *kv, struct local_record *ret) {
     }
     if (m)
         chronos__internal__v1__local_record__free_unpacked(m, &allocator);
-    buf_done(&value);
     return rc;
 }
 

@@ -172,9 +172,8 @@ static struct bytes *status_pack(struct replica *r, bool for_peer) {
     struct bytes *packed = NULL;
     char open_change[300];
     uint8_t digest[16];
-    struct arena a;
+    _cleanup_(arena_done) struct arena a = {.max_bytes = ARENA_BYTES_MAX};
 
-    arena_init(&a, ARENA_BYTES_MAX);
     fsm_digest(r->fsm, digest);
     s.cluster_id = hex(&a, r->o.cluster_id, sizeof(r->o.cluster_id));
     s.term = raft_term(r->raft);
@@ -210,7 +209,6 @@ static struct bytes *status_pack(struct replica *r, bool for_peer) {
             s.n_active_alarms = s.feature_level < ALARMS_DATA_LEVEL ? 0 : s.n_alarms;
         packed = pack_bytes(&s.base);
     }
-    arena_done(&a);
     return packed;
 }
 

@@ -115,11 +115,10 @@ static int64_t begin_handover(void) {
 
 /* Turns the lines that migrate-cron has disabled into entries again. Returns 0 or the exit code. */
 static int restore_lines(void) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     struct crontab_files files;
     int worst;
 
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
     worst = crontab_files_of_host(&arena, &files);
     for (const struct crontab_file *f = files.items; f < files.items + files.count; f++) {
         _cleanup_(freep) char *text = NULL;
@@ -453,7 +452,7 @@ static void warn_about_gap(struct progress p, int64_t minute_ms) {
 static int disable(struct mirror *x, const struct cron_values *v) {
     const enum cron_mode mode = worker_dir_cron_mode(v->data_dir);
     const bool is_mirrored = mode == CRON_MODE_MIRROR;
-    _cleanup_(buf_done) struct buf stops = {0};
+    _cleanup_(buf_done) struct buf stops = {.max = SCHEDULE_ARENA_BYTES};
     struct progress progress;
     struct errtext why;
     int64_t minute_ms;
@@ -465,7 +464,6 @@ static int disable(struct mirror *x, const struct cron_values *v) {
         fputs(v->if_enabled ? "" : "Cron already runs the entries.\n", stderr);
         return 0;
     }
-    buf_init(&stops, SCHEDULE_ARENA_BYTES);
     if (is_mirrored) {
         describe_stops(x, v->data_dir, &stops);
         await_catch_up(v->data_dir);

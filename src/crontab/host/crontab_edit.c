@@ -73,10 +73,9 @@ const char *crontab_without_repeats(const char *text, bool keeps_numbers, struct
 }
 
 const char *crontab_edit(const char *text, bool disable, struct arena *arena) {
-    _cleanup_(buf_done) struct buf out = {0};
+    _cleanup_(buf_done) struct buf out = {.max = 16 * CRONTAB_BYTES_MAX};
     bool explained = false;
 
-    buf_init(&out, 16 * CRONTAB_BYTES_MAX);
     text = crontab_without_repeats(text, /* keeps_numbers= */ false, arena);
     for (size_t len; *text; text += len) {
         const char *line;

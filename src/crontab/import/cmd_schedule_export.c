@@ -45,7 +45,7 @@ static int export_one(void *arg, const Chronos__V1__Schedule *s) {
 }
 
 static void write_out(const struct export_values *v, struct export *x) {
-    struct buf b;
+    struct buf b = {.max = EXPORT_BYTES_MAX};
     size_t left_out = 0;
 
     if (x->pauses_hidden)
@@ -62,7 +62,6 @@ static void write_out(const struct export_values *v, struct export *x) {
         schedule_print_json(&x->list);
         return;
     }
-    buf_init(&b, EXPORT_BYTES_MAX);
     if (v->crontab)
         left_out = crontab_write(&x->list, v->user_column, v->default_user, &x->arena, &b);
     else

@@ -18,7 +18,7 @@ struct import_values {
 static void print_specs(struct import *m, bool paused) {
     struct schedule_list l = import_offline(m);
     bool has_mail = false;
-    struct buf b;
+    struct buf b = {.max = OUT_BYTES_MAX};
 
     for (size_t i = 0; i < l.count; i++) {
         has_mail = has_mail || crontab_recipients(l.items[i])[0];
@@ -35,7 +35,6 @@ static void print_specs(struct import *m, bool paused) {
         schedule_print_json(&l);
         return;
     }
-    buf_init(&b, OUT_BYTES_MAX);
     schedule_yaml_write(&l, &b);
     cli_print_buf(&b);
 }

@@ -597,14 +597,12 @@ static void take_comment(void *arg, const struct crontab_entry *e) {
 
 /* Reads the comments of @f as if they were entries. */
 static void read_comments(struct comments *c, const struct crontab_file *f) {
-    _cleanup_(buf_done) struct buf text = {0};
-    _cleanup_(buf_done) struct buf notes = {0};
+    _cleanup_(buf_done) struct buf text = {.max = 2 * CRONTAB_BYTES_MAX};
+    _cleanup_(buf_done) struct buf notes = {.max = 64 * CRONTAB_BYTES_MAX};
     struct crontab_options o = import_reader_options(c->m, f);
     char *rest = must_have(arena_strdup(&c->m->arena, f->text));
     struct schedule_list ignored;
 
-    buf_init(&text, 2 * CRONTAB_BYTES_MAX);
-    buf_init(&notes, 64 * CRONTAB_BYTES_MAX);
     while (rest) {
         const char *line = strsep(&rest, "\n"), *start = line + strspn(line, "# \t");
 

@@ -339,9 +339,8 @@ void import_review_pauses(struct import *m, bool creates_paused, struct buf *out
 }
 
 void import_warn_about_pauses(struct import *m, bool creates_paused) {
-    _cleanup_(buf_done) struct buf notes = {0};
+    _cleanup_(buf_done) struct buf notes = {.max = SCHEDULE_ARENA_BYTES};
 
-    buf_init(&notes, SCHEDULE_ARENA_BYTES);
     import_review_pauses(m, creates_paused, &notes);
     if (notes.len > 0)
         (void) fwrite(notes.data, 1, notes.len, stderr);

@@ -15,13 +15,12 @@ int cron_begin(struct mirror *x, const char *dir, bool locks, bool reads, struct
 }
 
 int cron_run(struct cron_values *v, int (*command)(struct mirror *x, const struct cron_values *v)) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     _cleanup_(mirror_done) struct mirror x = {0};
     int r;
 
     if (geteuid() != 0)
         return cli_usage("cron: only root can read all crontabs; use sudo");
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
     r = mirror_find_directory(&v->data_dir, &arena);
     return r != 0 ? r : command(&x, v);
 }

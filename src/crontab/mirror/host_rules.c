@@ -60,10 +60,9 @@ void host_rules_detect(struct mirror *x) {
 }
 
 int host_rules_start_daemon(const char *dir, struct errtext *reterr) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     struct cron_detection daemon;
 
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
     daemon = cron_detect(load(dir, "daemon", &arena), &arena);
     return cron_daemon_start(&daemon.dialect, &arena, reterr);
 }
@@ -94,13 +93,12 @@ static void describe(const struct mirror *x, const struct import_entry *e, struc
 }
 
 void host_rules_report(struct mirror *x) {
-    _cleanup_(buf_done) struct buf list = {0};
+    _cleanup_(buf_done) struct buf list = {.max = SCHEDULE_ARENA_BYTES};
     struct schedule_list removed;
     const char *report;
 
     if (x->lock_fd < 0 || !x->m.daemon.record || has_report(x))
         return;
-    buf_init(&list, SCHEDULE_ARENA_BYTES);
     removed = mirror_removed(x);
     for (size_t i = 0; i < removed.count; i++)
         must_print(&list, "; %s no longer runs", removed.items[i]->name);

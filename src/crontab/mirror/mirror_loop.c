@@ -115,7 +115,7 @@ static uint64_t hash_file(struct loop *l, const char *path, uint64_t seed) {
 static uint64_t hash_files(struct loop *l) {
     static const char *const others[] = {"/etc/crontab", "/etc/cron.d", CRONTAB_SPOOLS,
                                          CRON_PID_FILES};
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     struct crontab_files files;
     char path[PATH_MAX];
     uint64_t h;
@@ -131,7 +131,6 @@ static uint64_t hash_files(struct loop *l) {
     h = hash_file(l, worker_dir_cron_path(l->dir, "mode", path), (uint64_t) cron_daemon_pid());
     h = hash_file(l, worker_dir_cron_path(l->dir, "changes", path), h);
     h = hash_file(l, "/etc/passwd", hash_file(l, "/etc/localtime", h));
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
     if (crontab_files_of_host(&arena, &files) != 0)
         return h;
     for (size_t i = 0; i < files.count; i++)

@@ -166,7 +166,7 @@ static void complete(struct mirror *x, const struct crontab_file *f, const struc
 }
 
 static int read_crontab(struct mirror *x, struct crontab_file *f, struct errtext *reterr) {
-    _cleanup_(buf_done) struct buf notes = {0};
+    _cleanup_(buf_done) struct buf notes = {.max = TEXT_BYTES_MAX};
     const ssize_t len = read_text(x, f->path, &f->text);
     struct crontab_options o = import_reader_options(&x->m, f);
     const size_t before = x->m.count, problems_before = x->problems.len;
@@ -182,7 +182,6 @@ static int read_crontab(struct mirror *x, struct crontab_file *f, struct errtext
     if (len == ERR_LIMIT || (ignored && o.dialect.family != CRON_DEBIAN)) /* our own limits */
         must_print(&x->lost, "%s: %s\n", f->path, ignored);
     ignored = ignored ? ignored : crontab_files_problem(&o.dialect, f, &x->m.arena, &lacks_user);
-    buf_init(&notes, TEXT_BYTES_MAX);
     o.faults = &x->problems;
     o.lost = ignored ? NULL : &x->lost;
     o.is_lenient = true;
@@ -223,12 +222,11 @@ int mirror_read(struct mirror *x, struct errtext *reterr) {
 
 int mirror_allow(struct mirror *x, bool at_once, bool *ret_changed, struct errtext *reterr) {
     _cleanup_(bytesmap_done) struct bytesmap current = {0};
-    _cleanup_(buf_done) struct buf text = {0};
+    _cleanup_(buf_done) struct buf text = {.max = TEXT_BYTES_MAX};
     char path[PATH_MAX], *rest;
     const char *old;
     int r = 0;
 
-    buf_init(&text, TEXT_BYTES_MAX);
     for (size_t i = 0; i < x->m.count; i++) {
         const char *label = schedule_spec_label(x->m.entries[i].spec, CRONTAB_ENTRY_LABEL);
 

@@ -454,7 +454,7 @@ static int take_fields(struct reader *r, const char **p, const char **ret) {
     enum { DAY = 2, WEEKDAY = 4 };
     const char *fields[5], *written[5];
     const char *why = NULL, *day;
-    struct buf out;
+    struct buf out = {.max = CRON_TEXT_BYTES_MAX * 4};
 
     for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
         if (!**p)
@@ -476,7 +476,6 @@ static int take_fields(struct reader *r, const char **p, const char **ret) {
                 "as under cron, the entry never runs, because a reversed range such as "
                 "22-6 or mon-sun matches nothing");
     }
-    buf_init(&out, CRON_TEXT_BYTES_MAX * 4);
     if (r->is_valid)
         must_print(&out, "%s %s %s %s %s", fields[0], fields[1], fields[2], fields[3], fields[4]);
     else
@@ -614,7 +613,7 @@ static void append(struct reader *r, Chronos__V1__ScheduleSpec *spec) {
 static int find_merged(struct reader *r, Chronos__V1__ScheduleSpec *spec,
                        Chronos__V1__ScheduleSpec **ret) {
     Chronos__V1__ScheduleSpec above;
-    struct arena scratch;
+    struct arena scratch = {.max_bytes = 16 * CRONTAB_BYTES_MAX};
     bool differs;
 
     *ret = r->given_name ? made_of(r, spec->name)->spec : NULL;
@@ -622,7 +621,6 @@ static int find_merged(struct reader *r, Chronos__V1__ScheduleSpec *spec,
         return 0;
     above = **ret;
     above.n_cron = 0; /* @spec has none yet */
-    arena_init(&scratch, 16 * CRONTAB_BYTES_MAX);
     differs = schedule_spec_changes(&above, spec, &scratch);
     arena_done(&scratch);
     return differs

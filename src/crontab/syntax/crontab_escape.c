@@ -40,12 +40,11 @@ static void append_escaped(struct buf *b, const char *text) {
 
 void crontab_escape(const struct crontab_variable *variables, size_t variables_count,
                     Chronos__V1__JobSpec *job, struct arena *arena) {
-    _cleanup_(buf_done) struct buf script = {0};
+    _cleanup_(buf_done) struct buf script = {.max = 32 * CRONTAB_BYTES_MAX};
     char *const *words;
     const size_t count = job_payload_words(job, &words);
     bool is_needed = false;
 
-    buf_init(&script, 32 * CRONTAB_BYTES_MAX);
     for (const struct crontab_variable *v = variables; v < variables + variables_count; v++) {
         if (!crontab_needs_export(v))
             continue;

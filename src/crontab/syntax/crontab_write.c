@@ -161,7 +161,7 @@ static struct command command_of(struct arena *arena, const Chronos__V1__JobSpec
     const Chronos__V1__Command *c = j->command;
     struct cron_command x;
     const int r = cron_command_unpack(j, arena, &x);
-    _cleanup_(buf_done) struct buf line = {0};
+    _cleanup_(buf_done) struct buf line = {.max = (size_t) 8 * 1024 * 1024};
 
     must_do(MIN(r, 0));
     if (r == 0 && x.input) /* a crontab implies the final newline */
@@ -171,7 +171,6 @@ static struct command command_of(struct arena *arena, const Chronos__V1__JobSpec
                             : (struct command){x.shell, x.text, x.input};
     if (j->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND)
         return (struct command){.shell = "/bin/sh", .text = ""};
-    buf_init(&line, (size_t) 8 * 1024 * 1024);
     for (size_t i = 0; i < c->n_argv; i++) {
         if (i > 0)
             must_print(&line, " ");
@@ -376,14 +375,13 @@ static bool reads_back(const struct writer *w, const struct entry *e) {
         .name = "", .time_zone = "UTC", .prefix = "", .user_column = w->user_column};
     struct schedule_list read = {0};
     struct buf text, notes;
-    struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCRATCH_BYTES_MAX};
     struct writer alone = {.out = &text,
                            .arena = &arena,
                            .user_column = w->user_column,
                            .default_user = w->default_user};
     bool same;
 
-    arena_init(&arena, SCRATCH_BYTES_MAX);
     buf_init(&text, SCRATCH_BYTES_MAX);
     buf_init(&notes, SCRATCH_BYTES_MAX);
     write_entry(&alone, e, /* paused= */ false);
@@ -396,7 +394,6 @@ static bool reads_back(const struct writer *w, const struct entry *e) {
     }
     buf_done(&notes);
     buf_done(&text);
-    arena_done(&arena);
     return same;
 }
 

@@ -101,12 +101,11 @@ const char *host_zone_find(const char *tz, struct arena *arena, bool *ret_is_exa
 }
 
 const char *host_zone_resolve(const char *tz, unsigned *io_searches, struct arena *arena) {
-    _cleanup_(arena_done) struct arena scratch = {0};
+    _cleanup_(arena_done) struct arena scratch = {.max_bytes = SIZE_MAX / 2};
     const char *name = tz + (tz[0] == ':');
     bool is_exact;
     struct stat st;
 
-    arena_init(&scratch, SIZE_MAX / 2);
     if (strncmp(name, TZDIR_DEFAULT "/", sizeof(TZDIR_DEFAULT)) == 0)
         name += sizeof(TZDIR_DEFAULT);
     if (zones_is_utc(name) ||

@@ -35,10 +35,9 @@ bool json_next(struct slice parent, struct slice *ret_key, struct slice *io_valu
 }
 
 bool json_copy_string(struct slice value, char *out, size_t out_bytes) {
-    _cleanup_(arena_done) struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX / 2};
     struct slice text;
 
-    arena_init(&arena, SIZE_MAX / 2);
     if (value.len < 2 || value.data[0] != '"' || json_read_string(value, &arena, &text) != 0 ||
         text.len >= out_bytes)
         return false;

@@ -208,11 +208,10 @@ int log_sink_format(const struct log_sink *s, struct wall now, enum log_level le
 static void write_line(void *ctx, enum log_level level, const char *msg, const char *fields) {
     const struct log_sink *s = (const struct log_sink *) ctx;
     int saved = errno; /* a log line must not change what the caller is about to report */
-    struct buf out;
+    struct buf out = {.max = LINE_BYTES_MAX};
     ssize_t n;
     int r;
 
-    buf_init(&out, LINE_BYTES_MAX);
     r = log_sink_format(s, clock_wall(), level, msg, fields, &out);
     if (r < 0) { /* too long or no memory: the message alone, which is the program's own text */
         buf_clear(&out);

@@ -49,12 +49,11 @@ static void start(const struct leftovers *l, struct removal *m, char *record) {
     struct spawn_result res;
     enum spawn_step step;
     struct run_as as;
-    struct arena arena;
+    struct arena arena = {.max_bytes = USER_LOOKUP_BYTES};
     int r;
 
     if (*user)
         *user++ = '\0';
-    arena_init(&arena, USER_LOOKUP_BYTES);
     /* The user may have been removed from worker.users since the container was created. */
     r = run_as_find(&(struct run_as_rules){.users = "", .default_user = user}, "", &arena, &as,
                     &why);

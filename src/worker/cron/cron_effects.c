@@ -17,12 +17,11 @@
 
 void cron_effects_log_start(const Chronos__Internal__V1__HostEntry *entry) {
     const struct sockaddr_un to = {.sun_family = AF_UNIX, .sun_path = "/dev/log"};
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = LAUNCH_BYTES_MAX};
     const char *command;
     char line[1200];
     int fd;
 
-    arena_init(&arena, LAUNCH_BYTES_MAX);
     command = launch_has_rule(entry->spec->job, CRON_RULE_NO_LOG)
                   ? NULL
                   : masked_command_line(entry->command, &arena);

@@ -100,10 +100,9 @@ static int insert_new(struct forward *f, const struct ref *ref, const Chronos__V
                                      {"schedule", a ? a->schedule_id : ""},
                                      {"run", a ? a->run_id : ""},
                                      {"step", a ? a->step : ""}};
-    _cleanup_(buf_done) struct buf b;
+    _cleanup_(buf_done) struct buf b = {.max = FORWARD_FIELDS_BYTES_MAX};
     int r;
 
-    buf_init(&b, FORWARD_FIELDS_BYTES_MAX);
     r = buf_printf(&b, "\"worker\":\"%s\",\"job\":\"%s\",\"attempt\":%" PRIu32, f->o.worker_id,
                    ref->job_id, ref->attempt);
     for (size_t i = 0; r == 0 && i < ARRAY_LEN(fields); i++)

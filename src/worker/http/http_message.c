@@ -192,12 +192,11 @@ static int write_request(const Chronos__V1__Assignment *a, struct slice body, in
 
 int http_message_write(const Chronos__V1__Assignment *a, int64_t now_s, struct buf *out,
                        struct errtext *reterr) {
-    _cleanup_(buf_done) struct buf body = {0};
+    _cleanup_(buf_done) struct buf body = {.max = FRAME_BYTES_MAX};
     int r;
 
     if (!a->spec->http->send_inputs)
         return write_request(a, slice_of_text(a->spec->http->body), now_s, out, reterr);
-    buf_init(&body, FRAME_BYTES_MAX);
     r = write_inputs(a, &body);
     return r != 0 ? r : write_request(a, slice_of(body.data, body.len), now_s, out, reterr);
 }

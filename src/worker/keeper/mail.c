@@ -53,7 +53,7 @@ static int read_body(const struct keeper *k, struct buf *body) {
  * unless the header names an encoding. Returns 0 or -errno. */
 static int compose(const char *header, struct slice body, int fd) {
     const bool may_choose = !strstr(header, "\n" MAIL_ENCODING_FIELD);
-    _cleanup_(buf_done) struct buf out = {0};
+    _cleanup_(buf_done) struct buf out = {.max = 4 * (size_t) MAIL_BODY_BYTES_MAX};
     size_t column = 0;
     bool quoted;
     int r;
@@ -61,7 +61,6 @@ static int compose(const char *header, struct slice body, int fd) {
     for (size_t i = 0; i < body.len && column <= LINE_BYTES_MAX; i++)
         column = body.data[i] == '\n' ? 0 : column + 1;
     quoted = may_choose && column > LINE_BYTES_MAX;
-    buf_init(&out, 4 * (size_t) MAIL_BODY_BYTES_MAX);
     r = buf_printf(&out, "%s%s\n", header,
                    quoted       ? MAIL_ENCODING_FIELD "quoted-printable\n"
                    : may_choose ? MAIL_ENCODING_FIELD "8bit\n"

@@ -359,10 +359,9 @@ static bool take_kept(struct conversion *c, const Chronos__V1__WorkerCronReport 
 }
 
 static int find_open(struct conversion *c) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = RECORD_ARENA_BYTES};
     int r = 0;
 
-    arena_init(&arena, RECORD_ARENA_BYTES);
     for (struct fsm_job *j = c->from->worker->first_job; r == 0 && j; j = j->worker_next) {
         struct record_job rec;
 

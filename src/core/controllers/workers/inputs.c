@@ -248,7 +248,7 @@ static int build(struct fsm *f, const struct record_job *rec, struct arena *aren
 static int build_for_item(struct fsm *f, const struct record_job *rec, struct arena *arena,
                           struct inputs *ret) {
     struct fsm_item_inputs *cache = fsm_item_inputs(f);
-    _cleanup_(arena_done) struct arena own = {0};
+    _cleanup_(arena_done) struct arena own = {.max_bytes = RECORD_ARENA_BYTES_MAX};
     struct record_job step;
     char *text;
     int r;
@@ -258,7 +258,6 @@ static int build_for_item(struct fsm *f, const struct record_job *rec, struct ar
         *(cache->is_error ? &ret->error : &ret->json) = text;
         return text ? 0 : -ENOMEM;
     }
-    arena_init(&own, RECORD_ARENA_BYTES_MAX);
     r = fsm_read_job_flat(f, rec->member_of, &own, &step);
     step.fencing_token = rec->fencing_token;
     if (r != 0 || (r = build(f, &step, arena, ret)) != 0)
@@ -289,12 +288,11 @@ int inputs_build(struct fsm *f, const struct record_job *rec, struct arena *aren
 }
 
 int inputs_find_omitted(struct fsm *f, const struct record_job *rec, struct omitted_inputs *ret) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = RECORD_ARENA_BYTES_MAX};
     struct inputs x = {.error = (char *) (uintptr_t) protobuf_c_empty_string};
     int r = 0;
 
     x.json = x.error;
-    arena_init(&arena, RECORD_ARENA_BYTES_MAX);
     if (rec->after_when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS &&
         rec->attempt > 0 &&
         rec->failure_reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START &&
@@ -306,17 +304,15 @@ int inputs_find_omitted(struct fsm *f, const struct record_job *rec, struct omit
 
 int inputs_are_awaited(struct fsm *f, uint64_t seq) {
     struct record_job rec;
-    struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = RECORD_ARENA_BYTES_MAX};
     uint64_t dependent;
     size_t pos = 0;
     int r = 0;
 
-    arena_init(&arena, RECORD_ARENA_BYTES_MAX);
     while (r == 0 && (dependent = fsm_after_next_dependent(f, seq, &pos)) != 0) {
         arena_clear(&arena);
         r = fsm_read_job_flat(f, dependent, &arena, &rec);
         r = r == 0 ? takes_results(&rec) : r < 0 ? r : ERR_CORRUPT;
     }
-    arena_done(&arena);
     return r;
 }

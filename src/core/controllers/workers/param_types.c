@@ -41,14 +41,13 @@ static const char *type_of(struct slice definition, const char *name) {
 int param_types_add(struct fsm *f, const struct record_job *rec, struct arena *arena,
                     Chronos__V1__TaskAssignment *a) {
     const bool declared = record_params_declared(rec->params);
-    _cleanup_(arena_done) struct arena scratch = {0};
+    _cleanup_(arena_done) struct arena scratch = {.max_bytes = DEFINITION_BYTES_MAX};
     Chronos__V1__TaskAssignment__ParamTypesEntry *e;
     struct slice definition = {0};
     int r;
 
     if (a->n_params == 0)
         return 0;
-    arena_init(&scratch, DEFINITION_BYTES_MAX);
     r = declared ? read_definition(f, rec, &scratch, &definition) : 0;
     if (r != 0)
         return r == FSM_READ_NOT_FOUND ? 0 : r;

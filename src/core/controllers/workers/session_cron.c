@@ -109,12 +109,11 @@ void session_cron_applied(struct replica *r, const struct fsm_output *out) {
         note_change(s);
     for (size_t i = 0; sessions_of(r)->first && i < out->schedules_count; i++) {
         const struct fsm_schedule_event *e = &out->schedules[i];
-        _cleanup_(arena_done) struct arena arena = {0};
+        _cleanup_(arena_done) struct arena arena = {.max_bytes = SESSION_ARENA_BYTES_MAX};
         const Chronos__V1__ScheduleSpec *spec;
 
         if (e->change != FSM_SCHEDULE_PUT && !e->host_changed && !e->pause_changed)
             continue;
-        arena_init(&arena, SESSION_ARENA_BYTES_MAX);
         spec = cron_report_entry(replica_fsm(r), e->seq, &arena, NULL);
         if (spec)
             note_change(sessions_find(r, spec->job->host));
@@ -136,13 +135,12 @@ void session_cron_flush(struct worker_session *s) {
 
 void session_cron_describe(struct worker_session *s, const struct record_job *rec,
                            Chronos__Internal__V1__AssignmentBytes *io) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SESSION_ARENA_BYTES_MAX};
     const Chronos__V1__ScheduleSpec *spec;
 
     if (record_job_schedule(rec) == 0 ||
         !memmem(rec->spec.data, rec->spec.len, CRONTAB_ENTRY_LABEL, strlen(CRONTAB_ENTRY_LABEL)))
         return;
-    arena_init(&arena, SESSION_ARENA_BYTES_MAX);
     spec = cron_report_entry(replica_fsm(s->replica), record_job_schedule(rec), &arena, NULL);
     io->is_entry = spec && cron_entry_is_of(spec, s->worker_id);
     /* An @reboot schedule has no ticks that a user could backfill. Its host has asked for this. */
@@ -154,11 +152,10 @@ void session_cron_describe(struct worker_session *s, const struct record_job *re
 
 void session_cron_translate(struct worker_session *s, uint64_t job_seq,
                             Chronos__V1__AttemptRef *io) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SESSION_ARENA_BYTES_MAX};
     struct record_job rec;
 
     STATIC_ASSERT(CRON_RUN_NAME_BYTES <= SESSION_JOB_ID_BYTES, "the name of a run fits");
-    arena_init(&arena, SESSION_ARENA_BYTES_MAX);
     if (!host_of(s) || fsm_read_job_flat(replica_fsm(s->replica), job_seq, &arena, &rec) != 0 ||
         rec.host_attempt == 0 || rec.host_attempt != io->attempt)
         return;

@@ -126,7 +126,7 @@ static bool report(const struct offer *x, const struct offer *y, struct reported
 }
 
 static void alarms(struct replica *r, const struct alarm_sink *out) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = ARENA_BYTES};
     struct reported seen = {0};
     const struct pool *pools;
     struct offer *offers;
@@ -135,7 +135,6 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     /* A leader of an older release would report that the alarm has cleared. */
     if (out->local_only || fsm_feature_level(replica_fsm(r)) < ALARMS_LIST_LEVEL)
         return;
-    arena_init(&arena, ARENA_BYTES);
     pools = find_pools(replica_fsm(r), &arena, &tasks);
     offers = pools ? arena_alloc(&arena, tasks * sizeof(*offers)) : NULL;
     if (!offers)

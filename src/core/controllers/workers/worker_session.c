@@ -382,12 +382,11 @@ int worker_session_log_request(struct worker_session *s, uint64_t request_id, ui
 
 void worker_session_message(struct worker_session *s, struct slice message) {
     Chronos__V1__WorkerMessage *m;
-    struct arena arena;
+    struct arena arena = {.max_bytes = SESSION_ARENA_BYTES_MAX};
 
     if (s->state == SESSION_ENDED || replica_failed(s->replica, NULL) != 0)
         return;
     replica_wake(s->replica);
-    arena_init(&arena, SESSION_ARENA_BYTES_MAX);
     m = chronos__v1__worker_message__unpack(arena_pb(&arena), message.len, message.data);
     if (!m) {
         worker_session_end(s, CODE_INVALID_ARGUMENT, "malformed WorkerMessage");

@@ -14,7 +14,7 @@
  * an unusable response. */
 static int read_response(const struct record_job *rec, struct arena *arena, struct slice *ret,
                          struct errtext *ret_why) {
-    _cleanup_(buf_done) struct buf json = {0};
+    _cleanup_(buf_done) struct buf json = {.max = TEXT_BYTES_MAX};
     struct slice text;
     const enum http_body kind =
         http_job_read_body(rec->output_tail, rec->output_bytes, &text, ret_why);
@@ -23,7 +23,6 @@ static int read_response(const struct record_job *rec, struct arena *arena, stru
     /* A job from below FSM_HTTP_LEVEL could not opt out of results, so it keeps passing null. */
     if (kind == HTTP_BODY_UNUSABLE || kind == HTTP_BODY_EMPTY)
         return kind == HTTP_BODY_UNUSABLE && rec->unique_id ? FSM_RESULT_UNUSABLE : 0;
-    buf_init(&json, TEXT_BYTES_MAX);
     r = kind == HTTP_BODY_TEXT ? json_write_string(&json, text)
                                : buf_append(&json, text.data, text.len);
     if (r < 0)

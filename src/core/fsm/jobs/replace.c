@@ -118,12 +118,11 @@ int replace_redirect(struct fsm *f, struct apply *a, const struct fsm_worker *w,
 }
 
 const struct fsm_job *fsm_debounced_job(struct fsm *f, uint64_t seq) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = FSM_RECORD_BYTES_MAX};
     struct record_job_spec spec;
     const struct fsm_job *j;
     struct record_job rec;
 
-    arena_init(&arena, FSM_RECORD_BYTES_MAX);
     if (fsm_read_job_flat(f, seq, &arena, &rec) != 0 || rec.replaces == 0 ||
         record_decode(&record_shape_job_spec, rec.spec, &spec, NULL) < 0 || spec.delay_ms <= 0 ||
         f->last_now_ms - f->clock_steps_ms - rec.first_submit_ms < spec.delay_ms)

@@ -170,10 +170,9 @@ void schedules_check_all(struct fsm *f, const struct schedules_recount *c) {
     struct schedules_recount expected = {0};
     uint64_t n = 0, paused = 0;
     struct schedule_work w = {0};
-    struct arena arena;
+    struct arena arena = {.max_bytes = SIZE_MAX / 2};
 
     ASSERT(!f->work->view);
-    arena_init(&arena, SIZE_MAX / 2);
     for (const struct fsm_schedule *s = f->schedule_set->first; s; s = s->next, n++) {
         ASSERT(s->next ? s->next->prev == s && s->next->seq > s->seq : f->schedule_set->last == s);
         arena_clear(&arena);

@@ -248,7 +248,8 @@ int workers_put(struct fsm *f, struct apply *a, const struct fsm_worker *w, stru
 static int put_like(struct fsm *f, struct apply *a, const struct fsm_worker *w,
                     const struct fsm_worker *like) {
     struct overlay_entry *e;
-    struct buf old;
+    /* The new content is made from the old. */
+    _cleanup_(buf_done) struct buf old = {.max = FSM_RECORD_BYTES_MAX};
     int r;
 
     r = workers_open_record(f, slice_of(like->id, strlen(like->id)), &e);
@@ -258,11 +259,9 @@ static int put_like(struct fsm *f, struct apply *a, const struct fsm_worker *w,
         errtext_set(a->err, "record of worker %s: missing from the store", like->id);
         return ERR_CORRUPT;
     }
-    buf_init(&old, FSM_RECORD_BYTES_MAX); /* the new content is made from the old */
     r = buf_append(&old, overlay_value(e).data, overlay_value(e).len);
     if (r == 0)
         r = workers_put(f, a, w, slice_of(old.data, old.len));
-    buf_done(&old);
     return r;
 }
 

@@ -121,14 +121,13 @@ int access_hide_values(const struct fsm_token *t, struct slice *spec, struct are
 
 int access_look_job(struct api *a, const struct fsm_token *t, uint64_t seq) {
     struct record_job rec;
-    struct arena arena; /* separate, because the scratch arena holds the request */
+    /* This arena is separate, because the scratch arena holds the request. */
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = LOOK_BYTES_MAX};
     int r;
 
-    arena_init(&arena, LOOK_BYTES_MAX);
     r = fsm_read_job_flat(replica_fsm(a->replica), seq, &arena, &rec);
     if (r == 0 && !access_sees_job(t, &rec))
         r = FSM_READ_NOT_FOUND;
-    arena_done(&arena);
     return r;
 }
 
@@ -140,16 +139,14 @@ static int look_schedule(struct api *a, const struct fsm_token *t, const char *n
     struct fsm *f = replica_fsm(a->replica);
     Chronos__Internal__V1__ScheduleRecord *rec;
     const struct fsm_schedule *s;
-    struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = LOOK_BYTES_MAX};
     int r = fsm_schedule_find(f, slice_of(name, strlen(name)), &s);
 
     if (r != 0)
         return r;
-    arena_init(&arena, LOOK_BYTES_MAX);
     r = fsm_read_schedule(f, s->seq, &arena, &rec);
     if (r == 0 && !access_sees_schedule(t, rec))
         r = FSM_READ_NOT_FOUND;
-    arena_done(&arena);
     return r;
 }
 
@@ -503,7 +500,7 @@ enum access_verdict access_check_stored_job(struct api_call *call, const char *n
     enum access_verdict v = ACCESS_NO;
     Chronos__V1__ScheduleSpec *spec = NULL;
     const struct fsm_schedule *s;
-    struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = LOOK_BYTES_MAX};
     int r;
 
     if (!t || (!redefines && !access_is_limited_to_kinds(t)))
@@ -514,7 +511,6 @@ enum access_verdict access_check_stored_job(struct api_call *call, const char *n
     r = fsm_schedule_find(f, slice_of_text(name), &s);
     if (r == FSM_READ_NOT_FOUND)
         return access_is_too_early(call, r) ? ACCESS_ASK : ACCESS_YES; /* the handler reports it */
-    arena_init(&arena, LOOK_BYTES_MAX);
     if (r == 0)
         r = fsm_read_schedule(f, s->seq, &arena, &rec);
     if (r == 0)
@@ -531,6 +527,5 @@ enum access_verdict access_check_stored_job(struct api_call *call, const char *n
                           : check_run(call, spec->job, "the schedule's job", redefines);
     for (size_t i = 0; v == ACCESS_YES && i < spec->n_steps; i++)
         v = check_step(call, spec->steps[i]->name, spec->steps[i]->job, redefines);
-    arena_done(&arena);
     return v;
 }

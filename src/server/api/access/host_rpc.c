@@ -98,10 +98,9 @@ static void check_entries(struct api_call *call, const Chronos__Internal__V1__Se
                           bool force) {
     struct fsm *f = replica_fsm(call->api->replica);
     const uint32_t host = fsm_host_hash(slice_of_text(body->worker_id));
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
     size_t scanned = 0;
 
-    arena_init(&arena, SCHEDULES_JOB_ARENA_BYTES);
     for (const struct fsm_schedule *s = fsm_schedule_first(f); s && !call->ended; s = s->next) {
         const Chronos__V1__ScheduleSpec *spec;
 

@@ -266,11 +266,10 @@ static bool add_queue_rules(struct usage *u, struct fsm *f, struct arena *arena)
 /* Completes @u, which has the queues of the caller's token. */
 static bool find_usage(struct api_call *call, struct usage *u) {
     struct fsm *f = replica_fsm(call->api->replica);
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     Chronos__Internal__V1__ScheduleRecord *rec;
     bool ok = fsm_schedules_count(f) <= USAGE_SCHEDULES_MAX;
 
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
     for (const struct fsm_schedule *x = fsm_schedule_first(f); ok && x; x = x->next) {
         ok = fsm_read_schedule(f, x->seq, &arena, &rec) == 0 &&
              (!access_sees_schedule(access_token(call), rec) || add_schedule(u, rec));
@@ -369,7 +368,7 @@ static void hide_foreign_alarms(struct api_call *call, Chronos__V1__GetClusterSt
  * cannot be read, all alarms remain, which is safe because every token may read every calendar. */
 static void hide_calendar_alarms(struct api_call *call, Chronos__V1__GetClusterStatusResponse *s) {
     struct fsm *f = replica_fsm(call->api->replica);
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     const Chronos__V1__Alarm *hidden[CALENDARS_MAX];
     size_t count = 0, kept = 0;
 
@@ -377,7 +376,6 @@ static void hide_calendar_alarms(struct api_call *call, Chronos__V1__GetClusterS
         if (strcmp(s->active_alarms[i]->name, alarm_kind_name(ALARM_CALENDAR)) == 0 &&
             s->active_alarms[i]->n_related > 0)
             hidden[count++] = s->active_alarms[i];
-    arena_init(&arena, SCHEDULE_ARENA_BYTES);
     for (const struct fsm_schedule *x = fsm_schedule_first(f); x && count > 0; x = x->next) {
         Chronos__Internal__V1__ScheduleRecord *rec;
 

@@ -84,14 +84,13 @@ enum access_verdict scope_job(struct api_call *call, const ProtobufCMessage *req
 static enum access_verdict check_own_run(struct api_call *call, const char *id, bool whole) {
     const struct fsm_token *t = access_token(call);
     struct record_job rec;
-    struct arena arena;
+    struct arena arena = {.max_bytes = LOOK_BYTES_MAX};
     uint64_t seq;
     bool is_own, is_part;
     int r;
 
     if (!access_is_run_only(t) || job_id_parse(id, &seq) != 0)
         return ACCESS_YES; /* the handler reports a malformed id */
-    arena_init(&arena, LOOK_BYTES_MAX);
     r = fsm_read_job_flat(replica_fsm(call->api->replica), seq, &arena, &rec);
     is_own = r == 0 && rec.schedule_seq > 0 &&
              rec.tick_reason == CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER &&

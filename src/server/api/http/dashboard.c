@@ -40,10 +40,9 @@ static struct bytes *decompress(struct slice packed) {
     struct gzip_reader *reader = gzip_reader_new();
     int r = reader ? GZIP_MORE : -ENOMEM;
     struct bytes *plain;
-    struct buf out;
+    struct buf out = {.max = FILE_BYTES_MAX};
     size_t work = 0;
 
-    buf_init(&out, FILE_BYTES_MAX);
     while (r == GZIP_MORE)
         r = gzip_read(reader, packed, &out, &work);
     plain = r == 0 ? bytes_copy(out.data, out.len) : NULL;

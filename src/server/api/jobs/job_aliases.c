@@ -27,12 +27,11 @@ struct resolver {
 /* Returns 0 if @text is the webhook-id of the job @seq, a positive value if not, or a negative
  * error. */
 static int verify(struct replica *replica, uint64_t seq, const char *text) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = API_SCRATCH_BYTES_MAX};
     char expected[JOB_WEBHOOK_ID_BYTES_MAX];
     struct record_job rec;
     int r;
 
-    arena_init(&arena, API_SCRATCH_BYTES_MAX);
     r = fsm_read_job_flat(replica_fsm(replica), seq, &arena, &rec);
     if (r != 0)
         return r;
@@ -58,13 +57,12 @@ static int match_run(void *arg, uint64_t seq, const struct record_job *rec) {
 /* Finds the job of the run @id of the crontab entry @entry. Returns 0, 1 if there is none, or a
  * negative error. */
 static int find_run(struct resolver *x, uint64_t entry, int64_t id, uint64_t *ret_seq) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = API_SCRATCH_BYTES_MAX};
     struct run_search s = {.resolver = x, .query = {.host_entry = entry, .host_run = id}};
     struct fsm *f = replica_fsm(x->call->api->replica);
     uint64_t at = fsm_next_seq(f);
     int r = FSM_FIND_MORE;
 
-    arena_init(&arena, API_SCRATCH_BYTES_MAX);
     while (r == FSM_FIND_MORE)
         r = fsm_find_jobs(f, &s.query, &at, /* ascending= */ false, &arena, match_run, &s);
     *ret_seq = s.seq;

@@ -35,11 +35,10 @@ void job_listing_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_B
 static int search_items(const struct job_listing *l, uint64_t seq, const struct record_job *step) {
     struct fsm *f = replica_fsm(l->base.api->replica);
     const uint32_t total = fsm_batch_of(step).total;
-    _cleanup_(arena_done) struct arena own = {0};
+    _cleanup_(arena_done) struct arena own = {.max_bytes = ITEM_ARENA_BYTES_MAX};
     struct fsm_slots slots = {.batch = seq};
     int r = 0;
 
-    arena_init(&own, ITEM_ARENA_BYTES_MAX);
     for (uint32_t i = 0; r >= 0 && i < total; i++) {
         struct record_job item;
         struct fsm_slot slot;

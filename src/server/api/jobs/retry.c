@@ -174,13 +174,13 @@ static int check(struct api_call *call, struct retries *x, struct wanted *w, str
  * size exceeds the limit of one command, the remaining jobs are rejected. Sets *ret_may_be_stale if
  * a rejection could be due to this node lagging behind. */
 static int check_all(struct api_call *call, struct retries *x, bool *ret_may_be_stale) {
-    struct arena arena; /* separate, because the scratch arena holds the request */
+    /* This arena is separate, because the scratch arena holds the request. */
+    struct arena arena = {.max_bytes = RECORD_BYTES_MAX};
     size_t bytes = 0;
     int r = 0;
 
     *ret_may_be_stale = false;
     qsort(x->items, x->count, sizeof(x->items[0]), by_origin);
-    arena_init(&arena, RECORD_BYTES_MAX);
     for (struct wanted *w = x->items; r == 0 && w < x->items + x->count; w++) {
         arena_clear(&arena);
         r = bytes > FSM_CREATED_BYTES_MAX ? reject(x, w, RPC_RESOURCE_EXHAUSTED, TOO_MUCH)

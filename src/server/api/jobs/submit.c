@@ -216,9 +216,8 @@ enum { LOOKS_AGAIN = VALIDATE_BAD + 1 };
 
 /* Returns 1 if a job of @spec's queue was accepted with @key, 0 if not, or a negative error. */
 static int is_repeated(struct api_call *call, const char *key, const Chronos__V1__JobSpec *spec) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = KEY_ARENA_BYTES};
 
-    arena_init(&arena, KEY_ARENA_BYTES);
     if (key[0] == '\0')
         return 0;
     return fsm_job_key_is_stored(

@@ -43,7 +43,7 @@ static char *deadline_warning(struct api_call *call, const struct record_job *re
 
 char *unique_warning(struct api_call *call, struct unique_note note, const struct fsm_result *res) {
     struct fsm *f = replica_fsm(call->api->replica);
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = ARENA_BYTES};
     const char *effect = "no job was created";
     struct record_task task = {0};
     uint64_t holder = res->job_seq;
@@ -53,7 +53,6 @@ char *unique_warning(struct api_call *call, struct unique_note note, const struc
 
     if (note.task_hash == 0 || (res->code != FSM_EXISTING && !note.replaces))
         return NULL;
-    arena_init(&arena, ARENA_BYTES);
     if (note.replaces) {
         const struct fsm_job *j = fsm_job_find(f, res->job_seq);
 

@@ -32,7 +32,7 @@ static void fail_missing(struct api_call *call, const char *name) {
 /* Returns false if the call has failed because @c is private to another scope, or if it will be
  * restarted because this node may not have applied the latest change of the calendar's sharing. */
 static bool may_use(struct api_call *call, const struct calendar *c) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = RECORD_ARENA_BYTES};
     Chronos__Internal__V1__CalendarRecord *rec;
     int r;
 
@@ -40,7 +40,6 @@ static bool may_use(struct api_call *call, const struct calendar *c) {
         return true; /* a host cannot choose the calendars of its entries */
     if (api_look_again(call))
         return false;
-    arena_init(&arena, RECORD_ARENA_BYTES);
     r = fsm_read_calendar(fsm_of(call), c, &arena, &rec);
     if (r != 0)
         api_fail_read(call, "the calendar", r);
@@ -97,11 +96,10 @@ static Chronos__V1__Calendar *view(struct api_call *call, const struct calendar 
     Chronos__V1__Calendar *v = arena_alloc(arena, sizeof(*v));
     char **weekdays = arena_alloc(arena, 7 * sizeof(*weekdays));
     char *last = arena_alloc(arena, CALENDAR_DATE_BYTES);
-    _cleanup_(arena_done) struct arena own = {0};
+    _cleanup_(arena_done) struct arena own = {.max_bytes = RECORD_ARENA_BYTES};
     Chronos__Internal__V1__CalendarRecord *rec;
     int r;
 
-    arena_init(&own, RECORD_ARENA_BYTES);
     r = v && weekdays && last ? fsm_read_calendar(fsm_of(call), c, &own, &rec) : -ENOMEM;
     if (r != 0) {
         api_fail_read(call, "the calendar", r);
@@ -172,11 +170,10 @@ static bool is_limited(const struct fsm_token *t) {
  * @removing, if any schedule does. */
 static bool may_change(struct api_call *call, const struct calendar *c, bool removing) {
     const struct fsm_token *t = access_token(call);
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = RECORD_ARENA_BYTES};
 
     if (!c || c->users == 0 || (!removing && !is_limited(t)))
         return true;
-    arena_init(&arena, RECORD_ARENA_BYTES);
     for (const struct fsm_schedule *s = fsm_schedule_first(fsm_of(call)); s && !call->ended;
          s = s->next) {
         Chronos__Internal__V1__ScheduleRecord *rec;

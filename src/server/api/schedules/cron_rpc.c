@@ -261,10 +261,9 @@ const char *cron_rpc_queue_warning(struct api *a, const char *queue) {
            reads = cron_report_limits_starts(fsm_queue_find(f, queue)) ? WARNING_READS_MAX : 0;
 
     while (reads-- > 0 && (s = fsm_schedule_next_by_host(f, &pos))) {
-        _cleanup_(arena_done) struct arena arena = {0};
+        _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
         const Chronos__V1__ScheduleSpec *spec;
 
-        arena_init(&arena, SCHEDULES_JOB_ARENA_BYTES);
         spec = cron_report_entry(f, s->seq, &arena, NULL);
         if (spec && strcmp(spec->job->queue, queue) == 0)
             return "because of this limit, the crontab entries in this queue now start only while "

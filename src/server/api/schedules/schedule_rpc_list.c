@@ -68,17 +68,15 @@ static bool has_labels(const Chronos__V1__ListSchedulesRequest *req,
 static bool job_mentions(const Chronos__V1__JobSpec *job, const char *text) {
     char *const *words;
     size_t count = job_payload_words(job, &words);
-    struct buf line;
+    _cleanup_(buf_done) struct buf line = {.max = (size_t) 2 * SCHEMA_JOB_SPEC_BYTES_MAX};
     bool found;
     int r = 0;
 
     if (strcasestr(job->host, text) || (job->container && strcasestr(job->container->image, text)))
         return true;
-    buf_init(&line, (size_t) 2 * SCHEMA_JOB_SPEC_BYTES_MAX);
     for (size_t i = 0; r == 0 && i < count; i++)
         r = buf_printf(&line, "%s ", words[i]);
     found = r == 0 && buf_append(&line, "", 1) == 0 && strcasestr((const char *) line.data, text);
-    buf_done(&line);
     return found;
 }
 

@@ -117,10 +117,9 @@ static int set_place(const Chronos__Internal__V1__JobRecord *job, bool on_each, 
 static int read_details(struct api *a, uint64_t seq, bool on_each, struct arena *arena,
                         Chronos__V1__RunOutcome *o) {
     Chronos__Internal__V1__JobRecord *job;
-    struct arena own;
+    struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
     int r;
 
-    arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
     r = fsm_read_job(replica_fsm(a->replica), seq, &own, &job);
     if (r == 0 && o->failure_reason == FAILURE(START))
         o->last_line = message_text(line_of(job), arena);
@@ -158,13 +157,12 @@ static int view_late(struct api *a, const Chronos__Internal__V1__ScheduleRecord 
 
 bool schedule_rpc_sees_run(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
                            const struct fsm_run *run) {
-    _cleanup_(arena_done) struct arena own = {0};
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
     struct record_job job;
     int r;
 
     if (!access_is_scoped(access_token(call)))
         return true;
-    arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
     r = fsm_read_job_flat(replica_fsm(call->api->replica), run->job_seq, &own, &job);
     if (r != FSM_READ_NOT_FOUND)
         return r == 0 && access_sees_job(access_token(call), &job);
@@ -231,14 +229,13 @@ static int on_failure(void *arg, uint64_t seq, const struct record_job *job) {
 int schedule_rpc_newest_failure(struct api_call *call,
                                 const Chronos__Internal__V1__ScheduleRecord *rec, uint64_t *ret) {
     struct failure_search s = {.token = access_token(call), .schedule = rec->seq};
-    _cleanup_(arena_done) struct arena own = {0};
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
     struct fsm *f = replica_fsm(call->api->replica);
     struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
     const size_t n = fsm_schedule_runs(rec, runs);
     struct record_job job;
     int r = 0;
 
-    arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
     if (n > 0 && runs[n - 1].state == STATE(FAILED) &&
         (r = fsm_read_job_flat(f, runs[n - 1].job_seq, &own, &job)) == 0 &&
         record_is_open_failure(&job) && access_sees_job(s.token, &job))
@@ -259,14 +256,13 @@ int schedule_rpc_newest_failure(struct api_call *call,
 int schedule_rpc_failure_text(struct api_call *call,
                               const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
                               char **io) {
-    _cleanup_(arena_done) struct arena own = {0};
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
     Chronos__Internal__V1__JobRecord *job;
     char label[64], *id, *line;
     const char *summary;
     uint64_t seq;
     int r = schedule_rpc_newest_failure(call, rec, &seq);
 
-    arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
     if (r < 0 || seq == 0 ||
         (r = fsm_read_job(replica_fsm(call->api->replica), seq, &own, &job)) != 0)
         return MIN(r, 0);
@@ -377,14 +373,13 @@ int schedule_rpc_view_run(struct api_call *call, const Chronos__Internal__V1__Sc
     size_t n = fsm_schedule_runs(rec, runs), i = 0;
     Chronos__Internal__V1__JobRecord *job;
     struct api *a = call->api;
-    struct arena own;
+    struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
     uint64_t job_seq;
     int r;
 
     while (i < n && runs[i].first_job != tick->job_seq)
         i++;
     job_seq = i < n ? runs[i].job_seq : schedule_rpc_job_of_run(replica_fsm(a->replica), rec, tick);
-    arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
     r = fsm_read_job(replica_fsm(a->replica), job_seq, &own, &job);
     if (r >= 0 && i < n)
         *ret = of_run(&runs[i], r == 0 ? line_of(job) : (struct slice){0}, arena);

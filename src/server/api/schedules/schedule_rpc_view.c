@@ -273,9 +273,8 @@ static int view_dependents(struct api_call *call, uint64_t seq, Chronos__V1__Sch
 
     for (size_t i = 0; r == 0 && i < count && !out->has_hidden_dependents; i++) {
         Chronos__Internal__V1__ScheduleRecord *rec;
-        struct arena own;
+        struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
 
-        arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
         r = fsm_read_schedule(f, seqs[i], &own, &rec);
         out->has_hidden_dependents = r == 0 && !access_sees_schedule(t, rec);
         arena_done(&own);

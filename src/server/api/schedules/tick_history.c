@@ -24,13 +24,12 @@ static bool has_run(const struct tick_history *h, size_t i) {
  * Returns 0 or a negative error. */
 static int read_expired(struct fsm *f, const Chronos__Internal__V1__TickRecord *l, bool *ret) {
     struct record_job first = {0}, job;
-    struct arena arena;
+    struct arena arena = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
     int r = 0;
 
     *ret = false;
     if (!l->fired || l->waiting || l->job_seq == 0 || l->cause == TICK_REASON(RERUN))
         return 0;
-    arena_init(&arena, SCHEDULES_JOB_ARENA_BYTES);
     for (uint64_t seq = l->job_seq; seq == l->job_seq || l->on_each || l->workflow; seq++) {
         arena_clear(&arena);
         r = fsm_read_job_flat(f, seq, &arena, &job);

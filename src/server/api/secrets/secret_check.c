@@ -145,13 +145,12 @@ bool secret_check_schedule(struct api_call *call, const Chronos__V1__ScheduleSpe
 
 /* Checks the stored schedule @seq with the change in @c. Returns false if the call has failed. */
 static bool check_stored(struct api_call *call, uint64_t seq, struct check c, bool grows) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = ARENA_BYTES};
     Chronos__Internal__V1__ScheduleRecord *rec;
     const Chronos__V1__ScheduleSpec *spec = NULL;
     bool named;
     int r;
 
-    arena_init(&arena, ARENA_BYTES);
     r = fsm_read_schedule(replica_fsm(c.replica), seq, &arena, &rec);
     if (r == 0)
         spec = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),

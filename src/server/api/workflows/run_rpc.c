@@ -120,10 +120,9 @@ static bool has_own_variables(const struct run_record *run) {
  * the call has failed. */
 static bool may_run_original(struct api_call *call, const struct run_record *run,
                              const Chronos__Internal__V1__ScheduleRecord *rec) {
-    struct arena own;
+    _cleanup_(arena_done) struct arena own = {.max_bytes = 2 * SCHEDULES_JOB_ARENA_BYTES};
     bool ok = true;
 
-    arena_init(&own, 2 * SCHEDULES_JOB_ARENA_BYTES);
     for (size_t i = 0; ok && i < run->count; i++) {
         const Chronos__V1__JobSpec *spec = NULL;
         struct record_job job;
@@ -138,7 +137,6 @@ static bool may_run_original(struct api_call *call, const struct run_record *run
         ok = spec && access_may_rerun(call, run->steps[i]->name, spec,
                                       !has_own_variables(run) && defines(rec, job.spec));
     }
-    arena_done(&own);
     return ok;
 }
 
