@@ -54,6 +54,14 @@ static inline bool slice_is(struct slice s, const char *text) {
     return s.len == strlen(text) && (s.len == 0 || memcmp(s.data, text, s.len) == 0);
 }
 
+static inline bool slice_starts_with(struct slice s, const char *prefix) {
+    return s.len >= strlen(prefix) && memcmp(s.data, prefix, strlen(prefix)) == 0;
+}
+
+static inline bool slice_contains(struct slice s, const char *part) {
+    return s.len > 0 && memmem(s.data, s.len, part, strlen(part));
+}
+
 static inline struct slice bytes_slice(const struct bytes *b) {
     return b ? slice_of(b->data, b->len) : slice_of(NULL, 0);
 }

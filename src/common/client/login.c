@@ -1,5 +1,6 @@
 #include "common/client/login.h"
 
+#include "base/words.h"
 #include "platform/os/files.h"
 #include "common/client/node_dir.h"
 #include "platform/crypto/pki_dir.h"
@@ -116,23 +117,12 @@ int login_write_next_to(const char *suffix, const char *text, char ret_path[PATH
 
 /* ---- for a client ---------------------------------------------------------------------------- */
 
-static bool has_address(const char *list, const char *address, size_t len) {
-    for (const char *p = list; *p != '\0'; p += *p == ',') {
-        size_t n = strcspn(p, ",");
-
-        if (n == len && strncmp(p, address, len) == 0)
-            return true;
-        p += n;
-    }
-    return false;
-}
-
 /* Returns true if the token was saved for every address in @given. */
 static bool is_for(const struct login *l, const char *given) {
     for (const char *p = given; *p != '\0'; p += *p == ',') {
         size_t n = strcspn(p, ",");
 
-        if (!has_address(l->address, p, n))
+        if (!words_have(l->address, ',', p, n))
             return false;
         p += n;
     }

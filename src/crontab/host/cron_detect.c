@@ -40,10 +40,6 @@ static struct slice read_file(struct facts *f, const char *path) {
     return slice_of(data, (size_t) MAX(len, 0));
 }
 
-static bool contains(struct slice file, const char *text) {
-    return file.len > 0 && memmem(file.data, file.len, text, strlen(text));
-}
-
 static bool exists(const char *pattern) {
     glob_t found;
     const bool any = glob(pattern, GLOB_BRACE, NULL, &found) == 0;
@@ -59,16 +55,16 @@ static bool identify(struct facts *f, const char *path) {
     const struct slice program = read_file(f, path);
 
     for (const struct cron_dialect *d = cron_dialects; d->name; d++) {
-        if (!d->mark || !contains(program, d->mark) ||
-            (d->other_file && !contains(read_file(f, d->other_file), d->other_mark)))
+        if (!d->mark || !slice_contains(program, d->mark) ||
+            (d->other_file && !slice_contains(read_file(f, d->other_file), d->other_mark)))
             continue;
         f->name = d->name;
         /* A distribution can add -n to an older cronie. This message is part of that feature. */
-        f->additions = contains(program, "invalid job pid") ? "quiet" : "";
-        f->spool = d->family == CRON_DEBIAN || contains(program, "/var/spool/cron/crontabs")
+        f->additions = slice_contains(program, "invalid job pid") ? "quiet" : "";
+        f->spool = d->family == CRON_DEBIAN || slice_contains(program, "/var/spool/cron/crontabs")
                        ? "/var/spool/cron/crontabs/"
-                   : contains(program, "/var/spool/cron/tabs") ? "/var/spool/cron/tabs/"
-                                                               : "/var/spool/cron/";
+                   : slice_contains(program, "/var/spool/cron/tabs") ? "/var/spool/cron/tabs/"
+                                                                     : "/var/spool/cron/";
         return true;
     }
     return program.len < 4 || memcmp(program.data, "\177ELF", 4) != 0;

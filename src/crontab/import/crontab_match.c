@@ -3,6 +3,7 @@
  * was renamed, if an older release named it, or if its line was moved or edited. */
 #include "crontab/import/crontab_import.h"
 
+#include "base/array.h"
 #include "base/map.h"
 #include "cli/must.h"
 #include "crontab/syntax/crontab.h"
@@ -350,12 +351,6 @@ struct group {
     struct command *entries, *schedules;
 };
 
-static int compare_hashes(const void *a, const void *b) {
-    const uint64_t x = *(const uint64_t *) a, y = *(const uint64_t *) b;
-
-    return (x > y) - (x < y);
-}
-
 /* Stores the hashes of the words of @text in @out, unless that is NULL. Returns their number. */
 static size_t hash_words(const char *text, uint64_t *out) {
     size_t count = 0;
@@ -382,7 +377,7 @@ static void add_command(struct import *m, struct command c, struct command **io_
     c.count += hash_words(input, c.words + c.count);
     for (size_t i = 0; i < job->n_env; i++)
         c.words[c.count++] = hash_variable(job, i);
-    qsort(c.words, c.count, sizeof(*c.words), compare_hashes);
+    qsort(c.words, c.count, sizeof(*c.words), array_compare_u64);
     c.next = *io_list;
     *io_list = must_have(arena_memdup(&m->arena, &c, sizeof(c)));
 }
@@ -398,7 +393,7 @@ static size_t similarity(const struct import *m, const struct command *e, const 
     while (start < 255 && e->text[start] && e->text[start] == s->text[start])
         start++;
     for (size_t i = 0, k = 0; i < e->count && k < s->count;) {
-        const int order = compare_hashes(&e->words[i], &s->words[k]);
+        const int order = array_compare_u64(&e->words[i], &s->words[k]);
 
         common += order == 0;
         i += order <= 0;

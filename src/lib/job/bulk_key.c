@@ -9,12 +9,8 @@
 #define HASH_DIGITS 32
 #define POSITION_DIGITS_MAX 3
 
-static bool starts_with(struct slice s, const char *prefix) {
-    return s.len >= strlen(prefix) && memcmp(s.data, prefix, strlen(prefix)) == 0;
-}
-
 bool key_is_automatic(struct slice key) {
-    return starts_with(key, KEY_AUTOMATIC_PREFIX);
+    return slice_starts_with(key, KEY_AUTOMATIC_PREFIX);
 }
 
 size_t bulk_key_prefix(struct slice key, char out[BULK_KEY_BYTES]) {
@@ -41,7 +37,7 @@ size_t bulk_key_split(struct slice key, uint16_t *ret_position) {
     if (len == 0 || len == key.len || (key.data[len] == '0' && len + 1 < key.len))
         return 0;
     if (key_is_automatic(key) ? key.data[len - 1] != '/'
-                              : !starts_with(key, BULK_PREFIX) || key.data[len - 1] != '-' ||
+                              : !slice_starts_with(key, BULK_PREFIX) || key.data[len - 1] != '-' ||
                                     len != strlen(BULK_PREFIX) + HASH_DIGITS + 1)
         return 0;
     *ret_position = (uint16_t) position;

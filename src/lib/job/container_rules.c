@@ -4,14 +4,6 @@
 
 #define ALNUM "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 
-static bool contains(struct slice s, const char *part) {
-    return s.len > 0 && memmem(s.data, s.len, part, strlen(part));
-}
-
-static bool starts_with(struct slice s, const char *prefix) {
-    return s.len >= strlen(prefix) && memcmp(s.data, prefix, strlen(prefix)) == 0;
-}
-
 /* If *@s ends with @suffix, removes it and returns true. */
 static bool strip(struct slice *s, const char *suffix) {
     size_t n = strlen(suffix);
@@ -37,13 +29,13 @@ const char *container_image_problem(struct slice image) {
     static const char *const transports[] = {
         "dir:",    "oci:", "oci-archive:", "docker-archive:", "docker-daemon:",
         "atomic:", "sif:", "ostree:",      "tarball:",        "containers-storage:"};
-    bool valid = image.len > 0 && strchr(ALNUM, image.data[0]) && !contains(image, "..") &&
-                 !contains(image, ":/");
+    bool valid = image.len > 0 && strchr(ALNUM, image.data[0]) && !slice_contains(image, "..") &&
+                 !slice_contains(image, ":/");
 
     for (size_t i = 0; valid && i < image.len; i++)
         valid = strchr(ALNUM "._-/:@", image.data[i]);
     for (size_t i = 0; valid && i < ARRAY_LEN(transports); i++)
-        valid = !starts_with(image, transports[i]);
+        valid = !slice_starts_with(image, transports[i]);
     return valid ? NULL : "must name an image in a registry, such as docker.io/library/debian:12";
 }
 
@@ -91,8 +83,8 @@ bool container_image_allowed(const char *patterns, const char *image) {
 /* ---- mounts ---------------------------------------------------------------------------------- */
 
 static bool is_plain_path(struct slice path) {
-    return starts_with(path, "/") && !contains(path, ":") && !contains(path, ",") &&
-           !contains(path, "/../") && !strip(&path, "/..");
+    return slice_starts_with(path, "/") && !slice_contains(path, ":") &&
+           !slice_contains(path, ",") && !slice_contains(path, "/../") && !strip(&path, "/..");
 }
 
 static struct container_mount without_mode(struct slice text) {

@@ -81,10 +81,6 @@ static bool ends_with(struct slice s, const char *end) {
     return s.len >= strlen(end) && has_at(s, s.len - strlen(end), end);
 }
 
-static bool contains(struct slice s, const char *part) {
-    return memmem(s.data, s.len, part, strlen(part));
-}
-
 /* Returns the key that the word @w is, if a blank follows it. */
 static enum key key_of_option(const struct scan *s, struct slice w) {
     if ((slice_is(w, "-p") && (s->programs & (MONGO | SSHPASS))) ||
@@ -92,7 +88,8 @@ static enum key key_of_option(const struct scan *s, struct slice w) {
         (slice_is(w, "-w") && (s->programs & LDAP)) ||
         (slice_is(w, "Bearer") && ends_with(text_of(&s->words.previous), ":")))
         return KEY_SHORT_OPTION;
-    return has_at(w, 0, "-") && !has_at(w, 0, "--no-") && !contains(w, "=") && names_password(w)
+    return has_at(w, 0, "-") && !has_at(w, 0, "--no-") && !slice_contains(w, "=") &&
+                   names_password(w)
                ? KEY_LONG_OPTION
                : KEY_NONE;
 }
@@ -118,7 +115,7 @@ static enum key key_in_word(const struct scan *s, struct slice w, uint8_t c) {
           s->lexer.levels[0].quote == SHELL_UNQUOTED)))
         return KEY_VARIABLE;
     if (c == '=' && names_password(w))
-        return contains(w, "?") ? KEY_QUERY : KEY_NAME;
+        return slice_contains(w, "?") ? KEY_QUERY : KEY_NAME;
     if (c == 'p' && slice_is(w, "-") && (s->programs & MYSQL))
         return KEY_ATTACHED;
     if (c != ':')
@@ -154,7 +151,7 @@ static enum key add_byte(struct scan *s, uint8_t c) {
     if (w->len == 0)
         return KEY_NONE;
     for (size_t i = 0; i < ARRAY_LEN(known); i++)
-        if (contains(text_of(w), known[i].name))
+        if (slice_contains(text_of(w), known[i].name))
             s->programs |= known[i].program;
     if (ends_with(text_of(w), "ssh")) /* its -p takes a port */
         s->programs &= ~(unsigned) SSHPASS;
@@ -296,7 +293,8 @@ static enum key add_argument(struct scan *s, struct slice word) {
 /* Returns true if @text is a script of crontab_escape(), which a notification may have cut off. */
 static bool has_exports(struct slice text) {
     return has_at(text, 0, "export ") &&
-           (contains(text, "'; eval '") || contains(text, "'; exec '") || ends_with(text, "..."));
+           (slice_contains(text, "'; eval '") || slice_contains(text, "'; exec '") ||
+            ends_with(text, "..."));
 }
 
 struct passwords_word passwords_word_of(char *const *words, size_t i) {
@@ -362,7 +360,8 @@ struct search {
 static void search_before(void *arg, size_t start, size_t end) {
     struct search *s = arg;
 
-    s->is_found = s->is_found || contains(slice_of(s->text.data + s->at, start - s->at), s->wanted);
+    s->is_found =
+        s->is_found || slice_contains(slice_of(s->text.data + s->at, start - s->at), s->wanted);
     s->at = end;
 }
 

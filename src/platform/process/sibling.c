@@ -67,16 +67,9 @@ int sibling_start(const char *const *args, const char *dir, const char *log, pid
 /* The name of a process's program, as far as the kernel keeps it. */
 static bool read_name(const char *pid, char out[32]) {
     char path[64];
-    FILE *f;
-    bool read;
 
     (void) snprintf(path, sizeof(path), "/proc/%s/comm", pid);
-    f = fopen(path, "re");
-    if (!f)
-        return false;
-    read = fgets(out, 32, f) != NULL;
-    (void) fclose(f);
-    return read;
+    return files_read_text(path, out, 32) > 0;
 }
 
 /* A server that has keys does not show its executable to others of its user. */

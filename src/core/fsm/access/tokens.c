@@ -224,10 +224,6 @@ int tokens_load(struct fsm *f, struct slice key, struct slice value) {
     return 0;
 }
 
-static bool same(const char *text, struct slice s) {
-    return strlen(text) == s.len && (s.len == 0 || memcmp(text, s.data, s.len) == 0);
-}
-
 bool tokens_match(const struct fsm *f, struct slice key, struct slice value) {
     const struct slice id = record_key_name(key);
     const struct fsm_token *t = fsm_token_find(f, id);
@@ -237,11 +233,11 @@ bool tokens_match(const struct fsm *f, struct slice key, struct slice value) {
     if (id.len == 0)
         return record_decode(&record_shape_access, value, &access, NULL) == 0 &&
                access.access == (uint32_t) f->tokens.access;
-    return t && decode(id, value, &rec) && same(t->name, rec.name) &&
+    return t && decode(id, value, &rec) && slice_is(rec.name, t->name) &&
            (uint32_t) t->role == rec.role && t->rights == rec.rights && t->kinds == rec.kinds &&
-           same(t->queues, rec.queues) && same(t->schedules, rec.schedules) &&
+           slice_is(rec.queues, t->queues) && slice_is(rec.schedules, t->schedules) &&
            memcmp(t->secret, rec.secret.data, sizeof(t->secret)) == 0 &&
-           same(t->created_by, rec.created_by) && t->created_ms == rec.created_ms &&
+           slice_is(rec.created_by, t->created_by) && t->created_ms == rec.created_ms &&
            t->expires_ms == rec.expires_ms && t->revoked_ms == rec.revoked_ms &&
            slice_equal(t->logged_out, rec.logged_out);
 }

@@ -205,12 +205,6 @@ int schedules_list(struct fsm *f, struct fsm_schedule *s) {
     return r < 0 ? r : keep_in(&f->schedule_set->at_boot, s, s->boot_worker != 0);
 }
 
-static int by_number(const void *a, const void *b) {
-    uint64_t x = *(const uint64_t *) a, y = *(const uint64_t *) b;
-
-    return (x > y) - (x < y);
-}
-
 int schedules_walk(struct fsm *f, struct apply *a, const struct u64map *set,
                    const struct schedules_walk *w) {
     _cleanup_(freep) uint64_t *seqs = NULL;
@@ -226,7 +220,8 @@ int schedules_walk(struct fsm *f, struct apply *a, const struct u64map *set,
     while ((slot = u64map_next(set, &pos)))
         if (w->wanted(slot->value, w->arg))
             seqs[count++] = ((const struct fsm_schedule *) slot->value)->seq;
-    qsort(seqs, count, sizeof(*seqs), by_number); /* the order of the map differs between nodes */
+    /* The order of the map differs between nodes. */
+    qsort(seqs, count, sizeof(*seqs), array_compare_u64);
     for (size_t i = 0; r == 0 && i < MIN(count, w->max); i++) {
         r = schedule_load(f, a, u64map_get(&f->schedules, seqs[i]));
         if (r == 0)

@@ -195,14 +195,10 @@ uint64_t job_filter_hash(const struct job_filter *f) {
     return h;
 }
 
-static bool contains(struct slice s, const char *text) {
-    return s.len > 0 && memmem(s.data, s.len, text, strlen(text)) != NULL;
-}
-
 STATIC_ASSERT(FIELD_HTTP_URL == FIELD_COMMAND_ARGV, "argv_contains() also searches the URL");
 
 static bool word_contains(const struct passwords_word *w, const char *text, bool skips_passwords) {
-    return skips_passwords ? passwords_search_around(w, text) : contains(w->text, text);
+    return skips_passwords ? passwords_search_around(w, text) : slice_contains(w->text, text);
 }
 
 static bool argv_contains(struct slice command, const char *text, bool skips_passwords) {
@@ -228,7 +224,7 @@ static bool spec_contains(struct slice spec, const struct job_filter *filter) {
     struct wire_reader r = wire_reader_of(spec);
     struct wire_field f;
 
-    if (!contains(spec, text))
+    if (!slice_contains(spec, text))
         return false;
     while (wire_next(&r, &f) == 0) {
         if (f.type != WIRE_LEN)
@@ -240,7 +236,7 @@ static bool spec_contains(struct slice spec, const struct job_filter *filter) {
             argv_contains(f.bytes, text, skips_passwords))
             return true;
     }
-    return contains(record_task_name(spec), text);
+    return slice_contains(record_task_name(spec), text);
 }
 
 STATIC_ASSERT(SCHEMA_LIST_JOBS_REQUEST_COMMAND_CONTAINS_BYTES_MAX <= INPUT_SEARCH_BYTES_MAX &&
@@ -270,8 +266,9 @@ static bool error_contains(const struct record_job *rec, const char *text) {
     char line[ERROR_LINE_BYTES_MAX];
 
     /* The error of a step is that of an item, and its own message has the counts. */
-    return e.reason != 0 && (contains(e.message, text) || contains(error_line(&e, line), text) ||
-                             (rec->member_error.len > 0 && contains(rec->failure_message, text)));
+    return e.reason != 0 &&
+           (slice_contains(e.message, text) || slice_contains(error_line(&e, line), text) ||
+            (rec->member_error.len > 0 && slice_contains(rec->failure_message, text)));
 }
 
 /* Returns true if the map @field of @message has the entry @wanted. Without a key, any value that
@@ -286,7 +283,7 @@ static bool map_has(struct slice message, uint32_t field, const struct fsm_label
             continue;
         record_map_entry(f.bytes, &key, &value);
         if (wanted->key ? slice_is(key, wanted->key) && slice_is(value, wanted->value)
-                        : contains(value, wanted->value))
+                        : slice_contains(value, wanted->value))
             return true;
     }
     return false;
