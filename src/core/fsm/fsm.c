@@ -12,6 +12,7 @@
 #include "core/fsm/secrets/secrets_internal.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_internal.h"
+#include "lib/codec/pack.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -269,8 +270,7 @@ int fsm_read_job(struct fsm *f, uint64_t seq, struct arena *arena,
     if (r != 0 || (*ret)->input_bytes == 0)
         return r;
     r = large_input_read(f, seq, arena, &spec);
-    (*ret)->spec =
-        (ProtobufCBinaryData){.len = spec.len, .data = (uint8_t *) (uintptr_t) spec.data};
+    (*ret)->spec = pack_binary(spec);
     return r;
 }
 

@@ -2,6 +2,7 @@
  * A call ends with a reply whose more is false, at its deadline, or when the link breaks.
  * Thread: the loop. */
 #include "core/node/replica_internal.h"
+#include "lib/codec/pack.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -41,8 +42,7 @@ int peer_call_start(struct replica *r, uint64_t peer, enum peer_call_kind kind, 
     }
     m.id = c->id;
     m.kind = (uint32_t) kind;
-    m.body.data = (uint8_t *) (uintptr_t) body.data; /* packing reads only */
-    m.body.len = body.len;
+    m.body = pack_binary(body);
     peers_queue_field(r, peer, 7, &m.base);
     *ret_id = c->id;
     return 0;
@@ -73,8 +73,7 @@ void peer_calls_reply(struct replica *r, uint64_t to, uint64_t id, uint32_t code
     m.id = id;
     m.code = code;
     m.message = (char *) (uintptr_t) message; /* packing reads only */
-    m.body.data = (uint8_t *) (uintptr_t) body.data;
-    m.body.len = body.len;
+    m.body = pack_binary(body);
     m.more = more;
     peers_queue_field(r, to, 8, &m.base);
 }

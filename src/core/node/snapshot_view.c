@@ -57,8 +57,7 @@ static int header_write(struct replica *r, struct replica_view *v) {
     h.cluster_id.len = sizeof(r->o.cluster_id);
     h.index = fsm_applied_index(r->fsm);
     h.term = fsm_applied_term(r->fsm);
-    h.config.data = (uint8_t *) (uintptr_t) config.data; /* packing reads only */
-    h.config.len = config.len;
+    h.config = pack_binary(config);
     h.digest_low = get_le64(digest);
     h.digest_high = get_le64(digest + 8);
     h.node_id = r->o.id;

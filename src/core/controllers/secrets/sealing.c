@@ -1,6 +1,7 @@
 #include "core/controllers/secrets/sealing.h"
 
 #include "base/url.h"
+#include "lib/codec/pack.h"
 #include "lib/secrets/secret_uses.h"
 
 #include <errno.h>
@@ -12,10 +13,6 @@
 #define SITE_BYTES 128
 
 STATIC_ASSERT(ENV_KEY_BYTES_MAX <= FSM_SECRET_MATERIAL_BYTES_MAX, "a data key fits its record");
-
-static ProtobufCBinaryData binary_of(struct slice s) {
-    return (ProtobufCBinaryData){.data = (uint8_t *) (uintptr_t) s.data, .len = s.len};
-}
 
 static struct env_key env_key_of(const struct fsm_secret_key *k) {
     struct env_key key = {.wrapped_by = k->wrapped_by, .len = k->material_bytes};
@@ -136,7 +133,7 @@ int sealing_new_key(struct replica *r, bool wrap, struct arena *arena,
     if (rc != 0)
         return rc;
     body->id = random->next(random->ctx) | 1;
-    body->material = binary_of(slice_of(key->material, key->len));
+    body->material = pack_binary(slice_of(key->material, key->len));
     body->wrapped_by = key->wrapped_by;
     return 0;
 }
@@ -216,7 +213,7 @@ static int add_value(struct replica *r, struct slice name, struct slice queue, s
         return rc;
     chronos__internal__v1__assignment_bytes__secret__init(v);
     v->name = (char *) (uintptr_t) s->name; /* packed before the next apply */
-    v->value = binary_of(value);
+    v->value = pack_binary(value);
     a->secrets[a->n_secrets++] = v;
     return 0;
 }

@@ -214,8 +214,7 @@ static void served_chunk(void *arg, const struct logs_chunk *chunk) {
     struct bytes *packed;
 
     d.offset = chunk->offset;
-    d.data.data = (uint8_t *) (uintptr_t) chunk->data.data; /* packing reads only */
-    d.data.len = chunk->data.len;
+    d.data = pack_binary(chunk->data);
     d.end = chunk->end;
     if (chunk->error)
         d.error = (char *) (uintptr_t) chunk->error;

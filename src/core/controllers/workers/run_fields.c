@@ -1,5 +1,6 @@
 #include "core/controllers/workers/run_fields.h"
 
+#include "lib/codec/pack.h"
 #include "lib/job/job_id.h"
 
 #include <errno.h>
@@ -21,10 +22,8 @@ int run_fields_build(const struct record_job *rec, struct arena *arena, struct r
     if (count > 0 && !(run.params = arena_alloc(arena, count * sizeof(*run.params))))
         return -ENOMEM;
     entries = wire_reader_of(rec->params);
-    /* The cast is safe because serializing a message does not modify its data. */
     while (run.params_count < count && record_next_param(&entries, &entry))
-        run.params[run.params_count++] =
-            (ProtobufCBinaryData){.data = (uint8_t *) (uintptr_t) entry.data, .len = entry.len};
+        run.params[run.params_count++] = pack_binary(entry);
     *ret = run;
     return 0;
 }

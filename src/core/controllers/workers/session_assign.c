@@ -8,6 +8,7 @@
 #include "core/controllers/workers/run_fields.h"
 #include "core/controllers/workers/webhook_id.h"
 #include "core/controllers/secrets/sealing.h"
+#include "lib/codec/pack.h"
 #include "lib/schema/field_rules.h"
 #include "lib/job/job_id.h"
 #include "core/fsm/record.h"
@@ -87,11 +88,6 @@ static bool is_assigned_here(const struct worker_session *s, const struct fsm_jo
            strcmp(j->worker->id, s->worker_id) == 0;
 }
 
-static ProtobufCBinaryData binary_of(struct slice s) {
-    /* The cast is safe because serializing the message does not modify the data. */
-    return (ProtobufCBinaryData){.data = (uint8_t *) (uintptr_t) s.data, .len = s.len};
-}
-
 /* A worker would run a job without the fields that its program does not know: as another user, or
  * without its limits. So it gets a job with a name and nothing to run. It refuses to start that,
  * and another worker has its turn. */
@@ -100,7 +96,7 @@ static ProtobufCBinaryData spec_for(const struct worker_session *s, struct slice
 
     if (field_rules_encoded_job_is_newer(spec, s->level))
         spec = slice_of(nothing, sizeof(nothing));
-    return binary_of(spec);
+    return pack_binary(spec);
 }
 
 /* Adds the fields that only the HTTP job @rec needs. Returns 0 or a negative error. */
@@ -148,8 +144,8 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
     if (rec.schedule.len > 0)
         a->schedule_id = arena_printf(&s->arena, "%.*s", (int) rec.schedule.len,
                                       (const char *) rec.schedule.data);
-    a->traceparent = binary_of(rec.traceparent);
-    a->tracestate = binary_of(rec.tracestate);
+    a->traceparent = pack_binary(rec.traceparent);
+    a->tracestate = pack_binary(rec.tracestate);
     a->tick_ms = rec.tick_s * 1000;
     a->schedule_generation = rec.schedule_generation;
     a->lost_after_ms = fsm_job_stop_after_ms(j, &rec);
@@ -158,15 +154,15 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
         run_fields_build(&rec, &s->arena, &run) < 0 ||
         (fsm_job_is_http(j) && add_http(s, j, &rec, a) < 0))
         return NULL;
-    a->step = binary_of(rec.step);
+    a->step = pack_binary(rec.step);
     a->run_id = run.run_id;
     a->params = run.params;
     a->n_params = run.params_count;
     a->params_declared = record_params_declared(rec.params);
-    a->inputs = binary_of(slice_of_text(inputs.json));
-    a->upstream_failures = binary_of(slice_of_text(inputs.failures));
+    a->inputs = pack_binary(slice_of_text(inputs.json));
+    a->upstream_failures = pack_binary(slice_of_text(inputs.failures));
     a->inputs_error = inputs.error;
-    a->item = binary_of(rec.item);
+    a->item = pack_binary(rec.item);
     a->position = rec.position;
     session_cron_describe(s, &rec, a);
     if (rec.member_of > 0 && (a->member_of = arena_alloc(&s->arena, JOB_ID_BYTES_MAX)))

@@ -149,8 +149,7 @@ int apply_put_join_token(struct fsm *f, struct apply *a, const void *item, struc
                                 "until one expires"));
         return 0;
     }
-    one.hash =
-        (ProtobufCBinaryData){.len = s->hash.len, .data = (uint8_t *) (uintptr_t) s->hash.data};
+    one.hash = pack_binary(s->hash);
     one.kind = s->kind;
     one.until_ms = at_ms + s->ttl_ms;
     one.uses = s->uses;
@@ -277,7 +276,7 @@ int apply_use_join_token(struct fsm *f, struct apply *a, const void *item, struc
         return r;
     who.generation = res->version;
     who.worker_id = copy_text(f, id);
-    who.key = (ProtobufCBinaryData){.len = s->key.len, .data = (uint8_t *) (uintptr_t) s->key.data};
+    who.key = pack_binary(s->key);
     if (s->kind == FSM_JOIN_NODE)
         who.node_id = s->node_id > 0 ? s->node_id : next_node_id(f, t);
     res->node_id = who.node_id;

@@ -11,6 +11,7 @@
  * Thread: the loop's. */
 #include "server/api/api_impl.h"
 
+#include "lib/codec/pack.h"
 #include "server/api/jobs/convert.h"
 #include "base/chain.h"
 #include "core/controllers/workers/logs.h"
@@ -103,8 +104,7 @@ static int send_message(struct api_logs *l, struct slice data, bool end, bool ta
     int r;
 
     resp.offset = l->offset;
-    resp.data.data = (uint8_t *) (uintptr_t) data.data; /* packing only reads it */
-    resp.data.len = data.len;
+    resp.data = pack_binary(data);
     resp.end = end;
     resp.tail_only = tail_only;
     resp.worker_gone = tail_only && is_worker_gone(l);

@@ -8,6 +8,7 @@
  * Thread: the loop's. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "lib/codec/pack.h"
 #include "server/api/access/access.h"
 #include "server/api/validate/validate_params.h"
 #include "server/api/access/redact.h"
@@ -193,21 +194,12 @@ int schedule_rpc_unmask(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
     return 1;
 }
 
-static ProtobufCBinaryData binary(struct slice s) {
-    union {
-        const uint8_t *in;
-        uint8_t *out;
-    } u = {.in = s.data}; /* protobuf-c has no const bytes; packing only reads them */
-
-    return (ProtobufCBinaryData){.data = u.out, .len = s.len};
-}
-
 static void fill_put(Chronos__Internal__V1__PutSchedule *put, const Chronos__V1__ScheduleSpec *spec,
                      const struct schedule_packed *packed) {
     chronos__internal__v1__put_schedule__init(put);
     put->name = spec->name;
-    put->spec = binary(packed->spec);
-    put->job = binary(packed->job);
+    put->spec = pack_binary(packed->spec);
+    put->job = pack_binary(packed->job);
     put->max_attempts = spec->job->max_attempts;
     put->queue = spec->job->queue;
     put->overlap = spec->overlap;
