@@ -373,6 +373,11 @@ static void worker_nodes(struct server *s, struct worker_nodes *w) {
 
 static void worker_arguments(struct server *s) {
     const struct config *c = &s->config;
+    const char *const optional[][2] = {{"--users", c->worker.users},
+                                       {"--cgroup", c->worker.cgroup},
+                                       {"--container-images", c->worker.container_images},
+                                       {"--container-mounts", c->worker.container_mounts},
+                                       {"--default-user", c->worker.default_user}};
     const char **a = s->worker_argv;
     struct worker_nodes nodes;
     size_t n = 0;
@@ -417,25 +422,11 @@ static void worker_arguments(struct server *s) {
         a[n++] = arena_printf(&s->arena, "--http-ca=%s", c->worker.http_ca);
     if (c->worker.forward_output && c->worker.forward_output[0])
         a[n++] = arena_printf(&s->arena, "--forward-output=%s", c->worker.forward_output);
-    if (c->worker.users) {
-        a[n++] = "--users";
-        a[n++] = c->worker.users;
-    }
-    if (c->worker.cgroup) {
-        a[n++] = "--cgroup";
-        a[n++] = c->worker.cgroup;
-    }
-    if (c->worker.container_images) {
-        a[n++] = "--container-images";
-        a[n++] = c->worker.container_images;
-    }
-    if (c->worker.container_mounts) {
-        a[n++] = "--container-mounts";
-        a[n++] = c->worker.container_mounts;
-    }
-    if (c->worker.default_user) {
-        a[n++] = "--default-user";
-        a[n++] = c->worker.default_user;
+    for (size_t i = 0; i < ARRAY_LEN(optional); i++) {
+        if (!optional[i][1])
+            continue;
+        a[n++] = optional[i][0];
+        a[n++] = optional[i][1];
     }
     a[n++] = "--log-level";
     a[n++] = log_level_to_string((enum log_level) c->log.level);
