@@ -482,8 +482,7 @@ int access_may_change_schedule(const struct fsm_token *t,
 
     if (!allowed || !access_is_limited_to_kinds(t))
         return allowed;
-    spec = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                    slice_of(rec->job.data, rec->job.len), arena);
+    spec = validate_schedule_stored(rec, arena);
     if (!spec)
         return -ENOMEM;
     allowed = rec->workflow || allows_kind(t, spec->job, "", NULL);
@@ -514,8 +513,7 @@ enum access_verdict access_check_stored_job(struct api_call *call, const char *n
     if (r == 0)
         r = fsm_read_schedule(f, s->seq, &arena, &rec);
     if (r == 0)
-        spec = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                        slice_of(rec->job.data, rec->job.len), &arena);
+        spec = validate_schedule_stored(rec, &arena);
     /* The handler accepts only the values that the schedule declares, if it declares any. */
     redefines = redefines && spec && spec->n_params == 0;
     /* If the job cannot be read, fail the call here. Otherwise the handler's own read might

@@ -202,8 +202,7 @@ void handle_change_cron_entry(struct api_call *call, void *request) {
     }
     if (schedule_rpc_find(call, req->name, &s, &rec) != 0)
         return;
-    stored = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                      slice_of(rec->job.data, rec->job.len), &call->api->scratch);
+    stored = validate_schedule_stored(rec, &call->api->scratch);
     if (!stored)
         api_fail_memory(call);
     else if (!cron_entry_is_of(stored, req->host->worker_id) ||
@@ -284,9 +283,7 @@ static bool is_hidden_from_host(const struct api_call *call, const Chronos__V1__
 bool cron_rpc_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
                      const Chronos__Internal__V1__ScheduleRecord *rec) {
     const Chronos__V1__ScheduleSpec *stored =
-        rec ? validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                       slice_of(rec->job.data, rec->job.len), &call->api->scratch)
-            : NULL;
+        rec ? validate_schedule_stored(rec, &call->api->scratch) : NULL;
     const bool was_mirrored = stored && cron_entry_is_mirrored(stored);
     const bool is_active = was_mirrored && !cron_entry_is_retired(stored);
     const char *file = stored ? schedule_spec_label(stored, CRONTAB_FILE_LABEL) : "";

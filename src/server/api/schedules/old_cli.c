@@ -81,8 +81,7 @@ bool old_cli_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec
 
     if (!old_cli_is_caller(call))
         return true;
-    stored = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                      slice_of(rec->job.data, rec->job.len), &call->api->scratch);
+    stored = validate_schedule_stored(rec, &call->api->scratch);
     if (!stored) {
         schedule_rpc_fail_read(call, "the schedule", ERR_CORRUPT);
         return false;

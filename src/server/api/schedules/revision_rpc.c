@@ -16,8 +16,7 @@ static int view(struct api_call *call, const Chronos__Internal__V1__ScheduleReco
     out->created_by = rec->updated_by;
     if (!access_sees_schedule(access_token(call), rec))
         return 0;
-    out->spec = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                         slice_of(rec->job.data, rec->job.len), arena);
+    out->spec = validate_schedule_stored(rec, arena);
     if (!out->spec)
         return ERR_CORRUPT;
     out->spec->source = (char *) (uintptr_t) ""; /* so that a rollback keeps the current owner */

@@ -56,8 +56,7 @@ int schedule_rpc_definition(struct api_call *call, const Chronos__Internal__V1__
     struct api *a = call->api;
     int r;
 
-    *ret = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                    slice_of(rec->job.data, rec->job.len), &a->scratch);
+    *ret = validate_schedule_stored(rec, &a->scratch);
     if (!*ret) {
         schedule_rpc_fail_read(call, "the schedule", ERR_CORRUPT);
         return 1;
@@ -180,9 +179,7 @@ int schedule_rpc_unmask(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
     if (!masked_any_in_schedule(spec))
         return 0;
     if (rec) {
-        stored =
-            validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                     slice_of(rec->job.data, rec->job.len), &call->api->scratch);
+        stored = validate_schedule_stored(rec, &call->api->scratch);
         if (!stored) {
             api_fail_memory(call);
             return 1;
@@ -398,12 +395,26 @@ static int keep_source(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
     return !stored;
 }
 
+/* Proposes @put as a change of the schedule @s, whose record is @rec, to the timetable @t.
+ * @put is a copy, because it receives the address of a local variable. */
+static void propose_change(struct api_call *call, const struct fsm_schedule *s,
+                           const Chronos__Internal__V1__ScheduleRecord *rec,
+                           const struct timetable *t, Chronos__Internal__V1__PutSchedule put,
+                           unsigned flags, api_proposed_fn *done) {
+    Chronos__Internal__V1__ScheduleHandover handover =
+        CHRONOS__INTERNAL__V1__SCHEDULE_HANDOVER__INIT;
+
+    handover.at_ms = edit_ms(call);
+    put.version = rec->version;
+    put.handover = &handover;
+    if (compare(call, s, rec, t, &put) == 0)
+        propose_put(call, &put, flags, done);
+}
+
 void schedule_rpc_put(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
                       const struct fsm_schedule *s,
                       const Chronos__Internal__V1__ScheduleRecord *rec, api_proposed_fn *done) {
     _cleanup_(timetable_unrefp) struct timetable *t = NULL;
-    Chronos__Internal__V1__ScheduleHandover handover =
-        CHRONOS__INTERNAL__V1__SCHEDULE_HANDOVER__INIT;
     Chronos__Internal__V1__PutSchedule put;
     struct schedule_packed packed;
 
@@ -411,13 +422,11 @@ void schedule_rpc_put(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
         return;
     fill_put(&put, spec, &packed);
     put.create = !rec;
-    if (rec) {
-        put.old_name = strcmp(rec->name, spec->name) != 0 ? rec->name : put.old_name;
-        put.version = rec->version;
-        handover.at_ms = edit_ms(call);
-        put.handover = &handover;
-    }
-    if (!rec || compare(call, s, rec, t, &put) == 0)
+    if (rec && strcmp(rec->name, spec->name) != 0)
+        put.old_name = rec->name;
+    if (rec)
+        propose_change(call, s, rec, t, put, 0, done);
+    else
         propose_put(call, &put, 0, done);
 }
 
@@ -425,8 +434,6 @@ static void update(struct api_call *call, void *request) {
     const Chronos__V1__UpdateScheduleRequest *req = request;
     _cleanup_(timetable_unrefp) struct timetable *t = NULL;
     Chronos__Internal__V1__ScheduleRecord *rec;
-    Chronos__Internal__V1__ScheduleHandover handover =
-        CHRONOS__INTERNAL__V1__SCHEDULE_HANDOVER__INIT;
     Chronos__Internal__V1__PutSchedule put;
     const struct fsm_schedule *s;
     struct schedule_packed packed;
@@ -438,11 +445,7 @@ static void update(struct api_call *call, void *request) {
         !cron_rpc_allows(call, req->spec, rec) || !may_update(call, req, rec, &packed))
         return;
     fill_put(&put, req->spec, &packed);
-    put.version = rec->version;
-    handover.at_ms = edit_ms(call);
-    put.handover = &handover;
-    if (compare(call, s, rec, t, &put) == 0)
-        propose_put(call, &put, REPLICA_RETRY_SAFE, on_updated);
+    propose_change(call, s, rec, t, put, REPLICA_RETRY_SAFE, on_updated);
 }
 
 void handle_update_schedule(struct api_call *call, void *request) {
@@ -477,8 +480,6 @@ static void on_renamed(struct api_call *call, const struct replica_proposed *res
 static void rename_stored(struct api_call *call, void *request) {
     const Chronos__V1__RenameScheduleRequest *req = request;
     _cleanup_(timetable_unrefp) struct timetable *t = NULL;
-    Chronos__Internal__V1__ScheduleHandover handover =
-        CHRONOS__INTERNAL__V1__SCHEDULE_HANDOVER__INIT;
     Chronos__Internal__V1__ScheduleRecord *rec;
     Chronos__Internal__V1__PutSchedule put;
     struct arena *scratch = &call->api->scratch;
@@ -490,8 +491,7 @@ static void rename_stored(struct api_call *call, void *request) {
 
     if (schedule_rpc_find(call, req->name, &s, &rec) != 0)
         return;
-    spec = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                    slice_of(rec->job.data, rec->job.len), scratch);
+    spec = validate_schedule_stored(rec, scratch);
     if (!spec) {
         schedule_rpc_fail_read(call, "the schedule", ERR_CORRUPT);
         return;
@@ -509,11 +509,7 @@ static void rename_stored(struct api_call *call, void *request) {
     }
     fill_put(&put, spec, &packed);
     put.old_name = req->name;
-    put.version = rec->version;
-    handover.at_ms = edit_ms(call);
-    put.handover = &handover;
-    if (compare(call, s, rec, t, &put) == 0)
-        propose_put(call, &put, 0, on_renamed);
+    propose_change(call, s, rec, t, put, 0, on_renamed);
 }
 
 void handle_rename_schedule(struct api_call *call, void *request) {

@@ -219,8 +219,7 @@ static int once_params(struct api_call *call, const Chronos__V1__TriggerSchedule
                        const Chronos__Internal__V1__ScheduleRecord *rec, ProtobufCBinaryData *ret) {
     Chronos__Internal__V1__RunParams params = CHRONOS__INTERNAL__V1__RUN_PARAMS__INIT;
     struct arena *arena = &call->api->scratch;
-    const Chronos__V1__ScheduleSpec *spec = validate_schedule_unpack(
-        slice_of(rec->spec.data, rec->spec.len), slice_of(rec->job.data, rec->job.len), arena);
+    const Chronos__V1__ScheduleSpec *spec = validate_schedule_stored(rec, arena);
     struct errtext e = {0};
     int r = VALIDATE_BAD;
 

@@ -307,8 +307,7 @@ int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
     if (!out)
         return -ENOMEM;
     chronos__v1__schedule__init(out);
-    out->spec = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                         slice_of(rec->job.data, rec->job.len), arena);
+    out->spec = validate_schedule_stored(rec, arena);
     if (!out->spec)
         return ERR_CORRUPT;
     r = view_state(a, s, rec, arena, out);

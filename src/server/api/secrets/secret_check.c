@@ -153,8 +153,7 @@ static bool check_stored(struct api_call *call, uint64_t seq, struct check c, bo
 
     r = fsm_read_schedule(replica_fsm(c.replica), seq, &arena, &rec);
     if (r == 0)
-        spec = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                        slice_of(rec->job.data, rec->job.len), &arena);
+        spec = validate_schedule_stored(rec, &arena);
     for (size_t i = 0; spec && r == 0 && (c.job = job_at(spec, i)) != NULL; i++)
         r = check_job(c, grows);
     if (!spec || r < 0) {

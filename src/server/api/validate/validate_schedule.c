@@ -540,3 +540,9 @@ Chronos__V1__ScheduleSpec *validate_schedule_unpack(struct slice spec, struct sl
     }
     return s;
 }
+
+Chronos__V1__ScheduleSpec *
+validate_schedule_stored(const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena) {
+    return validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
+                                    slice_of(rec->job.data, rec->job.len), arena);
+}

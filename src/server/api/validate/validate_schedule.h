@@ -11,6 +11,8 @@
 #include "server/api/validate/validate_job.h"
 #include "lib/cron/timetable.h"
 
+#include "chronos/internal/v1/schedule.pb-c.h"
+
 struct validate_schedule {
     struct zones *zones;
     int64_t now_s;  /* where the smallest interval between ticks is looked for from */
@@ -45,6 +47,10 @@ int validate_schedule_pack(Chronos__V1__ScheduleSpec *spec, struct arena *arena,
  * NULL: the bytes do not decode, or memory is out. */
 Chronos__V1__ScheduleSpec *validate_schedule_unpack(struct slice spec, struct slice job,
                                                     struct arena *arena) _must_check_;
+/* Does the same for the record of a schedule. */
+Chronos__V1__ScheduleSpec *
+validate_schedule_stored(const Chronos__Internal__V1__ScheduleRecord *rec,
+                         struct arena *arena) _must_check_;
 
 /* Returns the value of PutSchedule.boot_worker for the validated @spec, which has a job. */
 const char *validate_schedule_boot_worker(const Chronos__V1__ScheduleSpec *spec);

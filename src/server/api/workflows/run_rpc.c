@@ -143,9 +143,7 @@ static bool may_run_original(struct api_call *call, const struct run_record *run
 /* Does the same for the current steps of the workflow @rec. */
 static bool may_run_current(struct api_call *call, const struct run_record *run,
                             const Chronos__Internal__V1__ScheduleRecord *rec) {
-    const Chronos__V1__ScheduleSpec *spec =
-        validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
-                                 slice_of(rec->job.data, rec->job.len), &call->api->scratch);
+    const Chronos__V1__ScheduleSpec *spec = validate_schedule_stored(rec, &call->api->scratch);
 
     if (!spec) {
         api_fail_memory(call);
