@@ -71,6 +71,13 @@ int field_options_apply(const struct field_options *o, Chronos__V1__ScheduleSpec
                         struct arena *arena) _must_check_;
 /* Returns the name of a given option that sets a field of a schedule's job, or NULL. */
 const char *field_options_given_for_job(const struct field_options *o);
+/* Initializes the struct schedule_field of the string map @field of the request @type, whose
+ * entries have the message type @descriptor. */
+#define FIELD_OPTIONS_MAP(type, field, descriptor)                                                 \
+    {                                                                                              \
+        .key = #field, .kind = SCHEDULE_MAP, .offset = offsetof(type, field),                      \
+        .count_offset = offsetof(type, n_##field), .entry = &(descriptor)                          \
+    }
 /* Parses @text as "NAME=VALUE" and stores it in the MAP field @f of @m. @option names the option in
  * errors. Returns 0, or the exit code after printing the error. */
 int field_options_pair(const char *option, const struct schedule_field *f, ProtobufCMessage *m,

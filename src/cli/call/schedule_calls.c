@@ -156,13 +156,9 @@ enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s) {
 /* ---- lists ------------------------------------------------------------------------------------
  */
 
-static const struct schedule_field filter_labels = {
-    .key = "labels",
-    .kind = SCHEDULE_MAP,
-    .offset = offsetof(Chronos__V1__ListSchedulesRequest, labels),
-    .count_offset = offsetof(Chronos__V1__ListSchedulesRequest, n_labels),
-    .entry = &chronos__v1__list_schedules_request__labels_entry__descriptor,
-};
+static const struct schedule_field filter_labels =
+    FIELD_OPTIONS_MAP(Chronos__V1__ListSchedulesRequest, labels,
+                      chronos__v1__list_schedules_request__labels_entry__descriptor);
 
 int schedule_each(struct client *c, const struct schedule_filter *f,
                   int (*each)(void *arg, const Chronos__V1__Schedule *s), void *arg) {

@@ -151,13 +151,8 @@ static int list(struct client *c, struct listing *l) {
     return pages.exit_code;
 }
 
-static const struct schedule_field params_field = {
-    .key = "params",
-    .kind = SCHEDULE_MAP,
-    .offset = offsetof(Chronos__V1__ListJobsRequest, params),
-    .count_offset = offsetof(Chronos__V1__ListJobsRequest, n_params),
-    .entry = &chronos__v1__list_jobs_request__params_entry__descriptor,
-};
+static const struct schedule_field params_field = FIELD_OPTIONS_MAP(
+    Chronos__V1__ListJobsRequest, params, chronos__v1__list_jobs_request__params_entry__descriptor);
 
 /* The filters into the request. 0 or the exit code. */
 static int fill(struct listing *l) {

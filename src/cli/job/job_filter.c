@@ -65,13 +65,8 @@ bool job_filter_is_given(const struct job_filter *f) {
            f->cause || f->waiting.count > 0;
 }
 
-static const struct schedule_field labels = {
-    .key = "labels",
-    .kind = SCHEDULE_MAP,
-    .offset = offsetof(Chronos__V1__ListJobsRequest, labels),
-    .count_offset = offsetof(Chronos__V1__ListJobsRequest, n_labels),
-    .entry = &chronos__v1__list_jobs_request__labels_entry__descriptor,
-};
+static const struct schedule_field labels = FIELD_OPTIONS_MAP(
+    Chronos__V1__ListJobsRequest, labels, chronos__v1__list_jobs_request__labels_entry__descriptor);
 
 static char *text(const char *s) {
     /* The cast is safe because serializing the request does not modify the string. */

@@ -287,21 +287,13 @@ static int report_trigger(const char *name, const Chronos__V1__TriggerScheduleRe
 }
 
 /* What this run alone has. */
-static const struct schedule_field trigger_env = {
-    .key = "env",
-    .kind = SCHEDULE_MAP,
-    .offset = offsetof(Chronos__V1__TriggerScheduleRequest, env),
-    .count_offset = offsetof(Chronos__V1__TriggerScheduleRequest, n_env),
-    .entry = &chronos__v1__trigger_schedule_request__env_entry__descriptor,
-};
+static const struct schedule_field trigger_env =
+    FIELD_OPTIONS_MAP(Chronos__V1__TriggerScheduleRequest, env,
+                      chronos__v1__trigger_schedule_request__env_entry__descriptor);
 
-static const struct schedule_field trigger_params = {
-    .key = "params",
-    .kind = SCHEDULE_MAP,
-    .offset = offsetof(Chronos__V1__TriggerScheduleRequest, params),
-    .count_offset = offsetof(Chronos__V1__TriggerScheduleRequest, n_params),
-    .entry = &chronos__v1__trigger_schedule_request__params_entry__descriptor,
-};
+static const struct schedule_field trigger_params =
+    FIELD_OPTIONS_MAP(Chronos__V1__TriggerScheduleRequest, params,
+                      chronos__v1__trigger_schedule_request__params_entry__descriptor);
 
 /* Checks that a run of the schedule is a single job or a workflow. Returns 0 or the exit code. */
 static int check_followable(struct client *c, const char *name, const char *option,
