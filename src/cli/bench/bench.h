@@ -110,7 +110,6 @@ struct bench_usage {
     double other_pct; /* all else on this machine, also the jobs' own processes */
     size_t nodes;     /* 0 = not our processes */
     size_t leader;    /* index, at the start */
-    bool with_workers;
 };
 
 struct latency {

@@ -28,7 +28,6 @@ struct failover {
     size_t acked;
     bool stopping;
     uint64_t acked_at_ns;
-    uint64_t failures;
     struct errtext why; /* last */
     struct histogram latency;
 };
@@ -56,7 +55,6 @@ static void on_done(void *arg, const struct rpc_result *res) {
             f->acked_at_ns = uv_hrtime();
         return;
     }
-    f->failures++;
     errtext_set(&f->why, "code %d, %.400s", (int) res->code, res->message);
     if (f->stopping)
         return;

@@ -33,14 +33,12 @@ struct paced {
     uint32_t open;
     uint32_t turn; /* which node and which channel is next */
     struct paced_slot *idle, *again;
-    uint64_t failures, retried;
+    uint64_t failures;
     struct errtext why; /* of the last failure */
     uint64_t mark_ns, acked_ns, gap_ns, acks;
     struct histogram latency;
     struct paced_slot slots[PACED_OPEN_MAX];
 };
-
-static void issue(struct paced_slot *s);
 
 static void on_acked(struct paced *p, uint64_t due_ns) {
     uint64_t now = uv_hrtime();
@@ -69,7 +67,6 @@ static void on_done(void *arg, const struct rpc_result *res) {
         return;
     }
     errtext_set(&p->why, "code %d, %.400s", (int) res->code, res->message);
-    p->retried++;
     if (++s->tries > TRIES_MAX || p->stopping) {
         p->failures += p->stopping ? 0 : 1;
         slot_done(s);
@@ -172,7 +169,7 @@ struct paced *paced_free(struct paced *p) {
 
 void paced_mark(struct paced *p) {
     histogram_clear(&p->latency);
-    p->acks = p->retried = p->gap_ns = 0;
+    p->acks = p->gap_ns = 0;
     p->mark_ns = p->acked_ns = uv_hrtime();
 }
 

@@ -284,7 +284,6 @@ void target_usage_end(const struct target *t, const struct usage_mark *m, struct
     if (!t->cluster)
         return;
     ret->nodes = t->count;
-    ret->with_workers = t->cluster->with_workers;
     for (size_t i = 0; i < t->count; i++) {
         usage_of(t->cluster->nodes[i].pid, m->servers_ns[i], elapsed, &ret->servers[i]);
         usage_of(local_node_worker(&t->cluster->nodes[i]), m->workers_ns[i], elapsed,

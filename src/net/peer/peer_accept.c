@@ -65,7 +65,6 @@ int peer_accept_on_frame(struct peer_conn *c, const struct peer_frame *f, struct
     ASSERT(!c->link);
     if (c->established && f->type == PEER_FRAME_MESSAGE) {
         n->counters.received++;
-        n->counters.received_bytes += f->payload.len;
         n->o.callbacks.on_message(n->o.callbacks.ctx, c->from, f->payload);
         return 0;
     }

@@ -158,12 +158,12 @@ int peer_net_status(const struct peer_net *n, uint64_t node_id,
                     struct peer_net_status *ret) _must_check_;
 
 struct peer_net_counters {
-    uint64_t received, received_bytes; /* messages delivered to on_message */
-    uint64_t malformed;                /* connections closed for bad bytes */
-    uint64_t refused;                  /* REJECT answers given */
-    uint64_t timed_out;                /* handshakes that took too long */
-    uint64_t over_limit;               /* incoming connections closed for the limit */
-    unsigned incoming;                 /* open now */
+    uint64_t received;   /* messages delivered to on_message */
+    uint64_t malformed;  /* connections closed for bad bytes */
+    uint64_t refused;    /* REJECT answers given */
+    uint64_t timed_out;  /* handshakes that took too long */
+    uint64_t over_limit; /* incoming connections closed for the limit */
+    unsigned incoming;   /* open now */
 };
 struct peer_net_counters peer_net_counters(const struct peer_net *n);
 

@@ -21,7 +21,7 @@ static int read_file(const char *path, char *out, size_t cap) {
 int procstat_read_ids(pid_t pid, struct procstat_ids *ret) {
     char path[48], text[1024];
     int ppid, pgrp, session, r;
-    unsigned long long utime, stime, threads, start, rss;
+    unsigned long long utime, stime, threads, start;
     char state;
     const char *p;
 
@@ -34,8 +34,8 @@ int procstat_read_ids(pid_t pid, struct procstat_ids *ret) {
     p = strrchr(text, ')'); /* the command name may hold anything, also ')' */
     if (!p || sscanf(p + 1,
                      " %c %d %d %d %*d %*d %*u %*u %*u %*u %*u %llu %llu %*d %*d %*d %*d %llu %*d "
-                     "%llu %*u %llu",
-                     &state, &ppid, &pgrp, &session, &utime, &stime, &threads, &start, &rss) != 9)
+                     "%llu",
+                     &state, &ppid, &pgrp, &session, &utime, &stime, &threads, &start) != 8)
         return -EIO;
     *ret = (struct procstat_ids){.pid = pid,
                                  .ppid = ppid,
@@ -45,8 +45,7 @@ int procstat_read_ids(pid_t pid, struct procstat_ids *ret) {
                                  .utime_ticks = utime,
                                  .stime_ticks = stime,
                                  .threads = (uint32_t) threads,
-                                 .start_ticks = start,
-                                 .rss_pages = rss};
+                                 .start_ticks = start};
     return 0;
 }
 

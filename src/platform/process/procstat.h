@@ -26,6 +26,5 @@ struct procstat_ids {
     uint64_t stime_ticks;
     uint32_t threads;
     uint64_t start_ticks; /* since boot: with pid, names a process for good */
-    uint64_t rss_pages;
 };
 int procstat_read_ids(pid_t pid, struct procstat_ids *ret) _must_check_;

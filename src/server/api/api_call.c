@@ -15,7 +15,6 @@
 #include <string.h>
 
 #define CALLS_POOL_MAX 1024
-#define FAIL_TEXT_BYTES 600
 
 /* ---- allocation ------------------------------------------------------------------------------ */
 

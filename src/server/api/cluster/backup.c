@@ -27,7 +27,6 @@ struct api_backup {
     struct api *api;
     struct api_call *call;
     enum backup_state state;
-    bool reading;              /* a read of the view is under way */
     struct replica_view *view; /* owned; NULL before and after */
     struct api_backup *prev, *next;
 };
@@ -98,7 +97,6 @@ static int send_blocks(struct api_backup *b, struct slice blocks) {
 static void on_blocks(void *arg, int rc, struct slice blocks, bool last);
 
 static void read_on(struct api_backup *b) {
-    b->reading = true;
     replica_view_next(b->view, BACKUP_MESSAGE_BYTES, on_blocks, b);
 }
 
@@ -106,7 +104,6 @@ static void on_blocks(void *arg, int rc, struct slice blocks, bool last) {
     struct api_backup *b = arg;
 
     ASSERT(b->state == BACKUP_READING);
-    b->reading = false;
     if (rc >= 0)
         rc = send_blocks(b, blocks);
     if (rc < 0) {
