@@ -2,6 +2,7 @@
 #include "cli/host/cmd_inspect.h"
 #include "cli/must.h"
 
+#include "core/fsm/command.h"
 #include "core/fsm/fsm.h"
 #include "platform/os/disk_posix.h"
 #include "core/raft/raft.h"
@@ -14,8 +15,6 @@
 
 #define NAME_BYTES 64
 #define SUMMARY_BYTES 128
-/* In front of a COMMAND entry's LogCommand stands the header of docs/internals/log-commands.md. */
-#define ENTRY_HEADER_BYTES 16
 
 struct shown {
     char segment[NAME_BYTES];
@@ -70,9 +69,8 @@ static void describe(struct shown *s, const struct wal_inspect_record *r) {
               : r->record.type == RAFT_ENTRY_CONFIG ? "config"
                                                     : "command";
     if (r->record.type == RAFT_ENTRY_COMMAND && r->record.data.len > ENTRY_HEADER_BYTES)
-        fsm_command_describe(slice_of(r->record.data.data + ENTRY_HEADER_BYTES,
-                                      r->record.data.len - ENTRY_HEADER_BYTES),
-                             s->summary, sizeof(s->summary), &at_ms);
+        fsm_command_describe(command_of_entry(r->record.data), s->summary, sizeof(s->summary),
+                             &at_ms);
 }
 
 static int on_record(void *arg, const struct wal_inspect_record *r) {

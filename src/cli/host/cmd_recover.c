@@ -21,9 +21,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* In front of a COMMAND entry's LogCommand stands the header of docs/internals/log-commands.md. */
-#define ENTRY_HEADER_BYTES 16
-
 struct recover_values {
     struct cli_common common;
     const char *data_dir;
@@ -122,9 +119,8 @@ static int see_config(struct recovery *r, struct slice data) {
 static void see_stamp(struct recovery *r, struct slice entry) {
     struct command_view v;
 
-    if (entry.len > ENTRY_HEADER_BYTES &&
-        command_parse(slice_of(entry.data + ENTRY_HEADER_BYTES, entry.len - ENTRY_HEADER_BYTES), &v,
-                      /* reterr= */ NULL) == 0)
+    if (entry.len > ENTRY_HEADER_BYTES && command_parse(command_of_entry(entry), &v,
+                                                        /* reterr= */ NULL) == 0)
         r->stamp_ms = MAX(r->stamp_ms, v.now_ms);
 }
 
@@ -254,8 +250,7 @@ static int apply_record(void *arg, const struct wal_record *rec) {
         rc = fsm_apply_config(r->fsm, rec->index, rec->term, rec->data, &out, &r->why);
     } else {
         if (rec->type == RAFT_ENTRY_COMMAND)
-            command =
-                slice_of(rec->data.data + ENTRY_HEADER_BYTES, rec->data.len - ENTRY_HEADER_BYTES);
+            command = command_of_entry(rec->data);
         rc = fsm_apply(r->fsm, rec->index, rec->term, command, &out, &r->why);
     }
     if (rc == 0 && fsm_wants_write_back(r->fsm))

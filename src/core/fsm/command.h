@@ -32,6 +32,19 @@ int command_encode(const Chronos__Internal__V1__LogCommand *cmd, struct bytes **
  * hold the only reference that anybody reads yet. */
 void command_stamp(struct bytes *b, struct wall now);
 
+/* Entry data of a COMMAND: this header, then the encoded LogCommand. The origin names the proposal
+ * for the node that made it, whichever leader appended it and at whichever index, so that its
+ * answer is found at apply and can never be another proposal's. docs/internals/log-commands.md. */
+#define ENTRY_HEADER_BYTES 16
+#define ENTRY_HEADER_VERSION 1
+
+/* Returns the command in the entry data @data, or an empty slice if it has none. */
+static inline struct slice command_of_entry(struct slice data) {
+    return data.len > ENTRY_HEADER_BYTES
+               ? slice_of(data.data + ENTRY_HEADER_BYTES, data.len - ENTRY_HEADER_BYTES)
+               : slice_of(NULL, 0);
+}
+
 /* 0 when @command can be appended. ERR_PROTO: malformed, too many items, or the time is not last.
  * ERR_VERSION: a version, a body or a feature level this program does not know. The text names the
  * offset. */

@@ -55,7 +55,7 @@ static int apply_entry(struct replica *r, const struct raft_entry *e) {
             return ERR_VERSION;
         }
         origin = get_le64(data.data + 8);
-        command = slice_of(data.data + ENTRY_HEADER_BYTES, data.len - ENTRY_HEADER_BYTES);
+        command = command_of_entry(data);
     }
     if (e->type == RAFT_ENTRY_CONFIG)
         rc = fsm_apply_config(r->fsm, e->index, e->term, bytes_slice(e->data), &out, &why);

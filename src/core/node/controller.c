@@ -212,9 +212,8 @@ struct slice replica_command_at(const struct replica *r, uint64_t index) {
     const struct raft_entry *e = raft_entry_at(r->raft, index);
 
     ASSERT(index >= raft_first_in_memory(r->raft) && index <= raft_last_index(r->raft));
-    if (e->type != RAFT_ENTRY_COMMAND || !e->data || e->data->len <= ENTRY_HEADER_BYTES)
-        return slice_of(NULL, 0);
-    return slice_of(e->data->data + ENTRY_HEADER_BYTES, e->data->len - ENTRY_HEADER_BYTES);
+    return e->type == RAFT_ENTRY_COMMAND ? command_of_entry(bytes_slice(e->data))
+                                         : slice_of(NULL, 0);
 }
 
 uint64_t replica_successor(struct replica *r) {

@@ -61,8 +61,7 @@ void forwards_on_proposal(struct replica *r, uint64_t from,
     }
     if (is_seen(fs, m->id, m->attempt))
         return;
-    if (command_check(slice_of(data.data + ENTRY_HEADER_BYTES, data.len - ENTRY_HEADER_BYTES),
-                      &why) < 0) {
+    if (command_check(command_of_entry(data), &why) < 0) {
         log_warn(r->env.log, "rejected a forwarded command", "from=%llu reason=\"%s\"",
                  (unsigned long long) from, why.s);
         r->bad_messages++;
@@ -101,10 +100,8 @@ static void refuse_inbox(struct replica *r) {
 
     for (size_t i = 0; i < fs->inbox_count; i++) {
         struct forwarded_in *f = &fs->inbox[i];
-        struct slice data = bytes_slice(f->data);
 
-        if (!disk_space_refuses(
-                r, slice_of(data.data + ENTRY_HEADER_BYTES, data.len - ENTRY_HEADER_BYTES))) {
+        if (!disk_space_refuses(r, command_of_entry(bytes_slice(f->data)))) {
             fs->inbox[kept++] = *f;
             continue;
         }

@@ -222,8 +222,7 @@ static void drop_without_room(struct replica *r) {
         struct proposal *next = p->next;
         struct slice data = bytes_slice(p->data);
 
-        if (!p->maybe_taken && disk_space_refuses(r, slice_of(data.data + ENTRY_HEADER_BYTES,
-                                                              data.len - ENTRY_HEADER_BYTES)))
+        if (!p->maybe_taken && disk_space_refuses(r, command_of_entry(data)))
             proposal_answer(r, p, &no_space);
         p = next;
     }

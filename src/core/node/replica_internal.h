@@ -16,11 +16,6 @@
 
 #include "chronos/internal/v1/peer.pb-c.h"
 
-/* Entry data of a COMMAND: this header, then the encoded LogCommand. The origin names the proposal
- * for the node that made it, whichever leader appended it and at whichever index, so that its
- * answer is found at apply and can never be another proposal's. docs/internals/log-commands.md. */
-#define ENTRY_HEADER_BYTES 16
-#define ENTRY_HEADER_VERSION 1
 #define ORIGIN_COUNTER_BITS 48 /* of an origin: node id above, counter below */
 #define COMMAND_BYTES_MAX (WAL_RECORD_BYTES_MAX - 64U)
 

@@ -299,9 +299,7 @@ static const char *entry_type_name(const struct wal_record *rec) {
     if (rec->type == RAFT_ENTRY_CONFIG)
         return "config";
     if (rec->data.len <= ENTRY_HEADER_BYTES ||
-        command_parse(
-            slice_of(rec->data.data + ENTRY_HEADER_BYTES, rec->data.len - ENTRY_HEADER_BYTES),
-            &view, NULL) < 0)
+        command_parse(command_of_entry(rec->data), &view, NULL) < 0)
         return "unknown";
     return command_name_of(view.kind);
 }
@@ -324,9 +322,7 @@ static int entries_each(void *arg, const struct wal_record *rec) {
     e->bytes = rec->data.len;
     e->summary = summary;
     if (rec->type == RAFT_ENTRY_COMMAND && rec->data.len > ENTRY_HEADER_BYTES)
-        fsm_command_describe(
-            slice_of(rec->data.data + ENTRY_HEADER_BYTES, rec->data.len - ENTRY_HEADER_BYTES),
-            summary, SUMMARY_BYTES, &e->at_ms);
+        fsm_command_describe(command_of_entry(rec->data), summary, SUMMARY_BYTES, &e->at_ms);
     j->response.entries[j->response.n_entries++] = e;
     return 0;
 }
