@@ -224,7 +224,6 @@ int session_send_pb(struct session *s, const Chronos__V1__WorkerMessage *m) {
 
 static void beat(struct session *s) {
     Chronos__V1__WorkerHeartbeat hb = CHRONOS__V1__WORKER_HEARTBEAT__INIT;
-    Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
 
     hb.running = s->cb.running(s->arg);
     hb.sequence = ++s->sequence;
@@ -232,10 +231,8 @@ static void beat(struct session *s) {
     s->cb.describe(s->arg, &hb);
     if (hb.draining && s->drain_sequence == 0)
         s->drain_sequence = hb.sequence;
-    m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_HEARTBEAT;
-    m.heartbeat = &hb;
     lease_sent(&s->lease, hb.sequence, clock_boot());
-    (void) session_send_pb(s, &m);
+    (void) session_send_pb(s, &WORKER_MESSAGE(HEARTBEAT, heartbeat, &hb));
 }
 
 static void on_beat(uv_timer_t *t) {

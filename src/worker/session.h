@@ -24,6 +24,12 @@
 #include "net/rpc/rpc_client.h"
 #include "worker/ref.h"
 
+/* A WorkerMessage whose body is @body, for example WORKER_MESSAGE(HELLO, hello, &hello). */
+#define WORKER_MESSAGE(CASE, field, body)                                                          \
+    ((Chronos__V1__WorkerMessage){                                                                 \
+        PROTOBUF_C_MESSAGE_INIT(&chronos__v1__worker_message__descriptor),                         \
+        .body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_##CASE, .field = (body)})
+
 enum session_state {
     SESSION_DISCONNECTED,
     SESSION_CONNECTING,

@@ -253,11 +253,8 @@ static void finish(struct worker *w) {
 /* Notifies the cluster that the worker exits, so that it is not reported as lost. */
 static void say_goodbye(struct worker *w) {
     Chronos__V1__WorkerGoodbye goodbye = CHRONOS__V1__WORKER_GOODBYE__INIT;
-    Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
 
-    m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_GOODBYE;
-    m.goodbye = &goodbye;
-    (void) session_send_pb(w->session, &m);
+    (void) session_send_pb(w->session, &WORKER_MESSAGE(GOODBYE, goodbye, &goodbye));
 }
 
 /* The worker keeps accepting jobs after its goodbye. The cluster removes it only if none was

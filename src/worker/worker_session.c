@@ -136,7 +136,6 @@ static char *abilities(struct worker *w, struct arena *a) {
 
 static struct bytes *build_hello(struct worker *w, struct arena *a) {
     Chronos__V1__WorkerHello hello = CHRONOS__V1__WORKER_HELLO__INIT;
-    Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
     char version[] = CHRONOS_VERSION, task[] = EPHEMERAL_TASK, *tasks[] = {task};
     struct boot boot;
 
@@ -172,9 +171,7 @@ static struct bytes *build_hello(struct worker *w, struct arena *a) {
     hello.n_gone = collect_gone(w, a, hello.gone);
     if (hello.n_running == SIZE_MAX || hello.n_finished == SIZE_MAX || hello.n_gone == SIZE_MAX)
         return NULL;
-    m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_HELLO;
-    m.hello = &hello;
-    return session_pack(&m);
+    return session_pack(&WORKER_MESSAGE(HELLO, hello, &hello));
 }
 
 static struct bytes *cb_hello(void *arg) {
@@ -452,11 +449,11 @@ static enum logread_source cb_source(void *arg, const struct ref *ref) {
 
 static int cb_send_log(void *arg, const Chronos__V1__WorkerLogData *data) {
     struct worker *w = (struct worker *) arg;
-    Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
 
-    m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_LOG_DATA;
-    m.log_data = (Chronos__V1__WorkerLogData *) (uintptr_t) data; /* encoding only reads it */
-    return session_send_pb(w->session, &m);
+    /* Encoding only reads @data. */
+    return session_send_pb(
+        w->session,
+        &WORKER_MESSAGE(LOG_DATA, log_data, (Chronos__V1__WorkerLogData *) (uintptr_t) data));
 }
 
 const struct logread_callbacks worker_logread_callbacks = {.source = cb_source,

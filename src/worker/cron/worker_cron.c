@@ -276,17 +276,14 @@ void worker_cron_acknowledge(struct worker_cron *c, const Chronos__V1__NodeCronA
 
 void worker_cron_flush(struct worker_cron *c) {
     _cleanup_(arena_done) struct arena arena = {.max_bytes = ARENA_BYTES_MAX};
-    Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
     Chronos__V1__WorkerCronReport report;
 
     if (c)
         arm(c);
     if (!worker_cron_is_reporting(c) || session_state(c->w->session) != SESSION_ACTIVE)
         return;
-    m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_CRON_REPORT;
-    m.cron_report = &report;
     if (host_cron_report(c->host, clock_mono(), &arena, &report))
-        (void) session_send_pb(c->w->session, &m);
+        (void) session_send_pb(c->w->session, &WORKER_MESSAGE(CRON_REPORT, cron_report, &report));
     else
         worker_advance(c->w);
 }

@@ -50,7 +50,6 @@ static void describe_attempt(const struct fsm_job *j, char id[SESSION_JOB_ID_BYT
 }
 
 static void send_kill(struct worker_session *s, const struct fsm_job *j) {
-    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
     Chronos__V1__NodeKill kill = CHRONOS__V1__NODE_KILL__INIT;
     Chronos__V1__AttemptRef ref;
     char id[SESSION_JOB_ID_BYTES];
@@ -61,9 +60,7 @@ static void send_kill(struct worker_session *s, const struct fsm_job *j) {
     kill.attempt = &ref;
     kill.cancelled = true;
     kill.now = j->kill;
-    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_KILL;
-    m.kill = &kill;
-    worker_session_send(s, &m.base);
+    worker_session_send(s, &NODE_MESSAGE(KILL, kill, &kill).base);
 }
 
 bool worker_session_owes(const struct worker_session *s, uint64_t seq) {

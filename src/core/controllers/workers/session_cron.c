@@ -34,13 +34,9 @@ static const struct fsm_worker *host_of(const struct worker_session *s) {
 /* ---- reports --------------------------------------------------------------------------------- */
 
 static void acknowledge(struct cron_proposal *p) {
-    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
-
-    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_CRON_ACK;
-    m.cron_ack = &p->record.ack;
     p->session->cron_in_flight = false;
     if (p->session->state == SESSION_ACTIVE)
-        worker_session_send(p->session, &m.base);
+        worker_session_send(p->session, &NODE_MESSAGE(CRON_ACK, cron_ack, &p->record.ack).base);
     arena_done(&p->arena);
     free(p);
 }
@@ -122,12 +118,9 @@ void session_cron_applied(struct replica *r, const struct fsm_output *out) {
 
 void session_cron_flush(struct worker_session *s) {
     Chronos__V1__NodeCronChanged changed = CHRONOS__V1__NODE_CRON_CHANGED__INIT;
-    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
 
-    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_CRON_CHANGED;
-    m.cron_changed = &changed;
     if (s->cron_changed && s->state == SESSION_ACTIVE)
-        worker_session_send(s, &m.base);
+        worker_session_send(s, &NODE_MESSAGE(CRON_CHANGED, cron_changed, &changed).base);
     s->cron_changed = false;
 }
 

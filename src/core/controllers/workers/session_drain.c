@@ -76,7 +76,6 @@ void session_drain_tell(struct worker_session *s) {
     struct replica *r = s->replica;
     const struct fsm_worker *w =
         s->state == SESSION_ACTIVE ? fsm_worker_find(replica_fsm(r), s->worker_id) : NULL;
-    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
     Chronos__V1__NodeDrain drain = CHRONOS__V1__NODE_DRAIN__INIT;
     int64_t until_ms;
 
@@ -94,7 +93,5 @@ void session_drain_tell(struct worker_session *s) {
     s->told_drain = drain.on;
     s->told_drain_until_ms = until_ms;
     drain.timeout_ms = drain.on ? MAX(until_ms - replica_wall(r).ms, (int64_t) 0) : 0;
-    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_DRAIN;
-    m.drain = &drain;
-    worker_session_send(s, &m.base);
+    worker_session_send(s, &NODE_MESSAGE(DRAIN, drain, &drain).base);
 }

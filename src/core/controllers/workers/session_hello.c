@@ -32,7 +32,6 @@ static void send_assignments_held(struct worker_session *s);
  * longer assigned to it. */
 static void send_welcome(struct worker_session *s) {
     struct replica *r = s->replica;
-    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
     Chronos__V1__NodeWelcome w = CHRONOS__V1__NODE_WELCOME__INIT;
     char *addresses[RAFT_NODES_MAX];
     const struct raft_config *config = raft_config_latest(replica_raft(r));
@@ -53,9 +52,7 @@ static void send_welcome(struct worker_session *s) {
         w.remaining_queues = fsm_worker_find(replica_fsm(r), s->worker_id)->queues;
     w.kill = s->hello_kill;
     w.n_kill = s->hello_kill_count;
-    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_WELCOME;
-    m.welcome = &w;
-    worker_session_send(s, &m.base);
+    worker_session_send(s, &NODE_MESSAGE(WELCOME, welcome, &w).base);
 }
 
 static void collect_stale(struct worker_session *s) {

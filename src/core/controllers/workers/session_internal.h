@@ -16,6 +16,12 @@
 
 #include "chronos/generated/schema_limits.h"
 
+/* A NodeMessage whose body is @body, for example NODE_MESSAGE(KILL, kill, &kill). */
+#define NODE_MESSAGE(CASE, field, body)                                                            \
+    ((Chronos__V1__NodeMessage){PROTOBUF_C_MESSAGE_INIT(&chronos__v1__node_message__descriptor),   \
+                                .body_case = CHRONOS__V1__NODE_MESSAGE__BODY_##CASE,               \
+                                .field = (body)})
+
 #define SESSION_ARENA_BYTES_MAX (64UL * 1024 * 1024)
 #define SESSION_SLOTS_MAX SCHEMA_WORKER_HELLO_SLOTS_MAX
 #define SESSION_LABELS_MAX SCHEMA_WORKER_HELLO_LABELS_ITEMS_MAX

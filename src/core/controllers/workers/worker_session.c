@@ -147,27 +147,21 @@ struct worker_session *sessions_find(struct replica *r, const char *worker_id) {
 /* ---- heartbeats ------------------------------------------------------------------------------ */
 
 static void send_heartbeat_ack(struct worker_session *s, uint64_t sequence) {
-    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
     Chronos__V1__NodeHeartbeatAck ack = CHRONOS__V1__NODE_HEARTBEAT_ACK__INIT;
 
     ack.index = fsm_applied_index(replica_fsm(s->replica));
     ack.sequence = sequence;
-    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_HEARTBEAT_ACK;
-    m.heartbeat_ack = &ack;
-    worker_session_send(s, &m.base);
+    worker_session_send(s, &NODE_MESSAGE(HEARTBEAT_ACK, heartbeat_ack, &ack).base);
 }
 
 static void on_goodbye_recorded(void *arg, const struct replica_proposed *res) {
-    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
     Chronos__V1__NodeGoodbye goodbye = CHRONOS__V1__NODE_GOODBYE__INIT;
     const bool is_recorded = res->status == REPLICA_OK && res->output->results[0].code == FSM_OK;
     struct worker_session *s = arg;
 
     s->proposals_in_flight--;
-    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_GOODBYE;
-    m.goodbye = &goodbye;
     if (s->state == SESSION_ACTIVE && s->ephemeral && is_recorded)
-        worker_session_send(s, &m.base);
+        worker_session_send(s, &NODE_MESSAGE(GOODBYE, goodbye, &goodbye).base);
     /* After a failure, an ephemeral worker asks again. The lease of any other worker expires. */
     if (!s->detached && (is_recorded || !s->ephemeral))
         worker_session_end(s, CODE_UNAVAILABLE, "the worker has stopped");
@@ -352,7 +346,6 @@ static void sessions_iterate(struct replica *r) {
 int worker_session_log_request(struct worker_session *s, uint64_t request_id, uint64_t job_seq,
                                uint32_t attempt, uint64_t fencing_token, uint64_t offset,
                                bool follow, bool cancel) {
-    Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
     Chronos__V1__NodeLogRequest q = CHRONOS__V1__NODE_LOG_REQUEST__INIT;
     Chronos__V1__AttemptRef ref = CHRONOS__V1__ATTEMPT_REF__INIT;
     char id[SESSION_JOB_ID_BYTES];
@@ -372,9 +365,7 @@ int worker_session_log_request(struct worker_session *s, uint64_t request_id, ui
     q.offset = offset;
     q.follow = follow;
     q.cancel = cancel;
-    m.body_case = CHRONOS__V1__NODE_MESSAGE__BODY_LOG_REQUEST;
-    m.log_request = &q;
-    worker_session_send(s, &m.base);
+    worker_session_send(s, &NODE_MESSAGE(LOG_REQUEST, log_request, &q).base);
     return 0;
 }
 
