@@ -2,6 +2,7 @@
  * NULL at the ends. Iterate with `for (x = first; x; x = x->next)`. The macros evaluate their
  * arguments more than once.
  *
+ * The CHAIN_SINGLE macros are for lists whose members have only `next`.
  * For a list with embedded, untyped links, see list.h. */
 #pragma once
 
@@ -45,4 +46,25 @@
         if (!(x)->next)                                                                            \
             (last) = (x)->prev;                                                                    \
         CHAIN_REMOVE(first, x);                                                                    \
+    } while (0)
+
+/* The next two macros are for singly linked lists, whose members have only `next`. They walk the
+ * list. */
+#define CHAIN_SINGLE_APPEND(first, x)                                                              \
+    do {                                                                                           \
+        __typeof__(first) *link_ = &(first);                                                       \
+        while (*link_)                                                                             \
+            link_ = &(*link_)->next;                                                               \
+        *link_ = (x);                                                                              \
+    } while (0)
+
+/* @x must be in the list. */
+#define CHAIN_SINGLE_REMOVE(first, x)                                                              \
+    do {                                                                                           \
+        __typeof__(first) *link_ = &(first);                                                       \
+        while (*link_ != (x)) {                                                                    \
+            ASSERT(*link_);                                                                        \
+            link_ = &(*link_)->next;                                                               \
+        }                                                                                          \
+        *link_ = (x)->next;                                                                        \
     } while (0)

@@ -1,5 +1,7 @@
 #include "worker/logread.h"
 
+#include "base/chain.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -181,7 +183,7 @@ static void cancel(struct logread *l, uint64_t id) {
 }
 
 void logread_request(struct logread *l, const Chronos__V1__NodeLogRequest *m) {
-    struct logread_request *q, **end = &l->first;
+    struct logread_request *q;
     struct ref ref;
 
     if (m->cancel) {
@@ -203,9 +205,7 @@ void logread_request(struct logread *l, const Chronos__V1__NodeLogRequest *m) {
     q->offset = MIN(m->offset, (uint64_t) INT64_MAX);
     q->follow = m->follow;
     q->fd = -1;
-    while (*end)
-        end = &(*end)->next;
-    *end = q;
+    CHAIN_SINGLE_APPEND(l->first, q);
     l->count++;
     idle_start(l);
 }

@@ -4,6 +4,7 @@
  * whose fate is unknown is answered so, in words; asking the same again is harmless, because a
  * change that has happened already is answered as such. Thread: the loop. */
 #include "core/node/replica_internal.h"
+#include "base/chain.h"
 #include "lib/codec/pack.h"
 
 #include <errno.h>
@@ -55,11 +56,7 @@ static void op_free(struct change_op *op) {
 }
 
 static void op_unlink(struct replica *r, struct change_op *op) {
-    struct change_op **p = &r->membership.ops;
-
-    while (*p != op)
-        p = &(*p)->next;
-    *p = op->next;
+    CHAIN_SINGLE_REMOVE(r->membership.ops, op);
     r->membership.ops_count--;
 }
 
@@ -101,7 +98,6 @@ static void op_answer(struct change_op *op, uint32_t code, uint64_t index, bool 
 
 static struct change_op *op_new(struct replica *r, struct mono deadline) {
     struct change_op *op = calloc(1, sizeof(*op));
-    struct change_op **tail = &r->membership.ops;
 
     if (!op)
         return NULL;
@@ -109,9 +105,7 @@ static struct change_op *op_new(struct replica *r, struct mono deadline) {
     op->replica = r;
     op->deadline = mono_min(deadline, mono_add_ns(r->now, r->o.commit_timeout_ns));
     op->settle_till = mono_add_ms(r->now, SETTLE_MS);
-    while (*tail)
-        tail = &(*tail)->next;
-    *tail = op;
+    CHAIN_SINGLE_APPEND(r->membership.ops, op);
     r->membership.ops_count++;
     r->wants_turn = true;
     return op;

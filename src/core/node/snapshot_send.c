@@ -8,6 +8,7 @@
  * long the transfer takes.
  * Memory: WINDOW_BYTES and one block for each of TRANSFERS_MAX. Thread: the loop. */
 #include "core/node/replica_internal.h"
+#include "base/chain.h"
 #include "lib/codec/pack.h"
 
 #include <errno.h>
@@ -38,11 +39,7 @@ static void blocks_free(struct transfer *t) {
 }
 
 static void transfer_remove(struct replica *r, struct transfer *t) {
-    struct transfer **at = &r->transfers.list;
-
-    while (*at != t)
-        at = &(*at)->next;
-    *at = t->next;
+    CHAIN_SINGLE_REMOVE(r->transfers.list, t);
     t->view = replica_view_close(t->view);
     blocks_free(t);
     free(t);
@@ -72,7 +69,7 @@ static struct mono *pause_of(struct replica *r, uint64_t peer) {
 }
 
 int transfers_wanted(struct replica *r, const struct raft_snapshot_wanted *w) {
-    struct transfer *t = transfer_find(r, w->peer), **end = &r->transfers.list;
+    struct transfer *t = transfer_find(r, w->peer);
 
     if (t) /* of an older term or session */
         transfer_remove(r, t);
@@ -90,9 +87,7 @@ int transfers_wanted(struct replica *r, const struct raft_snapshot_wanted *w) {
         .start_at = *pause_of(r, w->peer),
         .progress_at = r->now,
     };
-    while (*end)
-        end = &(*end)->next;
-    *end = t;
+    CHAIN_SINGLE_APPEND(r->transfers.list, t);
     r->wants_turn = true;
     return 0;
 }

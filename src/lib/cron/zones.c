@@ -2,6 +2,8 @@
  * are looked up when a schedule is defined, not when it fires. */
 #include "lib/cron/zones.h"
 
+#include "base/chain.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -108,14 +110,6 @@ static void link_zone(struct zones *z, struct zone *zone) {
     z->first = zone;
 }
 
-static void unlink_zone(struct zones *z, struct zone *zone) {
-    struct zone **at = &z->first;
-
-    while (*at != zone)
-        at = &(*at)->next;
-    *at = zone->next;
-}
-
 int zones_find(struct zones *z, const char *name, const struct tz **ret, struct errtext *reterr) {
     struct zone *zone;
     int rc;
@@ -170,7 +164,7 @@ void zones_release(struct zones *z, struct zone *zone) {
     ASSERT(zone->holders > 0);
     if (--zone->holders > 0 || zone->tz)
         return;
-    unlink_zone(z, zone);
+    CHAIN_SINGLE_REMOVE(z->first, zone);
     (void) zone_free(zone);
 }
 

@@ -1,6 +1,7 @@
 /* Listings that are under way: a ring, one slice of the first one per loop turn, so that a filter
  * that matches little never holds up heartbeats. Thread: the loop's. */
 #include "server/api/api_impl.h"
+#include "base/chain.h"
 
 static void on_idle(uv_idle_t *idle) {
     struct api *a = idle->data;
@@ -13,24 +14,14 @@ static void on_idle(uv_idle_t *idle) {
 }
 
 void scan_queue(struct api *a, struct api_scan *s) {
-    struct api_scan **p = &a->scans;
-
     ASSERT(!s->queued);
-    while (*p)
-        p = &(*p)->next;
-    *p = s;
+    CHAIN_SINGLE_APPEND(a->scans, s);
     s->queued = true;
     (void) uv_idle_start(&a->scan, on_idle);
 }
 
 void scan_remove(struct api *a, struct api_scan *s) {
-    struct api_scan **p = &a->scans;
-
-    while (*p != s) {
-        ASSERT(*p);
-        p = &(*p)->next;
-    }
-    *p = s->next;
+    CHAIN_SINGLE_REMOVE(a->scans, s);
     s->next = NULL;
     s->queued = false;
     if (!a->scans)

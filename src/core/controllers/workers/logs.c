@@ -198,11 +198,7 @@ void logs_close(struct logs_stream *l) {
 /* ---- for other nodes ------------------------------------------------------------------------- */
 
 static void served_free(struct served_logs *s) {
-    struct served_logs **p = &logs_of(s->replica)->served;
-
-    while (*p != s)
-        p = &(*p)->next;
-    *p = s->next;
+    CHAIN_SINGLE_REMOVE(logs_of(s->replica)->served, s);
     if (s->call)
         chronos__internal__v1__logs_call__free_unpacked(s->call, NULL);
     free(s);

@@ -4,6 +4,7 @@
  * Thread: the loop. */
 #include "core/controllers/workers/session_internal.h"
 
+#include "base/chain.h"
 #include "core/controllers/workers/reports.h"
 
 #include <errno.h>
@@ -49,7 +50,6 @@ static int batch_add(struct report_batch *b, const Chronos__V1__AttemptReport *r
 
 static struct report_batch *batch_new(struct worker_session *s, size_t n) {
     struct report_batch *b = calloc(1, sizeof(*b));
-    struct report_batch **tail = &s->batches;
 
     if (!b)
         return NULL;
@@ -60,9 +60,7 @@ static struct report_batch *batch_new(struct worker_session *s, size_t n) {
         batch_free(b);
         return NULL;
     }
-    while (*tail)
-        tail = &(*tail)->next;
-    *tail = b;
+    CHAIN_SINGLE_APPEND(s->batches, b);
     return b;
 }
 
@@ -118,11 +116,7 @@ static void ack_batch(const struct report_batch *b, const struct fsm_output *out
 }
 
 static void batch_remove(struct worker_session *s, struct report_batch *b) {
-    struct report_batch **p = &s->batches;
-
-    while (*p != b)
-        p = &(*p)->next;
-    *p = b->next;
+    CHAIN_SINGLE_REMOVE(s->batches, b);
     s->reports_waiting -= b->count;
     batch_free(b);
 }

@@ -1,6 +1,7 @@
 /* Maintains the cluster's access tokens: their records, and a list in memory sorted by id. Thread:
  * the loop. */
 #include "core/fsm/access/access_internal.h"
+#include "base/chain.h"
 #include "core/fsm/store.h"
 #include "base/codec.h"
 
@@ -100,11 +101,7 @@ static struct slice id_of(const struct fsm_token *t) {
 }
 
 static void forget(struct fsm *f, struct fsm_token *t) {
-    struct fsm_token **at = &f->tokens.first;
-
-    while (*at != t)
-        at = &(*at)->next;
-    *at = t->next;
+    CHAIN_SINGLE_REMOVE(f->tokens.first, t);
     (void) bytesmap_del(&f->tokens.by_id, id_of(t));
     free(t);
 }

@@ -2,6 +2,7 @@
  * loop. */
 #include "core/fsm/secrets/secrets_internal.h"
 
+#include "base/chain.h"
 #include "base/crc32c.h"
 #include "base/patterns.h"
 #include "core/fsm/store.h"
@@ -130,13 +131,11 @@ static const char *take_text(char **at, struct slice s) {
 }
 
 static void forget(struct fsm *f, struct slice name) {
-    struct fsm_secret *s = bytesmap_del(&f->secrets.by_name, name), **at = &f->secrets.first;
+    struct fsm_secret *s = bytesmap_del(&f->secrets.by_name, name);
 
     if (!s)
         return;
-    while (*at != s)
-        at = &(*at)->next;
-    *at = s->next;
+    CHAIN_SINGLE_REMOVE(f->secrets.first, s);
     free(s);
 }
 

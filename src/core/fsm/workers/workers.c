@@ -1,6 +1,7 @@
 /* Registered workers: memory, sorted by id, and their records.
  * Thread: the loop. */
 #include "base/words.h"
+#include "base/chain.h"
 #include "core/fsm/cluster/cluster_shared.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/store.h"
@@ -153,14 +154,11 @@ int workers_set_labels(struct fsm_worker *w, struct slice source) {
 }
 
 void workers_remove(struct fsm *f, struct fsm_worker *w) {
-    struct fsm_worker **at = &f->workers_first;
     void *was;
 
     ASSERT(w->running == 0);
     requirements_workers_changed(f);
-    while (*at != w)
-        at = &(*at)->next;
-    *at = w->next;
+    CHAIN_SINGLE_REMOVE(f->workers_first, w);
     was = bytesmap_del(&f->workers, slice_of(w->id, strlen(w->id)));
     ASSERT(was == w);
     worker_free(w);
