@@ -1,6 +1,7 @@
 #include "cli/bench/stored.h"
 
 #include "cli/bench/paced.h"
+#include "platform/os/files.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -56,35 +57,29 @@ static FILE *open_log(const struct target *t) {
 static uint64_t written_bytes(pid_t pid) {
     unsigned long long value = 0;
     char path[64], line[128];
-    FILE *f;
+    _cleanup_(fclosep) FILE *f = NULL;
 
     (void) snprintf(path, sizeof(path), "/proc/%d/io", pid);
     f = fopen(path, "re");
-    if (!f)
-        return 0;
-    while (fgets(line, sizeof(line), f) && sscanf(line, "wchar: %llu", &value) != 1)
+    while (f && fgets(line, sizeof(line), f) && sscanf(line, "wchar: %llu", &value) != 1)
         continue;
-    (void) fclose(f);
     return value;
 }
 
 static void account_begin(const struct target *t, struct account *a) {
-    FILE *f = open_log(t);
+    _cleanup_(fclosep) FILE *f = open_log(t);
 
     *a = (struct account){.written_bytes = written_bytes(t->cluster->nodes[t->leader].pid),
                           .at_ns = uv_hrtime()};
-    if (!f)
-        return;
-    if (fseek(f, 0, SEEK_END) == 0)
+    if (f && fseek(f, 0, SEEK_END) == 0)
         a->log_at = ftell(f);
-    (void) fclose(f);
 }
 
 static void account_end(const struct target *t, const struct account *a, struct bench_result *ret) {
     uint64_t entries = 0, ms = 0, most_ms = 0, count = 0, written;
     double seconds = (double) (uv_hrtime() - a->at_ns) / 1e9;
     char line[LINE_BYTES];
-    FILE *f = open_log(t);
+    _cleanup_(fclosep) FILE *f = open_log(t);
 
     if (f && fseek(f, a->log_at, SEEK_SET) == 0) {
         while (fgets(line, sizeof(line), f)) {
@@ -99,8 +94,6 @@ static void account_end(const struct target *t, const struct account *a, struct 
             most_ms = MAX(most_ms, took);
         }
     }
-    if (f)
-        (void) fclose(f);
     written = written_bytes(t->cluster->nodes[t->leader].pid) - a->written_bytes;
     bench_result_extra(ret, "snapshots", (double) count);
     bench_result_extra(ret, "snapshot_entries", count > 0 ? (double) entries / (double) count : 0);

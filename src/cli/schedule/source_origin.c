@@ -5,6 +5,7 @@
 #include "cli/schedule/source_root.h"
 
 #include "cli/must.h"
+#include "platform/os/files.h"
 
 #include <ctype.h>
 #include <limits.h>
@@ -28,13 +29,10 @@ static bool cut_suffix(char *text, const char *suffix) {
 /* Returns the path that follows @prefix in the first line of the file @dir/@name, resolved against
  * @dir, or NULL. */
 static char *read_link(const char *dir, const char *name, const char *prefix, struct arena *arena) {
-    FILE *f = fopen(TEXT(arena, "%s/%s", dir, name), "re");
+    _cleanup_(fclosep) FILE *f = fopen(TEXT(arena, "%s/%s", dir, name), "re");
     char line[LINE_BYTES] = "", *path = line + strlen(prefix);
-    const bool found = f && fgets(line, sizeof(line), f) && strstr(line, prefix) == line;
 
-    if (f)
-        (void) fclose(f);
-    if (!found)
+    if (!f || !fgets(line, sizeof(line), f) || strstr(line, prefix) != line)
         return NULL;
     line[strcspn(line, "\r\n")] = '\0';
     return path[0] == '/' ? TEXT(arena, "%s", path) : TEXT(arena, "%s/%s", dir, path);
@@ -42,7 +40,7 @@ static char *read_link(const char *dir, const char *name, const char *prefix, st
 
 /* Returns the URL of the remote "origin", or else of the first remote, or NULL. */
 static char *read_remote(const char *git_dir, struct arena *arena) {
-    FILE *f = fopen(TEXT(arena, "%s/config", git_dir), "re");
+    _cleanup_(fclosep) FILE *f = fopen(TEXT(arena, "%s/config", git_dir), "re");
     char line[LINE_BYTES], value[LINE_BYTES], *url = NULL;
     bool is_wanted = false;
 
@@ -58,8 +56,6 @@ static char *read_remote(const char *git_dir, struct arena *arena) {
             is_wanted = false;
         }
     }
-    if (f)
-        (void) fclose(f);
     return url;
 }
 

@@ -275,7 +275,7 @@ bool worker_dir_job_digest(uint64_t directory, const Chronos__V1__JobSpec *job,
 
 bool worker_dir_has_entry(const char *dir, const char *label, int64_t tick_ms) {
     char path[PATH_MAX], line[128];
-    FILE *f = fopen(worker_dir_cron_path(dir, "entries", path), "re");
+    _cleanup_(fclosep) FILE *f = fopen(worker_dir_cron_path(dir, "entries", path), "re");
     const size_t len = strlen(label);
     bool found = false;
 
@@ -283,7 +283,5 @@ bool worker_dir_has_entry(const char *dir, const char *label, int64_t tick_ms) {
         found =
             strncmp(line, label, len) == 0 &&
             (line[len] == '\n' || (line[len] == ' ' && tick_ms <= strtoll(line + len, NULL, 10)));
-    if (f)
-        (void) fclose(f);
     return found;
 }

@@ -4,6 +4,7 @@
 #include "base/defs.h"
 
 #include <dirent.h>
+#include <stdio.h>
 #include <sys/types.h>
 
 /* Closes *fd unless it is negative, and sets it to -1. Keeps errno. Also for use with _cleanup_. */
@@ -26,6 +27,7 @@ int files_replace_bytes(const char *path, const void *data, size_t len) _must_ch
  * O_NOFOLLOW. Returns NULL with errno set on failure. */
 DIR *files_open_dir(int at, const char *name, int flags) _must_check_;
 DEFINE_CLEANUP(DIR *, closedir);
+DEFINE_CLEANUP(FILE *, fclose);
 /* Returns the name of the next entry other than "." and "..", or NULL. @dir may be NULL. */
 const char *files_next_name(DIR *dir);
 /* Returns the name of the next entry that is not lost+found either, or NULL. */

@@ -94,7 +94,7 @@ bool own_address_towards(const char *address, char ret[46]) {
 /* Reads the interface of the IPv4 default route from /proc/net/route. Stores "" if there is
  * none. */
 static void find_default(char ret[IF_NAMESIZE]) {
-    FILE *f = fopen("/proc/net/route", "re");
+    _cleanup_(fclosep) FILE *f = fopen("/proc/net/route", "re");
     char line[256], name[IF_NAMESIZE];
     unsigned long destination, mask;
 
@@ -105,8 +105,6 @@ static void find_default(char ret[IF_NAMESIZE]) {
             destination == 0 && mask == 0)
             (void) snprintf(ret, IF_NAMESIZE, "%s", name);
     }
-    if (f)
-        (void) fclose(f);
 }
 
 static bool reaches_others(const struct ifaddrs *i, int family) {
