@@ -171,14 +171,12 @@ static bool read_result(struct e2e *e, struct slice result, uint64_t start_ns) {
 
 static void read_results(struct e2e *e, struct slice reply, uint64_t start_ns) {
     struct wire_reader w = wire_reader_of(reply);
-    struct wire_field f;
+    struct slice result;
     uint32_t accepted = 0;
 
-    while (wire_next(&w, &f) == 0) {
-        if (f.number == FIELD_SUBMIT_JOBS_RESPONSE_RESULTS && f.type == WIRE_LEN &&
-            read_result(e, f.bytes, start_ns))
+    while (wire_next_bytes(&w, FIELD_SUBMIT_JOBS_RESPONSE_RESULTS, &result) == 0)
+        if (read_result(e, result, start_ns))
             accepted++;
-    }
     if (accepted == e->spec->batch)
         return;
     note_failure(e, "a job in a SubmitJobs call was rejected", "");
@@ -285,14 +283,12 @@ static void on_watch_message(void *arg, struct rpc_stream *s, struct slice messa
     struct e2e *e = arg;
     struct wire_reader w = wire_reader_of(message);
     uint64_t now = uv_hrtime();
-    struct wire_field f;
+    struct slice event;
 
     (void) s;
     e->watching = true;
-    while (wire_next(&w, &f) == 0) {
-        if (f.number == FIELD_WATCH_JOBS_RESPONSE_EVENTS && f.type == WIRE_LEN)
-            read_event(e, f.bytes, now);
-    }
+    while (wire_next_bytes(&w, FIELD_WATCH_JOBS_RESPONSE_EVENTS, &event) == 0)
+        read_event(e, event, now);
     fill_window(e);
 }
 

@@ -79,16 +79,14 @@ static void retry_later(struct load_slot *s) {
 /* Jobs of a SubmitJobs that were refused; each has its own result. */
 static uint32_t count_refused(struct load *l, struct slice reply) {
     struct wire_reader w = wire_reader_of(reply);
-    struct wire_field f, in;
+    struct wire_field in;
+    struct slice result;
     uint32_t results = 0, bad = 0;
 
-    while (wire_next(&w, &f) == 0) {
-        struct wire_reader inner;
+    while (wire_next_bytes(&w, FIELD_SUBMIT_JOBS_RESPONSE_RESULTS, &result) == 0) {
+        struct wire_reader inner = wire_reader_of(result);
 
-        if (f.number != FIELD_SUBMIT_JOBS_RESPONSE_RESULTS || f.type != WIRE_LEN)
-            continue;
         results++;
-        inner = wire_reader_of(f.bytes);
         /* code = 1 comes first when it is not 0, and is left out when it is. */
         if (wire_next(&inner, &in) == 0 && in.number == FIELD_SUBMIT_JOB_RESULT_CODE &&
             in.value != 0)

@@ -20,19 +20,13 @@ struct read_load {
 
 static void add_ids(struct read_load *r, struct slice reply) {
     struct wire_reader w = wire_reader_of(reply);
-    struct wire_field f, in;
+    struct slice result, id;
 
-    while (wire_next(&w, &f) == 0) {
-        struct wire_reader inner;
+    while (wire_next_bytes(&w, FIELD_SUBMIT_JOBS_RESPONSE_RESULTS, &result) == 0) {
+        struct wire_reader inner = wire_reader_of(result);
 
-        if (f.number != FIELD_SUBMIT_JOBS_RESPONSE_RESULTS || f.type != WIRE_LEN)
-            continue;
-        inner = wire_reader_of(f.bytes);
-        while (wire_next(&inner, &in) == 0) {
-            if (in.number == FIELD_SUBMIT_JOB_RESULT_JOB_ID && in.type == WIRE_LEN &&
-                r->count < JOBS)
-                r->requests[r->count++] = request_get_job(in.bytes);
-        }
+        while (r->count < JOBS && wire_next_bytes(&inner, FIELD_SUBMIT_JOB_RESULT_JOB_ID, &id) == 0)
+            r->requests[r->count++] = request_get_job(id);
     }
 }
 

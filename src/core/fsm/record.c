@@ -119,15 +119,7 @@ bool record_params_declared(struct slice params) {
 }
 
 bool record_next_param(struct wire_reader *fields, struct slice *ret_entry) {
-    struct wire_field f;
-
-    while (wire_next(fields, &f) == 0) {
-        if (f.number == FIELD_RUN_PARAMS_PARAMS && f.type == WIRE_LEN) {
-            *ret_entry = f.bytes;
-            return true;
-        }
-    }
-    return false;
+    return wire_next_bytes(fields, FIELD_RUN_PARAMS_PARAMS, ret_entry) == 0;
 }
 
 void record_map_entry(struct slice entry, struct slice *ret_key, struct slice *ret_value) {

@@ -311,7 +311,7 @@ void replica_on_peer_message(struct replica *r, uint64_t from, struct slice payl
     struct wire_reader fields = wire_reader_of(payload);
     const Chronos__Internal__V1__PeerMessage *m;
     struct envelope envelope;
-    struct wire_field f;
+    struct slice message;
 
     if (r->failed || !p)
         return;
@@ -326,9 +326,8 @@ void replica_on_peer_message(struct replica *r, uint64_t from, struct slice payl
     p->no_clients = envelope.no_clients;
     /* First: a vote may make this node the leader, which needs to know the clocks. */
     cluster_clock_heard(r, p, envelope.wall_ms);
-    while (wire_next(&fields, &f) == 0)
-        if (f.number == FIELD_RAFT && f.type == WIRE_LEN)
-            on_raft(r, from, f.bytes);
+    while (wire_next_bytes(&fields, FIELD_RAFT, &message) == 0)
+        on_raft(r, from, message);
     m = envelope.rest;
     if (!m)
         return;

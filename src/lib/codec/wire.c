@@ -75,6 +75,18 @@ int wire_next(struct wire_reader *r, struct wire_field *ret) {
     return r->p == r->end ? WIRE_END : move_to(r, read_field(r->p, r->end, ret));
 }
 
+int wire_next_bytes(struct wire_reader *r, uint32_t number, struct slice *ret) {
+    struct wire_field f = {0};
+    int rc;
+
+    while ((rc = wire_next(r, &f)) == 0)
+        if (f.number == number && f.type == WIRE_LEN) {
+            *ret = f.bytes;
+            break;
+        }
+    return rc;
+}
+
 /* False: @f has another wire type than @kind needs. That is another schema, not a detail. */
 WIRE_INLINE bool store(enum wire_kind kind, const struct wire_field *f, void *at) {
     uint32_t low = (uint32_t) f->value;

@@ -46,6 +46,8 @@ int wire_next_varint(struct wire_reader *r, uint64_t *ret) _must_check_;
 /* Reads the next field. Returns 0, WIRE_END or ERR_PROTO. After ERR_PROTO, the reader stays at the
  * start of the malformed field. */
 int wire_next(struct wire_reader *r, struct wire_field *ret) _must_check_;
+/* Like wire_next(), but skips to the next string or message with the field @number. */
+int wire_next_bytes(struct wire_reader *r, uint32_t number, struct slice *ret) _must_check_;
 /* Returns the last string or message with the field @number in @msg, or an empty slice. */
 struct slice wire_find(struct slice msg, uint32_t number);
 static inline size_t wire_offset(const struct wire_reader *r) {

@@ -4,17 +4,6 @@
 
 #define MAP_VALUE_FIELD 2
 
-static struct slice value_of(struct slice map_entry) {
-    struct wire_reader r = wire_reader_of(map_entry);
-    struct slice value = slice_of("", 0);
-    struct wire_field f;
-
-    while (wire_next(&r, &f) == 0)
-        if (f.number == MAP_VALUE_FIELD && f.type == WIRE_LEN)
-            value = f.bytes;
-    return value;
-}
-
 static bool next_of_http(struct secret_uses *u, struct slice *ret_name) {
     struct wire_field f;
 
@@ -22,7 +11,8 @@ static bool next_of_http(struct secret_uses *u, struct slice *ret_name) {
         if (f.type != WIRE_LEN || f.bytes.len == 0)
             continue;
         if (f.number == FIELD_HTTP_SECRET_HEADERS || f.number == FIELD_HTTP_SIGN_WITH) {
-            *ret_name = f.number == FIELD_HTTP_SIGN_WITH ? f.bytes : value_of(f.bytes);
+            *ret_name =
+                f.number == FIELD_HTTP_SIGN_WITH ? f.bytes : wire_find(f.bytes, MAP_VALUE_FIELD);
             return true;
         }
     }
@@ -40,7 +30,7 @@ bool secret_uses_next(struct secret_uses *u, struct slice *ret_name) {
         if (f.number == FIELD_JOB_SPEC_HTTP)
             u->http = wire_reader_of(f.bytes);
         if (f.number == FIELD_JOB_SPEC_SECRETS || f.number == FIELD_JOB_SPEC_SECRET_FILES) {
-            *ret_name = value_of(f.bytes);
+            *ret_name = wire_find(f.bytes, MAP_VALUE_FIELD);
             break;
         }
     }

@@ -58,13 +58,9 @@ struct reflection {
 /* The name inside an encoded descriptor; empty when it has none. */
 static struct slice name_of(struct slice message) {
     struct wire_reader r = wire_reader_of(message);
-    struct wire_field f;
+    struct slice name;
 
-    while (wire_next(&r, &f) == 0) {
-        if (f.number == ANY_NAME && f.type == WIRE_LEN)
-            return f.bytes;
-    }
-    return slice_of("", 0);
+    return wire_next_bytes(&r, ANY_NAME, &name) == 0 ? name : slice_of("", 0);
 }
 
 /* Register prefix.name. 0 with *ret_full (may be NULL) in the arena; -ENOMEM. */
@@ -89,14 +85,11 @@ static int add_symbol(struct reflection *x, struct reflection_file *file, struct
 static int add_members(struct reflection *x, struct reflection_file *file, struct slice message,
                        uint32_t number, struct slice prefix) {
     struct wire_reader r = wire_reader_of(message);
-    struct wire_field f;
-    struct slice full;
+    struct slice member, full;
     int rc;
 
-    while ((rc = wire_next(&r, &f)) == 0) {
-        if (f.number != number || f.type != WIRE_LEN)
-            continue;
-        rc = add_symbol(x, file, prefix, name_of(f.bytes), &full);
+    while ((rc = wire_next_bytes(&r, number, &member)) == 0) {
+        rc = add_symbol(x, file, prefix, name_of(member), &full);
         if (rc < 0)
             return rc;
     }
@@ -239,17 +232,15 @@ static int link_imports(struct reflection *x, struct errtext *reterr) {
 static int build(struct reflection *x, struct slice set, struct pending_list *list,
                  struct errtext *reterr) {
     struct wire_reader r = wire_reader_of(set);
-    struct wire_field f;
+    struct slice bytes;
     int rc;
 
-    while ((rc = wire_next(&r, &f)) == 0) {
+    while ((rc = wire_next_bytes(&r, SET_FILE, &bytes)) == 0) {
         struct reflection_file *file = &x->files[x->files_count];
 
-        if (f.number != SET_FILE || f.type != WIRE_LEN)
-            continue;
         if (x->files_count == FILES_MAX)
             return ERR_LIMIT;
-        file->bytes = f.bytes;
+        file->bytes = bytes;
         file->index = x->files_count++;
         rc = read_head(file);
         if (rc == 0)

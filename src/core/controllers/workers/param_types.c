@@ -28,11 +28,10 @@ static int read_definition(struct fsm *f, const struct record_job *rec, struct a
 static const char *type_of(struct slice definition, const char *name) {
     struct wire_reader fields = wire_reader_of(definition);
     struct record_param param;
-    struct wire_field field;
+    struct slice entry;
 
-    while (wire_next(&fields, &field) == 0)
-        if (field.number == FIELD_SCHEDULE_SPEC_PARAMS && field.type == WIRE_LEN &&
-            record_decode(&record_shape_param, field.bytes, &param, NULL) == 0 &&
+    while (wire_next_bytes(&fields, FIELD_SCHEDULE_SPEC_PARAMS, &entry) == 0)
+        if (record_decode(&record_shape_param, entry, &param, NULL) == 0 &&
             slice_is(param.name, name))
             return (size_t) param.type < ARRAY_LEN(names) ? names[param.type] : NULL;
     return NULL;

@@ -71,21 +71,20 @@ static int decode_params(const struct run_fields *run, struct arena *arena,
 static int decode_labels(struct slice spec, struct arena *arena, Chronos__V1__TaskAssignment *a,
                          size_t *bytes) {
     struct wire_reader fields = wire_reader_of(spec);
-    struct wire_field f;
+    struct slice label;
 
-    while (a->n_labels < SCHEMA_JOB_SPEC_LABELS_ITEMS_MAX && wire_next(&fields, &f) == 0) {
+    while (a->n_labels < SCHEMA_JOB_SPEC_LABELS_ITEMS_MAX &&
+           wire_next_bytes(&fields, FIELD_JOB_SPEC_LABELS, &label) == 0) {
         ProtobufCMessage *m;
 
-        if (f.number != FIELD_JOB_SPEC_LABELS || f.type != WIRE_LEN)
-            continue;
         if (!a->labels)
             a->labels = arena_alloc(arena, SCHEMA_JOB_SPEC_LABELS_ITEMS_MAX * sizeof(*a->labels));
         m = protobuf_c_message_unpack(&chronos__v1__task_assignment__labels_entry__descriptor,
-                                      arena_pb(arena), f.bytes.len, f.bytes.data);
+                                      arena_pb(arena), label.len, label.data);
         if (!m || !a->labels)
             return -ENOMEM;
         a->labels[a->n_labels++] = (Chronos__V1__TaskAssignment__LabelsEntry *) m;
-        *bytes += f.bytes.len;
+        *bytes += label.len;
     }
     return 0;
 }

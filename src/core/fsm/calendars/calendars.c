@@ -29,14 +29,7 @@ int fsm_read_calendar(struct fsm *f, const struct calendar *c, struct arena *are
 /* ---- the schedules that use calendars -------------------------------------------------------- */
 
 static bool next_name(struct wire_reader *spec, struct slice *ret) {
-    struct wire_field field;
-
-    while (wire_next(spec, &field) == 0)
-        if (field.number == FIELD_SCHEDULE_SPEC_SKIP_DAYS && field.type == WIRE_LEN) {
-            *ret = field.bytes;
-            return true;
-        }
-    return false;
+    return wire_next_bytes(spec, FIELD_SCHEDULE_SPEC_SKIP_DAYS, ret) == 0;
 }
 
 bool fsm_spec_names_calendar(struct slice spec, const char *name) {

@@ -8,22 +8,19 @@
 /* The next tick of the item. 0, WIRE_END; the bytes were checked when the command entered the log,
  * so malformed ones are an error. */
 static int next_tick(struct wire_reader *r, struct item_tick *ret) {
-    struct wire_field field;
-    int res;
+    struct slice tick;
+    int res = wire_next_bytes(r, FIELD_SCHEDULE_TICKS_TICKS, &tick);
 
-    while ((res = wire_next(r, &field)) == 0) {
-        if (field.number != FIELD_SCHEDULE_TICKS_TICKS || field.type != WIRE_LEN)
-            continue;
-        res = record_decode(&record_shape_item_tick, field.bytes, ret, NULL);
-        if (res < 0)
-            return res;
-        if (ret->last_tick_s == 0)
-            ret->last_tick_s = ret->tick_s;
-        if (ret->count == 0)
-            ret->count = 1;
-        return 0;
-    }
-    return res;
+    if (res != 0)
+        return res;
+    res = record_decode(&record_shape_item_tick, tick, ret, NULL);
+    if (res < 0)
+        return res;
+    if (ret->last_tick_s == 0)
+        ret->last_tick_s = ret->tick_s;
+    if (ret->count == 0)
+        ret->count = 1;
+    return 0;
 }
 
 static bool known_reason(const struct fsm *f, const struct item_tick *t) {

@@ -304,15 +304,14 @@ static int pack(struct fsm *f, struct follow_wants *w) {
 int follow_read(struct fsm *f, struct apply *a, uint64_t seq, struct slice name, struct slice spec,
                 struct follow_wants *ret, struct fsm_result *res) {
     struct wire_reader fields = wire_reader_of(spec);
-    struct wire_field field;
+    struct slice upstream;
     int r = 0;
 
     *ret = (struct follow_wants){0};
     /* Specs come from validated requests. Parsing stops at the first malformed field. */
     while (f->feature_level >= 2 && r == 0 && res->code == FSM_OK &&
-           wire_next(&fields, &field) == 0)
-        if (field.number == FIELD_SCHEDULE_SPEC_AFTER && field.type == WIRE_LEN)
-            r = add_wanted(f, a, name, field.bytes, ret, res);
+           wire_next_bytes(&fields, FIELD_SCHEDULE_SPEC_AFTER, &upstream) == 0)
+        r = add_wanted(f, a, name, upstream, ret, res);
     if (r < 0 || res->code != FSM_OK || ret->count == 0)
         return r;
     if (seq > 0)

@@ -132,24 +132,22 @@ static char *put_label(char *p, struct slice entry) {
 
 int workers_set_labels(struct fsm_worker *w, struct slice source) {
     struct wire_reader r = wire_reader_of(source);
-    struct wire_field field;
+    struct slice label;
     size_t bytes = 1;
     char *p;
 
     free(w->labels);
     w->labels = NULL;
-    while (wire_next(&r, &field) == 0)
-        if (field.number == FIELD_WORKER_RECORD_LABELS && field.type == WIRE_LEN)
-            bytes += field.bytes.len + 2;
+    while (wire_next_bytes(&r, FIELD_WORKER_RECORD_LABELS, &label) == 0)
+        bytes += label.len + 2;
     if (bytes == 1)
         return 0;
     w->labels = p = calloc(1, bytes);
     if (!p)
         return -ENOMEM;
     r = wire_reader_of(source);
-    while (wire_next(&r, &field) == 0)
-        if (field.number == FIELD_WORKER_RECORD_LABELS && field.type == WIRE_LEN)
-            p = put_label(p, field.bytes);
+    while (wire_next_bytes(&r, FIELD_WORKER_RECORD_LABELS, &label) == 0)
+        p = put_label(p, label);
     return 0;
 }
 
@@ -187,7 +185,7 @@ int workers_put(struct fsm *f, struct apply *a, const struct fsm_worker *w, stru
     struct record_worker rec = {0};
     struct wire_reader reader = wire_reader_of(source);
     struct overlay_entry *e;
-    struct wire_field field;
+    struct slice label;
     size_t at;
     uint8_t *p;
     int r;
@@ -231,9 +229,8 @@ int workers_put(struct fsm *f, struct apply *a, const struct fsm_worker *w, stru
     if (r < 0)
         return r;
     p = f->encode.data + f->encode.len;
-    while (wire_next(&reader, &field) == 0)
-        if (field.number == FIELD_WORKER_RECORD_LABELS && field.type == WIRE_LEN)
-            p = wire_put_bytes(p, FIELD_WORKER_RECORD_LABELS, field.bytes);
+    while (wire_next_bytes(&reader, FIELD_WORKER_RECORD_LABELS, &label) == 0)
+        p = wire_put_bytes(p, FIELD_WORKER_RECORD_LABELS, label);
     ASSERT((size_t) (p - f->encode.data) <= f->encode.cap);
     f->encode.len = (size_t) (p - f->encode.data);
     r = workers_open_record(f, rec.worker_id, &e);

@@ -204,12 +204,10 @@ static bool word_contains(const struct passwords_word *w, const char *text, bool
 static bool argv_contains(struct slice command, const char *text, bool skips_passwords) {
     struct wire_reader r = wire_reader_of(command);
     struct passwords_word w = {0};
-    struct wire_field f;
+    struct slice word;
 
-    while (wire_next(&r, &f) == 0) {
-        if (f.number != FIELD_COMMAND_ARGV || f.type != WIRE_LEN)
-            continue;
-        w = (struct passwords_word){f.bytes, w.program.data ? w.program : f.bytes, w.text};
+    while (wire_next_bytes(&r, FIELD_COMMAND_ARGV, &word) == 0) {
+        w = (struct passwords_word){word, w.program.data ? w.program : word, w.text};
         if (word_contains(&w, text, skips_passwords))
             return true;
     }
@@ -275,13 +273,10 @@ static bool error_contains(const struct record_job *rec, const char *text) {
  * contains the wanted one matches. */
 static bool map_has(struct slice message, uint32_t field, const struct fsm_label *wanted) {
     struct wire_reader r = wire_reader_of(message);
-    struct slice key, value;
-    struct wire_field f;
+    struct slice entry, key, value;
 
-    while (wire_next(&r, &f) == 0) {
-        if (f.number != field || f.type != WIRE_LEN)
-            continue;
-        record_map_entry(f.bytes, &key, &value);
+    while (wire_next_bytes(&r, field, &entry) == 0) {
+        record_map_entry(entry, &key, &value);
         if (wanted->key ? slice_is(key, wanted->key) && slice_is(value, wanted->value)
                         : slice_contains(value, wanted->value))
             return true;
