@@ -26,6 +26,11 @@
 /* No cluster comes there, and counting on from beyond would come back to 0. */
 #define COUNT_MAX (UINT64_MAX / 2)
 
+struct key_ref {
+    struct idem_front entry; /* its key is in f->arena */
+    bool automatic;
+};
+
 struct loader {
     struct fsm *f;
     struct kv_iter *it;
@@ -36,6 +41,8 @@ struct loader {
     uint64_t expected_schedules;
     uint64_t expected[JOB_STATE_COUNT];
     struct unfinished_builder unfinished; /* used if the store has no current set */
+    struct key_ref *keys;                 /* owned; set during load_keys() */
+    size_t keys_count, keys_cap;
 };
 
 static int corrupt(struct loader *l, const char *what, uint64_t n) {
@@ -446,24 +453,13 @@ static int store_unfinished(struct loader *l) {
 
 /* ---- idempotency keys: sorted by job into the queue's order -------------------- */
 
-struct key_ref {
-    struct idem_front entry; /* its key is in f->arena */
-    bool automatic;
-};
-
-struct key_refs {
-    struct key_ref *refs;
-    size_t count, cap;
-};
-
 static int compare_refs(const void *a, const void *b) {
     const struct key_ref *x = a, *y = b;
 
     return (x->entry.job_seq > y->entry.job_seq) - (x->entry.job_seq < y->entry.job_seq);
 }
 
-static int collect_key(struct loader *l, struct key_refs *refs, struct slice key,
-                       struct slice value) {
+static int collect_key(struct loader *l, struct slice key, struct slice value) {
     struct record_key rec;
     uint8_t *copy;
     size_t at = 0;
@@ -471,12 +467,12 @@ static int collect_key(struct loader *l, struct key_refs *refs, struct slice key
     if (record_decode(&record_shape_key, value, &rec, &at) < 0 || rec.job_seq == 0 ||
         rec.job_seq >= l->f->next_seq || key.len < 2 || key.len > RECORD_KEY_BYTES_MAX)
         return corrupt(l, "an idempotency key's record is malformed at byte", at);
-    if (ARRAY_RESERVE(refs->refs, refs->cap, refs->count + 1) < 0)
+    if (ARRAY_RESERVE(l->keys, l->keys_cap, l->keys_count + 1) < 0)
         return -ENOMEM;
     copy = arena_memdup(&l->f->arena, key.data + 1, key.len - 1);
     if (!copy)
         return -ENOMEM;
-    refs->refs[refs->count++] = (struct key_ref){
+    l->keys[l->keys_count++] = (struct key_ref){
         .entry = {.created_at_ms = rec.created_at_ms - rec.clock_steps_ms,
                   .job_seq = rec.job_seq,
                   .number = rec.number,
@@ -486,34 +482,16 @@ static int collect_key(struct loader *l, struct key_refs *refs, struct slice key
     return 0;
 }
 
-static int collect_keys(struct loader *l, struct key_refs *refs) {
-    struct kv_iter *it = l->it;
-    int r;
-
-    ASSERT(refs->count == 0);
-    for (it->ops->seek(it, slice_of("k", 1)); it->ops->valid(it); it->ops->next(it)) {
-        struct slice key = it->ops->key(it);
-
-        if (key.len == 0 || key.data[0] != 'k')
-            break;
-        r = collect_key(l, refs, key, it->ops->value(it));
-        if (r < 0)
-            return r;
-    }
-    return it->ops->status(it);
-}
-
 static int load_keys(struct loader *l) {
-    struct key_refs refs = {0};
     int r;
 
     arena_clear(&l->f->arena);
-    r = collect_keys(l, &refs);
-    if (r == 0 && refs.count > 0)
-        qsort(refs.refs, refs.count, sizeof(*refs.refs), compare_refs);
-    for (size_t i = 0; r == 0 && i < refs.count; i++)
-        r = keys_enter(l->f, refs.refs[i].automatic, &refs.refs[i].entry);
-    free(refs.refs);
+    r = scan_prefix(l, slice_of("k", 1), collect_key);
+    if (r == 0 && l->keys_count > 0)
+        qsort(l->keys, l->keys_count, sizeof(*l->keys), compare_refs);
+    for (size_t i = 0; r == 0 && i < l->keys_count; i++)
+        r = keys_enter(l->f, l->keys[i].automatic, &l->keys[i].entry);
+    free(l->keys);
     arena_clear(&l->f->arena);
     return r;
 }
