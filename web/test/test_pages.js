@@ -544,7 +544,7 @@ async function administration() {
   await field('Max starts').fill('10');
   await confirm('Save');
   await seeError('Period', /./);
-  await field('Period').fill('1m');
+  await dialog.getByLabel('Period', { exact: true }).fill('1m');
   await confirm('Save');
   await see(text('2 running, 10 starts per 1m'));
   await button('Pause: other').click();
