@@ -33,8 +33,10 @@ static void propose(struct bytes *command) {
 
 static bool is_stalled(void) {
     const uint64_t hash = fsm_backlog_hash("default", slice_of_text(""));
+    const struct history_row *row = u64map_get(&history_of(leader())->rows, hash);
+    struct alarm alarm;
 
-    return queue_health_since_ms(leader(), u64map_get(&history_of(leader())->rows, hash)) != 0;
+    return queue_health_stalled(leader(), row, &alarm) != 0;
 }
 
 static int set_up(_unused_ void **state) {
