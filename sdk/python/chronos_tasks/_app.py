@@ -293,7 +293,7 @@ class App:
 
         `cron` declares a schedule that calls the function without arguments. `convert` overrides the app's option.
         With `retry_on`, only the exceptions of these classes, or those for which this function returns true, are
-        retried. With `filter_timeouts`, it also decides about timeouts, as if they were a TimeoutError. `on_failure`
+        retried. With `filter_timeouts`, it also decides about timeouts, as if they raised `Stopped`. `on_failure`
         and `on_success` are called as described for the methods of the same names, before the app's functions.
         Unless `check_policy` is false, a worker warns of a job that lacks the task's `retry` or `timeout`.
         `supplied` has the names of the arguments that the function's decorators add.

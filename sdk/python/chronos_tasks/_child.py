@@ -17,6 +17,7 @@ The parent and a child exchange marshalled tuples on a socket, each preceded by 
                        (number, "end", ending)
                        (number, "stopped", ending)          the end of an attempt that has received a request to stop
                        (number, "starved", ending)          the end of an attempt that lacked memory in a shared process
+                       (number, "declined", None)           another process must run the async attempt
 
 An assignment with the key "result" belongs to a job that has completed. It runs the on_success functions instead of
 the handler.
@@ -61,7 +62,7 @@ from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_
                        execute_async, timeout_error)
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, is_starved, raised
 from ._hooks import Hooks, logging_failure
-from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group
+from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group, wait_while
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
@@ -74,6 +75,11 @@ LEASE_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 LINGER_INTERVAL = 0.2
+HOLD_MAX = 300.0  # The report of a failure waits at most this many seconds for tasks that other attempts may be using.
+CANCEL_HOLD_MAX = 5.0  # This limit applies instead after a cancellation or at a shutdown.
+HOLD_MARGIN = 1.0  # The wait ends this many seconds before a time limit would change the outcome.
+CLEANUP_MAX = 5.0  # A stopped attempt's threads have at most this many seconds to react to the end of its programs.
+EXIT_TASKS_WAIT = 1.0  # The tasks that are cancelled just before the exit hooks have this many seconds to end.
 ZOMBIES_MAX = 100
 LEFTOVERS = "left a thread, an asyncio task or a program running; start those that jobs share inside shared()"
 TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
@@ -166,6 +172,22 @@ def _ending(error: BaseException, context: Context) -> tuple[Ending, bool]:
     if out_of_memory := is_out_of_memory(error):
         traceback.clear_frames(error.__traceback__)  # The handler's variables may hold all the memory.
     return raised(error, context._is_final), out_of_memory
+
+
+def _grace(context: Context, fraction: float) -> float:
+    """Returns the number of seconds until this fraction of kill_grace has passed, after the request to stop if any."""
+    now, assignment = time.monotonic(), context._assignment
+    return max(float(assignment.get("stopped", now) + assignment.get("kill_grace_ms", 0) / 1000 * fraction - now), 0)
+
+
+def _hold_time(context: Context, delay_ms: int) -> float:
+    """Returns the number of seconds for which the report of a failure can wait. `delay_ms` precedes the retry."""
+    assignment, limits = context._assignment, [HOLD_MAX]
+    if timeout_ms := assignment.get("run_timeout_ms"):
+        limits.append(assignment["started"] + timeout_ms / 1000 - lease_time())
+    if ends_in_ms := assignment.get("ends_in_ms"):
+        limits.append(assignment["arrived"] + (ends_in_ms - delay_ms) / 1000 - time.monotonic())
+    return min(limits) - HOLD_MARGIN
 
 
 class _Process:
@@ -333,6 +355,9 @@ class _AsyncProcess(_Process):
         self._running: dict[int, asyncio.Task[None]] = {}
         self._buffer = bytearray()
         self._has_unread_stop = False
+        self._handling: set[Context] = set()  # The attempts whose handlers have not ended.
+        self._is_spoiled = False  # It is true once an attempt has left work that ends, although others may need it.
+        self.postponed: list[Context] = []  # The tasks of these failed attempts are cancelled after the last attempt.
 
     def note_current(self, stop: mmap.mmap, *_: object) -> None:
         self._has_unread_stop = True
@@ -355,10 +380,14 @@ class _AsyncProcess(_Process):
                     self._start(*attempt)
             elif number in self._running:
                 self._contexts[number]._stop(body)
+                self._contexts[number]._assignment["stopped"] = time.monotonic()
                 # A task that is cancelled before its first step would not report.
                 loop.call_soon(self._cancel, number)
 
     def _start(self, number: int, assignment: dict[str, Any]) -> None:
+        if self._is_spoiled:  # The parent sent the attempt before it learned that this process must be replaced.
+            self.send(number, "declined", None)
+            return
         now = assignment["started"] = lease_time()
         if now > assignment["start_by"]:
             self.send(number, "end", TOO_LATE)
@@ -367,6 +396,7 @@ class _AsyncProcess(_Process):
         if self._contexts:  # Only the first one can have been alone.
             context._has_neighbours = next(iter(self._contexts.values()))._has_neighbours = True
         self._contexts[number] = context
+        self._handling.add(context)
         self._running[number] = asyncio.create_task(self._run(number, context))
 
     def _cancel(self, number: int) -> None:
@@ -389,35 +419,102 @@ class _AsyncProcess(_Process):
             ending, out_of_memory = _ending(error, context)
             starved = is_starved(context, error) and not context._is_final
         current.reset(token)
-        if self._has_unread_stop:  # A handler may have blocked the event loop beyond this attempt's time limit.
-            self._has_unread_stop = False
-            self.receive()
+        self._handling.remove(context)
+        if self._has_unread_stop:
+            self._read_timeout(context)
         is_kept = self._keep(context, ending)
-        # Tasks must not overlap a retry. The process is then replaced, because a library may have needed one of them.
-        had_tasks = not is_kept and bool(context.stop_reason or isinstance(ending, dict)) and await cancel_tasks(
-            context, lambda: self.send(0, "retire", LEFTOVERS))
-        if context.stop_reason == "lost":
-            had_tasks = await self._await_leftovers(context) or had_tasks
+        if not is_kept and context._tasks and (context.stop_reason or isinstance(ending, dict)):
+            self._spoil()
+            await cancel_tasks(filter(self.leftovers.strays.__contains__, list(context._tasks)), _grace(context, 1 / 2))
+            if isinstance(ending, dict) and not context.stop_reason:
+                await self._end_failed_tasks(context, ending, starved)
+            if context.stop_reason:
+                await self._end_stopped_tasks(context, task._retries_timeouts)
         if context.stop_reason:
-            await self.leftovers.await_records()
+            await self._await_cleanup(context)
         del self._running[number], self._contexts[number]
         cause = self._exhaustion(out_of_memory)
-        if not is_kept and (self._end_programs(context, bool(self._running)) or had_tasks or has_threads(context)):
-            cause = LEFTOVERS
+        if not is_kept and (self._end_programs(context, bool(self._running)) or has_threads(context)):
+            self._spoil()
         if cause:
             self.send(0, "retire", cause)
         self.send(number, "stopped" if context.stop_reason else "starved" if starved else "end", ending)
 
-    async def _await_leftovers(self, context: Context) -> bool:
-        """Kills a lost attempt's programs and waits for its threads and tasks. Returns True if it had programs.
+    def _read_timeout(self, context: Context) -> None:
+        """Reads the requests to stop, because a handler may have blocked the event loop beyond its time limit."""
+        self._has_unread_stop, reason = False, context.stop_reason
+        self.receive()
+        if context.stop_reason != "timeout":  # Any other request has come too late for a handler that has ended.
+            context.stop_reason = reason
 
-        They would overlap the next attempt. If they outlast the grace period, the parent kills this process.
+    def _spoil(self) -> None:
+        if not self._is_spoiled:
+            self._is_spoiled = True
+            self.send(0, "retire", LEFTOVERS)
+
+    def _warn_of_tasks(self, action: str, context: Context) -> None:
+        log.warning("%s, which the jobs %s may be using; start the tasks that jobs share inside shared()",
+                    action % f"the asyncio tasks of job {context.job_id}",
+                    ", ".join(sorted(other.job_id for other in self._handling)))
+
+    async def _end_failed_tasks(self, context: Context, ending: dict[str, Any], starved: bool) -> None:
+        """Cancels a failed attempt's tasks once no running handler can need them. A retry waits for that if it can."""
+        delay_ms = ending.get("retry_after_ms", 0)
+        is_retried = (starved or ending["outcome"] == "ATTEMPT_OUTCOME_SNOOZED"
+                      or not (ending.get("final") or context._is_last(delay_ms)))
+
+        def must_wait() -> bool:
+            return bool(is_retried and context._tasks and self._handling and not context.stop_reason)
+
+        if must_wait():
+            self._warn_of_tasks("delaying a retry because of %s", context)
+            await wait_while(must_wait, _hold_time(context, delay_ms or max(context._assignment["retry_delay_ms"], 0)))
+        if not context.stop_reason:
+            await self._cancel_or_postpone(context)
+
+    async def _cancel_or_postpone(self, context: Context) -> None:
+        if not self._handling:
+            await cancel_tasks(context._tasks, _grace(context, 1 / 2))
+        elif context._tasks:
+            self._warn_of_tasks("keeping %s", context)
+            self.postponed.append(context)
+
+    async def _end_stopped_tasks(self, context: Context, retries_timeouts: bool) -> None:
+        """Cancels a stopped attempt's tasks. Only the shielded ones can continue for the running handlers.
+
+        Libraries shield a call that concurrent callers share, such as a DNS lookup.
         """
-        had_programs = self.leftovers.end_stopped(context, True)
-        while context._tasks or has_threads(context):
-            with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.sleep(LINGER_INTERVAL / 10)
-        return had_programs
+        exposed = [task for task in list(context._tasks) if task not in self.leftovers.shielded]
+        if exposed and self._handling:
+            self._warn_of_tasks("cancelling %s", context)
+        await cancel_tasks(exposed, _grace(context, 1 / 2))
+        is_timeout = context.stop_reason == "timeout"
+        if context._has_expired or is_timeout and (
+                context._is_final or context.is_last_attempt or not retries_timeouts):
+            await self._cancel_or_postpone(context)
+            return
+        if context.stop_reason != "lost":
+            await wait_while(lambda: context._tasks and self._handling,
+                             min(_grace(context, 1 / 2), HOLD_MAX if is_timeout else CANCEL_HOLD_MAX))
+        if context._tasks and self._handling:
+            self._warn_of_tasks("cancelling %s", context)
+        await cancel_tasks(context._tasks, _grace(context, 3 / 4))
+
+    async def _await_cleanup(self, context: Context) -> None:
+        """Kills a stopped attempt's programs, and waits for its threads, which may run further programs to clean up.
+
+        The threads and tasks of a lost attempt would overlap the next one. If they outlast the grace period, the
+        parent kills this process.
+        """
+        await self.leftovers.await_records()
+        if context.stop_reason == "lost":
+            if self.leftovers.end_stopped(context, True):
+                self._spoil()
+            await wait_while(lambda: context._tasks or has_threads(context), math.inf)
+        elif self.leftovers.interrupt(context):
+            self._spoil()
+            await wait_while(lambda: has_threads(context), min(_grace(context, 3 / 4), CLEANUP_MAX))
+        await self.leftovers.await_records()
 
 
 def _synchronous(hooks: list[Callable[[], object]]) -> list[Callable[[], object]]:
@@ -498,6 +595,7 @@ async def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mm
     asyncio.get_running_loop().add_reader(channel, process.receive)
     process.send(0, "ready", None)
     await process.closed.wait()
+    await cancel_tasks((task for context in process.postponed for task in context._tasks), EXIT_TASKS_WAIT)
     process.leftovers.discard()
     while process.must_linger():
         await asyncio.sleep(LINGER_INTERVAL)

@@ -11,8 +11,8 @@ from typing import Any, Protocol
 
 from ._advice import PolicyCheck
 from ._calls import log
-from ._handler import (Context, Final, InvalidInput, RetryAfter, Snooze, deciding, is_final, is_starved, leaves_of,
-                       raised)
+from ._handler import (Context, Final, InvalidInput, RetryAfter, Snooze, Stopped, deciding, is_final, is_starved,
+                       leaves_of, raised)
 from ._hooks import FailureHook, Hooks, SuccessHook, enter, enter_async, logging_failure
 from ._jobs import to_json
 from ._types import TaskTypes, UnknownMember
@@ -122,11 +122,14 @@ def timeout_error(limit: str = "time limit") -> TimeoutError:
 
 
 def retries_timeouts(name: str, retry_on: Callable[[BaseException], object]) -> bool:
-    """Returns the verdict of retry_on on a timeout. A worker needs it in advance, in case it must kill the handler."""
+    """Returns the verdict of retry_on on a timeout. A worker needs it in advance, in case it must kill the handler.
+
+    The argument is not a TimeoutError, because sockets raise that too, and it is a subclass of OSError.
+    """
     try:
-        return bool(_verdict(retry_on, timeout_error()))
+        return bool(_verdict(retry_on, Stopped("timeout")))
     except Exception as error:
-        raise TypeError(f"task {name} has filter_timeouts, so its retry_on must accept a TimeoutError, but it raised "
+        raise TypeError(f"task {name} has filter_timeouts, so its retry_on must accept Stopped, but it raised "
                         f"{error!r}") from error
 
 
@@ -155,9 +158,7 @@ def _final_error(task: Executable, context: Context, error: BaseException) -> Ba
         timeout = timeout_error("total timeout") if context._has_expired else timeout_error()
         timeout.__cause__ = error
         return timeout
-    if context.stop_reason:
-        return error if context.stop_reason == "shutdown" and is_final(cause) else None
-    if isinstance(cause, Snooze) or is_starved(context, error):
+    if context.stop_reason or isinstance(cause, Snooze) or is_starved(context, error):
         return None
     context._is_final = is_final(cause) or not isinstance(cause, Final) and _is_excluded(task, context, error)
     is_last = context._is_last(cause.delay_ms if isinstance(cause, RetryAfter) else 0)

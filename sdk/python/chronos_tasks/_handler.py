@@ -87,7 +87,7 @@ class Context:
 
     __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_batch_names", "_is_final",
                  "_convert_inputs", "_completes_after_stop", "_is_failing", "_has_expired", "_omitted_prefix",
-                 "_has_neighbours", "_is_abandoned", "is_async", "stop_reason")
+                 "_has_neighbours", "_is_abandoned", "_has_launched", "is_async", "stop_reason")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
@@ -98,6 +98,7 @@ class Context:
         self._is_final = False  # It is true if the attempt's failure must not be retried.
         self._has_neighbours = False  # It is true if the process has run other attempts at the same time.
         self._is_abandoned = False  # It is true if the attempt was stopped and has ended, so it can start no program.
+        self._has_launched = False  # It is true if the attempt has started a program.
         self._is_failing = False  # While it is true, retry_on and on_failure run, which a stop does not interrupt.
         self._has_expired = False  # It is true if the job's total timeout caused the request to stop.
         self._omitted_prefix = ""  # This is the app's prefix if the job's name lacks it.

@@ -4,7 +4,7 @@ When an attempt ends, the process either keeps its leftovers as background work,
 that has left the handlers' process group is detached, and outlives the process and the worker.
 
 A program's owner is recorded when it starts. A program without a record, such as one whose parent has exited, may
-belong to every attempt that was running at its start, and a stop of any of them ends it.
+belong to every attempt that was running at its start and has started a program. A stop of any of them ends it.
 """
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ import concurrent.futures
 import contextlib
 import fcntl
 import functools
+import itertools
 import math
 import os
 import signal
@@ -20,6 +21,7 @@ import subprocess
 import sys
 import threading
 import time
+import weakref
 from collections.abc import Callable, Container, Iterable, Iterator
 from multiprocessing.process import BaseProcess
 from typing import Any, NamedTuple
@@ -32,6 +34,7 @@ from ._logs import SHARED, owner_of, thread_owner, track_threads
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 KILL_WAIT = 1.0  # The process waits this many seconds for killed programs to exit.
 RECORD_WAITS_MAX = 100
+POLL_INTERVAL = 0.02
 
 
 class Process(NamedTuple):
@@ -96,9 +99,10 @@ def own_children() -> set[int]:
 
 
 def _kill(pids: Iterable[int]) -> None:
-    for pid in pids:
+    """Suspends all the processes first. Otherwise a shell could run its next command when its child is killed."""
+    for number, pid in itertools.product((signal.SIGSTOP, signal.SIGKILL), pids):
         with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.kill(pid, signal.SIGKILL)
+            os.kill(pid, number)
 
 
 def _trees(table: dict[int, list[Process]], roots: Iterable[Process],
@@ -138,17 +142,19 @@ def _library_helpers() -> set[Any]:
             for name, attribute in (("resource_tracker", "_pid"), ("forkserver", "_forkserver_pid"))}
 
 
-async def cancel_tasks(attempt: Context, announce: Callable[[], None]) -> bool:
-    """Cancels an attempt's unfinished tasks, and gives them half of kill_grace to end. Returns True if it had any.
-
-    `announce` is called before any other code can notice the cancellation.
-    """
-    tasks = [task for task in list(attempt._tasks) if task.cancel()]
-    if tasks:
-        announce()
+async def cancel_tasks(tasks: Iterable[asyncio.Future[Any]], timeout: float) -> None:
+    """Cancels the tasks, and gives them `timeout` seconds to end."""
+    if cancelled := [task for task in list(tasks) if task.cancel()]:
         with contextlib.suppress(asyncio.CancelledError):  # A request to stop must not prevent the report.
-            await asyncio.wait(tasks, timeout=attempt._assignment.get("kill_grace_ms", 0) / 2000)
-    return bool(tasks)
+            await asyncio.wait(cancelled, timeout=timeout)
+
+
+async def wait_while(condition: Callable[[], object], timeout: float) -> None:
+    """Waits until the condition is false or the time has passed. A request to stop does not interrupt it."""
+    deadline = time.monotonic() + timeout
+    while condition() and time.monotonic() < deadline:
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(POLL_INTERVAL)
 
 
 def _is_idle_in_pool(thread: threading.Thread) -> bool:
@@ -192,9 +198,23 @@ def _share_process_pools() -> None:
     setattr(concurrent.futures.ProcessPoolExecutor, "__init__", create_tracked)
 
 
-def _reject_abandoned() -> None:
-    """Raises Stopped in a thread or task that has outlasted its stopped attempt, and is about to start a program."""
-    if (attempt := thread_owner()) and attempt._is_abandoned:
+def _warn_of_late_program(attempt: Context, program: object) -> None:
+    """Names only the executable, because the arguments may contain secrets."""
+    first = program[0] if isinstance(program, (list, tuple)) and program else program
+    log.warning("a thread or task of the stopped job %s may not run the program %s; if jobs share the thread or task, "
+                "start it inside shared()", attempt.job_id, str(first).strip().partition(" ")[0])
+
+
+def _reject_abandoned(program: object) -> None:
+    """Raises Stopped in a thread or task that has outlasted its stopped attempt, and is about to start a program.
+
+    It also records that the attempt may own programs from now on.
+    """
+    if not (attempt := thread_owner()):
+        return
+    attempt._has_launched = True
+    if attempt._is_abandoned:
+        _warn_of_late_program(attempt, program)
         raise Stopped(attempt.stop_reason)
 
 
@@ -219,6 +239,10 @@ class Leftovers:
         self._launches = 0  # The event loop is starting this many programs, which have no record yet.
         self._ties: dict[int, tuple[int, int]] = {}  # These pipes end the groups of subprocesses if this process dies.
         self._tasks: dict[asyncio.Future[Any], Context] = {}
+        # The tasks that asyncio.gather() created for a call that has ended. No other code has received them.
+        self.strays: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
+        # The tasks that were passed to asyncio.shield(), which declares that they outlast a cancelled caller.
+        self.shielded: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
         track_threads()
         self._track_programs()
         _shared.observers.append(self._sharing)
@@ -228,13 +252,15 @@ class Leftovers:
 
         @functools.wraps(start_program)
         def start_tracked_program(program: subprocess.Popen[Any], *args: Any, **kwargs: Any) -> None:
-            _reject_abandoned()
+            _reject_abandoned(args[0] if args else kwargs.get("args"))
             start_program(program, *args, **kwargs)
             self._adopt(program.pid)
 
         @functools.wraps(start_process)
         def start_tracked_process(process: BaseProcess) -> None:
             is_pooled = _belongs_to_pool(process) and thread_owner() is not SHARED
+            if attempt := thread_owner():
+                attempt._has_launched = True
             start_process(process)
             if process.pid and is_pooled:
                 self._pooled.add(process.pid)
@@ -246,7 +272,7 @@ class Leftovers:
             if attempt := thread_owner():
                 self._shells[threading.get_native_id()] = attempt
             try:
-                _reject_abandoned()
+                _reject_abandoned(command)
                 return system(command)
             finally:
                 self._shells.pop(threading.get_native_id(), None)
@@ -267,8 +293,9 @@ class Leftovers:
             self._owners[pid] = attempt
         self._untie(lambda group: not _group_exists(group))
         if attempt._is_abandoned:
-            kill_descendants(pid, ())
-            _kill([pid])
+            _warn_of_late_program(attempt, pid)
+            table = _children_by_parent(pid)
+            _kill([pid, *(p.pid for p in _trees(table, table.get(pid, ())))])
         elif attempt._kept:
             self.kept.add(pid)
         elif pid not in self._ties and _group_exists(pid):
@@ -295,7 +322,12 @@ class Leftovers:
             yield
         finally:
             self._adopt_shells()
-            self._baseline |= own_children() - before - set(self._owners)
+            known = {*self._baseline, *self._owners, *self._pooled, *_library_helpers(), *(self.kept - self.doubtful)}
+            unrecorded = own_children() - before - known
+            self._baseline |= unrecorded
+            if unrecorded and (attempt := current.get(None)) and attempt._has_neighbours:
+                log.warning("treating the processes %s as shared, although another job may have started them; start "
+                            "a shared daemon in on_process_start", ", ".join(map(str, sorted(unrecorded))))
 
     def _untie(self, selected: Callable[[int], bool]) -> None:
         for group in filter(selected, list(self._ties)):
@@ -317,7 +349,7 @@ class Leftovers:
             return task
 
         async def start_tracked(start: Callable[..., Any], *args: Any, **options: Any) -> Any:
-            _reject_abandoned()
+            _reject_abandoned(args[1:])
             self._launches += 1
             try:
                 transport, protocol = await start(*args, **options)
@@ -327,10 +359,38 @@ class Leftovers:
             return transport, protocol
 
         loop.set_task_factory(create_tracked)
+        self._track_gather()
+        self._track_shield()
         if not isinstance(loop, asyncio.BaseEventLoop):  # A loop such as uvloop does not use subprocess.Popen.
             for name in ("subprocess_exec", "subprocess_shell"):
                 with contextlib.suppress(AttributeError):  # The programs of a loop without attributes have no record.
                     setattr(loop, name, functools.partial(start_tracked, getattr(loop, name)))
+
+    def _track_gather(self) -> None:
+        """Records the tasks that asyncio.gather() leaves running when one of its arguments raises an exception."""
+        gather = asyncio.gather
+
+        @functools.wraps(gather)
+        def gather_tracked(*awaitables: Any, **options: Any) -> Any:
+            if not current.get(None) or "loop" in options:
+                return gather(*awaitables, **options)
+            coroutines = {id(each): each for each in awaitables if asyncio.iscoroutine(each)}
+            tasks = {key: asyncio.ensure_future(coroutine) for key, coroutine in coroutines.items()}
+            outer = gather(*(tasks.get(id(each), each) for each in awaitables), **options)
+            outer.add_done_callback(lambda _: self.strays.update(task for task in tasks.values() if not task.done()))
+            return outer
+
+        setattr(asyncio, "gather", gather_tracked)
+
+    def _track_shield(self) -> None:
+        shield = asyncio.shield
+
+        @functools.wraps(shield)
+        def shield_tracked(arg: Any, **options: Any) -> Any:
+            self.shielded.add(task := asyncio.ensure_future(arg, **options))
+            return shield(task, **options)
+
+        setattr(asyncio, "shield", shield_tracked)
 
     async def await_records(self) -> None:
         """Lets the event loop finish starting the programs of other attempts, so that their owners are known."""
@@ -393,21 +453,30 @@ class Leftovers:
             self._forget(lambda owner: owner is attempt)
         return is_running
 
+    def interrupt(self, attempt: Context, table: dict[int, list[Process]] | None = None) -> set[int]:
+        """Kills the running programs that may belong to a stopped attempt, and returns their ids."""
+        table = self._table() if table is None else table
+        since = attempt._assignment.get("started", math.inf) if attempt._has_launched else math.inf
+        unrecorded = self._unrecorded(table, since) if attempt.is_async else self._unkept(table)
+        running = {p.pid for p in (*self._owned(table, lambda owner: owner is attempt), *unrecorded) if not p.is_zombie}
+        _kill(running)
+        if attempt._has_neighbours and (uncertain := sorted(running & {p.pid for p in unrecorded})):
+            log.warning("killed the background processes %s, which the stopped job %s or another job has started",
+                        ", ".join(map(str, uncertain)), attempt.job_id)
+        return running
+
     def end_stopped(self, attempt: Context, spares_pools: bool) -> bool:
         """Kills every program that may belong to a stopped attempt, and waits for its exit. Returns True if any ran.
 
         The exception is a pool, which it keeps with a warning if an earlier job or `spares_pools` has a claim to it.
         """
         attempt._is_abandoned = True
-        since, deadline = attempt._assignment.get("started", math.inf), time.monotonic() + KILL_WAIT
+        deadline = time.monotonic() + KILL_WAIT
         killed: set[int] = set()
         while True:
             is_in_shell = attempt in list(self._shells.values())  # Its program may be about to start.
             table = self._table()
-            unrecorded = self._unrecorded(table, since) if attempt.is_async else self._unkept(table)
-            running = {p.pid for p in (*self._owned(table, lambda owner: owner is attempt), *unrecorded)
-                       if not p.is_zombie}
-            _kill(running)
+            running = self.interrupt(attempt, table)
             killed |= running
             if not (running or is_in_shell) or time.monotonic() > deadline:
                 break

@@ -249,9 +249,17 @@ class Child:
             attempt.stop_reason = ""  # The handler ended before the request, and its programs may have been kept.
         if attempt.stop_reason == "timeout":
             self.pool.queue_hooks(attempt, "")  # A handler that has blocked the event loop has not called them.
-        elif kind == "starved" and not attempt.stop_reason:
+        elif kind == "starved" and not (attempt.stop_reason or attempt.failure):
             ending = self.separate(attempt, "ran out of memory")
         self.pool.ended(attempt, ending)
+
+    def _redirect(self, attempt: Attempt) -> None:
+        """Passes an attempt that this process has not started to another one, unless it was stopped meanwhile."""
+        attempt.child, attempt.started = None, 0.0
+        if attempt.stop_reason:
+            self._conclude(attempt, "end", RELEASED)
+        else:
+            self.pool.backlog.appendleft(attempt)
 
     def retire(self, cause: str = "") -> None:
         """Gives the process no more attempts. If it has none, this also asks it to exit."""
@@ -358,6 +366,8 @@ class Child:
                     self._conclude(attempt, kind, body)
                 else:
                     self.pool.ended(attempt, body)
+            elif kind == "declined":
+                self._redirect(self.attempts.pop(number))
             elif kind == "oversized":
                 self._hurry()
             elif kind == "ready":

@@ -97,8 +97,6 @@ def _after_stop(attempt: Attempt, ending: Ending, retries_timeouts: bool) -> End
         return ending
     if attempt.stop_reason in ("cancelled", "expired"):
         return {"outcome": "ATTEMPT_OUTCOME_CANCELLED", "output": output}
-    if attempt.stop_reason == "shutdown" and is_final:
-        return ending
     cause = "was shutting down" if attempt.stop_reason == "shutdown" else "lost contact with the cluster"
     return {**RELEASED, "message": f"the worker {cause}"}
 

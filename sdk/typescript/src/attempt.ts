@@ -169,6 +169,11 @@ export class Attempt {
     return this.ended && !this.onLateStart ? undefined : (this.started ??= new Leftovers());
   }
 
+  /** This is true if the handler has started a subprocess or thread. */
+  get hasPrograms(): boolean {
+    return this.started !== undefined;
+  }
+
   get onLateStart(): (() => void) | undefined {
     return this.isRunning ? this.endLate : undefined;
   }
@@ -221,16 +226,14 @@ export class Attempt {
     const { context, assignment, link } = this;
     const task = registry.tasks.get(context.task);
     if (!task?.failureHooks.length) return undefined;
-    // After a request to stop, its cause decides the outcome, unless the handler throws Final.
+    // After a request to stop, its cause decides the outcome. Final only prevents the retry of a timeout.
     const reason: unknown = this.controller?.signal.reason;
     const stop = reason instanceof Stopped ? reason : undefined;
     const isTimeout = this.hasExpired === true || stop?.cause === 'timeout';
     const isFinal = outcome.outcome === 'failed' && outcome.final;
     const fails = isTimeout
       ? this.hasExpired === true || isFinal || isLast(assignment) || !task.retriesTimeouts
-      : stop
-        ? stop.cause === 'shutdown' && isFinal
-        : outcome.outcome === 'failed' && (isFinal || isLast(assignment, outcome.delayMs));
+      : !stop && outcome.outcome === 'failed' && (isFinal || isLast(assignment, outcome.delayMs));
     if (!fails) return undefined;
     this.isFailing = true;
     link.post(isTimeout ? { type: 'timedOut', serial: this.serial, isFinal } : { type: 'failed', serial: this.serial, outcome });

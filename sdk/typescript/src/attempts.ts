@@ -1,7 +1,7 @@
 // Tracks the attempts that a worker holds, enforces their time limits, and produces their reports. Thread: the poller.
 import type { Outcome } from './context';
 import { STOP_MESSAGES, type StopCause } from './errors';
-import { killGroup } from './leftovers';
+import { killGroup, killIsolated } from './leftovers';
 import { Log, outputFields } from './output';
 import { type Kill, refOf, refText } from './response';
 import type { Assignment, AttemptEvent, PollerOptions, Progress, Shared, StopRequest, ToMain } from './shared';
@@ -23,10 +23,12 @@ interface Held {
   assignment: Assignment | undefined;
   ref: string;
   receivedAt: number;
-  /** The poller noticed the start at this time, or 0. */
+  /** The poller noticed the start at this time, or 0. It is Infinity if the time limit no longer applies. */
   startedAt: number;
   /** The handler's process in isolated mode, or 0. */
   pid: number;
+  /** The tag of an isolated handler's programs, once it has ended. It is empty if the handler has started none. */
+  tag: string;
   progress: Progress | undefined;
   log: Log | undefined;
   /** The handler has been waiting for another job since this time, or it is Infinity. */
@@ -127,6 +129,7 @@ export class Attempts {
         receivedAt: now,
         startedAt: 0,
         pid: 0,
+        tag: '',
         progress: undefined,
         log: undefined,
         waitingSince: Infinity,
@@ -171,6 +174,8 @@ export class Attempts {
     const held = this.held.get(serial);
     if (!held) return;
     this.onFinish();
+    // Only this thread knows whether the attempt was stopped, because the request can cross the handler's outcome.
+    if (held.stop && held.tag) killIsolated(held.pid, held.tag);
     if (held.stop) this.removeStopped(held, held.stop, outcome);
     else this.removeEnded(held, held.failure ?? outcome);
   }
@@ -190,6 +195,8 @@ export class Attempts {
     else if (event.type === 'failed') held.failure = event.outcome;
     else if (event.type === 'timedOut') held.timedOut = event;
     else if (event.type === 'process') held.pid = event.pid;
+    else if (event.type === 'tagged') held.tag = event.tag;
+    else if (event.type === 'kept') this.exemptFromTimeout(held);
     else if (event.type === 'output') (held.log ??= new Log()).add(event.text);
     else if (event.type === 'waiting') held.waitingSince = event.waiting ? now : Infinity;
     else this.release(held, "the handler's process ended before the job started");
@@ -288,6 +295,12 @@ export class Attempts {
     this.requestStop({ serial: held.serial, cause });
   }
 
+  /** Lets the outcome of a handler stand whose programs continue. After a timeout, they would overlap the retry. */
+  private exemptFromTimeout(held: Held): void {
+    held.startedAt = Infinity;
+    if (held.stop === 'timeout' && !held.isAbandoned) [held.stop, held.abandonAt] = [undefined, Infinity];
+  }
+
   private abandon(held: Held, cause: StopCause): void {
     const problem = `the handler of ${nameOf(held)} is still running although ${STOP_MESSAGES[cause]}`;
     const action = this.options.isIsolated ? 'killing its process' : 'its result will be discarded';
@@ -310,9 +323,8 @@ export class Attempts {
 
   private removeStopped(held: Held, cause: StopCause, outcome: Outcome<string> | undefined): void {
     const threwFinal = outcome?.outcome === 'failed' && outcome.final;
-    const failure = held.failure ?? (threwFinal && cause === 'shutdown' ? outcome : undefined);
-    if (failure) {
-      this.removeEnded(held, failure);
+    if (held.failure) {
+      this.removeEnded(held, held.failure);
       return;
     }
     let fields = STOP_FIELDS[cause];

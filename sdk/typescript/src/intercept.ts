@@ -3,14 +3,13 @@
 //
 // A callback runs in the context of the attempt that created its timer or socket, which can be another job. Errors are
 // therefore attributed only in an isolated process, and so is output, unless the application asks for it.
-import childProcesses, { ChildProcess } from 'node:child_process';
+import { ChildProcess } from 'node:child_process';
 import { channel } from 'node:diagnostics_channel';
-import { syncBuiltinESMExports } from 'node:module';
 import { Worker as Thread } from 'node:worker_threads';
 import { sharedByCopies } from './copies';
 import { current } from './current';
 import { observe } from './helpers';
-import { LACKS_CHANNELS, newTag, type Started, TAG, tagOf, unreferenced } from './leftovers';
+import { LACKS_CHANNELS, type Leftovers, newTag, type Started, TAG, tagOf, unreferenced } from './leftovers';
 import { describe } from './outcome';
 
 function interceptWrites(stream: NodeJS.WriteStream): void {
@@ -61,38 +60,55 @@ function adopt(started: Started): void {
   if (attempt?.onLateStart) process.nextTick(attempt.onLateStart);
 }
 
+interface SpawnOptions {
+  envPairs?: string[];
+}
+
+/** An internal object of Node.js, whose method starts subprocesses. */
+interface Spawner<This> {
+  spawn: (this: This, options: SpawnOptions) => unknown;
+}
+
+/** Returns the options with a new tag, which it passes to `record`, if a handler is calling. */
+function tagged(options: SpawnOptions, record: (tag: string, leftovers: Leftovers) => void): SpawnOptions {
+  const attempt = current.getStore()?.attempt;
+  if (!attempt?.leftovers || !options.envPairs) return options;
+  const tag = newTag(attempt.serial);
+  record(tag, attempt.leftovers);
+  return { ...options, envPairs: [...options.envPairs.filter((pair) => !pair.startsWith(`${TAG}=`)), `${TAG}=${tag}`] };
+}
+
 /** Tags the asynchronous subprocesses of handlers. One method starts all of them. */
 function interceptSpawn(): void {
-  const prototype = ChildProcess.prototype as unknown as { spawn: (this: ChildProcess, options: { envPairs?: string[] }) => unknown };
+  const prototype = ChildProcess.prototype as unknown as Spawner<ChildProcess>;
   const { spawn } = prototype;
   prototype.spawn = function (options) {
     if (LACKS_CHANNELS) adopt(this);
-    const attempt = current.getStore()?.attempt;
-    if (!attempt?.leftovers || !options.envPairs) return spawn.call(this, options);
-    const tag = newTag(attempt.serial);
-    const others = options.envPairs.filter((pair) => !pair.startsWith(`${TAG}=`));
-    tagOf.set(this, tag);
-    return spawn.call(this, { ...options, envPairs: [...others, `${TAG}=${tag}`] });
+    return spawn.call(this, tagged(options, (tag) => tagOf.set(this, tag)));
   };
 }
 
-/** Tags the subprocesses of handlers that a synchronous function starts. */
-function interceptSync(name: 'execFileSync' | 'execSync' | 'spawnSync'): void {
-  const original = childProcesses[name] as (...args: unknown[]) => unknown;
-  const tagged = (...args: unknown[]): unknown => {
-    const attempt = current.getStore()?.attempt;
-    const at = name !== 'execSync' && Array.isArray(args[1] ?? []) ? 2 : 1;
-    const options = args[at] ?? {};
-    if (attempt?.leftovers && typeof options === 'object') {
-      const value = newTag(attempt.serial);
-      const { env } = options as { env?: object | null };
-      // Node.js also passes on the inherited properties of this object.
-      args[at] = { ...options, env: Object.create(env ?? process.env, { [TAG]: { value, enumerable: true } }) as object };
-      attempt.leftovers.addExited(value);
-    }
-    return original(...args);
-  };
-  Object.assign(childProcesses, { [name]: tagged });
+/**
+ * Tags the synchronous subprocesses of handlers. It replaces the method behind `execSync` and its siblings, because a
+ * CommonJS module can have copied those functions already.
+ */
+function interceptSync(): void {
+  const noDeprecation: unknown = Reflect.get(process, 'noDeprecation');
+  Reflect.set(process, 'noDeprecation', true); // With --pending-deprecation, process.binding() would warn.
+  try {
+    const binding = (process as unknown as { binding(name: string): Spawner<unknown> }).binding('spawn_sync');
+    const { spawn } = binding;
+    binding.spawn = function (options) {
+      const record = (tag: string, leftovers: Leftovers): void => {
+        leftovers.addExited(tag);
+      };
+      return spawn.call(this, tagged(options, record));
+    };
+  } catch (error) {
+    console.error(`chronos: cannot track the programs that execSync and spawnSync leave in the background: ${String(error)}`);
+  } finally {
+    Reflect.set(process, 'noDeprecation', noDeprecation);
+  }
 }
 
 /** Returns an object that must stay referenced, or Node.js can remove the subscriptions. */
@@ -108,8 +124,7 @@ function interceptStarts(): object {
   });
   if (LACKS_CHANNELS) process.on('worker', adopt);
   interceptSpawn();
-  for (const name of ['execFileSync', 'execSync', 'spawnSync'] as const) interceptSync(name);
-  syncBuiltinESMExports();
+  interceptSync();
   return [threads, spawns];
 }
 

@@ -6,7 +6,7 @@ import { ChildProcess } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import type { Worker as Thread } from 'node:worker_threads';
 import { sharedByCopies } from './copies';
-import { familyOf, withVariable } from './proc';
+import { allProcesses, familyOf, orphansOf, variableOf } from './proc';
 
 export type Started = ChildProcess | Thread;
 
@@ -34,40 +34,62 @@ export function newTag(serial?: number): string {
   return `${serial === undefined ? own : attemptTag(own, serial)}${randomUUID()}/`;
 }
 
-/** Sends SIGKILL to a process, or to a process group if `pid` is negative. */
-export function kill(pid: number): void {
+/** Sends a signal to a process, or to a process group if `pid` is negative. */
+export function kill(pid: number, signal: 'SIGKILL' | 'SIGSTOP' = 'SIGKILL'): void {
   try {
-    process.kill(pid, 'SIGKILL');
+    process.kill(pid, signal);
   } catch {
     // It has exited, or it belongs to another user.
   }
 }
 
+/** Suspends all the processes first. Otherwise a shell could run its next command when its child is killed. */
+function killAll(pids: readonly number[]): void {
+  for (const pid of pids) kill(pid, 'SIGSTOP');
+  for (const pid of pids) kill(pid);
+}
+
 /** Kills all descendants of the processes. Only Linux lists them; on other systems, it does nothing. */
 export function killDescendants(pids: readonly number[]): void {
-  for (const pid of familyOf(pids).keys()) if (!pids.includes(pid)) kill(pid);
+  killAll([...familyOf(pids).keys()].filter((pid) => !pids.includes(pid)));
 }
 
 /** Kills a running process that leads a group, with its descendants and the group. */
 export function killGroup(pid: number): void {
-  killDescendants([pid]);
-  kill(-pid);
-  kill(pid);
+  killAll([...familyOf([pid]).keys(), -pid]);
 }
 
-/** Kills the processes that have one of the tags, with their descendants. Returns true if there were any. */
-export function killTagged(tags: readonly string[]): boolean {
-  const prefixes = tags.map((tag) => `${TAG}=${tag}`);
+/** Returns true if the process's tag is one of `tags`, or extends one. */
+function hasTag(pid: number, tags: ReadonlySet<string>): boolean {
+  const tag = variableOf(pid, TAG) ?? '';
+  for (let end = 0; (end = tag.indexOf('/', end) + 1); ) if (tags.has(tag.slice(0, end))) return true;
+  return false;
+}
+
+/** Kills the processes that `find` returns, with their descendants. Returns true if there were any. */
+function killFound(find: () => number[]): boolean {
   const killed = new Set<number>();
   for (let i = 0; i < SEARCHES_MAX; i++) {
-    const pids = withVariable(prefixes).filter((pid) => !killed.has(pid));
+    const pids = find().filter((pid) => !killed.has(pid));
     if (pids.length === 0) break;
-    for (const pid of familyOf(pids).keys()) {
-      killed.add(pid);
-      kill(pid);
-    }
+    const family = [...familyOf(pids).keys()];
+    for (const pid of family) killed.add(pid);
+    killAll(family);
   }
   return killed.size > 0;
+}
+
+function killTagged(tags: ReadonlySet<string>): boolean {
+  return tags.size > 0 && killFound(() => allProcesses().filter((pid) => hasTag(pid, tags)));
+}
+
+/**
+ * Kills the programs of a stopped attempt in a handler process, which leads a session. An orphan in that session that
+ * has cleared its environment may be one of them.
+ */
+export function killIsolated(leader: number, tag: string): void {
+  killTagged(new Set([tag]));
+  killFound(() => orphansOf(leader).filter((pid) => variableOf(pid, TAG) === undefined));
 }
 
 export class Leftovers {
@@ -107,8 +129,7 @@ export class Leftovers {
       }
     }
     this.running.clear();
-    killDescendants(pids);
-    pids.forEach(kill);
-    return (orphans && killTagged(tags)) || pids.length + threads > 0;
+    killAll([...familyOf(pids).keys()]);
+    return (orphans && killTagged(new Set(tags))) || pids.length + threads > 0;
   }
 }

@@ -42,7 +42,9 @@ export class LocalRunner implements Runner {
       // Other jobs and the application may use them, so by default they end only if the handler was interrupted.
       const kills = attempt.wasInterrupted || (this.killLeftovers === true && outcome.outcome === 'failed');
       if (kills) this.endLeftovers(attempt);
-      if (this.running.delete(serial)) this.host.finish(serial, outcome, attempt.hasOutput);
+      const isKept = attempt.hasPrograms && !attempt.wasInterrupted;
+      if (isKept) this.host.post({ type: 'kept', serial });
+      if (this.running.delete(serial)) this.host.finish(serial, outcome, attempt.hasOutput || isKept);
     });
     return attempt;
   }
@@ -58,16 +60,21 @@ export class LocalRunner implements Runner {
   }
 
   reportSuccess(assignment: Assignment, result: string): void {
-    const call = new Attempt(NO_SERIAL, assignment, this.host).reportSuccess(this.registry, result);
+    const attempt = new Attempt(NO_SERIAL, assignment, this.host);
+    const call = settlesWithin(attempt.reportSuccess(this.registry, result), SUCCESS_HOOKS_MS).then((hasFinished) => {
+      this.successCalls.delete(call);
+      if (hasFinished) return;
+      this.host.log(`onSuccess of job ${attempt.context.jobId} did not finish within ${SUCCESS_HOOKS_MS} ms; aborting its signal`);
+      attempt.stop('timeout');
+    });
     this.successCalls.add(call);
-    void call.then(() => this.successCalls.delete(call));
   }
 
   async close(): Promise<void> {
     for (const serial of this.running.keys()) this.abandon(serial, 'shutdown');
     // The middleware of the abandoned attempts runs first.
     await nextIteration();
-    if (!(await settlesWithin(Promise.all(this.successCalls), SUCCESS_HOOKS_MS))) this.host.log('an onSuccess function did not finish');
+    await Promise.all(this.successCalls);
     await this.hooks.exit(this.host.log.bind(this.host));
     this.helpers.end((started) => unreferenced.has(started));
   }

@@ -24,10 +24,10 @@ export type FromProcess =
   | { type: 'ready'; tasks: string[] }
   /** The process has received the assignment, and calls its handler next. */
   | { type: 'started' }
-  | { type: 'reported' }
+  | { type: 'reported'; rssBytes: number }
   | { type: 'log'; message: string }
   /** If `isClean` is false, work of the attempt may remain in the process. With `isRunning`, its handler does. */
-  | { type: 'finished'; outcome: Outcome<string>; isClean: boolean; isRunning: boolean; rssBytes: number };
+  | { type: 'finished'; outcome: Outcome<string>; isClean: boolean; isRunning: boolean; hasPrograms: boolean; rssBytes: number };
 
 /** Calls `receive` for each line, and `end` when the other process has closed the pipe or exited. */
 export function readLines(input: Readable, receive: (line: string) => void, end: () => void): void {

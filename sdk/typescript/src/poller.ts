@@ -31,6 +31,8 @@ const STARTING_MS = 3000;
 const STUCK_MS = 3000;
 /** If no handler is running, the process is stuck once a handler's callback has blocked it for this much longer. */
 const IDLE_BLOCKED_MS = 60_000;
+/** The cleanup after an abandoned handler excuses a blocked event loop for this long. It also calls application code. */
+const ABANDONING_MS = 30_000;
 /** The worker warns if all its handlers have been waiting for other jobs for this long. */
 const DEADLOCK_MS = 1000;
 /** A token from a file is tried this often after it was rejected. More failures would get the address throttled. */
@@ -92,8 +94,8 @@ class Poller {
   private mainResponded = true;
   private pingedAt = 0;
   private pongAt = 0;
-  /** If true, the main thread is busy with the worker's own cleanup, so it is not stuck. */
-  private isAbandoning = false;
+  /** Until this time, the main thread is busy with the worker's own cleanup, so it is not stuck. */
+  private abandoningUntil = 0;
   /** If true, the worker leaves the cluster and then kills its process. */
   private isStuck = false;
   /** This is true if the current blockage of the event loop has been reported. */
@@ -147,6 +149,8 @@ class Poller {
     switch (message.type) {
       case 'progress':
       case 'process':
+      case 'tagged':
+      case 'kept':
       case 'output':
       case 'failed':
       case 'timedOut':
@@ -157,10 +161,10 @@ class Poller {
         this.attempts.record(message, performance.now());
         break;
       case 'abandoning':
-        this.isAbandoning = true;
+        this.abandoningUntil = performance.now() + ABANDONING_MS;
         break;
       case 'abandoned':
-        this.isAbandoning = false;
+        this.abandoningUntil = 0;
         this.pingedAt &&= performance.now();
         this.attempts.reportAbandoned(message.serial);
         break;
@@ -220,7 +224,7 @@ class Poller {
       this.pingedAt = now;
       this.post({ type: 'ping' });
     }
-    if (this.pingedAt && !this.warnedOfBlock && !this.isAbandoning) this.checkStuck(now, graceEnds);
+    if (this.pingedAt && !this.warnedOfBlock && now >= this.abandoningUntil) this.checkStuck(now, graceEnds);
     this.checkDeadlock(now);
     this.checkIdle(now);
     this.checkCredentials();

@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { Attempt, isExpiry } from './attempt';
 import { type StopCause, Stopped } from './errors';
 import { reencode } from './json';
-import { attemptTag, kill, killGroup, killTagged, newTag, TAG } from './leftovers';
+import { attemptTag, kill, killGroup, killIsolated, newTag, TAG } from './leftovers';
 import { EXIT_HOOKS_MS, settlesWithin, SUCCESS_HOOKS_MS } from './middleware';
 import { describe, outcomeOfError } from './outcome';
 import { FROM_WORKER_FD, type FromProcess, MARKER, readLines, TO_WORKER_FD, type ToProcess } from './pipes';
@@ -68,8 +68,8 @@ function killTree(child: ChildProcess): void {
 }
 
 /** Kills the programs of an attempt that was asked to stop, including those that have left its process group. */
-function killPrograms({ tag, job }: Member): void {
-  if (job?.hasExpired !== undefined) killTagged([attemptTag(tag, job.serial)]);
+function killPrograms({ child, tag, job }: Member): void {
+  if (job?.hasExpired !== undefined && child.pid) killIsolated(child.pid, attemptTag(tag, job.serial));
 }
 
 export class Pool implements Runner {
@@ -132,6 +132,7 @@ export class Pool implements Runner {
   }
 
   async close(): Promise<void> {
+    for (const { job } of [...this.members]) if (job) this.abandon(job.serial, 'shutdown');
     const reported = new Promise<void>((resolve) => (this.onReported = resolve));
     this.announce();
     if (!(await settlesWithin(reported, START_MS))) this.host.log('no process was available for an onSuccess function');
@@ -139,8 +140,7 @@ export class Pool implements Runner {
       this.onEmpty = resolve;
       this.restarts.forEach(clearTimeout);
       for (const member of this.members) {
-        if (member.job) this.abandon(member.job.serial, 'shutdown');
-        else if (member.state === 'starting' || member.state === 'reporting') killTree(member.child);
+        if (member.state === 'starting' || member.state === 'reporting') killTree(member.child);
         else if (member.state === 'idle') this.retire(member);
       }
       if (this.members.size === 0) resolve();
@@ -217,28 +217,33 @@ export class Pool implements Runner {
     const job = member.job ?? member.abandoned?.job;
     if ((message.type === 'failed' || message.type === 'timedOut') && job) job.hasCalledHooks = true;
     if (message.type === 'ready') this.ready(member, message.tasks);
-    else if (message.type === 'reported') this.reported(member);
+    else if (message.type === 'reported') this.reported(member, message.rssBytes);
     else if (message.type === 'log') this.host.log(message.message);
     else if (message.type === 'started') member.job &&= { ...member.job, hasStarted: true };
     else if (message.type !== 'finished') this.host.post(message);
     else if (member.job) {
       const { serial } = member.job;
-      const { maxJobs, maxBytes } = this.options;
-      killPrograms(member);
+      if (message.hasPrograms) this.host.post({ type: 'tagged', serial, tag: attemptTag(member.tag, serial) });
       member.job = undefined;
       member.state = 'idle';
       // The handler has outlasted its grace period, and must not overlap with a retry.
       if (message.isRunning) killTree(member.child);
-      if (!message.isClean || ++member.jobs >= maxJobs || message.rssBytes > maxBytes) this.retire(member);
+      if (!message.isClean || this.isExhausted(member, message.rssBytes)) this.retire(member);
       else if (this.successCalls.length > 0) this.announce();
       this.host.finish(serial, message.outcome, true);
     }
   }
 
-  private reported(member: Member): void {
+  /** Counts a job or a call of success hooks. Returns true if the process has reached one of its limits. */
+  private isExhausted(member: Member, rssBytes: number): boolean {
+    return ++member.jobs >= this.options.maxJobs || rssBytes > this.options.maxBytes;
+  }
+
+  private reported(member: Member, rssBytes: number): void {
     clearTimeout(member.timer);
     member.state = 'idle';
-    this.announce();
+    if (this.isExhausted(member, rssBytes)) this.retire(member);
+    else this.announce();
   }
 
   private ready(member: Member, tasks: string[]): void {
@@ -276,7 +281,7 @@ export class Pool implements Runner {
       this.startFailed(member.problem ?? `it ${how}`);
     } else if (state !== 'leaving') {
       const message = `the handler's process ${how}`;
-      const activity = state === 'reporting' ? ` during onSuccess, which can take ${SUCCESS_HOOKS_MS} ms` : '';
+      const activity = state === 'reporting' ? ` during onSuccess, which may take at most ${SUCCESS_HOOKS_MS} ms` : '';
       killPrograms(member);
       this.announce();
       this.host.log(`${message}${job?.hasStarted ? ` during job ${job.assignment.attempt.job_id}` : activity}; replacing it`);

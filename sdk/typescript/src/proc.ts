@@ -17,15 +17,19 @@ function orElse<T>(fallback: T, read: () => T): T {
 const text = (path: string): string => orElse('', () => readFileSync(`/proc/${path}`, 'latin1'));
 const names = (path: string): string[] => orElse([], () => readdirSync(`/proc/${path}`));
 const fileOf = (pid: number, fd: number): string => orElse('', () => readlinkSync(`/proc/${pid}/fd/${fd}`));
-const allProcesses = (): number[] => names('').map(Number).filter(Number.isInteger);
+export const allProcesses = (): number[] => names('').map(Number).filter(Number.isInteger);
+
+/** Returns the ids of the process's parent and session. */
+function relativesOf(pid: number): { parent: number; session: number } {
+  const stat = text(`${pid}/stat`);
+  const [, , parent, , session] = stat.slice(stat.lastIndexOf(')')).split(' ');
+  return { parent: Number(parent), session: Number(session) };
+}
 
 /** Returns the children of each of the processes and of each of their descendants. */
 export function familyOf(pids: readonly number[]): Map<number, number[]> {
   const family = new Map<number, number[]>(pids.map((pid) => [pid, []]));
-  const parents = (pids.length > 0 ? allProcesses() : []).map((pid) => {
-    const stat = text(`${pid}/stat`);
-    return [pid, Number(stat.slice(stat.lastIndexOf(')')).split(' ')[2])] as const;
-  });
+  const parents = (pids.length > 0 ? allProcesses() : []).map((pid) => [pid, relativesOf(pid).parent] as const);
   for (const [member, children] of family) {
     for (const [pid, parent] of parents) if (parent === member) children.push(pid);
     for (const pid of children) family.set(pid, []);
@@ -33,12 +37,16 @@ export function familyOf(pids: readonly number[]): Map<number, number[]> {
   return family;
 }
 
-/** Returns the processes that started with an environment variable whose text, NAME=VALUE, has one of the prefixes. */
-export function withVariable(prefixes: readonly string[]): number[] {
-  return (prefixes.length > 0 ? allProcesses() : []).filter((pid) => {
-    const environment = `\0${text(`${pid}/environ`)}`;
-    return prefixes.some((prefix) => environment.includes(`\0${prefix}`));
-  });
+/** Returns the value that an environment variable had when the process started. */
+export function variableOf(pid: number, name: string): string | undefined {
+  return text(`${pid}/environ`).split('\0').find((pair) => pair.startsWith(`${name}=`))?.slice(name.length + 1);
+}
+
+/** Returns the processes in the session of `leader` that are no longer its descendants. */
+export function orphansOf(leader: number): number[] {
+  const members = allProcesses().filter((pid) => pid !== leader && relativesOf(pid).session === leader);
+  const family = familyOf(members.length > 0 ? [leader] : []);
+  return members.filter((pid) => !family.has(pid));
 }
 
 /** Returns true if the process is blocked reading its standard input, or if it is a wrapper of such a process. */

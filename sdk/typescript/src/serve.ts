@@ -51,11 +51,12 @@ export async function serve(registry: Registry): Promise<never> {
       started.run(registry, (outcome) => {
         attempt = undefined;
         const isClean = !started.endLeftovers() && !started.wasInterrupted;
-        send({ type: 'finished', outcome, isClean, isRunning: started.isRunning, rssBytes: process.memoryUsage.rss() });
+        const { isRunning, hasPrograms } = started;
+        send({ type: 'finished', outcome, isClean, isRunning, hasPrograms, rssBytes: process.memoryUsage.rss() });
       });
     } else if (message.type === 'success') {
       void new Attempt(NO_SERIAL, message.assignment, link).reportSuccess(registry, message.result).then(() => {
-        send({ type: 'reported' });
+        send({ type: 'reported', rssBytes: process.memoryUsage.rss() });
       });
     } else {
       void runExitHooks([...registry.flushes, ...registry.exitHooks], log).then(() => {

@@ -120,6 +120,10 @@ export type AttemptEvent =
   | { type: 'timedOut'; serial: number; isFinal: boolean }
   /** The attempt runs in this process. */
   | { type: 'process'; serial: number; pid: number }
+  /** The isolated handler has ended. If the attempt counts as stopped, the programs with this tag must end too. */
+  | { type: 'tagged'; serial: number; tag: string }
+  /** The handler has ended before any request to stop, so its programs continue. */
+  | { type: 'kept'; serial: number }
   /** The attempt's process ended before it called the handler. */
   | { type: 'unstarted'; serial: number }
   /** The handler has started or stopped waiting for another job. */

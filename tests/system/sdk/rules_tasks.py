@@ -1,7 +1,8 @@
-"""The Python worker of test_worker_rules.py. typescript/rules.mjs has the same tasks, except those about pools."""
+"""The Python worker of test_worker_rules.py. typescript/rules.mjs is its counterpart for TypeScript."""
 import asyncio
 import concurrent.futures
 import os
+import pathlib
 import subprocess
 import threading
 import time
@@ -9,7 +10,7 @@ import time
 from chronos_tasks import App, Final, context, shared
 
 app = App()
-cache, pools = [], []
+cache, pools, lookups = [], [], []
 
 
 def note(*words):
@@ -64,6 +65,61 @@ async def start_late():
 async def hold():
     note("waiting", context().job_id)
     await asyncio.sleep(3600)
+
+
+@app.task
+async def await_gate():
+    note("waiting", context().job_id)
+    while not os.path.exists("gate"):
+        await asyncio.sleep(0.02)
+
+
+@app.task
+async def leave_task(way):
+    """Fails its first attempt, and leaves an endless task. The retry returns True if that task has ended."""
+    async def work():
+        try:
+            await asyncio.sleep(3600)
+        finally:
+            pathlib.Path(f"ended-{way}").touch()
+
+    async def fail():
+        await asyncio.sleep(0)
+        raise KeyError
+
+    if context().failures:
+        return os.path.exists(f"ended-{way}")
+    if way == "gather":
+        await asyncio.gather(work(), fail())
+    cache.append(asyncio.create_task(work()))
+    raise KeyError
+
+
+@app.task
+async def look_up():
+    """Shares one shielded call between concurrent jobs, as a DNS cache does."""
+    if not lookups:
+        lookups.append(asyncio.ensure_future(await_gate.function()))
+    else:
+        note("waiting", context().job_id)
+    await asyncio.shield(lookups[0])
+
+
+@app.task
+async def start_daemon():
+    subprocess.run("sleep 300 & echo program $! >>ledger", shell=True, check=True)
+    await hold()
+
+
+@app.task
+async def clean_up():
+    def work(job_id):
+        try:
+            subprocess.run(f"echo waiting {job_id} >>ledger; exec sleep 3600", shell=True, check=True)
+        finally:
+            subprocess.run(f"echo cleaned {job_id} >>ledger", shell=True, check=True)
+
+    await asyncio.to_thread(work, context().job_id)
 
 
 @app.task

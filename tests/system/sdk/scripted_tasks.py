@@ -92,6 +92,7 @@ async def start_program(way):
 def open_pool(name):
     """Starts the permanent task or thread of a connection pool on first use."""
     if name not in pools:
+        note("opened", name)
         with sdk.shared() if name == "sharedpool" else contextlib.nullcontext():
             if sdk.context().is_async:
                 pools[name] = asyncio.ensure_future(asyncio.Event().wait())
@@ -171,6 +172,7 @@ async def play(steps, ending, recovers):
             "sharedpool" in pools and pools["sharedpool"].done()):
         note("broken")
     if "pool" in steps and pools["pool"].done():
+        note("disconnected")
         await end("raise")
     await end("return" if recovers and sdk.context().failures else ending)
     return sdk.context().attempt

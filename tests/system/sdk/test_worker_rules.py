@@ -1,12 +1,14 @@
 #!/usr/bin/env tools/python
 """The workers of both SDKs follow their rules in the cases that test_workers_generated.py does not draw.
 
-Those are a shutdown, faulty on_success functions, a handler that outlasts its attempt, and invalid options. Real
+Those are a shutdown, faulty on_success functions, work that outlasts its attempt, and invalid options. Real
 workers run the tasks of rules_tasks.py and typescript/rules.mjs against one node.
 """
 import json
 import os
 import pathlib
+import re
+import signal
 import sys
 
 from tests.system.lib import checks, node_sdk, processes
@@ -62,14 +64,24 @@ def finished(job):
     return job.wait(WAIT_S * checks.PATIENCE_MAX)
 
 
+def is_killed(pid):
+    """Returns True if the process has exited or has received SIGKILL."""
+    try:
+        status = pathlib.Path(f"/proc/{pid}/status").read_text(encoding="latin-1")
+    except OSError:
+        return True
+    pending = int(re.search(r"ShdPnd:\s*(\w+)", status)[1], 16)
+    return bool(re.search(r"State:\s*[ZX]", status) or pending >> (signal.SIGKILL - 1) & 1)
+
+
 def test_final_at_shutdown(c):
     for kind in ("python", "typescript", "isolated"):
         worker = Worker(kind, drain_s=0)
         job = worker.started("final_at_stop", retry=2, kill_grace=600)
         worker.stop()
         info = job.info()
-        c.equal(f"{kind}: Final at a shutdown fails the job, and on_failure runs once",
-                (info.state, info.error, worker.noted("on_failure")), ("failed", "the state is unknown", [job.id]))
+        c.equal(f"{kind}: Final at a shutdown requeues the job, and on_failure does not run",
+                (info.state, worker.noted("on_failure")), ("pending", []))
 
 
 def test_faulty_on_success(c):
@@ -102,7 +114,64 @@ def test_late_program(c):
         c.check(f"{kind}: code that outlasts its stopped attempt cannot run a program",
                 poll_for(lambda: worker.noted("over"), WAIT_S))  # pylint: disable=cell-var-from-loop
         for other in others:
+            c.check("python: a warning names that program", f"{job.id} may not run the program sleep" in worker.log())
             other.cancel()
+        worker.stop()
+
+
+def test_failed_tasks(c):
+    worker = Worker("python")
+    for way, retry in (("gather", 1), ("final", 0), ("retried", 1)):
+        neighbour = worker.started("await_gate")
+        job = worker.submit("leave_task", {"way": way}, retry=sdk.Retry(retry, delay=0.001) if retry else None)
+        ended = worker.directory / f"ended-{way}"
+        if way == "gather":
+            c.equal("the rest of a gather() ends before the retry, despite a neighbour", finished(job).result, True)
+        elif way == "final":
+            c.equal("a final failure is reported while its task continues", (finished(job).state, ended.exists()),
+                    ("failed", False))
+        else:
+            warning = f"delaying a retry because of the asyncio tasks of job {job.id}, which the jobs {neighbour.id}"
+            wait_for(lambda: warning in worker.log(), WAIT_S)  # pylint: disable=cell-var-from-loop
+            c.equal("a retry waits while the task continues", (job.info().attempt, ended.exists()), (1, False))
+        (worker.directory / "gate").touch()
+        c.equal(f"{way}: the neighbour completes, and the task ends before any retry",
+                (finished(neighbour).state, bool(poll_for(ended.exists, WAIT_S)), bool(finished(job).result)),
+                ("completed", True, bool(retry)))
+        (worker.directory / "gate").unlink()
+    neighbour, job = worker.started("hold"), worker.started("clean_up", kill_grace=600)
+    job.cancel()
+    finished(job)
+    c.equal("a thread of a stopped attempt can run a program to clean up", worker.noted("cleaned"), [job.id])
+    neighbour.cancel()
+    worker.stop()
+
+
+def test_neighbours_of_a_stop(c):
+    worker = Worker("python")
+    first, second = worker.started("look_up", timeout=3, kill_grace=600), worker.started("look_up")
+    finished(first)
+    (worker.directory / "gate").touch()
+    c.equal("a shielded call outlasts the timeout of the job that started it", finished(second).state, "completed")
+    idle, owner = worker.started("hold", kill_grace=600), worker.started("start_daemon", kill_grace=600)
+    for job, expected in ((idle, False), (owner, True)):
+        job.cancel()
+        finished(job)
+        c.equal(f"a stop {'kills' if expected else 'spares'} an orphan if its job has started {int(expected)} programs",
+                is_killed(worker.noted("program")[0]), expected)
+    worker.stop()
+
+
+def test_hidden_programs(c):
+    for kind, prefix in (("typescript", "setsid"), ("isolated", "setsid"), ("isolated", "env -i")):
+        worker = Worker(kind)
+        (worker.directory / "slow-exit").touch()
+        job = worker.started("leave_program", {"prefix": prefix}, kill_grace=600)
+        job.cancel()
+        finished(job)
+        c.check(f"{kind}: a background program of a copied execSync, started by {prefix}, is killed before the report",
+                is_killed(worker.noted("program")[0]))
+        (worker.directory / "gate").touch()
         worker.stop()
 
 
@@ -130,7 +199,10 @@ def test_python_options(c):
 
     c.check("filter_timeouts needs retry_on", "needs retry_on" in error_of(filter_timeouts=True))
     c.check("its retry_on must accept a timeout",
-            "must accept a TimeoutError" in error_of(filter_timeouts=True, retry_on=lambda error: error.status))
+            "must accept Stopped" in error_of(filter_timeouts=True, retry_on=lambda error: error.status))
+    c.equal("only Stopped, and not OSError or TimeoutError, stands for the time limit",
+            [sdk.App().task("work", filter_timeouts=True, retry_on=kind)(lambda: None)._retries_timeouts
+             for kind in (sdk.Stopped, OSError, TimeoutError)], [True, False, False])
     c.check("on_success must be a function", "on_success must be a function" in error_of(on_success=1))
 
 
@@ -138,5 +210,5 @@ if __name__ == "__main__":
     node_sdk.build()
     cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
     client = sdk.Client(cluster.addresses, token="")
-    checks.run(test_final_at_shutdown, test_faulty_on_success, test_late_program, test_python_pools,
-               test_python_options)
+    checks.run(test_final_at_shutdown, test_faulty_on_success, test_late_program, test_failed_tasks,
+               test_neighbours_of_a_stop, test_hidden_programs, test_python_pools, test_python_options)

@@ -2,7 +2,8 @@
 """The workers of both SDKs follow the retry policy, call their hooks once, and end what a stopped attempt started.
 
 Each sequence runs on a new Python worker and on a new TypeScript worker, with a queue of its own on one real node. The
-handlers write a ledger, which workers_oracle.py judges. No rule depends on how long anything takes. The operations are:
+handlers write a ledger, which workers_oracle.py judges. A slow machine can break only two rules: on_success has 10
+seconds, and a process above max_memory has EXIT_WAIT_S to exit. The operations are:
 
     worker KIND [memory] [jobs]     KIND is "processes", "loop" or "uvloop"; the words set max_memory and max_jobs
     job RETRIES POLICY STEP,... ENDING [recovers]       submits a job, which overlaps the others
@@ -36,7 +37,7 @@ MEMORY_MIB = {"python": 48, "typescript": 96}  # Each is above the size of an id
 TIMEOUT_MS = 400
 LONG_MS = 3_600_000
 WAIT_S = 60
-EXIT_WAIT_S = 25  # At any load, this is shorter than the 5 minutes for which other replaced processes may remain.
+EXIT_WAIT_S = 25  # A process above max_memory must exit after 5 seconds. Other replaced ones can remain for 5 minutes.
 WAYS = ("direct", "loop", "shell", "background", "session", "daemon", "helper", "shared")
 ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve": 0.5, "crash": 0.7, "cancel": 1,
            "hang": 4, "hang-final": 1.5, "hang-raise": 1, "hang-return": 1, "deaf": 1, "late": 0.7}
@@ -108,7 +109,7 @@ class Run:
         for job in (job for job in self.jobs if not job.state):
             if (info := api.get(job.id)).state not in STATES:
                 return False
-            job.state, job.failures = STATES[info.state], info.failures
+            job.state, job.failures, job.attempts = STATES[info.state], info.failures, info.attempt
             job.is_overdue = rpc.ENDED_BY_CLUSTER in str(info)
         return True
 
@@ -169,4 +170,4 @@ if __name__ == "__main__":
     # With this lease, a busy machine loses no worker.
     cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
     api = cluster.nodes[0].client
-    generated.main(generate, execute, [*range(1, 21), 28, 236], parallel=4)
+    generated.main(generate, execute, [*range(1, 21), 28, 170, 236], parallel=4)

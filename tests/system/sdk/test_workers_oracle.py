@@ -2,6 +2,7 @@
 """The oracle of test_workers_generated.py accepts valid histories, and names the rule that an invalid one breaks.
 
 Each history is written by hand, for one job with one retry. An entry is a word, the attempt, the process and a detail.
+The fact "neighbour" gives the ending and the entries of a second job, which was cancelled.
 """
 from tests.system.lib import checks
 from tests.system.sdk import workers_oracle as oracle
@@ -9,11 +10,24 @@ from tests.system.sdk import workers_oracle as oracle
 STOPPED = "start 1 7 -; program 1 9 {}; stopped 1 7 -; start 2 7 -; {} 2 7 9; return 2 7 -; on_success 2 7 2,completed"
 FAILS = "start 1 7 -; raise 1 7 {}; start 2 7 -; raise 2 7 retried; on_failure 2 7 -"
 THIRD_RUN = "; start 3 8 -; raise 3 8 retried"
+CRASHES = "start 1 7 -; crash 1 7 -; start 2 8 -; crash 2 8 -"
+CRASHED_ELSEWHERE = {"neighbour": ("crash", "start 1 5 -; crash 1 5 -")}
 # Each case has the start of the expected violation, the job's ending and state, the ledger, and further facts.
 CASES: list[tuple[str, str, str, str, dict]] = [
     ("", "raise", "failed", FAILS.format("retried"), {}),
     ("Counted: a job ran more often", "raise", "failed", FAILS.format("retried") + THIRD_RUN, {}),
-    ("", "raise", "failed", FAILS.format("memory") + THIRD_RUN, {}),
+    ("", "raise", "failed", FAILS.format("memory") + THIRD_RUN, {"neighbour": ("cancel", "start 1 7 -")}),
+    ("Counted: a job ran more often", "starve", "failed", FAILS.format("memory") + THIRD_RUN, {}),
+    ("Counted: a job ran more often", "crash", "failed", CRASHES + "; start 3 9 -; crash 3 9 -; on_failure 3 6 -", {}),
+    ("Final: on_failure did not run", "crash", "failed", CRASHES, {}),
+    ("Final: on_failure did not run", "raise", "failed", "start 1 7 -; start 2 7 -; exit 0 7 -", CRASHED_ELSEWHERE),
+    ("Final: on_success did not run", "return", "completed", "start 1 7 -; return 1 7 -", CRASHED_ELSEWHERE),
+    ("Counted: a job failed although", "return", "failed", "start 1 7 -; return 1 7 -; on_failure 1 7 -; exit 0 7 -",
+     CRASHED_ELSEWHERE),
+    ("Spared: a job lost its pool", "cancel", "cancelled", "disconnected 1 7 -",
+     {"neighbour": ("raise", "opened 1 7 pool")}),
+    ("Exclusive: a program overlapped", "hang", "completed", STOPPED.format("helper", "alive"),
+     {"log": "kept subprocess 9", "shares_process": False}),
     ("Counted: a job ran again despite Final", "hang-final", "failed", FAILS.format("final"), {}),
     ("Counted: a job ran again despite retry_on", "other", "failed", FAILS.format("other"), {"policy": "listed"}),
     ("Counted: a job failed with retries", "raise", "failed", "start 1 7 -; on_failure 1 7 -", {"failures": 1}),
@@ -33,12 +47,19 @@ CASES: list[tuple[str, str, str, str, dict]] = [
 ]
 
 
+def ledger_of(job, entries):
+    return oracle.parse("".join(entry.replace(" ", f" {job.id} ", 1) + "\n" for entry in entries.split("; ")))
+
+
 def test_histories(c):
     for expected, ending, state, entries, facts in CASES:
         job = oracle.Job(1, facts.get("policy", "any"), [], ending, False, "j", state, facts.get("failures", 2))
-        ledger = oracle.parse("".join(entry.replace(" ", " j ", 1) + "\n" for entry in entries.split("; ")))
-        history = oracle.History([job], ledger, facts.get("log", ""), True, facts.get("max_jobs", 0), True,
-                                 facts.get("oversized", []))
+        jobs, ledger = [job], ledger_of(job, entries)
+        if neighbour := facts.get("neighbour"):
+            jobs.append(oracle.Job(0, "any", [], neighbour[0], False, "n", "cancelled"))
+            ledger = ledger_of(jobs[1], neighbour[1]) + ledger
+        history = oracle.History(jobs, ledger, facts.get("log", ""), facts.get("shares_process", True),
+                                 facts.get("max_jobs", 0), True, facts.get("oversized", []))
         kinds = [violation.kind for violation in oracle.judge(history)]
         c.check(expected or f"valid: {entries}",
                 len(kinds) == bool(expected) and all(kind.startswith(expected) for kind in kinds), kinds)

@@ -4,6 +4,7 @@ Counted    A job runs as often as its policy allows, whatever its neighbours do.
 Final      on_failure runs once for a failed job, and on_success once after a job has completed. Neither runs otherwise.
 Exclusive  No program of a stopped attempt is alive when its job runs again.
 Spared     A stop ends neither the programs of other jobs nor anything that the application has declared as shared.
+           A job does not lose its connection pool because another job has raised an exception.
 Bounded    A process runs at most max_jobs jobs, and exits once it exceeds max_memory.
 
 Each exception names the section of docs/reference/python-sdk.md or typescript-sdk.md that gives its reason.
@@ -37,6 +38,7 @@ class Job:
     state: str = ""
     failures: int = 0  # The cluster has counted this many failed attempts, if the job has retries.
     is_overdue: bool = False  # It is true if the cluster has ended an attempt because the worker's report was late.
+    attempts: int = 0  # The cluster has assigned the job this many times.
 
 
 @dataclasses.dataclass
@@ -62,6 +64,28 @@ def _lost_processes(h):
     return {e.pid for e in h.ledger if e.word == "start"} - {e.pid for e in h.ledger if e.word == "exit"}
 
 
+def _has_unseen_attempt(h, job):
+    """Returns True if the job's handler or on_success may have been in a process without writing to the ledger."""
+    words = [e.word for e in h.ledger if e.job == job.id]
+    return words.count("start") < job.attempts or (
+        job.state == "completed" and h.has_on_success and "on_success" not in words)
+
+
+def _had_neighbours(h, job, pid):
+    """Returns False if the job was certainly the only one in the process."""
+    return h.shares_process and any(
+        _has_unseen_attempt(h, other) or any((e.job, e.pid) == (other.id, pid) for e in h.ledger)
+        for other in h.jobs if other is not job)
+
+
+def _may_lose_on_success(h, job):
+    """Returns True if another job may have ended the process of on_success, which need not be that of the handler."""
+    start = max((i for i, e in enumerate(h.ledger) if (e.word, e.job) == ("start", job.id)), default=0)
+    later = {e.job for e in h.ledger[start:]}
+    return h.shares_process and any(other.ending == "deaf" or other.ending == "crash" and other.id in later
+                                    for other in h.jobs if other is not job)
+
+
 def _forbids_retry(job, entry):
     if entry.word == "raise":
         return entry.detail == "final" or job.policy != "any" and entry.detail != "retried"
@@ -71,7 +95,7 @@ def _forbids_retry(job, entry):
 def _counted(h, job, own, lost):
     runs = [e for e in own if e.word == "start"]
     # "Workers": a lack of memory in a shared process counts as the loss of that process.
-    excused = {e.attempt for e in own if e.pid in lost or h.shares_process and e.detail == "memory"}
+    excused = {e.attempt for e in own if (e.pid in lost or e.detail == "memory") and _had_neighbours(h, job, e.pid)}
     if len(charged := [e for e in runs if e.attempt not in excused]) > job.retries + 1:
         yield "Counted: a job ran more often than its retries allow", f"{len(charged)} runs"
     for entry in own:
@@ -84,26 +108,27 @@ def _counted(h, job, own, lost):
     may_stop_early = any(_forbids_retry(job, e) for e in own) or job.policy == "filtered" and job.ending in TIMED
     if job.state == "failed" and 0 < job.failures <= job.retries and not may_stop_early:
         yield "Counted: a job failed with retries left", f"after {job.failures} failures"
-    returned = any(e.word == "return" for e in own)
+    returned = [e for e in own if e.word == "return"]
     if job.state == "completed" and not (returned or job.ending == "late"):
         yield "Counted: a job completed although its handler did not return", ""
-    if job.state == "failed" and returned and job.ending not in TIMED and not lost:
+    if job.state == "failed" and job.ending not in TIMED and any(e.attempt not in excused for e in returned):
         yield "Counted: a job failed although its handler returned", ""
 
 
 def _final(h, job, own, lost):
     failures, successes = ([e for e in own if e.word == word] for word in ("on_failure", "on_success"))
     # "Failures" and "Success": a hook ends with its process, and on_failure also at the end of kill_grace.
-    # The process of on_success can also be one in which no handler has written to the ledger.
-    may_be_cut = lost or h.shares_process and any(other.ending == "deaf" for other in h.jobs)
+    last = [e for e in own if e.attempt >= job.attempts]
+    may_be_cut = lost and not last or not any(e.word == "crash" for e in last) and any(
+        e.pid in lost and _had_neighbours(h, job, e.pid) for e in last)
     overran = job.ending == "deaf" and sum(e.word == "deaf" for e in own) < max(job.failures, 1)
     if len(failures) > (job.state == "failed"):
         yield "Final: on_failure ran too often", f"{len(failures)} times, and the job is {job.state}"
-    if job.state == "failed" and not (failures or lost or overran):
+    if job.state == "failed" and not (failures or may_be_cut or overran):
         yield "Final: on_failure did not run", ""
     if len(successes) > (job.state == "completed"):
         yield "Final: on_success ran too often", f"{len(successes)} times, and the job is {job.state}"
-    if job.state == "completed" and h.has_on_success and not (successes or may_be_cut):
+    if job.state == "completed" and h.has_on_success and not (successes or _may_lose_on_success(h, job)):
         yield "Final: on_success did not run", ""
     for entry in successes:
         if entry.detail != f"{entry.attempt},completed":
@@ -125,8 +150,8 @@ def _programs(h, job, own, lost):
             continue
         program = programs[int(entry.detail)]
         if entry.word == "alive" and program.attempt in stopped and program.attempt < entry.attempt:
-            # "Background work" and "Subprocesses": the worker keeps a presumed helper, with a warning.
-            if program.detail != "helper":
+            # "Background work" and "Subprocesses": a process that jobs share keeps a presumed helper, with a warning.
+            if program.detail != "helper" or not h.shares_process:
                 yield f"Exclusive: a program overlapped the retry ({program.detail})", f"process {program.pid}"
             elif not re.search(rf"kept .*\b{program.pid}\b", h.log):
                 yield "Exclusive: a helper was kept without a warning", f"process {program.pid}"
@@ -135,6 +160,15 @@ def _programs(h, job, own, lost):
               and program.detail not in ("background", "daemon") and job.ending not in TIMED
               and entry.pid not in lost):
             yield f"Spared: the program of a running job was killed ({program.detail})", f"process {program.pid}"
+
+
+def _pools(h):
+    endings = {job.id: job.ending for job in h.jobs}
+    openers = {e.pid: e.job for e in h.ledger if (e.word, e.detail) == ("opened", "pool")}
+    for entry in h.ledger:
+        # "Background work": the tasks of a stopped attempt are cancelled, unless they are shielded or shared.
+        if entry.word == "disconnected" and endings[openers[entry.pid]] not in (*TIMED, "cancel"):
+            yield "Spared: a job lost its pool because another job failed", f"job {entry.job}"
 
 
 def _bounded(h):
@@ -147,7 +181,7 @@ def _bounded(h):
 
 def judge(h):
     """Returns the violations of a history whose jobs have all finished, and whose worker has exited."""
-    violations, lost = [Violation(*found) for found in _bounded(h)], _lost_processes(h)
+    violations, lost = [Violation(*found) for found in (*_bounded(h), *_pools(h))], _lost_processes(h)
     for job in h.jobs:
         # docs/reference/worker-protocol.md: 5 seconds after kill_grace, the cluster acts without the worker. Only
         # the ending "deaf" has a kill_grace that a starved worker can miss.

@@ -1,12 +1,13 @@
 // The TypeScript worker of test_worker_rules.py, and the counterpart of rules_tasks.py. Its arguments are the SDK's module
 // and the worker's options.
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import childProcess, { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const { App, Final } = await import(process.argv[2]);
+const { execSync } = childProcess; // Like a CommonJS module, this copies the function before the worker starts.
 const note = (...words) => appendFileSync('ledger', `${words.join(' ')}\n`);
 const app = new App({ onFailure: (_, { jobId }) => note('on_failure', jobId) });
 
@@ -34,6 +35,12 @@ app.task('start_late', async (_, { jobId }) => {
   await once(spawn('sleep', ['3600']), 'exit');
   note('over', jobId);
 });
+app.task('leave_program', async ({ prefix }, { jobId, signal }) => {
+  execSync(`${prefix} /bin/sh -c 'echo program $$ >>ledger; echo waiting ${jobId} >>ledger; exec sleep 300' &`, { stdio: 'ignore' });
+  if (!signal.aborted) await once(signal, 'abort');
+});
+// An isolated process kills its group when it exits. This hook delays that, so that it cannot hide a missed program.
+app.onProcessExit(() => (existsSync('slow-exit') ? awaitGate() : undefined));
 assert.throws(() => app.task('a', { filterTimeouts: true }, () => {}), /needs retryOn/);
 assert.throws(() => app.task('b', { filterTimeouts: true, retryOn: (error) => error.response.ok }, () => {}), /must accept a Stopped/);
 assert.throws(() => app.task('c', { onSuccess: 1 }, () => {}), /must be a function/);

@@ -85,8 +85,7 @@ function end(ending, context) {
     crash: () => (note('crash'), process.kill(process.pid, 'SIGKILL')),
     deaf: () => (note('deaf'), never),
     late() {
-      // A request to stop can still be on its way to an isolated process when the handler returns.
-      if (config.kind !== 'processes') note('late');
+      note('late');
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * config.timeout_ms);
     },
     return: () => (notePrograms(context), note('return')),
