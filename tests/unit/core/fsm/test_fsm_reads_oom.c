@@ -400,6 +400,11 @@ static int codec_scenario(void *arg) {
         rc = wire_next_varint(&wire, &seq);
     }
     if (rc == 0) {
+        wire = wire_reader_of(slice_of("\x08\x05\x12\x01s", 5)); /* 1: 5, 2: "s" */
+        rc = wire_next_bytes(&wire, 2, &item);
+        assert_int_equal(item.len, 1);
+    }
+    if (rc == 0) {
         wire = wire_reader_of(slice_of("\xb2\x09\x03\x0a\x01s", 6)); /* steps { name: "s" } */
         rc = record_next_step(&wire, &(struct record_step){0}, NULL);
     }
