@@ -87,7 +87,7 @@ static const char *const idioms[][2] = {
     {"[ -d /none ] && echo a; echo $?", ""},
     {"[ -d /none ] && { echo a; }\necho b", ""},
     {"[ -d /none ] && echo a#b; echo ${none:-c; d}", ""},
-    {"pgrep -f '[s]kipped.*RESULT' || echo a", ""},
+    {"pgrep -g 0 -f '[s]kipped.*RESULT' || echo a", ""},
     {"flock -n free false", ""},
     {"flock -n free -c 'echo a; exit 212'", ""},
     {"flock -n free echo a >|log && cat log", ""},
