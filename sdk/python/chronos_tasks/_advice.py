@@ -51,11 +51,13 @@ class PolicyCheck:
 
     def __call__(self, assignment: Mapping[str, Any]) -> None:
         if self._retries and assignment["retry_delay_ms"] < 0 and not assignment.get("failures"):
-            self._retries, option = False, "retry"
-        elif self._timeout and assignment.get("run_timeout_ms") == DEFAULT_TIMEOUT_MS:
-            self._timeout, option = False, "timeout"
-        else:
-            return
+            self._retries = False
+            self._warn(assignment, "retry")
+        if self._timeout and assignment.get("run_timeout_ms") == DEFAULT_TIMEOUT_MS:
+            self._timeout = False
+            self._warn(assignment, "timeout")
+
+    def _warn(self, assignment: Mapping[str, Any], option: str) -> None:
         _log.warning(
             "job %s lacks the option %s of task %s; if it was submitted by name, pass the option there, and if the "
             "difference is intended, give the task check_policy=False",

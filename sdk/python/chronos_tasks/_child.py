@@ -35,7 +35,6 @@ parent shuts that socket down if the child must not wait for background work.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ctypes
 import functools
 import inspect

@@ -7,6 +7,7 @@ import copy
 import functools
 import inspect
 import logging
+import os
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
@@ -20,6 +21,17 @@ from ._switch import repeatable
 Middleware = Callable[[Any], Any]  # It returns a context manager, which may be asynchronous.
 FailureHook = Callable[[BaseException, Context], object]
 SuccessHook = Callable[[Any, Context], object]
+
+
+@functools.lru_cache(maxsize=1)
+def _executor(_pid: int) -> ThreadPoolExecutor:
+    """Returns the executor of the process with this id. A forked child inherits no threads, so it needs its own."""
+    return ThreadPoolExecutor(thread_name_prefix="chronos-hook")
+
+
+def _run_in_thread(function: Callable[[], Any]) -> Awaitable[Any]:
+    """Avoids the loop's default executor, in which functions that hang would block the DNS lookups of other jobs."""
+    return asyncio.get_running_loop().run_in_executor(_executor(os.getpid()), copy_context().run, function)
 
 
 def _run_coroutine(function: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
@@ -48,7 +60,7 @@ class Hooks:
     around_outcome: list[Middleware] = field(default_factory=list)  # These surround on_failure and on_success.
     # These call an async function from synchronous code, and the reverse. Django needs its own adapters.
     run_coroutine: Callable[[Callable[[], Coroutine[Any, Any, Any]]], Any] = field(default=_run_coroutine)
-    run_in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] = field(default=asyncio.to_thread)
+    run_in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] = field(default=_run_in_thread)
 
 
 @contextlib.contextmanager

@@ -49,7 +49,8 @@ export function policyCheck(declared: JobOptions): PolicyCheck {
     if (checksRetries && (assignment.retry_delay_ms ?? 0) < 0 && !assignment.failures) {
       checksRetries = false;
       warn(assignment, 'retry');
-    } else if (checksTimeout && assignment.run_timeout_ms === usualMs) {
+    }
+    if (checksTimeout && assignment.run_timeout_ms === usualMs) {
       checksTimeout = false;
       warn(assignment, 'runTimeoutMs');
     }

@@ -8,6 +8,7 @@ import { Attempts, outcomeFields, type Report, STOP_FRACTION } from './attempts'
 import { isFile } from './credentials';
 import { ChronosError, Final } from './errors';
 import { killDescendants } from './leftovers';
+import { SUCCESS_HOOKS_MS } from './middleware';
 import { outcomeOfError } from './outcome';
 import { readResponse, refText, staleRefs } from './response';
 import { type AttemptRef, type PollerOptions, Shared, type ToMain, type ToPoller } from './shared';
@@ -211,7 +212,9 @@ class Poller {
 
     const isBusy = attempts.running >= concurrency;
     const isStarting = this.capacity < concurrency;
-    if (now - attempts.waitingSince() > (isBusy ? BUSY_MS : isStarting ? STARTING_MS : BLOCKED_MS)) {
+    // The capacity also excludes the processes that run success hooks.
+    const startingMs = STARTING_MS + (isIsolated && this.options.successTasks.length > 0 ? SUCCESS_HOOKS_MS : 0);
+    if (now - attempts.waitingSince() > (isBusy ? BUSY_MS : isStarting ? startingMs : BLOCKED_MS)) {
       const cause = isStarting ? 'a handler process is starting' : "the worker's event loop is blocked";
       attempts.releaseUnstarted(isBusy ? 'the worker is busy with other jobs' : cause);
       window.shrink(attempts.running);

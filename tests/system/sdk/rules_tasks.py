@@ -92,6 +92,9 @@ async def leave_task(way):
     if way == "gather":
         await asyncio.gather(work(), fail())
     cache.append(asyncio.create_task(work()))
+    if way == "cancelled":
+        await asyncio.sleep(0)
+        await hold()
     raise KeyError
 
 

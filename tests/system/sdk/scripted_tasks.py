@@ -76,7 +76,8 @@ async def start_program(way):
     elif way in ("direct", "loop", "session"):
         cache.append(subprocess.Popen(["sh", "-c", script], start_new_session=way == "session"))
     elif way == "shell":
-        threading.Thread(target=os.system, args=(f"sh -c '{script}'; true",)).start()
+        following = f"echo continued {attempt.job_id} {attempt.attempt} $$ - >>ledger"
+        threading.Thread(target=os.system, args=(f"sh -c '{script}'; {following}",)).start()
     elif way == "background":
         subprocess.run(f"sh -c '{script}' &", shell=True, check=True)
     elif way == "daemon":

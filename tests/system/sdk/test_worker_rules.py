@@ -149,6 +149,13 @@ def test_failed_tasks(c):
 
 def test_neighbours_of_a_stop(c):
     worker = Worker("python")
+    neighbour, job = worker.started("hold"), worker.started("leave_task", {"way": "cancelled"}, kill_grace=600)
+    job.cancel()
+    finished(job)
+    c.check("a cancellation ends an unshielded task despite a neighbour, with a warning",
+            (worker.directory / "ended-cancelled").exists()
+            and f"cancelling the asyncio tasks of job {job.id}, which the jobs {neighbour.id}" in worker.log())
+    neighbour.cancel()
     first, second = worker.started("look_up", timeout=3, kill_grace=600), worker.started("look_up")
     finished(first)
     (worker.directory / "gate").touch()

@@ -146,6 +146,8 @@ def _programs(h, job, own, lost):
     for entry in own:
         if entry.word == "broken":
             yield "Spared: a shared program or pool has ended", ""
+        if entry.word == "continued":
+            yield "Exclusive: a shell ran its next command after its program was killed", f"process {entry.pid}"
         if entry.word not in ("alive", "gone"):
             continue
         program = programs[int(entry.detail)]

@@ -43,7 +43,7 @@ function startProgram(way, { jobId, attempt }) {
     direct: () => spawn('sh', ['-c', script], { stdio: 'ignore' }),
     loop: () => execFile('sh', ['-c', script], { env: { PATH: process.env.PATH } }),
     session: () => spawn('sh', ['-c', script], { stdio: 'ignore', detached: true }),
-    shell: () => exec(`sh -c '${script}'; true`),
+    shell: () => exec(`sh -c '${script}'; echo continued ${jobId} ${attempt} $$ - >>ledger`),
     background: () => exec(`sh -c '${script}' &`),
     daemon: () => execSync(`setsid sh -c '${script}' &`, { stdio: 'ignore' }),
     helper: () => spawn('sh', ['-c', script], { stdio: 'ignore' }).unref(),
