@@ -123,6 +123,7 @@ def test_separate_work(c: checks.Checks, w: Runs) -> None:
     c.check("and is still described", f"run {third} failed" in w.attempt("check", "repay")[1])
     w.must("job", "dismiss", "--schedule", "repay")
     c.check("its dismissal ends that", not w.is_failing("repay"))
+    c.equal("and is reported", [x["type"] for x in w.news()], ["schedule.fixed"])
 
     w.define("flow", params=PARAMS, steps=[{"name": "a", "job": w.shell("test -e flows")}])
     run = w.refund("flow", 7)
