@@ -1,7 +1,6 @@
 /* One log entry: decode, move the logical clock, hand each item to its command's handler.
  * Thread: the loop. */
 #include "core/fsm/access/access_internal.h"
-#include "base/array.h"
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
@@ -18,8 +17,17 @@
 #define LONG_SILENCE_MS (2 * FSM_RETENTION_UNSURE_MS)
 
 static int results_reserve(struct fsm *f, size_t n) {
+    struct fsm_result *results;
+
     ASSERT(n <= FSM_ITEMS_MAX);
-    return ARRAY_RESERVE(f->results, f->results_cap, n);
+    if (n <= f->results_cap)
+        return 0;
+    results = realloc(f->results, n * sizeof(*results));
+    if (!results)
+        return -ENOMEM;
+    f->results = results;
+    f->results_cap = n;
+    return 0;
 }
 
 static int apply_items(struct fsm *f, struct apply *a, const struct command_view *v) {

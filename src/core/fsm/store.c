@@ -5,7 +5,6 @@
  * rebuilt from a snapshot has the digest of one that lived through the log.
  * Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
-#include "base/array.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/store.h"
 #include "lib/codec/pack.h"
@@ -329,7 +328,16 @@ static int store_encode_meta(struct fsm *f, struct buf *b) {
 }
 
 int store_reserve_ops(struct fsm *f, size_t n) {
-    return ARRAY_RESERVE(f->ops, f->ops_cap, n);
+    struct kv_op *ops;
+
+    if (n <= f->ops_cap)
+        return 0;
+    ops = realloc(f->ops, n * sizeof(*ops));
+    if (!ops)
+        return -ENOMEM;
+    f->ops = ops;
+    f->ops_cap = n;
+    return 0;
 }
 
 /* All that changed, as one batch. */
