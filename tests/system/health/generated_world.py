@@ -412,7 +412,8 @@ class World:
         self.inspected_scrapes.append(scrapes)
         facts = {*self.facts, *self.programs, *(f"down {n}" for n in self.nodes if n not in self.live_nodes()),
                  *["quorum"] * self.has_quorum()}
-        seen = Inspection(self.now, frozenset(facts), *self.try_command("check"), self.try_command("status")[1],
+        code, text = self.try_command("check")
+        seen = Inspection(self.now, frozenset(facts), code, text, self.try_command("status")[1],
                           metric=self.prometheus.health(), notifications=self.notifications())
         self.machine.overview.ask(address_of(self.live_nodes()[-1]))
         self.await_true(self.machine.overview.has_answer, "the overview")
