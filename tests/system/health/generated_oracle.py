@@ -3,8 +3,9 @@
 Agreed:   check, status, the overview, the metric and the alerts have the same verdict.
 Noticed:  a part of the system that is unhealthy makes check report at least the severity that the manual gives.
 Quiet:    check is OK while nothing is wrong, even if a job fails occasionally, and again after a recovery.
+Steady:   an alarm for failing work stays until a job succeeds or an operator closes the failures.
 Notified: the last notification about a schedule, a task or an alarm matches its state, and has the right recipient.
-Usable:   every suggested command exists, and errors name a lost quorum.
+Usable:   every suggested command exists, errors name a lost quorum, and an alarm does not contradict itself.
 """
 import itertools
 import re
@@ -14,7 +15,7 @@ from tests.system.lib.generated import Violation
 
 NAMES = "OK", "WARNING", "CRITICAL", "UNKNOWN"
 # The manual lists the alerts that are independent of the verdict, because they have thresholds of their own.
-INDEPENDENT = {"ChronosTicksNotRun", "ChronosQueueWaits"}
+INDEPENDENT = {"ChronosTicksNotRun", "ChronosQueueWaits", "ChronosQueuePaused"}
 HARMLESS = "traffic", "submit", "add", "trigger", "delete", "retry", "dismiss", "repair", "wait", "inspect"
 RECOVERIES = "schedule.fixed", "job.fixed", "alarm.cleared"
 
@@ -91,6 +92,17 @@ def agreed(seen):
                f"{seen.alerts}; {seen.check_text}")
 
 
+def steady(before, moment):
+    """Compares an inspection with the previous one."""
+    for kind in KINDS:
+        alarm = rf"[Qq]ueue {kind}: failing since"
+        ends = [moment.last(f"retry {kind}", f"dismiss {kind}", "kill node", "start node"),
+                *(x.time for x in moment.outcomes_of(kind) if not x.failed)]
+        if max(ends) < before.time and re.search(alarm, before.check_text) and \
+                not re.search(alarm, moment.seen.check_text):
+            yield "Steady: an alarm has cleared although no job has succeeded", moment.seen.check_text
+
+
 def notified(moment):
     seen, last = moment.seen, {}
     for n in seen.notifications:
@@ -117,9 +129,11 @@ def notified(moment):
 def violations(record):
     found = [("Usable: a suggested command is invalid", f"{word} in {command}")
              for command, word in record.invalid_commands.items()]
-    for seen in record.inspections:
+    for before, seen in zip([None, *record.inspections], record.inspections):
         moment = Moment(record, seen)
-        found += [*agreed(seen), *notified(moment)]
+        found += [*agreed(seen), *notified(moment), *(steady(before, moment) if before else ())]
+        if " 0% of its recent jobs" in seen.check_text:
+            found.append(("Usable: work is failing, but the alarm reports no failure", seen.check_text))
         found += [(f"Noticed: check does not report {cause}", seen.check_text)
                   for cause, severity in moment.causes() if seen.check < severity]
         if moment.is_healthy() and seen.check != OK:

@@ -34,6 +34,8 @@ def jobs_episode(rng):
     for _ in range(rng.randint(1, 2)):
         jobs = rng.choice(["1", "6", "21", "6 retrying"])
         operations += [f"submit {kind} {jobs}", rng.choice(["wait 40", "inspect"])]
+        if operations == [f"submit {kind} 70", f"break_work {kind}", f"submit {kind} 6 retrying", "inspect"]:
+            operations[-2:] = [f"submit {kind} 6 retrying 400", "inspect", "inspect"]  # The retries run out.
     return operations + [f"repair {kind}", rng.choice([f"retry {kind}", f"retry {kind}", f"dismiss {kind}"])]
 
 

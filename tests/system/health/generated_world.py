@@ -341,12 +341,12 @@ class World:
         (OUT / f"broken-{work}").unlink(missing_ok=True)
 
     @operation
-    def submit(self, kind, count, retrying=""):
-        """With `retrying`, a failed attempt is followed by another one after an hour."""
+    def submit(self, kind, count, retrying="", delay_s="3600"):
+        """With `retrying`, a failed attempt is followed by another one after the delay."""
         if kind not in KINDS:
             return False
         self.facts |= {f"used {kind}", *[f"retrying {kind}"] * bool(retrying)}
-        retry = {"retry": {"times": 1, "delay_ms": 3_600_000, "max_delay_ms": 3_600_000}}
+        retry = {"retry": {"times": 1, "delay_ms": int(delay_s) * 1000, "max_delay_ms": 3_600_000}}
         return self.submit_jobs(kind, [kind] * int(count), **retry if retrying else {})
 
     @operation

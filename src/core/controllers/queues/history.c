@@ -192,6 +192,13 @@ static inline void add(struct history_row *row, enum history_counter counter, ui
     }
 }
 
+/* Returns true if @t cancels a job that waits for a retry or is running one. */
+static bool cancels_retry(const struct fsm_transition *t) {
+    const bool ran = t->event == JOB_EVENT_REPORT_CANCELLED || t->event == JOB_EVENT_LOSE_CANCELLED;
+
+    return ran ? t->attempt > 1 : t->event == JOB_EVENT_CANCEL && t->attempt > 0;
+}
+
 void history_count(void *arg, const struct fsm_transition *t) {
     const enum history_counter counter = counter_of(t->event);
     struct history *h = arg;
@@ -211,12 +218,14 @@ void history_count(void *arg, const struct fsm_transition *t) {
     task = t->backlog->task ? row_for(h, t, t->backlog->hash, t->backlog->task) : NULL;
     if (queue && !t->backlog->task)
         queue->command_ms = queue->used_ms;
+    /* A schedule reports the failures of its own commands. */
+    judged = t->backlog->task ? task : t->of_schedule ? NULL : queue;
+    if (judged && judged->health.retrying > 0 && cancels_retry(t))
+        judged->health.retrying--;
     if (counter == HISTORY_COUNTERS)
         return;
     if (task)
         add(task, counter, (uint64_t) t->took_ms);
-    /* A schedule reports the failures of its own commands. */
-    judged = t->backlog->task ? task : t->of_schedule ? NULL : queue;
     if (judged && (counter == HISTORY_COMPLETED || counter == HISTORY_FAILED))
         queue_health_count(&judged->health, counter == HISTORY_FAILED, judged->used_ms);
     if (judged && counter == HISTORY_FAILED && t->attempt > 1 && judged->health.retrying == 0)

@@ -46,6 +46,7 @@ struct task_health {
     int64_t open, healthy_ms;
     int64_t closed;                /* the total by which `open` has been reduced */
     int64_t in_a_row, in_a_row_ms; /* consecutive failures, and when they began; not saved */
+    int64_t outage_ms; /* the value of retrying_ms while retries raise the alarm; not saved */
 };
 
 /* This node's observations of a queue's ready jobs (queue_health.c). They are not saved. */

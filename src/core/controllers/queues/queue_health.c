@@ -115,6 +115,23 @@ void queue_health_close(struct task_health *x, uint32_t count, int64_t failed_ms
         x->failing_ms = 0;
 }
 
+/* Returns the time since which the jobs of @row have been retried without any success, or 0. Jobs
+ * that wait for a retry raise this alarm, because after a long delay the next failed attempt would
+ * raise it too late. It stays while those jobs run again, and after they have failed. */
+static int64_t outage_since_ms(const struct fsm *f, const struct history_row *row, int64_t now_ms) {
+    const struct fsm_queue *q = fsm_queue_find(f, row->queue);
+    const struct fsm_backlog *b = !q             ? NULL
+                                  : row->task[0] ? bytesmap_get(&q->tasks, slice_of_text(row->task))
+                                                 : &q->commands;
+    const uint64_t unfinished = b ? b->retrying + b->ready + b->running : 0;
+    const struct task_health *x = &row->health;
+    const bool starts = unfinished >= FAILURES_MIN && b->retrying > 0 && is_outage(x, now_ms);
+    const bool lasts = x->outage_ms == x->retrying_ms && x->retrying > 0 &&
+                       (unfinished > 0 || (x->open > 0 && !is_past(x, now_ms)));
+
+    return starts || lasts ? x->retrying_ms : 0;
+}
+
 /* ---- queues ---------------------------------------------------------------------------------- */
 
 /* Returns how long a job of @q may wait for a started job of its unique key. It is at least as long
@@ -277,6 +294,7 @@ static uint64_t look(struct replica *r, bool after_gap) {
         if (x->failing_ms == 0 && x->in_a_row >= FAILURES_IN_A_ROW &&
             x->failed_ms - x->in_a_row_ms >= MINUTE_MS)
             x->failing_ms = x->in_a_row_ms;
+        x->outage_ms = outage_since_ms(f, row, now_ms);
         if (after_gap)
             *w = (struct backlog_watch){0};
         if (!q || work.paused || fsm_queue_paused(q, now_ms + fsm_clock_steps_ms(f))) {
@@ -374,29 +392,27 @@ bool queue_health_is_undecided(const struct history_row *row) {
 
 int64_t queue_health_failing(struct replica *r, const struct history_row *row, struct alarm *ret) {
     const struct fsm *f = replica_fsm(r);
-    const struct fsm_queue *q = fsm_queue_find(f, row->queue);
-    const struct fsm_backlog *b = !q             ? NULL
-                                  : row->task[0] ? bytesmap_get(&q->tasks, slice_of_text(row->task))
-                                                 : &q->commands;
-    const uint64_t retrying = b ? b->retrying : 0;
     const struct task_health *x = &row->health;
-    int64_t since_ms = is_past(x, history_now_ms(r)) ? 0 : x->failing_ms;
-    char since[CIVIL_TEXT_BYTES];
+    const int64_t now_ms = history_now_ms(r), outage_ms = outage_since_ms(f, row, now_ms);
+    int64_t since_ms = x->failing_ms == 0 || is_past(x, now_ms) ? outage_ms : x->failing_ms;
+    char since[CIVIL_TEXT_BYTES], cause[96];
 
-    /* After a long retry delay, the next failed attempt would raise the alarm too late. */
-    if (since_ms == 0 && retrying > 0 && retrying + b->ready + b->running >= FAILURES_MIN &&
-        is_outage(x, history_now_ms(r)))
-        since_ms = x->retrying_ms;
     /* An older leader would report that the alarm of a queue has cleared. */
     if (since_ms == 0 || (!row->task[0] && fsm_feature_level(f) < FSM_VERDICT_LEVEL))
         return 0;
+    if (outage_ms != 0 && x->failed <= x->completed)
+        (void) snprintf(cause, sizeof(cause),
+                        "no job has completed, and %" PRId64 " needed a retry", x->retrying);
+    else if (x->failed * 3 <= x->completed)
+        (void) snprintf(cause, sizeof(cause), "its last %" PRId64 " attempts have failed",
+                        MAX(x->in_a_row, x->open));
+    else
+        (void) snprintf(cause, sizeof(cause), "%" PRId64 "%% of its recent jobs have failed",
+                        100 * x->failed / (x->failed + x->completed));
     since_ms += fsm_clock_steps_ms(f);
     alarm_set(ret, row->task[0] ? ALARM_TASK_FAILING : ALARM_QUEUE_FAILING,
-              row->task[0] ? row->task : row->queue,
-              "failing since %s; %" PRId64 "%% of its recent jobs have failed (%" PRId64
-              " in a row, %" PRIu64 " retrying)",
-              civil_print_utc(since_ms / 1000, since),
-              100 * x->failed / MAX(x->failed + x->completed, 1), x->in_a_row, retrying);
+              row->task[0] ? row->task : row->queue, "failing since %s; %s",
+              civil_print_utc(since_ms / 1000, since), cause);
     (void) snprintf(ret->queue, sizeof(ret->queue), "%s", row->queue);
     return since_ms;
 }
