@@ -24,8 +24,13 @@ groups:
 
       # These two follow the verdict of "chronos check", so they cover every problem that it reports. The later rules name
       # single objects, and have the label queue where a team is responsible.
+      # The reason of a schedule changes during one incident, so these two rules combine the reasons into one cause.
       - alert: ChronosHealthCritical
-        expr: max by (job, cause) (chronos_health_causes{severity="critical"}) > 0
+        expr: >-
+          max by (job, cause) (chronos_health_causes{severity="critical",cause!~"schedule_.*"}) > 0
+          or label_replace(sum by (job) (
+            max by (job, cause) (chronos_health_causes{severity="critical",cause=~"schedule_.*"})
+          ) > 0, "cause", "schedule", "", "")
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -34,7 +39,11 @@ groups:
             "chronos check" lists them, as does the overview of the dashboard.
 
       - alert: ChronosHealthWarning
-        expr: max by (job, cause) (chronos_health_causes{severity="warning"}) > 0
+        expr: >-
+          max by (job, cause) (chronos_health_causes{severity="warning",cause!~"schedule_.*"}) > 0
+          or label_replace(sum by (job) (
+            max by (job, cause) (chronos_health_causes{severity="warning",cause=~"schedule_.*"})
+          ) > 0, "cause", "schedule", "", "")
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -143,7 +152,9 @@ groups:
             "chronos queue get {{ $labels.queue }}" shows its workers, limits and tasks.
 
       - alert: ChronosQueueWaits
-        expr: time() - max by (job, queue) (chronos_queue_oldest_pending_timestamp_seconds) > 900
+        expr: >-
+          time() - max by (job, queue) (chronos_queue_oldest_pending_timestamp_seconds) > 900
+          unless on (job, queue) chronos_queue_paused
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -151,6 +162,17 @@ groups:
           description: >-
             "chronos job list --state pending" lists the waiting jobs, and "chronos why ID" explains why one has not
             started.
+
+      - alert: ChronosQueuePaused
+        expr: max by (job, queue, task) (chronos_queue_paused or chronos_task_paused) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ if $labels.task }}Task {{ $labels.task }} in queue{{ else }}Queue{{ end }} {{ $labels.queue }} has been
+            paused for an hour
+          description: >-
+            "chronos queue get {{ $labels.queue }}" shows the reason and the end of the pause.
 
       - alert: ChronosWorkerAway
         expr: sum by (job, state) (chronos_workers{state=~"unreachable|held_off"}) > 0

@@ -29,6 +29,10 @@ tests:
       - {series: 'chronos_ticks_total{job="c", outcome="skipped", reason="overlap"}', values: '0+1x120'}
       # The oldest job has always waited for ten minutes.
       - {series: 'chronos_queue_oldest_pending_timestamp_seconds{job="c", queue="q"}', values: '-600+60x120'}
+      # A queue with an old job, and a task, are paused for 50 minutes.
+      - {series: 'chronos_queue_oldest_pending_timestamp_seconds{job="c", queue="p"}', values: '1x50 stale'}
+      - {series: 'chronos_queue_paused{job="c", queue="p"}', values: '1x50 stale'}
+      - {series: 'chronos_task_paused{job="c", queue="q", task="t"}', values: '1x50 stale'}
       - {series: 'chronos_workers{job="c", state="unreachable"}', values: '0x50 2x3 0x65'}
       - {series: 'chronos_workers{job="c", state="lost"}', values: '4x120'}
       # The only worker restarts, and a node is down for ten minutes.
@@ -76,7 +80,7 @@ tests:
       - expr: count by (alertname, cause, queue) (ALERTS{alertstate="firing"})
         eval_time: 16m
         exp_samples:
-          - {labels: '{alertname="ChronosHealthCritical", cause="schedule_not_reported"}', value: 1}
+          - {labels: '{alertname="ChronosHealthCritical", cause="schedule"}', value: 1}
           - {labels: '{alertname="ChronosHealthWarning", cause="queue_failing"}', value: 1}
           - {labels: '{alertname="ChronosQueueFailing", queue="hooks"}', value: 1}
 
@@ -123,6 +127,25 @@ tests:
         exp_samples: [{labels: '{job="restarted"}', value: 1}, {labels: '{job="suspended"}', value: 1}]
       - {expr: 'ALERTS{alertname="ChronosTicksNotRun"}', eval_time: 75m, exp_samples: []}
 
+  - name: the reason of a schedule changes during an incident, and a queue stays paused
+    interval: 1m
+    input_series:
+      - {series: 'chronos_health_causes{job="c", cause="schedule_unreachable", severity="critical"}', values: '1 1 1 stale'}
+      - {series: 'chronos_health_causes{job="c", cause="schedule_waiting", severity="critical"}', values: '_ _ 1x5'}
+      - {series: 'chronos_queue_paused{job="c", queue="p"}', values: '1x70'}
+    promql_expr_test:
+      - expr: sum by (cause) (ALERTS{alertname="ChronosHealthCritical", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{cause="schedule"}', value: 1}]
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: ChronosQueuePaused
+        exp_alerts:
+          - exp_labels: {job: c, queue: p, severity: warning}
+            exp_annotations:
+              summary: Queue p has been paused for an hour
+              description: '"chronos queue get p" shows the reason and the end of the pause.'
+
   - name: a bad day
     interval: 1m
     input_series:
@@ -154,6 +177,7 @@ tests:
       - {series: 'chronos_raft_commit_duration_seconds_bucket{job="c", le="5"}', values: '0+100x120'}
       - {series: 'chronos_raft_commit_duration_seconds_bucket{job="c", le="+Inf"}', values: '0+100x120'}
       - {series: 'chronos_paused{job="c", what="work"}', values: '1x120'}
+      - {series: 'chronos_task_paused{job="c", queue="q", task="t"}', values: '1x120'}
       - {series: 'chronos_certificate_expiry_timestamp_seconds{job="c", name="node"}', values: '600000x120'}
     promql_expr_test:
       - expr: count(ALERTS{alertname="ChronosStateDiverged", alertstate="firing", severity="critical"})
@@ -174,6 +198,7 @@ tests:
           - {labels: '{alertname="ChronosTaskFailing"}', value: 1}
           - {labels: '{alertname="ChronosQueueStalled"}', value: 1}
           - {labels: '{alertname="ChronosQueueWaits"}', value: 1}
+          - {labels: '{alertname="ChronosQueuePaused"}', value: 1}
           - {labels: '{alertname="ChronosWorkerAway"}', value: 1}
           - {labels: '{alertname="ChronosDiskLow"}', value: 1}
           - {labels: '{alertname="ChronosStateDiverged"}', value: 1}

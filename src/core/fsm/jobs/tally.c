@@ -221,19 +221,19 @@ const struct fsm_task_tally *fsm_task_tally_at(const struct fsm *f, size_t i) {
 
 int64_t fsm_tally_oldest_ms(const struct fsm *f, const struct fsm_tally *t) {
     const struct fsm_queue *own = t->is_rest ? NULL : fsm_queue_find(f, t->name);
-    const struct fsm_job *oldest =
-        own && own->tally == t ? fsm_backlog_total(own, /* with_paused= */ true).first : NULL;
+    int64_t oldest_ms =
+        own && own->tally == t ? fsm_backlog_total(own, /* with_paused= */ false).resumed_ms : 0;
     const struct bytesmap_slot *slot;
 
     for (size_t pos = 0; t->is_rest && (slot = bytesmap_next(&f->queues, &pos));) {
         const struct fsm_queue *q = slot->value;
-        const struct fsm_job *j =
-            q->tally == t ? fsm_backlog_total(q, /* with_paused= */ true).first : NULL;
+        const int64_t since_ms =
+            q->tally == t ? fsm_backlog_total(q, /* with_paused= */ false).resumed_ms : 0;
 
-        if (j && (!oldest || j->ready_ms < oldest->ready_ms))
-            oldest = j;
+        if (since_ms != 0 && (oldest_ms == 0 || since_ms < oldest_ms))
+            oldest_ms = since_ms;
     }
-    return oldest ? oldest->ready_ms + f->clock_steps_ms : 0;
+    return oldest_ms != 0 ? oldest_ms + f->clock_steps_ms : 0;
 }
 
 void tally_check(const struct fsm *f) {

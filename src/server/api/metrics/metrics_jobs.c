@@ -165,9 +165,10 @@ static void put_states(const struct api *a, const struct fsm_tally *row, const c
 
 static void put_oldest(const struct api *a, const struct fsm_tally *row, const char *queue,
                        struct metrics_text *t) {
-    if (row->ready > 0)
-        metrics_ms(t, METRICS_LABELS("queue", queue),
-                   fsm_tally_oldest_ms(replica_fsm(a->replica), row));
+    const int64_t oldest_ms = fsm_tally_oldest_ms(replica_fsm(a->replica), row);
+
+    if (oldest_ms != 0)
+        metrics_ms(t, METRICS_LABELS("queue", queue), oldest_ms);
 }
 
 /* Writes the configured limits with the same labels as chronos_jobs, so that they can be
@@ -190,6 +191,17 @@ static void put_paused(const struct api *a, const struct fsm_tally *row, const c
 
     if (q && fsm_queue_paused(q, replica_wall(a->replica).ms))
         metrics_value(t, METRICS_LABELS("queue", queue), 1);
+}
+
+/* FSM_TASK_PAUSES_MAX bounds these series, so they need no row of counters. */
+static void put_paused_tasks(const struct fsm *f, struct metrics_text *t) {
+    const struct fsm_backlog *b;
+    const struct fsm_queue *q;
+
+    for (size_t pos = 0; (q = fsm_queue_next(f, &pos));)
+        for (size_t at = 0; q->paused_tasks > 0 && (b = fsm_backlog_next(q, &at));)
+            if (b->paused)
+                metrics_value(t, METRICS_LABELS("queue", q->name, "task", b->task), 1);
 }
 
 static void put_circuits(const struct api *a, const struct fsm_tally *row, const char *queue,
@@ -232,6 +244,8 @@ static void put_present(const struct api *a, struct metrics_text *t) {
     each(a, t, put_limit);
     metrics_begin(t, "chronos_queue_paused");
     each(a, t, put_paused);
+    metrics_begin(t, "chronos_task_paused");
+    put_paused_tasks(replica_fsm(a->replica), t);
     metrics_begin(t, "chronos_queue_open_circuits");
     each(a, t, put_circuits);
     metrics_begin(t, "chronos_queue_stalled_since_timestamp_seconds");
