@@ -8,6 +8,7 @@
 #include "cli/commands.h"
 #include "cli/must.h"
 #include "lib/diagnosis/verdict.h"
+#include "lib/diagnosis/verdict_limits.h"
 #include "lib/schedule/health.h"
 
 #include "base/array.h"
@@ -166,21 +167,29 @@ static void look_at_name(struct check *c, const char *name) {
     }
 }
 
-/* Checks all schedules. The node filters them, so only unhealthy ones are transferred. */
+/* Checks all schedules. The node filters them, so only unhealthy ones are transferred. It ends a
+ * page early if that is large or slow, so a page token does not prove that more are unhealthy. */
 static void look_at_all(struct check *c) {
     Chronos__V1__ListSchedulesRequest req = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
-    struct client_error e;
+    _cleanup_(freep) char *token = NULL;
+    uint32_t seen = 0;
 
     req.only_unwell = true;
-    req.page_size = 1000;
-    if (cli_try(c->client, &req.base, &res, &e) != 0) {
-        add_failure(c, "schedules", &e);
-        return;
-    }
-    for (size_t i = 0; i < res->n_schedules; i++)
-        (void) look_at_schedule(c, res->schedules[i]);
-    if (res->next_page_token[0])
+    do {
+        _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
+        struct client_error e;
+
+        req.page_size = MAX(VERDICT_UNHEALTHY_MAX - seen, 1U);
+        if (cli_try(c->client, &req.base, &res, &e) != 0) {
+            add_failure(c, "schedules", &e);
+            return;
+        }
+        for (size_t i = 0; i < res->n_schedules && ++seen <= VERDICT_UNHEALTHY_MAX; i++)
+            (void) look_at_schedule(c, res->schedules[i]);
+        free(token);
+        req.page_token = token = must_have(strdup(res->next_page_token));
+    } while (token[0] && seen <= VERDICT_UNHEALTHY_MAX);
+    if (seen > VERDICT_UNHEALTHY_MAX)
         add(c, CRITICAL, "schedules",
             "more schedules are unhealthy; see \"chronos schedule list\"");
 }

@@ -66,7 +66,7 @@ static const char *state_text(const Chronos__V1__Queue *q, char out[64]) {
     }
     if (!q->paused && q->activity && q->activity->unhealthy_since_ms != 0)
         return "stalled";
-    if (!q->paused && queue_metrics_failing(q) > 0)
+    if (!q->paused && (queue_metrics_failing(q) > 0 || (q->activity && q->activity->problem[0])))
         return "failing";
     if (!q->paused)
         return q->paused_tasks > 0 ? "partly paused" : "active";

@@ -1,5 +1,5 @@
-/* See overdue.h. */
-#include "core/controllers/overdue.h"
+/* See overdue.h and overdue_set.h. */
+#include "core/controllers/overdue_set.h"
 
 #include "core/controllers/controllers.h"
 #include "core/controllers/ticks_internal.h"
@@ -79,6 +79,12 @@ struct overdue overdue_of(const struct overdue_rule *x, const struct fsm_schedul
     return (struct overdue){0};
 }
 
+/* Returns true if the leader may have failed to process the ticks of any schedule. */
+static bool is_leader_behind(const struct overdue_rule *x) {
+    return is_unloadable(x, TICKS_LOADED - 1) ||
+           (x->before_ms != 0 && ticker_any_overdue(ticks_of(x->replica)->ticker, x->before_ms));
+}
+
 bool overdue_is_possible(const struct overdue_rule *x) {
     const struct fsm *f = replica_fsm(x->replica);
     const struct fsm_schedule *s;
@@ -88,6 +94,31 @@ bool overdue_is_possible(const struct overdue_rule *x) {
         if (s->health == HEALTH_REASON(NOT_REPORTED) &&
             fsm_schedule_dependents(f, s->seq, &dependents) > 0)
             return true;
-    return is_unloadable(x, TICKS_LOADED - 1) ||
-           (x->before_ms != 0 && ticker_any_overdue(ticks_of(x->replica)->ticker, x->before_ms));
+    return is_leader_behind(x);
+}
+
+/* Adds @s and its dependents. FSM_SCHEDULE_GROUP_MAX bounds the depth of the recursion. */
+static int add_with_dependents(const struct fsm *f, const struct fsm_schedule *s,
+                               struct u64map *set) {
+    const uint64_t *seqs;
+    int r;
+
+    if (!s || u64map_get(set, s->seq))
+        return 0;
+    r = u64map_put(set, s->seq, (void *) (uintptr_t) s);
+    for (size_t n = fsm_schedule_dependents(f, s->seq, &seqs); r >= 0 && n > 0; n--)
+        r = add_with_dependents(f, fsm_schedule_by_seq(f, seqs[n - 1]), set);
+    return r;
+}
+
+int overdue_set_fill(const struct overdue_rule *x, struct u64map *ret) {
+    const struct fsm *f = replica_fsm(x->replica);
+    const struct fsm_schedule *s = is_leader_behind(x) ? fsm_schedule_first(f) : NULL;
+    int r = 0;
+
+    for (; r >= 0 && s; s = s->next)
+        r = add_with_dependents(f, s, ret);
+    for (size_t pos = 0; r >= 0 && (s = fsm_schedule_next_unwell(f, &pos));)
+        r = add_with_dependents(f, s, ret);
+    return r;
 }

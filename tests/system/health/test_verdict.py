@@ -1,12 +1,17 @@
 #!/usr/bin/env tools/python
 """The verdict has the same causes on every node, and a scoped token gets only those of its scope.
 
-Method: three real nodes with authentication. One team's schedule and another team's commands fail.
+Method: three real nodes with authentication. One team's schedule and another team's commands fail. Single nodes
+cover the limit on unhealthy schedules and the metrics of a paused task.
 """
+import concurrent.futures
 import json
+import re
+import urllib.request
 
 from tests.system.lib import checks
 from tests.system.lib.cluster import cli
+from tests.system.lib.fixture import Fixture
 from tests.system.lib.teams import Teams
 
 
@@ -32,7 +37,57 @@ def test_scopes(c):
         for node in w.cluster.nodes:
             c.check(f"the token {name} at {node.address}", checks.poll_for(lambda: verdict(name, node) == expected, 30),
                     verdict(name, node))
+    for queue, state in ("a", "active"), ("b", "failing"):
+        c.check(f"the queue {queue} is {state}", re.search(rf"^{queue} +{state} ", w.must("queue", "list"), re.M))
+
+
+def test_many_unhealthy_schedules(c):
+    """Each schedule has only a warning, because its last three runs were cancelled."""
+    w = Fixture(1)
+    w.cli("queue", "pause", "default")
+    path = w.dir / "schedules.yaml"
+    path.write_text(json.dumps({"schedules": [{"name": f"s{i}", "cron": "@manual", "job": {"shell": "true"}}
+                                              for i in range(1001)]}))
+    w.cli("schedule", "apply", "-f", str(path))
+
+    def trigger(i):
+        request = urllib.request.Request(f"http://{w.node.address}/v1/schedules/s{i}/trigger", b"{}",
+                                         {"Content-Type": "application/json"})
+        with urllib.request.urlopen(request, timeout=60) as response:
+            response.read()
+
+    for _ in range(3):
+        with concurrent.futures.ThreadPoolExecutor(16) as pool:
+            list(pool.map(trigger, range(1001)))
+        w.cli("job", "cancel", "--queue", "default")
+
+    def views():
+        return w.cluster.cli("check", "--timeout", "60s")[0], w.json("status")["verdict"]["severity"]
+
+    c.equal("1,001 warnings are critical", views(), (2, "SEVERITY_CRITICAL"))
+    w.cli("schedule", "delete", "s0")
+    c.equal("1,000 are a warning", views(), (1, "SEVERITY_WARNING"))
+
+
+def test_paused_task(c):
+    w = Fixture(1)
+    oldest = 'chronos_queue_oldest_pending_timestamp_seconds{queue="mail"}'
+    paused = 'chronos_task_paused{queue="mail",task="send"} 1'
+
+    def series():
+        with urllib.request.urlopen(f"http://{w.node.address}/metrics", timeout=60) as response:
+            page = response.read().decode()
+        return [name for name in (oldest, paused) if f"\n{name}" in page]
+
+    w.cli("job", "submit", "--queue", "mail", "--task", "send")
+    w.cli("queue", "pause", "mail", "--task", "send")
+    c.equal("a paused task has a series, and its jobs do not count as waiting", series(), [paused])
+    w.cli("queue", "resume", "mail", "--task", "send")
+    c.equal("after the pause", series(), [oldest])
+    w.cli("queue", "pause", "mail", "--task", "send")
+    w.cli("job", "submit", "--queue", "mail", "--task", "receive")
+    c.equal("the jobs of another task still count", series(), [oldest, paused])
 
 
 if __name__ == "__main__":
-    checks.run(test_scopes)
+    checks.run(test_scopes, test_many_unhealthy_schedules, test_paused_task)

@@ -119,7 +119,8 @@ static Chronos__V1__Activity *activity_of(struct activity_reader *x, const char 
     row = row ? row : &unused;
     m->unhealthy_since_ms =
         row->task[0] ? queue_health_failing(r, row, &alarm) : queue_health_stalled(r, row, &alarm);
-    if (m->unhealthy_since_ms != 0)
+    /* Clients take the timestamp of a queue for a stall, so its failures have only a text. */
+    if (m->unhealthy_since_ms != 0 || queue_health_failing(r, row, &alarm) != 0)
         m->problem = arena_strdup(&x->api->scratch, alarm.cause);
     m->history = history_view(x, row);
     return m->history && m->problem ? m : NULL;

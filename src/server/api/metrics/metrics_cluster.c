@@ -3,7 +3,7 @@
 
 #include "server/api/api_impl.h"
 #include "core/controllers/backups.h"
-#include "core/controllers/overdue.h"
+#include "core/controllers/overdue_set.h"
 #include "core/controllers/tick_metrics.h"
 #include "core/controllers/workers/leases.h"
 #include "core/node/controller.h"
@@ -72,17 +72,20 @@ static void put_troubles(const struct api *a, const struct metrics_schedules *al
     struct fsm *f = replica_fsm(a->replica);
     struct fsm_trouble *found = calloc(TROUBLES_MAX, sizeof(*found));
     const struct overdue_rule rule = overdue_rule_of(a->replica);
-    const struct fsm_schedule *s = overdue_is_possible(&rule) ? fsm_schedule_first(f) : NULL;
+    _cleanup_(u64map_done) struct u64map set = {0};
+    const struct u64map_slot *slot;
     uint64_t unwell = fsm_schedules_unwell(f);
     size_t n = 0, pos = 0;
 
-    if (!found) {
+    if (!found || (overdue_is_possible(&rule) && overdue_set_fill(&rule, &set) < 0)) {
+        free(found);
         t->error = -ENOMEM;
         return;
     }
     while (n < TROUBLES_MAX && fsm_schedule_next_trouble(f, &pos, &found[n]) == 0)
         n++;
-    for (; s; s = s->next) {
+    for (pos = 0; (slot = u64map_next(&set, &pos));) {
+        const struct fsm_schedule *s = slot->value;
         const int64_t since_ms = overdue_of(&rule, s).since_ms;
 
         unwell += since_ms != 0 && s->health == 0;

@@ -3,7 +3,9 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "base/patterns.h"
+#include "core/controllers/overdue_set.h"
 #include "lib/cron/civil.h"
+#include "lib/diagnosis/verdict_limits.h"
 #include "lib/schedule/health.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/explain.h"
@@ -109,17 +111,19 @@ int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s
 
 void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, struct verdict *v) {
     const struct overdue_rule rule = overdue_rule_of(r);
-    const bool scans_all = overdue_is_possible(&rule);
+    const bool is_possible = overdue_is_possible(&rule);
+    _cleanup_(u64map_done) struct u64map set = {0};
     _cleanup_(arena_done) struct arena arena = {0};
-    uint64_t counts[UINT8_MAX + 1] = {0};
+    uint64_t counts[UINT8_MAX + 1] = {0}, unhealthy = 0;
     struct fsm *f = replica_fsm(r);
-    size_t pos = 0, reads = 0;
+    const struct u64map_slot *slot;
 
     arena_init(&arena, RECORD_ARENA_BYTES_MAX);
-    for (const struct fsm_schedule *s = scans_all ? fsm_schedule_first(f)
-                                                  : fsm_schedule_next_unwell(f, &pos);
-         s; s = scans_all ? s->next : fsm_schedule_next_unwell(f, &pos)) {
-        const struct overdue overdue = scans_all ? overdue_of(&rule, s) : (struct overdue){0};
+    if (overdue_set_fill(&rule, &set) < 0)
+        verdict_add(v, VERDICT_SOURCE(SCHEDULES), "schedules_unchecked", SEVERITY(WARNING), 1);
+    for (size_t pos = 0, reads = 0; (slot = u64map_next(&set, &pos));) {
+        const struct fsm_schedule *s = slot->value;
+        const struct overdue overdue = is_possible ? overdue_of(&rule, s) : (struct overdue){0};
         const uint8_t reason = overdue.since_ms != 0 ? (uint8_t) overdue.reason : s->health;
         Chronos__Internal__V1__ScheduleRecord *rec;
 
@@ -139,7 +143,10 @@ void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, stru
             continue;
         metrics_word(&chronos__v1__health_reason__descriptor, i, name + strlen(name));
         verdict_add(v, VERDICT_SOURCE(SCHEDULES), name, SEVERITY(INFO) + status, counts[i]);
+        unhealthy += counts[i];
     }
+    if (unhealthy > VERDICT_UNHEALTHY_MAX)
+        verdict_add(v, VERDICT_SOURCE(SCHEDULES), "schedules_over_1000", SEVERITY(CRITICAL), 1);
 }
 
 char *schedule_rpc_placement_warning(struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
