@@ -47,6 +47,7 @@ def form_field(x: SpecField, path: list[str], options: dict[str, str], **more: o
     """Describes one input of a form. @options maps the CLI options that a help text can mention to their keys."""
     text = x.help[:1].upper() + x.help[1:] + "." if x.help else x.field.text
     text = re.sub(r'; see "chronos.*"', "", text).replace("this many milliseconds", "this long")
+    text = re.sub(r"; @FILE [^.;]*", "", text)  # Only the CLI reads files.
     text = re.sub(r"--([a-z-]+)", lambda m: f'"{options.get(m[1], m[1]).replace("_", " ")}"', text)
     choices = dict(zip(x.enum.short_names(), (v.name for v in x.enum.values.values()))) if x.enum else {}
     choices.pop("unspecified", None)

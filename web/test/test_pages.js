@@ -573,6 +573,7 @@ async function administration() {
   await field('URL').fill(`${url} x`);
   await field('Headers').fill('X-Team=red');
   await field('Body').fill('{}');
+  await see(text('Body of the HTTP request.'));
   await text('Queue and placement').click();
   await field('Queue').fill('hooks');
   await text('Retries and limits').click();

@@ -70,7 +70,7 @@ async function failingTask() {
   await see(banner.getByText(/Task send in queue mail: failing since .* (7[6-9]|[89]\d|100)% of its recent jobs have failed/));
   await banner.getByRole('link', { name: 'Details' }).click();
   await see(heading('Task send'));
-  await see(row('Tasks', 'send').getByText('failing', { exact: true }));
+  await see(row('Tasks', 'send').locator('.warn').getByText('failing', { exact: true }));
   await open('cluster');
   assert.equal(await link('Show failures').getAttribute('href'), '#/failures?queue=mail&task=send');
   await link('Queues').click();
@@ -113,9 +113,27 @@ async function recovery() {
   await see(text('Healthy'));
 }
 
+async function failingQueue() {
+  await api('SubmitJobs', {
+    jobs: Array(5).fill({ spec: { noop: {}, queue: 'hooks', selector: 'absent', queue_timeout_ms: 1000 } }),
+  });
+  await open('queues');
+  await see(row('Queues', 'hooks').locator('.warn').getByText('failing', { exact: true }));
+  await see(row('Queues', 'hooks').getByText('100% of its recent jobs have failed'));
+}
+
+async function pauseReason() {
+  await api('PauseTask', { name: 'mail', task: 'send', reason: 'moving to j2ee' });
+  await open('queues/mail');
+  await see(text('moving to j2ee'));
+  assert.equal(await link('j2ee').count(), 0);
+}
+
 await runSteps(async () => {
   await step('queues and tasks have figures and charts', figures);
   await step('a failing task is on the front page', failingTask);
   await step('the page is accessible at both widths and in both themes', appearance);
   await step('the warning ends when the task recovers', recovery);
+  await step('a queue whose other jobs fail has a warning', failingQueue);
+  await step('a word in the reason of a pause is not a link', pauseReason);
 });

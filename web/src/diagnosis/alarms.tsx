@@ -73,19 +73,19 @@ export function Banner() {
   if (!s || ['cluster', 'overview'].includes(route.value.path.join('/'))) return null;
   const [first, ...more] = [
     s.leader_id === 0 && ['The cluster has no quorum.', 'bad'],
-    s.work_paused && [`All work is paused. ${s.work_pause_reason}`, 'warn'],
+    s.work_paused && ['All work is paused.', 'warn', ` ${s.work_pause_reason}`],
     ...otherCauses(s).map((cause) => [`${capitalized(cause.text)}.`, severityStyle(cause.severity)]),
     ...alarmsOf(s)
       .filter((alarm) => !isOfQueue(alarm))
       .map((alarm) => [alarmText(alarm), severityStyle(alarm.severity)]),
   ].filter((item) => item !== false);
-  const [text = '', style = ''] = first ?? [];
+  const [text = '', style = '', reason = ''] = first ?? [];
   return (
     <>
       {first && (
         <p class={`banner ${style}`} role="status">
-          <strong>Cluster alarm:</strong> <Message text={text} />{' '}
-          <a href="#/cluster">{more.length > 0 ? `Show all ${String(more.length + 1)}` : 'Details'}</a>
+          <strong>Cluster alarm:</strong> <Message text={text} />
+          {plain(reason)} <a href="#/cluster">{more.length > 0 ? `Show all ${String(more.length + 1)}` : 'Details'}</a>
         </p>
       )}
       <QueueBanner alarms={alarmsOf(s).filter(isOfQueue)} />

@@ -37,6 +37,7 @@ const ofCluster: Record<string, [string, string]> = {
 function scheduleProblems(causes: VerdictCause[]): string[] {
   const counts = new Map<string, number>();
   for (const { name, count } of causes) {
+    if (name === 'schedules_over_1000') continue; // The other causes count those schedules.
     const reason = name.replace('schedule_', 'health_reason_').toUpperCase() as HealthReason;
     const word = labelOf(healthReasonLabels, reason, name === 'schedules_unchecked' ? 'not checked' : 'unhealthy');
     counts.set(word, (counts.get(word) ?? 0) + count);

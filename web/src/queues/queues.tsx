@@ -12,8 +12,6 @@ import { Empty, Heading, Shown, State, Table, tellError } from '../ui/ui';
 import { capitalized, countText, elapsedText, now, pauseText, plain, type Tone } from '../ui/words';
 import { coversQueue } from '../api/rights';
 import { Message } from '../ui/message';
-import { alarmsOf } from '../diagnosis/alarms';
-import { status } from '../ui/status';
 
 const REFRESH_MS = 3000;
 const ROWS = 100;
@@ -27,30 +25,25 @@ const periods: Record<string, [string, ActivityPeriod]> = {
 
 const pageOf = (queue: string, task = ''): string => link('queues', queue) + queryOf({ task, period: param('period') });
 const isUnhealthy = (a?: Activity): boolean => Boolean(a?.unhealthy_since_ms);
+/* If the jobs that are not tasks fail, the activity of the queue has a problem, but no timestamp. */
+const hasProblem = (q: Queue): boolean => Boolean(q.activity?.problem) || q.tasks.some(isUnhealthy);
 
 function queueState(q: Queue): [string, Tone] {
   if (q.paused) return ['paused', 'warn'];
   if (q.open_circuits > 0) return ['circuit open', 'warn'];
-  const alarms = alarmsOf(status.value ?? {});
-  if (isUnhealthy(q.activity) && alarms.some(({ name, subject }) => name === 'queue_failing' && subject.id === q.name))
-    return ['failing', 'bad'];
   if (isUnhealthy(q.activity)) return ['stalled', 'warn'];
-  return q.tasks.some(isUnhealthy) ? ['failing', 'bad'] : ['active', 'ok'];
+  return hasProblem(q) ? ['failing', 'warn'] : ['active', 'ok'];
 }
 
 function taskState(q: Queue, a: Activity): [string, Tone] {
   if (a.paused) return ['paused', 'warn'];
-  if (isUnhealthy(a)) return ['failing', 'bad'];
+  if (isUnhealthy(a)) return ['failing', 'warn'];
   if (a.ready && !a.workers) return q.scaling ? ['scaling', 'quiet'] : ['no worker', 'warn'];
   return a.history ? ['ok', 'ok'] : ['unknown', 'quiet'];
 }
 
 function Paused({ of }: { of: Queue | Activity }) {
-  return of.paused ? (
-    <span class="quiet problem">
-      <Message text={pauseText(of.pause_reason, of.paused_until_ms)} />
-    </span>
-  ) : null;
+  return of.paused ? <span class="quiet problem">{plain(pauseText(of.pause_reason, of.paused_until_ms))}</span> : null;
 }
 
 function Problem({ of }: { of?: Activity | undefined }) {
@@ -167,7 +160,7 @@ async function load(
 ): Promise<{ queues: Queue[]; next: string; isIncomplete?: boolean }> {
   if (name) return { queues: [(await call('GetQueue', { name, period })).queue], next: '' };
   const page = await call('ListQueues', { period, page_size: ROWS, page_token });
-  const rank = (q: Queue): number => Number(![q.activity, ...q.tasks].some(isUnhealthy));
+  const rank = (q: Queue): number => Number(!hasProblem(q));
   const queues = [...page.queues, ...page.idle_queues].sort((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1));
   return { queues, next: page.next_page_token, isIncomplete: page.idle_queues_incomplete };
 }

@@ -498,11 +498,7 @@ function ScheduleState({ s }: { s: Schedule }) {
         </span>
       )}
       <LastSuccess s={s} />
-      {s.paused && (
-        <span class="quiet">
-          <Message text={pauseText(s.pause_reason, s.paused_until_ms)} />
-        </span>
-      )}
+      {s.paused && <span class="quiet">{plain(pauseText(s.pause_reason, s.paused_until_ms))}</span>}
     </p>
   );
 }

@@ -5,6 +5,7 @@ import { isJobId, plain, withLocalTimes } from './words';
 /* A candidate must not be part of a longer name, a path or an address. */
 const CANDIDATE = /((?<![\w./@=-])j[0-9a-z]+(?![\w/@=-]|\.\w))/;
 
+/* A word such as "j2ee" is a valid id, so a text that a user has written must be shown without links. */
 export function Message({ text, isOneLine = true }: { text: string; isOneLine?: boolean }) {
   const here = link(...route.value.path);
   const parts = plain(withLocalTimes(text), isOneLine).split(CANDIDATE);
