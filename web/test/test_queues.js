@@ -107,6 +107,7 @@ async function appearance() {
 }
 
 async function recovery() {
+  await api('PauseTask', { name: 'video', task: 'encode' }); // Its jobs raise the alarm no_worker after a minute.
   await run('mail', 'send', 120, 'COMPLETED');
   await see(row('Queues', 'mail').getByText('active'));
   await open('cluster');

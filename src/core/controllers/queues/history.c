@@ -192,11 +192,17 @@ static inline void add(struct history_row *row, enum history_counter counter, ui
     }
 }
 
-/* Returns true if @t cancels a job that waits for a retry or is running one. */
-static bool cancels_retry(const struct fsm_transition *t) {
+/* Counts @t if it cancels a job. If that leaves no failure open or being retried, as after a manual
+ * retry, the failures count as dismissed, because the operator has nothing left to dismiss. */
+static void count_cancel(struct task_health *x, const struct fsm_transition *t) {
     const bool ran = t->event == JOB_EVENT_REPORT_CANCELLED || t->event == JOB_EVENT_LOSE_CANCELLED;
 
-    return ran ? t->attempt > 1 : t->event == JOB_EVENT_CANCEL && t->attempt > 0;
+    if (!ran && t->event != JOB_EVENT_CANCEL)
+        return;
+    if (x->retrying > 0 && t->attempt > (ran ? 1U : 0U))
+        x->retrying--;
+    if (x->failing_ms != 0 && x->open == 0 && x->retrying == 0)
+        x->failed = x->failing_ms = x->in_a_row = 0;
 }
 
 void history_count(void *arg, const struct fsm_transition *t) {
@@ -220,8 +226,8 @@ void history_count(void *arg, const struct fsm_transition *t) {
         queue->command_ms = queue->used_ms;
     /* A schedule reports the failures of its own commands. */
     judged = t->backlog->task ? task : t->of_schedule ? NULL : queue;
-    if (judged && judged->health.retrying > 0 && cancels_retry(t))
-        judged->health.retrying--;
+    if (judged)
+        count_cancel(&judged->health, t);
     if (counter == HISTORY_COUNTERS)
         return;
     if (task)

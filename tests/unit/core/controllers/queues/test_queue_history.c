@@ -246,6 +246,20 @@ static void test_dismissal_after_an_outage(void **state) {
     assert_int_equal(x.failing_ms, 0);
 }
 
+/* A manual retry closes a failure. If it is then cancelled, nothing is left to dismiss. */
+static void test_cancelled_manual_retries(_unused_ void **state) {
+    struct history h = {0};
+
+    for (int i = 0; i < 6; i++)
+        count(&h, "t", JOB_EVENT_FAIL, T0, 1);
+    count(&h, "t", JOB_EVENT_CANCEL, T0, 0);
+    queue_health_close(&row_of(&h, "t")->health, 6, T0, /* is_dismissal= */ false);
+    assert_int_not_equal(row_of(&h, "t")->health.failing_ms, 0);
+    count(&h, "t", JOB_EVENT_CANCEL, T0, 0);
+    assert_int_equal(row_of(&h, "t")->health.failing_ms, 0);
+    history_free_rows(&h);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_counters),
                                        cmocka_unit_test(test_rings),
@@ -254,6 +268,7 @@ int main(void) {
                                        cmocka_unit_test(test_dismissal_of_old_failures),
                                        cmocka_unit_test(test_dismissal_after_an_outage),
                                        cmocka_unit_test(test_task_health),
+                                       cmocka_unit_test(test_cancelled_manual_retries),
                                        cmocka_unit_test(test_retried_attempts)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
