@@ -115,9 +115,7 @@ async function recovery() {
 }
 
 async function failingQueue() {
-  await api('SubmitJobs', {
-    jobs: Array(5).fill({ spec: { noop: {}, queue: 'hooks', selector: 'absent', queue_timeout_ms: 1000 } }),
-  });
+  await api('SubmitJobs', { jobs: Array(5).fill({ spec: { command: { argv: ['false'] }, queue: 'hooks' } }) });
   await open('queues');
   await see(row('Queues', 'hooks').locator('.warn').getByText('failing', { exact: true }));
   await see(row('Queues', 'hooks').getByText('100% of its recent jobs have failed'));
