@@ -102,4 +102,5 @@ def forms(schema: Schema) -> str:
                       f"export const payloads: Record<string, string> = {json.dumps(payloads, indent=1)};",
                       f"export const methodLabels: Record<string, string[]> = {json.dumps(of_methods(schema))};",
                       f"export const keyedMethods: string[] = {json.dumps(keyed)};",
-                      f"export const access: Record<string, [string, string, number, string?]> = {json.dumps(access)};\n"])
+                      "export const access: Record<string, [string, string, number, string?]> = "
+                      f"{json.dumps(access)};\n"])

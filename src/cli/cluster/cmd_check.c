@@ -8,7 +8,6 @@
 #include "cli/commands.h"
 #include "cli/must.h"
 #include "lib/diagnosis/verdict.h"
-#include "lib/diagnosis/verdict_limits.h"
 #include "lib/schedule/health.h"
 
 #include "base/array.h"

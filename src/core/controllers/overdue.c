@@ -1,5 +1,5 @@
-/* See overdue.h and overdue_set.h. */
-#include "core/controllers/overdue_set.h"
+/* See overdue.h. */
+#include "core/controllers/overdue.h"
 
 #include "core/controllers/controllers.h"
 #include "core/controllers/ticks_internal.h"

@@ -6,6 +6,7 @@
  * the cause is shared by many schedules and has its own alarm. Thread: the loop. */
 #pragma once
 
+#include "base/u64map.h"
 #include "core/node/replica.h"
 
 /* The inputs that all schedules share. They are valid for one event-loop iteration. */
@@ -30,3 +31,6 @@ struct overdue_rule overdue_rule_of(struct replica *r);
 struct overdue overdue_of(const struct overdue_rule *x, const struct fsm_schedule *s);
 /* Returns false only if no schedule is overdue. It is much faster than examining each. */
 bool overdue_is_possible(const struct overdue_rule *x);
+/* Fills the empty map @ret with the schedules that are unhealthy or may be overdue, by seq. They
+ * are borrowed until the next apply. Returns 0 or -ENOMEM. */
+int overdue_set_fill(const struct overdue_rule *x, struct u64map *ret) _must_check_;

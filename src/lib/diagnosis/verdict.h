@@ -6,6 +6,8 @@
 
 #define VERDICT_SOURCE(x) CHRONOS__V1__VERDICT_SOURCE__VERDICT_SOURCE_##x
 #define VERDICT_CAUSES_MAX (ALARM_KINDS + 32)
+/* The verdict and `chronos check` are critical if more schedules than this are unhealthy. */
+#define VERDICT_UNHEALTHY_MAX 1000U
 
 /* A Verdict message with its storage. It must not be copied. */
 struct verdict {

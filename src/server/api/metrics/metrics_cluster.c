@@ -3,7 +3,7 @@
 
 #include "server/api/api_impl.h"
 #include "core/controllers/backups.h"
-#include "core/controllers/overdue_set.h"
+#include "core/controllers/overdue.h"
 #include "core/controllers/tick_metrics.h"
 #include "core/controllers/workers/leases.h"
 #include "core/node/controller.h"

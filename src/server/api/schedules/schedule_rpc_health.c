@@ -3,9 +3,9 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "base/patterns.h"
-#include "core/controllers/overdue_set.h"
+#include "core/controllers/overdue.h"
 #include "lib/cron/civil.h"
-#include "lib/diagnosis/verdict_limits.h"
+#include "lib/diagnosis/verdict.h"
 #include "lib/schedule/health.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/explain.h"

@@ -5,7 +5,7 @@
 #include "unit/core/fsm/schedule_fixture.h"
 #include "unit/core/node/node_snapshot_fixture.h"
 
-#include "core/controllers/overdue_set.h"
+#include "core/controllers/overdue.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
