@@ -6,7 +6,7 @@
  * the cause is shared by many schedules and has its own alarm. Thread: the loop. */
 #pragma once
 
-#include "base/u64map.h"
+#include "base/map.h"
 #include "core/node/replica.h"
 
 /* The inputs that all schedules share. They are valid for one event-loop iteration. */
