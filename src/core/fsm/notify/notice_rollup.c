@@ -115,8 +115,9 @@ int rollups_close(struct fsm *f, struct apply *a, const struct item_settle *s,
                               &(struct item_settle){.rollup = (uint32_t) i + 1,
                                                     .rollup_since_ms = all[i].since_ms},
                               res);
-    if (r == 0)
-        r = open_slot(f, slot, &x, &e);
+    if (r != 0)
+        return r;
+    r = open_slot(f, slot, &x, &e);
     if (r < 0 || !e->exists)
         return r < 0 ? r : ERR_CORRUPT;
     if (x.job_seq == 0) {
