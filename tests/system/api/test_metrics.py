@@ -131,6 +131,7 @@ def test_page(c, w):
         client.schedule("TriggerSchedule", name=name)
     w.cluster.cli("queue", "set", "slow", "--max-running", "7")
     w.cluster.cli("queue", "pause", "slow")
+    w.cluster.must("queue", "pause", "slow", "--task", "idle")
     for _ in range(5):
         w.cluster.must("job", "submit", "--task", "broken")
     with TaskWorker(w.cluster.leader().address, ["broken"], slots=5) as app:

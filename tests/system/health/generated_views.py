@@ -55,10 +55,10 @@ class Prometheus:
                    for i in scrapes]
         path.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": f"{SCRAPE_S}s", "tests": [
             {"interval": f"{SCRAPE_S}s", "input_series": series, "promql_expr_test": queries}]}))
-        done = subprocess.run(["promtool", "test", "rules", path], capture_output=True, text=True, check=False)
-        found = re.findall(r'{alertname="(\w+)", severity="(\w+)"} (\S+?),?(?:\s|$)', done.stdout + done.stderr)
-        if bool(found) != (done.returncode != 0):
-            raise checks.Abort(f"promtool: {done.stdout}{done.stderr}")
+        code, out, err = processes.run(["promtool", "test", "rules", path], seconds=120)
+        found = re.findall(r'{alertname="(\w+)", severity="(\w+)"} (\S+?),?(?:\s|$)', out + err)
+        if bool(found) != (code != 0):
+            raise checks.Abort(f"promtool: {out}{err}")
         return [{name: severity for name, severity, at in found if float(at) == i} for i in scrapes]
 
 
