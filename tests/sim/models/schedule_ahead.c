@@ -83,6 +83,7 @@ void model_withdraw_line(struct schedule_model *m, struct model_schedule *s, str
     l->reason = l->cause = TICK_REASON(WITHDRAWN);
     l->job_seq = l->after = 0;
     l->promises = l->seen = 0;
+    l->drained = false;
     l->decided_at_ms = m->now_ms;
     l->steps_ms = m->steps_ms;
     l->news = true;
