@@ -133,10 +133,16 @@ class Command(BaseCommand):
 
     def _run(self, table: Any) -> None:
         logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s")
+        is_stopped, next_report = False, 0.0
+
+        def stop(*_: object) -> None:
+            nonlocal is_stopped
+            is_stopped = True  # If the exit interrupts a query, a database error can replace SystemExit.
+            sys.exit(0)
+
         for number in (signal.SIGTERM, signal.SIGINT):
-            signal.signal(number, lambda *_: sys.exit(0))
-        next_report = 0.0
-        while True:
+            signal.signal(number, stop)
+        while not is_stopped:
             reset_queries()
             try:
                 if time.monotonic() >= next_report:
