@@ -58,6 +58,7 @@ static void propose_token(struct api_call *call, struct new_token *t,
                     (const char *) who.data);
     body->token->created_by = creator;
     propose(call, body, done);
+    body->token->created_by = NULL;
 }
 
 /* Returns the command's single result if it succeeded. Otherwise fails the call and returns

@@ -315,6 +315,7 @@ static void propose_trigger(struct api_call *call, const Chronos__V1__TriggerSch
         body->request_hash = (ProtobufCBinaryData){.data = hash, .len = sizeof(hash)};
     }
     propose_run(call, body, with_key ? REPLICA_RETRY_SAFE : 0, done);
+    body->request_hash = (ProtobufCBinaryData){0};
 }
 
 static api_handler trigger_once;
