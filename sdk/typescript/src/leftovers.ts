@@ -56,7 +56,10 @@ export function killDescendants(pids: readonly number[]): void {
 
 /** Kills a running process that leads a group, with its descendants and the group. */
 export function killGroup(pid: number): void {
-  killAll([...familyOf([pid]).keys(), -pid]);
+  // A process that suspended itself or its own group could not kill them afterwards.
+  if (pid === process.pid) killDescendants([pid]);
+  else killAll([...familyOf([pid]).keys(), -pid]);
+  kill(-pid);
 }
 
 /** Returns true if the process's tag is one of `tags`, or extends one. */
