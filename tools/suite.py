@@ -35,6 +35,10 @@ CALENDAR_UNITS = re.compile(
 CALENDAR_SYSTEM = ("system.golden", "system.schedules", "system.schedule_cli")
 # The system tests that need Django 6 or Python 3.14, and the CMake targets that any system test can run.
 NEED_DJANGO6 = ("django6", "python_libraries", "python314")
+# The system tests that count elections or bound the lateness of ticks. The writes of another test can delay a sync on
+# the same disk by a second, and a leader then resigns by design.
+NEED_QUIET_DISK = ("large_batch", "leader_freeze", "long_outage", "malformed", "pki", "schedule_failover",
+                   "schedule_load", "slow_disk")
 SYSTEM_TARGETS = ("chronos", "interop_server", "cron_next_lines")
 LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck")
 
@@ -192,7 +196,8 @@ def system_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
             port += 30
             command = ["env", f"BASE_PORT={port}", str(ROOT / "tools/with_cluster.sh"), CHRONOS,
                        *script_command(path)]
-        yield Task(f"system.{name}", command, Load.TIMED, needs, SYSTEM_TARGETS)
+        load = Load.EXCLUSIVE if name in NEED_QUIET_DISK else Load.TIMED
+        yield Task(f"system.{name}", command, load, needs, SYSTEM_TARGETS)
 
 
 def released_scripts(release: Release) -> dict[str, str] | None:
@@ -214,7 +219,7 @@ def released_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
         for name, script in (found or {}).items():
             needs = (build, web) if name == "tarball" else (build, django6) if name in NEED_DJANGO6 else (build,)
             # The purge in the released tarball tests notices the jobs of other tests.
-            load = Load.EXCLUSIVE if name == "tarball" else Load.TIMED
+            load = Load.EXCLUSIVE if name in ("tarball", *NEED_QUIET_DISK) else Load.TIMED
             yield Task(f"released.{release.version}.{name}",
                        [*script_command(ROOT / "tests/released/run.py"), CHRONOS, release.version, name],
                        load, needs, SYSTEM_TARGETS)
