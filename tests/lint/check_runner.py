@@ -83,6 +83,13 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual((some.status, some.skips), (PASSED, ["skips: no browser"]))
         self.assertEqual(every.status, SKIPPED)
 
+    def test_the_reaper_leaves_the_exit_status_of_a_child(self):
+        # The background program keeps the pipe open, so the child is a zombie while the reaper looks.
+        (self.directory / "t.py").write_text(
+            "import subprocess\nfrom tests.system.lib import processes\n"
+            "assert subprocess.run('sleep 0.5 & exit 3', shell=True, capture_output=True).returncode == 3\n")
+        self.assertEqual(self.run_tasks(self.task("a", f"'{ROOT}/tools/python' t.py"))[0].status, PASSED)
+
     def test_unmet_needs(self):
         broken = self.task("broken", "exit 1", is_test=False)
         absent = self.task("absent", "exit 77", is_test=False)

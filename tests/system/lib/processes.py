@@ -11,13 +11,16 @@ import subprocess
 import sys
 import threading
 import time
+import weakref
 
 from tests.system.lib.checks import patience
 
 PR_SET_CHILD_SUBREAPER = 36
 
-_own = {}  # pid -> Popen: these are waited for by their owner, not by the reaper
-_lock = threading.Lock()
+_started = []  # The processes of start(), which stay in _own until the script ends.
+_own = weakref.WeakValueDictionary()  # pid -> Popen: these are waited for by their owner, not by the reaper
+_lock = threading.RLock()
+_create = subprocess.Popen.__init__
 
 
 def stat(pid):
@@ -96,6 +99,14 @@ def _has_zombie():
         return False
 
 
+def _create_owned(self, *arguments, **options):
+    """Registers every Popen, including those of subprocess.run(). If the reaper took the exit status of such a
+    child, Popen would report 0."""
+    with _lock:  # The reaper must not see a child before it is registered.
+        _create(self, *arguments, **options)
+        _own[self.pid] = self
+
+
 def _reap():
     while True:
         time.sleep(0.05)
@@ -125,9 +136,7 @@ class Process(subprocess.Popen):
 def start(argv, **options):
     """A process in a session of its own; standard input is empty unless given."""
     options.setdefault("stdin", subprocess.DEVNULL)
-    with _lock:  # the reaper must not see a child before it is known here
-        p = Process(argv, start_new_session=True, **options)
-        _own[p.pid] = p
+    _started.append(p := Process(argv, start_new_session=True, **options))
     return p
 
 
@@ -165,7 +174,7 @@ def end_all():
             signal_pid(pid, signal.SIGCONT)
             signal_pid(pid, signal.SIGKILL)
         time.sleep(0.02)
-    for p in list(_own.values()):
+    for p in _started:
         p.poll()
 
 
@@ -174,6 +183,7 @@ def _on_signal(number, _frame):
 
 
 ctypes.CDLL(None, use_errno=True).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+subprocess.Popen.__init__ = _create_owned
 atexit.register(end_all)
 for _number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT):
     signal.signal(_number, _on_signal)
