@@ -16,7 +16,7 @@ The parent and a child exchange marshalled tuples on a socket, each preceded by 
                        (number, "timed out", ending)        the same after a time limit
                        (number, "end", ending)
                        (number, "stopped", ending)          the end of an attempt that has received a request to stop
-                       (number, "starved", ending)          the end of an attempt that lacked memory in a shared process
+                       (number, "excused", cause)           the end of an attempt whose failure does not count
                        (number, "declined", None)           another process must run the async attempt
 
 An assignment with the key "result" belongs to a job that has completed. It runs the on_success functions instead of
@@ -59,7 +59,7 @@ from ._calls import log
 from ._errors import ChronosError
 from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_success_hooks_async, execute,
                        execute_async, timeout_error)
-from ._handler import Context, Ending, Stopped, current, is_out_of_memory, is_starved, raised
+from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure
 from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group, wait_while
 
@@ -74,12 +74,9 @@ LEASE_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 LINGER_INTERVAL = 0.2
-HOLD_MAX = 300.0  # The report of a failure waits at most this many seconds for tasks that other attempts may be using.
-CANCEL_HOLD_MAX = 5.0  # This limit applies instead after a cancellation or at a shutdown.
-HOLD_MARGIN = 1.0  # The wait ends this many seconds before a time limit would change the outcome.
 CLEANUP_MAX = 5.0  # A stopped attempt's threads have at most this many seconds to react to the end of its programs.
-EXIT_TASKS_WAIT = 1.0  # The tasks that are cancelled just before the exit hooks have this many seconds to end.
 ZOMBIES_MAX = 100
+OVERSIZED = "reached max_memory"
 LEFTOVERS = "left a thread, an asyncio task or a program running; start those that jobs share inside shared()"
 TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
 # An attempt's assignment, its stop reason, and a message. The message is empty for a timeout without a crash.
@@ -179,16 +176,6 @@ def _grace(context: Context, fraction: float) -> float:
     return max(float(assignment.get("stopped", now) + assignment.get("kill_grace_ms", 0) / 1000 * fraction - now), 0)
 
 
-def _hold_time(context: Context, delay_ms: int) -> float:
-    """Returns the number of seconds for which the report of a failure can wait. `delay_ms` precedes the retry."""
-    assignment, limits = context._assignment, [HOLD_MAX]
-    if timeout_ms := assignment.get("run_timeout_ms"):
-        limits.append(assignment["started"] + timeout_ms / 1000 - lease_time())
-    if ends_in_ms := assignment.get("ends_in_ms"):
-        limits.append(assignment["arrived"] + (ends_in_ms - delay_ms) / 1000 - time.monotonic())
-    return min(limits) - HOLD_MARGIN
-
-
 class _Process:
     """The state that both kinds of process have after their start hooks."""
 
@@ -231,10 +218,10 @@ class _Process:
         if out_of_memory:
             self._was_starved = True
             return "ran out of memory"
+        if self._is_oversized():
+            return OVERSIZED
         if self._jobs >= self._program.max_jobs:
             return "reached max_jobs"
-        if self._is_oversized():
-            return "reached max_memory"
         if self.leftovers.zombies >= ZOMBIES_MAX:
             return "has many background programs that have exited"
         return ""
@@ -356,7 +343,6 @@ class _AsyncProcess(_Process):
         self._has_unread_stop = False
         self._handling: set[Context] = set()  # The attempts whose handlers have not ended.
         self._is_spoiled = False  # It is true once an attempt has left work that ends, although others may need it.
-        self.postponed: list[Context] = []  # The tasks of these failed attempts are cancelled after the last attempt.
 
     def note_current(self, stop: mmap.mmap, *_: object) -> None:
         self._has_unread_stop = True
@@ -405,7 +391,7 @@ class _AsyncProcess(_Process):
     async def _run(self, number: int, context: Context) -> None:
         token = current.set(context)
         ending: Ending
-        out_of_memory = starved = False
+        out_of_memory = False
         task, assignment = self._program.tasks[context.task], context._assignment
         try:
             if "result" in assignment:
@@ -416,19 +402,13 @@ class _AsyncProcess(_Process):
             context._reject_late_result()
         except BaseException as error:
             ending, out_of_memory = _ending(error, context)
-            starved = is_starved(context, error) and not context._is_final
         current.reset(token)
         self._handling.remove(context)
         if self._has_unread_stop:
             self._read_timeout(context)
         is_kept = self._keep(context, ending)
         if not is_kept and context._tasks and (context.stop_reason or isinstance(ending, dict)):
-            self._spoil()
-            await cancel_tasks(filter(self.leftovers.strays.__contains__, list(context._tasks)), _grace(context, 1 / 2))
-            if isinstance(ending, dict) and not context.stop_reason:
-                await self._end_failed_tasks(context, ending, starved)
-            if context.stop_reason:
-                await self._end_stopped_tasks(context, task._retries_timeouts)
+            await self._end_tasks(context)
         if context.stop_reason:
             await self._await_cleanup(context)
         del self._running[number], self._contexts[number]
@@ -437,7 +417,10 @@ class _AsyncProcess(_Process):
             self._spoil()
         if cause:
             self.send(0, "retire", cause)
-        self.send(number, "stopped" if context.stop_reason else "starved" if starved else "end", ending)
+        if context._excuse:
+            self.send(number, "excused", context._excuse)
+        else:
+            self.send(number, "stopped" if context.stop_reason else "end", ending)
 
     def _read_timeout(self, context: Context) -> None:
         """Reads the requests to stop, because a handler may have blocked the event loop beyond its time limit."""
@@ -451,53 +434,18 @@ class _AsyncProcess(_Process):
             self._is_spoiled = True
             self.send(0, "retire", LEFTOVERS)
 
-    def _warn_of_tasks(self, action: str, context: Context) -> None:
-        log.warning("%s, which the jobs %s may be using; start the tasks that jobs share inside shared()",
-                    action % f"the asyncio tasks of job {context.job_id}",
-                    ", ".join(sorted(other.job_id for other in self._handling)))
-
-    async def _end_failed_tasks(self, context: Context, ending: dict[str, Any], starved: bool) -> None:
-        """Cancels a failed attempt's tasks once no running handler can need them. A retry waits for that if it can."""
-        delay_ms = ending.get("retry_after_ms", 0)
-        is_retried = (starved or ending["outcome"] == "ATTEMPT_OUTCOME_SNOOZED"
-                      or not (ending.get("final") or context._is_last(delay_ms)))
-
-        def must_wait() -> bool:
-            return bool(is_retried and context._tasks and self._handling and not context.stop_reason)
-
-        if must_wait():
-            self._warn_of_tasks("delaying a retry because of %s", context)
-            await wait_while(must_wait, _hold_time(context, delay_ms or max(context._assignment["retry_delay_ms"], 0)))
-        if not context.stop_reason:
-            await self._cancel_or_postpone(context)
-
-    async def _cancel_or_postpone(self, context: Context) -> None:
-        if not self._handling:
-            await cancel_tasks(context._tasks, _grace(context, 1 / 2))
-        elif context._tasks:
-            self._warn_of_tasks("keeping %s", context)
-            self.postponed.append(context)
-
-    async def _end_stopped_tasks(self, context: Context, retries_timeouts: bool) -> None:
-        """Cancels a stopped attempt's tasks. Only the shielded ones can continue for the running handlers.
-
-        Libraries shield a call that concurrent callers share, such as a DNS lookup.
-        """
-        exposed = [task for task in list(context._tasks) if task not in self.leftovers.shielded]
-        if exposed and self._handling:
-            self._warn_of_tasks("cancelling %s", context)
-        await cancel_tasks(exposed, _grace(context, 1 / 2))
-        is_timeout = context.stop_reason == "timeout"
-        if context._has_expired or is_timeout and (
-                context._is_final or context.is_last_attempt or not retries_timeouts):
-            await self._cancel_or_postpone(context)
-            return
-        if context.stop_reason != "lost":
-            await wait_while(lambda: context._tasks and self._handling,
-                             min(_grace(context, 1 / 2), HOLD_MAX if is_timeout else CANCEL_HOLD_MAX))
-        if context._tasks and self._handling:
-            self._warn_of_tasks("cancelling %s", context)
-        await cancel_tasks(context._tasks, _grace(context, 3 / 4))
+    async def _end_tasks(self, context: Context) -> None:
+        """Cancels the tasks of a failed or stopped attempt, and marks the running handlers, which may need them."""
+        self._spoil()
+        for fraction in (1 / 2, 3 / 4):  # A task can ignore its first cancellation, or start others to clean up.
+            others = [other for other in self._handling if not other.stop_reason]
+            if others and any(not task.done() and task not in self.leftovers.strays for task in context._tasks):
+                log.warning("cancelling the asyncio tasks of job %s, which the jobs %s may be using; start the tasks "
+                            "that jobs share inside shared()",
+                            context.job_id, ", ".join(sorted(other.job_id for other in others)))
+                for other in others:
+                    other._is_disturbed = True
+            await cancel_tasks(context._tasks, _grace(context, fraction))
 
     async def _await_cleanup(self, context: Context) -> None:
         """Kills a stopped attempt's programs, and waits for its threads, which may run further programs to clean up.
@@ -594,7 +542,6 @@ async def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mm
     asyncio.get_running_loop().add_reader(channel, process.receive)
     process.send(0, "ready", None)
     await process.closed.wait()
-    await cancel_tasks((task for context in process.postponed for task in context._tasks), EXIT_TASKS_WAIT)
     process.leftovers.discard()
     while process.must_linger():
         await asyncio.sleep(LINGER_INTERVAL)

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 from ._advice import PolicyCheck
 from ._calls import log
-from ._handler import (Context, Final, InvalidInput, RetryAfter, Snooze, Stopped, deciding, is_final, is_starved,
+from ._handler import (Context, Final, InvalidInput, RetryAfter, Snooze, Stopped, deciding, excuse_for, is_final,
                        leaves_of, raised)
 from ._hooks import FailureHook, Hooks, SuccessHook, enter, enter_async, logging_failure
 from ._jobs import to_json
@@ -150,6 +150,9 @@ def _is_excluded(task: Executable, context: Context, error: BaseException) -> bo
 
 def _final_error(task: Executable, context: Context, error: BaseException) -> BaseException | None:
     """Applies retry_on. Returns the exception for the on_failure functions, or None unless the job now fails."""
+    context._excuse = excuse_for(context, error)
+    if context._excuse:
+        return None
     cause = deciding(error)
     if context._has_expired or context.stop_reason == "timeout":
         context._is_final = is_final(cause) or not task._retries_timeouts
@@ -158,7 +161,7 @@ def _final_error(task: Executable, context: Context, error: BaseException) -> Ba
         timeout = timeout_error("total timeout") if context._has_expired else timeout_error()
         timeout.__cause__ = error
         return timeout
-    if context.stop_reason or isinstance(cause, Snooze) or is_starved(context, error):
+    if context.stop_reason or isinstance(cause, Snooze):
         return None
     context._is_final = is_final(cause) or not isinstance(cause, Final) and _is_excluded(task, context, error)
     is_last = context._is_last(cause.delay_ms if isinstance(cause, RetryAfter) else 0)

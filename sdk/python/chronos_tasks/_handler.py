@@ -1,6 +1,7 @@
 """The handler's view of an attempt, and the conversion of its outcome to a report."""
 from __future__ import annotations
 
+import asyncio
 import builtins
 import errno
 import time
@@ -9,13 +10,10 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import date, datetime, timezone
-from typing import TYPE_CHECKING, Any, Union
+from typing import Any, Union
 
 from ._errors import ChronosError
 from ._jobs import Duration, to_ms
-
-if TYPE_CHECKING:
-    from asyncio import Future
 
 OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
 MESSAGE_BYTES = 1024
@@ -87,7 +85,8 @@ class Context:
 
     __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_batch_names", "_is_final",
                  "_convert_inputs", "_completes_after_stop", "_is_failing", "_has_expired", "_omitted_prefix",
-                 "_has_neighbours", "_is_abandoned", "_has_launched", "is_async", "stop_reason")
+                 "_has_neighbours", "_is_abandoned", "_has_launched", "_is_disturbed", "_excuse", "is_async",
+                 "stop_reason", "_tag", "__weakref__")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
@@ -99,12 +98,15 @@ class Context:
         self._has_neighbours = False  # It is true if the process has run other attempts at the same time.
         self._is_abandoned = False  # It is true if the attempt was stopped and has ended, so it can start no program.
         self._has_launched = False  # It is true if the attempt has started a program.
+        self._tag: int | None = None  # The number in the tag of the attempt's programs.
+        self._is_disturbed = False  # It is true if another attempt's asyncio tasks were cancelled while this one ran.
+        self._excuse = ""  # The result of excuse_for(), once the handler has raised an exception.
         self._is_failing = False  # While it is true, retry_on and on_failure run, which a stop does not interrupt.
         self._has_expired = False  # It is true if the job's total timeout caused the request to stop.
         self._omitted_prefix = ""  # This is the app's prefix if the job's name lacks it.
         self._convert_inputs: Callable[[Context, dict[str, Any]], dict[str, Any]] | None = None
         self._batch_names: set[str] = set()
-        self._tasks: set[Future[Any]] = set()
+        self._tasks: set[asyncio.Future[Any]] = set()
         self._completes_after_stop = completes_after_stop
         self.is_async = is_async  # It is true if the handler shares its event loop with other attempts.
         # After a request to stop, this is "cancelled", "timeout", "shutdown" or "lost".
@@ -325,10 +327,16 @@ def is_final(cause: BaseException) -> bool:
     return isinstance(cause, Final) and not isinstance(cause, InvalidInput)
 
 
-def is_starved(context: Context, error: BaseException) -> bool:
-    """Returns True if the attempt ran out of the memory that it shares with others. Its job then runs again alone."""
-    return (context._has_neighbours and not context.stop_reason and is_out_of_memory(error)
-            and not any(map(is_final, leaves_of(error))))
+def excuse_for(context: Context, error: BaseException) -> str:
+    """Returns the event in a shared process because of which the job runs again without using a retry, or ""."""
+    if any(map(is_final, leaves_of(error))):
+        return ""
+    if context._has_neighbours and not context.stop_reason and is_out_of_memory(error):
+        return "ran out of memory"
+    if context._is_disturbed and (context.stop_reason == "timeout"
+                                  or not context.stop_reason and isinstance(error, asyncio.CancelledError)):
+        return "cancelled the asyncio tasks of another job"
+    return ""
 
 
 def raised(error: BaseException, final: bool = False) -> dict[str, Any]:

@@ -3,8 +3,9 @@
 When an attempt ends, the process either keeps its leftovers as background work, or discards them. A kept program
 that has left the handlers' process group is detached, and outlives the process and the worker.
 
-A program's owner is recorded when it starts. A program without a record, such as one whose parent has exited, may
-belong to every attempt that was running at its start and has started a program. A stop of any of them ends it.
+A program's owner is recorded when it starts. An async process also gives it a tag in its environment, which identifies
+the programs that it leaves in the background. A program with neither a record nor a tag may belong to every attempt
+that was running at its start and has started a program. A stop of any of them ends it.
 """
 from __future__ import annotations
 
@@ -30,11 +31,13 @@ from . import _shared
 from ._calls import log
 from ._handler import Context, Stopped, current
 from ._logs import SHARED, owner_of, thread_owner, track_threads
+from ._tags import Tags
 
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 KILL_WAIT = 1.0  # The process waits this many seconds for killed programs to exit.
 RECORD_WAITS_MAX = 100
 POLL_INTERVAL = 0.02
+ENV_POSITION = 10  # The index of `env` among the arguments of subprocess.Popen.
 
 
 class Process(NamedTuple):
@@ -241,8 +244,7 @@ class Leftovers:
         self._tasks: dict[asyncio.Future[Any], Context] = {}
         # The tasks that asyncio.gather() created for a call that has ended. No other code has received them.
         self.strays: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
-        # The tasks that were passed to asyncio.shield(), which declares that they outlast a cancelled caller.
-        self.shielded: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
+        self._tags: Tags | None = None  # A process that runs one attempt at a time needs none.
         track_threads()
         self._track_programs()
         _shared.observers.append(self._sharing)
@@ -253,6 +255,8 @@ class Leftovers:
         @functools.wraps(start_program)
         def start_tracked_program(program: subprocess.Popen[Any], *args: Any, **kwargs: Any) -> None:
             _reject_abandoned(args[0] if args else kwargs.get("args"))
+            if self._tags and len(args) <= ENV_POSITION:
+                kwargs["env"] = self._tags.environment(kwargs.get("env"))
             start_program(program, *args, **kwargs)
             self._adopt(program.pid)
 
@@ -273,7 +277,7 @@ class Leftovers:
                 self._shells[threading.get_native_id()] = attempt
             try:
                 _reject_abandoned(command)
-                return system(command)
+                return system(self._tags.command(command) if self._tags else command)
             finally:
                 self._shells.pop(threading.get_native_id(), None)
 
@@ -313,6 +317,25 @@ class Leftovers:
                     else:
                         self._owners.setdefault(pid, attempt)
 
+    def _adopt_orphans(self, children: Iterable[Process]) -> None:
+        """Records the owners of the children that have a tag but no record."""
+        known = self._known()
+        for pid in (child.pid for child in children if not (child.is_zombie or child.is_in(known))):
+            if not (attempt := self._tags and self._tags.owner_of(pid)):
+                continue
+            for ids in (self.kept, self.doubtful):
+                ids.discard(pid)
+            if attempt is SHARED:
+                self._baseline.add(pid)
+            elif attempt._kept:
+                self.kept.add(pid)
+            else:
+                self._owners[pid] = attempt
+
+    def _known(self) -> set[int]:
+        """Returns the ids of the programs and groups whose owner is certain."""
+        return {*self._baseline, *self._owners, *self._pooled, *_library_helpers(), *(self.kept - self.doubtful)}
+
     @contextlib.contextmanager
     def _sharing(self) -> Iterator[None]:
         """Surrounds a block of shared(), which also declares the programs that start in it without a record."""
@@ -322,8 +345,9 @@ class Leftovers:
             yield
         finally:
             self._adopt_shells()
-            known = {*self._baseline, *self._owners, *self._pooled, *_library_helpers(), *(self.kept - self.doubtful)}
-            unrecorded = own_children() - before - known
+            if unrecorded := own_children() - before - self._known():
+                self._table()  # This reads their tags.
+                unrecorded -= self._known()
             self._baseline |= unrecorded
             if unrecorded and (attempt := current.get(None)) and attempt._has_neighbours:
                 log.warning("treating the processes %s as shared, although another job may have started them; start "
@@ -350,6 +374,8 @@ class Leftovers:
 
         async def start_tracked(start: Callable[..., Any], *args: Any, **options: Any) -> Any:
             _reject_abandoned(args[1:])
+            if self._tags:
+                options["env"] = self._tags.environment(options.get("env"))
             self._launches += 1
             try:
                 transport, protocol = await start(*args, **options)
@@ -360,7 +386,7 @@ class Leftovers:
 
         loop.set_task_factory(create_tracked)
         self._track_gather()
-        self._track_shield()
+        self._tags = Tags() if sys.platform == "linux" else None
         if not isinstance(loop, asyncio.BaseEventLoop):  # A loop such as uvloop does not use subprocess.Popen.
             for name in ("subprocess_exec", "subprocess_shell"):
                 with contextlib.suppress(AttributeError):  # The programs of a loop without attributes have no record.
@@ -382,16 +408,6 @@ class Leftovers:
 
         setattr(asyncio, "gather", gather_tracked)
 
-    def _track_shield(self) -> None:
-        shield = asyncio.shield
-
-        @functools.wraps(shield)
-        def shield_tracked(arg: Any, **options: Any) -> Any:
-            self.shielded.add(task := asyncio.ensure_future(arg, **options))
-            return shield(task, **options)
-
-        setattr(asyncio, "shield", shield_tracked)
-
     async def await_records(self) -> None:
         """Lets the event loop finish starting the programs of other attempts, so that their owners are known."""
         for _ in range(RECORD_WAITS_MAX):
@@ -403,6 +419,7 @@ class Leftovers:
     def _table(self) -> dict[int, list[Process]]:
         table = _children_by_parent(self._pid) if own_children() else {}
         self._adopt_shells()
+        self._adopt_orphans(table.get(self._pid, ()))
         return table
 
     def _programs(self, table: dict[int, list[Process]]) -> list[Process]:
@@ -413,7 +430,7 @@ class Leftovers:
 
     def _unrecorded(self, table: dict[int, list[Process]], since: float) -> list[Process]:
         """Returns the trees of the children that have started since that time, and whose owner is not known."""
-        known = {*self._owners, *self._pooled, *_library_helpers(), *(self.kept - self.doubtful)}
+        known = self._known()
         return _trees(table, [child for child in self._programs(table)
                               if child.may_follow(since) and not child.is_in(known)])
 
@@ -458,11 +475,14 @@ class Leftovers:
         table = self._table() if table is None else table
         since = attempt._assignment.get("started", math.inf) if attempt._has_launched else math.inf
         unrecorded = self._unrecorded(table, since) if attempt.is_async else self._unkept(table)
-        running = {p.pid for p in (*self._owned(table, lambda owner: owner is attempt), *unrecorded) if not p.is_zombie}
+        owned = self._owned(table, lambda owner: owner is attempt)
+        for program in owned:  # A killed program can become an orphan, and loses its environment before it has exited.
+            self._owners.setdefault(program.pid, attempt)
+        running = {p.pid for p in (*owned, *unrecorded) if not p.is_zombie}
         _kill(running)
         if attempt._has_neighbours and (uncertain := sorted(running & {p.pid for p in unrecorded})):
-            log.warning("killed the background processes %s, which the stopped job %s or another job has started",
-                        ", ".join(map(str, uncertain)), attempt.job_id)
+            log.warning("killed the background processes %s, which the stopped job %s or another job has started; "
+                        "their environment does not show their owner", ", ".join(map(str, uncertain)), attempt.job_id)
         return running
 
     def end_stopped(self, attempt: Context, spares_pools: bool) -> bool:

@@ -5,8 +5,9 @@ Everything here runs on the parent's event loop and never blocks. _child.py desc
 
 If a process dies with several async attempts, the pool cannot know which one is to blame. It releases them all and
 divides their jobs into groups. When they return, each group runs in a process of its own. Only a job that crashes
-a process alone fails. The same applies to attempts that run out of memory in a shared process. Any other exception
-is the failure of the handler that raised it.
+a process alone fails. The same applies to attempts that run out of memory in a shared process, and to those that time
+out or raise CancelledError after the process has cancelled the asyncio tasks of another attempt. Any other exception is
+the failure of the handler that raised it.
 """
 from __future__ import annotations
 
@@ -46,6 +47,7 @@ EXIT_TIMEOUT = 5.0
 LINGER_TIMEOUT = 300.0  # A replaced process waits this long for its background work.
 LINGERING_EXTRA = 8  # At most this many more processes than the pool's size can do so at a time.
 OVERSIZED_TIMEOUT = 5.0  # A process above its memory limit waits only this long. The pool's size limits their number.
+OVERSIZED_MAX = 3  # No async process is replaced while this many above their memory limit are finishing their jobs.
 CRASH_HOOKS_TIMEOUT = 30.0
 RESTART_DELAY_MAX = 5.0
 GROUPS = 4  # The attempts of a process that died are divided into this many groups.
@@ -124,7 +126,8 @@ class Child:
         self.killed = False
         self.retiring = bool(crashes)  # The process takes no more attempts, and exits after its last one.
         self.lingering: asyncio.TimerHandle | None = None  # The process has retired, and waits for background work.
-        self.is_oversized = False  # The process is lingering, and has reached its memory limit.
+        self.is_oversized = False  # The process has reached its memory limit.
+        self._is_hurried = False  # The wait for background work has been shortened.
         self._signalled_at = 0.0
         self._may_linger = True
         self._kept: set[int] = set()
@@ -243,15 +246,13 @@ class Child:
         self.pool.suspect(attempt, next(self._groups))
         return {**RELEASED, "message": f"the process that the job shared {cause}"}
 
-    def _conclude(self, attempt: Attempt, kind: str, ending: Ending) -> None:
+    def _conclude(self, attempt: Attempt, kind: str, body: Any) -> None:
         """Ends an attempt after a message of this kind."""
         if attempt.stop_reason == "timeout" and kind != "stopped":
-            attempt.stop_reason = ""  # The handler ended before the request, and its programs may have been kept.
+            attempt.stop_reason = ""  # The handler is excused, or it ended before the request.
         if attempt.stop_reason == "timeout":
             self.pool.queue_hooks(attempt, "")  # A handler that has blocked the event loop has not called them.
-        elif kind == "starved" and not (attempt.stop_reason or attempt.failure):
-            ending = self.separate(attempt, "ran out of memory")
-        self.pool.ended(attempt, ending)
+        self.pool.ended(attempt, self.separate(attempt, body) if kind == "excused" else body)
 
     def _redirect(self, attempt: Attempt) -> None:
         """Passes an attempt that this process has not started to another one, unless it was stopped meanwhile."""
@@ -283,13 +284,13 @@ class Child:
 
     def _hurry(self) -> None:
         """Shortens the wait for background work, because the process holds too much memory."""
-        if self.is_oversized or not self.lingering:
+        if self._is_hurried or not self.lingering:
             return
         cause = "it has reached its memory limit; start permanent threads and tasks inside shared()"
-        self.is_oversized = True
+        self.is_oversized = self._is_hurried = True
         self.lingering.cancel()
         self.lingering = self._loop.call_later(OVERSIZED_TIMEOUT, self.stop_lingering, cause)
-        if len(oversized := [c for c in self.pool.children if c.lingering and c.is_oversized]) > self.pool.size:
+        if len(oversized := [c for c in self.pool.children if c.lingering and c._is_hurried]) > self.pool.size:
             oversized[0].stop_lingering(cause)
 
     def stop_lingering(self, cause: str = "") -> None:
@@ -358,11 +359,11 @@ class Child:
         now = time.monotonic()
         first, count = self.first(), 0
         for number, kind, body in _child.unframe(self._input):
-            if kind in ("end", "stopped", "starved"):
+            if kind in ("end", "stopped", "excused"):
                 attempt = self.attempts.pop(number)
                 attempt.started = attempt.started or now
                 count += 1
-                if attempt.stop_reason or kind == "starved":
+                if attempt.stop_reason or kind == "excused":
                     self._conclude(attempt, kind, body)
                 else:
                     self.pool.ended(attempt, body)
@@ -374,6 +375,7 @@ class Child:
                 self.ready, self.deadline = True, math.inf
                 self.pool.started()
             elif kind == "retire":
+                self.is_oversized |= body == _child.OVERSIZED
                 self.retire(body)
             elif kind == "kept":
                 self._kept = body
@@ -437,6 +439,7 @@ class Pool:
         self._start_failures = 0  # This many processes in a row have failed to start.
         self._has_started = False
         self._restart_at = 0.0
+        self._is_throttled = False  # While it is true, the regular process is missing because of OVERSIZED_MAX.
         self._suspects: dict[str, int] = {}  # The group of each job that was in a process that died.
         self._crashes: list[_child.Crash] = []  # These wait for the crash hooks.
         self.children: list[Child] = []
@@ -463,8 +466,8 @@ class Pool:
         return sum(child.ready and child.usable and not child.group for child in self.children)
 
     def is_degraded(self) -> bool:
-        """Returns True if a process fails to start, or is slow to start."""
-        return self._start_failures > 0 or any(
+        """Returns True if a process fails to start, is slow to start, or may not start."""
+        return self._start_failures > 0 or self._is_throttled or any(
             not child.ready and time.monotonic() - child.born > SLOW_START for child in self.children)
 
     def is_settled(self) -> bool:
@@ -490,8 +493,9 @@ class Pool:
         for child in self.children:
             if child.usable and child.group in missing:
                 missing.remove(child.group)
+        self._throttle(0 in missing)
         for group in missing:
-            if time.monotonic() >= self._restart_at:
+            if time.monotonic() >= self._restart_at and (group or not self._is_throttled):
                 try:
                     self.children.append(Child(self, group))
                 except OSError as error:
@@ -499,6 +503,19 @@ class Pool:
         if not any(child.crashes for child in self.children):
             self._report_crashes()
         self.dispatch()
+
+    def _throttle(self, needs_process: bool) -> None:
+        """Decides whether the replacement of the async process must wait, so that the total memory stays bounded.
+
+        A process does not count while one of its handlers waits for a job, because that job may need the replacement.
+        """
+        oversized = [str(child.pid) for child in self.children if child.is_oversized and child.attempts
+                     and not any(attempt.waits for attempt in child.attempts.values())] if needs_process else []
+        was_throttled, self._is_throttled = self._is_throttled, self.is_async and len(oversized) >= OVERSIZED_MAX
+        if self._is_throttled and not was_throttled:
+            log.warning("taking no async jobs until one of the handler processes %s has finished its jobs, because "
+                        "they have reached max_memory; raise that limit, or give long jobs their own worker",
+                        ", ".join(oversized))
 
     def _report_crashes(self) -> None:
         crashes, self._crashes = self._crashes, []

@@ -92,8 +92,8 @@ async def leave_task(way):
     if way == "gather":
         await asyncio.gather(work(), fail())
     cache.append(asyncio.create_task(work()))
+    await asyncio.sleep(0)
     if way == "cancelled":
-        await asyncio.sleep(0)
         await hold()
     raise KeyError
 
@@ -109,9 +109,31 @@ async def look_up():
 
 
 @app.task
-async def start_daemon():
-    subprocess.run("sleep 300 & echo program $! >>ledger", shell=True, check=True)
+async def start_daemon(prefix):
+    subprocess.run(f"{prefix} sh -c 'echo $$; exec sleep 300 >&-' &", shell=True, check=True,
+                   stdout=(pipe := os.pipe())[1])
+    note("program", int(os.read(pipe[0], 20)))
     await hold()
+
+
+@app.task
+async def show_environment():
+    os.putenv("MARK", "set")
+    os.system("""echo "$0 $# it's" >arguments""")
+    return [*(subprocess.check_output("printf %s $MARK", shell=True, env=env, text=True)
+              for env in (None, {b"MARK": b"given"})), pathlib.Path("arguments").read_text(encoding="ascii").strip()]
+
+
+@app.task
+async def grow_async():
+    cache.append(b"x" * (64 << 20))
+
+
+@app.task
+async def await_child():
+    await await_gate.function()
+    job = await app.async_client.submit(show_environment.options(queue=context().queue).request())
+    return await job.result()
 
 
 @app.task

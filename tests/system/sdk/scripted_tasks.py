@@ -72,7 +72,11 @@ async def start_program(way):
     attempt = sdk.context()
     script = f"echo program {attempt.job_id} {attempt.attempt} $$ {way} >>ledger; exec sleep {CONFIG['sleep']}"
     if way == "loop" and attempt.is_async:
-        cache.append(await asyncio.create_subprocess_exec("sh", "-c", script))
+        try:
+            cache.append(await asyncio.create_subprocess_exec("sh", "-c", script))
+        except asyncio.CancelledError:
+            note("severed", "launch")  # asyncio starts a program in a task.
+            raise
     elif way in ("direct", "loop", "session"):
         cache.append(subprocess.Popen(["sh", "-c", script], start_new_session=way == "session"))
     elif way == "shell":
@@ -90,15 +94,35 @@ async def start_program(way):
             shared_programs.append(subprocess.Popen(["sleep", CONFIG["sleep"]]))
 
 
+def start_task(name, work):
+    """Starts an asyncio task, whose cancellation the ledger records."""
+    attempt, task = sdk.context(), asyncio.ensure_future(work)
+    note("opened", name)
+    task.add_done_callback(lambda _: task.cancelled() and note("severed", name, attempt))
+    cache.append(task)
+    return task
+
+
 def open_pool(name):
     """Starts the permanent task or thread of a connection pool on first use."""
     if name not in pools:
-        note("opened", name)
         with sdk.shared() if name == "sharedpool" else contextlib.nullcontext():
             if sdk.context().is_async:
-                pools[name] = asyncio.ensure_future(asyncio.Event().wait())
+                pools[name] = start_task(name, asyncio.Event().wait())
             else:
                 pools[name] = concurrent.futures.ThreadPoolExecutor(1).submit(threading.Event().wait)
+
+
+async def look_up():
+    """Shares one shielded call between concurrent jobs, as a DNS cache does."""
+    if "lookup" not in pools or pools["lookup"].done() and not pools["lookup"].cancelled():
+        pools["lookup"] = start_task("lookup", asyncio.sleep(0.6))
+    try:
+        await asyncio.shield(pools["lookup"])
+    except asyncio.CancelledError:
+        if not sdk.context().stop_reason:
+            note("disconnected")
+        raise
 
 
 async def perform(step):
@@ -106,6 +130,13 @@ async def perform(step):
         await sleep(int(step[3:]) / 10)
     elif step.endswith("pool"):
         open_pool(step)
+    elif step == "lookup":
+        await look_up()
+    elif step == "task":
+        start_task(step, asyncio.Event().wait())
+    elif step == "gate":
+        while not os.path.exists("gate"):
+            await sleep(0.05)
     elif step == "grow":
         cache.append(b"x" * (CONFIG["memory"] << 20))
         note("large")
@@ -143,7 +174,7 @@ async def wait_for_stop(ending):
 
 async def end(ending):
     errors = {"raise": ("retried", Unreachable), "other": ("other", KeyError), "final": ("final", sdk.Final),
-              "starve": ("memory", MemoryError)}
+              "starve": ("memory", MemoryError), "raise-timed": ("retried", Unreachable)}
     if ending in errors:
         note("raise", errors[ending][0])
         raise errors[ending][1]
@@ -164,7 +195,7 @@ async def end(ending):
         note("return")
 
 
-async def play(steps, ending, recovers):
+async def play(steps, ending, recovers, is_timed):
     note("start")
     note_programs()
     for step in steps:
@@ -172,16 +203,17 @@ async def play(steps, ending, recovers):
     if any(program.poll() is not None for program in shared_programs) or (
             "sharedpool" in pools and pools["sharedpool"].done()):
         note("broken")
-    if "pool" in steps and pools["pool"].done():
+    if "pool" in steps and pools["pool"].done() and not sdk.context().stop_reason:
         note("disconnected")
-        await end("raise")
+        # A call to a pool without its task either hangs or raises CancelledError.
+        await (wait_for_stop("hang") if is_timed else pools["pool"])
     await end("return" if recovers and sdk.context().failures else ending)
     return sdk.context().attempt
 
 
-def play_blocking(steps, ending, recovers):
+def play_blocking(steps, ending, recovers, is_timed):
     try:
-        play(steps, ending, recovers).send(None)
+        play(steps, ending, recovers, is_timed).send(None)
     except StopIteration as returned:
         return returned.value
     raise AssertionError("a synchronous handler has awaited something")

@@ -344,15 +344,17 @@ def test_cut_off(c):
 
 def test_shared_task(c):
     worker = start()
-    paths = [str(directory / name) for name in ("owner", "user")]
-    owner = submit("share_task", {"path": paths[0], "fail": True}, kill_grace=WAIT_S)
-    c.require("a job creates a shared asyncio task", poll_for(lambda: os.path.exists(f"{paths[0]}.True"), WAIT_S))
-    user = submit("share_task", {"path": paths[1], "fail": False})
-    c.require("another job uses it", poll_for(lambda: os.path.exists(f"{paths[1]}.False"), WAIT_S))
-    owner.cancel()
-    c.equal("a job that raises after a stop has cancelled the task fails, and does not run again",
-            (user.wait(WAIT_S).state, user.info().attempt), ("failed", 1))
-    c.check("a warning names both jobs", logged(f"tasks of job {owner.id}, which the jobs {user.id} may be using"))
+    # The handler's own exception is its failure, whereas a timeout may be due to the cancellation.
+    for symptom, options, expected in (("raises", {}, ("failed", 1, None)),
+                                       ("hangs", {"timeout": 1 + checks.patience() / 2}, ("completed", 2, 0))):
+        path = str(directory / symptom)
+        bad = submit("share_task", {"path": path, "fail": True})
+        c.require("a job creates a shared asyncio task", poll_for(lambda: os.path.exists(f"{path}.True"), WAIT_S))
+        good = submit("share_task", {"path": path, "fail": False}, **options).wait(WAIT_S)
+        c.equal(f"a job that {symptom} after the task's cancellation has {expected[0]} in attempt {expected[1]}",
+                (good.state, good.attempt, good.result), expected)
+        c.equal("the job that failed first is charged", (bad.wait(WAIT_S).state, bad.info().attempt), ("failed", 1))
+        c.check("a warning names both jobs", logged(f"tasks of job {bad.id}, which the jobs {good.id} may be using"))
     stop(worker)
 
 

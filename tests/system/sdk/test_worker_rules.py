@@ -124,20 +124,13 @@ def test_failed_tasks(c):
     for way, retry in (("gather", 1), ("final", 0), ("retried", 1)):
         neighbour = worker.started("await_gate")
         job = worker.submit("leave_task", {"way": way}, retry=sdk.Retry(retry, delay=0.001) if retry else None)
-        ended = worker.directory / f"ended-{way}"
-        if way == "gather":
-            c.equal("the rest of a gather() ends before the retry, despite a neighbour", finished(job).result, True)
-        elif way == "final":
-            c.equal("a final failure is reported while its task continues", (finished(job).state, ended.exists()),
-                    ("failed", False))
-        else:
-            warning = f"delaying a retry because of the asyncio tasks of job {job.id}, which the jobs {neighbour.id}"
-            wait_for(lambda: warning in worker.log(), WAIT_S)  # pylint: disable=cell-var-from-loop
-            c.equal("a retry waits while the task continues", (job.info().attempt, ended.exists()), (1, False))
+        c.equal(f"{way}: the task ends before the report and any retry, despite a neighbour",
+                (bool(finished(job).result), (worker.directory / f"ended-{way}").exists()), (bool(retry), True))
+        c.equal(f"{way}: a warning names the neighbour, unless only gather() had the task",
+                f"tasks of job {job.id}, which the jobs {neighbour.id}" in worker.log(), way != "gather")
         (worker.directory / "gate").touch()
-        c.equal(f"{way}: the neighbour completes, and the task ends before any retry",
-                (finished(neighbour).state, bool(poll_for(ended.exists, WAIT_S)), bool(finished(job).result)),
-                ("completed", True, bool(retry)))
+        info = finished(neighbour)
+        c.equal(f"{way}: the neighbour completes in its first attempt", (info.state, info.attempt), ("completed", 1))
         (worker.directory / "gate").unlink()
     neighbour, job = worker.started("hold"), worker.started("clean_up", kill_grace=600)
     job.cancel()
@@ -152,20 +145,60 @@ def test_neighbours_of_a_stop(c):
     neighbour, job = worker.started("hold"), worker.started("leave_task", {"way": "cancelled"}, kill_grace=600)
     job.cancel()
     finished(job)
-    c.check("a cancellation ends an unshielded task despite a neighbour, with a warning",
+    c.check("a cancellation ends a task despite a neighbour, with a warning",
             (worker.directory / "ended-cancelled").exists()
             and f"cancelling the asyncio tasks of job {job.id}, which the jobs {neighbour.id}" in worker.log())
     neighbour.cancel()
-    first, second = worker.started("look_up", timeout=3, kill_grace=600), worker.started("look_up")
+    first, second = worker.started("look_up", kill_grace=600), worker.started("look_up")
+    first.cancel()
     finished(first)
     (worker.directory / "gate").touch()
-    c.equal("a shielded call outlasts the timeout of the job that started it", finished(second).state, "completed")
-    idle, owner = worker.started("hold", kill_grace=600), worker.started("start_daemon", kill_grace=600)
-    for job, expected in ((idle, False), (owner, True)):
+    info = finished(second)
+    c.equal("a job that awaits a cancelled call of another job runs again, without on_failure",
+            (info.state, info.attempt, worker.noted("on_failure")), ("completed", 2, []))
+    worker.stop()
+
+
+def test_orphans(c):
+    worker = Worker("python")
+    idle = worker.started("hold", kill_grace=600)
+    other, owner, hidden = (worker.started("start_daemon", {"prefix": prefix}, kill_grace=600)
+                            for prefix in ("", "setsid", "env -i"))
+    pids = worker.noted("program")
+    for job, killed, name in ((idle, [False, False, False], "no orphan if its job has started no program"),
+                              (other, [True, False, True], "its job's orphan, and one without a tag"),
+                              (owner, [True, True, True], "its job's orphan in another session")):
         job.cancel()
         finished(job)
-        c.equal(f"a stop {'kills' if expected else 'spares'} an orphan if its job has started {int(expected)} programs",
-                is_killed(worker.noted("program")[0]), expected)
+        c.equal(f"a stop kills {name}", list(map(is_killed, pids)), killed)
+    c.equal("only the orphan without a tag causes a warning",
+            re.findall("killed the background processes (.*), which", worker.log()), pids[2:])
+    hidden.cancel()
+    c.equal("the tag is the only change to a program's environment and arguments",
+            finished(worker.submit("show_environment")).result, ["set", "given", "sh 0 it's"])
+    worker.stop()
+
+
+def test_oversized_processes(c):
+    worker, long_jobs = Worker("python", "--max-memory", "60"), []
+    for _ in range(3):
+        long_jobs.append(worker.started("hold", kill_grace=600))
+        finished(worker.submit("grow_async"))
+    wait_for(lambda: "taking no async jobs" in worker.log(), WAIT_S)
+    job = worker.submit("show_environment", max_attempts=1)
+    c.equal("while three processes above max_memory run jobs, the worker still takes synchronous ones",
+            (finished(worker.submit("echo", {"value": 1})).state, job.info().state == "completed"),
+            ("completed", False))
+    long_jobs.pop().cancel()
+    c.equal("it takes async jobs again when one of those processes has finished, and loses no job",
+            (finished(job).state, [(other.info().state, other.info().attempt) for other in long_jobs]),
+            ("completed", [("running", 1)] * 2))
+    long_jobs.append(worker.started("await_child", kill_grace=600))
+    finished(worker.submit("grow_async"))
+    (worker.directory / "gate").touch()
+    c.equal("a handler in the third process can wait for another async job", finished(long_jobs[-1]).state, "completed")
+    for other in long_jobs[:-1]:
+        other.cancel()
     worker.stop()
 
 
@@ -218,4 +251,5 @@ if __name__ == "__main__":
     cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
     client = sdk.Client(cluster.addresses, token="")
     checks.run(test_final_at_shutdown, test_faulty_on_success, test_late_program, test_failed_tasks,
-               test_neighbours_of_a_stop, test_hidden_programs, test_python_pools, test_python_options)
+               test_neighbours_of_a_stop, test_orphans, test_oversized_processes, test_hidden_programs,
+               test_python_pools, test_python_options)

@@ -7,7 +7,8 @@ seconds, and a process above max_memory has EXIT_WAIT_S to exit. The operations 
 
     worker KIND [memory] [jobs]     KIND is "processes", "loop" or "uvloop"; the words set max_memory and max_jobs
     job RETRIES POLICY STEP,... ENDING [recovers]       submits a job, which overlaps the others
-    settle                          waits until all jobs have finished
+    pause                           waits until the last job has finished, or the worker takes no more jobs
+    settle                          ends the step "gate" of all jobs, and waits until they have finished
 
 SDKS=python or SDKS=typescript selects one SDK. RELEASE names the built checkout of a release, whose SDKs are then
 tested without the features that 0.6.0 lacks.
@@ -40,19 +41,40 @@ WAIT_S = 60
 EXIT_WAIT_S = 25  # A process above max_memory must exit after 5 seconds. Other replaced ones can remain for 5 minutes.
 WAYS = ("direct", "loop", "shell", "background", "session", "daemon", "helper", "shared")
 ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve": 0.5, "crash": 0.7, "cancel": 1,
-           "hang": 4, "hang-final": 1.5, "hang-raise": 1, "hang-return": 1, "deaf": 1, "late": 0.7}
+           "hang": 4, "hang-final": 1.5, "hang-raise": 1, "hang-return": 1, "deaf": 1, "late": 0.7,
+           "raise-timed": 2}
+# In half of the sequences, most jobs start with the steps of one theme, so that they interfere with each other.
+THEMES = (("pool",), ("pool", "lookup"), ("task",), ("background", "daemon"))
 STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed", rpc.CANCELLED: "cancelled"}
+FIXED = ("worker loop memory jobs; job 2 any sharedpool,helper,grow,nap1 crash recovers; settle; "
+         "job 1 any shell,grow hang-return recovers; job 2 any session,nap1 return",
+         "worker loop; job 2 any pool,loop gather recovers; job 1 listed pool,nap3 final recovers; "
+         "job 0 any pool,nap8 return recovers; job 1 any direct return recovers",
+         "worker uvloop; job 1 any pool,nap8 return recovers; job 1 any loop,nap1 hang")
 numbers = itertools.count(1)
 
 
+def generate_waves(rng):
+    """Returns a sequence in which each process gets a long job, and then exceeds max_memory."""
+    wave = ["job 0 any gate return", "job 0 any grow return", "pause"]
+    return [f"worker {rng.choice(('loop', 'uvloop'))} memory", *wave * rng.randint(2, oracle.OVERSIZED_MAX + 2)]
+
+
 def generate(rng):
+    if rng.random() < 0.04:
+        return generate_waves(rng)
     limits = [word for word, chance in (("memory", 0.35), ("jobs", 0.15)) if rng.random() < chance]
     sequence = [" ".join(["worker", rng.choices(("processes", "loop", "uvloop"), (2, 3, 3))[0], *limits])]
-    for _ in range(rng.randint(2, 6)):
+    theme = rng.choice(THEMES) if rng.random() < 0.5 else ()
+    for number in range(rng.randint(2, 6)):
         steps = [rng.choice(choices) for choices, chance in (
-            (("pool", "pool", "sharedpool"), 0.4), (WAYS, 0.6), (("grow",), 0.4 * ("memory" in limits)),
-            (("nap1", "nap3", "nap8"), 0.6)) if rng.random() < chance]
+            (("pool", "pool", "sharedpool"), 0.4), (("task",), 0.25), (WAYS, 0.6),
+            (("grow",), 0.4 * ("memory" in limits)),
+            (("nap1", "nap3", "nap8", "nap8", "lookup"), 0.65)) if rng.random() < chance]
         ending = rng.choices(list(ENDINGS), list(ENDINGS.values()))[0]
+        if theme and (number == 0 or rng.random() < 0.6):  # The first job does not succeed, and opens any pool.
+            ending = rng.choices(("hang", "raise-timed", "return"), (1, 1, 3 * bool(number)))[0]
+            steps = [rng.choice(theme), "nap8" if ending == "return" else rng.choice(("nap1", "nap3"))]
         policy = rng.choices(("any", "listed", "filtered"), (4, 1, 1))[0]
         sequence.append(f"job {rng.choice((0, 1, 1, 2))} {policy} {','.join(steps) or 'nap0'} {ending}"
                         + " recovers" * (rng.random() < 0.5))
@@ -70,6 +92,7 @@ class Run:
         self.directory.mkdir()
         (self.directory / "ledger").touch()
         self.has_processes = sdk == "python" or kind == "processes"  # Otherwise handlers run in the worker itself.
+        self.has_asyncio = sdk == "python" and kind != "processes"
         self.config = {"kind": kind, "queue": f"q{number}", "timeout_ms": TIMEOUT_MS, "released": bool(RELEASE),
                        "memory": MEMORY_MIB[sdk] * ("memory" in limits and self.has_processes),
                        "jobs": 2 * ("jobs" in limits and self.has_processes),
@@ -88,10 +111,12 @@ class Run:
 
     def op_job(self, retries, policy, steps, ending, *flags):
         omitted = ["grow"] * (not self.config["memory"]) + ["shared", "sharedpool"] * bool(RELEASE)
+        omitted += ["task", "lookup"] * (not self.has_asyncio)
         job = oracle.Job(int(retries), "listed" if RELEASE and policy == "filtered" else policy,
                          [step for step in steps.split(",") if step not in omitted],
                          "raise" if ending == "crash" and not self.has_processes else ending, "recovers" in flags)
-        plan = json.dumps({"steps": job.steps, "ending": job.ending, "recovers": job.recovers})
+        plan = json.dumps({"steps": job.steps, "ending": job.ending, "recovers": job.recovers,
+                           "is_timed": ending in oracle.TIMED})
         spec = rpc.job_pb.JobSpec(
             task=rpc.job_pb.Task(name=job.policy, input=plan), queue=self.config["queue"],
             retry=rpc.job_pb.Retry(times=job.retries, delay_ms=1) if job.retries else None,
@@ -113,7 +138,12 @@ class Run:
             job.is_overdue = rpc.ENDED_BY_CLUSTER in str(info)
         return True
 
+    def op_pause(self):
+        return poll_for(lambda: not self.jobs or api.get(self.jobs[-1].id).state in STATES
+                        or "taking no async jobs" in self.log(), WAIT_S, 0.1)
+
     def op_settle(self):
+        (self.directory / "gate").touch()
         return poll_for(lambda: self.worker.poll() is not None or self._has_settled(), WAIT_S, 0.2)
 
     def finish(self):
@@ -156,6 +186,7 @@ def execute(sequence):
         result.counts.update({f"on {sdk}": 1, "jobs": len(run.jobs), "runs": words["start"],
                               "stops": words["stopped"] + words["deaf"], "programs": words["program"],
                               "hooks": words["on_failure"] + words["on_success"], "large processes": words["large"],
+                              "cancelled tasks": words["severed"], "disconnected runs": words["disconnected"],
                               "overdue jobs": sum(job.is_overdue for job in run.jobs)})
         result.trace += [sdk, *map(str, run.jobs), *(" ".join(map(str, entry)) for entry in run.ledger()), run.log()]
     return result
@@ -170,4 +201,4 @@ if __name__ == "__main__":
     # With this lease, a busy machine loses no worker.
     cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
     api = cluster.nodes[0].client
-    generated.main(generate, execute, [*range(1, 21), 28, 170, 236], parallel=4)
+    generated.main(generate, execute, [*range(1, 21), 31], FIXED, parallel=4)

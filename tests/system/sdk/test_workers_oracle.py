@@ -12,6 +12,7 @@ FAILS = "start 1 7 -; raise 1 7 {}; start 2 7 -; raise 2 7 retried; on_failure 2
 THIRD_RUN = "; start 3 8 -; raise 3 8 retried"
 CRASHES = "start 1 7 -; crash 1 7 -; start 2 8 -; crash 2 8 -"
 CRASHED_ELSEWHERE = {"neighbour": ("crash", "start 1 5 -; crash 1 5 -")}
+SEVERED = {"neighbour": ("cancel", "start 1 7 -; severed 1 7 pool")}
 # Each case has the start of the expected violation, the job's ending and state, the ledger, and further facts.
 CASES: list[tuple[str, str, str, str, dict]] = [
     ("", "raise", "failed", FAILS.format("retried"), {}),
@@ -24,8 +25,14 @@ CASES: list[tuple[str, str, str, str, dict]] = [
     ("Final: on_success did not run", "return", "completed", "start 1 7 -; return 1 7 -", CRASHED_ELSEWHERE),
     ("Counted: a job failed although", "return", "failed", "start 1 7 -; return 1 7 -; on_failure 1 7 -; exit 0 7 -",
      CRASHED_ELSEWHERE),
-    ("Spared: a job lost its pool", "cancel", "cancelled", "disconnected 1 7 -",
-     {"neighbour": ("raise", "opened 1 7 pool")}),
+    ("Spared: a job was charged", "return", "failed", "start 1 7 -; disconnected 1 7 -; on_failure 1 7 -",
+     {**SEVERED, "failures": 0, "attempts": 1}),
+    ("Spared: a job was charged", "return", "completed", "disconnected 1 7 -; return 2 8 -; on_success 2 8 2,completed",
+     {**SEVERED, "failures": 1, "attempts": 2}),
+    ("", "raise", "failed", "start 0 7 -; disconnected 0 7 -; " + FAILS.format("retried"), {**SEVERED, "attempts": 3}),
+    ("Counted: a job ran more often", "raise", "failed", FAILS.format("retried") + THIRD_RUN, SEVERED),
+    ("Exclusive: an asyncio task", "raise", "failed", "opened 1 7 task; start 2 7 -; on_failure 2 7 -", {}),
+    ("", "raise", "failed", "opened 1 7 task; severed 1 7 task; start 2 7 -; on_failure 2 7 -", {}),
     ("Exclusive: a program overlapped", "hang", "completed", STOPPED.format("helper", "alive"),
      {"log": "kept subprocess 9", "shares_process": False}),
     ("Counted: a job ran again despite Final", "hang-final", "failed", FAILS.format("final"), {}),
@@ -40,7 +47,7 @@ CASES: list[tuple[str, str, str, str, dict]] = [
     ("Exclusive: a helper was kept", "hang", "completed", STOPPED.format("helper", "alive"), {}),
     ("", "hang", "completed", STOPPED.format("helper", "alive"), {"log": "kept subprocess 9"}),
     ("Spared: the program", "return", "completed",
-     "program 1 9 loop; gone 1 7 9; return 1 7 -; on_success 1 7 1,completed", {}),
+     "program 1 9 daemon; gone 1 7 9; return 1 7 -; on_success 1 7 1,completed", {}),
     ("Spared: a shared", "cancel", "cancelled", "start 1 7 -; broken 1 7 -", {}),
     ("Bounded: a process exceeded", "raise", "failed", FAILS.format("retried"), {"max_jobs": 1}),
     ("Bounded: a process above", "raise", "failed", FAILS.format("retried"), {"oversized": [7]}),
@@ -55,6 +62,7 @@ def test_histories(c):
     for expected, ending, state, entries, facts in CASES:
         job = oracle.Job(1, facts.get("policy", "any"), [], ending, False, "j", state, facts.get("failures", 2))
         jobs, ledger = [job], ledger_of(job, entries)
+        job.attempts = facts.get("attempts", 0)
         if neighbour := facts.get("neighbour"):
             jobs.append(oracle.Job(0, "any", [], neighbour[0], False, "n", "cancelled"))
             ledger = ledger_of(jobs[1], neighbour[1]) + ledger
@@ -65,5 +73,13 @@ def test_histories(c):
                 len(kinds) == bool(expected) and all(kind.startswith(expected) for kind in kinds), kinds)
 
 
+def test_oversized(c):
+    for count in (oracle.OVERSIZED_MAX, oracle.OVERSIZED_MAX + 1):
+        ledger = oracle.parse("".join(f"start long{pid} 1 {pid} -\nlarge j 1 {pid} -\nreturn j 1 {pid} -\n"
+                                      for pid in range(count)))
+        c.equal(f"{count} processes above max_memory run jobs",
+                len(oracle.judge(oracle.History([], ledger, "", True, 0, True, []))), count - oracle.OVERSIZED_MAX)
+
+
 if __name__ == "__main__":
-    checks.run(test_histories)
+    checks.run(test_histories, test_oversized)

@@ -2,10 +2,11 @@
 
 Counted    A job runs as often as its policy allows, whatever its neighbours do. Final and retry_on end it at once.
 Final      on_failure runs once for a failed job, and on_success once after a job has completed. Neither runs otherwise.
-Exclusive  No program of a stopped attempt is alive when its job runs again.
+Exclusive  No program of a stopped attempt, and no asyncio task of any attempt, is alive when its job runs again.
 Spared     A stop ends neither the programs of other jobs nor anything that the application has declared as shared.
-           A job does not lose its connection pool because another job has raised an exception.
-Bounded    A process runs at most max_jobs jobs, and exits once it exceeds max_memory.
+           A job is not charged for an attempt that lost an asyncio task of another job.
+Bounded    A process runs at most max_jobs jobs, and exits once it exceeds max_memory. At most OVERSIZED_MAX
+           replaced processes above that limit run jobs at a time.
 
 Each exception names the section of docs/reference/python-sdk.md or typescript-sdk.md that gives its reason.
 """
@@ -16,7 +17,9 @@ import typing
 
 from tests.system.lib.generated import Violation
 
-TIMED = ("hang", "hang-final", "hang-raise", "hang-return", "deaf", "late")  # These endings have a short time limit.
+# These endings have a short time limit.
+TIMED = ("hang", "hang-final", "hang-raise", "hang-return", "deaf", "late", "raise-timed")
+OVERSIZED_MAX = 3
 
 
 class Entry(typing.NamedTuple):
@@ -92,10 +95,19 @@ def _forbids_retry(job, entry):
     return job.policy == "filtered" and entry.word in ("stopped", "deaf")
 
 
+def _disturbed(h, job, own):
+    """Returns the attempts that may run again because another job's asyncio task was cancelled. See "Workers"."""
+    severed = {e.pid for e in h.ledger if e.word == "severed" and e.job != job.id}
+    raised = {e.attempt for e in own if e.word == "raise"}
+    return {e.attempt for e in own if e.pid in severed and e.attempt not in raised
+            and (e.word == "disconnected" or e.word == "start" and job.ending in TIMED)}
+
+
 def _counted(h, job, own, lost):
     runs = [e for e in own if e.word == "start"]
     # "Workers": a lack of memory in a shared process counts as the loss of that process.
     excused = {e.attempt for e in own if (e.pid in lost or e.detail == "memory") and _had_neighbours(h, job, e.pid)}
+    excused |= _disturbed(h, job, own)
     if len(charged := [e for e in runs if e.attempt not in excused]) > job.retries + 1:
         yield "Counted: a job ran more often than its retries allow", f"{len(charged)} runs"
     for entry in own:
@@ -157,23 +169,45 @@ def _programs(h, job, own, lost):
                 yield f"Exclusive: a program overlapped the retry ({program.detail})", f"process {program.pid}"
             elif not re.search(rf"kept .*\b{program.pid}\b", h.log):
                 yield "Exclusive: a helper was kept without a warning", f"process {program.pid}"
-        # "Background work": a program whose parent has exited may belong to any attempt of its time.
         elif (entry.word == "gone" and program.attempt == entry.attempt and entry.attempt in returned
-              and program.detail not in ("background", "daemon") and job.ending not in TIMED
-              and entry.pid not in lost):
+              and job.ending not in TIMED and entry.pid not in lost):
             yield f"Spared: the program of a running job was killed ({program.detail})", f"process {program.pid}"
 
 
-def _pools(h):
-    endings = {job.id: job.ending for job in h.jobs}
-    openers = {e.pid: e.job for e in h.ledger if (e.word, e.detail) == ("opened", "pool")}
-    for entry in h.ledger:
-        # "Background work": the tasks of a stopped attempt are cancelled, unless they are shielded or shared.
-        if entry.word == "disconnected" and endings[openers[entry.pid]] not in (*TIMED, "cancel"):
-            yield "Spared: a job lost its pool because another job failed", f"job {entry.job}"
+def _tasks(_, job, own, lost):
+    disconnected = {e.attempt for e in own if e.word == "disconnected" and e.pid not in lost}
+    is_last = job.state == "failed" and job.attempts in disconnected
+    if is_last or disconnected and job.failures > job.attempts - len(disconnected) - (job.state == "completed"):
+        yield "Spared: a job was charged after another job's task was cancelled", ""
+    running = set()
+    for entry in own:
+        if (entry.word, entry.detail) == ("opened", "task") and entry.pid not in lost:
+            running.add(entry.attempt)
+        elif (entry.word, entry.detail) == ("severed", "task"):
+            running.discard(entry.attempt)
+        elif entry.word == "start" and running:
+            yield "Exclusive: an asyncio task overlapped the retry", f"attempt {entry.attempt}"
 
 
-def _bounded(h):
+def _most_oversized(h, lost):
+    """Returns the greatest number of processes that ran jobs although a job had returned above max_memory."""
+    large, replaced, most = set(), set(), 0
+    running: dict[str, int] = {}  # The process of each running job.
+    for entry in (e for e in h.ledger if e.pid not in lost):
+        if entry.word == "start":
+            running[entry.job] = entry.pid
+        elif entry.word == "large":
+            large.add(entry.pid)
+        elif entry.word in ("return", "raise", "stopped"):
+            running.pop(entry.job, None)
+            replaced |= large & {entry.pid} if entry.word == "return" else set()
+        most = max(most, len(replaced & set(running.values())))
+    return most
+
+
+def _bounded(h, lost):
+    if (most := _most_oversized(h, lost)) > OVERSIZED_MAX:
+        yield "Bounded: too many processes above max_memory ran jobs", f"{most} processes"
     for pid, count in collections.Counter(e.pid for e in h.ledger if e.word == "start").items():
         if count > h.max_jobs > 0:
             yield "Bounded: a process exceeded max_jobs", f"process {pid} ran {count} jobs"
@@ -183,14 +217,15 @@ def _bounded(h):
 
 def judge(h):
     """Returns the violations of a history whose jobs have all finished, and whose worker has exited."""
-    violations, lost = [Violation(*found) for found in (*_bounded(h), *_pools(h))], _lost_processes(h)
+    lost = _lost_processes(h)
+    violations = [Violation(*found) for found in _bounded(h, lost)]
     for job in h.jobs:
         # docs/reference/worker-protocol.md: 5 seconds after kill_grace, the cluster acts without the worker. Only
         # the ending "deaf" has a kill_grace that a starved worker can miss.
         if job.is_overdue and job.ending == "deaf":
             continue
         own = [entry for entry in h.ledger if entry.job == job.id]
-        for rule in (_counted, _final, _programs):
+        for rule in (_counted, _final, _programs, _tasks):
             violations += [Violation(kind, f"job {job.id} {detail}".rstrip())
                            for kind, detail in rule(h, job, own, lost)]
     return violations

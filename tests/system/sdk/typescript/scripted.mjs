@@ -2,7 +2,7 @@
 // steps of its input, and writes to the ledger. The argument is the worker's configuration as JSON.
 import { exec, execFile, execSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFileSync, readFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const config = JSON.parse(process.argv[2]);
@@ -56,6 +56,7 @@ async function perform(step, context) {
   const open = () => setInterval(() => {}, 1000);
   if (step.startsWith('nap')) await sleep(Number(step.slice(3)) * 100);
   else if (step.endsWith('pool')) pools[step] ??= step === 'pool' ? open() : sdk.shared(open);
+  else if (step === 'gate') while (!existsSync('gate')) await sleep(50);
   else if (step !== 'grow') startProgram(step, context);
   else if (cache.push(Buffer.alloc(config.memory << 20, 1))) note('large');
 }
@@ -78,6 +79,7 @@ function end(ending, context) {
   const never = new Promise(() => {});
   const endings = {
     raise: () => raise('retried', new Unreachable()),
+    'raise-timed': () => endings.raise(),
     other: () => raise('other', new TypeError()),
     starve: () => raise('other', new RangeError('Array buffer allocation failed')),
     final: () => raise('final', new sdk.Final('no such user')),
