@@ -221,13 +221,42 @@ static int unpark(struct sched *s, struct fsm *f, bool *ret_left_parked) {
  * is the cause, the other jobs of its group may still start. Returns 0 or -ENOMEM. */
 static int set_aside(struct sched *s, struct fsm *f, struct fsm_job *j,
                      const struct worker_loads_choice *c) {
+    size_t list = FSM_WAITLISTS;
+
     s->loads.work += MOVE_WORK;
     if (c->reserve)
         separation_reserve(&s->loads, c->reserve, j);
     if ((c->limited || !j->group->requirement) && !j->group->home)
         return fsm_requirement_limit(f, j);
-    fsm_requirement_park(f, j, c->has_workers);
+    /* Pinned jobs would use up the waitlists, because each host is a pool of its own. */
+    if (c->has_workers && !c->limited && !j->lane->queue->limits.fair && !fsm_job_is_pinned(j))
+        list = worker_loads_waitlist(&s->loads, c->pool);
+    if (list < FSM_WAITLISTS)
+        fsm_waitlist_park(f, list, j);
+    else
+        fsm_requirement_park(f, j, c->has_workers);
     return 0;
+}
+
+/* Returns the next job to start, or NULL. Older groups on the waitlists are unparked first if they
+ * have a free worker. That leaves the last quarter of a plan's work to the other jobs. */
+static struct fsm_job *next_job(struct sched *s, struct fsm *f, int64_t now_ms) {
+    struct fsm_job *j = fsm_ready_queues_next(f, now_ms);
+    const struct fsm_job *first;
+
+    for (size_t i = 0; i < FSM_WAITLISTS; i++) {
+        while ((first = fsm_waitlist_first(f, i)) && (!j || order_before(&first->line, &j->line)) &&
+               worker_loads_may_serve(&s->loads, i)) {
+            if (s->loads.work >= WORK_MAX * 3 / 4) {
+                s->more = true;
+                return j;
+            }
+            s->loads.work += MOVE_WORK;
+            fsm_waitlist_unpark(f, first);
+            j = fsm_ready_queues_next(f, now_ms);
+        }
+    }
+    return j;
 }
 
 /* Assigns jobs in order, and moves the ones that cannot start now out of the way. */
@@ -236,7 +265,7 @@ static int fill(struct sched *s, struct fsm *f, const struct sched_liveness *liv
     struct fsm_job *j;
 
     while (p->items_count < items_max && worker_loads_any_free(&s->loads) &&
-           (j = fsm_ready_queues_next(f, live->now_ms))) {
+           (j = next_job(s, f, live->now_ms))) {
         struct worker_loads_choice best;
         int r;
 

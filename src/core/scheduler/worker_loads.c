@@ -3,6 +3,7 @@
 
 #include "base/array.h"
 #include "base/heap.h"
+#include "base/rand.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -23,6 +24,7 @@ struct candidate {
 
 struct pool {
     struct slice key; /* is stored after `members` */
+    uint64_t hash;    /* of the members */
     uint64_t round;   /* in which the heap was built */
     /* The first `heap_count` members are a heap. The others cannot take a job in this round. */
     size_t heap_count, count;
@@ -38,6 +40,8 @@ static void drop_pools(struct worker_loads *s) {
     while ((x = bytesmap_next(&s->pools, &pos)))
         free(x->value);
     bytesmap_done(&s->pools);
+    u64map_done(&s->shared);
+    memset(s->waitlists, 0, sizeof(s->waitlists));
 }
 
 void worker_loads_clear(struct worker_loads *s) {
@@ -170,7 +174,6 @@ static int connect_all(struct worker_loads *s) {
     drop_pools(s);
     s->generation = s->connected_count = s->free_at = 0;
     s->blocked = NULL;
-    s->queues_matter = false;
     for (struct worker_load *t = s->first; t; t = t->next) {
         t->worker = NULL;
         t->blocked = false;
@@ -188,7 +191,6 @@ static int connect_all(struct worker_loads *s) {
         if (!t->adopted)
             separation_adopt(s, t);
         t->adopted = true;
-        s->queues_matter = s->queues_matter || w->queues;
         t->position = (uint32_t) s->connected_count;
         s->connected[s->connected_count++] = t;
     }
@@ -289,11 +291,14 @@ static struct pool *pool_new(struct worker_loads *s, const struct wanted *x) {
     for (size_t i = 0; i < n; i++) {
         const struct fsm_worker *w = entries[i]->worker;
 
-        if (x->job ? fsm_is_suitable(rule, w, x->job) : fsm_admits_spec(w, x->spec))
-            p->members[p->count++] =
-                (struct candidate){.entry = entries[i],
-                                   .position = entries[i]->position,
-                                   .preferred = x->job && fsm_is_preferred(w, x->job)};
+        if (x->job ? !fsm_is_suitable(rule, w, x->job) : !fsm_admits_spec(w, x->spec))
+            continue;
+        p->members[p->count] =
+            (struct candidate){.entry = entries[i],
+                               .position = entries[i]->position,
+                               .preferred = x->job && fsm_is_preferred(w, x->job)};
+        p->hash =
+            rng_mix(p->hash + 2 * (entries[i]->position + 1UL) + p->members[p->count++].preferred);
     }
     s->work += n;
     smaller = realloc(p, sizeof(*p) + p->count * sizeof(p->members[0]) + x->key.len);
@@ -338,6 +343,8 @@ static void build_heap(struct worker_loads *s, struct pool *p) {
 /* Returns the best free member, or NULL. Other pools may have given jobs to its members, but that
  * only moves them down. It is therefore enough to examine the top of the heap. */
 static struct worker_load *best_of(struct worker_loads *s, struct pool *p) {
+    if (p->round != s->round)
+        build_heap(s, p);
     while (p->heap_count > 0) {
         struct candidate top = p->members[0];
 
@@ -419,14 +426,16 @@ static int choose(struct worker_loads *s, const struct wanted *x, bool with_limi
             return -ENOMEM;
         }
     }
+    if (!u64map_get(&s->shared, p->hash) && u64map_put(&s->shared, p->hash, p) < 0)
+        return -ENOMEM;
+    p = u64map_get(&s->shared, p->hash);
     s->work++;
     if (with_limits && x->job->losses > 0) {
         *ret = choose_for_lost_task(s, p, x->job);
         return 0;
     }
-    if (p->round != s->round)
-        build_heap(s, p);
-    *ret = (struct worker_loads_choice){.entry = best_of(s, p), .has_workers = p->count > 0};
+    *ret = (struct worker_loads_choice){
+        .entry = best_of(s, p), .pool = p, .has_workers = p->count > 0};
     if (ret->entry && is_at_limit(s, ret->entry, schedule_seq)) {
         ret->limited = true;
         ret->entry = best_below_limit(s, p, schedule_seq);
@@ -436,10 +445,8 @@ static int choose(struct worker_loads *s, const struct wanted *x, bool with_limi
 
 int worker_loads_choose(struct worker_loads *s, const struct fsm_job *j, bool with_limits,
                         struct worker_loads_choice *ret) {
-    struct wanted x = {.key = fsm_requirement_key(j), .job = j};
+    const struct wanted x = {.key = fsm_requirement_key(j), .job = j};
 
-    if (!s->queues_matter && !j->requirements && !j->refusals)
-        x.key = slice_of("", 1); /* the plain commands of all queues share a pool */
     return choose(s, &x, with_limits, ret);
 }
 
@@ -449,4 +456,22 @@ int worker_loads_choose_for_spec(struct worker_loads *s, struct slice spec,
     const struct wanted x = {.key = fsm_admission_key(spec, key), .spec = spec};
 
     return choose(s, &x, /* with_limits= */ false, ret);
+}
+
+size_t worker_loads_waitlist(struct worker_loads *s, struct pool *p) {
+    size_t unused = FSM_WAITLISTS;
+
+    for (size_t i = 0; i < FSM_WAITLISTS; i++) {
+        if (s->waitlists[i] == p)
+            return i;
+        if (unused == FSM_WAITLISTS && !fsm_waitlist_first(s->fsm, i))
+            unused = i;
+    }
+    if (unused < FSM_WAITLISTS)
+        s->waitlists[unused] = p;
+    return unused;
+}
+
+bool worker_loads_may_serve(struct worker_loads *s, size_t list) {
+    return !s->waitlists[list] || best_of(s, s->waitlists[list]);
 }

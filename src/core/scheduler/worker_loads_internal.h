@@ -1,8 +1,9 @@
 /* The planner's view of the workers: the load of each, and the best free worker for a job.
  *
  * The cost of a choice does not depend on the workers that cannot run the job. For each kind of
- * job, the suitable workers (a "pool") are found once and kept until the workers change. A round,
- * which is the making of one plan, sorts only the pools that it uses. Thread: the loop. */
+ * job, the suitable workers (a "pool") are found once and kept until the workers change. Kinds with
+ * the same suitable workers share a pool. A round, which is the making of one plan, sorts only the
+ * pools that it uses. Thread: the loop. */
 #pragma once
 
 #include "base/map.h"
@@ -41,9 +42,11 @@ struct worker_loads {
     struct worker_load
         *blocked; /* entries that a choice had to pass over; a parked job may wait for them */
     struct bytesmap pools; /* key -> struct pool, owned */
-    uint64_t generation;   /* fsm_workers_generation() of `connected` and `pools`; 0 if none */
+    struct u64map shared;  /* hash of the members -> the first of those pools that has them */
+    /* The workers for which the groups on each waitlist wait, or NULL if that is unknown. */
+    struct pool *waitlists[FSM_WAITLISTS];
+    uint64_t generation; /* fsm_workers_generation() of `connected` and `pools`; 0 if none */
     uint64_t assigned;
-    bool queues_matter; /* a connected worker is limited to some queues */
     int64_t wake_ms; /* when the next wait for a separated attempt expires, or 0; a steady time */
     /* The current round. */
     int64_t now_ms; /* a steady time: without the clock steps */
@@ -55,7 +58,8 @@ struct worker_loads {
 
 struct worker_loads_choice {
     struct worker_load *entry; /* the best free worker, or NULL */
-    bool has_workers;          /* a connected worker is suitable, whether it is free or not */
+    struct pool *pool;
+    bool has_workers; /* a connected worker is suitable, whether it is free or not */
     bool limited; /* the cause is a slot limit or a separated attempt, so other jobs may still start
                    */
 
@@ -83,6 +87,10 @@ int worker_loads_choose(struct worker_loads *s, const struct fsm_job *j, bool wi
 /* Finds the best free worker that admits a job with the encoded @spec. Returns 0 or -ENOMEM. */
 int worker_loads_choose_for_spec(struct worker_loads *s, struct slice spec,
                                  struct worker_loads_choice *ret) _must_check_;
+/* Returns the waitlist for the jobs of @p, or FSM_WAITLISTS if other pools use all of them. */
+size_t worker_loads_waitlist(struct worker_loads *s, struct pool *p);
+/* Returns false if no free worker can take the jobs on the waitlist @list. */
+bool worker_loads_may_serve(struct worker_loads *s, size_t list);
 
 /* ---- tasks that were lost with a worker (separation.c)
  * ------------------------------------------- */

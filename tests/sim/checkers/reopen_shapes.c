@@ -135,7 +135,8 @@ SHAPE(requirement_shape,
 SHAPE(requirements_shape,
     BYTESMAP(by_key, requirement_shape),
     LOCAL(limited), /* the planner's */
-    LOCAL(busy), LOCAL(unmatched), LOCAL(generation), LOCAL(sweep), LOCAL(last_number), LOCAL(key));
+    LOCAL(busy), LOCAL(unmatched), LOCAL(waitlists),
+    LOCAL(generation), LOCAL(sweep), LOCAL(last_number), LOCAL(key));
 #undef SHAPE_TYPE
 
 SAME_NAME(group_lane, struct fsm_group, lane, key)
@@ -606,6 +607,7 @@ SAME_NUMBER(schedule_prev, struct fsm_schedule, prev, seq)
 #define SHAPE_TYPE struct fsm_schedule
 SHAPE(schedule_shape,
     SAME(seq), SAME(generation), SAME(watermark_s), SAME(paused_until_ms), SAME(runs_left),
+    SAME(host_next_s),
     SAME(max_per_worker), SAME(workflow), SAME(boot_worker), SAME(host), SAME(secrets),
     SAME(skips_days), SAME(postponed),
     SAME(open_runs), SAME(buffered), SAME(job_bytes), SAME(paused), SAME(alarmed), SAME(broken),

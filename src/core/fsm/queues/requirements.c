@@ -237,6 +237,20 @@ void fsm_requirement_unpark(struct fsm *f, struct fsm_requirement *q, size_t mos
     }
 }
 
+void fsm_waitlist_park(struct fsm *f, size_t list, const struct fsm_job *j) {
+    ready_queues_move_group(f, j->group, &f->requirements.waitlists[list]);
+}
+
+const struct fsm_job *fsm_waitlist_first(const struct fsm *f, size_t list) {
+    const struct order_node *n = f->requirements.waitlists[list].first;
+
+    return n ? CONTAINER_OF(GROUP_OF(n)->ready.first, struct fsm_job, line) : NULL;
+}
+
+void fsm_waitlist_unpark(struct fsm *f, const struct fsm_job *j) {
+    ready_queues_move_group(f, j->group, &j->lane->groups);
+}
+
 void fsm_requirements_slot_freed(struct fsm *f) {
     f->requirements.sweep++;
 }

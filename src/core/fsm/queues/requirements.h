@@ -10,6 +10,10 @@
  * or unmatched (no connected worker is suitable). Unmatched requirements cost nothing until the
  * set of workers changes.
  *
+ * Many requirements can wait for the same busy workers, such as all tasks of one application. Their
+ * groups are parked together on a waitlist, ordered by their next jobs, so that a freed slot
+ * unparks only the oldest one. The groups of fair queues have no such order, and use no waitlist.
+ *
  * If only the slot limit of its schedule keeps a job from starting (slot_limit.h), the other jobs
  * of its group may still start. The planner then moves the job to a limited group, which holds the
  * jobs of one schedule from one group. A limited group has a requirement of its own, and is parked
@@ -21,6 +25,8 @@
 #pragma once
 
 #include "core/fsm/queues/queues.h"
+
+#define FSM_WAITLISTS 64
 
 struct fsm_requirement {
     struct order_node node;  /* in `tree`; at: when it was last examined, tie: a unique number */
@@ -45,6 +51,12 @@ uint64_t fsm_workers_generation(const struct fsm *f);
 void fsm_requirement_park(struct fsm *f, const struct fsm_job *j, bool has_workers);
 /* Returns up to @most groups of each parked tree to their lanes. */
 void fsm_requirement_unpark(struct fsm *f, struct fsm_requirement *q, size_t most);
+/* Parks the group of the ready job @j on the waitlist that the planner uses for its workers. */
+void fsm_waitlist_park(struct fsm *f, size_t list, const struct fsm_job *j);
+/* Returns the oldest job of a waitlist, or NULL if it is empty. */
+const struct fsm_job *fsm_waitlist_first(const struct fsm *f, size_t list);
+/* Returns the group of @j from its waitlist to its lane. */
+void fsm_waitlist_unpark(struct fsm *f, const struct fsm_job *j);
 
 /* Moves the ready job @j from its home group to the limited group of its schedule. Returns 0 or
  * -ENOMEM. */
