@@ -11,6 +11,7 @@
 #include "lib/schedule/health.h"
 
 #include "base/array.h"
+#include "base/words.h"
 #include "lib/schedule/cron_entry.h"
 
 #include <errno.h>
@@ -18,6 +19,11 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
+
+/* The causes of a verdict that count failing schedules. */
+#define FAILING_CAUSES                                                                             \
+    "schedule_failed schedule_waiting schedule_unreachable schedule_retrying "                     \
+    "schedule_no_progress schedule_not_run schedule_upstream schedule_no_shared_tick"
 
 enum status { FINE, WARNING, CRITICAL, UNKNOWN, STATUSES };
 
@@ -39,6 +45,7 @@ struct check {
      * valid only if `whole` is true, which means that the cluster status was fetched. */
     bool whole;
     uint64_t schedules, broken, late, missed;
+    uint64_t failing;        /* as counted by the node, which also covers unlisted schedules */
     int64_t last_success_ms; /* of the schedule that was checked last */
     char last_success[48];   /* the same as a clause, or "" if none was checked */
     uint64_t nodes, nodes_alive, workers, workers_alive, pending, running;
@@ -188,9 +195,10 @@ static void look_at_all(struct check *c) {
         free(token);
         req.page_token = token = must_have(strdup(res->next_page_token));
     } while (token[0] && seen <= VERDICT_UNHEALTHY_MAX);
-    if (seen > VERDICT_UNHEALTHY_MAX)
-        add(c, CRITICAL, "schedules",
-            "more schedules are unhealthy; see \"chronos schedule list\"");
+    if (seen <= VERDICT_UNHEALTHY_MAX)
+        return;
+    c->broken = MAX(c->broken, c->failing);
+    add(c, CRITICAL, "schedules", "more schedules are unhealthy; see \"chronos schedule list\"");
 }
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
@@ -217,10 +225,15 @@ static void look_at_verdict(struct check *c,
             add(c, status, alarm_queue(x)[0] ? "queues" : "cluster", "%s",
                 (char *) must_have(alarm_line(x, &a)));
     }
-    for (size_t i = 0; i < s.verdict->n_causes; i++)
-        if (s.verdict->causes[i]->source == VERDICT_SOURCE(CLUSTER))
-            add(c, s.verdict->causes[i]->severity == SEVERITY(CRITICAL) ? CRITICAL : WARNING,
-                "cluster", "%s", s.verdict->causes[i]->text);
+    for (size_t i = 0; i < s.verdict->n_causes; i++) {
+        const Chronos__V1__VerdictCause *x = s.verdict->causes[i];
+
+        if (x->source == VERDICT_SOURCE(CLUSTER))
+            add(c, x->severity == SEVERITY(CRITICAL) ? CRITICAL : WARNING, "cluster", "%s",
+                x->text);
+        else if (words_have(FAILING_CAUSES, ' ', x->name, strlen(x->name)))
+            c->failing += x->count;
+    }
 }
 
 static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatusResponse *s) {

@@ -14,6 +14,7 @@
 
 #define DIGEST_SHOWN 12
 #define UNHEALTHY_SHOWN 5
+#define ROWS_SHOWN 50 /* of workers and of alarms, without --verbose */
 #define RAFT_COLUMNS 4
 
 struct status_values {
@@ -139,6 +140,14 @@ void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
     table_print(&t, stdout);
 }
 
+static void print_fleet(const Chronos__V1__GetClusterStatusResponse *s) {
+    size_t alive = 0;
+
+    for (size_t i = 0; i < s->n_workers; i++)
+        alive += s->workers[i]->is_alive != 0;
+    printf("%zu of %zu workers are alive; see \"chronos worker list\".\n", alive, s->n_workers);
+}
+
 static void print_raft(const Chronos__V1__GetClusterStatusResponse *s) {
     text_fieldf("Cluster", "%s, term %" PRIu64 ", reported by node %" PRIu64, s->cluster_id,
                 s->term, s->answered_by);
@@ -201,7 +210,7 @@ static void print_unhealthy(const Chronos__V1__ListSchedulesResponse *list) {
 
 /* @unhealthy is NULL if the schedules could not be read. */
 static void print_health(const Chronos__V1__GetClusterStatusResponse *received,
-                         const Chronos__V1__ListSchedulesResponse *unhealthy) {
+                         const Chronos__V1__ListSchedulesResponse *unhealthy, size_t alarms_max) {
     Chronos__V1__GetClusterStatusResponse completed = *received, *s = &completed;
     _cleanup_(arena_done) struct arena a = {0};
     struct verdict storage;
@@ -224,8 +233,11 @@ static void print_health(const Chronos__V1__GetClusterStatusResponse *received,
             "since %s: no jobs start and no schedules fire until \"chronos cluster resume\"",
             text_time(s->work_paused_ms, when));
     text_field("Reason", s->work_paused ? s->work_pause_reason : "");
-    for (size_t i = 0; i < s->n_active_alarms; i++)
+    for (size_t i = 0; i < MIN(s->n_active_alarms, alarms_max); i++)
         text_field("Alarm", must_have(alarm_line(s->active_alarms[i], &a)));
+    if (s->n_active_alarms > alarms_max)
+        text_fieldf("", "%zu more alarms; to list them: chronos check",
+                    s->n_active_alarms - alarms_max);
     if (unhealthy)
         print_unhealthy(unhealthy);
     if (!ok)
@@ -251,9 +263,9 @@ static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_c
     list.only_unwell = true;
     list.page_size = UNHEALTHY_SHOWN;
     list.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE;
-    print_health(s, s->leader_id > 0 && cli_try(c, &list.base, &unhealthy, &ignored) == 0
-                        ? unhealthy
-                        : NULL);
+    print_health(
+        s, s->leader_id > 0 && cli_try(c, &list.base, &unhealthy, &ignored) == 0 ? unhealthy : NULL,
+        v->verbose ? SIZE_MAX : ROWS_SHOWN);
     if (s->leader_id > 0)
         text_fieldf("Leader", "node %" PRIu64, s->leader_id);
     text_fieldf("Jobs",
@@ -269,7 +281,10 @@ static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_c
     putchar('\n');
     print_nodes(s, v->verbose);
     putchar('\n');
-    cluster_print_workers(s);
+    if (s->n_workers > ROWS_SHOWN && !v->verbose)
+        print_fleet(s);
+    else
+        cluster_print_workers(s);
     return EXIT_CODE_OK;
 }
 
@@ -277,7 +292,7 @@ static const struct arg_option status_options[] = {
     FLAG_OPTION("local", 0, offsetof(struct status_values, local),
                 "show the contacted node's own view, without asking the leader"),
     FLAG_OPTION("verbose", 'v', offsetof(struct status_values, verbose),
-                "also show the Raft term, log indexes, digests and peer addresses"),
+                "show all workers and alarms, and the Raft term, log indexes, digests and peers"),
     CLI_CALL_OPTIONS("timeout", "10s"),
     CLI_UTC_OPTION,
 };

@@ -53,6 +53,10 @@ struct zones *ticks_zones(const struct replica *r) {
     return ticks_of(r)->zones;
 }
 
+int64_t ticks_earliest_ms(const struct replica *r, const struct fsm_schedule *s) {
+    return s->host != 0 ? s->host_next_s * 1000 : ticker_earliest_ms(ticks_of(r)->ticker, s->seq);
+}
+
 uint64_t ticks_steps(const struct replica *r) {
     struct ticker_stats st;
 

@@ -171,6 +171,14 @@ int64_t ticker_next_due_ms(const struct ticker *t) {
     return t->heap.count > 0 ? t->heap.slots[0].due_ms : INT64_MAX;
 }
 
+int64_t ticker_earliest_ms(const struct ticker *t, uint64_t seq) {
+    const struct entry *e = u64map_get(&t->by_seq, seq);
+
+    if (!e || e->plan != 0 || e->catch_up || e->postponed || t->refreshed != REFRESHED_ALL)
+        return INT64_MIN;
+    return e->heap_pos > 0 ? t->heap.slots[e->heap_pos - 1].due_ms : INT64_MAX;
+}
+
 /* ---- following the state --------------------------------------------------------------------- */
 
 /* Compile; equal timetables are one. 0 with *ret (end with timetable_drop); ERR_CONFIG with the

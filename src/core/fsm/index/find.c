@@ -5,11 +5,12 @@
  * consecutive job numbers. Each term has a cursor over its pieces. The cursors advance together,
  * each skipping ahead to the one that is furthest along, so the rarest clause determines how much
  * is read. If every clause has the same piece, the bitmaps are intersected and only the remaining
- * jobs are read. Jobs that the index does not cover yet are scanned. Thread: the loop. */
+ * jobs are read. Terms after the last clause exclude their jobs. Jobs that the index does not cover
+ * yet are scanned. Thread: the loop. */
 #include "core/fsm/store.h"
 
 #define CLAUSES_MAX (7 + FIND_LABELS_MAX)
-#define CURSORS_MAX (JOB_STATE_COUNT + 6 + 2 * FIND_LABELS_MAX)
+#define CURSORS_MAX (2 * JOB_STATE_COUNT + 6 + 2 * FIND_LABELS_MAX)
 #define PIECE_NONE UINT64_MAX
 /* A record at most this far from the previous one is reached by stepping an iterator. A step costs
  * about a quarter of a separate read. */
@@ -86,6 +87,11 @@ static void add_query(struct search *s, const struct fsm_query *q) {
         add_term(s, index_term(INDEX_MANY_LABELS, "", 0));
         end_clause(s);
     }
+    /* Queued jobs have no term of their own. They are the pending jobs that have no other reason.
+     */
+    for (uint8_t n = WAIT_REASON(QUEUED) + 1; n <= (uint8_t) WAIT_REASON(BLOCKED); n++)
+        if (q->waiting != 0 && !only_held && !(q->waiting >> n & 1))
+            add_term(s, index_term(INDEX_WAITING, &n, 1));
 }
 
 /* ---- iterating over pieces ------------------------------------------------------------------- */
@@ -169,19 +175,21 @@ static bool next_piece(struct search *s, uint64_t piece, uint64_t *ret) {
 }
 
 /* Computes the jobs of @piece that satisfy all clauses. Returns 0 or ERR_CORRUPT. */
-static int join(const struct search *s, uint64_t piece, struct index_set *ret) {
+static int join(struct search *s, uint64_t piece, struct index_set *ret) {
     memset(ret, 0xff, sizeof(*ret));
-    for (size_t n = 0, i = 0; n < s->clauses; n++) {
+    for (size_t n = 0, i = 0; n <= s->clauses; n++) {
+        const bool excludes = n == s->clauses;
         struct index_set any = {0};
 
-        for (; i < s->ends[n]; i++) {
-            const struct cursor *c = &s->cursors[i];
+        for (; i < (excludes ? s->count : s->ends[n]); i++) {
+            struct cursor *c = &s->cursors[i];
 
+            move(s, c, piece);
             if (c->piece == piece && !index_set_decode(c->it->ops->value(c->it), &any))
                 return ERR_CORRUPT;
         }
         for (size_t w = 0; w < INDEX_SET_WORDS; w++)
-            ret->word[w] &= any.word[w];
+            ret->word[w] &= excludes ? ~any.word[w] : any.word[w];
     }
     return 0;
 }

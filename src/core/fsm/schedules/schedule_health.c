@@ -207,8 +207,8 @@ int64_t fsm_schedule_usual_ms(const struct fsm_run *runs, size_t count) {
     return MAX(took_ms[n / 2], (int64_t) 1);
 }
 
-uint64_t fsm_schedules_unwell(const struct fsm *f) {
-    return f->schedule_set->unwell.count;
+const struct u64map *fsm_schedules_unwell(const struct fsm *f) {
+    return &f->schedule_set->unwell;
 }
 
 const struct fsm_schedule *fsm_schedule_next_unwell(const struct fsm *f, size_t *pos) {

@@ -68,7 +68,7 @@ struct slice fsm_run_line(int32_t reason, struct slice message, struct slice out
 /* Iterates, in no particular order, over the schedules that are not healthy. Start with *pos = 0.
  * Returns NULL at the end. The result is valid until the next apply. */
 const struct fsm_schedule *fsm_schedule_next_unwell(const struct fsm *f, size_t *pos);
-uint64_t fsm_schedules_unwell(const struct fsm *f); /* returns their count */
+const struct u64map *fsm_schedules_unwell(const struct fsm *f); /* returns them by seq */
 
 /* Returns when a schedule began to fail, or 0 if it is not failing. If it has failed runs and is
  * also stalled, the failed runs came first. */

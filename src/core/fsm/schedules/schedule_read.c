@@ -8,6 +8,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#define SKIPS_MAX 512 /* healthy schedules that fsm_scan_unwell() skips between two visits */
+
 typedef int each_fn(void *arg, const struct fsm_schedule *s,
                     const Chronos__Internal__V1__ScheduleRecord *rec);
 
@@ -101,9 +103,9 @@ static int visit(struct fsm *f, struct slice value, struct arena *arena, each_fn
     return s ? each(arg, s, rec) : ERR_CORRUPT;
 }
 
-/* The schedule that a name record leads to. */
-static int visit_name(struct fsm *f, struct slice value, struct arena *arena, each_fn *each,
-                      void *arg) {
+/* Visits the schedule of a name record. Unless @skips is NULL, it counts and skips healthy ones. */
+static int visit_name(struct fsm *f, struct slice value, size_t *skips, struct arena *arena,
+                      each_fn *each, void *arg) {
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
     struct record_name name;
     struct slice record;
@@ -111,13 +113,16 @@ static int visit_name(struct fsm *f, struct slice value, struct arena *arena, ea
 
     if (record_decode(&record_shape_name, value, &name, NULL) < 0)
         return ERR_CORRUPT;
+    if (skips && !u64map_get(&f->schedule_set->unwell, name.seq) && ++*skips % SKIPS_MAX != 0)
+        return 0;
     r = store_read(f, record_schedule_key(name.seq, key), &record);
     if (r != 0)
         return r == STORE_NOT_FOUND ? ERR_CORRUPT : r;
     return visit(f, record, arena, each, arg);
 }
 
-static int scan(struct fsm *f, struct slice from, struct arena *arena, each_fn *each, void *arg) {
+static int scan(struct fsm *f, struct slice from, size_t *skips, struct arena *arena, each_fn *each,
+                void *arg) {
     struct kv_iter *it;
     int r;
 
@@ -133,7 +138,7 @@ static int scan(struct fsm *f, struct slice from, struct arena *arena, each_fn *
         if (key.len == 0 || key.data[0] != from.data[0])
             break;
         r = key.data[0] == 's' ? visit(f, it->ops->value(it), arena, each, arg)
-                               : visit_name(f, it->ops->value(it), arena, each, arg);
+                               : visit_name(f, it->ops->value(it), skips, arena, each, arg);
     }
     if (r == 0)
         r = store_seen(f, it->ops->status(it));
@@ -148,7 +153,7 @@ int fsm_scan_schedules(struct fsm *f, struct slice from_name, struct arena *aren
     ASSERT(f);
     ASSERT(each);
     from_name.len = MIN(from_name.len, (size_t) FSM_SCHEDULE_NAME_BYTES_MAX);
-    return scan(f, record_name_key('i', from_name, key), arena, each, arg);
+    return scan(f, record_name_key('i', from_name, key), NULL, arena, each, arg);
 }
 
 /* ---- those that are unwell ------------------------------------------------------------------- */
@@ -188,30 +193,18 @@ static int name_them(struct fsm *f, struct slice from, struct named *ret, size_t
     return 0;
 }
 
-struct pick {
-    each_fn *each;
-    void *arg;
-};
-
-static int pick_unwell(void *arg, const struct fsm_schedule *s,
-                       const Chronos__Internal__V1__ScheduleRecord *rec) {
-    const struct pick *p = arg;
-
-    return s->health != 0 ? p->each(p->arg, s, rec) : 0;
-}
-
 int fsm_scan_unwell(struct fsm *f, struct slice from_name, struct arena *arena, each_fn *each,
                     void *arg) {
-    struct pick p = {.each = each, .arg = arg};
-    uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
+    uint8_t key[RECORD_KEY_BYTES_MAX];
     _cleanup_(freep) struct named *few = NULL;
     struct slice value;
     size_t count = 0;
     int r;
 
     ASSERT(f && each);
+    ASSERT(from_name.len <= FSM_SCHEDULE_NAME_BYTES_MAX);
     if (f->schedule_set->unwell.count > FEW_MAX)
-        return fsm_scan_schedules(f, from_name, arena, pick_unwell, &p);
+        return scan(f, record_name_key('i', from_name, key), &(size_t){0}, arena, each, arg);
     few = calloc(f->schedule_set->unwell.count + 1, sizeof(*few));
     if (!few)
         return -ENOMEM;
@@ -230,5 +223,5 @@ int fsm_load_schedules(struct fsm *f, uint64_t from_seq, struct arena *arena, ea
 
     ASSERT(f);
     ASSERT(each);
-    return scan(f, record_schedule_key(from_seq, key), arena, each, arg);
+    return scan(f, record_schedule_key(from_seq, key), NULL, arena, each, arg);
 }

@@ -178,6 +178,7 @@ void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, s
     s->workflow = rec->workflow;
     s->boot_worker = fsm_host_hash(rec->boot_worker);
     s->host = fsm_host_hash(rec->host);
+    s->host_next_s = rec->host_next_s;
     s->secrets = secrets_filter_of(rec);
     s->skips_days = rec->skips_days;
     s->postponed = rec->postponed_s != 0;

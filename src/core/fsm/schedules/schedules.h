@@ -39,6 +39,7 @@ struct fsm_schedule {
     uint64_t generation;
     int64_t watermark_s;     /* every tick up to here has its outcome */
     int64_t paused_until_ms; /* with paused; 0 = until resumed */
+    int64_t host_next_s;     /* as in ScheduleRecord */
     uint64_t runs_left; /* before max_runs; waiting ticks are taken off; UINT64_MAX = no bound */
     uint32_t open_runs; /* jobs that have not ended */
     uint32_t buffered;  /* ticks that wait for an open run to end */
@@ -158,7 +159,8 @@ int fsm_scan_schedules(struct fsm *f, struct slice from_name, struct arena *aren
                        int (*each)(void *arg, const struct fsm_schedule *s,
                                    const Chronos__Internal__V1__ScheduleRecord *rec),
                        void *arg) _must_check_;
-/* The same of those that are unwell: without looking at all others as long as they are few. */
+/* Does the same for the unhealthy schedules. If they are many, it also visits a few healthy ones,
+ * so that @each can interrupt a long scan. */
 int fsm_scan_unwell(struct fsm *f, struct slice from_name, struct arena *arena,
                     int (*each)(void *arg, const struct fsm_schedule *s,
                                 const Chronos__Internal__V1__ScheduleRecord *rec),

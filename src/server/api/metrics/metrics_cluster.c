@@ -74,7 +74,7 @@ static void put_troubles(const struct api *a, const struct metrics_schedules *al
     const struct overdue_rule rule = overdue_rule_of(a->replica);
     _cleanup_(u64map_done) struct u64map set = {0};
     const struct u64map_slot *slot;
-    uint64_t unwell = fsm_schedules_unwell(f);
+    uint64_t unwell = fsm_schedules_unwell(f)->count;
     size_t n = 0, pos = 0;
 
     if (!found || (overdue_is_possible(&rule) && overdue_set_fill(&rule, &set) < 0)) {

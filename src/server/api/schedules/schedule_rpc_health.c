@@ -119,9 +119,10 @@ void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, stru
     const struct u64map_slot *slot;
 
     arena_init(&arena, RECORD_ARENA_BYTES_MAX);
-    if (overdue_set_fill(&rule, &set) < 0)
+    if (is_possible && overdue_set_fill(&rule, &set) < 0)
         verdict_add(v, VERDICT_SOURCE(SCHEDULES), "schedules_unchecked", SEVERITY(WARNING), 1);
-    for (size_t pos = 0, reads = 0; (slot = u64map_next(&set, &pos));) {
+    for (size_t pos = 0, reads = 0;
+         (slot = u64map_next(is_possible ? &set : fsm_schedules_unwell(f), &pos));) {
         const struct fsm_schedule *s = slot->value;
         const struct overdue overdue = is_possible ? overdue_of(&rule, s) : (struct overdue){0};
         const uint8_t reason = overdue.since_ms != 0 ? (uint8_t) overdue.reason : s->health;

@@ -13,6 +13,10 @@
 
 #define CLOCK_EVERY 8 /* each may be decoded and searched */
 #define SOONEST_MAX 100UL
+/* Schedules that run at the same time are ordered by name. After this many comparisons of their
+ * names, the older schedules keep their places. */
+#define TIES_MAX 100
+#define SKIPS_PER_RECORD 64 /* skipping this many schedules costs as much as reading one */
 
 struct schedule_rpc_list {
     struct listing l;   /* first */
@@ -26,8 +30,10 @@ struct schedule_rpc_list {
     struct soonest {
         int64_t at_ms;
         uint64_t seq;
+        char name[FSM_SCHEDULE_NAME_BYTES_MAX + 1];
     } soonest[SOONEST_MAX + 1];
-    size_t soonest_count;
+    size_t soonest_count, ties;
+    uint64_t rank_from; /* the number of the next schedule to rank */
 };
 
 STATIC_ASSERT(SCHEDULE_PAGE_TEXT_BYTES <= LISTING_TOKEN_TEXT_BYTES, "a token fits into the answer");
@@ -129,12 +135,15 @@ static uint64_t hash_filters(const Chronos__V1__ListSchedulesRequest *req) {
 
 /* ---- the scan -------------------------------------------------------------------------------- */
 
-static void rank(struct schedule_rpc_list *l, struct soonest x) {
-    size_t at = l->soonest_count;
+static void rank(struct schedule_rpc_list *l, int64_t at_ms, uint64_t seq, const char *name) {
+    struct soonest *x = l->soonest + l->soonest_count;
 
-    for (; at > 0 && l->soonest[at - 1].at_ms > x.at_ms; at--)
-        l->soonest[at] = l->soonest[at - 1];
-    l->soonest[at] = x;
+    for (; x > l->soonest &&
+           (x[-1].at_ms != at_ms ? x[-1].at_ms > at_ms : strcmp(x[-1].name, name) > 0);
+         x--)
+        *x = x[-1];
+    *x = (struct soonest){.at_ms = at_ms, .seq = seq};
+    (void) snprintf(x->name, sizeof(x->name), "%s", name);
     l->soonest_count += l->soonest_count < MIN(l->l.page_size, SOONEST_MAX);
 }
 
@@ -153,7 +162,7 @@ static int take(struct schedule_rpc_list *l, const struct fsm_schedule *s,
     if (!wanted(l, v))
         return 0;
     if (only_rank && v->next_run_ms != 0)
-        rank(l, (struct soonest){v->next_run_ms, s->seq});
+        rank(l, v->next_run_ms, s->seq, rec->name);
     if (only_rank)
         return 0;
     if (l->req->with_recent)
@@ -197,13 +206,50 @@ static int list_scan(struct listing *base) {
                               &base->api->scratch, on_record, l);
 }
 
-/* Scans all schedules in slices, and then fills the only page. */
-static int scan_soonest(struct listing *base) {
+/* Returns false if the state in memory proves that @s is not among the schedules that run next. */
+static bool may_rank(struct schedule_rpc_list *l, const struct fsm_schedule *s) {
+    const struct replica *r = l->l.api->replica;
+    const int64_t earliest_ms = ticks_earliest_ms(r, s), now_ms = l->overdue.now_ms;
+    const int64_t last_ms = l->soonest_count == MIN(l->l.page_size, SOONEST_MAX)
+                                ? l->soonest[l->soonest_count - 1].at_ms
+                                : INT64_MAX - 1;
+
+    if (earliest_ms > last_ms || (earliest_ms == last_ms && ++l->ties > TIES_MAX))
+        return false;
+    return !fsm_schedule_paused(replica_fsm(r), s, now_ms) ||
+           schedule_rpc_pause_end_ms(replica_fsm(r), s, now_ms) != 0;
+}
+
+/* Ranks all schedules in the order of their numbers, and reads only those that may be next. */
+static int rank_all(struct schedule_rpc_list *l) {
+    struct api *a = l->l.api;
+    struct fsm *f = replica_fsm(a->replica);
+    const struct fsm_schedule *s = fsm_schedule_by_seq(f, l->rank_from);
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    size_t skips = 0;
+    int r = 0;
+
+    l->overdue = overdue_rule_of(a->replica);
+    for (s = s ? s : fsm_schedule_first(f); r == 0 && s; s = s->next) {
+        if (s->seq < l->rank_from) /* the next one was deleted between two slices */
+            continue;
+        l->rank_from = s->seq;
+        arena_clear(&a->scratch);
+        if (!may_rank(l, s))
+            r = ++skips % SKIPS_PER_RECORD == 0 && listing_pause(&l->l);
+        else if ((r = fsm_read_schedule(f, s->seq, &a->scratch, &rec)) == 0)
+            r = on_record(l, s, rec);
+    }
+    return MIN(r, 0);
+}
+
+/* With soonest_first, the slices only rank the schedules, and the last one fills the only page. */
+static int scan(struct listing *base) {
     struct schedule_rpc_list *l = CONTAINER_OF(base, struct schedule_rpc_list, l);
     struct fsm *f = replica_fsm(base->api->replica);
-    int r = list_scan(base);
+    int r = l->req->soonest_first && !l->req->name_prefix[0] ? rank_all(l) : list_scan(base);
 
-    base->cursor_is_hidden = true;
+    base->cursor_is_hidden = base->cursor_is_hidden || l->req->soonest_first;
     for (size_t i = 0; r == 0 && base->outcome == LISTING_END && i < l->soonest_count; i++) {
         const struct fsm_schedule *s = fsm_schedule_by_seq(f, l->soonest[i].seq);
         Chronos__Internal__V1__ScheduleRecord *rec;
@@ -214,12 +260,6 @@ static int scan_soonest(struct listing *base) {
             r = take(l, s, rec, /* only_rank= */ false);
     }
     return MIN(r, 0);
-}
-
-static int scan(struct listing *base) {
-    const struct schedule_rpc_list *l = CONTAINER_OF(base, struct schedule_rpc_list, l);
-
-    return l->req->soonest_first ? scan_soonest(base) : list_scan(base);
 }
 
 static void list_fail(struct listing *l, int r) {

@@ -131,14 +131,15 @@ static int check_expressions(const Chronos__V1__ScheduleSpec *s, struct errtext 
     return runs_at_boot(s) ? check_boot(s, reterr) : 0;
 }
 
-/* The smallest interval among the next ticks, CRON_NEVER with fewer than two of them. *ret_none:
- * there is no tick at all, for sure. */
-static int64_t smallest_interval(const struct timetable *t, int64_t now_s, bool *ret_none) {
+/* Returns the smallest interval among the next @ticks_max ticks, or CRON_NEVER if there are fewer
+ * than two. *ret_none is true if there is certainly no tick at all. */
+static int64_t smallest_interval(const struct timetable *t, int64_t now_s, size_t ticks_max,
+                                 bool *ret_none) {
     int64_t at = now_s, before = CRON_NEVER, smallest = CRON_NEVER;
     uint32_t steps = 0;
 
     *ret_none = false;
-    for (size_t ticks = 0; ticks < INTERVAL_TICKS_MAX && steps < INTERVAL_STEPS_MAX;) {
+    for (size_t ticks = 0; ticks < ticks_max && steps < INTERVAL_STEPS_MAX;) {
         struct timetable_instant i = timetable_next(t, at, &steps);
 
         if (i.at_s == CRON_NEVER) {
@@ -158,12 +159,13 @@ static int64_t smallest_interval(const struct timetable *t, int64_t now_s, bool 
 
 static int check_ticks(const Chronos__V1__ScheduleSpec *s, const struct validate_schedule *o,
                        const struct timetable *t, struct errtext *reterr) {
+    const bool has_delay = s->spread_ms != 0 || s->jitter_ms != 0;
     int64_t smallest;
     bool none;
 
-    if (s->n_after > 0 || (!o->must_tick && s->spread_ms == 0 && s->jitter_ms == 0))
+    if (s->n_after > 0 || (!o->must_tick && !has_delay))
         return 0;
-    smallest = smallest_interval(t, o->now_s, &none);
+    smallest = smallest_interval(t, o->now_s, has_delay ? INTERVAL_TICKS_MAX : 1, &none);
     if (o->must_tick && none && !cron_is_timeless(s->cron[0])) {
         if (s->end_ms != 0 && s->end_ms / 1000 <= o->now_s)
             return bad(reterr, "end_ms", "is in the past, so the schedule would never fire");

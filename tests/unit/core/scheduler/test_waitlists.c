@@ -49,7 +49,8 @@ static void add_worker(uint64_t number, uint64_t first, uint64_t last) {
         used += (size_t) snprintf(tasks + used, sizeof(tasks) - used, "%st%zu", used ? " " : "", i);
     item.worker_id = pb_text(numbered(id, "w", number));
     item.incarnation = item.directory = item.slots = 1;
-    item.poll_hash = item.tells_gone = first <= last;
+    item.poll_hash = first <= last;
+    item.tells_gone = first <= last;
     item.tasks = tasks;
     item.applied_index = fsm_applied_index(x.f);
     assert_int_equal(fixture_do(&x, COMMAND_OF(REGISTER_WORKER, RegisterWorker, item, x.now_ms)),

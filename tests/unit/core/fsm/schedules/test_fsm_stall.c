@@ -619,7 +619,7 @@ static void test_dependents_of_a_skip(_unused_ void **state) {
         assert_int_equal(fsm_schedule_by_seq(x.f, c)->open_runs, 0);
         assert_int_equal(fsm_schedule_by_seq(x.f, d)->open_runs, 1);
         (void) steps_run_to_end(&x, fixture_newest_job(&x), SUCCESS);
-        assert_int_equal(fsm_schedules_unwell(x.f), 0);
+        assert_int_equal(fsm_schedules_unwell(x.f)->count, 0);
     }
 }
 

@@ -229,7 +229,7 @@ static void assert_failing(uint64_t seq, bool failing) {
 
     assert_int_equal(s->broken, failing);
     assert_int_equal(s->health != 0, failing);
-    assert_int_equal(fsm_schedules_unwell(x.f), failing);
+    assert_int_equal(fsm_schedules_unwell(x.f)->count, failing);
 }
 
 /* Goal: a retirement hides a failure, and a revival continues it. The failure and the recovery are

@@ -1,0 +1,111 @@
+#!/usr/bin/env tools/python
+"""Queries that skip most records of a large cluster.
+
+Goal: their results equal those of a plain listing, `check` counts every failing schedule, and `status` summarizes a
+large fleet. Method: one real node with 2,000 schedules, 60 workers and 9,000 jobs.
+"""
+import json
+import random
+from concurrent.futures import ThreadPoolExecutor
+
+from tests.system.lib import checks
+from tests.system.lib.cluster import cli
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.task_worker import TaskWorker, post
+
+DAY_MS = 86_400_000
+FUTURE_MS = 44_000 * DAY_MS  # No tick is due before this day of 2090.
+SCHEDULES, FAILING, WORKERS = 2000, 1100, 60
+
+
+class World(Fixture):
+    def post(self, path, body):
+        status, response = post(self.node.address, path, body)
+        if status >= 300:
+            raise checks.Abort(f"{path}: {response}")
+        return response
+
+    def post_all(self, requests):
+        with ThreadPoolExecutor(16) as pool:
+            list(pool.map(lambda request: self.post(*request), requests))
+
+    def listing(self, method, field, **filters):
+        page = {"next_page_token": ""}
+        while True:
+            page = self.post(method, {"page_size": 300, "page_token": page["next_page_token"], **filters})
+            yield from page[field]
+            if not page["next_page_token"]:
+                return
+
+    def submit_tasks(self, count, **fields):
+        jobs = [{"spec": {"task": {"name": "waits"}, **fields}}] * count
+        return [r["job_id"] for r in self.post("jobs/batch", {"jobs": jobs})["results"]]
+
+
+def test_next_runs(c, w):
+    rng = random.Random(1)
+    w.post_all([("schedules", {"spec": {
+        "name": f"s{k}", "cron": [f"{rng.randrange(60)} {rng.randrange(12)} * * *"], "time_zone": "UTC",
+        "start_ms": FUTURE_MS, "spread_ms": rng.choice([0, 0, 600_000]), "labels": {"team": f"t{k % 100}"},
+        "job": {"task": {"name": "tick"}}}}) for k in rng.sample(range(SCHEDULES), SCHEDULES)])
+    w.post_all([(f"schedules/s{k}/pause", {"until_ms": k % 2 * (FUTURE_MS + DAY_MS // 96)})
+                for k in range(0, SCHEDULES, 7)])
+    everything = sorted((s["next_run_ms"], s["spec"]["name"], s["spec"]["labels"])
+                        for s in w.listing("ListSchedules", "schedules") if s["next_run_ms"])
+    for size, labels in ((1, {}), (5, {}), (100, {}), (5, {"team": "t3"}), (100, {"team": "t3"})):
+        page = w.post("ListSchedules", {"soonest_first": True, "page_size": size, "labels": labels})
+        c.equal(f"the next {size} with the labels {labels} are ordered by time and name",
+                [s["spec"]["name"] for s in page["schedules"]],
+                [name for _, name, own in everything if labels in ({}, own)][:size])
+
+
+def test_failing_schedules(c, w):
+    names = sorted(f"s{k}" for k in random.Random(2).sample(range(SCHEDULES), FAILING))
+    w.post_all([(f"schedules/{name}/trigger", {}) for name in names])
+    with TaskWorker(w.node.address, ["tick"], slots=100) as worker:
+        for _ in range(FAILING // 100):
+            worker.report([worker.take() for _ in range(100)], "FAILED")
+        checks.wait_for(lambda: w.node.status().jobs_failed == FAILING, 20)
+    c.equal("only the unhealthy schedules are listed",
+            [s["spec"]["name"] for s in w.listing("ListSchedules", "schedules", only_unwell=True)], names)
+    code, out, _ = cli("check", "--timeout", "60s", "-o", "json", address=w.node.address, seconds=120)
+    c.equal("check also counts those that it does not list", (code, json.loads(out)["broken"]), (2, FAILING))
+
+
+def test_fleet(c, w):
+    workers = [TaskWorker(w.node.address, ["other"], slots=2) for _ in range(WORKERS)]
+    for worker in workers * 2:  # The second poll registers a worker.
+        worker.poll(no_wait=True)
+
+    def listed(*args):
+        out = w.cli(*args)
+        return sum(worker.id in out for worker in workers)
+    count = len(w.json("status")["workers"])
+    c.equal("status summarizes the workers",
+            (listed("status"), f" of {count} workers are alive" in w.cli("status")), (0, True))
+    c.equal("other views list them all",
+            [listed("status", "--verbose"), listed("status", "-o", "json"), listed("worker", "list")], [WORKERS] * 3)
+
+
+def test_queued_jobs(c, w):
+    jobs = {"QUEUED": [], "SCHEDULED": [], "BLOCKED": []}
+    for k in range(9):  # The jobs span three pieces of the index, and only the last has blocked ones.
+        jobs["QUEUED"] += w.submit_tasks(2)
+        jobs["SCHEDULED"] += w.submit_tasks(1000, delay_ms=DAY_MS)
+        jobs["BLOCKED"] += w.submit_tasks(1, after=jobs["QUEUED"][:1]) if k == 8 else []
+    for reasons in (["QUEUED"], ["QUEUED", "BLOCKED"], ["QUEUED", "RETRYING"]):
+        for oldest_first in (False, True):
+            found = w.listing("ListJobs", "jobs", waiting=[f"WAIT_REASON_{r}" for r in reasons],
+                              oldest_first=oldest_first)
+            c.equal(f"{reasons} finds its jobs, with oldest_first={oldest_first}", sorted(j["id"] for j in found),
+                    sorted(job for r in reasons for job in jobs.get(r, [])))
+
+
+def main():
+    w = World(1, workers=False, flags=["--worker.lease", "10m"])
+    checks.run(*checks.bind(w, test_next_runs, test_failing_schedules, test_fleet, test_queued_jobs),
+               on_failure=w.cluster.print_logs)
+
+
+if __name__ == "__main__":
+    main()
