@@ -35,13 +35,21 @@ int seen_add(struct seen *s, const struct ref *r) {
         if (!s->ring)
             return -ENOMEM;
     }
-    if (s->map.count >= SEEN_COUNT_MAX)
-        (void) u64map_del(&s->map, s->ring[s->next]);
-    e = u64map_put(&s->map, h, s);
+    (void) u64map_del(&s->map, s->ring[s->next]);
+    e = u64map_put(&s->map, h, (void *) (uintptr_t) r->token);
     if (e < 0)
         return e;
     s->ring[s->next] = h;
     s->next = (s->next + 1) % SEEN_COUNT_MAX;
     ASSERT(s->map.count <= SEEN_COUNT_MAX);
     return 0;
+}
+
+size_t seen_forget_after(struct seen *s, uint64_t token) {
+    const size_t before = s->map.count;
+
+    for (size_t i = 0; s->ring && i < SEEN_COUNT_MAX && s->ring[i] != 0; i++)
+        if ((uintptr_t) u64map_get(&s->map, s->ring[i]) > token)
+            (void) u64map_del(&s->map, s->ring[i]);
+    return before - s->map.count;
 }

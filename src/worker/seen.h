@@ -14,8 +14,8 @@
 #define SEEN_COUNT_MAX 65536
 
 struct seen {
-    struct u64map map;
-    uint64_t *ring; /* owned; allocated at the first use */
+    struct u64map map; /* the values are the fencing tokens */
+    uint64_t *ring;    /* owned; allocated at the first use */
     size_t next;
 };
 
@@ -23,3 +23,5 @@ void seen_done(struct seen *s);
 bool seen_has(const struct seen *s, const struct ref *r);
 /* 0 (also when it was there) or -ENOMEM: do not start the attempt. */
 int seen_add(struct seen *s, const struct ref *r) _must_check_;
+/* Removes the attempts whose fencing token is greater than @token, and returns their number. */
+size_t seen_forget_after(struct seen *s, uint64_t token);

@@ -156,14 +156,17 @@ void worker_held_free(struct worker *w, struct held *h) {
 
 /* --- assignments --- */
 
-/* Returns true if @ref was assigned before. A node that lags can repeat a finished attempt, but so
- * can a new cluster, whose job ids and tokens start again. The worker cannot distinguish them. */
-static bool is_duplicate(const struct worker *w, const struct ref *ref) {
+/* Returns true if @ref was assigned before. A node that lags can repeat a finished attempt. A new
+ * cluster can reuse the reference of an attempt that is still being killed, and must then assign
+ * the job again. */
+static bool is_duplicate(struct worker *w, const struct ref *ref) {
     const struct held *h = worker_find(w, ref);
 
     if ((h && h->attempt->cause != KEEPER_CAUSE_DISCARDED) || reports_find(&w->reports, ref))
         log_debug(w->log, "ignored a duplicate assignment", "job=%s attempt=%" PRIu32, ref->job_id,
                   ref->attempt);
+    else if (h && !seen_has(&w->seen, ref))
+        report_released(w, ref, "an attempt of another cluster has the same reference");
     else if (h || seen_has(&w->seen, ref))
         log_warn(w->log,
                  "ignored an attempt that has already run here; if the cluster was created again, "

@@ -245,6 +245,11 @@ static void cb_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
     /* If the journal was incomplete, the hello message has reported all unlisted attempts as lost.
      * Later hello messages need not repeat that. */
     w->knows_all = true;
+    /* The log index of a cluster only grows, even through a restore. Its id would not identify it:
+     * clusters with the same members share one, and a restore changes it. */
+    if (m->index > 0 && seen_forget_after(&w->seen, m->index) > 0)
+        log_info(w->log, "the data directory was used with another cluster", "index=%" PRIu64,
+                 m->index);
     note_connection(w);
     worker_cron_connect(w->cron, m->level);
     worker_forget_gone(w);

@@ -60,6 +60,7 @@ EXAMPLES: dict[str, Json] = {
     "SubmitJob": {"spec": {"shell": "echo hello", "labels": {"team": "web"}}},
     "SubmitJobs": {"jobs": [{"spec": {"command": {"argv": ["echo", "first"]}}},
                             {"spec": {"shell": "echo second", "after": ["#0"]}}]},
+    "CancelJobList": {"job_ids": ["j11", "j12"]},
     "CancelJobs": {"queue": "mail", "states": ["JOB_STATE_PENDING"], "dry_run": True},
     "CancelMatchingJobs": {"error_contains": "Connection refused", "request": {"queue": "mail", "dry_run": True}},
     "CreateLoginRule": {"grant": {"name": "ops", "role": "ROLE_OPERATOR"}, "claims": ["groups=ops"]},

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #define CANCEL_IDS_MAX 10000
+#define CANCEL_LIST_MAX 1000UL /* the limit of CancelJobListRequest.job_ids */
 #define LABELS_BYTES_MAX (1UL << 20)
 #define PROGRESS_JOBS 10000 /* between progress lines, if standard error is not a terminal */
 
@@ -42,11 +43,45 @@ static int cancel_one(struct client *c, const char *id, uint32_t output) {
     return res->job ? print_cancelled(res->job, output) : EXIT_CODE_OK;
 }
 
+static int newest_first(const void *a, const void *b) {
+    return strcmp(*(char *const *) b, *(char *const *) a);
+}
+
+/* Cancels @ids, which are in descending order, with one call. If the node rejects it, because it is
+ * too old or an id is invalid, cancels them separately: a job waits only for older ones. Returns 0,
+ * or an exit code if the cluster is unavailable. The caller reports the outcome of each job. */
+static int cancel_together(struct client *c, char **ids, size_t count) {
+    Chronos__V1__CancelJobListRequest req = CHRONOS__V1__CANCEL_JOB_LIST_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__CancelJobListResponse *res = NULL;
+    struct client_error e;
+    int r;
+
+    req.job_ids = ids;
+    req.n_job_ids = count;
+    r = cli_try(c, &req.base, &res, &e);
+    for (size_t i = 0; !res && i < count; i++) {
+        Chronos__V1__CancelJobRequest one = CHRONOS__V1__CANCEL_JOB_REQUEST__INIT;
+        _cleanup_(cli_reply_freep) Chronos__V1__CancelJobResponse *unused = NULL;
+
+        if (r == RPC_UNAVAILABLE || r == RPC_DEADLINE_EXCEEDED)
+            return cli_fail("cancel", &e);
+        one.job_id = ids[i];
+        r = cli_try(c, &one.base, &unused, &e);
+    }
+    return EXIT_CODE_OK;
+}
+
 static int cancel_by_id(const struct cli_common *common, char **ids, size_t count) {
     _cleanup_(client_freep) struct client *c = NULL;
+    _cleanup_(freep) void *sorted = must_have(calloc(count, sizeof(*ids)));
     int worst = cli_connect(common, &c);
 
-    for (size_t i = 0; c && i < count; i++) {
+    qsort(memcpy(sorted, (void *) ids, count * sizeof(*ids)), count, sizeof(*ids), newest_first);
+    for (size_t i = 0; worst == EXIT_CODE_OK && count > 1 && i < count; i += CANCEL_LIST_MAX)
+        worst = cancel_together(c, (char **) sorted + i, MIN(count - i, CANCEL_LIST_MAX));
+    if (worst != EXIT_CODE_OK)
+        return worst;
+    for (size_t i = 0; i < count; i++) { /* a repeated cancellation only reports the job */
         int r = cancel_one(c, ids[i], common->output);
 
         worst = worst == EXIT_CODE_OK ? r : worst;

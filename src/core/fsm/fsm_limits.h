@@ -36,6 +36,7 @@
 #define FSM_PER_KEY_LEVEL 6     /* order for each unique key, and a rate for each limit key */
 #define FSM_STOPS_LEVEL 7       /* hosts learn when stops ended, and defer @reboot (ADR-0088) */
 #define FSM_VERDICT_LEVEL 7     /* queues can be failing, and notifications match the state */
+#define FSM_RESTORE_LEVEL 7     /* RUN_ON_EACH awaits restored workers; batches await callbacks */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 

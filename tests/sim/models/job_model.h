@@ -33,6 +33,7 @@
        */
 #define JM_DEADLINE_LEVEL 6 /* tasks wait for an unreachable worker as long as commands */
 #define JM_STOPS_LEVEL 7    /* the rules for the stops of crontab entries */
+#define JM_CALLBACK_LEVEL 7 /* a batch is kept as long as its automatic key */
 #define JM_APPS_LEVEL 5     /* shared losses of tasks are excused, and steps use all slots */
 #define JM_BACKSTOP_LEVEL 5 /* a breaker excuses a limited number of failures */
 #define JM_HOSTS_LEVEL 5    /* interruptions, goodbyes and retired schedules */
@@ -860,6 +861,7 @@ struct jm_result jm_set_rules(struct job_model *m, const Chronos__Internal__V1__
 struct jm_result jm_remove(struct job_model *m, uint64_t seq);
 /* A client may ask for @j by something that it remembers. */
 void jm_note_key(const struct job_model *m, struct jm_job *j);
+void jm_note_automatic_key(const struct job_model *m, struct jm_job *j);
 /* Returns true if a job that depends on @j still needs it. */
 bool jm_is_followed(const struct job_model *m, const struct jm_job *j);
 /* What @name_hash is allowed; NULL: it never had settings. */

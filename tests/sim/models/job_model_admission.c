@@ -172,8 +172,13 @@ static struct jm_result submit(struct job_model *m, const Chronos__Internal__V1_
     if (!use.key[0] || m->no_memory || (r.code != FSM_OK && r.code != FSM_EXISTING))
         return r;
     jm_key_keep(m, &use, &r);
-    if (jm_key_is_automatic(m, use.key))
+    if (jm_key_is_automatic(m, use.key)) {
+        struct jm_job *j = u64map_get(&m->jobs, r.seq);
+
+        if (r.code == FSM_OK && j->batch && m->level >= JM_CALLBACK_LEVEL)
+            jm_note_automatic_key(m, j);
         return r;
+    }
     for (uint64_t i = 0; i <= r.more; i++)
         jm_note_key(m, u64map_get(&m->jobs, r.seq + i));
     return r;

@@ -50,6 +50,10 @@ void jm_note_key(const struct job_model *m, struct jm_job *j) {
         j->keyed_ms = true_ms(m);
 }
 
+void jm_note_automatic_key(const struct job_model *m, struct jm_job *j) {
+    j->keyed_ms = true_ms(m) + m->key_rules.automatic_keep_ms - DAY_MS;
+}
+
 /* Returns the job whose end determines the age of @j. The run of a workflow is judged as a whole.
  */
 static const struct jm_job *last_of(const struct jm_job *j) {

@@ -112,7 +112,10 @@ static void create(struct request *r) {
     spec->batch->close_timeout_ms = (int64_t) rng_range(&w->rng, 300, 4000);
     spec->name = sim_text("group");
     spec->queue = sim_queue_draw(&w->rng);
-    add(r, spec, NULL);
+    add(r, spec,
+        rng_chance(&w->rng, 500)
+            ? sim_format(w, "~auto:b-%llu", (unsigned long long) rng_below(&w->rng, 1 << 30))
+            : NULL);
 }
 
 /* Returns a random job without the fields that a member cannot have. */

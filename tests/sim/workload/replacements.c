@@ -3,9 +3,12 @@
  *
  * They use the same keys as batches.c, whose jobs have the other conflict rules and can have
  * dependents. Each key is usually submitted to one queue. */
+#include "base/array.h"
 #include "sim/checkers/checker_model.h"
 
 #include "server/api/validate/validate_job.h"
+
+#include <stdlib.h>
 
 #define ITEMS_MAX 3
 #define KEYS 4
@@ -76,6 +79,28 @@ static void cancel(struct sim_node *n, uint64_t seq) {
     sim_propose(n, &command, REPLICA_RETRY_SAFE);
 }
 
+/* Cancels the unfinished jobs that wait for unique keys with one command, as CancelJobList does. */
+static void cancel_list(struct sim_node *n) {
+    Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
+    Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__CancelJobItem *items[ORDERED_MAX];
+    const struct job_model *m = n->world->checker.model->jobs;
+    uint64_t seqs[ORDERED_MAX];
+
+    for (const struct jm_job *j = m->live; j && body.n_items < ORDERED_MAX; j = j->live_next)
+        if (j->spec.unique_waits)
+            seqs[body.n_items++] = j->seq;
+    qsort(seqs, body.n_items, sizeof(seqs[0]), array_compare_u64);
+    for (size_t i = 0; i < body.n_items; i++) {
+        items[i] = sim_new(n->world, &chronos__internal__v1__cancel_job_item__descriptor);
+        items[i]->job_seq = seqs[body.n_items - 1 - i];
+    }
+    body.items = items;
+    command.body_case = SIM_BODY(CANCEL_JOB);
+    command.cancel_job = &body;
+    sim_propose(n, &command, REPLICA_RETRY_SAFE);
+}
+
 void sim_replacements_submit(struct sim_node *n) {
     struct world *w = n->world;
     const unsigned key = rng_chance(&w->rng, 600) ? 0 : (unsigned) rng_below(&w->rng, KEYS);
@@ -110,7 +135,10 @@ void sim_ordered_submit(struct sim_node *n) {
     for (const struct jm_job *j = w->checker.model->jobs->live; j; j = j->live_next) {
         unfinished += j->spec.unique_waits;
         if (j->spec.unique_waits && rng_chance(&w->rng, 60)) {
-            cancel(n, j->seq);
+            if (rng_chance(&w->rng, 200))
+                cancel_list(n);
+            else
+                cancel(n, j->seq);
             return;
         }
     }

@@ -287,6 +287,8 @@ ROWS = [
         lambda w, x: ["--name", x, "--", "true"], lambda w, x: w.jobs(x), "--call-timeout"),
     Row("job cancel", "CancelJob", lambda w: w.client.submit(rpc.noop()).job_id,
         lambda w, x: [x], lambda w, x: int(w.client.get(x).state == rpc.CANCELLED)),
+    Row("job cancel", "CancelJobList", lambda w: [w.client.submit(rpc.noop()).job_id for _ in range(2)],
+        lambda w, x: x, lambda w, x: int(all(w.client.get(job).state == rpc.CANCELLED for job in x))),
     Row("job cancel", "CancelJobs", lambda w: w.client.get(
         w.client.submit(rpc.noop(queue=w.name("q"))).job_id), lambda w, x: ["--queue", x.spec.queue],
         lambda w, x: int(w.client.get(x.id).state == rpc.CANCELLED)),

@@ -29,8 +29,8 @@ static bool worker_id_ok(const char *id) {
 static void send_assignments_held(struct worker_session *s);
 
 /* Sends the welcome message. It lists the attempts that the worker must kill, because they are no
- * longer assigned to it. */
-static void send_welcome(struct worker_session *s) {
+ * longer assigned to it. @index is the log index of the registration. */
+static void send_welcome(struct worker_session *s, uint64_t index) {
     struct replica *r = s->replica;
     Chronos__V1__NodeWelcome w = CHRONOS__V1__NODE_WELCOME__INIT;
     char *addresses[RAFT_NODES_MAX];
@@ -50,6 +50,7 @@ static void send_welcome(struct worker_session *s) {
     w.level = fsm_feature_level(replica_fsm(r));
     if (s->is_narrowed)
         w.remaining_queues = fsm_worker_find(replica_fsm(r), s->worker_id)->queues;
+    w.index = index;
     w.kill = s->hello_kill;
     w.n_kill = s->hello_kill_count;
     worker_session_send(s, &NODE_MESSAGE(WELCOME, welcome, &w).base);
@@ -116,7 +117,7 @@ static void hello_done(void *arg, const struct replica_proposed *res) {
     log_info(replica_env(s->replica)->log, "worker connected", "worker=%s slots=%u held=%zu",
              s->worker_id, w->slots, s->hello_held_count);
     collect_stale(s);
-    send_welcome(s);
+    send_welcome(s, res->index);
     session_drain_tell(s);
     if (s->state == SESSION_ACTIVE)
         send_assignments_held(s);

@@ -60,6 +60,8 @@ static int submit(struct fsm *f, struct apply *a, const struct item_submit *s,
     }
     if (keys_keep_jobs(f, name->key))
         retention_note_key(f, a, &x.job);
+    else if (name->key.len > 0)
+        retention_note_automatic_key(f, a, &x.job);
     r = batch_admit(f, a, &x, res);
     if (r < 0 || name->key.len == 0 || (res->code != FSM_OK && res->code != FSM_EXISTING))
         return r;

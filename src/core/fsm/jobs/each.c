@@ -20,8 +20,8 @@ static bool is_able(const struct fsm_worker *w, const struct fsm_job *asks, stru
 
 static bool matches(const struct fsm *f, const struct fsm_worker *w, const struct fsm_job *asks,
                     struct slice spec) {
-    return !w->lost && !w->draining && w->registered_index >= f->begun_index &&
-           is_able(w, asks, spec);
+    return !w->lost && !w->draining && is_able(w, asks, spec) &&
+           (w->registered_index >= f->begun_index || f->feature_level >= FSM_RESTORE_LEVEL);
 }
 
 static size_t open_on(const struct each_overlap *o, const struct fsm_worker *w) {

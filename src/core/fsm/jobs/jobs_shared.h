@@ -182,6 +182,10 @@ void retention_unsure(struct fsm *f, int64_t now_ms);
 /* Records in @rec that an idempotency key refers to the job, so that it is kept as long as the
  * key. */
 void retention_note_key(const struct fsm *f, const struct apply *a, struct record_job *rec);
+/* Keeps the new job @rec as long as its automatic key if it is a batch, because its submitter adds
+ * the callback with a later call. */
+void retention_note_automatic_key(const struct fsm *f, const struct apply *a,
+                                  struct record_job *rec);
 /* Registers a schedule's retention rules. Returns false if they are invalid. */
 bool retention_learn(struct fsm *f, int64_t remove_after_ms, uint64_t runs_max,
                      uint64_t bytes_max) _must_check_;

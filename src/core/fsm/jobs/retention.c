@@ -15,6 +15,7 @@
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/store.h"
+#include "lib/codec/wire.h"
 #include "core/fsm/workflows/workflows_shared.h"
 
 #define NOW INT64_MIN
@@ -52,6 +53,17 @@ void retention_unsure(struct fsm *f, int64_t now_ms) {
 void retention_note_key(const struct fsm *f, const struct apply *a, struct record_job *rec) {
     if (f->feature_level >= 2)
         rec->keyed_ms = MAX(steady_ms(f, a->now_ms), 1);
+}
+
+void retention_note_automatic_key(const struct fsm *f, const struct apply *a,
+                                  struct record_job *rec) {
+    const int64_t shorter_ms = FSM_IDEMPOTENCY_KEEP_MS - f->options.automatic_keep_ms;
+    struct record_job_spec spec;
+
+    if (f->feature_level >= FSM_RESTORE_LEVEL &&
+        wire_bytes_below(rec->spec, FIELD_JOB_SPEC_BATCH) < rec->spec.len &&
+        record_decode(&record_shape_job_spec, rec->spec, &spec, NULL) == 0 && spec.batch.data)
+        rec->keyed_ms = MAX(steady_ms(f, a->now_ms) - shorter_ms, 1);
 }
 
 void retention_note_run(const struct fsm *f, struct record_schedule *s, struct record_job *rec) {

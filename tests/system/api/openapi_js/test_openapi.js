@@ -85,7 +85,7 @@ async function jobs() {
   const batch = { job_id: (await call("SubmitJob", 200, { body: { spec: { batch: {} } } })).job_id };
   await call("SubmitJob", 200, { body: { spec: { noop: {}, in_batch: batch.job_id } } });
   for (const id of ["CloseBatch", "ListMembers"]) await call(id, 200, { path: batch });
-  for (const id of ["CancelJobs", "CancelMatchingJobs", "DismissJobs", "ListJobs"]) await call(id, 200);
+  for (const id of ["CancelJobList", "CancelJobs", "CancelMatchingJobs", "DismissJobs", "ListJobs"]) await call(id, 200);
   for (const id of ["SetQueue", "PauseQueue", "GetQueue", "ListQueues", "ResumeQueue"]) await call(id, 200, { path: { name: "mail" } });
   for (const id of ["PauseTask", "ResumeTask"]) await call(id, 200, { path: { name: "mail" } });
 }
