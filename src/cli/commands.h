@@ -25,5 +25,6 @@ extern const struct arg_command cmd_logout;
 extern const struct arg_command cmd_setup;
 extern const struct arg_command cmd_credentials;
 extern const struct arg_command cmd_version;
+extern const struct arg_command cmd_support;
 extern const struct arg_command cmd_dev;
 extern const struct arg_command *const cmd_worker_children[]; /* NULL-terminated */

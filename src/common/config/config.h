@@ -61,6 +61,7 @@ struct config {
     } node;
     struct {
         const char *name;
+        uint64_t hold_level;           /* 0 = no hold */
         uint32_t profile;              /* enum config_profile */
         uint64_t heartbeat_timeout_ms; /* the leader's heartbeat interval */
         uint64_t election_timeout_ms;  /* the minimum; the maximum is twice it */
@@ -211,6 +212,10 @@ int config_read_file(struct config *c, const char *path, struct errtext *reterr)
 bool config_file_sets(const struct config *c, const char *name);
 /* Returns true if the file, a variable or a flag specifies the setting @name. */
 bool config_is_given(const struct config *c, const char *name);
+
+/* Returns the settings in the file or in flags that the previous release would reject, separated by
+ * spaces. That release ignores unknown variables. Returns NULL if memory is exhausted. */
+const char *config_newer_settings(struct config *c);
 
 /* Fill what follows from other settings and check the whole. Call once, after all sources.
  * Results as config_read. */

@@ -2,7 +2,8 @@
  *
  * A command that one member does not know would stop that member. So each node tells the newest
  * level of its program, the leader raises the cluster's level once all have it, and no command of a
- * higher level is proposed before that entry is applied. Levels never go down.
+ * higher level is proposed before that entry is applied. Levels never go down. A member
+ * with a hold keeps the leader from raising the level, which only FinalizeUpgrade then does.
  *
  * A new cluster accepts no work until its level has been raised, so it waits only briefly for
  * members that have never started (ADR-0080). Thread: the loop. */
@@ -15,13 +16,45 @@
 
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
 #define FOUNDERS_WAIT_MS 2000
+#define REPORT_AGE_MS_MAX 5000
 
 uint32_t features_max(const struct replica *r) {
     return r->o.fsm.feature_level_max ? r->o.fsm.feature_level_max : FSM_FEATURE_LEVEL_MAX;
 }
 
-bool replica_level_is_pending(const struct replica *r) {
+uint32_t features_hold_of(const struct replica *r, uint64_t id) {
+    const struct peer *p = peer_find(r, id);
+
+    if (id == r->o.id)
+        return fsm_feature_level(r->fsm) < features_max(r) ? r->o.hold_level : 0;
+    return p && fsm_feature_level(r->fsm) < p->feature_max ? p->hold_level : 0;
+}
+
+/* Returns this node's newest level, or the lowest hold of a member if that is lower. */
+static uint32_t level_allowed(const struct replica *r) {
     uint32_t level = features_max(r);
+
+    for (const struct fsm_node *n = fsm_node_first(r->fsm); n; n = n->next)
+        if (!n->removed && features_hold_of(r, n->id) > 0)
+            level = MIN(level, features_hold_of(r, n->id));
+    return level;
+}
+
+uint64_t replica_level_obstacle(const struct replica *r) {
+    for (const struct fsm_node *n = fsm_node_first(r->fsm); n; n = n->next) {
+        const struct peer *p = peer_find(r, n->id);
+        const bool is_current = p && p->feature_max == n->feature_max &&
+                                !mono_reached(r->now, mono_add_ms(p->facts_at, REPORT_AGE_MS_MAX));
+
+        if (!n->removed &&
+            (n->feature_max < FSM_FEATURE_LEVEL_MAX || (n->id != r->o.id && !is_current)))
+            return n->id;
+    }
+    return 0;
+}
+
+bool replica_level_is_pending(const struct replica *r) {
+    uint32_t level = level_allowed(r);
 
     for (const struct fsm_node *n = fsm_node_first(r->fsm); n; n = n->next)
         if (!n->removed && n->feature_max > 0)
@@ -86,7 +119,8 @@ static bool may_found(struct replica *r) {
 
 void features_run(struct replica *r) {
     const struct raft_config *c = raft_config_latest(r->raft);
-    uint32_t level = features_max(r);
+    const bool is_upgrade = fsm_feature_level(r->fsm) > 1;
+    uint32_t level = level_allowed(r);
     size_t missing = 0;
 
     /* At the newest level there is nothing to look for. */
@@ -97,12 +131,16 @@ void features_run(struct replica *r) {
         const struct fsm_node *n = fsm_node_find(r->fsm, c->members[i].id);
         const struct peer *p = peer_find(r, c->members[i].id);
 
+        /* The member's record shows neither a hold nor a downgrade that has just happened. */
+        if (is_upgrade && c->members[i].id != r->o.id)
+            level = MIN(level, p ? p->feature_max : 0);
         missing += !n || n->feature_max == 0;
         if (n && n->feature_max > 0)
             level = MIN(level, n->feature_max);
         else if (p && p->facts_known && p->feature_max < FSM_FOUNDING_LEVEL)
             return; /* an older member is about to be recorded */
     }
-    if (level > fsm_feature_level(r->fsm) && (missing == 0 || may_found(r)))
+    if (level > fsm_feature_level(r->fsm) && (missing == 0 || may_found(r)) &&
+        (!is_upgrade || !r->o.prepare_rise || r->o.prepare_rise(r->o.prepare_rise_ctx)))
         level_propose(r, level, /* is_first= */ missing > 0);
 }

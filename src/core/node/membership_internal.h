@@ -167,6 +167,8 @@ struct mono peers_deadline(const struct replica *r);
 /* features.c */
 /* The newest level that this node's program knows. */
 uint32_t features_max(const struct replica *r);
+/* Returns the level at which member @id holds the cluster, or 0 if it does not. */
+uint32_t features_hold_of(const struct replica *r, uint64_t id);
 void features_run(struct replica *r);
 /* Returns 0, or ERR_VERSION if @command must wait for a higher feature level. */
 int features_check(struct replica *r, struct slice command, unsigned flags);

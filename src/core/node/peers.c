@@ -41,10 +41,10 @@ void peers_free(struct replica *r) {
     r->peers_count = 0;
 }
 
-struct peer *peer_find(struct replica *r, uint64_t id) {
+struct peer *peer_find(const struct replica *r, uint64_t id) {
     for (size_t i = 0; i < r->peers_count; i++)
         if (r->peers[i].id == id)
-            return &r->peers[i];
+            return (struct peer *) (uintptr_t) &r->peers[i]; /* like strchr(), it serves both */
     return NULL;
 }
 
@@ -162,6 +162,9 @@ static void send_facts_to(struct replica *r, struct peer *p) {
     f.alarm_facts = alarms.facts;
     f.disk_free_bytes = r->disk_space.free_bytes;
     f.feature_max = features_max(r);
+    f.hold_level = r->o.hold_level;
+    if (r->o.hold_level > 0)
+        f.newer_settings = (char *) (uintptr_t) r->o.newer_settings; /* packing only reads it */
     f.wall_ms = cluster_clock_own(r);
     f.divergence = divergence_report(r, &divergence);
     controllers_tell(r, &f);
@@ -299,6 +302,9 @@ static void on_facts(struct replica *r, struct peer *p, const Chronos__Internal_
     if (f->disk.len == sizeof(p->disk))
         memcpy(p->disk, f->disk.data, sizeof(p->disk));
     p->feature_max = f->feature_max;
+    p->hold_level = f->hold_level;
+    (void) snprintf(p->newer_settings, sizeof(p->newer_settings), "%s", f->newer_settings);
+    p->facts_at = r->now;
     p->disk_free_bytes = f->disk_free_bytes;
     take_alarms(p, f);
     divergence_heard(r, p, f->divergence);

@@ -63,6 +63,13 @@ struct replica_options {
     /* Of the settings that every leader needs, the names of those that this node sets, and of those
      * that it omits. The names are separated by spaces. Borrowed; both may be NULL. */
     const char *settings_set, *settings_omitted;
+    uint32_t hold_level; /* unless 0, the feature level does not rise above this automatically */
+    /* The settings of this node that the previous release would reject. Borrowed; may be NULL. */
+    const char *newer_settings;
+    /* Called by the leader in each event-loop iteration while an upgraded cluster could raise its
+     * feature level. The level rises when this returns true. May be NULL. */
+    bool (*prepare_rise)(void *ctx);
+    void *prepare_rise_ctx;
     uint64_t task_delay_ns;  /* 30 s: how long the events of a task are collected at first */
     uint64_t alarm_delay_ns; /* 30 s: how long an alarm must last, or be gone, to be reported */
     /* What this node does with the state, ending with NULL (core/controllers/controllers.h);
@@ -189,6 +196,9 @@ struct fsm *replica_fsm(const struct replica *r);
 /* Returns true if the feature level is below this node's, and no member is known to hold it back.
  * The level then rises as soon as all members have reported their versions. */
 bool replica_level_is_pending(const struct replica *r);
+/* Returns the id of a member that has not recently reported support for FSM_FEATURE_LEVEL_MAX, or 0
+ * if there is none. Only then may that level be proposed, because the entry stops older nodes. */
+uint64_t replica_level_obstacle(const struct replica *r);
 /* Returns true while a new cluster is about to leave feature level 1. A client's proposal then
  * fails with ERR_VERSION, and a read barrier waits until the level has been raised. */
 bool replica_is_forming(const struct replica *r);

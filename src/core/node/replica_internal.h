@@ -177,7 +177,9 @@ struct peer {
     uint64_t digest_low, digest_high;
     uint8_t disk[16];
     char peer_address[RAFT_ADDRESS_BYTES_MAX]; /* as it says itself */
-    uint32_t feature_max;
+    uint32_t feature_max, hold_level;
+    char newer_settings[256];
+    struct mono facts_at;
     int64_t clock_ms;     /* how far its wall clock is ahead of this node's monotonic one, */
     struct mono clock_at; /* as it told then; 0 = never */
     struct alarm *alarms; /* owned; from its last report */
@@ -441,7 +443,7 @@ void peers_free(struct replica *r);
 /* Returns true if @id is this node, or if this node is the leader and has recently heard from it.
  */
 bool peer_is_alive(const struct replica *r, uint64_t id);
-struct peer *peer_find(struct replica *r, uint64_t id);
+struct peer *peer_find(const struct replica *r, uint64_t id);
 void peers_queue_raft(struct replica *r, const struct raft_message *m);
 void peers_queue_packed_raft(struct replica *r, uint64_t to, const uint8_t *data, size_t len);
 /* Append one field (a packed sub-message) of PeerMessage to a peer's outbox. */

@@ -101,6 +101,9 @@ static void fill_node(struct replica *r, struct arena *a, const struct raft_memb
     n->snapshot_percent = transfers_percent(r, m->id);
     n->disk_free_bytes = self ? r->disk_space.free_bytes : p ? p->disk_free_bytes : 0;
     fill_membership(r, a, m, n);
+    n->hold_level = features_hold_of(r, m->id);
+    if (n->hold_level > 0)
+        n->newer_settings = unconst(or_empty(self ? r->o.newer_settings : p->newer_settings));
     n->role = unconst(m->flags & RAFT_MEMBER_LEARNER  ? "learner"
                       : self                          ? raft_role_to_string(raft_role(r->raft))
                       : raft_leader(r->raft) == m->id ? "leader"

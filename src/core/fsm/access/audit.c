@@ -118,6 +118,10 @@ static void of_pause_work(const union record_item *i, struct object *ret) {
     ret->detail = on_off(i->pause_work.on);
 }
 
+static void of_feature_level(const union record_item *i, struct object *ret) {
+    set_number(ret, "feature level", i->set_feature_level.level);
+}
+
 static void of_set_queue(const union record_item *i, struct object *ret) {
     set_name(ret, "queue", i->set_queue.name);
     ret->detail = text_cut(i->set_queue.task, FSM_AUDIT_OBJECT_BYTES_MAX);
@@ -247,6 +251,7 @@ static void (*const objects[COMMAND_BODY_MAX + 1])(const union record_item *i,
     [BODY(RUN_SCHEDULE)] = of_run_schedule,
     [BODY(RERUN_WORKFLOW)] = of_rerun,
     [BODY(PAUSE_WORK)] = of_pause_work,
+    [BODY(SET_FEATURE_LEVEL)] = of_feature_level,
     [BODY(SET_QUEUE)] = of_set_queue,
     [BODY(SET_RETENTION)] = of_retention,
     [BODY(FORGET_WORKERS)] = of_forget,

@@ -1,4 +1,4 @@
-/* ClusterService: what changes the cluster: members, the leader, drains.
+/* ClusterService: what changes the cluster: members, the leader, drains, the feature level.
  *
  * Checked here is what needs no state (ids, lengths); what the leader alone can judge comes back
  * from it with its code and words. Thread: the loop's. */
@@ -201,4 +201,35 @@ void handle_set_drain(struct api_call *call, void *request) {
             req->timeout_ms > 0 ? req->timeout_ms : drain_timeout_ms(call->api->replica);
     /* Not proposed twice: the second would undo what was told to somebody else in between. */
     api_propose(call, &cmd, 0, on_drained);
+}
+
+/* Responds with the current level. @res is NULL if nothing was proposed. */
+static void answer_level(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__FinalizeUpgradeResponse resp = CHRONOS__V1__FINALIZE_UPGRADE_RESPONSE__INIT;
+
+    resp.index = replica_applied(call->api->replica);
+    resp.changed = res && res->output->nodes_changed;
+    resp.feature_level = fsm_feature_level(replica_fsm(call->api->replica));
+    if (resp.feature_level < FSM_FEATURE_LEVEL_MAX)
+        api_fail(call, RPC_FAILED_PRECONDITION, "a member has changed meanwhile; try again");
+    else
+        api_answer(call, &resp.base);
+}
+
+void handle_finalize_upgrade(struct api_call *call, _unused_ void *request) {
+    Chronos__Internal__V1__SetFeatureLevel body = CHRONOS__INTERNAL__V1__SET_FEATURE_LEVEL__INIT;
+    Chronos__Internal__V1__LogCommand cmd =
+        LOG_COMMAND(SET_FEATURE_LEVEL, set_feature_level, &body);
+    const uint64_t obstacle = replica_level_obstacle(call->api->replica);
+
+    body.level = FSM_FEATURE_LEVEL_MAX;
+    if (fsm_feature_level(replica_fsm(call->api->replica)) >= body.level)
+        answer_level(call, NULL);
+    else if (obstacle > 0)
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "node %" PRIu64
+                 " is unreachable or runs an older release; start, upgrade or remove it",
+                 obstacle);
+    else
+        api_propose(call, &cmd, REPLICA_RETRY_SAFE, answer_level);
 }

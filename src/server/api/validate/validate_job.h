@@ -15,7 +15,7 @@ enum { VALIDATE_BAD = FIELD_RULES_BAD };
 
 /* The end of the error message for a request that needs a higher feature level. */
 #define VALIDATE_TOO_NEW                                                                           \
-    "not supported by all nodes; upgrade them first (see feature_level in the cluster status)"
+    "not supported by all nodes; upgrade them first, and end a hold with chronos cluster finalize"
 
 /* Parses a reference such as "#3" in JobSpec.after, which names the fourth job of the same call.
  * Returns the position, or VALIDATE_NO_PLACE if @text is not such a reference. */

@@ -136,6 +136,7 @@ async function cluster() {
   await call("SetNotifyRule", 200, { body: { rule: {} } });
   for (const id of ["GetNotifier", "ListNotifiers", "TestNotifier", "ChangeNotifierSecret", "DeleteNotifier", "GetClusterStatus",
     "ListLogEntries", "ListAudit", "CreateBackup", "Check", "Watch", "SetWorkPause"]) await call(id, 200, { path });
+  await call("FinalizeUpgrade", 200);
   await call("SetRetention", 200, { body: { retention: {} } });
   await call("SetDrain", 200, { body: { node_id: 1 } });
   await call("PromoteNode", 200, { path: { id: 1 } });
