@@ -31,7 +31,8 @@ find_program(SYSTEM_PYTHON python3 REQUIRED)
 file(GLOB generators CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tools/generate/*.py)
 set(generated api_handlers.h call_rule_table.h command_functions.h command_table.h field_numbers.h method_table.h
   json_fields.h openapi.json record_shapes.h records.h route_table.h rule_names.h rule_tables.h schema_limits.h
-  spec_option_tables.h cli_names.h label_names.h label_functions.h)
+  spec_option_tables.h cli_names.h label_names.h label_functions.h queue_limits.h queue_record_copies.h
+  queue_api_copies.h)
 list(TRANSFORM generated PREPEND ${out}/chronos/generated/)
 add_custom_command(OUTPUT ${generated}
   COMMAND ${SYSTEM_PYTHON} -B ${CMAKE_SOURCE_DIR}/tools/generate/generate.py ${generated}

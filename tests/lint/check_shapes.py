@@ -12,6 +12,8 @@ from check_layers import ROOT, strip
 
 TABLES = "tests/sim/checkers/reopen_shapes.c"
 HEADERS = ("src/core/fsm/**/*.h", "src/base/order.h", "src/lib/cron/calendar.h")
+# Structs that tools/generate writes, with the macro that lists all their members.
+GENERATED = {"fsm_queue_limits": "QUEUE_LIMITS_MEMBERS"}
 
 
 def members(body):
@@ -40,6 +42,8 @@ def main():
     if not tables or len(tables) != text.count("#define SHAPE_TYPE"):
         problems.append("each SHAPE_TYPE must be followed directly by its SHAPE")
     for name, table in tables:
+        if name in GENERATED and f"{GENERATED[name]}(SAME)" in table:
+            continue
         listed = set(re.findall(r"\b[A-Z0-9]+\((\w+)", table))
         if name not in known:
             problems.append(f"struct {name} is not defined in {' or '.join(HEADERS)}")

@@ -11,6 +11,7 @@ import field_rules
 import labels
 import methods
 import openapi
+import queue_settings
 import records
 import spec_options
 import typescript
@@ -20,6 +21,9 @@ OUTPUTS: dict[str, Callable[[Schema], str]] = {
     "field_numbers.h": lambda schema: records.field_numbers(schema) + commands.highest_number(schema),
     "records.h": records.structs,
     "record_shapes.h": records.shapes,
+    "queue_limits.h": queue_settings.declarations,
+    "queue_record_copies.h": queue_settings.record_copies,
+    "queue_api_copies.h": queue_settings.api_copies,
     "command_functions.h": commands.declarations,
     "command_table.h": commands.table,
     "schema_limits.h": field_rules.constants,

@@ -21,8 +21,9 @@ ANNOTATIONS = {
               "read barrier or_run while_stopping without_quorum",
     "message": "max_bytes | checked_separately defaults_not_stored",
     "field": "default initial min max allow max_bytes max_key_bytes max_items chars like level since option "
-             "schedule_option option_type option_choices option_unset yaml label not_for cli_name | json required "
-             "checked_separately submit_only not_in_files reject_empty_option reject_zero_option option_has_no_default",
+             "schedule_option option_type option_choices option_unset yaml label not_for cli_name stored_as | "
+             "json required checked_separately submit_only not_in_files reject_empty_option reject_zero_option "
+             "option_has_no_default",
     "command": "level summary apply | check",
     "value": "label because command target severity option_word |",
     "other": "|",

@@ -199,12 +199,7 @@ SHAPE(lane_shape,
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct fsm_queue_limits
-SHAPE(limits_shape,
-    SAME(max_running), SAME(max_running_per_key), SAME(fair), SAME(max_pending), SAME(rate_starts),
-    SAME(rate_period_ms), SAME(paused), SAME(paused_until_ms), SAME(remove_after_ms),
-    SAME(keep_jobs_max), SAME(keep_bytes_max), SAME(notifies), SAME(breaker_failures),
-    SAME(breaker_cooldown_ms), SAME(key_rate_starts), SAME(key_rate_period_ms),
-    SAME(scale_up_within_ms));
+SHAPE(limits_shape, QUEUE_LIMITS_MEMBERS(SAME));
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct fsm_queue_rate

@@ -10,57 +10,13 @@
 
 #include <errno.h>
 
-enum {
-    SET_MAX_RUNNING = 1 << FIELD_SET_QUEUE_MAX_RUNNING,
-    SET_PER_KEY = 1 << FIELD_SET_QUEUE_MAX_RUNNING_PER_KEY,
-    SET_FAIR = 1 << FIELD_SET_QUEUE_FAIR,
-    SET_MAX_PENDING = 1 << FIELD_SET_QUEUE_MAX_PENDING,
-    SET_RATE = 1 << FIELD_SET_QUEUE_RATE_STARTS,
-    SET_KEY_RATE = 1 << FIELD_SET_QUEUE_KEY_RATE_STARTS,
-    SET_PAUSE = 1 << FIELD_SET_QUEUE_PAUSED,
-    SET_REMOVE_AFTER = 1 << FIELD_SET_QUEUE_REMOVE_AFTER_MS,
-    SET_KEEP_JOBS = 1 << FIELD_SET_QUEUE_KEEP_JOBS_MAX,
-    SET_KEEP_BYTES = 1 << FIELD_SET_QUEUE_KEEP_BYTES_MAX,
-    SET_BREAKER = 1 << FIELD_SET_QUEUE_BREAKER_FAILURES,
-    SET_SCALE_UP = 1 << FIELD_SET_QUEUE_SCALE_UP_WITHIN_MS,
-    SET_NOTIFY = 1 << FIELD_SET_QUEUE_NOTIFY,
-};
-
 static void take(const struct fsm *f, const struct item_set_queue *s, struct record_queue *r) {
-    if (s->fields & SET_MAX_RUNNING)
-        r->max_running = s->max_running;
-    if (s->fields & SET_PER_KEY)
-        r->max_running_per_key = s->max_running_per_key;
-    if (s->fields & SET_FAIR)
-        r->fair = s->fair;
-    if (s->fields & SET_MAX_PENDING)
-        r->max_pending = s->max_pending;
-    if (s->fields & SET_RATE) {
-        r->rate_starts = s->rate_starts;
-        r->rate_period_ms = s->rate_period_ms;
-    }
-    if ((s->fields & SET_KEY_RATE) && f->feature_level >= FSM_PER_KEY_LEVEL) {
-        r->key_rate_starts = s->key_rate_starts;
-        r->key_rate_period_ms = s->key_rate_period_ms;
-    }
-    if (s->fields & SET_PAUSE) {
+    queue_settings_take(s, f->feature_level, r);
+    r->scale_up_within_ms = MAX(MIN(r->scale_up_within_ms, FSM_SCALE_UP_MS_MAX), 0);
+    if (s->fields & QUEUE_SET_PAUSE) {
         r->paused = s->paused;
         r->paused_until_ms = s->paused_until_ms;
         r->pause_reason = text_cut(s->pause_reason, FSM_SCHEDULE_REASON_BYTES_MAX);
-    }
-    if (s->fields & SET_REMOVE_AFTER)
-        r->remove_after_ms = s->remove_after_ms;
-    if (s->fields & SET_KEEP_JOBS)
-        r->keep_jobs_max = s->keep_jobs_max;
-    if (s->fields & SET_KEEP_BYTES)
-        r->keep_bytes_max = s->keep_bytes_max;
-    if (s->fields & SET_NOTIFY)
-        r->notify = s->notify;
-    if ((s->fields & SET_SCALE_UP) && f->feature_level >= FSM_ELASTIC_LEVEL)
-        r->scale_up_within_ms = MAX(MIN(s->scale_up_within_ms, FSM_SCALE_UP_MS_MAX), 0);
-    if ((s->fields & SET_BREAKER) && f->feature_level >= FSM_BREAKER_LEVEL) {
-        r->breaker_failures = s->breaker_failures;
-        r->breaker_cooldown_ms = s->breaker_cooldown_ms;
     }
 }
 
@@ -102,7 +58,7 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
         return 0;
     }
     if (q->limits.breaker_failures > 0 &&
-        (to.breaker_failures == 0 || ((s->fields & SET_PAUSE) && !s->paused)))
+        (to.breaker_failures == 0 || ((s->fields & QUEUE_SET_PAUSE) && !s->paused)))
         r = circuits_reset(f, q);
     /* The record of the queue may be deleted now, so the hosts keep the end of its pause. */
     if (q->limits.paused && !to.paused)
@@ -125,7 +81,8 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
     ready_queues_refresh_queue(f, q);
     f->output.jobs_released = true; /* jobs may now be able to start, so wake the scheduler */
     f->output.retention_changed =
-        (s->fields & (SET_REMOVE_AFTER | SET_KEEP_JOBS | SET_KEEP_BYTES)) != 0;
+        (s->fields &
+         (QUEUE_SET_REMOVE_AFTER_MS | QUEUE_SET_KEEP_JOBS_MAX | QUEUE_SET_KEEP_BYTES_MAX)) != 0;
     return r;
 }
 

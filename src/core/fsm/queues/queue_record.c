@@ -6,28 +6,6 @@
 
 #include <errno.h>
 
-struct fsm_queue_limits queue_limits_of(const struct record_queue *r) {
-    return (struct fsm_queue_limits){
-        .max_running = r->max_running,
-        .max_running_per_key = r->max_running_per_key,
-        .fair = r->fair,
-        .max_pending = r->max_pending,
-        .rate_starts = r->rate_starts,
-        .rate_period_ms = r->rate_period_ms,
-        .key_rate_starts = r->key_rate_starts,
-        .key_rate_period_ms = r->key_rate_period_ms,
-        .paused = r->paused,
-        .paused_until_ms = r->paused_until_ms,
-        .remove_after_ms = r->remove_after_ms,
-        .keep_jobs_max = r->keep_jobs_max,
-        .keep_bytes_max = r->keep_bytes_max,
-        .notifies = r->notify.len > 0,
-        .scale_up_within_ms = r->scale_up_within_ms,
-        .breaker_failures = r->breaker_failures,
-        .breaker_cooldown_ms = r->breaker_cooldown_ms,
-    };
-}
-
 static bool is_valid_rate(uint32_t starts, int64_t period_ms) {
     return (starts > 0) == (period_ms > 0) && period_ms >= 0 &&
            period_ms <= FSM_QUEUE_RATE_PERIOD_MS_MAX;
@@ -42,10 +20,7 @@ bool queue_limits_ok(const struct fsm_queue_limits *l) {
 }
 
 bool queue_limits_any(const struct fsm_queue_limits *l) {
-    return l->max_running > 0 || l->max_running_per_key > 0 || l->fair || l->max_pending > 0 ||
-           l->rate_starts > 0 || l->paused || l->remove_after_ms != 0 || l->keep_jobs_max > 0 ||
-           l->keep_bytes_max > 0 || l->notifies || l->breaker_failures > 0 ||
-           l->scale_up_within_ms > 0 || l->key_rate_starts > 0;
+    return !queue_limits_equal(l, &(struct fsm_queue_limits){0});
 }
 
 int queue_record_open(struct fsm *f, struct apply *a, const struct fsm_queue *q,
@@ -125,19 +100,7 @@ bool queues_match(const struct fsm *f, struct slice key, struct slice value) {
     for (size_t i = 0; i < rec.rate_parts.len / 4; i++)
         if (q->rate.starts[i] != get_le32(rec.rate_parts.data + 4 * i))
             return false;
-    return l.max_running == q->limits.max_running &&
-           l.max_running_per_key == q->limits.max_running_per_key && l.fair == q->limits.fair &&
-           l.max_pending == q->limits.max_pending && l.rate_starts == q->limits.rate_starts &&
-           l.rate_period_ms == q->limits.rate_period_ms &&
-           l.key_rate_starts == q->limits.key_rate_starts &&
-           l.key_rate_period_ms == q->limits.key_rate_period_ms && l.paused == q->limits.paused &&
-           l.paused_until_ms == q->limits.paused_until_ms &&
-           l.remove_after_ms == q->limits.remove_after_ms &&
-           l.keep_jobs_max == q->limits.keep_jobs_max &&
-           l.keep_bytes_max == q->limits.keep_bytes_max && l.notifies == q->limits.notifies &&
-           l.scale_up_within_ms == q->limits.scale_up_within_ms &&
-           l.breaker_failures == q->limits.breaker_failures &&
-           l.breaker_cooldown_ms == q->limits.breaker_cooldown_ms;
+    return queue_limits_equal(&l, &q->limits);
 }
 
 int queues_started(struct fsm *f, struct apply *a, struct fsm_queue *q) {

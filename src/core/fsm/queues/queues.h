@@ -24,6 +24,8 @@
 #include "base/map.h"
 #include "base/order.h"
 
+#include "chronos/generated/queue_limits.h"
+
 #define FSM_QUEUES_MAX 1000 /* queues that have settings */
 #define FSM_TASK_PAUSE_LEVEL 7
 #define FSM_TASK_PAUSES_MAX 1000 /* in all queues together */
@@ -49,28 +51,6 @@
 struct fsm;
 struct fsm_job;
 struct fsm_requirement;
-
-/* The settings of a queue. 0 means no limit. */
-struct fsm_queue_limits {
-    uint32_t max_running;
-    uint32_t max_running_per_key;
-    bool fair;
-    uint64_t max_pending;
-    uint32_t rate_starts; /* maximum starts in any rate_period_ms */
-    int64_t rate_period_ms;
-    uint32_t key_rate_starts; /* the same for each limit key */
-    int64_t key_rate_period_ms;
-    bool paused;
-    int64_t paused_until_ms; /* 0 means until it is resumed */
-    /* Retention of finished jobs; see retention.h. */
-    int64_t remove_after_ms; /* 0 uses the cluster's rule; -1 means never */
-    uint64_t keep_jobs_max;
-    uint64_t keep_bytes_max;
-    bool notifies; /* the queue's record has a NotifyRule */
-    uint32_t breaker_failures;
-    int64_t breaker_cooldown_ms;
-    int64_t scale_up_within_ms; /* 0 unless its workers are started on demand */
-};
 
 /* Totals of the jobs that have finished since a retention limit was set (retention.c). */
 struct fsm_queue_ended {

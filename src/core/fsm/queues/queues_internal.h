@@ -3,6 +3,8 @@
 
 #include "core/fsm/queues/queues_shared.h"
 
+#include "chronos/generated/queue_record_copies.h"
+
 #define CIRCUITS_KEY 'c'    /* first byte of a circuit record's key */
 #define KEY_RATES_KEY 'r'   /* first byte of the key of a limit key's window */
 #define TASK_PAUSES_KEY 'P' /* first byte of the key of a task's pause */
@@ -82,7 +84,6 @@ void queue_rate_change(struct fsm_queue *q, const struct fsm_queue_limits *to, i
 
 /* ---- queue_record.c -------------------- */
 
-struct fsm_queue_limits queue_limits_of(const struct record_queue *r);
 bool queue_limits_ok(const struct fsm_queue_limits *l);
 bool queue_limits_any(const struct fsm_queue_limits *l);
 int queue_record_put(struct fsm *f, const struct fsm_queue *q, struct record_queue *rec,

@@ -8,7 +8,7 @@
 #include "server/api/jobs/queue_activity.h"
 #include "server/api/notify/notify_rule.h"
 
-#include "chronos/v1/queue_service.pb-c.h"
+#include "chronos/generated/queue_api_copies.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -20,9 +20,7 @@
 /* A Queue message together with its submessages. */
 struct view {
     Chronos__V1__Queue queue;
-    Chronos__V1__QueueSettings settings;
-    Chronos__V1__Rate rate, rate_per_key;
-    Chronos__V1__Breaker breaker;
+    struct queue_settings_view parts;
 };
 
 struct circuit_view {
@@ -30,8 +28,8 @@ struct circuit_view {
     char job_id[JOB_ID_BYTES_MAX];
 };
 
-/* Adds the breaker of @q and up to @max of its open circuits to @v. Returns 0 or -ENOMEM. */
-static int add_breaker(struct api *a, const struct fsm_queue *q, size_t max, struct view *v) {
+/* Adds up to @max of the open circuits of @q to @v. Returns 0 or -ENOMEM. */
+static int add_circuits(struct api *a, const struct fsm_queue *q, size_t max, struct view *v) {
     const struct fsm_lane *lanes[CIRCUITS_SHOWN];
     size_t count = fsm_circuits_list(q, lanes, max);
     struct circuit_view *views = arena_alloc(&a->scratch, (count + 1) * sizeof(*views));
@@ -39,10 +37,6 @@ static int add_breaker(struct api *a, const struct fsm_queue *q, size_t max, str
     v->queue.circuits = arena_alloc(&a->scratch, (count + 1) * sizeof(*v->queue.circuits));
     if (!views || !v->queue.circuits)
         return -ENOMEM;
-    chronos__v1__breaker__init(&v->breaker);
-    v->breaker.failures = q->limits.breaker_failures;
-    v->breaker.cooldown_ms = q->limits.breaker_cooldown_ms;
-    v->settings.breaker = &v->breaker;
     v->queue.open_circuits = q->open_circuits;
     for (size_t i = 0; i < count; i++) {
         const struct fsm_circuit *from = lanes[i]->circuit;
@@ -62,14 +56,6 @@ static int add_breaker(struct api *a, const struct fsm_queue *q, size_t max, str
     return 0;
 }
 
-/* Fills and returns @out, or returns NULL if there is no limit. */
-static Chronos__V1__Rate *rate_of(uint32_t starts, int64_t period_ms, Chronos__V1__Rate *out) {
-    chronos__v1__rate__init(out);
-    out->starts = starts;
-    out->period_ms = period_ms;
-    return starts > 0 ? out : NULL;
-}
-
 /* Fills @v, which must not be moved afterward because it points into itself. Returns 0 or a
  * negative error. */
 static int view_of(struct api *a, const char *name, size_t circuits_max, struct view *v) {
@@ -79,9 +65,9 @@ static int view_of(struct api *a, const char *name, size_t circuits_max, struct 
     Chronos__Internal__V1__QueueRecord *rec;
 
     chronos__v1__queue__init(&v->queue);
-    chronos__v1__queue_settings__init(&v->settings);
+    chronos__v1__queue_settings__init(&v->parts.settings);
     v->queue.name = (char *) (uintptr_t) name;
-    v->queue.settings = &v->settings;
+    v->queue.settings = &v->parts.settings;
     if (!q)
         return 0;
     v->queue.running = q->running;
@@ -89,17 +75,8 @@ static int view_of(struct api *a, const char *name, size_t circuits_max, struct 
     v->queue.paused_tasks = q->paused_tasks;
     v->queue.demand = fsm_queue_demand(f, q, replica_wall(a->replica).ms);
     v->queue.scaling = queue_health_is_scaling(a->replica, q);
-    v->settings.scale_up_within_ms = l->scale_up_within_ms;
-    v->settings.max_running = l->max_running;
-    v->settings.max_running_per_key = l->max_running_per_key;
-    v->settings.fair = l->fair;
-    v->settings.max_pending = l->max_pending;
-    v->settings.rate = rate_of(l->rate_starts, l->rate_period_ms, &v->rate);
-    v->settings.rate_per_key = rate_of(l->key_rate_starts, l->key_rate_period_ms, &v->rate_per_key);
-    v->settings.remove_after_ms = l->remove_after_ms;
-    v->settings.keep_jobs_max = l->keep_jobs_max;
-    v->settings.keep_bytes_max = l->keep_bytes_max;
-    if (l->breaker_failures > 0 && add_breaker(a, q, circuits_max, v) < 0)
+    queue_settings_to_view(l, &v->parts);
+    if (l->breaker_failures > 0 && add_circuits(a, q, circuits_max, v) < 0)
         return -ENOMEM;
     v->queue.paused = fsm_queue_paused(q, replica_wall(a->replica).ms);
     if (!v->queue.paused && !l->notifies)
@@ -107,9 +84,9 @@ static int view_of(struct api *a, const char *name, size_t circuits_max, struct 
     if (fsm_read_queue(f, name, &a->scratch, &rec) != 0)
         return -ENOENT;
     if (l->notifies)
-        v->settings.notify = chronos__v1__notify_rule__unpack(arena_pb(&a->scratch),
-                                                              rec->notify.len, rec->notify.data);
-    if (l->notifies && !v->settings.notify)
+        v->parts.settings.notify = chronos__v1__notify_rule__unpack(
+            arena_pb(&a->scratch), rec->notify.len, rec->notify.data);
+    if (l->notifies && !v->parts.settings.notify)
         return -ENOMEM;
     v->queue.paused_until_ms = v->queue.paused ? l->paused_until_ms : 0;
     v->queue.pause_reason = v->queue.paused ? rec->pause_reason : v->queue.pause_reason;
@@ -190,7 +167,7 @@ static bool reject_dot_name(struct api_call *call, const char *name) {
 }
 
 static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_QUEUE, set_queue, body);
     struct target *t;
 
     if (body->paused_until_ms != 0 &&
@@ -209,50 +186,22 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body
     }
     (void) snprintf(t->queue, sizeof(t->queue), "%s", body->name);
     (void) snprintf(t->task, sizeof(t->task), "%s", body->task);
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_QUEUE;
-    cmd.set_queue = body;
     /* The proposal is not retried, because a duplicate could undo another client's later change. */
     api_propose(call, &cmd, 0, on_changed);
 }
 
-#define BREAKER_BIT (1U << 20)
-#define NOTIFY_BIT (1U << 30)
-
-static const struct {
-    const char *name;
-    uint32_t bit; /* in SetQueue.fields */
-} fields[] = {
-    {"max_running", 1U << 3},
-    {"max_running_per_key", 1U << 4},
-    {"fair", 1U << 5},
-    {"max_pending", 1U << 6},
-    {"rate", 1U << 7},
-    {"rate_per_key", 1U << 25},
-    {"remove_after_ms", 1U << 14},
-    {"keep_jobs_max", 1U << 15},
-    {"keep_bytes_max", 1U << 16},
-    {"notify", NOTIFY_BIT},
-    {"breaker", BREAKER_BIT},
-    {"scale_up_within_ms", 1U << 28},
-};
-#define PAUSE_BIT (1U << 9)
-
 /* Returns the mask of the fields that @req names, or of all fields if it names none. Returns 0 if a
  * name is unknown. */
 static uint32_t bits_of(const Chronos__V1__SetQueueRequest *req) {
-    uint32_t bits = 0;
+    uint32_t bits = req->n_fields == 0 ? QUEUE_SET_ALL : 0;
 
     for (size_t i = 0; i < req->n_fields; i++) {
-        size_t k = 0;
+        const uint32_t bit = queue_setting_bit(req->fields[i]);
 
-        while (k < ARRAY_LEN(fields) && strcmp(fields[k].name, req->fields[i]) != 0)
-            k++;
-        if (k == ARRAY_LEN(fields))
+        if (bit == 0)
             return 0;
-        bits |= fields[k].bit;
+        bits |= bit;
     }
-    for (size_t k = 0; k < ARRAY_LEN(fields) && req->n_fields == 0; k++)
-        bits |= fields[k].bit;
     return bits;
 }
 
@@ -263,36 +212,17 @@ void handle_set_queue(struct api_call *call, void *request) {
 
     body.fields = bits_of(req);
     if (body.fields == 0) {
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "fields: each must be one of max_running, max_running_per_key, fair, max_pending, "
-                 "rate, remove_after_ms, keep_jobs_max, keep_bytes_max, notify, breaker, "
-                 "scale_up_within_ms, rate_per_key");
+        api_fail(call, RPC_INVALID_ARGUMENT, "fields: each must be one of " QUEUE_SETTING_NAMES);
         return;
     }
     /* Older nodes do not know the notify field, so omit it if there is no rule to set. */
     if (!s->notify && fsm_feature_level(replica_fsm(call->api->replica)) < FSM_NOTICES_LEVEL)
-        body.fields &= ~NOTIFY_BIT;
-    if ((body.fields & NOTIFY_BIT) &&
+        body.fields &= ~(uint32_t) QUEUE_SET_NOTIFY;
+    if ((body.fields & QUEUE_SET_NOTIFY) &&
         notify_rule_take(call, s->notify, "settings.notify", &body.notify) != 0)
         return;
     body.name = req->name;
-    body.max_running = s->max_running;
-    body.max_running_per_key = s->max_running_per_key;
-    body.fair = s->fair;
-    body.max_pending = s->max_pending;
-    body.rate_starts = s->rate ? s->rate->starts : 0;
-    body.rate_period_ms = s->rate ? s->rate->period_ms : 0;
-    body.key_rate_starts = s->rate_per_key ? s->rate_per_key->starts : 0;
-    body.key_rate_period_ms = s->rate_per_key ? s->rate_per_key->period_ms : 0;
-    body.remove_after_ms = s->remove_after_ms;
-    body.keep_jobs_max = s->keep_jobs_max;
-    body.keep_bytes_max = s->keep_bytes_max;
-    body.scale_up_within_ms = s->scale_up_within_ms;
-    if (s->breaker) {
-        body.breaker_failures = s->breaker->failures;
-        body.breaker_cooldown_ms =
-            s->breaker->cooldown_ms ? s->breaker->cooldown_ms : SCHEMA_BREAKER_COOLDOWN_MS_DEFAULT;
-    }
+    queue_settings_to_command(s, &body);
     propose(call, &body);
 }
 
@@ -301,7 +231,7 @@ void handle_pause_queue(struct api_call *call, void *request) {
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
 
     body.name = req->name;
-    body.fields = PAUSE_BIT;
+    body.fields = QUEUE_SET_PAUSE;
     body.paused = true;
     body.paused_until_ms = req->until_ms;
     body.pause_reason = req->reason;
@@ -313,7 +243,7 @@ void handle_resume_queue(struct api_call *call, void *request) {
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
 
     body.name = req->name;
-    body.fields = PAUSE_BIT;
+    body.fields = QUEUE_SET_PAUSE;
     propose(call, &body);
 }
 
