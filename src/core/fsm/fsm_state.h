@@ -341,6 +341,22 @@ static inline int64_t age_ms(const struct fsm *f, const struct apply *a, int64_t
     return (a->now_ms - f->clock_steps_ms) - (at_ms - steps_ms);
 }
 
+/* Returns true if @s has @min to @max bytes and no NUL. */
+static inline bool text_fits(struct slice s, size_t min, size_t max) {
+    return s.len >= min && s.len <= max && (s.len == 0 || !memchr(s.data, 0, s.len));
+}
+
+/* Copies @s and a NUL to *@at, advances *@at, and returns the copy. */
+static inline const char *text_place(char **at, struct slice s) {
+    char *text = *at;
+
+    if (s.len > 0)
+        memcpy(text, s.data, s.len);
+    text[s.len] = '\0';
+    *at += s.len + 1;
+    return text;
+}
+
 /* Returns @s truncated at its first zero byte, and to at most @max bytes. Readers of the stored
  * text would treat a zero byte as its end. */
 static inline struct slice text_cut(struct slice s, size_t max) {

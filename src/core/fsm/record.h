@@ -94,29 +94,28 @@ int record_decode(const struct record_shape *shape, struct slice bytes, void *ou
 /* Replace the content of @b by the encoding of @in. 0, -ENOMEM, ERR_LIMIT. */
 int record_encode(const struct record_shape *shape, const void *in, struct buf *b) _must_check_;
 
+/* Returns the key of 9 bytes that consists of @prefix and @number. */
+static inline struct slice record_number_key(char prefix, uint64_t number, uint8_t out[9]) {
+    out[0] = (uint8_t) prefix;
+    put_be64(out + 1, number);
+    return slice_of(out, 9);
+}
+
 static inline struct slice record_job_key(uint64_t seq, uint8_t out[RECORD_JOB_KEY_BYTES]) {
-    out[0] = 'j';
-    put_be64(out + 1, seq);
-    return slice_of(out, RECORD_JOB_KEY_BYTES);
+    return record_number_key('j', seq, out);
 }
 
 static inline struct slice record_node_key(uint64_t id, uint8_t out[RECORD_NODE_KEY_BYTES]) {
-    out[0] = 'n';
-    put_be64(out + 1, id);
-    return slice_of(out, RECORD_NODE_KEY_BYTES);
+    return record_number_key('n', id, out);
 }
 
 static inline struct slice record_schedule_key(uint64_t seq,
                                                uint8_t out[RECORD_SCHEDULE_KEY_BYTES]) {
-    out[0] = 's';
-    put_be64(out + 1, seq);
-    return slice_of(out, RECORD_SCHEDULE_KEY_BYTES);
+    return record_number_key('s', seq, out);
 }
 
 static inline struct slice record_audit_key(uint64_t number, uint8_t out[RECORD_AUDIT_KEY_BYTES]) {
-    out[0] = 'a';
-    put_be64(out + 1, number);
-    return slice_of(out, RECORD_AUDIT_KEY_BYTES);
+    return record_number_key('a', number, out);
 }
 
 static inline struct slice record_tick_key(uint64_t schedule_seq, uint64_t ordinal,

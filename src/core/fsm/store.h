@@ -48,3 +48,15 @@ int store_read_record(struct fsm *f, struct slice key, const ProtobufCMessageDes
                       struct arena *arena, ProtobufCMessage **ret) _must_check_;
 /* Ensures that f->ops can hold @n operations. */
 int store_reserve_ops(struct fsm *f, size_t n) _must_check_;
+
+/* ---- store_edit.c ---------------------------------------------------------------------------- */
+
+/* Like store_open(), but also decodes the record into @ret, which is all zero if there is no such
+ * record. Returns ERR_CORRUPT if it is malformed. */
+int store_open_flat(struct fsm *f, struct slice key, const struct record_shape *shape, void *ret,
+                    struct overlay_entry **ret_entry) _must_check_;
+/* Encodes @rec in f->encode, and creates or replaces the record. */
+int store_write_flat(struct fsm *f, struct slice key, const struct record_shape *shape,
+                     const void *rec) _must_check_;
+/* Deletes a record that must exist. Returns ERR_CORRUPT if it does not. */
+int store_remove(struct fsm *f, struct slice key) _must_check_;

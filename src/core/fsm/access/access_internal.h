@@ -20,10 +20,6 @@ bool tokens_match(const struct fsm *f, struct slice key, struct slice value);
 
 /* Builds a token from @rec in one allocation. Returns NULL if out of memory. */
 struct fsm_token *tokens_new(const struct record_token *rec);
-/* Copies @s and a NUL to *@at, advances *@at, and returns the copy. */
-const char *tokens_take_text(char **at, struct slice s);
-/* Returns true if @s has at most @max bytes and no NUL. */
-bool tokens_text_ok(struct slice s, size_t max);
 /* Reads the record of the existing token @id. It is valid until the store is used again. */
 int tokens_read(struct fsm *f, struct slice id, struct record_token *ret) _must_check_;
 

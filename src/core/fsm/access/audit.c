@@ -363,17 +363,13 @@ static int purge(struct fsm *f, const struct apply *a, struct audit *t) {
 
     for (unsigned i = 0; r == 0 && i < PURGE_PER_COMMAND && t->removed < t->last; i++) {
         uint8_t key[RECORD_AUDIT_KEY_BYTES];
-        struct overlay_entry *e;
 
         if (t->last - t->removed <= f->options.audit_max &&
             age_ms(f, a, t->oldest_ms, 0) < FSM_AUDIT_KEEP_MS)
             return 0;
-        r = store_open(f, record_audit_key(number_in(f, t, t->removed + 1), key), &e);
+        r = store_remove(f, record_audit_key(number_in(f, t, t->removed + 1), key));
         if (r < 0)
             return r;
-        if (!e->exists)
-            return ERR_CORRUPT;
-        store_delete(f, e);
         t->removed++;
         r = load_oldest(f, t);
     }

@@ -73,8 +73,8 @@ bool fsm_worker_is_outdated(const struct fsm *f, const struct fsm_worker *w) {
 /* ---- records --------------------------------------------------------------------------------- */
 
 static bool is_well_formed(struct slice id, const struct record_host *rec) {
-    return id.len > 0 && tokens_text_ok(id, FSM_WORKER_ID_BYTES_MAX) &&
-           tokens_text_ok(rec->queues, FSM_TOKEN_SCOPE_BYTES_MAX);
+    return text_fits(id, 1, FSM_WORKER_ID_BYTES_MAX) &&
+           text_fits(rec->queues, 0, FSM_TOKEN_SCOPE_BYTES_MAX);
 }
 
 int hosts_load(struct fsm *f, struct slice key, struct slice value) {
@@ -90,8 +90,8 @@ int hosts_load(struct fsm *f, struct slice key, struct slice value) {
         return -ENOMEM;
     at = (char *) (h + 1);
     h->token.id = h->token.schedules = h->token.created_by = "";
-    h->token.name = tokens_take_text(&at, id);
-    h->token.queues = tokens_take_text(&at, rec.queues);
+    h->token.name = text_place(&at, id);
+    h->token.queues = text_place(&at, rec.queues);
     h->token.role = FSM_ROLE_WORKER;
     h->token.created_ms = rec.joined_ms;
     h->token.revoked_ms = rec.revoked_ms;
@@ -124,7 +124,6 @@ void hosts_free_all(struct fsm *f) {
 static int make_room(struct fsm *f) {
     const struct fsm_host *h, *oldest = NULL;
     uint8_t key[RECORD_KEY_BYTES_MAX];
-    struct overlay_entry *e;
     int r;
 
     for (size_t at = 0; (h = fsm_host_next(f, &at));)
@@ -133,12 +132,10 @@ static int make_room(struct fsm *f) {
             oldest = h;
     if (!oldest)
         return 1;
-    r = store_open(f, record_name_key(HOSTS_KEY, slice_of_text(oldest->token.name), key), &e);
-    if (r < 0)
-        return r;
-    store_delete(f, e);
-    free(bytesmap_del(&f->hosts, slice_of_text(oldest->token.name)));
-    return 0;
+    r = store_remove(f, record_name_key(HOSTS_KEY, slice_of_text(oldest->token.name), key));
+    if (r == 0)
+        free(bytesmap_del(&f->hosts, slice_of_text(oldest->token.name)));
+    return r;
 }
 
 static int put(struct fsm *f, struct slice id, const struct record_host *rec,

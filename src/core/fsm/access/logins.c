@@ -48,29 +48,18 @@ bool fsm_session_may_use(const struct fsm_session *s, const struct fsm_login_rul
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-static int open_record(struct fsm *f, uint8_t kind, struct slice name, struct overlay_entry **ret) {
-    uint8_t key[KEY_BYTES_MAX] = {LOGINS_KEY, kind};
-
-    ASSERT(name.len > 0 && name.len <= sizeof(key) - 2);
-    memcpy(key + 2, name.data, name.len);
-    return store_open(f, slice_of(key, name.len + 2), ret);
-}
-
-/* Writes the record that is in f->encode. */
-static int put_record(struct fsm *f, uint8_t kind, struct slice name) {
-    struct overlay_entry *e;
-    int r = open_record(f, kind, name, &e);
-
-    return r == 0 ? store_put(f, e, slice_of(f->encode.data, f->encode.len)) : r;
+static struct slice key_of(uint8_t kind, struct slice name, uint8_t out[KEY_BYTES_MAX]) {
+    ASSERT(name.len > 0 && name.len <= KEY_BYTES_MAX - 2);
+    out[0] = LOGINS_KEY;
+    out[1] = kind;
+    memcpy(out + 2, name.data, name.len);
+    return slice_of(out, name.len + 2);
 }
 
 static int delete_record(struct fsm *f, uint8_t kind, struct slice name) {
-    struct overlay_entry *e;
-    int r = open_record(f, kind, name, &e);
+    uint8_t key[KEY_BYTES_MAX];
 
-    if (r == 0)
-        store_delete(f, e);
-    return r;
+    return store_remove(f, key_of(kind, name, key));
 }
 
 /* ---- rules ----------------------------------------------------------------------------------- */
@@ -93,10 +82,9 @@ static bool read_grant(struct slice name, const struct record_login_rule *rec,
 bool logins_rule_ok(struct slice name, const struct record_login_rule *rec) {
     struct record_token grant;
 
-    return read_grant(name, rec, &grant) && rec->claims.len > 0 &&
-           tokens_text_ok(rec->claims, FSM_LOGIN_TEXT_BYTES_MAX) &&
-           tokens_text_ok(rec->issuer, FSM_LOGIN_TEXT_BYTES_MAX) &&
-           tokens_text_ok(rec->audience, FSM_LOGIN_TEXT_BYTES_MAX) && rec->ttl_ms >= 0 &&
+    return read_grant(name, rec, &grant) && text_fits(rec->claims, 1, FSM_LOGIN_TEXT_BYTES_MAX) &&
+           text_fits(rec->issuer, 0, FSM_LOGIN_TEXT_BYTES_MAX) &&
+           text_fits(rec->audience, 0, FSM_LOGIN_TEXT_BYTES_MAX) && rec->ttl_ms >= 0 &&
            rec->ttl_ms <= FSM_SESSION_TTL_MS_MAX;
 }
 
@@ -123,10 +111,10 @@ static int remember_rule(struct fsm *f, struct slice name, const struct record_l
     if (!rule)
         return -ENOMEM;
     at = (char *) (rule + 1);
-    rule->encoded_grant = slice_of(tokens_take_text(&at, rec->grant), rec->grant.len);
-    rule->claims = tokens_take_text(&at, rec->claims);
-    rule->issuer = tokens_take_text(&at, rec->issuer);
-    rule->audience = tokens_take_text(&at, rec->audience);
+    rule->encoded_grant = slice_of(text_place(&at, rec->grant), rec->grant.len);
+    rule->claims = text_place(&at, rec->claims);
+    rule->issuer = text_place(&at, rec->issuer);
+    rule->audience = text_place(&at, rec->audience);
     rule->ttl_ms = rec->ttl_ms;
     rule->index = rec->index;
     rule->no_tokens = rec->no_tokens;
@@ -139,10 +127,9 @@ static int remember_rule(struct fsm *f, struct slice name, const struct record_l
 }
 
 int logins_put_rule(struct fsm *f, struct slice name, const struct record_login_rule *rec) {
-    int r = record_encode(&record_shape_login_rule, rec, &f->encode);
+    uint8_t key[KEY_BYTES_MAX];
+    int r = store_write_flat(f, key_of(LOGINS_RULE, name, key), &record_shape_login_rule, rec);
 
-    if (r == 0)
-        r = put_record(f, LOGINS_RULE, name);
     return r == 0 ? remember_rule(f, name, rec) : r;
 }
 
@@ -154,11 +141,11 @@ int logins_delete_rule(struct fsm *f, struct slice name) {
 /* ---- sessions -------------------------------------------------------------------------------- */
 
 bool logins_session_ok(const struct fsm *f, const struct record_session *rec) {
-    return rec->id.len > 0 && tokens_text_ok(rec->id, FSM_TOKEN_ID_BYTES_MAX) &&
-           rec->secret.len == FSM_TOKEN_SECRET_BYTES && rec->person.len > 0 &&
-           tokens_text_ok(rec->person, FSM_PERSON_BYTES_MAX) &&
-           tokens_text_ok(rec->matched, FSM_LOGIN_TEXT_BYTES_MAX) &&
-           tokens_text_ok(rec->parent, FSM_TOKEN_ID_BYTES_MAX) && rec->expires_ms != 0 &&
+    return text_fits(rec->id, 1, FSM_TOKEN_ID_BYTES_MAX) &&
+           rec->secret.len == FSM_TOKEN_SECRET_BYTES &&
+           text_fits(rec->person, 1, FSM_PERSON_BYTES_MAX) &&
+           text_fits(rec->matched, 0, FSM_LOGIN_TEXT_BYTES_MAX) &&
+           text_fits(rec->parent, 0, FSM_TOKEN_ID_BYTES_MAX) && rec->expires_ms != 0 &&
            fsm_login_rule_find(f, rec->rule);
 }
 
@@ -185,13 +172,13 @@ static int remember_session(struct fsm *f, const struct record_session *rec) {
     at = (char *) (s + 1);
     s->token = *fsm_login_rule_find(f, rec->rule)->grant;
     s->token.login_rule = s->token.name;
-    s->token.id = tokens_take_text(&at, rec->id);
-    s->token.name = tokens_take_text(&at, rec->person);
+    s->token.id = text_place(&at, rec->id);
+    s->token.name = text_place(&at, rec->person);
     memcpy(s->token.secret, rec->secret.data, sizeof(s->token.secret));
     s->token.created_ms = rec->created_ms;
     s->token.expires_ms = rec->expires_ms;
-    s->matched = tokens_take_text(&at, rec->matched);
-    s->parent = tokens_take_text(&at, rec->parent);
+    s->matched = text_place(&at, rec->matched);
+    s->parent = text_place(&at, rec->parent);
     s->matched_index = rec->matched_index;
     free(bytesmap_del(&f->logins.sessions, slice_of_text(s->token.id)));
     if (bytesmap_put(&f->logins.sessions, slice_of_text(s->token.id), s) == 0)
@@ -201,9 +188,9 @@ static int remember_session(struct fsm *f, const struct record_session *rec) {
 }
 
 static int write_session(struct fsm *f, const struct record_session *rec) {
-    int r = record_encode(&record_shape_session, rec, &f->encode);
+    uint8_t key[KEY_BYTES_MAX];
 
-    return r == 0 ? put_record(f, LOGINS_SESSION, rec->id) : r;
+    return store_write_flat(f, key_of(LOGINS_SESSION, rec->id, key), &record_shape_session, rec);
 }
 
 int logins_put_session(struct fsm *f, const struct record_session *rec) {

@@ -42,33 +42,15 @@ bool fsm_token_logged_out(const struct fsm_token *t, int64_t cookie_ms) {
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
-static bool word_ok(struct slice s, size_t max) {
-    return s.len > 0 && s.len <= max && !memchr(s.data, 0, s.len);
-}
-
-bool tokens_text_ok(struct slice s, size_t max) {
-    return s.len == 0 || word_ok(s, max);
-}
-
 bool tokens_record_ok(const struct record_token *rec) {
-    return word_ok(rec->id, FSM_TOKEN_ID_BYTES_MAX) &&
-           word_ok(rec->name, FSM_TOKEN_NAME_BYTES_MAX) && rec->role >= FSM_ROLE_VIEWER &&
-           rec->role <= FSM_ROLE_WORKER && tokens_text_ok(rec->queues, FSM_TOKEN_SCOPE_BYTES_MAX) &&
-           tokens_text_ok(rec->schedules, FSM_TOKEN_SCOPE_BYTES_MAX) &&
-           tokens_text_ok(rec->created_by, FSM_TOKEN_NAME_BYTES_MAX) &&
+    return text_fits(rec->id, 1, FSM_TOKEN_ID_BYTES_MAX) &&
+           text_fits(rec->name, 1, FSM_TOKEN_NAME_BYTES_MAX) && rec->role >= FSM_ROLE_VIEWER &&
+           rec->role <= FSM_ROLE_WORKER && text_fits(rec->queues, 0, FSM_TOKEN_SCOPE_BYTES_MAX) &&
+           text_fits(rec->schedules, 0, FSM_TOKEN_SCOPE_BYTES_MAX) &&
+           text_fits(rec->created_by, 0, FSM_TOKEN_NAME_BYTES_MAX) &&
            rec->secret.len == FSM_TOKEN_SECRET_BYTES && rec->revoked_ms >= 0 &&
            rec->logged_out.len % sizeof(uint64_t) == 0 &&
            rec->logged_out.len <= FSM_TOKEN_LOGOUTS_MAX * sizeof(uint64_t);
-}
-
-const char *tokens_take_text(char **at, struct slice s) {
-    char *text = *at;
-
-    if (s.len > 0)
-        memcpy(text, s.data, s.len);
-    text[s.len] = '\0';
-    *at += s.len + 1;
-    return text;
 }
 
 struct fsm_token *tokens_new(const struct record_token *rec) {
@@ -80,12 +62,12 @@ struct fsm_token *tokens_new(const struct record_token *rec) {
     if (!t)
         return NULL;
     at = (char *) (t + 1);
-    t->id = tokens_take_text(&at, rec->id);
-    t->name = tokens_take_text(&at, rec->name);
-    t->queues = tokens_take_text(&at, rec->queues);
-    t->schedules = tokens_take_text(&at, rec->schedules);
-    t->created_by = tokens_take_text(&at, rec->created_by);
-    t->logged_out = slice_of(tokens_take_text(&at, rec->logged_out), rec->logged_out.len);
+    t->id = text_place(&at, rec->id);
+    t->name = text_place(&at, rec->name);
+    t->queues = text_place(&at, rec->queues);
+    t->schedules = text_place(&at, rec->schedules);
+    t->created_by = text_place(&at, rec->created_by);
+    t->logged_out = slice_of(text_place(&at, rec->logged_out), rec->logged_out.len);
     t->role = (enum fsm_role) rec->role;
     t->rights = rec->rights;
     t->kinds = rec->kinds;
@@ -139,15 +121,9 @@ void tokens_free_all(struct fsm *f) {
 
 static int put(struct fsm *f, struct slice id, const struct record_shape *shape, const void *rec) {
     uint8_t key[RECORD_KEY_BYTES_MAX];
-    struct overlay_entry *e;
-    int r = record_encode(shape, rec, &f->encode);
 
-    if (r == 0)
-        r = store_open(f, record_name_key(TOKENS_KEY, id, key), &e);
-    if (r == 0)
-        r = store_put(f, e, slice_of(f->encode.data, f->encode.len));
     f->output.access_changed = true;
-    return r;
+    return store_write_flat(f, record_name_key(TOKENS_KEY, id, key), shape, rec);
 }
 
 /* Deletes the token that was revoked longest ago. Returns 0, 1 if no token is revoked, or a
@@ -155,7 +131,6 @@ static int put(struct fsm *f, struct slice id, const struct record_shape *shape,
 static int make_room(struct fsm *f) {
     uint8_t key[RECORD_KEY_BYTES_MAX];
     struct fsm_token *oldest = NULL;
-    struct overlay_entry *e;
     int r;
 
     for (struct fsm_token *t = f->tokens.first; t; t = t->next)
@@ -163,12 +138,10 @@ static int make_room(struct fsm *f) {
             oldest = t;
     if (!oldest)
         return 1;
-    r = store_open(f, record_name_key(TOKENS_KEY, id_of(oldest), key), &e);
-    if (r < 0)
-        return r;
-    store_delete(f, e);
-    forget(f, oldest);
-    return 0;
+    r = store_remove(f, record_name_key(TOKENS_KEY, id_of(oldest), key));
+    if (r == 0)
+        forget(f, oldest);
+    return r;
 }
 
 int tokens_put(struct fsm *f, const struct record_token *rec) {

@@ -230,8 +230,7 @@ static int set_edit_time(struct fsm *f, struct calendar *c, int64_t now_ms) {
     if (!e->exists || record_decode(&record_shape_calendar, overlay_value(e), &rec, NULL) < 0)
         return ERR_CORRUPT;
     rec.updated_at_ms = c->updated_at_ms = now_ms;
-    r = record_encode(&record_shape_calendar, &rec, &f->encode);
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return store_put_flat(f, e, &record_shape_calendar, &rec);
 }
 
 int calendars_step_clock(struct fsm *f, int64_t now_ms) {

@@ -56,8 +56,7 @@ void nodes_free_all(struct fsm *f) {
 }
 
 bool nodes_address_ok(struct slice address) {
-    return address.len <= FSM_ADDRESS_BYTES_MAX &&
-           (address.len == 0 || !memchr(address.data, 0, address.len));
+    return text_fits(address, 0, FSM_ADDRESS_BYTES_MAX);
 }
 
 static void set_text(char out[FSM_ADDRESS_BYTES_MAX + 1], struct slice s) {
@@ -87,13 +86,8 @@ int nodes_put(struct fsm *f, const struct fsm_node *n) {
         .removed = n->removed,
     };
     uint8_t key[RECORD_NODE_KEY_BYTES];
-    struct overlay_entry *e;
-    int r;
 
     ASSERT(n->draining || n->drain_until_ms == 0);
     f->output.nodes_changed = true;
-    r = record_encode(&record_shape_node, &rec, &f->encode);
-    if (r == 0)
-        r = store_open(f, record_node_key(n->id, key), &e);
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return store_write_flat(f, record_node_key(n->id, key), &record_shape_node, &rec);
 }

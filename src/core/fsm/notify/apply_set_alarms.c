@@ -66,9 +66,8 @@ static int split(struct slice record, const struct item_set_alarms *s, struct sp
 
     while ((r = wire_next(&alarms, &field)) == 0) {
         struct record_raised_alarm one;
-        size_t offset = 0;
 
-        if (record_decode(&record_shape_raised_alarm, field.bytes, &one, &offset) < 0)
+        if (record_decode(&record_shape_raised_alarm, field.bytes, &one, NULL) < 0)
             return ERR_CORRUPT;
         if (slice_equal(one.name, s->name) && slice_equal(one.subject, s->subject)) {
             ret->found = true;

@@ -18,8 +18,7 @@ static struct fsm_notifier *find(const struct fsm *f, struct slice name) {
 /* Decodes the record in a command. Below level 4, its sealed fields are ignored, as older nodes
  * ignore them. */
 static int decode(const struct fsm *f, struct slice bytes, struct record_notifier *ret) {
-    size_t at = 0;
-    int r = record_decode(&record_shape_notifier, bytes, ret, &at);
+    int r = record_decode(&record_shape_notifier, bytes, ret, NULL);
 
     if (f->feature_level < FSM_SECRETS_LEVEL)
         ret->sealed_url = ret->sealed_secret = (struct slice){0};
@@ -187,8 +186,7 @@ int apply_set_notifier(struct fsm *f, struct apply *a, const void *item, struct 
         refuse(res, "rule: cannot be");
         return 0;
     }
-    if (s->name.len == 0 || s->name.len > FSM_NOTIFIER_NAME_BYTES_MAX ||
-        memchr(s->name.data, 0, s->name.len) || s->action < FSM_NOTIFIER_CREATE ||
+    if (!text_fits(s->name, 1, FSM_NOTIFIER_NAME_BYTES_MAX) || s->action < FSM_NOTIFIER_CREATE ||
         s->action > FSM_NOTIFIER_RULE) {
         refuse(res, "notifier: cannot be");
         return 0;

@@ -14,12 +14,11 @@
 static int read_record(struct fsm *f, struct slice key, const struct record_shape *shape,
                        void *ret) {
     struct slice value;
-    size_t offset = 0;
     int r = store_read(f, key, &value);
 
     if (r != 0)
         return r;
-    return record_decode(shape, value, ret, &offset) < 0 ? ERR_CORRUPT : 0;
+    return record_decode(shape, value, ret, NULL) < 0 ? ERR_CORRUPT : 0;
 }
 
 static int add_caller(struct fsm *f, const struct record_job *job, struct record_notice *x) {
@@ -82,9 +81,8 @@ static int put_request(struct slice encoded, struct buf *out) {
     char room[FSM_LIMIT_KEY_BYTES_MAX];
     struct record_http http;
     struct slice site;
-    size_t at;
 
-    if (record_decode(&record_shape_http, encoded, &http, &at) < 0)
+    if (record_decode(&record_shape_http, encoded, &http, NULL) < 0)
         return 0;
     site = http_job_limit_key(http.url, room, sizeof(room));
     return buf_printf(out, "HTTP request to %.*s", (int) site.len, room);
@@ -113,13 +111,12 @@ static int put_command(const struct record_job_spec *spec, struct buf *out) {
 int notice_add_command(struct fsm *f, struct record_notice *x, struct buf *text) {
     struct record_job_spec spec;
     struct slice encoded, host, task;
-    size_t offset = 0;
     int r = find_spec(f, x, &encoded, &host);
 
     if (r != 0)
         return r == STORE_NOT_FOUND ? 0 : r;
     /* The API validates specs, but the state machine must tolerate any bytes. */
-    if (record_decode(&record_shape_job_spec, encoded, &spec, &offset) < 0)
+    if (record_decode(&record_shape_job_spec, encoded, &spec, NULL) < 0)
         return 0;
     host = text_cut(host.len > 0 ? host : spec.host, FSM_WORKER_NAME_BYTES_MAX);
     task = record_task_name(encoded); /* the input may be confidential, and is omitted */

@@ -56,10 +56,9 @@ struct slice notice_subject(const struct record_notice *x, uint8_t out[NOTICE_SU
 
 bool notice_next_member(struct wire_reader *members, struct record_notice *ret) {
     struct wire_field field;
-    size_t offset = 0;
 
     return wire_next(members, &field) == 0 &&
-           record_decode(&record_shape_notice, field.bytes, ret, &offset) == 0;
+           record_decode(&record_shape_notice, field.bytes, ret, NULL) == 0;
 }
 
 /* ---- finding a group ------------------------------------------------------------------------- */
@@ -115,16 +114,12 @@ int notice_find_group(struct fsm *f, const struct record_notifier *rec,
     for (uint64_t at = rec->next - 1; at > rec->first && rec->next - at <= LOOK_BACK; at--) {
         uint8_t key[NOTICE_KEY_BYTES];
         struct record_notice y;
-        struct slice value;
-        size_t offset = 0;
-        int r = store_read(f, notices_key(rec->number, at, key), &value);
+        int r = store_read_flat(f, notices_key(rec->number, at, key), &record_shape_notice, &y);
 
         if (r == STORE_NOT_FOUND)
             continue;
         if (r < 0)
             return r;
-        if (record_decode(&record_shape_notice, value, &y, &offset) < 0)
-            return ERR_CORRUPT;
         if (newest == 0 && (is_similar(x, &y) ? !has_room(&y) : must_follow(x, &y)))
             return 0;
         if (!is_similar(x, &y))

@@ -38,34 +38,9 @@ int fsm_read_notice(struct fsm *f, uint64_t notifier, uint64_t notice, struct ar
 int notices_read(struct fsm *f, const struct record_notifier *rec, uint64_t at,
                  struct record_notice *ret) {
     uint8_t key[NOTICE_KEY_BYTES];
-    struct slice value;
-    size_t offset = 0;
-    int r = store_read(f, notices_key(rec->number, at, key), &value);
 
     *ret = (struct record_notice){0};
-    if (r != 0)
-        return r < 0 ? r : ERR_CORRUPT;
-    return record_decode(&record_shape_notice, value, ret, &offset) < 0 ? ERR_CORRUPT : 0;
-}
-
-/* Opens the record @key for a change, and decodes it into @ret. If the record does not exist, @ret
- * is zero-filled. Its strings are valid until the record is written. */
-static int open_record(struct fsm *f, struct slice key, const struct record_shape *shape, void *ret,
-                       struct overlay_entry **ret_entry) {
-    size_t offset = 0;
-    int r = store_open(f, key, ret_entry);
-
-    memset(ret, 0, shape->struct_bytes);
-    if (r < 0 || !(*ret_entry)->exists)
-        return r;
-    return record_decode(shape, overlay_value(*ret_entry), ret, &offset) < 0 ? ERR_CORRUPT : 0;
-}
-
-static int put_record(struct fsm *f, const struct record_shape *shape, const void *in,
-                      struct overlay_entry *e) {
-    int r = record_encode(shape, in, &f->encode);
-
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return store_read_existing(f, notices_key(rec->number, at, key), &record_shape_notice, ret);
 }
 
 /* A queued notice that is open for a change. */
@@ -78,12 +53,12 @@ static int open_notice(struct fsm *f, const struct record_notifier *rec, uint64_
                        struct open_notice *ret) {
     uint8_t key[NOTICE_KEY_BYTES];
 
-    return open_record(f, notices_key(rec->number, at, key), &record_shape_notice, &ret->x,
-                       &ret->e);
+    return store_open_flat(f, notices_key(rec->number, at, key), &record_shape_notice, &ret->x,
+                           &ret->e);
 }
 
 static int put_notice(struct fsm *f, const struct open_notice *o) {
-    return put_record(f, &record_shape_notice, &o->x, o->e);
+    return store_put_flat(f, o->e, &record_shape_notice, &o->x);
 }
 
 /* Opens the NoticeSubjectRecord for the subject of @x. */
@@ -94,7 +69,7 @@ static int open_subject(struct fsm *f, const struct record_notifier *rec,
     size_t len = NOTIFIER_KEY_BYTES + notice_subject(x, key + NOTIFIER_KEY_BYTES).len;
 
     put_be64(key + 1, rec->number);
-    return open_record(f, slice_of(key, len), &record_shape_notice_subject, ret, ret_entry);
+    return store_open_flat(f, slice_of(key, len), &record_shape_notice_subject, ret, ret_entry);
 }
 
 /* ---- removing -------------------------------------------------------------------------------- */
@@ -224,7 +199,7 @@ static int append(struct fsm *f, struct record_notifier *rec, const struct recor
     int r = store_create(f, notices_key(rec->number, rec->next, key), &e);
 
     if (r == 0)
-        r = put_record(f, &record_shape_notice, x, e);
+        r = store_put_flat(f, e, &record_shape_notice, x);
     if (r != 0)
         return r;
     rec->next++;
@@ -297,7 +272,7 @@ static int add_tracked(struct fsm *f, const struct apply *a, struct record_notif
     }
     s = (struct record_notice_subject){.previous = s.last, .last = rec->next};
     rec->tracked++;
-    r = put_record(f, &record_shape_notice_subject, &s, e);
+    r = store_put_flat(f, e, &record_shape_notice_subject, &s);
     return r < 0 ? r : append(f, rec, &x);
 }
 
@@ -364,11 +339,10 @@ static int add_to(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
     struct record_notifier rec;
     struct record_notice x;
     struct overlay_entry *e;
-    size_t offset = 0;
     int r = notifiers_open(f, a, n, &rec, &e);
 
     if (r == 0)
-        r = record_decode(&record_shape_notice, slice_of(encoded->data, encoded->len), &x, &offset);
+        r = record_decode(&record_shape_notice, slice_of(encoded->data, encoded->len), &x, NULL);
     if (r == 0)
         r = f->feature_level >= FSM_NOTICE_GROUPS_LEVEL ? add_grouped(f, a, &rec, &x)
                                                         : add_displacing(f, &rec, &x);

@@ -35,23 +35,14 @@ static struct fsm_rollup view_of(const struct record_notice *x) {
 static int open_slot(struct fsm *f, size_t slot, struct record_notice *ret,
                      struct overlay_entry **ret_entry) {
     const uint8_t key[ROLLUP_KEY_BYTES] = {NOTIFIERS_KEY, (uint8_t) slot};
-    int r = store_open(f, slice_of(key, sizeof(key)), ret_entry);
-    size_t at = 0;
 
-    *ret = (struct record_notice){0};
-    if (r < 0 || !(*ret_entry)->exists)
-        return r;
-    return record_decode(&record_shape_notice, overlay_value(*ret_entry), ret, &at) < 0
-               ? ERR_CORRUPT
-               : 0;
+    return store_open_flat(f, slice_of(key, sizeof(key)), &record_shape_notice, ret, ret_entry);
 }
 
 static int put_slot(struct fsm *f, size_t slot, const struct record_notice *x,
                     struct overlay_entry *e) {
-    int r = record_encode(&record_shape_notice, x, &f->encode);
-
     f->notify.rollups[slot] = view_of(x);
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return store_put_flat(f, e, &record_shape_notice, x);
 }
 
 /* Returns the slot of @subject, or else the first free one, or else FSM_ROLLUPS_MAX. */
@@ -139,10 +130,9 @@ int rollups_close(struct fsm *f, struct apply *a, const struct item_settle *s,
 
 static bool decode(struct slice key, struct slice value, struct fsm_rollup *ret) {
     struct record_notice x;
-    size_t at = 0;
 
-    if (key.data[1] >= FSM_ROLLUPS_MAX || record_decode(&record_shape_notice, value, &x, &at) < 0 ||
-        x.task.len == 0)
+    if (key.data[1] >= FSM_ROLLUPS_MAX ||
+        record_decode(&record_shape_notice, value, &x, NULL) < 0 || x.task.len == 0)
         return false;
     *ret = view_of(&x);
     return true;

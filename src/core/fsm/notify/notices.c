@@ -113,9 +113,8 @@ static struct record_notice notice_of_job(const struct fsm *f, uint64_t seq,
                                           const struct record_job *rec) {
     struct record_job_spec named;
     struct slice task = {0};
-    size_t at;
 
-    if (record_decode(&record_shape_job_spec, rec->spec, &named, &at) < 0)
+    if (record_decode(&record_shape_job_spec, rec->spec, &named, NULL) < 0)
         named = (struct record_job_spec){0}; /* an undecodable spec has no name */
     if (f->feature_level >= FSM_NOTICE_GROUPS_LEVEL)
         task = record_task_name(rec->spec);
@@ -178,14 +177,13 @@ static int read_schedule(struct fsm *f, uint64_t seq, struct slice *ret_name,
                          struct slice *ret_rule) {
     struct record_schedule_spec spec;
     struct record_schedule rec;
-    size_t at;
     int r = schedules_peek(f, seq, &rec);
 
     if (r != 0)
         return MIN(r, 0);
     *ret_name = slice_of(arena_memdup(&f->arena, rec.name.data, rec.name.len), rec.name.len);
     /* The API validates schedule specs, but the state machine must tolerate any bytes. */
-    if (record_decode(&record_shape_schedule_spec, rec.spec, &spec, &at) == 0 &&
+    if (record_decode(&record_shape_schedule_spec, rec.spec, &spec, NULL) == 0 &&
         spec.notify.len > 0 && fsm_notify_rule_ok(spec.notify))
         *ret_rule =
             slice_of(arena_memdup(&f->arena, spec.notify.data, spec.notify.len), spec.notify.len);

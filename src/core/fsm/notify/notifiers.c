@@ -35,18 +35,12 @@ struct slice fsm_notify_rule(const struct fsm *f) {
     return slice_of(f->notify.rule.data, f->notify.rule.len);
 }
 
-static struct slice notifier_key(uint64_t number, uint8_t out[NOTIFIER_KEY_BYTES]) {
-    out[0] = NOTIFIERS_KEY;
-    put_be64(out + 1, number);
-    return slice_of(out, NOTIFIER_KEY_BYTES);
-}
-
 int fsm_read_notifier(struct fsm *f, uint64_t number, struct arena *arena,
                       Chronos__Internal__V1__NotifierRecord **ret) {
     uint8_t key[NOTIFIER_KEY_BYTES];
 
     ASSERT(ret);
-    return store_read_record(f, notifier_key(number, key),
+    return store_read_record(f, record_number_key(NOTIFIERS_KEY, number, key),
                              &chronos__internal__v1__notifier_record__descriptor, arena,
                              (ProtobufCMessage **) (void *) ret);
 }
@@ -55,12 +49,11 @@ int notifiers_use_key(struct fsm *f, uint64_t id) {
     for (const struct fsm_notifier *n = f->notify.first; n; n = n->following) {
         uint8_t key[NOTIFIER_KEY_BYTES];
         struct record_notifier rec;
-        struct slice value;
-        size_t at = 0;
-        int r = store_read(f, notifier_key(n->number, key), &value);
+        int r = store_read_existing(f, record_number_key(NOTIFIERS_KEY, n->number, key),
+                                    &record_shape_notifier, &rec);
 
-        if (r != 0 || record_decode(&record_shape_notifier, value, &rec, &at) < 0)
-            return r < 0 ? r : ERR_CORRUPT;
+        if (r < 0)
+            return r;
         if (fsm_sealed_key_id(rec.sealed_url) == id || fsm_sealed_key_id(rec.sealed_secret) == id ||
             fsm_sealed_key_id(rec.sealed_old_secret) == id)
             return 1;
@@ -71,10 +64,9 @@ int notifiers_use_key(struct fsm *f, uint64_t id) {
 /* ---- memory ---------------------------------------------------------------------------------- */
 
 static bool record_ok(const struct record_notifier *rec) {
-    return rec->number > 0 && rec->name.len > 0 && rec->name.len <= FSM_NOTIFIER_NAME_BYTES_MAX &&
-           !memchr(rec->name.data, 0, rec->name.len) && rec->address.len > 0 &&
-           rec->address.len <= FSM_NOTIFIER_ADDRESS_BYTES_MAX && rec->first > 0 &&
-           rec->first <= rec->next && rec->holes <= rec->next - rec->first &&
+    return rec->number > 0 && text_fits(rec->name, 1, FSM_NOTIFIER_NAME_BYTES_MAX) &&
+           rec->address.len > 0 && rec->address.len <= FSM_NOTIFIER_ADDRESS_BYTES_MAX &&
+           rec->first > 0 && rec->first <= rec->next && rec->holes <= rec->next - rec->first &&
            rec->tracked <= notices_waiting(rec) &&
            notices_waiting(rec) - rec->tracked <= FSM_NOTICES_MAX &&
            (rec->ahead == 0 || (rec->ahead > rec->first && rec->ahead < rec->next));
@@ -136,14 +128,13 @@ void notifiers_free_all(struct fsm *f) {
 int notifiers_open(struct fsm *f, struct apply *a, const struct fsm_notifier *n,
                    struct record_notifier *ret, struct overlay_entry **ret_entry) {
     uint8_t key[NOTIFIER_KEY_BYTES];
-    size_t at = 0;
-    int r = store_open(f, notifier_key(n->number, key), ret_entry);
+    int r = store_open(f, record_number_key(NOTIFIERS_KEY, n->number, key), ret_entry);
 
     *ret = (struct record_notifier){0};
     if (r < 0)
         return r;
     if ((*ret_entry)->exists &&
-        record_decode(&record_shape_notifier, overlay_value(*ret_entry), ret, &at) == 0)
+        record_decode(&record_shape_notifier, overlay_value(*ret_entry), ret, NULL) == 0)
         return 0;
     errtext_set(a->err, "record of notifier %s: missing or malformed", n->name);
     return ERR_CORRUPT;
@@ -165,7 +156,7 @@ int notifiers_create(struct fsm *f, struct record_notifier *rec) {
     int r = remember(f, rec);
 
     if (r == 0)
-        r = store_create(f, notifier_key(rec->number, key), &e);
+        r = store_create(f, record_number_key(NOTIFIERS_KEY, rec->number, key), &e);
     return r != 0 ? r : notifiers_put(f, notifiers_by_number(f, rec->number), rec, e);
 }
 
@@ -201,7 +192,6 @@ int notifiers_set_rule(struct fsm *f, const char *key, struct buf *copy, struct 
 
 int notifiers_load(struct fsm *f, struct slice key, struct slice value) {
     struct record_notifier rec;
-    size_t at = 0;
 
     if (key.len == 1)
         return fsm_notify_rule_ok(value) ? buf_append(&f->notify.rule, value.data, value.len)
@@ -211,7 +201,7 @@ int notifiers_load(struct fsm *f, struct slice key, struct slice value) {
     if (key.len == ROLLUP_KEY_BYTES)
         return rollups_load(f, key, value);
     if (key.len != NOTIFIER_KEY_BYTES ||
-        record_decode(&record_shape_notifier, value, &rec, &at) < 0 || !record_ok(&rec) ||
+        record_decode(&record_shape_notifier, value, &rec, NULL) < 0 || !record_ok(&rec) ||
         rec.number != get_be64(key.data + 1) || notifiers_by_number(f, rec.number))
         return ERR_CORRUPT;
     return remember(f, &rec);
@@ -221,24 +211,21 @@ bool notifiers_match(const struct fsm *f, struct slice key, struct slice value) 
     const struct fsm_notifier *n;
     struct record_notifier rec;
     struct fsm_notifier want = {0};
-    size_t at = 0;
 
     if (key.len == 1)
-        return value.len == f->notify.rule.len &&
-               memcmp(value.data, f->notify.rule.data, value.len) == 0;
+        return slice_equal(value, fsm_notify_rule(f));
     if (slice_is(key, QUEUE_RULES_KEY))
         return slice_equal(value, fsm_notify_queue_rules(f));
     if (key.len == ROLLUP_KEY_BYTES)
         return rollups_match(f, key, value);
     n = notifiers_by_number(f, get_be64(key.data + 1));
-    if (!n || record_decode(&record_shape_notifier, value, &rec, &at) < 0)
+    if (!n || record_decode(&record_shape_notifier, value, &rec, NULL) < 0)
         return false;
     view(&want, &rec);
-    return rec.name.len == strlen(n->name) && memcmp(rec.name.data, n->name, rec.name.len) == 0 &&
-           want.first == n->first && want.next == n->next && want.waiting == n->waiting &&
-           want.ahead == n->ahead && want.lost == n->lost && want.lost_ms == n->lost_ms &&
-           want.try_ms == n->try_ms && want.off == n->off && want.failing == n->failing &&
-           want.only_named == n->only_named;
+    return slice_is(rec.name, n->name) && want.first == n->first && want.next == n->next &&
+           want.waiting == n->waiting && want.ahead == n->ahead && want.lost == n->lost &&
+           want.lost_ms == n->lost_ms && want.try_ms == n->try_ms && want.off == n->off &&
+           want.failing == n->failing && want.only_named == n->only_named;
 }
 
 bool notices_match(const struct fsm *f, struct slice key, _unused_ struct slice value) {
@@ -252,9 +239,8 @@ bool notice_subjects_match(const struct fsm *f, struct slice key, struct slice v
     const struct fsm_notifier *n =
         key.len >= NOTIFIER_KEY_BYTES ? notifiers_by_number(f, get_be64(key.data + 1)) : NULL;
     struct record_notice_subject s;
-    size_t at = 0;
 
-    return n && record_decode(&record_shape_notice_subject, value, &s, &at) == 0 &&
+    return n && record_decode(&record_shape_notice_subject, value, &s, NULL) == 0 &&
            s.previous < s.last && s.last >= n->first && s.last < n->next;
 }
 

@@ -27,22 +27,15 @@ static struct record_circuit record_of(const struct fsm_circuit *c) {
                                    .probe_ms = c->probe_ms};
 }
 
-static int open_record(struct fsm *f, const struct record_circuit *rec,
-                       struct overlay_entry **ret) {
-    uint8_t key[RECORD_KEY_BYTES_MAX];
-
-    return store_open(f, queues_lane_record_key(CIRCUITS_KEY, rec->queue, rec->limit_key, key),
-                      ret);
+static struct slice key_of(const struct record_circuit *rec, uint8_t out[RECORD_KEY_BYTES_MAX]) {
+    return queues_lane_record_key(CIRCUITS_KEY, rec->queue, rec->limit_key, out);
 }
 
 static int put(struct fsm *f, const struct fsm_circuit *c) {
     const struct record_circuit rec = record_of(c);
-    struct overlay_entry *e;
-    int r = open_record(f, &rec, &e);
+    uint8_t key[RECORD_KEY_BYTES_MAX];
 
-    if (r == 0)
-        r = record_encode(&record_shape_circuit, &rec, &f->encode);
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return store_write_flat(f, key_of(&rec, key), &record_shape_circuit, &rec);
 }
 
 /* ---- memory ---------------------------------------------------------------------------------- */
@@ -71,12 +64,11 @@ static struct fsm_circuit *circuit_new(struct fsm_lane *l) {
 static int forget(struct fsm *f, struct fsm_circuit *c) {
     const struct record_circuit rec = record_of(c);
     struct fsm_lane *l = c->lane;
-    struct overlay_entry *e;
-    int r = open_record(f, &rec, &e);
+    uint8_t key[RECORD_KEY_BYTES_MAX];
+    int r = store_remove(f, key_of(&rec, key));
 
     if (r < 0)
         return r;
-    store_delete(f, e);
     leave(f, c);
     ready_queues_end_cooldown(f, c);
     l->queue->open_circuits -= c->opened_index != 0;
@@ -117,8 +109,7 @@ int circuits_load(struct fsm *f, struct slice key, struct slice value) {
         rec.last_index > f->applied_index || rec.opened_index > rec.last_index ||
         rec.probe_ms < 0 || (rec.opened_index == 0) != (rec.probe_ms == 0) ||
         text_cut(rec.limit_key, FSM_LIMIT_KEY_BYTES_MAX).len != rec.limit_key.len ||
-        !slice_equal(key,
-                     queues_lane_record_key(CIRCUITS_KEY, rec.queue, rec.limit_key, expected)) ||
+        !slice_equal(key, key_of(&rec, expected)) ||
         (same && same->at == (int64_t) rec.last_index && same->tie == rec.last_job))
         return ERR_CORRUPT;
     l = queues_lane_of(f, q, rec.limit_key);
@@ -137,9 +128,8 @@ int circuits_load(struct fsm *f, struct slice key, struct slice value) {
 bool circuits_match(const struct fsm *f, _unused_ struct slice key, struct slice value) {
     struct record_circuit rec, own;
     const struct order_node *n;
-    size_t at;
 
-    if (record_decode(&record_shape_circuit, value, &rec, &at) < 0)
+    if (record_decode(&record_shape_circuit, value, &rec, NULL) < 0)
         return false;
     n = order_behind(&f->circuits.by_age, (int64_t) rec.last_index, rec.last_job - 1);
     if (!n)

@@ -203,15 +203,13 @@ static uint8_t *add_start(const struct key_window *w, int64_t at_ms, int64_t per
 static int remove_expired(struct fsm *f, int64_t at_ms) {
     for (int i = 0; i < REMOVALS_PER_START; i++) {
         struct order_node *oldest = f->key_rates.by_expiry.first;
-        struct overlay_entry *e;
         int r;
 
         if (!oldest || oldest->at > at_ms)
             break;
-        r = store_open(f, WINDOW_OF(oldest)->key, &e);
+        r = store_remove(f, WINDOW_OF(oldest)->key);
         if (r < 0)
             return r;
-        store_delete(f, e);
         forget(f, WINDOW_OF(oldest));
     }
     return 0;

@@ -42,7 +42,6 @@ int queue_record_open(struct fsm *f, struct apply *a, const struct fsm_queue *q,
 int queue_record_put(struct fsm *f, const struct fsm_queue *q, struct record_queue *rec,
                      struct overlay_entry *e) {
     uint8_t parts[4 * FSM_QUEUE_RATE_SLOTS];
-    int r;
 
     for (size_t i = 0; i < FSM_QUEUE_RATE_SLOTS; i++)
         put_le32(parts + 4 * i, q->rate.starts[i]);
@@ -51,8 +50,7 @@ int queue_record_put(struct fsm *f, const struct fsm_queue *q, struct record_que
     rec->counted_index = q->ended.counted_index;
     rec->ended = q->ended.jobs;
     rec->ended_bytes = q->ended.bytes;
-    r = record_encode(&record_shape_queue, rec, &f->encode);
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return store_put_flat(f, e, &record_shape_queue, rec);
 }
 
 int queues_load(struct fsm *f, struct slice key, struct slice value) {
@@ -60,9 +58,8 @@ int queues_load(struct fsm *f, struct slice key, struct slice value) {
     struct fsm_queue_limits l;
     struct record_queue rec;
     struct fsm_queue *q;
-    size_t at;
 
-    if (record_decode(&record_shape_queue, value, &rec, &at) < 0)
+    if (record_decode(&record_shape_queue, value, &rec, NULL) < 0)
         return ERR_CORRUPT;
     l = queue_limits_of(&rec);
     if (!queues_is_name(name) || !queue_limits_ok(&l) || !queue_limits_any(&l) ||
@@ -88,9 +85,8 @@ bool queues_match(const struct fsm *f, struct slice key, struct slice value) {
     const struct fsm_queue *q = bytesmap_get(&f->queues, record_key_name(key));
     struct fsm_queue_limits l;
     struct record_queue rec;
-    size_t at;
 
-    if (record_decode(&record_shape_queue, value, &rec, &at) < 0)
+    if (record_decode(&record_shape_queue, value, &rec, NULL) < 0)
         return false;
     l = queue_limits_of(&rec);
     if (!q || !q->kept || rec.rate_part != (l.rate_starts > 0 ? q->rate.slot : 0) ||

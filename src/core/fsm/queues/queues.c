@@ -106,10 +106,9 @@ void queues_drop_idle_lane(struct fsm_lane *l) {
 static struct slice limit_key_of(const struct record_job_spec *s,
                                  char site[FSM_LIMIT_KEY_BYTES_MAX]) {
     struct record_http http;
-    size_t at;
 
     if (s->limit_key.len > 0 || s->http.len == 0 ||
-        record_decode(&record_shape_http, s->http, &http, &at) < 0)
+        record_decode(&record_shape_http, s->http, &http, NULL) < 0)
         return s->limit_key;
     return http_job_limit_key(http.url, site, FSM_LIMIT_KEY_BYTES_MAX);
 }

@@ -50,7 +50,7 @@ void key_rates_free_all(struct fsm *f);
 
 /* Returns true if @name can name a queue or a task. */
 static inline bool queues_is_name(struct slice name) {
-    return name.len > 0 && name.len <= FSM_QUEUE_BYTES_MAX && !memchr(name.data, 0, name.len);
+    return text_fits(name, 1, FSM_QUEUE_BYTES_MAX);
 }
 /* Returns a zero-terminated copy of @s, or NULL if out of memory. */
 char *queues_text(struct slice s) _must_check_;

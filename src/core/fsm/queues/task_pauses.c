@@ -46,12 +46,10 @@ static int resume(struct fsm *f, const struct apply *a, struct fsm_backlog *b) {
     struct fsm_queue *q = b->queue;
     uint8_t key[RECORD_KEY_BYTES_MAX];
     const struct slice queue = slice_of_text(q->name), task = slice_of_text(b->task);
-    struct overlay_entry *e;
-    int r = store_open(f, queues_lane_record_key(TASK_PAUSES_KEY, queue, task, key), &e);
+    int r = store_remove(f, queues_lane_record_key(TASK_PAUSES_KEY, queue, task, key));
 
     if (r < 0)
         return r;
-    store_delete(f, e);
     order_remove(&f->task_pauses, &b->pause);
     b->resumed_ms = a->now_ms - f->clock_steps_ms;
     backlogs_set_paused(f, b, false);
@@ -66,7 +64,6 @@ int task_pauses_set(struct fsm *f, const struct apply *a, const struct item_set_
                                           text_cut(s->pause_reason, FSM_SCHEDULE_REASON_BYTES_MAX)};
     struct fsm_backlog *b = find_paused(f, &rec);
     uint8_t key[RECORD_KEY_BYTES_MAX];
-    struct overlay_entry *e;
     int r;
 
     if (!is_valid(&rec) || (s->paused && !b && f->paused_tasks >= FSM_TASK_PAUSES_MAX)) {
@@ -77,11 +74,8 @@ int task_pauses_set(struct fsm *f, const struct apply *a, const struct item_set_
     res->changed = s->paused || b;
     if (!s->paused)
         return b ? resume(f, a, b) : 0;
-    r = store_open(f, queues_lane_record_key(TASK_PAUSES_KEY, rec.queue, rec.task, key), &e);
-    if (r == 0)
-        r = record_encode(&record_shape_task_pause, &rec, &f->encode);
-    if (r == 0)
-        r = store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    r = store_write_flat(f, queues_lane_record_key(TASK_PAUSES_KEY, rec.queue, rec.task, key),
+                         &record_shape_task_pause, &rec);
     return r < 0 ? r : enter(f, &rec);
 }
 
@@ -101,9 +95,8 @@ int task_pauses_expire(struct fsm *f, const struct apply *a) {
 int task_pauses_load(struct fsm *f, struct slice key, struct slice value) {
     uint8_t expected[RECORD_KEY_BYTES_MAX];
     struct record_task_pause rec;
-    size_t at;
 
-    if (record_decode(&record_shape_task_pause, value, &rec, &at) < 0 || !is_valid(&rec) ||
+    if (record_decode(&record_shape_task_pause, value, &rec, NULL) < 0 || !is_valid(&rec) ||
         !slice_equal(key, queues_lane_record_key(TASK_PAUSES_KEY, rec.queue, rec.task, expected)))
         return ERR_CORRUPT;
     return enter(f, &rec);
@@ -111,8 +104,7 @@ int task_pauses_load(struct fsm *f, struct slice key, struct slice value) {
 
 bool task_pauses_match(const struct fsm *f, _unused_ struct slice key, struct slice value) {
     struct record_task_pause rec;
-    size_t at;
-    const struct fsm_backlog *b = record_decode(&record_shape_task_pause, value, &rec, &at) == 0
+    const struct fsm_backlog *b = record_decode(&record_shape_task_pause, value, &rec, NULL) == 0
                                       ? find_paused(f, &rec)
                                       : NULL;
 

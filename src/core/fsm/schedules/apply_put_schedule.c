@@ -87,19 +87,14 @@ static int put_name(struct fsm *f, struct slice name, uint64_t seq) {
     if (r < 0)
         return r;
     ASSERT(!e->exists);
-    r = record_encode(&record_shape_name, &rec, &f->encode);
-    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    return store_put_flat(f, e, &record_shape_name, &rec);
 }
 
 static int move_name(struct fsm *f, const struct item_put_schedule *s, uint64_t seq) {
     uint8_t key[RECORD_KEY_BYTES_MAX];
-    struct overlay_entry *e;
-    int r = store_open(f, record_name_key('i', s->old_name, key), &e);
+    int r = store_remove(f, record_name_key('i', s->old_name, key));
 
-    if (r < 0)
-        return r;
-    store_delete(f, e);
-    return put_name(f, s->name, seq);
+    return r < 0 ? r : put_name(f, s->name, seq);
 }
 
 static int create(struct fsm *f, struct apply *a, const struct item_put_schedule *s,

@@ -44,12 +44,6 @@ bool secrets_accept_sealed(const struct fsm *f, struct slice sealed, struct fsm_
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-static struct slice key_of(uint64_t index, uint8_t out[KEY_BYTES]) {
-    out[0] = SECRET_KEYS_KEY;
-    put_be64(out + 1, index);
-    return slice_of(out, KEY_BYTES);
-}
-
 static bool record_ok(const struct record_secret_key *rec) {
     return rec->id != 0 && rec->material.len > 0 &&
            rec->material.len <= FSM_SECRET_MATERIAL_BYTES_MAX;
@@ -115,11 +109,8 @@ static int add(struct fsm *f, const struct record_secret_key *rec) {
     int r = remember(f, rec);
 
     if (r == 0)
-        r = record_encode(&record_shape_secret_key, rec, &f->encode);
-    if (r != 0)
-        return r;
-    r = store_create(f, key_of(rec->index, key), &e);
-    return r != 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+        r = store_create(f, record_number_key(SECRET_KEYS_KEY, rec->index, key), &e);
+    return r != 0 ? r : store_put_flat(f, e, &record_shape_secret_key, rec);
 }
 
 static int retire(struct fsm *f) {
@@ -127,7 +118,6 @@ static int retire(struct fsm *f) {
         return 0;
     for (struct fsm_secret_key **at = &f->secrets.key->earlier; *at;) {
         uint8_t key[KEY_BYTES];
-        struct overlay_entry *e;
         int r = fsm_secret_key_is_used(f, (*at)->id);
 
         if (r > 0) {
@@ -135,12 +125,9 @@ static int retire(struct fsm *f) {
             continue;
         }
         if (r == 0)
-            r = store_open(f, key_of((*at)->index, key), &e);
+            r = store_remove(f, record_number_key(SECRET_KEYS_KEY, (*at)->index, key));
         if (r != 0)
             return r;
-        if (!e->exists)
-            return ERR_CORRUPT;
-        store_delete(f, e);
         forget(f, at);
     }
     return 0;

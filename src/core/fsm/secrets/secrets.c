@@ -109,25 +109,11 @@ uint32_t secrets_filter_of(const struct record_schedule *rec) {
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
-static bool text_ok(struct slice s, size_t min, size_t max) {
-    return s.len >= min && s.len <= max && (s.len == 0 || !memchr(s.data, 0, s.len));
-}
-
 bool secrets_record_ok(struct slice name, const struct record_secret *rec) {
-    return text_ok(name, 1, FSM_SECRET_NAME_BYTES_MAX) &&
-           text_ok(rec->queues, 1, FSM_SECRET_QUEUES_BYTES_MAX) &&
-           text_ok(rec->updated_by, 0, FSM_AUDIT_NAME_BYTES_MAX) &&
+    return text_fits(name, 1, FSM_SECRET_NAME_BYTES_MAX) &&
+           text_fits(rec->queues, 1, FSM_SECRET_QUEUES_BYTES_MAX) &&
+           text_fits(rec->updated_by, 0, FSM_AUDIT_NAME_BYTES_MAX) &&
            fsm_sealed_key_id(rec->sealed) != 0 && rec->sealed.len <= FSM_SEALED_BYTES_MAX;
-}
-
-/* Copies @s into zero-filled memory at *at, and advances *at past the terminating NUL. */
-static const char *take_text(char **at, struct slice s) {
-    char *text = *at;
-
-    if (s.len > 0)
-        memcpy(text, s.data, s.len);
-    *at += s.len + 1;
-    return text;
 }
 
 static void forget(struct fsm *f, struct slice name) {
@@ -149,9 +135,9 @@ static int remember(struct fsm *f, struct slice name, const struct record_secret
     if (!s)
         return -ENOMEM;
     texts = (char *) (s + 1);
-    s->name = take_text(&texts, name);
-    s->queues = take_text(&texts, rec->queues);
-    s->updated_by = take_text(&texts, rec->updated_by);
+    s->name = text_place(&texts, name);
+    s->queues = text_place(&texts, rec->queues);
+    s->updated_by = text_place(&texts, rec->updated_by);
     s->key_id = fsm_sealed_key_id(rec->sealed);
     s->version = rec->version;
     s->created_at_ms = rec->created_at_ms;
@@ -193,16 +179,11 @@ int secrets_put(struct fsm *f, struct slice name, const struct record_secret *re
 
 int secrets_delete(struct fsm *f, struct slice name) {
     uint8_t key[RECORD_KEY_BYTES_MAX];
-    struct overlay_entry *e;
-    int r = store_open(f, record_name_key(SECRETS_KEY, name, key), &e);
+    int r = store_remove(f, record_name_key(SECRETS_KEY, name, key));
 
-    if (r < 0)
-        return r;
-    if (!e->exists)
-        return ERR_CORRUPT;
-    store_delete(f, e);
-    forget(f, name);
-    return 0;
+    if (r == 0)
+        forget(f, name);
+    return r;
 }
 
 static bool decode(const struct fsm *f, struct slice name, struct slice value,

@@ -144,7 +144,6 @@ void explain_run_of(struct explanation *x, uint64_t seq,
     struct record_run_summary summary;
     struct run_record run;
     uint64_t holder;
-    size_t at;
 
     explain_detail(x, "It is step %s of run %s of workflow %s for %s", rec->step,
                    explain_redact(x, explain_id(x, rec->run_first)), rec->schedule,
@@ -158,7 +157,7 @@ void explain_run_of(struct explanation *x, uint64_t seq,
         explain_held_by(x, holder);
     }
     if (run.job.run_summary.len == 0 ||
-        record_decode(&record_shape_run_summary, run.job.run_summary, &summary, &at) < 0 ||
+        record_decode(&record_shape_run_summary, run.job.run_summary, &summary, NULL) < 0 ||
         summary.state == STATE(COMPLETED))
         return;
     add_failed_step(x, &run, seq);
