@@ -102,6 +102,12 @@ void bytesmap_done(struct bytesmap *m) {
     *m = (struct bytesmap){0};
 }
 
+void bytesmap_free_values(struct bytesmap *m) {
+    for (size_t i = 0; i < m->cap; i++)
+        free(m->slots[i].value);
+    bytesmap_done(m);
+}
+
 static size_t bytesmap_find(const struct bytesmap *m, struct slice key, uint64_t hash) {
     size_t i = hash & (m->cap - 1);
 

@@ -46,6 +46,8 @@ static inline void bytesmap_init(struct bytesmap *m) {
     *m = (struct bytesmap){0};
 }
 void bytesmap_done(struct bytesmap *m);
+/* Like bytesmap_done(), but first passes each value to free(). */
+void bytesmap_free_values(struct bytesmap *m);
 void *bytesmap_get(const struct bytesmap *m, struct slice key);
 /* @key must stay valid as long as the entry is in the map. 0 or -ENOMEM (map unchanged). */
 int bytesmap_put(struct bytesmap *m, struct slice key, void *value) _must_check_;

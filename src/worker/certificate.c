@@ -1,5 +1,6 @@
 #include "worker/certificate.h"
 
+#include "lib/codec/pack.h"
 #include "platform/crypto/cert.h"
 #include "platform/os/clock.h"
 #include "common/client/join.h"
@@ -229,10 +230,9 @@ static int ask(struct certificate *c, struct errtext *why) {
     if (r < 0)
         return r;
     req.certificate_request = request;
-    b = bytes_new(chronos__v1__renew_certificate_request__get_packed_size(&req));
+    b = pack_bytes(&req.base);
     if (!b)
         return -ENOMEM;
-    (void) chronos__v1__renew_certificate_request__pack(&req, b->data);
     r = rpc_client_new(c->loop, &c->client, why);
     if (r == 0)
         r = rpc_channel_new(c->client, c->o.node(c->o.arg), 0, &channel);

@@ -392,12 +392,8 @@ static void settle(struct e2e *e) {
 
 static void on_timer_closed(uv_handle_t *h) {
     struct e2e *e = h->data;
-    struct bytesmap_slot *slot;
-    size_t pos = 0;
 
-    while ((slot = bytesmap_next(&e->jobs, &pos)))
-        free(slot->value);
-    bytesmap_done(&e->jobs);
+    bytesmap_free_values(&e->jobs);
     while (e->idle) {
         struct record *r = e->idle;
 

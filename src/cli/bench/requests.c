@@ -1,6 +1,7 @@
 #include "cli/bench/requests.h"
 
 #include "base/rand.h"
+#include "lib/codec/pack.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 #include "chronos/v1/job_service.pb-c.h"
@@ -72,7 +73,7 @@ static struct bytes *build(enum request_payload what, size_t payload_bytes, uint
     }
     many.n_jobs = jobs;
     many.jobs = list;
-    return client_pack(jobs > 0 ? &many.base : &list[0]->base);
+    return pack_bytes(jobs > 0 ? &many.base : &list[0]->base);
 }
 
 struct bytes *request_submit(enum request_payload what, size_t payload_bytes) {
@@ -88,13 +89,13 @@ struct bytes *request_watch(uint64_t after_index) {
     Chronos__V1__WatchJobsRequest m = CHRONOS__V1__WATCH_JOBS_REQUEST__INIT;
 
     m.after_index = after_index;
-    return client_pack(&m.base);
+    return pack_bytes(&m.base);
 }
 
 struct bytes *request_status(void) {
     Chronos__V1__GetClusterStatusRequest m = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
 
-    return client_pack(&m.base);
+    return pack_bytes(&m.base);
 }
 
 struct bytes *request_get_job(struct slice id) {
@@ -105,14 +106,14 @@ struct bytes *request_get_job(struct slice id) {
     memcpy(text, id.data, id.len);
     text[id.len] = '\0';
     m.job_id = text;
-    return client_pack(&m.base);
+    return pack_bytes(&m.base);
 }
 
 struct bytes *request_transfer(uint64_t to) {
     Chronos__V1__TransferLeaderRequest m = CHRONOS__V1__TRANSFER_LEADER_REQUEST__INIT;
 
     m.to = to;
-    return client_pack(&m.base);
+    return pack_bytes(&m.base);
 }
 
 struct bytes *request_replace(uint64_t old_id, uint64_t new_id, const char *peer_address,
@@ -123,5 +124,5 @@ struct bytes *request_replace(uint64_t old_id, uint64_t new_id, const char *peer
     m.new_id = new_id;
     m.peer_address = (char *) (uintptr_t) peer_address; /* packing reads only */
     m.client_address = (char *) (uintptr_t) client_address;
-    return client_pack(&m.base);
+    return pack_bytes(&m.base);
 }

@@ -3,6 +3,7 @@
 #include "cli/bench/workflow.h"
 
 #include "cli/bench/requests.h"
+#include "lib/codec/pack.h"
 #include "lib/job/job_id.h"
 
 #include "chronos/v1/job_service.pb-c.h"
@@ -132,7 +133,7 @@ static int create_chain(struct comparison *c) {
     spec.steps = list;
     spec.n_steps = STEPS;
     m.spec = &spec;
-    request = client_pack(&m.base);
+    request = pack_bytes(&m.base);
     return call(c, PATH_CREATE, request, &reply);
 }
 
@@ -218,7 +219,7 @@ int workflow_bench_run(struct target *t, uint64_t measure_ms, struct bench_resul
     c->t = t;
     (void) snprintf(c->name, sizeof(c->name), "chain");
     trigger.name = c->name;
-    c->trigger = client_pack(&trigger.base);
+    c->trigger = pack_bytes(&trigger.base);
     c->submit = request_submit(REQUEST_NOOP, /* payload_bytes= */ 0);
     r = create_chain(c);
     if (r == BENCH_OK)

@@ -6,6 +6,7 @@
 #include "base/exit_code.h"
 #include "common/client/login.h"
 #include "common/client/retry.h"
+#include "lib/codec/pack.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -240,14 +241,6 @@ static void on_unary(void *arg, const struct rpc_result *res) {
                                           .message = "cannot decode the node's response"};
 }
 
-struct bytes *client_pack(const ProtobufCMessage *m) {
-    struct bytes *b = bytes_new(protobuf_c_message_get_packed_size(m));
-
-    if (b)
-        (void) protobuf_c_message_pack(m, b->data);
-    return b;
-}
-
 /* What cannot be sent again has all the time there is. */
 static uint64_t try_timeout_ms(const struct client *c, bool repeatable) {
     uint64_t left = mono_diff_ns(c->retry.deadline, now_mono()) / NS_PER_MS + 1;
@@ -385,7 +378,7 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
                 struct client_error *reterr) {
     const struct call_rule *rule = call_rule_of(path);
     bool repeatable = call_rule_repeatable(rule, request);
-    _cleanup_(bytes_unrefp) struct bytes *b = client_pack(request);
+    _cleanup_(bytes_unrefp) struct bytes *b = pack_bytes(request);
     struct outcome o = {.descriptor = reply, .error = reterr};
 
     start(c, &c->retry);
@@ -485,7 +478,7 @@ int client_stream(struct client *c, const char *path, const ProtobufCMessage *re
                   struct client_error *reterr) {
     static const struct rpc_stream_callbacks callbacks = {.on_message = on_stream_message,
                                                           .on_end = on_stream_end};
-    _cleanup_(bytes_unrefp) struct bytes *b = client_pack(request);
+    _cleanup_(bytes_unrefp) struct bytes *b = pack_bytes(request);
     struct stream st = {.handler = h};
     struct rpc_stream *s = NULL;
 

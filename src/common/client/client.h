@@ -66,9 +66,6 @@ uint32_t client_attempts(const struct client *c);
  */
 bool client_maybe_done(const struct client *c);
 
-/* Returns the encoding of @m, or NULL if out of memory. */
-struct bytes *client_pack(const ProtobufCMessage *m) _must_check_;
-
 struct client_stream_handler {
     /* 0 = go on; else stop: the stream is cancelled and client_stream returns 0. */
     int (*on_message)(void *arg, const ProtobufCMessage *message);

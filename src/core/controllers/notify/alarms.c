@@ -205,7 +205,6 @@ static void propose_changes(struct look *k) {
     Chronos__Internal__V1__SetAlarmsItem items[CHANGES_MAX], *pointers[CHANGES_MAX];
     bool wanted = fsm_alarms_wanted(replica_fsm(k->replica));
     const struct bytesmap_slot *slot;
-    struct bytes *command = NULL;
 
     body.items = pointers;
     for (size_t pos = 0; (slot = bytesmap_next(&k->all->by_key, &pos));) {
@@ -222,10 +221,9 @@ static void propose_changes(struct look *k) {
             item->text = (char *) (uintptr_t) x->text; /* packing does not modify it */
         pointers[body.n_items++] = item;
     }
-    if (body.n_items > 0 && command_encode(&cmd, &command) == 0)
+    if (body.n_items > 0)
         k->all->proposing =
-            replica_propose(k->replica, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER,
-                            proposed, k->replica) == 0;
+            replica_propose_own(k->replica, &cmd, REPLICA_OWN_TERM, proposed, k->replica) == 0;
 }
 
 /* Resets the entries for the next look, and frees those that are neither observed nor reported. */
@@ -257,11 +255,8 @@ static bool is_on(const struct replica *r) {
 
 static void reset(struct replica *r) {
     struct alarms *all = alarms_of(r);
-    const struct bytesmap_slot *slot;
 
-    for (size_t pos = 0; (slot = bytesmap_next(&all->by_key, &pos));)
-        free(slot->value);
-    bytesmap_done(&all->by_key);
+    bytesmap_free_values(&all->by_key);
     bytesmap_init(&all->by_key);
     all->look_at = all->leads_since = (struct mono){0};
 }

@@ -65,8 +65,6 @@ static int settle(struct lane *l) {
     Chronos__Internal__V1__SettleNoticesItem item =
         CHRONOS__INTERNAL__V1__SETTLE_NOTICES_ITEM__INIT;
     Chronos__Internal__V1__SettleNoticesItem *items = &item;
-    struct bytes *command = NULL;
-    int rc;
 
     item.notifier = l->notifier;
     item.notice = l->notice;
@@ -75,10 +73,7 @@ static int settle(struct lane *l) {
     item.retry_after_ms = l->sent.retry_after_ms;
     body.n_items = 1;
     body.items = &items;
-    rc = command_encode(&cmd, &command);
-    return rc != 0 ? rc
-                   : replica_propose(l->replica, command, REPLICA_INTERNAL | REPLICA_OWN_TERM,
-                                     MONO_NEVER, proposed, l);
+    return replica_propose_own(l->replica, &cmd, REPLICA_OWN_TERM, proposed, l);
 }
 
 static void sent(void *arg, const struct env_sent *res) {

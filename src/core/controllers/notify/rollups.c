@@ -33,17 +33,12 @@ static int propose_close(struct replica *r, size_t slot, int64_t since_ms) {
     Chronos__Internal__V1__SettleNoticesItem item =
         CHRONOS__INTERNAL__V1__SETTLE_NOTICES_ITEM__INIT;
     Chronos__Internal__V1__SettleNoticesItem *items = &item;
-    struct bytes *command = NULL;
-    int rc;
 
     item.rollup = (uint32_t) slot + 1;
     item.rollup_since_ms = since_ms;
     body.n_items = 1;
     body.items = &items;
-    rc = command_encode(&cmd, &command);
-    return rc != 0 ? rc
-                   : replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER,
-                                     proposed, r);
+    return replica_propose_own(r, &cmd, REPLICA_OWN_TERM, proposed, r);
 }
 
 static void iterate(struct replica *r) {

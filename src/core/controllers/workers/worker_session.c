@@ -10,6 +10,7 @@
 #include "core/controllers/workers/progress.h"
 #include "core/fsm/access/hosts.h"
 #include "core/fsm/command.h"
+#include "lib/codec/pack.h"
 #include "lib/job/job_id.h"
 
 #include <errno.h>
@@ -75,13 +76,12 @@ void worker_session_end_moved(struct worker_session *s, const struct fsm_worker 
 }
 
 void worker_session_send(struct worker_session *s, const ProtobufCMessage *message) {
-    struct bytes *b = bytes_new(protobuf_c_message_get_packed_size(message));
+    struct bytes *b = pack_bytes(message);
 
     if (!b) {
         worker_session_end(s, CODE_INTERNAL, "out of memory");
         return;
     }
-    (void) protobuf_c_message_pack(message, b->data);
     s->blocked = s->ops->send(s->arg, b) == 1;
 }
 

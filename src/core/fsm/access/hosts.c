@@ -112,11 +112,7 @@ bool hosts_match(const struct fsm *f, struct slice key, struct slice value) {
 }
 
 void hosts_free_all(struct fsm *f) {
-    const struct bytesmap_slot *slot;
-
-    for (size_t at = 0; (slot = bytesmap_next(&f->hosts, &at));)
-        free(slot->value);
-    bytesmap_done(&f->hosts);
+    bytesmap_free_values(&f->hosts);
 }
 
 /* Deletes the oldest host that has no worker, unless its certificate would then gain permissions.

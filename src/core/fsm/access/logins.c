@@ -250,11 +250,9 @@ int logins_delete_sessions(struct fsm *f, bool (*selects)(const struct fsm_sessi
 void logins_free_all(struct fsm *f) {
     const struct bytesmap_slot *slot;
 
-    for (size_t at = 0; (slot = bytesmap_next(&f->logins.sessions, &at));)
-        free(slot->value);
     for (size_t at = 0; (slot = bytesmap_next(&f->logins.rules, &at));)
         free_rule(slot->value);
-    bytesmap_done(&f->logins.sessions);
+    bytesmap_free_values(&f->logins.sessions);
     bytesmap_done(&f->logins.rules);
 }
 

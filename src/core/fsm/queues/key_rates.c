@@ -97,11 +97,7 @@ static void forget(struct fsm *f, struct key_window *w) {
 }
 
 void key_rates_free_all(struct fsm *f) {
-    const struct bytesmap_slot *x;
-
-    for (size_t pos = 0; (x = bytesmap_next(&f->key_rates.by_key, &pos));)
-        free(x->value);
-    bytesmap_done(&f->key_rates.by_key);
+    bytesmap_free_values(&f->key_rates.by_key);
 }
 
 int key_rates_load(struct fsm *f, struct slice key, struct slice value) {

@@ -14,6 +14,7 @@
  * Thread: the event loop. */
 #include "server/api/access/access_scope.h"
 
+#include "lib/codec/pack.h"
 #include "server/api/api_impl.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/workflows/run_view.h"
@@ -101,7 +102,6 @@ bool access_sees_values(const struct fsm_token *t) {
 
 int access_hide_values(const struct fsm_token *t, struct slice *spec, struct arena *arena) {
     Chronos__V1__JobSpec *s;
-    uint8_t *hidden;
 
     if (access_sees_values(t))
         return 0;
@@ -110,11 +110,8 @@ int access_hide_values(const struct fsm_token *t, struct slice *spec, struct are
         return ERR_CORRUPT;
     if (masked_hide(s, arena) < 0)
         return -ENOMEM;
-    hidden = arena_alloc(arena, chronos__v1__job_spec__get_packed_size(s) + 1);
-    if (!hidden)
-        return -ENOMEM;
-    *spec = slice_of(hidden, chronos__v1__job_spec__pack(s, hidden));
-    return 0;
+    *spec = pack_slice(&s->base, arena);
+    return spec->data ? 0 : -ENOMEM;
 }
 
 /* ---- existing jobs and schedules ------------------------------------------------------------- */

@@ -6,6 +6,7 @@
  *
  * Thread: the event loop. */
 #include "core/controllers/secrets/sealing.h"
+#include "lib/codec/pack.h"
 #include "server/api/api_impl.h"
 
 #include "base/patterns.h"
@@ -28,10 +29,8 @@
 
 static void propose(struct api_call *call, Chronos__Internal__V1__SetNotifier *body,
                     api_proposed_fn *done) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_NOTIFIER, set_notifier, body);
 
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_NOTIFIER;
-    cmd.set_notifier = body;
     api_propose(call, &cmd, 0, done);
 }
 
@@ -160,12 +159,9 @@ static bool pack(struct api_call *call, const char *name,
         secret_key_fail(call, r, &why);
         return false;
     }
-    ret->len = chronos__internal__v1__notifier_record__get_packed_size(rec);
-    ret->data = arena_alloc(&call->api->scratch, ret->len + 1);
+    *ret = pack_binary(pack_slice(&rec->base, &call->api->scratch));
     if (!ret->data)
         api_fail_memory(call);
-    else
-        (void) chronos__internal__v1__notifier_record__pack(rec, ret->data);
     return ret->data;
 }
 
