@@ -13,6 +13,14 @@
 #define TABLE_FLEXIBLE_GOOD 16 /* spare columns go before a flexible one has less */
 #define TABLE_COLUMN_MIN 4
 
+struct table table_make(const struct table_column *columns, size_t count, const char *spare) {
+    struct table t;
+
+    table_init(&t, columns, count);
+    t.spare = spare;
+    return t;
+}
+
 void table_init(struct table *t, const struct table_column *columns, size_t count) {
     ASSERT(count > 0);
     ASSERT(count <= TABLE_COLUMNS_MAX);

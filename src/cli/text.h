@@ -90,6 +90,9 @@ struct table {
     const char **colours; /* per cell an SGR code or NULL; borrowed constants */
 };
 
+/* Returns an empty table with the array @columns. @spare is as in the struct. */
+#define TABLE_OF(columns, spare) table_make(columns, ARRAY_LEN(columns), spare)
+struct table table_make(const struct table_column *columns, size_t count, const char *spare);
 void table_init(struct table *t, const struct table_column *columns, size_t count);
 void table_done(struct table *t);
 /* Append one cell, escaped for one line; rows fill from left to right. @colour "31" or NULL.

@@ -100,7 +100,7 @@ static int show_all(struct client *c, const struct audit_values *v,
 
 static int show_changes(struct client *c, const struct audit_values *v) {
     Chronos__V1__ListAuditRequest req = CHRONOS__V1__LIST_AUDIT_REQUEST__INIT;
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, "ADDRESS");
     int r = 0;
 
     if (v->since)
@@ -111,8 +111,6 @@ static int show_changes(struct client *c, const struct audit_values *v) {
     req.name = (char *) (uintptr_t) (v->by ? v->by : "");
     req.object = (char *) (uintptr_t) (v->object ? v->object : "");
     req.page_size = PAGE_SIZE;
-    table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "ADDRESS";
     r = show_all(c, v, &req, &t);
     while (r == 0 && v->follow && fflush(stdout) == 0) { /* until the reader closes the pipe */
         const struct timespec pause = {.tv_sec = POLL_S};

@@ -104,12 +104,10 @@ static void add_row(struct refused *all, struct table *t, const struct call *c) 
 }
 
 static void print(struct refused *all) {
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, "NODE,CALLER");
 
     if (all->count > 0)
         qsort(all->calls, all->count, sizeof(*all->calls), compare);
-    table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "NODE,CALLER";
     for (size_t i = 0; i < all->count; i++) {
         if (all->common->output == CLI_JSON)
             must_do(json_print(slice_of_text(all->calls[i].line), /* pretty= */ false, stdout));

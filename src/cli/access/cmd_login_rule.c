@@ -161,9 +161,8 @@ static const struct table_column columns[] = {
 
 static void print_rules(const void *m) {
     const Chronos__V1__ListLoginRulesResponse *res = m;
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, /* spare= */ NULL);
 
-    table_init(&t, columns, ARRAY_LEN(columns));
     for (size_t i = 0; i < res->n_rules; i++) {
         const Chronos__V1__LoginRule *x = res->rules[i];
         _cleanup_(buf_done) struct buf claims = {.max = SIZE_MAX};

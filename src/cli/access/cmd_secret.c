@@ -210,10 +210,8 @@ static void print_key(const Chronos__V1__SecretKey *k, FILE *out) {
 static void print_secrets(const void *m) {
     const Chronos__V1__ListSecretsResponse *res = m;
     char queues[LIST_BYTES], when[32];
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, "UPDATED BY");
 
-    table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "UPDATED BY";
     for (size_t i = 0; i < res->n_secrets; i++) {
         const Chronos__V1__Secret *s = res->secrets[i];
 

@@ -236,10 +236,8 @@ static const char *good_text(const Chronos__V1__Token *t, char out[64]) {
 static void print_tokens(const void *m) {
     const Chronos__V1__ListTokensResponse *res = m;
     char when[64];
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, "CREATED BY,CREATED,ID");
 
-    table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "CREATED BY,CREATED,ID";
     for (size_t i = 0; i < res->n_tokens; i++) {
         const Chronos__V1__Token *x = res->tokens[i];
 

@@ -186,22 +186,26 @@ int cli_query(const struct cli_common *common, const char *what, const ProtobufC
     return r;
 }
 
-int cli_delete(const struct cli_common *common, const char *what, const char *name,
-               const ProtobufCMessage *request, const ProtobufCMessage *done) {
+int cli_delete_one(struct client *c, const char *what, const char *name,
+                   const ProtobufCMessage *request, const ProtobufCMessage *done, uint32_t output) {
     _cleanup_(cli_reply_freep) ProtobufCMessage *reply = NULL;
-    _cleanup_(client_freep) struct client *c = NULL;
     struct client_error e;
-    int r = cli_connect(common, &c);
 
-    if (r != 0)
-        return r;
     /* If the response to an earlier try was lost, that try may have deleted the object. */
     if (cli_try(c, request, &reply, &e) != 0 && !(e.code == RPC_NOT_FOUND && client_maybe_done(c)))
         return cli_fail(what, &e);
-    if (common->output == CLI_JSON)
+    if (output == CLI_JSON)
         return cli_print_message(reply ? reply : done);
     printf("%s is deleted\n", name);
     return EXIT_CODE_OK;
+}
+
+int cli_delete(const struct cli_common *common, const char *what, const char *name,
+               const ProtobufCMessage *request, const ProtobufCMessage *done) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    int r = cli_connect(common, &c);
+
+    return r != 0 ? r : cli_delete_one(c, what, name, request, done, common->output);
 }
 
 const char *cli_key_lifetime(const char *key) {

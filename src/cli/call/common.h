@@ -112,6 +112,10 @@ int cli_query(const struct cli_common *common, const char *what, const ProtobufC
  * response to print if the real one was lost. */
 int cli_delete(const struct cli_common *common, const char *what, const char *name,
                const ProtobufCMessage *request, const ProtobufCMessage *done) _must_check_;
+/* Like cli_delete, on the connection @c. */
+int cli_delete_one(struct client *c, const char *what, const char *name,
+                   const ProtobufCMessage *request, const ProtobufCMessage *done,
+                   uint32_t output) _must_check_;
 
 #define CLI_KEY_BYTES 39
 /* The idempotency key of a call: @given, or if it is NULL an automatic key with 128 random bits,

@@ -10,11 +10,9 @@ static void print_hosts(const void *m) {
                                                   {"JOINED", TABLE_LEFT, false},
                                                   {"REVOKED", TABLE_LEFT, false}};
     const Chronos__V1__ListHostsResponse *res = m;
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, "JOINED");
     char when[32];
 
-    table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "JOINED";
     for (size_t i = 0; i < res->n_hosts; i++) {
         const Chronos__V1__Host *h = res->hosts[i];
 

@@ -146,10 +146,9 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
                                                   {"IF STOPPED", TABLE_LEFT, false},
                                                   {"COMMAND", TABLE_LEFT, true}};
     char left[32];
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, /* spare= */ NULL);
     size_t n = 0;
 
-    table_init(&t, columns, ARRAY_LEN(columns));
     for (const struct drain_job *j = d->first; j; j = j->next) {
         if (!j->running || j->ends_ms <= d->until_ms)
             continue;

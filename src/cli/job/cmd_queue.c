@@ -217,14 +217,13 @@ static int change_with_rule(struct client *c, const struct table_options *o,
 static int run_set(void *values, char **rest, _unused_ size_t rest_count) {
     const struct table_options *o = values;
     _cleanup_(client_freep) struct client *c = NULL;
-    _cleanup_(arena_done) struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX};
     Chronos__V1__SetQueueRequest req = CHRONOS__V1__SET_QUEUE_REQUEST__INIT;
     Chronos__V1__QueueSettings settings = CHRONOS__V1__QUEUE_SETTINGS__INIT;
     char *fields[FIELD_OPTIONS_MAX];
     bool has_rule = false;
     int r;
 
-    arena_init(&arena, SIZE_MAX);
     for (size_t i = 0; i < queue_table.count && !has_rule; i++) { /* the rule's rows come last */
         const struct schedule_field *f = &queue_table.rows[i];
 
@@ -457,7 +456,11 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
     Chronos__V1__ListQueuesRequest req = CHRONOS__V1__LIST_QUEUES_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_pages_done) struct cli_pages pages = {.what = "queue list", .request = &req.base};
-    _cleanup_(table_done) struct table t = {0}, tasks = {0};
+    _cleanup_(table_done) struct table
+        t = TABLE_OF(columns,
+                     "KEY RATE,DEMAND,FAIR,PER KEY,RATE,MAX WAITING,BLOCKED,SCHEDULED,AVG WAIT,"
+                     "MAX RUNNING,WORKERS"),
+        tasks = {0};
     const Chronos__V1__ListQueuesResponse *res;
     bool incomplete = false;
 
@@ -466,10 +469,6 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
     req.page_size = PAGE_SIZE;
     req.period = v->period + 1;
     req.omit_task_intervals = common->output != CLI_JSON;
-    table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare =
-        "KEY RATE,DEMAND,FAIR,PER KEY,RATE,MAX WAITING,BLOCKED,SCHEDULED,AVG WAIT,"
-        "MAX RUNNING,WORKERS";
     queue_metrics_tasks_init(&tasks);
     while ((res = cli_next_page(&pages))) {
         incomplete = res->idle_queues_incomplete;

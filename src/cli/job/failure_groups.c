@@ -72,11 +72,9 @@ static void merge(struct groups *all) {
 }
 
 static void print_table(const struct groups *all, uint64_t others) {
-    struct table t;
+    struct table t = TABLE_OF(columns, "FIRST,SOURCE,LAST");
     char when[32];
 
-    table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "FIRST,SOURCE,LAST";
     t.flexible_min = 30;
     for (size_t i = 0; i < all->count; i++) {
         const Chronos__V1__FailureGroup *g = &all->items[i];

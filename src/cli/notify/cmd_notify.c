@@ -93,11 +93,10 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     const struct create_values *v = values;
     Chronos__V1__CreateNotifierRequest req = CHRONOS__V1__CREATE_NOTIFIER_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CreateNotifierResponse *res = NULL;
-    _cleanup_(arena_done) struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX};
     char address[LINE_BYTES_MAX], secret[LINE_BYTES_MAX] = "";
     int r = take_address(v, &req, address);
 
-    arena_init(&arena, SIZE_MAX);
     if (r == 0 && (req.format == FORMAT(WEBHOOK) || v->secret_file))
         r = take_secret(v->secret_file, secret);
     req.name = rest[0];
@@ -210,10 +209,8 @@ static const struct table_column columns[] = {
 
 static void print_list(const void *m) {
     const Chronos__V1__ListNotifiersResponse *res = m;
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, "FORMAT,DELIVERED");
 
-    table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "FORMAT,DELIVERED";
     for (size_t i = 0; i < res->n_notifiers; i++) {
         const Chronos__V1__Notifier *n = res->notifiers[i];
 
@@ -245,31 +242,18 @@ static const struct arg_command cmd_notify_list = {
 
 /* ---- delete ---------------------------------------------------------------------------------- */
 
-static int delete_one(struct client *c, char *name, uint32_t output) {
+static int run_delete(void *values, char **rest, size_t rest_count) {
     const Chronos__V1__DeleteNotifierResponse done = CHRONOS__V1__DELETE_NOTIFIER_RESPONSE__INIT;
     Chronos__V1__DeleteNotifierRequest req = CHRONOS__V1__DELETE_NOTIFIER_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
-    struct client_error e;
-
-    req.name = name;
-    /* If the response to an earlier try was lost, that try may have deleted the notifier. NOT_FOUND
-     * then counts as success. */
-    if (cli_try(c, &req.base, &res, &e) != 0 && !(e.code == RPC_NOT_FOUND && client_maybe_done(c)))
-        return cli_fail(name, &e);
-    if (output == CLI_JSON)
-        return cli_print_message(res ? res : &done.base);
-    printf("%s is deleted\n", name);
-    return EXIT_CODE_OK;
-}
-
-static int run_delete(void *values, char **rest, size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
     int worst = cli_connect(common, &c);
 
     for (size_t i = 0; c && i < rest_count; i++) {
-        int r = delete_one(c, rest[i], common->output);
+        int r;
 
+        req.name = rest[i];
+        r = cli_delete_one(c, rest[i], rest[i], &req.base, &done.base, common->output);
         worst = worst == EXIT_CODE_OK ? r : worst;
     }
     return worst;
@@ -395,10 +379,9 @@ static int set_rule(const struct rule_values *v, const ProtobufCMessage *list) {
     _cleanup_(cli_reply_freep) Chronos__V1__ListNotifiersResponse *now = NULL;
     _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
-    _cleanup_(arena_done) struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX};
     int r = cli_connect(&o->common, &c);
 
-    arena_init(&arena, SIZE_MAX);
     if (r == 0)
         r = cli_call(c, "notify rule", list, &now);
     if (r == 0 && v->queue) /* an older node would replace the cluster's rule */

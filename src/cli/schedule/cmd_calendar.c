@@ -266,11 +266,9 @@ static void print_list(const void *m) {
         {"IN USE", TABLE_LEFT, false},    {"UPDATED", TABLE_LEFT, false},
         {"UPDATED BY", TABLE_LEFT, false}};
     const Chronos__V1__ListCalendarsResponse *res = m;
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, "UPDATED BY,UPDATED");
     char weekdays[WEEKDAYS_BYTES], when[32];
 
-    table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "UPDATED BY,UPDATED";
     for (size_t i = 0; i < res->n_calendars; i++) {
         const Chronos__V1__Calendar *c = res->calendars[i];
 

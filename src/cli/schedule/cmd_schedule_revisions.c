@@ -119,7 +119,7 @@ static int run_revisions(void *values, char **rest, _unused_ size_t rest_count) 
                                                   {"CHANGES", TABLE_LEFT, true}};
     const struct cli_common *common = values;
     _cleanup_(history_done) struct history h = {0};
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, /* spare= */ NULL);
     _cleanup_(buf_done) struct buf json = {0};
     char when[32];
     int r = history_read(&h, common, rest[0]);
@@ -132,7 +132,6 @@ static int run_revisions(void *values, char **rest, _unused_ size_t rest_count) 
         cli_print_object(AS_LIST("revisions", &json));
         return 0;
     }
-    table_init(&t, columns, ARRAY_LEN(columns));
     for (size_t i = 0; i < h.count; i++) {
         table_add(&t, NULL, "%" PRIu64, h.items[i].revision);
         table_add(&t, NULL, "%s", text_time(h.items[i].created_at_ms, when));

@@ -104,10 +104,9 @@ static void print_table(const struct run *runs, size_t count) {
         {"STATE", TABLE_LEFT, false},
         {"COMMAND", TABLE_LEFT, true},
     };
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, /* spare= */ NULL);
     char when[32];
 
-    table_init(&t, columns, ARRAY_LEN(columns));
     for (size_t i = 0; i < count; i++) {
         table_add(&t, NULL, "%s", text_time_zoned(runs[i].start_ms, when));
         table_add(&t, NULL, "%s", runs[i].name);

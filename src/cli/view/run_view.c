@@ -196,9 +196,8 @@ static void print_tree(const struct tree *t, size_t first, size_t count, int64_t
         {"STEP", TABLE_LEFT, true}, {"STATE", TABLE_LEFT, false},  {"TOOK", TABLE_RIGHT, false},
         {"JOB", TABLE_LEFT, false}, {"DETAILS", TABLE_LEFT, true},
     };
-    _cleanup_(table_done) struct table table = {0};
+    _cleanup_(table_done) struct table table = TABLE_OF(titles, /* spare= */ NULL);
 
-    table_init(&table, titles, ARRAY_LEN(titles));
     for (size_t row = first; row < first + count; row++)
         add_row(t, t->rows[row], age_ms, &table);
     table_print_within(&table, columns, out);

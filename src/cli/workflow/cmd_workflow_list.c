@@ -39,15 +39,13 @@ static int run(void *values, char **rest, size_t rest_count) {
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_pages_done) struct cli_pages pages = {.what = "list", .request = &req.base};
     _cleanup_(buf_done) struct buf json = {0};
-    _cleanup_(table_done) struct table t = {0};
+    _cleanup_(table_done) struct table t = TABLE_OF(columns, "CAUSE,TOOK");
     const Chronos__V1__ListRunsResponse *res;
 
     pages.exit_code = cli_connect(&v->common, &c);
     pages.client = c;
     req.schedule = rest_count > 0 ? rest[0] : req.schedule;
     req.state = (Chronos__V1__JobState) v->state;
-    table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "CAUSE,TOOK";
     for (uint64_t count = 0; count < limit; count += res->n_runs) {
         req.page_size =
             (uint32_t) MIN(limit - count, (uint64_t) SCHEMA_LIST_RUNS_REQUEST_PAGE_SIZE_MAX);

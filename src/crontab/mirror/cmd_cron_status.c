@@ -84,9 +84,8 @@ static struct row *rows_of(struct mirror *x, bool is_plan) {
 static void print_rows(const struct row *rows) {
     static const struct table_column columns[] = {
         {.title = "ENTRY"}, {.title = "SCHEDULE"}, {.title = "STATE"}};
-    struct table t;
+    struct table t = TABLE_OF(columns, /* spare= */ NULL);
 
-    table_init(&t, columns, ARRAY_LEN(columns));
     for (const struct row *row = rows; row->name; row++) {
         const bool is_stopped = row->permit != HOST_PERMITTED && strcmp(row->state, "paused") != 0;
 

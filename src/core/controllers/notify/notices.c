@@ -98,10 +98,9 @@ static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier 
     Chronos__Internal__V1__NoticeRecord *x;
     struct env_message m;
     struct errtext why;
-    struct arena a;
+    _cleanup_(arena_done) struct arena a = {.max_bytes = NOTICE_ARENA_BYTES_MAX};
     int rc;
 
-    arena_init(&a, NOTICE_ARENA_BYTES_MAX);
     rc = fsm_read_notifier(f, n->number, &a, &to);
     if (rc == 0 && (rc = sealing_open_notifier(r, to, &a, &why)) == SEALING_FAILED) {
         /* Record a failed delivery, so that the notifier shows the reason and backs off. */
@@ -124,7 +123,6 @@ static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier 
         if (rc != 0)
             l->state = LANE_FREE;
     }
-    arena_done(&a);
     return rc;
 }
 
@@ -166,7 +164,7 @@ static void look(struct replica *r) {
     struct fsm *f = replica_fsm(r);
     const struct fsm_notifier *n = fsm_notifier_first(f);
     Chronos__Internal__V1__NotifierRecord *rec;
-    struct arena a;
+    _cleanup_(arena_done) struct arena a = {.max_bytes = NOTICE_ARENA_BYTES_MAX};
 
     t->look = false;
     alarm_clear(&t->alarm);
@@ -174,11 +172,9 @@ static void look(struct replica *r) {
         n = n->following;
     if (!n || !replica_is_leader(r))
         return;
-    arena_init(&a, NOTICE_ARENA_BYTES_MAX);
     if (fsm_read_notifier(f, n->number, &a, &rec) == 0)
         alarm_set(&t->alarm, ALARM_NOTIFY, n->name, "cannot deliver notifications to %s: %.256s",
                   n->name, rec->error);
-    arena_done(&a);
 }
 
 static void alarms(struct replica *r, const struct alarm_sink *out) {

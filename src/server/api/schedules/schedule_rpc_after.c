@@ -47,11 +47,10 @@ void schedule_rpc_fail_after(struct api_call *call, const char *name) {
     struct api *a = call->api;
     struct names *n = arena_zalloc(&a->scratch, sizeof(*n));
     const char *near = NULL;
-    struct arena records;
+    _cleanup_(arena_done) struct arena records = {.max_bytes = FSM_SCHEDULE_BYTES_MAX * 4};
 
     /* Scan only the names with the same first character, because a cluster may have a million
      * schedules. */
-    arena_init(&records, FSM_SCHEDULE_BYTES_MAX * 4);
     if (n) {
         n->token = access_token(call);
         n->arena = &a->scratch;
@@ -62,5 +61,4 @@ void schedule_rpc_fail_after(struct api_call *call, const char *name) {
     api_fail_with(call, RPC_NOT_FOUND, RPC_MISSING_KEY, "schedule",
                   "spec.after: there is no schedule %s%s%s%s", name, near ? "; did you mean " : "",
                   near ? near : "", near ? "?" : "");
-    arena_done(&records);
 }

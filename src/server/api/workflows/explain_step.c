@@ -28,14 +28,12 @@ static bool is_visible(struct explanation *x, uint64_t seq) {
 const char *explain_step(struct explanation *x, uint64_t seq) {
     const char *text = "a step that this token cannot see";
     struct record_job job;
-    struct arena own;
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
 
-    arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
     if (succeeded(x, fsm_read_job_flat(fsm_of(x), seq, &own, &job)) &&
         access_sees_job(access_token(x->call), &job))
         text = explain_text(x, "step %.*s (%s)", (int) job.step.len, job.step.data,
                             explain_id(x, seq));
-    arena_done(&own);
     return text;
 }
 
@@ -117,9 +115,8 @@ void explain_suggest_rerun(struct explanation *x, uint64_t first) {
 static void add_failed_step(struct explanation *x, const struct run_record *run, uint64_t seq) {
     struct record_job job = {0};
     uint64_t failed = 0;
-    struct arena own;
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
 
-    arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
     for (size_t i = 0; failed == 0 && i < run->count; i++) {
         arena_clear(&own);
         if (succeeded(x, fsm_read_job_flat(fsm_of(x), run->steps[i]->job_seq, &own, &job)) &&
@@ -133,7 +130,6 @@ static void add_failed_step(struct explanation *x, const struct run_record *run,
                 ? explain_text(x, "%.*s", (int) job.failure_message.len, job.failure_message.data)
                 : explain_failure(x, (Chronos__V1__FailureReason) job.failure_reason, job.exit_code,
                                   job.term_signal));
-    arena_done(&own);
 }
 
 /* ---- the run of a job ------------------------------------------------------------------------ */
