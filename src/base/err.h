@@ -27,5 +27,8 @@ struct errtext {
 /* Format into @e (NULL is allowed and ignored); truncates silently at the buffer's end. */
 void errtext_set(struct errtext *e, const char *fmt, ...) _printf_(2, 3);
 
+/* Calls errtext_set() with the further arguments, and evaluates to the result @r. */
+#define errtext_fail(e, r, ...) (errtext_set(e, __VA_ARGS__), (r))
+
 /* A short English word for a negative result; never NULL, static storage. */
 const char *err_name(int err);

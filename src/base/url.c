@@ -46,8 +46,7 @@ int url_check_syntax(const char *url, const char *instead, struct errtext *reter
 int url_check(const char *url, struct errtext *reterr) {
     if (strlen(url) <= URL_BYTES_MAX)
         return url_check_syntax(url, "notifications are authenticated by their signature", reterr);
-    errtext_set(reterr, "is longer than %d bytes", URL_BYTES_MAX);
-    return 1;
+    return errtext_fail(reterr, 1, "is longer than %d bytes", URL_BYTES_MAX);
 }
 
 const char *url_site(const char *url, char *out, size_t out_bytes) {
@@ -84,6 +83,5 @@ int url_check_secure(const char *url, struct errtext *reterr) {
             return 0;
     if (strncmp(url, "https://", 8) == 0)
         return 0;
-    errtext_set(reterr, "must start with https://, unless the host is localhost");
-    return 1;
+    return errtext_fail(reterr, 1, "must start with https://, unless the host is localhost");
 }

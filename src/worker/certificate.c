@@ -96,11 +96,11 @@ static int inspect(const struct certificate *c, struct errtext *reterr) {
         return r;
     if (!is_there(c->dir))
         return 0;
-    errtext_set(reterr,
-                "the worker's certificate in %.300s has expired; rejoin with --join and a new "
-                "token (chronos cluster join-token --for worker)",
-                c->dir);
-    return ERR_CONFIG;
+    return errtext_fail(
+        reterr, ERR_CONFIG,
+        "the worker's certificate in %.300s has expired; rejoin with --join and a new "
+        "token (chronos cluster join-token --for worker)",
+        c->dir);
 }
 
 /* Joins if that is necessary. Returns 0, or a negative error with *reterr. Thread: any. */
@@ -113,8 +113,7 @@ static int obtain(struct certificate *c, struct errtext *reterr) {
         return r;
     if (mkdir(c->o.data_dir, 0700) < 0 && errno != EEXIST) {
         r = -errno;
-        errtext_set(reterr, "cannot create %.300s: %s", c->o.data_dir, err_name(r));
-        return r;
+        return errtext_fail(reterr, r, "cannot create %.300s: %s", c->o.data_dir, err_name(r));
     }
     return join_with_token(c->o.token, c->dir, &self, reterr);
 }
@@ -263,10 +262,8 @@ int certificate_new(uv_loop_t *loop, const struct certificate_options *o, struct
     _cleanup_(freep) struct certificate *c = calloc(1, sizeof(*c));
     int r;
 
-    if (!c) {
-        errtext_set(reterr, "out of memory");
-        return -ENOMEM;
-    }
+    if (!c)
+        return errtext_fail(reterr, -ENOMEM, "out of memory");
     c->loop = loop;
     c->o = *o;
     c->renew_at.ms = INT64_MAX;

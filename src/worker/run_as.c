@@ -28,27 +28,24 @@ int run_as_check(const struct run_as_rules *r, struct errtext *reterr) {
     for (const char *p = r->users; *p;) {
         size_t n = strcspn(p, ",");
 
-        if (!is_name(p, n) && !(n == 1 && *p == '*')) {
-            errtext_set(reterr,
-                        "users \"%.200s\": expected user names separated by commas, such as "
-                        "backup,deploy, or * for all users except root",
-                        r->users);
-            return ERR_CONFIG;
-        }
+        if (!is_name(p, n) && !(n == 1 && *p == '*'))
+            return errtext_fail(
+                reterr, ERR_CONFIG,
+                "users \"%.200s\": expected user names separated by commas, such as "
+                "backup,deploy, or * for all users except root",
+                r->users);
         p += n + (p[n] == ',');
     }
-    if (r->default_user[0] && !is_name(r->default_user, strlen(r->default_user))) {
-        errtext_set(reterr, "default user \"%.100s\": expected a single user name",
-                    r->default_user);
-        return ERR_CONFIG;
-    }
-    if ((r->users[0] || r->default_user[0]) && geteuid() != 0) {
-        errtext_set(reterr,
-                    "%s \"%.200s\": only a worker that runs as root can run jobs as other users",
-                    r->default_user[0] ? "default user" : "users",
-                    r->default_user[0] ? r->default_user : r->users);
-        return ERR_CONFIG;
-    }
+    if (r->default_user[0] && !is_name(r->default_user, strlen(r->default_user)))
+        return errtext_fail(reterr, ERR_CONFIG,
+                            "default user \"%.100s\": expected a single user name",
+                            r->default_user);
+    if ((r->users[0] || r->default_user[0]) && geteuid() != 0)
+        return errtext_fail(
+            reterr, ERR_CONFIG,
+            "%s \"%.200s\": only a worker that runs as root can run jobs as other users",
+            r->default_user[0] ? "default user" : "users",
+            r->default_user[0] ? r->default_user : r->users);
     return 0;
 }
 

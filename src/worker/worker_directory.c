@@ -116,13 +116,12 @@ static int check_no_foreign_files(const struct worker *w, struct errtext *reterr
         faccessat(w->data_fd, "journal", F_OK, 0) == 0)
         return 0;
     for (size_t i = 0; i < ARRAY_LEN(cleaned); i++) {
-        if (has_entries(w->data_fd, cleaned[i])) {
-            errtext_set(reterr,
-                        "data directory %s: %s/ contains files that no worker created, and the "
-                        "worker would delete them; choose an empty directory",
-                        w->o.data_dir, cleaned[i]);
-            return ERR_CONFIG;
-        }
+        if (has_entries(w->data_fd, cleaned[i]))
+            return errtext_fail(
+                reterr, ERR_CONFIG,
+                "data directory %s: %s/ contains files that no worker created, and the "
+                "worker would delete them; choose an empty directory",
+                w->o.data_dir, cleaned[i]);
     }
     return 0;
 }
@@ -142,10 +141,8 @@ int worker_open_directory(struct worker *w, struct errtext *reterr) {
         r = -errno;
     if (r == 0 && strlen(w->work_path) + PATH_COMPONENT_ROOM > sizeof(w->work_path))
         r = -ENAMETOOLONG;
-    if (r < 0) {
-        errtext_set(reterr, "data directory %s: %s", w->o.data_dir, err_name(r));
-        return r;
-    }
+    if (r < 0)
+        return errtext_fail(reterr, r, "data directory %s: %s", w->o.data_dir, err_name(r));
     r = check_no_foreign_files(w, reterr);
     if (r < 0)
         return r;
@@ -157,10 +154,10 @@ int worker_open_directory(struct worker *w, struct errtext *reterr) {
     w->lock_fd = openat(w->data_fd, "lock", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (w->lock_fd < 0 || flock(w->lock_fd, LOCK_EX | LOCK_NB) < 0) {
         r = -errno;
-        errtext_set(reterr, "data directory %s: %s", w->o.data_dir,
-                    r == -EWOULDBLOCK ? "another worker is using it; each worker needs its own"
-                                      : err_name(r));
-        return r;
+        return errtext_fail(reterr, r, "data directory %s: %s", w->o.data_dir,
+                            r == -EWOULDBLOCK
+                                ? "another worker is using it; each worker needs its own"
+                                : err_name(r));
     }
     r = count_start(w);
     if (r == 0 && w->o.id_is_default)

@@ -105,10 +105,9 @@ int schedule_check_groups(const struct schedule_list *l, struct arena *arena,
             upstream->size += own->size;
             if (upstream->size <= GROUP_MAX)
                 continue;
-            errtext_set(reterr,
-                        "%.128s: after: at most %d schedules can be connected by dependencies",
-                        l->items[i]->name, GROUP_MAX);
-            return 1;
+            return errtext_fail(
+                reterr, 1, "%.128s: after: at most %d schedules can be connected by dependencies",
+                l->items[i]->name, GROUP_MAX);
         }
     }
     return 0;

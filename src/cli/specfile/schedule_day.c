@@ -26,11 +26,11 @@ static int load_zone(const char *name, struct tz **ret, struct errtext *reterr) 
         must_do(r);
     if (r == 0)
         return 0;
-    errtext_set(reterr,
-                "a date without a time depends on the time zone %.64s, which is not installed on "
-                "this machine; specify the time and offset, such as 2026-07-01T00:00:00+02:00",
-                name);
-    return 1;
+    return errtext_fail(
+        reterr, 1,
+        "a date without a time depends on the time zone %.64s, which is not installed on "
+        "this machine; specify the time and offset, such as 2026-07-01T00:00:00+02:00",
+        name);
 }
 
 /* Returns the Unix time at which the clocks in zone @z show @local. @local is a local date and

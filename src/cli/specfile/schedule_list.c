@@ -88,10 +88,9 @@ int schedule_list_check_names(const struct schedule_list *l, struct arena *arena
     for (size_t i = 1; i < sorted.count; i++) {
         if (strcmp(sorted.items[i - 1]->name, sorted.items[i]->name) != 0)
             continue;
-        errtext_set(reterr,
-                    "%.140s: %.128s: duplicate schedule name; the other definition is at %.140s",
-                    sorted.places[i], sorted.items[i]->name, sorted.places[i - 1]);
-        return 1;
+        return errtext_fail(
+            reterr, 1, "%.140s: %.128s: duplicate schedule name; the other definition is at %.140s",
+            sorted.places[i], sorted.items[i]->name, sorted.places[i - 1]);
     }
     return 0;
 }

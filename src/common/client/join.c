@@ -93,15 +93,14 @@ static void pause_a_little(struct joining *j) {
 static int check_refusal(struct joining *j, size_t at, struct errtext *reterr) {
     if (at == 0)
         j->strangers = 0;
-    if (is_final(j)) {
-        errtext_set(reterr, "the cluster rejected the join request: %.360s", j->message);
-        return ERR_FOREIGN;
-    }
+    if (is_final(j))
+        return errtext_fail(reterr, ERR_FOREIGN, "the cluster rejected the join request: %.360s",
+                            j->message);
     j->strangers += rpc_client_met_stranger(j->client);
     if (j->strangers < j->channels_count)
         return 0;
-    errtext_set(reterr, "the join token belongs to a different cluster: %.360s", j->message);
-    return ERR_FOREIGN;
+    return errtext_fail(reterr, ERR_FOREIGN,
+                        "the join token belongs to a different cluster: %.360s", j->message);
 }
 
 static int ask_all(struct joining *j, struct errtext *reterr) {
@@ -117,15 +116,12 @@ static int ask_all(struct joining *j, struct errtext *reterr) {
         if (r < 0)
             return r;
         now = uv_hrtime() / NS_PER_MS;
-        if (self->is_stopped && self->is_stopped(self->arg)) {
-            errtext_set(reterr, "stopped while waiting for the cluster");
-            return -ECANCELED;
-        }
-        if (now >= deadline) {
-            errtext_set(reterr, "could not join the cluster within %d s; last error: %.300s",
-                        DEADLINE_MS / 1000, j->message);
-            return -ETIMEDOUT;
-        }
+        if (self->is_stopped && self->is_stopped(self->arg))
+            return errtext_fail(reterr, -ECANCELED, "stopped while waiting for the cluster");
+        if (now >= deadline)
+            return errtext_fail(reterr, -ETIMEDOUT,
+                                "could not join the cluster within %d s; last error: %.300s",
+                                DEADLINE_MS / 1000, j->message);
         if (now >= report && self->on_waiting) {
             self->on_waiting(self->arg, j->message);
             report = now + REPORT_MS;
@@ -145,12 +141,10 @@ static int make_request(struct joining *j, const struct join_token *t, struct er
 
     if (r < 0)
         return r;
-    if (cert_new_request(key, &signing) < 0) {
-        errtext_set(reterr,
-                    "%.300s/" PKI_KEY " is not a valid private key; remove it and try again",
-                    j->dir);
-        return ERR_CONFIG;
-    }
+    if (cert_new_request(key, &signing) < 0)
+        return errtext_fail(
+            reterr, ERR_CONFIG,
+            "%.300s/" PKI_KEY " is not a valid private key; remove it and try again", j->dir);
     req.secret =
         (ProtobufCBinaryData){.len = sizeof(t->secret), .data = (uint8_t *) (uintptr_t) t->secret};
     req.kind = self->worker_id ? CHRONOS__V1__MACHINE_KIND__MACHINE_WORKER
@@ -171,10 +165,9 @@ static int open_channels(struct joining *j, const char *addresses, struct errtex
         size_t len = strcspn(p, ",");
 
         (void) snprintf(one, sizeof(one), "%.*s", (int) MIN(len, sizeof(one) - 1), p);
-        if (rpc_channel_new(j->client, one, 0, &j->channels[j->channels_count]) < 0) {
-            errtext_set(reterr, "the join token contains the invalid address %.200s", one);
-            return ERR_CONFIG;
-        }
+        if (rpc_channel_new(j->client, one, 0, &j->channels[j->channels_count]) < 0)
+            return errtext_fail(reterr, ERR_CONFIG,
+                                "the join token contains the invalid address %.200s", one);
         j->channels_count++;
         p = p[len] ? p + len + 1 : NULL;
     }

@@ -395,9 +395,11 @@ static inline bool keys_are_scoped(const struct fsm *f, const struct apply *a) {
 #define STORED_TEXT(f, before_level_4, text)                                                       \
     ((f)->feature_level < FSM_WORDING_LEVEL ? (before_level_4) : (text))
 
-/* Rejects the item without changing anything. @reason may be stored; see STORED_TEXT(). */
-static inline void refuse(struct fsm_result *res, const char *reason) {
+/* Rejects the item without changing anything. @reason may be stored; see STORED_TEXT().
+ * Returns 0, because a rejection is no error of apply. */
+static inline int refuse(struct fsm_result *res, const char *reason) {
     ASSERT(reason);
     res->code = FSM_REFUSED;
     res->reason = reason;
+    return 0;
 }

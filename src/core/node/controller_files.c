@@ -53,9 +53,8 @@ int controller_files_load(struct replica *r, struct errtext *reterr) {
             log_warn(r->env.log, "ignoring a file that cannot be read", "file=%s error=\"%s\"",
                      controller->file, err_name(rc));
         } else if (rc == -EIO) {
-            errtext_set(reterr, "cannot read %s, which is safe to delete: %s", controller->file,
-                        err_name(rc));
-            return rc;
+            return errtext_fail(reterr, rc, "cannot read %s, which is safe to delete: %s",
+                                controller->file, err_name(rc));
         }
     }
     return 0;

@@ -185,8 +185,7 @@ static int take_over(struct mirror *x, const char *dir, int64_t minute_ms, struc
         return 1;
     if (cli_now_ms() <= minute_ms + CRON_HANDOVER_END_MS)
         return cron_daemon_stop(dir, reterr);
-    errtext_set(reterr, "the cluster responds too slowly to finish within the minute");
-    return 1;
+    return errtext_fail(reterr, 1, "the cluster responds too slowly to finish within the minute");
 }
 
 static int check(struct mirror *x) {

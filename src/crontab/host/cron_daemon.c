@@ -218,19 +218,17 @@ int cron_daemon_stop(const char *dir, struct errtext *reterr) {
         tell_systemd("mask");
     }
     for (size_t i = 0; host_units_exist() && i < ARRAY_LEN(units); i++) {
-        if (host_units_run("/bin/systemctl", "is-enabled", units[i])) {
-            errtext_set(reterr, "cannot mask %s; run \"systemctl mask %s\" to see why", units[i],
-                        units[i]);
-            return 1;
-        }
+        if (host_units_run("/bin/systemctl", "is-enabled", units[i]))
+            return errtext_fail(reterr, 1, "cannot mask %s; run \"systemctl mask %s\" to see why",
+                                units[i], units[i]);
     }
     pid = cron_daemon_pid();
     if (pid != 0)
         (void) kill(pid, SIGTERM);
     if (await(/* running= */ false))
         return 0;
-    errtext_set(reterr, "cannot stop the cron daemon, process %d", (int) cron_daemon_pid());
-    return 1;
+    return errtext_fail(reterr, 1, "cannot stop the cron daemon, process %d",
+                        (int) cron_daemon_pid());
 }
 
 void cron_daemon_mark_booted(void) {

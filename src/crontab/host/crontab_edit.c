@@ -151,10 +151,9 @@ int crontab_replace(const char *path, const char *before, const char *after,
     char target[PATH_MAX];
     int r = realpath(path, target) ? 0 : -errno;
 
-    if (r == 0 && !has_content(target, before)) {
-        errtext_set(reterr, "%.256s was changed in the meantime; repeat the command", path);
-        return 1;
-    }
+    if (r == 0 && !has_content(target, before))
+        return errtext_fail(reterr, 1, "%.256s was changed in the meantime; repeat the command",
+                            path);
     if (r == 0)
         r = replace(target, after);
     if (r < 0)

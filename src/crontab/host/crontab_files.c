@@ -372,11 +372,10 @@ int crontab_files_column(const struct crontab_file *f, const char *said, struct 
                 continue;
             }
         }
-        errtext_set(reterr,
-                    "%.256s:%u: \"%.64s\" could be a user name or the command; specify "
-                    "--user-column for a file like /etc/crontab, or --user-column=false",
-                    f->path, number, word);
-        return 1;
+        return errtext_fail(reterr, 1,
+                            "%.256s:%u: \"%.64s\" could be a user name or the command; specify "
+                            "--user-column for a file like /etc/crontab, or --user-column=false",
+                            f->path, number, word);
     }
     return 0;
 }

@@ -85,11 +85,9 @@ bool host_units_spawn(const char *const *argv, const char *const *env, bool wait
 int host_units_apply(const char *verb, bool to_all, struct errtext *reterr) {
     for (size_t i = 0; i < ARRAY_LEN(services); i++) {
         if ((to_all || runs_only_until_reboot(services[i])) &&
-            !host_units_run("/bin/systemctl", verb, services[i])) {
-            errtext_set(reterr, "cannot %s %s; see \"systemctl status %s\"", verb, services[i],
-                        services[i]);
-            return 1;
-        }
+            !host_units_run("/bin/systemctl", verb, services[i]))
+            return errtext_fail(reterr, 1, "cannot %s %s; see \"systemctl status %s\"", verb,
+                                services[i], services[i]);
     }
     return 0;
 }

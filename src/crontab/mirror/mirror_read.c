@@ -52,10 +52,8 @@ int mirror_init_without_worker(struct mirror *x, const char *dir, struct errtext
     buf_init(&x->problems, TEXT_BYTES_MAX);
     buf_init(&x->lost, TEXT_BYTES_MAX);
     chronos__internal__v1__host_cache__init(&x->cache);
-    if (import_init(&x->m, &x->o, "cron") != 0) {
-        errtext_set(reterr, "this host has no name");
-        return 1;
-    }
+    if (import_init(&x->m, &x->o, "cron") != 0)
+        return errtext_fail(reterr, 1, "this host has no name");
     x->m.installation = "new";
     return 0;
 }
@@ -66,14 +64,13 @@ int mirror_init(struct mirror *x, const char *dir, struct errtext *reterr) {
     if (r != 0)
         return r;
     r = worker_dir_read_facts(dir, &x->worker);
-    if (r < 0) {
-        errtext_set(reterr,
-                    "%.200s/connection: %s. This needs a worker of release 0.5.0 or later that "
-                    "runs as root; "
-                    "see \"chronos setup --help\", or name its directory with --data-dir",
-                    dir, err_name(r));
-        return 1;
-    }
+    if (r < 0)
+        return errtext_fail(
+            reterr, 1,
+            "%.200s/connection: %s. This needs a worker of release 0.5.0 or later that "
+            "runs as root; "
+            "see \"chronos setup --help\", or name its directory with --data-dir",
+            dir, err_name(r));
     chronos__v1__cron_host__init(&x->host);
     x->host.worker_id = x->worker.id;
     x->host.incarnation = x->worker.incarnation;
@@ -96,8 +93,7 @@ void mirror_done(struct mirror *x) {
 }
 
 static int fail_file(const char *path, int error, struct errtext *reterr) {
-    errtext_set(reterr, "%.256s: %s", path, err_name(error));
-    return 1;
+    return errtext_fail(reterr, 1, "%.256s: %s", path, err_name(error));
 }
 
 int mirror_lock(struct mirror *x, struct errtext *reterr) {
@@ -206,10 +202,8 @@ int mirror_read(struct mirror *x, struct errtext *reterr) {
 
     host_rules_detect(x);
     r = crontab_files_of_daemon(&x->m.daemon.dialect, &x->m.arena, &x->m.files);
-    if (r != 0) {
-        errtext_set(reterr, "cannot list the crontabs");
-        return 1;
-    }
+    if (r != 0)
+        return errtext_fail(reterr, 1, "cannot list the crontabs");
     for (size_t i = 0; i < x->m.files.count; i++) {
         struct errtext later;
 

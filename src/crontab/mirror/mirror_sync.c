@@ -137,10 +137,9 @@ int mirror_list(struct mirror *x, struct errtext *reterr) {
     struct client_error e;
 
     x->is_disconnected = !x->worker.nodes[0];
-    if (x->is_disconnected) {
-        errtext_set(reterr, "the node of this host has not run; see \"systemctl status chronos\"");
-        return 1;
-    }
+    if (x->is_disconnected)
+        return errtext_fail(reterr, 1,
+                            "the node of this host has not run; see \"systemctl status chronos\"");
     worker_dir_use_credentials(&x->worker);
     if (!x->client &&
         client_new(x->worker.nodes, x->timeout_ms > 0 ? x->timeout_ms : MIRROR_TIMEOUT_MS,

@@ -34,10 +34,8 @@ int args_env_read_values(const struct arg_command *cmd, void *values, struct err
 
         if (!text || opt.kind == ARG_LIST)
             continue;
-        if ((text[0] == '~' && args_is_path(&opt)) || args_set(&opt, text, values, &why) != 0) {
-            errtext_set(reterr, "%s: %s", args_env_name(cmd, opt.name, name), why.s);
-            return 1;
-        }
+        if ((text[0] == '~' && args_is_path(&opt)) || args_set(&opt, text, values, &why) != 0)
+            return errtext_fail(reterr, 1, "%s: %s", args_env_name(cmd, opt.name, name), why.s);
     }
     return 0;
 }

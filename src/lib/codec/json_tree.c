@@ -35,9 +35,9 @@ static int fail_at(const struct parser *s, const uint8_t *at, const char *proble
         line += *p == '\n';
         column = *p == '\n' ? 1 : column + !utf8_is_continuation(*p);
     }
-    errtext_set(s->reterr, "request body: is not valid JSON: line %zu, column %zu: %s", line,
-                column, problem);
-    return ERR_PROTO;
+    return errtext_fail(s->reterr, ERR_PROTO,
+                        "request body: is not valid JSON: line %zu, column %zu: %s", line, column,
+                        problem);
 }
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
@@ -142,10 +142,9 @@ static int parse_string(struct parser *s, struct slice *ret) {
             continue;
         }
         p = json_read_escape(p, &code);
-        if (code == 0) {
-            errtext_set(s->reterr, "request body: must not contain the NUL character (\\u0000)");
-            return ERR_PROTO;
-        }
+        if (code == 0)
+            return errtext_fail(s->reterr, ERR_PROTO,
+                                "request body: must not contain the NUL character (\\u0000)");
         if (code >= 0xd800 && code <= 0xdfff)
             return fail_at(s, escape, "unpaired surrogate");
         out = put_utf8(out, code);
@@ -294,9 +293,8 @@ static int check_repetition(struct parser *s, const struct json_node *n, const u
         if (old->kind == JSON_KIND_NULL || n->kind == JSON_KIND_NULL)
             continue;
         other = old->key.len < n->key.len ? old->key : n->key;
-        errtext_set(s->reterr, "%s: is also given as %.*s; keep one of them", n->field->name,
-                    (int) other.len, (const char *) other.data);
-        return ERR_PROTO;
+        return errtext_fail(s->reterr, ERR_PROTO, "%s: is also given as %.*s; keep one of them",
+                            n->field->name, (int) other.len, (const char *) other.data);
     }
     return 0;
 }

@@ -77,9 +77,9 @@ static int check_headers(const Chronos__V1__Http *http, struct errtext *reterr) 
 
         if (!problem)
             continue;
-        errtext_set(reterr, "%s[\"%s\"]: %s", i < http->n_headers ? "headers" : "secret_headers",
-                    words_plain(name_at(http, i), shown, sizeof(shown)), problem);
-        return 1;
+        return errtext_fail(reterr, 1, "%s[\"%s\"]: %s",
+                            i < http->n_headers ? "headers" : "secret_headers",
+                            words_plain(name_at(http, i), shown, sizeof(shown)), problem);
     }
     return 0;
 }
@@ -113,15 +113,11 @@ int http_job_check(const Chronos__V1__Http *http, struct errtext *reterr) {
                               ? why.s
                               : site_problem(http->url);
 
-    if (problem) {
-        errtext_set(reterr, "url: %.300s", problem);
-        return 1;
-    }
+    if (problem)
+        return errtext_fail(reterr, 1, "url: %.300s", problem);
     problem = other_problem(http);
-    if (problem) {
-        errtext_set(reterr, "%s", problem);
-        return 1;
-    }
+    if (problem)
+        return errtext_fail(reterr, 1, "%s", problem);
     return check_headers(http, reterr);
 }
 
@@ -162,13 +158,11 @@ enum http_body http_job_read_body(struct slice tail, uint64_t total_bytes, struc
     size_t first = 0, at = 0;
     const char *problem;
 
-    if (total_bytes > tail.len) {
-        errtext_set(ret_why, "the body of the response %s",
-                    total_bytes > SCHEMA_ATTEMPT_REPORT_OUTPUT_TAIL_BYTES_MAX
-                        ? "exceeds 64 KiB"
-                        : "was not stored completely");
-        return HTTP_BODY_UNUSABLE;
-    }
+    if (total_bytes > tail.len)
+        return errtext_fail(ret_why, HTTP_BODY_UNUSABLE, "the body of the response %s",
+                            total_bytes > SCHEMA_ATTEMPT_REPORT_OUTPUT_TAIL_BYTES_MAX
+                                ? "exceeds 64 KiB"
+                                : "was not stored completely");
     *ret_text = text;
     while (first < text.len && json_is_space(text.data[first]))
         first++;

@@ -12,8 +12,7 @@ static void skip_spaces(struct require_reader *r) {
 }
 
 static int wrong(const struct require_reader *r, const char *what, struct errtext *reterr) {
-    errtext_set(reterr, "column %zu: %s", r->at + 1, what);
-    return ERR_CONFIG;
+    return errtext_fail(reterr, ERR_CONFIG, "column %zu: %s", r->at + 1, what);
 }
 
 /* Consumes @word unless it is only the prefix of a longer name. Returns true if it did. */

@@ -72,11 +72,10 @@ static size_t describe_cycle(const struct step_graph *g, const uint8_t *order, s
                                  (const char *) g->names[i].data);
         i = first_unplaced(g, i, placed);
     } while (i != start && len + NAME_SHOWN + sizeof(" after ") < sizeof(path));
-    errtext_set(reterr, "after: the steps form a cycle (%s%s%.*s); remove one of its dependencies",
-                path, i == start ? "" : "... after ",
-                (int) MIN(g->names[start].len, (size_t) NAME_SHOWN),
-                (const char *) g->names[start].data);
-    return start;
+    return errtext_fail(
+        reterr, start, "after: the steps form a cycle (%s%s%.*s); remove one of its dependencies",
+        path, i == start ? "" : "... after ", (int) MIN(g->names[start].len, (size_t) NAME_SHOWN),
+        (const char *) g->names[start].data);
 }
 
 int step_graph_check(Chronos__V1__Step *const *steps, size_t count, size_t *ret_step,
@@ -102,15 +101,14 @@ int step_graph_check(Chronos__V1__Step *const *steps, size_t count, size_t *ret_
         for (size_t k = 0; k < steps[i]->n_after; k++) {
             if (step_graph_link(&g, i, slice_of_text(steps[i]->after[k])))
                 continue;
-            errtext_set(reterr, "after: the workflow has no step named %.*s; correct the name",
-                        (int) NAME_SHOWN, steps[i]->after[k]);
-            return 1;
+            return errtext_fail(reterr, 1,
+                                "after: the workflow has no step named %.*s; correct the name",
+                                (int) NAME_SHOWN, steps[i]->after[k]);
         }
-        if (steps[i]->for_each[0] && !step_graph_link(&g, i, slice_of_text(steps[i]->for_each))) {
-            errtext_set(reterr, "for_each: the workflow has no step named %.*s; correct the name",
-                        (int) NAME_SHOWN, steps[i]->for_each);
-            return 1;
-        }
+        if (steps[i]->for_each[0] && !step_graph_link(&g, i, slice_of_text(steps[i]->for_each)))
+            return errtext_fail(reterr, 1,
+                                "for_each: the workflow has no step named %.*s; correct the name",
+                                (int) NAME_SHOWN, steps[i]->for_each);
     }
     sorted = step_graph_sort(&g, order);
     if (sorted == count)

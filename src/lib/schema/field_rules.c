@@ -81,15 +81,13 @@ static inline struct values values_of(const struct field_rule *rule, const Proto
 
 /* Errors are built from the inside out: each level puts its part of the path in front. */
 static int fail(struct errtext *e, const char *problem) {
-    errtext_set(e, ": %s", problem);
-    return FIELD_RULES_BAD;
+    return errtext_fail(e, FIELD_RULES_BAD, ": %s", problem);
 }
 
 static int prepend(struct errtext *e, const char *text) {
     struct errtext rest = *e;
 
-    errtext_set(e, "%s%s", text, rest.s);
-    return FIELD_RULES_BAD;
+    return errtext_fail(e, FIELD_RULES_BAD, "%s%s", text, rest.s);
 }
 
 /* Prepends the name of the field, with the index or key of value @i if the field is repeated. */
@@ -130,8 +128,8 @@ static int check_chars(const struct field_rule *rule, const char *s, struct errt
         return fail(e, "must not contain control characters");
     if (rule->chars == FIELD_CHARS_MULTILINE)
         return fail(e, "must not contain control characters other than line feed and tab");
-    errtext_set(e, ": must consist of [A-Za-z0-9%s]", rule->punctuation ? rule->punctuation : "");
-    return FIELD_RULES_BAD;
+    return errtext_fail(e, FIELD_RULES_BAD, ": must consist of [A-Za-z0-9%s]",
+                        rule->punctuation ? rule->punctuation : "");
 }
 
 static int check_text(const struct field_rule *rule, const char *s, struct errtext *e) {
@@ -146,10 +144,9 @@ static int check_json(char *s, struct errtext *e) {
     size_t offset = 0, len;
     const char *problem = json_problem(text, &offset);
 
-    if (problem) {
-        errtext_set(e, ": is not valid JSON: at byte offset %zu: %s", offset, problem);
-        return FIELD_RULES_BAD;
-    }
+    if (problem)
+        return errtext_fail(e, FIELD_RULES_BAD, ": is not valid JSON: at byte offset %zu: %s",
+                            offset, problem);
     len = json_compact(text, s);
     if (slice_is(slice_of(s, len), "null"))
         len = 0;
@@ -161,10 +158,9 @@ static int check_json(char *s, struct errtext *e) {
 static int check_entry(const struct field_rule *rule, map_entry *entry, struct errtext *e) {
     entry->base.n_unknown_fields = 0;
     if (rule->key_bytes_max > 0 &&
-        (entry->key[0] == '\0' || strlen(entry->key) > rule->key_bytes_max)) {
-        errtext_set(e, ": the key must be 1 to %zu bytes", rule->key_bytes_max);
-        return FIELD_RULES_BAD;
-    }
+        (entry->key[0] == '\0' || strlen(entry->key) > rule->key_bytes_max))
+        return errtext_fail(e, FIELD_RULES_BAD, ": the key must be 1 to %zu bytes",
+                            rule->key_bytes_max);
     return check_chars(rule, entry->key, e) != 0 ? FIELD_RULES_BAD
                                                  : check_text(rule, entry->value, e);
 }
@@ -214,8 +210,8 @@ static void fill_default(const struct field_rule *rule, const struct values *v) 
 static int fail_missing(const struct field_rule *rule, const struct values *v, struct errtext *e) {
     bool is_number = rule->has_range || v->field->type == PROTOBUF_C_TYPE_ENUM;
 
-    errtext_set(e, "%s: %s", v->field->name, is_number ? rule->expected : "is missing");
-    return FIELD_RULES_BAD;
+    return errtext_fail(e, FIELD_RULES_BAD, "%s: %s", v->field->name,
+                        is_number ? rule->expected : "is missing");
 }
 
 static int check_field(const struct field_rule *rule, ProtobufCMessage *m, struct errtext *e) {
@@ -225,10 +221,8 @@ static int check_field(const struct field_rule *rule, ProtobufCMessage *m, struc
         return fail_missing(rule, &v, e);
     if (v.count == 0)
         fill_default(rule, &v);
-    if (rule->items_max > 0 && v.count > rule->items_max) {
-        errtext_set(e, "%s: %s", v.field->name, rule->expected_items);
-        return FIELD_RULES_BAD;
-    }
+    if (rule->items_max > 0 && v.count > rule->items_max)
+        return errtext_fail(e, FIELD_RULES_BAD, "%s: %s", v.field->name, rule->expected_items);
     for (size_t i = 0; i < v.count; i++)
         if (check_value(rule, &v, i, e) != 0)
             return prepend_value(e, rule, &v, i);
@@ -255,8 +249,7 @@ int field_rules_check(const struct message_rules *rules, ProtobufCMessage *m, co
 
     if (check_message(rules, m, &e) == 0)
         return 0;
-    errtext_set(reterr, "%s%s", prefix, e.s);
-    return FIELD_RULES_BAD;
+    return errtext_fail(reterr, FIELD_RULES_BAD, "%s%s", prefix, e.s);
 }
 
 /* ---- sorting maps ---------------------------------------------------------------------------- */

@@ -132,10 +132,10 @@ static int restore_command(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec
         words[i] = real[i];
     if (!is_masked || is_same)
         return 0;
-    errtext_set(reterr, "command: " MASKED_VALUE
+    return errtext_fail(reterr, 1,
+                        "command: " MASKED_VALUE
                         " is a placeholder for a masked password, and the command "
                         "is new or has changed; give the real password, or use a secret");
-    return 1;
 }
 
 bool masked_any(const Chronos__V1__JobSpec *job) {
@@ -170,15 +170,14 @@ int masked_restore(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *stored
         if (strcmp(*x.value, MASKED_VALUE) != 0)
             continue;
         value = stored_value(stored, &x);
-        if (!value) {
-            errtext_set(reterr,
-                        "%s[%.64s]: " MASKED_VALUE
-                        " is a placeholder for a masked value, and the schedule has no stored "
-                        "value to keep; give the real value, or export the schedule with a token "
-                        "that may see values",
-                        x.field, x.name);
-            return 1;
-        }
+        if (!value)
+            return errtext_fail(
+                reterr, 1,
+                "%s[%.64s]: " MASKED_VALUE
+                " is a placeholder for a masked value, and the schedule has no stored "
+                "value to keep; give the real value, or export the schedule with a token "
+                "that may see values",
+                x.field, x.name);
         *x.value = value;
     }
     return restore_command(job, stored, reterr);
@@ -203,17 +202,13 @@ int masked_restore_schedule(Chronos__V1__ScheduleSpec *spec,
                             const Chronos__V1__ScheduleSpec *stored, struct errtext *reterr) {
     struct errtext why;
 
-    if (masked_restore(spec->job, stored ? stored->job : NULL, &why) != 0) {
-        errtext_set(reterr, "job.%.400s", why.s);
-        return 1;
-    }
+    if (masked_restore(spec->job, stored ? stored->job : NULL, &why) != 0)
+        return errtext_fail(reterr, 1, "job.%.400s", why.s);
     for (size_t i = 0; i < spec->n_steps; i++) {
         const Chronos__V1__Step *step = spec->steps[i];
 
-        if (masked_restore(step->job, job_of_step(stored, step->name), &why) != 0) {
-            errtext_set(reterr, "steps[%zu].job.%.400s", i, why.s);
-            return 1;
-        }
+        if (masked_restore(step->job, job_of_step(stored, step->name), &why) != 0)
+            return errtext_fail(reterr, 1, "steps[%zu].job.%.400s", i, why.s);
     }
     return 0;
 }

@@ -9,9 +9,8 @@
 #include <string.h>
 
 static int refuse_line(const struct yaml_tree *t, size_t line, const char *what, const char *why) {
-    errtext_set(t->reterr, "%.128s:%zu: %.128s: %.300s%s", t->name, line + 1, what, why,
-                t->has_hard_space ? " (the file has a no-break space after a colon)" : "");
-    return 1;
+    return errtext_fail(t->reterr, 1, "%.128s:%zu: %.128s: %.300s%s", t->name, line + 1, what, why,
+                        t->has_hard_space ? " (the file has a no-break space after a colon)" : "");
 }
 
 /* Returns the zero-based line at which libyaml stopped, and stores its start in *ret_text. For

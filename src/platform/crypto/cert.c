@@ -75,8 +75,7 @@ static X509 *read_cert(const char *text) {
 
 static int no_text(struct errtext *e, const char *what) {
     ERR_clear_error();
-    errtext_set(e, "not a valid %s", what);
-    return ERR_PROTO;
+    return errtext_fail(e, ERR_PROTO, "not a valid %s", what);
 }
 
 int cert_new_key(char **ret_key) {

@@ -152,8 +152,7 @@ static int refresh(struct cipher *c, struct errtext *reterr) {
         return 0;
     }
     c->count = 0;
-    errtext_set(reterr, "secrets.key_file: %.150s: %s", c->path, problem);
-    return FAILED;
+    return errtext_fail(reterr, FAILED, "secrets.key_file: %.150s: %s", c->path, problem);
 }
 
 /* ---- data keys ------------------------------------------------------------------------------- */
@@ -163,15 +162,14 @@ static struct slice wrap_label(void) {
 }
 
 static int malformed(struct errtext *reterr) {
-    errtext_set(reterr, "the stored data key is malformed");
-    return FAILED;
+    return errtext_fail(reterr, FAILED, "the stored data key is malformed");
 }
 
 static int forbidden(struct errtext *reterr) {
-    errtext_set(reterr,
-                "FIPS mode forbids AES-256-SIV, so secrets and webhook and Slack notifiers cannot "
-                "be used; use email notifiers, or run the nodes without FIPS mode");
-    return FAILED;
+    return errtext_fail(
+        reterr, FAILED,
+        "FIPS mode forbids AES-256-SIV, so secrets and webhook and Slack notifiers cannot "
+        "be used; use email notifiers, or run the nodes without FIPS mode");
 }
 
 static int unwrap(struct cipher *c, const struct env_key *key, uint8_t out[KEY_BYTES],
@@ -194,10 +192,10 @@ static int unwrap(struct cipher *c, const struct env_key *key, uint8_t out[KEY_B
         r = siv_open(c, c->keys[i].key, wrap_label(), slice_of(key->material, key->len), out);
         return r == FAILED ? malformed(reterr) : r;
     }
-    errtext_set(reterr, "the data key is protected by the key %016" PRIx64 ", %s", key->wrapped_by,
-                c->path ? "which is not in this node's secrets.key_file; add that key to the file"
-                        : "but this node has no secrets.key_file; set it and restart the node");
-    return FAILED;
+    return errtext_fail(
+        reterr, FAILED, "the data key is protected by the key %016" PRIx64 ", %s", key->wrapped_by,
+        c->path ? "which is not in this node's secrets.key_file; add that key to the file"
+                : "but this node has no secrets.key_file; set it and restart the node");
 }
 
 static int new_key(void *ctx, bool wrap, struct env_key *ret, struct errtext *reterr) {

@@ -47,12 +47,11 @@ int join_token_parse(const char *text, struct join_token *ret, struct errtext *r
 
     if (strlen(p) <= addresses_at || p[secret_at - 1] != ':' || p[addresses_at - 1] != '@' ||
         !decode(p, t.authority) || !decode(p + secret_at, t.secret) ||
-        strlen(p + addresses_at) >= sizeof(t.addresses)) {
-        errtext_set(reterr,
-                    "the join token is incomplete or invalid; copy the whole token that \"chronos "
-                    "cluster join-token\" printed");
-        return ERR_PROTO;
-    }
+        strlen(p + addresses_at) >= sizeof(t.addresses))
+        return errtext_fail(
+            reterr, ERR_PROTO,
+            "the join token is incomplete or invalid; copy the whole token that \"chronos "
+            "cluster join-token\" printed");
     (void) snprintf(t.addresses, sizeof(t.addresses), "%s", p + addresses_at);
     *ret = t;
     return 0;

@@ -13,8 +13,7 @@
 #include <unistd.h>
 
 static int fail(struct errtext *e, int error, const char *what, const char *path) {
-    errtext_set(e, "%s %.300s: %s", what, path, strerror(error));
-    return -error;
+    return errtext_fail(e, -error, "%s %.300s: %s", what, path, strerror(error));
 }
 
 static bool is_key(const char *name) {
@@ -40,11 +39,11 @@ int pki_check_key_mode(const char *path, struct errtext *reterr) {
 
     if (stat(path, &st) < 0 || (st.st_mode & (S_IWGRP | S_IXGRP | S_IRWXO)) == 0)
         return 0;
-    errtext_set(reterr,
-                "%.300s: other users can access this private key (mode %04o); run chmod 600 on "
-                "it, or chmod 640 if its group must read it",
-                path, (unsigned) (st.st_mode & 07777));
-    return ERR_CONFIG;
+    return errtext_fail(
+        reterr, ERR_CONFIG,
+        "%.300s: other users can access this private key (mode %04o); run chmod 600 on "
+        "it, or chmod 640 if its group must read it",
+        path, (unsigned) (st.st_mode & 07777));
 }
 
 int pki_dir_read(const char *dir, const char *name, char **ret, struct errtext *reterr) {
@@ -101,10 +100,8 @@ int pki_dir_make_authority(const char *dir, const char *name, struct wall now,
 
     if (r == 0)
         r = cert_new_authority(key, name, now, &cert);
-    if (r < 0) {
-        errtext_set(reterr, "cannot create the CA: out of memory");
-        return r;
-    }
+    if (r < 0)
+        return errtext_fail(reterr, r, "cannot create the CA: out of memory");
     r = pki_dir_write(dir, PKI_CA_KEY, key, reterr);
     return r == 0 ? pki_dir_write(dir, PKI_CA_CERT, cert, reterr) : r;
 }
@@ -121,11 +118,11 @@ int pki_dir_read_authority(const char *dir, struct wall now, char **ret_cert, ch
         return r;
     if (r == PKI_DIR_NONE ||
         cert_check_authority(&(struct cert_authority){.cert = cert, .key = key}, now, &why) < 0) {
-        errtext_set(reterr,
-                    "cannot use " PKI_CA_CERT " and " PKI_CA_KEY
-                    " in %.200s: %s; \"chronos credentials\" creates a CA in an empty directory",
-                    dir, why.s);
-        return ERR_CONFIG;
+        return errtext_fail(
+            reterr, ERR_CONFIG,
+            "cannot use " PKI_CA_CERT " and " PKI_CA_KEY
+            " in %.200s: %s; \"chronos credentials\" creates a CA in an empty directory",
+            dir, why.s);
     }
     *ret_cert = TAKE_PTR(cert);
     *ret_key = TAKE_PTR(key);

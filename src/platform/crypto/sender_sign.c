@@ -39,16 +39,14 @@ int sender_sign_check(const char *secrets, struct errtext *reterr) {
     size_t count = 0;
 
     while (*secrets) {
-        if (next_secret(secrets, secret, &secrets) == 0) {
-            errtext_set(reterr,
-                        "must be whsec_ followed by 24 to 64 random bytes in base64, for example "
-                        "whsec_$(openssl rand -base64 32)");
-            return 1;
-        }
-        if (++count > SENDER_SECRETS_MAX) {
-            errtext_set(reterr, "at most %d secrets can be in use at a time", SENDER_SECRETS_MAX);
-            return 1;
-        }
+        if (next_secret(secrets, secret, &secrets) == 0)
+            return errtext_fail(
+                reterr, 1,
+                "must be whsec_ followed by 24 to 64 random bytes in base64, for example "
+                "whsec_$(openssl rand -base64 32)");
+        if (++count > SENDER_SECRETS_MAX)
+            return errtext_fail(reterr, 1, "at most %d secrets can be in use at a time",
+                                SENDER_SECRETS_MAX);
     }
     return 0;
 }

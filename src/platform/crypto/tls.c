@@ -75,8 +75,7 @@ static const char *last_reason(void) {
 }
 
 static int refuse(struct errtext *e, const char *what, const char *file) {
-    errtext_set(e, "%s %.200s: %s", what, file, last_reason());
-    return ERR_CONFIG;
+    return errtext_fail(e, ERR_CONFIG, "%s %.200s: %s", what, file, last_reason());
 }
 
 /* Loads a certificate chain and its key. Errors name the settings @cert_name and @key_name. */

@@ -21,14 +21,12 @@ int open_files_raise(uint32_t connections, uint32_t *ret_connections, struct err
         if (getrlimit(RLIMIT_NOFILE, &files) < 0)
             return -errno;
     }
-    if (files.rlim_cur < FILES_OWN + CONNECTIONS_MIN) {
-        errtext_set(reterr,
-                    "the open file limit is %llu, but a node needs at least %u, including %u for "
-                    "clients; raise it with ulimit -n or systemd's LimitNOFILE",
-                    (unsigned long long) files.rlim_cur, FILES_OWN + CONNECTIONS_MIN,
-                    CONNECTIONS_MIN);
-        return ERR_LIMIT;
-    }
+    if (files.rlim_cur < FILES_OWN + CONNECTIONS_MIN)
+        return errtext_fail(
+            reterr, ERR_LIMIT,
+            "the open file limit is %llu, but a node needs at least %u, including %u for "
+            "clients; raise it with ulimit -n or systemd's LimitNOFILE",
+            (unsigned long long) files.rlim_cur, FILES_OWN + CONNECTIONS_MIN, CONNECTIONS_MIN);
     *ret_connections = (uint32_t) MIN((rlim_t) connections, files.rlim_cur - FILES_OWN);
     return 0;
 }

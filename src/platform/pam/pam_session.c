@@ -164,9 +164,8 @@ static int start(struct pam_session *s, const char *name, const char *path,
     (void) alarm(0);
     if (r == PAM_SUCCESS)
         return 0;
-    errtext_set(reterr, "user \"%.64s\": %s (PAM, %s: %.100s)", name, step,
-                path ? path : "built-in rules", pam_strerror(s->handle, r));
-    return -EPERM;
+    return errtext_fail(reterr, -EPERM, "user \"%.64s\": %s (PAM, %s: %.100s)", name, step,
+                        path ? path : "built-in rules", pam_strerror(s->handle, r));
 }
 
 static int open_session(const char *name, const struct pam_session_daemon *daemon,

@@ -102,8 +102,7 @@ int cgroup_make(const char *path, const struct cgroup_limits *l, struct errtext 
     reterr->s[0] = '\0';
     if (mkdir(path, 0755) < 0 && errno != EEXIST) {
         r = -errno;
-        errtext_set(reterr, "cgroup %.200s: %s", path, err_name(r));
-        return r;
+        return errtext_fail(reterr, r, "cgroup %.200s: %s", path, err_name(r));
     }
     r = set_limits(path, l, reterr);
     if (r < 0)

@@ -62,9 +62,8 @@ int local_node_start(struct local_node *n, const struct local_node_words *w,
         r = sibling_start(w->args, n->data_dir, LOG_NAME, &n->pid);
     if (r == 0)
         return 0;
-    errtext_set(reterr, "cannot start node %" PRIu64 " in %.300s: %s", n->id, n->data_dir,
-                strerror(-r));
-    return 1;
+    return errtext_fail(reterr, 1, "cannot start node %" PRIu64 " in %.300s: %s", n->id,
+                        n->data_dir, strerror(-r));
 }
 
 bool local_node_ended(struct local_node *n, int *ret_status) {

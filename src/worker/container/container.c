@@ -64,9 +64,9 @@ static const char *source_problem(const char *mounts, struct slice entry) {
 
 static int bad_entry(const char *setting, struct slice entry, const char *problem,
                      struct errtext *reterr) {
-    errtext_set(reterr, "worker.container_%s (--container-%s): \"%.*s\" %s", setting, setting,
-                (int) MIN(entry.len, 200UL), (const char *) entry.data, problem);
-    return ERR_CONFIG;
+    return errtext_fail(reterr, ERR_CONFIG, "worker.container_%s (--container-%s): \"%.*s\" %s",
+                        setting, setting, (int) MIN(entry.len, 200UL), (const char *) entry.data,
+                        problem);
 }
 
 int container_check_settings(const struct worker_containers *s, struct errtext *reterr) {
@@ -81,12 +81,10 @@ int container_check_settings(const struct worker_containers *s, struct errtext *
     while (container_list_next(&mounts, &entry))
         if ((problem = source_problem(s->mounts, entry)) != NULL)
             return bad_entry("mounts", entry, problem, reterr);
-    if (enabled && !has_podman()) {
-        errtext_set(reterr,
-                    "worker.container_images (--container-images) is set, but podman is "
-                    "not in " JOB_PATH "; install the packages podman and catatonit");
-        return ERR_CONFIG;
-    }
+    if (enabled && !has_podman())
+        return errtext_fail(reterr, ERR_CONFIG,
+                            "worker.container_images (--container-images) is set, but podman is "
+                            "not in " JOB_PATH "; install the packages podman and catatonit");
     return 0;
 }
 
@@ -139,12 +137,12 @@ static int check_source(const char *allowed, struct slice path, bool read_only, 
     if (resolve(path, ret) == 0 && !strpbrk(ret, ":,") && may_mount(allowed, ret, read_only))
         return 0;
     /* A missing path gets the same message, which then reveals nothing about the host. */
-    errtext_set(reterr,
-                "the host path \"%.*s\" does not exist or is not allowed%s; this worker's setting "
-                "worker.container_mounts (--container-mounts) allows %.200s",
-                (int) MIN(path.len, 150UL), (const char *) path.data,
-                read_only ? "" : " for writing", allowed[0] ? allowed : "no paths");
-    return EXECUTOR_E_REJECTED;
+    return errtext_fail(
+        reterr, EXECUTOR_E_REJECTED,
+        "the host path \"%.*s\" does not exist or is not allowed%s; this worker's setting "
+        "worker.container_mounts (--container-mounts) allows %.200s",
+        (int) MIN(path.len, 150UL), (const char *) path.data, read_only ? "" : " for writing",
+        allowed[0] ? allowed : "no paths");
 }
 
 /* A list of strings in an arena. */
@@ -246,13 +244,12 @@ static int add_read_only(const Chronos__V1__Container *box, const char *source, 
             return -ENOMEM;
         if (i > 0 && is_covered(box, top, target))
             continue;
-        if (strpbrk(dir, ":,")) {
-            errtext_set(reterr,
-                        "cannot make the mount point \"%.200s\" read-only, because its path "
-                        "contains a colon or a comma; mount a directory that does not contain it",
-                        dir);
-            return EXECUTOR_E_REJECTED;
-        }
+        if (strpbrk(dir, ":,"))
+            return errtext_fail(
+                reterr, EXECUTOR_E_REJECTED,
+                "cannot make the mount point \"%.200s\" read-only, because its path "
+                "contains a colon or a comma; mount a directory that does not contain it",
+                dir);
         for (size_t k = 0; rootless && k < all.count; k++)
             recursive |= is_below(slice_of_text(all.items[k]), slice_of_text(dir));
         r = strings_add(out, arena_printf(&l->arena, "--volume=%s:%s:ro,%s", dir, target,
@@ -272,10 +269,9 @@ static int add_mounts(const char *allowed, const Chronos__V1__Container *box, st
         char source[PATH_MAX];
         const char *problem = container_mount_parse(slice_of_text(box->mounts[i]), &m);
 
-        if (problem) {
-            errtext_set(reterr, "mount \"%.150s\": %s", box->mounts[i], problem);
-            return EXECUTOR_E_REJECTED;
-        }
+        if (problem)
+            return errtext_fail(reterr, EXECUTOR_E_REJECTED, "mount \"%.150s\": %s", box->mounts[i],
+                                problem);
         r = check_source(allowed, m.source, m.read_only, source, reterr);
         if (r == 0 && m.read_only)
             r = add_read_only(box, source, m.target, l, out, reterr);
@@ -388,13 +384,11 @@ static int create(void *state, const struct ref *ref, const Chronos__V1__Assignm
     int r;
 
     if (!is_enabled(c) || container_image_problem(slice_of_text(image)) ||
-        !container_image_allowed(o->containers.images, image)) {
-        errtext_set(reterr,
-                    "image \"%.150s\" is not allowed; this worker's setting "
-                    "worker.container_images (--container-images) allows %.200s",
-                    image, is_enabled(c) ? o->containers.images : "no images");
-        return EXECUTOR_E_REJECTED;
-    }
+        !container_image_allowed(o->containers.images, image))
+        return errtext_fail(reterr, EXECUTOR_E_REJECTED,
+                            "image \"%.150s\" is not allowed; this worker's setting "
+                            "worker.container_images (--container-images) allows %.200s",
+                            image, is_enabled(c) ? o->containers.images : "no images");
     r = process_launch(c->host, ref, a, &l, reterr);
     if (r == 0)
         r = set_arguments(o, ref, a->spec, l, reterr);

@@ -36,13 +36,12 @@ int sink_check(const char *setting, struct errtext *reterr) {
 
     if (!sink_is_enabled(setting) || strcmp(setting, "stdout") == 0)
         return 0;
-    if (!sink_is_file(setting)) {
-        errtext_set(reterr,
-                    "worker.forward_output (--forward-output): \"%.100s\" is not stdout, off or a "
-                    "path with a slash, such as /var/log/chronos/jobs.jsonl",
-                    setting);
-        return ERR_CONFIG;
-    }
+    if (!sink_is_file(setting))
+        return errtext_fail(
+            reterr, ERR_CONFIG,
+            "worker.forward_output (--forward-output): \"%.100s\" is not stdout, off or a "
+            "path with a slash, such as /var/log/chronos/jobs.jsonl",
+            setting);
     if (stat(setting, &st) == 0 && S_ISFIFO(st.st_mode))
         return 0; /* Closing it again would send its reader an end of file. */
     fd = open_path(setting);
@@ -50,11 +49,11 @@ int sink_check(const char *setting, struct errtext *reterr) {
         (void) close(fd);
     if (fd >= 0 || fd == -ENOSPC || fd == -EDQUOT)
         return 0;
-    errtext_set(reterr,
-                "worker.forward_output (--forward-output): cannot open %.200s: %s; choose a file "
-                "in an existing directory that this user can write",
-                setting, err_name(fd));
-    return ERR_CONFIG;
+    return errtext_fail(
+        reterr, ERR_CONFIG,
+        "worker.forward_output (--forward-output): cannot open %.200s: %s; choose a file "
+        "in an existing directory that this user can write",
+        setting, err_name(fd));
 }
 
 int sink_init(struct sink *s, const char *setting) {

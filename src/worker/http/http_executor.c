@@ -456,14 +456,11 @@ static int open_host(const struct executor_env *env, void **ret_state, struct er
     struct http_host *h;
     struct errtext why;
 
-    if (sender_guard_init(&guard, o->http_allow, &why) != 0) {
-        errtext_set(reterr, "worker.http_allow (--http-allow): %.300s", why.s);
-        return ERR_CONFIG;
-    }
-    if (o->http_ca && o->http_ca[0] && access(o->http_ca, R_OK) != 0) {
-        errtext_set(reterr, "worker.http_ca (--http-ca): %.200s: %s", o->http_ca, err_name(-errno));
-        return ERR_CONFIG;
-    }
+    if (sender_guard_init(&guard, o->http_allow, &why) != 0)
+        return errtext_fail(reterr, ERR_CONFIG, "worker.http_allow (--http-allow): %.300s", why.s);
+    if (o->http_ca && o->http_ca[0] && access(o->http_ca, R_OK) != 0)
+        return errtext_fail(reterr, ERR_CONFIG, "worker.http_ca (--http-ca): %.200s: %s",
+                            o->http_ca, err_name(-errno));
     h = calloc(1, sizeof(*h));
     if (!h)
         return -ENOMEM;

@@ -12,8 +12,7 @@ struct reader {
 };
 
 static int refuse(struct reader *r, unsigned line, const char *why) {
-    errtext_set(r->reterr, "line %u: %s", line, why);
-    return ENV_FILE_E_REFUSED;
+    return errtext_fail(r->reterr, ENV_FILE_E_REFUSED, "line %u: %s", line, why);
 }
 
 static bool is_space(char c) {

@@ -86,11 +86,10 @@ static int open_checked(struct keeper *k, int path_fd) {
 
     if (fstat(path_fd, &st) < 0)
         return -errno;
-    if (!S_ISREG(st.st_mode)) {
-        errtext_set(&k->result_problem, "$CHRONOS_RESULT is %s; write the result to a regular file",
-                    S_ISLNK(st.st_mode) ? "a symbolic link" : "not a regular file");
-        return -EINVAL;
-    }
+    if (!S_ISREG(st.st_mode))
+        return errtext_fail(&k->result_problem, -EINVAL,
+                            "$CHRONOS_RESULT is %s; write the result to a regular file",
+                            S_ISLNK(st.st_mode) ? "a symbolic link" : "not a regular file");
     /* The job can link or rename a file that it may not read. */
     if (k->plan.other_user && st.st_uid != k->plan.user.uid && !(st.st_mode & S_IROTH))
         return -EACCES;

@@ -222,12 +222,12 @@ static int get_limits(struct keeper *k, struct limit_options *ret) {
                             limits[i].option, limits[i].value);
             k->podman.has_memory_limit |= i == 0;
         } else if (!k->plan.container.limits_optional) {
-            errtext_set(&k->reason,
-                        "Podman cannot use the%scgroup controller for this user; rootless limits "
-                        "need cgroup v2 and a systemd user session; to run without the limit, use "
-                        "--limits-optional",
-                        limits[i].controller);
-            return -ENOTSUP;
+            return errtext_fail(
+                &k->reason, -ENOTSUP,
+                "Podman cannot use the%scgroup controller for this user; rootless limits "
+                "need cgroup v2 and a systemd user session; to run without the limit, use "
+                "--limits-optional",
+                limits[i].controller);
         }
     }
     return 0;
@@ -271,21 +271,19 @@ static int write_variables(struct keeper *k, int fd, const char **env_end) {
         size_t len = strlen(*v);
 
         /* Podman would replace the invalid bytes, and the changed value would not be masked. */
-        if (utf8_text_bytes(slice_of(*v, len)) < len) {
-            errtext_set(&k->reason,
-                        "the variable %.*s of a container must be UTF-8; pass other data in a "
-                        "file, for example with --secret-file",
-                        (int) MIN(strcspn(*v, "="), 100UL), *v);
-            return -EINVAL;
-        }
+        if (utf8_text_bytes(slice_of(*v, len)) < len)
+            return errtext_fail(
+                &k->reason, -EINVAL,
+                "the variable %.*s of a container must be UTF-8; pass other data in a "
+                "file, for example with --secret-file",
+                (int) MIN(strcspn(*v, "="), 100UL), *v);
         if (len > ENV_LINE_BYTES_MAX || strpbrk(*v, "\r\n")) {
             len = strcspn(*v, "=");
-            if (affects_podman(*v)) {
-                errtext_set(&k->reason,
-                            "the variable %.*s of a container must be one line of at most %d bytes",
-                            (int) MIN(len, 100UL), *v, ENV_LINE_BYTES_MAX);
-                return -EINVAL;
-            }
+            if (affects_podman(*v))
+                return errtext_fail(
+                    &k->reason, -EINVAL,
+                    "the variable %.*s of a container must be one line of at most %d bytes",
+                    (int) MIN(len, 100UL), *v, ENV_LINE_BYTES_MAX);
             *env_end++ = *v;
         }
         r = files_write_all(fd, *v, len);

@@ -66,11 +66,9 @@ static int read_text(int fd, char **ret, size_t *ret_len, struct errtext *reterr
 
     if (fstat(fd, &st) < 0)
         return -errno;
-    if (!S_ISREG(st.st_mode) || st.st_size > (off_t) ENV_FILE_BYTES_MAX) {
-        errtext_set(reterr, "it is %s",
-                    S_ISREG(st.st_mode) ? "larger than 1 MiB" : "not a regular file");
-        return ENV_FILE_E_REFUSED;
-    }
+    if (!S_ISREG(st.st_mode) || st.st_size > (off_t) ENV_FILE_BYTES_MAX)
+        return errtext_fail(reterr, ENV_FILE_E_REFUSED, "it is %s",
+                            S_ISREG(st.st_mode) ? "larger than 1 MiB" : "not a regular file");
     *ret = malloc((size_t) st.st_size + 1);
     if (!*ret)
         return -ENOMEM;

@@ -108,6 +108,6 @@ int launch_set_secrets(struct launch *l, const struct launch_base *base, const s
     buf_done(&e.list);
     if (r != ERR_LIMIT)
         return r;
-    errtext_set(reterr, "the job's secret variables and files are too large; use fewer of them");
-    return LAUNCH_E_INVALID;
+    return errtext_fail(reterr, LAUNCH_E_INVALID,
+                        "the job's secret variables and files are too large; use fewer of them");
 }

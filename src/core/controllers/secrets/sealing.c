@@ -95,10 +95,8 @@ static int open_value(struct replica *r, enum sealing_purpose purpose, const cha
 
     if (!c)
         return SEALING_FAILED;
-    if (!k || sealed.len <= FSM_SEALED_ID_BYTES + ENV_SEAL_BYTES) {
-        errtext_set(ret_why, "the stored value is malformed");
-        return SEALING_FAILED;
-    }
+    if (!k || sealed.len <= FSM_SEALED_ID_BYTES + ENV_SEAL_BYTES)
+        return errtext_fail(ret_why, SEALING_FAILED, "the stored value is malformed");
     len = sealed.len - FSM_SEALED_ID_BYTES - ENV_SEAL_BYTES;
     out = arena_zalloc(arena, len + 1);
     if (!out)

@@ -66,8 +66,8 @@ int poll_cursor_read(const struct replica *r, const char *text, struct poll_curs
                      struct errtext *reterr) {
     if (parse(r, text, ret) && !is_forged(r, ret))
         return 0;
-    errtext_set(reterr, "cursor: must be the cursor of the last response, unchanged");
-    return WORKER_WORK_INVALID;
+    return errtext_fail(reterr, WORKER_WORK_INVALID,
+                        "cursor: must be the cursor of the last response, unchanged");
 }
 
 void poll_cursor_format(const struct replica *r, const struct poll_cursor *c,

@@ -86,10 +86,9 @@ static int copy_running(struct poll *p, const Chronos__V1__PollTasksRequest *m,
     for (size_t i = 0; i < m->n_running; i++) {
         const Chronos__V1__AttemptRef *ref = m->running[i]->attempt;
 
-        if (!ref || job_id_parse(ref->job_id, &p->running[i].seq) != 0) {
-            errtext_set(reterr, "running[%zu].attempt: must be the attempt of the assignment", i);
-            return WORKER_WORK_INVALID;
-        }
+        if (!ref || job_id_parse(ref->job_id, &p->running[i].seq) != 0)
+            return errtext_fail(reterr, WORKER_WORK_INVALID,
+                                "running[%zu].attempt: must be the attempt of the assignment", i);
         if (copy_ref(p, ref, &p->running[i].ref) < 0)
             return -ENOMEM;
     }
@@ -109,8 +108,7 @@ static int check_reports(const Chronos__V1__PollTasksRequest *m, struct errtext 
             problem = "reason: cannot be reported by a worker; use FAILURE_REASON_ERROR";
         if (!problem)
             continue;
-        errtext_set(reterr, "reports[%zu].%s", i, problem);
-        return WORKER_WORK_INVALID;
+        return errtext_fail(reterr, WORKER_WORK_INVALID, "reports[%zu].%s", i, problem);
     }
     return 0;
 }

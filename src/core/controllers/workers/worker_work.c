@@ -69,24 +69,20 @@ int worker_work_of(char *const *tasks, size_t tasks_count, char *const *queues, 
     size_t queues_bytes = measure(queues, queues_count, QUEUE_CHARS "*");
 
     if (tasks_bytes == 0 || tasks_bytes > WORKER_TASKS_BYTES_MAX + 1 ||
-        tasks_count > SCHEMA_WORKER_HELLO_TASKS_ITEMS_MAX) {
-        errtext_set(reterr,
-                    "tasks: must be at most 1,000 names that total at most 32 KiB, each of "
-                    "1 to 128 characters of A-Z a-z 0-9 . _ : / -");
-        return WORKER_WORK_INVALID;
-    }
-    if (queues_bytes == 0 || queues_count > SCHEMA_WORKER_HELLO_QUEUES_ITEMS_MAX) {
-        errtext_set(reterr,
-                    "queues: must be at most 100 names, each of 1 to 128 characters of "
-                    "A-Z a-z 0-9 . _ - *");
-        return WORKER_WORK_INVALID;
-    }
+        tasks_count > SCHEMA_WORKER_HELLO_TASKS_ITEMS_MAX)
+        return errtext_fail(reterr, WORKER_WORK_INVALID,
+                            "tasks: must be at most 1,000 names that total at most 32 KiB, each of "
+                            "1 to 128 characters of A-Z a-z 0-9 . _ : / -");
+    if (queues_bytes == 0 || queues_count > SCHEMA_WORKER_HELLO_QUEUES_ITEMS_MAX)
+        return errtext_fail(reterr, WORKER_WORK_INVALID,
+                            "queues: must be at most 100 names, each of 1 to 128 characters of "
+                            "A-Z a-z 0-9 . _ - *");
     for (size_t i = 0; !may_narrow && i < queues_count; i++) {
         if (patterns_within(queues[i], scope))
             continue;
-        errtext_set(reterr, "queues: the worker's token does not allow the queue %s, only: %.200s",
-                    queues[i], scope);
-        return WORKER_WORK_DENIED;
+        return errtext_fail(reterr, WORKER_WORK_DENIED,
+                            "queues: the worker's token does not allow the queue %s, only: %.200s",
+                            queues[i], scope);
     }
     ret->tasks = join(tasks, tasks_count, tasks_bytes, arena);
     ret->queues = queues_count > 0 ? join(queues, queues_count, queues_bytes, arena)

@@ -44,10 +44,8 @@ int apply_set_login_rule(struct fsm *f, struct apply *a, const void *item, struc
         return old ? delete_rule(f, s->name) : 0;
     }
     if (record_decode(&record_shape_login_rule, s->rule, &rec, NULL) < 0 ||
-        !logins_rule_ok(s->name, &rec)) {
-        refuse(res, "the rule's name, claims, role, scope or lifetime is invalid");
-        return 0;
-    }
+        !logins_rule_ok(s->name, &rec))
+        return refuse(res, "the rule's name, claims, role, scope or lifetime is invalid");
     rec.no_tokens =
         rec.no_tokens && f->feature_level >= FSM_OVERSIGHT_LEVEL; /* as on older nodes */
     a->asked_before = old && logins_same_rule(old, &rec);
@@ -57,10 +55,8 @@ int apply_set_login_rule(struct fsm *f, struct apply *a, const void *item, struc
         res->code = FSM_NAME_TAKEN;
         return 0;
     }
-    if (!old && f->logins.rules.count >= FSM_LOGIN_RULES_MAX) {
-        refuse(res, "the limit of 200 login rules is reached; delete an unused rule first");
-        return 0;
-    }
+    if (!old && f->logins.rules.count >= FSM_LOGIN_RULES_MAX)
+        return refuse(res, "the limit of 200 login rules is reached; delete an unused rule first");
     rec.index = a->index;
     r = old ? delete_rule(f, s->name) : 0;
     return r == 0 ? logins_put_rule(f, s->name, &rec) : r;
@@ -153,10 +149,8 @@ int apply_start_session(struct fsm *f, struct apply *a, const void *item, struct
     if (!problem &&
         (!logins_session_ok(f, &rec) || fsm_token_find(f, rec.id) || fsm_session_find(f, rec.id)))
         problem = "the session is invalid, or its id is in use; log in again";
-    if (problem) {
-        refuse(res, problem);
-        return 0;
-    }
+    if (problem)
+        return refuse(res, problem);
     r = logins_put_session(f, &rec);
     return r == 0 ? trim(f, a, rec.id) : r;
 }
@@ -172,19 +166,15 @@ int apply_switch_session(struct fsm *f, struct apply *a, const void *item, struc
     int r;
 
     (void) raw;
-    if (!session || !rule || !fsm_session_may_use(session, rule)) {
-        refuse(res, "this rule did not match at login, or has changed since; log in again");
-        return 0;
-    }
+    if (!session || !rule || !fsm_session_may_use(session, rule))
+        return refuse(res, "this rule did not match at login, or has changed since; log in again");
     rec = logins_record_of(session);
     a->asked_before = slice_equal(rec.rule, s->rule);
     rec.rule = s->rule;
     if (rule->ttl_ms > 0)
         rec.expires_ms = MIN(rec.expires_ms, rec.created_ms + rule->ttl_ms);
-    if (rec.expires_ms <= steady_ms(f, a) || rec.expires_ms == 0) {
-        refuse(res, "the login is older than the lifetime of this rule; log in again");
-        return 0;
-    }
+    if (rec.expires_ms <= steady_ms(f, a) || rec.expires_ms == 0)
+        return refuse(res, "the login is older than the lifetime of this rule; log in again");
     if (a->asked_before)
         return 0;
     r = logins_limit_copies(f, s->id, rec.expires_ms);

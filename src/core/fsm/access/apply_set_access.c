@@ -46,11 +46,9 @@ static int make(struct fsm *f, const struct apply *a, const struct item_set_acce
     rec.logged_out = slice_of(NULL, 0);
     if (f->feature_level < 4)
         rec.kinds = 0; /* as on a node that does not know the field; the API rejects it */
-    if (!tokens_record_ok(&rec) || s->ttl_ms < 0 || s->ttl_ms > FSM_TOKEN_TTL_MS_MAX) {
-        refuse(res, STORED_TEXT(f, "token: cannot be",
-                                "token: its name, role, scope or lifetime is invalid"));
-        return 0;
-    }
+    if (!tokens_record_ok(&rec) || s->ttl_ms < 0 || s->ttl_ms > FSM_TOKEN_TTL_MS_MAX)
+        return refuse(res, STORED_TEXT(f, "token: cannot be",
+                                       "token: its name, role, scope or lifetime is invalid"));
     if (fsm_token_find(f, rec.id) || name_taken(f, a, rec.name)) {
         res->code = FSM_NAME_TAKEN;
         return 0;
@@ -74,14 +72,12 @@ static int revoke(struct fsm *f, const struct apply *a, struct slice id, struct 
     }
     if (t->revoked_ms > 0)
         return 0;
-    if (f->tokens.access == FSM_ACCESS_TOKENS && !has_admin(f, t)) {
-        refuse(res,
-               STORED_TEXT(
-                   f,
-                   "it is the last token of an admin that does not expire: make another one first",
-                   "this is the last admin token without an expiry; create another one first"));
-        return 0;
-    }
+    if (f->tokens.access == FSM_ACCESS_TOKENS && !has_admin(f, t))
+        return refuse(
+            res,
+            STORED_TEXT(
+                f, "it is the last token of an admin that does not expire: make another one first",
+                "this is the last admin token without an expiry; create another one first"));
     r = tokens_read(f, id, &rec);
     if (r < 0)
         return r;
@@ -96,22 +92,19 @@ int apply_set_access(struct fsm *f, struct apply *a, const void *item, struct sl
     int r = 0;
 
     (void) raw;
-    if (s->access > FSM_ACCESS_TOKENS || (s->revoke.len > 0 && (s->access || s->token.len > 0))) {
-        refuse(res,
-               STORED_TEXT(
-                   f, "access: cannot be",
-                   "access: the mode is unknown, or a revocation is combined with another change"));
-        return 0;
-    }
+    if (s->access > FSM_ACCESS_TOKENS || (s->revoke.len > 0 && (s->access || s->token.len > 0)))
+        return refuse(
+            res,
+            STORED_TEXT(
+                f, "access: cannot be",
+                "access: the mode is unknown, or a revocation is combined with another change"));
     if (s->revoke.len > 0)
         return revoke(f, a, s->revoke, res);
-    if (s->access == FSM_ACCESS_TOKENS && !has_admin(f, NULL) && !makes_admin(s)) {
-        refuse(res,
-               STORED_TEXT(
-                   f, "there is no token of an admin that does not expire: nobody could come in",
-                   "authentication needs an admin token without an expiry; create one first"));
-        return 0;
-    }
+    if (s->access == FSM_ACCESS_TOKENS && !has_admin(f, NULL) && !makes_admin(s))
+        return refuse(
+            res, STORED_TEXT(
+                     f, "there is no token of an admin that does not expire: nobody could come in",
+                     "authentication needs an admin token without an expiry; create one first"));
     if (s->token.len > 0)
         r = make(f, a, s, res);
     if (r < 0 || res->code != FSM_OK || s->access == 0 || s->access == (uint32_t) f->tokens.access)

@@ -166,8 +166,8 @@ int hosts_join(struct fsm *f, const struct apply *a, struct slice id, const char
                                     .joined_ms = a->now_ms};
 
     if (is_valid ? !patterns_within(h->token.queues, queues)
-                 : w && !patterns_within(w->queues, queues)) {
-        refuse(
+                 : w && !patterns_within(w->queues, queues))
+        return refuse(
             res,
             h && !is_valid
                 ? "this worker id belongs to a revoked host with queues outside the scope of the "
@@ -175,8 +175,6 @@ int hosts_join(struct fsm *f, const struct apply *a, struct slice id, const char
                   "token with its former scope and then \"chronos worker limit\""
                 : "a host outside the scope of the join token has this worker id; choose another "
                   "id, or ask an admin to revoke and forget that worker");
-        return 0;
-    }
     res->version = is_valid ? h->generation : rec.generation;
     return is_valid ? 0 : put(f, id, &rec, res);
 }
@@ -195,10 +193,8 @@ int apply_set_host(struct fsm *f, struct apply *a, const void *item, struct slic
                                     .revoked_ms = s->revoke ? MAX(a->now_ms, 1) : 0};
     int r;
 
-    if (is_revoked && !s->revoke) {
-        refuse(res, "the host is revoked; it must join again with a new join token");
-        return 0;
-    }
+    if (is_revoked && !s->revoke)
+        return refuse(res, "the host is revoked; it must join again with a new join token");
     a->asked_before = is_revoked || (h && !s->revoke && slice_is(s->queues, h->token.queues));
     r = a->asked_before ? 0 : put(f, s->worker_id, &rec, res);
     if (r < 0 || !f->output.access_changed || !w || w->lost || w->tasks || !w->tells_gone)

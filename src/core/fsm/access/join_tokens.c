@@ -134,21 +134,18 @@ int apply_put_join_token(struct fsm *f, struct apply *a, const void *item, struc
     int r;
 
     (void) raw;
-    if (why) {
-        refuse(res, why);
-        return 0;
-    }
+    if (why)
+        return refuse(res, why);
     r = load(f, a, &e, &t);
     if (r < 0)
         return r;
     if (find(t, s->hash)) /* the request was sent twice */
         return 0;
-    if (t->n_tokens >= FSM_JOIN_TOKENS_MAX && !make_room(f, t, at_ms)) {
-        refuse(res, STORED_TEXT(f, "32 join tokens are waiting to be used: let one expire first",
-                                "the limit of 32 unused join tokens is reached; use one or wait "
-                                "until one expires"));
-        return 0;
-    }
+    if (t->n_tokens >= FSM_JOIN_TOKENS_MAX && !make_room(f, t, at_ms))
+        return refuse(res,
+                      STORED_TEXT(f, "32 join tokens are waiting to be used: let one expire first",
+                                  "the limit of 32 unused join tokens is reached; use one or wait "
+                                  "until one expires"));
     one.hash = pack_binary(s->hash);
     one.kind = s->kind;
     one.until_ms = at_ms + s->ttl_ms;
@@ -264,10 +261,8 @@ int apply_use_join_token(struct fsm *f, struct apply *a, const void *item, struc
         why = "a host was revoked after it used this join token; ask for a new one";
     if (!why && host && host->token.revoked_ms != 0 && host->index > one->index)
         why = "this worker id was revoked after the join token was created; ask for a new one";
-    if (why) {
-        refuse(res, why);
-        return 0;
-    }
+    if (why)
+        return refuse(res, why);
     res->node_id = before ? before->node_id : 0;
     res->version = before ? before->generation : 0;
     if (!before && (id.len > 0 || one->queues[0] != '\0'))

@@ -181,10 +181,8 @@ static int put(struct fsm *f, struct apply *a, const struct item_set_calendar *s
     if (a->asked_before)
         return 0;
     r = remember(f, s->name, &rec);
-    if (r == ERR_CORRUPT) {
-        refuse(res, "the calendar is invalid");
-        return 0;
-    }
+    if (r == ERR_CORRUPT)
+        return refuse(res, "the calendar is invalid");
     return r != 0 ? r : store_put_flat(f, e, &record_shape_calendar, &rec);
 }
 

@@ -47,10 +47,8 @@ int apply_step_clock(struct fsm *f, struct apply *a, const void *item, struct sl
 
     (void) raw;
     if (s->by_ms > STEP_MS_MAX || s->by_ms < -STEP_MS_MAX ||
-        llabs(f->clock_steps_ms + s->by_ms) > STEP_MS_MAX) {
-        refuse(res, "by_ms: is out of range");
-        return 0;
-    }
+        llabs(f->clock_steps_ms + s->by_ms) > STEP_MS_MAX)
+        return refuse(res, "by_ms: is out of range");
     f->clock_steps_ms += s->by_ms;
     due_step(f, s->by_ms);
     for (size_t pos = 0; (slot = bytesmap_next(&f->queues, &pos));)

@@ -85,10 +85,9 @@ int after_has_batches(struct fsm *f, struct apply *a, uint64_t seq) {
 
 static int refuse_replaceable(struct fsm_result *res, uint64_t seq) {
     res->job_seq = seq;
-    refuse(res,
-           "spec.after: no job can depend on a job that was replaced or that has the unique "
-           "conflict rule \"replace\"; let that job submit its next step instead");
-    return 0;
+    return refuse(res,
+                  "spec.after: no job can depend on a job that was replaced or that has the unique "
+                  "conflict rule \"replace\"; let that job submit its next step instead");
 }
 
 /* Adds the upstream job @seq to @w. If it does not exist or a limit is exceeded, @res gets the
@@ -105,15 +104,15 @@ static int add(struct fsm *f, struct apply *a, struct after_request *w, uint64_t
             return 0;
     if (w->count == FSM_AFTER_MAX || (l && l->count + w->dependents > FSM_DEPENDENTS_MAX)) {
         res->job_seq = seq;
-        refuse(res, w->count == FSM_AFTER_MAX && w->after_run
-                        ? "spec.after_run: a job can depend on at most 100 jobs, counting each "
-                          "step of a run"
-                    : w->count == FSM_AFTER_MAX
-                        ? STORED_TEXT(f, "spec.after: at most 100 jobs can be named",
-                                      "spec.after: a job can depend on at most 100 jobs")
-                        : STORED_TEXT(f, "spec.after: at most 1,000 jobs can wait for one",
-                                      "spec.after: at most 1,000 jobs can depend on one job"));
-        return 0;
+        return refuse(res,
+                      w->count == FSM_AFTER_MAX && w->after_run
+                          ? "spec.after_run: a job can depend on at most 100 jobs, counting each "
+                            "step of a run"
+                      : w->count == FSM_AFTER_MAX
+                          ? STORED_TEXT(f, "spec.after: at most 100 jobs can be named",
+                                        "spec.after: a job can depend on at most 100 jobs")
+                          : STORED_TEXT(f, "spec.after: at most 1,000 jobs can wait for one",
+                                        "spec.after: at most 1,000 jobs can depend on one job"));
     }
     if (unique_job_replaces(f, seq))
         return refuse_replaceable(res, seq);

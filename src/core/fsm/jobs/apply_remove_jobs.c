@@ -38,11 +38,10 @@ static int weigh(struct fsm *f, struct apply *a, uint64_t seq, struct weighed_jo
     if (r != 0)
         return r;
     if (record_decode(&record_shape_job, ret->value, &ret->rec, NULL) < 0 ||
-        !job_state_is_terminal((Chronos__V1__JobState) ret->rec.state)) {
-        errtext_set(a->err, "record of job %" PRIu64 ": malformed, or the job has not finished",
-                    seq);
-        return ERR_CORRUPT;
-    }
+        !job_state_is_terminal((Chronos__V1__JobState) ret->rec.state))
+        return errtext_fail(a->err, ERR_CORRUPT,
+                            "record of job %" PRIu64 ": malformed, or the job has not finished",
+                            seq);
     return 0;
 }
 
@@ -70,10 +69,8 @@ int apply_remove_jobs(struct fsm *f, struct apply *a, const void *item, struct s
     int r;
 
     (void) raw;
-    if (seqmap_get(&f->jobs, s->job_seq)) {
-        refuse(res, "the job has not finished");
-        return 0;
-    }
+    if (seqmap_get(&f->jobs, s->job_seq))
+        return refuse(res, "the job has not finished");
     r = weigh(f, a, s->job_seq, &j);
     if (r == STORE_NOT_FOUND)
         res->code = FSM_NOT_FOUND;
@@ -82,10 +79,8 @@ int apply_remove_jobs(struct fsm *f, struct apply *a, const void *item, struct s
     r = retention_due(f, s->job_seq, &j.rec, a->now_ms, &due);
     if (r < 0)
         return r;
-    if (!retention_allows(&due, fsm_retention_excess(f), a->now_ms - f->clock_steps_ms)) {
-        refuse(res, "the job's retention period has not expired");
-        return 0;
-    }
+    if (!retention_allows(&due, fsm_retention_excess(f), a->now_ms - f->clock_steps_ms))
+        return refuse(res, "the job's retention period has not expired");
     end = s->job_seq + j.rec.run_jobs;
     r = drop(f, a, s->job_seq, &j);
     for (uint64_t seq = s->job_seq + 1; r == 0 && seq < end; seq++) {

@@ -14,10 +14,8 @@ int apply_set_retention(struct fsm *f, struct apply *a, const void *item, struct
 
     (void) a;
     (void) raw;
-    if (!retention_rules_ok(s)) {
-        refuse(res, "a rule is below -1");
-        return 0;
-    }
+    if (!retention_rules_ok(s))
+        return refuse(res, "a rule is below -1");
     take(&t->ended_ms, s->ended_ms, res);
     take(&t->failed_ms, s->failed_ms, res);
     take(&t->runs_ms, s->runs_ms, res);

@@ -146,10 +146,8 @@ int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
             next.output_tail = tail_of(report->output_tail);
     }
     r = read_list(rec->earlier, &k);
-    if (r < 0) {
-        errtext_set(a->err, "record of a job: its earlier attempts are malformed");
-        return r;
-    }
+    if (r < 0)
+        return errtext_fail(a->err, r, "record of a job: its earlier attempts are malformed");
     make_room(&k, &next);
     drop_old_output(&k, next.output_tail.len);
     r = write_list(f, &k, &next);

@@ -145,10 +145,8 @@ int batch_admit(struct fsm *f, struct apply *a, struct admission *x, struct fsm_
         (!spec.batch.data && spec.in_batch.len == 0))
         return replace_admit(f, a, x, res);
     if (x->on_each || spec.unique.data || spec.after.len + spec.after_run.len > 0 ||
-        (spec.batch.data && (spec.in_batch.len > 0 || spec.run_at_ms != 0 || spec.delay_ms != 0))) {
-        refuse(res, "spec: has a field that a batch or a member cannot have");
-        return 0;
-    }
+        (spec.batch.data && (spec.in_batch.len > 0 || spec.run_at_ms != 0 || spec.delay_ms != 0)))
+        return refuse(res, "spec: has a field that a batch or a member cannot have");
     return spec.batch.data ? create_batch(f, a, x, (struct record_batch){0}, res)
                            : add_member(f, a, x, &spec, res);
 }
@@ -163,12 +161,11 @@ static int retry_member(struct fsm *f, struct apply *a, const struct record_job 
         return admission_create(f, a, x, res);
     if (r < 0)
         return r;
-    if (!j || b.state.cancelling) {
-        refuse(res,
-               "it is a member of a batch that has finished or was cancelled; to retry all members "
-               "that did not complete, use `chronos job reopen` with the batch's id");
-        return 0;
-    }
+    if (!j || b.state.cancelling)
+        return refuse(
+            res,
+            "it is a member of a batch that has finished or was cancelled; to retry all members "
+            "that did not complete, use `chronos job reopen` with the batch's id");
     x->job.member_of = old->member_of;
     x->job.position = old->position;
     r = admission_create(f, a, x, res);

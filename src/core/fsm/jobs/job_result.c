@@ -47,6 +47,6 @@ int fsm_job_result(const struct record_job *rec, struct arena *arena, struct sli
     }
     if (rec->result_error.len == 0)
         return rec->result.len > 0 ? 0 : read_response(rec, arena, ret, ret_why);
-    errtext_set(ret_why, "%.*s", (int) rec->result_error.len, rec->result_error.data);
-    return FSM_RESULT_UNUSABLE;
+    return errtext_fail(ret_why, FSM_RESULT_UNUSABLE, "%.*s", (int) rec->result_error.len,
+                        rec->result_error.data);
 }

@@ -134,14 +134,10 @@ static int read_old(struct fsm *f, struct apply *a, uint64_t seq, struct record_
                     struct fsm_result *res) {
     int r;
 
-    if (f->feature_level < 2) {
-        refuse(res, "not all nodes support retries yet; finish the upgrade first");
-        return 0;
-    }
-    if (seqmap_get(&f->jobs, seq)) {
-        refuse(res, STORED_TEXT(f, "it has not ended", "it has not finished"));
-        return 0;
-    }
+    if (f->feature_level < 2)
+        return refuse(res, "not all nodes support retries yet; finish the upgrade first");
+    if (seqmap_get(&f->jobs, seq))
+        return refuse(res, STORED_TEXT(f, "it has not ended", "it has not finished"));
     r = jobs_read_ended(f, a, seq, ret);
     if (r != 0) {
         res->code = FSM_NOT_FOUND;

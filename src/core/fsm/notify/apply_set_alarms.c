@@ -119,10 +119,8 @@ int apply_set_alarms(struct fsm *f, struct apply *a, const void *item, struct sl
 
     (void) raw;
     if (s->name.len == 0 || !is_text(s->name, FSM_ALARM_NAME_BYTES_MAX) ||
-        !is_text(s->subject, FSM_ALARM_SUBJECT_BYTES_MAX)) {
-        refuse(res, "the alarm's name or subject is invalid");
-        return 0;
-    }
+        !is_text(s->subject, FSM_ALARM_SUBJECT_BYTES_MAX))
+        return refuse(res, "the alarm's name or subject is invalid");
     buf_init(&now.others, FSM_RECORD_BYTES_MAX);
     r = store_open(f, slice_of(alarms_key, sizeof(alarms_key)), &e);
     if (r == 0 && e->exists)

@@ -36,19 +36,15 @@ static int create(struct fsm *f, const struct apply *a, const struct item_set_no
 
     if (r < 0)
         return r;
-    if (f->notify.count >= (f->feature_level >= FSM_CRON_LEVEL
-                                ? FSM_NOTIFIERS_MAX
-                                : FSM_NOTIFIERS_MAX_BEFORE_LEVEL_4)) {
-        refuse(res, STORED_TEXT(
-                        f, "32 notifiers are there already: delete one that nobody needs",
+    if (f->notify.count >=
+        (f->feature_level >= FSM_CRON_LEVEL ? FSM_NOTIFIERS_MAX : FSM_NOTIFIERS_MAX_BEFORE_LEVEL_4))
+        return refuse(
+            res,
+            STORED_TEXT(f, "32 notifiers are there already: delete one that nobody needs",
                         "the limit of 500 notifiers is reached; delete an unused notifier first"));
-        return 0;
-    }
     if (rec.address.len == 0 || rec.address.len > FSM_NOTIFIER_ADDRESS_BYTES_MAX ||
-        rec.secret.len > FSM_NOTIFIER_SECRET_BYTES_MAX) {
-        refuse(res, "notifier: cannot be");
-        return 0;
-    }
+        rec.secret.len > FSM_NOTIFIER_SECRET_BYTES_MAX)
+        return refuse(res, "notifier: cannot be");
     if (!secrets_accept_sealed(f, rec.sealed_url, res) ||
         !secrets_accept_sealed(f, rec.sealed_secret, res))
         return 0;
@@ -101,12 +97,11 @@ static int change_secret(struct fsm *f, struct apply *a, struct fsm_notifier *n,
         r = notifiers_open(f, a, n, &rec, &e);
     if (r != 0)
         return r;
-    if (rec.secret.len == 0 && rec.sealed_secret.len == 0) {
-        refuse(res,
-               STORED_TEXT(f, "its messages are not signed: those of webhooks are",
-                           "this notifier has no signing secret; only webhook notifiers have one"));
-        return 0;
-    }
+    if (rec.secret.len == 0 && rec.sealed_secret.len == 0)
+        return refuse(
+            res,
+            STORED_TEXT(f, "its messages are not signed: those of webhooks are",
+                        "this notifier has no signing secret; only webhook notifiers have one"));
     a->asked_before = slice_equal(rec.secret, fresh.secret) &&
                       slice_equal(rec.sealed_secret, fresh.sealed_secret);
     if (a->asked_before || !secrets_accept_sealed(f, fresh.sealed_secret, res))
@@ -183,14 +178,11 @@ int apply_set_notifier(struct fsm *f, struct apply *a, const void *item, struct 
             return s->queue.len > 0 && f->feature_level >= FSM_OVERSIGHT_LEVEL
                        ? queue_rules_set(f, s->queue, s->rule, res)
                        : notifiers_set_rule(f, "o", &f->notify.rule, s->rule);
-        refuse(res, "rule: cannot be");
-        return 0;
+        return refuse(res, "rule: cannot be");
     }
     if (!text_fits(s->name, 1, FSM_NOTIFIER_NAME_BYTES_MAX) || s->action < FSM_NOTIFIER_CREATE ||
-        s->action > FSM_NOTIFIER_RULE) {
-        refuse(res, "notifier: cannot be");
-        return 0;
-    }
+        s->action > FSM_NOTIFIER_RULE)
+        return refuse(res, "notifier: cannot be");
     if (s->action == FSM_NOTIFIER_CREATE && !n)
         return create(f, a, s, res);
     if (s->action == FSM_NOTIFIER_CREATE)

@@ -136,8 +136,8 @@ int notifiers_open(struct fsm *f, struct apply *a, const struct fsm_notifier *n,
     if ((*ret_entry)->exists &&
         record_decode(&record_shape_notifier, overlay_value(*ret_entry), ret, NULL) == 0)
         return 0;
-    errtext_set(a->err, "record of notifier %s: missing or malformed", n->name);
-    return ERR_CORRUPT;
+    return errtext_fail(a->err, ERR_CORRUPT, "record of notifier %s: missing or malformed",
+                        n->name);
 }
 
 int notifiers_put(struct fsm *f, struct fsm_notifier *n, const struct record_notifier *rec,

@@ -50,10 +50,8 @@ int queue_rules_set(struct fsm *f, struct slice pattern, struct slice rule,
         at = wire_put_bytes(at, entry.number, entry.bytes);
         count++;
     }
-    if (count > RULES_MAX || pattern.len > FSM_QUEUE_BYTES_MAX) {
-        refuse(res, "queue: at most 200 patterns of up to 128 bytes can have a rule");
-        return 0;
-    }
+    if (count > RULES_MAX || pattern.len > FSM_QUEUE_BYTES_MAX)
+        return refuse(res, "queue: at most 200 patterns of up to 128 bytes can have a rule");
     if (rule.len > 0) {
         end = wire_put_bytes(own, FIELD_QUEUE_NOTIFY_RULE_QUEUE, pattern);
         end = wire_put_bytes(end, FIELD_QUEUE_NOTIFY_RULE_RULE, rule);

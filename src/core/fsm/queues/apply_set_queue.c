@@ -42,21 +42,18 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
         return r;
     take(f, s, &rec);
     to = queue_limits_of(&rec);
-    if (!queue_limits_ok(&to) || !fsm_notify_rule_ok(rec.notify)) {
-        refuse(res,
-               STORED_TEXT(f, "rate, paused_until_ms, remove_after_ms, notify: cannot be",
-                           "settings: rate, breaker, paused_until_ms, remove_after_ms or notify is "
-                           "invalid"));
-        return 0;
-    }
-    if (!q->kept && queue_limits_any(&to) && f->queues_kept_count >= FSM_QUEUES_MAX) {
-        refuse(res,
-               STORED_TEXT(
-                   f, "1,000 queues have settings already: take those of another one back first",
-                   "the limit of 1,000 queues with settings is reached; reset the settings of "
-                   "another queue first"));
-        return 0;
-    }
+    if (!queue_limits_ok(&to) || !fsm_notify_rule_ok(rec.notify))
+        return refuse(
+            res,
+            STORED_TEXT(f, "rate, paused_until_ms, remove_after_ms, notify: cannot be",
+                        "settings: rate, breaker, paused_until_ms, remove_after_ms or notify is "
+                        "invalid"));
+    if (!q->kept && queue_limits_any(&to) && f->queues_kept_count >= FSM_QUEUES_MAX)
+        return refuse(
+            res, STORED_TEXT(
+                     f, "1,000 queues have settings already: take those of another one back first",
+                     "the limit of 1,000 queues with settings is reached; reset the settings of "
+                     "another queue first"));
     if (q->limits.breaker_failures > 0 &&
         (to.breaker_failures == 0 || ((s->fields & QUEUE_SET_PAUSE) && !s->paused)))
         r = circuits_reset(f, q);
@@ -93,10 +90,8 @@ int apply_set_queue(struct fsm *f, struct apply *a, const void *item, struct sli
     int r;
 
     (void) raw;
-    if (!queues_is_name(s->name)) {
-        refuse(res, "name: must be 1 to 128 bytes");
-        return 0;
-    }
+    if (!queues_is_name(s->name))
+        return refuse(res, "name: must be 1 to 128 bytes");
     if (s->task.len > 0 && f->feature_level >= FSM_TASK_PAUSE_LEVEL)
         return task_pauses_set(f, a, s, res);
     q = queues_of(f, s->name);

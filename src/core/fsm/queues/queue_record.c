@@ -35,8 +35,8 @@ int queue_record_open(struct fsm *f, struct apply *a, const struct fsm_queue *q,
         return r;
     if (record_decode(&record_shape_queue, overlay_value(*ret_entry), ret, &at) == 0)
         return 0;
-    errtext_set(a->err, "record of queue %s: malformed at byte %zu", q->name, at);
-    return ERR_CORRUPT;
+    return errtext_fail(a->err, ERR_CORRUPT, "record of queue %s: malformed at byte %zu", q->name,
+                        at);
 }
 
 int queue_record_put(struct fsm *f, const struct fsm_queue *q, struct record_queue *rec,

@@ -66,11 +66,10 @@ int task_pauses_set(struct fsm *f, const struct apply *a, const struct item_set_
     uint8_t key[RECORD_KEY_BYTES_MAX];
     int r;
 
-    if (!is_valid(&rec) || (s->paused && !b && f->paused_tasks >= FSM_TASK_PAUSES_MAX)) {
-        refuse(res, is_valid(&rec) ? "the limit of 1,000 paused tasks is reached; resume one first"
-                                   : "task or until_ms is invalid");
-        return 0;
-    }
+    if (!is_valid(&rec) || (s->paused && !b && f->paused_tasks >= FSM_TASK_PAUSES_MAX))
+        return refuse(res, is_valid(&rec)
+                               ? "the limit of 1,000 paused tasks is reached; resume one first"
+                               : "task or until_ms is invalid");
     res->changed = s->paused || b;
     if (!s->paused)
         return b ? resume(f, a, b) : 0;

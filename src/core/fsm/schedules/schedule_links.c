@@ -147,10 +147,9 @@ int follow_name(struct fsm *f, struct apply *a, uint64_t seq, struct slice *ret)
 
     if (r < 0)
         return r;
-    if (r == STORE_NOT_FOUND || record_decode(&record_shape_schedule, value, &rec, NULL) < 0) {
-        errtext_set(a->err, "record of an upstream schedule: missing or malformed");
-        return ERR_CORRUPT;
-    }
+    if (r == STORE_NOT_FOUND || record_decode(&record_shape_schedule, value, &rec, NULL) < 0)
+        return errtext_fail(a->err, ERR_CORRUPT,
+                            "record of an upstream schedule: missing or malformed");
     copy = arena_memdup(&f->arena, rec.name.data, rec.name.len);
     if (!copy)
         return -ENOMEM;
@@ -182,8 +181,7 @@ static void group_add(struct group *g, uint64_t seq, size_t from) {
 static int refuse_with(struct fsm_result *res, char *text) {
     if (!text)
         return -ENOMEM;
-    refuse(res, text);
-    return 0;
+    return refuse(res, text);
 }
 
 /* Rejects the command with a message such as "a depends on b, which depends on a". The cycle is the
@@ -268,11 +266,9 @@ static int add_wanted(struct fsm *f, struct apply *a, struct slice own, struct s
     struct fsm_schedule *s = NULL;
     int r;
 
-    if (own.len == name.len && memcmp(own.data, name.data, own.len) == 0) {
-        refuse(res, STORED_TEXT(f, "spec.after: a schedule cannot follow itself",
-                                "spec.after: a schedule cannot depend on itself"));
-        return 0;
-    }
+    if (own.len == name.len && memcmp(own.data, name.data, own.len) == 0)
+        return refuse(res, STORED_TEXT(f, "spec.after: a schedule cannot follow itself",
+                                       "spec.after: a schedule cannot depend on itself"));
     r = schedules_find(f, name, &s, a->err);
     if (r < 0)
         return r;
@@ -282,10 +278,8 @@ static int add_wanted(struct fsm *f, struct apply *a, struct slice own, struct s
         if (w->seqs[i] == s->seq)
             return refuse_with(res, arena_printf(&f->arena, "spec.after: %.*s is named twice",
                                                  (int) name.len, name.data));
-    if (w->count == FSM_SCHEDULE_AFTER_MAX) {
-        refuse(res, "spec.after: at most 16 schedules can be named");
-        return 0;
-    }
+    if (w->count == FSM_SCHEDULE_AFTER_MAX)
+        return refuse(res, "spec.after: at most 16 schedules can be named");
     w->seqs[w->count++] = s->seq;
     return 0;
 }

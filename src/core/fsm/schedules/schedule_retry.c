@@ -100,10 +100,8 @@ int schedules_admit_retry(struct fsm *f, struct apply *a, struct fsm_schedule *s
     struct schedule_work *w = f->work;
     int r;
 
-    if (s->open_runs >= FSM_SCHEDULE_OPEN_MAX) {
-        refuse(res, "its schedule has 10,000 open runs; wait until some have finished");
-        return 0;
-    }
+    if (s->open_runs >= FSM_SCHEDULE_OPEN_MAX)
+        return refuse(res, "its schedule has 10,000 open runs; wait until some have finished");
     x->job.open_run = true;
     x->job.beside = s->open_runs > 0;
     x->job.awaits_overlap = s->open_runs > 0 && !ignore_overlap;

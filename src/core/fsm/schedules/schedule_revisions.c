@@ -54,9 +54,9 @@ static int drop(struct fsm *f, struct apply *a, uint64_t revision) {
 
     if (r != STORE_NOT_FOUND)
         return r < 0 ? r : store_drop(f, key, value, digest);
-    errtext_set(a->err, "revision %" PRIu64 " of schedule %" PRIu64 ": missing from the store",
-                revision, f->work->rec.seq);
-    return ERR_CORRUPT;
+    return errtext_fail(a->err, ERR_CORRUPT,
+                        "revision %" PRIu64 " of schedule %" PRIu64 ": missing from the store",
+                        revision, f->work->rec.seq);
 }
 
 int revisions_add(struct fsm *f, struct apply *a, struct slice spec, struct slice job) {

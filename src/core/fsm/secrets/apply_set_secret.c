@@ -86,8 +86,7 @@ static int put(struct fsm *f, struct apply *a, const struct item_set_secret *s,
     rec.updated_by = text_cut(a->who, FSM_AUDIT_NAME_BYTES_MAX);
     if (secrets_record_ok(s->name, &rec))
         return secrets_put(f, s->name, &rec);
-    refuse(res, "the secret is invalid");
-    return 0;
+    return refuse(res, "the secret is invalid");
 }
 
 int apply_set_secret(struct fsm *f, struct apply *a, const void *item, struct slice raw,

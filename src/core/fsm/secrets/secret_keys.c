@@ -146,20 +146,17 @@ int apply_set_secret_key(struct fsm *f, struct apply *a, const void *item, struc
     if (f->feature_level >= FSM_SECRETS_LEVEL && s->action == FSM_SECRET_KEY_RETIRE)
         return retire(f);
     if (f->feature_level < FSM_SECRETS_LEVEL || !record_ok(&rec) ||
-        (s->action != FSM_SECRET_KEY_FIRST && s->action != FSM_SECRET_KEY_ROTATE)) {
-        refuse(res, "the data key is invalid");
-        return 0;
-    }
+        (s->action != FSM_SECRET_KEY_FIRST && s->action != FSM_SECRET_KEY_ROTATE))
+        return refuse(res, "the data key is invalid");
     /* The first key is a side effect of another call, which has its own audit record. */
     a->asked_before = s->action == FSM_SECRET_KEY_FIRST || fsm_secret_key_find(f, s->id);
     if (a->asked_before && f->secrets.key)
         return 0;
     if (f->secrets.keys_count < FSM_SECRET_KEYS_MAX)
         return add(f, &rec);
-    refuse(res,
-           "8 data keys are still in use; wait for the last rotation to finish, and set or "
-           "delete the secrets and notifiers that cannot be decrypted");
-    return 0;
+    return refuse(res,
+                  "8 data keys are still in use; wait for the last rotation to finish, and set or "
+                  "delete the secrets and notifiers that cannot be decrypted");
 }
 
 int apply_reseal(struct fsm *f, struct apply *a, const void *item, struct slice raw,

@@ -17,19 +17,17 @@ int apply_forget_workers(struct fsm *f, struct apply *a, const void *item, struc
         res->code = FSM_NOT_FOUND;
         return 0;
     }
-    if (!w->lost) {
-        refuse(res, STORED_TEXT(f, "the worker is in touch with the cluster, or was until just now",
-                                "the worker is connected, or was until a moment ago"));
-        return 0;
-    }
-    if (w->running > 0) {
-        refuse(res, STORED_TEXT(f,
-                                "the worker still has jobs; if nothing runs there any more, say so "
-                                "first (declare-lost)",
-                                "the worker still has jobs; if they are no longer running, run "
-                                "\"chronos worker declare-lost\" first"));
-        return 0;
-    }
+    if (!w->lost)
+        return refuse(
+            res, STORED_TEXT(f, "the worker is in touch with the cluster, or was until just now",
+                             "the worker is connected, or was until a moment ago"));
+    if (w->running > 0)
+        return refuse(
+            res, STORED_TEXT(f,
+                             "the worker still has jobs; if nothing runs there any more, say so "
+                             "first (declare-lost)",
+                             "the worker still has jobs; if they are no longer running, run "
+                             "\"chronos worker declare-lost\" first"));
     r = jobs_fail_pinned(f, a, w, "forgotten", res);
     if (r < 0 || res->code == FSM_PARTIAL)
         return r;

@@ -94,8 +94,7 @@ int workflow_check_definition(struct fsm *f, const struct item_put_schedule *s,
         return secrets_check_job(f, s->job, s->queue, res);
     if (!s->on_each && s->boot_worker.len == 0 && workflow_read(f, s->spec, &w))
         return workflow_check_secrets(f, &w, res);
-    refuse(res, "steps: the steps do not form a valid workflow");
-    return 0;
+    return refuse(res, "steps: the steps do not form a valid workflow");
 }
 
 size_t workflow_run_bytes(const struct record_schedule *rec) {
@@ -220,10 +219,8 @@ static int create_steps(struct fsm *f, struct apply *a, const struct workflow *w
     int r;
 
     ASSERT(count > 0);
-    if (count > x.jobs_max) {
-        refuse(res, "the schedule has too many open runs");
-        return 0;
-    }
+    if (count > x.jobs_max)
+        return refuse(res, "the schedule has too many open runs");
     res->job_seq = x.job.run_first = next;
     res->more_jobs = count - 1;
     x.job.run_jobs = (uint32_t) count;

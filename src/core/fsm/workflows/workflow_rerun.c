@@ -220,10 +220,8 @@ int apply_rerun_workflow(struct fsm *f, struct apply *a, const void *item, struc
 
     (void) raw;
     res->job_seq = s->run;
-    if (seqmap_get(&f->jobs, s->run)) {
-        refuse(res, unfinished);
-        return 0;
-    }
+    if (seqmap_get(&f->jobs, s->run))
+        return refuse(res, unfinished);
     r = jobs_read_ended(f, a, s->run, &first);
     if (r != 0 || first.run_first != s->run) {
         res->code = FSM_NOT_FOUND;

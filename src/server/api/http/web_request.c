@@ -32,13 +32,11 @@ struct reading {
 };
 
 static unsigned refuse(struct reading *r, unsigned status, const char *name, const char *what) {
-    errtext_set(r->why, "%.200s: %s", name, what);
-    return status;
+    return errtext_fail(r->why, status, "%.200s: %s", name, what);
 }
 
 static unsigned no_memory(struct reading *r) {
-    errtext_set(r->why, "this node is out of memory");
-    return 503;
+    return errtext_fail(r->why, 503, "this node is out of memory");
 }
 
 static bool has_field(const struct reading *r, const char *name) {

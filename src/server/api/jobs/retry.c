@@ -58,16 +58,15 @@ static enum rpc_code code_of(const struct fsm *f, const struct fsm_result *res,
     }
     if (res->code == FSM_UNIQUE_TAKEN) {
         job_id_format(res->job_seq, id);
-        errtext_set(ret_text, "job %s holds its unique key; retry when that job has finished", id);
-        return RPC_ALREADY_EXISTS;
+        return errtext_fail(ret_text, RPC_ALREADY_EXISTS,
+                            "job %s holds its unique key; retry when that job has finished", id);
     }
-    if (res->code == FSM_QUEUE_FULL || res->code == FSM_PARTIAL) {
-        errtext_set(ret_text, "%s",
-                    res->code == FSM_PARTIAL
-                        ? TOO_MUCH
-                        : "its queue is full (max_pending); retry when fewer jobs are waiting");
-        return RPC_RESOURCE_EXHAUSTED;
-    }
+    if (res->code == FSM_QUEUE_FULL || res->code == FSM_PARTIAL)
+        return errtext_fail(
+            ret_text, RPC_RESOURCE_EXHAUSTED, "%s",
+            res->code == FSM_PARTIAL
+                ? TOO_MUCH
+                : "its queue is full (max_pending); retry when fewer jobs are waiting");
     errtext_set(ret_text, "%s%s", res->code == FSM_REFUSED ? res->reason : "unexpected result",
                 j && j->holds == (FSM_HOLD_TIME | FSM_HOLD_RETRY)
                     ? "; to start its next attempt at once, use \"chronos job run-now\""

@@ -196,18 +196,17 @@ static int check_params(const Chronos__V1__TriggerScheduleRequest *req,
     for (size_t i = 0; r == 0 && i < req->n_env; i++) {
         const char *name = req->env[i]->key;
 
-        if (i > 0 && strcmp(req->env[i - 1]->key, name) == 0) {
-            errtext_set(reterr, "env[\"%.64s\"]: is given twice; give each parameter once", name);
-            return VALIDATE_BAD;
-        }
+        if (i > 0 && strcmp(req->env[i - 1]->key, name) == 0)
+            return errtext_fail(reterr, VALIDATE_BAD,
+                                "env[\"%.64s\"]: is given twice; give each parameter once", name);
         for (size_t k = 0; k < spec->n_steps; k++) {
             if (!validate_job_has_secret(spec->steps[k]->job, name))
                 continue;
-            errtext_set(reterr,
-                        "env[\"%.64s\"]: the step %s takes this variable from a secret; choose "
-                        "another name",
-                        name, spec->steps[k]->name);
-            return VALIDATE_BAD;
+            return errtext_fail(
+                reterr, VALIDATE_BAD,
+                "env[\"%.64s\"]: the step %s takes this variable from a secret; choose "
+                "another name",
+                name, spec->steps[k]->name);
         }
     }
     return r;

@@ -175,11 +175,10 @@ static int encode(const Chronos__V1__ScheduleSpec *s, char *const *values, const
     all.n_params = s->n_params;
     all.declared = s->n_params > 0;
     ret->len = chronos__internal__v1__run_params__get_packed_size(&all);
-    if (ret->len > FSM_PARAMS_BYTES_MAX) {
-        errtext_set(reterr, "%s: the values exceed 32 KiB; pass a reference to the data instead",
-                    field);
-        return VALIDATE_BAD;
-    }
+    if (ret->len > FSM_PARAMS_BYTES_MAX)
+        return errtext_fail(reterr, VALIDATE_BAD,
+                            "%s: the values exceed 32 KiB; pass a reference to the data instead",
+                            field);
     ret->data = arena_alloc(arena, ret->len + 1);
     if (!ret->data)
         return -ENOMEM;
@@ -316,8 +315,7 @@ static int check_param(const Chronos__V1__ScheduleSpec *s, size_t i, struct errt
         return 0;
     errtext_set(&message, "spec.params[%zu].%s", i, problem);
     append(&message, /* is_first= */ true, why.s);
-    errtext_set(reterr, "%s (parameter %s)", message.s, p->name);
-    return VALIDATE_BAD;
+    return errtext_fail(reterr, VALIDATE_BAD, "%s (parameter %s)", message.s, p->name);
 }
 
 int validate_params(const Chronos__V1__ScheduleSpec *spec, struct errtext *reterr) {
@@ -335,6 +333,5 @@ int validate_params(const Chronos__V1__ScheduleSpec *spec, struct errtext *reter
         problem = "an HTTP job receives them in its body, so it needs http_send_inputs";
     if (!problem || spec->n_params == 0)
         return 0;
-    errtext_set(reterr, "spec.params: %s", problem);
-    return VALIDATE_BAD;
+    return errtext_fail(reterr, VALIDATE_BAD, "spec.params: %s", problem);
 }
