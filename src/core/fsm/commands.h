@@ -8,11 +8,9 @@ struct apply;
 struct fsm;
 struct fsm_result;
 
-/* Applies one item of a command. @item is the decoded struct and @raw its encoded bytes. Returns 0
- * with *res filled in, or a negative error, which stops the node. Each command is implemented in
- * its own file. */
-typedef int apply_item_fn(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                          struct fsm_result *res);
+/* Applies one item of a command. @item is the decoded struct. Returns 0 with *res filled in, or a
+ * negative error, which stops the node. Each command is implemented in its own file. */
+typedef int apply_item_fn(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res);
 
 /* Validation state that is shared by all items of a command. */
 struct command_check {

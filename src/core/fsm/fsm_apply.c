@@ -49,7 +49,8 @@ static int apply_items(struct fsm *f, struct apply *a, const struct command_view
             return r;
         }
         f->results[n] = (struct fsm_result){.code = FSM_OK};
-        r = kind->apply(f, a, &decoded, raw, &f->results[n]);
+        a->encoded_item = raw;
+        r = kind->apply(f, a, &decoded, &f->results[n]);
         if (r < 0)
             return r;
         n++;

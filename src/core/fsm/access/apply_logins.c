@@ -31,14 +31,12 @@ static int delete_rule(struct fsm *f, struct slice name) {
     return r < 0 ? r : logins_delete_rule(f, name);
 }
 
-int apply_set_login_rule(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                         struct fsm_result *res) {
+int apply_set_login_rule(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_set_login_rule *s = item;
     const struct fsm_login_rule *old = fsm_login_rule_find(f, s->name);
     struct record_login_rule rec;
     int r;
 
-    (void) raw;
     if (s->rule.len == 0) {
         res->code = old ? FSM_OK : FSM_NOT_FOUND;
         return old ? delete_rule(f, s->name) : 0;
@@ -135,14 +133,12 @@ static const char *prepare_login(const struct fsm *f, const struct apply *a, int
     return NULL;
 }
 
-int apply_start_session(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                        struct fsm_result *res) {
+int apply_start_session(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_start_session *s = item;
     const char *problem = "the session is invalid";
     struct record_session rec;
     int r;
 
-    (void) raw;
     if (record_decode(&record_shape_session, s->session, &rec, NULL) == 0)
         problem =
             rec.parent.len > 0 ? prepare_copy(f, a, &rec) : prepare_login(f, a, s->ttl_ms, &rec);
@@ -157,15 +153,13 @@ int apply_start_session(struct fsm *f, struct apply *a, const void *item, struct
 
 /* ---- SwitchSession --------------------------------------------------------------------------- */
 
-int apply_switch_session(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                         struct fsm_result *res) {
+int apply_switch_session(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_switch_session *s = item;
     const struct fsm_session *session = find_valid(f, a, s->id);
     const struct fsm_login_rule *rule = fsm_login_rule_find(f, s->rule);
     struct record_session rec;
     int r;
 
-    (void) raw;
     if (!session || !rule || !fsm_session_may_use(session, rule))
         return refuse(res, "this rule did not match at login, or has changed since; log in again");
     rec = logins_record_of(session);
@@ -210,13 +204,11 @@ static int end_cookie(struct fsm *f, const struct fsm_token *t, struct slice id,
     return tokens_put(f, &rec);
 }
 
-int apply_end_sessions(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                       struct fsm_result *res) {
+int apply_end_sessions(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_end_sessions *s = item;
     const struct fsm_token *t = fsm_token_find(f, s->id);
     int r;
 
-    (void) raw;
     if (s->cookie_ms != 0) {
         res->changed = t && !fsm_token_logged_out(t, s->cookie_ms);
         return res->changed ? end_cookie(f, t, s->id, s->cookie_ms) : 0;

@@ -86,12 +86,10 @@ static int revoke(struct fsm *f, const struct apply *a, struct slice id, struct 
     return tokens_put(f, &rec);
 }
 
-int apply_set_access(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                     struct fsm_result *res) {
+int apply_set_access(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_set_access *s = item;
     int r = 0;
 
-    (void) raw;
     if (s->access > FSM_ACCESS_TOKENS || (s->revoke.len > 0 && (s->access || s->token.len > 0)))
         return refuse(
             res,

@@ -179,8 +179,7 @@ int hosts_join(struct fsm *f, const struct apply *a, struct slice id, const char
     return is_valid ? 0 : put(f, id, &rec, res);
 }
 
-int apply_set_host(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                   struct fsm_result *res) {
+int apply_set_host(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_set_host *s = item;
     const struct fsm_host *h = fsm_host_find(f, s->worker_id);
     const struct fsm_worker *w = workers_find(f, s->worker_id);
@@ -201,6 +200,5 @@ int apply_set_host(struct fsm *f, struct apply *a, const void *item, struct slic
         return r;
     /* The worker gets no further job until it has registered within its new scope. */
     return apply_lose_worker(
-        f, a, &(struct item_lose){.worker_id = s->worker_id, .incarnation = w->incarnation}, raw,
-        res);
+        f, a, &(struct item_lose){.worker_id = s->worker_id, .incarnation = w->incarnation}, res);
 }

@@ -123,8 +123,7 @@ static const char *check_put(const struct item_put_join_token *s) {
     return NULL;
 }
 
-int apply_put_join_token(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                         struct fsm_result *res) {
+int apply_put_join_token(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_put_join_token *s = item;
     const char *why = check_put(s);
     int64_t at_ms = a->now_ms - f->clock_steps_ms;
@@ -133,7 +132,6 @@ int apply_put_join_token(struct fsm *f, struct apply *a, const void *item, struc
     tokens_record *t;
     int r;
 
-    (void) raw;
     if (why)
         return refuse(res, why);
     r = load(f, a, &e, &t);
@@ -230,8 +228,7 @@ static int let_in(struct fsm *f, token_record *one, Chronos__Internal__V1__Joine
     return 0;
 }
 
-int apply_use_join_token(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                         struct fsm_result *res) {
+int apply_use_join_token(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_use_join_token *s = item;
     const struct slice id = f->feature_level >= FSM_HOST_SCOPE_LEVEL ? s->worker_id : NO_TEXT;
     Chronos__Internal__V1__JoinedRecord who = CHRONOS__INTERNAL__V1__JOINED_RECORD__INIT;
@@ -243,7 +240,6 @@ int apply_use_join_token(struct fsm *f, struct apply *a, const void *item, struc
     const char *why;
     int r = load(f, a, &e, &t);
 
-    (void) raw;
     if (r < 0)
         return r;
     one = find(t, s->hash);

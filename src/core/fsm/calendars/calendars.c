@@ -186,15 +186,13 @@ static int put(struct fsm *f, struct apply *a, const struct item_set_calendar *s
     return r != 0 ? r : store_put_flat(f, e, &record_shape_calendar, &rec);
 }
 
-int apply_set_calendar(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                       struct fsm_result *res) {
+int apply_set_calendar(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_set_calendar *s = item;
     const struct calendar *old = calendars_find(&f->calendars, s->name);
     uint8_t key[RECORD_KEY_BYTES_MAX];
     struct overlay_entry *e;
     int r;
 
-    (void) raw;
     if (s->name.len > CALENDAR_NAME_BYTES_MAX || (!old && s->remove))
         res->code = FSM_NOT_FOUND;
     else if (s->remove && old->users != 0)

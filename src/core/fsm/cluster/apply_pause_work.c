@@ -5,13 +5,11 @@
  * cancellations are recorded as usual. */
 #include "core/fsm/fsm_state.h"
 
-int apply_pause_work(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                     struct fsm_result *res) {
+int apply_pause_work(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_pause_work *s = item;
     struct slice reason = text_cut(s->reason, FSM_SCHEDULE_REASON_BYTES_MAX);
     struct work_pause *p = &f->work_pause;
 
-    (void) raw;
     if (!s->on) {
         res->changed = p->paused;
         if (p->paused)

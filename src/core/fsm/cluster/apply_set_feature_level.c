@@ -8,14 +8,13 @@
 
 #include <inttypes.h>
 
-int apply_set_feature_level(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+int apply_set_feature_level(struct fsm *f, struct apply *a, const void *item,
                             struct fsm_result *res) {
     const struct item_set_feature_level *s = item;
     const bool founds =
         f->output.kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_FIRST_LEVEL &&
         f->feature_level == 1 && s->level >= FSM_FOUNDING_LEVEL;
 
-    (void) raw;
     ASSERT(f->feature_level > 0);
     if (s->level <= f->feature_level) {
         refuse(res, "level: must be higher than the current level");

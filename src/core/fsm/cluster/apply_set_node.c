@@ -31,14 +31,12 @@ static bool news(const struct fsm_node *n, const struct item_set_node *s) {
            (s->client_address.len > 0 && differs(n->client_address, s->client_address));
 }
 
-int apply_set_node(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                   struct fsm_result *res) {
+int apply_set_node(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_set_node *s = item;
     struct fsm_node *n = nodes_find(f, s->node_id);
     const char *why = unacceptable(s);
 
     (void) a;
-    (void) raw;
     if (!n) {
         res->code = FSM_NOT_FOUND;
         return 0;

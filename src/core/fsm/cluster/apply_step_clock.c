@@ -38,14 +38,12 @@ static int move_drains(struct fsm *f, struct apply *a, int64_t by_ms) {
     return r;
 }
 
-int apply_step_clock(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                     struct fsm_result *res) {
+int apply_step_clock(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     struct schedules_pause *p = &f->schedules_pause;
     const struct item_step_clock *s = item;
     const struct bytesmap_slot *slot;
     int r;
 
-    (void) raw;
     if (s->by_ms > STEP_MS_MAX || s->by_ms < -STEP_MS_MAX ||
         llabs(f->clock_steps_ms + s->by_ms) > STEP_MS_MAX)
         return refuse(res, "by_ms: is out of range");

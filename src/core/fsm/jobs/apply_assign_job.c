@@ -60,8 +60,7 @@ static uint64_t offered(const struct fsm *f, uint32_t newest, const struct fsm_w
     return j->seq;
 }
 
-int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                     struct fsm_result *res) {
+int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_assign *s = item;
     struct fsm_worker *w = workers_find(f, s->worker_id);
     uint64_t seq = s->newest > 0 ? offered(f, s->newest, w) : s->job_seq;
@@ -71,7 +70,6 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct sl
     struct record_job rec;
     int64_t until_ms;
 
-    (void) raw;
     if (r < 0)
         return r;
     res->job_seq = seq;

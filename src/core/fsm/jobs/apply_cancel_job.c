@@ -25,13 +25,11 @@ static int has_work(struct fsm *f, struct apply *a, struct fsm_job *j) {
     return r < 0 ? r : fsm_batch_unfinished(&b.state) > 0;
 }
 
-int apply_cancel_job(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                     struct fsm_result *res) {
+int apply_cancel_job(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_cancel *s = item;
     struct fsm_job *j = seqmap_get(&f->jobs, s->job_seq);
     int r;
 
-    (void) raw;
     res->job_seq = s->job_seq;
     if (!j) { /* the number may have gone to the key of a schedule: then there never was a job */
         struct record_job rec;

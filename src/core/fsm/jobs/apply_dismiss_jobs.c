@@ -34,14 +34,12 @@ int jobs_close_failure(struct fsm *f, struct apply *a, const struct record_job *
     return schedules_close_failure(f, a, rec, by_newer_job);
 }
 
-int apply_dismiss_jobs(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                       struct fsm_result *res) {
+int apply_dismiss_jobs(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_dismiss_jobs *s = item;
     struct overlay_entry *e;
     struct record_job rec;
     int r;
 
-    (void) raw;
     res->job_seq = s->job_seq;
     res->code = FSM_EXISTING;
     if (seqmap_get(&f->jobs, s->job_seq))

@@ -60,15 +60,13 @@ static int drop(struct fsm *f, struct apply *a, uint64_t seq, const struct weigh
     return r == 0 && j->rec.input_bytes > 0 ? large_input_drop(f, seq) : r;
 }
 
-int apply_remove_jobs(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                      struct fsm_result *res) {
+int apply_remove_jobs(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_remove *s = item;
     struct weighed_job j;
     struct fsm_removable due;
     uint64_t end;
     int r;
 
-    (void) raw;
     if (seqmap_get(&f->jobs, s->job_seq))
         return refuse(res, "the job has not finished");
     r = weigh(f, a, s->job_seq, &j);

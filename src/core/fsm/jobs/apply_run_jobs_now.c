@@ -5,15 +5,13 @@
  * Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
-int apply_run_jobs_now(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                       struct fsm_result *res) {
+int apply_run_jobs_now(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_run_jobs_now *s = item;
     struct fsm_job *j = seqmap_get(&f->jobs, s->job_seq);
     struct overlay_entry *e;
     struct record_job rec;
     int r;
 
-    (void) raw;
     res->job_seq = s->job_seq;
     res->code = FSM_EXISTING;
     if (!j || (j->holds & ~FSM_HOLD_RETRY) != FSM_HOLD_TIME || j->attempt != s->attempt)

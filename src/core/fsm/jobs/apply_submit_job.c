@@ -68,14 +68,13 @@ static int submit(struct fsm *f, struct apply *a, const struct item_submit *s,
     return remember(f, a, s, name, res);
 }
 
-int apply_submit_job(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                     struct fsm_result *res) {
+int apply_submit_job(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_submit *s = item;
     const struct key_name name = {.key = s->idempotency_key, .scope = s->queue};
     struct record_key key;
     int r;
 
-    ASSERT(raw.len >= s->spec.len);
+    ASSERT(a->encoded_item.len >= s->spec.len);
     if (s->retry_of > 0)
         return jobs_retry(f, a, s, res);
     if (s->spec.len > FSM_SPEC_BYTES_MAX || s->queue.len > FSM_IDEMPOTENCY_KEY_BYTES_MAX ||

@@ -350,11 +350,11 @@ static int update(struct fsm *f, struct apply *a, const struct item_update *s, b
     return jobs_transition(f, a, j, &rec, e, event);
 }
 
-int apply_update_job_status(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+int apply_update_job_status(struct fsm *f, struct apply *a, const void *item,
                             struct fsm_result *res) {
     const struct item_update *s = item;
 
-    ASSERT(raw.len >= s->output_tail.len);
+    ASSERT(a->encoded_item.len >= s->output_tail.len);
     return update(f, a, s, /* from_host= */ false, res);
 }
 

@@ -416,14 +416,12 @@ int batch_advance(struct fsm *f, struct apply *a, struct fsm_job *j) {
     return batch_save(f, a, &b);
 }
 
-int apply_close_batch(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                      struct fsm_result *res) {
+int apply_close_batch(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_close_batch *s = item;
     struct fsm_job *j = seqmap_get(&f->jobs, s->job_seq);
     struct batch b = {.job = j};
     int r = j ? jobs_load(f, a, j, &b.rec, &b.entry) : jobs_read_ended(f, a, s->job_seq, &b.rec);
 
-    (void) raw;
     res->job_seq = s->job_seq;
     if (r != 0) {
         res->code = FSM_NOT_FOUND;

@@ -306,7 +306,7 @@ static int end_attempt(struct fsm *f, struct apply *a, struct fsm_job *j, struct
         report.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED;
         report.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TIMEOUT;
     }
-    return apply_update_job_status(f, a, &report, slice_of("", 0), &ignored);
+    return apply_update_job_status(f, a, &report, &ignored);
 }
 
 static int happen(struct fsm *f, struct apply *a, struct fsm_job *j, const struct item_due *s) {
@@ -336,12 +336,10 @@ static int happen(struct fsm *f, struct apply *a, struct fsm_job *j, const struc
     return jobs_release(f, a, j, &rec, e);
 }
 
-int apply_due_jobs(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                   struct fsm_result *res) {
+int apply_due_jobs(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     int r = after_resume(f, a);
     unsigned n = 0;
 
-    (void) raw;
     for (; r == 0 && n < FSM_DUE_MAX && first_ms(f) <= a->now_ms; n++) {
         struct fsm_job *j = f->due.items[0].job;
 

@@ -561,7 +561,7 @@ int jobs_requeue(struct fsm *f, struct apply *a, const struct fsm_job *j) {
         .message = slice_of_text("the worker left before it received the job")};
     struct fsm_result ignored = {0};
 
-    return apply_update_job_status(f, a, &report, slice_of("", 0), &ignored);
+    return apply_update_job_status(f, a, &report, &ignored);
 }
 
 uint8_t jobs_losses(const struct record_job *rec) {

@@ -110,14 +110,12 @@ static int change(struct fsm *f, struct apply *a, const struct item_set_alarms *
     return MIN(r, 0);
 }
 
-int apply_set_alarms(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                     struct fsm_result *res) {
+int apply_set_alarms(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_set_alarms *s = item;
     struct split now = {0};
     struct overlay_entry *e;
     int r;
 
-    (void) raw;
     if (s->name.len == 0 || !is_text(s->name, FSM_ALARM_NAME_BYTES_MAX) ||
         !is_text(s->subject, FSM_ALARM_SUBJECT_BYTES_MAX))
         return refuse(res, "the alarm's name or subject is invalid");

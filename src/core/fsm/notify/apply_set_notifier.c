@@ -167,12 +167,10 @@ static bool is_supported(const struct fsm *f, struct slice encoded) {
             !(rule.when & (1U << FSM_NOTICE_ALARM | 1U << FSM_NOTICE_OUTPUT)));
 }
 
-int apply_set_notifier(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                       struct fsm_result *res) {
+int apply_set_notifier(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_set_notifier *s = item;
     struct fsm_notifier *n = find(f, s->name);
 
-    (void) raw;
     if (s->action == FSM_NOTIFIER_RULE) {
         if (is_supported(f, s->rule))
             return s->queue.len > 0 && f->feature_level >= FSM_OVERSIGHT_LEVEL

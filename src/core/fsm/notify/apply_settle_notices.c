@@ -111,8 +111,7 @@ static int switch_off(struct fsm *f, const struct apply *a, const struct item_se
     return r;
 }
 
-int apply_settle_notices(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                         struct fsm_result *res) {
+int apply_settle_notices(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_settle *s = item;
     struct fsm_notifier *n = notifiers_by_number(f, s->notifier);
     struct record_notifier rec;
@@ -120,7 +119,6 @@ int apply_settle_notices(struct fsm *f, struct apply *a, const void *item, struc
     struct overlay_entry *e;
     int r;
 
-    (void) raw;
     if (s->rollup != 0 && f->feature_level >= FSM_NOTICE_GROUPS_LEVEL)
         return rollups_close(f, a, s, res);
     if (!n || n->first == n->next ||

@@ -83,13 +83,11 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
     return r;
 }
 
-int apply_set_queue(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                    struct fsm_result *res) {
+int apply_set_queue(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_set_queue *s = item;
     struct fsm_queue *q;
     int r;
 
-    (void) raw;
     if (!queues_is_name(s->name))
         return refuse(res, "name: must be 1 to 128 bytes");
     if (s->task.len > 0 && f->feature_level >= FSM_TASK_PAUSE_LEVEL)

@@ -53,14 +53,13 @@ static int hand_down_rule(struct fsm *f, struct apply *a) {
     return r;
 }
 
-int apply_delete_schedule(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+int apply_delete_schedule(struct fsm *f, struct apply *a, const void *item,
                           struct fsm_result *res) {
     const struct item_delete_schedule *s = item;
     struct schedule_work *w = f->work;
     struct fsm_schedule *view = NULL;
     int r;
 
-    (void) raw;
     r = schedules_find(f, s->name, &view, a->err);
     if (r < 0)
         return r;

@@ -66,14 +66,12 @@ static int pause_one(struct fsm *f, struct apply *a, const struct item_pause_sch
     return schedule_store(f, a, FSM_SCHEDULE_STATE);
 }
 
-int apply_pause_schedule(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                         struct fsm_result *res) {
+int apply_pause_schedule(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_pause_schedule *s = item;
     struct slice reason = text_cut(s->reason, FSM_SCHEDULE_REASON_BYTES_MAX);
     struct fsm_schedule *view = NULL;
     int r;
 
-    (void) raw;
     if (s->until_ms < 0 || (s->on && s->until_ms > 0 && s->until_ms <= a->now_ms)) {
         refuse(res, STORED_TEXT(f, "until_ms: must be in the future, or 0 for until it is resumed",
                                 "until_ms: must be in the future, or 0 to pause indefinitely"));

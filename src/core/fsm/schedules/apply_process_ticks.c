@@ -159,8 +159,7 @@ static int process(struct fsm *f, struct apply *a, const struct item_ticks *s, s
     return 0;
 }
 
-int apply_process_ticks(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                        struct fsm_result *res) {
+int apply_process_ticks(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_ticks *s = item;
     struct fsm_schedule *view = u64map_get(&f->schedules, s->schedule_seq);
     const char *why;
@@ -176,7 +175,7 @@ int apply_process_ticks(struct fsm *f, struct apply *a, const void *item, struct
         res->code = FSM_STALE;
         return 0;
     }
-    r = check(f, a, s, raw, view->watermark_s, &why);
+    r = check(f, a, s, a->encoded_item, view->watermark_s, &why);
     if (r < 0)
         return r;
     if (why) {
@@ -185,6 +184,6 @@ int apply_process_ticks(struct fsm *f, struct apply *a, const void *item, struct
     }
     r = schedule_load(f, a, view);
     if (r == 0)
-        r = process(f, a, s, raw, res);
+        r = process(f, a, s, a->encoded_item, res);
     return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
 }

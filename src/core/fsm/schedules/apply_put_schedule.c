@@ -304,14 +304,12 @@ static int create_keyed(struct fsm *f, struct apply *a, const struct item_put_sc
     return r;
 }
 
-int apply_put_schedule(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                       struct fsm_result *res) {
+int apply_put_schedule(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_put_schedule *s = item;
     const char *why = unacceptable(s);
     struct fsm_schedule *view = NULL;
     int r;
 
-    (void) raw;
     if (!why && !retention_learn(f, s->remove_after_ms, s->keep_runs_max, s->keep_bytes_max))
         why = "remove_after_ms: at least -1";
     if (why) {

@@ -232,7 +232,7 @@ static int record(struct fsm *f, struct apply *a, const struct item_record_host_
     return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
 }
 
-int apply_record_host_ticks(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+int apply_record_host_ticks(struct fsm *f, struct apply *a, const void *item,
                             struct fsm_result *res) {
     const struct item_record_host_ticks *s = item;
     struct fsm_worker *w = workers_find(f, s->worker_id);
@@ -240,7 +240,6 @@ int apply_record_host_ticks(struct fsm *f, struct apply *a, const void *item, st
     struct fsm_job *j;
     int r = record_decode(&record_shape_update, s->result, &result, NULL);
 
-    (void) raw;
     if (r < 0)
         return r;
     if (!w || w->lost || w->registered_index != s->registered_index ||

@@ -7,14 +7,13 @@
  * outcome. */
 #include "core/fsm/schedules/schedule_internal.h"
 
-int apply_rewind_schedules(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+int apply_rewind_schedules(struct fsm *f, struct apply *a, const void *item,
                            struct fsm_result *res) {
     const struct item_rewind *s = item;
     struct fsm_schedule *view = u64map_get(&f->schedules, s->schedule_seq);
     int64_t now_s = a->now_ms / 1000, to_s = now_s;
     int r;
 
-    (void) raw;
     res->schedule_seq = s->schedule_seq;
     if (!view) {
         res->code = FSM_NOT_FOUND;

@@ -209,8 +209,7 @@ static int run(struct fsm *f, struct apply *a, const struct item_run_schedule *s
     return r;
 }
 
-int apply_run_schedule(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                       struct fsm_result *res) {
+int apply_run_schedule(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_run_schedule *s = item;
     const struct key_name name = key_of(s);
     struct fsm_schedule *view = NULL;
@@ -222,7 +221,7 @@ int apply_run_schedule(struct fsm *f, struct apply *a, const void *item, struct 
     r = schedules_find(f, s->name, &view, a->err);
     if (r < 0)
         return r;
-    r = walk(f, a, s, raw, NULL, &t);
+    r = walk(f, a, s, a->encoded_item, NULL, &t);
     if (r < 0)
         return r;
     why = unacceptable(f, a, s, &t, view ? view->job_bytes : 0);
@@ -237,7 +236,7 @@ int apply_run_schedule(struct fsm *f, struct apply *a, const void *item, struct 
     if (r < 0)
         return r;
     if (res->code == FSM_OK)
-        return run(f, a, s, raw, view, res);
+        return run(f, a, s, a->encoded_item, view, res);
     if (res->code == FSM_EXISTING && key.schedule_seq != view->seq)
         res->code = FSM_KEY_CONFLICT; /* of a job, or of another schedule */
     res->first_ordinal = key.first_ordinal;

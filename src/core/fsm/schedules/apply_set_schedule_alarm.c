@@ -2,7 +2,7 @@
  * Proposed by the leader; the schedule itself stays as it is. */
 #include "core/fsm/schedules/schedule_internal.h"
 
-int apply_set_schedule_alarm(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+int apply_set_schedule_alarm(struct fsm *f, struct apply *a, const void *item,
                              struct fsm_result *res) {
     const struct item_schedule_alarm *s = item;
     struct slice text = slice_of(s->text.data, utf8_cut(s->text, FSM_SCHEDULE_REASON_BYTES_MAX));
@@ -10,7 +10,6 @@ int apply_set_schedule_alarm(struct fsm *f, struct apply *a, const void *item, s
     struct record_schedule *rec = &f->work->rec;
     int r;
 
-    (void) raw;
     res->schedule_seq = s->schedule_seq;
     if (!view) {
         res->code = FSM_NOT_FOUND;

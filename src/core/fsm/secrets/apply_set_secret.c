@@ -89,15 +89,13 @@ static int put(struct fsm *f, struct apply *a, const struct item_set_secret *s,
     return refuse(res, "the secret is invalid");
 }
 
-int apply_set_secret(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                     struct fsm_result *res) {
+int apply_set_secret(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_set_secret *s = item;
     const struct fsm_secret *old = fsm_secret_find(f, s->name);
     const struct slice old_queues = slice_of_text(old ? old->queues : "");
     struct slice queues = s->remove ? slice_of("", 0) : s->queues;
     int r = 0;
 
-    (void) raw;
     if (!s->remove && queues.len == 0)
         queues = old ? old_queues : slice_of_text(SCHEMA_JOB_SPEC_QUEUE_DEFAULT);
     if (!old && (s->remove || s->sealed.len == 0))

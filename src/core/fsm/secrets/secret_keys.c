@@ -133,8 +133,7 @@ static int retire(struct fsm *f) {
     return 0;
 }
 
-int apply_set_secret_key(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                         struct fsm_result *res) {
+int apply_set_secret_key(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_set_secret_key *s = item;
     const struct record_secret_key rec = {.id = s->id,
                                           .material = s->material,
@@ -142,7 +141,6 @@ int apply_set_secret_key(struct fsm *f, struct apply *a, const void *item, struc
                                           .index = a->index,
                                           .created_at_ms = a->now_ms};
 
-    (void) raw;
     if (f->feature_level >= FSM_SECRETS_LEVEL && s->action == FSM_SECRET_KEY_RETIRE)
         return retire(f);
     if (f->feature_level < FSM_SECRETS_LEVEL || !record_ok(&rec) ||
@@ -159,14 +157,12 @@ int apply_set_secret_key(struct fsm *f, struct apply *a, const void *item, struc
                   "delete the secrets and notifiers that cannot be decrypted");
 }
 
-int apply_reseal(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                 struct fsm_result *res) {
+int apply_reseal(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_reseal *s = item;
     const struct fsm_secret *secret = fsm_secret_find(f, s->name);
     struct record_secret rec;
     int r;
 
-    (void) raw;
     if (s->sealed.len == 0)
         refuse(res, "the value is missing");
     if (res->code != FSM_OK || !secrets_accept_sealed(f, s->sealed, res))

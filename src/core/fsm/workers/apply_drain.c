@@ -45,12 +45,10 @@ static int drain_worker(struct fsm *f, struct apply *a, const struct item_drain 
     return r < 0 ? r : workers_put_again(f, a, w);
 }
 
-int apply_drain(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                struct fsm_result *res) {
+int apply_drain(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_drain *s = item;
     int64_t until_ms = 0;
 
-    (void) raw;
     ASSERT(res->code == FSM_OK);
     if ((s->node_id == 0) == (s->worker_id.len == 0)) {
         refuse(res, "node_id, worker_id: exactly one of them must be given");

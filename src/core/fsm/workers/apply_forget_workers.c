@@ -5,14 +5,12 @@
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_internal.h"
 
-int apply_forget_workers(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                         struct fsm_result *res) {
+int apply_forget_workers(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_forget *s = item;
     struct fsm_worker *w = workers_find(f, s->worker_id);
     struct overlay_entry *e;
     int r;
 
-    (void) raw;
     if (!w) {
         res->code = FSM_NOT_FOUND;
         return 0;

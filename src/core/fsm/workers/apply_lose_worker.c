@@ -62,13 +62,11 @@ static int leave(struct fsm *f, struct apply *a, struct fsm_worker *w, const str
     return r;
 }
 
-int apply_lose_worker(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                      struct fsm_result *res) {
+int apply_lose_worker(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_lose *s = item;
     struct fsm_worker *w = workers_find(f, s->worker_id);
     int r;
 
-    (void) raw;
     if (!w) {
         res->code = FSM_NOT_FOUND;
         return 0;

@@ -357,7 +357,7 @@ static const char *kind_conflict(const struct fsm *f, const struct item_register
     return NULL;
 }
 
-int apply_register_worker(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+int apply_register_worker(struct fsm *f, struct apply *a, const void *item,
                           struct fsm_result *res) {
     const struct item_register *s = item;
     struct named n = {0};
@@ -367,9 +367,9 @@ int apply_register_worker(struct fsm *f, struct apply *a, const void *item, stru
     ASSERT(res);
     u64map_init(&n.held);
     u64map_init(&n.gone);
-    r = read_named(f, a, raw, &n);
+    r = read_named(f, a, a->encoded_item, &n);
     if (r == 0) {
-        if (!acceptable(s, raw) || n.facts_bytes > FSM_WORKER_FACTS_BYTES_MAX)
+        if (!acceptable(s, a->encoded_item) || n.facts_bytes > FSM_WORKER_FACTS_BYTES_MAX)
             res->code = FSM_REFUSED;
         else if (kind_conflict(f, s))
             refuse(res, kind_conflict(f, s));
@@ -378,7 +378,7 @@ int apply_register_worker(struct fsm *f, struct apply *a, const void *item, stru
             res->code = FSM_STALE;
         else {
             let_go(f, s);
-            r = register_item(f, a, s, raw, &n, res);
+            r = register_item(f, a, s, a->encoded_item, &n, res);
         }
     }
     u64map_done(&n.held);

@@ -210,15 +210,13 @@ static int rerun(struct fsm *f, struct apply *a, const struct item_rerun_workflo
     return r;
 }
 
-int apply_rerun_workflow(struct fsm *f, struct apply *a, const void *item, struct slice raw,
-                         struct fsm_result *res) {
+int apply_rerun_workflow(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     static const char unfinished[] = "the run has not finished; wait for it, or cancel it first";
     const struct item_rerun_workflow *s = item;
     struct fsm_schedule *view;
     struct record_job first;
     int r;
 
-    (void) raw;
     res->job_seq = s->run;
     if (seqmap_get(&f->jobs, s->run))
         return refuse(res, unfinished);
